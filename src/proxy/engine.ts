@@ -51,7 +51,7 @@ export interface FenceRules {
 export interface UnclearPeer {
   /** As formatAddress writes it. */
   readonly address: string;
-  /** Whether the address is real: it completed a TCP handshake, or our own app sends to it. One datagram with a forged source could name any other. */
+  /** Whether the address is real: it completed a TCP handshake, or our own app sends to it, or lately did. One datagram with a forged source could name any other. */
   readonly reached: boolean;
   /** It is known which member had the address, but not whether it still has it. */
   readonly mayHaveLeft?: boolean;

@@ -175,14 +175,9 @@ export function isAboutPeer(reason: RejectReason | undefined): boolean {
   return reason === 'peer_not_admitted' || reason === 'peer_foreign' || reason === 'peer_changed';
 }
 
-/** The frame's peer, to ask about it. */
-export function unclearPeerOf(
-  peer: Endpoint,
-  direction: Direction,
-  handshake: boolean,
-  mayHaveLeft = false,
-): UnclearPeer {
-  const unclear = { address: peer.address, reached: handshake || direction === 'outbound' };
+/** The frame's peer, to ask about it. `isReal`: more than this frame shows that somebody has its address. */
+export function unclearPeerOf(peer: Endpoint, direction: Direction, isReal: boolean, mayHaveLeft = false): UnclearPeer {
+  const unclear = { address: peer.address, reached: isReal || direction === 'outbound' };
   return mayHaveLeft ? { ...unclear, mayHaveLeft } : unclear;
 }
 

@@ -179,7 +179,8 @@ class Gate implements PacketGate, SeenFrame {
   /** Whether the packet waits for an answer about its peer. `mayHaveLeft`: UnclearPeer.mayHaveLeft. */
   #waits(keep: Keep, mayHaveLeft = false): boolean {
     let again: (() => void) | undefined;
-    const peer = unclearPeerOf(this.peer, this.direction, this.handshake, mayHaveLeft);
+    const isReal = this.handshake || this.peer.known(this.#context).sentTo(this.#context.now());
+    const peer = unclearPeerOf(this.peer, this.direction, isReal, mayHaveLeft);
     if (!this.#context.pendingFrames.wait(peer, this.bytes, () => again?.())) return false;
     again = keep();
     return true;

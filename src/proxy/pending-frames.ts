@@ -78,9 +78,9 @@ interface Asked {
 
 /**
  * The questions about one address that are remembered apart. `presence`: does its member still have it? The others: who is it? More is done to answer that
- * for a `reached` peer, and a forged datagram must not use up its question.
+ * for a `reached` peer, and a forged datagram must not use up its question. Least is done at `observe`, so that answer does not count at the next stage.
  */
-const ABOUT = ['presence', 'reached', 'unreached'] as const;
+const ABOUT = ['presence', 'reached', 'unreached', 'observed'] as const;
 type About = (typeof ABOUT)[number];
 
 function aboutOf({ reached, mayHaveLeft = false }: UnclearPeer): About {
@@ -116,7 +116,7 @@ export class PendingFramesQueue implements PendingFrames {
     if (!atStart && !canAsk()) return false;
     const nowMs = this.#options.now();
     const before = this.#questions;
-    const question = this.#questionAbout(peer, nowMs);
+    const question = this.#questionAbout(peer, aboutOf(peer), nowMs);
     const waits = waitMs > 0 && (atStart || question > 0) && this.#hasRoom(peer, bytes);
     if (waits) this.#add({ peer, bytes, question, untilMs: nowMs + this.#waitMs(peer, bytes), again });
     if (question > before) this.#options.ask(peer, question);
@@ -126,7 +126,7 @@ export class PendingFramesQueue implements PendingFrames {
   ask(peer: UnclearPeer): void {
     if (!this.#options.canAsk()) return;
     const before = this.#questions;
-    const question = this.#questionAbout(peer, this.#options.now());
+    const question = this.#questionAbout(peer, 'observed', this.#options.now());
     if (question > before) this.#options.ask(peer, question);
   }
 
@@ -164,9 +164,8 @@ export class PendingFramesQueue implements PendingFrames {
   }
 
   /** Returns the number of the open question about a peer, or of a new one. 0: none is open, and none may be asked now. */
-  #questionAbout(peer: UnclearPeer, nowMs: number): number {
+  #questionAbout(peer: UnclearPeer, about: About, nowMs: number): number {
     const { address, reached, needsNewAnswer = false } = peer;
-    const about = aboutOf(peer);
     const key = keyOf(address, about);
     const restMs = about === 'presence' ? PRESENCE_VALID_MS : ASK_AGAIN_MS;
     const more = about === 'unreached' ? this.#asked.get(keyOf(address, 'reached')) : undefined;

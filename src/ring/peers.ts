@@ -102,11 +102,7 @@ export function createPeerTable(buffer: ArrayBufferLike, options: PeerTableOptio
     sent: (address, port, nowMs) => handle(address, port).sent(nowMs),
     unlabelled: (address, nowMs) => handle(address, 0).unlabelled(nowMs),
     expectsAnswer: (address, port, nowMs) => handle(address, port).expectsAnswer(nowMs),
-    sentTo(address, port, nowMs) {
-      const slot = records.find(new RecordRef(address, port));
-      const sentMs = slot < 0 ? 0 : records.time(slot, FIELD.sent);
-      return sentMs > 0 && nowMs - sentMs <= windowMs;
-    },
+    sentTo: (address, port, nowMs) => handle(address, port).sentTo(nowMs),
     clearForeign(address, nowMs) {
       const place = new RecordRef(address, 0);
       const found = records.find(place);
@@ -249,12 +245,20 @@ export class PeerHandle {
   }
 
   expectsAnswer(nowMs: number): boolean {
+    return this.#sentWithin(ANSWER_WINDOW_MS, nowMs);
+  }
+
+  sentTo(nowMs: number): boolean {
+    return this.#sentWithin(this.#windowMs, nowMs);
+  }
+
+  #sentWithin(spanMs: number, nowMs: number): boolean {
     const records = this.#records;
     const place = this.#port;
     const slot = records.find(place);
     if (slot < 0) return false;
     const sentAt = records.time(slot, FIELD.sent);
-    return sentAt > 0 && nowMs - sentAt <= ANSWER_WINDOW_MS && records.holds(place);
+    return sentAt > 0 && nowMs - sentAt <= spanMs && records.holds(place);
   }
 
   /** Whether the own label was seen just now and no foreign one since, so that writing it again would change nothing. */

@@ -177,6 +177,14 @@ t.test('one who is asked about without waiting (observe) is asked about once', a
   t.equal(asked.length, 2);
 });
 
+t.test('what was asked at observe does not answer for a frame that waits', async (t) => {
+  const { pendingFrames, asked, wait } = setting();
+  pendingFrames.ask({ address: '10.0.0.1', reached: true });
+  pendingFrames.answered('10.0.0.1');
+  t.equal(wait('10.0.0.1'), true);
+  t.equal(asked.length, 2);
+});
+
 t.test('while the stage is not known every frame waits, and only the stage ends that', async (t) => {
   const { pendingFrames, decided, wait, state } = setting();
   state.starting = true;
@@ -400,6 +408,15 @@ t.test('a packet of a stranger waits, unseen and uncounted, and passes once DNS 
     t.strictSame(frames(one.reading()), { [`${direction} native packet none pass`]: 1 });
     t.equal(one.context.peers.records(one.context.now()).length, 1);
   }
+});
+
+t.test('the address of a datagram is a real one if the app has sent to it', async (t) => {
+  const one = scene('accept');
+  // In a ring of 100 the app pings each member every 100 s.
+  const sentMs = one.context.now() - 100_000;
+  one.context.peers.sent(parseAddress(PEER.address) as Uint8Array, PEER.port, sentMs);
+  offer(one, GOSSIP, 'inbound', []);
+  t.strictSame(one.asked, [{ address: PEER.address, reached: true }]);
 });
 
 t.test('it is rejected, once, when the answer does not name its sender, and does not wait again', async (t) => {
