@@ -85,8 +85,8 @@ function tablesOf(title: string, parent: Field, { name, path }: Place): string[]
     .map(({ key, field, place }) => rowOf(field, place, parent.required?.includes(key) === true));
   const parts = fields
     .filter(({ field }) => field.properties !== undefined)
-    .flatMap(({ key, field, place }) =>
-      tablesOf(`\`${key}\``, field, { name: `${place.name}.`, path: `${place.path}.` }),
+    .flatMap(({ field, place }) =>
+      tablesOf(`\`${place.name}\``, field, { name: `${place.name}.`, path: `${place.path}.` }),
     );
   const about = parent.description === undefined ? [] : [asMarkdown(parent.description), ''];
   const head = ['| setting | values | default | meaning |', '|---|---|---|---|'];

@@ -52,7 +52,7 @@ t.test('the settings are those of the schema: npm run docs', async (t) => {
     for (const [, name] of read(page).matchAll(
       /`((?:transparent|app|admit|encryption|tls|memory|limits|admin|log)\.(?!kubernetes)\w+)/g,
     ))
-      t.match(configuration, `| \`${name}\` |`, `${page}: ${name}`);
+      t.ok(configuration.includes(`| \`${name}\` |`) || configuration.includes(`### \`${name}\``), `${page}: ${name}`);
   }
 });
 

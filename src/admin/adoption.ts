@@ -93,7 +93,7 @@ export function showFallbacks({ adoption }: FenceState, limit: number) {
     }));
 }
 
-/** Each name of `admit.dns` and what it last answered. */
+/** Each name of `admit.dns`, the ring's pods, and what they last answered. */
 export function showDns({ adoption }: FenceState) {
   return adoption.admission.names().map(({ name, lastSuccessMs, problem, addresses }) => ({
     name: escapeText(name),

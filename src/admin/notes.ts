@@ -2,8 +2,8 @@
 import type { Evidence } from '../adoption/readiness/evidence.ts';
 import { spanText, whoText } from '../adoption/readiness/readiness.ts';
 import type { DnsName } from '../dns/resolver.ts';
-import { ringOfPods } from '../kubernetes/ring-pods.ts';
 import { NOT_LISTED_YET } from '../policy/reason.ts';
+import { isPodsName, listingOf } from '../policy/ring-pods.ts';
 import type { Stage } from '../policy/stage.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import { PARTING_TEXT } from '../ring/merged-rings.ts';
@@ -81,8 +81,11 @@ function keptOutNotes({ adoption }: FenceState): string[] {
 }
 
 function leftDnsNotes({ config, adoption, context }: FenceState): string[] {
-  const knowsPods = config.dns.some((name) => ringOfPods(name) !== undefined);
-  const [title, left] = knowsPods ? ['TO A POD THAT IS GONE', 'went'] : ['TO WHO LEFT DNS', 'left it'];
+  const [title, left] = {
+    dns: ['TO WHO LEFT DNS', 'left it'],
+    pods: ['TO A POD THAT IS GONE', 'went'],
+    both: ['TO WHO IS NO LONGER LISTED', 'went'],
+  }[listingOf(config.dns)];
   return bounded(
     adoption.evidence.leftDns(),
     (row) =>
@@ -101,11 +104,14 @@ const PROBLEM_BYTES = 300;
 
 /** Names in DNS that admit nobody or whose answers are old, and peers that only DNS keeps out. */
 export function dnsNotes(fence: FenceState, peerText: PeerText): string[] {
-  return [...fence.adoption.admission.names().flatMap(nameNote), ...unlistedNote(fence, peerText)];
+  return [
+    ...fence.adoption.admission.names().flatMap((one) => (isPodsName(one.name) ? podsNote(one) : nameNote(one))),
+    ...unlistedNote(fence, peerText),
+  ];
 }
 
 function nameNote({ name, lastSuccessMs, problem, addresses }: DnsName): string[] {
-  const what = ringOfPods(name) === undefined ? `DNS name ${escapeText(name)}` : `The list of the ${escapeText(name)}`;
+  const what = `DNS name ${escapeText(name)}`;
   const why = problem === undefined ? '' : ` (${escapeText(problem, PROBLEM_BYTES)})`;
   if (lastSuccessMs === 0) return [`${what} has not answered yet${why}: nobody is admitted by it.`];
   // Also when later look-ups failed.
@@ -113,6 +119,15 @@ function nameNote({ name, lastSuccessMs, problem, addresses }: DnsName): string[
   if (why === '') return [];
   return [
     `${what} cannot be looked up${why}: its last good answer stays, ${addresses} addresses of ${time(lastSuccessMs)}.`,
+  ];
+}
+
+function podsNote({ name, lastSuccessMs, problem, addresses }: DnsName): string[] {
+  const why = problem === undefined ? '' : ` (${escapeText(problem, PROBLEM_BYTES)})`;
+  if (addresses === 0) return [`No ${escapeText(name)} are known${why}: nobody is admitted as one.`];
+  if (why === '') return [];
+  return [
+    `The ${escapeText(name)} cannot be watched${why}: the ${addresses} addresses of ${time(lastSuccessMs)} stay admitted.`,
   ];
 }
 
@@ -149,7 +164,7 @@ function ringNotes({ inspection: { ring }, context }: FenceState): string[] {
     ...(ring.canTellMerges()
       ? []
       : [
-          'Merges cannot be told here: gossip carries no cluster identity, there are no identity rules (admit.cidrs, admit.dns, admit.names), and no frame with a foreign label was seen yet.',
+          'Merges cannot be told here: gossip carries no cluster identity, there are no identity rules (admit.cidrs, admit.dns, admit.pods, admit.names) in force, and no frame with a foreign label was seen yet.',
         ]),
     ...(ring.warmingUp(nowMs)
       ? [

@@ -4,7 +4,7 @@ import { formatEndpoint } from '../protocol/address.ts';
 import type { PeerRecord } from '../ring/peers.ts';
 import type { SealedPeer } from '../ring/seals.ts';
 import { type FenceState, peerRecords } from '../telemetry/fence-state.ts';
-import type { PeerText } from '../telemetry/peer-text.ts';
+import { type PeerText, peerTextOf } from '../telemetry/peer-text.ts';
 import { time, timeOrNull } from './http.ts';
 
 /** Peers that one answer holds, the ones heard or sent to last. */
@@ -58,14 +58,14 @@ export function showSealed(peer: SealedPeer | undefined) {
 }
 
 /** What `fences` rejected lately, the newest first, and what each reason means. */
-export function rejectionsOf(fences: readonly FenceState[], limit: number, peerText: PeerText): unknown {
+export function rejectionsOf(fences: readonly FenceState[], limit: number, peerText?: PeerText): unknown {
   const rows = fences.map(({ config, rejections }) => ({
     name: config.name,
     leftOut: rejections.leftOut(),
     rejections: rejections.rejections(limit).map(({ peer, firstMs, lastMs, unlisted, ...row }) => ({
       ...row,
       peer: formatEndpoint(peer),
-      why: peerText({ peer, unlisted }) ?? null,
+      why: (peerText ?? peerTextOf(config.dns))({ peer, unlisted }) ?? null,
       firstSeen: time(firstMs),
       lastSeen: time(lastMs),
     })),

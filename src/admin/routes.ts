@@ -1,7 +1,6 @@
 /** The routes of the admin API, each from a request to a response, without a socket. */
 import type { FenceState, ProcessState } from '../telemetry/fence-state.ts';
 import type { GatewayState } from '../telemetry/gateway-state.ts';
-import { dnsText } from '../telemetry/peer-text.ts';
 import { adoptionOf } from './adoption.ts';
 import { type AdminRequest, type AdminResponse, failure, json, text } from './http.ts';
 import { MEMBERS_LIMIT, membersOf } from './members.ts';
@@ -47,7 +46,7 @@ const ROUTES: Readonly<Record<string, Route>> = {
     method: 'GET',
     what: `recent rejections (?fence=, ?limit=1..${REJECTIONS_LIMIT.max})`,
     answer: (view, request) => {
-      const { peerText = dnsText } = view.gateway ?? {};
+      const peerText = view.gateway?.peerText;
       return limited(view, request, REJECTIONS_LIMIT, (fences, limit) => rejectionsOf(fences, limit, peerText));
     },
   },

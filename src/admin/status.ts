@@ -6,7 +6,7 @@ import { escapeBytes } from '../protocol/codec/text.ts';
 import { alarmText, warningText } from '../ring/merged-rings.ts';
 import { apartText } from '../ring/seals.ts';
 import { type FenceState, foreignAddresses, type ProcessState } from '../telemetry/fence-state.ts';
-import { dnsText } from '../telemetry/peer-text.ts';
+import { peerTextOf } from '../telemetry/peer-text.ts';
 import { nextStage, readyToAdvance, showDns, showFallbacks } from './adoption.ts';
 import { gatewayStatus } from './gateway-status.ts';
 import { time } from './http.ts';
@@ -64,7 +64,7 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
     encryption,
     tls: tlsStatus(fence),
     adoption: adoptionStatus(fence),
-    notes: notesOf(fence, encryption, state.fileProblems(), state.gateway?.peerText ?? dnsText),
+    notes: notesOf(fence, encryption, state.fileProblems(), state.gateway?.peerText ?? peerTextOf(fence.config.dns)),
   };
 }
 

@@ -4,6 +4,7 @@ import type { GatewayFile } from '../config/gateway-schema.ts';
 import { ConfigError, loadConfig, parseConfig, readConfigText } from '../config/load.ts';
 import type { Config, FenceConfig } from '../config/resolve.ts';
 import { configJsonSchema } from '../config/schema.ts';
+import { selectionText } from '../kubernetes/pod-selection.ts';
 import { CliError, EXIT } from '../process/exit.ts';
 import { formatEndpoint } from '../protocol/address.ts';
 
@@ -29,13 +30,13 @@ export function expectFences(file: string, { gateway }: Config): void {
   throw new CliError(EXIT.config, [`${file}: configures a gateway: run it with ringfence gateway -c ${file}`]);
 }
 
-function describe({ name, cluster, stage, auto, mode, cidrs, dns, names }: FenceConfig): string {
+function describe({ name, cluster, stage, auto, mode, cidrs, dns, pods, names }: FenceConfig): string {
   const rules = cidrs.length + dns.length + names.length;
   const where =
     mode.kind === 'listen'
       ? `listen ${formatEndpoint(mode.listen)}, app ${formatEndpoint(mode.app)}`
       : `transparent, port ${mode.port}, uid ${mode.uid}`;
-  return `  ${name}: cluster ${JSON.stringify(cluster)}, stage ${stage ?? (auto ? 'auto' : 'found out at the start')}, ${where}, ${rules} admission rules`;
+  return `  ${name}: cluster ${JSON.stringify(cluster)}, stage ${stage ?? (auto ? 'auto' : 'found out at the start')}, ${where}, ${rules} admission rules${pods === undefined ? '' : `, pods ${selectionText(pods)}`}`;
 }
 
 /** Loads `file` with this process's environment. Throws a CliError with one line a problem. */

@@ -5,6 +5,7 @@ import { createSharedAnswers } from '../adoption/shared-answers.ts';
 import type { StateFile } from '../adoption/state-file.ts';
 import type { Config } from '../config/resolve.ts';
 import { createLookup } from '../dns/lookup.ts';
+import { createRings } from '../dns/rings.ts';
 import { createEngines } from '../fence/engines.ts';
 import { logSink, processState } from '../fence/process.ts';
 import { createReadyChecks } from '../fence/ready-checks.ts';
@@ -14,7 +15,6 @@ import { createGateway } from '../gateway/gateway.ts';
 import { type GuardEnv, guardPod } from '../gateway/guard.ts';
 import { createNamespaces } from '../gateway/namespaces.ts';
 import { createNodeAddresses, readResults } from '../gateway/node-addresses.ts';
-import { createRings } from '../gateway/rings.ts';
 import { createGatewayView, keepCounts } from '../gateway/view.ts';
 import { SYSTEM_CLOCK } from '../process/clock.ts';
 import { CliError, EXIT, oneLine } from '../process/exit.ts';
@@ -56,7 +56,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       'ringfence: which node is this? --node NAME, or NODE_NAME in the environment, says it',
     ]);
   }
-  const log = createLog({ ...config.log, ownLabel: (name) => labelOf(name), peerText: (row) => census.peerText(row) });
+  const log = createLog({ ...config.log, ownLabel: (name) => labelOf(name), peerText: () => census.peerText });
   const census = createCensus(log);
   process.once('exit', () => log.close());
   const crashed = watchCrashes(log);

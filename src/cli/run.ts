@@ -9,6 +9,7 @@ import { composeFence, type Fence } from '../fence/fence.ts';
 import { openFilesWarning } from '../fence/open-files.ts';
 import { logSink, type RunningFences, startFences } from '../fence/process.ts';
 import { type ConfigWatch, type ConfigWatchOptions, watchConfig } from '../fence/reload.ts';
+import { openSelection } from '../kubernetes/pod-selection.ts';
 import { SYSTEM_CLOCK } from '../process/clock.ts';
 import { CliError, EXIT, oneLine } from '../process/exit.ts';
 import { type Signals, takeSignals } from '../process/signals.ts';
@@ -18,14 +19,21 @@ import { StartError } from '../proxy/engine.ts';
 import { InspectionScheduler } from '../proxy/inspection/scheduler.ts';
 import { OWN_NETWORK } from '../proxy/network.ts';
 import { createLog, type Log } from '../telemetry/log.ts';
+import { peerTextOf } from '../telemetry/peer-text.ts';
 import { expectFences, readConfigWithText } from './config.ts';
 
 /** Runs the fences of `file` until a signal ends them. Resolves with the exit code; a start that fails rejects with a CliError. */
 export async function run(file: string, engines = createEngines()): Promise<number> {
   const { config, text } = readConfigWithText(file);
   expectFences(file, config);
+  expectPodsKnown(file, config);
+  const fences: Fence[] = [];
   const labels = new Map(config.fences.map(({ name, label }) => [name, label]));
-  const log = createLog({ ...config.log, ownLabel: (fence) => labels.get(fence) });
+  const log = createLog({
+    ...config.log,
+    ownLabel: (fence) => labels.get(fence),
+    peerText: (name) => peerTextOf(fences.find((fence) => fence.config.name === name)?.config.dns ?? []),
+  });
   // A data path whose worker died ends the process on the spot (transparent.ts); its last words must get out.
   process.once('exit', () => log.close());
   const crashed = watchCrashes(log);
@@ -35,7 +43,7 @@ export async function run(file: string, engines = createEngines()): Promise<numb
     for (const { level, text } of config.notes) log[level]({}, text);
     const tooFew = openFilesWarning(config.fences);
     if (tooFew !== undefined) log.warn({}, tooFew);
-    const running = await open({ file, config, text, log }, engines);
+    const running = await open({ file, config, text, log }, fences, engines);
     const { address } = running.fences.admin;
     // Whoever reads the line may send SIGHUP.
     running.watch.start();
@@ -46,6 +54,14 @@ export async function run(file: string, engines = createEngines()): Promise<numb
   }
 }
 
+/** Throws a CliError where `admit.pods` can never work here. `check-config` does not ask this, because it runs anywhere. */
+function expectPodsKnown(file: string, { fences }: Config): void {
+  for (const [i, { pods }] of fences.entries()) {
+    const opened = pods === undefined ? {} : openSelection(pods, SYSTEM_CLOCK);
+    if ('why' in opened) throw new CliError(EXIT.config, [`${file}: fences[${i}].admit.pods: ${opened.why}`]);
+  }
+}
+
 /** What runs, and the files that it watches and keeps. */
 interface Running {
   readonly fences: RunningFences;
@@ -53,7 +69,8 @@ interface Running {
   readonly stateFile: StateFile | undefined;
 }
 
-async function open(start: Omit<ConfigWatchOptions, 'fences'>, engines: Engines): Promise<Running> {
+/** Adds each fence to `fences` before it starts. */
+async function open(start: Omit<ConfigWatchOptions, 'fences'>, fences: Fence[], engines: Engines): Promise<Running> {
   const { config, log } = start;
   const stateFile = await openState(config, log);
   const env = {
@@ -66,7 +83,6 @@ async function open(start: Omit<ConfigWatchOptions, 'fences'>, engines: Engines)
     network: OWN_NETWORK,
     lookup: createLookup(),
   };
-  const fences: Fence[] = [];
   try {
     for (const fence of config.fences) fences.push(await composeFence(fence, env));
     const watch = await watchConfig({ ...start, fences });

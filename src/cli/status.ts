@@ -1,7 +1,7 @@
 /** `ringfence status`: what a running process says of its fences. */
 import type { FenceStatus, Status } from '../admin/status.ts';
 import { ADOPTION_PATH } from '../adoption/fleet.ts';
-import { ringOfPods } from '../kubernetes/ring-pods.ts';
+import { ringOfPods } from '../policy/ring-pods.ts';
 import { CliError, EXIT, oneLine } from '../process/exit.ts';
 import {
   adoptionFences,

@@ -1,17 +1,8 @@
 /** The schema of `gateway`: which pods are members of which ring, and the settings of a fence for all of them, for a ring, or for a pod. */
 import * as z from 'zod';
 import { NAME_PATTERN_MAX_CHARS } from '../policy/admission.ts';
+import { api, LABEL_KEY, namespaces, selectors } from './pods-schema.ts';
 import type { FenceShape } from './schema.ts';
-
-const LABEL_KEY = '([a-z0-9.-]{1,253}/)?[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?';
-const LABEL_VALUE = '([A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?)?';
-const REQUIREMENT = `(!?${LABEL_KEY}|${LABEL_KEY} *(=|==|!=) *${LABEL_VALUE}|${LABEL_KEY} +(in|notin) +\\([^()]+\\))`;
-const SELECTOR = new RegExp(`^ *${REQUIREMENT}( *, *${REQUIREMENT})* *$`);
-const SELECTOR_WORDS = 'must be a label selector, such as app=tempo,tier!=test or app in (tempo, loki)';
-const selector = z
-  .string()
-  .max(4_096)
-  .refine((text) => SELECTOR.test(text), { error: SELECTOR_WORDS });
 
 const TEMPLATE = new RegExp(`^([^{}]|\\{${LABEL_KEY}\\})+$`);
 
@@ -63,39 +54,12 @@ function openField(field: z.ZodType): z.ZodType {
   return bare.optional().describe(field.description ?? '');
 }
 
-const file = (what: string) => z.string().min(1).optional().describe(what);
-
-/** Where the API server is, and how to speak to it. */
-const api = z
-  .strictObject({
-    server: z
-      .string()
-      .max(1_024)
-      .refine(isServer, {
-        error: 'must be an https URL, or an http one of this machine, as kubectl proxy has it: http://127.0.0.1:8001',
-      })
-      .describe('Its URL: `https://HOST:PORT`, or `http://127.0.0.1:8001` beside `kubectl proxy`.'),
-    tokenFile: file('Holds the token that says who asks.'),
-    caFile: file('PEM certificates of the CA that signed that of the server.'),
-    certFile: file('PEM client certificate, which says who asks in place of a token.'),
-    keyFile: file('PEM private key of that certificate.'),
-  })
-  .optional()
-  .describe('The Kubernetes API server, for a gateway that runs outside of a pod; a pod is told by Kubernetes.');
-
-/** A token must not leave the machine unencrypted. */
-function isServer(text: string): boolean {
-  if (!URL.canParse(text)) return false;
-  const { protocol, hostname, search, hash, username, password } = new URL(text);
-  if (`${search}${hash}${username}${password}` !== '') return false;
-  return protocol === 'https:' || (protocol === 'http:' && ['127.0.0.1', '[::1]', 'localhost'].includes(hostname));
-}
-
 /** The settings of a fence that can be the same for many pods. The gateway finds a free proxy port in each. */
 function manyPods(fence: FenceShape) {
   const { name, cluster, listen, engine, local, transparent, app, ...same } = fence;
   return {
     ...same,
+    admit: same.admit.unwrap().omit({ pods: true }).prefault({}).describe("Who is admitted besides the ring's pods."),
     transparent: transparent.unwrap().omit({ port: true, proxyPort: true }).describe('The way through the kernel.'),
     app: app.unwrap().omit({ address: true }).prefault({}).describe('What the apps speak.'),
   };
@@ -110,18 +74,12 @@ function ringSettings(fence: FenceShape) {
 export function gatewaySchema(fence: FenceShape) {
   return z
     .strictObject({
-      selector: z
-        .union([selector, z.array(selector).min(1).max(16)], { error: SELECTOR_WORDS })
-        .transform((one) => (typeof one === 'string' ? [one] : one))
+      selector: selectors
         .prefault('app.kubernetes.io/part-of=memberlist')
         .describe(
           'Which pods are members of a ring: a label selector, as `kubectl get pods -l` takes it, or a list of several, of which one must fit.',
         ),
-      namespaces: z
-        .array(z.string().regex(/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/, { error: 'is no name of a namespace' }))
-        .max(256)
-        .default([])
-        .describe('The namespaces whose pods are looked at. None: all.'),
+      namespaces: namespaces.describe('The namespaces whose pods are looked at. None: all.'),
       ports: z
         .array(gossipPort)
         .min(1)

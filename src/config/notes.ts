@@ -104,8 +104,8 @@ function noteInspection({ admit, limits, quarantine }: FenceFile, stage: string,
     }
     note('warn', 'no frame is looked into: no members, no merge alarm', 'limits', 'inspectBytesPerSecond');
   }
-  if (quarantine && admit.dns.length > 0) {
-    const why = 'DNS lags behind the ring, so where it names members only names count';
+  if (quarantine && (admit.dns.length > 0 || admit.pods !== undefined)) {
+    const why = `${admit.dns.length > 0 ? 'DNS' : 'the API server'} lags behind the ring, so where it names members only names count`;
     note('info', `strips nobody for an address: ${why}`, 'quarantine');
   }
   if (quarantine && stage === 'observe') note('warn', 'has no effect at observe, which changes nothing', 'quarantine');
@@ -125,17 +125,30 @@ function noteReseal({ listen }: FenceFile, stage: string, note: Say): void {
 
 /** Whom the admission rules let in without a label. */
 function noteAdmission({ admit, stage: written }: FenceFile, stage: string, note: Say): void {
-  const { cidrs, dns, names } = admit;
-  if (cidrs.length + dns.length + names.length === 0) {
+  const { cidrs, dns, pods, names } = admit;
+  const byAddress = cidrs.length + dns.length > 0 || pods !== undefined;
+  if (!byAddress && names.length === 0) {
     if (stage === 'observe' && written !== 'auto') return;
     const until = stage === 'enforce' ? 'outbound frames to anyone' : 'unlabelled frames of anyone';
     const when = written === 'auto' ? 'from accept on' : `at stage ${stage}`;
-    note('warn', `NO ADMISSION RULES ${when}: ${until} pass; name the members in admit.cidrs or admit.dns`, 'admit');
-  } else if (cidrs.length + dns.length === 0) {
-    const message = 'names alone admit every address whose members gossip does not know yet: add cidrs or dns';
+    note(
+      'warn',
+      `NO ADMISSION RULES ${when}: ${until} pass; name the members in admit.cidrs, admit.dns or admit.pods`,
+      'admit',
+    );
+  } else if (!byAddress) {
+    const message = 'names alone admit every address whose members gossip does not know yet: add cidrs, dns or pods';
     note('warn', message, 'admit', 'names');
   }
   if (cidrs.length > 0 && dns.length > 0) {
     note('info', 'an address is admitted by either: whoever is in the cidrs is, whatever DNS says', 'admit', 'dns');
+  }
+  if (pods !== undefined && cidrs.length + dns.length > 0) {
+    note(
+      'info',
+      'any one rule admits an address: whoever cidrs or dns names need not be one of these pods',
+      'admit',
+      'pods',
+    );
   }
 }

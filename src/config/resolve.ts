@@ -1,5 +1,7 @@
 /** The configuration as the values that fences are composed of, and how a checked file becomes them. */
+import { type PodSelection, selectionText } from '../kubernetes/pod-selection.ts';
 import { type Cidr, parseCidr } from '../policy/admission.ts';
+import { podsOf } from '../policy/ring-pods.ts';
 import { type Dialects, needsTranslation, type Stage } from '../policy/stage.ts';
 import type { TransportSetting } from '../protocol/stream-header.ts';
 import type { Endpoint, StreamSettings } from '../proxy/engine.ts';
@@ -44,8 +46,10 @@ export interface FenceConfig {
   readonly engine: FenceFile['engine'];
   /** Networks whose addresses are admitted. */
   readonly cidrs: readonly Cidr[];
-  /** DNS names whose addresses are admitted. */
+  /** Names whose addresses are admitted: those of DNS, and one that stands for the ring's pods (`podsOf`). */
   readonly dns: readonly string[];
+  /** The pods that the fence watches by itself. */
+  readonly pods?: PodSelection | undefined;
   /** Patterns of the names that members have; empty: any. */
   readonly names: readonly string[];
   /** How long an address stays admitted after it left DNS, and how long a member may be outside the rules before it is warned of, ms. */
@@ -103,6 +107,7 @@ const TRANSPORT_INSIDE = {
 /** Called on fences in which findProblems found nothing. */
 export function resolveFence(fence: FenceFile): FenceConfig {
   const { app, limits } = fence;
+  const { dns, pods } = fence.admit;
   const { unterminated, ...tls } = fence.tls;
   const dialects = { sends: app.sends, takes: app.takes, wire: fence.wire };
   return {
@@ -121,7 +126,7 @@ export function resolveFence(fence: FenceFile): FenceConfig {
     unterminatedTls: unterminated,
     shield: fence.shield,
     quarantine: fence.quarantine,
-    dns: fence.admit.dns,
+    ...(pods === undefined ? { dns } : { dns: [...dns, podsOf(selectionText(pods))], pods }),
     names: fence.admit.names,
     graceMs: fence.admit.grace,
     warmUpMs: limits.mergeWarmUp,

@@ -7,6 +7,7 @@ import { NAME_PATTERN_MAX_CHARS, parseCidr } from '../policy/admission.ts';
 import { DIALECTS, STAGES, TAKES } from '../policy/stage.ts';
 import { LABEL_MAX_BYTES } from '../protocol/limits.ts';
 import { gatewaySchema } from './gateway-schema.ts';
+import { admitPods } from './pods-schema.ts';
 import {
   DNS_NAME_PATTERN,
   DURATION_PATTERN,
@@ -176,7 +177,7 @@ const limits = z
       '2s',
       0,
       HOUR_MS / 60,
-      'How long frames of an unknown peer may wait until DNS was asked about it, and at a start until the fences of the first peers were',
+      'How long frames of an unknown peer may wait until DNS or the API server was asked about it, and at a start until the fences of the first peers were',
     ),
     strangerWaitBytes: count(4 * 1024 * 1024, 2 ** 30, 'Bytes of packets that may wait so at once.'),
     probeInterval: duration(
@@ -289,6 +290,7 @@ const admit = z
       .describe(
         "Names whose addresses are members: A and AAAA, or SRV for a name such as _memberlist._tcp.gossip-ring.traces.svc.cluster.local. dskit's spelling is taken too: dns+NAME:PORT (A and AAAA), dnssrv+NAME and dnssrvnoa+NAME (SRV, and the addresses of its targets); a port has no effect. They are resolved again on a fixed refresh, and at once for an unknown peer.",
       ),
+    pods: admitPods,
     names: z
       .array(namePattern)
       .max(64)

@@ -1,4 +1,7 @@
-/** Whom one fence admits by address, kept current while it runs: by its CIDRs, by what DNS answers, and by what gossip says of addresses. */
+/** Whom one fence admits by address, kept current while it runs: by its CIDRs, by what DNS and the API server answer, and by what gossip says of addresses. */
+
+import { isDeepStrictEqual } from 'node:util';
+import type { PodSelection } from '../kubernetes/pod-selection.ts';
 import {
   type Admission,
   type AdmissionRules,
@@ -7,6 +10,7 @@ import {
   type IdentityRules,
   NO_ADMISSION_RULES,
 } from '../policy/admission.ts';
+import { isPodsName, listingOf } from '../policy/ring-pods.ts';
 import type { Clock } from '../process/clock.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import type { Fault, UnclearPeer } from '../proxy/engine.ts';
@@ -14,9 +18,20 @@ import { type AddressRules, NO_ADDRESS_RULES } from '../ring/members.ts';
 import type { Ring } from '../ring/ring.ts';
 import type { Lookup } from './lookup.ts';
 import { type DnsName, DnsResolver, merged } from './resolver.ts';
+import { type SelectedPods, watchSelectedPods } from './selected-pods.ts';
 
 /** How often it is read what gossip says of addresses, ms. */
 const GOSSIP_INTERVAL_MS = 1_000;
+
+/** Changes of pods within this time are taken together, ms: each costs as much as the ring is large. */
+const PODS_GAP_MS = 50;
+
+/** IdentityRules.listedBy. */
+const LISTED_BY = {
+  dns: {},
+  pods: { listedBy: "the ring's pods" },
+  both: { listedBy: "admit.dns and the ring's pods" },
+};
 
 /** What admits by address where there are no rules. */
 const EVERYONE: readonly Cidr[] = [
@@ -31,6 +46,7 @@ const CIDRS_MAX = 10_000;
 interface AdmissionConfig {
   readonly cidrs: readonly Cidr[];
   readonly dns: readonly string[];
+  readonly pods?: PodSelection | undefined;
   readonly names: readonly string[];
   readonly graceMs: number;
 }
@@ -76,6 +92,9 @@ export class FenceAdmission {
   readonly #waiting = new Set<() => void>();
   #onChange: (rules: AdmissionRules) => void = () => {};
   #cancel: (() => void) | undefined;
+  #cancelRefresh: (() => void) | undefined;
+  /** The watch of `admit.pods`, while the fence runs. A gateway answers for pods through `lookup` instead. */
+  #pods: SelectedPods | undefined;
 
   /** The caller puts the rules in force. */
   constructor(options: FenceAdmissionOptions) {
@@ -86,12 +105,15 @@ export class FenceAdmission {
     this.#byCidr = byCidrAlone(config);
     this.#resolver = new DnsResolver({
       names: config.dns,
-      lookup,
+      lookup: (name, ...how) => (isPodsName(name) ? (this.#pods?.lookup ?? lookup) : lookup)(name, ...how),
       clock,
       refreshMs,
       graceMs: config.graceMs,
       onChange: (newlyListed) => this.#takeAnswer(newlyListed),
-      onProblem: (name, why) => onFault(dnsFault(name, why, this.names())),
+      onProblem: (name, why) => {
+        // Whoever watches the pods reports their problems.
+        if (!isPodsName(name)) onFault(dnsFault(name, why, this.names()));
+      },
     });
     this.#rules = this.#makeRules();
     this.#updateIdentity();
@@ -136,9 +158,12 @@ export class FenceAdmission {
     this.#waiting.delete(check);
   }
 
-  /** Looks all names up soon, because their answers have changed. */
+  /** Looks the ring's pods up soon, because they have changed. */
   refresh(): void {
-    void this.#resolver.ask();
+    this.#cancelRefresh ??= this.#options.clock.after(PODS_GAP_MS, () => {
+      this.#cancelRefresh = undefined;
+      for (const name of this.#config.dns.filter(isPodsName)) this.#resolver.renew(name);
+    });
   }
 
   /** The addresses of the last good answers of DNS. */
@@ -169,7 +194,9 @@ export class FenceAdmission {
   change(config: AdmissionConfig): void {
     const { cidrs, byDns } = this.#rules;
     const before = byDns || cidrs.length > 0 ? cidrs : EVERYONE;
+    const hasOtherPods = !isDeepStrictEqual(config.pods, this.#config.pods);
     this.#config = config;
+    if (hasOtherPods && this.#cancel !== undefined) this.#watchPods();
     this.#byCidr = byCidrAlone(config);
     const all = new Map([...config.cidrs, ...before].map((cidr) => [`${cidr.address}/${cidr.prefix}`, cidr]));
     this.#cidrs = [...all.values()].slice(0, CIDRS_MAX);
@@ -182,6 +209,7 @@ export class FenceAdmission {
   /** Keeps the rules current from now on. `onChange` is called with every change of them, by `change` as well. */
   start(onChange: (rules: AdmissionRules) => void): void {
     this.#onChange = onChange;
+    this.#watchPods();
     this.#resolver.start();
     const readLater = () => {
       this.#cancel = this.#options.clock.after(GOSSIP_INTERVAL_MS, () => {
@@ -195,7 +223,17 @@ export class FenceAdmission {
   stop(): void {
     this.#onChange = () => {};
     this.#resolver.stop();
+    this.#pods?.stop();
+    this.#cancelRefresh?.();
     this.#cancel?.();
+    this.#cancel = undefined;
+  }
+
+  #watchPods(): void {
+    const { clock, onFault } = this.#options;
+    const { pods } = this.#config;
+    this.#pods?.stop();
+    this.#pods = pods && watchSelectedPods(pods, { clock, onFault, onChange: () => this.refresh() });
   }
 
   #takeAnswer(newlyListed: readonly string[]): void {
@@ -211,7 +249,7 @@ export class FenceAdmission {
   /** Tells the ring what members must fit. Until every name has answered, no address can be held against a member. */
   #updateIdentity(): void {
     const { cidrs, dns, names } = this.#config;
-    const byDns = dns.length === 0 ? {} : { dns: this.#resolver.addresses() };
+    const byDns = dns.length === 0 ? {} : { dns: this.#resolver.addresses(), ...LISTED_BY[listingOf(dns)] };
     const isUnknown = dns.length > 0 && !this.#resolver.answered();
     const identity: IdentityRules = isUnknown ? { cidrs: [], names } : { cidrs, names, ...byDns };
     if (this.#identity !== undefined && isSame(identity, this.#identity)) return;

@@ -38,8 +38,8 @@ interface LookupOptions {
   readonly clock?: Clock;
 }
 
-/** Looks up one name; rejects with an Error that says why it cannot. Ends with `signal`. */
-export type Lookup = (name: string, signal: AbortSignal) => Promise<DnsAnswer>;
+/** Looks up one name; rejects with an Error that says why it cannot. Ends with `signal`. `atOnce`: it does not wait for addresses that it expects. */
+export type Lookup = (name: string, signal: AbortSignal, atOnce?: boolean) => Promise<DnsAnswer>;
 
 type Family = 'A' | 'AAAA';
 

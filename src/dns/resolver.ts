@@ -30,6 +30,8 @@ export interface DnsAnswer {
   readonly isAbsent?: boolean;
   /** Whoever is missing in it is gone: no cache on the way, and no server that lost them. So no address stays for the grace. */
   readonly isExact?: boolean;
+  /** Since when its source has told nothing new, ms; without it the answer is fresh. */
+  readonly asOfMs?: number;
   /** Addresses of one host each, where it has several: a member is seen at one of them. */
   readonly hosts?: readonly (readonly string[])[];
 }
@@ -47,8 +49,8 @@ export interface DnsName {
 
 interface ResolverOptions {
   readonly names: readonly string[];
-  /** Looks one name up. Rejects with an Error whose message says why in a few words. Should end soon after `signal`. */
-  lookup(name: string, signal: AbortSignal): Promise<DnsAnswer>;
+  /** Looks one name up. Rejects with an Error whose message says why in a few words. Should end soon after `signal`. `atOnce`: as in Lookup. */
+  lookup(name: string, signal: AbortSignal, atOnce: boolean): Promise<DnsAnswer>;
   readonly clock: Clock;
   /** Time between the starts of two rounds, ms. */
   readonly refreshMs: number;
@@ -127,6 +129,12 @@ export class DnsResolver {
     return this.#nextRound()?.over ?? Promise.resolve();
   }
 
+  /** Looks one name up now, outside of the rounds, so that a slow name does not hold it up. For a name whose source says when it has changed. */
+  renew(name: string): void {
+    const state = this.#names.find((one) => one.name === name);
+    if (state !== undefined && this.#isRunning) this.#lookUp(state, true, () => this.#isRunning);
+  }
+
   /** Takes other names, and looks them up soon. Addresses of a name that is gone stay for the grace, and until every other name has answered. */
   change({ names, graceMs }: Pick<ResolverOptions, 'names' | 'graceMs'>): void {
     const nowMs = this.#options.clock.now();
@@ -191,7 +199,10 @@ export class DnsResolver {
     this.#isUnderWay = true;
     this.#hasNewNames = false;
     this.#roundStartedMs = this.#options.clock.now();
-    const lookUps = this.#names.map((name) => this.#lookUp(name, round));
+    // All frames wait for a name's first answer.
+    const lookUps = this.#names.map((name) =>
+      this.#lookUp(name, name.lastSuccessMs === 0, () => this.#round === round),
+    );
     round.cancel = () => {
       for (const { abort } of lookUps) abort();
     };
@@ -210,7 +221,11 @@ export class DnsResolver {
   }
 
   /** `done` never rejects; after `abort` the answer is dropped. */
-  #lookUp(name: NameState, round: Round): { readonly done: Promise<void>; readonly abort: () => void } {
+  #lookUp(
+    name: NameState,
+    atOnce: boolean,
+    isCurrent: () => boolean,
+  ): { readonly done: Promise<void>; readonly abort: () => void } {
     const { clock, lookup } = this.#options;
     const controller = new AbortController();
     const settled = new Promise<DnsAnswer>((resolve, reject) => {
@@ -222,10 +237,12 @@ export class DnsResolver {
         cancelTimeout();
         reject(new Error('stopped'));
       });
-      Promise.resolve(lookup(name.name, controller.signal)).finally(cancelTimeout).then(resolve, reject);
+      Promise.resolve(lookup(name.name, controller.signal, atOnce))
+        .finally(cancelTimeout)
+        .then(resolve, reject);
     });
     // The resolver may have been stopped, or have lost the name meanwhile.
-    const isWanted = () => this.#round === round && this.#names.includes(name);
+    const isWanted = () => isCurrent() && this.#names.includes(name);
     const done = settled.then(
       (answer) => {
         if (isWanted()) this.#take(name, answer);
@@ -237,7 +254,10 @@ export class DnsResolver {
     return { done, abort: () => controller.abort() };
   }
 
-  #take(name: NameState, { addresses, problem, isAbsent = false, isExact = false, hosts = [] }: DnsAnswer): void {
+  #take(
+    name: NameState,
+    { addresses, problem, isAbsent = false, isExact = false, hosts = [], asOfMs }: DnsAnswer,
+  ): void {
     const isFirst = name.lastSuccessMs === 0;
     // A name that never existed may be mistyped: that is no answer, so that it cuts nobody.
     if (isAbsent && isFirst) {
@@ -251,7 +271,7 @@ export class DnsResolver {
     }
     name.hosts = hosts;
     const before = new Set(this.#listed);
-    const isChanged = name.answer(found, this.#options.clock.now(), isExact);
+    const isChanged = name.answer(found, asOfMs ?? this.#options.clock.now(), isExact);
     this.#setProblem(name, name.hasOverflow ? OVERFLOW_PROBLEM : problem);
     if (isChanged) this.#publish(isFirst ? [] : [...found].filter((address) => !before.has(address)), true);
   }

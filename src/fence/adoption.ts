@@ -9,7 +9,7 @@ import { createStarter, type FirstStage, type Starter } from '../adoption/starte
 import { NO_RING, type RingMemory, type StateFile } from '../adoption/state-file.ts';
 import { FenceAdmission } from '../dns/admission.ts';
 import type { Lookup } from '../dns/lookup.ts';
-import { ringOfPods } from '../kubernetes/ring-pods.ts';
+import { listingOf } from '../policy/ring-pods.ts';
 import type { Stage } from '../policy/stage.ts';
 import type { Clock } from '../process/clock.ts';
 import { parseAddress } from '../protocol/address.ts';
@@ -17,7 +17,7 @@ import { appSeals } from '../proxy/app.ts';
 import type { FenceContext, StreamSettings, UnclearPeer } from '../proxy/engine.ts';
 import type { Network } from '../proxy/network.ts';
 import type { Ring } from '../ring/ring.ts';
-import { createPeerLog, FELL_BACK, LEFT_DNS, POD_GONE } from '../telemetry/ring-log.ts';
+import { createPeerLog, FELL_BACK, LEFT } from '../telemetry/ring-log.ts';
 import { composeEvidence, type FenceEvidence } from './evidence.ts';
 import { composeIdentity } from './identity.ts';
 import { createOwnAddresses, type OwnAddresses } from './own-addresses.ts';
@@ -340,8 +340,12 @@ function watchFallbacks(
   evidence: Pick<FenceEvidence, 'fallbacks' | 'leftDns'>,
   { clock, keeper, say }: AdoptionOptions,
 ): () => void {
-  const words = keeper.config().dns.some((one) => ringOfPods(one) !== undefined) ? POD_GONE : LEFT_DNS;
-  const fallen = createPeerLog(fence, FELL_BACK, (fields, message) => say('warn', message, fields));
+  const words = () => LEFT[listingOf(keeper.config().dns)];
+  const fallen = createPeerLog(
+    fence,
+    () => FELL_BACK,
+    (fields, message) => say('warn', message, fields),
+  );
   // No warning, because every restart of a pod looks like this for a while.
   const left = createPeerLog(fence, words, (fields, message) => say('info', message, fields));
   return () => {

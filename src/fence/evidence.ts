@@ -20,8 +20,8 @@ import {
   type Step,
 } from '../adoption/readiness/readiness.ts';
 import type { FenceConfig } from '../config/resolve.ts';
-import { ringOfPods } from '../kubernetes/ring-pods.ts';
 import type { Admission } from '../policy/admission.ts';
+import { listingOf } from '../policy/ring-pods.ts';
 import type { Stage } from '../policy/stage.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import type { PeerRecord, PeerTable } from '../ring/peers.ts';
@@ -206,7 +206,7 @@ function takeSnapshot(
     peersEvictedMs: peers.lastLossMs(),
     membersEvictedMs,
     sealedWithoutKeys: parts.sealedWithoutKeys(),
-    knowsPods: dns.names().some(({ name }) => ringOfPods(name) !== undefined),
+    listing: listingOf(dns.names().map(({ name }) => name)),
     dnsUnknown: dns
       .names()
       .filter(({ lastSuccessMs }) => lastSuccessMs === 0)

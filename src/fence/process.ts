@@ -2,7 +2,6 @@
 import { type AdminServer, startAdmin } from '../admin/server.ts';
 import type { LastReload } from '../config/reload.ts';
 import type { Config } from '../config/resolve.ts';
-import { ringOfPods } from '../kubernetes/ring-pods.ts';
 import { VERSION } from '../process/version.ts';
 import { formatEndpoint } from '../protocol/address.ts';
 import { escapeText } from '../protocol/codec/text.ts';
@@ -122,9 +121,8 @@ export function logSink(log: Log): FenceSink {
     say: (fence, level, message, fields = {}) => log[level]({ fence, ...fields }, message),
     rejection: (fence, rejection) => log.rejection(fence, rejection),
     fault(fence, fault) {
-      // The checks of the data paths log these already, and the gateway what it hears of the API server.
-      if (REACHABILITY_FAULTS.has(fault.code) || ringOfPods(fault.about ?? '') !== undefined)
-        log.debug({ fence, code: fault.code }, fault.message);
+      // The checks of the data paths log these already.
+      if (REACHABILITY_FAULTS.has(fault.code)) log.debug({ fence, code: fault.code }, fault.message);
       else log.fault(fence, fault);
     },
   };

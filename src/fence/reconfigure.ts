@@ -55,7 +55,7 @@ interface ReconfigureOptions {
 }
 
 export function createReconfigure({ keeper, machine, admission, setRules }: ReconfigureOptions): Reconfigure {
-  const admissionOf = ({ cidrs, dns, names, graceMs }: FenceConfig) => ({ cidrs, dns, names, graceMs });
+  const admissionOf = ({ cidrs, dns, pods, names, graceMs }: FenceConfig) => ({ cidrs, dns, pods, names, graceMs });
   /** The change of stage that `next` needs: because it names another stage, or because its dialects make the present one impossible. */
   const stageRequestOf = (next: FenceConfig, before: FenceConfig): StageRequest | undefined => {
     const asked = next.stage !== before.stage && next.stage !== undefined;

@@ -2,9 +2,10 @@
 import type { GatewayFile } from '../config/gateway-schema.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import type { Lookup } from '../dns/lookup.ts';
+import type { Rings } from '../dns/rings.ts';
 import type { Fence } from '../fence/fence.ts';
 import type { Pod } from '../kubernetes/pod.ts';
-import { podsOf, ringOfPods } from '../kubernetes/ring-pods.ts';
+import { isPodsName, podsOf } from '../policy/ring-pods.ts';
 import type { Clock } from '../process/clock.ts';
 import { oneLine } from '../process/exit.ts';
 import type { Log } from '../telemetry/log.ts';
@@ -14,7 +15,6 @@ import type { Namespaces } from './namespaces.ts';
 import type { NodeAddresses } from './node-addresses.ts';
 import { type PodPlan, planPod } from './plan.ts';
 import type { KnownCluster } from './pod-file.ts';
-import type { Rings } from './rings.ts';
 
 /** How often stages are compared with the kernel rules, and pods that could not be guarded are tried again, ms. */
 const TICK_MS = 1_000;
@@ -290,5 +290,5 @@ function isMissingAddress({ addresses, finished, hostNetwork }: Pod): boolean {
 
 /** Pods are looked up here, everything else in DNS. */
 function lookupIn(rings: Rings, dns: Lookup): Lookup {
-  return (name, signal) => (ringOfPods(name) === undefined ? dns(name, signal) : rings.lookup(name, signal));
+  return (name, ...how) => (isPodsName(name) ? rings.lookup : dns)(name, ...how);
 }

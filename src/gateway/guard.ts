@@ -71,6 +71,8 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
     await leave();
     throw error;
   }
+  // Changes of the ring reach these fences only from now on.
+  for (const { adoption } of fences) adoption.admission.refresh();
   return {
     fences,
     renewRules,

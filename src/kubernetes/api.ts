@@ -26,7 +26,7 @@ const KEEP_ALIVE_MS = 15_000;
 const UNUSED_MAX_MS = 5_000;
 
 /** Where Kubernetes puts the credentials of a pod. */
-const ACCOUNT_FOLDER = '/var/run/secrets/kubernetes.io/serviceaccount';
+export const ACCOUNT_FOLDER = '/var/run/secrets/kubernetes.io/serviceaccount';
 
 /** The files are read anew for each request, so that rotated ones apply. */
 export interface ApiSettings {

@@ -131,6 +131,8 @@ export interface IdentityRules {
   readonly names: readonly string[];
   /** Addresses that DNS lists; undefined where no DNS name is configured, or until all of them have answered. */
   readonly dns?: readonly string[];
+  /** What messages call the source of `dns`, where that is not admit.dns alone. */
+  readonly listedBy?: string;
 }
 
 export const NO_IDENTITY_RULES: IdentityRules = { cidrs: [], names: [] };

@@ -538,8 +538,8 @@ export function mergeWarnings(
   { identity, graceMs, limit, removed }: WarningOptions,
 ): MergeWarning[] {
   const out: MergeWarning[] = [];
-  const { cidrs, dns } = identity;
-  const set = [...(cidrs.length > 0 ? ['admit.cidrs'] : []), ...(dns === undefined ? [] : ['admit.dns'])];
+  const { cidrs, dns, listedBy = 'admit.dns' } = identity;
+  const set = [...(cidrs.length > 0 ? ['admit.cidrs'] : []), ...(dns === undefined ? [] : [listedBy])];
   const addressRules = set.join(' and ');
   for (const { state, name, address, outside, firstSeenMs, broughtBy } of members) {
     if (outside === undefined || (state !== 'alive' && state !== 'suspect')) continue;

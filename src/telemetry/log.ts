@@ -32,8 +32,8 @@ export interface Log {
 export interface LogOptions extends LogSettings {
   /** The own label of a fence, for the lines about its rejections. */
   ownLabel(fence: string): Uint8Array | undefined;
-  /** What the lines about rejections say of the peer; dnsText unless given. */
-  readonly peerText?: PeerText;
+  /** What a fence's lines about rejections say of the peer; dnsText unless given. */
+  readonly peerText?: (fence: string) => PeerText;
   /** Instead of standard output. */
   readonly destination?: DestinationStream;
   readonly summaryIntervalMs?: number;
@@ -59,8 +59,8 @@ export function createLog(options: LogOptions): Log {
   );
   const sampler = createSampler();
   const faults = createFaultLog(logger);
-  const { peerText = dnsText } = options;
-  const write = (line: SampleLine) => writeSample(logger, line, options.ownLabel(line.fence), peerText);
+  const { peerText = () => dnsText } = options;
+  const write = (line: SampleLine) => writeSample(logger, line, options.ownLabel(line.fence), peerText(line.fence));
   const flush = () => {
     for (const line of sampler.flush()) write(line);
     faults.flush();

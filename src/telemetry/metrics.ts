@@ -1,6 +1,9 @@
 /** The metrics of `ringfence run`: every metric of a fence in one table, read when the page is scraped. */
+
 import type { StageOrigin } from '../adoption/stage-guard.ts';
 import type { LastReload } from '../config/reload.ts';
+import type { DnsName } from '../dns/resolver.ts';
+import { isPodsName } from '../policy/ring-pods.ts';
 import { STAGES, type Stage } from '../policy/stage.ts';
 import {
   type Counts,
@@ -290,19 +293,30 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_admission_dns_last_success_timestamp_seconds',
     type: 'gauge',
     help: 'When a name of admit.dns last answered, seconds since the epoch; 0: never. Its last good answer stays in use.',
-    read: ({ fence }) =>
-      fence.adoption.admission.names().map(({ name, lastSuccessMs }) => one(lastSuccessMs / 1000, { name })),
+    read: ({ fence }) => dnsNames(fence).map(({ name, lastSuccessMs }) => one(lastSuccessMs / 1000, { name })),
   },
   {
     name: 'ringfence_admission_dns_addresses',
     type: 'gauge',
     help: 'Addresses that a name of admit.dns last answered with.',
-    read: ({ fence }) => fence.adoption.admission.names().map(({ name, addresses }) => one(addresses, { name })),
+    read: ({ fence }) => dnsNames(fence).map(({ name, addresses }) => one(addresses, { name })),
+  },
+  {
+    name: 'ringfence_admission_pods_last_success_timestamp_seconds',
+    type: 'gauge',
+    help: 'When the watch of admit.pods was last seen to work, seconds since the epoch; 0: it never listed a pod. Known pods stay admitted.',
+    read: ({ fence }) => podLists(fence).map(({ lastSuccessMs }) => one(lastSuccessMs / 1000)),
+  },
+  {
+    name: 'ringfence_admission_pods_addresses',
+    type: 'gauge',
+    help: 'Addresses of the pods that admit.pods selects.',
+    read: ({ fence }) => podLists(fence).map(({ addresses }) => one(addresses)),
   },
   {
     name: 'ringfence_left_dns_peers',
     type: 'gauge',
-    help: 'Addresses that left DNS within the memory window and that the app goes on sending to.',
+    help: 'Addresses that left DNS or admit.pods within the memory window and that the app goes on sending to.',
     read: ({ fence }) => [one(fence.adoption.evidence.leftDns().length)],
   },
   // What inspection finds; absent while it is off.
@@ -413,4 +427,13 @@ function lastShown(record: PeerRecord, nowMs: number, windowMs: number): 'own' |
   if (record.port !== 0 || newest === 0 || nowMs - newest > windowMs) return undefined;
   if (newest === lastOwnMs) return 'own';
   return newest === lastForeignMs ? 'foreign' : 'none';
+}
+
+function dnsNames({ adoption }: FenceState): readonly DnsName[] {
+  return adoption.admission.names().filter(({ name }) => !isPodsName(name));
+}
+
+/** One with `admit.pods`, else none. */
+function podLists({ adoption }: FenceState): readonly DnsName[] {
+  return adoption.admission.names().filter(({ name }) => isPodsName(name));
 }

@@ -1,5 +1,7 @@
 /** What is known of a rejected peer besides the reason. */
+
 import { NOT_LISTED_YET } from '../policy/reason.ts';
+import { listingOf } from '../policy/ring-pods.ts';
 import type { Rejection } from '../proxy/engine.ts';
 
 /** One line, escaped; undefined where there is nothing to say. */
@@ -10,3 +12,14 @@ export type PeerText = (rejection: {
 
 /** For fences that know their peers by DNS. */
 export const dnsText: PeerText = ({ unlisted }) => (unlisted === true ? NOT_LISTED_YET : undefined);
+
+const podsText: PeerText = ({ peer, unlisted }) =>
+  unlisted === true ? `${peer.address} is no known pod of admit.pods` : undefined;
+
+const bothText: PeerText = ({ peer, unlisted }) =>
+  unlisted === true ? `${peer.address} is neither in DNS nor a known pod of admit.pods` : undefined;
+
+/** For a fence outside of a gateway that looks up `names`. */
+export function peerTextOf(names: readonly string[]): PeerText {
+  return { dns: dnsText, pods: podsText, both: bothText }[listingOf(names)];
+}

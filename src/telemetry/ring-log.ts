@@ -3,6 +3,7 @@
  * bounded, and what is beyond is counted in one line. The whole lists are at /api/v1/members and /api/v1/adoption.
  */
 import { whoText } from '../adoption/readiness/readiness.ts';
+import type { Listing } from '../policy/ring-pods.ts';
 import { alarmText, type MergeAlarm, type MergeWarning, PARTING_TEXT, warningText } from '../ring/merged-rings.ts';
 import type { Log } from './log.ts';
 
@@ -112,17 +113,23 @@ export const FELL_BACK: PeerWords = {
   many: 'sent the label and now send frames without it',
 };
 
-export const LEFT_DNS: PeerWords = {
-  title: 'LEFT DNS',
-  one: 'left DNS, and the app goes on sending to it; another may have the address by now',
-  many: 'left DNS, and the app goes on sending to them',
-};
-
-/** The same where pods are known, and not DNS. */
-export const POD_GONE: PeerWords = {
-  title: 'POD GONE',
-  one: 'is no pod of the ring any more, and the app goes on sending to it; another may have the address by now',
-  many: 'are no pods of the ring any more, and the app goes on sending to them',
+/** For peers that are no longer listed as members. */
+export const LEFT: Readonly<Record<Listing, PeerWords>> = {
+  dns: {
+    title: 'LEFT DNS',
+    one: 'left DNS, and the app goes on sending to it; another may have the address by now',
+    many: 'left DNS, and the app goes on sending to them',
+  },
+  pods: {
+    title: 'POD GONE',
+    one: 'is no pod of the ring any more, and the app goes on sending to it; another may have the address by now',
+    many: 'are no pods of the ring any more, and the app goes on sending to them',
+  },
+  both: {
+    title: 'NO LONGER LISTED',
+    one: "left DNS or the ring's pods, and the app goes on sending to it; another may have the address by now",
+    many: "left DNS or the ring's pods, and the app goes on sending to them",
+  },
 };
 
 /** When a peer was last logged, and when its latest frame at that time had come. */
@@ -132,10 +139,11 @@ interface Told {
 }
 
 /** Logs peers that fell back or left DNS: each at most once a minute. */
-export function createPeerLog(fence: string, { title, one, many }: PeerWords, say: Log['warn']): PeerLog {
+export function createPeerLog(fence: string, words: () => PeerWords, say: Log['warn']): PeerLog {
   const told = new Map<string, Told>();
   return {
     look(peers, nowMs) {
+      const { title, one, many } = words();
       const due = peers.filter(({ address, lastMs }) => {
         const known = told.get(address);
         return known === undefined || (lastMs > known.lastMs && nowMs - known.atMs >= PEER_LINE_EVERY_MS);

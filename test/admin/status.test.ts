@@ -84,7 +84,7 @@ t.test('the status says whom the app sends to although they left', async (t) => 
   });
   const [{ notes: said } = { notes: [] }] = statusOf(processOf(fence)).fences;
   t.match(said.join('\n'), /^OUR FRAMES GO TO A POD THAT IS GONE: a\\x0a 10\.0\.0\.1 went 4 s ago; another/m);
-  t.match(said.join('\n'), /^The list of the pods of blue has no addresses: nobody is admitted/m);
+  t.match(said.join('\n'), /^No pods of blue are known: nobody is admitted/m);
 });
 
 t.test('the status has the notes on DNS', async (t) => {

@@ -1,6 +1,8 @@
 import t from 'tap';
 import { FenceAdmission } from '../../src/dns/admission.ts';
+import { createRings } from '../../src/dns/rings.ts';
 import { type AdmissionRules, createAdmission, type IdentityRules, parseCidr } from '../../src/policy/admission.ts';
+import { podsOf } from '../../src/policy/ring-pods.ts';
 import type { Fault } from '../../src/proxy/engine.ts';
 import { type AddressRules, NO_ADDRESS_RULES } from '../../src/ring/members.ts';
 import { createFakeClock, type FakeClock, settle } from '../process/fake-clock.ts';
@@ -312,4 +314,36 @@ t.test('who is introduced is admitted beside what DNS lists, and may share an ad
   t.strictSame(it.admission.rules().dns, ['10.0.0.1', '10.0.0.9']);
   it.admission.learn({ introduced: [], shared: [] });
   t.match(it.changes.at(-1), { dns: ['10.0.0.1'], shared: [] });
+});
+
+t.test('news of pods waits neither for a pod without an address nor for DNS, in any fence of the ring', async (t) => {
+  const clock = createFakeClock();
+  const rings = createRings(clock);
+  const setPods = (...addresses: string[]) =>
+    rings.take([{ addresses }, { addresses: [] }].map((pod) => ({ pod, rings: [{ cluster: 'a' }] })));
+  const fences = [1, 2].map(
+    () =>
+      new FenceAdmission({
+        ...{ clock, refreshMs: REFRESH_MS, asksMembers: false, ring: undefined, absolve() {}, onFault() {} },
+        config: { ...CONFIG, dns: ['hangs.test', podsOf('a')] },
+        lookup: (name, ...how) => (name === 'hangs.test' ? new Promise(() => {}) : rings.lookup(name, ...how)),
+      }),
+  );
+  const admitted = () => fences.map((fence) => fence.rules().dns.join());
+  setPods('10.0.0.1');
+  for (const fence of fences) fence.start(() => {});
+  await settle();
+  t.strictSame(admitted(), ['10.0.0.1', '10.0.0.1']);
+  setPods('10.0.0.2');
+  for (const fence of fences) fence.refresh();
+  await clock.pass(50);
+  t.strictSame(admitted(), ['10.0.0.2', '10.0.0.2']);
+
+  const lastSuccessMs = clock.now();
+  rings.setProblem('no connection');
+  await clock.pass(3_600_000);
+  t.strictSame(admitted(), ['10.0.0.2', '10.0.0.2'], 'an hour without the API server cuts nobody');
+  t.match(fences[0]?.names()[1], { lastSuccessMs, problem: 'no connection' }, 'and shows as an hour');
+  for (const fence of fences) fence.stop();
+  t.equal(clock.planned(), 0);
 });

@@ -118,7 +118,7 @@ t.test('pods are not said to be in DNS', async (t) => {
   const texts = compose({ dns })
     .evidence.step('label')
     .against.map(({ text }) => text);
-  t.ok(texts.includes('the API server has not answered for pods of a yet'));
+  t.ok(texts.includes('the API server has listed no pods of a yet'));
   t.ok(texts.includes('a pod of the ring, never seen'));
 });
 

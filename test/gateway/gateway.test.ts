@@ -1,10 +1,10 @@
 import t, { type Test } from 'tap';
 import { parseConfig } from '../../src/config/load.ts';
 import type { FenceConfig } from '../../src/config/resolve.ts';
+import { createRings } from '../../src/dns/rings.ts';
 import type { Fence } from '../../src/fence/fence.ts';
 import { createGateway } from '../../src/gateway/gateway.ts';
 import type { Guard } from '../../src/gateway/guard.ts';
-import { createRings } from '../../src/gateway/rings.ts';
 import type { Pod } from '../../src/kubernetes/pod.ts';
 import type { Log } from '../../src/telemetry/log.ts';
 import { createFakeClock } from '../process/fake-clock.ts';

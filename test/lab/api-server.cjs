@@ -39,7 +39,7 @@ const server = http.createServer((request, response) => {
     });
     return;
   }
-  const isPods = url.pathname === '/api/v1/pods';
+  const isPods = url.pathname.endsWith('/pods');
   if (url.searchParams.get('watch') === 'true') {
     response.flushHeaders();
     if (!isPods) return;

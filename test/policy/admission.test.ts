@@ -11,6 +11,7 @@ import {
   NO_IDENTITY_RULES,
   parseCidr,
 } from '../../src/policy/admission.ts';
+import { listingOf, podsOf } from '../../src/policy/ring-pods.ts';
 import { PROPERTY } from '../property.ts';
 
 function cidrsOf(texts: readonly string[]) {
@@ -260,4 +261,9 @@ t.test('as a regular expression would say', async (t) => {
 t.test('no pattern and name take long', async (t) => {
   // One that tries every way of reading the pattern would not end in years.
   t.notOk(matchesName(`${'*a'.repeat(126)}b`, 'a'.repeat(512)));
+});
+
+t.test('members are listed by DNS, by pods, or by both', async (t) => {
+  const names = [[], ['ring.test'], [podsOf('a')], ['ring.test', podsOf('a')]];
+  t.strictSame(names.map(listingOf), ['dns', 'dns', 'pods', 'both']);
 });

@@ -50,6 +50,8 @@ const DESIGN: Readonly<Record<string, readonly string[]>> = {
   table_evictions_total: ['fence', 'table'],
   app_up: ['fence'],
   admission_dns_last_success_timestamp_seconds: ['fence', 'name'],
+  admission_pods_last_success_timestamp_seconds: ['fence'],
+  admission_pods_addresses: ['fence'],
   admission_dns_addresses: ['fence', 'name'],
   left_dns_peers: ['fence'],
   ambiguous_peers: ['fence'],

@@ -6,7 +6,7 @@ import {
   createPeerLog,
   FELL_BACK,
   FINDING_LINES_MAX,
-  LEFT_DNS,
+  LEFT,
   PEER_LINE_EVERY_MS,
   PEER_LINES_MAX,
 } from '../../src/telemetry/ring-log.ts';
@@ -89,7 +89,7 @@ t.test('strangers that came with a ring of their own: what to do is said with th
 function warningRecorder(words = FELL_BACK) {
   const lines: string[] = [];
   const warn = (fields: object, message: string) => void lines.push(`${JSON.stringify(fields)} ${message}`);
-  return { lines, look: createPeerLog('traces', words, warn).look };
+  return { lines, look: createPeerLog('traces', () => words, warn).look };
 }
 
 t.test('once a minute a peer, and only while it goes on', async (t) => {
@@ -118,7 +118,7 @@ t.test('a whole cluster that goes back is a few lines', async (t) => {
 });
 
 t.test('who left DNS and is sent to', async (t) => {
-  const { lines, look } = warningRecorder(LEFT_DNS);
+  const { lines, look } = warningRecorder(LEFT.dns);
   look([{ name: 'a', address: '10.0.0.1', lastMs: 1_000 }], 2_000);
   t.match(lines, [/LEFT DNS: a 10\.0\.0\.1 left DNS, and the app goes on sending to it; another may have the address/]);
 });

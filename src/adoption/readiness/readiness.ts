@@ -2,6 +2,7 @@
  * Whether a step of adoption is safe, by the evidence: pure functions. Missing evidence makes a step `unknown`, never safe. The order here: what
  * a step is judged by and the verdict, the ring as a whole, each member, the texts.
  */
+import { isPodsName, type Listing } from '../../policy/ring-pods.ts';
 import { type Dialects, STAGE_INDEX, type Stage, wireDialect } from '../../policy/stage.ts';
 import { escapeBytes, escapeText } from '../../protocol/codec/text.ts';
 import { endpointKey } from '../../ring/gossip.ts';
@@ -95,8 +96,8 @@ export interface Situation {
   readonly membersEvictedMs: number;
   /** Gossip is encrypted, and there are no keys. */
   readonly sealedWithoutKeys: boolean;
-  /** Whether what stands for DNS are the pods of the ring, by the API server of Kubernetes. */
-  readonly knowsPods?: boolean;
+  /** What lists the members; DNS unless given. */
+  readonly listing?: Listing;
   /** Escaped names of DNS that never answered. */
   readonly dnsUnknown: readonly string[];
 }
@@ -189,7 +190,7 @@ function ringAgainst(steps: readonly Stage[], situation: Situation): Objection[]
 }
 
 function memberTableAgainst(situation: Situation): Objection[] {
-  const { inspects, tableMs, windowMs, membersEvictedMs, dnsUnknown, knowsPods } = situation;
+  const { inspects, tableMs, windowMs, membersEvictedMs, dnsUnknown } = situation;
   const rows: Objection[] = [];
   if (!inspects) {
     rows.push(unknown('members_unknown', 'inspection is off (limits.inspectBytesPerSecond: 0): members are unknown'));
@@ -200,8 +201,10 @@ function memberTableAgainst(situation: Situation): Objection[] {
   if (lately(membersEvictedMs, situation)) {
     rows.push(unknown('memory_evicted', 'the table of members was full lately and forgot some before their time'));
   }
-  const who = knowsPods ? 'the API server' : 'DNS';
-  for (const name of dnsUnknown) rows.push(unknown('dns_unknown', `${who} has not answered for ${name} yet`));
+  for (const name of dnsUnknown) {
+    const text = isPodsName(name) ? `the API server has listed no ${name} yet` : `DNS has not answered for ${name} yet`;
+    rows.push(unknown('dns_unknown', text));
+  }
   return rows;
 }
 
@@ -293,9 +296,17 @@ function isMember({ state, inDns }: Evidence): boolean {
   return state !== undefined || inDns;
 }
 
+function listingWords({ listing = 'dns' }: Situation): { readonly listed: string; readonly left: string } {
+  return {
+    dns: { listed: 'in DNS', left: 'left DNS' },
+    pods: { listed: 'a pod of the ring', left: 'is not listed as a pod of the ring' },
+    both: { listed: 'in DNS or a pod of the ring', left: 'is neither in DNS nor a pod of the ring' },
+  }[listing];
+}
+
 function namedByRules(row: Evidence, situation: Situation): Objection | undefined {
   if (row.leaving && isLiving(row) && !lately(row.ownMs, situation)) {
-    const left = situation.knowsPods ? 'its pod is gone' : 'left DNS';
+    const { left } = listingWords(situation);
     return against(row, 'not_admitted', false, `${left}, and is admitted for the grace alone (admit.grace)`);
   }
   if (row.admitted || !isMember(row)) return undefined;
@@ -358,8 +369,8 @@ function farBehind(row: Evidence, { nowMs }: Situation): Objection | undefined {
 }
 
 /** For a member that should be there and is not, as far as gossip knows. */
-function notThere(row: Evidence, { knowsPods }: Situation): Objection {
-  const listed = knowsPods ? 'a pod of the ring' : 'in DNS';
+function notThere(row: Evidence, situation: Situation): Objection {
+  const { listed } = listingWords(situation);
   if (row.state === undefined) return against(row, 'never_seen', false, `${listed}, never seen`);
   if (row.state === 'left') return against(row, 'never_seen', false, `${listed}, though it left the ring`);
   return against(row, 'not_asked_yet', false, 'dead by gossip, and cannot be asked: it may come back as it was');

@@ -1,20 +1,23 @@
 import t from 'tap';
-import { createRings } from '../../src/gateway/rings.ts';
-import { podsOf, ringOfPods } from '../../src/kubernetes/ring-pods.ts';
+import { createRings } from '../../src/dns/rings.ts';
+import { podsOf, ringOfPods } from '../../src/policy/ring-pods.ts';
 import { createFakeClock, settle } from '../process/fake-clock.ts';
 
 const member = (cluster: string, ...addresses: string[]) => ({ pod: { addresses }, rings: [{ cluster }] });
 const { signal } = new AbortController();
 
 t.test('answers like DNS, and knows who is gone', async (t) => {
-  const rings = createRings(createFakeClock());
+  const clock = createFakeClock();
+  const rings = createRings(clock);
   t.equal(ringOfPods(podsOf('one')), 'one');
   t.equal(ringOfPods('one.svc.cluster.local'), undefined);
-  await t.rejects(
+  const first = t.rejects(
     rings.lookup(podsOf('one'), signal),
     /has not told yet/,
     'nothing is known: no answer, which cuts nobody',
   );
+  await clock.pass(1_500);
+  await first;
   rings.setProblem('no connection');
   await t.rejects(rings.lookup(podsOf('one'), signal), /no connection/);
   rings.setProblem(undefined);
@@ -27,7 +30,6 @@ t.test('answers like DNS, and knows who is gone', async (t) => {
     addresses: ['10.0.0.1', '10.0.0.2', 'fd00::2'],
     hosts: [['10.0.0.2', 'fd00::2']],
     isExact: true,
-    problem: undefined,
   });
   t.strictSame(
     rings.take([member('one', '10.0.0.1'), member('two', '10.0.0.3', '10.0.0.2')]),
@@ -47,10 +49,13 @@ t.test('answers like DNS, and knows who is gone', async (t) => {
   );
   t.strictSame((await rings.lookup(podsOf('one'), signal)).addresses, []);
   rings.setProblem('no connection');
+  const asOfMs = clock.now();
+  await clock.pass(3_600_000);
+  rings.setProblem('no answer');
   t.match(
     await rings.lookup(podsOf('two'), signal),
-    { addresses: [], problem: 'no connection' },
-    'what was known stays',
+    { addresses: [], problem: 'no answer', asOfMs },
+    'what was known stays, and does not pass for fresh',
   );
 });
 
@@ -58,7 +63,7 @@ t.test('a member whose address the API server does not know yet', async (t) => {
   const clock = createFakeClock();
   const rings = createRings(clock);
   rings.take([member('one', '10.0.0.1'), member('one')]);
-  t.strictSame((await rings.lookup(podsOf('one'), signal)).addresses, ['10.0.0.1'], 'news is told at once');
+  t.strictSame((await rings.lookup(podsOf('one'), signal, true)).addresses, ['10.0.0.1'], 'news is told at once');
   let answer: readonly string[] | undefined;
   const ask = () => {
     answer = undefined;
@@ -69,6 +74,9 @@ t.test('a member whose address the API server does not know yet', async (t) => {
   const asked = ask();
   await settle();
   t.equal(answer, undefined, 'it may come any moment');
+  rings.take([member('one', '10.0.0.9'), member('one')]);
+  await settle();
+  t.equal(answer, undefined, 'news of another pod does not end the wait');
   rings.take([member('one', '10.0.0.1'), member('one', '10.0.0.2')]);
   await asked;
   t.strictSame(answer, ['10.0.0.1', '10.0.0.2']);
