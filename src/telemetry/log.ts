@@ -157,6 +157,22 @@ export const SAMPLED_KEYS_MAX = 4_096;
 /** How many first rejections, and how many summaries, are logged in an interval. Those beyond are counted together. */
 export const SAMPLED_LINES_MAX = 100;
 
+/** Lines of each kind that a fence has in an interval even when the others have used up SAMPLED_LINES_MAX. */
+const FENCE_LINES_MIN = 3;
+
+/** Returns a function that takes one of an interval's lines for a fence, and tells whether there was one. `isFull`: only the fence's own are left. */
+function createLineBudget(): (fence: string, isFull?: boolean) => boolean {
+  const used = new Map<string, number>();
+  let total = 0;
+  return (fence, isFull = false) => {
+    const own = used.get(fence) ?? 0;
+    if ((isFull || total >= SAMPLED_LINES_MAX) && own >= FENCE_LINES_MIN) return false;
+    used.set(fence, own + 1);
+    total++;
+    return true;
+  };
+}
+
 /** One line for the log. */
 interface SampleLine {
   readonly fence: string;
@@ -190,7 +206,7 @@ interface Sampler {
 export function createSampler(): Sampler {
   const entries = new Map<string, Entry>();
   let rest = new Map<string, SampleLine>();
-  let firstLines = 0;
+  let takeFirstLine = createLineBudget();
   const addToRest = (fence: string, { reason, wouldRejectAt }: Rejection, count: number) => {
     const key = `${fence} ${reason} ${wouldRejectAt ?? ''}`;
     const total = (rest.get(key)?.count ?? 0) + count;
@@ -206,23 +222,24 @@ export function createSampler(): Sampler {
         entry.pending++;
         return undefined;
       }
-      if (entries.size >= SAMPLED_KEYS_MAX || firstLines >= SAMPLED_LINES_MAX) {
+      const isFull = entries.size >= SAMPLED_KEYS_MAX;
+      if (!takeFirstLine(fence, isFull)) {
         addToRest(fence, rejection, 1);
         return undefined;
       }
-      firstLines++;
-      entries.set(key, { fence, last: rejection, pending: 0 });
+      if (!isFull) entries.set(key, { fence, last: rejection, pending: 0 });
       return { fence, rejection, reason, wouldRejectAt, count: 1, first: true };
     },
     flush() {
-      firstLines = 0;
+      takeFirstLine = createLineBudget();
+      const takeSummary = createLineBudget();
       const active = [...entries].filter(([key, { pending }]) => pending > 0 || !entries.delete(key));
       active.sort(([, a], [, b]) => b.pending - a.pending);
       const lines: SampleLine[] = [];
       for (const [, entry] of active) {
         const { fence, last, pending } = entry;
         entry.pending = 0;
-        if (lines.length < SAMPLED_LINES_MAX) {
+        if (takeSummary(fence)) {
           const { reason, wouldRejectAt } = last;
           lines.push({ fence, rejection: last, reason, wouldRejectAt, count: pending, first: false });
         } else addToRest(fence, last, pending);

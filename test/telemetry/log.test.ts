@@ -46,6 +46,15 @@ t.test('many peers cannot flood log or memory, and none is left out of the count
   t.match(sampler.note('a', rejection({ address: 'new' })), { first: true }, 'the next interval has lines again');
 });
 
+t.test("a flood at one fence does not hide another fence's peers", async (t) => {
+  const sampler = createSampler();
+  for (let i = 0; i < SAMPLED_LINES_MAX * 10; i++)
+    sampler.note('a', rejection({ address: `p${i % SAMPLED_LINES_MAX}` }));
+  t.match(sampler.note('b', rejection()), { fence: 'b', first: true });
+  sampler.note('b', rejection());
+  t.has(sampler.flush().at(-1), { fence: 'b', count: 1, rejection: rejection() });
+});
+
 /** A log into a list of lines. */
 function capture(change: Partial<LogOptions> = {}) {
   const lines: string[] = [];
