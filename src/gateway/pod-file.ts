@@ -10,6 +10,8 @@ import type { Clock } from '../process/clock.ts';
 const VERSION = 1;
 /** How long changes are collected before they are written, ms: a rollout changes hundreds of pods within minutes. */
 const WRITE_AFTER_MS = 10_000;
+/** How often it is written although nothing changed, ms: in a quiet cluster it would get too old. */
+const RENEW_MS = 60 * 60 * 1_000;
 /** What is older is not used, ms: too many addresses have changed hands since. */
 const AGE_MAX_MS = 24 * 60 * 60 * 1_000;
 /** 20,000 pods have some 12 MB. */
@@ -61,12 +63,18 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
     cancel = undefined;
     writing = (writing ?? Promise.resolve()).then(write);
   };
+  const renew = () => {
+    cancelRenewal = clock.after(RENEW_MS, renew);
+    if (cancel === undefined) begin();
+  };
+  let cancelRenewal = clock.after(RENEW_MS, renew);
   return {
     atStart: await load(options),
     changed() {
       cancel ??= clock.after(WRITE_AFTER_MS, begin);
     },
     async stop() {
+      cancelRenewal();
       cancel?.();
       if (cancel !== undefined) begin();
       await writing;

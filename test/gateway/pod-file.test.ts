@@ -57,3 +57,13 @@ t.test('a file that is not ours says so and stops nothing', async (t) => {
   await memory.stop();
   t.match(problems, [/is not used/, undefined], 'and it is replaced');
 });
+
+t.test('the file of a cluster in which nothing changes does not get too old', async (t) => {
+  const { clock, world, open } = setUp(t);
+  world.known = cluster;
+  const memory = await open();
+  world.nowMs += DAY_MS;
+  await clock.pass(3_600_000);
+  await memory.stop();
+  t.strictSame((await open()).atStart, cluster);
+});
