@@ -1,5 +1,5 @@
 admin:
-  address: 0.0.0.0:9746
+  address: '[::]:9746'
   writeToken: ${RINGFENCE_TOKEN:-}
 gateway: {}
 log:

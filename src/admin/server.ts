@@ -97,7 +97,9 @@ function listen(server: Server, { address, socket }: AdminOptions): Promise<void
       );
     };
     server.once('error', fail);
-    server.listen(socket === undefined ? { host: address.address, port: address.port } : { fd: socket }, () => {
+    // Without a host node listens on [::] too, and falls back to 0.0.0.0 where the kernel has no IPv6.
+    const host = address.address === '::' ? undefined : address.address;
+    server.listen(socket === undefined ? { host, port: address.port } : { fd: socket }, () => {
       server.off('error', fail);
       // Errors of single connections do not arrive here; one of the listener (out of descriptors) ends nothing.
       server.on('error', () => {});

@@ -16,7 +16,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 
 {{/* The program's configuration. What it finds in braces behind a dollar sign it takes from its environment. */}}
 {{- define "ringfence.config" -}}
-{{- $admin := dict "address" "0.0.0.0:9746" "writeToken" "${RINGFENCE_TOKEN:-}" }}
+{{- $admin := dict "address" "[::]:9746" "writeToken" "${RINGFENCE_TOKEN:-}" }}
 {{- dict "gateway" .Values.gateway "log" .Values.log "admin" $admin "stateFile" "/var/lib/ringfence/state.json" | toYaml }}
 {{- end }}
 
