@@ -3,7 +3,7 @@ import { networkInterfaces } from 'node:os';
 import { type AdminServer, AdminStartError, startAdmin } from '../admin/server.ts';
 import { createSharedAnswers } from '../adoption/shared-answers.ts';
 import type { StateFile } from '../adoption/state-file.ts';
-import type { Config } from '../config/resolve.ts';
+import type { Config, FenceConfig } from '../config/resolve.ts';
 import { createLookup } from '../dns/lookup.ts';
 import { createRings } from '../dns/rings.ts';
 import { createEngines } from '../fence/engines.ts';
@@ -12,7 +12,7 @@ import { createReadyChecks } from '../fence/ready-checks.ts';
 import { createCensus } from '../gateway/census.ts';
 import { createCluster, sayProblem } from '../gateway/cluster.ts';
 import { createGateway } from '../gateway/gateway.ts';
-import { type GuardEnv, guardPod } from '../gateway/guard.ts';
+import { type GuardEnv, guardPod, removeGatewayRules } from '../gateway/guard.ts';
 import { createNamespaces } from '../gateway/namespaces.ts';
 import { createNodeAddresses, readResults } from '../gateway/node-addresses.ts';
 import { createGatewayView, keepCounts } from '../gateway/view.ts';
@@ -56,12 +56,12 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       'ringfence: which node is this? --node NAME, or NODE_NAME in the environment, says it',
     ]);
   }
-  const log = createLog({ ...config.log, ownLabel: (name) => labelOf(name), peerText: () => census.peerText });
+  const log = createLog({ ...config.log, ownLabel: (name) => configOf(name)?.label, peerText: () => census.peerText });
   const census = createCensus(log);
   process.once('exit', () => log.close());
   const crashed = watchCrashes(log);
   const signals = takeSignals();
-  let labelOf = (_fence: string): Uint8Array | undefined => undefined;
+  let configOf = (_fence: string): FenceConfig | undefined => undefined;
   try {
     log.info({ version: VERSION, node: process.versions.node, pid: process.pid }, `ringfence guards the node ${node}`);
     for (const { level, text } of config.notes) log[level]({}, text);
@@ -70,7 +70,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
     const rings = createRings(clock);
     const lookup = createLookup();
     const env: Omit<GuardEnv, 'lookup'> = {
-      sink: logSink(log),
+      sink: logSink(log, (name) => configOf(name)?.cluster ?? name),
       scheduler: new InspectionScheduler(),
       clock,
       engines: createEngines(),
@@ -106,12 +106,16 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
     const gateway = createGateway({
       ...{ settings, node, namespaces, addresses, rings, census, clock, log, lookup },
       cluster: cluster.known,
+      former: {
+        pods: cluster.former.filter((pod) => pod.node === node),
+        removeRules: (path) => removeGatewayRules(calls, path),
+      },
       guard: async (path, fences, podLookup, foundRunning) => {
         const stateFile = foundRunning ? env.stateFile : withoutStages(env.stateFile);
         return keepCounts(await guardPod(path, fences, { ...env, stateFile, lookup: podLookup, foundRunning }), totals);
       },
     });
-    labelOf = (name) => gateway.fences.find((fence) => fence.config.name === name)?.config.label;
+    configOf = (name) => gateway.fences.find((fence) => fence.config.name === name)?.config;
     const readiness = createReadyChecks(gateway.fences, log, READY_INTERVAL_MS);
     const view = createGatewayView({ node, gateway, census, watches: cluster.watches, totals });
     const state = processState(gateway.fences, readiness.of, { stateFile: env.stateFile?.problem }, view);

@@ -6,12 +6,11 @@ import { VERSION } from '../process/version.ts';
 import { formatEndpoint } from '../protocol/address.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import type { Cut } from '../proxy/engine.ts';
-import type { Ring } from '../ring/ring.ts';
 import type { ProcessState } from '../telemetry/fence-state.ts';
 import type { GatewayState } from '../telemetry/gateway-state.ts';
 import type { Log } from '../telemetry/log.ts';
 import { createMetrics } from '../telemetry/metrics.ts';
-import { createMergeLog, type MergeLog } from '../telemetry/ring-log.ts';
+import { createMergeLog } from '../telemetry/ring-log.ts';
 import { createRingMetrics } from '../telemetry/ring-metrics.ts';
 import type { Fence, FenceSink } from './fence.ts';
 import { createReadyChecks, type ReadyChecks } from './ready-checks.ts';
@@ -108,16 +107,10 @@ export function processState(
   };
 }
 
-/** Sends what fences report to the log. */
-export function logSink(log: Log): FenceSink {
-  // The rings of a gateway go with their pods.
-  const merges = new WeakMap<Ring, MergeLog>();
+/** Sends what fences report to the log. `ringOf`: as in createMergeLog. */
+export function logSink(log: Log, ringOf?: (fence: string) => string): FenceSink {
   return {
-    findings(fence, ring, nowMs) {
-      const known = merges.get(ring) ?? createMergeLog(fence, log);
-      merges.set(ring, known);
-      known.look(ring, nowMs);
-    },
+    findings: createMergeLog(log, ringOf).look,
     say: (fence, level, message, fields = {}) => log[level]({ fence, ...fields }, message),
     rejection: (fence, rejection) => log.rejection(fence, rejection),
     fault(fence, fault) {

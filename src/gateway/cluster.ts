@@ -26,6 +26,8 @@ interface ClusterOptions {
 export interface Cluster {
   /** Undefined until all is known. */
   known(): KnownCluster | undefined;
+  /** The pods that the last gateway knew. */
+  readonly former: KnownCluster['pods'];
   readonly watches: readonly [PodWatch, NamespaceWatch];
   start(): void;
   stop(): Promise<void>;
@@ -77,6 +79,7 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
   };
   return {
     known: () => told() ?? remembered,
+    former: memory?.atStart?.pods ?? [],
     watches: [pods, namespaces],
     start() {
       pods.start();

@@ -11,6 +11,7 @@ import { oneLine } from '../process/exit.ts';
 import type { Log } from '../telemetry/log.ts';
 import type { Census } from './census.ts';
 import type { Guard } from './guard.ts';
+import { type FormerPods, removeLeftovers } from './leftovers.ts';
 import type { Namespaces } from './namespaces.ts';
 import type { NodeAddresses } from './node-addresses.ts';
 import { type PodPlan, planPod } from './plan.ts';
@@ -29,6 +30,7 @@ export interface GatewayOptions {
   readonly node: string;
   /** Every pod of the cluster that the selector fits; undefined until all are known. */
   cluster(): KnownCluster | undefined;
+  readonly former?: FormerPods;
   readonly namespaces: Pick<Namespaces, 'find' | 'has'>;
   readonly addresses: Pick<NodeAddresses, 'of' | 'find'>;
   readonly rings: Rings;
@@ -80,9 +82,11 @@ interface Wanted extends Pick<Known, 'pod' | 'plan'> {
 
 /** A pod of this node, and what is done about it. */
 interface Local {
-  /** Undefined: the pod is gone. */
+  /** Undefined: the pod is gone, or the selector no longer fits it. */
   wanted: Wanted | undefined;
   guard: (Guard & { readonly file: string; readonly key: string }) | undefined;
+  /** Whether its deletion had begun when the API server last told of it. */
+  isLeaving: boolean;
   isBusy: boolean;
   problem: string | undefined;
   failures: number;
@@ -94,6 +98,7 @@ export function createGateway(options: GatewayOptions): Gateway {
   const fences: Fence[] = [];
   const locals = new Map<string, Local>();
   let known: ReadonlyMap<string, Known> = new Map();
+  let leftovers: ReturnType<typeof removeLeftovers> | undefined;
   let opening = 0;
   let isStopped = false;
   let isRetired = false;
@@ -141,7 +146,9 @@ export function createGateway(options: GatewayOptions): Gateway {
     const { wanted, guard } = local;
     const file = wanted?.file;
     if (guard !== undefined && (wanted === undefined || file !== guard.file)) {
-      await close(local, true);
+      // A pod that only lost its label goes on running, and the rules would keep its gossip closed.
+      const goesOn = wanted === undefined && !local.isLeaving && namespaces.has(guard.file);
+      await close(local, !goesOn);
       return true;
     }
     if (wanted === undefined || file === undefined) return false;
@@ -155,7 +162,7 @@ export function createGateway(options: GatewayOptions): Gateway {
       return true;
     }
     if (guard !== undefined || planned.length === 0) return false;
-    if (clock.now() < local.notBeforeMs || opening >= OPENED_AT_ONCE) return false;
+    if (clock.now() < local.notBeforeMs || opening >= OPENED_AT_ONCE || leftovers?.has(file)) return false;
     await open(local, wanted, file, key);
     return true;
   };
@@ -205,7 +212,10 @@ export function createGateway(options: GatewayOptions): Gateway {
       // What failed in another namespace says nothing about this one.
       if (file !== local.wanted?.file) local.notBeforeMs = 0;
       local.wanted = { pod: one.pod, plan: one.plan, file };
+      local.isLeaving = one.pod.leaving;
     }
+    if (options.former !== undefined)
+      leftovers ??= removeLeftovers(options.former, [...locals.values()].map(fileToGuard), options);
     workAll();
   };
 
@@ -254,10 +264,15 @@ export function createGateway(options: GatewayOptions): Gateway {
 /** The annotations of a namespace that has none. */
 const NONE = {};
 
+function fileToGuard({ wanted }: Local): string | undefined {
+  return wanted?.plan.fences.length === 0 ? undefined : wanted?.file;
+}
+
 function newLocal(): Local {
   return {
     wanted: undefined,
     guard: undefined,
+    isLeaving: false,
     isBusy: false,
     problem: undefined,
     failures: 0,

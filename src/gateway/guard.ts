@@ -79,8 +79,8 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
     leave,
     async remove() {
       await changing.catch(() => {});
-      await removeRules([OWNER], place);
-      await leave();
+      // Nobody keeps this guard afterwards, so it must let go of the namespace in any case.
+      await removeRules([OWNER], place).finally(leave);
     },
   };
 }

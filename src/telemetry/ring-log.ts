@@ -17,8 +17,20 @@ interface Findings {
 }
 
 export interface MergeLog {
-  /** Logs what changed since the last look. */
-  look(findings: Findings, nowMs: number): void;
+  /** Logs what changed since the fence's last look. */
+  look(fence: string, findings: Findings, nowMs: number): void;
+}
+
+/** A fence that has not looked for so long has gone with its pod, ms. */
+export const FENCE_GONE_MS = 60_000;
+
+/** What a fence found at its last look, by alarmKey and warningKey. */
+interface Look {
+  readonly ring: string;
+  readonly atMs: number;
+  readonly alarms: ReadonlyMap<string, MergeAlarm>;
+  readonly warnings: ReadonlyMap<string, MergeWarning>;
+  readonly isMerged: boolean;
 }
 
 /** What tells one alarm from another, whichever fence found it. */
@@ -30,55 +42,89 @@ export function warningKey({ kind, name, address, key }: MergeWarning): string {
   return JSON.stringify([kind, name, address, key]);
 }
 
-/** The log of one fence's findings. */
-export function createMergeLog(fence: string, log: Pick<Log, 'info' | 'warn' | 'error'>): MergeLog {
-  const alarms = createChanges<MergeAlarm>(
-    alarmKey,
-    (alarm) => log.error({ fence, finding: 'merge_alarm' }, alarmText(alarm)),
-    (more) => log.error({ fence, finding: 'merge_alarm', more }, `RINGS MERGE: ${more} more members of other clusters`),
-    (gone) => log.info({ fence, gone }, `${gone} merge alarms ended`),
-  );
-  const warnings = createChanges<MergeWarning>(
-    warningKey,
-    (warning) => log.warn({ fence, finding: 'merge_warning', kind: warning.kind }, warningText(warning)),
-    (more) =>
-      log.warn({ fence, finding: 'merge_warning', more }, `${more} more members or instances outside the rules`),
-    (gone) => log.info({ fence, gone }, `${gone} merge warnings ended`),
-  );
-  let wasMerged = false;
+type Levels = Pick<Log, 'info' | 'warn' | 'error'>;
+
+/** The log of a process's findings. Among fences with the same `ringOf`, a finding is logged when the first has it and when the last has lost it. */
+export function createMergeLog(log: Levels, ringOf = (fence: string) => fence): MergeLog {
+  const looks = new Map<string, Look>();
   return {
-    look(findings, nowMs) {
-      const [certain, doubtful] = [findings.alarms(nowMs), findings.warnings(nowMs)];
-      alarms(certain);
-      warnings(doubtful);
-      const isFromOtherRing = ({ broughtBy, fromOtherRing }: MergeWarning) =>
-        broughtBy !== undefined || fromOtherRing === true;
-      const isMerged = certain.length > 0 || doubtful.some(isFromOtherRing);
+    look(fence, findings, nowMs) {
+      const now = takeLook(ringOf(fence), findings, nowMs);
+      const before = looks.get(fence);
+      looks.delete(fence);
+      for (const [name, { atMs }] of looks) if (nowMs - atMs > FENCE_GONE_MS) looks.delete(name);
+      const others = [...looks.values()].filter(({ ring }) => ring === now.ring);
+      looks.set(fence, now);
+      logAlarms(
+        log,
+        fence,
+        compare(
+          now.alarms,
+          before?.alarms,
+          others.map(({ alarms }) => alarms),
+        ),
+      );
+      logWarnings(
+        log,
+        fence,
+        compare(
+          now.warnings,
+          before?.warnings,
+          others.map(({ warnings }) => warnings),
+        ),
+      );
       // This line has no field `finding`, because people count merged members by that field.
-      if (isMerged && !wasMerged) log.error({ fence }, PARTING_TEXT);
-      wasMerged = isMerged;
+      if (now.isMerged && ![before, ...others].some((one) => one?.isMerged)) log.error({ fence }, PARTING_TEXT);
     },
   };
 }
 
-/** Returns a function that compares each list of findings with the one before. The ring bounds the lists, and so what is kept here. */
-function createChanges<Finding>(
-  keyOf: (finding: Finding) => string,
-  sayNew: (finding: Finding) => void,
-  sayMore: (count: number) => void,
-  sayGone: (count: number) => void,
-): (current: readonly Finding[]) => void {
-  let known = new Set<string>();
-  return (current) => {
-    const keys = current.map(keyOf);
-    const fresh = current.filter((_, i) => !known.has(keys[i] ?? ''));
-    for (const finding of fresh.slice(0, FINDING_LINES_MAX)) sayNew(finding);
-    if (fresh.length > FINDING_LINES_MAX) sayMore(fresh.length - FINDING_LINES_MAX);
-    const now = new Set(keys);
-    const gone = [...known].filter((key) => !now.has(key)).length;
-    if (gone > 0) sayGone(gone);
-    known = now;
+/** The ring bounds its findings, and so what is kept here. */
+function takeLook(ring: string, findings: Findings, atMs: number): Look {
+  const [alarms, warnings] = [findings.alarms(atMs), findings.warnings(atMs)];
+  const isFromOtherRing = ({ broughtBy, fromOtherRing }: MergeWarning) =>
+    broughtBy !== undefined || fromOtherRing === true;
+  return {
+    ring,
+    atMs,
+    alarms: new Map(alarms.map((one) => [alarmKey(one), one])),
+    warnings: new Map(warnings.map((one) => [warningKey(one), one])),
+    isMerged: alarms.length > 0 || warnings.some(isFromOtherRing),
   };
+}
+
+interface Changes<Finding> {
+  /** New findings that get a line each. */
+  readonly shown: readonly Finding[];
+  readonly more: number;
+  readonly gone: number;
+}
+
+/** What a fence has gained and lost, apart from what `others` have. */
+function compare<Finding>(
+  now: ReadonlyMap<string, Finding>,
+  before: typeof now | undefined,
+  others: readonly (typeof now)[],
+): Changes<Finding> {
+  const isElsewhere = (key: string) => others.some((other) => other.has(key));
+  const fresh = [...now].filter(([key]) => !before?.has(key) && !isElsewhere(key)).map(([, finding]) => finding);
+  const gone = [...(before?.keys() ?? [])].filter((key) => !now.has(key) && !isElsewhere(key)).length;
+  const shown = fresh.slice(0, FINDING_LINES_MAX);
+  return { shown, more: fresh.length - shown.length, gone };
+}
+
+function logAlarms(log: Levels, fence: string, { shown, more, gone }: Changes<MergeAlarm>): void {
+  const fields = { fence, finding: 'merge_alarm' };
+  for (const alarm of shown) log.error(fields, alarmText(alarm));
+  if (more > 0) log.error({ ...fields, more }, `RINGS MERGE: ${more} more members of other clusters`);
+  if (gone > 0) log.info({ fence, gone }, `${gone} merge alarms ended`);
+}
+
+function logWarnings(log: Levels, fence: string, { shown, more, gone }: Changes<MergeWarning>): void {
+  const fields = { fence, finding: 'merge_warning' };
+  for (const warning of shown) log.warn({ ...fields, kind: warning.kind }, warningText(warning));
+  if (more > 0) log.warn({ ...fields, more }, `${more} more members or instances outside the rules`);
+  if (gone > 0) log.info({ fence, gone }, `${gone} merge warnings ended`);
 }
 
 /** Peers that are logged at a time. If a whole cluster is rolled back, its first members show it. */

@@ -1,4 +1,5 @@
 /** Two rings of serf without any label merge behind a gateway that rejects nothing yet: it says so, and whose members they are. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import type { Status } from '../../src/admin/status.ts';
 import { copyDist } from '../lab/dist.ts';
@@ -37,4 +38,16 @@ t.test('a merge of two rings that know no labels', { skip }, async (t) => {
   const [ofBlue, ofRed] = await rings();
   t.match(ofBlue?.mergeAlarms.shown.join('\n'), /r1 at .* belongs to cluster "red\.default"/);
   t.match(ofRed?.mergeAlarms.shown.join('\n'), /b1 at .* belongs to cluster "blue\.default"/);
+  const logged = () =>
+    gateway
+      .process()
+      .lines()
+      .filter((line) => line.includes('"finding":"merge_alarm"'));
+  await until('each fence has both alarms', async () => {
+    const { fences } = (await gateway.get('/api/v1/status')) as Status;
+    return fences.every(({ ring }) => ring?.mergeAlarms.total === 2) && logged().length >= 4;
+  });
+  // Fences that started together tell the log at about the same time.
+  await sleep(2_000);
+  t.equal(logged().length, 4, 'one line for each foreigner, however many fences see it');
 });

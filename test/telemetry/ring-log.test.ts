@@ -5,6 +5,7 @@ import {
   createMergeLog,
   createPeerLog,
   FELL_BACK,
+  FENCE_GONE_MS,
   FINDING_LINES_MAX,
   LEFT,
   PEER_LINE_EVERY_MS,
@@ -22,27 +23,27 @@ function recorder() {
 
 t.test('one line for a finding, whatever happens again', async (t) => {
   const { lines, log } = recorder();
-  const merges = createMergeLog('traces', log);
+  const merges = createMergeLog(log);
   const ring = mergedRing();
-  for (let second = 3; second < 9; second++) merges.look(ring, START_MS + second * 1_000);
+  for (let second = 3; second < 9; second++) merges.look('traces', ring, START_MS + second * 1_000);
   t.equal(lines.length, 2);
   t.match(lines[1], /^error \{"fence":"traces"\} To part the rings: /, 'no finding of its own');
   t.match(
     lines[0],
     /^error \{"fence":"traces","finding":"merge_alarm"\} RINGS MERGE: b\\x07\\x221 at 10\.0\.0\.9:7946 .* brought by/,
   );
-  for (let second = 20; second < 30; second++) merges.look(ring, START_MS + second * 1_000);
+  for (let second = 20; second < 30; second++) merges.look('traces', ring, START_MS + second * 1_000);
   t.equal(lines.length, 3, 'the warning, once it is due');
   t.match(lines[2], /^warn .*outside of admit\.cidrs/);
-  merges.look({ alarms: () => [], warnings: () => [] }, START_MS + 40_000);
+  merges.look('traces', { alarms: () => [], warnings: () => [] }, START_MS + 40_000);
   t.match(lines.slice(3), [/^info .* 1 merge alarms ended/, /^info .* 1 merge warnings ended/]);
-  merges.look(ring, START_MS + 41_000);
+  merges.look('traces', ring, START_MS + 41_000);
   t.equal(lines.length, 8, 'what comes back is said again');
 });
 
 t.test('a whole cluster that merges is a few lines', async (t) => {
   const { lines, log } = recorder();
-  const merges = createMergeLog('traces', log);
+  const merges = createMergeLog(log);
   const [alarm] = mergedRing().alarms(START_MS + 3_000);
   if (alarm === undefined) throw new Error('no alarm');
   const alarms: MergeAlarm[] = Array.from({ length: 300 }, (_, i) => ({ ...alarm, name: `b-${i}` }));
@@ -56,7 +57,7 @@ t.test('a whole cluster that merges is a few lines', async (t) => {
     leaving: false,
     sinceMs: 0,
   }));
-  for (let i = 0; i < 3; i++) merges.look({ alarms: () => alarms, warnings: () => warnings }, 0);
+  for (let i = 0; i < 3; i++) merges.look('traces', { alarms: () => alarms, warnings: () => warnings }, 0);
   t.equal(lines.length, 2 * (FINDING_LINES_MAX + 1) + 1);
   t.match(lines[FINDING_LINES_MAX], /295 more members of other clusters/);
   t.match(lines.at(-2), /295 more members or instances outside the rules/);
@@ -64,7 +65,7 @@ t.test('a whole cluster that merges is a few lines', async (t) => {
 
 t.test('strangers that came with a ring of their own: what to do is said with them', async (t) => {
   const { lines, log } = recorder();
-  const merges = createMergeLog('traces', log);
+  const merges = createMergeLog(log);
   const about = {
     addressRules: 'admit.dns',
     kind: 'member',
@@ -73,14 +74,14 @@ t.test('strangers that came with a ring of their own: what to do is said with th
     leaving: false,
   } as const;
   const alone: MergeWarning = { ...about, name: 'b-1', address: '10.0.0.9', sinceMs: 0 };
-  merges.look({ alarms: () => [], warnings: () => [alone] }, 0);
+  merges.look('traces', { alarms: () => [], warnings: () => [alone] }, 0);
   t.equal(lines.length, 1);
   const brought = { ...alone, name: 'b-2', broughtBy: { address: '10.0.0.8', port: 7946 } };
-  merges.look({ alarms: () => [], warnings: () => [alone, brought] }, 0);
+  merges.look('traces', { alarms: () => [], warnings: () => [alone, brought] }, 0);
   t.match(lines.slice(1), [/b-2 .*10\.0\.0\.8:7946 brought it/, /^error .*To part the rings/]);
-  merges.look({ alarms: () => [], warnings: () => [] }, 0);
+  merges.look('traces', { alarms: () => [], warnings: () => [] }, 0);
   const instance = { ...alone, kind: 'instance', key: 'collectors/ring', fromOtherRing: true } as const;
-  merges.look({ alarms: () => [], warnings: () => [instance] }, 0);
+  merges.look('traces', { alarms: () => [], warnings: () => [instance] }, 0);
   t.match(lines.slice(-2), [/b-1 .*it was in another ring before/, /^error .*To part the rings/], 'of an instance too');
 });
 
@@ -121,4 +122,20 @@ t.test('who left DNS and is sent to', async (t) => {
   const { lines, look } = warningRecorder(LEFT.dns);
   look([{ name: 'a', address: '10.0.0.1', lastMs: 1_000 }], 2_000);
   t.match(lines, [/LEFT DNS: a 10\.0\.0\.1 left DNS, and the app goes on sending to it; another may have the address/]);
+});
+
+t.test('the fences of one ring log a finding once', async (t) => {
+  const { lines, log } = recorder();
+  const { look } = createMergeLog(log, (fence) => fence.charAt(0));
+  const alarms = mergedRing().alarms(START_MS + 3_000);
+  const after = (fence: string, found: readonly MergeAlarm[], nowMs = 0) => {
+    look(fence, { alarms: () => found, warnings: () => [] }, nowMs);
+    return lines.splice(0).length;
+  };
+  t.strictSame(
+    ['a1', 'a2', 'b1', 'b2'].map((fence) => after(fence, alarms)),
+    [2, 0, 2, 0],
+  );
+  t.strictSame([after('a1', []), after('a2', [])], [0, 1], 'it ends with the last fence that had it');
+  t.equal(after('b1', [], FENCE_GONE_MS + 1), 1, 'a fence that is gone does not keep it');
 });

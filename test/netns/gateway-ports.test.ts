@@ -1,0 +1,61 @@
+/** Pods with two gossip ports behind a gateway, and what is left of their fences when the selector no longer fits them. */
+import { readdirSync, statSync } from 'node:fs';
+import t from 'tap';
+import { copyDist } from '../lab/dist.ts';
+import { fetchIn } from '../lab/fence.ts';
+import { API_URL, startGateway } from '../lab/gateway.ts';
+import { createLab, type Host } from '../lab/lab.ts';
+import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { digest, startMember, until } from './transparent-kit.ts';
+
+const skip = requireTools([...LAB_TOOLS, 'setcap']);
+const PORTS = [8301, 8302];
+
+/** Whether the process has the host's network namespace open, or a socket in it. */
+function holds(pid: number, host: Host): boolean {
+  const namespace = statSync(`/run/netns/${host.namespace}`);
+  const isNamespace = (fd: string) => {
+    const file = statSync(`/proc/${pid}/fd/${fd}`, { throwIfNoEntry: false });
+    return file?.dev === namespace.dev && file.ino === namespace.ino;
+  };
+  return readdirSync(`/proc/${pid}/fd`).some(isNamespace) || host.exec('ss', ['-anp']).includes(`pid=${pid},`);
+}
+
+t.test('two fences in one pod', { skip }, async (t) => {
+  const lab = createLab({ name: 'gw-ports' });
+  const dist = copyDist();
+  t.teardown(() => lab.close().then(dist.remove));
+  const [a, node, far] = [lab.addHost('a'), lab.addHost('node'), lab.addHost('far')];
+  const pairs = await Promise.all(
+    PORTS.map((port, i) => Promise.all([startMember(a, port, 9100 + i), startMember(far, port, 9100 + i)])),
+  );
+  const gateway = await startGateway(node, dist, { stage: 'label', ports: PORTS, cluster: '{port}' });
+  const pod = (host: Host) => ({ host, name: host.name, release: 'consul' });
+  const select = async () => {
+    const mark = gateway.process().mark();
+    await gateway.setPods([pod(a), { ...pod(far), node: 'another' }]);
+    await gateway.process().waitFor(/guards default\/a/, undefined, mark);
+  };
+  /** The pod goes on running. */
+  const unselect = () => fetchIn(node, `${API_URL}/pods`, '-X', 'PUT', '--data-binary', '[]');
+  await select();
+  for (const [i, [from, to]] of pairs.entries()) {
+    const header = `f404${Buffer.from(`${PORTS[i]}`).toString('hex')}`;
+    t.match(await to.gets(/^udp /, () => from.udp(far.ipv4, 100)), digest(`${header}08`, 100), 'the label of its port');
+  }
+
+  const { pid } = gateway.process();
+  const hasRules = (host: Host) => host.exec('nft', ['list', 'tables']).includes('ringfence');
+  t.ok(holds(pid, a) && hasRules(a));
+  await unselect();
+  await until('no descriptor of the pod is held', async () => !holds(pid, a));
+  t.notOk(hasRules(a), 'no rule keeps its gossip closed');
+
+  await select();
+  await gateway.process().kill('SIGTERM');
+  await unselect();
+  t.ok(hasRules(a));
+  gateway.start();
+  await gateway.process().waitFor(/removed the rules of default\/a/);
+  t.notOk(hasRules(a), 'nor when only the last gateway selected it');
+});
