@@ -1,6 +1,6 @@
-/** Pods with two gossip ports behind a gateway, and what is left of their fences when the selector no longer fits them. */
+/** Pods with two gossip ports behind a gateway or a sidecar, and what a gateway leaves behind when its selector no longer fits them. */
 import { readdirSync, statSync } from 'node:fs';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { copyDist } from '../lab/dist.ts';
 import { fetchIn } from '../lab/fence.ts';
 import { API_URL, startGateway } from '../lab/gateway.ts';
@@ -21,14 +21,24 @@ function holds(pid: number, host: Host): boolean {
   return readdirSync(`/proc/${pid}/fd`).some(isNamespace) || host.exec('ss', ['-anp']).includes(`pid=${pid},`);
 }
 
+/** Each ring is named after its port. */
+async function checkLabels(t: Test, fenced: Host, bare: Host): Promise<void> {
+  for (const [i, port] of PORTS.entries()) {
+    const [from, to] = await Promise.all([startMember(fenced, port, 9100 + i), startMember(bare, port, 9100 + i)]);
+    const header = `f404${Buffer.from(`${port}`).toString('hex')}`;
+    t.match(
+      await to.gets(/^udp /, () => from.udp(bare.ipv4, 100)),
+      digest(`${header}08`, 100),
+      'the label of its port',
+    );
+  }
+}
+
 t.test('two fences in one pod', { skip }, async (t) => {
   const lab = createLab({ name: 'gw-ports' });
   const dist = copyDist();
   t.teardown(() => lab.close().then(dist.remove));
   const [a, node, far] = [lab.addHost('a'), lab.addHost('node'), lab.addHost('far')];
-  const pairs = await Promise.all(
-    PORTS.map((port, i) => Promise.all([startMember(a, port, 9100 + i), startMember(far, port, 9100 + i)])),
-  );
   const gateway = await startGateway(node, dist, { stage: 'label', ports: PORTS, cluster: '{port}' });
   const pod = (host: Host) => ({ host, name: host.name, release: 'consul' });
   const select = async () => {
@@ -39,10 +49,7 @@ t.test('two fences in one pod', { skip }, async (t) => {
   /** The pod goes on running. */
   const unselect = () => fetchIn(node, `${API_URL}/pods`, '-X', 'PUT', '--data-binary', '[]');
   await select();
-  for (const [i, [from, to]] of pairs.entries()) {
-    const header = `f404${Buffer.from(`${PORTS[i]}`).toString('hex')}`;
-    t.match(await to.gets(/^udp /, () => from.udp(far.ipv4, 100)), digest(`${header}08`, 100), 'the label of its port');
-  }
+  await checkLabels(t, a, far);
 
   const { pid } = gateway.process();
   const hasRules = (host: Host) => host.exec('nft', ['list', 'tables']).includes('ringfence');
@@ -58,4 +65,14 @@ t.test('two fences in one pod', { skip }, async (t) => {
   gateway.start();
   await gateway.process().waitFor(/removed the rules of default\/a/);
   t.notOk(hasRules(a), 'nor when only the last gateway selected it');
+});
+
+t.test('two fences in one sidecar', { skip }, async (t) => {
+  const lab = createLab({ name: 'sc-ports' });
+  t.teardown(() => lab.close());
+  const [a, far] = [lab.addHost('a'), lab.addHost('far')];
+  await a.fence({
+    fences: PORTS.map((port) => ({ name: `ring-${port}`, cluster: `${port}`, stage: 'label', transparent: { port } })),
+  });
+  await checkLabels(t, a, far);
 });
