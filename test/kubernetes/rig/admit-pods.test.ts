@@ -1,0 +1,72 @@
+/** `ringfence run` with `admit.pods` on a real API server, with the files and variables of a pod and the Role of the documents. */
+import { spawn } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import t from 'tap';
+import { parseAllDocuments } from 'yaml';
+import { ACCOUNT_FOLDER } from '../../../src/kubernetes/api.ts';
+import { DIST, eventually, freePort, ringfence } from '../../cli/fence-process.ts';
+import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
+import { startApiServer } from './api-server.ts';
+
+const skip = requireTools([...LAB_TOOLS, 'go', 'k8s.io modules']);
+const TRACES = '/api/v1/namespaces/traces';
+/** For a mount namespace of its own: puts the folder $0 where a pod has its account, and runs the other arguments. */
+const AS_POD = `mount -t tmpfs none /var/run && mkdir -p ${ACCOUNT_FOLDER} && cp "$0"/* ${ACCOUNT_FOLDER} && exec "$@"`;
+
+t.test('a selector and a Role are enough', { skip }, async (t) => {
+  const server = await startApiServer(t);
+  await server.call('POST', '/api/v1/namespaces', { metadata: { name: 'traces' } });
+  await server.call('POST', `${TRACES}/serviceaccounts`, { metadata: { name: 'tempo' } });
+  const setStatus = (name: string, status: object) => server.call('PATCH', `${TRACES}/pods/${name}/status`, { status });
+  for (const [i, app] of ['tempo', 'tempo', 'loki'].entries()) {
+    const spec = { serviceAccountName: 'tempo', containers: [{ name: 'app', image: 'none' }] };
+    await server.call('POST', `${TRACES}/pods`, { metadata: { name: `pod-${i}`, labels: { app } }, spec });
+    await setStatus(`pod-${i}`, { phase: 'Running', podIP: `127.79.46.${i + 1}` });
+  }
+  const { status } = (await server.call('POST', `${TRACES}/serviceaccounts/tempo/token`, {})) as {
+    status: { token: string };
+  };
+  const local = async () => `127.0.0.1:${await freePort()}`;
+  const admin = { address: await local() };
+  const fence = {
+    name: 'ring',
+    cluster: 'tempo',
+    stage: 'accept',
+    listen: await local(),
+    app: { address: await local() },
+  };
+  const folder = t.testdir({
+    account: { token: status.token, namespace: 'traces', 'ca.crt': readFileSync(server.settings.caFile ?? '') },
+    'fence.yaml': JSON.stringify({ admin, fences: [{ ...fence, admit: { pods: { selector: 'app=tempo' } } }] }),
+  });
+  const { hostname, port } = new URL(server.settings.server);
+  const run = [process.execPath, DIST, 'run', '-c', `${folder}/fence.yaml`];
+  const child = spawn('unshare', ['--mount', 'sh', '-c', AS_POD, `${folder}/account`, ...run], {
+    env: { PATH: process.env['PATH'], KUBERNETES_SERVICE_HOST: hostname, KUBERNETES_SERVICE_PORT: port },
+    stdio: ['ignore', 'ignore', 'inherit'],
+  });
+  t.teardown(() => void child.kill('SIGKILL'));
+  const says = async (what: string, words: RegExp) => {
+    let said = '';
+    const look = async () => {
+      said = (await ringfence(['status', '--admin', `http://${admin.address}`])).stdout;
+      return words.test(said);
+    };
+    await t.resolves(
+      eventually(what, look, () => said),
+      what,
+    );
+  };
+
+  await says('without the Role', /namespaces\/traces\/pods answers 403: a Role/);
+  const [, rights = ''] = /```yaml\n(apiVersion: rbac[^`]+)/.exec(readFileSync('docs/admission.md', 'utf8')) ?? [];
+  for (const object of parseAllDocuments(rights).map((one) => one.toJS())) {
+    const path = `/apis/${object.apiVersion}/namespaces/traces/${object.kind.toLowerCase()}s`;
+    await server.call('POST', `${path}?fieldValidation=Strict`, object);
+  }
+  await says('with it', /pods of app=tempo in its own namespace: 2 addresses, last answered \S+\n/);
+  await setStatus('pod-1', { phase: 'Failed' });
+  await says('a pod has finished', /: 1 addresses/);
+  await server.kill();
+  await says('the server is away', /cannot be watched .* stay admitted/);
+});
