@@ -1,0 +1,64 @@
+// Text files as editors and shells save them. Windows PowerShell's `>` writes UTF-16, and older editors write a legacy code page.
+
+import { isUtf8 } from 'node:buffer';
+
+export type TextEncoding = 'utf-8' | 'utf-16le' | 'utf-16be' | 'utf-32le' | 'utf-32be' | 'windows-1252';
+
+export interface TextFile {
+  /** Without a byte-order mark. Line ends are as in the file. */
+  readonly text: string;
+  /** `windows-1252` stands for any legacy code page, as a file does not name its own: what is not ASCII is then a guess. */
+  readonly encoding: TextEncoding;
+}
+
+const BYTE_ORDER_MARK = 0xfeff;
+const LAST_CODE_POINT = 0x10ffff;
+/** UTF-32 comes first, as its little-endian mark starts with that of UTF-16. */
+const WIDE_ENCODINGS = [
+  { encoding: 'utf-32le', width: 4, littleEndian: true },
+  { encoding: 'utf-32be', width: 4, littleEndian: false },
+  { encoding: 'utf-16le', width: 2, littleEndian: true },
+  { encoding: 'utf-16be', width: 2, littleEndian: false },
+] as const;
+/** Bytes 0x80 to 0x9f, where Windows-1252 differs from Latin-1. Some versions of Node.js decode the one as the other. */
+const WINDOWS_1252_EXTRAS = '€\x81‚ƒ„…†‡ˆ‰Š‹Œ\x8dŽ\x8f\x90‘’“”•–—˜™š›œ\x9džŸ';
+
+/** The text of a file in any usual encoding, or null if it is binary: it has NULs. Binary data without a NUL comes out as `windows-1252`. */
+export function decodeTextFile(content: Uint8Array): TextFile | null {
+  const bytes = Buffer.from(content.buffer, content.byteOffset, content.length);
+  if (!bytes.includes(0)) return decodeNarrow(bytes);
+  for (const { encoding, width, littleEndian } of WIDE_ENCODINGS) {
+    const text = decodeWide(bytes, width, littleEndian);
+    if (text !== null) return { text, encoding };
+  }
+  return null;
+}
+
+function decodeNarrow(bytes: Buffer): TextFile {
+  if (isUtf8(bytes)) return { text: bytes.toString('utf8').replace(/^\ufeff+/, ''), encoding: 'utf-8' };
+  const latin1 = bytes.toString('latin1').replace(/^\xef\xbb\xbf/, '');
+  return {
+    text: latin1.replace(/[\x80-\x9f]/g, (extra) => WINDOWS_1252_EXTRAS.charAt(extra.charCodeAt(0) - 0x80)),
+    encoding: 'windows-1252',
+  };
+}
+
+/** Null unless the units of `width` bytes start with a byte-order mark or are mostly ASCII. */
+function decodeWide(bytes: Buffer, width: number, littleEndian: boolean): string | null {
+  if (bytes.length % width !== 0) return null;
+  const unitAt = (at: number): number => (littleEndian ? bytes.readUIntLE(at, width) : bytes.readUIntBE(at, width));
+  const utf16 = Buffer.alloc(bytes.length);
+  let length = 0;
+  let ascii = 0;
+  for (let at = 0; at < bytes.length; at += width) {
+    const unit = unitAt(at);
+    if (unit === 0 || unit > LAST_CODE_POINT) return null;
+    if (unit < 0x80) ascii++;
+    length =
+      unit > 0xffff
+        ? length + utf16.write(String.fromCodePoint(unit), length, 'utf16le')
+        : utf16.writeUInt16LE(unit, length);
+  }
+  if (unitAt(0) !== BYTE_ORDER_MARK && ascii * 2 <= bytes.length / width) return null;
+  return utf16.toString('utf16le', 0, length).replace(/^\ufeff+/, '');
+}
