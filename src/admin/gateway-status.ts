@@ -1,6 +1,7 @@
 /** What `/api/v1/status` of a gateway says besides its fences: rings first, then pods by name, then the API server. Keys are part of the API. */
 import { type Objection, objectionText } from '../adoption/readiness/readiness.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../policy/stage.ts';
+import { KEYS_MISMATCH_TEXT } from '../ring/key-fit.ts';
 import { alarmText, warningText } from '../ring/merged-rings.ts';
 import type { FenceState, ProcessState } from '../telemetry/fence-state.ts';
 import {
@@ -53,7 +54,7 @@ function fencesOf(pod: string, fences: readonly FenceState[]): readonly FenceSta
 
 function problemsOf({ config, tls, inspection }: FenceState, notReady: ProcessState['notReady']): readonly string[] {
   const files = [tls.problem(), inspection.keys.problem()].filter((problem) => problem !== undefined);
-  return [...notReady(config.name), ...files];
+  return [...notReady(config.name), ...files, ...(inspection.keysMismatch() === true ? [KEYS_MISMATCH_TEXT] : [])];
 }
 
 function ringStatus(ring: LocalRing, pods: readonly LocalPodState[], gateway: GatewayState) {

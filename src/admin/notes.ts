@@ -6,6 +6,7 @@ import { NOT_LISTED_YET } from '../policy/reason.ts';
 import { isPodsName, listingOf } from '../policy/ring-pods.ts';
 import type { Stage } from '../policy/stage.ts';
 import { escapeText } from '../protocol/codec/text.ts';
+import { KEYS_MISMATCH_TEXT } from '../ring/key-fit.ts';
 import { PARTING_TEXT } from '../ring/merged-rings.ts';
 import { whyText } from '../ring/seals.ts';
 import { type FenceState, guardsOutbound } from '../telemetry/fence-state.ts';
@@ -174,8 +175,9 @@ function ringNotes({ inspection: { ring }, context }: FenceState): string[] {
   ];
 }
 
-export function encryptionNotes({ keys, reseal, problem, peers }: EncryptionStatus): string[] {
+export function encryptionNotes({ keys, reseal, problem, keysMismatch, peers }: EncryptionStatus): string[] {
   const notes: string[] = [];
+  if (keysMismatch === true) notes.push(`WRONG GOSSIP KEYS: ${KEYS_MISMATCH_TEXT}.`);
   if (problem !== null) notes.push(`The gossip keys that were read before stay in use: ${problem}.`);
   if (peers.apart > 0) {
     const [count, who] = peers.apart === 1 ? ['1 peer is', 'it'] : [`${peers.apart} peers are`, 'each of them'];

@@ -138,6 +138,7 @@ export function encryptionStatus({ config, context, inspection }: FenceState) {
     keys,
     reseal,
     problem: inspection.keys.problem() ?? null,
+    keysMismatch: inspection.keysMismatch() ?? null,
     peers,
     apart: apart.map((peer) => apartText(peer, { keys, reseal })),
   };

@@ -1,7 +1,7 @@
 /** Builds the parts of a fence that read gossip behind the label: the keys, inspection, which tells the ring what gossip says, and quarantine. */
 import { type GossipKeys, openGossipKeys } from '../config/keys.ts';
 import type { FenceConfig } from '../config/resolve.ts';
-import type { Keyring } from '../protocol/encryption.ts';
+import { openSealedPacket, openSealedStream } from '../protocol/encryption.ts';
 import {
   type Fault,
   type InspectionRings,
@@ -14,8 +14,9 @@ import type { InspectionSkipped, Inspector } from '../proxy/inspection/ring.ts';
 import type { InspectionScheduler } from '../proxy/inspection/scheduler.ts';
 import type { Network } from '../proxy/network.ts';
 import type { FrameSource } from '../ring/gossip.ts';
+import { createKeyFit, KEYS_MISMATCH_TEXT, type KeyFit } from '../ring/key-fit.ts';
 import { createQuarantine, type QuarantineRules, type QuarantineSet } from '../ring/quarantine.ts';
-import { createStreamInspection, inspectPacket, STREAM_BUDGET } from '../ring/read-gossip.ts';
+import { createStreamInspection, inspectPacket, type OpenFrame, STREAM_BUDGET } from '../ring/read-gossip.ts';
 import { createRing, type Ring } from '../ring/ring.ts';
 import { apartText, createSeals, type Seals } from '../ring/seals.ts';
 import { createOwnAddresses } from './own-addresses.ts';
@@ -40,6 +41,8 @@ export interface FenceInspection {
   /** Who opens whose encrypted gossip; undefined while inspection is off. */
   readonly seals: Seals | undefined;
   readonly keys: Pick<GossipKeys, 'keyring' | 'problem'>;
+  /** Whether no key opens the ring's gossip; undefined without keys, and while inspection is off. */
+  keysMismatch(): boolean | undefined;
   /** Keeps keys and quarantine rules current from now on. Calls `onChange` when the engine's thread must be told of a change, and `onFindings` every few seconds. */
   start(onChange: () => void, onFindings: () => void): void;
   stop(): void;
@@ -87,8 +90,12 @@ export async function composeInspection(options: InspectionOptions): Promise<Fen
     ring: inspected?.ring,
     seals: inspected?.seals,
     keys,
+    keysMismatch: () => (keys.keyring() === undefined ? undefined : inspected?.fit.mismatch(now())),
     start(onChange, onFindings) {
-      keys.start(onChange);
+      keys.start(() => {
+        inspected?.fit.keysChanged();
+        onChange();
+      });
       let looks = 0;
       timer ??= setInterval(() => {
         if (quarantine.look()) onChange();
@@ -126,16 +133,33 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
       onFault({ code: 'gossip_sealed_apart', message: apartText(peer, here) });
     },
   });
+  const fit = createKeyFit((mismatch) => onFault(mismatch ? KEYS_MISMATCH : KEYS_MATCH));
   // In listen mode no thread writes to them, and they cost no memory but their first pages.
   const rings = createInspectionRings();
   const inspection = createInspection({
     bytesPerSecond: config.inspectBytesPerSecond,
     scheduler,
     now,
-    inspector: createInspector(ring, seals, keys.keyring, onExcerpt),
+    inspector: createInspector(ring, seals, openerOf(keys, fit, config.label), onExcerpt),
     threadRings: rings,
   });
-  return { ring, rings, seals, inspection };
+  return { ring, rings, seals, fit, inspection };
+}
+
+const KEYS_MISMATCH: Fault = { code: 'gossip_keys_mismatch', message: KEYS_MISMATCH_TEXT };
+const KEYS_MATCH: Fault = { code: 'gossip_keys_match', message: "the gossip keys open this ring's gossip now" };
+
+/** Opens frames with the present keys, and tells `fit` how that went. Undefined without keys. */
+function openerOf(keys: GossipKeys, fit: KeyFit, ownLabel: Uint8Array): OpenFrame | undefined {
+  const first = keys.keyring();
+  if (first === undefined) return undefined;
+  return (source, sealed) => {
+    const open = source.kind === 'packet' ? openSealedPacket : openSealedStream;
+    // A native member seals with its label also where no header shows it: in answers, and behind a fence that takes the header off.
+    const opened = open(keys.keyring() ?? first, sealed, source.label.length > 0 ? source.label : ownLabel);
+    if (opened.ok || opened.reason === 'no_key') fit.note(source, opened.ok);
+    return opened;
+  };
 }
 
 /** Keeps the quarantine set as the ring's rules are. There is none without a ring, or while `on` is false. */
@@ -161,17 +185,17 @@ const SEALED_HELD_BYTES = 4 * 1024 * 1024;
 function createInspector(
   ring: Ring,
   seals: Seals,
-  keyring: () => Keyring | undefined,
+  open: OpenFrame | undefined,
   onExcerpt: (source: FrameSource, text: () => string) => void,
 ): Inspector {
   const budget = { ...STREAM_BUDGET, sealedBytes: SEALED_HELD_BYTES };
   return {
     packet(source, bytes) {
       seals.packet(source, bytes);
-      onExcerpt(source, inspectPacket(ring, source, bytes, keyring()).excerpt);
+      onExcerpt(source, inspectPacket(ring, source, bytes, open).excerpt);
     },
     stream(source) {
-      const inspection = createStreamInspection(ring, source, keyring(), budget);
+      const inspection = createStreamInspection(ring, source, open, budget);
       const seal = seals.stream(source);
       let wanted = { ring: true, seal: true };
       return {

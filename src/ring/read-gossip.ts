@@ -10,10 +10,8 @@ import { ByteQueue } from '../protocol/codec/byte-queue.ts';
 import { escapeBytes, escapeText } from '../protocol/codec/text.ts';
 import { createKvReader, decodeKvPair, type KvReader } from '../protocol/dskit-ring.ts';
 import {
-  type Keyring,
   looksEncrypted,
-  openSealedPacket,
-  openSealedStream,
+  type OpenedFrame,
   SEALED_STREAM_HEADER_BYTES,
   type SealForm,
   sealedStreamBytes,
@@ -22,7 +20,7 @@ import { DSKIT_PACKET_MAX_BYTES, SEALED_STREAM_MAX_BYTES } from '../protocol/lim
 import { MESSAGE_TYPE } from '../protocol/message-type.ts';
 import { isFencePing, type Message, NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
 import { decodePacket } from '../protocol/packet.ts';
-import { type CodecFailure, failed } from '../protocol/reason.ts';
+import { type CodecFailure, failed, type Parsed } from '../protocol/reason.ts';
 import { createStreamReader, type StreamProgress, type StreamReader } from '../protocol/stream-message.ts';
 import { addressText, type FrameSource } from './gossip.ts';
 import type { ReadTable, Ring } from './ring.ts';
@@ -36,21 +34,24 @@ interface Inspected {
   readonly excerpt: () => string;
 }
 
+/** Opens an encrypted packet or stream message with the gossip keys. */
+export type OpenFrame = (source: FrameSource, sealed: Uint8Array) => Parsed<OpenedFrame>;
+
 /** Reads a packet; `bytes` follow its label. One that is longer than `maxBytes` is not read. */
 export function inspectPacket(
   ring: Ring,
   source: FrameSource,
   bytes: Uint8Array,
-  keyring: Keyring | undefined,
+  open: OpenFrame | undefined,
   maxBytes = DSKIT_PACKET_MAX_BYTES,
 ): Inspected {
-  const opened = keyring === undefined ? undefined : openSealedPacket(keyring, bytes, source.label);
+  const opened = looksEncrypted(bytes) ? (open?.(source, bytes) ?? failed('no_key', 0)) : undefined;
   const form = opened?.ok === true ? opened.value.form : undefined;
   const plain = opened?.ok === true ? opened.value.plain : bytes;
   // A fence's ping does not show whether its app uses labels, nor how that encrypts.
   if (!isFencePing(plain)) ring.frame(source, form);
   if (bytes.length > maxBytes) return unread(failed('expanded_limit', maxBytes), bytes);
-  if (opened?.ok !== true && looksEncrypted(bytes)) return unread(opened ?? failed('no_key', 0), bytes);
+  if (opened?.ok === false) return unread(opened, bytes);
   const { messages, failures } = decodePacket(plain);
   const keys: (string | undefined)[] = [];
   for (const message of messages) {
@@ -199,21 +200,21 @@ const FAILURES_MAX = 8;
 /** Names of a table that are kept until it is read whole: the largest rings known have some thousands. */
 const TABLE_NAMES_MAX = 10_000;
 
-/** Reads a stream's request, or its answer (source.answer), with the keys that were in use when it began. */
+/** Reads a stream's request, or its answer (source.answer). */
 export function createStreamInspection(
   ring: Ring,
   source: FrameSource,
-  keyring: Keyring | undefined,
+  open: OpenFrame | undefined,
   budget: StreamBudget = STREAM_BUDGET,
 ): StreamInspection {
-  return new StreamInspection(ring, source, keyring, budget);
+  return new StreamInspection(ring, source, open, budget);
 }
 
 class StreamInspection {
   readonly #ring: Ring;
   /** With the time of the bytes that are read now. */
   #source: FrameSource;
-  readonly #keyring: Keyring | undefined;
+  readonly #openFrame: OpenFrame | undefined;
   readonly #budget: StreamBudget;
   readonly #excerpt = new Excerpt();
   readonly #failures: CodecFailure[] = [];
@@ -229,10 +230,10 @@ class StreamInspection {
   /** What has arrived of a user message that is read. */
   #user: ByteQueue | undefined;
 
-  constructor(ring: Ring, source: FrameSource, keyring: Keyring | undefined, budget: StreamBudget) {
+  constructor(ring: Ring, source: FrameSource, open: OpenFrame | undefined, budget: StreamBudget) {
     this.#ring = ring;
     this.#source = source;
-    this.#keyring = keyring;
+    this.#openFrame = open;
     this.#budget = budget;
     this.#isDskit = source.transport === 'dskit';
     this.#reader = this.#createReader();
@@ -283,11 +284,11 @@ class StreamInspection {
     const size = sealedStreamBytes(sealed.view());
     if (size === undefined) return;
     if (size > this.#budget.sealedBytes + SEALED_STREAM_HEADER_BYTES) this.#open(failed('sealed_limit', 1));
-    else if (this.#keyring === undefined) this.#open(failed('no_key', 0));
-    else if (sealed.length >= size) this.#open(openSealedStream(this.#keyring, sealed.view(), this.#source.label));
+    else if (this.#openFrame === undefined) this.#open(failed('no_key', 0));
+    else if (sealed.length >= size) this.#open(this.#openFrame(this.#source, sealed.view()));
   }
 
-  #open(opened: ReturnType<typeof openSealedStream>): void {
+  #open(opened: Parsed<OpenedFrame>): void {
     if (opened.ok) this.#noteFrame(opened.value.plain, opened.value.form);
     else {
       this.#ring.frame(this.#source, undefined);

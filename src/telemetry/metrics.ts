@@ -376,6 +376,12 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
     read: ({ fence }) => [one(fence.inspection.keys.keyring()?.size ?? 0)],
   },
   {
+    name: 'ringfence_gossip_keys_mismatch',
+    type: 'gauge',
+    help: "1 while no gossip key opens the ring's gossip. Only with keys and inspection.",
+    read: ({ fence }) => maybeOne(fence.inspection.keysMismatch()),
+  },
+  {
     name: 'ringfence_sealed_peers',
     type: 'gauge',
     help: 'Peer addresses with encrypted gossip within the memory window: together (one opened what the other sealed), apart (one could not), unknown.',

@@ -122,6 +122,12 @@ export const RING_METRICS: readonly MetricSpec<Scrape>[] = [
     },
   },
   {
+    name: 'ringfence_gossip_keys_mismatch',
+    type: 'gauge',
+    help: "How many of these fences have gossip keys of which none opens the ring's gossip.",
+    read: ({ fences }) => [one(fences.filter(({ inspection }) => inspection.keysMismatch() === true).length)],
+  },
+  {
     name: 'ringfence_frames_total',
     type: 'counter',
     help: 'Frames (gossip packets and streams) by label state and verdict.',

@@ -5,6 +5,7 @@ import { writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
+import { createKeyring, sealPacket } from '../../src/protocol/encryption.ts';
 import { addPacketLabel, encodeLabelHeader } from '../../src/protocol/label.ts';
 import { encodeMessage, encodePushPull } from '../../src/protocol/messages.ts';
 import { echoApp, eventually, freePort, opened, ringfence, start } from '../cli/fence-process.ts';
@@ -26,9 +27,10 @@ interface RingView {
 
 type Test = Pick<typeof t, 'testdir' | 'teardown'>;
 
-async function startListen(t: Test, more: object = {}) {
+async function startListen(t: Test, more: object = {}, keys?: string) {
   const [port, appPort, adminPort] = [await freePort(), await freePort(), await freePort()];
-  const file = join(t.testdir({}), 'fence.yaml');
+  const dir = t.testdir({ keys: keys ?? '' });
+  const [file, keyFile] = [join(dir, 'fence.yaml'), join(dir, 'keys')];
   const fence = {
     name: 'traces',
     cluster: 'blue',
@@ -37,6 +39,7 @@ async function startListen(t: Test, more: object = {}) {
     app: { address: `127.0.0.1:${appPort}` },
     admit: { cidrs: ['127.0.0.0/8'] },
     limits: { mergeWarmUp: '1s' },
+    ...(keys === undefined ? {} : { encryption: { keyFiles: [keyFile] } }),
     ...more,
   };
   const config = { fences: [fence], admin: { address: `127.0.0.1:${adminPort}` } };
@@ -48,7 +51,7 @@ async function startListen(t: Test, more: object = {}) {
   const admin = `http://127.0.0.1:${adminPort}`;
   await opened(running);
   const get = async (path: string) => (await (await fetch(`${admin}${path}`)).json()) as { fences: [FenceRows] };
-  return { admin, port, running, get, ring: async () => (await get('/api/v1/members')).fences[0].ring };
+  return { admin, port, keyFile, running, get, ring: async () => (await get('/api/v1/members')).fences[0].ring };
 }
 
 function datagram(port: number, packet: Uint8Array): Promise<void> {
@@ -113,4 +116,25 @@ t.test('inspection turned off', async (t) => {
   t.notMatch(page, /^ringfence_members\{/m);
   const { stdout } = await ringfence(['status', '--admin', admin]);
   t.match(stdout, /note {11}Inspection is off/);
+});
+
+t.test('keys that open nothing are said in metric, status and log, until the right one comes', async (t) => {
+  const [right, wrong] = [Buffer.alloc(16, 0xa7), Buffer.alloc(32, 2).toString('base64')];
+  const { port, admin, running, keyFile, ring } = await startListen(t, {}, wrong);
+  const gossipUntil = (mismatch: number) =>
+    eventually(`the metric is ${mismatch}`, async () => {
+      // Sealed with the label and without its header, as a fence without keys may hand it on.
+      await datagram(port, sealPacket(createKeyring([right]), news('a-1', 1), Buffer.from('blue'), 1, 0));
+      const page = await (await fetch(`${admin}/metrics`)).text();
+      return page.includes(`ringfence_gossip_keys_mismatch{fence="traces"} ${mismatch}`);
+    });
+  await gossipUntil(1);
+  const { stdout } = await ringfence(['status', '--admin', admin]);
+  t.match(stdout, /WRONG GOSSIP KEYS: no key of encryption\.keyFiles opens/);
+  writeFileSync(keyFile, right.toString('base64'));
+  await gossipUntil(0);
+  t.match((await ring()).members.rows, [{ name: 'a-1' }]);
+  await eventually('the log has both', async () => /gossip_keys_mismatch.*gossip_keys_match/s.test(running.output()));
+  for (const key of [wrong, right.toString('hex'), right.toString('base64')])
+    t.notMatch(stdout + running.output(), key);
 });

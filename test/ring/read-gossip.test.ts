@@ -3,7 +3,14 @@ import fc from 'fast-check';
 import t from 'tap';
 import { compressMessage } from '../../src/protocol/codec/compression.ts';
 import { encodeKvPair, encodeKvRun } from '../../src/protocol/dskit-ring.ts';
-import { createKeyring, type Keyring, sealPacket, sealStream } from '../../src/protocol/encryption.ts';
+import {
+  createKeyring,
+  type Keyring,
+  openSealedPacket,
+  openSealedStream,
+  sealPacket,
+  sealStream,
+} from '../../src/protocol/encryption.ts';
 import {
   encodeFencePing,
   encodeMessage,
@@ -20,6 +27,7 @@ import {
   Excerpt,
   inspectPacket,
   isSkipped,
+  type OpenFrame,
   readsUserMessages,
   type StreamBudget,
 } from '../../src/ring/read-gossip.ts';
@@ -31,9 +39,17 @@ import { addressBytes, alive, dead, foreignFrame, frame, ping, row, START_MS, su
 
 const newRing = () =>
   createRing({ startedMs: START_MS, warmUpMs: 0, identity: { cidrs: [], names: [] }, graceMs: 0, proven: () => false });
+const opener = (open: typeof openSealedPacket, keyring: Keyring | undefined): OpenFrame | undefined =>
+  keyring && ((source, sealed) => open(keyring, sealed, source.label));
 /** With its excerpt asked for. */
-function inspected(...args: Parameters<typeof inspectPacket>) {
-  const { excerpt, ...outcome } = inspectPacket(...args);
+function inspected(
+  ring: Ring,
+  source: FrameSource,
+  bytes: Uint8Array,
+  keyring: Keyring | undefined,
+  maxBytes?: number,
+) {
+  const { excerpt, ...outcome } = inspectPacket(ring, source, bytes, opener(openSealedPacket, keyring), maxBytes);
   return { ...outcome, excerpt: excerpt() };
 }
 const names = (ring: ReturnType<typeof newRing>) => ring.members(START_MS).map(({ name }) => name);
@@ -198,7 +214,7 @@ interface Read {
 
 function read(chunks: readonly Uint8Array[], { source = STREAM, keyring, budget, complete = true }: Read = {}) {
   const ring = newRing();
-  const inspection = createStreamInspection(ring, source, keyring, budget);
+  const inspection = createStreamInspection(ring, source, opener(openSealedStream, keyring), budget);
   const wanted = chunks.map((chunk) => inspection.push(chunk));
   const { excerpt, ...rest } = inspection.end(complete);
   const outcome = { ...rest, excerpt: excerpt() };
@@ -335,7 +351,7 @@ t.test("a fence's own ping is no word of the member behind it, sealed or not", a
   ring.frame = (_source, form) => void seen.push(String(form));
   const probe = encodeFencePing({ seqNo: 7, node: 'tempo-1' });
   const tell = (bytes: Uint8Array, keyring?: Keyring) =>
-    void createStreamInspection(ring, OWN_STREAM, keyring).push(bytes);
+    void createStreamInspection(ring, OWN_STREAM, opener(openSealedStream, keyring)).push(bytes);
   tell(probe);
   tell(sealStream(STREAM_KEYS, probe, LABEL, 1, 0), STREAM_KEYS);
   t.strictSame(seen, []);
@@ -372,7 +388,7 @@ function world() {
   });
   const inspect = (source: FrameSource, bytes: Uint8Array, keyed: boolean) => {
     seals.packet(source, bytes);
-    return inspectPacket(ring, source, bytes, keyed ? STREAM_KEYS : undefined);
+    return inspectPacket(ring, source, bytes, opener(openSealedPacket, keyed ? STREAM_KEYS : undefined));
   };
   return { inspect, shown };
 }
@@ -401,7 +417,12 @@ t.test('inspection tells the ring of it that its peer spoke, and no more', async
       get: (_, name) => (_source: FrameSource, what: unknown) =>
         void calls.push(`${String(name)} ${(what as { type: string } | undefined)?.type}`),
     });
-    inspectPacket(ring, source, Buffer.concat([Uint8Array.of(8), content]), keyed ? STREAM_KEYS : undefined);
+    inspectPacket(
+      ring,
+      source,
+      Buffer.concat([Uint8Array.of(8), content]),
+      opener(openSealedPacket, keyed ? STREAM_KEYS : undefined),
+    );
     return calls.join() === 'frame undefined,message user';
   };
   t.doesNotThrow(() => fc.assert(fc.property(FRAMES, CONTENT, fc.boolean(), check), PROPERTY));
@@ -454,7 +475,8 @@ const STREAMS: readonly Uint8Array[] = [
   Uint8Array.of(6, 0xc1, 1, 2, 3),
 ];
 
-const inspectionOf = (source: typeof NATIVE) => createStreamInspection(newRing(), source, STREAM_KEYS);
+const inspectionOf = (source: typeof NATIVE) =>
+  createStreamInspection(newRing(), source, opener(openSealedStream, STREAM_KEYS));
 
 t.test('it ends where inspection says that nothing of interest follows, in any chunking', async (t) => {
   for (const [i, stream] of STREAMS.entries()) {

@@ -67,6 +67,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
     inspection: {
       ring: undefined,
       seals: undefined,
+      keysMismatch: () => undefined,
       keys: { keyring: () => undefined, problem: () => undefined },
       skipped: () => undefined,
     },

@@ -34,6 +34,7 @@ const DESIGN: Readonly<Record<string, readonly string[]>> = {
   sealed_frames_total: ['fence', 'direction', 'kind', 'outcome'],
   resealed_frames_total: ['fence', 'direction', 'kind'],
   gossip_keys: ['fence'],
+  gossip_keys_mismatch: ['fence'],
   tls_certificate_not_after_seconds: ['fence'],
   tls_problem: ['fence'],
   sealed_peers: ['fence', 'state'],

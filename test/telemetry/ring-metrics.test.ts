@@ -21,6 +21,7 @@ t.test('the fences of a ring are counted together, and each ring for itself', as
   const a = member('default/a', 'tempo');
   const b = member('default/b', 'tempo', {
     path: { appUp: () => false },
+    inspection: { keysMismatch: () => true },
     adoption: { machine: { stage: () => 'observe' } },
   });
   const c = member('default/c', 'loki');
@@ -35,6 +36,8 @@ t.test('the fences of a ring are counted together, and each ring for itself', as
     page.get(`ringfence_${name}{cluster="${cluster}"${labels}}`);
   t.equal(at('fences'), 2);
   t.equal(at('app_up'), 1);
+  t.equal(at('gossip_keys_mismatch'), 1);
+  t.equal(at('gossip_keys_mismatch', '', 'loki'), 0);
   t.equal(at('stage', ',stage="accept"'), 1);
   t.equal(at('stage', ',stage="observe"'), 1);
   t.equal(at('stage', ',stage="enforce"'), 0);
