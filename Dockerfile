@@ -3,8 +3,9 @@
 FROM node:24-slim AS build
 WORKDIR /src
 COPY package.json package-lock.json ./
-RUN npm ci --include=dev --no-audit --no-fund
-COPY scripts/build.mjs scripts/
+# --ignore-scripts: `prepare` would build, and the sources come in a later layer.
+RUN npm ci --include=dev --ignore-scripts --no-audit --no-fund
+COPY scripts/build.mjs scripts/node-version.cjs scripts/
 COPY src src
 RUN node scripts/build.mjs \
  && mkdir -p /out/node_modules/@koromix \

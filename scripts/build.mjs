@@ -1,12 +1,14 @@
 // Bundles the command line and the engine's thread into dist/. koffi stays outside: it carries a native binary.
-import { chmod, readFile, rm, writeFile } from 'node:fs/promises';
+import './node-version.cjs';
+import { chmod, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 
-const root = new URL('..', import.meta.url).pathname;
+const root = fileURLToPath(new URL('..', import.meta.url));
 await rm(`${root}dist`, { recursive: true, force: true });
-await build({
+const { metafile } = await build({
   absWorkingDir: root,
-  entryPoints: { ringfence: 'src/cli/main.ts', 'engine-worker': 'src/proxy/transparent/thread/worker.ts' },
+  entryPoints: { cli: 'src/cli/main.ts', 'engine-worker': 'src/proxy/transparent/thread/worker.ts' },
   outdir: 'dist',
   bundle: true,
   format: 'cjs',
@@ -21,13 +23,30 @@ await build({
   charset: 'ascii',
   define: { 'import.meta.url': '__importMetaUrl' },
   banner: { js: "const __importMetaUrl=require('node:url').pathToFileURL(__filename).href;" },
+  metafile: true,
   logLevel: 'warning',
 });
-for (const name of ['ringfence.js', 'engine-worker.js']) {
+for (const name of ['cli.js', 'engine-worker.js']) {
   const text = await readFile(`${root}dist/${name}`);
   if (text.some((byte) => byte > 127))
     throw new Error(`${name} has letters beyond ASCII, so node keeps it at two bytes a character`);
 }
 // The package is ECMAScript modules, these are not.
 await writeFile(`${root}dist/package.json`, '{ "type": "commonjs" }\n');
+await writeFile(`${root}dist/LICENSES.txt`, await licensesOf(Object.keys(metafile.inputs)));
+// The launcher is a file of its own, because an old Node.js cannot even parse the bundle. Its first line has no flags: BusyBox's env has no -S.
+const check = await readFile(`${root}scripts/node-version.cjs`, 'utf8');
+await writeFile(`${root}dist/ringfence.js`, `#!/usr/bin/env node\n${check}require('./cli.js');\n`);
 await chmod(`${root}dist/ringfence.js`, 0o755);
+
+/** Bundled packages are not installed beside the bundle, so their licenses must come with it. */
+async function licensesOf(inputs) {
+  const folders = new Set(inputs.flatMap((file) => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? []));
+  const texts = [...folders].sort().map(async (folder) => {
+    const read = (file) => readFile(`${root}${folder}/${file}`, 'utf8');
+    const { name, version, license } = JSON.parse(await read('package.json'));
+    const files = (await readdir(`${root}${folder}`)).filter((file) => /^(licen[cs]e|notice)/i.test(file));
+    return [`=== ${name} ${version} (${license})`, ...(await Promise.all(files.map(read)))].join('\n\n');
+  });
+  return (await Promise.all(texts)).join('\n\n');
+}

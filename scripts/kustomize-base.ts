@@ -1,12 +1,13 @@
 /** The chart's objects with its default values, as files of deploy/kustomize. There the configuration is a file of its own, whose name changes with it. */
 import { execFileSync } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
 import { type Document, parseAllDocuments } from 'yaml';
 
 const MANAGED_BY = 'app.kubernetes.io/managed-by';
 
 /** `helm`: the program. Each file by its name. */
 export function renderBase(helm: string): Readonly<Record<string, string>> {
-  const chart = new URL('../deploy/chart', import.meta.url).pathname;
+  const chart = fileURLToPath(new URL('../deploy/chart', import.meta.url));
   const values = ['--namespace', 'ringfence', '--no-hooks', '--set', 'writeToken.secret=ringfence'];
   const text = execFileSync(helm, ['template', 'ringfence', chart, ...values], { encoding: 'utf8' });
   const objects = parseAllDocuments(text.replaceAll(/^# Source: .*\n/gm, '')) as Document[];

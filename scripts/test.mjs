@@ -6,12 +6,13 @@
 import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync, rmSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
+import { fileURLToPath } from 'node:url';
 import { runTests } from './run-tests.mjs';
 import './typescript.mjs';
 
 const { LAB_TOOLS, missingTools, TOOLS } = await import('../test/lab/tools.ts');
 
-process.chdir(new URL('..', import.meta.url).pathname);
+process.chdir(fileURLToPath(new URL('..', import.meta.url)));
 const CI = process.env.CI === 'true';
 const MINUTE_MS = 60_000;
 /** Every line and function of these folders of src is covered by their own tests. */

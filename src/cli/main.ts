@@ -1,4 +1,3 @@
-#!/usr/bin/env node
 /** The command line: one file a sub-command, loaded when it is called. */
 import { Command, CommanderError } from 'commander';
 import type { DemoFlags } from '../demo/demo.ts';

@@ -5,9 +5,10 @@ import { closeSync, mkdirSync, openSync, rmSync, statSync } from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { PATIENCE_MS } from '../proxy/sockets.ts';
 
-export const DIST = new URL('../../dist/ringfence.js', import.meta.url).pathname;
+export const DIST = fileURLToPath(new URL('../../dist/ringfence.js', import.meta.url));
 
 /** Between two looks at what is waited for, ms. */
 const LOOK_MS = 20;

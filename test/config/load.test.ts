@@ -2,6 +2,7 @@
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import fc from 'fast-check';
 import t from 'tap';
 import { renderSchema } from '../../src/cli/config.ts';
@@ -10,7 +11,7 @@ import { CONFIG_MAX_BYTES, ConfigError, loadConfig, parseConfig } from '../../sr
 import { formatDuration, parseDuration, parseEndpoint } from '../../src/config/units.ts';
 import { formatEndpoint } from '../../src/protocol/address.ts';
 
-const root = new URL('../..', import.meta.url).pathname;
+const root = fileURLToPath(new URL('../..', import.meta.url));
 const LISTEN = 'fences: [{ name: a, cluster: blue, listen: "127.0.0.1:7946", app: { address: "127.0.0.1:7947" } }]\n';
 const SIDECAR_ENV = { RELEASE: 'tempo', NAMESPACE: 'traces', RINGFENCE_RING: 'gossip-ring.traces.svc.cluster.local.' };
 

@@ -8,7 +8,7 @@ import type { Test } from 'tap';
 const ROOT = join(import.meta.dirname, '..', '..', '..');
 const NAME = 'localhost/ringfence-test';
 /** All that the Dockerfile reads. */
-const SOURCES = ['Dockerfile', 'package.json', 'package-lock.json', 'scripts/build.mjs', 'src', 'config', 'LICENSE'];
+const SOURCES = ['Dockerfile', 'package.json', 'package-lock.json', 'scripts', 'src', 'config', 'LICENSE'];
 /** Packages are fetched from Debian and npm. */
 const BUILD_TIMEOUT_MS = 1_200_000;
 
