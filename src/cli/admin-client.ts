@@ -1,6 +1,7 @@
 /** Asks a running fence through its admin API, with bounds on time and size; every failure is one line. */
 import { signBody } from '../admin/stage-change.ts';
 import { CliError, EXIT, oneLine } from '../process/exit.ts';
+import { formatEndpoint } from '../protocol/address.ts';
 
 export const DEFAULT_ADMIN = 'http://127.0.0.1:9746';
 
@@ -59,6 +60,30 @@ export async function callAdmin(call: AdminCall): Promise<unknown> {
   }
 }
 
+/** What `callAdmin` rejected with, without the URL. */
+export function whyUnanswered(error: unknown): string {
+  return (error as Error).message.replace(/^ringfence: \S+: /, '');
+}
+
+/** The URL of the admin API at `address`, which is taken to have the port of the one at `admin`. */
+export function adminAt(address: string, admin: string): string {
+  return `http://${formatEndpoint({ address, port: Number(new URL(admin).port || 80) })}`;
+}
+
+/** Admin APIs that are asked at the same time: fewer than the files that a process may open by default. */
+const LANES = 256;
+
+export async function askEach<Target>(
+  targets: Iterable<Target>,
+  ask: (target: Target) => Promise<void>,
+): Promise<void> {
+  const waiting = [...targets].values();
+  const lane = async (): Promise<void> => {
+    for (const target of waiting) await ask(target);
+  };
+  await Promise.all(Array.from({ length: LANES }, lane));
+}
+
 function targetOf({ admin, path }: AdminCall): URL {
   const base = URL.canParse(admin) ? new URL(admin) : undefined;
   if (base === undefined || !/^https?:$/.test(base.protocol)) {
@@ -106,7 +131,7 @@ function reasonOf(error: unknown, timeoutMs: number): string {
 /** Rows of one list that are read; a fence sends fewer. Answers are read field by field: another version, or another program, may have sent them. */
 const ROWS_MAX = 2_000;
 
-type Fields = Readonly<Record<string, unknown>>;
+export type Fields = Readonly<Record<string, unknown>>;
 
 export function fieldsOf(value: unknown): Fields {
   return typeof value === 'object' && value !== null && !Array.isArray(value) ? (value as Fields) : {};
@@ -155,10 +180,10 @@ export function stepLines(step: unknown): readonly string[] {
   ];
 }
 
-/** `rings`: the labels that there are, as the API shows them. */
-export function noSuchRing(ring: string, rings: readonly unknown[]): CliError {
+/** `rings`: the labels that there are, as the API shows them. `notes`: further lines. */
+export function noSuchRing(ring: string, rings: readonly unknown[], notes: readonly string[] = []): CliError {
   const names = [...new Set(rings.map(String))].join(', ') || 'none';
-  return new CliError(EXIT.failure, [oneLine(`ringfence: no ring named ${ring} here; there are: ${names}`)]);
+  return new CliError(EXIT.failure, [oneLine(`ringfence: no ring named ${ring} here; there are: ${names}`), ...notes]);
 }
 
 /** Of one fence where it is named: an answer has up to a thousand members of each. */
@@ -173,4 +198,20 @@ export function adoptionFences(answer: unknown, only: string | undefined): reado
   const read = listOf(fences).map(fieldsOf);
   if (read.some(({ name, stage }) => typeof name !== 'string' || typeof stage !== 'string')) return undefined;
   return read.filter(({ name }) => only === undefined || name === only);
+}
+
+/** An answer of /api/v1/adoption, with its fences, or the one named `only`. Rejects with a CliError. */
+export async function askAdoption(
+  call: AdminCall,
+  only?: string,
+): Promise<{ readonly answer: Fields; readonly fences: readonly Fields[] }> {
+  const answer = await callAdmin(call);
+  const fences = adoptionFences(answer, only);
+  if (fences === undefined) throw new CliError(EXIT.failure, ['ringfence: the answer is not the adoption of a fence']);
+  return { answer: fieldsOf(answer), fences };
+}
+
+/** An order of fences: one whose app has not gossiped yet knows no members, and comes last. */
+export function informedFirst(a: Fields, b: Fields): number {
+  return Number(a['member'] === null) - Number(b['member'] === null);
 }

@@ -1,8 +1,6 @@
 /** `ringfence status` of a gateway: its rings with what to do next, then whatever is off by name. A node's 60 pods fit a screen. */
 import { STAGES } from '../policy/stage.ts';
-import { fieldsOf, listOf, noSuchRing, textOf } from './admin-client.ts';
-
-type Fields = Readonly<Record<string, unknown>>;
+import { type Fields, fieldsOf, listOf, noSuchRing, textOf } from './admin-client.ts';
 
 /** Pods that one line names, and lines of one part; the rest is counted. --json has all. */
 const NAMES_MAX = 3;
@@ -165,6 +163,6 @@ function apiServerLine({ isKnown, lastAnswer, problem }: Fields, nowMs: number):
   return `API server: PROBLEM, ${heard}: ${why}. Whoever was admitted stays so; new pods of other nodes are not known`;
 }
 
-function count(number: unknown, what: string): string {
+export function count(number: unknown, what: string): string {
   return `${textOf(number)} ${what}${number === 1 ? '' : 's'}`;
 }

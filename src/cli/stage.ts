@@ -4,20 +4,26 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ADOPTION_PATH } from '../adoption/fleet.ts';
 import { STAGES } from '../policy/stage.ts';
 import { CliError, EXIT, oneLine } from '../process/exit.ts';
-import { formatEndpoint } from '../protocol/address.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import {
   type AdminCall,
   AdminRefusal,
+  adminAt,
   adoptionFences,
   adoptionPath,
   againstLines,
+  askAdoption,
+  askEach,
   callAdmin,
+  type Fields,
   fieldsOf,
+  informedFirst,
   listOf,
   noSuchRing,
   textOf,
+  whyUnanswered,
 } from './admin-client.ts';
+import { askOtherGateways, fencesOf, type GatewayFences } from './other-gateways.ts';
 import { sayRing } from './ring-stage.ts';
 
 export interface StageFlags {
@@ -105,9 +111,6 @@ function rows(what: string, value: unknown): string[] {
 /** For opening them all, ms, from when it is known who they are: with the start of this process less than five seconds. */
 const TIME_MS = 4_000;
 
-/** Members that are asked at the same time: fewer than the files that a process may open by default. */
-const LANES = 256;
-
 /** After so long, ms, a fence is asked again that was just changing its stage. */
 const AGAIN_MS = 200;
 
@@ -115,8 +118,6 @@ const THERE = 'ringfence stage observe --force   # accept, where observe cannot 
 
 /** What the way out asks for, and the lowest stage of a fence whose app does not speak as the wire does. */
 const OPEN_STAGES: readonly unknown[] = ['observe', 'accept'];
-
-type Fields = Readonly<Record<string, unknown>>;
 
 interface Member {
   /** Escaped; undefined where gossip names nobody at the address. */
@@ -127,6 +128,8 @@ interface Member {
 }
 
 interface Fleet {
+  /** The admin API that told this. */
+  readonly admin: string;
   /** The cluster's label, hex. */
   readonly label: string;
   /** All that have a fence elsewhere, or may have one. */
@@ -145,26 +148,20 @@ type Answer = readonly Fields[] | string;
  * CliError that names every fence which may still be closed.
  */
 export async function openFleet(flags: StageFlags, timeMs: number = TIME_MS): Promise<number> {
-  const { admin, token = '' } = flags;
-  const { label, members, foreigners, more } = await fleetOf(flags);
+  const { token = '' } = flags;
+  const { admin, label, members, foreigners, more } = await fleetOf(flags);
   // To open this one alone would cut it off from the rest.
   if (members.length > 0 && token === '') throw withoutToken(members);
   const call = { path: '/api/v1/stage', token, body: { label, stage: 'observe', force: true } };
-  const port = Number(new URL(admin).port || 80);
   const untilMs = performance.now() + timeMs;
-  const here = open({ ...call, admin }, untilMs);
+  const isHere = admin === flags.admin;
+  const first = open({ ...call, admin, signs: !isHere }, untilMs);
   const answers = new Map<string, Answer>();
-  const addresses = [...new Set(members.map(({ address }) => address))];
-  let next = 0;
-  const lane = async (): Promise<void> => {
-    for (let address = addresses[next++]; address !== undefined; address = addresses[next++]) {
-      const there = `http://${formatEndpoint({ address, port })}`;
-      answers.set(address, await open({ ...call, admin: there, signs: true }, untilMs));
-    }
-  };
-  await Promise.all(Array.from({ length: LANES }, lane));
+  await askEach(new Set(members.map(({ address }) => address)), async (address) => {
+    answers.set(address, await open({ ...call, admin: adminAt(address, admin), signs: true }, untilMs));
+  });
   const said = [
-    ...sayHere(await here),
+    ...sayFirst(await first, isHere ? undefined : admin),
     ...members.map((member) => sayMember(member, answers.get(member.address) ?? '')),
     ...foreigners.map((member) => ({
       isOpen: true,
@@ -182,18 +179,28 @@ export async function openFleet(flags: StageFlags, timeMs: number = TIME_MS): Pr
   throw new CliError(EXIT.failure, [...closed.map((line) => `NOT OPENED  ${line}`), `run there: ${THERE}`]);
 }
 
-async function fleetOf({ admin, token, fence: only, ring }: StageFlags): Promise<Fleet> {
-  const ask = async (path: string) => {
-    const fences = adoptionFences(await callAdmin({ admin, path, token }), undefined);
-    if (fences === undefined)
-      throw new CliError(EXIT.failure, ['ringfence: the answer is not the adoption of a fence']);
-    return fences;
-  };
-  const fences = await ask(ADOPTION_PATH);
+/** The process at --admin. If that is a gateway without a pod of the ring, the gateway of a node that has one. */
+async function findRing({ admin, token, ring }: StageFlags): Promise<GatewayFences> {
+  const { answer, fences } = await askAdoption({ admin, token, path: ADOPTION_PATH });
+  const isOfRing = ({ cluster }: Fields) => cluster === ring;
+  if (ring === undefined || answer['node'] === undefined || fences.some(isOfRing)) return { admin, fences };
+  const { answered, missing } = await askOtherGateways(admin, answer['node']);
+  const all = fencesOf([{ admin, fences }, ...answered]);
+  const found = all.find(({ fence }) => isOfRing(fence));
+  if (found !== undefined) return found.gateway;
+  throw noSuchRing(
+    ring,
+    all.map(({ fence }) => fence['cluster']),
+    missing,
+  );
+}
+
+async function fleetOf(flags: StageFlags): Promise<Fleet> {
+  const { fence: only, ring } = flags;
+  const { admin, fences } = await findRing(flags);
   const meant = fences
     .filter(({ name, cluster }) => (only === undefined || name === only) && (ring === undefined || cluster === ring))
-    // Whose app has not gossiped yet knows nobody.
-    .sort((a, b) => Number(a['member'] === null) - Number(b['member'] === null));
+    .sort(informedFirst);
   const [first] = meant;
   const rings = fences.map(({ cluster }) => cluster);
   if (first === undefined && ring !== undefined) throw noSuchRing(ring, rings);
@@ -204,7 +211,8 @@ async function fleetOf({ admin, token, fence: only, ring }: StageFlags): Promise
   }
   // Members whose fences are in the same process are opened with this one.
   const here = new Set(fences.filter(({ label }) => label === first['label']).map(({ member }) => nameOf(member)));
-  const [fence = {}] = await ask(adoptionPath(String(first['name'])));
+  const token = admin === flags.admin ? flags.token : undefined;
+  const [fence = {}] = (await askAdoption({ admin, token, path: adoptionPath(String(first['name'])) })).fences;
   const rows = listOf(fence['members']).map(fieldsOf);
   const total = fence['membersTotal'];
   const known = rows
@@ -214,6 +222,7 @@ async function fleetOf({ admin, token, fence: only, ring }: StageFlags): Promise
       return { name: textOf(name), address: String(address), isGone, isForeign: foreignLabel !== null };
     });
   return {
+    admin,
     label: String(first['label']),
     members: known.filter(({ name, isForeign }) => !isForeign && (name === undefined || !here.has(name))),
     foreigners: known.filter(({ isForeign }) => isForeign),
@@ -234,7 +243,7 @@ async function open(call: AdminCall, untilMs: number): Promise<Answer> {
       if (!Array.isArray(fences)) return 'what answers there is no fence';
       answer = listOf(fences).map(fieldsOf);
     } catch (error) {
-      const why = (error as Error).message.replace(/^ringfence: \S+: /, '');
+      const why = whyUnanswered(error);
       // Somebody is there, whatever gossip says.
       return error instanceof AdminRefusal ? [{ member: null, error: call.signs ? signedWhy(why) : why }] : why;
     }
@@ -256,10 +265,11 @@ interface Said {
   readonly text: string;
 }
 
-function sayHere(answer: Answer): readonly Said[] {
+/** The process that told who the members are. `elsewhere`: its URL, unless it is the one here. */
+function sayFirst(answer: Answer, elsewhere: string | undefined): readonly Said[] {
   return typeof answer === 'string'
-    ? [{ isOpen: false, text: `this fence: ${answer}` }]
-    : answer.map((row) => sayFence(`${textOf(row['fence']) ?? 'this fence'} (here)`, row));
+    ? [{ isOpen: false, text: `${elsewhere ?? 'this fence'}: ${answer}` }]
+    : answer.map((row) => sayFence(`${textOf(row['fence']) ?? 'this fence'} (${elsewhere ?? 'here'})`, row));
 }
 
 function whoText({ name, address }: Member): string {

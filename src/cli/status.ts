@@ -6,14 +6,17 @@ import { CliError, EXIT, oneLine } from '../process/exit.ts';
 import {
   adoptionFences,
   adoptionPath,
+  askAdoption,
   callAdmin,
+  type Fields,
   fieldsOf,
   listOf,
   noSuchRing,
   stepLines,
   textOf,
 } from './admin-client.ts';
-import { formatGateway } from './gateway-status.ts';
+import { count, formatGateway } from './gateway-status.ts';
+import { askOtherGateways, fencesOf, type GatewayFences } from './other-gateways.ts';
 
 export interface StatusFlags {
   readonly admin: string;
@@ -192,60 +195,50 @@ const HEAD = ['NAME', 'ADDRESS', 'STATE', 'SENT LABEL', 'SENT WITHOUT', 'PING UD
  * is no answer, no fence of that name, or a version that does not tell.
  */
 export async function printFleet(flags: StatusFlags): Promise<number> {
-  const isRaw = flags.json === true || flags.fence !== undefined;
-  const brief = isRaw ? undefined : await askAdoption(flags, ADOPTION_PATH);
-  if (brief !== undefined && fieldsOf(brief.answer)['node'] !== undefined) return printRings(flags, brief.fences);
-  const { answer, fences } = await askAdoption(flags, adoptionPath(flags.fence));
+  const { admin, token, fence: only, ring } = flags;
+  if (flags.json !== true && only === undefined) {
+    const { answer, fences } = await askAdoption({ admin, token, path: ADOPTION_PATH });
+    if (answer['node'] !== undefined) return printRings(flags, { admin, fences }, answer['node']);
+  }
+  const { answer, fences: all } = await askAdoption({ admin, token, path: adoptionPath(only) }, only);
+  if (all.length === 0) throw new CliError(EXIT.failure, [oneLine(`ringfence: no fence named ${only}`)]);
+  const fences = all.filter(({ cluster }) => ring === undefined || cluster === ring);
+  if (ring !== undefined && fences.length === 0)
+    throw noSuchRing(
+      ring,
+      all.map(({ cluster }) => cluster),
+    );
   const text =
-    flags.json === true
-      ? JSON.stringify({ ...fieldsOf(answer), fences }, null, 2)
-      : fences.map(formatFleet).join('\n\n');
+    flags.json === true ? JSON.stringify({ ...answer, fences }, null, 2) : fences.map(formatFleet).join('\n\n');
   process.stdout.write(`${text}\n`);
   return EXIT.ok;
 }
 
-/** The same for the rings of a gateway, each once: its fences know the same members. */
-async function printRings(flags: StatusFlags, fences: readonly Fields[]): Promise<number> {
-  const parts: string[] = [];
-  for (const names of byRing(fences)) {
+/** The same for the rings of all gateways, each ring once: its fences know the same members. */
+async function printRings({ ring, token }: StatusFlags, here: GatewayFences, node: unknown): Promise<number> {
+  const { answered, missing } = await askOtherGateways(here.admin, node);
+  const all = fencesOf([here, ...answered]);
+  const rings = [...new Set(all.map(({ fence }) => String(fence['cluster'])))].sort();
+  if (ring !== undefined && !rings.includes(ring)) throw noSuchRing(ring, rings, missing);
+  const parts = [
+    [
+      `${count(all.length, 'fence')} in ${count(rings.length, 'ring')} on ${count(answered.length + 1, 'node')}`,
+      ...missing,
+    ].join('\n'),
+  ];
+  for (const name of ring === undefined ? rings : [ring]) {
     const told: Fields[] = [];
-    for (const name of names) {
-      const { fences: found } = await askAdoption(flags, adoptionPath(String(name)));
-      told.push(...found);
+    // A fence knows all members but its own, which a second one knows.
+    for (const { gateway, fence } of all.filter((one) => one.fence['cluster'] === name).slice(0, 2)) {
+      const path = adoptionPath(String(fence['name']));
+      told.push(
+        ...(await askAdoption({ admin: gateway.admin, path, token: gateway === here ? token : undefined })).fences,
+      );
     }
     parts.push(formatFleet(ringOf(told)));
   }
   process.stdout.write(`${parts.join('\n\n')}\n`);
   return EXIT.ok;
-}
-
-type Fields = Readonly<Record<string, unknown>>;
-
-/** The answer, and those of its fences that are asked for: at least one. */
-async function askAdoption(
-  { admin, token, fence, ring }: StatusFlags,
-  path: string,
-): Promise<{ readonly answer: unknown; readonly fences: readonly Fields[] }> {
-  const answer = await callAdmin({ admin, path, token });
-  const fences = adoptionFences(answer, fence);
-  if (fences === undefined) throw new CliError(EXIT.failure, ['ringfence: the answer is not the adoption of a fence']);
-  const ours = fences.filter(({ cluster }) => ring === undefined || cluster === ring);
-  if (ours.length > 0) return { answer, fences: ours };
-  if (fences.length === 0 || ring === undefined)
-    throw new CliError(EXIT.failure, [oneLine(`ringfence: no fence named ${fence}`)]);
-  throw noSuchRing(
-    ring,
-    fences.map(({ cluster }) => cluster),
-  );
-}
-
-/** Of each ring two fences: a fence knows all members but its own, which another one knows. */
-function byRing(fences: readonly Fields[]): readonly (readonly unknown[])[] {
-  const rings = new Map<unknown, unknown[]>();
-  // Those first that know their own member: they have heard gossip.
-  const sorted = [...fences].sort((a, b) => Number(a['member'] === null) - Number(b['member'] === null));
-  for (const { label, name } of sorted) rings.set(label, [...(rings.get(label) ?? []), name]);
-  return [...rings.values()].map((names) => names.slice(0, 2));
 }
 
 /** What the first fence says, with the members that only the others name. */

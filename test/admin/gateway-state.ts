@@ -1,6 +1,9 @@
 /** A gateway on node-1 without pods, as the admin API reads it, and pods of it. */
+import { readiness } from '../../src/adoption/readiness/readiness.ts';
 import type { GatewayState, LocalPodState } from '../../src/telemetry/gateway-state.ts';
 import { createRingTotals } from '../../src/telemetry/ring-totals.ts';
+import { row, situation } from '../adoption/readiness/evidence-rows.ts';
+import { adminFence, REJECTION } from './helpers.ts';
 
 export const gatewayState = (change: Partial<GatewayState> = {}): GatewayState => ({
   node: 'node-1',
@@ -16,3 +19,24 @@ export const podState = (change: Partial<LocalPodState> = {}): LocalPodState => 
   ...{ name: 'default/a', rings: [], state: 'fenced', why: undefined, faults: [] },
   ...change,
 });
+
+const text = new TextEncoder();
+const UNLABELLED = { ...REJECTION, label: '', reason: 'peer_not_admitted', wouldRejectAt: 'accept' } as const;
+
+/** A member of `cluster` that knows the others by name and address. */
+export function fenceOf(
+  name: string,
+  cluster: string,
+  others: readonly (readonly [string, string])[],
+  isAdmitted = true,
+) {
+  const rows = others.map(([other, address]) => row({ name: other, address, admitted: isAdmitted, ownMs: 0 }));
+  const known = situation(rows, { stage: 'observe' });
+  return adminFence(
+    {
+      config: { name: `default/${name}`, cluster, label: text.encode(cluster) },
+      rejections: { rejections: () => [UNLABELLED] },
+    },
+    { stage: 'observe', situation: known, step: (to) => readiness(to, known) },
+  );
+}

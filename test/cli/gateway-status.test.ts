@@ -2,28 +2,10 @@
 import type { Test } from 'tap';
 import t from 'tap';
 import { startAdmin } from '../../src/admin/server.ts';
-import { readiness } from '../../src/adoption/readiness/readiness.ts';
 import { formatGateway } from '../../src/cli/gateway-status.ts';
-import { gatewayState, podState } from '../admin/gateway-state.ts';
-import { adminFence, processOf, REJECTION } from '../admin/helpers.ts';
-import { row, situation } from '../adoption/readiness/evidence-rows.ts';
+import { fenceOf, gatewayState, podState } from '../admin/gateway-state.ts';
+import { processOf } from '../admin/helpers.ts';
 import { ringfence } from './fence-process.ts';
-
-const text = new TextEncoder();
-const UNLABELLED = { ...REJECTION, label: '', reason: 'peer_not_admitted', wouldRejectAt: 'accept' } as const;
-
-/** A member of `cluster` that knows the others by name and address. */
-function fenceOf(name: string, cluster: string, others: readonly (readonly [string, string])[], isAdmitted = true) {
-  const rows = others.map(([other, address]) => row({ name: other, address, admitted: isAdmitted, ownMs: 0 }));
-  const known = situation(rows, { stage: 'observe' });
-  return adminFence(
-    {
-      config: { name: `default/${name}`, cluster, label: text.encode(cluster) },
-      rejections: { rejections: () => [UNLABELLED] },
-    },
-    { stage: 'observe', situation: known, step: (to) => readiness(to, known) },
-  );
-}
 
 async function serve(t: Test, ...fences: ReturnType<typeof fenceOf>[]) {
   const gateway = gatewayState({
@@ -96,6 +78,7 @@ t.test('every member of each ring once', async (t) => {
   const names = async (...args: string[]) => {
     const { stdout } = await call('status', '--fleet', ...args);
     return stdout
+      .replace(/^3 fences in 2 rings on 1 node\nOther nodes were not asked: run this in a gateway's pod.*/, '')
       .split('\n')
       .map((line) => /^\S.*|^ {2}\S+(?= +10\.)/.exec(line)?.[0].trim())
       .filter(Boolean);

@@ -1,9 +1,13 @@
-/** `ringfence run` with `admit.pods` on a real API server, with the files and variables of a pod and the Role of the documents. */
-import { spawn } from 'node:child_process';
+/** Commands with the files and variables of a pod, on a real API server: `run` with `admit.pods` and the Role of the documents, and `--fleet`. */
+import { execFile, spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
+import { promisify } from 'node:util';
 import t from 'tap';
 import { parseAllDocuments } from 'yaml';
+import { startAdmin } from '../../../src/admin/server.ts';
 import { ACCOUNT_FOLDER } from '../../../src/kubernetes/api.ts';
+import { fenceOf, gatewayState } from '../../admin/gateway-state.ts';
+import { processOf } from '../../admin/helpers.ts';
 import { DIST, eventually, freePort, ringfence } from '../../cli/fence-process.ts';
 import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
 import { startApiServer } from './api-server.ts';
@@ -40,9 +44,10 @@ t.test('a selector and a Role are enough', { skip }, async (t) => {
     'fence.yaml': JSON.stringify({ admin, fences: [{ ...fence, admit: { pods: { selector: 'app=tempo' } } }] }),
   });
   const { hostname, port } = new URL(server.settings.server);
-  const run = [process.execPath, DIST, 'run', '-c', `${folder}/fence.yaml`];
-  const child = spawn('unshare', ['--mount', 'sh', '-c', AS_POD, `${folder}/account`, ...run], {
-    env: { PATH: process.env['PATH'], KUBERNETES_SERVICE_HOST: hostname, KUBERNETES_SERVICE_PORT: port },
+  const inPod = ['--mount', 'sh', '-c', AS_POD, `${folder}/account`, process.execPath, DIST];
+  const env = { PATH: process.env['PATH'], KUBERNETES_SERVICE_HOST: hostname, KUBERNETES_SERVICE_PORT: port };
+  const child = spawn('unshare', [...inPod, 'run', '-c', `${folder}/fence.yaml`], {
+    env,
     stdio: ['ignore', 'ignore', 'inherit'],
   });
   t.teardown(() => void child.kill('SIGKILL'));
@@ -67,6 +72,35 @@ t.test('a selector and a Role are enough', { skip }, async (t) => {
   await says('with it', /pods of app=tempo in its own namespace: 2 addresses, last answered \S+\n/);
   await setStatus('pod-1', { phase: 'Failed' });
   await says('a pod has finished', /: 1 addresses/);
+
+  await t.test('--fleet reaches a ring that has no pod on this node', async (t) => {
+    const adminPort = await freePort();
+    const far = fenceOf('g', 'far', []);
+    for (const [i, fences] of [[], [far], undefined].entries()) {
+      const [node, address] = [`node-${i}`, `127.79.47.${i + 1}`];
+      await server.call('POST', `${TRACES}/pods`, {
+        metadata: { name: `gateway-${i}`, labels: { 'app.kubernetes.io/name': 'ringfence' } },
+        spec: { nodeName: node, serviceAccountName: 'tempo', containers: [{ name: 'gateway', image: 'none' }] },
+      });
+      await setStatus(`gateway-${i}`, { phase: 'Running', podIP: address });
+      if (fences === undefined) continue;
+      const state = { ...processOf(), fences, gateway: gatewayState({ node }) };
+      const gateway = await startAdmin(state, { address: { address, port: adminPort }, writeToken: 'secret' });
+      t.teardown(() => gateway.stop());
+    }
+    const at = (node: number) => ['--token', 'secret', '--admin', `http://127.79.47.${node + 1}:${adminPort}`];
+    const call = (...args: string[]) => promisify(execFile)('unshare', [...inPod, ...args, ...at(0)], { env });
+    await ringfence(['stage', 'accept', '--force', ...at(1)]);
+    t.match(
+      (await call('status', '--fleet')).stdout,
+      /^1 fence in 1 ring on 2 nodes\nNO ANSWER from node-2 \(gateway-2\): connection refused.*\n\nfar, as default\/g sees it: accept/,
+    );
+    const open = (ring: string) => call('stage', 'observe', '--fleet', '--force', '--ring', ring);
+    await t.rejects(open('near'), /there are: far\nNO ANSWER from node-2/);
+    t.match((await open('far')).stdout, /^default\/g \(http:.*\): accept -> observe$/m);
+    t.equal(far.stage(), 'observe');
+  });
+
   await server.kill();
   await says('the server is away', /cannot be watched .* stay admitted/);
 });
