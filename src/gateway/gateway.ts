@@ -8,6 +8,7 @@ import type { Pod } from '../kubernetes/pod.ts';
 import { isPodsName, podsOf } from '../policy/ring-pods.ts';
 import type { Clock } from '../process/clock.ts';
 import { oneLine } from '../process/exit.ts';
+import { StartError } from '../proxy/engine.ts';
 import type { Log } from '../telemetry/log.ts';
 import type { Census } from './census.ts';
 import type { Guard } from './guard.ts';
@@ -23,6 +24,8 @@ const TICK_MS = 1_000;
 const TRY_AGAIN_MAX_MS = 30_000;
 /** Pods that are opened at a time: each starts children that lay its rules. */
 const OPENED_AT_ONCE = 4;
+/** Codes of a StartError that say: the pod has somebody else's rules. No gateway could guard it, so an update must not wait for it. */
+const TAKEN = ['other_fence', 'mesh_proxy', 'routing_clash'];
 
 export interface GatewayOptions {
   readonly settings: GatewayFile;
@@ -89,6 +92,8 @@ interface Local {
   isLeaving: boolean;
   isBusy: boolean;
   problem: string | undefined;
+  /** Whether the problem is one of TAKEN. */
+  isTaken: boolean;
   failures: number;
   notBeforeMs: number;
 }
@@ -116,6 +121,7 @@ export function createGateway(options: GatewayOptions): Gateway {
       local.guard = { ...guard, file, key };
       fences.push(...guard.fences);
       local.problem = undefined;
+      local.isTaken = false;
       local.failures = 0;
       log.info({ pod: name }, `guards ${name}, ${Math.round(clock.now() - startMs)} ms after it was found`);
     } catch (error) {
@@ -124,6 +130,7 @@ export function createGateway(options: GatewayOptions): Gateway {
       const why = oneLine(error instanceof Error ? error.message : String(error));
       if (why !== local.problem) log.warn({ pod: name }, `cannot guard ${name}: ${why}`);
       local.problem = why;
+      local.isTaken = error instanceof StartError && TAKEN.includes(error.code);
     } finally {
       opening--;
       // Another pod may have waited for its turn.
@@ -275,17 +282,18 @@ function newLocal(): Local {
     isLeaving: false,
     isBusy: false,
     problem: undefined,
+    isTaken: false,
     failures: 0,
     notBeforeMs: 0,
   };
 }
 
-function statusOf({ wanted, guard, problem }: Local): LocalPod | undefined {
+function statusOf({ wanted, guard, problem, isTaken }: Local): LocalPod | undefined {
   if (wanted === undefined) return undefined;
   const { pod, plan, file } = wanted;
   if (guard !== undefined) return { pod, plan, why: undefined };
   const noFile = file === undefined ? 'has no network namespace here yet' : 'gets its fence now';
-  return { pod, plan, why: plan.alone?.why ?? problem ?? noFile };
+  return { pod, plan: isTaken ? { ...plan, fences: [] } : plan, why: plan.alone?.why ?? problem ?? noFile };
 }
 
 /** Plans anew only what has changed: each change of one pod would cost as much as all of them. */

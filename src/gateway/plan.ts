@@ -16,11 +16,6 @@ export interface KnownPod {
   readonly pod: Pod;
   /** The annotations of its namespace, as `Pod.annotations` has them. */
   readonly ofNamespace: Readonly<Record<string, string>>;
-  /**
-   * What stands in the pod's network namespace that excludes a fence, as words that follow the pod's name: another fence, the rules of a mesh.
-   * Undefined: nothing, or nobody has looked.
-   */
-  readonly obstacle?: string | undefined;
 }
 
 export interface PodPlan {
@@ -83,12 +78,11 @@ export function planPod(known: KnownPod, gateway: GatewayFile): PodPlan {
 }
 
 /** What keeps a gateway from a pod whatever its settings are, or that people want it so. */
-function whyUnfit({ pod, obstacle }: KnownPod, { values }: PodAnnotations): string | undefined {
+function whyUnfit({ pod }: KnownPod, { values }: PodAnnotations): string | undefined {
   if (pod.hostNetwork) {
     return 'is on the network of its node (hostNetwork), where its gossip cannot be told from that of others';
   }
   if (values.fence === false) return `is to be left alone (${ANNOTATION_PREFIX}fence: off)`;
-  if (obstacle !== undefined) return obstacle;
   if (pod.containers.some(({ name }) => name === FENCE_CONTAINER)) return 'has a fence of its own, in a sidecar';
   const mesh = pod.containers.map(({ name }) => MESHES.get(name)).find((one) => one !== undefined);
   if (mesh !== undefined) return `has a proxy of ${mesh}, whose rules exclude a fence: take the pod out of the mesh`;

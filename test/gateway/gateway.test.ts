@@ -6,6 +6,7 @@ import type { Fence } from '../../src/fence/fence.ts';
 import { createGateway } from '../../src/gateway/gateway.ts';
 import type { Guard } from '../../src/gateway/guard.ts';
 import type { Pod } from '../../src/kubernetes/pod.ts';
+import { StartError } from '../../src/proxy/engine.ts';
 import type { Log } from '../../src/telemetry/log.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
 import { podOf, tempoPod } from './pods.ts';
@@ -26,6 +27,7 @@ function setUp(t: Test) {
     /** What the node knows of its pods' addresses, by uid, and for whom it was asked. */
     addresses: new Map<string, string[]>(),
     asked: [] as string[],
+    code: 'tool_failed',
     fails: undefined as string | undefined,
   };
   const gateway = createGateway({
@@ -42,7 +44,7 @@ function setUp(t: Test) {
     log: { info: say, warn: say } as unknown as Log,
     lookup: async () => ({ addresses: [] }),
     async guard(file, fences) {
-      if (world.fails !== undefined) throw new Error(world.fails);
+      if (world.fails !== undefined) throw new StartError(world.code, world.fails);
       done.push(`open ${file} ${fences.map(({ cluster }) => cluster).join()}`);
       return fakeGuard(file, fences, done);
     },
@@ -190,4 +192,19 @@ t.test('a pod that cannot be guarded is tried again, ever more seldom', async (t
   await clock.pass(31_000);
   t.strictSame(done, ['open ns-a tempo.default']);
   t.match(gateway.pods(), [{ why: undefined }]);
+});
+
+t.test("a pod with a mesh's rules is left alone, while another failure keeps it waiting", async (t) => {
+  for (const [code, planned] of [
+    ['mesh_proxy', 0],
+    ['tool_failed', 1],
+  ] as const) {
+    const { after, world, spaces, gateway } = setUp(t);
+    spaces.set('ns-a', '10.0.0.1');
+    await after(() => Object.assign(world, { code, fails: 'no', pods: [pod('a', '10.0.0.1')] }));
+    t.strictSame(
+      gateway.pods().map(({ plan, why }) => [plan.fences.length, why]),
+      [[planned, 'no']],
+    );
+  }
 });

@@ -110,14 +110,6 @@ t.test('a pod without a fence: why, whose mistake that is, and whether its addre
   }
 });
 
-t.test('what its network namespace tells keeps a fence away', async (t) => {
-  const obstacle = "has a mesh's rules";
-  t.match(planPod({ pod: podOf(tempoPod()), ofNamespace: {}, obstacle }, gateway()), {
-    fences: [],
-    alone: { why: obstacle, isMistake: false },
-  });
-});
-
 t.test('a wrong annotation that need not be guessed costs a pod no fence: its ring may have climbed', async (t) => {
   const annotations = { 'ringfence.dev/stage': 'enforec', 'ringfence.dev/stge': 'x' };
   const { fences, alone, warnings } = plan(tempoPod({ annotations }), 'stage: enforce', { shield: 'maybe' });
