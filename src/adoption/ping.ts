@@ -5,7 +5,7 @@ import { isIPv6, type Socket } from 'node:net';
 import type { FenceConfig } from '../config/resolve.ts';
 import { appSealForm, wireSealForm } from '../policy/decide.ts';
 import type { Dialect } from '../policy/stage.ts';
-import { readTallies } from '../policy/tally.ts';
+import { readFrames } from '../policy/tally.ts';
 import type { Clock } from '../process/clock.ts';
 import { parseAddress } from '../protocol/address.ts';
 import { encodeAlertmanagerFrame } from '../protocol/alertmanager.ts';
@@ -47,6 +47,7 @@ export function createPinger(options: PingerOptions): Pinger {
   const localAddress = config.mode.kind === 'listen' ? concrete(config.mode.listen.address) : undefined;
   // In transparent mode, an answer from a gossip port passes the engine's thread, which may strip its label.
   const seesLabel = ({ port }: ProbeTarget) => config.mode.kind === 'listen' || port !== config.mode.port;
+  const openSocket = keepPorts(network);
   let spoken: { readonly transport: PingTransport | undefined; readonly atMs: number } | undefined;
   const transportNow = (): PingTransport | undefined => {
     if (streams.transport !== 'auto') return streams.transport;
@@ -64,7 +65,7 @@ export function createPinger(options: PingerOptions): Pinger {
       const frames = createPingFrames(context.label, seal, dialect);
       const packets = createPacketPings({
         clock,
-        network,
+        openSocket,
         frames,
         localAddress,
         nextSeqNo,
@@ -89,6 +90,26 @@ export function createPinger(options: PingerOptions): Pinger {
   };
 }
 
+type OpenSocket = (family: 4 | 6, from: string | undefined) => DatagramSocket;
+
+/**
+ * Opens each socket on the port of the last one, if that is free. A member's fence keeps a record and two flows for each port that pings it, so a new port
+ * in each round would fill its tables.
+ */
+function keepPorts(network: Network): OpenSocket {
+  const ports = { 4: 0, 6: 0 };
+  return (family, from) => {
+    let socket: DatagramSocket;
+    try {
+      socket = network.datagrams(family, from, ports[family]);
+    } catch {
+      socket = network.datagrams(family, from);
+    }
+    ports[family] = socket.address().port;
+    return socket;
+  };
+}
+
 function nextSeqNo(): number {
   return randomInt(1, SEQ_NO_END);
 }
@@ -108,7 +129,7 @@ function sealOf({ config, context }: PingerOptions, keyring: Keyring, dialect: D
 /** The transport of most frames that the app sent or took; undefined while there are none. */
 export function spokenTransport(tallies: readonly ArrayBufferLike[]): RingMemory['transport'] {
   const seen = { native: 0, dskit: 0 };
-  for (const { direction, transport, verdict, value } of readTallies(tallies).frames) {
+  for (const { direction, transport, verdict, value } of readFrames(tallies)) {
     const isOurs = verdict === 'pass' || direction === 'outbound';
     if (isOurs && (transport === 'native' || transport === 'dskit')) seen[transport] += value;
   }
@@ -207,7 +228,7 @@ const READ_MAX = 8;
 
 interface PacketPingsOptions {
   readonly clock: Clock;
-  readonly network: Network;
+  readonly openSocket: OpenSocket;
   readonly frames: PingFrames;
   /** The address to bind to, for its family; undefined: the system's choice. */
   readonly localAddress: string | undefined;
@@ -232,9 +253,9 @@ interface Waiting {
   settle(result: PingResult): void;
 }
 
-/** One socket for each family and round, opened by the first ping, so that a late answer is never taken for one of the next round. */
+/** One socket for each family and round, opened by the first ping. A late answer counts for no later ping, because each has a random number. */
 function createPacketPings(options: PacketPingsOptions): PacketPings {
-  const { clock, network, frames, localAddress, nextSeqNo, sent, seesLabel } = options;
+  const { clock, openSocket, frames, localAddress, nextSeqNo, sent, seesLabel } = options;
   const sockets = new Map<4 | 6, DatagramSocket | undefined>();
   const waiting = new Map<string, Waiting>();
   let closed = false;
@@ -244,7 +265,7 @@ function createPacketPings(options: PacketPingsOptions): PacketPings {
     const isOurs = localAddress !== undefined && isIPv6(localAddress) === (family === 6);
     let socket: DatagramSocket;
     try {
-      socket = network.datagrams(family, isOurs ? localAddress : undefined);
+      socket = openSocket(family, isOurs ? localAddress : undefined);
     } catch {
       sockets.set(family, undefined);
       return undefined;

@@ -261,6 +261,17 @@ export function addTallies(sum: ArrayBufferLike, buffers: readonly ArrayBufferLi
   }
 }
 
+/** The frames of `readTallies` alone, for a small part of its cost. */
+export function readFrames(buffers: readonly ArrayBufferLike[]): TallyReading['frames'] {
+  rowsOfAll ??= createRows();
+  const values = new Float64Array(FRAMES_SIZE);
+  for (const buffer of buffers) {
+    const cells = new Float64Array(buffer, 0, SIZE);
+    for (let i = 0; i < FRAMES_SIZE; i++) values[i] = (values[i] as number) + (cells[FRAMES_AT + i] as number);
+  }
+  return counted({ rows: rowsOfAll.frames, values });
+}
+
 export function readTallies(buffers: readonly ArrayBufferLike[]): TallyReading {
   const sums = new Float64Array(SIZE);
   addTallies(sums.buffer, buffers);
@@ -276,7 +287,7 @@ export function readTallies(buffers: readonly ArrayBufferLike[]): TallyReading {
   const each = <Row>(rows: readonly Row[], first: number) => rows.map((row, i) => ({ ...row, value: at(first + i) }));
   return {
     all,
-    frames: counted(all.frames),
+    frames: readFrames([sums.buffer]),
     rejected: counted(all.rejected),
     wouldReject: counted(all.wouldReject),
     bytes: each(classes, BYTES_AT),

@@ -17,8 +17,8 @@ export interface Network {
   inside<T>(work: () => T): T;
   /** Dials a numeric address; the socket reports a failure, at once or later, as an error. `from`: the local address. */
   connect(to: Endpoint, from?: string): Socket;
-  /** Opens a UDP socket on a port of the system's choice. Throws when it cannot be bound; some failures come later, as errors. */
-  datagrams(family: 4 | 6, from?: string): DatagramSocket;
+  /** Opens a UDP socket on `port`, or on one of the system's choice. Throws when it cannot be bound; some failures come later, as errors. */
+  datagrams(family: 4 | 6, from?: string, port?: number): DatagramSocket;
 }
 
 export const OWN_NETWORK: Network = {
@@ -28,14 +28,14 @@ export const OWN_NETWORK: Network = {
     const options = { host: address, port, allowHalfOpen: true, lookup: numericLookup };
     return connect(from === undefined ? options : { ...options, localAddress: from });
   },
-  datagrams(family, from) {
+  datagrams(family, from, port = 0) {
     const socket = createSocket({ type: family === 6 ? 'udp6' : 'udp4', lookup: numericLookup });
     let failure: Error | undefined;
     const fail = (error: Error) => {
       failure = error;
     };
     socket.once('error', fail);
-    socket.bind({ port: 0, exclusive: true, ...(from === undefined ? {} : { address: from }) });
+    socket.bind({ port, exclusive: true, ...(from === undefined ? {} : { address: from }) });
     socket.off('error', fail);
     if (failure !== undefined) {
       socket.close();

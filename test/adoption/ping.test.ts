@@ -224,6 +224,23 @@ t.test('an answer that comes too late is none, also in the next round', async (t
   t.strictSame(await again, SILENT, 'the answer to an earlier ping');
 });
 
+t.test('every round pings from the same port while that is free', async (t) => {
+  const ports: number[] = [];
+  const port = await udp(t, (frame, from, socket) => {
+    ports.push(from.port);
+    socket.send(ack(pingIn(frame).SeqNo), from.port, from.address);
+  });
+  const { pinger } = pingerOf();
+  for (const staysOpen of [false, true, true]) {
+    const round = pinger.round();
+    t.strictSame(await round?.packet?.(target(port)), answered('none'));
+    if (staysOpen) t.teardown(() => round?.close());
+    else round?.close();
+  }
+  t.equal(ports[1], ports[0]);
+  t.not(ports[2], ports[0], 'another one where it is taken');
+});
+
 t.test('what we cannot ask', async (t) => {
   const { packet, stream, close } = roundOf(t);
   t.strictSame(await packet(target(0)), UNABLE, 'a port that is none');

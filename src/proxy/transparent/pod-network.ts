@@ -32,11 +32,17 @@ export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
   const namespace = openSync(file, 'r');
   const there = inNamespace(calls, namespace);
   /** `open` is given a new socket, and owns it when it returns. */
-  const withSocket = <T>(family: Family, type: number, from: string | undefined, open: (fd: number) => T): T => {
+  const withSocket = <T>(
+    family: Family,
+    type: number,
+    from: string | undefined,
+    port: number,
+    open: (fd: number) => T,
+  ): T => {
     const fd = there.socket(family, type);
     try {
       const local = parseAddress(from ?? ANY[family]);
-      if (local !== undefined && (from !== undefined || type === SOCK_DGRAM)) there.bind(fd, sockaddr(local, 0));
+      if (local !== undefined && (from !== undefined || type === SOCK_DGRAM)) there.bind(fd, sockaddr(local, port));
       return open(fd);
     } catch (error) {
       there.close(fd);
@@ -55,7 +61,7 @@ export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
     inside: there.inside,
     connect({ address, port }, from) {
       try {
-        return withSocket(address.includes(':') ? 6 : 4, SOCK_STREAM, from, (fd) =>
+        return withSocket(address.includes(':') ? 6 : 4, SOCK_STREAM, from, 0, (fd) =>
           new Socket({ fd, allowHalfOpen: true, readable: true, writable: true, manualStart: true } as object).connect(
             port,
             address,
@@ -65,8 +71,8 @@ export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
         return new Socket({ allowHalfOpen: true }).destroy(error as Error);
       }
     },
-    datagrams(family, from) {
-      return withSocket(family, SOCK_DGRAM, from, (fd) => {
+    datagrams(family, from, port = 0) {
+      return withSocket(family, SOCK_DGRAM, from, port, (fd) => {
         const socket = createSocket({ type: family === 6 ? 'udp6' : 'udp4', lookup: numericLookup });
         return socket.bind({ fd });
       });
