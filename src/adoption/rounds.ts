@@ -62,6 +62,11 @@ export function createRounds<T>({ clock, intervalMs, inFlightMax, begin, visit, 
     const group = Math.max(1, Math.min(GROUP_MAX, Math.floor(GROUP_MS / slotMs)));
     let next = 0;
     let open = 0;
+    /** Visits that are far apart wait for a multiple of GROUP_MS, so that those of all fences of the process start together. */
+    const dueMs = (): number => {
+      const exactMs = startedMs + next * slotMs;
+      return slotMs > GROUP_MS ? Math.ceil(exactMs / GROUP_MS) * GROUP_MS : exactMs;
+    };
     const step = (): void => {
       const due = Math.min(targets.length, group * (Math.floor((clock.now() - startedMs) / (group * slotMs)) + 1));
       for (; next < due && open < inFlightMax; next++) {
@@ -77,7 +82,7 @@ export function createRounds<T>({ clock, intervalMs, inFlightMax, begin, visit, 
     const proceed = (): void => {
       step();
       if (next < targets.length) {
-        if (open < inFlightMax) later(Math.max(STEP_MIN_MS, startedMs + next * slotMs - clock.now()), proceed);
+        if (open < inFlightMax) later(Math.max(STEP_MIN_MS, dueMs() - clock.now()), proceed);
       } else if (open === 0) {
         end();
         later(Math.max(0, startedMs + roundMs - clock.now()), round);

@@ -3,7 +3,7 @@
  * every thread decides by it.
  */
 import { STAGE_INDEX, type Stage } from '../policy/stage.ts';
-import type { Clock } from '../process/clock.ts';
+import { type Clock, every } from '../process/clock.ts';
 import type { Step } from './readiness/readiness.ts';
 import {
   describeStep,
@@ -273,7 +273,6 @@ function createAuto(options: AutoOptions): Auto {
   };
 
   const tick = () => {
-    cancel = clock.after(LOOK_INTERVAL_MS, tick);
     if (!options.mayLook()) {
       safe = undefined;
       return;
@@ -300,7 +299,7 @@ function createAuto(options: AutoOptions): Auto {
       else if (to === lowest()) heldFrom ??= from;
     },
     start() {
-      cancel ??= clock.after(LOOK_INTERVAL_MS, tick);
+      cancel ??= every(clock, LOOK_INTERVAL_MS, tick);
     },
     stop() {
       cancel?.();

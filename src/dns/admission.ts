@@ -11,7 +11,7 @@ import {
   NO_ADMISSION_RULES,
 } from '../policy/admission.ts';
 import { isPodsName, listingOf } from '../policy/ring-pods.ts';
-import type { Clock } from '../process/clock.ts';
+import { type Clock, every } from '../process/clock.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import type { Fault, UnclearPeer } from '../proxy/engine.ts';
 import { type AddressRules, NO_ADDRESS_RULES } from '../ring/members.ts';
@@ -211,13 +211,7 @@ export class FenceAdmission {
     this.#onChange = onChange;
     this.#watchPods();
     this.#resolver.start();
-    const readLater = () => {
-      this.#cancel = this.#options.clock.after(GOSSIP_INTERVAL_MS, () => {
-        this.readGossip();
-        readLater();
-      });
-    };
-    readLater();
+    this.#cancel = every(this.#options.clock, GOSSIP_INTERVAL_MS, () => this.readGossip());
   }
 
   stop(): void {

@@ -1,6 +1,7 @@
 /** Builds the parts of a fence that read gossip behind the label: the keys, inspection, which tells the ring what gossip says, and quarantine. */
 import { type GossipKeys, openGossipKeys } from '../config/keys.ts';
 import type { FenceConfig } from '../config/resolve.ts';
+import { every, SYSTEM_CLOCK } from '../process/clock.ts';
 import { openSealedPacket, openSealedStream } from '../protocol/encryption.ts';
 import {
   type Fault,
@@ -73,7 +74,7 @@ export async function composeInspection(options: InspectionOptions): Promise<Fen
   const inspected = config.inspectBytesPerSecond > 0 ? openInspection(options, keys) : undefined;
   const quarantine = keepQuarantineCurrent(inspected?.ring, options.quarantine, now);
   const { reseal } = config.encryption;
-  let timer: NodeJS.Timeout | undefined;
+  let stopLooking: (() => void) | undefined;
   return {
     payload: {
       keyring: keys.keyring,
@@ -97,13 +98,13 @@ export async function composeInspection(options: InspectionOptions): Promise<Fen
         onChange();
       });
       let looks = 0;
-      timer ??= setInterval(() => {
+      stopLooking ??= every(SYSTEM_CLOCK, LOOK_INTERVAL_MS, () => {
         if (quarantine.look()) onChange();
         if (++looks % LOOKS_PER_FINDING === 0) onFindings();
-      }, LOOK_INTERVAL_MS).unref();
+      });
     },
     stop() {
-      clearInterval(timer);
+      stopLooking?.();
       keys.stop();
       inspected?.inspection.stop();
     },

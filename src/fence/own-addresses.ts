@@ -11,7 +11,7 @@ export interface OwnAddresses {
   readonly port: number;
 }
 
-/** `now`: a clock, ms. The addresses of the interfaces are read again about once a second, and only when asked for. */
+/** `now`: a clock, ms. The addresses of the interfaces are read again now and then, and only when asked for. */
 export function createOwnAddresses(
   mode: ListenMode | TransparentMode,
   network: Network,

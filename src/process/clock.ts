@@ -24,3 +24,23 @@ export const SYSTEM_CLOCK: Clock = {
     return () => clearTimeout(timer);
   },
 };
+
+/**
+ * Calls `act` whenever the clock reaches a multiple of `intervalMs`, until the returned function is called. So a hundred fences wake the process once, and
+ * not a hundred times: waking costs more than most of what they do. Calls that were missed are not made up for.
+ */
+export function every(clock: Clock, intervalMs: number, act: () => void): () => void {
+  let dueMs = 0;
+  let cancel = () => {};
+  const wait = () => {
+    const nowMs = clock.now();
+    // A timer of Node may fire a little early.
+    dueMs = (Math.floor(Math.max(nowMs, dueMs) / intervalMs) + 1) * intervalMs;
+    cancel = clock.after(Math.ceil(dueMs - nowMs), () => {
+      wait();
+      act();
+    });
+  };
+  wait();
+  return () => cancel();
+}

@@ -34,6 +34,9 @@ export function isWildcard(address: string): boolean {
 
 /** The interfaces are read again after this long, ms, because a pod's addresses hardly ever change. */
 const REFRESH_MS = 1_000;
+/** The same once they have not changed for SETTLED_AFTER_MS: reading them costs more than a second of a quiet member's gossip. */
+const REFRESH_SETTLED_MS = 15_000;
+const SETTLED_AFTER_MS = 30_000;
 /** The same when the known addresses do not tell the direction of a frame. */
 const REFRESH_UNCLEAR_MS = 10;
 
@@ -58,10 +61,11 @@ export function createLocalAddresses(
   read: typeof networkInterfaces = networkInterfaces,
 ): LocalAddresses {
   let readAtMs = Number.NEGATIVE_INFINITY;
+  let changedAtMs = 0;
   let known = new Set<string>();
   let revision = 0;
   let counts = { IPv4: 0, IPv6: 0 };
-  const refresh = (afterMs = REFRESH_MS) => {
+  const refresh = (afterMs = readAtMs - changedAtMs < SETTLED_AFTER_MS ? REFRESH_MS : REFRESH_SETTLED_MS) => {
     const nowMs = now();
     if (nowMs - readAtMs < afterMs) return;
     readAtMs = nowMs;
@@ -77,7 +81,9 @@ export function createLocalAddresses(
         if (!internal && !address.startsWith('fe80:')) counts[family]++;
       }
     }
-    if (known.size !== before.size || [...known].some((address) => !before.has(address))) revision++;
+    if (known.size === before.size && [...known].every((address) => before.has(address))) return;
+    revision++;
+    changedAtMs = nowMs;
   };
   const isKnown = (text: string) => known.has(text) || text.startsWith('127.');
   return {
@@ -95,7 +101,8 @@ export function createLocalAddresses(
       return revision;
     },
     several(family) {
-      refresh();
+      // No frame shows that an address was added, and peers would not know the app by that one.
+      refresh(REFRESH_MS);
       return counts[family] > 1;
     },
   };

@@ -14,11 +14,15 @@ export interface Timers {
 }
 
 export interface TimerQueue extends Timers {
-  /** When the next one is due; undefined: none waits. */
+  /** When `run` must be called next; undefined: none waits. */
   nextMs(): number | undefined;
   /** Fires what is due at `nowMs`. A timer that throws is not fired again; its error goes to the caller. */
   run(nowMs: number): void;
 }
+
+/** A timer of at least LONG_MS may be SLACK_MS late, so that many share a wake-up, or need none because traffic comes first. */
+const LONG_MS = 1_000;
+const SLACK_MS = 100;
 
 /** Timers of one length in the order of their ends: setting and refreshing put last, so nothing is sorted. */
 class Row extends LinkedList<QueuedTimer> {
@@ -74,8 +78,10 @@ export function createTimerQueue(now: () => number): TimerQueue {
     set: (ms, fire) => new QueuedTimer(rowOf(ms), now, fire),
     nextMs() {
       let next: number | undefined;
-      for (const { first } of rows) {
-        if (first !== undefined && (next === undefined || first.endMs < next)) next = first.endMs;
+      for (const { first, ms } of rows) {
+        if (first === undefined) continue;
+        const latestMs = ms < LONG_MS ? first.endMs : first.endMs + SLACK_MS;
+        if (next === undefined || latestMs < next) next = latestMs;
       }
       return next;
     },

@@ -32,6 +32,13 @@ t.test('local addresses', async (t) => {
   now = 1_000;
   t.ok(local.has('10.0.0.2'), 'a new address is seen');
   t.notOk(local.has('10.0.0.1'), 'an old one is forgotten');
+
+  for (; now < 60_000; now += 1_000) local.revision();
+  reads = 0;
+  for (; now < 120_000; now += 1_000) local.revision();
+  t.equal(reads, 4, 'addresses that have long been the same are read seldom');
+  lists['eth1'] = [{ ...at, address: '10.0.0.3', family: 'IPv4', internal: false }];
+  t.notOk(local.inbound('10.0.0.3', '10.0.0.9'), 'a frame from a new one is ours at once all the same');
 });
 
 t.test('which way a frame goes, whatever changed since the interfaces were read', async (t) => {

@@ -79,6 +79,15 @@ t.test('timers that clear and set others as they fire', (t) => {
   t.end();
 });
 
+t.test('long timers that end close together need one wake-up', async (t) => {
+  let nowMs = 0;
+  let fired = 0;
+  const queue = createTimerQueue(() => nowMs);
+  for (nowMs of [0, 40, 90, 200]) queue.set(1_000, () => fired++);
+  queue.run(queue.nextMs() ?? 0);
+  t.equal(fired, 3);
+});
+
 t.test('one that throws is not fired again, and the others are not lost', (t) => {
   const queue = createTimerQueue(() => 0);
   const fired: string[] = [];

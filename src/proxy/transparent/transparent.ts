@@ -4,6 +4,7 @@
  */
 import { closeSync, openSync, readFile } from 'node:fs';
 import { promisify } from 'node:util';
+import { every, SYSTEM_CLOCK } from '../../process/clock.ts';
 import { sameBytes } from '../../protocol/label.ts';
 import { hasIpv6 } from '../addresses.ts';
 import { createAppHealth, noteSealOfMember, shareAppSeals } from '../app.ts';
@@ -47,7 +48,7 @@ export function createTransparentPath(
   let fence: EngineFence | undefined;
   /** Streams that the main thread carries. */
   let nodeStreams: OpenStreams | undefined;
-  let appTimer: NodeJS.Timeout | undefined;
+  let stopAppChecks = () => {};
   let bypass: BypassWatch | undefined;
 
   let checking: Promise<boolean> | undefined;
@@ -68,7 +69,7 @@ export function createTransparentPath(
   };
 
   const close = async (): Promise<Cut> => {
-    clearInterval(appTimer);
+    stopAppChecks();
     bypass?.stop();
     const cutHere = nodeStreams?.stop() ?? 0;
     const open = fence;
@@ -100,7 +101,7 @@ export function createTransparentPath(
         await close();
         throw error;
       }
-      appTimer = setInterval(appTick, APP_CHECK_MS);
+      stopAppChecks = every(SYSTEM_CLOCK, APP_CHECK_MS, appTick);
       // The counters cost a child each time: too much for all pods of a node.
       if (network === OWN_NETWORK) bypass = watchBypass(port);
       void checkApp();

@@ -1,0 +1,29 @@
+import t from 'tap';
+import { type Clock, every } from '../../src/process/clock.ts';
+import { createFakeClock } from './fake-clock.ts';
+
+t.test('what repeats is called at the same moments, whenever it began, until it is stopped', async (t) => {
+  const clock = createFakeClock(100);
+  const calls: string[] = [];
+  every(clock, 1_000, () => calls.push(`a ${clock.now()}`));
+  await clock.pass(600);
+  const stop = every(clock, 1_000, () => {
+    calls.push(`b ${clock.now()}`);
+    stop();
+  });
+  await clock.pass(2_000);
+  t.same(calls, ['a 1000', 'b 1000', 'a 2000']);
+});
+
+t.test('an early timer makes no second call, and a late one no burst', async (t) => {
+  const callsWith = async (errorMs: number) => {
+    const fake = createFakeClock(0);
+    const clock: Clock = { now: fake.now, after: (ms, act) => fake.after(Math.max(1, ms + errorMs), act) };
+    const calls: number[] = [];
+    every(clock, 1_000, () => calls.push(clock.now()));
+    await fake.pass(4_500);
+    return calls;
+  };
+  t.same(await callsWith(-1), [999, 1_999, 2_999, 3_999]);
+  t.same(await callsWith(1_200), [2_200, 4_200]);
+});
