@@ -18,6 +18,7 @@ import { createNodeAddresses, readResults } from '../gateway/node-addresses.ts';
 import { createGatewayView, keepCounts } from '../gateway/view.ts';
 import { SYSTEM_CLOCK } from '../process/clock.ts';
 import { CliError, EXIT, oneLine } from '../process/exit.ts';
+import { limitHeapGrowth } from '../process/heap.ts';
 import { takeSignals } from '../process/signals.ts';
 import { VERSION } from '../process/version.ts';
 import { formatAddress, formatEndpoint, parseAddress } from '../protocol/address.ts';
@@ -121,6 +122,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
     const state = processState(gateway.fences, readiness.of, { stateFile: env.stateFile?.problem }, view);
     const admin = await openAdmin(config, { ...state, retire: gateway.retire });
     for (const part of [namespaces, cluster, gateway, readiness]) part.start();
+    limitHeapGrowth();
     log.info({ admin: formatEndpoint(admin.address) }, `admin API on http://${formatEndpoint(admin.address)}`);
     const code = await Promise.race([signals.next(), crashed]);
     for (const part of [namespaces, addresses]) part.stop();

@@ -12,6 +12,7 @@ import { type ConfigWatch, type ConfigWatchOptions, watchConfig } from '../fence
 import { openSelection } from '../kubernetes/pod-selection.ts';
 import { SYSTEM_CLOCK } from '../process/clock.ts';
 import { CliError, EXIT, oneLine } from '../process/exit.ts';
+import { limitHeapGrowth } from '../process/heap.ts';
 import { type Signals, takeSignals } from '../process/signals.ts';
 import { VERSION } from '../process/version.ts';
 import { formatEndpoint } from '../protocol/address.ts';
@@ -47,6 +48,7 @@ export async function run(file: string, engines = createEngines()): Promise<numb
     const { address } = running.fences.admin;
     // Whoever reads the line may send SIGHUP.
     running.watch.start();
+    limitHeapGrowth();
     log.info({ admin: formatEndpoint(address) }, `admin API on http://${formatEndpoint(address)}`);
     return await Promise.race([untilSignalled(running, signals, log), crashed]);
   } finally {

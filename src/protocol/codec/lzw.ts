@@ -14,6 +14,7 @@ const NONE = -1;
 
 /** Output that a streaming decoder emits at a time; one code stands for at most 4 KiB. */
 const PIECE_BYTES = 64 * 1024;
+const FIRST_PIECE_BYTES = 4 * 1024;
 
 /** Is called with the output in order; `piece` is valid until it returns. */
 type Emit = (piece: Uint8Array) => void;
@@ -157,7 +158,8 @@ export function decodeLzw(bytes: Uint8Array, maxBytes: number): Parsed<Uint8Arra
 /** Decompresses in pieces as the input arrives, up to `maxBytes` in all. Holds its tables and PIECE_BYTES. */
 export function createLzwDecoder(maxBytes: number): LzwDecoder {
   const state = new State();
-  state.out = new Uint8Array(PIECE_BYTES);
+  // Most streams are a ping or a small table, so the first piece is small.
+  state.out = new Uint8Array(FIRST_PIECE_BYTES);
   let emitted = 0;
   let reason: CodecReason | undefined;
   return {
@@ -170,9 +172,10 @@ export function createLzwDecoder(maxBytes: number): LzwDecoder {
         state.written = 0;
         emit(piece);
       };
-      const limit = () => Math.min(PIECE_BYTES, maxBytes - emitted);
+      const limit = () => Math.min(state.out.length, maxBytes - emitted);
       reason = decode(state, chunk, limit(), () => {
         flush();
+        if (state.out.length < PIECE_BYTES) state.out = new Uint8Array(PIECE_BYTES);
         return limit();
       });
       flush();

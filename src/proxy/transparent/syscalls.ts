@@ -114,7 +114,28 @@ async function load(): Promise<Syscalls> {
       { cause },
     );
   }
+  tuneMalloc(koffi);
   return bindCalls(koffi);
+}
+
+/** glibc's malloc.h. */
+const M_MMAP_THRESHOLD = -3;
+const M_ARENA_MAX = -8;
+const MMAP_FROM_BYTES = 128 * 1024;
+const ARENAS_MAX = 2;
+
+/**
+ * A fence's tables and rings are large and mostly empty, which costs nothing while each is mapped by itself. Left alone, glibc raises its threshold for that,
+ * and then zeroes them in its heap. It also keeps a heap for each thread. The environment cannot set these for a node with file capabilities.
+ */
+function tuneMalloc(koffi: typeof import('koffi')): void {
+  try {
+    const mallopt: Call = koffi.load(null).func('int mallopt(int, int)');
+    mallopt(M_MMAP_THRESHOLD, MMAP_FROM_BYTES);
+    mallopt(M_ARENA_MAX, ARENAS_MAX);
+  } catch {
+    // Other C libraries lack the function.
+  }
 }
 
 /** A C function as koffi binds it. */

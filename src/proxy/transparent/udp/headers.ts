@@ -118,10 +118,12 @@ export type SendFragments = (
   send: (memory: Buffer, length: number) => boolean,
 ) => boolean;
 
+/** The fragment that is being sent: one buffer serves all fences of the thread. */
+const piece = Buffer.alloc(IPV6_HEADER_BYTES + FRAGMENT_HEADER_BYTES + LENGTH_MAX + 1);
+const view = new DataView(piece.buffer, piece.byteOffset, piece.length);
+
 /** `firstId`: the identification before the first one; random, so that they cannot be guessed from a restart. */
 export function createFragmenter(firstId: number): SendFragments {
-  const piece = Buffer.alloc(IPV6_HEADER_BYTES + FRAGMENT_HEADER_BYTES + LENGTH_MAX + 1);
-  const view = new DataView(piece.buffer, piece.byteOffset, piece.length);
   let id = firstId >>> 0;
   return (memory, at, bytes, flow, mtu, send) => {
     writeUdp(memory, at, bytes, flow, false);
