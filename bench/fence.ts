@@ -1,9 +1,8 @@
 /** What a fence costs by itself: in a quiet ring, in a flood of foreign packets, and to start. */
-import { readFileSync } from 'node:fs';
 import type { Host, Lab } from '../test/lab/lab.ts';
 import { gossipPacket } from './payloads.ts';
-import { CORES, native, pinToProxyCore, proxyCpuMs, sleep, start } from './processes.ts';
-import { fenceConfig, IMAGE_ENV, openArm, SENDER, SENDERS } from './stand.ts';
+import { CORES, costOver, native, pinToProxyCore, sleep, start } from './processes.ts';
+import { fenceConfig, GOSSIP_PORT, IMAGE_ENV, openArm, SENDER, SENDERS } from './stand.ts';
 
 const FLOOD_RATE = 60_000;
 /** How long a flood may take to be noticed. */
@@ -12,7 +11,6 @@ const FLOOD_MS = 5_000;
 /** A member's first minute: it joins, the fence asks everybody, inspection reads the ring's table. */
 const SETTLE_MS = 60_000;
 const QUIET_MS = 60_000;
-const GOSSIP_PORT = 7946;
 
 /** Part of a core that a flood of foreign packets takes. */
 export async function floodCpu(lab: Lab, sender: Host): Promise<number> {
@@ -27,14 +25,12 @@ export async function floodCpu(lab: Lab, sender: Host): Promise<number> {
   ]);
   await load.line();
   await sleep(GUARD_MS);
-  const [fromMs, atMs] = [proxyCpuMs(arm.pid), performance.now()];
-  await sleep(FLOOD_MS);
-  const part = (proxyCpuMs(arm.pid) - fromMs) / (performance.now() - atMs);
+  const { cpu } = await costOver(arm.pid, FLOOD_MS);
   await load.stop();
   arm.sink.write('count\n');
   const { packets } = JSON.parse(await arm.sink.line()) as { packets: number };
   if (packets > 0) throw new Error(`${packets} foreign datagrams reached the app`);
-  return part;
+  return cpu;
 }
 
 /** A ring of serf agents in which nothing happens; one of them has a fence. Part of a core, and resident MB. */
@@ -62,11 +58,7 @@ export async function quietRing(lab: Lab, sender: Host): Promise<{ cpu: number; 
   await sleep(SETTLE_MS);
   const members = await fence.metric('members', { state: 'alive' });
   if (members < SENDERS) throw new Error(`the ring has ${members} members, not ${SENDERS}`);
-  const [fromMs, atMs] = [proxyCpuMs(pid), performance.now()];
-  await sleep(QUIET_MS);
-  const cpu = (proxyCpuMs(pid) - fromMs) / (performance.now() - atMs);
-  const status = readFileSync(`/proc/${pid}/status`, 'utf8');
-  return { cpu, mb: Number(/^VmRSS:\s+(\d+) kB/m.exec(status)?.[1]) / 1_024 };
+  return costOver(pid, QUIET_MS);
 }
 
 /** From the start of the process to its first datagram at the app, ms. */

@@ -9,8 +9,8 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { createLab, type Host, type Lab } from '../test/lab/lab.ts';
 import { floodCpu, quietRing, startMs } from './fence.ts';
-import { nodeOfPods } from './gateway.ts';
-import { MEASURES, type Measure, type Round } from './measures.ts';
+import { bareForwarding, datagramCost, nodeOfPods } from './gateway.ts';
+import { dskitConnections, MEASURES, type Measure, type Round, roundTrip } from './measures.ts';
 import { addSender, type ProxyName } from './stand.ts';
 
 const { values: options } = parseArgs({
@@ -57,10 +57,10 @@ function rowOf(measure: Measure, all: readonly Round[]): string {
 }
 
 /** The row of a cost that only a fence has. */
-function ownRow(name: string, values: readonly number[], most: number, text = short): string {
+function ownRow(name: string, values: readonly number[], most: number, text = short, ofC?: number): string {
   const value = median(values);
   const figure = value <= most ? text(value) : `**${text(value)}**`;
-  return `| ${name} | ${figure} | | | | at most ${text(most)} |`;
+  return `| ${name} | ${figure} | | |${ofC === undefined ? '' : ` ${text(ofC)}`} | at most ${text(most)} |`;
 }
 
 const rows: string[] = [];
@@ -68,14 +68,15 @@ const add = (row: string) => {
   rows.push(row);
   say(row);
 };
-for (const measure of MEASURES.filter(({ name }) => name.includes(options.only))) {
-  const all = await inLab(async (lab, sender) => {
+const roundsOf = (measure: Measure) =>
+  inLab(async (lab, sender) => {
     const round = await measure.open(lab, sender);
     const made: Round[] = [];
     for (let i = 0; i < rounds; i++) made.push(await round());
     return made;
   });
-  add(rowOf(measure, all));
+for (const measure of MEASURES.filter(({ name }) => name.includes(options.only))) {
+  add(rowOf(measure, await roundsOf(measure)));
 }
 const percent = (part: number) => `${(part * 100).toFixed(2)}%`;
 if ('foreign flood'.includes(options.only)) {
@@ -87,10 +88,40 @@ if ('quiet ring'.includes(options.only)) {
   add(ownRow('a quiet serf ring of 100 members: part of a core', [cpu], 0.005, percent));
   add(ownRow('the same: resident MB', [mb], 55));
 }
-if ('gateway'.includes(options.only)) {
-  const { cpu, mb } = await inLab(nodeOfPods);
-  add(ownRow('a gateway of 60 pods in six quiet rings: part of a core', [cpu], 0.01, percent));
+if ('gateway of 60 pods'.includes(options.only)) {
+  const { cpu, mb, newPodMs } = await inLab(nodeOfPods);
+  add(
+    ownRow(
+      'a gateway of 60 pods in six quiet rings: part of a core',
+      [cpu],
+      0.01,
+      percent,
+      await inLab(bareForwarding),
+    ),
+  );
   add(ownRow('the same: resident MB', [mb], 120));
+  add(ownRow("the same: from a further pod's namespace to its rules and sockets, ms", newPodMs, 100));
+}
+if ('gateway delay'.includes(options.only)) {
+  const all = await roundsOf(roundTrip(['gateway', 'none'], 50));
+  const added = all.map(({ gateway = Number.NaN, none = Number.NaN }) => gateway - none);
+  add(ownRow('what a gateway adds to the median round trip to a pod, µs', added, 200));
+}
+if ('gateway of 100 fences'.includes(options.only)) {
+  const costWith = (fences: number) => inLab((lab, sender) => datagramCost(lab, sender, fences));
+  const [one, many] = [await costWith(1), await costWith(100)];
+  const name = `a gateway's time for each of 10,000 datagrams a second: 100 fences (${short(many)} µs) against one (${short(one)} µs)`;
+  add(ownRow(name, [many / one], 1.5));
+}
+if ('gateway connections'.includes(options.only)) {
+  const all = await roundsOf(dskitConnections(['gateway', 'fence', 'c']));
+  for (const [other, whose] of [
+    ['c', "the C forwarder's"],
+    ['fence', "a sidecar's"],
+  ] as const) {
+    const ratios = all.map((round) => (round[other] ?? Number.NaN) / (round.gateway ?? Number.NaN));
+    add(ownRow(`a gateway's time for a dskit connection against ${whose}`, ratios, 1.5));
+  }
 }
 if ('start'.includes(options.only)) {
   const times = await inLab(async (lab, sender) => {
@@ -117,6 +148,8 @@ The fence runs as people run it: transparent, at \`accept\`, with shield and ins
 A rate is what reached the app while the load filled the proxy, divided by the time that the proxy's threads ran. Medians of ${rounds} rounds in
 which the proxies take turns; ratios are medians of the rounds' ratios, with the lowest and the highest. What missed its floor is bold. The app
 compares every datagram and every head of a stream; fences must have taken the label off.
+
+Beside the quiet gateway, the C forwarder carries as many datagrams (240 a second) and does nothing else.
 
 | what | fence | nginx | haproxy | C | floor |
 |---|---|---|---|---|---|

@@ -42,7 +42,7 @@ function forwarding(sources: number): Measure {
     unit: 'datagrams a second of a core',
     proxies: UDP,
     async open(lab, sender) {
-      const arms = await udpArms(lab, packet);
+      const arms = await udpArms(lab, UDP, packet);
       const flood = async (arm: Arm) => {
         const load = start(sender, CORES.load, native('udp-load'), [
           ...['--target', arm.listen, '--source', SENDER, '--sources', String(sources), '--seconds', '60'],
@@ -74,8 +74,13 @@ function forwarding(sources: number): Measure {
 
 const numberAt = ({ labelled, body, numberAt }: Packet) => labelled.length - body.length + numberAt;
 
-function udpArms(lab: Lab, packet: Packet, more: readonly string[] = []): Promise<readonly Arm[]> {
-  return inOrder(UDP, (proxy) =>
+function udpArms(
+  lab: Lab,
+  proxies: readonly ProxyName[],
+  packet: Packet,
+  more: readonly string[] = [],
+): Promise<readonly Arm[]> {
+  return inOrder(proxies, (proxy) =>
     openArm(lab, proxy, 'udp', {
       sinkArgs: (strips, at) => [
         ...['--listen', at, '--body', (strips ? packet.body : packet.labelled).toString('hex')],
@@ -86,22 +91,22 @@ function udpArms(lab: Lab, packet: Packet, more: readonly string[] = []): Promis
 }
 
 /** Datagrams that the app was sent; throws when one was wrong. */
-async function sunk({ proxy, sink }: Arm): Promise<number> {
+export async function sunk({ proxy, sink }: Pick<Arm, 'proxy' | 'sink'>): Promise<number> {
   sink.write('count\n');
   const { packets, lost, bad } = JSON.parse(await sink.line()) as { packets: number; lost: number; bad: number };
   if (bad > 0) throw new Error(`${proxy}: ${bad} wrong datagrams at the app`);
   return packets + lost;
 }
 
-/** What a proxy adds to a round trip, 99th percentile, µs. */
-const ROUND_TRIP: Measure = {
-  name: 'UDP, round trip, 99th percentile',
+/** A round trip through each of `proxies`, µs. */
+export const roundTrip = (proxies: readonly ProxyName[], percentile: 50 | 99): Measure => ({
+  name: `UDP, round trip, ${percentile}th percentile`,
   unit: 'µs to the app and back',
   isCost: true,
-  proxies: UDP,
+  proxies,
   async open(lab, sender) {
     const packet = gossipPacket({ news: false });
-    const arms = await udpArms(lab, packet, ['--echo', 'yes']);
+    const arms = await udpArms(lab, proxies, packet, ['--echo', 'yes']);
     const targets = arms.map(({ proxy, listen, strips }) => `${proxy}=${listen}${strips ? '' : '/bare'}`);
     const trips = async (turns: number): Promise<Round> => {
       const program = start(sender, CORES.load, native('udp-rtt'), [
@@ -109,20 +114,21 @@ const ROUND_TRIP: Measure = {
         ...['--packet', packet.labelled.toString('hex'), '--body', packet.body.toString('hex')],
         ...['--seq-at', String(packet.numberAt), '--targets', ...targets],
       ]);
-      const found = JSON.parse(await program.line()) as Record<ProxyName, { n: number; lost: number; p99: number }>;
+      const found = JSON.parse(await program.line()) as Record<ProxyName, Record<'n' | 'lost' | 'p50' | 'p99', number>>;
       await program.stop();
       for (const [proxy, { n, lost }] of Object.entries(found)) {
         if (lost > n / 100) throw new Error(`${proxy}: ${lost} of ${n + lost} trips were lost`);
       }
-      return Object.fromEntries(Object.entries(found).map(([proxy, { p99 }]) => [proxy, p99]));
+      return Object.fromEntries(Object.entries(found).map(([proxy, times]) => [proxy, times[`p${percentile}`]]));
     };
     await trips(16);
     return () => trips(8);
   },
-};
+});
 
-/** TCP load through every proxy; `rate` picks a figure of the load's report. */
+/** TCP load through each of `proxies`; `rate` picks a figure of the load's report. */
 function streams(
+  proxies: readonly ProxyName[],
   name: string,
   unit: string,
   payloads: () => Payloads,
@@ -133,7 +139,7 @@ function streams(
   return {
     name,
     unit,
-    proxies: PROXIES,
+    proxies,
     async open(lab, sender) {
       const { labelled, stripped, labelAt } = payloads();
       const dir = lab.directory(`payloads-${load.length}`);
@@ -143,7 +149,7 @@ function streams(
         return path;
       };
       const files = { labelled: file('labelled', labelled), stripped: file('stripped', stripped) };
-      const arms = await inOrder(PROXIES, (proxy) =>
+      const arms = await inOrder(proxies, (proxy) =>
         openArm(lab, proxy, 'tcp', {
           labelAt,
           sinkArgs: (strips, at) => ['--at', at, '--payloads', strips ? files.stripped : files.labelled, ...sink],
@@ -186,19 +192,24 @@ interface TcpReport {
 
 const ANSWER = ['--filler', String(BULK_BYTES), '--answer', String(pushPullHead().length + BULK_BYTES)];
 
-export const MEASURES: readonly Measure[] = [
-  forwarding(1),
-  forwarding(64),
-  ROUND_TRIP,
+export const dskitConnections = (proxies: readonly ProxyName[]): Measure =>
   streams(
+    proxies,
     'TCP, dskit packets of 300 B',
     'connections a second of a core',
     dskitPackets,
     ['--at-once', '64'],
     [],
     ({ perSecond }) => perSecond,
-  ),
+  );
+
+export const MEASURES: readonly Measure[] = [
+  forwarding(1),
+  forwarding(64),
+  roundTrip(UDP, 99),
+  dskitConnections(PROXIES),
   streams(
+    PROXIES,
     'TCP, push/pulls of 10 MB each way',
     'MB a second of a core',
     pushPulls,

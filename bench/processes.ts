@@ -132,3 +132,11 @@ function readText(path: string): string {
 export function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
+
+/** The part of a core that a proxy takes in the next `ms`, and its resident MB after that. */
+export async function costOver(pid: number, ms: number): Promise<{ cpu: number; mb: number }> {
+  const [fromMs, atMs] = [proxyCpuMs(pid), performance.now()];
+  await sleep(ms);
+  const cpu = (proxyCpuMs(pid) - fromMs) / (performance.now() - atMs);
+  return { cpu, mb: Number(/^VmRSS:\s+(\d+) kB/m.exec(readText(`/proc/${pid}/status`))?.[1]) / 1_024 };
+}

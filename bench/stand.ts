@@ -4,18 +4,21 @@
  */
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { copyDist } from '../test/lab/dist.ts';
 import type { Fence } from '../test/lab/fence.ts';
+import { type Gateway, type LabPod, startGateway } from '../test/lab/gateway.ts';
 import type { Host, Lab } from '../test/lab/lab.ts';
 import { LABEL, LABEL_HEADER } from './payloads.ts';
 import { CORES, native, type Program, pinToProxyCore, sleep, start } from './processes.ts';
 
 export const PROXIES = ['fence', 'nginx', 'haproxy', 'c'] as const;
-export type ProxyName = (typeof PROXIES)[number];
+/** `gateway`: a fence that a gateway puts there from outside. `none`: the app alone. */
+export type ProxyName = (typeof PROXIES)[number] | 'gateway' | 'none';
 
-const GOSSIP_PORT = 7946;
+export const GOSSIP_PORT = 7946;
 const APP_PORT = 7947;
 /** The app's own user, whose traffic the fence's rules catch. */
-const APP_UID = 65_534;
+export const APP_UID = 65_534;
 const LISTEN_WAIT_MS = 10_000;
 /** Addresses of the sending host, from SENDER on: so many ports for short connections, and so many members. */
 export const SENDERS = 100;
@@ -34,7 +37,7 @@ export interface Arm {
 }
 
 export function addSender(lab: Lab): Host {
-  const host = lab.addHost('load');
+  const host = lab.addHost('load', { ipv4: '10.77.0.250' });
   for (let i = 1; i < SENDERS + 1; i++) host.exec('ip', ['addr', 'add', `10.77.0.${100 + i}/24`, 'dev', 'eth0']);
   return host;
 }
@@ -49,11 +52,20 @@ export async function openArm(
   const host = lab.addHost(`${proxy}-${protocol}`);
   // By the defaults the kernel runs out of ports for short connections from one address, which no proxy can help.
   host.exec('sysctl', ['-qw', 'net.ipv4.ip_local_port_range=1024 65535', 'net.ipv4.tcp_max_tw_buckets=8192']);
-  const strips = proxy === 'fence' || (proxy === 'c' && protocol === 'udp');
-  const app = `${host.ipv4}:${proxy === 'fence' ? GOSSIP_PORT : APP_PORT}`;
+  const isFenced = proxy === 'fence' || proxy === 'gateway';
+  const strips = isFenced || (proxy === 'c' && protocol === 'udp');
+  const app = `${host.ipv4}:${isFenced || proxy === 'none' ? GOSSIP_PORT : APP_PORT}`;
   const sink = start(host, CORES.load, native(`${protocol}-sink`), sinkArgs(strips, app), APP_UID);
   await sink.line();
   const arm = { proxy, host, listen: `${host.ipv4}:${GOSSIP_PORT}`, strips, sink };
+  if (proxy === 'none') return { ...arm, pid: sink.pid };
+  if (proxy === 'gateway') {
+    const gateway = await openGateway(lab, { cluster: LABEL, admit: ADMIT });
+    await guard(gateway, [{ host, name: host.name, release: 'bench' }]);
+    const { pid } = gateway.process();
+    pinToProxyCore(pid);
+    return { ...arm, pid };
+  }
   if (proxy === 'fence') {
     const fence = await host.fence(fenceConfig(), { until: 'ready', env: IMAGE_ENV });
     const { pid } = fence.process();
@@ -67,18 +79,39 @@ export async function openArm(
   return { ...arm, pid };
 }
 
+export const ADMIT = { cidrs: ['10.0.0.0/8'] };
+
+/** A gateway on a host of its own, by default at `accept`. */
+export function openGateway(lab: Lab, settings: object): Promise<Gateway> {
+  const dist = copyDist();
+  process.once('exit', dist.remove);
+  return startGateway(lab.addHost('node', { ipv4: '10.77.0.251' }), dist, { stage: 'accept', ...settings });
+}
+
+/** Resolves once all of `pods` have rules and sockets, with the time that this took, ms. */
+export async function guard(gateway: Gateway, pods: readonly LabPod[]): Promise<number> {
+  const fromMs = Date.now();
+  await gateway.setPods(pods);
+  for (const { name } of pods) await gateway.process().waitFor(new RegExp(`"guards default/${name},`));
+  const last = gateway
+    .process()
+    .lines()
+    .findLast((line) => line.includes('"guards '));
+  return Date.parse((JSON.parse(last ?? '') as { time: string }).time) - fromMs;
+}
+
 /** As the image starts node (Dockerfile). */
 export const IMAGE_ENV = { NODE_OPTIONS: '--max-semi-space-size=4' };
 
 /** A fence as people run it: what is not named is the default, shield and inspection included. */
 export function fenceConfig(): object {
-  const fence = { name: 'bench', cluster: LABEL, stage: 'accept', transparent: {}, admit: { cidrs: ['10.0.0.0/8'] } };
+  const fence = { name: 'bench', cluster: LABEL, stage: 'accept', transparent: {}, admit: ADMIT };
   return { log: { level: 'warn' }, fences: [fence] };
 }
 
 function commandOf(
   lab: Lab,
-  proxy: Exclude<ProxyName, 'fence'>,
+  proxy: 'nginx' | 'haproxy' | 'c',
   { protocol, listen, app, labelAt }: { protocol: 'udp' | 'tcp'; listen: string; app: string; labelAt: number },
 ): readonly [string, ...string[]] {
   if (proxy === 'c' && protocol === 'udp') {

@@ -23,7 +23,7 @@ writeToken: { secret: "", key: token }
 
 # No limit on CPU: a throttled gateway delays the gossip of its whole node.
 resources:
-  requests: { cpu: 50m, memory: 128Mi }
+  requests: { cpu: 50m, memory: 256Mi }
   limits: { memory: 1Gi }
 
 # Wherever members may run, a gateway must.

@@ -113,7 +113,7 @@ spec:
               memory: 1Gi
             requests:
               cpu: 50m
-              memory: 128Mi
+              memory: 256Mi
           securityContext:
             # The user whom the kernel rules in the pods let through.
             runAsUser: 7946
