@@ -97,7 +97,10 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
 
 /** Logs when something `about` goes wrong, and when it is right again. */
 export function sayProblem(log: Pick<Log, 'info' | 'warn'>, about: string): (why: string | undefined) => void {
+  let said: string | undefined;
   return (why) => {
+    if (why === said) return;
+    said = why;
     if (why === undefined) log.info({}, `${about}: all is well again`);
     else log.warn({}, `${about}: ${why}`);
   };

@@ -38,6 +38,7 @@ t.test('two rings on a node', { skip }, async (t) => {
 
   await t.test('starts while the API server is away', async (t) => {
     await gateway.process().kill('SIGTERM');
+    t.notMatch(gateway.process().lines().join('\n'), /well again/, 'it kept the pods, and nothing had been wrong');
     await gateway.endApi();
     gateway.start();
     await gateway.process().waitFor(/admin API on/);
@@ -45,5 +46,12 @@ t.test('two rings on a node', { skip }, async (t) => {
     await gateway.process().waitFor(/3 pods count that it told the last gateway/);
     await a2.gets(/^udp /, () => a1.udp(a2.host.ipv4, 100));
     t.strictSame(await b1.during(() => a1.udp(b1.host.ipv4, 100)), []);
+  });
+
+  await t.test('--remove takes away the rules of a gateway that is gone', async (t) => {
+    await gateway.process().kill('SIGTERM');
+    t.match(await gateway.removeRules(), { ok: true, output: /from 3 of 3 network namespaces/ });
+    t.equal(a1.host.exec('nft', ['list', 'ruleset']), '');
+    await b1.gets(/^udp /, () => a1.udp(b1.host.ipv4, 100));
   });
 });
