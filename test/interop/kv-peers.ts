@@ -1,7 +1,10 @@
 /** What the tests ask of dskit's KV clients (dskit/main.go). */
 import type { Test } from 'tap';
+import type { Host, Lab } from '../lab/lab.ts';
 import { PATIENCE_MS } from '../lab/process.ts';
-import { eventually, type Peer } from './peers.ts';
+import { buildKv } from './build.ts';
+import { endpointOf, type Family } from './members.ts';
+import { eventually, GOSSIP_PORT, type Peer, startPeer } from './peers.ts';
 
 export const RING_KEY = 'collectors/ring';
 
@@ -20,4 +23,14 @@ export async function shares(t: Test, from: Peer, to: Peer, id: string, key = RI
   const reads = async () =>
     (await instances(to, key)).includes(last) ? undefined : `sees ${await instances(to, key)}`;
   await t.resolves(eventually(`${to.name} reads ${id}`, PATIENCE_MS, reads), `${to.name} reads ${last}`);
+}
+
+export function startKv(
+  lab: Lab,
+  host: Host,
+  how: { readonly family: Family; readonly label: string; readonly skipCheck: boolean },
+): Promise<Peer> {
+  const args = ['-bind', host[how.family], '-port', String(GOSSIP_PORT), '-cluster-label', how.label];
+  if (how.skipCheck) args.push('-cluster-label-verification-disabled');
+  return buildKv().then((program) => startPeer(lab, host, program, args, endpointOf(host, how.family)));
 }

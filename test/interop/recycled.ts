@@ -9,10 +9,9 @@ import { startDns } from '../lab/dns.ts';
 import type { Fence } from '../lab/fence.ts';
 import { createLab, type Host, type Lab } from '../lab/lab.ts';
 import { rejections } from '../lab/rejections.ts';
-import { buildKv } from './build.ts';
-import { instances, RING_KEY } from './kv-peers.ts';
-import { endpointOf, type Family, startMember } from './members.ts';
-import { eventually, GOSSIP_PORT, type Peer, startPeer } from './peers.ts';
+import { instances, RING_KEY, startKv } from './kv-peers.ts';
+import { type Family, startMember } from './members.ts';
+import { eventually, GOSSIP_PORT, type Peer } from './peers.ts';
 
 const NAME = 'ring.ours.svc.cluster.local';
 /** For what takes seconds: joining, and burying a dead member. */
@@ -194,14 +193,4 @@ async function strangers(
   });
   await t.resolves(over, 'our members bury the one that died');
   return [...met];
-}
-
-function startKv(
-  lab: Lab,
-  host: Host,
-  how: { readonly family: Family; readonly label: string; readonly skipCheck: boolean },
-): Promise<Peer> {
-  const args = ['-bind', host[how.family], '-port', String(GOSSIP_PORT), '-cluster-label', how.label];
-  if (how.skipCheck) args.push('-cluster-label-verification-disabled');
-  return buildKv().then((program) => startPeer(lab, host, program, args, endpointOf(host, how.family)));
 }

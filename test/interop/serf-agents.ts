@@ -105,14 +105,6 @@ export async function assertRing(t: Test, ring: readonly Agent[], message: strin
   for (const agent of ring) t.strictSame(await agent.members(), allAlive(ring), `${message}: as ${agent.name} sees it`);
 }
 
-/** Asserts that no agent of `ring` gave up a member since its mark. On a busy machine a ping may be late, so that a member is suspected for a moment. */
-export function assertNoneLost(t: Test, ring: readonly Agent[], marks: ReadonlyMap<string, number>, message: string) {
-  for (const agent of ring) {
-    const lost = agent.alarms(marks.get(agent.name)).filter((line) => /EventMemberFailed/.test(line));
-    t.strictSame(lost, [], `${message}: ${agent.name}'s log`);
-  }
-}
-
 /** What a memberlist that predates labels logs of a fence's labelled ping: 244 is an unknown type to it, and it drops the frame. */
 const LABELLED_PING = /msg ?type \(244\)/i;
 

@@ -1,20 +1,10 @@
-/** A gateway of the lab: the built program on a host that stands for a node, beside an API server that the test speaks for. */
-import {
-  chownSync,
-  cpSync,
-  lstatSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
+/** A gateway of the lab: the built program on a host that stands for a node. */
+import { chownSync, cpSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Dist, FENCE_UID } from './dist.ts';
 import { fetchIn } from './fence.ts';
 import type { Host } from './lab.ts';
-import { type LabProcess, PATIENCE_MS } from './process.ts';
+import type { LabProcess } from './process.ts';
 
 const ADMIN_PORT = 9746;
 const API_PORT = 8001;
@@ -38,29 +28,58 @@ export interface LabPod {
 }
 
 export interface Gateway {
+  /** The one that was started last. */
   process(): LabProcess;
-  /** Tells the API server which pods there are, and the node which namespaces. */
-  setPods(pods: readonly LabPod[]): Promise<void>;
+  /** Of those that run: two during an update. */
+  pids(): readonly number[];
+  /** Does what the container runtime does for the pods of this node: it keeps their network namespaces, and the results of the network plugin. */
+  setSandboxes(pods: readonly { readonly host: Host; readonly uid: string }[]): void;
   get(path: string): Promise<unknown>;
   post(path: string): Promise<unknown>;
-  /** The API server goes for good. */
-  endApi(): Promise<void>;
-  /** Starts the next one, beside the one that runs. `settings` replace those of before. */
+  /** Whether the kubelet's readiness probe would pass. */
+  isReady(): Promise<boolean>;
+  /** Starts the next one, beside the one that runs. `settings`, of `gateway` in its configuration, replace those of before. */
   start(settings?: object): void;
   /** `ringfence gateway --remove`, as root. */
   removeRules(): Promise<{ readonly ok: boolean; readonly output: string }>;
 }
 
-/**
- * Starts both on `node`. `first`: of `gateway` in its configuration. `launchOther` starts another gateway than the built program, which asks the API server
- * of API_URL; `results` is where the node's network plugins keep theirs.
- */
+export interface GatewayWithApi extends Gateway {
+  /** Tells the API server which pods there are, and the node which namespaces. */
+  setPods(pods: readonly LabPod[]): Promise<void>;
+  /** The API server goes for good. */
+  endApi(): Promise<void>;
+}
+
+/** Starts another gateway than the built program. `results` is where the node's network plugins keep theirs. */
+type Launch = (results: string) => LabProcess;
+
+/** Starts a gateway on `node`, and a mock API server at API_URL there. */
 export async function startGateway(
   node: Host,
   dist: Dist,
-  first: object,
-  launchOther?: (results: string) => LabProcess,
-): Promise<Gateway> {
+  settings: object,
+  launchOther?: Launch,
+): Promise<GatewayWithApi> {
+  const server = node.spawn('node', ['-e', API_SERVER], { env: { ...process.env, PORT: `${API_PORT}` } });
+  await server.waitFor(/^up$/);
+  const gateway = installGateway(node, dist, { api: { server: API_URL } }, launchOther);
+  gateway.start(settings);
+  await gateway.process().waitFor(/admin API on/);
+  return {
+    ...gateway,
+    async setPods(pods) {
+      const here = pods.filter((pod) => (pod.node ?? node.name) === node.name);
+      gateway.setSandboxes(here.map((pod) => ({ host: pod.host, uid: uidOf(pod) })));
+      const objects = JSON.stringify(pods.map((pod) => podObject(pod, node.name)));
+      await fetchIn(node, `${API_URL}/pods`, '-X', 'PUT', '--data-binary', objects);
+    },
+    endApi: () => server.kill('SIGKILL'),
+  };
+}
+
+/** Prepares `node` for gateways, and starts none. `common`: the settings that each of them has. */
+export function installGateway(node: Host, dist: Dist, common: object, launchOther?: Launch): Gateway {
   const dir = join(dist.root, `gateway-${node.name}`);
   const [netns, tools, results] = [join(dir, 'netns'), join(dir, 'tools'), join(dir, 'results')];
   for (const each of [netns, tools]) mkdirSync(each, { recursive: true });
@@ -69,14 +88,10 @@ export async function startGateway(
   const tool = join(tools, 'ringfence-rights');
   cpSync(node.exec('which', ['setpriv']).trim(), tool, { dereference: true });
   node.exec('setcap', ['cap_net_admin,cap_dac_read_search+p', tool]);
-  const api = { server: API_URL };
   // Each run has an address of its own, as the next pod of a DaemonSet has.
   let runs = 0;
-  let settings = first;
+  let settings = {};
   const admin = () => `127.0.0.${runs}:${ADMIN_PORT}`;
-
-  const server = node.spawn('node', ['-e', API_SERVER], { env: { ...process.env, PORT: `${API_PORT}` } });
-  await server.waitFor(/^up$/);
   const state = join(dir, 'state');
   mkdirSync(state);
   chownSync(state, FENCE_UID, FENCE_UID);
@@ -89,7 +104,7 @@ export async function startGateway(
       JSON.stringify({
         admin: { address: admin() },
         stateFile: join(state, 'state.json'),
-        gateway: { api, ...settings },
+        gateway: { ...common, ...settings },
       }),
     );
     return node.spawn('setpriv', [
@@ -107,31 +122,34 @@ export async function startGateway(
       ...['gateway', '-c', file, '--node', node.name, '--netns', netns, '--cni-results', results],
     ]);
   };
-  let current = launch();
-  await current.waitFor(/admin API on/);
+  const started: LabProcess[] = [];
   return {
-    process: () => current,
+    pids: () => started.flatMap((one) => (one.running() ? one.pid : [])),
+    process() {
+      const current = started.at(-1);
+      if (current === undefined) throw new Error(`no gateway was started on ${node.name}`);
+      return current;
+    },
     start(next = settings) {
       settings = next;
-      current = launch();
+      started.push(launch());
     },
     removeRules: () => node.run(dist.node, [dist.entry, 'gateway', '--remove', '--netns', netns]),
-    async setPods(pods) {
-      const here = pods.filter((pod) => (pod.node ?? node.name) === node.name);
-      const names = new Set(here.map(({ host }) => host.namespace));
-      for (const name of readdirSync(netns)) if (!names.has(name)) rmSync(join(netns, name));
-      for (const { host, name } of here) {
-        const link = join(netns, host.namespace);
-        if (lstatSync(link, { throwIfNoEntry: false })) continue;
-        symlinkSync(`/run/netns/${host.namespace}`, link);
-        const text = cniResult(host, uidOf({ host, name }));
-        writeFileSync(join(results, `lab-${host.namespace}-eth0`), text, { mode: 0o600 });
+    setSandboxes(pods) {
+      const gone = new Set(readdirSync(netns));
+      const resultOf = (namespace: string) => join(results, `lab-${namespace}-eth0`);
+      const added = pods.filter(({ host }) => !gone.delete(host.namespace));
+      for (const name of gone) for (const file of [join(netns, name), resultOf(name)]) rmSync(file);
+      for (const { host, uid } of added) {
+        symlinkSync(`/run/netns/${host.namespace}`, join(netns, host.namespace));
+        writeFileSync(resultOf(host.namespace), cniResult(host, uid), { mode: 0o600 });
       }
-      const objects = JSON.stringify(pods.map((pod) => podObject(pod, node.name)));
-      const url = `${API_URL}/pods`;
-      await fetchIn(node, url, '-X', 'PUT', '--data-binary', objects, '--max-time', `${PATIENCE_MS / 1_000}`);
     },
-    endApi: () => server.kill('SIGKILL'),
+    isReady: () =>
+      fetchIn(node, `http://${admin()}/readyz`).then(
+        () => true,
+        () => false,
+      ),
     async post(path) {
       const url = `http://${admin()}${path}`;
       const body = ['-X', 'POST', '-H', 'content-type: application/json', '-d', '{}'];
@@ -153,19 +171,21 @@ function cniResult({ ipv4, ipv6 }: Host, uid: string): string {
 }
 
 function podObject({ host, name, release, node, annotations, hasAddress = true }: LabPod, here: string): object {
-  const podIPs = hasAddress ? [{ ip: host.ipv4 }, { ip: host.ipv6 }] : [];
+  const { metadata, spec } = podManifest(name, release, node ?? here);
   return {
-    metadata: {
-      uid: uidOf({ host, name }),
-      name,
-      namespace: 'default',
-      labels: { 'app.kubernetes.io/part-of': 'memberlist', 'app.kubernetes.io/instance': release },
-      annotations,
-    },
-    spec: {
-      nodeName: node ?? here,
-      containers: [{ name: 'app', ports: [{ name: 'memberlist', containerPort: 7946 }] }],
-    },
-    status: { phase: hasAddress ? 'Running' : 'Pending', podIP: podIPs[0]?.ip, podIPs },
+    metadata: { ...metadata, uid: uidOf({ host, name }), namespace: 'default', annotations },
+    spec,
+    status: hasAddress ? runningStatus(host) : { phase: 'Pending' },
   };
+}
+
+/** A member as Grafana's charts make it. */
+export function podManifest(name: string, release: string, nodeName: string): { metadata: object; spec: object } {
+  const labels = { 'app.kubernetes.io/part-of': 'memberlist', 'app.kubernetes.io/instance': release };
+  const containers = [{ name: 'app', image: 'app', ports: [{ name: 'memberlist', containerPort: 7946 }] }];
+  return { metadata: { name, labels }, spec: { nodeName, containers } };
+}
+
+export function runningStatus({ ipv4, ipv6 }: Host): object {
+  return { phase: 'Running', podIP: ipv4, podIPs: [{ ip: ipv4 }, { ip: ipv6 }] };
 }

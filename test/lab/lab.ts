@@ -3,7 +3,7 @@
  * members. Linux, root. Nothing reaches outside: no host has a route off the bridge, and the bridge has no uplink.
  */
 import { chmodSync, existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { getPriority, setPriority, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { copyDist, type Dist } from './dist.ts';
 import { type Fence, type FenceOptions, startFence } from './fence.ts';
@@ -16,6 +16,15 @@ import { type LabProcess, PATIENCE_MS, startProcess } from './process.ts';
  */
 const NICE = -10;
 
+/** For a test that the hosts depend on, as pods do on their kubelet: on a busy machine they would leave it no CPU. */
+export function takePriorityOfHosts(): void {
+  try {
+    setPriority(Math.min(NICE, getPriority()));
+  } catch {
+    // Then the hosts are not granted it either.
+  }
+}
+
 export interface HostOptions {
   /** Default: the lab's next, 10.77.0.n. False for none. */
   readonly ipv4?: string | false;
@@ -23,6 +32,8 @@ export interface HostOptions {
   readonly ipv6?: string | false;
   /** MTU of the host's link; 1500 unless told. */
   readonly mtu?: number;
+  /** Gives the new namespace its link and its addresses, in place of a port of the lab's bridge. */
+  connect?(namespace: string): void;
 }
 
 export interface SpawnOptions {
@@ -116,7 +127,9 @@ export function createLab({ name }: { readonly name: string }): Lab {
         ipv4: options.ipv4 ?? `10.77.0.${number}`,
         ipv6: options.ipv6 ?? `fd77::${number.toString(16)}`,
       };
-      plugIn(namespace, bridge, `p${number}`, addresses, options.mtu ?? 1500);
+      addNamespace(namespace);
+      if (options.connect !== undefined) options.connect(namespace);
+      else plugIn(namespace, bridge, `p${number}`, addresses, options.mtu ?? 1500);
       const host = createHost(hostName, namespace, addresses, sharedDist, () => {
         hosts.delete(hostName);
         forgetNeighbours();
@@ -166,7 +179,6 @@ function addSwitch(namespace: string): void {
 type Addresses = { readonly ipv4: string | false; readonly ipv6: string | false };
 
 function plugIn(namespace: string, bridge: string, port: string, { ipv4, ipv6 }: Addresses, mtu: number): void {
-  addNamespace(namespace);
   ip('-n', bridge, 'link', 'add', port, 'type', 'veth', 'peer', 'name', 'eth0', 'netns', namespace);
   ip('-n', bridge, 'link', 'set', port, 'master', 'br0', 'mtu', String(mtu), 'up');
   ip('-n', namespace, 'link', 'set', 'eth0', 'mtu', String(mtu));
@@ -203,7 +215,7 @@ function createHost(
         'nice',
         [
           '-n',
-          `${NICE}`,
+          `${Math.min(0, NICE - getPriority())}`,
           'ip',
           'netns',
           'exec',

@@ -16,6 +16,11 @@ export function ip(...args: readonly string[]): string {
   return run('ip', args);
 }
 
+/** Runs several commands of `ip` in a namespace, by one process. */
+export function ipBatch(namespace: string, commands: readonly string[]): void {
+  execFileSync('ip', ['-n', namespace, '-batch', '-'], { input: commands.join('\n'), timeout: PATIENCE_MS });
+}
+
 /** Runs a command, bounded in time and output; throws with its output when it fails. */
 export function run(command: string, args: readonly string[], env?: NodeJS.ProcessEnv): string {
   try {

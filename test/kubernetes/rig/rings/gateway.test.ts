@@ -1,0 +1,61 @@
+/** The life of gateways on two nodes, from installation to removal, in front of two live rings of the same app that know no labels. */
+import t, { type Test } from 'tap';
+import { takePriorityOfHosts } from '../../../lab/lab.ts';
+import { LAB_TOOLS, requireTools } from '../../../lab/tools.ts';
+import { startApiServer } from '../api-server.ts';
+import { type Cluster, startCluster, type Variant } from './cluster.ts';
+import * as scenes from './scenes.ts';
+
+const skip = requireTools([...LAB_TOOLS, 'setcap', 'serf', 'go', 'k8s.io modules']);
+/** The start of a gateway takes seconds of a core. */
+const UPDATES = 5;
+const LOG_LINES = 60;
+
+type Story = Readonly<Record<string, (t: Test, cluster: Cluster) => Promise<void>>>;
+
+const TO_ACCEPT: Story = {
+  'the gateways find the rings running': scenes.install,
+  'a gateway is killed at observe': scenes.killAtObserve,
+  'up to accept': (t, cluster) => scenes.setStage(t, cluster, 'accept'),
+  'a member from outside': scenes.rejectOutsider,
+  'recycled addresses at accept': scenes.swapAddresses,
+};
+const TO_ENFORCE: Story = {
+  ...TO_ACCEPT,
+  'auto reaches enforce': (t, cluster) => scenes.setStage(t, cluster, 'auto'),
+  'recycled addresses at enforce': scenes.swapAddresses,
+  'every pod is restarted': scenes.restartPods,
+  'a gateway is updated under load': (t, cluster) => scenes.updateUnderLoad(t, cluster, UPDATES),
+  'a gateway is killed at enforce': scenes.killAtEnforce,
+  // Only after the restart: until then serf dials the recycled addresses, and would merge the rings by itself.
+  'the gateways are removed': scenes.uninstall,
+  'without them the rings merge': scenes.merge,
+};
+
+/** Each app meets each layout and each family, and each layout each family. */
+const RUNS: readonly (readonly [Variant, Story])[] = [
+  [{ app: 'serf', layout: 'overlay', family: 'ipv6' }, TO_ENFORCE],
+  [{ app: 'dskit', layout: 'overlay', family: 'ipv4' }, TO_ENFORCE],
+  [{ app: 'serf', layout: 'routed', family: 'ipv4' }, TO_ACCEPT],
+  [{ app: 'dskit', layout: 'routed', family: 'ipv6' }, TO_ACCEPT],
+];
+
+t.test('two rings on two nodes', { skip }, async (t) => {
+  takePriorityOfHosts();
+  const server = await startApiServer(t);
+  // Members mostly wait for their timers.
+  t.jobs = 2;
+  for (const [variant, story] of RUNS) {
+    t.test(Object.values(variant).join(', '), async (t) => {
+      const cluster = await startCluster(t, server, variant);
+      await scenes.startRings(t, cluster);
+      for (const [name, play] of Object.entries(story)) {
+        await t.test(name, (t) => play(t, cluster));
+        if (t.passing()) continue;
+        // Each scene builds on the one before.
+        for (const { gateway } of cluster.nodes) t.comment(gateway.process().lines().slice(-LOG_LINES).join('\n'));
+        return;
+      }
+    });
+  }
+});

@@ -1,0 +1,205 @@
+/** What happens to two live rings and their gateways. Each scene leaves both rings whole, with five pods each. */
+import type { Test } from 'tap';
+import type { Stage } from '../../../../src/policy/stage.ts';
+import { sleep, until } from '../../../netns/transparent-kit.ts';
+import { APPS } from './apps.ts';
+import { assertWholeAndApart, losingNobody, RELEASES, reachStage, statusOf } from './checks.ts';
+import type { Cluster, Node, Pod } from './cluster.ts';
+
+const PODS_OF_RING = 5;
+/** Longer than serf needs to give up a silent member, and than dskit needs to suspect one. */
+const WATCH_MS = 10_000;
+const LOAD_PAUSE_MS = 1_000;
+const AUTO = {
+  stage: 'auto',
+  limits: { probeInterval: '1s', settle: '3s', mergeWarmUp: '1s' },
+  memory: { window: '20s' },
+};
+
+export async function startRings(t: Test, cluster: Cluster): Promise<void> {
+  const each = RELEASES.map(async (release) => {
+    for (let i = 0; i < PODS_OF_RING; i++) {
+      await cluster.startPod({ name: `${release}-${i}`, release, node: cluster.nodes[i % 2] as Node });
+    }
+  });
+  await Promise.all(each);
+  await assertWholeAndApart(t, cluster);
+}
+
+/** With default settings. */
+export function install(t: Test, cluster: Cluster): Promise<void> {
+  return losingNobody(t, cluster, async () => {
+    for (const node of cluster.nodes) await inTurn(() => startGateway(node));
+    await reachStage(cluster, 'observe');
+    await sleep(WATCH_MS);
+  });
+}
+
+/** As `helm upgrade` does it. `auto` is to end at `enforce`. */
+export function setStage(t: Test, cluster: Cluster, stage: Stage | 'auto'): Promise<void> {
+  return losingNobody(t, cluster, async () => {
+    for (const node of cluster.nodes) await handOver(t, cluster, node, stage === 'auto' ? AUTO : { stage });
+    await reachStage(cluster, stage === 'auto' ? 'enforce' : stage);
+  });
+}
+
+/** A pod of each ring crashes, and its successor gets the address of the other one, which that ring still dials. */
+export function swapAddresses(t: Test, cluster: Cluster): Promise<void> {
+  return losingNobody(t, cluster, async () => {
+    const [red, blue] = oneOfEachRing(cluster, cluster.nodes[0]);
+    await Promise.all([red, blue].map(cluster.deletePod));
+    const heirs = await Promise.all(
+      [
+        { ...red, slot: blue.slot },
+        { ...blue, slot: red.slot },
+      ].map(cluster.startPod),
+    );
+    await sleep(WATCH_MS);
+    for (const heir of heirs) {
+      for (const node of cluster.nodes) {
+        const other = oneOfEachRing(cluster, node).find(({ release }) => release !== heir.release) as Pod;
+        t.notOk(await other.app.join(heir.app), `${other.host.name} cannot join at the old address`);
+        t.notOk(await heir.app.join(other.app), `${heir.host.name} cannot join the ring that had its address`);
+        const why = `${heir.host[cluster.family]} is \\S+/${heir.name} of the ring ${heir.release}`;
+        await untilRejected(node, RegExp(why));
+      }
+    }
+  });
+}
+
+/** A member outside of the cluster dials a pod. Behind SNAT it comes with an address of the node. */
+export async function rejectOutsider(t: Test, cluster: Cluster): Promise<void> {
+  const {
+    lab,
+    family,
+    layout,
+    nodes: [node],
+  } = cluster;
+  const host = lab.addHost('outsider');
+  node.routeFrom(host);
+  const outsider = await APPS[cluster.app](lab, host, family);
+  t.notOk(await outsider.join(oneOfEachRing(cluster, node)[0].app), 'it cannot join');
+  await untilRejected(node, RegExp(`"${(layout === 'overlay' ? node.router : host)[family]} is no pod`));
+  await host.remove();
+  await assertWholeAndApart(t, cluster);
+}
+
+export function killAtObserve(t: Test, cluster: Cluster): Promise<void> {
+  const [node, other] = cluster.nodes;
+  return losingNobody(t, cluster, async () => {
+    await node.gateway.process().kill();
+    await sleep(WATCH_MS);
+    const [[here], [there]] = [oneOfEachRing(cluster, node), oneOfEachRing(cluster, other)];
+    t.ok(await here.app.join(there.app), 'gossip leaves the node');
+    t.ok(await there.app.join(here.app), 'gossip reaches the node');
+    await startGateway(node);
+  });
+}
+
+/** The node's gossip is dropped meanwhile, so members may be given up. They must come back by themselves. */
+export async function killAtEnforce(t: Test, cluster: Cluster): Promise<void> {
+  const [node] = cluster.nodes;
+  const [red, blue] = oneOfEachRing(cluster, node);
+  await node.gateway.process().kill();
+  const [joined] = await Promise.all([red.app.join(blue.app), sleep(WATCH_MS).then(() => startGateway(node))]);
+  t.notOk(joined, 'the rings of the node stay apart');
+  t.strictSame(
+    new Set((await statusOf(node)).fences.map(({ stage }) => stage)),
+    new Set(['enforce']),
+    'the stage is kept',
+  );
+  await assertWholeAndApart(t, cluster);
+}
+
+export function restartPods(t: Test, cluster: Cluster): Promise<void> {
+  return losingNobody(t, cluster, async () => {
+    const each = RELEASES.map(async (release) => {
+      for (const pod of cluster.pods(release)) {
+        await pod.app.leave();
+        await cluster.deletePod(pod);
+        await cluster.startPod({ ...pod, slot: undefined });
+      }
+    });
+    await Promise.all(each);
+    await reachStage(cluster, 'enforce');
+  });
+}
+
+/** Meanwhile members publish news, and exchange their whole state across the nodes. */
+export function updateUnderLoad(t: Test, cluster: Cluster, updates: number): Promise<void> {
+  const [node, other] = cluster.nodes;
+  const exchanges: boolean[] = [];
+  let isOver = false;
+  const load = async ({ app }: Pod, i: number) => {
+    while (!isOver) {
+      await app.publish('load');
+      exchanges.push(await app.join((oneOfEachRing(cluster, other)[i] as Pod).app));
+      await sleep(LOAD_PAUSE_MS);
+    }
+  };
+  const update = async () => {
+    try {
+      for (let i = 0; i < updates; i++) await handOver(t, cluster, node);
+    } finally {
+      isOver = true;
+    }
+  };
+  return losingNobody(t, cluster, async () => {
+    await Promise.all([update(), ...oneOfEachRing(cluster, node).map(load)]);
+    t.comment(`${exchanges.filter((ok) => !ok).length} of ${exchanges.length} push/pulls failed`);
+  });
+}
+
+/** As the chart's hook does it. */
+export function uninstall(t: Test, cluster: Cluster): Promise<void> {
+  return losingNobody(t, cluster, async () => {
+    const each = cluster.nodes.map(async ({ gateway }) => {
+      t.strictSame(await gateway.post('/api/v1/retire'), { failed: [] });
+      await gateway.process().kill('SIGTERM');
+    });
+    await Promise.all(each);
+    for (const { host } of cluster.pods())
+      t.equal(host.exec('nft', ['list', 'ruleset']), '', `no rule in ${host.name}`);
+    await sleep(WATCH_MS);
+  });
+}
+
+/** The control: nothing but the gateways kept the rings apart. This one leaves them merged. */
+export async function merge(t: Test, cluster: Cluster): Promise<void> {
+  const [red, blue] = oneOfEachRing(cluster, cluster.nodes[0]);
+  t.ok(await red.app.join(blue.app));
+  await until('a stranger in the ring', async () => (await red.app.known()).includes(blue.host.name));
+}
+
+function oneOfEachRing(cluster: Cluster, node: Node): readonly [Pod, Pod] {
+  return RELEASES.map((release) => cluster.pods(release).find((pod) => pod.node === node)) as [Pod, Pod];
+}
+
+let lastStart: Promise<void> = Promise.resolve();
+
+/** One at a time in all clusters of the process: gateways that start together would starve each other. */
+function inTurn(start: () => Promise<void>): Promise<void> {
+  lastStart = lastStart.then(start, start);
+  return lastStart;
+}
+
+async function startGateway({ gateway, host }: Node, settings?: object): Promise<void> {
+  gateway.start(settings);
+  await gateway.process().waitFor(/admin API on/);
+  await until(`the gateway of ${host.name} is ready`, gateway.isReady);
+}
+
+/** As a DaemonSet with `maxSurge: 1`: the old gateway is ended as soon as the new one says that it is ready. */
+async function handOver(t: Test, cluster: Cluster, node: Node, settings?: object): Promise<void> {
+  const old = node.gateway.process();
+  await inTurn(() => startGateway(node, settings));
+  const [{ fences }] = await Promise.all([statusOf(node), old.kill('SIGTERM')]);
+  t.equal(fences.length, cluster.pods().filter((pod) => pod.node === node).length, 'a ready gateway guards every pod');
+  t.equal(await old.exited(), 0, 'the old one ends well', { log: old.lines().slice(-10) });
+}
+
+function untilRejected({ gateway, host }: Node, peer: RegExp): Promise<void> {
+  return until(`${host.name} has rejected ${peer}`, async () =>
+    peer.test(JSON.stringify(await gateway.get('/api/v1/rejections'))),
+  );
+}
