@@ -187,6 +187,9 @@ function plugIn(namespace: string, bridge: string, port: string, { ipv4, ipv6 }:
   ip('-n', namespace, 'link', 'set', 'eth0', 'up');
 }
 
+/** The processes that hosts have started. A gateway enters other hosts for moments, and must not be killed with them. */
+const spawned = new Set<number>();
+
 function createHost(
   name: string,
   namespace: string,
@@ -230,6 +233,7 @@ function createHost(
         { ...process.env, ...env },
       );
       processes.add(started);
+      spawned.add(started.pid);
       return started;
     },
     exec: (command, args, env) => inNamespace(namespace, command, args, env && { ...process.env, ...env }),
@@ -248,12 +252,14 @@ function createHost(
       } finally {
         await started.kill();
         processes.delete(started);
+        spawned.delete(started.pid);
       }
     },
     fence: (config, options) => startFence(host, dist(), config, options),
     async remove() {
       await Promise.allSettled([...processes].map((running) => running.kill()));
-      removeNamespace(namespace);
+      for (const { pid } of processes) spawned.delete(pid);
+      removeNamespace(namespace, spawned);
       onRemoved();
     },
   };

@@ -56,11 +56,11 @@ export function inNamespace(name: string, command: string, args: readonly string
 }
 
 /** Kills what runs in the namespace, by process id, and removes it. Never throws: it runs in clean-ups. */
-export function removeNamespace(name: string): void {
+export function removeNamespace(name: string, spared: ReadonlySet<number> = new Set()): void {
   try {
     for (const pid of ip('netns', 'pids', name).split('\n').filter(Boolean)) {
       try {
-        process.kill(Number(pid), 'SIGKILL');
+        if (!spared.has(Number(pid))) process.kill(Number(pid), 'SIGKILL');
       } catch {
         // Gone in between.
       }
