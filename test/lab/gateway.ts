@@ -27,7 +27,7 @@ export interface LabPod {
   readonly hasAddress?: boolean;
 }
 
-export interface Gateway {
+export interface InstalledGateway {
   /** The one that was started last. */
   process(): LabProcess;
   /** Of those that run: two during an update. */
@@ -44,7 +44,7 @@ export interface Gateway {
   removeRules(): Promise<{ readonly ok: boolean; readonly output: string }>;
 }
 
-export interface GatewayWithApi extends Gateway {
+export interface Gateway extends InstalledGateway {
   /** Tells the API server which pods there are, and the node which namespaces. */
   setPods(pods: readonly LabPod[]): Promise<void>;
   /** The API server goes for good. */
@@ -55,12 +55,7 @@ export interface GatewayWithApi extends Gateway {
 type Launch = (results: string) => LabProcess;
 
 /** Starts a gateway on `node`, and a mock API server at API_URL there. */
-export async function startGateway(
-  node: Host,
-  dist: Dist,
-  settings: object,
-  launchOther?: Launch,
-): Promise<GatewayWithApi> {
+export async function startGateway(node: Host, dist: Dist, settings: object, launchOther?: Launch): Promise<Gateway> {
   const server = node.spawn('node', ['-e', API_SERVER], { env: { ...process.env, PORT: `${API_PORT}` } });
   await server.waitFor(/^up$/);
   const gateway = installGateway(node, dist, { api: { server: API_URL } }, launchOther);
@@ -79,7 +74,7 @@ export async function startGateway(
 }
 
 /** Prepares `node` for gateways, and starts none. `common`: the settings that each of them has. */
-export function installGateway(node: Host, dist: Dist, common: object, launchOther?: Launch): Gateway {
+export function installGateway(node: Host, dist: Dist, common: object, launchOther?: Launch): InstalledGateway {
   const dir = join(dist.root, `gateway-${node.name}`);
   const [netns, tools, results] = [join(dir, 'netns'), join(dir, 'tools'), join(dir, 'results')];
   for (const each of [netns, tools]) mkdirSync(each, { recursive: true });

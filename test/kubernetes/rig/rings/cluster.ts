@@ -7,7 +7,7 @@ import { openPodNetwork } from '../../../../src/proxy/transparent/pod-network.ts
 import { loadSyscalls } from '../../../../src/proxy/transparent/syscalls.ts';
 import type { Family } from '../../../interop/members.ts';
 import { copyDist } from '../../../lab/dist.ts';
-import { type Gateway, installGateway, podManifest, runningStatus } from '../../../lab/gateway.ts';
+import { type InstalledGateway, installGateway, podManifest, runningStatus } from '../../../lab/gateway.ts';
 import { createLab, type Host, type Lab } from '../../../lab/lab.ts';
 import { addNodes, type LabNode, type Layout } from '../../../lab/nodes.ts';
 import { sleep, until } from '../../../netns/transparent-kit.ts';
@@ -26,7 +26,7 @@ export interface Variant {
 }
 
 export interface Node extends LabNode {
-  readonly gateway: Gateway;
+  readonly gateway: InstalledGateway;
 }
 
 export interface PodPlace {
