@@ -42,8 +42,15 @@ async function carryOut(options: InterceptOptions, flags: InterceptFlags): Promi
   try {
     if (flags.print === true) process.stdout.write(renderRules(options));
     else {
-      const { done } = flags.remove === true ? await removeRules(options.fences) : await installRules(options);
+      const { done, unchecked } =
+        flags.remove === true ? await removeRules(options.fences) : await installRules(options);
       process.stdout.write(done.map((line) => `${line}\n`).join(''));
+      if (unchecked !== undefined) {
+        const what = 'WARNING: could not read the legacy iptables rules, so a mesh proxy there would go unseen';
+        process.stdout.write(
+          `${what}: ${oneLine(unchecked)}. Fix that and run this again, or make sure that the pod is in no mesh\n`,
+        );
+      }
     }
     return EXIT.ok;
   } catch (error) {

@@ -40,6 +40,12 @@ export const TOOLS = {
   faketime: { for: 'clocks that jump', works: () => works('faketime', ['-f', '+0', 'true']) },
   setcap: { for: 'programs with rights of their own', works: () => works('setcap', ['-h']) },
   buildah: { for: 'the image', works: () => works('buildah', ['--version']) && works('runc', ['--version']) },
+  busybox: { for: "Alpine's env and ip", works: () => works('busybox', ['true']) },
+  'iptables-legacy': { for: 'the rules of a mesh', works: () => works('iptables-legacy', ['--version']) },
+  zsh: { for: 'its completion', works: () => works('zsh', ['--version']) },
+  fish: { for: 'its completion', works: () => works('fish', ['--version']) },
+  'systemd-analyze': { for: 'the systemd unit', works: () => works('systemd-analyze', ['--version']) },
+  git: { for: 'installations from git', works: () => works('git', ['rev-parse', '--git-dir']) },
   openssl: { for: 'TLS', works: () => works('openssl', ['version']) },
 } as const satisfies Readonly<Record<string, Check>>;
 

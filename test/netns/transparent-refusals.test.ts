@@ -4,6 +4,7 @@ import { chmodSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
+import { DIST } from '../cli/fence-process.ts';
 import { createLab } from '../lab/lab.ts';
 import { run } from '../lab/netns.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
@@ -151,6 +152,40 @@ t.test('interception', { skip }, async (t) => {
   const hidden = `mount -t tmpfs none /usr/sbin && exec env -u NODE_OPTIONS ${node} ${entry} intercept -c ${fence.configFile}`;
   const { output: missing } = elsewhere.tryExec('unshare', ['-m', 'sh', '-c', hidden]);
   t.match(missing, /\(1\).*nft \(nftables\) is not installed/s);
+});
+
+t.test('a machine that lacks something', { skip: skip || requireTools(['busybox', 'iptables-legacy']) }, async (t) => {
+  const lab = createLab({ name: 'lacks' });
+  t.teardown(() => lab.close());
+  const host = lab.addHost('ours');
+  const dir = t.testdir({ 'ringfence.yaml': JSON.stringify(config('observe')) });
+  const command = [process.execPath, DIST, 'intercept', '--fail-open', '-c', join(dir, 'ringfence.yaml')];
+  const withTool = (tool: string, script: string) => {
+    writeFileSync(join(dir, tool), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+    const { output } = host.tryExec('env', [`PATH=${dir}`, ...command]);
+    rmSync(join(dir, tool));
+    return output;
+  };
+  // The kernel answers a rule with an unknown counter as it answers one with an unknown expression: ENOENT.
+  const without = (words: string) =>
+    withTool('nft', `sed -E '/^ *#/!s/^(.* )(${words}) /counter name absent &/' | /usr/sbin/nft "$@"`);
+  t.match(without('fib'), /\(1\).*lacks the module nft_fib_inet: run .*CONFIG_NFT_FIB_INET.*a listen fence/s);
+  t.match(without('tproxy|socket'), /`modprobe -a nft_tproxy nft_socket` on the host/);
+  t.match(without('ct|dup'), /modules nft_ct, nft_dup_ipv4, nft_dup_ipv6: /);
+  t.match(without('meta l4proto udp'), /nft does not say which/);
+  t.notMatch(host.exec('ip', ['rule']), /fwmark/, 'no routing rule is left');
+  const fails = (tool: string, line: string) => withTool(tool, `echo '${line}' >&2; exit 1`);
+  t.match(fails('nft', 'Unable to initialize Netlink socket: Protocol not supported'), /the module nf_tables: /);
+  t.match(fails('ip', 'RTNETLINK answers: Operation not supported'), /lacks policy routing/);
+  t.match(withTool('ip', 'exec busybox ip "$@"'), /ip \(iproute2\) is not installed/);
+
+  host.exec(LEGACY, ['-t', 'nat', '-N', 'ISTIO_OUTPUT']);
+  const withRights = (rights: string) => host.tryExec('setpriv', [`--bounding-set=${rights}`, ...command]).output;
+  t.match(withRights('+net_raw'), /\(1\).*mesh proxy's rules \(ISTIO_OUTPUT\)/s);
+  t.match(withRights('-net_raw'), /WARNING: could not read the legacy iptables rules.*needs root with NET_RAW/);
+  host.exec(LEGACY, ['-t', 'nat', '-X', 'ISTIO_OUTPUT']);
+  t.match(without('dup'), /nft_dup_ipv4/);
+  t.match(host.exec('ip', ['rule']), /fwmark/, 'an earlier installation stays');
 });
 
 t.test('the packet worker', { skip }, async (t) => {

@@ -17,6 +17,7 @@ import {
   refuseOtherTable,
   refuseRouting,
 } from './host-checks.ts';
+import { missingForIp, missingForNft } from './missing-features.ts';
 import {
   FAMILY_FLAGS,
   type FamilyFlag,
@@ -42,6 +43,8 @@ const SYSTEM_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bi
 export interface InterceptResult {
   /** What was done, in one line each for the operator. */
   readonly done: readonly string[];
+  /** Why legacy iptables could not be searched for the rules of a mesh proxy. */
+  readonly unchecked?: string | undefined;
 }
 
 /** The network namespace that is meant, and how a child gets the right to change it. */
@@ -72,16 +75,19 @@ export async function installRules(options: InterceptOptions, place = HERE): Pro
   await Promise.all(routed.map(({ family }) => addRouting(place, family)));
   for (const { family } of routed)
     done.push(`installed the routing rule and route of table ${ROUTE_TABLE} (ip ${family})`);
-  await run(place, 'nft', ['-f', '-'], renderTables(options));
+  try {
+    await run(place, 'nft', ['-f', '-'], renderTables(options));
+  } catch (error) {
+    // The routes stay where a table may need them: an earlier one, or one that a slow nft did install.
+    if ((error as StartError).code === 'kernel_lacks' && !hasOwnTable(state)) await removeRules(options.fences, place);
+    throw error;
+  }
   const names = options.fences.map(({ fence }) => fence);
   done.push(`installed table inet ${TABLE} for the fence${names.length === 1 ? '' : 's'} ${names.join(', ')}`);
   if (state.routing.length < FAMILY_FLAGS.length)
     done.push('IPv6 is off in this network namespace: no IPv6 routes made');
-  if (state.unreadLegacy) {
-    done.push('iptables-legacy-save cannot read the legacy iptables tables: a mesh proxy there would go unseen');
-  }
   if (options.failOpen) done.push('fail open: while no fence runs, traffic passes unfenced');
-  return { done };
+  return { done, unchecked: state.unreadLegacy };
 }
 
 /** Removes all that installRules made for these fences, and only that; removing twice is no error. Rejects with a StartError. */
@@ -93,7 +99,7 @@ export async function removeRules(
   refuse('other_fence', refuseOtherTable(state.ruleset, fences));
   const done: string[] = [];
   // The table first: what it marks would be lost without the routes.
-  if (state.ruleset.includes(`table inet ${TABLE} {`) || state.ruleset.includes(` ${OPEN_TABLE} {`)) {
+  if (hasOwnTable(state)) {
     await run(place, 'nft', ['-f', '-'], renderRemoval());
     done.push(`removed table inet ${TABLE}`);
   }
@@ -109,6 +115,10 @@ export async function removeRules(
   return { done: done.length > 0 ? done : ['nothing to remove'] };
 }
 
+function hasOwnTable({ ruleset }: HostState): boolean {
+  return ruleset.includes(`table inet ${TABLE} {`) || ruleset.includes(` ${OPEN_TABLE} {`);
+}
+
 function refuse(code: string, why: string | undefined): void {
   if (why !== undefined) throw new StartError(code, why);
 }
@@ -116,8 +126,8 @@ function refuse(code: string, why: string | undefined): void {
 interface HostState {
   readonly ruleset: string;
   readonly legacy: readonly string[];
-  /** There are legacy tables, and no tool to read them with. */
-  readonly unreadLegacy: boolean;
+  /** Why legacy tables could not be read. */
+  readonly unreadLegacy: string | undefined;
   readonly routing: readonly { family: FamilyFlag; rules: readonly IpRule[]; routes: readonly IpRoute[] }[];
 }
 
@@ -128,12 +138,12 @@ async function readHost(place: RulesPlace): Promise<HostState> {
   const [ruleset, legacy, routing] = await Promise.all([
     run(place, 'nft', ['list', 'ruleset']),
     Promise.all(
-      LEGACY.filter(({ names }) => place.inside(() => mayHoldTables(names))).map(({ save }) => runIfThere(place, save)),
+      LEGACY.filter(({ names }) => place.inside(() => mayHoldTables(names))).map(({ save }) => readLegacy(place, save)),
     ),
     Promise.all(families.map((family) => readRouting(place, family))),
   ]);
-  const read = legacy.filter((text) => text !== undefined);
-  return { ruleset, legacy: read, unreadLegacy: read.length < legacy.length, routing };
+  const read = legacy.flatMap(({ rules }) => rules ?? []);
+  return { ruleset, legacy: read, unreadLegacy: legacy.find(({ why }) => why !== undefined)?.why, routing };
 }
 
 async function readRouting(place: RulesPlace, family: FamilyFlag): Promise<HostState['routing'][number]> {
@@ -221,7 +231,7 @@ function run(
     const options = { env, timeout: COMMAND_TIMEOUT_MS, maxBuffer: COMMAND_OUTPUT_MAX_BYTES };
     const onEnd: Parameters<typeof execFile>[3] = (error, stdout, stderr) => {
       if (error === null) resolve(`${stdout}`);
-      else reject(failure(command, shown, error, `${stderr}`));
+      else reject(failure(command, shown, error, `${stderr}`, input));
     };
     const [file = command, ...rest] = [...place.withRights, command, ...args];
     const child = place.inside(() => execFile(file, rest, options, onEnd));
@@ -230,24 +240,31 @@ function run(
   });
 }
 
-function failure(command: string, shown: string, error: ExecFileException, stderr: string): StartError {
+function failure(command: string, shown: string, error: ExecFileException, stderr: string, input: string): StartError {
   const cause = { cause: error };
-  if (error.code === 'ENOENT') {
+  // Alpine's own ip is BusyBox's, which cannot do this.
+  if (error.code === 'ENOENT' || stderr.includes('BusyBox')) {
     const tool = command === 'ip' ? 'ip (iproute2)' : command === 'nft' ? 'nft (nftables)' : command;
     return new StartError('tool_missing', `${tool} is not installed, and interception needs it`, cause);
   }
   // The tools know best: they may have the right by a file capability that this process lacks.
   if (isRefused(stderr)) return new StartError('no_net_admin', NO_RIGHTS, cause);
+  const missing = command === 'ip' ? missingForIp(stderr) : missingForNft(stderr, input);
+  if (missing !== undefined) return new StartError('kernel_lacks', missing, cause);
   const said = stderr.split('\n', 1)[0]?.slice(0, 300) ?? '';
   const why = error.killed === true ? `took longer than ${COMMAND_TIMEOUT_MS} ms` : said || error.message;
   return new StartError('command_failed', `\`${shown}\` failed: ${why}`, cause);
 }
 
-async function runIfThere(place: RulesPlace, command: string): Promise<string | undefined> {
+/** Gives the rules, or why they cannot be read. */
+async function readLegacy(place: RulesPlace, save: string): Promise<{ rules?: string; why?: string }> {
   try {
-    return await run(place, command, []);
-  } catch {
-    return undefined;
+    return { rules: await run(place, save, []) };
+  } catch (error) {
+    const { code, message } = error as StartError;
+    // Unlike nft, it asks the kernel through a raw socket.
+    if (code === 'no_net_admin') return { why: `${save} needs root with NET_RAW` };
+    return { why: code === 'tool_missing' ? `${save} (iptables) is not installed` : message };
   }
 }
 

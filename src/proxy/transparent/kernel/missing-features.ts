@@ -1,0 +1,44 @@
+/** Names what a kernel lacks, from the errors of nft and ip: the kernel itself only says "No such file or directory". */
+
+const UNSUPPORTED = /No such file or directory|not supported/i;
+
+/** The words in our rules (rules.ts) that need a module, and that module. */
+const MODULES: readonly (readonly [RegExp, string])[] = [
+  [/^fib /, 'nft_fib_inet'],
+  [/\btproxy /, 'nft_tproxy'],
+  [/\bsocket /, 'nft_socket'],
+  [/\bct |\bnotrack\b/, 'nft_ct'],
+  [/\bdup to ip /, 'nft_dup_ipv4'],
+  [/\bdup to ip6 /, 'nft_dup_ipv6'],
+];
+
+const OTHERWISE = 'use another kernel or node image, or a listen fence, which needs no kernel rules';
+
+/** One sentence with the way out, or undefined where `stderr` shows nothing missing. `input` is the file that nft was given. */
+export function missingForNft(stderr: string, input: string): string | undefined {
+  const lines = input.split('\n');
+  const refused = [...stderr.matchAll(/^\S+?:(\d+):[\d-]+: Error: (.*)/gm)]
+    .filter(([, , why = '']) => UNSUPPORTED.test(why))
+    .map(([, line]) => lines[Number(line) - 1]?.trim() ?? '');
+  // Without its table every rule fails, whatever it needs.
+  const hasNoTables =
+    refused[0]?.startsWith('table ') ??
+    /(Netlink socket|cache initialization failed): (Invalid|.*not supported)/.test(stderr);
+  if (hasNoTables) return lacks(['nf_tables'], ['CONFIG_NF_TABLES', 'CONFIG_NF_TABLES_INET']);
+  const modules = MODULES.filter(([word]) => refused.some((rule) => word.test(rule))).map(([, name]) => name);
+  if (modules.length > 0) return lacks(modules);
+  if (!/Could not process rule/.test(stderr) || !UNSUPPORTED.test(stderr)) return undefined;
+  const all = MODULES.map(([, name]) => name).join(' ');
+  return `the kernel lacks a part of nftables, and nft does not say which: run \`modprobe -a ${all}\` on the host. If that fails, ${OTHERWISE}`;
+}
+
+function lacks(modules: readonly string[], options = modules.map((name) => `CONFIG_${name.toUpperCase()}`)): string {
+  const what = `the kernel lacks the module${modules.length === 1 ? '' : 's'} ${modules.join(', ')}`;
+  return `${what}: run \`modprobe -a ${modules.join(' ')}\` on the host. If the kernel was built without ${options.join(', ')}, ${OTHERWISE}`;
+}
+
+/** The same for ip. */
+export function missingForIp(stderr: string): string | undefined {
+  if (!/not supported/.test(stderr)) return undefined;
+  return `the kernel lacks policy routing (CONFIG_IP_MULTIPLE_TABLES, CONFIG_IPV6_MULTIPLE_TABLES): ${OTHERWISE}`;
+}
