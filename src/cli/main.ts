@@ -6,6 +6,7 @@ import { CliError, EXIT, oneLine } from '../process/exit.ts';
 import { VERSION } from '../process/version.ts';
 import { DEFAULT_ADMIN } from './admin-client.ts';
 import type { DryRunFlags } from './gateway.ts';
+import { addExamples } from './help/examples.ts';
 import type { InterceptFlags } from './intercept.ts';
 import type { GatewayFlags } from './run-gateway.ts';
 import type { StageFlags } from './stage.ts';
@@ -61,6 +62,7 @@ function createProgram(finish: Finish): Command {
     .option('--no-fence', 'the same clusters without fences: they merge')
     .option('--port <port>', 'port of the admin API on 127.0.0.1', '9746')
     .option('--net <net>', "first three numbers of the members' addresses", '127.0.71')
+    .option('--gossip-port <port>', "the members' port; they take the next one too", '7946')
     .action(async (flags: DemoFlags) => finish((await import('../demo/demo.ts')).demoCommand(flags)));
   program
     .command('intercept')
@@ -91,6 +93,7 @@ function createProgram(finish: Finish): Command {
       finish((await import('./network-policy.ts')).printNetworkPolicies(config)),
     );
   addOnline(program, finish);
+  addExamples(program);
   return program;
 }
 
@@ -129,6 +132,11 @@ function addOffline(program: Command, finish: Finish): void {
     .action(async (file: string, flags: InspectFlags) =>
       finish((await import('../inspect/inspect.ts')).inspect(file, flags)),
     );
+  program
+    .command('completion')
+    .description('print the completion script for a shell')
+    .argument('<shell>', 'bash, zsh or fish')
+    .action(async (shell: string) => finish((await import('./help/completion.ts')).printCompletion(program, shell)));
   program
     .command('version')
     .description('print the version')

@@ -95,10 +95,22 @@ async function open(start: Omit<ConfigWatchOptions, 'fences'>, fences: Fence[], 
       throw new CliError(EXIT.config, [`ringfence: ${error.setting}: ${oneLine(error.message)}`], { cause: error });
     }
     if (error instanceof StartError || error instanceof AdminStartError) {
-      throw new CliError(EXIT.failure, [`ringfence: cannot start: ${oneLine(error.message)}`], { cause: error });
+      throw new CliError(EXIT.failure, [`ringfence: cannot start: ${oneLine(error.message)}${wayOut(error)}`], {
+        cause: error,
+      });
     }
     throw error;
   }
+}
+
+/** What to do about an address that cannot be bound, to follow the error's message. */
+function wayOut(error: StartError | AdminStartError): string {
+  const { code, address = '', port } = (error.cause ?? {}) as { code?: string; address?: string; port?: number };
+  if (error instanceof StartError && error.code === 'port_in_use') return '. Stop it, or change transparent.proxyPort';
+  const setting = error instanceof AdminStartError ? 'admin.address' : 'listen';
+  if (code === 'EADDRINUSE') return `. Stop what \`lsof -i :${port}\` shows, or change the setting ${setting}`;
+  if (code !== 'EADDRNOTAVAIL' || !address.startsWith('127.')) return '';
+  return `. On macOS, add it: sudo ifconfig lo0 alias ${address}/32`;
 }
 
 export function openState({ stateFile }: Config, log: Log): Promise<StateFile | undefined> {

@@ -5,7 +5,17 @@ import { CliError, EXIT, oneLine } from '../process/exit.ts';
 import { parseAddress } from '../protocol/address.ts';
 import { StartError } from '../proxy/engine.ts';
 import { openDemoFences } from './fences.ts';
-import { type ConnectPod, createPods, type Play, playBare, playFenced, playOpening, podSpecs } from './story.ts';
+import { expectFree, type Place } from './place.ts';
+import {
+  type ConnectPod,
+  createPods,
+  type Play,
+  type PodSpec,
+  playBare,
+  playFenced,
+  playOpening,
+  podSpecs,
+} from './story.ts';
 import { createBareTransport } from './transport.ts';
 
 /** For all goodbyes together, so that the demo ends within three seconds. */
@@ -15,25 +25,30 @@ export interface DemoFlags {
   readonly fence: boolean;
   readonly port: string;
   readonly net: string;
+  readonly gossipPort: string;
 }
 
 /** Runs the demo; throws a CliError when a flag is wrong. */
-export function demoCommand({ fence, port, net }: DemoFlags): Promise<number> {
-  if (!/^\d{1,5}$/.test(port) || Number(port) > 65_535) {
-    throw new CliError(EXIT.usage, [`ringfence demo: --port ${oneLine(port)}: a port is a number from 0 to 65535`]);
-  }
+export function demoCommand({ fence, port, net, gossipPort }: DemoFlags): Promise<number> {
   if (!/^127\.\d{1,3}\.\d{1,3}$/.test(net) || parseAddress(`${net}.1`) === undefined) {
     throw new CliError(EXIT.usage, [`ringfence demo: --net ${oneLine(net)}: must be loopback, such as 127.0.71`]);
   }
-  return demo({ fenced: fence, adminPort: Number(port), net });
+  return demo({
+    fenced: fence,
+    net,
+    adminPort: parsePort('--port', port, 0, 65_535),
+    gossipPort: parsePort('--gossip-port', gossipPort, 1, 65_534),
+  });
 }
 
-interface DemoOptions {
-  readonly fenced: boolean;
-  /** The first three bytes of the members' addresses. */
-  readonly net: string;
-  /** Port of the admin API on 127.0.0.1; 0 takes a free one. */
-  readonly adminPort: number;
+function parsePort(flag: string, text: string, min: number, max: number): number {
+  if (/^\d{1,5}$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text);
+  throw new CliError(EXIT.usage, [
+    `ringfence demo: ${flag} ${oneLine(text)}: a port is a number from ${min} to ${max}`,
+  ]);
+}
+
+interface DemoOptions extends Place {
   readonly out?: Output;
   /** Ends the demo, as SIGINT and SIGTERM do. */
   readonly signal?: AbortSignal;
@@ -43,7 +58,7 @@ interface DemoOptions {
 
 /** Runs the demo until a signal ends it, or until rings without fences have merged; resolves with the exit code. */
 export async function demo(options: DemoOptions): Promise<number> {
-  const { fenced, net, adminPort, out = process.stdout, speed = 1 } = options;
+  const { fenced, net, gossipPort, adminPort, out = process.stdout, speed = 1 } = options;
   const { NO_COLOR = '' } = process.env;
   const narrator = createNarrator(out, out.isTTY === true && NO_COLOR === '');
   const ending = new AbortController();
@@ -51,8 +66,10 @@ export async function demo(options: DemoOptions): Promise<number> {
   options.signal?.addEventListener('abort', end, { once: true });
   process.on('SIGINT', end).on('SIGTERM', end);
   try {
+    await expectFree(options);
+    const specs = podSpecs(net, gossipPort);
     const setting = { narrator, signal: ending.signal, speed };
-    return await (fenced ? playWithFences(net, adminPort, setting) : playWithoutFences(net, setting));
+    return await (fenced ? playWithFences(specs, adminPort, setting) : playWithoutFences(specs, setting));
   } catch (error) {
     if (ending.signal.aborted) return EXIT.ok;
     throw explain(error);
@@ -61,10 +78,10 @@ export async function demo(options: DemoOptions): Promise<number> {
   }
 }
 
-async function playWithFences(net: string, port: number, setting: Omit<Play, 'pods'>): Promise<number> {
+async function playWithFences(specs: readonly PodSpec[], port: number, setting: Omit<Play, 'pods'>): Promise<number> {
   const { narrator, signal } = setting;
-  const fences = await openDemoFences(podSpecs(net), port, narrator);
-  const pods = createPods(podSpecs(net), fences.connect);
+  const fences = await openDemoFences(specs, port, narrator);
+  const pods = createPods(specs, fences.connect);
   try {
     narrator.print('Two Tempo clusters gossip side by side on this machine. Their members predate labels;');
     narrator.print('a fence in front of each one puts the cluster label on what leaves, and lets in its own only.');
@@ -83,13 +100,13 @@ async function playWithFences(net: string, port: number, setting: Omit<Play, 'po
   }
 }
 
-async function playWithoutFences(net: string, setting: Omit<Play, 'pods'>): Promise<number> {
+async function playWithoutFences(specs: readonly PodSpec[], setting: Omit<Play, 'pods'>): Promise<number> {
   const { narrator, signal } = setting;
   const connect: ConnectPod = async ({ endpoint }) => ({
     transport: (arrivals) => createBareTransport(endpoint, arrivals),
     close: async () => undefined,
   });
-  const pods = createPods(podSpecs(net), connect);
+  const pods = createPods(specs, connect);
   try {
     narrator.print('The same two clusters, without fences.\n');
     const play = { pods, ...setting };
@@ -114,22 +131,11 @@ function aborted(signal: AbortSignal): Promise<never> {
   });
 }
 
-/** An error that people can act on, in one line where it is a known one. */
+/** A port can be taken after it was found free. That is one line, without a stack. */
 function explain(error: unknown): unknown {
-  const message = error instanceof Error ? error.message : String(error);
-  const code = (error as NodeJS.ErrnoException | undefined)?.code;
-  if (error instanceof AdminStartError)
-    return new CliError(EXIT.failure, [`ringfence demo: ${message}; --port chooses another`]);
-  if (code === 'EADDRNOTAVAIL') {
-    const what =
-      'each member of the demo has a loopback address of its own, which Linux has from the start and macOS does not';
-    return new CliError(EXIT.failure, [`ringfence demo: ${message}: ${what}`]);
-  }
-  if (code === 'EADDRINUSE') {
-    return new CliError(EXIT.failure, [`ringfence demo: ${message}: is another demo running?`]);
-  }
-  if (error instanceof StartError) return new CliError(EXIT.failure, [`ringfence demo: ${message}`]);
-  return error;
+  const isTaken = (error as NodeJS.ErrnoException | undefined)?.code === 'EADDRINUSE';
+  if (!(isTaken || error instanceof StartError || error instanceof AdminStartError)) return error;
+  return new CliError(EXIT.failure, [`ringfence demo: ${(error as Error).message}`]);
 }
 
 const COLOURS = { blue: '94', green: '32', fence: '33', alarm: '1;31', dim: '2' } as const;

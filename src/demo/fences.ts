@@ -25,7 +25,7 @@ import type { ConnectPod, PodSpec, Rejected } from './story.ts';
 import { type Arrivals, createBareTransport, type Transport } from './transport.ts';
 
 /** Where a member listens, behind its fence. */
-const appOf = ({ address }: Endpoint): Endpoint => ({ address, port: 7947 });
+export const appOf = ({ address, port }: Endpoint): Endpoint => ({ address, port: port + 1 });
 
 export interface DemoFences {
   readonly url: string;

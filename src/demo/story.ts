@@ -156,7 +156,7 @@ const CLUSTERS = ['tempo-blue', 'tempo-green'] as const;
 type ClusterName = (typeof CLUSTERS)[number];
 
 /** Tempo's gossip port. */
-const GOSSIP_PORT = 7946;
+export const GOSSIP_PORT = 7946;
 
 /** Pushes and pulls more often than the 30 s of a LAN, so that people need not wait. */
 const TIMING = { ...LAN_TIMING, pushPullIntervalMs: 5_000, streamTimeoutMs: 3_000 };
@@ -169,11 +169,11 @@ export interface PodSpec {
 }
 
 /** All pods, in one /24 like those of a Kubernetes node. blue-2 starts late, at the address that green-2 had. */
-export function podSpecs(net: string): readonly PodSpec[] {
+export function podSpecs(net: string, port: number): readonly PodSpec[] {
   const pod = (name: string, cluster: ClusterName, host: number): PodSpec => ({
     name,
     cluster,
-    endpoint: { address: `${net}.${host}`, port: GOSSIP_PORT },
+    endpoint: { address: `${net}.${host}`, port },
   });
   return [
     pod('blue-0', 'tempo-blue', 11),

@@ -81,7 +81,8 @@ t.test('a fence in front of an app', async (t) => {
   const second = await ringfence(['run', '-c', where.file]);
   t.match(second, {
     code: 1,
-    stderr: /^ringfence: cannot start: .*127\.0\.0\.1:\d+: the port is in use \(EADDRINUSE\)\n$/,
+    stderr:
+      /^ringfence: cannot start: .*127\.0\.0\.1:(\d+): the port is in use \(EADDRINUSE\).*lsof -i :\1.*admin\.address\n$/,
   });
 
   fence.child.kill('SIGTERM');

@@ -14,11 +14,18 @@ class Show {
   readonly #ending = new AbortController();
   readonly code: Promise<number>;
 
-  constructor(t: Test, options: { fenced: boolean; net: string; adminPort?: number }) {
+  constructor(t: Test, options: { fenced: boolean; net: string; adminPort?: number; gossipPort?: number }) {
     const write = (text: string) => {
       this.text += text;
     };
-    this.code = demo({ adminPort: 0, speed: 5, ...options, out: { write }, signal: this.#ending.signal });
+    this.code = demo({
+      adminPort: 0,
+      gossipPort: 7946,
+      speed: 5,
+      ...options,
+      out: { write },
+      signal: this.#ending.signal,
+    });
     // Whoever awaits `code` sees its failure; without this a failed wait elsewhere would leave it unhandled.
     this.code.catch(() => undefined);
     t.teardown(async () => {
@@ -110,21 +117,43 @@ t.test('what cannot start is one clear line', async (t) => {
     const taken = new Show(t, { fenced, net: '127.0.79' });
     await t.rejects(
       taken.code,
-      line(/127\.0\.79\.12:7946.*is another demo running\?$/),
+      line(/127\.0\.79\.12:7946.*Run: ringfence demo (--port 0|--no-fence) --net 127\.0\.8\d$/),
       'a member that is there already',
     );
     // 192.0.2.0/24 is for documentation: no interface has it, as no macOS has 127.0.71.11. Binding sends nothing.
     const absent = new Show(t, { fenced, net: '192.0.2' });
-    await t.rejects(absent.code, line(/192\.0\.2\.11.*which Linux has from the start and macOS does not$/));
+    await t.rejects(
+      absent.code,
+      line(/192\.0\.2\.11.*for n in 11 12 21 22 23 24; do sudo ifconfig lo0 alias 192\.0\.2\.\$n\/32; done$/),
+    );
+    t.equal(absent.text + taken.text, '', 'before the story begins');
   }
+});
+
+t.test('where the gossip port is taken in every network, it names a port that works', async (t) => {
+  for (let net = 79; net < 79 + 16; net++) {
+    const other = createServer();
+    await new Promise<void>((resolve) => other.listen(7946, `127.1.${net}.24`, resolve));
+    t.teardown(() => other.close());
+  }
+  const place = { fenced: true, net: '127.1.79' };
+  await t.rejects(new Show(t, place).code, { message: /--net 127\.1\.79 --gossip-port 7956$/ });
+  await t.resolves(new Show(t, { ...place, gossipPort: 7956 }).line(/was turned away: remote error/));
 });
 
 t.test('wrong flags end with 64', async (t) => {
   const usage = (message: RegExp) => ({ exitCode: 64, message });
   for (const port of ['x', '', '-1', '70000', '1e3']) {
-    t.throws(() => demoCommand({ fence: true, net: '127.0.71', port }), usage(/--port/), `port ${port}`);
+    t.throws(
+      () => demoCommand({ fence: true, net: '127.0.71', port, gossipPort: '7946' }),
+      usage(/--port/),
+      `port ${port}`,
+    );
+  }
+  for (const gossipPort of ['0', '65535']) {
+    t.throws(() => demoCommand({ fence: true, net: '127.0.71', port: '0', gossipPort }), usage(/--gossip-port/));
   }
   for (const net of ['', '10.0.0', '127.0', '127.0.256', '127.0.0.1', '127.0.\x1b[31m']) {
-    t.throws(() => demoCommand({ fence: true, net, port: '0' }), usage(/--net/), `net ${net}`);
+    t.throws(() => demoCommand({ fence: true, net, port: '0', gossipPort: '7946' }), usage(/--net/), `net ${net}`);
   }
 });

@@ -1,0 +1,25 @@
+/** The example that ends each command's `--help`. */
+import type { Command } from 'commander';
+
+const EXAMPLES: Readonly<Record<string, string>> = {
+  ringfence: 'ringfence demo',
+  'check-config': 'ringfence check-config ringfence.yaml',
+  schema: 'ringfence schema > ringfence.schema.json',
+  inspect: 'ringfence inspect --port 7946 gossip.pcap',
+  version: 'ringfence version',
+  completion: 'source <(ringfence completion bash)',
+  run: 'ringfence run -c ringfence.yaml',
+  demo: 'ringfence demo --no-fence',
+  intercept: 'ringfence intercept -c ringfence.yaml --print',
+  gateway: 'ringfence gateway -c gateway.yaml --dry-run',
+  'network-policy': 'ringfence network-policy -c gateway.yaml > policies.yaml',
+  stage: 'ringfence stage accept --fence traces',
+  status: 'ringfence status --fleet --admin http://10.4.0.7:9746',
+};
+
+export function addExamples(program: Command): void {
+  for (const command of [program, ...program.commands]) {
+    const example = EXAMPLES[command.name()];
+    if (example !== undefined) command.addHelpText('after', `\nExample:\n  ${example}`);
+  }
+}
