@@ -27,7 +27,7 @@ if (isPrepare && !hasBundler) {
   const isGlobal = env.npm_config_global === 'true' || env.npm_config_location === 'global';
   // npm sets this variable in its temporary clone. With -g it links that clone into place, deletes it, and reports success.
   if (isGlobal && env._PACOTE_NO_PREPARE_) {
-    end(1, 'npm cannot install from git with -g: run `npm install -g "$(npm pack --silent URL)"` with the same URL');
+    end(1, 'npm cannot install from git with -g: run `npm install -g "./$(npm pack --silent URL)"` with the same URL');
   }
   if (!isGlobal && ['ci', 'install'].includes(env.npm_command)) {
     end(0, 'not built, because the development packages were left out: `npm start` installs them');

@@ -1,0 +1,131 @@
+/** The package as people get it: packed or from git, installed outside the checkout, under paths with a space. npm needs its cache or its registry. */
+import { execFileSync, spawnSync } from 'node:child_process';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import t, { type Test } from 'tap';
+import { eventually, freePort, type Running, start } from '../cli/fence-process.ts';
+import { requireTools } from '../lab/tools.ts';
+
+const NPM_TIMEOUT_MS = 600_000;
+const top = mkdtempSync(join(tmpdir(), 'ringfence-package-'));
+t.teardown(() => rmSync(top, { recursive: true, force: true }));
+
+const env = { ...process.env, npm_config_prefer_offline: 'true', npm_config_audit: 'false' };
+const optionsIn = (cwd: string) => ({ cwd, env, encoding: 'utf8', stdio: 'pipe', timeout: NPM_TIMEOUT_MS }) as const;
+const run = (cwd: string, command: string, ...args: string[]) => execFileSync(command, args, optionsIn(cwd)).trim();
+const attempt = (cwd: string, command: string, ...args: string[]) => spawnSync(command, args, optionsIn(cwd));
+
+/** Installs into a new project, and gives its node_modules. */
+function install(name: string, ...args: string[]): string {
+  const project = join(top, name);
+  mkdirSync(project);
+  writeFileSync(join(project, 'package.json'), '{}');
+  run(project, 'npm', 'install', ...args);
+  return join(project, 'node_modules');
+}
+
+/** A repository with the files of this checkout as they are now, committed or not. */
+function commitCopy(repository: string): void {
+  const files = run('.', 'git', 'ls-files', '--cached', '--others', '--exclude-standard', ':!test').split('\n');
+  for (const file of files.filter(existsSync)) cpSync(file, join(repository, file));
+  run(repository, 'git', 'init');
+  run(repository, 'git', 'add', '.');
+  const settings = ['user.name=test', 'user.email=test@example.com', 'commit.gpgsign=false'];
+  run(repository, 'git', ...settings.flatMap((setting) => ['-c', setting]), 'commit', '-m', 'copy');
+}
+
+async function startUntil(t: Test, entry: string, args: readonly string[], line: RegExp): Promise<Running> {
+  const running = start(args, {}, entry);
+  t.teardown(async () => {
+    running.child.kill('SIGKILL');
+    await running.finished;
+  });
+  await t.resolves(
+    eventually(`${line}`, async () => line.test(running.output()), running.output),
+    args.join(' '),
+  );
+  return running;
+}
+
+async function quickStart(t: Test, modules: string): Promise<void> {
+  const entry = join(modules, '.bin/ringfence');
+  await startUntil(t, entry, ['demo', '--port', '0', '--net', '127.2.71'], /was turned away: remote error/);
+  const [gossip, app, admin] = [await freePort(), await freePort(), await freePort()];
+  const example = readFileSync(join(modules, 'ringfence/config/quickstart.yaml'), 'utf8');
+  const file = join(modules, '../ringfence.yaml');
+  writeFileSync(
+    file,
+    example.replace(':7946"', `:${gossip}"`).replace(':7947"', `:${app}"`).replace(':9746"', `:${admin}"`),
+  );
+  await startUntil(t, entry, ['run', '-c', file], /admin API on/);
+  t.match(run(top, entry, 'status', '--admin', `http://127.0.0.1:${admin}`), /traces/);
+}
+
+t.test('the package', { skip: requireTools(['git']) }, async (t) => {
+  const [repository, checkout] = [join(top, 'repository'), join(top, 'my checkout é')];
+  commitCopy(repository);
+  run(top, 'git', 'clone', repository, checkout);
+  const tarball = join(checkout, run(checkout, 'npm', 'pack', '--silent'));
+  const packed = install('from a tarball', '--omit=optional', tarball);
+  const entry = join(packed, '.bin/ringfence');
+  const packagesIn = (modules: string) => readdirSync(modules).filter((name) => /^\w/.test(name));
+
+  t.test('packed in a fresh checkout, without optional packages', async (t) => {
+    t.strictSame(packagesIn(packed), ['ringfence']);
+    t.match(readFileSync(join(packed, 'ringfence/dist/LICENSES.txt'), 'utf8'), /=== zod .*\n\nMIT License/);
+    await quickStart(t, packed);
+  });
+
+  t.test('from git', async (t) => {
+    const url = `git+file://${repository}`;
+    const modules = install('from git', url);
+    t.strictSame(packagesIn(modules), ['koffi', 'ringfence']);
+    t.equal(attempt(top, 'diff', '-rq', join(modules, 'ringfence'), join(packed, 'ringfence')).stdout, '');
+    await quickStart(t, modules);
+    const { status, stderr } = attempt(top, 'npm', 'install', '-g', '--prefix', join(top, 'global'), url);
+    if (status === 0) t.ok(existsSync(join(top, 'global/bin/ringfence')), 'with -g it works');
+    else t.match(stderr, /cannot install from git with -g: run /, 'with -g it names the way out');
+  });
+
+  t.test('a second npm start names the command that works', async (t) => {
+    const flags = ['--port', `${await freePort()}`, '--net', '127.2.71'];
+    await startUntil(t, entry, ['demo', ...flags], /the ring stands/);
+    const { status, stderr } = attempt(checkout, 'npm', 'start', '--silent', '--', ...flags);
+    t.equal(status, 1);
+    const [, others = stderr] = /^ringfence demo: .* Run: npm start -- (.*)\n$/.exec(stderr) ?? [];
+    await startUntil(t, entry, ['demo', ...others.split(' ')], /the ring stands/);
+  });
+
+  t.test('an old Node.js', async (t) => {
+    const node = join(install('old node', 'node@18'), 'node/bin/node');
+    for (const args of [[entry, 'demo'], [entry, '--help'], ['scripts/setup.mjs'], ['scripts/build.mjs']]) {
+      const stderr = /^ringfence: needs Node >= 20\.15, this is 18\.20 .*\n$/;
+      t.match(attempt(checkout, node, ...args), { status: 1, stderr }, args.join(' '));
+    }
+    for (const [version, status] of Object.entries({
+      '20.14.0': 1,
+      '20.15.0': 0,
+      '21.7.3': 1,
+      '22.1.0': 1,
+      '22.2.0': 0,
+      '24.0.0': 0,
+    })) {
+      const script = `Object.defineProperty(process.versions, 'node', { value: '${version}' }); require('./scripts/node-version.cjs')`;
+      t.equal(attempt(checkout, process.execPath, '-e', script).status, status, version);
+    }
+  });
+
+  t.test("Alpine's env starts it", { skip: requireTools(['busybox']) }, async (t) => {
+    // The kernel passes the rest of the first line as one argument.
+    const [, rest = ''] = /^#!\/usr\/bin\/env (.*)/.exec(readFileSync(entry, 'utf8')) ?? [];
+    t.match(run(top, 'busybox', 'env', rest, entry, 'version'), /^ringfence \d/);
+  });
+
+  t.test('systemd takes the unit', { skip: requireTools(['systemd-analyze']) }, async (t) => {
+    cpSync(join(packed, 'ringfence/deploy/systemd/ringfence.service'), join(top, 'ringfence.service'));
+    const { status, stderr } = attempt(top, 'systemd-analyze', 'verify', './ringfence.service');
+    t.equal(status, 0, stderr);
+    t.notMatch(stderr, /ringfence\.service/, 'without a warning');
+  });
+});
