@@ -26,6 +26,7 @@ export function notesOf(
   const { config, context, adoption, tls } = fence;
   const stage = adoption.machine.stage();
   const notes = stage === 'enforce' ? keptOutNotes(fence) : [NOT_PROTECTED[stage], ...halfLabelledNote(fence)];
+  if (config.labelWarning !== undefined) notes.unshift(config.labelWarning);
   if (!context.admission().hasRules && stage !== 'observe') notes.push(NO_RULES[stage]);
   if (!guardsOutbound(config)) {
     notes.push('A listen fence guards inbound gossip only: what the app itself dials does not pass it.');

@@ -1,42 +1,43 @@
 /** `ringfence check-config` and `ringfence schema`, and how every sub-command reads its configuration file: errors end with exit code 78. */
 
+import { openCertificates } from '../config/certificates.ts';
 import type { GatewayFile } from '../config/gateway-schema.ts';
+import { openGossipKeys } from '../config/keys.ts';
 import { ConfigError, loadConfig, parseConfig, readConfigText } from '../config/load.ts';
 import type { Config, FenceConfig } from '../config/resolve.ts';
 import { configJsonSchema } from '../config/schema.ts';
-import { selectionText } from '../kubernetes/pod-selection.ts';
+import { summarizeConfig } from '../config/summary.ts';
 import { CliError, EXIT } from '../process/exit.ts';
-import { formatEndpoint } from '../protocol/address.ts';
 
-/** Prints warnings and what the fences would be. Throws a CliError when the file is no configuration. */
-export function checkConfig(file: string): number {
+/** Prints warnings and what would run. Rejects with a CliError when the file is no configuration. */
+export async function checkConfig(file: string): Promise<number> {
   const config = readConfigFile(file);
   for (const { level, text } of config.notes) process.stderr.write(`${text}${level === 'warn' ? ' (warning)' : ''}\n`);
-  const { fences, gateway } = config;
-  const kind = gateway === undefined ? `${fences.length} fence${fences.length === 1 ? '' : 's'}` : 'a gateway';
-  const lines = gateway === undefined ? fences.map(describe) : [describeGateway(gateway)];
-  process.stdout.write(`${file}: ok, ${kind}\n${lines.join('\n')}\n`);
+  const unusable = (await Promise.all(config.fences.map(findUnusableFiles))).flat();
+  for (const problem of unusable) process.stderr.write(`${file}: ${problem} (warning)\n`);
+  const warnings = config.notes.filter(({ level }) => level === 'warn').length + unusable.length;
+  process.stdout.write(`${file}: ${summarizeConfig(config, warnings).join('\n')}\n`);
   return EXIT.ok;
 }
 
-function describeGateway({ selector, namespaces, cluster, stage }: GatewayFile): string {
-  const where = namespaces.length === 0 ? 'all namespaces' : namespaces.join(', ');
-  return `  pods ${selector.join(' or ')} in ${where}: cluster ${cluster}, stage ${stage ?? 'found out at the start'}`;
+/** Keys and certificates that `run` could not use. They are no error, as a file is often checked on another machine than it runs on. */
+async function findUnusableFiles(fence: FenceConfig): Promise<string[]> {
+  const ignore = () => {};
+  const opened = await Promise.allSettled([
+    openGossipKeys(fence.encryption.keyFiles, ignore),
+    openCertificates(fence, Date.now, ignore),
+  ]);
+  return opened.flatMap((one) =>
+    one.status === 'rejected'
+      ? [`the fence ${fence.name} would not start on this machine: ${(one.reason as Error).message}`]
+      : [],
+  );
 }
 
 /** Throws a CliError where `file` is a gateway's, for a command that carries fences. */
 export function expectFences(file: string, { gateway }: Config): void {
   if (gateway === undefined) return;
   throw new CliError(EXIT.config, [`${file}: configures a gateway: run it with ringfence gateway -c ${file}`]);
-}
-
-function describe({ name, cluster, stage, auto, mode, cidrs, dns, pods, names }: FenceConfig): string {
-  const rules = cidrs.length + dns.length + names.length;
-  const where =
-    mode.kind === 'listen'
-      ? `listen ${formatEndpoint(mode.listen)}, app ${formatEndpoint(mode.app)}`
-      : `transparent, port ${mode.port}, uid ${mode.uid}`;
-  return `  ${name}: cluster ${JSON.stringify(cluster)}, stage ${stage ?? (auto ? 'auto' : 'found out at the start')}, ${where}, ${rules} admission rules${pods === undefined ? '' : `, pods ${selectionText(pods)}`}`;
 }
 
 /** Loads `file` with this process's environment. Throws a CliError with one line a problem. */

@@ -113,7 +113,7 @@ function addOffline(program: Command, finish: Finish): void {
     .command('check-config')
     .description('say what is wrong with a configuration file')
     .argument('<file>', 'configuration file')
-    .action(async (file: string) => finish((await import('./config.ts')).checkConfig(file)));
+    .action(async (file: string) => finish(await (await import('./config.ts')).checkConfig(file)));
   program
     .command('schema')
     .description('print the JSON Schema of the configuration')

@@ -37,6 +37,11 @@ export function fenceFileOf(
   return places.reduce<FenceFile>(replaceParts, FENCE);
 }
 
+/** The fence of a pod without annotations. */
+export function sampleFence(gateway: GatewayFile, rings: GatewayFile['rings']): FenceFile {
+  return fenceFileOf(gateway, rings, {}, SAMPLE);
+}
+
 /**
  * What `find` says of the gateway's settings before there is a pod, then what it says only of those with an entry of `rings`. Paths begin at
  * `gateway`.
@@ -45,7 +50,7 @@ export function ofSamples<Found extends Problem>(
   gateway: GatewayFile,
   find: (fence: FenceFile) => readonly Found[],
 ): readonly Found[] {
-  const sample = (rings: GatewayFile['rings']) => find(fenceFileOf(gateway, rings, {}, SAMPLE));
+  const sample = (rings: GatewayFile['rings']) => find(sampleFence(gateway, rings));
   const general = sample([]);
   const known = new Set(general.map((one) => JSON.stringify(one)));
   const ofRings = gateway.rings.flatMap((ring, i) =>

@@ -63,10 +63,10 @@ function sentence(issue: z.core.$ZodIssue, path: Path): string {
 const SHOWN_CHARACTERS = 60;
 
 /** A value as an error line shows it: JSON in printable ASCII, cut short. */
-export function show(value: unknown): string {
+export function show(value: unknown, maxCharacters: number = SHOWN_CHARACTERS): string {
   if (value === undefined) return 'nothing';
   if (value !== null && typeof value === 'object') return Array.isArray(value) ? 'a list' : 'a mapping';
-  const cut = typeof value === 'string' ? value.slice(0, SHOWN_CHARACTERS) : value;
+  const cut = typeof value === 'string' ? value.slice(0, maxCharacters) : value;
   const json = JSON.stringify(cut).replace(
     /[^\x20-\x7e]/g,
     (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, '0')}`,

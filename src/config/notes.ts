@@ -1,4 +1,6 @@
 /** What an operator should know about a file that is right: check-config and run say it, and it stops nothing. */
+import { parseCidr, unmapCidr } from '../policy/admission.ts';
+import { valueAt } from './file/fields.ts';
 import { ofSamples } from './gateway.ts';
 import type { FenceConfig } from './resolve.ts';
 import type { Path, Problem } from './rules.ts';
@@ -55,9 +57,27 @@ export function findNotes(file: ConfigFile, raw: unknown, fences: readonly Fence
 /** Notes on a fence of a file, and on those of a gateway. */
 function noteAnywhere(fence: FenceFile, stage: string, note: Say): void {
   noteInspection(fence, stage, note);
+  noteWideNetworks(fence, note);
   if (fence.encryption.reseal === 'on') noteReseal(fence, stage, note);
   if (fence.transparent?.whenDown === 'open') {
     note('warn', 'gossip passes UNFENCED while this fence is down', 'transparent', 'whenDown');
+  }
+}
+
+/** The widest private network, fc00::/7, has this prefix. */
+const PREFIX_MIN_BITS = 7;
+
+/** Also at observe, as a command changes the stage without the file. */
+function noteWideNetworks({ admit }: FenceFile, note: Say): void {
+  for (const [i, text] of admit.cidrs.entries()) {
+    const cidr = parseCidr(text);
+    if (cidr === undefined) continue;
+    const { prefix, family } = unmapCidr(cidr);
+    if (prefix >= PREFIX_MIN_BITS) continue;
+    const whom = prefix === 0 ? `EVERY ${family.replace('ip', 'IP')} ADDRESS` : 'FAR MORE THAN ONE NETWORK';
+    const effect =
+      'unlabelled frames of other rings pass at accept and label, and outbound frames go to them at every stage';
+    note('warn', `${text} ADMITS ${whom}: ${effect}; name the members' own network or DNS name`, 'admit', 'cidrs', i);
   }
 }
 
@@ -88,12 +108,7 @@ function noteTls({ app, tls }: FenceFile, has: (...path: Path) => boolean, note:
 
 /** Whether the file itself sets the value at `path`; `raw`: the file before defaults. */
 export function isSet(raw: unknown, path: Path): boolean {
-  let node = raw;
-  for (const part of path) {
-    if (node === null || typeof node !== 'object' || !Object.hasOwn(node, part)) return false;
-    node = (node as Record<string | number, unknown>)[part];
-  }
-  return true;
+  return valueAt(raw, path) !== undefined;
 }
 
 /** What inspection and quarantine can and cannot do with this fence's rules. */

@@ -32,6 +32,8 @@ export interface FenceConfig {
   readonly cluster: string;
   /** `cluster` as UTF-8, 1..255 bytes. */
   readonly label: Uint8Array;
+  /** Why the label looks like a mistake, and how to correct it. */
+  readonly labelWarning?: string;
   /** Undefined where the state file, the fences of the first peers, or `floor` say where the fence starts. */
   readonly stage: Stage | undefined;
   /** Whether the fence climbs by itself. */

@@ -17,7 +17,7 @@ import {
   parseEndpoint,
 } from './units.ts';
 
-const DURATION_WORDS = 'a duration is a whole number with ms, s, m or h, such as 500ms, 10s or 10m';
+const DURATION_WORDS = 'a duration is a number with ms, s, m or h, such as 500ms, 1.5s or 1m30s';
 
 /** A duration such as `10s`, which becomes milliseconds. */
 function duration(fallback: string, minMs: number, maxMs: number, what: string) {
@@ -437,10 +437,14 @@ export const configSchema = z
 export type ConfigFile = z.output<typeof configSchema>;
 export type FenceFile = ConfigFile['fences'][number];
 
+/** Keys at the top of a file that are ignored: they hold YAML anchors, or are for editors. */
+export const EXTENSION_KEY = /^(x-|\$schema$)/;
+
 /** The JSON Schema of the file as people write it. */
 export function configJsonSchema(): object {
   return {
     ...z.toJSONSchema(configSchema, { io: 'input' }),
+    patternProperties: { [EXTENSION_KEY.source]: {} },
     oneOf: [{ required: ['fences'] }, { required: ['gateway'] }],
   };
 }

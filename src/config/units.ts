@@ -3,14 +3,18 @@ import { isIPv4, isIPv6 } from 'node:net';
 import { parseCidr } from '../policy/admission.ts';
 import type { Endpoint } from '../proxy/engine.ts';
 
-const UNIT_MS = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 } as const;
+const UNIT_MS = { ns: 1e-6, us: 1e-3, µs: 1e-3, ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 } as const;
+const DURATION_PART = `(\\d{1,15}(?:\\.\\d{1,9})?|\\.\\d{1,9})(${Object.keys(UNIT_MS).join('|')})`;
 
-export const DURATION_PATTERN = /^\d{1,9}(ms|s|m|h)$/;
+export const DURATION_PATTERN = new RegExp(`^(?:${DURATION_PART}){1,7}$`);
 
-/** Reads `500ms`, `10s`, `10m` or `1h` as milliseconds; undefined for anything else. */
+/** Reads a duration of Go or Prometheus (`500ms`, `1m30s`, `1.5h`, `1d`) as whole milliseconds; undefined for anything else. */
 export function parseDuration(text: string): number | undefined {
-  const unit = DURATION_PATTERN.exec(text)?.[1] as keyof typeof UNIT_MS | undefined;
-  return unit === undefined ? undefined : Number.parseInt(text, 10) * UNIT_MS[unit];
+  if (!DURATION_PATTERN.test(text)) return undefined;
+  const parts = [...text.matchAll(new RegExp(DURATION_PART, 'g'))];
+  return Math.round(
+    parts.reduce((ms, [, amount, unit]) => ms + Number(amount) * UNIT_MS[unit as keyof typeof UNIT_MS], 0),
+  );
 }
 
 /** Writes a duration in the largest unit that needs no fraction: 90000 is `90s`. */

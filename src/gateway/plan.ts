@@ -1,4 +1,5 @@
 /** Judges a pod: which rings it is a member of, and which fences guard it, or why none does. No I/O. */
+import { suspectLabel } from '../config/file/suspicious-label.ts';
 import { fenceFileOf } from '../config/gateway.ts';
 import type { GatewayFile } from '../config/gateway-schema.ts';
 import { formatPath } from '../config/issues.ts';
@@ -74,7 +75,18 @@ export function planPod(known: KnownPod, gateway: GatewayFile): PodPlan {
   if (problem !== undefined) {
     return leave(`has settings that exclude each other: ${formatPath(problem.path)} ${problem.message}`, true, rings);
   }
-  return { rings, fences: fences.map(resolveFence), alone: undefined, warnings: [...annotations.faults.values()] };
+  const warnings = [...found.flatMap(labelWarnings), ...annotations.faults.values()];
+  return { rings, fences: fences.map(resolveFence), alone: undefined, warnings };
+}
+
+/** The label may come from an annotation, so the gateway's own variables stay out of it. */
+function labelWarnings({ cluster }: Membership): string[] {
+  const found = suspectLabel(cluster, {}, 'gateway');
+  if (found === undefined) return [];
+  const where = `gateway.cluster, gateway.rings or ${ANNOTATION_PREFIX}cluster`;
+  return [
+    `has a SUSPICIOUS LABEL '${cluster}': ${found.causes.join('; ')}. You probably meant '${found.meant}': correct ${where}`,
+  ];
 }
 
 /** What keeps a gateway from a pod whatever its settings are, or that people want it so. */

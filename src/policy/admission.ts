@@ -111,7 +111,7 @@ export function parseCidr(text: string): Cidr | undefined {
 }
 
 /** An IPv4-mapped network as the IPv4 network that it means; others as they are. */
-function unmapCidr(cidr: Cidr): Cidr {
+export function unmapCidr(cidr: Cidr): Cidr {
   const bytes = cidr.family === 'ipv6' && cidr.prefix >= 96 ? parseAddress(cidr.address) : undefined;
   if (bytes === undefined || !isV4Mapped(bytes)) return cidr;
   return { address: formatAddress(bytes), prefix: cidr.prefix - 96, family: 'ipv4' };

@@ -70,6 +70,7 @@ t.test('the status says what a fence does not protect', async (t) => {
     /^No admission rules/,
     /^Answers/,
   ]);
+  t.match(await notes({ config: { labelWarning: 'SUSPICIOUS LABEL' } }), ['SUSPICIOUS LABEL', LOUD]);
   const mode = { kind: 'listen', listen: ANY, app: ANY } as const;
   t.match(await notes({ config: { mode, ceiling: { stage: 'accept', why: 'because' } } }), [
     LOUD,

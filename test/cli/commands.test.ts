@@ -34,7 +34,7 @@ t.test('version, help, usage', async (t) => {
 });
 
 t.test('configuration errors are 78, a line each', async (t) => {
-  const dir = t.testdir({ 'bad.yaml': 'fences:\n  - name: a\n    cluster: b\n    color: red\n    transparent: {}\n' });
+  const dir = t.testdir({ 'bad.yaml': 'fences:\n  - name: a\n    cluster: b\n    stag: red\n    transparent: {}\n' });
   const bad = join(dir, 'bad.yaml');
   for (const args of [
     ['check-config', bad],
@@ -43,7 +43,7 @@ t.test('configuration errors are 78, a line each', async (t) => {
   ]) {
     t.strictSame(
       await ringfence(args),
-      { code: 78, stdout: '', stderr: `${bad}:4: fences[0].color: unknown key\n` },
+      { code: 78, stdout: '', stderr: `${bad}:4: fences[0].stag: unknown key; did you mean stage?\n` },
       args.join(' '),
     );
   }
@@ -63,14 +63,16 @@ t.test('check-config says what it found', async (t) => {
   );
   const { code, stdout, stderr } = await ringfence(['check-config', file], { CLUSTER: 'blue' });
   t.equal(code, 0);
-  t.equal(
+  t.match(
     stdout,
-    `${file}: ok, 1 fence\n  a: cluster "blue", stage accept, transparent, port 7946, uid 7946, 0 admission rules\n`,
+    `${file}: ok, 1 fence, 2 WARNINGS\n  a: cluster "blue", stage accept, transparent, port 7946, uid 7946, 0 admission rules\n`,
   );
   t.match(stderr.split('\n'), [/no frame is looked into.*\(warning\)$/, /NO ADMISSION RULES.*\(warning\)$/, '']);
   const admit = '{ cidrs: [10.0.0.0/8], dns: ["dns+ring.test:7946"], names: [a-*] }';
   writeFileSync(file, `fences: [{ name: a, cluster: b, transparent: {}, admit: ${admit} }]\n`);
-  t.match(await ringfence(['check-config', file]), { code: 0, stdout: /, 3 admission rules\n$/ });
+  t.match(await ringfence(['check-config', file]), { code: 0, stdout: /, 3 admission rules\n/ });
+  writeFileSync(file, 'fences: [{ name: a, cluster: b, transparent: {}, encryption: { keyFiles: [/nowhere] } }]');
+  t.match(await ringfence(['check-config', file]), { code: 0, stderr: /a would not start on this machine: .*nowhere/ });
   for (const [stage, said] of [
     ['stage: auto, ', 'auto'],
     ['', 'found out at the start'],

@@ -59,7 +59,7 @@ const BAD: readonly (readonly [text: string, ...lines: string[]])[] = [
     'gateway: {}\nfences: [{ name: a, cluster: b, transparent: {} }]',
     'g.yaml:1: gateway: fences and gateway exclude each other: a process has fences of its own, or those of its node',
   ],
-  ['gateway:\n  selectors: x', 'g.yaml:2: gateway.selectors: unknown key'],
+  ['gateway:\n  selectors: x', 'g.yaml:2: gateway.selectors: unknown key; did you mean selector?'],
   ['gateway:\n  selector: app='],
   [
     'gateway:\n  selector: "app in tempo"',
@@ -86,7 +86,7 @@ const BAD: readonly (readonly [text: string, ...lines: string[]])[] = [
   ],
   [
     'gateway:\n  limits: { idle: 1 }',
-    'g.yaml:2: gateway.limits.idle: a duration is a whole number with ms, s, m or h, such as 500ms, 10s or 10m, not 1',
+    'g.yaml:2: gateway.limits.idle: a duration is a number with ms, s, m or h, such as 500ms, 1.5s or 1m30s, not 1; if these are seconds, write 1s',
   ],
   ['gateway:\n  limits: { idle: 1ms }', 'g.yaml:2: gateway.limits.idle: must be 100ms to 24h, not "1ms"'],
   ...['http://10.0.0.1:8001', 'https://a:b@c', 'https://c?d', 'kubernetes'].map((server): [string, string] => [
@@ -94,8 +94,14 @@ const BAD: readonly (readonly [text: string, ...lines: string[]])[] = [
     `g.yaml:2: gateway.api.server: must be an https URL, or an http one of this machine, as kubectl proxy has it: http://127.0.0.1:8001, not "${server}"`,
   ]),
   ['gateway:\n  api: { server: "http://127.0.0.1:8001" }'],
-  ['gateway:\n  listen: 10.0.0.1:7946', 'g.yaml:2: gateway.listen: unknown key'],
-  ['gateway:\n  transparent: { port: 7946 }', 'g.yaml:2: gateway.transparent.port: unknown key'],
+  [
+    'gateway:\n  listen: 10.0.0.1:7946',
+    'g.yaml:2: gateway.listen: unknown key; the keys here are selector, namespaces, ports, cluster, api, stage, wire, admit, rejectStreams, shield, quarantine, encryption, tls, memory, limits, transparent, app, rings',
+  ],
+  [
+    'gateway:\n  transparent: { port: 7946 }',
+    'g.yaml:2: gateway.transparent.port: unknown key; the keys here are peerPorts, uid, tcpSource, whenDown',
+  ],
   [
     'gateway:\n  transparent: { uid: 1337 }',
     "g.yaml:2: gateway.transparent.uid: 1337 is Istio's proxy, whose traffic passes every rule: give the fence a uid of its own",
@@ -103,7 +109,7 @@ const BAD: readonly (readonly [text: string, ...lines: string[]])[] = [
   ['gateway:\n  rings:\n    - { stage: auto }', 'g.yaml:3: gateway.rings[0].ring: is missing'],
   [
     'gateway:\n  rings:\n    - { ring: a, transparent: { uid: 9 } }',
-    'g.yaml:3: gateway.rings[0].transparent.uid: unknown key',
+    'g.yaml:3: gateway.rings[0].transparent.uid: unknown key; did you mean uid under gateway.transparent?',
   ],
   [
     'gateway:\n  stage: observe\n  rings:\n    - { ring: "*" }\n    - { ring: loki.*, app: { sends: own } }',

@@ -231,7 +231,7 @@ t.test('the configuration names a key file that cannot be used', async (t) => {
     t.notMatch(stderr, /\n.*\n/, `${name}: one line`);
   }
   const checked = await ringfence(['check-config', file]);
-  t.equal(checked.code, 0, 'check-config does not read keys: they may be elsewhere');
+  t.equal(checked.code, 0, 'check-config only warns of keys: they may be elsewhere');
 });
 
 t.test('a fence takes up new keys, and keeps the last good ones', async (t) => {

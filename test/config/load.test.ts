@@ -8,6 +8,7 @@ import t from 'tap';
 import { renderSchema } from '../../src/cli/config.ts';
 import { show } from '../../src/config/issues.ts';
 import { CONFIG_MAX_BYTES, ConfigError, loadConfig, parseConfig } from '../../src/config/load.ts';
+import { fenceSchema } from '../../src/config/schema.ts';
 import { formatDuration, parseDuration, parseEndpoint } from '../../src/config/units.ts';
 import { formatEndpoint } from '../../src/protocol/address.ts';
 
@@ -141,7 +142,7 @@ t.test('what deserves a warning', async (t) => {
   ]);
   t.match(warnings('stage: enforce'), [/outbound frames to anyone pass/]);
   t.strictSame(warnings('stage: observe'), [], 'observe lets everyone pass anyway');
-  t.strictSame(warnings('admit: { cidrs: [::/0], names: [a-*], grace: 10s }'), []);
+  t.strictSame(warnings('admit: { cidrs: [fd00::/8], names: [a-*], grace: 10s }'), []);
   t.match(warnings('admit: { names: ["a-*"] }'), [
     /admit\.names: names alone admit every address whose members gossip does not know yet/,
   ]);
@@ -282,7 +283,7 @@ t.test('units', async (t) => {
     t.equal(parseDuration(text), ms);
     t.equal(formatDuration(ms), text);
   }
-  for (const text of ['', '5', '-1s', '1.5s', '1d', '1s ', 's']) t.equal(parseDuration(text), undefined, text);
+  for (const text of ['', '5', '-1s', '1,5s', '1m30', '1s ', 's']) t.equal(parseDuration(text), undefined, text);
   t.equal(formatDuration(0), '0ms');
   for (const text of ['10.0.0.1:1', '[fd00::1]:65535', '0.0.0.0:0']) {
     const endpoint = parseEndpoint(text);
@@ -393,21 +394,33 @@ const one = (name: string, text: string, line: string, env?: Record<string, stri
 const YAML: readonly Case[] = [
   one('empty file', '', 'f.yaml:1: the file holds no configuration'),
   one('only a comment', '# nothing\n', 'f.yaml:1: the file holds no configuration'),
-  one('a scalar', 'hello\n', 'f.yaml:1: must be a mapping, not "hello"'),
-  one('broken YAML', 'fences:\n  - name: "traces\n', 'f.yaml:3: YAML: Missing closing "quote'),
-  one('tab as indentation', 'fences:\n\t- name: x\n', 'f.yaml:2: YAML: Tabs are not allowed as indentation'),
-  one('key twice', 'log: {}\nlog: {}\n', 'f.yaml:2: YAML: Map keys must be unique'),
+  one(
+    'a scalar',
+    'hello\n',
+    'f.yaml:1: must be a mapping, not "hello"; its keys are fences, gateway, admin, stateFile, log',
+  ),
+  one('broken YAML', 'fences:\n  - name: "traces\n', 'f.yaml:2: YAML: a " in this line is never closed: add "'),
+  one('tab as indentation', 'fences:\n\t- name: x\n', 'f.yaml:2: YAML: a tab indents this line: indent with spaces'),
+  one('key twice', 'log: {}\nlog: {}\n', 'f.yaml:2: YAML: this key is in the same mapping twice: keep one'),
   one(
     'two documents',
     'log: {}\n---\nlog: {}\n',
     'f.yaml:2: YAML: a second document starts here; a configuration is one',
   ),
-  one('unknown tag', 'fences: !secret x\n', 'f.yaml:1: YAML: Unresolved tag: !secret'),
-  one('a list as key', '? [a]\n: b\n', 'f.yaml:1: YAML: With stringKeys, all keys must be strings'),
+  one(
+    'unknown tag',
+    'fences: !secret x\n',
+    'f.yaml:1: YAML: tags (!name) are not supported; a value that starts with ! needs quotes',
+  ),
+  one(
+    'a list as key',
+    '? [a]\n: b\n',
+    'f.yaml:1: YAML: a list or a mapping is used as a key; text that starts with [ or { needs quotes',
+  ),
   one(
     'alias to nothing',
     'fences: *a\n',
-    'f.yaml:1: YAML: Unresolved alias (the anchor must be set before the alias): a',
+    'f.yaml:1: YAML: this alias (*name) has no anchor (&name) above it; a value that starts with * needs quotes',
   ),
   one('a list in itself', 'log: {}\nfences: &a\n  - *a\n', 'f.yaml:3: fences[0]: an alias that holds itself'),
   {
@@ -418,15 +431,28 @@ const YAML: readonly Case[] = [
   one('a parser out of stack', `fences: ${'['.repeat(50_000)}`, 'f.yaml:1: YAML: nested too deeply'),
 ];
 
+const NO_SUCH_KEY = `unknown key; the keys here are ${Object.keys(fenceSchema.shape).join(', ')}`;
 const SHAPE: readonly Case[] = [
   one('no fences', 'log: { level: info }\n', 'f.yaml:1: fences: is missing'),
   one('an empty list of fences', 'fences: []\n', 'f.yaml:1: fences: must have at least 1 entries'),
   one('fences as mapping', 'fences: {}\n', 'f.yaml:1: fences: must be a list, not a mapping'),
-  one('unknown key', fence(...LISTEN_LINES, 'colour: red'), 'f.yaml:6: fences[0].colour: unknown key'),
-  one('unknown key at the top', `${fence(...LISTEN_LINES)}admni: {}\n`, 'f.yaml:6: admni: unknown key'),
-  one('unknown nested key', fence(...TRANSPARENT, 'app: { send: own }'), 'f.yaml:5: fences[0].app.send: unknown key'),
+  one('unknown key', fence(...LISTEN_LINES, 'colour: red'), `f.yaml:6: fences[0].colour: ${NO_SUCH_KEY}`),
+  one(
+    'unknown key at the top',
+    `${fence(...LISTEN_LINES)}admni: {}\n`,
+    'f.yaml:6: admni: unknown key; did you mean admin?',
+  ),
+  one(
+    'unknown nested key',
+    fence(...TRANSPARENT, 'app: { send: own }'),
+    'f.yaml:5: fences[0].app.send: unknown key; did you mean sends?',
+  ),
   one('__proto__ as key', fence(...LISTEN_LINES, '__proto__: { a: 1 }'), 'f.yaml:6: fences[0].__proto__: unknown key'),
-  one('constructor as key', fence(...LISTEN_LINES, 'constructor: 1'), 'f.yaml:6: fences[0].constructor: unknown key'),
+  one(
+    'constructor as key',
+    fence(...LISTEN_LINES, 'constructor: 1'),
+    `f.yaml:6: fences[0].constructor: ${NO_SUCH_KEY}`,
+  ),
   one('no name', 'fences:\n  - cluster: a\n    transparent: {}\n', 'f.yaml:2: fences[0].name: is missing'),
   one(
     'a name with capitals',
@@ -461,12 +487,12 @@ const SHAPE: readonly Case[] = [
   one(
     'a broken duration',
     fence(...LISTEN_LINES, 'limits: { header: 5 }'),
-    'f.yaml:6: fences[0].limits.header: a duration is a whole number with ms, s, m or h, such as 500ms, 10s or 10m, not 5',
+    'f.yaml:6: fences[0].limits.header: a duration is a number with ms, s, m or h, such as 500ms, 1.5s or 1m30s, not 5; if these are seconds, write 5s',
   ),
   one(
     'a duration without unit',
     fence(...LISTEN_LINES, 'limits: { header: "5" }'),
-    'f.yaml:6: fences[0].limits.header: a duration is a whole number with ms, s, m or h, such as 500ms, 10s or 10m, not "5"',
+    'f.yaml:6: fences[0].limits.header: a duration is a number with ms, s, m or h, such as 500ms, 1.5s or 1m30s, not "5"; if these are seconds, write 5s',
   ),
   one(
     'a duration out of bounds',
@@ -503,7 +529,7 @@ const SHAPE: readonly Case[] = [
     text: fence('wire: both', ...LISTEN_LINES, 'colour: red'),
     lines: [
       'f.yaml:4: fences[0].wire: must be one of none, own, not "both"',
-      'f.yaml:7: fences[0].colour: unknown key',
+      `f.yaml:7: fences[0].colour: ${NO_SUCH_KEY}`,
     ],
   },
 ];
@@ -586,13 +612,13 @@ const RULES: readonly Case[] = [
   ),
   one(
     'a host name to listen on',
-    fence('listen: "localhost:7946"', 'app: { address: "127.0.0.1:7947" }'),
-    'f.yaml:4: fences[0].listen: must be an IP address and a port from 1 to 65535, such as 10.0.0.1:7946 or [fd00::1]:7946, not "localhost:7946"',
+    fence('listen: "tempo-0:7946"', 'app: { address: "127.0.0.1:7947" }'),
+    'f.yaml:4: fences[0].listen: must be an IP address and a port from 1 to 65535, such as 10.0.0.1:7946 or [fd00::1]:7946, not "tempo-0:7946"; host names are not looked up: write the address, or a variable as in "${POD_IP}:7946"',
   ),
   one(
     'IPv6 without brackets',
     fence('listen: "fd00::1:7946"', 'app: { address: "127.0.0.1:7947" }'),
-    'f.yaml:4: fences[0].listen: must be an IP address and a port from 1 to 65535, such as 10.0.0.1:7946 or [fd00::1]:7946, not "fd00::1:7946"',
+    'f.yaml:4: fences[0].listen: must be an IP address and a port from 1 to 65535, such as 10.0.0.1:7946 or [fd00::1]:7946, not "fd00::1:7946"; IPv6 needs brackets: write "[fd00::1]:7946"',
   ),
   one(
     'port 70000',

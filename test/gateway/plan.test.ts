@@ -143,3 +143,9 @@ t.test('settings that exclude each other are named', async (t) => {
 t.test('a label of a name that every object has is missing all the same', async (t) => {
   t.match(plan(tempoPod(), 'cluster: "{constructor}"').alone, { why: /^lacks the label constructor/ });
 });
+
+t.test('a pod with a suspicious label gets its fence under that label, and a warning', async (t) => {
+  const { fences, warnings } = plan(tempoPod(), '', { cluster: 'tempo.$NAMESPACE' });
+  t.equal(fences[0]?.cluster, 'tempo.$NAMESPACE');
+  t.match(warnings, [/^has a SUSPICIOUS LABEL .* meant 'tempo.{namespace}'/]);
+});

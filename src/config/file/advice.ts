@@ -1,0 +1,92 @@
+/** Why the schema refused a value, and how to write it, where the value shows that. */
+import { isIPv4, isIPv6 } from 'node:net';
+import type { Path } from '../rules.ts';
+import { DURATION_PATTERN } from '../units.ts';
+import { fieldAt, isEndpoint } from './fields.ts';
+import { hasEmptyHost } from './spelling.ts';
+import { NOT_UTF8, UNRENDERED } from './syntax-errors.ts';
+
+/** So much of a value is searched for a cause. */
+const VALUE_MAX_CHARACTERS = 300;
+
+/** `written`: the value before its variables were filled in. */
+export function adviceFor(value: unknown, written: unknown, path: Path): string | undefined {
+  if (value === undefined) return undefined;
+  if (value === null) return emptyAdvice(path);
+  if (path.at(-1) === 'writeToken')
+    return /[\r\n]$/.test(String(value)) ? 'it ends with a line break: make it with echo -n' : undefined;
+  if (typeof value === 'object') return collectionAdvice(value, path);
+  const text = String(value).slice(0, VALUE_MAX_CHARACTERS);
+  const ofTemplate = templateAdvice(String(written));
+  if (ofTemplate !== undefined) return ofTemplate;
+  if ((text === '' && String(written).includes('${')) || hasEmptyHost(text, written)) return 'its variable is empty';
+  if (/<no value>|<nil>/.test(text)) return 'a template had no value for it';
+  return notationAdvice(text, path);
+}
+
+function notationAdvice(text: string, path: Path): string | undefined {
+  const { pattern, type } = fieldAt(path);
+  if (/\S#/.test(text)) return 'a comment needs a space before its #';
+  if (isEndpoint(path)) return endpointAdvice(text);
+  if (pattern === DURATION_PATTERN.source)
+    return /^\d{1,9}$/.test(text) ? `if these are seconds, write ${text}s` : undefined;
+  if (type === 'integer') return numberAdvice(text);
+  if (type === 'array') return 'write [FIRST, SECOND]';
+  if (type === 'object') return mappingAdvice(text, path);
+  if (typeof path.at(-1) === 'number' && /[\d.][ ,;]+\d|,/.test(text))
+    return 'give each its own entry: [FIRST, SECOND]';
+  return path.at(-2) === 'cidrs' && /^[a-z][\w-]*\.[a-z]/i.test(text) ? 'names belong in admit.dns' : undefined;
+}
+
+/** What was left in `written` that should have been filled in or decoded. */
+export function templateAdvice(written: string): string | undefined {
+  const text = written.slice(0, VALUE_MAX_CHARACTERS);
+  if (text.includes('\ufffd')) return NOT_UTF8;
+  if (/\{\{.*\}\}/.test(text)) return UNRENDERED;
+  if (/\$\{\w+:-[^}]*\$\{/.test(text)) return `a default cannot hold a variable: write \${NAME} or \${NAME:-text}`;
+  const name = /(?<!\w)(?:\$\(?|%(?=\w+%))([A-Z][A-Z\d_]+)\b/.exec(text)?.[1];
+  return name === undefined ? undefined : `a variable is filled in only if it is written \${${name}}`;
+}
+
+function emptyAdvice(path: Path): string {
+  const { type = '', minItems, required } = fieldAt(path);
+  const empty = (minItems ?? required) === undefined ? { object: '{}', array: '[]' }[type] : undefined;
+  return `it is empty: give it a value${empty === undefined ? '' : `, or write ${empty}`}`;
+}
+
+function collectionAdvice(value: object, path: Path): string | undefined {
+  const { type } = fieldAt(path);
+  if (isEndpoint(path)) return 'write "ADDRESS:PORT", in quotes';
+  if (Array.isArray(value)) {
+    if (type !== 'object') return undefined;
+    return typeof value[0] === 'object' ? 'remove the "- " before its keys' : mappingAdvice('', path);
+  }
+  if (path.at(-1) === 'selector') return 'write the labels as one text: "KEY=VALUE,KEY=VALUE"';
+  if (type === 'array') return Object.keys(value).length > 0 ? 'start each entry with "- "' : undefined;
+  return type === 'string' ? 'text that starts with { or ends with a colon needs quotes' : undefined;
+}
+
+function mappingAdvice(text: string, path: Path): string | undefined {
+  const key = /^([a-z]{1,64}) ?[:=]/i.exec(text)?.[1];
+  if (key !== undefined) return `a colon and a space follow a key: write "${key}: VALUE"`;
+  return `its keys are ${Object.keys(fieldAt(path).properties ?? {}).join(', ')}`;
+}
+
+function endpointAdvice(text: string): string | undefined {
+  if (/^\w+:\/\//.test(text)) return 'leave out the scheme and the path of the URL';
+  if (isIPv4(text) || text === 'localhost') return `the port is missing: write "${text}:PORT"`;
+  const [, host = '', port] = /^(.*):(\d{1,5})$/.exec(text) ?? [];
+  if (isIPv6(host) && !host.includes('%')) return `IPv6 needs brackets: write "[${host}]:${port}"`;
+  return /^[a-z][\w.-]*$/i.test(host)
+    ? `host names are not looked up: write the address, or a variable as in "\${POD_IP}:${port}"`
+    : undefined;
+}
+
+function numberAdvice(text: string): string | undefined {
+  if (/^\d{1,3}([\s,.'\u2019]\d{3})+$/.test(text)) return `write ${text.replace(/\D/g, '')}, without separators`;
+  const [, amount, unit] = /^(\d{1,9}) ?([KMG])B?$/i.exec(text) ?? [];
+  if (unit !== undefined)
+    return `${unit} may count in 1000s or 1024s: write all digits, or bytes as ${amount}${unit.toUpperCase()}iB`;
+  const port = /^(?:.*:(?=\d+$)|(?=\d+\/))(\d{1,5})/.exec(text)?.[1];
+  return port === undefined ? undefined : `write the port alone: ${port}`;
+}

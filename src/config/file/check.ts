@@ -1,0 +1,49 @@
+/** Checks the values of a file against the schema. What the schema takes stays as it is; what it refuses is tried in the schema's spelling. */
+import type * as z from 'zod';
+import { describeIssue, pathOf } from '../issues.ts';
+import type { Problem } from '../rules.ts';
+import { type ConfigFile, configSchema } from '../schema.ts';
+import { adviceFor } from './advice.ts';
+import { valueAt } from './fields.ts';
+import { respell } from './spelling.ts';
+import { unknownKeyAdvice } from './unknown-keys.ts';
+
+/** One for values, and one for the entries of a value that became a list. */
+const RESPELL_ROUNDS = 2;
+
+/** Problems for which advice is worked out; more than are shown. */
+const ADVISED_MAX = 200;
+
+/** Respells `values` in place. `written`: the same before variables were filled in. */
+export function checkValues(values: unknown, written: unknown): ConfigFile | Problem[] {
+  for (let round = 0; ; round++) {
+    const { data, error } = configSchema.safeParse(values, { reportInput: true });
+    if (error === undefined) return data;
+    if (round === RESPELL_ROUNDS || !respellAll(values, written, error.issues))
+      return explain(error.issues, values, written);
+  }
+}
+
+/** Whether anything changed. */
+function respellAll(values: unknown, written: unknown, issues: readonly z.core.$ZodIssue[]): boolean {
+  let changed = false;
+  for (const path of issues.map(pathOf)) {
+    const [key, value] = [path.at(-1), valueAt(values, path)];
+    const respelled = respell(value, valueAt(written, path), path);
+    if (key === undefined || respelled === undefined || respelled === value) continue;
+    (valueAt(values, path.slice(0, -1)) as Record<string | number, unknown>)[key] = respelled;
+    changed = true;
+  }
+  return changed;
+}
+
+function explain(issues: readonly z.core.$ZodIssue[], values: unknown, written: unknown): Problem[] {
+  const problems = issues.flatMap((issue) => describeIssue(issue).map((problem) => ({ ...problem, code: issue.code })));
+  return problems.map(({ path, message, code }, i) => {
+    if (i >= ADVISED_MAX) return { path, message };
+    const value = valueAt(values, path);
+    const advice =
+      code === 'unrecognized_keys' ? unknownKeyAdvice(path) : adviceFor(value, valueAt(written, path) ?? value, path);
+    return { path, message: advice === undefined ? message : `${message}; ${advice}` };
+  });
+}

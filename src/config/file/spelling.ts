@@ -1,0 +1,85 @@
+/** The spellings of Go, Helm and env files that can mean only one thing. Only a value that the schema refused comes here. */
+import type { Path } from '../rules.ts';
+import { DURATION_PATTERN } from '../units.ts';
+import { fieldAt, isEndpoint } from './fields.ts';
+
+/** A longer text is not another spelling of anything. */
+const TEXT_MAX_CHARACTERS = 4_096;
+
+/** An empty mapping here admits everyone or fences every pod, so a template that came out empty must not pass for one. */
+const NEVER_IMPLIED: readonly unknown[] = ['admit', 'pods', 'gateway', 'encryption'];
+
+/** `value` as the schema spells it; undefined where it has no single meaning. `written`: the same before variables were filled in. */
+export function respell(value: unknown, written: unknown, path: Path): unknown {
+  const field = fieldAt(path);
+  const key = path.at(-1);
+  if (value === null)
+    return field.type === 'object' && typeof key === 'string' && !NEVER_IMPLIED.includes(key) ? {} : undefined;
+  // The bytes of a label and of a token are compared elsewhere.
+  if (value === undefined || typeof value === 'object' || key === 'cluster' || key === 'writeToken') return undefined;
+  const text = unquote(String(value));
+  if (text === '' || text.length > TEXT_MAX_CHARACTERS) return undefined;
+  if (isEndpoint(path)) return hasEmptyHost(text, written) ? undefined : asEndpoint(text, path.at(-2) === 'app');
+  if (field.pattern === DURATION_PATTERN.source) return asDuration(text);
+  if (field.enum !== undefined) return asWord(text, field.enum);
+  if (field.type === 'integer') return asInteger(text, String(key).includes('Bytes'));
+  if (field.type === 'boolean') return asBoolean(text);
+  if (field.type === 'array') return asList(text);
+  if (key === 'transparent') return asBoolean(text) === true ? {} : undefined;
+  return typeof value === 'string' ? text : undefined;
+}
+
+/** Without the spaces and quotes that env files and word processors leave around a value. */
+function unquote(text: string): string {
+  return text.trim().replace(/^["'\u2018\u2019\u201c\u201d\u201e](.*)["'\u2018\u2019\u201c\u201d]$/, '$1');
+}
+
+/** `${POD_IP}:7946` with an empty variable, which does not mean every address. */
+export function hasEmptyHost(text: string, written: unknown): boolean {
+  return text.startsWith(':') && /^\$\{\w+\}:/.test(String(written));
+}
+
+/** As in Go, no host is every address for a listener, and this machine for whoever dials. */
+function asEndpoint(text: string, isDialled: boolean): string {
+  const port = /^:?(\d{1,5})$/.exec(text)?.[1];
+  if (Number(port) <= 65_535) return `${isDialled ? '127.0.0.1' : '0.0.0.0'}:${port}`;
+  return text
+    .replace(/^localhost:/i, '127.0.0.1:')
+    .replace(/^\*:/, '0.0.0.0:')
+    .replace(/^\[([\d.]+)\]/, '$1');
+}
+
+function asDuration(text: string): string | undefined {
+  if (text === '0') return '0s';
+  const short = text
+    .toLowerCase()
+    .replace(/\s(?=[a-z])|(?<=[a-z])\s/g, '')
+    .replace(/milliseconds?|msecs?/, 'ms')
+    .replace(/(?:second|sec|minute|min|hour|hr|day)s?/g, (word) => word.charAt(0));
+  return DURATION_PATTERN.test(short) ? short : undefined;
+}
+
+/** Helm reads YAML 1.1, and so writes `on` back as `true`. */
+function asWord(text: string, words: readonly string[]): string | undefined {
+  const truth = asBoolean(text);
+  const wanted = truth === undefined ? text.toLowerCase() : truth ? 'on' : 'off';
+  return words.find((word) => word === wanted);
+}
+
+function asBoolean(text: string): boolean | undefined {
+  if (/^(true|yes|on|1)$/i.test(text)) return true;
+  return /^(false|no|off|0)$/i.test(text) ? false : undefined;
+}
+
+/** Helm writes a large number as `3.3554432e+07`, and Kubernetes a size as `32Mi`. */
+function asInteger(text: string, isSize: boolean): number | undefined {
+  if (/^(\d{1,15}|\d{1,3}(_\d{3}){1,4}|\d(\.\d+)?e\+?\d\d?)$/.test(text)) return Number(text.replaceAll('_', ''));
+  const [, amount, unit] = /^(\d{1,9}(?:\.\d\d?)?) ?([KMG])iB?$/.exec(text) ?? [];
+  return isSize && unit !== undefined ? Number(amount) * 1024 ** ('KMG'.indexOf(unit) + 1) : undefined;
+}
+
+/** One entry, or several with commas, as a flag or a variable has them. Spaces or brackets may be a list that went wrong. */
+function asList(text: string): string[] | undefined {
+  const entries = text.split(',').map((entry) => entry.trim());
+  return entries.some((entry) => /^-|[\s[\]]/.test(entry)) ? undefined : entries;
+}

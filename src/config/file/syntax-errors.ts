@@ -1,0 +1,91 @@
+/** The errors of the YAML parser, as what was typed and how to type it. No message repeats a value, which may be a secret. */
+import type { YAMLError } from 'yaml';
+
+export interface SyntaxProblem {
+  readonly line: number;
+  readonly message: string;
+}
+
+export const UNRENDERED =
+  'this is a template that was not rendered: render the file first, with helm template or the like';
+export const NOT_UTF8 = 'the file is not UTF-8 here: save it as UTF-8';
+
+/** So much of a line is searched for a cause. */
+const LINE_MAX_CHARACTERS = 500;
+
+/** Causes that the line shows, whatever the parser made of it. `$1` is the pattern's group. */
+const BY_LINE: readonly (readonly [RegExp, string])[] = [
+  [/\0/, 'the file has NUL bytes, so it is binary or mixes encodings: save it as UTF-8'],
+  [/\ufffd/, NOT_UTF8],
+  [/\{\{|\{%|<%/, UNRENDERED],
+  [/^(?:<{7}|={7}|>{7})/, 'this is the marker of a merge conflict: resolve the conflict'],
+  [/^\s*```/, 'this is the start or end of a Markdown code block: remove the line'],
+  [/^ *\t/, 'a tab indents this line: indent with spaces'],
+  [/^\s*(?:\/\/|;)/, 'a comment starts with #'],
+  [/^\s*(?:[\u2010-\u2015\u2022]|-[a-z]+:)/, 'an entry of a list starts with a hyphen and a space: "- "'],
+  [/^[\s-]*([a-z]+)(?::[^\s:]| *=|\uff1a)/i, 'a colon and a space follow a key: write "$1: VALUE"'],
+  [/(cluster): +[^\s{]*\{[\w./-]+\}/, 'a value with braces needs quotes: write $1: "VALUE"'],
+  [/: +([@%`])/, 'a value that starts with $1 needs quotes'],
+];
+
+const INDENTATION = 'the indentation is wrong here or in the next line: keys of one mapping start in the same column';
+
+const NO_COLON = 'a key lacks its colon: write "KEY: VALUE"';
+
+/** The parser has one code for several of these. */
+const BY_MESSAGE: readonly (readonly [RegExp, string])[] = [
+  [/^Implicit map keys need/, NO_COLON],
+  [/^Sequence item without|^A block sequence may not/, INDENTATION],
+  [/^Unexpected .* at node end/, 'text follows a closing quote or bracket: put the whole value in one pair of quotes'],
+];
+
+const BY_CODE: Readonly<Partial<Record<YAMLError['code'], string>>> = {
+  BAD_ALIAS: 'this alias (*name) has no anchor (&name) above it; a value that starts with * needs quotes',
+  BAD_DQ_ESCAPE: 'a backslash starts an escape between double quotes: use single quotes',
+  BAD_INDENT: INDENTATION,
+  BLOCK_AS_IMPLICIT_KEY: `${INDENTATION}. A value that has ": " in it, or ends with a colon, needs quotes`,
+  BLOCK_IN_FLOW: 'a comma is missing between two entries, or a value with a colon needs quotes',
+  DUPLICATE_KEY: 'this key is in the same mapping twice: keep one',
+  MULTILINE_IMPLICIT_KEY: NO_COLON,
+  NON_STRING_KEY: 'a list or a mapping is used as a key; text that starts with [ or { needs quotes',
+  TAG_RESOLVE_FAILED: 'tags (!name) are not supported; a value that starts with ! needs quotes',
+};
+
+export function explainSyntaxError(error: Pick<YAMLError, 'code' | 'message' | 'pos'>, text: string): SyntaxProblem {
+  const line = text.slice(0, error.pos[0]).split('\n').length;
+  const lines = text.split('\n', line).map(bare);
+  for (const [pattern, message] of BY_LINE) {
+    const found = pattern.exec(lines.at(-1) ?? '');
+    if (found !== null) return { line, message: message.replace('$1', found[1] ?? '') };
+  }
+  const known = BY_MESSAGE.find(([pattern]) => pattern.test(error.message))?.[1] ?? BY_CODE[error.code];
+  return findUnclosed(error.message, lines) ?? { line, message: known ?? firstLine(error.message) };
+}
+
+/** A line without its quoted texts and its comment. */
+function bare(line: string): string {
+  return line
+    .slice(0, LINE_MAX_CHARACTERS)
+    .replace(/"[^"]*"|'[^']*'|(?:^|\s)#.*/g, (found) => (/^["']/.test(found) ? '_' : ''));
+}
+
+/** The parser reports a missing quote or bracket where it gives up, which is below the line that lacks it. */
+function findUnclosed(message: string, lines: readonly string[]): SyntaxProblem | undefined {
+  const close = /(?:Missing closing |end with a )(["'\]}])/.exec(message)?.[1];
+  if (close === undefined) return undefined;
+  const open = { ']': '[', '}': '{' }[close];
+  const isOpen = (line: string) =>
+    open === undefined ? line.includes(close) : line.split(open).length > line.split(close).length;
+  const at = open === undefined ? lines.findIndex(isOpen) : lines.findLastIndex(isOpen);
+  return at < 0
+    ? undefined
+    : { line: at + 1, message: `a ${open ?? close} in this line is never closed: add ${close}` };
+}
+
+/** The start of an error's message, in printable ASCII. */
+export function firstLine(error: unknown): string {
+  const text = error instanceof Error ? error.message : String(error);
+  // The parser reports its overflowing stack as an error of its own, or throws it.
+  if (text.startsWith('Maximum call stack')) return 'nested too deeply';
+  return (text.split('\n', 1)[0] ?? '').replace(/[^\x20-\x7e]/g, '?').slice(0, 200);
+}

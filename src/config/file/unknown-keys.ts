@@ -1,0 +1,99 @@
+/** Which setting an unknown key was meant to be: a misspelled one, one from another level, or one that has another name elsewhere. */
+import { formatPath } from '../issues.ts';
+import type { Path } from '../rules.ts';
+import { type Field, fieldAt } from './fields.ts';
+import { NOT_UTF8 } from './syntax-errors.ts';
+
+/** So much of a key is compared. */
+const KEY_MAX_CHARACTERS = 64;
+
+/** What memberlist, dskit and people call a setting, simplified. */
+const OTHER_NAMES: ReadonlyMap<string, string> = new Map([
+  ['label', 'cluster'],
+  ['bind', 'listen'],
+  ['bindaddr', 'listen'],
+  ['bindport', 'port'],
+  ['joinmembers', 'dns'],
+  ['admission', 'admit'],
+  ['allow', 'admit'],
+  ['secretkey', 'keyFiles'],
+  ['keys', 'keyFiles'],
+]);
+
+/** `path` ends with the unknown key. */
+export function unknownKeyAdvice(path: Path): string {
+  const [parent, key] = [path.slice(0, -1), String(path.at(-1)).slice(0, KEY_MAX_CHARACTERS)];
+  if (key.includes('\ufffd')) return NOT_UTF8;
+  if (/^\d+[a-z]{0,2}$/.test(key)) return 'a comma ends a value: write numbers without one, and lists in [ ]';
+  const glued = /^(\w+) ?[:=]/.exec(key)?.[1];
+  if (glued !== undefined) return `a colon and a space follow a key: write "${glued}: VALUE"`;
+  const known = Object.keys(fieldAt(parent).properties ?? {});
+  const wanted = simplify(OTHER_NAMES.get(simplify(key)) ?? key);
+  if (known.includes('address') && /^(host|port|listen)$/.test(wanted)) return 'did you mean address: "ADDRESS:PORT"?';
+  const closest = nearest(wanted, known, 1);
+  const place = closest !== undefined && simplify(closest) === wanted ? undefined : findElsewhere(wanted, parent);
+  const guesses = [closest, place && placeText(place)].filter((guess) => guess !== undefined);
+  if (guesses.length > 0) return `did you mean ${guesses.join(', or ')}?`;
+  const similar = nearest(wanted, known, wanted.length / 3) ?? known.find((name) => overlap(wanted, simplify(name)));
+  return similar === undefined ? `the keys here are ${known.join(', ')}` : `did you mean ${similar}?`;
+}
+
+function placeText(path: Path): string {
+  return `${path.at(-1)} ${path.length === 1 ? 'at the top level' : `under ${formatPath(path.slice(0, -1))}`}`;
+}
+
+/** The same for `proxyPort`, `proxy_port` and `Proxy-Port`. */
+function simplify(key: string): string {
+  return key.toLowerCase().replace(/[^a-z0-9]/g, '');
+}
+
+function overlap(a: string, b: string): boolean {
+  const [short, long] = a.length < b.length ? [a, b] : [b, a];
+  return short.length >= 3 && (long.startsWith(short) || long.endsWith(short));
+}
+
+function nearest(wanted: string, known: readonly string[], editsMax: number): string | undefined {
+  const ranked = known
+    .map((name) => ({ name, edits: editDistance(wanted, simplify(name)) }))
+    .sort((a, b) => a.edits - b.edits);
+  return ranked.find(({ edits }) => edits <= editsMax)?.name;
+}
+
+/** The closest setting of that name below `parent`, or else around it. `log.level` and `logLevel` name one too. */
+function findElsewhere(wanted: string, parent: Path): Path | undefined {
+  // A file has fences or a gateway, and `local` has no effect.
+  const excluded = ['local', { fences: 'gateway', gateway: 'fences' }[String(parent[0])]];
+  const fits = (path: Path) =>
+    [1, 2].some((parts) => simplify(path.slice(-parts).join('')) === wanted) &&
+    !path.some((part) => excluded.includes(String(part)));
+  for (let depth = parent.length; depth >= 0; depth--) {
+    const from = parent.slice(0, depth);
+    const found = settingsBelow(fieldAt(from), from).find(fits);
+    if (found !== undefined) return found;
+  }
+  return undefined;
+}
+
+function settingsBelow({ items, properties = {} }: Field, path: Path): Path[] {
+  if (items !== undefined) return settingsBelow(items, [...path, 0]);
+  const entries = Object.entries(properties);
+  return [
+    ...entries.map(([key]) => [...path, key]),
+    ...entries.flatMap(([key, field]) => settingsBelow(field, [...path, key])),
+  ];
+}
+
+/** Insertions, deletions, replacements and swaps of neighbours that make `b` of `a`. */
+function editDistance(a: string, b: string): number {
+  const rows = [Array.from({ length: b.length + 1 }, (_, j) => j)];
+  const at = (i: number, j: number) => rows[i]?.[j] ?? Number.POSITIVE_INFINITY;
+  for (let i = 1; i <= a.length; i++) {
+    const row = [i];
+    rows.push(row);
+    for (let j = 1; j <= b.length; j++) {
+      const edits = Math.min(at(i - 1, j) + 1, at(i, j - 1) + 1, at(i - 1, j - 1) + Number(a[i - 1] !== b[j - 1]));
+      row.push(a[i - 1] === b[j - 2] && a[i - 2] === b[j - 1] ? Math.min(edits, at(i - 2, j - 2) + 1) : edits);
+    }
+  }
+  return at(a.length, b.length);
+}

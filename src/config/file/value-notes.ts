@@ -1,0 +1,55 @@
+/** Notes on values that the schema takes, but that may not mean what their author thinks. */
+import type { Note } from '../notes.ts';
+import type { Path } from '../rules.ts';
+import { templateAdvice } from './advice.ts';
+import { isEndpoint, valueAt } from './fields.ts';
+import { suspectLabel, suspicionText } from './suspicious-label.ts';
+import { type Env, expandVariables } from './variables.ts';
+import type { YamlFile } from './yaml.ts';
+
+/** `values`: those of `yaml` as they will be used. */
+export function findValueNotes(yaml: YamlFile, values: unknown, env: Env): Note[] {
+  return scalarPaths(yaml.value, []).flatMap((path): Note[] => {
+    const [written, value] = [valueAt(yaml.value, path), valueAt(values, path)];
+    if (isEndpoint(path)) {
+      const isRespelled = expandVariables(written, env).value !== value;
+      return isRespelled ? [{ level: 'info', path, message: endpointNote(String(value)) }] : [];
+    }
+    const message =
+      typeof written === 'string'
+        ? textWarning(written, String(value), path, env)
+        : numberWarning(yaml.sourceOf(path) ?? '');
+    return message === undefined ? [] : [{ level: 'warn', path, message }];
+  });
+}
+
+function scalarPaths(node: unknown, path: Path): Path[] {
+  if (node === null || typeof node !== 'object') return [path];
+  return Object.entries(node).flatMap(([key, item]) =>
+    scalarPaths(item, [...path, Array.isArray(node) ? Number(key) : key]),
+  );
+}
+
+function endpointNote(endpoint: string): string {
+  const withIpv6 = endpoint.replace(/^0\.0\.0\.0/, '[::]');
+  return `read as ${endpoint}${withIpv6 === endpoint ? '' : `, every IPv4 address; for IPv6 too, write "${withIpv6}"`}`;
+}
+
+function textWarning(written: string, value: string, path: Path, env: Env): string | undefined {
+  if (path.at(-1) === 'cluster') {
+    const suspicion = suspectLabel(written, env, path[0] === 'gateway' ? 'gateway' : 'fence');
+    return suspicion && suspicionText(value, suspicion);
+  }
+  const hasStrayEnds = /^[\s"'\u2018\u201c\u201e]|[\s"'\u2019\u201d]$/.test(value);
+  const cause =
+    templateAdvice(written) ?? (hasStrayEnds ? 'it starts or ends with a quote, a space or a line break' : undefined);
+  if (cause === undefined) return undefined;
+  // A cause may repeat a part of the value.
+  const isSecret = path.at(-1) === 'writeToken';
+  return `is used as it is, but ${isSecret ? `seems to hold stray quotes or a variable that is not written \${NAME}` : cause}`;
+}
+
+function numberWarning(source: string): string | undefined {
+  if (!/^[1-9]\d{0,2}\.000$/.test(source)) return undefined;
+  return `${source} is read as ${Number(source)}; for thousands, write ${source.replace('.', '')}`;
+}

@@ -1,0 +1,72 @@
+/** Fills in environment variables. Labels are made of them, so what a text expands to must be the same in every release. */
+import type { Path, Problem } from '../rules.ts';
+
+export type Env = Readonly<Record<string, string | undefined>>;
+
+/** A text is no longer than this once its variables are filled in. */
+const EXPANDED_MAX_CHARACTERS = 65_536;
+
+/** No setting lies deeper than six levels; a file that nests without end would exhaust the stack. */
+const DEPTH_MAX = 32;
+
+/** A copy of `value` with `${NAME}` and `${NAME:-default}` filled in: after parsing, so that a variable never adds a setting. */
+export function expandVariables(
+  value: unknown,
+  env: Env,
+): { readonly value: unknown; readonly problems: readonly Problem[] } {
+  const problems: Problem[] = [];
+  // An alias may hold itself.
+  const within = new Set<object>();
+  const walk = (node: unknown, path: Path): unknown => {
+    if (typeof node === 'string') {
+      if (!node.includes('${')) return node;
+      return expandText(node, env, (message) => problems.push({ path, message }));
+    }
+    if (node === null || typeof node !== 'object') return node;
+    if (within.has(node) || path.length > DEPTH_MAX) {
+      const message = within.has(node) ? 'an alias that holds itself' : `nested deeper than ${DEPTH_MAX} levels`;
+      problems.push({ path, message });
+      return null;
+    }
+    within.add(node);
+    const out = Array.isArray(node) ? node.map((item, i) => walk(item, [...path, i])) : walkMap(node, path);
+    within.delete(node);
+    return out;
+  };
+  const walkMap = (node: object, path: Path): unknown => {
+    const out: Record<string, unknown> = {};
+    for (const [key, item] of Object.entries(node)) {
+      const at = [...path, key];
+      // Assigning to this key would make no entry; no setting has that name.
+      if (key === '__proto__') problems.push({ path: at, message: 'unknown key' });
+      else out[key] = walk(item, at);
+    }
+    return out;
+  };
+  return { value: walk(value, []), problems };
+}
+
+export function lookUp(env: Env, name: string): string | undefined {
+  return Object.hasOwn(env, name) ? env[name] : undefined;
+}
+
+function expandText(text: string, env: Env, problem: (message: string) => void): string {
+  const out = text.replace(/\$\{([^}]*)(\}?)/g, (whole, inside: string, close: string) => {
+    const match = /^([A-Za-z_][A-Za-z0-9_]*)(?::-([\s\S]*))?$/.exec(inside);
+    if (match === null || close === '') {
+      problem(`a variable is written \${NAME} or \${NAME:-default}`);
+      return whole;
+    }
+    const [, name = '', fallback] = match;
+    const set = lookUp(env, name);
+    if (fallback !== undefined) return set === undefined || set === '' ? fallback : set;
+    if (set !== undefined) return set;
+    problem(`variable ${name} is not set (give it a value, or write \${${name}:-default})`);
+    return whole;
+  });
+  if (out.length > EXPANDED_MAX_CHARACTERS) {
+    problem(`longer than ${EXPANDED_MAX_CHARACTERS} characters once its variables are filled in`);
+    return '';
+  }
+  return out;
+}
