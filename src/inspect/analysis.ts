@@ -10,10 +10,11 @@ import type { Keyring } from '../protocol/encryption.ts';
 import type { CodecFailure } from '../protocol/reason.ts';
 import { createDissector, type Datagram, type Dissector } from './capture/dissect.ts';
 import type { CapturedFrame } from './capture/reader.ts';
-import type { ConnectionEnd } from './capture/tcp.ts';
+import type { Connection, ConnectionEnd } from './capture/tcp.ts';
 import { Findings } from './findings.ts';
 import { createSender, NOBODY, Rings, type Sender } from './gossip.ts';
-import { isSurelyGossip, joinTexts, type PacketContent, packetText, readPacket } from './packet.ts';
+import { Merges } from './merges.ts';
+import { isSurelyGossip, joinTexts, mayBeGossip, type PacketContent, packetText, readPacket } from './packet.ts';
 import { type Finding, type FrameLine, type MessageCounts, timeText } from './report.ts';
 import { CollectBudget, Exchange, isGossip } from './stream.ts';
 import { Traffic } from './traffic.ts';
@@ -58,6 +59,7 @@ export class Analysis {
   /** Times of the first and the last frame that has one. */
   firstMs: number | undefined;
   lastMs: number | undefined;
+  readonly #merges: Merges;
   readonly #keyring: Keyring | undefined;
   readonly #onFrame: AnalysisOptions['onFrame'];
 
@@ -66,7 +68,8 @@ export class Analysis {
     this.#keyring = keyring;
     this.#onFrame = onFrame;
     this.findings = new Findings(onFinding);
-    this.rings = new Rings(this.findings);
+    this.#merges = new Merges(this.findings);
+    this.rings = new Rings(this.findings, this.#merges);
     this.dissector = createDissector({
       isGossipPort: ports.matches,
       datagram: (datagram) => this.#takeDatagram(datagram),
@@ -76,11 +79,7 @@ export class Analysis {
           keyring,
           budget: this.budget,
           onLabel: (dialler) => {
-            this.rings.frame(dialler);
-            const { answerer } = connection;
-            // On one host the dialler's member cannot be told by its address.
-            if (connection.dialler.address === answerer.address) return;
-            this.findings.sent(dialler.name, formatEndpoint(answerer), dialler.evidence('stream'));
+            if (this.#isGossipPort(connection.answerer.port)) this.#takeDialler(dialler, connection);
           },
           onEnd: (exchange, how) => this.#takeExchange(exchange, how),
         }),
@@ -93,19 +92,33 @@ export class Analysis {
     this.dissector.frame(frame);
   }
 
+  /** Whether the user named `port`. What goes to another is gossip only by its content: any client may get gossip's port as its source. */
+  #isGossipPort(port: number): boolean {
+    return !this.ports.any && this.ports.matches(port);
+  }
+
+  #takeDialler(sender: Sender, { dialler, answerer }: Connection): void {
+    this.rings.frame(sender);
+    // On one host the dialler's member cannot be told by its address.
+    if (dialler.address === answerer.address) return;
+    this.findings.sent(sender.name, formatEndpoint(answerer), sender.evidence('stream'));
+  }
+
   #takeDatagram(datagram: Datagram): void {
     const { source: from, destination: to, payload, missing, number, atMs } = datagram;
     const packet = readPacket(payload, this.#keyring, true);
-    if (this.ports.any && from !== undefined && !isSurelyGossip(packet)) return;
-    const { label, encrypted, malformed } = packet;
+    if (this.ports.any && from !== undefined && !isSurelyGossip(payload, packet)) return;
+    const isOfMember = packet.malformed === undefined && mayBeGossip(payload, packet);
+    if (!isOfMember && to !== undefined && !this.ports.matches(to.port)) return;
+    const { label, encrypted } = packet;
     const sender = createSender({ from, label, transport: 'native', kind: 'packet', moment: datagram });
     const destination = to === undefined ? NOBODY : formatEndpoint(to);
     const protocol = from === undefined ? 'text' : 'udp';
     const route = { protocol, source: sender.name, destination, transport: 'native' } as const;
-    const traffic = { label: malformed === undefined ? sender.label : undefined, bytes: payload.length + missing };
+    const traffic = { label: isOfMember ? sender.label : undefined, bytes: payload.length + missing };
     const kinds = this.traffic.count({ ...route, ...traffic, encrypted, atMs }, sender.name);
     const origin = { sender, source: sender.name, destination, kinds };
-    if (malformed === undefined) {
+    if (isOfMember) {
       this.rings.frame(sender);
       if (from !== undefined) this.findings.sent(sender.name, destination, sender.evidence('packet'));
     }
@@ -121,7 +134,10 @@ export class Analysis {
     if (bytes === 0 && missing === 0) return;
     const whole = exchange.packet();
     const hasMessages = Object.keys({ ...request?.kinds, ...answer?.kinds }).length > 0;
-    if (this.ports.any && whole === undefined && !hasMessages) return;
+    if (!this.#isGossipPort(connection.answerer.port)) {
+      if (whole?.digestFits !== true && !hasMessages) return;
+      this.#takeDialler(exchange.dialler(), connection);
+    }
     if (connection.midway) this.midway++;
     if (missing > 0) this.gaps++;
 
@@ -146,6 +162,7 @@ export class Analysis {
     this.#takeSide(origin, request, missing);
     this.#takeSide({ ...origin, source: destination, destination: source }, answer, missing);
     if (answer?.hasPushPull === true) this.findings.answered(destination, exchange.answerer().evidence('answer'));
+    this.#merges.exchanged([request, answer].flatMap((side) => side?.table() ?? []));
     if (this.#onFrame === undefined) return;
 
     const texts = packet === undefined ? [] : [packetText(packet)];

@@ -4,7 +4,7 @@ import { formatEndpoint } from '../protocol/address.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import type { Tuple } from '../ring/gossip.ts';
 import { tupleKey } from '../ring/gossip.ts';
-import type { Evidence, Finding, LabelText } from './report.ts';
+import type { Evidence, Finding, LabelText, Observation } from './report.ts';
 
 /** Senders whose labels are remembered, and labels of one sender. */
 const SENDERS_MAX = 50_000;
@@ -34,6 +34,8 @@ export class Findings {
   readonly #onFinding: (finding: Finding) => void;
   /** By sentence. */
   readonly #found = new Map<string, Finding>();
+  /** By what they are about. */
+  readonly #observed = new Map<string, Observation>();
   /** The labels that a member sends with, by `address:port`. */
   readonly #senders = new Map<string, FirstSeen>();
   /** The labels that reached a member, and that it answered, before it was seen to send anything itself. */
@@ -51,6 +53,23 @@ export class Findings {
 
   list(): readonly Finding[] {
     return [...this.#found.values()];
+  }
+
+  /** Groups that met come first: a rolling restart may change many names. */
+  observations(): readonly Observation[] {
+    return [...this.#observed.values()].sort(
+      (a, b) => Number(b.kind === 'groups_met') - Number(a.kind === 'groups_met'),
+    );
+  }
+
+  observe(subject: string, observation: Observation): void {
+    if (this.#observed.size < FINDINGS_MAX) this.#observed.set(subject, observation);
+    else this.leftOut++;
+  }
+
+  /** A finding has taken the place of the observation. */
+  withdraw(subject: string): void {
+    this.#observed.delete(subject);
   }
 
   /** Labels that a tuple was gossiped alive under. */
@@ -76,7 +95,7 @@ export class Findings {
     const [first] = own?.values() ?? [];
     if (first === undefined || own?.has(evidence.label) === true) return;
     const sentence = `${from}, which sends with ${labelName(first.label)}, answered a push/pull with ${labelName(evidence.label)}: its members are now known there`;
-    this.#add('answered_across_labels', sentence, [evidence, first]);
+    this.add('answered_across_labels', sentence, [evidence, first]);
   }
 
   /** Gossip says that a member is alive. */
@@ -96,7 +115,7 @@ export class Findings {
     if (labels.size === 1) return;
     const names = [...labels.keys()].map(labelName).join(' and ');
     const sentence = `${escapeText(tuple.name)} at ${formatEndpoint(tuple)} is gossiped alive with ${names}: the rings have merged, or one member serves both`;
-    this.#add('merged_tuple', sentence, [...labels.values()]);
+    this.add('merged_tuple', sentence, [...labels.values()]);
   }
 
   /** `member` has sent its first frame: what reached it and what it answered before can be judged now. */
@@ -111,13 +130,13 @@ export class Findings {
     const [first] = own?.values() ?? [];
     if (first === undefined || own?.has(evidence.label) === true || evidence.from === to) return;
     const sentence = `frames with ${labelName(evidence.label)} from ${evidence.from} reach ${to}, which sends with ${labelName(first.label)}`;
-    this.#add('crosses_labels', sentence, [evidence, first]);
+    this.add('crosses_labels', sentence, [evidence, first]);
   }
 
   #addTwoLabels(from: string, evidence: readonly Evidence[]): void {
     const kind = evidence.some(({ label }) => label === null) ? 'labelled_and_not' : 'two_labels';
     const names = evidence.map(({ label }) => `with ${labelName(label)}`).join(' and ');
-    this.#add(kind, `${from} sends ${names}`, evidence);
+    this.add(kind, `${from} sends ${names}`, evidence);
   }
 
   /** A restart moves a name once; two members with one name take turns. */
@@ -135,13 +154,13 @@ export class Findings {
     if (before !== undefined && other !== undefined && place.now !== where && !place.isShared) {
       place.isShared = true;
       const sentence = `${escapeText(tuple.name)} is alive at ${where} and at ${place.now} in turns, under ${labelName(evidence.label)}: two members have one name`;
-      this.#add('name_at_two_addresses', sentence, [before, other, evidence]);
+      this.add('name_at_two_addresses', sentence, [before, other, evidence]);
     }
     place.now = where;
     if (before === undefined && place.seen.size < SENDER_LABELS_MAX) place.seen.set(where, evidence);
   }
 
-  #add(kind: Finding['kind'], sentence: string, evidence: readonly Evidence[]): void {
+  add(kind: Finding['kind'], sentence: string, evidence: readonly Evidence[]): void {
     if (this.#found.has(sentence)) return;
     if (this.#found.size === FINDINGS_MAX) {
       this.leftOut++;

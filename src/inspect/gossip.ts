@@ -8,10 +8,11 @@ import type { KvPair } from '../protocol/dskit-ring.ts';
 import { sameBytes } from '../protocol/label.ts';
 import { type Message, NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
 import type { Transport } from '../protocol/stream-header.ts';
-import { type FrameSource, tupleOf } from '../ring/gossip.ts';
+import { type FrameSource, type Tuple, tupleOf } from '../ring/gossip.ts';
 import { createRing, type Ring } from '../ring/ring.ts';
 import type { Endpoint, Moment } from './capture/tcp.ts';
 import type { Findings } from './findings.ts';
+import type { Merges } from './merges.ts';
 import { type Evidence, type InstanceRow, type KeyRow, type LabelText, type MemberRow, timeText } from './report.ts';
 import { LABELS_MAX } from './traffic.ts';
 
@@ -96,12 +97,14 @@ export class Rings {
   /** Frames whose labels have no ring, because of the bound on them. */
   leftOut = 0;
   readonly #findings: Findings;
+  readonly #merges: Merges;
   /** By the bytes of the label: two labels may have the same text. */
   readonly #rings = new Map<string, LabelRing>();
   /** Of the frame that is read now, which may hold many messages. */
   #current: { readonly sender: Sender; readonly ring: Ring | undefined } | undefined;
 
-  constructor(findings: Findings) {
+  constructor(findings: Findings, merges: Merges) {
+    this.#merges = merges;
     this.#findings = findings;
   }
 
@@ -112,13 +115,13 @@ export class Rings {
 
   message(sender: Sender, message: Message): void {
     this.#ringOf(sender)?.message(sender.source, message);
-    if (message.type === 'alive') this.#findings.alive(tupleOf(message.Node, message), sender.evidence('alive'));
+    if (message.type === 'alive') this.#named(tupleOf(message.Node, message), true, sender.evidence('alive'));
   }
 
   /** A row of a push/pull. */
   node(sender: Sender, node: PushPullNode): void {
     this.#ringOf(sender)?.node(sender.source, node);
-    if (node.State === NODE_STATE.alive) this.#findings.alive(tupleOf(node.Name, node), sender.evidence('push/pull'));
+    this.#named(tupleOf(node.Name, node), node.State === NODE_STATE.alive, sender.evidence('push/pull'));
   }
 
   pair(sender: Sender, pair: KvPair): void {
@@ -173,6 +176,11 @@ export class Rings {
   evictions(): number {
     const counts = [...this.#rings.values()].flatMap(({ ring }) => Object.values(ring.evictions()));
     return counts.reduce((sum, count) => sum + count, 0);
+  }
+
+  #named(tuple: Tuple, isAlive: boolean, evidence: Evidence): void {
+    this.#merges.named(tuple, evidence);
+    if (isAlive) this.#findings.alive(tuple, evidence);
   }
 
   #select(label: LabelText | undefined): readonly LabelRing[] {

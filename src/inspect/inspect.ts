@@ -1,21 +1,17 @@
 /** `ringfence inspect FILE|-`: tells who talks to a ring, out of a packet capture. */
 
-import { constants, open as openFile } from 'node:fs';
-import { open, stat } from 'node:fs/promises';
-import { Socket } from 'node:net';
-import { addAbortSignal } from 'node:stream';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { promisify } from 'node:util';
 import { openGossipKeys } from '../config/keys.ts';
 import { FileError } from '../config/watched-files.ts';
 import { CliError, EXIT, oneLine } from '../process/exit.ts';
 import { takeSignals } from '../process/signals.ts';
 import type { Keyring } from '../protocol/encryption.ts';
 import { Analysis, type PortFilter } from './analysis.ts';
-import { CAPTURE_SENTENCES, createCaptureReader } from './capture/reader.ts';
+import { CAPTURE_SENTENCES, type CaptureFailure, createCaptureReader, placeText } from './capture/reader.ts';
 import { labelText } from './gossip.ts';
+import { readInput } from './input.ts';
 import { buildReport, type Finding, type FrameLine, type LabelText, type Report } from './report.ts';
-import { findingLines, frameText, reportText, summaryText } from './text.ts';
+import { Progress } from './terminal/progress.ts';
+import { findingLines, frameText, reportText, summaryText } from './terminal/text.ts';
 
 export interface InspectFlags {
   readonly json?: boolean;
@@ -38,7 +34,8 @@ export async function inspect(file: string, flags: InspectFlags): Promise<number
   const onFrame = flags.frames === true ? (line: FrameLine) => output.frame(line) : undefined;
   const analysis = new Analysis({ ports, keyring, onFinding: (finding) => output.finding(finding), onFrame });
   const reader = createCaptureReader((frame) => analysis.frame(frame));
-  const report = () => buildReport({ file, reader, analysis, label });
+  const notes: string[] = [];
+  const report = () => buildReport({ file, reader, analysis, label, notes });
 
   const stop = new AbortController();
   void takeSignals()
@@ -49,22 +46,51 @@ export async function inspect(file: string, flags: InspectFlags): Promise<number
     void output.flush();
   };
   const timer = flags.follow === true ? setInterval(summarise, SUMMARY_INTERVAL_MS) : undefined;
-  try {
-    for await (const chunk of readInput(file, flags.follow === true, stop.signal)) {
-      if (!reader.push(chunk) || !(await output.flush())) break;
-    }
-  } finally {
-    clearInterval(timer);
-  }
+  const unreadable = await readCapture(
+    file,
+    flags,
+    stop.signal,
+    async (chunk) => reader.push(chunk) && output.flush(),
+  ).finally(() => clearInterval(timer));
+  if (stop.signal.aborted && flags.follow !== true) notes.push('reading was interrupted: this report ends there');
+  stop.abort();
   reader.end();
   analysis.dissector.end();
 
-  const failure = reader.failure();
-  if (failure === undefined || analysis.dissector.counts().frames > 0) output.report(report());
+  const error = unreadable ?? refusalOf(file, reader.failure());
+  if (error === undefined || analysis.dissector.counts().frames > 0) output.report(report());
   await output.flush();
-  if (failure === undefined) return EXIT.ok;
-  const where = failure.reason === 'empty' ? '' : ` at byte ${failure.at}`;
-  throw new CliError(EXIT.failure, [oneLine(`ringfence: ${file}${where}: ${CAPTURE_SENTENCES[failure.reason]}`)]);
+  if (error !== undefined) throw error;
+  return EXIT.ok;
+}
+
+/** Hands chunks to `take` until that gives false. Resolves with the error that ended the input, as what was read is still reported. */
+async function readCapture(
+  file: string,
+  { follow = false, frames = false }: InspectFlags,
+  signal: AbortSignal,
+  take: (chunk: Uint8Array) => Promise<boolean>,
+): Promise<CliError | undefined> {
+  // Lines that are written meanwhile would run into the line of progress.
+  const progress = follow || frames ? undefined : new Progress(process.stderr, () => performance.now());
+  const onRead = (bytes: number, totalBytes: number) => progress?.advance(bytes, totalBytes);
+  try {
+    for await (const chunk of readInput(file, { follow, signal, onRead })) {
+      if (!(await take(chunk))) break;
+    }
+    return undefined;
+  } catch (error) {
+    if (error instanceof CliError) return error;
+    throw error;
+  } finally {
+    progress?.clear();
+  }
+}
+
+function refusalOf(file: string, failure: CaptureFailure | undefined): CliError | undefined {
+  if (failure === undefined) return undefined;
+  const where = failure.at === 0 && failure.line === undefined ? '' : ` at ${placeText(failure)}`;
+  return new CliError(EXIT.failure, [oneLine(`ringfence: ${file}${where}: ${CAPTURE_SENTENCES[failure.reason]}`)]);
 }
 
 const DEFAULT_PORT = 7946;
@@ -159,63 +185,5 @@ class Output {
       });
     });
     return !this.#isClosed;
-  }
-}
-
-const CHUNK_BYTES = 1024 * 1024;
-
-/** Between two looks at a file that grows. */
-const GROWTH_POLL_MS = 250;
-
-const READ_ERRORS: Readonly<Record<string, string>> = {
-  ENOENT: 'no such file',
-  EACCES: 'permission denied',
-  EISDIR: 'it is a directory',
-};
-
-/**
- * The bytes of a file, a FIFO or, for `-`, standard input, in chunks that are the caller's to keep. With `follow` it waits for more at the end of a
- * file. `signal` ends the bytes. Throws a CliError when they cannot be read.
- */
-async function* readInput(file: string, follow: boolean, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-  try {
-    if (file === '-') yield* addAbortSignal(signal, process.stdin);
-    else if ((await stat(file)).isFIFO()) yield* addAbortSignal(signal, await openFifo(file, signal));
-    else yield* readFile(file, follow, signal);
-  } catch (error) {
-    if (signal.aborted) return;
-    const { code = '', message } = error as NodeJS.ErrnoException;
-    throw new CliError(EXIT.failure, [oneLine(`ringfence: ${file}: ${READ_ERRORS[code] ?? message}`)], {
-      cause: error,
-    });
-  }
-}
-
-/** Opening a FIFO waits for a writer, and the process cannot end before. So on `signal` the process becomes the writer itself. */
-async function openFifo(file: string, signal: AbortSignal): Promise<Socket> {
-  const write = () =>
-    void open(file, constants.O_WRONLY | constants.O_NONBLOCK).then(
-      (handle) => handle.close(),
-      () => {},
-    );
-  signal.throwIfAborted();
-  signal.addEventListener('abort', write);
-  // A bare descriptor: garbage collection would close that of a FileHandle under the socket.
-  const fd = await promisify(openFile)(file, 'r');
-  signal.removeEventListener('abort', write);
-  return new Socket({ fd, readable: true, writable: false });
-}
-
-async function* readFile(file: string, follow: boolean, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-  const handle = await open(file);
-  try {
-    while (!signal.aborted) {
-      const { buffer, bytesRead } = await handle.read(Buffer.allocUnsafeSlow(CHUNK_BYTES), 0, CHUNK_BYTES);
-      if (bytesRead > 0) yield buffer.subarray(0, bytesRead);
-      else if (follow) await sleep(GROWTH_POLL_MS, undefined, { signal });
-      else return;
-    }
-  } finally {
-    await handle.close();
   }
 }

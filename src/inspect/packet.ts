@@ -10,6 +10,7 @@ import type { Message } from '../protocol/messages.ts';
 import { decodePacket } from '../protocol/packet.ts';
 import type { CodecFailure, MalformedReason } from '../protocol/reason.ts';
 import { addressText } from '../ring/gossip.ts';
+import { startsLikeGossip } from './capture/gossip-start.ts';
 import type { Encryption } from './report.ts';
 
 export interface PacketContent {
@@ -58,9 +59,15 @@ export function readPacket(packet: Uint8Array, keyring: Keyring | undefined, isD
 /** A key fits, and the plaintext ends the members that open it. */
 export const HARMFUL_PLAINTEXT: ReadonlySet<string> = new Set(['padding', 'plaintext_empty']);
 
-/** Whether a packet of an unknown port is gossip: it has a label, a key opens it, or a message with fields can be read. */
-export function isSurelyGossip({ label, encrypted, messages }: PacketContent): boolean {
-  return label.length > 0 || encrypted === 'opened' || messages.some(({ type }) => type !== 'user');
+/** Whether a packet of an unknown port is gossip: a key opens it, or it starts as gossip does and has a label or a message with fields. */
+export function isSurelyGossip(bytes: Uint8Array, { label, encrypted, messages }: PacketContent): boolean {
+  if (encrypted === 'opened') return true;
+  return startsLikeGossip(bytes) && (label.length > 0 || messages.some(({ type }) => type !== 'user'));
+}
+
+/** Whether a member may have sent the packet, unlike that of a port scan or of another protocol. */
+export function mayBeGossip(bytes: Uint8Array, { encrypted, messages }: PacketContent): boolean {
+  return encrypted !== 'no' || messages.length > 0 || startsLikeGossip(bytes);
 }
 
 export function packetText({ messages, malformed, harm, encrypted, failures }: PacketContent): string {

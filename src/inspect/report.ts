@@ -5,7 +5,7 @@
 
 import type { Analysis } from './analysis.ts';
 import type { DissectCounts } from './capture/dissect.ts';
-import { CAPTURE_SENTENCES, type CaptureFormat, type CaptureReader } from './capture/reader.ts';
+import { CAPTURE_SENTENCES, type CaptureFormat, type CaptureReader, placeText } from './capture/reader.ts';
 
 /** Goes up when a field changes its meaning or goes away. */
 const REPORT_VERSION = 1;
@@ -19,6 +19,7 @@ export interface Report {
   readonly keys: readonly KeyRow[];
   readonly instances: readonly InstanceRow[];
   readonly findings: readonly Finding[];
+  readonly observations: readonly Observation[];
   readonly problems: readonly Problem[];
 }
 
@@ -103,6 +104,8 @@ export interface InstanceRow {
 /** A statement about rings that touch, with what proves it. */
 export interface Finding {
   readonly kind:
+    | 'rings_merged'
+    | 'address_recycled'
     | 'merged_tuple'
     | 'two_labels'
     | 'labelled_and_not'
@@ -111,6 +114,11 @@ export interface Finding {
     | 'name_at_two_addresses';
   readonly sentence: string;
   readonly evidence: readonly Evidence[];
+}
+
+/** What comes with a merge, but has harmless causes too. */
+export interface Observation extends Omit<Finding, 'kind'> {
+  readonly kind: 'groups_met' | 'address_changed_name';
 }
 
 /** A frame that proves something. */
@@ -163,10 +171,12 @@ interface ReportOptions {
   readonly analysis: Analysis;
   /** Leaves out what has another label; undefined for everything. */
   readonly label: LabelText | undefined;
+  /** What only the caller knows to be missing. */
+  readonly notes?: readonly string[];
 }
 
 /** The report of what was read so far. */
-export function buildReport({ file, reader, analysis, label }: ReportOptions): Report {
+export function buildReport({ file, reader, analysis, label, notes = [] }: ReportOptions): Report {
   const { dissector, rings, traffic, findings } = analysis;
   const isWanted = (row: { readonly label: LabelText }) => label === undefined || row.label === label;
   return {
@@ -177,7 +187,7 @@ export function buildReport({ file, reader, analysis, label }: ReportOptions): R
       firstAt: timeText(analysis.firstMs),
       lastAt: timeText(analysis.lastMs),
       counts: { ...dissector.counts() },
-      notes: notesOf(reader, analysis),
+      notes: [...notes, ...notesOf(reader, analysis)],
     },
     labels: traffic.labels((of) => rings.members(of).length).filter(isWanted),
     flows: traffic.flows().filter(isWanted),
@@ -185,6 +195,7 @@ export function buildReport({ file, reader, analysis, label }: ReportOptions): R
     keys: rings.keys(label),
     instances: rings.instances(label),
     findings: findings.list().filter(({ evidence }) => evidence.some(isWanted)),
+    observations: findings.observations().filter(({ evidence }) => evidence.some(isWanted)),
     problems: traffic.problems().filter(({ first }) => isWanted(first)),
   };
 }
@@ -206,7 +217,13 @@ function notesOf(reader: CaptureReader, { ports, dissector, traffic, rings, find
   const evicted = dissector.evictedConnections();
   const evictedEntries = rings.evictions();
   const notes = [
-    failure !== undefined && `reading stopped at byte ${failure.at}: ${CAPTURE_SENTENCES[failure.reason]}`,
+    failure !== undefined && `reading stopped at ${placeText(failure)}: ${CAPTURE_SENTENCES[failure.reason]}`,
+    ...reader
+      .skipped()
+      .map(
+        ({ first, count }) =>
+          `left out ${placeText(first)}${count > 1 ? ` and ${count - 1} more like it` : ''}, ${CAPTURE_SENTENCES[first.reason]}`,
+      ),
     cutBytes > 0 && `the last record is cut short: ${cutBytes} bytes of it are there`,
     counts.cut > 0 && `a snapshot length cut ${counts.cut} frames: capture with tcpdump -s 0`,
     counts.linkUnknown > 0 &&
@@ -217,6 +234,8 @@ function notesOf(reader: CaptureReader, { ports, dissector, traffic, rings, find
     analysis.midway > 0 && `${analysis.midway} TCP connections began before the capture and are not read`,
 
     sealed > 0 && `${sealed} frames are encrypted and no key opens them: give the gossip keys with --key-file`,
+    counts.encryptedTunnel > 0 &&
+      `${counts.encryptedTunnel} frames are WireGuard or IPsec, which may hide gossip: capture in a pod, or on the tunnel's interface`,
     tls > 0 && `${tls} connections are TLS: what is inside cannot be seen from outside`,
     flows.length === 0 && counts.frames > 0 && `no gossip on ${ports.text}${elsewhere} (--port)`,
 

@@ -13,6 +13,7 @@ import {
 import { sameBytes } from '../protocol/label.ts';
 import { DSKIT_DIGEST_BYTES, DSKIT_PACKET_MAX_BYTES, SEALED_STREAM_MAX_BYTES } from '../protocol/limits.ts';
 import { MESSAGE_TYPE } from '../protocol/message-type.ts';
+import { NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
 import type { CodecFailure } from '../protocol/reason.ts';
 import {
   advertisedAddress,
@@ -21,8 +22,10 @@ import {
   type StreamHeader,
 } from '../protocol/stream-header.ts';
 import { createStreamReader, type StreamReader } from '../protocol/stream-message.ts';
+import { tupleOf } from '../ring/gossip.ts';
 import type { Connection, ConnectionEnd, ConnectionSink, Endpoint, Moment, Side } from './capture/tcp.ts';
 import { createSender, type Rings, type Sender } from './gossip.ts';
+import type { Table, TableRow } from './merges.ts';
 import { HARMFUL_PLAINTEXT, messageText } from './packet.ts';
 import type { Encryption, MessageCounts } from './report.ts';
 
@@ -103,6 +106,8 @@ export class Exchange implements ConnectionSink {
     this.answer?.end(false);
     this.#options.onEnd(this, how);
     // The table of connections keeps this object for a while.
+    this.request?.dropTable();
+    this.answer?.dropTable();
     this.request = undefined;
     this.answer = undefined;
     this.#packet.drop();
@@ -196,6 +201,10 @@ class StreamSide {
   #reader: StreamReader | undefined;
   #shield: StreamShield | undefined;
   #pairs: KvReader | undefined;
+  /** Of a push/pull: its rows so far, how many it announced, and what they take of the budget. */
+  readonly #rows: TableRow[] = [];
+  #rowsAnnounced: number | undefined;
+  #rowBytes = 0;
   /** Nothing that follows is read. */
   #isOver = false;
 
@@ -218,6 +227,27 @@ class StreamSide {
     this.#sealed.drop();
     if (isComplete && !this.#isOver && this.#reader !== undefined) this.failure = this.#reader.end().failure;
     this.#isOver = true;
+  }
+
+  /** The members of a push/pull; undefined unless all of them are there. */
+  table(): Table | undefined {
+    if (this.#rows.length !== this.#rowsAnnounced) return undefined;
+    return { rows: this.#rows, evidence: this.#sender.evidence('push/pull') };
+  }
+
+  dropTable(): void {
+    this.#options.budget.bytes -= this.#rowBytes;
+    this.#rowBytes = 0;
+  }
+
+  #takeNode(node: PushPullNode): void {
+    const { rings, budget } = this.#options;
+    rings.node(this.#sender, node);
+    const bytes = TABLE_ROW_BYTES + node.Name.length;
+    if (!budget.hasRoom(this.#rowBytes, bytes)) return;
+    this.#rowBytes += bytes;
+    budget.bytes += bytes;
+    this.#rows.push({ ...tupleOf(node.Name, node), isLiving: node.State <= NODE_STATE.suspect });
   }
 
   #read(bytes: Uint8Array): void {
@@ -265,13 +295,14 @@ class StreamSide {
     return createStreamReader({
       pushPull: ({ nodes, userStateBytes, join }) => {
         this.hasPushPull = true;
+        this.#rowsAnnounced = nodes;
         const what = join ? 'joining push/pull' : 'push/pull';
         add('pushPull', `${what} of ${nodes} nodes, ${userStateBytes} bytes of state`);
         // In dskit the user state is a run of key-value pairs.
         if (this.#sender.source.transport !== 'dskit') return;
         this.#pairs = createKvReader((pair) => rings.pair(this.#sender, pair));
       },
-      node: (node) => rings.node(this.#sender, node),
+      node: (node) => this.#takeNode(node),
       userMessage: (bytes) => add('user', `user message of ${bytes} bytes`),
       userData: (piece) => this.#pairs?.push(piece),
       message: (message) => {
@@ -286,11 +317,19 @@ class StreamSide {
 const COLLECTED_MAX_BYTES = 32 * 1024 * 1024;
 const COLLECTED_TOTAL_MAX_BYTES = 128 * 1024 * 1024;
 
+/** About what a row of a push/pull takes in memory, without its name. */
+const TABLE_ROW_BYTES = 128;
+
 /** What all collectors hold together. */
 export class CollectBudget {
   bytes = 0;
   /** Collections that the bounds ended. */
   refused = 0;
+
+  /** Whether one that holds `held` bytes may take `more`. */
+  hasRoom(held: number, more: number): boolean {
+    return held + more <= COLLECTED_MAX_BYTES && this.bytes + more <= COLLECTED_TOTAL_MAX_BYTES;
+  }
 }
 
 /** Collects what can be read only whole: dskit packets and encrypted messages. */
@@ -306,9 +345,7 @@ class Collector {
 
   /** Copies `bytes` behind what is there. False once a bound is reached: everything is dropped, for good. */
   add(bytes: Uint8Array): boolean {
-    const isTooMuch =
-      this.size + bytes.length > COLLECTED_MAX_BYTES || this.#budget.bytes + bytes.length > COLLECTED_TOTAL_MAX_BYTES;
-    if (isTooMuch && !this.#isRefused) {
+    if (!this.#budget.hasRoom(this.size, bytes.length) && !this.#isRefused) {
       this.#isRefused = true;
       this.#budget.refused++;
       this.drop();

@@ -3,12 +3,14 @@ import fc from 'fast-check';
 import t from 'tap';
 import { parsePorts } from '../../src/inspect/inspect.ts';
 import type { Report } from '../../src/inspect/report.ts';
+import { reportText } from '../../src/inspect/terminal/text.ts';
 import { FLOWS_MAX, LABELS_MAX, PROBLEMS_MAX } from '../../src/inspect/traffic.ts';
 import { encodeKvPair, encodeKvRun } from '../../src/protocol/dskit-ring.ts';
 import { createKeyring, sealPacket, sealStream } from '../../src/protocol/encryption.ts';
 import { encodeErrorFrame, encodeMessage } from '../../src/protocol/messages.ts';
 import { encodeCompound } from '../../src/protocol/packet.ts';
 import { PROPERTY } from '../property.ts';
+import { ethernet, ip4, udp } from './capture/build.ts';
 import { alive, capture, datagram, dskitPacket, exchange, inspected, labelled, ping, pushPull } from './kit.ts';
 
 type Row = ReturnType<typeof datagram>;
@@ -364,4 +366,76 @@ t.test('property: any payloads give a report', async (t) => {
       { ...PROPERTY, numRuns: Math.min(PROPERTY.numRuns, 500) },
     ),
   );
+});
+
+/** A push/pull between the first members of two tables; `a@1` is the member `a` at 10.0.0.1. */
+function tables(asked: string, answered: string): Row[] {
+  const rows = (text: string) =>
+    text.split(' ').map((word) => word.replace('@', ' 10.0.0.').split(' ') as [string, string]);
+  const [ask, answer] = [rows(asked), rows(answered)];
+  return exchange(ask[0]?.[1] ?? '', answer[0]?.[1] ?? '', pushPull(ask), pushPull(answer));
+}
+
+t.test('a merge without labels is told from the ordinary life of a ring', async (t) => {
+  const merge = ['rings_merged', 'address_recycled'];
+  const renamed = '? address_changed_name';
+  const [green, blue] = [tables('g0@1 g1@2 g2@3', 'g1@2 g0@1 g2@3'), tables('b0@4 b1@5', 'b1@5 b0@4')];
+  const cases: readonly [string, readonly Row[][], readonly string[]][] = [
+    ['a recycled address', [tables('g0@1 g1@2 g2@3', 'b2@3 b0@4 b1@5')], merge],
+    ['packets carried a name across first', [tables('g0@1 g1@2 g2@3', 'b2@3 b0@4 b1@5 g1@2')], merge],
+    ['the old owner is forgotten', [green, tables('g0@1 g1@2', 'b2@3 b0@4')], merge],
+    [
+      'the new owner is reached before it joins',
+      [tables('g0@1 g2@3', 'b2@3'), tables('b2@3 g0@1 g2@3', 'b0@4 b1@5')],
+      merge,
+    ],
+    ['the rings met out of sight', [green, blue, tables('b2@3', 'b0@4 b1@5'), tables('g0@1 b0@4', 'g1@2 b0@4')], merge],
+    ['a join of two groups', [tables('g0@1 g1@2', 'b0@4 b1@5')], ['? groups_met']],
+    ['rings side by side', [green, blue], []],
+    ['a newcomer', [green, tables('g3@9', 'g0@1 g1@2 g2@3')], []],
+    ['a restart under a new name', [green, tables('n2@3', 'g0@1 g1@2 g2@3')], [renamed]],
+    ['restarted members find each other first', [tables('g0@1 g1@2 g2@3', 'n1@2 n2@3')], [renamed, renamed]],
+    ['a partition heals', [tables('a@1 b@2 c@3 d@4', 'b@2'), tables('a@1 b@2', 'c@3 d@4 e@5')], []],
+  ];
+  for (const [name, records, expected] of cases) {
+    const { findings, observations } = inspected(capture(...records)).report;
+    t.strictSame([...findings.map(({ kind }) => kind), ...observations.map(({ kind }) => `? ${kind}`)], expected, name);
+  }
+});
+
+t.test('other protocols give no labels and no findings', async (t) => {
+  const dns = (id: string) => Buffer.from(`${id}01000001000000000000016100000100`, 'hex');
+  const own = datagram(A, B, labelled('blue', ping(1)));
+  const fromGossipPort = { bytes: ethernet(0x0800, ip4(A, C, 17, udp(7_946, 53, dns('1234')))) };
+  const cases: readonly [string, Buffer, string, number][] = [
+    [
+      'DNS that starts as a label or a ping',
+      capture(own, ...['f403', 'f404', '0080'].map((id) => datagram(C, A, dns(id), 53))),
+      'any',
+      0,
+    ],
+    ["DNS from gossip's port", capture(own, fromGossipPort), '7946', 0],
+    ['a port scan', capture(own, datagram(C, A, Buffer.from('help'))), '7946', 1],
+  ];
+  for (const [name, file, port, problemCount] of cases) {
+    const { labels, findings, problems } = inspected(file, { ports: [port] }).report;
+    t.strictSame([labels.map(({ label }) => label), findings, problems.length], [['blue'], [], problemCount], name);
+  }
+});
+
+t.test('the text starts with the findings, fits 80 columns and cuts no name', async (t) => {
+  const name = 'mimir-ingester-zone-a-0.mimir-ingester-headless.monitoring-4f9c21aa';
+  const textOf = (...records: readonly (Row | Row[])[]) => reportText(inspected(capture(...records)).report);
+  const text = textOf(tables(`${name}@1 g2@3`, `b2@3 ${'y'.repeat(120)}@4`), datagram(A, B, Uint8Array.of(99)));
+  t.match(
+    text,
+    /^Findings \(2\)\n {2}! two rings merged into one over 10\.0\.0\.3:7946.*changed its member's name \(g2, b2\).*No labels.*\nLabels/s,
+  );
+  t.strictSame(
+    text.split('\n').filter((line) => line.length > 80),
+    [],
+  );
+  t.match(text, `\n  ${name}\n      address: 10.0.0.1;`);
+  t.match(textOf(datagram(A, B, ping(1))), /^Findings: none\n/);
+  t.match(textOf(datagram(A, B, ping(1), 53)), /^Findings: unknown/);
 });

@@ -4,8 +4,10 @@ import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { appendFileSync, createWriteStream, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
+import { gzipSync } from 'node:zlib';
 import t from 'tap';
 import type { Report } from '../../src/inspect/report.ts';
+import { Progress } from '../../src/inspect/terminal/progress.ts';
 import { createKeyring, sealPacket } from '../../src/protocol/encryption.ts';
 import { DIST, eventually, ringfence, start } from '../cli/fence-process.ts';
 import { PATIENCE_MS } from '../proxy/sockets.ts';
@@ -27,17 +29,15 @@ t.test('people get a line for each frame, tables and findings', async (t) => {
     lines[0],
     '#1 14:00:00.000 udp native 10.0.0.1:7946 > 10.0.0.2:7946 [blue] alive x 10.0.0.1:7946 incarnation 1',
   );
-  t.equal(
-    lines[2],
-    `${file}: pcap, 2 frames, 310 bytes, 2026-11-22 14:00:00.000 to 2026-11-22 14:00:00.001`.replace(
-      '310',
-      String(MERGE.length - 24 - 32),
-    ),
+  t.equal(lines[2], 'Findings (3)');
+  t.match(
+    stdout.replace(/\s+/g, ' '),
+    `pcap, 2 frames, ${MERGE.length - 24 - 32} bytes 2026-11-22 14:00:00.000 to 2026-11-22 14:00:00.001 UTC`,
   );
   for (const title of ['Labels (2)', 'Flows (2)', 'Members (2)', 'Findings (3)']) t.ok(lines.includes(title), title);
   t.notOk(lines.includes('Keys (0)'), 'no empty tables');
   t.match(stdout, new RegExp(FINDING.source.replace('^', '^ {2}'), 'm'));
-  t.match(stdout, /^ {6}frame 1, 2026-11-22 14:00:00\.000: alive from 10\.0\.0\.1:7946 with label "blue"$/m);
+  t.match(stdout, /^ {6}frame 1, 14:00:00\.000: alive from 10\.0\.0\.1:7946 with label "blue"$/m);
 });
 
 t.test('--json gives one document, here from standard input', async (t) => {
@@ -57,6 +57,7 @@ t.test('--json gives one document, here from standard input', async (t) => {
     'keys',
     'instances',
     'findings',
+    'observations',
     'problems',
     'frames',
     'framesLeftOut',
@@ -74,15 +75,17 @@ t.test('what cannot be read ends with 1, what was read is shown', async (t) => {
   const dir = t.testdir({
     'empty.pcap': '',
     'image.png': '\x89PNG\r\n',
-    'note.txt': '00\nhello\n',
+    'note.txt': `${Buffer.from(alive('x', A)).toString('hex')}\n0000: zz\n`,
+    'letter.txt': 'hello\n',
     'broken.pcap': Buffer.concat([MERGE, Buffer.alloc(16, 255)]),
   });
   const cases: readonly [string, RegExp][] = [
     [join(dir, 'nothing'), /^ringfence: .*nothing: no such file\n$/],
     [dir, /: it is a directory\n$/],
     [join(dir, 'empty.pcap'), /empty\.pcap: there is nothing in it\n$/],
-    [join(dir, 'image.png'), /image\.png at byte 0: neither pcap, pcapng nor hex text\n$/],
-    [join(dir, 'note.txt'), /note\.txt at byte 3: a line that is no hex text\n$/],
+    [join(dir, 'image.png'), /image\.png: neither pcap, pcapng nor hex text: take a capture/],
+    [join(dir, 'note.txt'), /note\.txt at line 2: hex with other characters/],
+    [join(dir, 'letter.txt'), /letter\.txt: text without a packet in hex/],
     [join(dir, 'broken.pcap'), new RegExp(`broken\\.pcap at byte ${MERGE.length}: a pcap record claims more bytes`)],
   ];
   for (const [file, why] of cases) {
@@ -194,4 +197,31 @@ t.test('a reader that goes away ends it', async (t) => {
   );
   t.equal(status, 0);
   t.match(stdout.toString(), /^#1 /);
+});
+
+t.test('gzip is read; of a file that is cut short, what is there', async (t) => {
+  const whole = gzipSync(MERGE);
+  const dir = t.testdir({ whole, cut: whole.subarray(0, -8) });
+  t.match(await ringfence(['inspect', join(dir, 'whole')]), { code: 0, stdout: /^Findings \(3\)/ });
+  t.match(await ringfence(['inspect', join(dir, 'cut')]), {
+    code: 1,
+    stdout: /^Findings \(3\)/,
+    stderr: /gzip data is cut short/,
+  });
+});
+
+t.test('progress shows on a terminal alone, after a while, and is erased', async (t) => {
+  const written = (isTTY: boolean, stepMs: number) => {
+    const texts: string[] = [];
+    let nowMs = 0;
+    const progress = new Progress({ isTTY, write: (text) => texts.push(text) }, () => nowMs);
+    for (let i = 0; i < 3; i++) {
+      nowMs += stepMs;
+      progress.advance(1e6, 4e6);
+    }
+    progress.clear();
+    return texts;
+  };
+  t.strictSame(written(true, 300), ['\r\x1b[Kread 2.0 MB of 4.0 MB (50%); Ctrl-C reports what was read', '\r\x1b[K']);
+  t.strictSame([written(false, 300), written(true, 10)], [[], []]);
 });

@@ -7,7 +7,7 @@ import { ALERTMANAGER_PORT, startAlertmanager, eventually as until } from '../in
 import { buildKv } from '../interop/build.ts';
 import { hexOf, inspectReport, liveCommand, runInspect, startCapture } from '../interop/captures.ts';
 import { eventually, GOSSIP_PORT, type Peer, startPeer } from '../interop/peers.ts';
-import { startRing } from '../interop/serf-agents.ts';
+import { type Agent, startAgent, startRing } from '../interop/serf-agents.ts';
 import { createLab, type Host, type Lab } from '../lab/lab.ts';
 import { requireTools } from '../lab/tools.ts';
 
@@ -190,3 +190,41 @@ function assertMerge(t: Test, report: Report, hosts: readonly Host[], beforeMs: 
   t.ok(crossing.includes(wanted), `who crossed is named: ${crossing.join('; ')}`);
   t.strictSame(of('two_labels'), [], 'no member sends two labels');
 }
+
+t.test(
+  'serf without labels: a rolling restart is no merge, a recycled address is',
+  { skip: requireTools([...TOOLS, 'serf']) },
+  async (t) => {
+    const lab = createLab({ name: 'insmerge' });
+    t.teardown(() => lab.close());
+    const hosts = ['green-0', 'green-1', 'green-2', 'blue-0'].map((name) => lab.addHost(name));
+    const capture = await startCapture(lab, lab.host('green-0'), `port ${GOSSIP_PORT}`, 'eth0');
+    const [green, ...others] = (await startRing(lab, hosts.slice(0, 3), 'ipv4')) as [Agent, ...Agent[]];
+    const restarted: Agent[] = [];
+    for (const old of others) {
+      await old.leave();
+      const agent = await startAgent(lab, { ...old.host, name: `${old.name}-new` }, 'ipv4');
+      t.ok((await agent.join(green)).ok);
+      restarted.push(agent);
+    }
+    await capture.stop();
+    const ordinary = await inspectReport(capture.file);
+    t.strictSame(
+      [ordinary.findings, ordinary.observations.map(({ kind }) => kind)],
+      [[], Array(2).fill('address_changed_name')],
+    );
+
+    const second = await startCapture(lab, lab.host('green-2'), `port ${GOSSIP_PORT}`, 'eth0');
+    const blue = await startAgent(lab, lab.host('blue-0'), 'ipv4');
+    t.ok((await (restarted[1] as Agent).join(green)).ok, 'the capture has a table of the ring');
+    await restarted[1]?.process().kill('SIGKILL');
+    await startAgent(lab, { ...lab.host('green-2'), name: 'blue-1' }, 'ipv4', { start_join: [blue.endpoint] });
+    await until('serf dials the address of its failed member', 60_000, async () => 'blue-0' in (await green.members()));
+    await second.stop();
+    const { findings } = await inspectReport(second.file);
+    t.match(findings, [
+      { kind: 'rings_merged', sentence: `over ${lab.host('green-2').ipv4}:` },
+      { kind: 'address_recycled', sentence: 'blue-1' },
+    ]);
+  },
+);

@@ -61,7 +61,10 @@ export function createPcapReader(queue: ByteQueue, onFrame: OnFrame): FormatRead
     const header = queue.peek(RECORD_HEADER_BYTES);
     if (header === undefined) return false;
     const captured = order.u32(header, 8);
-    if (captured > RECORD_MAX_BYTES) return { reason: 'record_length', at: queue.offset };
+    if (captured > RECORD_MAX_BYTES) {
+      const isText = /^[\n\r -~]+$/.test(String.fromCharCode(...header));
+      return { reason: isText ? 'log_in_pcap' : 'record_length', at: queue.offset };
+    }
     const record = queue.peek(RECORD_HEADER_BYTES + captured);
     if (record === undefined) return false;
     const atMs = order.u32(record, 0) * 1e3 + order.u32(record, 4) / fractionsPerMs;

@@ -1,7 +1,8 @@
 /** Reads a capture of any known format, which its first bytes tell, in chunks of any size. */
 
 import { ByteQueue } from './bytes.ts';
-import { createHexReader, isText } from './hex.ts';
+import { encodingOf } from './hex/lines.ts';
+import { HexReader } from './hex/reader.ts';
 import { createPcapngReader, createPcapReader, isPcap, isPcapng } from './pcap.ts';
 
 export interface CaptureReader {
@@ -14,6 +15,13 @@ export interface CaptureReader {
   failure(): CaptureFailure | undefined;
   /** After `end`: bytes of an incomplete last record, as a killed tcpdump leaves it; 0 for none. */
   cutBytes(): number;
+  skipped(): readonly Skipped[];
+}
+
+/** Pieces of hex text that are no packets, for one reason. */
+export interface Skipped {
+  readonly first: CaptureFailure;
+  readonly count: number;
 }
 
 export type CaptureFormat = 'pcap' | 'pcapng' | 'hex';
@@ -23,7 +31,7 @@ export interface CapturedFrame {
   readonly number: number;
   /** Milliseconds since the epoch, with a fraction; undefined where the capture has no times. */
   readonly atMs: number | undefined;
-  /** What the bytes start with: see dissect.ts. */
+  /** What the bytes start with: see link.ts. */
   readonly linkType: number;
   /** What was captured: a view that is good until the callback returns. */
   readonly bytes: Uint8Array;
@@ -38,20 +46,45 @@ export interface CaptureFailure {
   readonly reason: CaptureReason;
   /** Offset in the file of the record, block or line. */
   readonly at: number;
+  /** In text; counted from 1. */
+  readonly line?: number;
 }
 
 export type CaptureReason = keyof typeof CAPTURE_SENTENCES;
 
 export const CAPTURE_SENTENCES = {
   empty: 'there is nothing in it',
-  not_a_capture: 'neither pcap, pcapng nor hex text',
+  not_a_capture: 'neither pcap, pcapng nor hex text: take a capture with tcpdump -w FILE',
+  zip: 'a zip archive: unpack it, or pipe it in with unzip -p',
+  zstd: 'compressed with zstd: unpack it, or pipe it in with zstd -dc',
+  xz: 'compressed with xz: unpack it, or pipe it in with xz -dc',
+  bzip2: 'compressed with bzip2: unpack it, or pipe it in with bzip2 -dc',
+  lz4: 'compressed with lz4: unpack it, or pipe it in with lz4 -dc',
+  tar: 'a tar archive: unpack it, or pipe it in with tar -xOf',
+  other_format: 'a capture in another format: convert it with editcap -F pcapng',
+  pcap_as_text:
+    "a pcap file that was saved as text, as by PowerShell's >, which destroys it: capture with tcpdump -w FILE and copy the file",
+  log_in_pcap:
+    'a pcap file mixed with log lines: capture again without 2>&1, and without the -t of kubectl, docker or ssh',
   version_unknown: 'a pcap file of an unknown version',
   record_length: 'a pcap record claims more bytes than any capture holds',
   block_length: 'a pcapng block has an impossible length',
   byte_order: 'a pcapng section has no byte-order mark',
   interface_unknown: 'a pcapng packet names an interface that was not described',
   interfaces_limit: 'a pcapng section has too many interfaces',
-  hex_line: 'a line that is no hex text',
+  no_hex: 'text without a packet in hex: take a capture with tcpdump -w FILE, or print one with tcpdump -x',
+  summaries_only: 'summaries of packets without their bytes: run tcpdump or tshark with -w FILE, or with -x',
+  base64: 'base64, not hex: decode a capture with base64 -d, and one packet with base64 -d | xxd',
+  hex_line: 'hex with other characters among its digits: copy the line again',
+  hex_odd: 'a packet with an odd number of hex digits: copy it again',
+  hex_offset: 'a row whose offset does not follow from the rows before it: copy the whole dump of each packet',
+  hex_repeat: 'a * for repeated rows, and no offsets that tell how many: run od with -v',
+  hex_octal: 'a dump in octal or decimal: run od with -Ax -tx1',
+  hex_cut: 'a gossip packet that is cut short or changed: copy all of its bytes',
+  hex_of_file: 'hex of a whole capture file: give the file itself, which xxd -r restores (bare digits: xxd -r -p)',
+  hex_of_stream: 'the payload of a connection without its frames: give the capture file, or print it with tshark -x',
+  hex_unknown:
+    'hex that is neither a network frame nor a gossip packet: copy a whole frame or a UDP payload, byte by byte',
   hex_length: 'a line or a frame of hex text is too long',
 } as const;
 
@@ -61,9 +94,29 @@ export interface FormatReader {
   step(): boolean | CaptureFailure;
   /** Reads what only the end of the file completes. */
   end?(): CaptureFailure | undefined;
+  skipped?(): readonly Skipped[];
 }
 
 const MAGIC_BYTES = 4;
+
+/** Files that are not read, by their first bytes in hex. */
+const REFUSED: readonly (readonly [RegExp, CaptureReason])[] = [
+  [/^$/, 'empty'],
+  [/^504b0304/, 'zip'],
+  [/^28b52ffd/, 'zstd'],
+  [/^fd377a58/, 'xz'],
+  [/^425a683/, 'bzip2'],
+  [/^04224d18/, 'lz4'],
+  // Network Monitor, and the pcap of some routers.
+  [/^(?:474d4255|34cdb2a1|a1b2cd34)/, 'other_format'],
+  // The first byte of pcap in code pages 437, 850 and 1252, or replaced; then as UTF-16 or UTF-8.
+  [/^(?:fffe(?:5825|c800|d400|fdff)|efbfbdc3|c394c383)/, 'pcap_as_text'],
+];
+
+/** Where a failure is, for people. */
+export function placeText({ at, line }: CaptureFailure): string {
+  return line === undefined ? `byte ${at}` : `line ${line}`;
+}
 
 /** `onFrame` gets each frame as soon as it is complete. */
 export function createCaptureReader(onFrame: OnFrame): CaptureReader {
@@ -74,16 +127,19 @@ export function createCaptureReader(onFrame: OnFrame): CaptureReader {
   let cutBytes = 0;
 
   const detectFormat = (start: Uint8Array): void => {
+    const magic = Buffer.from(start).toString('hex');
+    const refused = REFUSED.find(([form]) => form.test(magic))?.[1];
+    const encoding = encodingOf(start);
     if (isPcap(start)) {
       format = 'pcap';
       reader = createPcapReader(queue, onFrame);
     } else if (isPcapng(start)) {
       format = 'pcapng';
       reader = createPcapngReader(queue, onFrame);
-    } else if (start.length > 0 && isText(start)) {
+    } else if (refused === undefined && encoding !== undefined) {
       format = 'hex';
-      reader = createHexReader(queue, onFrame);
-    } else failure = { reason: start.length === 0 ? 'empty' : 'not_a_capture', at: 0 };
+      reader = new HexReader(queue, encoding, onFrame);
+    } else failure = { reason: refused ?? 'not_a_capture', at: 0 };
   };
   const readRecords = (): void => {
     let result: boolean | CaptureFailure | undefined = true;
@@ -110,5 +166,6 @@ export function createCaptureReader(onFrame: OnFrame): CaptureReader {
     format: () => format,
     failure: () => failure,
     cutBytes: () => cutBytes,
+    skipped: () => reader?.skipped?.() ?? [],
   };
 }

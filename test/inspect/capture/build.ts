@@ -1,6 +1,11 @@
 /** Captures and packets made byte by byte, for the tests of this directory. */
 
-import { type CapturedFrame, createCaptureReader } from '../../../src/inspect/capture/reader.ts';
+import {
+  type CapturedFrame,
+  type CaptureFailure,
+  createCaptureReader,
+  type Skipped,
+} from '../../../src/inspect/capture/reader.ts';
 import { parseAddress } from '../../../src/protocol/address.ts';
 
 export const FLAGS = { fin: 1, syn: 2, rst: 4, psh: 8, ack: 16 } as const;
@@ -162,7 +167,8 @@ export function pcapng(big: boolean) {
 export interface Read {
   readonly frames: readonly CapturedFrame[];
   readonly format: string | undefined;
-  readonly failure: { readonly reason: string; readonly at: number } | undefined;
+  readonly failure: CaptureFailure | undefined;
+  readonly skipped: readonly Skipped[];
   readonly cutBytes: number;
 }
 
@@ -172,5 +178,11 @@ export function readAll(chunks: readonly Uint8Array[]): Read {
   const reader = createCaptureReader((frame) => frames.push({ ...frame, bytes: Uint8Array.from(frame.bytes) }));
   for (const chunk of chunks) reader.push(chunk);
   reader.end();
-  return { frames, format: reader.format(), failure: reader.failure(), cutBytes: reader.cutBytes() };
+  return {
+    frames,
+    format: reader.format(),
+    failure: reader.failure(),
+    cutBytes: reader.cutBytes(),
+    skipped: reader.skipped(),
+  };
 }

@@ -5,11 +5,10 @@ import t from 'tap';
 import {
   createDissector,
   type Datagram,
-  findIp,
-  LINK,
   OTHER_PORTS_MAX,
-  VLAN_TAGS_MAX,
+  TUNNEL_DEPTH_MAX,
 } from '../../../src/inspect/capture/dissect.ts';
+import { findIp, LINK, VLAN_TAGS_MAX } from '../../../src/inspect/capture/link.ts';
 import type { CapturedFrame } from '../../../src/inspect/capture/reader.ts';
 import { PROPERTY } from '../../property.ts';
 import { ethernet, FLAGS, ip4, ip6, tcp, udp } from './build.ts';
@@ -220,4 +219,38 @@ t.test('property: any frame of any link type gives a place inside it or a fault'
       PROPERTY,
     ),
   );
+});
+
+t.test('gossip is taken out of tunnels', async (t) => {
+  const packet = ip4(ONE, TWO, 17, udp(7_946, 7_946, DATA));
+  const frame = ethernet(0x0800, packet);
+  const behind = (header: string, inner: Uint8Array) => Buffer.concat([Buffer.from(header, 'hex'), inner]);
+  const outer = (protocol: number, payload: Uint8Array) => ip4('192.0.2.1', '192.0.2.2', protocol, payload);
+  const read = (bytes: Uint8Array) => dissect([{ bytes, linkType: LINK.raw }]);
+  const nested = (depth: number): Buffer => (depth === 0 ? packet : outer(4, nested(depth - 1)));
+  const vxlan = behind('0800000000000100', frame);
+  const tunnels = {
+    VXLAN: outer(17, udp(50_000, 4_789, vxlan)),
+    "VXLAN from gossip's port": outer(17, udp(7_946, 8_472, vxlan)),
+    'VXLAN on another port': outer(17, udp(50_000, 9_789, vxlan)),
+    'Geneve with an option': outer(17, udp(50_000, 6_081, behind('02006558000001000102800100000000', frame))),
+    GRE: outer(47, behind('00000800', packet)),
+    'GRE with checksum, key and Ethernet': outer(47, behind('a00065580000000000000001', frame)),
+    'ERSPAN I': outer(47, behind('000088be', frame)),
+    'ERSPAN II': outer(47, behind('100088be000000011000000100000000', frame)),
+    'ERSPAN III': outer(47, behind('100022eb00000001200000010000000000000000', frame)),
+    'IPv4 in IPv6': ip6('fd77::1', 'fd77::2', 4, packet),
+    'IP in IP, nested': nested(TUNNEL_DEPTH_MAX),
+  };
+  for (const [name, bytes] of Object.entries(tunnels)) {
+    t.match(
+      read(bytes),
+      { datagrams: [{ source: { address: ONE }, payload: Uint8Array.from(DATA) }], counts: { tunnelled: 1, udp: 1 } },
+      name,
+    );
+  }
+  t.match(read(nested(TUNNEL_DEPTH_MAX + 1)).counts, { udp: 0, otherProtocols: 1 });
+  t.match(read(outer(17, udp(7_946, 7_946, vxlan))).counts, { udp: 1, tunnelled: 0 }, 'a user message is no tunnel');
+  for (const bytes of [outer(50, DATA), outer(17, udp(51_820, 51_820, DATA))])
+    t.equal(read(bytes).counts.encryptedTunnel, 1);
 });

@@ -8,15 +8,15 @@ import { pcap, readAll } from './build.ts';
 
 t.test('the first bytes tell the format', async (t) => {
   t.match(readAll([]), { format: undefined, failure: { reason: 'empty', at: 0 } });
-  t.match(readAll([Buffer.from([0xa1, 0xb2, 0xc3])]), { failure: { reason: 'not_a_capture' } });
+  t.match(readAll([Buffer.from([0xa1, 0xb2, 0])]), { failure: { reason: 'not_a_capture' } });
   t.match(readAll([Buffer.from('\x89PNG\r\n')]), { format: undefined, failure: { reason: 'not_a_capture', at: 0 } });
-  t.match(readAll([Buffer.from('00')]), { format: 'hex', failure: undefined, frames: [{}] }, 'shorter than a magic');
+  t.match(readAll([Buffer.from('00')]), { format: 'hex', failure: { reason: 'hex_unknown' } }, 'shorter than a magic');
   for (const sentence of Object.values(CAPTURE_SENTENCES)) t.match(sentence, /\w \w/);
 });
 
 t.test('nothing is read after a failure', async (t) => {
   const reader = createCaptureReader(() => t.fail('no frame'));
-  t.notOk(reader.push(Buffer.from([0xff, 0xff, 0xff, 0xff])));
+  t.notOk(reader.push(Buffer.from([0xff, 0xff, 0xff, 1])));
   t.notOk(reader.push(pcap([{ bytes: Buffer.from('x') }])));
   reader.end();
   t.match(reader.failure(), { reason: 'not_a_capture' });

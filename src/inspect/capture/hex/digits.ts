@@ -1,0 +1,92 @@
+/** Hex without offsets: a packet on each line, or one packet wrapped over many, as by `xxd -p`, `od -An` or an editor. */
+
+import { isWhole, mayBePartOf, recognise } from './recognise.ts';
+
+/** The digits of a line, without what stands between bytes in dumps, arrays and strings; undefined for other text. */
+export function digitsOf(text: string): string | undefined {
+  const bare = withoutSeparators(text);
+  return fieldOf(text) ?? (/^[0-9a-f]+$/i.test(bare) ? bare : undefined);
+}
+
+/** Whether a line that has no digits by `digitsOf` was meant to: nine tenths of it are digits. */
+export function isMistyped(text: string): boolean {
+  const bare = withoutSeparators(text).replace(/\.{3}$/, '\u2026');
+  return /^[\p{L}\d\u2026]{16,}$/u.test(bare) && bare.replace(/[0-9a-f]/gi, '').length * 10 <= bare.length;
+}
+
+function withoutSeparators(text: string): string {
+  return text
+    .replace(/(?:\/\*|\/\/|#).*|^[^{]*\{/g, '')
+    .replace(/\b0x([0-9a-f])\b/gi, '0$1')
+    .replace(/\b0x|\\x|^b(?=['"])|(?<=\b[0-9a-f]{2})-|[\s:,;"'`\u2018\u2019\u201c\u201d[\]}\\]/gi, '');
+}
+
+/** At least 16 bytes, behind a name or another column. */
+const FIELD =
+  /(?<=[\s,;="'`])[0-9a-f]{2}(?::?[0-9a-f]{2}){15,}(?![\w\u2026])|(?<=[:=] )[0-9a-f]{2}(?: [0-9a-f]{2}){15,}$/gi;
+
+/** tshark's details (-V, -T json, -T pdml) show the same bytes under several names, of which udp.payload alone is read. */
+const OTHER_DETAIL = /^\s+(?:"(?!udp\.payload")|<(?!field name="udp\.payload")|Data:)/;
+
+/** A packet among other words: a column of `tshark -T fields`, a value in a log line. */
+function fieldOf(text: string): string | undefined {
+  if (OTHER_DETAIL.test(text)) return undefined;
+  const fields = text
+    .trimStart()
+    .match(FIELD)
+    ?.map((field) => field.replace(/[: ]/g, ''));
+  return fields?.find((digits) => recogniseDigits(digits) !== 'hex_unknown');
+}
+
+/** Digits in a line of wrapped hex: nobody wraps at fewer, and tools wrap at no more. */
+const WRAP_MIN_DIGITS = 16;
+const USUAL_WRAP_MAX_DIGITS = 80;
+
+/** Up to here a packet is decoded after each line, to see whether it is whole. Beyond, a shorter line ends it. */
+const PROBED_MAX_DIGITS = 4_096;
+
+/** The lines of one packet. */
+export class WrappedDigits {
+  digits = '';
+  readonly #widths: number[] = [];
+
+  add(line: string): void {
+    this.digits += line;
+    this.#widths.push(line.length);
+  }
+
+  /** Whether the packet surely ends here. */
+  isWhole(): boolean {
+    const { digits } = this;
+    return digits.length % 2 === 0 && digits.length <= PROBED_MAX_DIGITS && isWhole(recogniseDigits(digits));
+  }
+
+  /** Whether the packet surely lacks its end. */
+  isCut(): boolean {
+    return this.digits.length <= PROBED_MAX_DIGITS && recogniseDigits(this.digits) === 'hex_cut';
+  }
+
+  bytes(): Buffer {
+    return Buffer.from(this.digits, 'hex');
+  }
+
+  /** Whether `line` is more of this packet, and not the next one. */
+  continuesWith(line: string): boolean {
+    const [last = 0, before] = this.#widths.slice(-2).reverse();
+    if (last < WRAP_MIN_DIGITS) return false;
+    const alone = recogniseDigits(line);
+    const isWide = last > USUAL_WRAP_MAX_DIGITS;
+    const isEven = line.length <= last && last >= (before ?? 0);
+    if (isEven && alone === 'hex_unknown') return true;
+    const start = Buffer.from(this.digits.slice(0, PROBED_MAX_DIGITS), 'hex');
+    if (isEven && mayBePartOf(start, Buffer.from(line, 'hex'))) return true;
+    if (isWhole(alone) && (isWide || recognise(start) === 'hex_unknown')) return false;
+    if (isEven) return before !== undefined || !isWide;
+    // Lines of uneven length belong together only as long as the packet lacks its end.
+    return alone === 'hex_unknown' && this.isCut();
+  }
+}
+
+function recogniseDigits(digits: string): ReturnType<typeof recognise> {
+  return recognise(Buffer.from(digits, 'hex'));
+}

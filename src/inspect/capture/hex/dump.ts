@@ -1,0 +1,148 @@
+/**
+ * Dumps: rows of an offset, groups of digits, and often the same bytes as text.
+ *
+ *   0x0010:  0a4d 0002  .M..          tcpdump
+ *   0010  0a 4d 00 02   .M..          tshark, Wireshark
+ *   00000010: 0a4d 0002  .M..         xxd; with -d the offset is decimal, with -e the groups are little-endian
+ *   00000010  0a 4d 00 02  |.M..|     hexdump -C, PowerShell's Format-Hex
+ *   0000020 4d0a 0200                 od -x, hexdump: the groups are little-endian, and od's offset is octal
+ *
+ * A row of `*` repeats the one before it up to the next offset. An offset alone gives the length.
+ */
+
+import { RECORD_MAX_BYTES } from '../pcap.ts';
+import type { CaptureReason } from '../reader.ts';
+import { isWhole, recognise } from './recognise.ts';
+
+export interface Row {
+  readonly offset: string;
+  readonly hasColon: boolean;
+  /** What follows the offset. */
+  readonly rest: string;
+}
+
+/** A log may put its time in front of tcpdump's rows. */
+const ROW_WITH_COLON = /(?:^\s*|(?:^|\s)0x)([0-9a-f]{4,16}):\s+(\S.*)$/i;
+const ROW = /^\s*(?:0x)?([0-9a-f]{4,16})(\s+)(([0-9a-f]{2,16})(?:\s.*)?)$/i;
+
+/** Undefined for a line that is no row. `isInDump`: rows came before it. */
+export function parseRow(text: string, isInDump: boolean): Row | undefined {
+  const [, marked, after = ''] = ROW_WITH_COLON.exec(text) ?? [];
+  if (marked !== undefined) return { offset: marked, hasColon: true, rest: after };
+  const [, offset, gap, rest = '', group = ''] = ROW.exec(text) ?? [];
+  if (offset === undefined) return undefined;
+  // `f40b 7472` and `f40b 74` are digits without an offset.
+  const isPlain = offset.length === group.length || (gap === ' ' && rest === group && !isInDump);
+  return isPlain ? undefined : { offset, hasColon: false, rest };
+}
+
+/** The widest group, whose end od fills with zeros. */
+const GROUP_MAX_BYTES = 8;
+
+const OD_OFFSET_DIGITS = 7;
+
+/** The rows of one packet. */
+export class Dump {
+  readonly #first: Row;
+  readonly #hasText: boolean;
+  readonly #rows: (readonly string[])[] = [];
+  #size = 0;
+  /** Those that all offsets so far fit. */
+  #radixes: readonly number[];
+  #isRepeating = false;
+
+  /** `first` tells the form, and is then added like any other row. */
+  constructor(first: Row) {
+    this.#first = first;
+    this.#radixes = first.offset.length === OD_OFFSET_DIGITS ? [16, 8, 10] : [16, 10];
+    this.#hasText = /[^0-9a-f\s]/i.test(first.rest);
+  }
+
+  add({ offset, rest }: Row): CaptureReason | undefined {
+    if (!this.#first.hasColon && /^(?:\d{3}|\d{5,6})\s/.test(rest)) return 'hex_octal';
+    const groups = groupsOf(rest, this.#hasText);
+    if (groups === undefined) return 'hex_line';
+    if (!this.#seek(offset, 0)) return 'hex_offset';
+    // "Follow stream" counts on from one packet to the next, and starts a row for each.
+    if (!this.#first.hasColon && sizeOf(this.#rows.at(-1)) < sizeOf(this.#rows[0])) return 'hex_of_stream';
+    this.#push(groups);
+    return this.#size > RECORD_MAX_BYTES ? 'hex_length' : undefined;
+  }
+
+  repeat(): void {
+    this.#isRepeating = true;
+  }
+
+  /** Takes `text` as the length, if it is that. */
+  close(text: string): boolean {
+    return (
+      text.length === this.#first.offset.length && /^[0-9a-f]+$/i.test(text) && this.#seek(text, GROUP_MAX_BYTES - 1)
+    );
+  }
+
+  bytes(): Buffer {
+    const groups = this.#rows.flat();
+    const straight = Buffer.from(groups.join(''), 'hex').subarray(0, this.#size);
+    if (groups[0]?.length === 2 || isWhole(recognise(straight))) return straight;
+    const swapped = Buffer.concat(
+      groups.map((group) => Buffer.from(group, 'hex').reverse()),
+      this.#size,
+    );
+    const [usual, other] = this.#first.hasColon ? [straight, swapped] : [swapped, straight];
+    const found = recognise(other);
+    return isWhole(found) || (recognise(usual) === 'hex_unknown' && found !== 'hex_unknown') ? other : usual;
+  }
+
+  #push(groups: readonly string[]): void {
+    this.#rows.push(groups);
+    this.#size += sizeOf(groups);
+  }
+
+  /** Goes to `offset`, which may lie `padding` bytes before the end so far; false if the rows do not lead there. */
+  #seek(offset: string, padding: number): boolean {
+    const last = this.#rows.at(-1) ?? [];
+    const radixes = this.#radixes.filter((radix) => {
+      const ahead = Number.parseInt(offset, radix) - this.#size;
+      if (!this.#isRepeating) return ahead <= 0 && ahead >= -padding;
+      return ahead > 0 && ahead <= RECORD_MAX_BYTES && (padding > 0 || ahead % sizeOf(last) === 0);
+    });
+    if (radixes.length === 0) return false;
+    const size = Number.parseInt(offset, radixes[0]);
+    while (this.#size < size) this.#push(last);
+    this.#size = size;
+    this.#radixes = radixes;
+    this.#isRepeating = false;
+    return true;
+  }
+}
+
+function sizeOf(groups: readonly string[] = []): number {
+  return groups.reduce((sum, group) => sum + group.length / 2, 0);
+}
+
+/** Words at the start of a row's text that may look like groups. */
+const TEXT_WORDS_MAX = 12;
+
+/** The groups of a row, without the text beside them; undefined where something else stands among them. */
+function groupsOf(rest: string, hasText: boolean): readonly string[] | undefined {
+  const words = rest.split(/\s+/);
+  const firstOther = words.findIndex((word) => word.length % 2 !== 0 || /[^0-9a-f]/i.test(word));
+  const count = firstOther < 0 ? words.length : firstOther;
+  if (!hasText) return firstOther < 0 ? words : undefined;
+  // The text may look like digits (`61 62  ab`), and a paste may have lost the wide gap before it. But it has the letters of the bytes.
+  for (let end = count; end > Math.max(0, count - TEXT_WORDS_MAX); end--) {
+    const groups = words.slice(0, end);
+    if (hasSameLetters(Buffer.from(groups.join(''), 'hex').toString('latin1'), words.slice(end).join('')))
+      return groups;
+  }
+  // Somebody has edited the digits or the text.
+  const gap = rest.match(/\s+/g)?.[count - 1];
+  return count > 0 && gap !== ' ' ? words.slice(0, count) : undefined;
+}
+
+/** In any order, as groups may be little-endian. */
+function hasSameLetters(one: string, other: string): boolean {
+  const a = one.replace(/\W/g, '');
+  const b = other.replace(/\W/g, '');
+  return a === b || (a.length === b.length && [...a].sort().join('') === [...b].sort().join(''));
+}

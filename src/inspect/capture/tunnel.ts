@@ -1,0 +1,85 @@
+/** The tunnels in which a node's interface carries the packets of its pods: VXLAN, Geneve, GRE (with ERSPAN, for mirrored ports) and IP in IP. */
+
+import { u16be } from './bytes.ts';
+import { decodeIp, type IpPacket, PROTOCOL } from './ip.ts';
+import { ETHERTYPE, findIp, LINK } from './link.ts';
+
+/** The frame inside a tunnel's packet. */
+export interface InnerFrame {
+  readonly linkType: number;
+  readonly bytes: Uint8Array;
+}
+
+const TUNNEL_PROTOCOL = { ipv4: 4, ipv6: 41, gre: 47, esp: 50 } as const;
+
+/** IANA's port, and that of Linux, which Flannel and Cilium use. */
+const VXLAN_PORTS: ReadonlySet<number> = new Set([4_789, 8_472]);
+const GENEVE_PORT = 6_081;
+
+/** IPsec behind NAT; WireGuard as Calico, Flannel and Cilium set it up. */
+const ENCRYPTED_PORTS: ReadonlySet<number> = new Set([4_500, 51_820, 51_821, 51_871]);
+
+/** Of UDP and VXLAN, or of UDP and Geneve without its options. */
+const HEADERS_BYTES = 16;
+const VXLAN_HAS_ID = 0x0800;
+
+/** Each of these flags adds four bytes to GRE's header. */
+const GRE_FLAG = { checksum: 0x8000, key: 0x2000, sequence: 0x1000 } as const;
+const CARRIED = { ethernet: 0x6558, erspan: 0x88be, erspan3: 0x22eb } as const;
+const ERSPAN_BYTES = 8;
+const ERSPAN3_BYTES = 12;
+
+/** Undefined for a packet that is no tunnel's. */
+export function openTunnel(
+  { protocol, payload }: IpPacket,
+  isGossipPort: (port: number) => boolean,
+): InnerFrame | undefined {
+  if (protocol === TUNNEL_PROTOCOL.ipv4 || protocol === TUNNEL_PROTOCOL.ipv6)
+    return { linkType: LINK.raw, bytes: payload };
+  if (protocol === TUNNEL_PROTOCOL.gre) return openGre(payload);
+  if (protocol !== PROTOCOL.udp) return undefined;
+  // The source port is a hash, which may be gossip's by chance.
+  const port = u16be(payload, 2);
+  if (port === GENEVE_PORT) return openGeneve(payload);
+  if (VXLAN_PORTS.has(port)) return openVxlan(payload);
+  return isGossipPort(port) ? undefined : [openVxlan(payload), openGeneve(payload)].find(holdsIp);
+}
+
+export function isEncryptedTunnel({ protocol, payload }: IpPacket): boolean {
+  return protocol === TUNNEL_PROTOCOL.esp || (protocol === PROTOCOL.udp && ENCRYPTED_PORTS.has(u16be(payload, 2)));
+}
+
+function openVxlan(udp: Uint8Array): InnerFrame | undefined {
+  const isVxlan = (u16be(udp, 8) & VXLAN_HAS_ID) !== 0 && udp[HEADERS_BYTES - 1] === 0;
+  return isVxlan ? carried(CARRIED.ethernet, udp, HEADERS_BYTES) : undefined;
+}
+
+function openGeneve(udp: Uint8Array): InnerFrame | undefined {
+  const optionWords = (u16be(udp, 8) >> 8) & 0x3f;
+  return carried(u16be(udp, 10), udp, HEADERS_BYTES + 4 * optionWords);
+}
+
+function openGre(gre: Uint8Array): InnerFrame | undefined {
+  const flags = u16be(gre, 0);
+  const type = u16be(gre, 2);
+  const at = 4 + 4 * Object.values(GRE_FLAG).filter((flag) => flags & flag).length;
+  if (type === CARRIED.erspan3) return carried(CARRIED.ethernet, gre, at + ERSPAN3_BYTES);
+  // ERSPAN's first version has neither a sequence number nor a header.
+  if (type === CARRIED.erspan)
+    return carried(CARRIED.ethernet, gre, flags & GRE_FLAG.sequence ? at + ERSPAN_BYTES : at);
+  return carried(type, gre, at);
+}
+
+function carried(type: number, bytes: Uint8Array, at: number): InnerFrame | undefined {
+  if (type === CARRIED.ethernet) return { linkType: LINK.ethernet, bytes: bytes.subarray(at) };
+  return type === ETHERTYPE.ipv4 || type === ETHERTYPE.ipv6
+    ? { linkType: LINK.raw, bytes: bytes.subarray(at) }
+    : undefined;
+}
+
+/** On a port of the operator's choice, only an IP packet inside shows a tunnel. */
+function holdsIp(frame: InnerFrame | undefined): boolean {
+  if (frame === undefined) return false;
+  const at = findIp(frame.linkType, frame.bytes);
+  return typeof at === 'number' && typeof decodeIp(frame.bytes, at) !== 'string';
+}

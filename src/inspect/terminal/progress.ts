@@ -1,0 +1,44 @@
+/** One line on a terminal that tells how far a large capture has been read. */
+
+interface Terminal {
+  readonly isTTY?: boolean;
+  write(text: string): unknown;
+}
+
+/** Before the first line, so that a small capture shows none, and between two. */
+const INTERVAL_MS = 500;
+const ERASE_LINE = '\r\x1b[K';
+
+export class Progress {
+  readonly #terminal: Terminal;
+  readonly #now: () => number;
+  #lastMs: number;
+  #bytes = 0;
+  #isShown = false;
+
+  constructor(terminal: Terminal, now: () => number) {
+    this.#terminal = terminal;
+    this.#now = now;
+    this.#lastMs = now();
+  }
+
+  /** `bytes` more were read. `totalBytes` is 0 for a pipe. */
+  advance(bytes: number, totalBytes: number): void {
+    this.#bytes += bytes;
+    if (this.#terminal.isTTY !== true || this.#now() - this.#lastMs < INTERVAL_MS) return;
+    this.#lastMs = this.#now();
+    this.#isShown = true;
+    const share =
+      totalBytes < this.#bytes ? '' : ` of ${megabytes(totalBytes)} (${Math.floor((100 * this.#bytes) / totalBytes)}%)`;
+    this.#terminal.write(`${ERASE_LINE}read ${megabytes(this.#bytes)}${share}; Ctrl-C reports what was read`);
+  }
+
+  clear(): void {
+    if (this.#isShown) this.#terminal.write(ERASE_LINE);
+    this.#isShown = false;
+  }
+}
+
+function megabytes(bytes: number): string {
+  return `${(bytes / 1e6).toFixed(1)} MB`;
+}

@@ -1,0 +1,150 @@
+/** The report as text for people: findings first, then what was read, then the tables. What a report holds is escaped already. */
+
+import { labelName } from '../findings.ts';
+import type { Evidence, Finding, FlowRow, FrameLine, LabelText, Observation, Report } from '../report.ts';
+import { moreLines, ROWS_MAX, table, wrap } from './layout.ts';
+
+const OBSERVATIONS_SHOWN = 5;
+
+export function reportText(report: Report): string {
+  return [...verdictLines(report), '', ...captureLines(report), ...tableLines(report)].join('\n');
+}
+
+function verdictLines(report: Report): string[] {
+  const { findings, observations, labels } = report;
+  const unlabelled =
+    'No labels: nothing in this gossip tells one ring from another. Give each ring a label (docs/adoption.md).';
+  const hasMerged = findings.some(({ kind }) => kind === 'rings_merged' || kind === 'merged_tuple');
+  return [
+    headline(report),
+    ...findings.slice(0, ROWS_MAX).flatMap((finding) => findingLines(finding, '  ! ')),
+    ...moreLines(findings.length),
+    ...observations.slice(0, OBSERVATIONS_SHOWN).flatMap((observation) => findingLines(observation, '  ? ')),
+    ...moreLines(observations.length, OBSERVATIONS_SHOWN),
+    ...(labels.length === 1 && labels[0]?.label === null ? wrap(unlabelled, '  ') : []),
+    ...(hasMerged ? ['  docs/merged-rings.md tells how to part the rings.'] : []),
+  ];
+}
+
+/** "None" is said only of gossip that was read. */
+function headline({ findings, observations, flows }: Report): string {
+  if (findings.length > 0) return `Findings (${findings.length})`;
+  if (observations.length > 0) return `Findings: ${observations.length} to check`;
+  const hasMessages = flows.some(({ kinds }) => Object.keys(kinds).some((kind) => kind !== 'unreadable'));
+  return hasMessages ? 'Findings: none' : 'Findings: unknown, as no gossip message could be read';
+}
+
+function captureLines({ capture }: Report): string[] {
+  const { file, format, counts, firstAt, lastAt, notes } = capture;
+  const parts = Object.entries({
+    'UDP datagrams': counts.udp,
+    'TCP segments': counts.tcp,
+    'other ports': counts.otherPorts,
+    'other protocols': counts.otherProtocols,
+    'not IP': counts.notIp,
+    'taken out of tunnels': counts.tunnelled,
+  }).flatMap(([what, count]) => (count === 0 ? [] : `${what}: ${count}`));
+  const frames = counts.frames === 1 ? '1 frame' : `${counts.frames} frames`;
+  return [
+    ...wrap(`${file}: ${format ?? 'no capture'}, ${frames}, ${counts.bytes} bytes`, '', '  '),
+    ...(firstAt === null ? [] : [`  ${time(firstAt)} to ${time(lastAt)} UTC`]),
+    ...(parts.length === 0 ? [] : wrap(parts.join(', '), '  ')),
+    ...notes.flatMap((note) => wrap(note, '  note: ')),
+  ];
+}
+
+function tableLines({ capture, labels, flows, members, keys, instances, problems }: Report): string[] {
+  // The date stands above the tables.
+  const day = capture.firstAt?.slice(0, 10);
+  const when = (at: string | null): string => (at !== null && at.slice(0, 10) === day ? at.slice(11, 19) : time(at));
+  return [
+    ...table(
+      'Labels',
+      1,
+      ['label', 'frames', 'bytes', 'members', 'first', 'last', 'senders'],
+      labels.map((row) => [
+        ...[
+          label(row.label),
+          String(row.frames),
+          String(row.bytes),
+          String(row.members),
+          when(row.firstAt),
+          when(row.lastAt),
+        ],
+        `${row.senders.slice(0, 3).join(' ')}${row.senders.length > 3 ? ` and ${row.senders.length - 3} more` : ''}`,
+      ]),
+    ),
+    ...table(
+      'Members',
+      4,
+      ['name', 'address', 'port', 'state', 'incarnation', 'versions', 'zone', 'label', 'alive with', 'last seen'],
+      members.map((row) => [
+        ...[row.name, row.address, String(row.port), row.state, String(row.incarnation), row.versions ?? '-'],
+        ...[row.zone ?? '-', label(row.label), row.labels.map(label).join(', '), when(row.lastAt)],
+      ]),
+    ),
+    ...table(
+      'Keys',
+      1,
+      ['key', 'codec', 'label', 'bytes', 'last seen'],
+      keys.map((row) => [row.key, row.codec, label(row.label), String(row.bytes), when(row.lastAt)]),
+    ),
+    ...table(
+      'Ring instances',
+      3,
+      ['key', 'id', 'address', 'zone', 'state', 'label', 'heartbeat'],
+      instances.map((row) => [
+        ...[row.key, row.id, row.address, row.zone, row.state, label(row.label), when(row.heartbeatAt)],
+      ]),
+    ),
+    ...table(
+      'Malformed, harmful or unreadable frames',
+      4,
+      ['reason', 'from', 'to', 'count', 'first frame', 'what it means'],
+      problems.map((row) => [
+        ...[row.reason, row.source, row.destination, String(row.count), String(row.first.frame), row.sentence],
+      ]),
+    ),
+    ...table(
+      'Flows',
+      2,
+      ['from', 'to', 'by', 'label', 'frames', 'bytes', 'encrypted', 'messages'],
+      flows.map((row) => [
+        ...[row.source, row.destination, `${row.protocol} ${row.transport}`, label(row.label), String(row.frames)],
+        ...[String(row.bytes), row.encrypted, kindsText(row.kinds)],
+      ]),
+    ),
+  ];
+}
+
+/** The sentence behind `mark`, then its evidence. */
+export function findingLines({ sentence, evidence }: Finding | Observation, mark = '! '): string[] {
+  const indent = ' '.repeat(mark.length + 2);
+  return [...wrap(sentence, mark), ...evidence.flatMap((one) => wrap(evidenceText(one), indent, `${indent}  `))];
+}
+
+export function frameText({ frame, at, protocol, source, destination, transport, label: text, text: said }: FrameLine) {
+  return `#${frame} ${timeOfDay(at)} ${protocol} ${transport} ${source} > ${destination} [${label(text)}] ${said}`;
+}
+
+/** The one line that `--follow` sums up in. */
+export function summaryText({ capture, labels, members, findings, problems }: Report): string {
+  const { counts } = capture;
+  const names = labels.map((row) => label(row.label)).join(', ') || 'none';
+  return `${counts.frames} frames, ${counts.udp + counts.tcp} of gossip; labels: ${names}; ${members.length} members, ${findings.length} findings, ${problems.length} problems`;
+}
+
+const label = (text: LabelText): string => text ?? '(none)';
+const time = (at: string | null): string => at?.replace('T', ' ').replace('Z', '') ?? '-';
+const timeOfDay = (at: string | null): string => at?.slice(11, 23) ?? '-';
+
+function kindsText(kinds: FlowRow['kinds']): string {
+  return Object.entries(kinds)
+    .toSorted(([, a], [, b]) => b - a)
+    .map(([kind, count]) => `${kind} ${count}`)
+    .join(', ');
+}
+
+function evidenceText({ frame, at, from, label: text, what }: Evidence): string {
+  return `frame ${frame}${at === null ? '' : `, ${timeOfDay(at)}`}: ${what} from ${from ?? 'hex text'} with ${labelName(text)}`;
+}
