@@ -2,12 +2,13 @@
 
 import { isUtf8 } from 'node:buffer';
 import { MESSAGE_TYPE } from '../../protocol/message-type.ts';
+import { removeCrc } from '../../protocol/packet.ts';
 import { u16be } from './bytes.ts';
 
 const CRC_HEADER_BYTES = 5;
 
-/** A user message starts with a type of Serf's, or with the tag of protobuf's first field. */
-const USER_START_MAX = 0x0a;
+/** In protobuf, the tag of a first field that is a string: the key in dskit's and Alertmanager's messages. */
+const KEY_TAG = 0x0a;
 
 /** Whether `bytes` start as members write: with a label that is text, or with a message that is not encrypted. */
 export function startsLikeGossip(bytes: Uint8Array): boolean {
@@ -25,6 +26,7 @@ export function withoutChecksum(bytes: Uint8Array): Uint8Array {
 
 function startsLikeBody(bytes: Uint8Array): boolean {
   const body = withoutChecksum(bytes);
+  if (body.length > 0 && body !== bytes && removeCrc(bytes).ok) return true;
   const [type, parts = 0] = body;
   if (type !== MESSAGE_TYPE.compound) return startsLikeMessage(body);
   let size = 2 + 2 * parts;
@@ -33,8 +35,17 @@ function startsLikeBody(bytes: Uint8Array): boolean {
   return size === body.length;
 }
 
-/** After its type, a message is a small msgpack map whose first key is a short string with a capital. */
-function startsLikeMessage([type = 0xff, map = 0xff, key = 0, letter = 0]: Uint8Array): boolean {
-  if (type === MESSAGE_TYPE.user) return map <= USER_START_MAX;
-  return type <= MESSAGE_TYPE.err && map >> 4 === 0x8 && key >> 4 === 0xa && letter >= 0x41 && letter <= 0x5a;
+function startsLikeMessage(bytes: Uint8Array): boolean {
+  const [type = 0xff, second] = bytes;
+  if (type !== MESSAGE_TYPE.user) return type <= MESSAGE_TYPE.err && startsLikeStruct(bytes.subarray(1));
+  // Serf puts a type of its own before a struct.
+  return (
+    startsLikeStruct(bytes.subarray(2)) ||
+    (second === KEY_TAG && /^[\w/-]{3}/.test(String.fromCharCode(...bytes.subarray(3, 6))))
+  );
+}
+
+/** A Go struct in msgpack is a small map whose first key is a short string with a capital. */
+function startsLikeStruct([map = 0, key = 0, letter = 0]: Uint8Array): boolean {
+  return map >> 4 === 0x8 && key >> 4 === 0xa && letter >= 0x41 && letter <= 0x5a;
 }

@@ -54,7 +54,8 @@ export type CaptureReason = keyof typeof CAPTURE_SENTENCES;
 
 export const CAPTURE_SENTENCES = {
   empty: 'there is nothing in it',
-  not_a_capture: 'neither pcap, pcapng nor hex text: take a capture with tcpdump -w FILE',
+  not_a_capture:
+    'neither pcap, pcapng nor hex text: take a capture with tcpdump -w FILE, or pipe one raw packet in with xxd',
   zip: 'a zip archive: unpack it, or pipe it in with unzip -p',
   zstd: 'compressed with zstd: unpack it, or pipe it in with zstd -dc',
   xz: 'compressed with xz: unpack it, or pipe it in with xz -dc',
@@ -82,6 +83,7 @@ export const CAPTURE_SENTENCES = {
   hex_octal: 'a dump in octal or decimal: run od with -Ax -tx1',
   hex_cut: 'a gossip packet that is cut short or changed: copy all of its bytes',
   hex_of_file: 'hex of a whole capture file: give the file itself, which xxd -r restores (bare digits: xxd -r -p)',
+  hex_of_fields: "tshark's JSON with the hex of every field: give the capture file, or print it with tshark -x alone",
   hex_of_stream: 'the payload of a connection without its frames: give the capture file, or print it with tshark -x',
   hex_unknown:
     'hex that is neither a network frame nor a gossip packet: copy a whole frame or a UDP payload, byte by byte',

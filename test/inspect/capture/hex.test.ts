@@ -65,6 +65,8 @@ t.test('digits may be parted in any way, and stand among other words', async (t)
   const others = [
     HEX.toUpperCase(),
     `0x${HEX}`,
+    `|0   |${HEX.replace(/../g, '$&|')}`,
+    `    Data: ${HEX.slice(0, 72)}…\n${HEX}`,
     `“${HEX}”`,
     `${HEX} # alive`,
     `# a comment\n${HEX}`,
@@ -91,7 +93,7 @@ t.test('a packet on each line stays apart from the next, also one that shows no 
     FRAME,
     'f400',
     '07010000',
-    '080141',
+    '080a0472696e67',
   ];
   t.strictSame(found(packets.join('\n')), packets);
   t.strictSame(found(packets.map((digits) => wrapped(digits, 60)).join('\n')), packets, 'wrapped');
@@ -140,6 +142,8 @@ t.test('what is no packet is named for what it is', async (t) => {
     [Buffer.concat([Buffer.from('listening on eth0\n'), file]), 'log_in_pcap at byte 18'],
     [`${'a.pcap'.padEnd(257, '\0')}ustar\0\0\0`, 'tar at byte 0'],
     [Buffer.concat([pcap([]), Buffer.from('0 packets captured\n')]), 'log_in_pcap at byte 24'],
+    [`commit 0803${noise(1).slice(0, 36)}`, 'no_hex at byte 0'],
+    [`  "frame_raw": [\n  "${FRAME}",`, 'hex_of_fields at line 1'],
     ['SQLite format 3\0\0\0', 'not_a_capture at byte 0'],
     ['PK\x03\x04', 'zip at byte 0'],
     [Buffer.from(`\ufeff${file.toString('latin1')}`, 'utf16le'), 'pcap_as_text at byte 0'],

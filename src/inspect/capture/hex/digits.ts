@@ -10,23 +10,25 @@ export function digitsOf(text: string): string | undefined {
 
 /** Whether a line that has no digits by `digitsOf` was meant to: nine tenths of it are digits. */
 export function isMistyped(text: string): boolean {
+  // A name before digits, as in tshark's `Data: f40a`, is no typing mistake.
+  if (/^\s*[a-z]{3,}:? /i.test(text) && !/^\s*[a-f]+ /i.test(text)) return false;
   const bare = withoutSeparators(text).replace(/\.{3}$/, '\u2026');
   return /^[\p{L}\d\u2026]{16,}$/u.test(bare) && bare.replace(/[0-9a-f]/gi, '').length * 10 <= bare.length;
 }
 
 function withoutSeparators(text: string): string {
   return text
-    .replace(/(?:\/\*|\/\/|#).*|^[^{]*\{/g, '')
+    .replace(/(?:\/\*|\/\/|#).*|^[^{]*\{|^\|0 /g, '')
     .replace(/\b0x([0-9a-f])\b/gi, '0$1')
-    .replace(/\b0x|\\x|^b(?=['"])|(?<=\b[0-9a-f]{2})-|[\s:,;"'`\u2018\u2019\u201c\u201d[\]}\\]/gi, '');
+    .replace(/\b0x|\\x|^b(?=['"])|(?<=\b[0-9a-f]{2})-|[\s|:,;"'`\u2018\u2019\u201c\u201d[\]}\\]/gi, '');
 }
 
-/** At least 16 bytes, behind a name or another column. */
+/** At least 8 bytes, behind a name or another column. */
 const FIELD =
-  /(?<=[\s,;="'`])[0-9a-f]{2}(?::?[0-9a-f]{2}){15,}(?![\w\u2026])|(?<=[:=] )[0-9a-f]{2}(?: [0-9a-f]{2}){15,}$/gi;
+  /(?<=[\s,;="'`])[0-9a-f]{2}(?::?[0-9a-f]{2}){7,}(?![\w\u2026])|(?<=[:=] )[0-9a-f]{2}(?: [0-9a-f]{2}){7,}$/gi;
 
 /** tshark's details (-V, -T json, -T pdml) show the same bytes under several names, of which udp.payload alone is read. */
-const OTHER_DETAIL = /^\s+(?:"(?!udp\.payload")|<(?!field name="udp\.payload")|Data:)/;
+const OTHER_DETAIL = /^\s+(?:"(?!udp\.payload")\w+\.|<(?!field name="udp\.payload")|Data:)/;
 
 /** A packet among other words: a column of `tshark -T fields`, a value in a log line. */
 function fieldOf(text: string): string | undefined {

@@ -1,6 +1,5 @@
 /** Splits text into lines as it arrives, in any encoding and with any line ends that an editor or a shell saves. */
 
-import { stripVTControlCharacters } from 'node:util';
 import { decodeTextFile, type TextEncoding } from '../../../protocol/codec/text-file.ts';
 import type { ByteQueue } from '../bytes.ts';
 import { isPcap } from '../pcap.ts';
@@ -92,9 +91,7 @@ export class Lines {
 /** Takes off what terminals, mail and chat add: colours, invisible characters, special blanks, and the marks of a quoted reply. */
 function tidy(text: string): string {
   const plain = /[^\t -~]/.test(text)
-    ? stripVTControlCharacters(text)
-        .replace(/\p{Cf}|[^\P{Cc}\t]/gu, '')
-        .replace(/\p{Zs}/gu, ' ')
+    ? text.replace(/\p{Cf}|[^\P{Cc}\t](?:\[[\d;]*[mK])?/gu, '').replace(/\p{Zs}/gu, ' ')
     : text;
   return plain.replace(/^(?:> ?)+/, '').trimEnd();
 }

@@ -82,6 +82,8 @@ export class HexReader implements FormatReader {
     const hex = this.#pending?.hex;
     const trimmed = text.trimStart();
     if (trimmed.startsWith('#')) return this.#readText('');
+    // Each layer and each field would count as a packet of its own.
+    if (trimmed.startsWith('"frame_raw":')) return 'hex_of_fields';
     const row = parseRow(text, hex instanceof Dump);
     if (row !== undefined) return this.#readRow(row, position);
     if (trimmed === '*' && hex !== undefined) return hex instanceof Dump ? void hex.repeat() : 'hex_repeat';
