@@ -49,7 +49,8 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
     const rules = rulesFor(fences);
     const text = JSON.stringify(rules);
     if (text === laid) return;
-    await installRules(rules, place);
+    const { unchecked } = await installRules(rules, place);
+    if (unchecked !== undefined) warnUnchecked(env.log, unchecked);
     laid = text;
   };
   /** The last change of the rules: one at a time, so that none lands after the removal. */
@@ -83,6 +84,16 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
       await removeRules([OWNER], place).finally(leave);
     },
   };
+}
+
+/** The cause is the same for every pod, so each log gets the warning once. */
+const warnedLogs = new WeakSet<Log>();
+
+function warnUnchecked(log: Log, why: string): void {
+  if (warnedLogs.has(log)) return;
+  warnedLogs.add(log);
+  const effect = 'a mesh that uses them is recognised only by the name of its proxy container';
+  log.warn({}, `could not read the legacy iptables rules of pods (${oneLine(why)}): ${effect}`);
 }
 
 /** Where rules are laid and removed. */

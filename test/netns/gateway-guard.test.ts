@@ -1,5 +1,5 @@
 /** One process guards several pods from outside: its sockets and rules are in their network namespaces, and it has no link itself. */
-import { cpSync } from 'node:fs';
+import { cpSync, existsSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { fetchIn } from '../lab/fence.ts';
@@ -39,6 +39,9 @@ t.test('two pods and a stranger', { skip }, async (t) => {
   ]);
   await gateway.waitFor(/^up /);
   t.comment(gateway.lines().join('\n'));
+  const warnings = () => gateway.lines().filter((line) => /could not read the legacy iptables rules/.test(line));
+  if (existsSync('/proc/net/ip_tables_names')) await gateway.waitFor(/could not read the legacy iptables rules/);
+  t.ok(warnings().length <= 1, 'a check that could not look says so, once for both pods');
   for (const family of ['ipv4', 'ipv6'] as const) {
     await t.test(family, async (t) => {
       const to = a2.host[family];
