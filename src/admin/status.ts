@@ -129,7 +129,7 @@ export type EncryptionStatus = ReturnType<typeof encryptionStatus>;
 /** Of the keys only how many there are; of peers with encrypted gossip, whether one could open what the other sealed. */
 export function encryptionStatus({ config, context, inspection }: FenceState) {
   const { reseal } = config.encryption;
-  const keys = inspection.keys.keyring()?.size ?? 0;
+  const keys = inspection.keys.count();
   const peers = { together: 0, apart: 0, unknown: 0 };
   const found = inspection.seals?.peers(context.now()) ?? [];
   for (const { state } of found) peers[state]++;

@@ -366,7 +366,7 @@ export const fenceSchema = z
           .max(16)
           .default([])
           .describe(
-            "Files with the ring's gossip keys, read again when they change: base64 of 16, 24 or 32 bytes one a line, a keyring file of serf, Consul or Nomad, or one raw key. The first key of the first file is the primary one.",
+            "Files with the ring's gossip keys, read again when they change: base64 or hex of 16, 24 or 32 bytes one a line, a keyring file of serf, Consul or Nomad, or one raw key. The first key of the first file is the primary one.",
           ),
         reseal: z
           .enum(['off', 'on'])

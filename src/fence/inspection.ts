@@ -3,6 +3,8 @@ import { type GossipKeys, openGossipKeys } from '../config/keys.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import { every, SYSTEM_CLOCK } from '../process/clock.ts';
 import { openSealedPacket, openSealedStream } from '../protocol/encryption.ts';
+import { describeNotGossip } from '../protocol/not-gossip.ts';
+import { noteSealOfMember } from '../proxy/app.ts';
 import {
   type Fault,
   type InspectionRings,
@@ -14,7 +16,7 @@ import { createInspection, createInspectionRings } from '../proxy/inspection/ins
 import type { InspectionSkipped, Inspector } from '../proxy/inspection/ring.ts';
 import type { InspectionScheduler } from '../proxy/inspection/scheduler.ts';
 import type { Network } from '../proxy/network.ts';
-import type { FrameSource } from '../ring/gossip.ts';
+import { type FrameSource, isFromPeer } from '../ring/gossip.ts';
 import { createKeyFit, KEYS_MISMATCH_TEXT, type KeyFit } from '../ring/key-fit.ts';
 import { createQuarantine, type QuarantineRules, type QuarantineSet } from '../ring/quarantine.ts';
 import { createStreamInspection, inspectPacket, type OpenFrame, STREAM_BUDGET } from '../ring/read-gossip.ts';
@@ -41,7 +43,7 @@ export interface FenceInspection {
   readonly ring: Ring | undefined;
   /** Who opens whose encrypted gossip; undefined while inspection is off. */
   readonly seals: Seals | undefined;
-  readonly keys: Pick<GossipKeys, 'keyring' | 'problem'>;
+  readonly keys: Pick<GossipKeys, 'count' | 'problem'>;
   /** Whether no key opens the ring's gossip; undefined without keys, and while inspection is off. */
   keysMismatch(): boolean | undefined;
   /** Keeps keys and quarantine rules current from now on. Calls `onChange` when the engine's thread must be told of a change, and `onFindings` every few seconds. */
@@ -130,7 +132,7 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
     peers: config.memory.peers,
     windowMs: config.memory.windowMs,
     onApart(peer) {
-      const here = { keys: keys.keyring()?.size ?? 0, reseal: config.encryption.reseal };
+      const here = { keys: keys.count(), reseal: config.encryption.reseal };
       onFault({ code: 'gossip_sealed_apart', message: apartText(peer, here) });
     },
   });
@@ -150,14 +152,19 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
 const KEYS_MISMATCH: Fault = { code: 'gossip_keys_mismatch', message: KEYS_MISMATCH_TEXT };
 const KEYS_MATCH: Fault = { code: 'gossip_keys_match', message: "the gossip keys open this ring's gossip now" };
 
-/** Opens frames with the present keys, and tells `fit` how that went. Undefined without keys. */
+/** Opens frames with the present keys, and tells `keys` and `fit` how that went. Undefined without keys. */
 function openerOf(keys: GossipKeys, fit: KeyFit, ownLabel: Uint8Array): OpenFrame | undefined {
   const first = keys.keyring();
   if (first === undefined) return undefined;
   return (source, sealed) => {
     const open = source.kind === 'packet' ? openSealedPacket : openSealedStream;
+    const keyring = keys.keyring() ?? first;
     // A native member seals with its label also where no header shows it: in answers, and behind a fence that takes the header off.
-    const opened = open(keys.keyring() ?? first, sealed, source.label.length > 0 ? source.label : ownLabel);
+    const opened = open(keyring, sealed, source.label.length > 0 ? source.label : ownLabel);
+    if (opened.ok && !isFromPeer(source)) {
+      noteSealOfMember({ keyring, key: opened.value.key });
+      keys.confirm(opened.value.key);
+    }
     if (opened.ok || opened.reason === 'no_key') fit.note(source, opened.ok);
     return opened;
   };
@@ -196,6 +203,13 @@ function createInspector(
       onExcerpt(source, inspectPacket(ring, source, bytes, open).excerpt);
     },
     stream(source) {
+      if (source.labelState === 'malformed' || source.labelState === 'opaque') {
+        const push = (head: Uint8Array): boolean => {
+          onExcerpt(source, () => describeNotGossip(head));
+          return false;
+        };
+        return { push, end() {} };
+      }
       const inspection = createStreamInspection(ring, source, open, budget);
       const seal = seals.stream(source);
       let wanted = { ring: true, seal: true };

@@ -10,7 +10,7 @@
  */
 import { createCipheriv, createDecipheriv, createSecretKey, type KeyObject, randomBytes } from 'node:crypto';
 import { COMPRESS_ALGORITHM, compressMessage } from './codec/compression.ts';
-import { KEYRING_KEYS_MAX, SEALED_STREAM_MAX_BYTES } from './limits.ts';
+import { KEY_READINGS_MAX, KEYRING_KEYS_MAX, SEALED_STREAM_MAX_BYTES } from './limits.ts';
 import { MESSAGE_TYPE } from './message-type.ts';
 import { decodeMessage, encodeErrorFrame } from './messages.ts';
 import { failed, type Parsed } from './reason.ts';
@@ -30,6 +30,7 @@ const OVERHEAD_BYTES = CIPHER_AT + TAG_BYTES;
 export const SEALED_STREAM_HEADER_BYTES = 5;
 
 const CIPHER_OF_KEY_BYTES = { 16: 'aes-128-gcm', 24: 'aes-192-gcm', 32: 'aes-256-gcm' } as const;
+const KEYRING_SIZE_MAX = KEYRING_KEYS_MAX * KEY_READINGS_MAX;
 const NO_BYTES = new Uint8Array(0);
 
 interface Key {
@@ -42,8 +43,8 @@ class PrivateKeyring {
   readonly #keys: readonly Key[];
 
   constructor(keys: readonly Uint8Array[]) {
-    if (keys.length > KEYRING_KEYS_MAX) {
-      throw new RangeError(`a keyring holds at most ${KEYRING_KEYS_MAX} keys, not ${keys.length}`);
+    if (keys.length > KEYRING_SIZE_MAX) {
+      throw new RangeError(`a keyring holds at most ${KEYRING_SIZE_MAX} keys, not ${keys.length}`);
     }
     this.#keys = keys.map((key) => {
       const cipher = CIPHER_OF_KEY_BYTES[key.length as keyof typeof CIPHER_OF_KEY_BYTES];
@@ -112,7 +113,7 @@ export interface OpenedFrame {
   readonly form: SealForm;
 }
 
-/** A keyring of up to 32 keys of 16, 24 or 32 bytes, which it copies. Throws a RangeError otherwise, whose text shows no key. */
+/** A keyring of up to KEYRING_SIZE_MAX keys of 16, 24 or 32 bytes, which it copies. Throws a RangeError otherwise, whose text shows no key. */
 export function createKeyring(keys: readonly Uint8Array[]): Keyring {
   return new PrivateKeyring(keys);
 }
@@ -180,17 +181,21 @@ export function sealStream(
  * writes those.
  */
 export function looksEncrypted(packet: Uint8Array): boolean {
-  const [version, second] = packet;
+  const [version] = packet;
   if (version === 0) {
     if (packet.length < OVERHEAD_BYTES + BLOCK_BYTES || (packet.length - OVERHEAD_BYTES) % BLOCK_BYTES !== 0)
       return false;
   } else if (version !== 1 || packet.length < OVERHEAD_BYTES) return false;
-  // msgpack: a fixmap of at least one entry, map16 or map32.
-  const isMap = second !== undefined && ((second > 0x80 && second <= 0x8f) || second === 0xde || second === 0xdf);
-  if (!isMap) return true;
+  if (!namesFields(packet)) return true;
   const message = decodeMessage(packet);
   if (!message.ok || (message.value.type !== 'ping' && message.value.type !== 'indirectPing')) return true;
   return message.value.SeqNo === 0 && message.value.Node === '';
+}
+
+/** Whether the message, read as plaintext, has its fields by name: in a msgpack fixmap of at least one entry, a map16 or a map32. */
+export function namesFields(message: Uint8Array): boolean {
+  const head = message[1] ?? 0;
+  return (head > 0x80 && head <= 0x8f) || head === 0xde || head === 0xdf;
 }
 
 function openSealed(keyring: Keyring, sealed: Uint8Array, head: Uint8Array, label: Uint8Array): Parsed<OpenedFrame> {

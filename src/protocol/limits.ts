@@ -58,6 +58,9 @@ export const SEALED_STREAM_MAX_BYTES = 20 * 1024 * 1024;
 /** Keys of a keyring; memberlist has no limit. A packet that none of them opens costs one or two decryptions for each key. */
 export const KEYRING_KEYS_MAX = 32;
 
+/** Ways to read one key of a file, such as hex, base64 and raw. A keyring holds them all until gossip shows the right one. */
+export const KEY_READINGS_MAX = 4;
+
 /**
  * One Alertmanager frame: a packet of at most 1,400 bytes (cluster.go `MaxGossipPacketSize`) and an address. Alertmanager itself reserves
  * whatever length the frame announces, up to 4 GiB.

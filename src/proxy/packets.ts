@@ -9,6 +9,7 @@ import { formatAddress } from '../protocol/address.ts';
 import {
   type Keyring,
   looksEncrypted,
+  namesFields,
   type OpenedFrame,
   openSealedPacket,
   sealPacket,
@@ -301,10 +302,14 @@ export class PacketPayload {
     const datagram = this.#way.transport === 'native';
     if (this.#opened !== undefined) return harmOfPacket(this.#opened.plain, this.#mayReach, datagram);
     const harm = harmOfPacket(this.#memory, this.#mayReach, datagram, this.#at, this.#end);
-    // Ciphertext reads like a broken ping now and then, and the app drops what it cannot open. No chance names a field like Target.
-    return harm !== undefined && harm !== 'shield_reflection' && mayBeSealed(this.#context, this.body())
-      ? undefined
-      : harm;
+    if (harm === undefined || !this.#isCiphertext()) return harm;
+    // Chance makes a list with an address in it, but it never spells the name of a field like Target.
+    return harm === 'shield_reflection' && namesFields(this.body()) ? harm : undefined;
+  }
+
+  /** Whether it is encrypted under a key that is not at hand. Its random bytes read like a ping now and then, which no rule may act on. */
+  #isCiphertext(): boolean {
+    return this.#opened === undefined && mayBeSealed(this.#context, this.body());
   }
 
   /** Whether it is a fence's own ping; a sealed one is known as such where it was opened to look at it. */
@@ -359,6 +364,7 @@ export class PacketPayload {
     const quarantine = payload.quarantine() ?? (this.#withoutNews ? NOBODY_FOREIGN : undefined);
     const reforms = direction === 'inbound' || payload.reseal();
     this.#open();
+    if (this.#isCiphertext()) return this.body();
     const opened = this.#opened;
     const plain = opened?.plain ?? this.body();
     let kept = plain;

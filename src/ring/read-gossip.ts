@@ -7,7 +7,7 @@
  */
 import { formatEndpoint } from '../protocol/address.ts';
 import { ByteQueue } from '../protocol/codec/byte-queue.ts';
-import { escapeBytes, escapeText } from '../protocol/codec/text.ts';
+import { escapeText } from '../protocol/codec/text.ts';
 import { createKvReader, decodeKvPair, type KvReader } from '../protocol/dskit-ring.ts';
 import {
   looksEncrypted,
@@ -19,6 +19,7 @@ import {
 import { DSKIT_PACKET_MAX_BYTES, SEALED_STREAM_MAX_BYTES } from '../protocol/limits.ts';
 import { MESSAGE_TYPE } from '../protocol/message-type.ts';
 import { isFencePing, type Message, NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
+import { describeNotGossip } from '../protocol/not-gossip.ts';
 import { decodePacket } from '../protocol/packet.ts';
 import { type CodecFailure, failed, type Parsed } from '../protocol/reason.ts';
 import { createStreamReader, type StreamProgress, type StreamReader } from '../protocol/stream-message.ts';
@@ -68,7 +69,7 @@ function excerptOf(plain: Uint8Array, messages: readonly Message[], keys: readon
     const key = keys[i];
     excerpt.add(() => (key === undefined ? describeMessage(message) : describeKey(key)));
   }
-  if (messages.length === 0) excerpt.add(() => describeBytes(plain));
+  if (messages.length === 0) excerpt.add(() => describeNotGossip(plain));
   return excerpt.toString();
 }
 
@@ -168,10 +169,6 @@ function describeRow({ Name, Addr, Port, State, Incarnation }: PushPullNode): st
 
 function describeKey(key: string): string {
   return `kv ${shown(key)}`;
-}
-
-function describeBytes(bytes: Uint8Array): string {
-  return `${bytes.length} bytes "${escapeBytes(bytes, 16)}"`;
 }
 
 function shown(text: string): string {

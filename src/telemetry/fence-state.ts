@@ -30,7 +30,7 @@ export interface FenceState {
     readonly ring: Ring | undefined;
     /** Who can open whose encrypted gossip; undefined while inspection is off. */
     readonly seals: Pick<Seals, 'peers' | 'evictions'> | undefined;
-    readonly keys: Pick<GossipKeys, 'keyring' | 'problem'>;
+    readonly keys: Pick<GossipKeys, 'count' | 'problem'>;
     /** Whether no key opens the ring's gossip; undefined without keys, and while inspection is off. */
     keysMismatch(): boolean | undefined;
     /** Frames that were forwarded without being read; undefined while inspection is off. */

@@ -373,7 +373,7 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_gossip_keys',
     type: 'gauge',
     help: 'Gossip keys in use.',
-    read: ({ fence }) => [one(fence.inspection.keys.keyring()?.size ?? 0)],
+    read: ({ fence }) => [one(fence.inspection.keys.count())],
   },
   {
     name: 'ringfence_gossip_keys_mismatch',

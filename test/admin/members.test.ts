@@ -2,7 +2,6 @@
 import t from 'tap';
 import { route } from '../../src/admin/routes.ts';
 import type { Status } from '../../src/admin/status.ts';
-import { createKeyring } from '../../src/protocol/encryption.ts';
 import { createRing } from '../../src/ring/ring.ts';
 import type { FenceState } from '../../src/telemetry/fence-state.ts';
 import { START_MS } from '../ring/frames.ts';
@@ -123,11 +122,10 @@ t.test('a fence without inspection has no ring, and says so', async (t) => {
 });
 
 t.test('the status counts and spells out', async (t) => {
-  const keyring = createKeyring([new Uint8Array(16), new Uint8Array(16).fill(1)]);
   const changed = merged(mergedRing(), START_MS + 60_000, {
     config: { quarantine: true, encryption: { keyFiles: ['k'], reseal: true } },
     inspection: {
-      keys: { keyring: () => keyring, problem: () => 'k: no such file' },
+      keys: { count: () => 2, problem: () => 'k: no such file' },
       skipped: () => ({ queue_full: 3, frame_too_large: 0, streams_limit: 0, stream_cut_short: 0 }),
     },
   });

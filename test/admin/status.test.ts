@@ -3,7 +3,6 @@ import { dnsNotes, encryptionNotes } from '../../src/admin/notes.ts';
 import { showSealed } from '../../src/admin/peers.ts';
 import { encryptionStatus, statusOf } from '../../src/admin/status.ts';
 import type { DnsName } from '../../src/dns/resolver.ts';
-import { createKeyring } from '../../src/protocol/encryption.ts';
 import type { SealedPeer } from '../../src/ring/seals.ts';
 import { dnsText, type PeerText } from '../../src/telemetry/peer-text.ts';
 import { row } from '../adoption/readiness/evidence-rows.ts';
@@ -99,10 +98,9 @@ const peer = (change: Partial<SealedPeer>): SealedPeer => ({
 });
 const APART = peer({ byApp: 'refused', state: 'apart' });
 const statusWith = (sealed: readonly SealedPeer[], keys = 0, reseal = false, problem?: string) => {
-  const keyring = createKeyring(Array.from({ length: keys }, (_, i) => new Uint8Array(16).fill(i)));
   const inspection = {
     seals: { peers: () => sealed, evictions: () => 0 },
-    keys: { keyring: () => keyring, problem: () => problem },
+    keys: { count: () => keys, problem: () => problem },
   };
   return encryptionStatus(fenceState({ config: { encryption: { keyFiles: [], reseal } }, inspection }).fence);
 };

@@ -4,7 +4,8 @@ import { join } from 'node:path';
 import { inspect } from 'node:util';
 import type { Test } from 'tap';
 import t from 'tap';
-import { type GossipKeys, openGossipKeys, parseKeyFile } from '../../src/config/keys.ts';
+import { parseKeyFile } from '../../src/config/key-file.ts';
+import { type GossipKeys, openGossipKeys } from '../../src/config/keys.ts';
 import { readSmallFile } from '../../src/config/watched-files.ts';
 import { openSealedPacket, sealPacket } from '../../src/protocol/encryption.ts';
 import { KEYRING_KEYS_MAX } from '../../src/protocol/limits.ts';
@@ -54,7 +55,7 @@ t.test('a file that cannot be used at the start is named', async (t) => {
   await t.rejects(watch(t, { a: base64(1), b: 'no key at all' }), {
     name: 'FileError',
     setting: 'encryption.keyFiles',
-    message: /\/b: line 1 is not base64$/,
+    message: /\/b: line 1 is not base64 or hex/,
   });
   const tooMany = Array.from({ length: KEYRING_KEYS_MAX }, (_, i) => i + 1);
   await t.rejects(watch(t, { a: base64(...tooMany), b: base64(99) }), { message: /more than 32 keys together/ });
@@ -144,6 +145,8 @@ t.test('files on a disk: rewritten, replaced by a symlink, and what is no file',
 
 const keyOf = (bytes: number, fill: number) => new Uint8Array(bytes).fill(fill);
 const base64Of = (bytes: Uint8Array) => Buffer.from(bytes).toString('base64');
+const hexOf = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex');
+const utf8 = (text: string) => new TextEncoder().encode(text);
 const [A, B, C] = [keyOf(16, 1), keyOf(24, 2), keyOf(32, 3)];
 
 t.test('the forms in which others keep keys', async (t) => {
@@ -160,31 +163,68 @@ t.test('the forms in which others keep keys', async (t) => {
     ['a keyring of serf, Consul and Nomad', JSON.stringify([base64Of(B), base64Of(A)]), [B, A]],
     ['the same, with spaces', ` [\n "${base64Of(B)}" ]\n`, [B]],
     ['raw bytes', raw, [raw]],
+    ['raw bytes and a newline', Uint8Array.of(...raw, 10), [raw]],
+    ['raw bytes that are newlines', Uint8Array.of(1, ...keyOf(15, 10), 13, 10), [Uint8Array.of(1, ...keyOf(15, 10))]],
+    ['printable raw bytes', '[not # a list]!?', [utf8('[not # a list]!?')]],
+    ['the same with a newline', '0123456789abcdef\r\n', [utf8('0123456789abcdef')]],
+    ['a key log in hex', `${hexOf(A)}\n${hexOf(B)}\n${hexOf(C)}\n`, [A, B, C]],
+    ['hex with a prefix, in capitals', `0x${hexOf(raw).toUpperCase()}`, [raw]],
+    ['hex with colons', hexOf(raw).replace(/..(?!$)/g, '$&:'), [raw]],
+    ['hex as xxd -p wraps it', `${hexOf(C).slice(0, 60)}\n${hexOf(C).slice(60)}\n`, [C]],
+    ['URL-safe base64 without padding', Buffer.alloc(32, 0xfb).toString('base64url'), [keyOf(32, 0xfb)]],
+    ['in quotes, as jq prints it', `"${base64Of(C)}"\n`, [C]],
+    ["base64 twice, as in a Secret's data", base64Of(utf8(`${base64Of(C)}\n`)), [C]],
+    ['UTF-16, as PowerShell writes it', Buffer.from(`\ufeff${base64Of(C)}\r\n`, 'utf16le'), [C]],
+    ['a comment in a legacy code page', Buffer.from(`# Schlüssel\r${base64Of(C)}\r`, 'latin1'), [C]],
     // Go's decoder does not look at them either.
     ['stray bits at the end', `${base64Of(A).slice(0, 21)}R==`, [A]],
   ];
   for (const [name, content, keys] of cases) {
     const bytes = typeof content === 'string' ? Buffer.from(content) : content;
-    t.strictSame(parseKeyFile(bytes), keys, name);
+    const parsed = parseKeyFile(bytes);
+    t.strictSame(typeof parsed === 'string' ? parsed : parsed.map(([likeliest]) => likeliest), keys, name);
   }
+});
+
+t.test('every reading of a key is tried, and the one that the app uses is kept', async (t) => {
+  const text = '00112233445566778899aabbccddeeff';
+  const readings = (['hex', 'base64', 'utf8'] as const).map((form) => Uint8Array.from(Buffer.from(text, form)));
+  for (const [position, reading] of readings.entries()) {
+    const { keys, write, settle } = await watch(t, { a: `${text}\n` });
+    let changes = 0;
+    keys.start(() => changes++);
+    keys.stop();
+    t.strictSame([keys.count(), keys.bytes()], [1, readings]);
+    keys.confirm(position);
+    keys.confirm(0);
+    t.strictSame([changes, keys.keyring()?.size, keys.bytes()], [1, 1, [reading]]);
+    write('a', `${text}\n${base64(5)}`);
+    await settle();
+    t.strictSame(keys.bytes(), [reading, key(5)], 'also when another key is added');
+  }
+});
+
+t.test('a full key log, in which keys repeat', async (t) => {
+  const log = Array.from({ length: KEYRING_KEYS_MAX }, (_, i) => `${hexOf(keyOf(16, i))}\n`).join('');
+  t.equal((await watch(t, { a: log + log })).keys.count(), KEYRING_KEYS_MAX);
 });
 
 t.test('what is no key file is refused with a reason that holds nothing of it', async (t) => {
   const good = base64Of(A);
-  const many = Array.from({ length: KEYRING_KEYS_MAX + 1 }, () => good);
   const cases: [string, string | Uint8Array, RegExp][] = [
     ['nothing', '', /^it holds no key$/],
     ['comments alone', '# x\n\n', /^it holds no key$/],
     ['an empty array', '[]', /^it holds no key$/],
-    ['a passphrase', 'correct horse battery staple', /^line 1 is not base64$/],
-    ['16 characters that are base64 of 12', '0123456789abcdef', /^line 1 has 12 bytes; a key has 16, 24 or 32$/],
-    ['24 characters with a slip', `${good.slice(0, 10)}$${good.slice(11)}`, /^line 1 is not base64$/],
-    ['base64 without padding', `\n${good.replace(/=+$/, '')}`, /^line 2 is not base64$/],
+    ['a passphrase', 'correct horse battery staple', /^line 1 is not base64 or hex/],
+    ['24 characters with a slip', `${good.slice(0, 10)}$${good.slice(11)}`, /^line 1 is not base64 or hex/],
     ['base64 of a wrong length', `${good}\n${base64Of(keyOf(17, 1))}`, /^line 2 has 17 bytes/],
+    ['hex that lacks a digit', `${hexOf(A).slice(1)}\n`, /^line 1 has 31 hex digits; a key has 32, 48 or 64$/],
+    ["Consul's configuration", `{ "encrypt": "${good}" }`, /^it is a JSON object; .* the value of encrypt/],
+    ['an env file', `GOSSIP_KEY=${good}`, /^line 1 looks like a setting with its name/],
+    ['a template of 16 characters', '{{ .gossipKey }}', /^line 1 is not base64 or hex/],
+    ['a certificate', `-----BEGIN CERTIFICATE-----\n${good}`, /^it is a PEM file/],
     ['broken JSON', `["${good}"`, /^it starts as a JSON array and is none$/],
-    ['an array of something else', `["${good}", 5]`, /^key 2 of the array is not base64$/],
-    ['too many lines', many.join('\n'), /^it holds more than 32 keys$/],
-    ['too many in an array', JSON.stringify(many), /^it holds more than 32 keys$/],
+    ['an array of something else', `["${good}", 5]`, /^key 2 of the array is not base64 or hex/],
     ['raw bytes of a wrong length', keyOf(17, 0), /^it is no text, and a raw key has 16, 24 or 32 bytes, not 17$/],
   ];
   for (const [name, content, why] of cases) {
@@ -221,7 +261,7 @@ t.test('the configuration names a key file that cannot be used', async (t) => {
   };
   for (const [name, why] of [
     ['missing', 'no such file'],
-    ['broken', 'line 2 has 15 bytes; a key has 16, 24 or 32'],
+    ['broken', 'line 2 has 15 bytes as base64; a key has 16, 24 or 32'],
     ['empty', 'it holds no key'],
   ] as const) {
     const { code, stderr, stdout } = await run(`["${join(dir, 'good')}", "${join(dir, name)}"]`);
@@ -244,12 +284,12 @@ t.test('a fence takes up new keys, and keeps the last good ones', async (t) => {
   hurried(() => keys.start(() => changes++));
   const first = keys.keyring();
   const sealed = sealPacket(first as NonNullable<typeof first>, Buffer.from('gossip'), NONE, 1, 0);
-  t.equal(first?.size, 1);
+  t.equal(keys.count(), 1);
   writeFileSync(file, `${Buffer.alloc(16, 9).toString('base64')}\n${secretKey}\n`);
   await eventually('two keys are in use', async () => changes === 1);
   const second = keys.keyring();
   t.match(openSealedPacket(second as NonNullable<typeof second>, sealed, NONE), { ok: true, value: { key: 1 } });
-  t.equal(keys.bytes().length, 2);
+  t.equal(keys.count(), 2);
   rmSync(file);
   await eventually('the problem is known', async () => keys.problem() !== undefined);
   t.equal(keys.keyring(), second, 'the last good keys');

@@ -4,6 +4,7 @@ import { createSocket } from 'node:dgram';
 import { writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
+import { connect as connectTls } from 'node:tls';
 import t from 'tap';
 import { createKeyring, sealPacket } from '../../src/protocol/encryption.ts';
 import { addPacketLabel, encodeLabelHeader } from '../../src/protocol/label.ts';
@@ -16,7 +17,7 @@ t.jobs = 4;
 
 interface FenceRows {
   readonly ring: RingView;
-  readonly rejections: readonly { readonly excerpt: string }[];
+  readonly rejections: readonly { readonly direction: string; readonly excerpt: string }[];
 }
 interface RingView {
   readonly warmingUp: boolean;
@@ -120,7 +121,7 @@ t.test('inspection turned off', async (t) => {
 
 t.test('keys that open nothing are said in metric, status and log, until the right one comes', async (t) => {
   const [right, wrong] = [Buffer.alloc(16, 0xa7), Buffer.alloc(32, 2).toString('base64')];
-  const { port, admin, running, keyFile, ring } = await startListen(t, {}, wrong);
+  const { port, admin, running, keyFile, ring, get } = await startListen(t, {}, wrong);
   const gossipUntil = (mismatch: number) =>
     eventually(`the metric is ${mismatch}`, async () => {
       // Sealed with the label and without its header, as a fence without keys may hand it on.
@@ -131,10 +132,33 @@ t.test('keys that open nothing are said in metric, status and log, until the rig
   await gossipUntil(1);
   const { stdout } = await ringfence(['status', '--admin', admin]);
   t.match(stdout, /WRONG GOSSIP KEYS: no key of encryption\.keyFiles opens/);
-  writeFileSync(keyFile, right.toString('base64'));
+  writeFileSync(keyFile, `${right.toString('hex')}\n`);
   await gossipUntil(0);
   t.match((await ring()).members.rows, [{ name: 'a-1' }]);
+  t.match((await get('/api/v1/status')).fences, [{ encryption: { keys: 1 } }]);
   await eventually('the log has both', async () => /gossip_keys_mismatch.*gossip_keys_match/s.test(running.output()));
   for (const key of [wrong, right.toString('hex'), right.toString('base64')])
     t.notMatch(stdout + running.output(), key);
 });
+
+for (const stage of ['observe', 'accept']) {
+  t.test(`at ${stage} the excerpt says what came in place of gossip, without its credentials`, async (t) => {
+    const { port, get, running } = await startListen(t, { stage });
+    const headers = { 'user-agent': 'Prometheus/2.53.0', authorization: 'Bearer hunter2' };
+    await t.rejects(fetch(`http://127.0.0.1:${port}/metrics?token=hunter2`, { headers }));
+    const tls = connectTls({ host: '127.0.0.1', port, servername: 'tempo.example' }).on('error', () => {});
+    t.teardown(() => void tls.destroy());
+    await datagram(port, labelled('green', Buffer.from('AUTH hunter2\r\n')));
+    const excerpts = async () => {
+      const { rejections } = (await get('/api/v1/rejections')).fences[0];
+      return rejections.filter(({ direction }) => direction === 'inbound').map(({ excerpt }) => excerpt);
+    };
+    await eventually('three excerpts', async () => (await excerpts()).filter((text) => text !== '').length === 3);
+    t.strictSame((await excerpts()).sort(), [
+      '14 bytes, text',
+      'HTTP request GET /metrics from Prometheus/2.53.0',
+      'TLS ClientHello for tempo.example',
+    ]);
+    t.notMatch(running.output(), 'hunter2');
+  });
+}

@@ -14,7 +14,7 @@ import {
   sealPacket,
   sealStream,
 } from '../../src/protocol/encryption.ts';
-import { KEYRING_KEYS_MAX, SEALED_STREAM_MAX_BYTES } from '../../src/protocol/limits.ts';
+import { KEY_READINGS_MAX, KEYRING_KEYS_MAX, SEALED_STREAM_MAX_BYTES } from '../../src/protocol/limits.ts';
 import { encodeErrorFrame, encodeMessage, encodePushPull } from '../../src/protocol/messages.ts';
 import { PROPERTY } from '../property.ts';
 
@@ -149,7 +149,7 @@ t.test('a keyring takes keys of three lengths, a bounded number, and shows none'
   for (const size of [0, 15, 17, 31, 33]) {
     t.throws(() => createKeyring([new Uint8Array(size)]), new RangeError(`a key has 16, 24 or 32 bytes, not ${size}`));
   }
-  t.throws(() => createKeyring(new Array(KEYRING_KEYS_MAX + 1).fill(KEYS[0])), RangeError);
+  t.throws(() => createKeyring(new Array(KEYRING_KEYS_MAX * KEY_READINGS_MAX + 1).fill(KEYS[0])), RangeError);
   t.equal(createKeyring(new Array(KEYRING_KEYS_MAX).fill(KEYS[0])).size, KEYRING_KEYS_MAX);
   t.throws(() => sealPacket(ring, PLAIN, NONE, 1, 3), new RangeError('no key 3 in a keyring of 3'));
   t.throws(() => sealStream(ring, PLAIN, NONE, 1, -1), RangeError);

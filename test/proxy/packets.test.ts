@@ -318,6 +318,32 @@ t.test('ciphertext that reads like a broken ping passes, unless the app last wro
   }
 });
 
+/** Ciphertext whose nonce reads as the list [7, 192.0.2.1, 1, "x"]: an indirect ping of "x" at a stranger's address. */
+const LIKE_A_PROBE = Buffer.concat([Buffer.from('019407a4c000020101a178', 'hex'), Buffer.alloc(40, 0x5a)]);
+
+t.test('ciphertext that seems to name a stranger passes, but not to an app that writes plaintext', async (t) => {
+  const byName = Buffer.concat([Buffer.from('0181a6546172676574a4c0000201', 'hex'), Buffer.alloc(40)]);
+  for (const ring of [undefined, STRANGER]) {
+    const { pass } = scene({ stage: 'accept' }, { keyring: () => ring });
+    t.ok(pass(LIKE_A_PROBE, 'inbound'), 'before the app has sent anything');
+    pass(LIKE_A_PROBE, 'outbound');
+    pass(ACK, 'inbound');
+    t.ok(pass(LIKE_A_PROBE, 'inbound'), 'the app encrypts, whatever peers do');
+    t.notOk(pass(byName, 'inbound'), 'a field that is spelled out is no ciphertext');
+    pass(ACK, 'outbound');
+    for (let i = 0; i < 20; i++) pass(labelled(seal('label')), 'inbound');
+    t.notOk(pass(LIKE_A_PROBE, 'inbound'), 'the app does not, whatever peers do');
+  }
+});
+
+t.test('quarantine reads no names in ciphertext', async (t) => {
+  const set = createQuarantine({ ...NO_QUARANTINE_RULES, foreign: [{ name: 'x', address: '10.9.9.9', port: 7946 }] });
+  const { pass } = scene({ stage: 'accept', shield: false }, { quarantine: () => set });
+  for (const direction of DIRECTIONS) t.strictSame(pass(LIKE_A_PROBE, direction), LIKE_A_PROBE, direction);
+  pass(ACK, 'outbound');
+  t.notOk(pass(LIKE_A_PROBE, 'inbound'), 'in a plain ring it is a probe of a foreigner');
+});
+
 t.test('who may be reached', async (t) => {
   const ping = (address: string) =>
     Buffer.concat([

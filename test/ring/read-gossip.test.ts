@@ -123,7 +123,7 @@ t.test('what cannot be read is said', async (t) => {
   t.match(inspected(ring, frame(), half, undefined), { messages: 1, failures: [{ reason: 'type_unknown' }] });
   t.match(inspected(ring, frame(), Uint8Array.of(99, 0x41), undefined), {
     messages: 0,
-    excerpt: '2 bytes "cA"',
+    excerpt: '2 bytes, text',
     failures: [{ reason: 'type_unknown' }],
   });
   t.match(inspected(ring, frame(), encodeMessage(alive('b')), undefined, 10), {

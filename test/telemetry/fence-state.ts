@@ -68,7 +68,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
       ring: undefined,
       seals: undefined,
       keysMismatch: () => undefined,
-      keys: { keyring: () => undefined, problem: () => undefined },
+      keys: { count: () => 0, problem: () => undefined },
       skipped: () => undefined,
     },
     tls: { notAfterMs: () => undefined, problem: () => undefined },

@@ -5,7 +5,6 @@ import { createAdmission, NO_ADMISSION_RULES } from '../../src/policy/admission.
 import { createSnapshot, decide, type Facts } from '../../src/policy/decide.ts';
 import { REJECT_REASONS } from '../../src/policy/reason.ts';
 import { DROP_REASONS, frameCells, type TrafficClass } from '../../src/policy/tally.ts';
-import { createKeyring } from '../../src/protocol/encryption.ts';
 import type { PeerRecord } from '../../src/ring/peers.ts';
 import type { SealedPeer } from '../../src/ring/seals.ts';
 import type { FenceState } from '../../src/telemetry/fence-state.ts';
@@ -331,12 +330,11 @@ const peer = (state: SealedPeer['state']): SealedPeer => ({
 });
 
 t.test('encrypted gossip in figures', async (t) => {
-  const keyring = createKeyring([new Uint8Array(16), new Uint8Array(16).fill(1)]);
   const { fence, tally } = fenceState({
     config: WITH_KEYS,
     inspection: {
       seals: { peers: () => [peer('apart'), peer('apart'), peer('unknown')], evictions: () => 4 },
-      keys: { keyring: () => keyring, problem: () => undefined },
+      keys: { count: () => 2, problem: () => undefined },
     },
   });
   tally.sealed('inbound', 'packet', 'label');

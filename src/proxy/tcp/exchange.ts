@@ -273,8 +273,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
       reset(this.#socket);
       return;
     }
-    const watch = this.#inspection.watchRejected(header);
-    for (const bytes of seen) watch?.push(bytes);
+    const watch = this.#inspection.watchRejected(header, seen);
     const seal = this.#inspection.sealerOf(header, scan);
     const { direction } = this.#stream;
     const { settings, timers } = this.#parts;

@@ -7,11 +7,12 @@ import type { ShieldReason } from '../../policy/reason.ts';
 import { type SealForm, sealStream } from '../../protocol/encryption.ts';
 import { DSKIT_DIGEST_BYTES } from '../../protocol/limits.ts';
 import { MESSAGE_TYPE } from '../../protocol/message-type.ts';
+import { NOT_GOSSIP_HEAD_BYTES } from '../../protocol/not-gossip.ts';
 import type { StreamHeader } from '../../protocol/stream-header.ts';
 import type { FrameSource } from '../../ring/gossip.ts';
 import { createStreamInterest } from '../../ring/read-gossip.ts';
 import { keyOfRing, noteDialOfApp, noteSealOfMember, noteStreamOfApp } from '../app.ts';
-import type { AcceptedStream, StreamTap } from '../engine.ts';
+import type { AcceptedStream, PayloadAccess, StreamTap } from '../engine.ts';
 import type { CachedPeer } from '../judge.ts';
 import { PacketPayload } from '../packets.ts';
 import { type HoldClaim, type StreamBudgets, weightOf } from './budget.ts';
@@ -134,7 +135,10 @@ export class StreamPayload {
 
   /** Starts to read along with a stream that passes. `seen` is what was read after its label so far. */
   watchPassing(header: StreamHeader, seen: readonly Uint8Array[]): void {
-    if (!hasMessage(header)) return;
+    if (!hasMessage(header)) {
+      if (this.observes()) inspectHead(this.#parts.context.payload, this.#record.source(header, false, false), seen[0]);
+      return;
+    }
     if (this.#stream.direction === 'outbound') noteDialOfApp(this.#parts.context, header.kind, seen[0]);
     this.#requestWatch = this.#watch(header, false, false);
     // Open it only when the answer comes, because many streams have none.
@@ -150,9 +154,15 @@ export class StreamPayload {
       payload.packet(this.#record.source(header, false, false), body, 0, body.length);
   }
 
-  /** Reads along with a rejected stream. The caller feeds the result. */
-  watchRejected(header: StreamHeader): Watch | undefined {
-    return hasMessage(header) ? this.#watch(header, true, false) : undefined;
+  /** Reads along with a rejected stream. `seen` is what was read after its label so far; the caller feeds the rest to the result. */
+  watchRejected(header: StreamHeader, seen: readonly Uint8Array[]): Watch | undefined {
+    if (!hasMessage(header)) {
+      inspectHead(this.#parts.context.payload, this.#record.source(header, true, false), seen[0]);
+      return undefined;
+    }
+    const watch = this.#watch(header, true, false);
+    for (const bytes of seen) watch?.push(bytes);
+    return watch;
   }
 
   sawRequest(chunk: Uint8Array): void {
@@ -277,6 +287,13 @@ export class StreamPayload {
     if (rules.shield === undefined) return undefined;
     return new LateScan(this.holdSettings(createStreamScan(rules)), (harm) => this.#record.judgeLate(harm));
   }
+}
+
+/** Hands the first bytes of a connection without readable gossip to inspection, which says in the rejection what it was. */
+export function inspectHead(payload: PayloadAccess, source: FrameSource, head: Uint8Array = NO_BYTES): void {
+  const tap = payload.stream(source);
+  tap?.push(head.subarray(0, NOT_GOSSIP_HEAD_BYTES));
+  tap?.end(false);
 }
 
 /** Reads one direction of a stream after its bytes have gone on. */

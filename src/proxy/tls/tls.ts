@@ -17,6 +17,7 @@ import { formatEndpoint } from '../../protocol/address.ts';
 import type { MalformedReason } from '../../protocol/reason.ts';
 import type { AcceptedStream, FenceContext, StreamSettings } from '../engine.ts';
 import { judge, refuseUnread } from '../judge.ts';
+import { inspectHead } from '../tcp/payload.ts';
 import { reset } from '../tcp/socket.ts';
 import type { Connection } from '../tcp/streams.ts';
 import { causeOf, dialTls, type ServerCheck, serveTls, type TlsCause, type TlsTerms } from './tls-socket.ts';
@@ -71,7 +72,7 @@ export class TlsConnection implements Connection {
     raw.once('data', (chunk: Buffer) => {
       raw.pause();
       if (chunk[0] === TLS_HANDSHAKE) this.#handshake(chunk);
-      else this.#plaintext(chunk.length);
+      else this.#plaintext(chunk);
     });
     raw.resume();
   }
@@ -157,14 +158,16 @@ export class TlsConnection implements Connection {
   }
 
   /** Cuts a connection without TLS, in `observe` too: the other side expects TLS and could not read it. */
-  #plaintext(bytes: number): void {
+  #plaintext(head: Uint8Array): void {
     const { context } = this.#parts;
     const { direction, peer } = this.#stream;
     const state: MalformedReason = 'stream_unknown_type';
     const where: TrafficClass = { direction, transport: 'unknown', kind: 'stream' };
-    const decision = judge(context, { ...where, state, peer, label: NO_BYTES, bytes, handshake: true });
+    const decision = judge(context, { ...where, state, peer, label: NO_BYTES, bytes: head.length, handshake: true });
     // Only `observe` lets it pass.
     if (decision.verdict === 'pass') context.tally.cut(where, state);
+    const source = { ...where, atMs: context.now(), peer, label: NO_BYTES, answer: false };
+    inspectHead(context.payload, { ...source, labelState: 'malformed', rejected: decision.verdict === 'reject' }, head);
     reset(this.#raw);
   }
 }

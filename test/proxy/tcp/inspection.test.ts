@@ -190,24 +190,29 @@ t.test(
   },
 );
 
-t.test('a stream that breaks off ends its inspection as cut; TLS and broken headers have none', async (t) => {
-  const tapped: Tapped[] = [];
-  const made = withInside(makeContext({ stage: 'observe' }), recording(tapped));
-  const { fence } = await fenceTo(t, made, startRecorder());
-  const dialler = await dial(fence.port);
-  dialler.socket.write(pushPull(['one'], STATE).subarray(0, 500));
-  await until('the bytes', () => (tapped[0]?.bytes.length ?? 0) === 1_000);
-  dialler.socket.resetAndDestroy();
-  await until('the end', () => tapped[0]?.ended !== undefined);
-  t.equal(tapped[0]?.ended, false);
-  for (const bytes of [Buffer.from([22, 3, 1, 0, 5]), Buffer.from([244, 0, 6])]) {
-    const other = await dial(fence.port);
-    await new Promise((resolve) => other.socket.write(bytes, resolve));
-    other.socket.resetAndDestroy();
-  }
-  await fence.idle();
-  t.equal(tapped.length, 1);
-});
+t.test(
+  'a stream that breaks off ends its inspection as cut; of TLS and broken headers it gets the start',
+  async (t) => {
+    const tapped: Tapped[] = [];
+    const made = withInside(makeContext({ stage: 'observe' }), recording(tapped));
+    const { fence } = await fenceTo(t, made, startRecorder());
+    const dialler = await dial(fence.port);
+    dialler.socket.write(pushPull(['one'], STATE).subarray(0, 500));
+    await until('the bytes', () => (tapped[0]?.bytes.length ?? 0) === 1_000);
+    dialler.socket.resetAndDestroy();
+    await until('the end', () => tapped[0]?.ended !== undefined);
+    t.equal(tapped[0]?.ended, false);
+    for (const bytes of [Buffer.from([22, 3, 1, 0, 5]), Buffer.from([244, 0, 6])]) {
+      const other = await dial(fence.port);
+      other.socket.write(bytes);
+      await until('its start', () => tapped.at(-1)?.bytes === bytes.toString('hex'));
+      t.equal(tapped.at(-1)?.ended, false, 'and waits for no more');
+      other.socket.resetAndDestroy();
+    }
+    await fence.idle();
+    t.equal(tapped.length, 3);
+  },
+);
 
 t.test('what the app writes on streams tells whether packets may be ciphertext', async (t) => {
   const keys = createKeyring([Buffer.alloc(16, 3)]);

@@ -170,6 +170,21 @@ t.test('plaintext on a TLS transport is cut in observe too, and counted as rejec
   t.strictSame(rejected(made.reading()), { 'inbound unknown stream stream_unknown_type': 1 });
 });
 
+t.test('plaintext on a TLS transport goes to inspection, for its excerpt', async (t) => {
+  const made = makeContext({ stage: 'accept' });
+  const shown: object[] = [];
+  const stream = (source: object) => ({
+    push: (head: Uint8Array) => shown.push({ ...source, text: Buffer.from(head).toString() }) > 0,
+    end() {},
+  });
+  const context = { ...made.context, payload: { ...made.context.payload, stream } };
+  const { fence } = await fenceTo(t, { ...made, context }, startTlsRecorder(MEMBER), dskit);
+  const plain = await dial(fence.port);
+  plain.socket.write('GET /ready');
+  await plain.ended();
+  t.match(shown, [{ transport: 'unknown', labelState: 'malformed', rejected: true, text: 'GET /ready' }]);
+});
+
 t.test('observe opens TLS and changes nothing inside', async (t) => {
   const made = makeContext({ stage: 'observe' });
   const { fence } = await fenceTo(t, made, startTlsRecorder(MEMBER, echo), dskit);

@@ -1,0 +1,88 @@
+/**
+ * Names what came to a gossip port in place of gossip: a scrape, a probe, a client of another service. Such bytes may hold passwords and tokens,
+ * and anybody can read the admin API. So only fields that are known to be harmless are shown, and nothing of an unknown protocol.
+ */
+
+/** How much of a connection's start is read: enough for the headers of a request, and for a ClientHello with post-quantum keys. */
+export const NOT_GOSSIP_HEAD_BYTES = 4_096;
+
+/** Protocols by their first bytes, read as Latin-1. */
+const PREFIXES: readonly (readonly [prefix: string, name: string])[] = [
+  ['PRI * HTTP/2', 'HTTP/2 without TLS, as of a gRPC client or probe'],
+  ['HTTP/1.', 'HTTP response'],
+  ['SSH-', 'SSH client'],
+  ['PROXY ', 'PROXY protocol v1 header of a load balancer'],
+  ['\r\n\r\n\0\r\nQUIT\n', 'PROXY protocol v2 header of a load balancer'],
+];
+
+/** One line of printable ASCII that names the protocol of `bytes`, the start of a connection or a packet; undefined if it is not known. Total. */
+function nameProtocol(bytes: Uint8Array): string | undefined {
+  const head = Buffer.from(bytes.subarray(0, NOT_GOSSIP_HEAD_BYTES));
+  const text = head.toString('latin1');
+  if (text.startsWith('\x16\x03')) return describeTls(head);
+  if (/^\*\d+\r\n\$/.test(text)) return 'Redis command';
+  if (/^[\r\n]+$/.test(text)) return 'empty line, as of a health probe';
+  const probe = /^(ping|health(?:check|z)?|status|stats|ruok|hello|help|version|quit)\s*$/i.exec(text)?.[1];
+  if (probe !== undefined) return `text "${probe}", as of a health probe`;
+  return PREFIXES.find(([prefix]) => text.startsWith(prefix))?.[1] ?? describeHttp(text);
+}
+
+/** The same for any bytes: of an unknown protocol it says how they look. */
+export function describeNotGossip(bytes: Uint8Array): string {
+  const name = nameProtocol(bytes);
+  if (name !== undefined || bytes.length === 0) return name ?? '0 bytes';
+  const head = Buffer.from(bytes.subarray(0, NOT_GOSSIP_HEAD_BYTES));
+  const isText = /^[ -~\t\r\n]+$/.test(head.toString('latin1'));
+  return `${bytes.length} bytes, ${isText ? 'text' : `binary, first byte 0x${head.toString('hex', 0, 1)}`}`;
+}
+
+/** Method, path and the client's product name. Never the query, the authority or another header. */
+function describeHttp(text: string): string | undefined {
+  const request = /^(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS|CONNECT|TRACE) (?:https?:\/\/[^/\s]*)?(\/[^\s?#;]*)?/.exec(
+    text,
+  );
+  if (request === null) return undefined;
+  const [, method, path] = request;
+  const [headers = ''] = text.split(/\r?\n\r?\n/, 1);
+  const agent = /^user-agent: *(Consul Health Check|[a-z][a-z_-]{0,23}(?:\/v?[\d.]{1,12}|(?=[/\s]|$)))/im.exec(
+    headers,
+  )?.[1];
+  return `HTTP request ${method}${path === undefined ? '' : ` ${harmlessPath(path)}`}${agent === undefined ? '' : ` from ${agent}`}`;
+}
+
+/** Segments of the paths that scrapers, probes and clients of memberlist's usual apps ask for. */
+const PLAIN_SEGMENT =
+  /^(|-|v\d|api|metrics|federate|prometheus|stats|status|ping|health(z|y|check)?|readyz?|readiness|livez?|liveness|actuator|debug|pprof|memberlist|ring|loki|push|traces|logs|alerts|agent|leader|favicon\.ico)$/;
+const SEGMENTS_MAX = 6;
+
+/** A path up to its first unusual segment, because webhooks have their secret in the path. */
+function harmlessPath(path: string): string {
+  const segments = path.split('/');
+  const cut = segments.findIndex((segment, i) => i === SEGMENTS_MAX || !PLAIN_SEGMENT.test(segment));
+  return cut < 0 ? path : `${segments.slice(0, cut).join('/')}/...`;
+}
+
+/** RFC 8446: the record's header has 5 bytes; then come type and length (4), version (2) and random (32). */
+const HANDSHAKE_TYPE_AT = 5;
+const SESSION_ID_AT = 43;
+const CLIENT_HELLO = 1;
+/** RFC 6066: the name follows the extension's type (2) and length (2), the list's length (2), and its own type (1) and length (2). */
+const SERVER_NAME = { type: 0, at: 9 } as const;
+
+function describeTls(record: Buffer): string {
+  if (record[HANDSHAKE_TYPE_AT] !== CLIENT_HELLO) return 'TLS handshake';
+  const name = serverName(record);
+  return /^[\w.-]{1,160}$/.test(name) ? `TLS ClientHello for ${name}` : 'TLS ClientHello';
+}
+
+/** Empty if the ClientHello has none, or is cut off before its end. */
+function serverName(hello: Buffer): string {
+  const skip = (at: number, lengthBytes: number): number =>
+    at + lengthBytes + (at + lengthBytes > hello.length ? 0 : hello.readUIntBE(at, lengthBytes));
+  // Session id, cipher suites, compression methods, and the length of the extensions.
+  let at = skip(skip(skip(SESSION_ID_AT, 1), 2), 1) + 2;
+  for (let end = skip(at + 2, 2); end <= hello.length; at = end, end = skip(at + 2, 2)) {
+    if (hello.readUInt16BE(at) === SERVER_NAME.type) return hello.toString('latin1', at + SERVER_NAME.at, end);
+  }
+  return '';
+}
