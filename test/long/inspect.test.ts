@@ -61,7 +61,7 @@ t.test(
 
     const text = await runInspect([capture.file, '-v']);
     t.match(text.stdout, new RegExp(`alive two ${lab.host('two').ipv4}:${GOSSIP_PORT}`), 'decoded frames');
-    t.match(text.stdout, /^ {2}three +10\.77\.0\.3 +7946 +left /m, 'and tables for people');
+    t.match(text.stdout, /^ {2}three +10\.77\.0\.3 +7946 +left\b/m, 'and tables for people');
     await assertLive(t, host, live, statusOf(report));
   },
 );

@@ -49,6 +49,7 @@ const SAVED: Readonly<Record<string, (text: string) => string | Buffer>> = {
   'in a legacy code page': (text) => Buffer.from(`Für Zoë:\n${text.replaceAll(' ', '\xa0')}`, 'latin1'),
   'in a quoted reply': (text) => `\`\`\`\n${text}\`\`\``.replace(/^/gm, '> '),
   'with blank lines': (text) => text.replaceAll('\n', '\n\n'),
+  'with a NUL': (text) => `a log\0\n${text}`,
   'in colour': (text) => text.replace(/.+/g, '\x1b[32m$&\x1b[0m'),
 };
 
@@ -144,7 +145,7 @@ t.test('what is no packet is named for what it is', async (t) => {
     [Buffer.concat([pcap([]), Buffer.from('0 packets captured\n')]), 'log_in_pcap at byte 24'],
     [`commit 0803${noise(1).slice(0, 36)}`, 'no_hex at byte 0'],
     [`  "frame_raw": [\n  "${FRAME}",`, 'hex_of_fields at line 1'],
-    ['SQLite format 3\0\0\0', 'not_a_capture at byte 0'],
+    ['SQLite format 3\0\x10\0', 'not_a_capture at byte 0'],
     ['PK\x03\x04', 'zip at byte 0'],
     [Buffer.from(`\ufeff${file.toString('latin1')}`, 'utf16le'), 'pcap_as_text at byte 0'],
     [noise(1), 'hex_unknown at line 1'],

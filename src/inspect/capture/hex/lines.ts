@@ -83,8 +83,12 @@ export class Lines {
     // A line of UTF-16 with little ASCII in it cannot be decoded alone, and holds no hex.
     if (this.#unitBytes > 1) return { text: '', position };
     if (isPcap(bytes)) return { reason: 'log_in_pcap', at: position.at };
+    const text = Buffer.from(bytes).toString('latin1');
     // A tar archive starts with a file's name, which is text.
-    return { reason: Buffer.from(bytes).includes('\0ustar') ? 'tar' : 'not_a_capture', at: position.at };
+    if (text.includes('\0ustar')) return { reason: 'tar', at: position.at };
+    // A log that was truncated while it was written has NULs in its text.
+    const rest = text.replaceAll('\0', '');
+    return /[^\t -~]/.test(rest) ? { reason: 'not_a_capture', at: position.at } : { text: tidy(rest), position };
   }
 }
 
