@@ -16,8 +16,8 @@ export interface GossipKeys extends Pick<WatchedFiles<unknown>, 'problem' | 'che
   bytes(): readonly Uint8Array[];
   /** How many keys the files hold. The keyring is larger while a key has several readings. */
   count(): number;
-  /** The app encrypts with the key at `position` of the present keyring: drops the other readings of that key. */
-  confirm(position: number): void;
+  /** The app encrypts with the key at `position` of the present keyring: drops the other readings of that key. If that makes a new keyring, returns the key's place in it. */
+  confirm(position: number): { readonly keyring: Keyring; readonly key: number } | undefined;
   /** Follows the files from now on. */
   start(onChange: () => void): void;
 }
@@ -26,7 +26,7 @@ const NO_KEYS: GossipKeys = {
   keyring: () => undefined,
   bytes: () => [],
   count: () => 0,
-  confirm: () => {},
+  confirm: () => undefined,
   problem: () => undefined,
   check: () => Promise.resolve(),
   start: () => {},
@@ -69,10 +69,12 @@ export async function openGossipKeys(files: readonly string[], onFault: (fault: 
     count: () => value().length,
     confirm(position) {
       const key = bytes[position];
-      if (key === undefined || isAmong(confirmed, key)) return;
+      if (key === undefined || isAmong(confirmed, key)) return undefined;
       confirmed.push(key);
       const left = readingsInUse(value(), confirmed);
-      if (left.length < bytes.length) use(left);
+      if (left.length === bytes.length) return undefined;
+      use(left);
+      return { keyring, key: left.findIndex((other) => sameBytes(key, other)) };
     },
     start(onChange) {
       changed = onChange;

@@ -162,8 +162,8 @@ function openerOf(keys: GossipKeys, fit: KeyFit, ownLabel: Uint8Array): OpenFram
     // A native member seals with its label also where no header shows it: in answers, and behind a fence that takes the header off.
     const opened = open(keyring, sealed, source.label.length > 0 ? source.label : ownLabel);
     if (opened.ok && !isFromPeer(source)) {
-      noteSealOfMember({ keyring, key: opened.value.key });
-      keys.confirm(opened.value.key);
+      // A new keyring does not know yet which key the ring uses, and pings would go under the first.
+      noteSealOfMember(keys.confirm(opened.value.key));
     }
     if (opened.ok || opened.reason === 'no_key') fit.note(source, opened.ok);
     return opened;

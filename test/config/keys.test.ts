@@ -195,8 +195,8 @@ t.test('every reading of a key is tried, and the one that the app uses is kept',
     keys.start(() => changes++);
     keys.stop();
     t.strictSame([keys.count(), keys.bytes()], [1, readings]);
-    keys.confirm(position);
-    keys.confirm(0);
+    t.equal(keys.confirm(position)?.key, 0, 'its place in the new keyring');
+    t.equal(keys.confirm(0), undefined);
     t.strictSame([changes, keys.keyring()?.size, keys.bytes()], [1, 1, [reading]]);
     write('a', `${text}\n${base64(5)}`);
     await settle();
