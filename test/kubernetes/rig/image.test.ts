@@ -78,7 +78,7 @@ t.test('the image', { skip }, async (t) => {
 
     const page = readFileSync('docs/kubernetes.md', 'utf8');
     const [dryRun = [], status = []] = [...page.matchAll(/^kubectl exec -n ringfence ds\/ringfence -- (.*)$/gm)].map(
-      ([, command = '']) => command.split(' '),
+      ([, command = '']) => command.replace(/ +#.*/, '').split(' '),
     );
     t.match(container.exec(...dryRun), /pods would be fenced, in 2 rings/);
     t.match(container.exec(...status), /tempo\.default/);
