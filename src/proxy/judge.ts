@@ -242,6 +242,16 @@ export function refuseUnread(context: FenceContext, frame: UnreadFrame, reason: 
   context.onRejection({ ...frame, atMs: context.now(), reason, label: NO_LABEL });
 }
 
+/** The same for a connection. Its label is as unknown as one inside TLS. */
+export function refuseUnreadStream(
+  context: FenceContext,
+  { direction, peer }: Pick<UnreadFrame, 'direction' | 'peer'>,
+  reason: LimitedReason,
+): void {
+  const frame = { direction, transport: 'unknown', kind: 'stream', labelState: 'opaque', peer, bytes: 0 } as const;
+  refuseUnread(context, frame, reason);
+}
+
 // What a path keeps of a remote peer between its frames, so that nothing of it is worked out for each.
 
 const UNKNOWN_ADDRESS = new Uint8Array(ADDRESS_BYTES);

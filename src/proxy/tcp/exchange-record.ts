@@ -5,7 +5,17 @@ import type { TrafficClass } from '../../policy/tally.ts';
 import type { StreamHeader, Transport } from '../../protocol/stream-header.ts';
 import type { FrameSource } from '../../ring/gossip.ts';
 import type { AcceptedStream, FenceContext, UnclearPeer } from '../engine.ts';
-import { type CachedPeer, judge, judgeLate, preview, type SeenFrame, stateOfLabel, unclearPeerOf } from '../judge.ts';
+import {
+  type CachedPeer,
+  judge,
+  judgeLate,
+  preview,
+  refuseUnreadStream,
+  type SeenFrame,
+  stateOfLabel,
+  unclearPeerOf,
+} from '../judge.ts';
+import { PROGRESS, type Progress } from './slots.ts';
 
 const NO_LABEL = new Uint8Array(0);
 
@@ -95,6 +105,17 @@ export class ExchangeRecord {
   limitedAfterHeader(header: StreamHeader, bytes: number, reason: LimitedReason): void {
     const frame = this.#frame(header, bytes, false, undefined);
     this.limited(frame, labelStateOf(frame.state), header.label, bytes, reason);
+  }
+
+  progress(): Progress {
+    if (this.#verdict?.decision.verdict === 'pass') return PROGRESS.passing;
+    return this.#judged === undefined && this.#headerAtMs !== undefined ? PROGRESS.held : PROGRESS.idle;
+  }
+
+  /** Counts and reports a stream that makes room for another, unless it was rejected before. */
+  displaced(reason: LimitedReason): void {
+    if (this.#judged === undefined) refuseUnreadStream(this.#context, this.#stream, reason);
+    else if (this.progress() === PROGRESS.passing) this.cut(reason);
   }
 
   /** The other side has accepted the connection. */

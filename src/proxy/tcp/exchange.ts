@@ -6,7 +6,7 @@
  * rejected stream reaches the other side, not even a connection.
  */
 import type { Rewrite } from '../../policy/decide.ts';
-import type { RejectReason, ShieldReason } from '../../policy/reason.ts';
+import type { LimitedReason, RejectReason, ShieldReason } from '../../policy/reason.ts';
 import { createDskitRewriter } from '../../protocol/dskit.ts';
 import { DSKIT_DIGEST_BYTES, DSKIT_PACKET_MAX_BYTES } from '../../protocol/limits.ts';
 import { detectTransport, type StreamHeader } from '../../protocol/stream-header.ts';
@@ -22,6 +22,7 @@ import { StreamPayload } from './payload.ts';
 import { rejectStream } from './reject.ts';
 import { type FlowOf, passing, startRelay, type Transform, transforming } from './relay.ts';
 import { type Md5, type StreamScan, sizeOf } from './scan.ts';
+import type { Progress } from './slots.ts';
 import { IdleOwner, reset, type SocketOwner, type StreamSocket } from './socket.ts';
 import type { PeerCache } from './streams.ts';
 
@@ -80,6 +81,8 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   #observed: { readonly header: StreamHeader; readonly seen: Uint8Array } | undefined;
   /** What was read of a request that is held. */
   #holding: { readonly header: StreamHeader; readonly head: Buffer; readonly scan: StreamScan } | undefined;
+  /** It made room for another, and was counted for that: the part of it that came is not judged. */
+  #isDisplaced = false;
   #onDone: (() => void) | undefined;
 
   constructor(parts: ExchangeParts, socket: StreamSocket, stream: AcceptedStream) {
@@ -100,8 +103,18 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     if (!this.#parts.context.starting() || !this.#wait(() => this.#begin())) this.#begin();
   }
 
-  /** Resets both sides now. */
-  cut(): void {
+  progress(): Progress {
+    return this.#record.progress();
+  }
+
+  /** Resets both sides now. `reason`: as in Connection. */
+  cut(reason?: LimitedReason): void {
+    if (reason !== undefined) {
+      this.#record.displaced(reason);
+      this.#isDisplaced = true;
+      this.#headerTap = undefined;
+      this.#holding = undefined;
+    }
     if (this.#upstream !== undefined) reset(this.#upstream);
     reset(this.#socket);
   }
@@ -160,7 +173,9 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
    */
   #wait(again: () => void, mayHaveLeft = false): boolean {
     if (this.#waited) return false;
-    this.#waited = this.#parts.context.pendingFrames.wait(this.#record.unclearPeer(mayHaveLeft), 0, again);
+    this.#waited = this.#parts.context.pendingFrames.wait(this.#record.unclearPeer(mayHaveLeft), 0, () => {
+      if (!this.#isDisplaced) again();
+    });
     return this.#waited;
   }
 
@@ -191,7 +206,8 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
 
   /** Counts the stream, unless it never sent a byte: that was a probe of the port, not a frame. */
   headerGone(header: StreamHeader | undefined, head: Buffer): void {
-    if (header !== undefined) this.#record.judge(header, head.length, isPingStream(header, head));
+    if (header === undefined || this.#isDisplaced) return;
+    this.#record.judge(header, head.length, isPingStream(header, head));
   }
 
   headerLate(head: Buffer): void {

@@ -2,22 +2,23 @@
 import type { LimitedReason } from '../../policy/reason.ts';
 import { encodeLabelHeader } from '../../protocol/label.ts';
 import { type AppHealth, createAppHealth } from '../app.ts';
-import { LinkedList, type Listed } from '../collections.ts';
 import type { AcceptedStream, FenceContext, PathLimits, StreamSettings } from '../engine.ts';
-import { CachedPeer, refuseUnread } from '../judge.ts';
+import { CachedPeer, refuseUnreadStream } from '../judge.ts';
 import { NODE_TIMERS, type Timers } from '../timers.ts';
 import { AnnouncedBudget, HoldBudget, type StreamBudgets } from './budget.ts';
 import { Exchange, type ExchangeParts } from './exchange.ts';
 import { INSPECTED_PACKET_MAX_BYTES } from './payload.ts';
 import { type Md5, nodeMd5 } from './scan.ts';
+import { type Progress, Slots } from './slots.ts';
 import { type Resettable, reset, type StreamSocket } from './socket.ts';
 
 /** Something that owns a connection from its first byte to its last. */
 export interface Connection {
   /** Starts reading; `onDone` is called once, when every socket of it has closed. */
   start(onDone: () => void): void;
-  /** Resets both sides now. */
-  cut(): void;
+  progress(): Progress;
+  /** Resets both sides now. `reason`: the limit because of which it makes room for another; that is counted and reported. */
+  cut(reason?: LimitedReason): void;
 }
 
 export interface Streams<S extends Resettable = StreamSocket> {
@@ -63,19 +64,22 @@ export function createStreamsOf<S extends Resettable>(
   const labelHeader = encodeLabelHeader(context.label);
   const partsOf = () => ({ ...common, labelHeader, peers: createPeerCache(), budgets: createBudgets(settings.limits) });
   const parts = { inbound: partsOf(), outbound: partsOf() };
-  const open = new LinkedList<OpenConnection>();
-  const ofPeers = { inbound: new Map<string, number>(), outbound: new Map<string, number>() };
-  const counts = { inbound: 0, outbound: 0 };
+  // Each direction has its own bounds: strangers that hold connections open must not keep the app from dialling its peers.
+  const open = { inbound: new Slots<Connection>(), outbound: new Slots<Connection>() };
 
-  const refuse = (socket: S, { direction, peer, onClosed }: AcceptedStream<S>, reason: LimitedReason): void => {
-    // Nothing was read of it, so its label is as unknown as one inside TLS.
-    refuseUnread(
-      context,
-      { direction, transport: 'unknown', kind: 'stream', labelState: 'opaque', peer, bytes: 0 },
-      reason,
-    );
-    reset(socket);
-    onClosed?.();
+  /** Where a limit is reached, closes a connection that has less right to stay. Returns the limit if there is none. */
+  const makeRoom = ({ direction, peer: { address } }: AcceptedStream<S>, view: number): LimitedReason | undefined => {
+    const slots = open[direction];
+    const isPeerFull = slots.heldBy(address) >= settings.limits.streamsPerPeer;
+    if (!isPeerFull && slots.size < settings.limits.streams) return undefined;
+    const reason = isPeerFull ? 'peer_streams_limit' : 'streams_limit';
+    // All outbound connections are the app's own.
+    if (direction === 'outbound') return reason;
+    const slot = isPeerFull ? slots.idleOf(address) : slots.yieldingTo(address, view);
+    if (slot === undefined) return reason;
+    slots.free(slot);
+    slot.connection.cut(reason);
+    return undefined;
   };
 
   return {
@@ -85,42 +89,29 @@ export function createStreamsOf<S extends Resettable>(
         stream.onClosed?.();
         return;
       }
-      // Each direction has its own bounds: strangers that hold connections open must not keep the app from dialling its peers.
-      const ofPeer = ofPeers[direction];
-      const { address } = peer;
-      const peerStreams = ofPeer.get(address) ?? 0;
-      if (counts[direction] >= settings.limits.streams) return refuse(socket, stream, 'streams_limit');
-      if (peerStreams >= settings.limits.streamsPerPeer) return refuse(socket, stream, 'peer_streams_limit');
+      const view = direction === 'inbound' ? parts.inbound.peers(peer.address, 0).view(context, context.now()) : 0;
+      const limit = makeRoom(stream, view);
+      if (limit !== undefined) {
+        refuseUnreadStream(context, stream, limit);
+        reset(socket);
+        stream.onClosed?.();
+        return;
+      }
       const connection = createConnection(parts[direction], socket, stream);
-      const entry: OpenConnection = { connection, linked: false, before: undefined, after: undefined };
-      open.append(entry);
-      ofPeer.set(address, peerStreams + 1);
-      counts[direction]++;
+      const slot = open[direction].take(connection, peer.address, view);
       connection.start(() => {
-        open.remove(entry);
-        counts[direction]--;
-        const left = (ofPeer.get(address) ?? 1) - 1;
-        if (left > 0) ofPeer.set(address, left);
-        else ofPeer.delete(address);
+        open[direction].free(slot);
         stream.onClosed?.();
       });
     },
-    counts: () => ({ ...counts }),
+    counts: () => ({ inbound: open.inbound.size, outbound: open.outbound.size }),
     appUp: () => health.up(),
     stop() {
-      const cut = open.size;
-      for (let entry = open.first; entry !== undefined; ) {
-        const { connection, after } = entry;
-        connection.cut();
-        entry = after;
-      }
-      return cut;
+      const all = [...open.inbound.connections(), ...open.outbound.connections()];
+      for (const connection of all) connection.cut();
+      return all.length;
     },
   };
-}
-
-interface OpenConnection extends Listed<OpenConnection> {
-  readonly connection: Connection;
 }
 
 function createBudgets({ holdBytes, holdBytesTotal, announcedBytes }: PathLimits): StreamBudgets {

@@ -23,8 +23,9 @@ import {
 import { ALERTMANAGER_FRAME_MAX_BYTES } from '../../protocol/limits.ts';
 import type { AppHealth } from '../app.ts';
 import type { AcceptedStream, FenceContext, StreamSettings } from '../engine.ts';
-import { CachedPeer, judge, type Keep, refuseUnread } from '../judge.ts';
+import { CachedPeer, judge, type Keep, refuseUnread, refuseUnreadStream } from '../judge.ts';
 import { createPacketGate, type PacketGate, passedPacket } from '../packets.ts';
+import { PROGRESS, type Progress } from '../tcp/slots.ts';
 import { reset } from '../tcp/socket.ts';
 import type { Connection } from '../tcp/streams.ts';
 
@@ -105,7 +106,12 @@ export class AlertmanagerPackets implements Connection {
     socket.resume();
   }
 
-  cut(): void {
+  progress(): Progress {
+    return this.#upstream === undefined ? PROGRESS.held : PROGRESS.passing;
+  }
+
+  cut(reason?: LimitedReason): void {
+    if (reason !== undefined) refuseUnreadStream(this.#parts.context, this.#stream, reason);
     if (this.#upstream !== undefined) reset(this.#upstream);
     reset(this.#socket);
   }

@@ -3,9 +3,11 @@
  * AlertmanagerPackets, a stream and whatever is neither to an Exchange.
  */
 import type { Socket } from 'node:net';
+import type { LimitedReason } from '../../policy/reason.ts';
 import { decodeAlertmanagerFrame } from '../../protocol/alertmanager.ts';
 import type { AcceptedStream } from '../engine.ts';
-import { judge } from '../judge.ts';
+import { judge, refuseUnreadStream } from '../judge.ts';
+import { PROGRESS, type Progress } from '../tcp/slots.ts';
 import { reset } from '../tcp/socket.ts';
 import type { Connection } from '../tcp/streams.ts';
 import { AlertmanagerPackets, type AlertmanagerParts, HELD_CHUNKS_MAX } from './alertmanager-packets.ts';
@@ -66,9 +68,17 @@ export class AlertmanagerConnection implements Connection {
     socket.resume();
   }
 
-  cut(): void {
-    if (this.#inner !== undefined) this.#inner.cut();
-    else reset(this.#socket);
+  progress(): Progress {
+    return this.#inner?.progress() ?? PROGRESS.idle;
+  }
+
+  cut(reason?: LimitedReason): void {
+    if (this.#inner !== undefined) {
+      this.#inner.cut(reason);
+      return;
+    }
+    if (reason !== undefined) refuseUnreadStream(this.#parts.context, this.#stream, reason);
+    reset(this.#socket);
   }
 
   /** Counts a connection that ended within its first frame. One that never sent a byte was a probe. */

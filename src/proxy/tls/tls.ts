@@ -16,8 +16,9 @@ import type { TrafficClass } from '../../policy/tally.ts';
 import { formatEndpoint } from '../../protocol/address.ts';
 import type { MalformedReason } from '../../protocol/reason.ts';
 import type { AcceptedStream, FenceContext, StreamSettings } from '../engine.ts';
-import { judge, refuseUnread } from '../judge.ts';
+import { judge, refuseUnread, refuseUnreadStream } from '../judge.ts';
 import { inspectHead } from '../tcp/payload.ts';
+import { PROGRESS, type Progress } from '../tcp/slots.ts';
 import { reset } from '../tcp/socket.ts';
 import type { Connection } from '../tcp/streams.ts';
 import { causeOf, dialTls, type ServerCheck, serveTls, type TlsCause, type TlsTerms } from './tls-socket.ts';
@@ -48,6 +49,8 @@ export class TlsConnection implements Connection {
   #inner: Connection | undefined;
   #done: (() => void) | undefined;
   #timer: NodeJS.Timeout | undefined;
+  /** The fence itself ended the handshake, so that is no failure of the other side. */
+  #isCut = false;
 
   /** `raw` is paused, as Streams.accept demands. */
   constructor(parts: TlsConnectionParts, raw: Socket, stream: AcceptedStream<Socket>) {
@@ -77,9 +80,18 @@ export class TlsConnection implements Connection {
     raw.resume();
   }
 
-  cut(): void {
-    if (this.#inner !== undefined) this.#inner.cut();
-    else reset(this.#raw);
+  progress(): Progress {
+    return this.#inner?.progress() ?? PROGRESS.idle;
+  }
+
+  cut(reason?: LimitedReason): void {
+    if (this.#inner !== undefined) {
+      this.#inner.cut(reason);
+      return;
+    }
+    if (reason !== undefined) refuseUnreadStream(this.#parts.context, this.#stream, reason);
+    this.#isCut = true;
+    reset(this.#raw);
   }
 
   #finish(): void {
@@ -140,6 +152,7 @@ export class TlsConnection implements Connection {
 
   /** The side that dialled could not open TLS to the fence. */
   #acceptFailed(cause: TlsCause): void {
+    if (this.#isCut) return;
     const { direction, peer } = this.#stream;
     this.#reject('tls_handshake_failed');
     const side = direction === 'outbound' ? 'the app' : `the peer ${formatEndpoint(peer)}`;

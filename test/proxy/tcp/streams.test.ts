@@ -5,7 +5,8 @@ import { createStreams } from '../../../src/proxy/tcp/streams.ts';
 import { framed, MESSAGE, marked, type PathCase, pathCases } from '../cases.ts';
 import { dropped, fenceTo, frames, handTimers, makeContext, rejected, startFence } from '../harness.ts';
 import { LIMITS } from '../limits.ts';
-import { dial, type Recorded, sendAll, startRecorder, until } from '../sockets.ts';
+import { pushPull } from '../messages.ts';
+import { answerAtEnd, dial, type Recorded, sendAll, startRecorder, until } from '../sockets.ts';
 import { Puppet } from './puppet.ts';
 
 const STRANGERS = [{ address: '10.0.0.0', prefix: 8, family: 'ipv4' } as const];
@@ -196,11 +197,10 @@ t.test('TLS that may pass passes untouched', async (t) => {
 t.test('limits: streams in total, streams of one peer', async (t) => {
   const made = makeContext({ stage: 'enforce' });
   const { fence } = await fenceTo(t, made, startRecorder(), { limits: { streams: 3, streamsPerPeer: 2 } });
-  const open = [await dial(fence.port), await dial(fence.port)];
-  await until('two', () => fence.streams.counts().inbound === 2);
+  const open = [await dial(fence.port), await dial(fence.port), await dial(fence.port, '127.0.0.2')];
+  for (const { socket } of open) socket.write(marked('own', MESSAGE));
+  await until('three pass', () => fence.dials() === 3);
   t.equal(await (await dial(fence.port)).ended(), 'reset', 'a third of the same peer');
-  open.push(await dial(fence.port, '127.0.0.2'));
-  await until('three', () => fence.streams.counts().inbound === 3);
   t.equal(await (await dial(fence.port, '127.0.0.3')).ended(), 'reset', 'a fourth of another');
   t.same(rejected(made.reading()), {
     'inbound unknown stream peer_streams_limit': 1,
@@ -212,6 +212,72 @@ t.test('limits: streams in total, streams of one peer', async (t) => {
   await until('one', () => fence.streams.counts().inbound === 1);
   t.equal(again.ending(), 'open');
   again.socket.destroy();
+});
+
+const MEMBER = '127.0.0.1';
+const MEMBER_ALONE = [{ address: MEMBER, prefix: 32, family: 'ipv4' } as const];
+const CROWD = 20;
+const HALF_A_LABEL = marked('own', MESSAGE).subarray(0, 4);
+
+/** What each connection of a crowd sends before it falls silent, and how many addresses the crowd has. Loopback is admitted, unless `cidrs` are given. */
+const CROWDS = [
+  { name: 'nothing', stage: 'enforce', sent: Buffer.of(), addresses: 2 },
+  { name: 'half a label', stage: 'enforce', sent: HALF_A_LABEL, addresses: CROWD },
+  { name: 'half a label', stage: 'observe', sent: HALF_A_LABEL, addresses: 2 },
+  { name: 'half a table', stage: 'accept', sent: pushPull(['a']).subarray(0, 9), addresses: CROWD },
+  { name: 'the own label', stage: 'enforce', sent: marked('own', MESSAGE), addresses: 2 },
+  { name: 'gossip of strangers', stage: 'observe', sent: MESSAGE, addresses: CROWD, cidrs: MEMBER_ALONE },
+  { name: 'a foreign label', stage: 'enforce', sent: marked('foreign', MESSAGE), addresses: CROWD },
+] as const;
+
+for (const row of CROWDS) {
+  t.test(`a member finds room in a crowd that sent ${row.name}, at ${row.stage}`, async (t) => {
+    const made = makeContext({ stage: row.stage }, 'cidrs' in row ? row.cidrs : undefined);
+    const options = { limits: { streams: CROWD, streamsPerPeer: CROWD }, timers: handTimers() };
+    const { fence } = await fenceTo(t, made, startRecorder(answerAtEnd(['answer'])), options);
+    for (let i = 0; i < CROWD; i++) {
+      const { socket } = await dial(fence.port, `127.0.1.${1 + (i % row.addresses)}`);
+      socket.write(row.sent);
+      t.teardown(() => void socket.destroy());
+    }
+    await until('no room', () => fence.streams.counts().inbound === CROWD && fence.taken() === CROWD * row.sent.length);
+    made.rejections.length = 0;
+    const member = await dial(fence.port, MEMBER);
+    await sendAll(member, [marked('own', MESSAGE)]);
+    await member.ended();
+    t.equal(member.received().toString(), 'answer');
+    t.strictSame(
+      made.rejections.map(({ peer, reason }) => `${peer.address} ${reason}`),
+      row.name === 'a foreign label' ? [] : ['127.0.1.1 streams_limit'],
+      'the oldest went, and is counted once',
+    );
+  });
+}
+
+t.test('a crowd that keeps coming displaces itself, and not a member that is slow', async (t) => {
+  const made = makeContext({ stage: 'enforce' }, MEMBER_ALONE);
+  const options = { limits: { streams: 3 }, timers: handTimers() };
+  const { fence } = await fenceTo(t, made, startRecorder(answerAtEnd(['answer'])), options);
+  const member = await dial(fence.port, MEMBER);
+  for (let i = 1; i <= CROWD; i++) await dial(fence.port, `127.0.1.${i}`);
+  await until('all but two went', () => made.rejections.length === CROWD - 2);
+  t.equal(made.rejections[0]?.peer.address, '127.0.1.1');
+  t.equal(fence.streams.counts().inbound, 3);
+  await sendAll(member, [marked('own', MESSAGE)]);
+  await member.ended();
+  t.equal(member.received().toString(), 'answer');
+});
+
+t.test('a member finds room among half-open connections from its own address', async (t) => {
+  const made = makeContext({ stage: 'enforce' });
+  const options = { limits: { streamsPerPeer: 2 }, timers: handTimers() };
+  const { fence } = await fenceTo(t, made, startRecorder(answerAtEnd(['answer'])), options);
+  for (const from of ['127.0.0.2', MEMBER, MEMBER]) await dial(fence.port, from);
+  const member = await dial(fence.port, MEMBER);
+  await sendAll(member, [marked('own', MESSAGE)]);
+  await member.ended();
+  t.equal(member.received().toString(), 'answer');
+  t.match(made.rejections, [{ reason: 'peer_streams_limit', peer: { address: MEMBER } }]);
 });
 
 t.test('strangers that use up the inbound limits do not keep the app from dialling', async (t) => {

@@ -383,3 +383,17 @@ t.test('an app that speaks no TLS is said to be one', async (t) => {
   ]);
   for (const { message } of made.faults) t.notMatch(message, /\n/, 'one line');
 });
+
+t.test('a handshake that does not end makes room for a member, and is no failure of TLS', async (t) => {
+  const made = makeContext({ stage: 'enforce' });
+  const { fence } = await fenceTo(t, made, startTlsRecorder(MEMBER, echo), { ...dskit, limits: { streams: 1 } });
+  const stalled = await dial(fence.port, '127.0.0.2');
+  stalled.socket.write(Buffer.of(22, 3, 1));
+  await until('the handshake to begin', () => fence.taken() === 3);
+  const dialler = await dialSecure(fence.port, AS_MEMBER);
+  dialler.tls.end(STREAM);
+  t.equal(await dialler.ended(), 'fin');
+  t.equal(await stalled.ended(), 'reset');
+  t.strictSame(rejected(made.reading()), { 'inbound unknown stream streams_limit': 1 });
+  t.strictSame(made.faults, []);
+});
