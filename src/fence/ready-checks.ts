@@ -2,15 +2,22 @@
 import type { Log } from '../telemetry/log.ts';
 import type { Fence } from './fence.ts';
 
-const CHECK_INTERVAL_MS = 1_000;
+/** Time is counted in ticks, and not by a clock: while the process gets no CPU, none passes. */
+const TICK_MS = 1_000;
 
-/** A data path that takes longer to answer is not ready. */
-const CHECK_TIMEOUT_MS = 3_000;
+/** A fence that was ready stays so until this many checks in a row have failed. A probe takes its member out of service, so one miss must not count. */
+export const MISSES_MAX = 3;
+
+/** A data path that leaves a check unanswered for this many ticks hangs. One that waits for the CPU gets it sooner. */
+export const SILENT_TICKS_MAX = 30;
+
+/** How long `check` waits for answers, ms. Later ones count as well. */
+const CHECK_WAIT_MS = 3_000;
 
 export interface ReadyChecks {
   /** Why the fence of that name is not ready, as last checked; empty when it is, and for one that a gateway opened since. */
   of(fence: string): readonly string[];
-  /** Resolves when every path has answered or timed out. */
+  /** Resolves when every path has answered, or after CHECK_WAIT_MS. */
   check(): Promise<void>;
   /** Checks at the interval from now on. */
   start(): void;
@@ -18,51 +25,50 @@ export interface ReadyChecks {
   end(why: string): void;
 }
 
-export function createReadyChecks(
-  fences: readonly Pick<Fence, 'config' | 'path'>[],
-  log: Pick<Log, 'info' | 'warn'>,
-  intervalMs = CHECK_INTERVAL_MS,
-): ReadyChecks {
-  const reasons = new Map<string, readonly string[]>(fences.map(({ config }) => [config.name, ['not started yet']]));
-  const logged = new Map<string, string>();
+type CheckedFence = Pick<Fence, 'config' | 'path'>;
+type Levels = Pick<Log, 'info' | 'warn'>;
+
+/** `fences` may change: those of a gateway come and go with their pods. */
+export function createReadyChecks(fences: readonly CheckedFence[], log: Levels, intervalMs = TICK_MS): ReadyChecks {
+  const checks = new Map<string, PathCheck>();
+  const atStart = new Set(fences.map(({ config }) => config.name));
   let timer: NodeJS.Timeout | undefined;
+  let ticks = 0;
   let ended: string | undefined;
-  let checking: Promise<unknown> | undefined;
 
-  const note = (fence: string, found: readonly string[]) => {
+  const tell = (fence: string, reasons: readonly string[]) => {
     if (ended !== undefined) return;
-    reasons.set(fence, found);
-    const text = found.join('; ');
-    if (logged.get(fence) === text) return;
-    logged.set(fence, text);
-    if (text === '') log.info({ fence }, 'ready');
-    else log.warn({ fence, reasons: found }, `not ready: ${text}`);
+    if (reasons.length === 0) log.info({ fence }, 'ready');
+    else log.warn({ fence, reasons }, `not ready: ${reasons.join('; ')}`);
   };
-
-  const forget = (fence: string) => {
-    reasons.delete(fence);
-    logged.delete(fence);
+  const current = (): PathCheck[] => {
+    const paths = new Map(fences.map(({ config, path }) => [config.name, path]));
+    for (const [name, { path }] of checks) if (paths.get(name) !== path) checks.delete(name);
+    for (const [name, path] of paths) {
+      if (!checks.has(name)) checks.set(name, new PathCheck(path, (reasons) => tell(name, reasons)));
+    }
+    return [...checks.values()];
   };
-
-  const checkAll = async () => {
-    await Promise.all(fences.map(async ({ config, path }) => note(config.name, await withTimeout(path.notReady()))));
-    // Those of a gateway go with their pods.
-    const names = new Set(fences.map(({ config }) => config.name));
-    for (const name of reasons.keys()) if (!names.has(name)) forget(name);
-  };
-  // One check at a time, so that checks do not pile up behind a path that hangs.
-  const check = async () => {
-    checking ??= checkAll().finally(() => {
-      checking = undefined;
-    });
-    await checking;
+  const tick = () => {
+    const isDue = ++ticks % Math.ceil(intervalMs / TICK_MS) === 0;
+    for (const check of current()) check.tick(isDue);
   };
 
   return {
-    of: (fence) => (ended === undefined ? (reasons.get(fence) ?? []) : [ended]),
-    check,
+    of(fence) {
+      if (ended !== undefined) return [ended];
+      return checks.get(fence)?.reasons ?? (atStart.has(fence) ? ['not started yet'] : []);
+    },
+    async check() {
+      let wait: NodeJS.Timeout | undefined;
+      const late = new Promise((resolve) => {
+        wait = setTimeout(resolve, CHECK_WAIT_MS);
+      });
+      await Promise.race([Promise.all(current().map((check) => check.ask())), late]);
+      clearTimeout(wait);
+    },
     start() {
-      timer ??= setInterval(() => void check(), intervalMs);
+      timer ??= setInterval(tick, TICK_MS);
     },
     end(why) {
       ended = why;
@@ -71,16 +77,45 @@ export function createReadyChecks(
   };
 }
 
-async function withTimeout(answer: Promise<readonly string[]>): Promise<readonly string[]> {
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<readonly string[]>((resolve) => {
-    timer = setTimeout(() => resolve(['the data path does not answer']), CHECK_TIMEOUT_MS);
-  });
-  try {
-    return await Promise.race([answer, late]);
-  } catch (error) {
-    return [`readiness cannot be told: ${error instanceof Error ? error.message : String(error)}`];
-  } finally {
-    clearTimeout(timer);
+/** The checks of one data path. One runs at a time, so that they do not pile up behind a path that hangs. */
+class PathCheck {
+  readonly path: CheckedFence['path'];
+  /** Undefined before the first answer. */
+  reasons: readonly string[] | undefined;
+  readonly #onChange: (reasons: readonly string[]) => void;
+  #asking: Promise<void> | undefined;
+  #silentTicks = 0;
+  #misses = 0;
+
+  constructor(path: CheckedFence['path'], onChange: (reasons: readonly string[]) => void) {
+    this.path = path;
+    this.#onChange = onChange;
+  }
+
+  /** After a miss the path is asked again, whether that `isDue` or not. */
+  tick(isDue: boolean): void {
+    if (this.#asking === undefined) {
+      if (isDue || this.#misses > 0) void this.ask();
+    } else if (++this.#silentTicks === SILENT_TICKS_MAX) this.#set(['the data path does not answer']);
+  }
+
+  ask(): Promise<void> {
+    this.#asking ??= this.path
+      .notReady()
+      .catch((error) => [`readiness cannot be told: ${error instanceof Error ? error.message : String(error)}`])
+      .then((found) => {
+        this.#asking = undefined;
+        this.#silentTicks = 0;
+        const isMiss = found.length > 0 && this.reasons?.length === 0;
+        if (!isMiss || ++this.#misses >= MISSES_MAX) this.#set(found);
+      });
+    return this.#asking;
+  }
+
+  #set(reasons: readonly string[]): void {
+    const isChanged = this.reasons?.join() !== reasons.join();
+    this.reasons = reasons;
+    this.#misses = 0;
+    if (isChanged) this.#onChange(reasons);
   }
 }

@@ -4,12 +4,13 @@ import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { resolveFence } from '../../src/config/resolve.ts';
 import { configSchema } from '../../src/config/schema.ts';
 import { openFilesLimit, openFilesNeeded } from '../../src/fence/open-files.ts';
-import { createReadyChecks } from '../../src/fence/ready-checks.ts';
+import { createReadyChecks, MISSES_MAX, SILENT_TICKS_MAX } from '../../src/fence/ready-checks.ts';
 import { DIST } from '../cli/fence-process.ts';
+import { settle } from '../process/fake-clock.ts';
 import { PATIENCE_MS } from '../proxy/sockets.ts';
 
 type Fences = Parameters<typeof createReadyChecks>[0];
@@ -52,19 +53,50 @@ t.test('after the end nothing is ready', async (t) => {
   t.strictSame(lines, ['info a ready'], 'what is asked afterwards is not logged');
 });
 
-t.test('a path that fails or hangs is not ready, and holds up no other', async (t) => {
-  const readiness = createReadyChecks(
-    [
-      fence('a', () => Promise.reject(new Error('EMFILE'))),
-      fence('b', () => new Promise(() => {})),
-      fence('c', async () => []),
-    ],
-    recorder().log,
-  );
-  await readiness.check();
-  t.strictSame(readiness.of('a'), ['readiness cannot be told: EMFILE']);
+/** Starts the checks; the result lets so many of their ticks pass. */
+function startByHand(t: Test, readiness: ReturnType<typeof createReadyChecks>): (ticks: number) => Promise<void> {
+  const calls = t.capture(globalThis, 'setInterval');
+  readiness.start();
+  const tick = calls()[0]?.args[0] as () => void;
+  calls.restore();
+  return async (ticks) => {
+    for (let i = 0; i < ticks; i++) {
+      tick();
+      await settle();
+    }
+  };
+}
+
+t.test('readiness falls after several misses in a row, which do not wait for a long interval', async (t) => {
+  let answer: readonly string[] = [];
+  const { lines, log } = recorder();
+  const readiness = createReadyChecks([fence('a', async () => answer)], log, 10_000);
+  for (answer of [[], ['lost'], ['lost'], [], ['gone']]) await readiness.check();
+  t.strictSame(lines, ['info a ready']);
+  await startByHand(t, readiness)(MISSES_MAX - 1);
+  t.strictSame(readiness.of('a'), ['gone']);
+});
+
+t.test('a path that is slow stays ready; one that fails or hangs does not, and holds up no other', async (t) => {
+  const answers: ((reasons: readonly string[]) => void)[] = [];
+  let asked = 0;
+  const failing = fence('a', () => Promise.reject(new Error(`EMFILE ${++asked}`)));
+  const slow = fence('b', () => new Promise((resolve) => answers.push(resolve)));
+  const readiness = createReadyChecks([failing, slow], recorder().log);
+  const pass = startByHand(t, readiness);
+  await pass(2);
+  t.strictSame(readiness.of('a'), ['readiness cannot be told: EMFILE 2']);
+  t.strictSame(readiness.of('b'), ['not started yet']);
+  answers.pop()?.([]);
+  await settle();
+  await pass(SILENT_TICKS_MAX);
+  t.strictSame(readiness.of('b'), []);
+  await pass(1);
   t.strictSame(readiness.of('b'), ['the data path does not answer']);
-  t.strictSame(readiness.of('c'), []);
+  t.equal(answers.length, 1, 'checks do not pile up');
+  answers.pop()?.([]);
+  await settle();
+  t.strictSame(readiness.of('b'), [], 'a late answer counts');
 });
 
 // Files that the bounds may open, against what the process may.

@@ -25,8 +25,9 @@ const GONE: ReadonlySet<string> = new Set(['ECONNREFUSED', 'EHOSTUNREACH', 'ENET
 function probeApp(app: Endpoint): Promise<NodeJS.ErrnoException | undefined> {
   return new Promise((resolve) => {
     const socket = connect({ host: app.address, port: app.port });
+    // When this process itself is late, the connection may be there: node then reports it after the timer, so wait for that.
     const timer = setTimeout(
-      () => finish(new Error(`no connection within ${PROBE_INTERVAL_MS} ms`)),
+      () => setImmediate(finish, new Error(`no connection within ${PROBE_INTERVAL_MS} ms`)),
       PROBE_INTERVAL_MS,
     );
     const finish = (why: NodeJS.ErrnoException | undefined): void => {

@@ -51,13 +51,14 @@ export function createTransparentPath(
   let stopAppChecks = () => {};
   let bypass: BypassWatch | undefined;
 
-  let checking: Promise<boolean> | undefined;
-  const checkApp = (): Promise<boolean> => {
-    checking ??= appListens(network, port, uid).then((listens) => {
+  let checking: Promise<string | undefined> | undefined;
+  /** Resolves to why the app is not there; undefined: it is. */
+  const checkApp = (): Promise<string | undefined> => {
+    checking ??= whyNoApp(options).then((why) => {
       checking = undefined;
-      if (listens) health.connected();
+      if (why === undefined) health.connected();
       else health.failed(`nothing listens on TCP port ${port}`);
-      return listens;
+      return why;
     });
     return checking;
   };
@@ -121,13 +122,13 @@ export function createTransparentPath(
     floodGuard: () => status.get(STATUS.floodGuard) === 1,
     async notReady() {
       if (fence === undefined) return ['the sockets are not open'];
-      const [problems, listens] = await Promise.all([fence.selfTest(families), health.up() === true || checkApp()]);
+      const problems = await fence.selfTest(families);
       const why = [...problems].map(
         ([family, problem]) =>
           `the kernel rules for IPv${family} are not in place: ${problem} (\`ringfence intercept\` installs them)`,
       );
-      if (!listens) why.push(await whyNoApp(options));
-      return why;
+      const noApp = health.up() === true ? undefined : await checkApp();
+      return noApp === undefined ? why : [...why, noApp];
     },
     rulesChanged: () => fence?.takeRules(worker.rules()) ?? Promise.resolve(),
     answered(address) {
@@ -138,7 +139,7 @@ export function createTransparentPath(
     tallies: () => [memory.tallyBuffer],
     async drain(graceMs) {
       const end = performance.now() + graceMs;
-      while (fence !== undefined && (await appListens(network, port, uid))) {
+      while (fence !== undefined && (await whyNoApp(options)) === undefined) {
         const left = end - performance.now();
         if (left <= 0) return;
         await new Promise((resolve) => setTimeout(resolve, Math.min(left, DRAIN_CHECK_MS)));
@@ -208,28 +209,27 @@ export function engineEvents(
   };
 }
 
-async function whyNoApp({ network, port, uid }: TransparentOptions): Promise<string> {
-  if (!(await appListens(network, port, NO_UID))) return `the app does not listen on TCP port ${port}`;
+/** Undefined when the app listens. It looks once, because the app may start between two looks. */
+async function whyNoApp({ network, port, uid }: TransparentOptions): Promise<string | undefined> {
+  const uids = await listenerUids(network, port);
+  if (uids.some((one) => one !== uid)) return undefined;
+  if (uids.length === 0) return `the app does not listen on TCP port ${port}`;
   return `what listens on TCP port ${port} has the fence's own uid ${uid}, which the rules let through: run the app under another`;
 }
 
-const NO_UID = -1;
 const TABLES = ['/proc/thread-self/net/tcp', '/proc/thread-self/net/tcp6'] as const;
 const LISTEN = '0A';
 
 /**
- * Whether a program of another uid than `ownUid` listens on `port` in the app's network namespace. The kernel tells, so the app never sees a probe. Where
+ * The user ids of the programs that listen on `port` in the app's network namespace. The kernel tells, so the app never sees a probe. Where
  * it does not answer, its socket tables do; one that cannot be read counts as empty.
  */
-async function appListens(network: Network, port: number, ownUid: number): Promise<boolean> {
+async function listenerUids(network: Network, port: number): Promise<readonly number[]> {
   const own = await loadSyscalls();
   const uids = listenersOn(network.namespace === undefined ? own : inNamespace(own, network.namespace), port);
-  if (uids !== undefined) return uids.some((uid) => uid !== ownUid);
-  for (const file of TABLES) {
-    const table = await readThere(network, file).catch(() => '');
-    if (hasListener(table, port, ownUid)) return true;
-  }
-  return false;
+  if (uids !== undefined) return uids;
+  const tables = await Promise.all(TABLES.map((file) => readThere(network, file).catch(() => '')));
+  return tables.flatMap((table) => listenersIn(table, port));
 }
 
 /** Opened here, because the threads that read are in no other namespace than the process. */
@@ -242,13 +242,12 @@ async function readThere(network: Network, file: string): Promise<string> {
   }
 }
 
-/** Whether the text of one socket table shows such a listener. */
-export function hasListener(table: string, port: number, ownUid: number): boolean {
-  for (const line of table.split('\n').slice(1)) {
+/** The same from the text of one socket table. */
+export function listenersIn(table: string, port: number): number[] {
+  return table.split('\n').flatMap((line) => {
     // sl local_address rem_address st tx:rx tr:when retrnsmt uid …
-    const [, local, , state, , , , uid] = line.trim().split(/\s+/);
-    if (state !== LISTEN || local === undefined) continue;
-    if (Number.parseInt(local.slice(local.lastIndexOf(':') + 1), 16) === port && Number(uid) !== ownUid) return true;
-  }
-  return false;
+    const [, local = '', , state, , , , uid] = line.trim().split(/\s+/);
+    const isOnPort = Number.parseInt(local.slice(local.lastIndexOf(':') + 1), 16) === port;
+    return state === LISTEN && isOnPort ? [Number(uid)] : [];
+  });
 }

@@ -95,7 +95,8 @@ interface FenceHome {
 /** How long the sockets of a fence may take to open, ms. */
 const OPEN_TIMEOUT_MS = 15_000;
 const CLOSE_TIMEOUT_MS = 1_000;
-const SELF_TEST_TIMEOUT_MS = 1_000;
+/** After so long the thread is asked what became of a test's datagrams, ms. */
+const SELF_TEST_OVERDUE_MS = 1_000;
 /** How long new rules may take to be in force, ms; a healthy thread needs a few. */
 const RULES_TIMEOUT_MS = 1_000;
 
@@ -163,7 +164,10 @@ export class EngineFence {
     this.#post({ type: 'payload', payload });
   }
 
-  /** Tests the kernel rules: a test datagram of each family must come back within a second. Calls that overlap share one test. */
+  /**
+   * Tests the kernel rules: a test datagram of each family must come back. Only the thread can tell that one did not, so this waits for as long as the
+   * thread gets no CPU, and never resolves once the fence is closed. Calls that overlap share one test.
+   */
   selfTest(families: readonly Family[]): Promise<RuleProblems> {
     this.#testing ??= this.#test(families).finally(() => {
       this.#testing = undefined;
@@ -225,20 +229,23 @@ export class EngineFence {
     if (this.#started && !this.#stopping) this.#events.onDeath(why);
   }
 
-  async #test(families: readonly Family[]): Promise<RuleProblems> {
+  #test(families: readonly Family[]): Promise<RuleProblems> {
     const nonce = this.#nonces();
     const waiting = new Set(families);
-    const problems = new Map<Family, string>(families.map((family) => [family, 'intercepted traffic does not arrive']));
-    const done = this.#until(SELF_TEST_TIMEOUT_MS, (message) => {
-      if (message.type !== 'self_test' || !sameBytes(message.nonce, nonce)) return false;
-      if (message.problem === undefined) problems.delete(message.family);
-      else problems.set(message.family, message.problem);
-      waiting.delete(message.family);
-      return waiting.size === 0;
+    const problems = new Map<Family, string>();
+    const timer = setTimeout(() => this.#post({ type: 'self_test_overdue', nonce }), SELF_TEST_OVERDUE_MS);
+    return new Promise((resolve) => {
+      const listener = (message: FromFence) => {
+        if (message.type !== 'self_test' || !sameBytes(message.nonce, nonce) || !waiting.delete(message.family)) return;
+        if (message.problem !== undefined) problems.set(message.family, message.problem);
+        if (waiting.size > 0) return;
+        clearTimeout(timer);
+        this.#listeners.delete(listener);
+        resolve(problems);
+      };
+      this.#listeners.add(listener);
+      this.#post({ type: 'self_test', nonce });
     });
-    this.#post({ type: 'self_test', nonce });
-    await done;
-    return problems;
   }
 
   #leave(): Promise<void> {

@@ -45,6 +45,8 @@ export type ToFence =
   | { readonly type: 'answered'; readonly address: string | undefined; readonly upTo: number }
   | { readonly type: 'payload'; readonly payload: PayloadRules }
   | { readonly type: 'self_test'; readonly nonce: Uint8Array }
+  /** Datagrams of the test are overdue. The fence answers with a result for each family. */
+  | { readonly type: 'self_test_overdue'; readonly nonce: Uint8Array }
   /** Answered by `closed`. */
   | { readonly type: 'close' };
 

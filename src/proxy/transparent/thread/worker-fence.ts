@@ -163,6 +163,7 @@ function prepareRules({ policy, admission, starting }: FenceRules): {
 
 export interface FenceSockets {
   selfTest(nonce: Uint8Array): void;
+  endSelfTest(nonce: Uint8Array): void;
   /** Brings the open streams in the status up to date. */
   publish(): void;
   /** Closes all sockets, and says what that cut. */
@@ -183,6 +184,7 @@ export function openSockets(fence: WorkerFence): FenceSockets {
   }
   return {
     selfTest: packets.selfTest,
+    endSelfTest: packets.endSelfTest,
     publish() {
       if (streams === undefined) return;
       const { inbound, outbound } = streams.counts();

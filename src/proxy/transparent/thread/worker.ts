@@ -128,6 +128,9 @@ class EngineWorker {
       case 'self_test':
         sockets.selfTest(message.nonce);
         break;
+      case 'self_test_overdue':
+        sockets.endSelfTest(message.nonce);
+        break;
       case 'close': {
         this.#fences.delete(message.fence);
         this.#waiting.delete(message.fence);

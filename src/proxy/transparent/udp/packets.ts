@@ -20,6 +20,8 @@ import { PacketSender, type SenderEvents } from './sender.ts';
 export interface OpenPackets {
   /** Sends test datagrams that must come back by the kernel rules. The fence posts `self_test` for each that does, or that cannot be sent. */
   selfTest(nonce: Uint8Array): void;
+  /** Reads what waits at the sockets, then posts `self_test` for each family. The first result of a family counts. */
+  endSelfTest(nonce: Uint8Array): void;
   stop(): void;
 }
 
@@ -31,6 +33,9 @@ export function openPackets(fence: WorkerFence): OpenPackets {
   takeNetRaw(calls);
   const sockets: number[] = [];
   const senders: PacketSender[] = [];
+  const readers = new Map<Family, () => void>();
+  /** Families whose socket had a backlog since the test began. The test datagram may wait behind it, or be lost, but the rules do bring traffic. */
+  const backlogged = new Set<Family>();
   const stop = () => {
     fence.flood.stop();
     for (const fd of sockets) {
@@ -55,14 +60,31 @@ export function openPackets(fence: WorkerFence): OpenPackets {
       sockets.push(fd);
       const sender = new PacketSender(calls, family, batches, path);
       senders.push(sender);
-      loop.watch(fd, EPOLLIN, { ready: () => path.receive(fd, sender) });
+      const ready = () => {
+        if (path.receive(fd, sender)) backlogged.add(family);
+      };
+      readers.set(family, ready);
+      loop.watch(fd, EPOLLIN, { ready });
     }
     fence.flood.watch(sockets);
   } catch (error) {
     stop();
     throw error;
   }
-  return { selfTest: (nonce) => tests.begin(start.families, nonce), stop };
+  return {
+    selfTest(nonce) {
+      backlogged.clear();
+      tests.begin(start.families, nonce);
+    },
+    endSelfTest(nonce) {
+      for (const [family, read] of readers) {
+        read();
+        const missing = backlogged.has(family) ? {} : { problem: 'intercepted traffic does not arrive' };
+        fence.post({ type: 'self_test', family, nonce, ...missing });
+      }
+    },
+    stop,
+  };
 }
 
 /** Batches that are read from one socket before others are served. */
@@ -111,8 +133,11 @@ export class PacketPath implements SenderEvents {
     };
   }
 
-  /** Reads a bounded number of batches from the socket `fd`. Judges each datagram and sends it on, or keeps a copy that waits (context.pendingFrames). */
-  receive(fd: number, sender: Sender): void {
+  /**
+   * Reads a bounded number of batches from the socket `fd`. Judges each datagram and sends it on, or keeps a copy that waits (context.pendingFrames).
+   * Returns whether there was a backlog: at least one full batch.
+   */
+  receive(fd: number, sender: Sender): boolean {
     const { received } = this.#options;
     for (let round = 0; round < BATCHES_PER_TURN; round++) {
       const arrivedMs = this.#context.now();
@@ -125,8 +150,9 @@ export class PacketPath implements SenderEvents {
         sender.flush();
         this.#countForwarded(arrivedMs);
       }
-      if (count < BATCH_SIZE) return;
+      if (count < BATCH_SIZE) return round > 0;
     }
+    return true;
   }
 
   onSent({ inbound }: Flow): void {

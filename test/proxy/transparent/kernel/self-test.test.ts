@@ -12,6 +12,7 @@ import {
 import { EngineFence } from '../../../../src/proxy/transparent/thread/engine.ts';
 import type { FenceStart, ToFence } from '../../../../src/proxy/transparent/thread/messages.ts';
 import { makeContext, rejected } from '../../harness.ts';
+import { pause } from '../../sockets.ts';
 import { createPacketPathKit } from '../kernel-kit.ts';
 
 const FAMILIES = [4, 6] as const;
@@ -46,6 +47,17 @@ t.test('an answer that came in time counts, however late it is read', async (t) 
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_100);
   t.equal((await testing).size, 0);
   port1.close();
+});
+
+t.test("rules are not said to be missing because the engine's thread stands still", async (t) => {
+  const { fence, nonces } = mainThread();
+  const testing = fence.selfTest(FAMILIES);
+  await pause(1_100);
+  const nonce = nonces[0] as Uint8Array;
+  // As the thread answers when it goes on: the datagram that came back, then the end of the overdue test.
+  fence.take({ type: 'self_test', family: 4, nonce });
+  for (const family of FAMILIES) fence.take({ type: 'self_test', family, nonce, problem: 'missing' });
+  t.strictSame([...(await testing)], [[6, 'missing']]);
 });
 
 t.test('a late datagram proves nothing, and is not taken for gossip of a stranger', async (t) => {
