@@ -3,7 +3,7 @@ import { type Objection, objectionText } from '../adoption/readiness/readiness.t
 import { STAGE_INDEX, STAGES, type Stage } from '../policy/stage.ts';
 import { KEYS_MISMATCH_TEXT } from '../ring/key-fit.ts';
 import { alarmText, warningText } from '../ring/merged-rings.ts';
-import type { FenceState, ProcessState } from '../telemetry/fence-state.ts';
+import { type FenceState, otherPortsNote, type ProcessState } from '../telemetry/fence-state.ts';
 import {
   findingsOf,
   type GatewayState,
@@ -52,9 +52,11 @@ function fencesOf(pod: string, fences: readonly FenceState[]): readonly FenceSta
   return fences.filter(({ config: { name } }) => name === pod || name.startsWith(`${pod}:`));
 }
 
-function problemsOf({ config, tls, inspection }: FenceState, notReady: ProcessState['notReady']): readonly string[] {
+function problemsOf(fence: FenceState, notReady: ProcessState['notReady']): readonly string[] {
+  const { config, tls, inspection } = fence;
   const files = [tls.problem(), inspection.keys.problem()].filter((problem) => problem !== undefined);
-  return [...notReady(config.name), ...files, ...(inspection.keysMismatch() === true ? [KEYS_MISMATCH_TEXT] : [])];
+  const keys = inspection.keysMismatch() === true ? [KEYS_MISMATCH_TEXT] : [];
+  return [...notReady(config.name), ...files, ...keys, ...otherPortsNote(fence)];
 }
 
 function ringStatus(ring: LocalRing, pods: readonly LocalPodState[], gateway: GatewayState) {

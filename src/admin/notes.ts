@@ -9,7 +9,7 @@ import { escapeText } from '../protocol/codec/text.ts';
 import { KEYS_MISMATCH_TEXT } from '../ring/key-fit.ts';
 import { PARTING_TEXT } from '../ring/merged-rings.ts';
 import { whyText } from '../ring/seals.ts';
-import { type FenceState, guardsOutbound } from '../telemetry/fence-state.ts';
+import { type FenceState, guardsOutbound, otherPortsNote } from '../telemetry/fence-state.ts';
 import { dnsText, type PeerText } from '../telemetry/peer-text.ts';
 import { time } from './http.ts';
 import type { EncryptionStatus } from './status.ts';
@@ -27,6 +27,7 @@ export function notesOf(
   const stage = adoption.machine.stage();
   const notes = stage === 'enforce' ? keptOutNotes(fence) : [NOT_PROTECTED[stage], ...halfLabelledNote(fence)];
   if (config.labelWarning !== undefined) notes.unshift(config.labelWarning);
+  notes.unshift(...otherPortsNote(fence));
   if (!context.admission().hasRules && stage !== 'observe') notes.push(NO_RULES[stage]);
   if (!guardsOutbound(config)) {
     notes.push('A listen fence guards inbound gossip only: what the app itself dials does not pass it.');
@@ -70,16 +71,28 @@ function halfLabelledNote({ adoption }: FenceState): string[] {
 }
 
 /** Admitted addresses whose unlabelled frames are rejected now, although they may be ours. */
-function keptOutNotes({ adoption }: FenceState): string[] {
+function keptOutNotes({ adoption, inspection, config: { mode } }: FenceState): string[] {
   const { nowMs } = adoption.evidence.situation();
-  return bounded(
-    ownMembers(adoption).filter(({ unlabelled }) => unlabelled !== undefined),
+  // Whom the app dials past the fence is not kept out.
+  const unfenced = new Set(inspection.ring?.onOtherPorts(nowMs).map(({ address }) => address));
+  const rows = ownMembers(adoption).filter(
+    ({ unlabelled, address }) => unlabelled !== undefined && !unfenced.has(address),
+  );
+  const notes = bounded(
+    rows,
     (row) => {
       const { count = 0, sinceMs = nowMs } = row.unlabelled ?? {};
       return `KEPT OUT: ${whoText(row)} is admitted and sent ${count} frames without the label in the last ${spanText(nowMs - sinceMs)}: it has no fence, or one below label.`;
     },
     (more) => `KEPT OUT: ${more} more admitted addresses send without the label.`,
   );
+  // Where gossip names nobody, the port is not known.
+  if (mode.kind !== 'transparent' || rows.every(({ name }) => name !== undefined)) return notes;
+  const ports = [mode.port, ...mode.peerPorts].join(', ');
+  return [
+    ...notes,
+    `The app can still dial whoever is kept out on other ports than ${ports}: if they gossip on one, add it to transparent.peerPorts.`,
+  ];
 }
 
 function leftDnsNotes({ config, adoption, context }: FenceState): string[] {

@@ -6,6 +6,7 @@ import * as z from 'zod';
 import { NAME_PATTERN_MAX_CHARS, parseCidr } from '../policy/admission.ts';
 import { DIALECTS, STAGES, TAKES } from '../policy/stage.ts';
 import { LABEL_MAX_BYTES } from '../protocol/limits.ts';
+import { PEER_PORTS_MAX } from '../ring/other-ports.ts';
 import { gatewaySchema } from './gateway-schema.ts';
 import { admitPods } from './pods-schema.ts';
 import {
@@ -228,7 +229,7 @@ const transparent = z
     port: port('The gossip port, on either side.').default(7946),
     peerPorts: z
       .array(port('A gossip port.'))
-      .max(16)
+      .max(PEER_PORTS_MAX)
       .default([])
       .describe('Further gossip ports that peers listen on, outbound, UDP and TCP.'),
     proxyPort: port(

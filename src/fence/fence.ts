@@ -17,7 +17,7 @@ import { canAsk, createTimedPendingFrames, type TimedPendingFrames } from '../pr
 import { BoundedTable } from '../ring/bounded.ts';
 import { createPeerTable, MEMORY, type PeerHandle, type PeerTable, peerTableBytes } from '../ring/peers.ts';
 import type { Ring } from '../ring/ring.ts';
-import type { FenceState } from '../telemetry/fence-state.ts';
+import { type FenceState, otherPortsNote } from '../telemetry/fence-state.ts';
 import { createRecentRejections, type RecentRejections } from '../telemetry/recent-rejections.ts';
 import { composeAdoption, type FenceAdoption } from './adoption.ts';
 import type { Engines } from './engines.ts';
@@ -165,7 +165,9 @@ function assemble<Path extends DataPath>(
   core.adoption.ask = adoption.ask;
   core.adoption.readGossip = () => adoption.admission.readGossip();
   rules.change({ admission: adoption.admission.rules() });
+  const logOtherPorts = watchOtherPorts(core, (note) => sink.say(name, 'warn', note, { finding: 'port_not_fenced' }));
   const tellFindings = async () => {
+    logOtherPorts();
     await adoption.watchPeers();
     if (ring !== undefined) sink.findings(name, ring, monotonicNow());
   };
@@ -197,6 +199,20 @@ function assemble<Path extends DataPath>(
       core.pendingFrames.stop();
       return cut;
     },
+  };
+}
+
+/** How often members on other ports are logged while there are any, ms. */
+const OTHER_PORTS_EVERY_MS = 10 * 60_000;
+
+function watchOtherPorts({ keeper, context, inspection }: Core, warn: (note: string) => void): () => void {
+  let dueMs = 0;
+  return () => {
+    if (context.now() < dueMs) return;
+    for (const note of otherPortsNote({ config: keeper.config(), context, inspection })) {
+      dueMs = context.now() + OTHER_PORTS_EVERY_MS;
+      warn(note);
+    }
   };
 }
 

@@ -116,6 +116,7 @@ export async function composeInspection(options: InspectionOptions): Promise<Fen
 function openInspection(options: InspectionOptions, keys: GossipKeys) {
   const { config, scheduler, network, now, proven, mayChange, onExcerpt, onFault } = options;
   const own = createOwnAddresses(config.mode, network, now);
+  const { mode } = config;
   const ring = createRing({
     startedMs: now(),
     warmUpMs: config.warmUpMs,
@@ -126,6 +127,9 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
     },
     proven,
     isLocal: (address, port) => port === own.port && own.has(address),
+    // No setting brings to the fence what a listen fence's app dials, nor what stays in the namespace.
+    isUnfenced: (address, port) =>
+      mode.kind === 'transparent' && port !== mode.port && !mode.peerPorts.includes(port) && !own.has(address),
     quarantining: () => options.quarantine() && mayChange(),
   });
   const seals = createSeals({

@@ -25,6 +25,7 @@ import {
   mergeWarnings,
   WARM_UP_MS,
 } from './merged-rings.ts';
+import { type IsUnfenced, OtherPorts } from './other-ports.ts';
 import { strangersIn } from './other-rings-table.ts';
 import {
   createQuarantine,
@@ -54,6 +55,8 @@ export interface RingOptions {
   proven(address: string, nowMs: number): boolean;
   /** Default: our own app is nowhere. */
   isLocal?: IsLocal;
+  /** Default: never. */
+  isUnfenced?: IsUnfenced;
   /** Whether quarantine is in force: then our app does not see what it strips. Default: never. */
   quarantining?(): boolean;
 }
@@ -112,6 +115,7 @@ export class Ring {
   readonly #foreign: ForeignTable;
   readonly #merge: MergeWatch;
   readonly #instances: Instances;
+  readonly #otherPorts: OtherPorts;
   readonly #quarantineRules: (nowMs: number) => QuarantineRules;
   readonly #addressRules: (nowMs: number) => AddressRules;
   #identity: IdentityRules;
@@ -152,6 +156,7 @@ export class Ring {
     this.#foreign = foreign;
     this.#merge = merge;
     this.#instances = instances;
+    this.#otherPorts = new OtherPorts(members, options.isUnfenced ?? (() => false));
     this.#addressRules = trackAddressRules(members, foreign, merge, () => this.#identity);
     this.#quarantineRules = trackQuarantineRules(() => this.#identity, tables, proven);
     this.#quarantine = { rules: NO_QUARANTINE_RULES, set: createQuarantine(NO_QUARANTINE_RULES) };
@@ -166,6 +171,8 @@ export class Ring {
   }
 
   message(source: FrameSource, message: Message): void {
+    if (message.type === 'ping' && source.direction === 'outbound' && !source.answer)
+      this.#otherPorts.pinged(source, message.Node);
     const isOwn = isOwnGossip(source);
     if (!isOwn && !isForeignGossip(source)) return;
     if (message.type === 'alive') this.foreigners.alive(source, tupleOf(message.Node, message), 'alive');
@@ -230,6 +237,11 @@ export class Ring {
       .filter((member) => this.foreigners.labelOf(member, nowMs) === undefined)
       .sort((a, b) => Number(isLiving(b)) - Number(isLiving(a)) || b.lastSeenMs - a.lastSeenMs)
       .map(({ name, port }) => ({ name, address, port }));
+  }
+
+  /** Living members whom the app dials past the fence, because of their port. */
+  onOtherPorts(nowMs: number): readonly Tuple[] {
+    return this.#otherPorts.all(nowMs);
   }
 
   memberCounts(nowMs: number): Readonly<Record<MemberState, number>> {

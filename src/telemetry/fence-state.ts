@@ -9,6 +9,7 @@ import type { FenceAdmission } from '../dns/admission.ts';
 import { STAGE_INDEX, type Stage } from '../policy/stage.ts';
 import type { DataPath, FenceContext } from '../proxy/engine.ts';
 import type { InspectionSkipped } from '../proxy/inspection/ring.ts';
+import { otherPortsText } from '../ring/other-ports.ts';
 import type { PeerRecord, PeerTable } from '../ring/peers.ts';
 import type { Ring } from '../ring/ring.ts';
 import type { Seals } from '../ring/seals.ts';
@@ -80,6 +81,16 @@ export interface ProcessState {
 /** Whether what the app dials passes the fence. */
 export function guardsOutbound({ mode }: FenceConfig): boolean {
   return mode.kind === 'transparent' || mode.appInside === true;
+}
+
+/** Names the members whom the app dials past the fence, and the setting that mends it. Empty when there are none. */
+export function otherPortsNote({
+  config: { mode },
+  context,
+  inspection,
+}: Pick<FenceState, 'config' | 'context' | 'inspection'>): string[] {
+  const members = inspection.ring?.onOtherPorts(context.now()) ?? [];
+  return mode.kind === 'transparent' && members.length > 0 ? [otherPortsText(members, mode.peerPorts)] : [];
 }
 
 /** Whether `to` is above the present stage and safe to enter. */

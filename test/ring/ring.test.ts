@@ -5,6 +5,7 @@ import { RING_CODEC } from '../../src/protocol/dskit-ring.ts';
 import { KV_SILENT_MS } from '../../src/ring/instances.ts';
 import { SILENT_MS } from '../../src/ring/members.ts';
 import { warningText } from '../../src/ring/merged-rings.ts';
+import { otherPortsText, PINGED_MS } from '../../src/ring/other-ports.ts';
 import { createRing, type RingOptions } from '../../src/ring/ring.ts';
 import { alive, appFrame, dead, foreignFrame, frame, ping, row, START_MS, suspect } from './frames.ts';
 import { ringDesc } from './ring-desc-fixture.ts';
@@ -349,4 +350,28 @@ t.test('who is dead is remembered for the whole window of the memory', async (t)
     return ring.members(START_MS + 30 * 60_000).map(({ state }) => state);
   };
   t.strictSame([deadAfter(10 * 60_000), deadAfter(60 * 60_000)], [[], ['dead']]);
+});
+
+t.test('members on ports that pass no fence', async (t) => {
+  const ring = newRing({ isUnfenced: (_, port) => port !== 7946 });
+  const names = (nowMs = START_MS) => ring.onOtherPorts(nowMs).map(({ name }) => name);
+  const peer = { address: '10.0.0.5', port: 7947 };
+  ring.message(appFrame(), ping('usual', 'app'));
+  ring.message(frame(), alive('usual'));
+  ring.message(frame(), alive('app', '10.0.0.2', { Port: 30_000 }));
+  ring.message(frame({ peer }), ping('inbound'));
+  ring.message(appFrame({ peer }), ping('x'.repeat(513)));
+  t.strictSame(names(), [], 'the app may be published on any port, and others may ping from any');
+  ring.message(frame(), alive('named', '10.0.0.3', { Port: 7948 }));
+  ring.message(appFrame({ peer: { address: '10.0.0.3', port: 7948 } }), ping('named'));
+  ring.message(appFrame({ peer, rejected: true }), ping('pinged'));
+  t.strictSame(names(), ['pinged', 'named']);
+  t.match(
+    otherPortsText(ring.onOtherPorts(START_MS), [7950]),
+    /to pinged 10.0.0.5:7947, named 10.0.0.3:7948 do not .* transparent.peerPorts: \[7947, 7948, 7950\]/,
+  );
+  ring.message(frame(), dead('named'));
+  t.strictSame(names(START_MS + PINGED_MS + 1), []);
+  const many = Array.from({ length: 17 }, (_, i) => ({ name: 'a\nb', address: 'fd00::1', port: 30_000 + i }));
+  t.match(otherPortsText(many, []), /^.*\[fd00::1\]:30002 and 14 more .* has 17 other ports.*$/);
 });
