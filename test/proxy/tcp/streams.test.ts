@@ -206,7 +206,7 @@ t.test('limits: streams in total, streams of one peer', async (t) => {
     'inbound unknown stream peer_streams_limit': 1,
     'inbound unknown stream streams_limit': 1,
   });
-  for (const { socket } of open) socket.destroy();
+  for (const { socket } of open) socket.resetAndDestroy();
   await until('room again', () => fence.streams.counts().inbound === 0);
   const again = await dial(fence.port);
   await until('one', () => fence.streams.counts().inbound === 1);
