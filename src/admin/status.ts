@@ -54,7 +54,7 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
     dropped: sumBy(tally.dropped, ({ reason }) => reason),
     sessions: open.sessions,
     streams: { inbound: open.streamsInbound, outbound: open.streamsOutbound },
-    foreignPeers: foreignAddresses(fence, nowMs, context.peers.records(nowMs)).size,
+    foreignPeers: foreignAddresses(fence, nowMs, context.peers.records(nowMs, 'addresses')).size,
     foreignLabels: rejections
       .foreignLabels(nowMs, ROWS_MAX)
       .map(({ label, count, lastMs }) => ({ label, count, lastSeen: time(lastMs) })),

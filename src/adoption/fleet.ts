@@ -109,7 +109,7 @@ export function createFleet({ clock, intervalMs, ask, share = askAlone, label, t
       // Where many addresses hang, a round takes minutes, and an old answer proves nothing of now.
       if (answered === undefined || clock.now() - answered.atMs > answerLifeMs(intervalMs())) return undefined;
       const { answer, atMs } = answered;
-      if (answer.outcome !== 'fences') return { ...answer, atMs };
+      if (answer.outcome !== 'fences') return { atMs, ...answer };
       const found = fenceOf(answer.fences, ourLabel, name);
       if ('problem' in found) return { outcome: 'unknown', problem: found.problem, atMs };
       const { stage, starting } = found.fence;
@@ -139,7 +139,7 @@ export function createFleet({ clock, intervalMs, ask, share = askAlone, label, t
     },
     guarded() {
       return [...answers].flatMap(([address, { answer, atMs }]) =>
-        answer.outcome === 'fences' ? guardedBy(answer.fences, ourLabel).map((row) => ({ ...row, address, atMs })) : [],
+        answer.outcome === 'fences' ? guardedBy(answer.fences, ourLabel).map((row) => ({ address, atMs, ...row })) : [],
       );
     },
     async refresh() {

@@ -84,7 +84,8 @@ export function composeAdoption(options: AdoptionOptions): FenceAdoption {
   const before = options.stateFile?.ringOf(name, label) ?? NO_RING;
   const own = createOwnAddresses(config().mode, options.network, clock.now);
   const admission = admissionOf(options);
-  const intervalMs = () => askIntervalMs(adoption.probeIntervalMs, machine.stage(), options.keeper.incoming());
+  const intervalMs = () =>
+    askIntervalMs(adoption.probeIntervalMs, machine.stage(), options.keeper.incoming(), ring?.size());
   const probes = createProbes(
     { ...options, spoke: before.transport },
     {
@@ -254,12 +255,14 @@ function startFromPeers(
 /** While no higher stage is possible, no step waits for the members' answers, and they are asked this many times less often. */
 const NO_STEP_FACTOR = 6;
 
-/** How often a fence at `stage` asks each member, ms. `bounds`: the stages that it can be at. */
-export function askIntervalMs(probeIntervalMs: number, stage: Stage, bounds: StageBounds): number {
+/** Members that are asked within one `probeInterval`. Every fence asks every member, so a larger ring takes longer instead of more CPU. */
+const MEMBERS_PER_INTERVAL = 1_000;
+
+/** How often a fence at `stage` asks each of `members`, ms. `bounds`: the stages that it can be at. */
+export function askIntervalMs(probeIntervalMs: number, stage: Stage, bounds: StageBounds, members = 0): number {
   const next = stageAbove(stage);
-  return next !== undefined && impossible(next, bounds) === undefined
-    ? probeIntervalMs
-    : NO_STEP_FACTOR * probeIntervalMs;
+  const hasStep = next !== undefined && impossible(next, bounds) === undefined;
+  return probeIntervalMs * Math.max(hasStep ? 1 : NO_STEP_FACTOR, members / MEMBERS_PER_INTERVAL);
 }
 
 /** How old an answer may be that fences share, as a part of the time between two questions. */

@@ -7,6 +7,7 @@ import {
   type FenceReport,
   fallbacksOf,
   gatherEvidence,
+  type LeftDns,
   type ProbeReport,
   type Target,
 } from '../adoption/readiness/evidence.ts';
@@ -114,8 +115,10 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       return seen.fallbacks;
     },
     leftDns() {
-      const { records, situation } = look();
-      return leavers.sentTo(records, situation.evidence, situation.nowMs);
+      const seen = look();
+      const { evidence, nowMs } = seen.situation;
+      seen.leftDns ??= leavers.isEmpty() ? [] : leavers.sentTo(parts.peers.records(nowMs), evidence, nowMs);
+      return seen.leftDns;
     },
     ambiguous() {
       const { records, situation } = look();
@@ -138,7 +141,12 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
           // The fence may have answered since the evidence was gathered.
           .map((row) => ({ ...row, fence: parts.fence(targetOf(row)) }))
           .filter((row) => !dropsUnasked(row, situation))
-          .map((row) => ({ ...targetOf(row), promising: row.fence?.outcome === 'fence' }))
+          .map((row) => ({
+            name: row.name,
+            address: row.address,
+            port: row.port,
+            promising: row.fence?.outcome === 'fence',
+          }))
       );
     },
   };
@@ -165,6 +173,7 @@ interface EvidenceSnapshot {
   readonly steps: Map<Stage, Step>;
   /** These are computed when they are first asked for, and kept, because anybody may read the admin API as often as they like. */
   fallbacks?: readonly Fallback[];
+  leftDns?: readonly LeftDns[];
   removable?: Removable;
 }
 
@@ -177,7 +186,7 @@ function takeSnapshot(
 ): EvidenceSnapshot {
   const { ring, peers, dns, local, probe, fence } = parts;
   const { windowMs } = parts.memory;
-  const records = peers.records(nowMs);
+  const records = peers.records(nowMs, 'addresses');
   const tableMs = ring?.tableMs() ?? 0;
   const situation = {
     nowMs,

@@ -2,7 +2,7 @@
  * Who belongs to the ring: rules about addresses (CIDRs, DNS) and about member names. createAdmission answers for the peers of frames,
  * createIdentity for members and ring instances, and mayHaveNewOwner says whether an address still belongs to its member.
  */
-import { BlockList, isIPv4, isIPv6 } from 'node:net';
+import { isIPv4, isIPv6 } from 'node:net';
 import { formatAddress, isV4Mapped, parseAddress } from '../protocol/address.ts';
 
 export interface Cidr {
@@ -56,16 +56,14 @@ export interface Admission {
   hasNewOwner(address: string): boolean;
 }
 
-/** Addresses whose verdict is cached: BlockList takes microseconds for one. */
+/** Addresses whose verdict is cached: there may be thousands of CIDRs to try. */
 const VERDICTS_MAX = 1_024;
 
 let revisions = 0;
 
 export function createAdmission(rules: AdmissionRules): Admission {
   const { cidrs, byDns, asksMembers } = rules;
-  // One list for each family: BlockList maps IPv4 to IPv6, so ::/0 in a common one would name every IPv4 address.
-  const lists = { ipv4: new BlockList(), ipv6: new BlockList() };
-  for (const { address, prefix, family } of cidrs.map(unmapCidr)) lists[family].addSubnet(address, prefix, family);
+  const inCidrs = matchCidrs(cidrs);
   const dns = new Set(byDns ? rules.dns : []);
   const [misnamed, shared, newOwners] = [new Set(rules.misnamed), new Set(rules.shared), new Set(rules.newOwners)];
   const byAddress = cidrs.length > 0 || byDns;
@@ -73,8 +71,7 @@ export function createAdmission(rules: AdmissionRules): Admission {
   const judge = (address: string): boolean => {
     const canonical = canonicalAddress(address);
     if (canonical === undefined || misnamed.has(canonical)) return false;
-    const family = isIPv4(canonical) ? 'ipv4' : 'ipv6';
-    return !byAddress || dns.has(canonical) || lists[family].check(canonical, family);
+    return !byAddress || dns.has(canonical) || inCidrs(parseAddress(canonical) as Uint8Array);
   };
   const verdicts = new Map<string, boolean>();
   return {
@@ -108,6 +105,33 @@ export function parseCidr(text: string): Cidr | undefined {
   const widest = family === 'ipv4' ? 32 : 128;
   const prefix = match?.[2] === undefined ? widest : Number(match[2]);
   return prefix > widest ? undefined : { address, prefix, family };
+}
+
+/** The bits in front of an IPv4 address in its 16 bytes. */
+const V4_MAPPED_BITS = 96;
+
+/**
+ * Returns whether 16 address bytes are in one of `cidrs`. An IPv4-mapped network is the IPv4 network that it means, and ::/0 names no IPv4 address. Node's
+ * BlockList makes a native object for each question, which is too costly for thousands of peers.
+ */
+function matchCidrs(cidrs: readonly Cidr[]): (address: Uint8Array) => boolean {
+  const networks = cidrs.map(({ address, prefix, family }) => ({
+    bytes: parseAddress(address) as Uint8Array,
+    bits: family === 'ipv4' ? V4_MAPPED_BITS + prefix : prefix,
+  }));
+  return (address) => {
+    const leastBits = isV4Mapped(address) ? V4_MAPPED_BITS : 0;
+    return networks.some(({ bytes, bits }) => bits >= leastBits && commonBits(address, bytes) >= bits);
+  };
+}
+
+/** How many leading bits two addresses share. */
+function commonBits(a: Uint8Array, b: Uint8Array): number {
+  for (let i = 0; i < a.length; i++) {
+    const differing = (a[i] as number) ^ (b[i] as number);
+    if (differing !== 0) return 8 * i + Math.clz32(differing << 24);
+  }
+  return 8 * a.length;
 }
 
 /** An IPv4-mapped network as the IPv4 network that it means; others as they are. */

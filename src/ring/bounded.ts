@@ -46,14 +46,13 @@ export class BoundedTable<V> {
 
   /** Forgets every entry that `isOver`, without counting it as evicted. */
   prune(isOver: (value: V) => boolean): void {
-    for (const tier of [this.#others, this.#protected]) {
-      for (const [key, value] of tier.entries()) if (isOver(value)) tier.delete(key);
-    }
+    this.#others.prune(isOver);
+    this.#protected.prune(isOver);
   }
 
-  *values(): Generator<V> {
-    for (const [, value] of this.#protected.entries()) yield value;
-    for (const [, value] of this.#others.entries()) yield value;
+  /** A copy. Tables of thousands are walked every second, and a generator would make an object for each step. */
+  values(): V[] {
+    return this.#protected.values().concat(this.#others.values());
   }
 
   #makeRoom(isProtected: boolean): boolean {
@@ -127,14 +126,15 @@ export class LruMap<V> {
     return true;
   }
 
-  /** The oldest first. The caller may delete the entry that it was just given. */
-  *entries(): Generator<[key: string, value: V]> {
-    let node = this.#oldest;
-    while (node !== undefined) {
-      const { newer } = node;
-      yield [node.key, node.value];
-      node = newer;
-    }
+  /** A copy, the oldest first. */
+  values(): V[] {
+    const all: V[] = [];
+    for (let node = this.#oldest; node !== undefined; node = node.newer) all.push(node.value);
+    return all;
+  }
+
+  prune(isOver: (value: V) => boolean): void {
+    for (let node = this.#oldest; node !== undefined; node = node.newer) if (isOver(node.value)) this.delete(node.key);
   }
 
   #append(node: Node<V>): void {

@@ -125,7 +125,8 @@ export class Foreigners {
 
   /** The label of a member's cluster; undefined for a member of ours. */
   labelOf(member: Tuple, nowMs: number): Uint8Array | undefined {
-    return this.#options.merge.foreignLabel(tupleKey(member), nowMs);
+    const { foreign, merge } = this.#options;
+    return foreign.size === 0 ? undefined : merge.foreignLabel(tupleKey(member), nowMs);
   }
 
   /** Everybody who was named under a foreign label. */

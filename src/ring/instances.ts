@@ -99,12 +99,12 @@ export class Instances {
   }
 
   /** The live records: read them only. */
-  keys(): Generator<KvKey> {
+  keys(): KvKey[] {
     return this.#keys.values();
   }
 
   /** The live records: read them only. */
-  all(): Generator<KvInstance> {
+  all(): KvInstance[] {
     return this.#instances.values();
   }
 

@@ -9,6 +9,7 @@
 import { createIdentity, type Identity, type IdentityRules, type Outside } from '../policy/admission.ts';
 import type { LabelState } from '../policy/decide.ts';
 import type { SealForm } from '../protocol/encryption.ts';
+import { sameBytes } from '../protocol/label.ts';
 import { NODE_META_MAX_BYTES } from '../protocol/limits.ts';
 import { type MessageOf, NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
 import { BoundedTable } from './bounded.ts';
@@ -78,6 +79,8 @@ export interface MembersOptions {
   readonly keptMs?: number;
 }
 
+const NO_META = new Uint8Array(0);
+
 type Writable = { -readonly [K in keyof Member]: Member[K] };
 type Alive = Omit<MessageOf<'alive'>, 'type'>;
 type Accusation = Omit<MessageOf<'suspect'>, 'type'>;
@@ -126,12 +129,12 @@ export class Members {
   }
 
   /** The live records: read them only, and not beyond the next message. */
-  all(): Generator<Member> {
+  all(): Member[] {
     return this.#table.values();
   }
 
-  *living(): Generator<Member> {
-    for (const member of this.#table.values()) if (isLiving(member)) yield member;
+  living(): Member[] {
+    return this.#table.values().filter(isLiving);
   }
 
   alive(said: Said, message: Alive): void {
@@ -189,7 +192,7 @@ export class Members {
   /** Everybody but our app, under whichever name: the living, and those that are gone. */
   others(): Member[] {
     const isApp = ({ name, address, port }: Member) => this.isApp(name) || this.#options.isLocal(address, port);
-    return Array.from(this.#table.values()).filter((member) => !isApp(member));
+    return this.#table.values().filter((member) => !isApp(member));
   }
 
   /** The table of `peer`, which is another ring's, has this member. */
@@ -222,7 +225,7 @@ export class Members {
       incarnation: 0,
       protocol: undefined,
       delegate: undefined,
-      meta: new Uint8Array(0),
+      meta: NO_META,
       firstSeenMs: said.atMs,
       addressSinceMs: said.atMs,
       lastSeenMs: said.atMs,
@@ -247,7 +250,8 @@ export class Members {
     member.port = message.Port;
     member.incarnation = message.Incarnation;
     // Not slice: that of a Buffer gives a view of the frame.
-    member.meta = Uint8Array.from(message.Meta.subarray(0, NODE_META_MAX_BYTES));
+    if (!sameBytes(member.meta, message.Meta))
+      member.meta = Uint8Array.from(message.Meta.subarray(0, NODE_META_MAX_BYTES));
     const versions = versionsOf(message.Vsn);
     if (versions !== undefined) Object.assign(member, versions);
     this.#change(member, state, said.atMs);
@@ -356,8 +360,23 @@ export function memberViews(
     const shown =
       (isAlone ? senders.of(member.address, ANY_PORT) : undefined) ?? senders.of(member.address, member.port);
     const app = members.isApp(member.name);
+    // Field by field: a spread that adds fields gives each copy a hidden class of its own in Node 20, at many times the cost.
     return {
-      ...member,
+      name: member.name,
+      address: member.address,
+      port: member.port,
+      state: member.state,
+      incarnation: member.incarnation,
+      protocol: member.protocol,
+      delegate: member.delegate,
+      meta: member.meta,
+      firstSeenMs: member.firstSeenMs,
+      addressSinceMs: member.addressSinceMs,
+      lastSeenMs: member.lastSeenMs,
+      stateSinceMs: member.stateSinceMs,
+      outside: member.outside,
+      admitted: member.admitted,
+      broughtBy: member.broughtBy,
       app,
       labelState: shown?.labelState,
       sealForm: shown?.sealForm,

@@ -113,14 +113,14 @@ export class Records {
     releaseLock(this.#header, LOCK_INT, this.#token);
   }
 
-  /** Maps every record that has not expired. */
-  all<V>(nowMs: number, view: (key: RecordKey, time: ReadTime) => V): V[] {
+  /** Maps every record that has not expired; without `withPorts` only those about an address. */
+  all<V>(nowMs: number, withPorts: boolean, view: (key: RecordKey, time: ReadTime) => V): V[] {
     const out: V[] = [];
     this.#used.each((slot) => {
       const before = this.#seq(slot);
-      if (this.#worth(slot, nowMs) <= 0) return;
-      const at = slot * RECORD_BYTES + ADDRESS_AT;
       const port = Atomics.load(this.#ints, slot * RECORD_INTS + PORT_INT) - 1;
+      if ((port !== 0 && !withPorts) || this.#worth(slot, nowMs) <= 0) return;
+      const at = slot * RECORD_BYTES + ADDRESS_AT;
       const seen = view({ address: this.#bytes.slice(at, at + ADDRESS_BYTES), port }, this.#time);
       if (this.#unchanged(slot, before)) out.push(seen);
     });

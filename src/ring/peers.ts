@@ -67,8 +67,8 @@ export interface PeerTable {
   expectsAnswer(address: Uint8Array, port: number, nowMs: number): boolean;
   /** Whether a frame was sent to address and port within the window. */
   sentTo(address: Uint8Array, port: number, nowMs: number): boolean;
-  /** Copies of all records that have not expired. */
-  records(nowMs: number): PeerRecord[];
+  /** Copies of all records that have not expired. `addresses`: without those about ports, of which the app's answers to a flood make many. */
+  records(nowMs: number, only?: 'addresses'): PeerRecord[];
   /** Records that were dropped before they expired, and ones that found no room. */
   evictions(): number;
   /** When evidence about a member, not a stranger, was last lost that way; 0: never. Since then the table is complete. */
@@ -115,20 +115,30 @@ export function createPeerTable(buffer: ArrayBufferLike, options: PeerTableOptio
       records.stamp(slot, FIELD.switched, 0);
       records.close();
     },
-    records(nowMs) {
-      return records.all(nowMs, (key, time) => ({
-        address: formatAddress(key.address),
-        port: key.port,
-        ...memoryOf(
-          memoryBits(time(FIELD.own), time(FIELD.foreign), time(FIELD.ambiguous), nowMs, windowMs, foreignMs),
-        ),
-        lastOwnMs: time(FIELD.own),
-        lastNoneMs: time(FIELD.none),
-        lastForeignMs: time(FIELD.foreign),
-        lastSentMs: time(FIELD.sent),
-        unlabelled: unlabelledOf(time, nowMs, windowMs),
-      }));
-    },
+    records: (nowMs, only) =>
+      records.all(nowMs, only === undefined, (key, time) => {
+        const bits = memoryBits(
+          time(FIELD.own),
+          time(FIELD.foreign),
+          time(FIELD.ambiguous),
+          nowMs,
+          windowMs,
+          foreignMs,
+        );
+        const { proven, foreign, ambiguous } = memoryOf(bits);
+        return {
+          address: formatAddress(key.address),
+          port: key.port,
+          proven,
+          foreign,
+          ambiguous,
+          lastOwnMs: time(FIELD.own),
+          lastNoneMs: time(FIELD.none),
+          lastForeignMs: time(FIELD.foreign),
+          lastSentMs: time(FIELD.sent),
+          unlabelled: unlabelledOf(time, nowMs, windowMs),
+        };
+      }),
     evictions: () => records.evictions(),
     lastLossMs: () => records.lastLossMs(),
   };

@@ -128,6 +128,8 @@ export class Ring {
   readonly tableMs = () => this.#tableMs;
   /** Our own app's name; undefined until it is known. */
   readonly app = () => this.#members.app.name;
+  /** How many members gossip names, living or gone. */
+  readonly size = () => this.#members.size;
   /** The state of a member; undefined for an unknown name. */
   readonly stateOf = (name: string) => this.#members.get(name)?.state;
 
@@ -232,7 +234,8 @@ export class Ring {
 
   /** Our other members at an address, living or gone: living ones first, and of those the one named last. */
   at(address: string, nowMs: number): readonly Tuple[] {
-    return Array.from(this.#members.all())
+    return this.#members
+      .all()
       .filter((member) => member.address === address && !this.#members.isApp(member.name))
       .filter((member) => this.foreigners.labelOf(member, nowMs) === undefined)
       .sort((a, b) => Number(isLiving(b)) - Number(isLiving(a)) || b.lastSeenMs - a.lastSeenMs)

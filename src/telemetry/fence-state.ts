@@ -100,11 +100,11 @@ export function readyToAdvance({ adoption }: FenceState, to: Stage): boolean {
 }
 
 /** What is remembered of each peer. `ambiguous` is also set where only gossip says that several members share the address. */
-export function peerRecords({ context }: Pick<FenceState, 'context'>, nowMs: number): PeerRecord[] {
+export function peerRecords({ context }: Pick<FenceState, 'context'>, nowMs: number, only?: 'addresses'): PeerRecord[] {
   const admission = context.admission();
   return context.peers
-    .records(nowMs)
-    .map((record) => ({ ...record, ambiguous: record.ambiguous || admission.shared(record.address) }));
+    .records(nowMs, only)
+    .map((record) => (admission.shared(record.address) ? { ...record, ambiguous: true } : record));
 }
 
 /** Addresses that showed a foreign label within the memory window: on rejected frames, or in `records`, which are kept at every stage. */

@@ -70,7 +70,7 @@ export function createMetrics(
       scrapes = fences.map((fence) => {
         const nowMs = fence.context.now();
         const tally = readTallies(fence.tallies());
-        return { fence, nowMs, tally, records: peerRecords(fence, nowMs), counts: fence.path.counts() };
+        return { fence, nowMs, tally, records: peerRecords(fence, nowMs, 'addresses'), counts: fence.path.counts() };
       });
       return page.render();
     },

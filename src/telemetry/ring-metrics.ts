@@ -117,7 +117,7 @@ export const RING_METRICS: readonly MetricSpec<Scrape>[] = [
     type: 'gauge',
     help: 'Peer addresses that showed a foreign label within the memory window.',
     read({ fences, nowMs }) {
-      const all = fences.map((fence) => foreignAddresses(fence, nowMs, peerRecords(fence, nowMs)));
+      const all = fences.map((fence) => foreignAddresses(fence, nowMs, peerRecords(fence, nowMs, 'addresses')));
       return [one(new Set(all.flatMap((addresses) => [...addresses])).size)];
     },
   },

@@ -120,6 +120,14 @@ t.test('members are asked less often while no step is ahead', async (t) => {
     [askIntervalMs(10, 'label', open), askIntervalMs(10, 'enforce', open), askIntervalMs(10, 'accept', low)],
     [10, 60, 60],
   );
+  t.strictSame(
+    [1_000, 5_000].flatMap((members) => [
+      askIntervalMs(10, 'label', open, members),
+      askIntervalMs(10, 'enforce', open, members),
+    ]),
+    [10, 60, 50, 60],
+    'a large ring takes longer',
+  );
 });
 
 t.test('a stage is judged by the dialects that come with it', async (t) => {

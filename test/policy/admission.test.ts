@@ -1,4 +1,3 @@
-import { BlockList } from 'node:net';
 import fc from 'fast-check';
 import t from 'tap';
 import {
@@ -123,7 +122,8 @@ t.test('rules admit what lies inside any of them', async (t) => {
 t.test('what was said of an address is kept, but not for good: others may make up any number of them', async (t) => {
   const admission = rules('10.0.0.0/8');
   const timesJudged = (address: string) => {
-    const calls = t.capture(BlockList.prototype, 'check', BlockList.prototype.check);
+    // Called once for each network that the address is compared with.
+    const calls = t.capture(Math, 'clz32', Math.clz32);
     admission.admits(address);
     calls.restore();
     return calls().length;

@@ -80,7 +80,7 @@ t.test('as a Map whose entries are deleted and set anew', async (t) => {
             map.set(String(key), value);
             list.set(String(key), value);
           } else if (list.delete(String(key)) !== known) return false;
-          if (JSON.stringify([...list.entries()]) !== JSON.stringify([...map])) return false;
+          if (JSON.stringify(list.values()) !== JSON.stringify([...map.values()])) return false;
           if (list.oldestKey() !== [...map.keys()][0]) return false;
         }
         return list.size === map.size;
@@ -93,11 +93,8 @@ t.test('as a Map whose entries are deleted and set anew', async (t) => {
 t.test('entries may be deleted while they are walked over', async (t) => {
   const list = new LruMap<number>();
   for (let i = 0; i < 6; i++) list.set(String(i), i);
-  for (const [key, value] of list.entries()) if (value % 2 === 0) list.delete(key);
-  t.strictSame(
-    [...list.entries()].map(([, value]) => value),
-    [1, 3, 5],
-  );
+  list.prune((value) => value % 2 === 0);
+  t.strictSame(list.values(), [1, 3, 5]);
 });
 
 t.test('touching without end leaves nothing behind', async (t) => {

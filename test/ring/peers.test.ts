@@ -576,3 +576,13 @@ t.test('the last bit of a word, which makes it negative, is a slot as the others
     Array.from({ length: 64 }, (_, slot) => slot),
   );
 });
+
+t.test('records about ports can be left out', async (t) => {
+  const table = after(['own', 0]);
+  table.sent(PEER, 7946, NOW);
+  t.equal(table.records(NOW).length, 2);
+  t.strictSame(
+    table.records(NOW, 'addresses').map(({ port }) => port),
+    [0],
+  );
+});

@@ -366,6 +366,7 @@ t.test('members on ports that pass no fence', async (t) => {
   ring.message(appFrame({ peer: { address: '10.0.0.3', port: 7948 } }), ping('named'));
   ring.message(appFrame({ peer, rejected: true }), ping('pinged'));
   t.strictSame(names(), ['pinged', 'named']);
+  t.equal(ring.size(), 3, 'a ping makes no member');
   t.match(
     otherPortsText(ring.onOtherPorts(START_MS), [7950]),
     /to pinged 10.0.0.5:7947, named 10.0.0.3:7948 do not .* transparent.peerPorts: \[7947, 7948, 7950\]/,

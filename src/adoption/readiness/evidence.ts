@@ -269,6 +269,7 @@ export interface LeftDns {
 interface DnsLeavers {
   /** Takes what DNS lists. Must be the same array as long as nothing changed. */
   note(listed: readonly string[], nowMs: number): void;
+  isEmpty(): boolean;
   /** Those that our app sent to since they left, the latest first. */
   sentTo(
     records: readonly Pick<PeerRecord, 'address' | 'lastSentMs'>[],
@@ -294,9 +295,10 @@ export function createDnsLeavers(windowMs: number): DnsLeavers {
         left.delete(address);
       }
     },
+    isEmpty: () => left.size === 0,
     sentTo(records, evidence, nowMs) {
       const sent = new Map<string, number>();
-      for (const { address, lastSentMs } of left.size === 0 ? [] : records) {
+      for (const { address, lastSentMs } of records) {
         const goesOn = nowMs - lastSentMs <= GOES_ON_MS && lastSentMs > (left.get(address) ?? nowMs);
         if (goesOn) sent.set(address, Math.max(lastSentMs, sent.get(address) ?? 0));
       }

@@ -281,7 +281,9 @@ t.test('who left DNS and is sent to since, for as long as that goes on', async (
   ];
   leavers.note(['10.0.0.1', '10.0.0.2', '10.0.0.3'], 1_000);
   t.strictSame(leavers.sentTo([sent('10.0.0.1', 900)], names, 1_000), [], 'all are listed');
+  t.ok(leavers.isEmpty());
   leavers.note(['10.0.0.3'], 2_000);
+  t.notOk(leavers.isEmpty());
   const records = [
     ...[sent('10.0.0.1', 2_500), sent('10.0.0.1', 0), sent('10.0.0.2', 2_900), sent('10.0.0.3', 2_900)],
     sent('10.0.0.4', 2_900),

@@ -46,6 +46,10 @@ export interface FlowHeaders {
 /** Every link carries this much (RFC 8200 for IPv6, and no IPv4 link in use carries less). */
 export const MTU_EVERYWHERE = 1_280;
 
+/** Where a flow's two addresses are put together. A view of a small array would move it out of the heap, which a flood of new flows makes costly. */
+const ADDRESS_WORDS = new Int32Array(8);
+const ADDRESSES = new DataView(ADDRESS_WORDS.buffer);
+
 const BARE_ID = 1;
 /** Makes the kernel choose an identification for each packet. */
 const KERNELS_ID = 0;
@@ -65,11 +69,15 @@ export function createFlowHeaders(
   stays: boolean,
 ): FlowHeaders {
   const skip = family === 4 ? 12 : 0;
-  const bytes = Uint8Array.from([...source.subarray(skip, 16), ...destination.subarray(skip, 16)]);
-  const ends = sumWords(new DataView(bytes.buffer), 0, bytes.length);
+  const length = 16 - skip;
+  for (let i = 0; i < length; i++) {
+    ADDRESSES.setUint8(i, source[skip + i] as number);
+    ADDRESSES.setUint8(length + i, destination[skip + i] as number);
+  }
+  const ends = sumWords(ADDRESSES, 0, 2 * length);
   return {
     family,
-    addresses: new Int32Array(bytes.buffer),
+    addresses: ADDRESS_WORDS.slice(0, length / 2),
     ports: (sourcePort << 16) | destinationPort,
     udpSum: ends + swapped(sourcePort) + swapped(destinationPort) + swapped(PROTOCOL_UDP),
     ipSum: ends + swapped(VERSION_4 >>> 16) + swapped(HOPS_AND_UDP),
