@@ -9,6 +9,7 @@ import {
   NO_ADMISSION_RULES,
   NO_IDENTITY_RULES,
   parseCidr,
+  unmapCidr,
 } from '../../src/policy/admission.ts';
 import { listingOf, podsOf } from '../../src/policy/ring-pods.ts';
 import { PROPERTY } from '../property.ts';
@@ -266,4 +267,11 @@ t.test('no pattern and name take long', async (t) => {
 t.test('members are listed by DNS, by pods, or by both', async (t) => {
   const names = [[], ['ring.test'], [podsOf('a')], ['ring.test', podsOf('a')]];
   t.strictSame(names.map(listingOf), ['dns', 'dns', 'pods', 'both']);
+});
+
+t.test('an IPv4-mapped network is given as IPv4, and others as they are', async (t) => {
+  const unmapped = (address: string, prefix: number) => unmapCidr({ address, prefix, family: 'ipv6' });
+  t.strictSame(unmapped('::ffff:10.0.0.0', 104), parseCidr('10.0.0.0/8'));
+  t.strictSame(unmapped('::ffff:0:0', 95), parseCidr('::ffff:0:0/95'));
+  t.strictSame(unmapped('fd00::', 112), parseCidr('fd00::/112'));
 });
