@@ -2,6 +2,7 @@
  * The state file: the stage of every fence of the process, and what it remembers of its ring, for the next start. A file that cannot be read or
  * written is reported and stops nothing.
  */
+import { randomUUID } from 'node:crypto';
 import { lstat, open, rename } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { readSmallFile } from '../config/watched-files.ts';
@@ -177,10 +178,18 @@ async function setAside(file: string): Promise<void> {
   if (isFile) await rename(file, `${file}${UNREAD}`);
 }
 
+/** During an update two gateways write the same files. Each is in a container, so they may have the same process id. */
+const WRITER = randomUUID();
+
+/** Where this process writes the next version of `file`. */
+export function temporaryOf(file: string): string {
+  return join(dirname(file), `.${basename(file)}.${WRITER}.new`);
+}
+
 /** Replaces the file as a whole, so that a crash leaves the old one or the new one. */
 export async function replaceFile(file: string, text: string): Promise<void> {
   const directory = dirname(file);
-  const next = join(directory, `.${basename(file)}.new`);
+  const next = temporaryOf(file);
   const handle = await open(next, 'w', 0o600);
   try {
     await handle.writeFile(text);

@@ -4,7 +4,13 @@ import { execFileSync } from 'node:child_process';
 import { chmodSync, createReadStream, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { openStateFile, RETRY_MS, STATE_FILE_MAX_BYTES, WRITE_WAIT_MS } from '../../src/adoption/state-file.ts';
+import {
+  openStateFile,
+  RETRY_MS,
+  STATE_FILE_MAX_BYTES,
+  temporaryOf,
+  WRITE_WAIT_MS,
+} from '../../src/adoption/state-file.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
 
 const BLUE = Buffer.from('blue');
@@ -196,7 +202,7 @@ t.test('places that cannot be written: said once, tried again, right once they c
 
 t.test('a disk that hangs holds nobody up for long', async (t) => {
   const dir = t.testdir({});
-  const next = join(dir, '.state.json.new');
+  const next = temporaryOf(join(dir, 'state.json'));
   execFileSync('mkfifo', [next]);
   const { state, clock } = await opened(join(dir, 'state.json'));
   let isOver = false;
