@@ -21,6 +21,8 @@ export const NONCE_BYTES = 24;
 const MARK = new TextEncoder().encode('selftest');
 /** The first bytes of a nonce are the same in all tests of a fence. */
 const FENCE_BYTES = 16;
+/** How often datagrams of another process are sent again between two tests of this one: that process may have ended. */
+export const RESENDS_MAX = 64;
 
 /** Makes the nonces of one fence's tests: a new one at each call. */
 export function createNonces(): () => Uint8Array {
@@ -45,6 +47,7 @@ export class SelfTests {
   readonly #send: (family: 4 | 6, nonce: Uint8Array) => string | undefined;
   readonly #tell: (result: TestResult) => void;
   #latest: Uint8Array | undefined;
+  #resends = 0;
 
   /** `send` sends a test datagram (sendSelfTest). `tell` gets each result. */
   constructor(send: (family: 4 | 6, nonce: Uint8Array) => string | undefined, tell: (result: TestResult) => void) {
@@ -54,6 +57,7 @@ export class SelfTests {
 
   begin(families: readonly (4 | 6)[], nonce: Uint8Array): void {
     this.#latest = nonce;
+    this.#resends = 0;
     for (const family of families) {
       const problem = this.#send(family, nonce);
       if (problem !== undefined) this.#tell({ family, nonce, problem });
@@ -63,13 +67,15 @@ export class SelfTests {
   /**
    * Takes a datagram of NONCE_BYTES to a test address. Returns false when it is no test, but gossip to judge. On a starved machine a datagram may
    * come back after the next test has begun. It is reported too, and its nonce tells it apart. While a gateway takes over from another, it may be the
-   * other's, which is dropped.
+   * other's. That is sent again from another port, so that the kernel chooses between the two processes anew.
    */
   take(family: 4 | 6, payload: Uint8Array): boolean {
     if (!sameBytes(payload.subarray(0, MARK.length), MARK)) return false;
     const latest = this.#latest?.subarray(0, FENCE_BYTES);
     if (latest !== undefined && sameBytes(payload.subarray(0, FENCE_BYTES), latest)) {
       this.#tell({ family, nonce: Uint8Array.from(payload) });
+    } else if (this.#resends++ < RESENDS_MAX) {
+      this.#send(family, Uint8Array.from(payload));
     }
     return true;
   }

@@ -5,6 +5,7 @@ import t from 'tap';
 import {
   createNonces,
   NONCE_BYTES,
+  RESENDS_MAX,
   SelfTests,
   TEST_ADDRESSES,
   type TestResult,
@@ -115,4 +116,18 @@ t.test('a test of another process, which takes over, is neither told nor judged'
   t.equal(told.length, 1);
   t.notOk(tests.take(4, new Uint8Array(NONCE_BYTES)), 'gossip is');
   t.end();
+});
+
+t.test('a test of another process is sent again, but not for ever', async (t) => {
+  const sent: Uint8Array[] = [];
+  const tests = new SelfTests(
+    (_family, nonce) => void sent.push(nonce),
+    () => undefined,
+  );
+  const other = createNonces()();
+  for (let i = 0; i < 2 * RESENDS_MAX; i++) tests.take(4, other);
+  t.strictSame(sent, new Array(RESENDS_MAX).fill(other));
+  tests.begin([], createNonces()());
+  tests.take(4, other);
+  t.equal(sent.length, RESENDS_MAX + 1);
 });
