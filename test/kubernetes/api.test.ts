@@ -268,27 +268,17 @@ t.test('a watch ends when its connection breaks, and when it died silently', asy
     response.writeHead(200).flushHeaders();
     open.push(response);
   });
-  const drain = async (): Promise<number> => {
+  const drain = async (events: AsyncIterable<unknown>): Promise<number> => {
     let count = 0;
-    for await (const _event of await api.watch('/', {})) count++;
+    for await (const _event of events) count++;
     return count;
   };
-  const broken = drain();
-  await until('the first watch', () => open.length === 1);
+  const broken = drain(await api.watch('/', {}));
   open[0]?.destroy();
   t.equal(await broken, 0);
 
-  const silent = drain();
-  await until('the second watch', () => open.length === 2 && clock.planned() === 1);
-  // The client sets the longer limit once the answer has begun, so this takes a few steps.
-  let isOver = false;
-  void silent.then(() => {
-    isOver = true;
-  });
-  await until('its end', () => {
-    void clock.pass((WATCH_SECONDS * 1_000 + WATCH_GRACE_MS) / 2);
-    return isOver;
-  });
+  const silent = drain(await api.watch('/', {}));
+  await clock.pass(WATCH_SECONDS * 1_000 + WATCH_GRACE_MS);
   t.equal(await silent, 0);
 });
 
