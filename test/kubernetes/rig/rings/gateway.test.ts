@@ -24,9 +24,10 @@ const TO_ENFORCE: Story = {
   ...TO_ACCEPT,
   'auto reaches enforce': (t, cluster) => scenes.setStage(t, cluster, 'auto'),
   'recycled addresses at enforce': scenes.swapAddresses,
+  // Suspicions from this outage run out seconds after it. The restart replaces every member that they are about.
+  'a gateway is killed at enforce': scenes.killAtEnforce,
   'every pod is restarted': scenes.restartPods,
   'a gateway is updated under load': (t, cluster) => scenes.updateUnderLoad(t, cluster, UPDATES),
-  'a gateway is killed at enforce': scenes.killAtEnforce,
   // Only after the restart: until then serf dials the recycled addresses, and would merge the rings by itself.
   'the gateways are removed': scenes.uninstall,
   'without them the rings merge': scenes.merge,
