@@ -7,6 +7,7 @@ import { STAGE_INDEX, type Stage } from '../../src/policy/stage.ts';
 import { seeded } from '../proxy/sockets.ts';
 import { recordEvents, restartOf } from './adoption-events.ts';
 import { type Hammer, startHammer } from './adoption-hammer.ts';
+import { adoptionOf } from './adoption-kit.ts';
 import { createOwnRejections, type OwnRejections } from './adoption-rejections.ts';
 import { addBare, createAdoptionRing, type Pace, type Seat } from './adoption-ring.ts';
 import { ADMIN, type AdoptionRun, advance, createRun, fenceOf, forceAndRollBack } from './adoption-run.ts';
@@ -46,6 +47,14 @@ async function rollIn(t: Test, run: Fenced): Promise<void> {
   for (const name of plan.rollIn) {
     await events.run(restartOf(name), () => ring.restart(name, { stage: 'observe' }));
     stages.set(name, 'observe');
+  }
+  // From accept on, a fence pings each member that had no fence when it last asked, and an old app logs these pings as errors.
+  for (const seat of ring.seats) {
+    await eventually(`${seat.name} has found the fences of the others`, ring.pace.exactMs, async () => {
+      const { members } = await adoptionOf(fenceOf(seat));
+      const missing = members.filter(({ admitted, fence }) => admitted && fence?.stage !== 'observe');
+      return missing.length === 0 ? undefined : JSON.stringify(missing);
+    });
   }
   t.strictSame(await run.rejections.grown(), [], 'at observe nothing is rejected');
 }

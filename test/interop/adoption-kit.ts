@@ -1,5 +1,6 @@
 /** What a fence says of adoption through its admin API, and steps that are asked for before they are taken. */
 import type { Test } from 'tap';
+import type { AdoptionFence } from '../../src/admin/adoption.ts';
 import type { ObjectionCode, Readiness } from '../../src/adoption/readiness/readiness.ts';
 import type { StageOrigin } from '../../src/adoption/stage-guard.ts';
 import type { Stage } from '../../src/policy/stage.ts';
@@ -30,6 +31,7 @@ export interface Adoption {
   readonly stage: Stage;
   readonly origin: StageOrigin;
   readonly steps: readonly Step[];
+  readonly members: AdoptionFence['members'];
   readonly removable: { readonly yes: boolean; readonly why: string };
 }
 
