@@ -3,6 +3,7 @@ import { type AdminServer, startAdmin } from '../admin/server.ts';
 import type { FenceConfig, TransparentMode } from '../config/resolve.ts';
 import { composeFence, type Fence, type FenceEnv } from '../fence/fence.ts';
 import { startFence } from '../fence/process.ts';
+import { SYSTEM_CLOCK } from '../process/clock.ts';
 import { oneLine } from '../process/exit.ts';
 import { VERSION } from '../process/version.ts';
 import { StartError } from '../proxy/engine.ts';
@@ -12,6 +13,7 @@ import { openPodNetwork, type PodNetwork } from '../proxy/transparent/pod-networ
 import type { Syscalls } from '../proxy/transparent/syscalls.ts';
 import type { Log } from '../telemetry/log/log.ts';
 import { withRight } from './node/rights.ts';
+import { openToolShell } from './node/tool-shell.ts';
 
 /** The name that the rules of every gateway carry: a later one may replace them, and a sidecar may not. */
 const OWNER = { fence: 'ringfence-gateway' };
@@ -36,7 +38,6 @@ export interface Guard {
 /** `file` stands for the pod's network namespace. Rejects with an Error that says why the pod cannot be guarded; then nothing is left in it. */
 export async function guardPod(file: string, configs: readonly FenceConfig[], env: GuardEnv): Promise<Guard> {
   const network = openPodNetwork(env.calls, file);
-  const place = placeIn(network);
   const fences: Fence[] = [];
   let answers: AdminServer | undefined;
   const leave = async () => {
@@ -49,7 +50,7 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
     const rules = rulesFor(fences);
     const text = JSON.stringify(rules);
     if (text === laid) return;
-    const { unchecked } = await installRules(rules, place);
+    const { unchecked } = await changeRules(network, (place) => installRules(rules, place));
     if (unchecked !== undefined) warnUnchecked(env.log, unchecked);
     laid = text;
   };
@@ -81,7 +82,7 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
     async remove() {
       await changing.catch(() => {});
       // Nobody keeps this guard afterwards, so it must let go of the namespace in any case.
-      await removeRules([OWNER], place).finally(leave);
+      await changeRules(network, (place) => removeRules([OWNER], place)).finally(leave);
     },
   };
 }
@@ -96,9 +97,10 @@ function warnUnchecked(log: Log, why: string): void {
   log.warn({}, `could not read the legacy iptables rules of pods (${oneLine(why)}): ${effect}`);
 }
 
-/** Where rules are laid and removed. */
-function placeIn({ inside }: PodNetwork): RulesPlace {
-  return { inside, withRights: withRight('net_admin') };
+/** Gives `change` a shell with NET_ADMIN in the pod's namespace, for as long as it takes. */
+async function changeRules<T>({ inside }: PodNetwork, change: (place: RulesPlace) => Promise<T>): Promise<T> {
+  const { run, close } = inside(() => openToolShell(withRight('net_admin'), SYSTEM_CLOCK));
+  return change({ inside, run }).finally(close);
 }
 
 /** Removes the rules that a gateway laid in the namespace that `file` stands for. Whether there were any. Rejects with a StartError. */
@@ -106,7 +108,7 @@ export async function removeGatewayRules(calls: Syscalls, file: string): Promise
   const network = openPodNetwork(calls, file);
   try {
     // The init container of a sidecar may be laying its rules right now.
-    const { done } = await removeRules([OWNER], placeIn(network), { needsTable: true });
+    const { done } = await changeRules(network, (place) => removeRules([OWNER], place, { needsTable: true }));
     return done.some((line) => line.startsWith('removed'));
   } catch (error) {
     // A sidecar's rules are its own.

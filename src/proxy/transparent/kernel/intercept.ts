@@ -1,5 +1,4 @@
 /** Installs and removes the kernel rules (rules.ts) of a network namespace. Its tools, nft and ip, need NET_ADMIN. */
-import { type ExecFileException, execFile } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { hasIpv6 } from '../../addresses.ts';
 import { StartError } from '../../engine.ts';
@@ -32,13 +31,7 @@ import {
   ruleDelete,
   TABLE,
 } from './rules.ts';
-
-/** How long one command of nft or ip may take, ms. They need a few, unless the kernel's lock is held. */
-const COMMAND_TIMEOUT_MS = 15_000;
-/** The ruleset of a busy pod has some KiB. It is read whole, so it needs a bound. */
-const COMMAND_OUTPUT_MAX_BYTES = 32 * 1024 * 1024;
-/** Where nft and ip are; the PATH of a container often lacks these folders. */
-const SYSTEM_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
+import { type RunTool, runTool, type ToolResult } from './tools.ts';
 
 export interface InterceptResult {
   /** What was done, in one line each for the operator. */
@@ -47,18 +40,15 @@ export interface InterceptResult {
   readonly unchecked?: string | undefined;
 }
 
-/** The network namespace that is meant, and how a child gets the right to change it. */
+/** The network namespace that is meant. */
 export interface RulesPlace {
-  /**
-   * Runs `work` in the namespace, before it returns, and gives what `work` gave. Children that `work` starts stay there; files are read from
-   * /proc/thread-self, because /proc/self is the main thread's.
-   */
+  /** Runs `work` in the namespace, before it returns, and gives what `work` gave. Files are read from /proc/thread-self, because /proc/self is the main thread's. */
   inside<T>(work: () => T): T;
-  /** A command that gives the command after it NET_ADMIN. Empty: this process has it, or the tools themselves do. */
-  readonly withRights: readonly string[];
+  /** Runs a tool there, with NET_ADMIN. */
+  readonly run: RunTool;
 }
 
-const HERE: RulesPlace = { inside: (work) => work(), withRights: [] };
+const HERE: RulesPlace = { inside: (work) => work(), run: runTool };
 
 /** Installs the rules, or replaces those of the same configuration; installing twice gives the same. Rejects with a StartError. */
 export async function installRules(options: InterceptOptions, place = HERE): Promise<InterceptResult> {
@@ -222,43 +212,35 @@ async function runIp(
 }
 
 /** Runs a command and resolves to its stdout. Rejects with a StartError. `shown`: how an error names it. */
-function run(
+async function run(
   place: RulesPlace,
   command: string,
   args: readonly string[],
   input = '',
   shown = `${command} ${args.join(' ')}`,
 ): Promise<string> {
-  return new Promise((resolve, reject) => {
-    // Leave no empty part in it: that would mean the current directory.
-    const path = [process.env['PATH'], SYSTEM_PATH].filter(Boolean).join(':');
-    const env = { ...process.env, PATH: path, LC_ALL: 'C' };
-    const options = { env, timeout: COMMAND_TIMEOUT_MS, maxBuffer: COMMAND_OUTPUT_MAX_BYTES };
-    const onEnd: Parameters<typeof execFile>[3] = (error, stdout, stderr) => {
-      if (error === null) resolve(`${stdout}`);
-      else reject(failure(command, shown, error, `${stderr}`, input));
-    };
-    const [file = command, ...rest] = [...place.withRights, command, ...args];
-    const child = place.inside(() => execFile(file, rest, options, onEnd));
-    child.stdin?.on('error', () => {});
-    child.stdin?.end(input);
-  });
+  const result = await place.run(command, args, input);
+  if (result.outcome === 'done') return result.stdout;
+  throw failure(command, shown, result, input);
 }
 
-function failure(command: string, shown: string, error: ExecFileException, stderr: string, input: string): StartError {
-  const cause = { cause: error };
+function failure(
+  command: string,
+  shown: string,
+  result: Exclude<ToolResult, { outcome: 'done' }>,
+  input: string,
+): StartError {
   // Alpine's own ip is BusyBox's, which cannot do this.
-  if (error.code === 'ENOENT' || stderr.includes('BusyBox')) {
+  if (result.outcome === 'missing' || result.why.includes('BusyBox')) {
     const tool = command === 'ip' ? 'ip (iproute2)' : command === 'nft' ? 'nft (nftables)' : command;
-    return new StartError('tool_missing', `${tool} is not installed, and interception needs it`, cause);
+    return new StartError('tool_missing', `${tool} is not installed, and interception needs it`);
   }
+  const { why } = result;
   // The tools know best: they may have the right by a file capability that this process lacks.
-  if (isRefused(stderr)) return new StartError('no_net_admin', NO_RIGHTS, cause);
-  const missing = command === 'ip' ? missingForIp(stderr) : missingForNft(stderr, input);
-  if (missing !== undefined) return new StartError('kernel_lacks', missing, cause);
-  const said = stderr.split('\n', 1)[0]?.slice(0, 300) ?? '';
-  const why = error.killed === true ? `took longer than ${COMMAND_TIMEOUT_MS} ms` : said || error.message;
-  return new StartError('command_failed', `\`${shown}\` failed: ${why}`, cause);
+  if (isRefused(why)) return new StartError('no_net_admin', NO_RIGHTS);
+  const missing = command === 'ip' ? missingForIp(why) : missingForNft(why, input);
+  if (missing !== undefined) return new StartError('kernel_lacks', missing);
+  return new StartError('command_failed', `\`${shown}\` failed: ${why.split('\n', 1)[0]?.slice(0, 300)}`);
 }
 
 /** Gives the rules, or why they cannot be read. */
