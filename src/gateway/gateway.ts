@@ -81,6 +81,8 @@ interface Known {
 interface Wanted extends Pick<Known, 'pod' | 'plan'> {
   /** Stands for its network namespace; undefined while there is none. */
   readonly file: string | undefined;
+  /** Fences that were opened for another key must be opened anew. */
+  readonly key: string;
 }
 
 /** A pod of this node, and what is done about it. */
@@ -110,7 +112,7 @@ export function createGateway(options: GatewayOptions): Gateway {
   let isPlanned = false;
   let cancel = () => {};
 
-  const open = async (local: Local, { pod, plan: { fences: planned } }: Wanted, file: string, key: string) => {
+  const open = async (local: Local, { pod, plan: { fences: planned }, key }: Wanted, file: string) => {
     const name = `${pod.namespace}/${pod.name}`;
     const startMs = clock.now();
     opening++;
@@ -162,9 +164,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     const { fences: planned, alone } = wanted.plan;
     // A pod that has a fence keeps it while its settings are wrong: without it, it could lose its ring.
     if (alone?.isMistake === true && guard !== undefined) return false;
-    // Quarantine is turned on during a merge, when the fence must not forget its foreigners. Other changes take a new fence.
-    const key = JSON.stringify(planned.map((fence) => ({ ...fence, quarantine: undefined })));
-    if (guard !== undefined && guard.key !== key) {
+    if (guard !== undefined && guard.key !== wanted.key) {
       // The rules stay for the next fence, which replaces them.
       await close(local, planned.length > 0);
       return true;
@@ -172,7 +172,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     if (guard !== undefined) return switchQuarantine(guard, planned);
     if (planned.length === 0) return false;
     if (clock.now() < local.notBeforeMs || opening >= OPENED_AT_ONCE || leftovers?.has(file)) return false;
-    await open(local, wanted, file, key);
+    await open(local, wanted, file);
     return true;
   };
 
@@ -220,7 +220,8 @@ export function createGateway(options: GatewayOptions): Gateway {
       const file = fileOf(one.pod, local);
       // What failed in another namespace says nothing about this one.
       if (file !== local.wanted?.file) local.notBeforeMs = 0;
-      local.wanted = { pod: one.pod, plan: one.plan, file };
+      const key = local.wanted?.plan === one.plan ? local.wanted.key : keyOf(one.plan);
+      local.wanted = { pod: one.pod, plan: one.plan, file, key };
       local.isLeaving = one.pod.leaving;
     }
     if (options.former !== undefined)
@@ -272,6 +273,11 @@ export function createGateway(options: GatewayOptions): Gateway {
 
 /** The annotations of a namespace that has none. */
 const NONE = {};
+
+/** Quarantine is turned on during a merge, when the fence must not forget its foreigners. Other changes take a new fence. */
+function keyOf({ fences }: PodPlan): string {
+  return JSON.stringify(fences.map((fence) => ({ ...fence, quarantine: undefined })));
+}
 
 /** Turns quarantine on or off in the running fences, as planned. Whether one of them changed. */
 async function switchQuarantine({ fences }: Guard, planned: PodPlan['fences']): Promise<boolean> {

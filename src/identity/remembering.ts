@@ -1,7 +1,7 @@
 /** Keeps in the state file at which addresses members are, and reads it at the start. */
 import { type Remembered, type RingNow, remember, sameMembers } from '../adoption/readiness/remembered.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
-import type { Clock } from '../process/clock.ts';
+import { type Clock, every } from '../process/clock.ts';
 
 /** How often it is checked whether members came or went, ms. If so, the file is written at once. */
 export const LOOK_EVERY_MS = 10_000;
@@ -52,12 +52,9 @@ export function createRemembering(options: RememberingOptions): Remembering {
     writtenMs = clock.now();
     options.save({ transport: options.transport() ?? before.transport, addresses: [...known.values()] });
   };
-  const later = () => {
-    cancel = clock.after(LOOK_EVERY_MS, () => {
-      renew();
-      if (!sameMembers(known, written) || clock.now() - writtenMs >= windowMs * WRITE_AFTER) write();
-      later();
-    });
+  const look = () => {
+    renew();
+    if (!sameMembers(known, written) || clock.now() - writtenMs >= windowMs * WRITE_AFTER) write();
   };
   return {
     of(address) {
@@ -69,7 +66,10 @@ export function createRemembering(options: RememberingOptions): Remembering {
       const row = known.get(address);
       if (row !== undefined) known.set(address, { ...row, atMs: clock.now() });
     },
-    start: later,
+    start() {
+      // All fences of a process look at the same moment, so that they share a write of the file.
+      cancel = every(clock, LOOK_EVERY_MS, look);
+    },
     stop() {
       cancel();
       renew();
