@@ -1,6 +1,7 @@
 /** Notes on values that the schema takes, but that may not mean what their author thinks. */
 import type { Note } from '../notes.ts';
 import type { Path } from '../rules.ts';
+import { PASTED_KEY } from '../secrets/watched-files.ts';
 import { templateAdvice } from './advice.ts';
 import { isEndpoint, valueAt } from './fields.ts';
 import { suspectLabel, suspicionText } from './suspicious-label.ts';
@@ -17,7 +18,7 @@ const MISLEADING: readonly (readonly [setting: RegExp, value: RegExp, warning: s
     'admits one address, not a network: add the prefix length, as in 10.4.0.0/16 (/32 or /128 for one)',
   ],
   [/Files?$/, /^~\//, `~ is not expanded: write \${HOME}, or the whole path`],
-  [/^keyFiles$/, /^(?:[\w+/]{22}==|[\w+/]{43}=)$/, 'looks like a key: put it into a file, and write the path here'],
+  [/^keyFiles?$/, PASTED_KEY, 'looks like a key: put it into a file, and write the path here'],
 ];
 
 /** `values`: those of `yaml` as they will be used. */

@@ -97,6 +97,10 @@ export async function openWatchedFiles<T extends object>(options: WatchedFilesOp
   };
 }
 
+/** A key where its file's path belongs: 16, 24 or 32 bytes in base64 or hex, or PEM. Paths of the same length seldom have capitals. */
+export const PASTED_KEY =
+  /^(?:[\w+/]{22}==|(?=.*[A-Z])[A-Za-z\d+/]{32}|[\w+/]{43}=|(?:[\da-fA-F]{16}){2,4})\s*$|PRIVATE KEY-----/;
+
 /** Reads all files and makes the value with `parse`, which may say in text why they cannot be used. Never rejects. */
 export async function loadFiles<T>(
   files: readonly string[],
@@ -108,7 +112,8 @@ export async function loadFiles<T>(
     try {
       contents.push(await readSmallFile(file, maxBytes));
     } catch (error) {
-      return `${file}: ${(error as Error).message}`;
+      const name = PASTED_KEY.test(file) ? 'the path looks like a key, and is not shown' : file;
+      return `${name}: ${(error as Error).message}`;
     }
   }
   return parse(contents);

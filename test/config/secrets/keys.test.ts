@@ -260,6 +260,12 @@ t.test('the configuration names a key file that cannot be used', async (t) => {
     );
     return ringfence(['run', '-c', file]);
   };
+  const secret = Buffer.from('a key that was pasted by mistake');
+  for (const pasted of [...[16, 24, 32].map((bytes) => secret.toString('base64', 0, bytes)), secret.toString('hex')]) {
+    const { code, stderr, stdout } = await run(`["${pasted}"]`);
+    t.match({ code, stderr }, { code: 78, stderr: /looks like a key/ });
+    t.notOk(`${stdout}${stderr}`.includes(pasted), 'a key in place of its path is not shown');
+  }
   for (const [name, why] of [
     ['missing', 'no such file'],
     ['broken', 'line 2 has 15 bytes as base64; a key has 16, 24 or 32'],
