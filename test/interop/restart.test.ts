@@ -126,4 +126,15 @@ t.test('without one, and with no admin API to ask, labels do', { skip }, async (
   };
   await restart(scene, () => signalAll('SIGSTOP')).finally(() => signalAll('SIGCONT'));
   await goesOn(t, scene.ring);
+  // The others showed their label unasked. This one has sent nothing, so the fence must ask it.
+  const host = lab.addHost('five');
+  const fence = { name: 'ring', cluster: LABEL, stage: 'label', admit: { cidrs: ['10.0.0.0/8'] }, transparent: {} };
+  await host.fence({ fences: [{ ...fence, limits: { drainGrace: '0s' } }] });
+  const five = await startMember(lab, host, NEW);
+  await t.resolves(
+    eventually('the member may dial one whose fence answers with the label', 60_000, async () => {
+      const answer = await (scene.ring[0] as Peer).command(`join ${five.endpoint}`);
+      return answer['ok'] === true ? undefined : JSON.stringify(answer);
+    }),
+  );
 });
