@@ -83,3 +83,16 @@ t.test('without DNS only an answer of the member itself makes what is remembered
     [true, true],
   );
 });
+
+t.test('fences that started at different times write at the same moment', async (t) => {
+  const counts = [1_000, 7_000].map(async (laterMs) => {
+    const { clock, startMs, saved, remembering } = stand();
+    await clock.pass(LOOK_EVERY_MS - (startMs % LOOK_EVERY_MS) + laterMs);
+    remembering.start();
+    await clock.pass(LOOK_EVERY_MS - laterMs - 1);
+    const before = saved.length;
+    await clock.pass(1);
+    return [before, saved.length];
+  });
+  for (const count of counts) t.strictSame(await count, [0, 1]);
+});
