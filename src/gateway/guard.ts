@@ -3,7 +3,6 @@ import { type AdminServer, startAdmin } from '../admin/server.ts';
 import type { FenceConfig, TransparentMode } from '../config/resolve.ts';
 import { composeFence, type Fence, type FenceEnv } from '../fence/fence.ts';
 import { startFence } from '../fence/process.ts';
-import { SYSTEM_CLOCK } from '../process/clock.ts';
 import { oneLine } from '../process/exit.ts';
 import { VERSION } from '../process/version.ts';
 import { StartError } from '../proxy/engine.ts';
@@ -27,7 +26,7 @@ export interface GuardEnv extends Omit<FenceEnv, 'network'> {
 
 export interface Guard {
   readonly fences: readonly Fence[];
-  /** Lets gossip pass, or drops it, while this process is down: as the fences' stages say now. Rejects with a StartError. */
+  /** Lets gossip pass, or drops it, while this process is down: as the fences' stages say now. Does nothing while an earlier call is at work. Rejects with a StartError. */
   renewRules(): Promise<void>;
   /** Closes the fences and lets go of the namespace. The rules stay. */
   leave(): Promise<void>;
@@ -40,7 +39,11 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
   const network = openPodNetwork(env.calls, file);
   const fences: Fence[] = [];
   let answers: AdminServer | undefined;
+  /** The change of the rules that is under way. It must end before the rules are removed, or the namespace's descriptor is closed. */
+  let changing: Promise<void> | undefined;
+  const changed = () => changing?.catch(() => {});
   const leave = async () => {
+    await changed();
     await answers?.stop();
     await Promise.all(fences.map((fence) => fence.stop()));
     network.close();
@@ -54,11 +57,12 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
     if (unchecked !== undefined) warnUnchecked(env.log, unchecked);
     laid = text;
   };
-  /** The last change of the rules: one at a time, so that none lands after the removal. */
-  let changing: Promise<void> = Promise.resolve();
-  const renewRules = () => {
-    changing = changing.catch(() => {}).then(install);
-    return changing;
+  const renewRules = async () => {
+    if (changing !== undefined) return;
+    changing = install().finally(() => {
+      changing = undefined;
+    });
+    await changing;
   };
   try {
     for (const config of configs) {
@@ -80,7 +84,7 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
     renewRules,
     leave,
     async remove() {
-      await changing.catch(() => {});
+      await changed();
       // Nobody keeps this guard afterwards, so it must let go of the namespace in any case.
       await changeRules(network, (place) => removeRules([OWNER], place)).finally(leave);
     },
@@ -99,7 +103,7 @@ function warnUnchecked(log: Log, why: string): void {
 
 /** Gives `change` a shell with NET_ADMIN in the pod's namespace, for as long as it takes. */
 async function changeRules<T>({ inside }: PodNetwork, change: (place: RulesPlace) => Promise<T>): Promise<T> {
-  const { run, close } = inside(() => openToolShell(withRight('net_admin'), SYSTEM_CLOCK));
+  const { run, close } = inside(() => openToolShell(withRight('net_admin')));
   return change({ inside, run }).finally(close);
 }
 

@@ -28,6 +28,8 @@ export interface LabPod {
 }
 
 export interface InstalledGateway {
+  /** The first folder in its PATH. */
+  readonly tools: string;
   /** The one that was started last. */
   process(): LabProcess;
   /** Of those that run: two during an update. */
@@ -119,6 +121,7 @@ export function installGateway(node: Host, dist: Dist, common: object, launchOth
   };
   const started: LabProcess[] = [];
   return {
+    tools,
     pids: () => started.flatMap((one) => (one.running() ? one.pid : [])),
     process() {
       const current = started.at(-1);

@@ -1,5 +1,5 @@
 /** Pods with two gossip ports behind a gateway or a sidecar, and what a gateway leaves behind when its selector no longer fits them. */
-import { readdirSync, statSync } from 'node:fs';
+import { readdirSync, readFileSync, statSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { copyDist } from '../lab/dist.ts';
 import { fetchIn } from '../lab/fence.ts';
@@ -65,6 +65,12 @@ t.test('two fences in one pod', { skip }, async (t) => {
   gateway.start();
   await gateway.process().waitFor(/removed the rules of default\/a/);
   t.notOk(hasRules(a), 'nor when only the last gateway selected it');
+
+  await select();
+  await gateway.setPods([]);
+  await t.resolves(until('a pod that is deleted is let go too', async () => !holds(gateway.process().pid, a)));
+  const children = `/proc/${gateway.process().pid}/task/${gateway.process().pid}/children`;
+  await t.resolves(until('no child stays in it', async () => readFileSync(children, 'utf8') === ''));
 });
 
 t.test('two fences in one sidecar', { skip }, async (t) => {

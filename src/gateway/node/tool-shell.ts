@@ -3,7 +3,6 @@
  * its page tables. That takes longer than the command, and holds up the engine's thread.
  */
 import { spawn } from 'node:child_process';
-import type { Clock } from '../../process/clock.ts';
 import { shellWord } from '../../protocol/codec/text.ts';
 import {
   type RunTool,
@@ -15,7 +14,8 @@ import {
 
 /** The shell answers each command with its stdout, exit status and stderr. Each ends with a NUL, which no tool prints. */
 const FIELDS = 3;
-/** The exit status by which a shell says that there is no such command. */
+/** Exit statuses of `timeout`. */
+const TIMED_OUT = '124';
 const NOT_FOUND = '127';
 
 export interface ToolShell {
@@ -26,46 +26,32 @@ export interface ToolShell {
 }
 
 /** Starts the shell in the network namespace of the calling thread. `launcher`: a command that runs the command after it, with more rights. */
-export function openToolShell(launcher: readonly string[], clock: Clock): ToolShell {
+export function openToolShell(launcher: readonly string[], timeoutMs = TOOL_TIMEOUT_MS): ToolShell {
   const [file = '', ...args] = [...launcher, '/bin/sh'];
-  // A process group of its own, so that a tool that hangs can be killed with it.
-  const child = spawn(file, args, { env: toolEnv(), detached: true });
+  const child = spawn(file, args, { env: toolEnv() });
   const waiting: ((result: ToolResult) => void)[] = [];
   const fields = [''];
   let bytes = 0;
   let complaint = '';
   let failure: ToolResult | undefined;
-  let cancelTimeout = () => {};
 
   const fail = (why: string): void => {
-    cancelTimeout();
     failure ??= { outcome: 'failed', why };
     for (const resolve of waiting.splice(0)) resolve(failure);
-  };
-  const kill = (why: string): void => {
-    fail(why);
-    try {
-      if (child.pid !== undefined) process.kill(-child.pid, 'SIGKILL');
-    } catch {
-      // It has ended already.
-    }
-  };
-  const timeNext = (): void => {
-    cancelTimeout();
-    if (waiting.length === 0) return;
-    cancelTimeout = clock.after(TOOL_TIMEOUT_MS, () => kill(`took longer than ${TOOL_TIMEOUT_MS} ms`));
   };
   const read = (text: string): void => {
     bytes += Buffer.byteLength(text);
     if (bytes > TOOL_OUTPUT_MAX_BYTES) {
-      kill(`printed more than ${TOOL_OUTPUT_MAX_BYTES} bytes`);
+      fail(`printed more than ${TOOL_OUTPUT_MAX_BYTES} bytes`);
+      // The broken pipe ends the tool, and then the shell.
+      child.stdout.destroy();
       return;
     }
     const [first = '', ...more] = text.split('\0');
     fields.push(`${fields.pop()}${first}`, ...more);
     while (fields.length > FIELDS) {
-      waiting.shift()?.(resultOf(fields.splice(0, FIELDS)));
-      timeNext();
+      const result = resultOf(fields.splice(0, FIELDS), timeoutMs);
+      waiting.shift()?.(result);
     }
   };
 
@@ -80,10 +66,9 @@ export function openToolShell(launcher: readonly string[], clock: Clock): ToolSh
   return {
     run(command, toolArgs, input) {
       if (failure !== undefined) return Promise.resolve(failure);
-      child.stdin?.write(scriptOf([command, ...toolArgs], input));
-      return new Promise((resolve) => {
-        if (waiting.push(resolve) === 1) timeNext();
-      });
+      // A timer here could only kill the shell too. That leaves orphans, which nobody reaps where node is a container's first process.
+      child.stdin?.write(scriptOf(['timeout', `${timeoutMs / 1_000}`, command, ...toolArgs], input));
+      return new Promise((resolve) => waiting.push(resolve));
     },
     close: () => void child.stdin?.end(),
   };
@@ -95,8 +80,10 @@ function scriptOf(words: readonly string[], input: string): string {
   return `{ said=$(${tool} 2>&1 >&3); printf '\\0%s\\0%s\\0' "$?" "$said"; } 3>&1\n`;
 }
 
-function resultOf([stdout = '', status, stderr]: readonly string[]): ToolResult {
+function resultOf([stdout = '', status, stderr = '']: readonly string[], timeoutMs: number): ToolResult {
   if (status === '0') return { outcome: 'done', stdout };
-  if (status === NOT_FOUND) return { outcome: 'missing' };
+  if (status === TIMED_OUT) return { outcome: 'failed', why: `took longer than ${timeoutMs} ms` };
+  // A tool that lacks a library ends with the same status.
+  if (status === NOT_FOUND && stderr.startsWith('timeout:')) return { outcome: 'missing' };
   return { outcome: 'failed', why: stderr || `ended with status ${status}` };
 }
