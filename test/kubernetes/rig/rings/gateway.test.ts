@@ -7,21 +7,15 @@ import { type Cluster, startCluster, type Variant } from './cluster.ts';
 import * as scenes from './scenes.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap', 'serf', 'go', 'k8s.io modules']);
-/** The start of a gateway takes seconds of a core. */
-const UPDATES = 5;
+const UPDATES = 20;
 const LOG_LINES = 60;
 
-type Story = Readonly<Record<string, (t: Test, cluster: Cluster) => Promise<void>>>;
-
-const TO_ACCEPT: Story = {
+const SCENES: Readonly<Record<string, (t: Test, cluster: Cluster) => Promise<void>>> = {
   'the gateways find the rings running': scenes.install,
   'a gateway is killed at observe': scenes.killAtObserve,
   'up to accept': (t, cluster) => scenes.setStage(t, cluster, 'accept'),
   'a member from outside': scenes.rejectOutsider,
   'recycled addresses at accept': scenes.swapAddresses,
-};
-const TO_ENFORCE: Story = {
-  ...TO_ACCEPT,
   'auto reaches enforce': (t, cluster) => scenes.setStage(t, cluster, 'auto'),
   'recycled addresses at enforce': scenes.swapAddresses,
   // Suspicions from this outage run out seconds after it. The restart replaces every member that they are about.
@@ -34,11 +28,11 @@ const TO_ENFORCE: Story = {
 };
 
 /** Each app meets each layout and each family, and each layout each family. */
-const RUNS: readonly (readonly [Variant, Story])[] = [
-  [{ app: 'serf', layout: 'overlay', family: 'ipv6' }, TO_ENFORCE],
-  [{ app: 'dskit', layout: 'overlay', family: 'ipv4' }, TO_ENFORCE],
-  [{ app: 'serf', layout: 'routed', family: 'ipv4' }, TO_ACCEPT],
-  [{ app: 'dskit', layout: 'routed', family: 'ipv6' }, TO_ACCEPT],
+const VARIANTS: readonly Variant[] = [
+  { app: 'serf', layout: 'overlay', family: 'ipv6' },
+  { app: 'dskit', layout: 'overlay', family: 'ipv4' },
+  { app: 'serf', layout: 'routed', family: 'ipv4' },
+  { app: 'dskit', layout: 'routed', family: 'ipv6' },
 ];
 
 t.test('two rings on two nodes', { skip }, async (t) => {
@@ -46,11 +40,11 @@ t.test('two rings on two nodes', { skip }, async (t) => {
   const server = await startApiServer(t);
   // Members mostly wait for their timers.
   t.jobs = 2;
-  for (const [variant, story] of RUNS) {
+  for (const variant of VARIANTS) {
     t.test(Object.values(variant).join(', '), async (t) => {
       const cluster = await startCluster(t, server, variant);
       await scenes.startRings(t, cluster);
-      for (const [name, play] of Object.entries(story)) {
+      for (const [name, play] of Object.entries(SCENES)) {
         await t.test(name, (t) => play(t, cluster));
         if (t.passing()) continue;
         // Each scene builds on the one before.

@@ -146,7 +146,9 @@ export function updateUnderLoad(t: Test, cluster: Cluster, updates: number): Pro
   };
   return losingNobody(t, cluster, async () => {
     await Promise.all([update(), ...oneOfEachRing(cluster, node).map(load)]);
-    t.comment(`${exchanges.filter((ok) => !ok).length} of ${exchanges.length} push/pulls failed`);
+    // A gateway that ends cuts the connections that it still carries.
+    const failed = exchanges.filter((ok) => !ok).length;
+    t.ok(failed < exchanges.length / 4, `${failed} of ${exchanges.length} push/pulls failed`);
   });
 }
 
