@@ -6,6 +6,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import type { Test } from 'tap';
 import t from 'tap';
+import { askStage } from '../interop/adoption-kit.ts';
 import { eventually } from '../interop/peers.ts';
 import { type Agent, allAlive, startRing } from '../interop/serf-agents.ts';
 import { sleep } from '../interop/serf-stand.ts';
@@ -54,20 +55,19 @@ async function mergeTwo(t: Test, name: string): Promise<Merged> {
   return { fences, ours, theirs };
 }
 
-/** Changes the fence's configuration and starts the fence anew; the app is not touched. */
-async function reconfigure(fence: Fence, change: Readonly<Record<string, unknown>>): Promise<void> {
-  const config = JSON.parse(readFileSync(fence.configFile, 'utf8'));
-  Object.assign(config.fences[0], change);
-  writeFileSync(fence.configFile, JSON.stringify(config));
-  await fence.stop();
-  await fence.start('ready');
-}
-
+/** As docs/merged-rings.md says: every fence reloads its rules, and then all climb. */
 async function atLabel({ fences, ours }: Merged, quarantine: boolean): Promise<void> {
-  const admit = { cidrs: ['0.0.0.0/0'], names: ['a*'] };
-  for (const fence of fences) await reconfigure(fence, { stage: 'accept', quarantine, admit });
-  await Promise.all(ours.map((agent) => agent.process().mark()));
-  await Promise.all(fences.map(async (fence) => fence.setStage('label', '--force')));
+  for (const fence of fences) {
+    const config = JSON.parse(readFileSync(fence.configFile, 'utf8'));
+    Object.assign(config.fences[0], { quarantine, admit: { cidrs: ['0.0.0.0/0'], names: ['a*'] } });
+    writeFileSync(fence.configFile, JSON.stringify(config));
+    process.kill(fence.process().pid, 'SIGHUP');
+    await fence.process().waitFor(/was read again and is in force/);
+  }
+  for (const stage of ['accept', 'label'] as const) {
+    for (const { ok, text } of await Promise.all(ours.map(({ host }) => askStage(host, stage, true))))
+      if (!ok) throw new Error(text);
+  }
 }
 
 t.test('quarantine heals the ring, and nobody is restarted', { skip }, async (t) => {
