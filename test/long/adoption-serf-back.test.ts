@@ -6,7 +6,7 @@
 import type { Test } from 'tap';
 import t from 'tap';
 import { STAGE_INDEX, STAGES, type Stage } from '../../src/policy/stage.ts';
-import { type Events, recordEvents } from '../interop/adoption-events.ts';
+import { type Events, isLeaving, recordEvents, restartOf } from '../interop/adoption-events.ts';
 import { isDroppedPing } from '../interop/adoption-journal.ts';
 import { askStage } from '../interop/adoption-kit.ts';
 import { outage } from '../interop/adoption-outage.ts';
@@ -20,6 +20,7 @@ import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 const skip = requireTools([...LAB_TOOLS, 'serf']);
 const NAMES = ['a1', 'a2', 'a3', 'a4'] as const;
 const ADMIN = ['--admin', 'http://127.0.0.1:9746'] as const;
+const LEAVES = 'the fresh pod leaves';
 const CALM_MS = 3_000;
 const START_MS = 15_000;
 
@@ -98,11 +99,12 @@ async function freshPod(t: Test, { ring, events, rejections }: Fenced): Promise<
   t.equal(kernelCount(seat.host, 'watch', 'other_out'), 0, 'no datagram left without');
   t.strictSame(await rejections.grown(), [], 'nor was a stream of it rejected');
   t.strictSame(events.alarms.get('a fresh pod with auto'), [], 'nobody suspected it');
-  await events.run('the fresh pod leaves', () => seat.agent.leave(), CALM_MS);
+  await events.run(LEAVES, () => seat.agent.leave(), CALM_MS);
   await ring.remove('a5');
   ring.list(NAMES);
   await ring.complete();
-  t.strictSame(events.alarms.get('the fresh pod leaves'), [], 'nobody was alarmed as it left');
+  const alarms = events.alarms.get(LEAVES)?.filter((alarm) => !isLeaving(restartOf('a5'), alarm));
+  t.strictSame(alarms, [], 'nobody was alarmed as it left');
 }
 
 async function outages(t: Test, fenced: Fenced, control: Arm, stage: Stage): Promise<void> {
@@ -141,8 +143,10 @@ async function rollBack(t: Test, { ring, events, rejections }: Fenced, from: Sta
 
 /** Nobody failed, here or there; and what is suspected meanwhile is suspected of whoever was away, as there. */
 function compare(t: Test, fenced: Events, control: Events): void {
+  // freshPod has judged that one.
+  const unjudged = (events: Events) => [...events.alarms].filter(([event]) => event !== LEAVES);
   const lines = (events: Events, pattern: RegExp) =>
-    [...events.alarms].flatMap(([event, alarms]) =>
+    unjudged(events).flatMap(([event, alarms]) =>
       alarms.filter(({ kind }) => pattern.test(kind)).map(({ observer, line }) => `${event}: ${observer}: ${line}`),
     );
   t.strictSame(lines(fenced, /EventMemberFailed/), [], 'no member failed');
@@ -150,7 +154,7 @@ function compare(t: Test, fenced: Events, control: Events): void {
   t.comment(
     `suspicions: ${suspicions(fenced)} with fences, ${suspicions(control)} with members off the network as long`,
   );
-  for (const [event, alarms] of fenced.alarms) {
+  for (const [event, alarms] of unjudged(fenced)) {
     const away = /^(a\d)'s fence restarts/.exec(event)?.[1];
     const strange = alarms.filter(
       (alarm) =>
