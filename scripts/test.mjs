@@ -20,8 +20,10 @@ const PURE = ['protocol', 'policy', 'ring', 'inspect/capture', 'adoption/readine
 const COVERAGE = 'build/coverage';
 /** Members mostly wait for each other, so that more of them than there are cores may run at a time; rings that grow and climb for minutes need theirs. */
 const REAL_JOBS = { short: 4, long: 3, kubernetes: 1 };
-/** These run many fences with shortened timers, large sealed tables or floods. Two of them together fill two cores, and starved members miss their pings. */
-const HEAVY = /^test\/long\/(adoption-|encryption\.|flood)/;
+/** These flood, or compress megabytes. Each fills two cores by itself, and starved members of other tests would miss their pings. */
+const ALONE = /^test\/long\/(flood|memberlist)/;
+/** These run many fences with shortened timers, or large sealed tables. Two of them together fill two cores. */
+const HEAVY = /^test\/long\/(adoption-|encryption\.)/;
 /** It waits for timers of some twenty minutes: begun first, it runs beside the others. */
 const IDLE = 'test/long/default-timers.test.ts';
 /** What a run takes on two cores, minutes, once Go has built the members. */
@@ -55,7 +57,10 @@ await suite('unit tests of the pure core', pure, {
   env: parts.length === 0 ? { NODE_V8_COVERAGE: COVERAGE } : {},
 });
 if (pure.length > 0 && parts.length === 0) checkCoverage();
-await suite('kernel rules and real members', real, {
+const alone = real.filter((file) => ALONE.test(file));
+const together = real.filter((file) => !ALONE.test(file));
+await suite('real members that need the whole machine', alone, { jobs: 1, timeoutMs: 20 * MINUTE_MS });
+await suite('kernel rules and real members', together, {
   jobs: REAL_JOBS[kind],
   isHeavy: (file) => HEAVY.test(file),
   timeoutMs: (kind === 'short' ? 20 : 60) * MINUTE_MS,

@@ -58,5 +58,11 @@ t.test('one ring is flooded', { skip }, async (t) => {
       .map(({ rejected, dropped, inspectionSkipped }) => ({ ...rejected, ...dropped, ...inspectionSkipped })),
     [{}, {}, {}],
     'nothing of the other ring was rejected, dropped or left unread',
+    {
+      log: gateway
+        .process()
+        .lines()
+        .filter((line) => line.includes('default/calm')),
+    },
   );
 });

@@ -25,8 +25,8 @@ const skip = requireTools([...LAB_TOOLS, 'go']);
 const APP_PORT = 7947;
 const OTHER_PORT = 40_001;
 
-t.setTimeout(480_000);
-t.jobs = 3;
+t.setTimeout(900_000);
+t.jobs = 2;
 
 interface Arm {
   readonly version: MemberlistVersion;
@@ -55,8 +55,8 @@ function fenceConfig({ speaks, path, family }: Arm, host: Host, cidrs: readonly 
     fences: [
       {
         ...{ name: 'gossip', cluster: LABEL, stage: 'observe', wire: speaks, ...where, app, admit: { cidrs } },
-        // However long a busy machine takes between two tries of a foreigner, it is known for one.
-        limits: { foreignEvidence: '10m' },
+        // However long a busy machine takes between two tries of a foreigner, it is known for one. The members' own timeout is a minute too.
+        limits: { foreignEvidence: '10m', hold: '1m' },
       },
     ],
   };

@@ -162,6 +162,10 @@ func configure(s settings) (*memberlist.Config, *delegate, error) {
 		return nil, nil, err
 	}
 	conf.EnableCompression = !s.noCompress
+	// A busy machine may need more than the default of 10 s to compress megabytes.
+	if s.stateBytes >= 1_000_000 {
+		conf.TCPTimeout = time.Minute
+	}
 	if s.fast {
 		conf.PushPullInterval = 2 * time.Second
 	}
