@@ -102,3 +102,8 @@ export async function assertLabelled(t: Test, name: string, fence: Fence, kinds:
     t.ok((await fence.metric('frames_total', own)) > 0, `labelled ${kind}s came to ${name}`);
   }
 }
+
+/** Whether a step was refused because the last member table grew too old. With a short window that may happen right after the step was called safe. */
+export function isOutdated({ ok, text }: StageAnswer): boolean {
+  return !ok && /no\s+full\s+member\s+table/.test(text);
+}

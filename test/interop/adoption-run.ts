@@ -3,7 +3,7 @@ import type { Test } from 'tap';
 import { STAGE_INDEX, STAGES, type Stage } from '../../src/policy/stage.ts';
 import type { Events } from './adoption-events.ts';
 import type { Alarm } from './adoption-journal.ts';
-import { askStage, type Step, sayStep, stepTo } from './adoption-kit.ts';
+import { askStage, isOutdated, type StageAnswer, type Step, sayStep, stepTo } from './adoption-kit.ts';
 import type { AdoptionRing, Seat } from './adoption-ring.ts';
 import { eventually } from './peers.ts';
 
@@ -85,30 +85,34 @@ export async function advance(t: Test, run: AdoptionRun, seat: Seat, to: Stage, 
   const from = run.stages.get(seat.name);
   const startMs = Date.now();
   await run.events.run(`${seat.name} to ${to}`, async () => {
+    let answer: StageAnswer | undefined;
     await eventually(`${seat.name}: ${to} is safe`, run.ring.pace.safeMs, async () => {
       const step = await verdict(t, run, seat, to);
-      return step.readiness === 'safe' ? undefined : sayStep(step);
+      if (step.readiness !== 'safe') return sayStep(step);
+      answer = await take(seat, to, by);
+      return isOutdated(answer) ? answer.text : undefined;
     });
-    t.comment(`${seat.name}: ${to} was safe after ${Date.now() - startMs} ms`);
-    await take(t, seat, to, by);
+    if (answer?.ok !== true) throw new Error(`${seat.name}: ${to} was called safe, and refused: ${answer?.text}`);
+    t.pass(`${seat.name}: ${to} was safe, and taken by ${by}, after ${Date.now() - startMs} ms`);
     run.stages.set(seat.name, to);
   });
   t.equal(await fence.metric('stage', { stage: to }), 1, `${seat.name} went from ${from} to ${to}`);
 }
 
-/** Takes a step that is safe, without force. */
-async function take(t: Test, seat: Seat, to: Stage, by: 'cli' | 'api'): Promise<void> {
-  if (by === 'cli') {
-    t.match(fenceOf(seat).cli('stage', to, ...ADMIN), `-> ${to}`, `${seat.name}: ringfence stage ${to}`);
-    return;
+/** Asks for a step, without force. */
+async function take(seat: Seat, to: Stage, by: 'cli' | 'api'): Promise<StageAnswer> {
+  if (by === 'api') return askStage(seat.host, to);
+  try {
+    const text = fenceOf(seat).cli('stage', to, ...ADMIN);
+    return { ok: text.includes(`-> ${to}`), text };
+  } catch (error) {
+    return { ok: false, text: (error as Error).message };
   }
-  const { ok, text } = await askStage(seat.host, to);
-  t.ok(ok, `${seat.name}: POST ${to}${ok ? '' : `: ${text}`}`);
 }
 
 /** One step down, which needs no force. */
 export async function rollBack(t: Test, run: AdoptionRun, seat: Seat, to: Stage): Promise<void> {
-  await take(t, seat, to, 'cli');
+  t.match(await take(seat, to, 'cli'), { ok: true }, `${seat.name}: ringfence stage ${to}`);
   run.stages.set(seat.name, to);
 }
 
