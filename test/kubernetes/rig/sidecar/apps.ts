@@ -1,6 +1,6 @@
 /** serf and dskit as containers. Each tries to join once, at its start, and leaves its ring some seconds after SIGTERM, as an ingester does. */
 import { execFileSync } from 'node:child_process';
-import { cpSync } from 'node:fs';
+import { cpSync, realpathSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { buildKv } from '../../../interop/build.ts';
 import type { Lab } from '../../../lab/lab.ts';
@@ -91,7 +91,7 @@ export function appContainer(app: ContainedApp, service: string, port: number, b
 /** Both apps and a shell, from the programs of this machine. */
 export async function createAppImage(lab: Lab): Promise<Image> {
   const root = lab.directory(APP_IMAGE);
-  const copy = (from: string, to: string) => cpSync(from, join(root, to), { dereference: true });
+  const copy = (from: string, to: string) => cpSync(realpathSync(from), join(root, to));
   const paths = (command: string, args: readonly string[]) =>
     execFileSync(command, args, { encoding: 'utf8' }).match(/\/\S+/g) ?? [];
   for (const program of paths('which', ['serf', 'sh', 'sleep', 'mkfifo', 'getent'])) {
