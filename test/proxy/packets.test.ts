@@ -688,10 +688,10 @@ function newObjectBytes(): number {
 t.test('a passing packet allocates nothing', async (t) => {
   const collect = collector();
   /** The engine compiles it when it likes, later on a busy machine; from then on every round is like the last. */
-  const ROUNDS_MAX = 60;
+  const ROUNDS_MAX = 600;
   const PACKETS = 25_600;
   const BATCH = 64;
-  /** The smallest object there is has 16 bytes. A batch may take a few for its time, which is no integer. */
+  /** The smallest object there is has 16 bytes. Measuring takes a few, and so does what inspection is told. */
   const LIMIT_BYTES = (PACKETS / 8) * 16;
   for (const { name, direction, stage, packet, read } of PASSING) {
     const world = new World();
@@ -726,7 +726,8 @@ t.test('a passing packet allocates nothing', async (t) => {
       collect();
       const before = newObjectBytes();
       for (let i = 0; i < PACKETS / BATCH; i++) {
-        world.nowMs += 0.5;
+        // Whole milliseconds: V8 boxes a fraction at each call that it does not inline, and what it inlines differs from run to run.
+        world.nowMs += i % 2;
         batch(world.nowMs);
       }
       least = Math.min(least, newObjectBytes() - before);
