@@ -727,7 +727,7 @@ t.test('a passing packet allocates nothing', async (t) => {
       const before = newObjectBytes();
       for (let i = 0; i < PACKETS / BATCH; i++) {
         // Whole milliseconds: V8 boxes a fraction at each call that it does not inline, and what it inlines differs from run to run.
-        world.nowMs += i % 2;
+        if (i % 2 === 0) world.nowMs++;
         batch(world.nowMs);
       }
       least = Math.min(least, newObjectBytes() - before);
