@@ -357,9 +357,11 @@ const askAt = (port: number, address = '127.0.0.1', timeoutMs = PATIENCE_MS) =>
 
 const http = async (t: Test, listener: RequestListener) => askAt(await open(t, createHttpServer(listener)));
 
-/** What a server that speaks no HTTP library says to whoever connects. */
-const raw = async (t: Test, speak: (socket: Socket) => void, timeoutMs?: number) =>
-  askAt(await open(t, createServer(speak)), '127.0.0.1', timeoutMs);
+/** A server without an HTTP library. It waits for the request: Node 24.24 takes no bytes that came before it for an answer. */
+async function raw(t: Test, speak: (socket: Socket) => void, timeoutMs?: number) {
+  const server = createServer((socket) => socket.once('data', () => speak(socket)));
+  return askAt(await open(t, server), '127.0.0.1', timeoutMs);
+}
 
 const unknown = (problem: string) => ({ outcome: 'unknown', problem });
 
@@ -455,7 +457,8 @@ t.test('whoever hangs', async (t) => {
 });
 
 t.test('whoever speaks something else', async (t) => {
-  t.strictSame(await raw(t, (socket) => socket.end('220 mail ready\r\n')), unknown('http_error'));
+  const greeter = createServer((socket) => socket.end('220 mail ready\r\n'));
+  t.strictSame(await askAt(await open(t, greeter)), unknown('http_error'), 'before it is asked');
   t.strictSame(await raw(t, (socket) => socket.end(Buffer.from('160301020001', 'hex'))), unknown('http_error'), 'TLS');
   t.strictSame(await raw(t, (socket) => socket.resetAndDestroy()), unknown('http_error'), 'a reset');
   t.strictSame(await raw(t, (socket) => socket.end()), unknown('http_error'), 'nothing at all');
