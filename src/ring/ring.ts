@@ -32,7 +32,6 @@ import {
   createQuarantine,
   fateOfMessage,
   fateOfRow,
-  isForeignSpeaker,
   NO_QUARANTINE_RULES,
   type QuarantineRules,
   type QuarantineSet,
@@ -207,8 +206,10 @@ export class Ring {
     if (node.State === NODE_STATE.alive) this.foreigners.alive(source, tupleOf(node.Name, node), 'pushPull');
     if (!isOwn) return;
     const set = this.#quarantineSet(source.atMs);
-    if (set !== undefined && fateOfRow(node, set, isForeignSpeaker(source, set)) !== 'pass') return;
-    this.#members.row({ atMs: source.atMs, byApp: !isFromPeer(source) }, node);
+    const byApp = !isFromPeer(source);
+    // Only the whole table tells whether a peer's accusations reach our app. Those that do, the app repeats in its own gossip.
+    if (set !== undefined && fateOfRow(node, set, byApp) !== 'pass') return;
+    this.#members.row({ atMs: source.atMs, byApp }, node);
   }
 
   /** Every row that the header announced was read. */

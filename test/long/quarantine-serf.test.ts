@@ -22,6 +22,9 @@ const MERGE_MS = 20_000;
 const BURY_MS = 60_000;
 /** Foreigners try to reconnect every 3 s all the while. */
 const HOLD_MS = 20_000;
+/** memberlist keeps the dead for 30 s, and then until its round of probes ends. */
+const FORGET_MS = 40_000;
+const SETTLE_MS = 5_000;
 
 t.setTimeout(300_000);
 t.jobs = 2;
@@ -31,6 +34,11 @@ interface Merged {
   readonly ours: readonly Agent[];
   readonly theirs: readonly Agent[];
 }
+
+const healed = ({ ours, theirs }: Merged) => ({
+  ...allAlive(ours),
+  ...Object.fromEntries(theirs.map(({ name }) => [name, 'failed'])),
+});
 
 async function mergeTwo(t: Test, name: string): Promise<Merged> {
   const lab = createLab({ name });
@@ -72,14 +80,14 @@ async function atLabel({ fences, ours }: Merged, quarantine: boolean): Promise<v
 
 t.test('quarantine heals the ring, and nobody is restarted', { skip }, async (t) => {
   const merged = await mergeTwo(t, 'qua');
-  const { fences, ours, theirs } = merged;
+  const { fences, ours } = merged;
   await atLabel(merged, true);
-  const healed = { ...allAlive(ours), ...Object.fromEntries(theirs.map(({ name }) => [name, 'failed'])) };
-  await Promise.all(ours.map((agent) => agent.waitForMembers(healed, BURY_MS)));
+  await Promise.all(ours.map((agent) => agent.waitForMembers(healed(merged), BURY_MS)));
   const marks = ours.map((agent) => agent.process().mark());
   const endMs = Date.now() + HOLD_MS;
   while (Date.now() < endMs) {
-    for (const agent of ours) t.strictSame(await agent.members(), healed, `${agent.name}: the foreigners stay buried`);
+    for (const agent of ours)
+      t.strictSame(await agent.members(), healed(merged), `${agent.name}: the foreigners stay buried`);
     await sleep(2_000);
   }
   for (const [i, agent] of ours.entries()) {
@@ -101,7 +109,53 @@ t.test('quarantine heals the ring, and nobody is restarted', { skip }, async (t)
   t.ok(stripped > 0, `${stripped} entries were taken out of gossip`);
   for (const fence of fences) fence.setStage('enforce', '--force');
   await sleep(5_000);
-  for (const agent of ours) t.strictSame(await agent.members(), healed, `${agent.name}: and so at enforce`);
+  for (const agent of ours) t.strictSame(await agent.members(), healed(merged), `${agent.name}: and so at enforce`);
+});
+
+/** Restarts every fence while all agents stand still, so that nobody misses a probe of ours for it. */
+async function restartFences({ fences, ours, theirs }: Merged): Promise<void> {
+  const signalAll = (signal: NodeJS.Signals) => {
+    for (const agent of [...ours, ...theirs]) process.kill(agent.process().pid, signal);
+  };
+  for (const fence of fences) {
+    const config = JSON.parse(readFileSync(fence.configFile, 'utf8'));
+    config.fences[0].stage = 'label';
+    writeFileSync(fence.configFile, JSON.stringify(config));
+  }
+  signalAll('SIGSTOP');
+  const restarts = fences.map((fence) => fence.stop().then(() => fence.start()));
+  await Promise.all(restarts).finally(() => signalAll('SIGCONT'));
+}
+
+t.test('fences that start anew know no foreigner, and keep their accusations out', { skip }, async (t) => {
+  const merged = await mergeTwo(t, 'requa');
+  const { fences, ours, theirs } = merged;
+  await atLabel(merged, true);
+  await Promise.all(ours.map((agent) => agent.waitForMembers(healed(merged), BURY_MS)));
+  // Once memberlist has forgotten the buried, our apps' tables tell a new fence nothing of them.
+  await sleep(FORGET_MS);
+  await restartFences(merged);
+  // A probe that was under way during the pause is lost, and its suspicion refuted.
+  await sleep(SETTLE_MS);
+  const dropped = async () => {
+    const counts = await Promise.all(fences.map((fence) => fence.metric('quarantined_total', { action: 'dropped' })));
+    return counts.reduce((sum, count) => sum + count);
+  };
+  const before = await dropped();
+  const marks = ours.map((agent) => agent.process().mark());
+  // Each join tells a foreigner that ours live. It finds them silent, and says so with the next.
+  for (const endMs = Date.now() + HOLD_MS; Date.now() < endMs; await sleep(1_000)) {
+    await Promise.all(theirs.map((agent, i) => agent.join(ours[i] as Agent)));
+  }
+  for (const [i, agent] of ours.entries()) {
+    const refuted = agent
+      .process()
+      .lines(marks[i])
+      .filter((line) => /Refuting|EventMemberFailed/.test(line));
+    t.strictSame(refuted, [], `${agent.name}: nobody was accused`);
+    t.strictSame(await agent.members(), healed(merged), `${agent.name}: the foreigners stay buried`);
+  }
+  t.ok((await dropped()) > before, 'accusations came, and were taken out');
 });
 
 t.test('control: without quarantine the foreigners come back', { skip }, async (t) => {

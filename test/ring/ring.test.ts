@@ -357,6 +357,17 @@ t.test('with quarantine in effect, the members are those that our app still sees
   );
 });
 
+t.test("with quarantine in effect, a peer's table accuses nobody until our app repeats it", async (t) => {
+  const ring = newRing({ identity: { cidrs: [], names: ['a-*'] }, quarantining: () => true });
+  ring.message(frame(), alive('a-1'));
+  ring.node(frame({ peer: { address: '10.1.0.1', port: 40_000 } }), row('a-1', 'dead'));
+  t.equal(ring.stateOf('a-1'), 'alive');
+  ring.message(appFrame(), suspect('a-1', 1, 'a-2'));
+  t.equal(ring.stateOf('a-1'), 'suspect');
+  ring.node(appFrame(), row('a-1', 'dead'));
+  t.equal(ring.stateOf('a-1'), 'dead');
+});
+
 t.test('who is dead is remembered for the whole window of the memory', async (t) => {
   const options = { startedMs: START_MS, identity: { cidrs: [], names: [] }, graceMs: 0, proven: () => false };
   const deadAfter = (windowMs: number) => {

@@ -27,7 +27,7 @@ import { decodeMessage, decompressStream, PUSH_PULL_HEADER, PUSH_PULL_NODE } fro
 import { addCrc, decodeCompound, encodeCompound, removeCrc } from '../../protocol/packet.ts';
 import { type FrameSource, isFromPeer } from '../gossip.ts';
 import { readsUserMessages } from '../read-gossip.ts';
-import { fateOfMessage, fateOfRow, isForeignSpeaker, type QuarantineSet, stripsInstance } from './quarantine.ts';
+import { fateOfMessage, fateOfRow, type QuarantineSet, stripsInstance, TableWriter } from './quarantine.ts';
 
 type FrameWay = Pick<FrameSource, 'direction' | 'transport' | 'answer'>;
 
@@ -149,40 +149,46 @@ function quarantinePing(message: Uint8Array, plain: Uint8Array, set: QuarantineS
   return passes ? { message, stripped: 0, dropped: 0 } : { message: undefined, stripped: 0, dropped: 1 };
 }
 
+/** Where a row lies that quarantine may take out: an accusation of one of ours, or else a foreigner's alive row. */
+interface RowAt {
+  readonly at: number;
+  readonly end: number;
+  readonly isAccusation: boolean;
+}
+
 /** What is left of a push/pull; undefined when nothing was taken out, or when it is not whole. Rows that stay keep their bytes. */
 function strippedTable(plain: Uint8Array, set: QuarantineSet, source: FrameSource) {
-  const byForeigner = isForeignSpeaker(source, set);
   const read = decodeStruct(plain, 1, PUSH_PULL_HEADER);
   if (!read.ok) return undefined;
   const { Nodes, UserStateLen, Join } = read.value.fields;
   if (Nodes < 0 || Nodes > PUSH_PULL_NODES_MAX || UserStateLen < 0) return undefined;
-  const kept: Uint8Array[] = [];
-  let [at, keptFrom] = [read.value.end, read.value.end];
-  let [stripped, dropped] = [0, 0];
+  const writer = new TableWriter(source, set);
+  const doubted: RowAt[] = [];
+  let at = read.value.end;
   for (let i = 0; i < Nodes; i++) {
     const row = decodeStruct(plain, at, PUSH_PULL_NODE);
     if (!row.ok) return undefined;
-    const fate = fateOfRow(row.value.fields, set, byForeigner);
-    if (fate !== 'pass') {
-      // Rows that stay are copied in runs, so that a table of thousands needs few views.
-      kept.push(plain.subarray(keptFrom, at));
-      keptFrom = row.value.end;
-      if (fate === 'strip') stripped++;
-      else dropped++;
-    }
-    at = row.value.end;
+    const { fields, end } = row.value;
+    writer.read(fields);
+    const fate = fateOfRow(fields, set, false);
+    if (fate !== 'pass') doubted.push({ at, end, isAccusation: fate === 'drop' });
+    at = end;
   }
+  const foreignAlive = doubted.filter(({ isAccusation }) => !isAccusation);
+  const removed = writer.isForeigner() ? doubted : foreignAlive;
   const end = at + UserStateLen;
   if (plain.length < end) return undefined;
   const work = { set, way: source, stripped: 0, expandedLeft: PACKET_EXPANDED_MAX_BYTES };
   const userState = plain.subarray(at, end);
   const state = readsUserMessages(source) ? quarantineState(userState, work) : userState;
-  if (stripped + dropped + work.stripped === 0) return undefined;
-  const header = { Nodes: Nodes - stripped - dropped, UserStateLen: state.length, Join };
+  if (removed.length + work.stripped === 0) return undefined;
+  const header = { Nodes: Nodes - removed.length, UserStateLen: state.length, Join };
   const head = encodeStruct(header, PUSH_PULL_HEADER);
-  const rows = [...kept, plain.subarray(keptFrom, at)];
+  // Rows that stay are copied in runs, so that a table of thousands needs few views.
+  const starts = [read.value.end, ...removed.map((row) => row.end)];
+  const rows = starts.map((start, i) => plain.subarray(start, removed[i]?.at ?? at));
   const bytes = Buffer.concat([plain.subarray(0, 1), head, ...rows, state, plain.subarray(end)]);
-  return { bytes, stripped: stripped + work.stripped, dropped };
+  return { bytes, stripped: foreignAlive.length + work.stripped, dropped: removed.length - foreignAlive.length };
 }
 
 const LENGTH_BYTES = 4;

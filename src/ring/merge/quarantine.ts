@@ -146,20 +146,51 @@ export function fateOfMessage(message: Message, set: QuarantineSet): EntryFate {
   }
 }
 
-/** For a push/pull's row; `byForeigner`: a foreigner wrote the table. */
+/** For a push/pull's row; `mayAccuse`: the table's writer is believed when it says that one of ours is suspect or gone. */
 export function fateOfRow(
   { Name, Addr, Port, State }: PushPullNode,
   set: QuarantineSet,
-  byForeigner: boolean,
+  mayAccuse: boolean,
 ): EntryFate {
   if (State === NODE_STATE.alive) return set.foreignAlive(Name, Addr, Port) ? 'strip' : 'pass';
-  return byForeigner && !set.foreignName(Name) ? 'drop' : 'pass';
+  return mayAccuse || set.foreignName(Name) ? 'pass' : 'drop';
 }
 
-/** Whether a foreigner wrote this, as far as the peer's address tells. */
-export function isForeignSpeaker(source: FrameSource, set: QuarantineSet): boolean {
-  const { address, port } = source.peer;
-  return isFromPeer(source) && (set.foreignAddress(address) || set.foreignEndpoint(address, port));
+/**
+ * Tells whether a foreigner wrote a push/pull. The peer's address does not always tell: a fence that has just started knows no foreigner, one that
+ * runs forgets the buried, and NAT hides them. But every table lists its writer. So a table with a foreigner that lives, or is at the peer's address,
+ * is a foreigner's, unless it shows a writer of ours. Such a writer must be heard: a restarted member learns from it that it has a death to refute.
+ */
+export class TableWriter {
+  readonly #source: FrameSource;
+  readonly #set: QuarantineSet;
+  #listsForeigner = false;
+  #showsOwnWriter: boolean;
+
+  constructor(source: FrameSource, set: QuarantineSet) {
+    this.#source = source;
+    this.#set = set;
+    // An answer has no label of its own.
+    this.#showsOwnWriter = source.labelState === 'own' && !source.answer;
+  }
+
+  read({ Name, Addr, Port, State }: PushPullNode): void {
+    if (this.#showsOwnWriter) return;
+    const { peer, answer } = this.#source;
+    const isAlive = State === NODE_STATE.alive;
+    // The port of a peer that dialled says nothing.
+    const isAtPeer = addressText(Addr) === peer.address && (!answer || Port === peer.port);
+    if (this.#set.foreignAlive(Name, Addr, Port)) this.#listsForeigner ||= isAlive || isAtPeer;
+    else this.#showsOwnWriter = isAlive && isAtPeer;
+  }
+
+  /** To be asked once every row was read. */
+  isForeigner(): boolean {
+    if (!isFromPeer(this.#source)) return false;
+    const { address, port } = this.#source.peer;
+    const isKnown = this.#set.foreignAddress(address) || this.#set.foreignEndpoint(address, port);
+    return isKnown || (this.#listsForeigner && !this.#showsOwnWriter);
+  }
 }
 
 /** Whether an instance in a dskit ring is stripped. When a peer says that a foreigner's instance left, it passes. */

@@ -180,7 +180,7 @@ t.test('total on garbage', async (t) => {
 const userState = Uint8Array.of(1, 2, 3, 4, 5);
 const join = true;
 
-const FRIEND = frame({ kind: 'stream', peer: { address: '10.0.0.9', port: 40_000 } });
+const FRIEND = frame({ kind: 'stream', peer: { address: '10.0.0.1', port: 40_000 } });
 const FOREIGNER = frame({ kind: 'stream', peer: { address: '10.1.0.1', port: 40_000 } });
 
 const table = (...nodes: PushPullNode[]) => encodePushPull({ join, nodes, userState });
@@ -226,6 +226,35 @@ t.test(
     t.equal(quarantinePushPull(table(ownDead), shared, answer(7002)).dropped, 0);
   },
 );
+
+t.test('a foreigner of whom the fence knows nothing is told by its table', async (t) => {
+  const byNames = createQuarantine({ ...NO_QUARANTINE_RULES, identity: { cidrs: [], names: ['a-*'] } });
+  const dials = (address: string, more: Partial<FrameSource> = {}) =>
+    frame({ kind: 'stream', peer: { address, port: 40_000 }, ...more });
+  const answers = (address: string, port: number, more: Partial<FrameSource> = {}) =>
+    appFrame({ kind: 'stream', peer: { address, port }, answer: true, ...more });
+  const foreignLeft = row('b-1', 'left', '10.1.0.1');
+  const neighbour = row('b-2', 'alive', '10.0.0.1', { Port: 7001 });
+  const cases: [name: string, source: FrameSource, rows: PushPullNode[], isHeard: boolean][] = [
+    ['a foreigner dials', dials('10.1.0.1'), [ownRow, foreign], false],
+    ['it answers', answers('10.1.0.1', 7946), [ownRow, foreign], false],
+    ['it answers a labelled request', answers('10.1.0.1', 7946, { labelState: 'own' }), [foreign], false],
+    ['it is leaving', dials('10.1.0.1'), [foreignLeft], false],
+    ['it is behind NAT', dials('192.0.2.1'), [ownRow, foreign], false],
+    ['it has the address of a dead member of ours', dials('10.0.0.3'), [row('b-3', 'alive', '10.0.0.3')], false],
+    ['it answers beside one of ours', answers('10.0.0.1', 7001), [ownRow, neighbour], false],
+    ['one of ours answers beside a foreigner', answers('10.0.0.1', 7946), [ownRow, neighbour], true],
+    ['one of ours still lists foreigners', dials('10.0.0.1'), [foreign, ownRow, foreign], true],
+    ['it has the address of a dead foreigner', dials('10.1.0.1'), [foreignDead, row('a-9', 'alive', '10.1.0.1')], true],
+    ['it is behind NAT, and has buried the foreigners', dials('192.0.2.1'), [ownRow, foreignDead], true],
+    ['it is behind NAT, and shows our label', dials('192.0.2.1', { labelState: 'own' }), [ownRow, foreign], true],
+    ['our app writes', appFrame({ kind: 'stream' }), [foreign], true],
+  ];
+  for (const [name, source, rows, isHeard] of cases) {
+    const { message = new Uint8Array(0), dropped } = quarantinePushPull(table(ownDead, ...rows), byNames, source);
+    t.strictSame([Buffer.from(message).includes(ownDead.Name), dropped], [isHeard, isHeard ? 0 : 1], name);
+  }
+});
 
 t.test('compression keeps its algorithm', async (t) => {
   for (const algorithm of [0, 1] as const) {
@@ -308,7 +337,8 @@ t.test('of any table, exactly the rows of no bad fate are left, in order', async
         fc.boolean(),
         fc.constantFrom(undefined, 0 as const, 1 as const),
         (picks, byForeigner, algorithm) => {
-          const nodes = picks.map((i) => rows[i] as PushPullNode);
+          // A table lists its writer.
+          const nodes = [...picks.map((i) => rows[i] as PushPullNode), byForeigner ? foreign : ownRow];
           const kept = nodes.filter(
             (node) => node !== foreign && (!byForeigner || node === ownRow || node === foreignDead),
           );
