@@ -5,7 +5,15 @@ import type { KvPair } from '../protocol/dskit-ring.ts';
 import type { SealForm } from '../protocol/encryption.ts';
 import { type Message, NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
 import { type AppLabel, appLabelAfter } from './app-label.ts';
-import { type FrameSource, isForeignGossip, isFromPeer, isOwnGossip, type Tuple, tupleOf } from './gossip.ts';
+import {
+  addressText,
+  type FrameSource,
+  isForeignGossip,
+  isFromPeer,
+  isOwnGossip,
+  type Tuple,
+  tupleOf,
+} from './gossip.ts';
 import { Instances, type KvInstance, type KvKey } from './instances.ts';
 import {
   type AddressRules,
@@ -207,8 +215,7 @@ export class Ring {
     if (!isOwn) return;
     const set = this.#quarantineSet(source.atMs);
     const byApp = !isFromPeer(source);
-    // Only the whole table tells whether a peer's accusations reach our app. Those that do, the app repeats in its own gossip.
-    if (set !== undefined && fateOfRow(node, set, byApp) !== 'pass') return;
+    if (set !== undefined && fateOfRow(node, set, byApp || this.#tellsOfLeave(node)) !== 'pass') return;
     this.#members.row({ atMs: source.atMs, byApp }, node);
   }
 
@@ -331,6 +338,14 @@ export class Ring {
       kv_keys: this.#instances.keyEvictions,
       instances: this.#instances.instanceEvictions,
     };
+  }
+
+  /**
+   * Under quarantine only a whole table tells whether a peer's accusations reach our app, so they count once the app repeats them. A leave counts at
+   * once: it is the member's own word, and an app that has restarted since does not repeat it.
+   */
+  #tellsOfLeave({ Name, Addr, State }: PushPullNode): boolean {
+    return State === NODE_STATE.left && this.#members.get(Name)?.address === addressText(Addr);
   }
 
   /** What is stripped at a time; undefined while quarantine is off. */

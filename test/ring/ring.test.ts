@@ -368,6 +368,18 @@ t.test("with quarantine in effect, a peer's table accuses nobody until our app r
   t.equal(ring.stateOf('a-1'), 'dead');
 });
 
+t.test(
+  "with quarantine in effect, a peer's table tells that a member left, but not that its namesake did",
+  async (t) => {
+    const ring = newRing({ identity: { cidrs: [], names: ['a-*'] }, quarantining: () => true });
+    ring.message(frame(), alive('a-1', '10.0.0.1'));
+    ring.node(frame(), row('a-1', 'left', '10.1.0.1'));
+    t.equal(ring.stateOf('a-1'), 'alive');
+    ring.node(frame(), row('a-1', 'left', '10.0.0.1'));
+    t.equal(ring.stateOf('a-1'), 'left');
+  },
+);
+
 t.test('who is dead is remembered for the whole window of the memory', async (t) => {
   const options = { startedMs: START_MS, identity: { cidrs: [], names: [] }, graceMs: 0, proven: () => false };
   const deadAfter = (windowMs: number) => {

@@ -157,14 +157,14 @@ export function fateOfRow(
 }
 
 /**
- * Tells whether a foreigner wrote a push/pull. The peer's address does not always tell: a fence that has just started knows no foreigner, one that
- * runs forgets the buried, and NAT hides them. But every table lists its writer. So a table with a foreigner that lives, or is at the peer's address,
- * is a foreigner's, unless it shows a writer of ours. Such a writer must be heard: a restarted member learns from it that it has a death to refute.
+ * Tells whether a foreigner wrote a push/pull. An address that is known as a foreigner's decides. But a fence that has just started knows none, and
+ * one that runs forgets the buried. Then the rows tell, because every table lists its writer: a foreigner at the peer's address or, where the peer
+ * dialled, perhaps through NAT, any living foreigner. Our label, or a living member of ours at that address, outweighs these.
  */
 export class TableWriter {
   readonly #source: FrameSource;
   readonly #set: QuarantineSet;
-  #listsForeigner = false;
+  #showsForeignWriter = false;
   #showsOwnWriter: boolean;
 
   constructor(source: FrameSource, set: QuarantineSet) {
@@ -180,7 +180,9 @@ export class TableWriter {
     const isAlive = State === NODE_STATE.alive;
     // The port of a peer that dialled says nothing.
     const isAtPeer = addressText(Addr) === peer.address && (!answer || Port === peer.port);
-    if (this.#set.foreignAlive(Name, Addr, Port)) this.#listsForeigner ||= isAlive || isAtPeer;
+    // A restarted app may join through a load balancer, and must learn from the answer that it has a death to refute.
+    const mayBeWriter = isAtPeer || (isAlive && !answer);
+    if (this.#set.foreignAlive(Name, Addr, Port)) this.#showsForeignWriter ||= mayBeWriter;
     else this.#showsOwnWriter = isAlive && isAtPeer;
   }
 
@@ -189,7 +191,7 @@ export class TableWriter {
     if (!isFromPeer(this.#source)) return false;
     const { address, port } = this.#source.peer;
     const isKnown = this.#set.foreignAddress(address) || this.#set.foreignEndpoint(address, port);
-    return isKnown || (this.#listsForeigner && !this.#showsOwnWriter);
+    return isKnown || (this.#showsForeignWriter && !this.#showsOwnWriter);
   }
 }
 

@@ -244,6 +244,7 @@ t.test('a foreigner of whom the fence knows nothing is told by its table', async
     ['it has the address of a dead member of ours', dials('10.0.0.3'), [row('b-3', 'alive', '10.0.0.3')], false],
     ['it answers beside one of ours', answers('10.0.0.1', 7001), [ownRow, neighbour], false],
     ['one of ours answers beside a foreigner', answers('10.0.0.1', 7946), [ownRow, neighbour], true],
+    ['one of ours answers through a load balancer', answers('192.0.2.1', 7946), [ownRow, foreign], true],
     ['one of ours still lists foreigners', dials('10.0.0.1'), [foreign, ownRow, foreign], true],
     ['it has the address of a dead foreigner', dials('10.1.0.1'), [foreignDead, row('a-9', 'alive', '10.1.0.1')], true],
     ['it is behind NAT, and has buried the foreigners', dials('192.0.2.1'), [ownRow, foreignDead], true],
