@@ -14,16 +14,20 @@ const STATUS_POLL_MS = 500;
 
 export const statusOf = ({ gateway }: Node) => gateway.get('/api/v1/status') as Promise<Status>;
 
+export async function untilStatus(node: Node, what: string, holds: (status: Status) => boolean): Promise<void> {
+  await eventually(`${what} on ${node.host.name}`, 2 * PATIENCE_MS, async () => {
+    const status = await statusOf(node);
+    if (holds(status)) return undefined;
+    await sleep(STATUS_POLL_MS);
+    return JSON.stringify(status.gateway);
+  });
+}
+
 /** Waits until every pod has a fence at `stage`. */
 export async function reachStage(cluster: Cluster, stage: Stage): Promise<void> {
   for (const node of cluster.nodes) {
     const wanted = cluster.pods().flatMap((pod) => (pod.node === node ? stage : []));
-    await eventually(`${stage} on ${node.host.name}`, 2 * PATIENCE_MS, async () => {
-      const { fences, gateway } = await statusOf(node);
-      if (`${fences.map((fence) => fence.stage)}` === `${wanted}`) return undefined;
-      await sleep(STATUS_POLL_MS);
-      return JSON.stringify(gateway);
-    });
+    await untilStatus(node, stage, ({ fences }) => `${fences.map((fence) => fence.stage)}` === `${wanted}`);
   }
 }
 

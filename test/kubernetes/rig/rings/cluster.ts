@@ -1,6 +1,6 @@
 /** Two nodes of a lab under the real API server. The test is their kubelet: it runs pods, and keeps their objects true. */
 import { readFileSync } from 'node:fs';
-import { connect, createServer } from 'node:net';
+import { connect, createServer, type Socket } from 'node:net';
 import { pipeline } from 'node:stream';
 import type { Test } from 'tap';
 import { openPodNetwork } from '../../../../src/proxy/transparent/pod-network.ts';
@@ -46,6 +46,8 @@ export interface Pod extends PodPlace {
 export interface Cluster extends Variant {
   readonly lab: Lab;
   readonly nodes: readonly [Node, Node];
+  /** How the API server is to the gateways from now on. It ends their connections; the kubelet is not concerned. */
+  setApi(state: 'answers' | 'away' | 'refuses the token'): void;
   /** Those that run, oldest first; of one release or of all. */
   pods(release?: string): readonly Pod[];
   /** Resolves once it has joined the others of its release. Its app does not wait for a fence. */
@@ -60,20 +62,25 @@ export async function startCluster(t: Test, server: ApiServer, variant: Variant)
   const lab = createLab({ name: namespace });
   const dist = copyDist();
   t.teardown(() => lab.close().then(dist.remove));
+  const token = await createNamespace(server, namespace);
   const api = {
     server: server.settings.server,
     caFile: lab.file('ca.crt', readFileSync(server.settings.caFile ?? '', 'utf8')),
-    tokenFile: lab.file('token', await createNamespace(server, namespace)),
+    tokenFile: lab.file('token', token),
   };
   const nodes = addNodes(lab, variant.layout, 2).map((node) => ({
     ...node,
     gateway: installGateway(node.host, dist, { api, namespaces: [namespace] }),
   })) as [Node, Node];
-  for (const { host } of nodes) await forwardPort(t, host, Number(new URL(api.server).port));
+  const forwards = await Promise.all(nodes.map(({ host }) => forwardPort(t, host, Number(new URL(api.server).port))));
   return {
     ...variant,
     lab,
     nodes,
+    setApi(state) {
+      lab.file('token', state === 'refuses the token' ? 'expired' : token);
+      for (const forward of forwards) forward.reset(state !== 'away');
+    },
     ...createKubelet(server, namespace, (host) => APPS[variant.app](lab, host, variant.family)),
   };
 }
@@ -140,11 +147,28 @@ export async function createNamespace(server: ApiServer, namespace: string): Pro
   return answer.status.token;
 }
 
+interface Forward {
+  /** Ends every connection, and says whether new ones get through. */
+  reset(isOpen: boolean): void;
+}
+
 /** Connections to `port` in the host reach that port on the test's own loopback: a lab has no route out. */
-export async function forwardPort(t: Test, host: Host, port: number): Promise<void> {
+export async function forwardPort(t: Test, host: Host, port: number): Promise<Forward> {
   const network = openPodNetwork(await loadSyscalls(), `/run/netns/${host.namespace}`);
-  const listener = createServer((client) => pipeline(client, connect(port, '127.0.0.1'), client, () => {}));
+  const clients = new Set<Socket>();
+  let passes = true;
+  const listener = createServer((client) => {
+    if (!passes) return void client.resetAndDestroy();
+    clients.add(client);
+    pipeline(client, connect(port, '127.0.0.1'), client, () => clients.delete(client));
+  });
   listener.listen({ fd: network.bindStream(port) });
   network.close();
   t.teardown(() => void listener.close());
+  return {
+    reset(isOpen) {
+      passes = isOpen;
+      for (const client of clients) client.destroy();
+    },
+  };
 }

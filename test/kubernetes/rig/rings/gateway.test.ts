@@ -16,6 +16,7 @@ const SCENES: Readonly<Record<string, (t: Test, cluster: Cluster) => Promise<voi
   'up to accept': (t, cluster) => scenes.setStage(t, cluster, 'accept'),
   'a member from outside': scenes.rejectOutsider,
   'recycled addresses at accept': scenes.swapAddresses,
+  'the API server is lost': scenes.loseApiServer,
   'auto reaches enforce': (t, cluster) => scenes.setStage(t, cluster, 'auto'),
   'recycled addresses at enforce': scenes.swapAddresses,
   // Suspicions from this outage run out seconds after it. The restart replaces every member that they are about.

@@ -3,7 +3,7 @@ import type { Test } from 'tap';
 import type { Stage } from '../../../../src/policy/stage.ts';
 import { sleep, until } from '../../../netns/transparent-kit.ts';
 import { APPS } from './apps.ts';
-import { assertWholeAndApart, losingNobody, RELEASES, reachStage, statusOf } from './checks.ts';
+import { assertWholeAndApart, losingNobody, RELEASES, reachStage, statusOf, untilStatus } from './checks.ts';
 import type { Cluster, Node, Pod } from './cluster.ts';
 
 const PODS_OF_RING = 5;
@@ -82,6 +82,27 @@ export async function rejectOutsider(t: Test, cluster: Cluster): Promise<void> {
   await untilRejected(node, RegExp(`"${(layout === 'overlay' ? node.router : host)[family]} is no pod`));
   await host.remove();
   await assertWholeAndApart(t, cluster);
+}
+
+/** Meanwhile a gateway is replaced: the new one knows the pods only from the file that the old one left. */
+export function loseApiServer(t: Test, cluster: Cluster): Promise<void> {
+  const [node, other] = cluster.nodes;
+  return losingNobody(t, cluster, async () => {
+    cluster.setApi('refuses the token');
+    await untilApiProblem(cluster, /answers 401/);
+    cluster.setApi('away');
+    await sleep(WATCH_MS);
+    await handOver(t, cluster, node);
+    await untilApiProblem(cluster, /cannot be reached/);
+    const [[red, blue], [farRed]] = [oneOfEachRing(cluster, node), oneOfEachRing(cluster, other)];
+    t.ok(await red.app.join(farRed.app), 'gossip leaves the node');
+    t.ok(await farRed.app.join(red.app), 'gossip reaches the node');
+    t.notOk(await farRed.app.join(blue.app), 'the other ring is not reached');
+    t.notOk(await blue.app.join(red.app), 'the rings of the node stay apart');
+    await assertWholeAndApart(t, cluster);
+    cluster.setApi('answers');
+    await untilApiProblem(cluster, /^$/);
+  });
 }
 
 export function killAtObserve(t: Test, cluster: Cluster): Promise<void> {
@@ -198,6 +219,13 @@ async function handOver(t: Test, cluster: Cluster, node: Node, settings?: object
   const [{ fences }] = await Promise.all([statusOf(node), old.kill('SIGTERM')]);
   t.equal(fences.length, cluster.pods().filter((pod) => pod.node === node).length, 'a ready gateway guards every pod');
   t.equal(await old.exited(), 0, 'the old one ends well', { log: old.lines().slice(-10) });
+}
+
+/** Waits until the status of every gateway says this of the API server. */
+async function untilApiProblem({ nodes }: Cluster, problem: RegExp): Promise<void> {
+  for (const node of nodes) {
+    await untilStatus(node, `${problem}`, ({ gateway }) => problem.test(gateway?.apiServer.problem ?? ''));
+  }
 }
 
 function untilRejected({ gateway, host }: Node, peer: RegExp): Promise<void> {
