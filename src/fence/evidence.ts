@@ -134,9 +134,12 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
     pingTargets() {
       const { situation } = look();
       if (situation.stage === 'observe') return [];
+      // An app gossips at one address of a dual-stack pod. A ping to the other is refused, and its fence would report the app as down.
+      const dualStack = new Set(parts.dns.hosts().flat());
       return (
         members(situation)
           .filter(({ foreignLabel, state }) => foreignLabel === undefined && isThere(state))
+          .filter(({ name, address }) => name !== undefined || !dualStack.has(address))
           .filter(({ admitted, address }) => admitted && parts.fenceAsked(address))
           // The fence may have answered since the evidence was gathered.
           .map((row) => ({ ...row, fence: parts.fence(targetOf(row)) }))

@@ -110,6 +110,17 @@ t.test('whom to ask: members of ours, pings only where a step waits for them', a
   t.strictSame(names(ruled.evidence.pingTargets()), ['a-1'], 'nobody outside the rules');
 });
 
+t.test('a pod with two addresses is pinged once gossip has told which one its app uses', async (t) => {
+  const pod = ['10.0.0.1', 'fd00::1'];
+  const dns = { listed: () => [...pod, '10.0.0.9'], hosts: () => [pod], isLeaving: () => false, names: () => [] };
+  const { ring, evidence, at } = compose({ dns });
+  const addresses = () => evidence.pingTargets().map(({ address }) => address);
+  t.strictSame(addresses(), ['10.0.0.9']);
+  ring.message(frame(), alive('a-1', '10.0.0.1'));
+  at(2_000);
+  t.strictSame(addresses(), ['10.0.0.1', '10.0.0.9']);
+});
+
 t.test('pods are not said to be in DNS', async (t) => {
   const dns = {
     ...{ listed: () => ['10.0.0.2'], hosts: () => [], isLeaving: () => false },
