@@ -2,7 +2,7 @@
 import { createHash, createHmac, timingSafeEqual } from 'node:crypto';
 import { isIP } from 'node:net';
 import type { Objection } from '../adoption/readiness/readiness.ts';
-import type { StageAnswer, StageRequest } from '../adoption/stage-guard.ts';
+import { refusalOfMergedRing, type StageAnswer, type StageRequest } from '../adoption/stage-guard.ts';
 import { STAGES, type Stage } from '../policy/stage.ts';
 import { escapeBytes, escapeText } from '../protocol/codec/text.ts';
 import type { FenceState, ProcessState } from '../telemetry/fence-state.ts';
@@ -56,11 +56,15 @@ function onlyRing({ fences }: ProcessState): string | { readonly why: string } {
 /** Asks every fence of the cluster with `label` (hex): whoever asks many processes knows neither their fences' names nor how many they are. None: not their cluster. */
 function changeRing(fences: readonly FenceState[], label: string, wanted: StageRequest): Promise<readonly unknown[]> {
   const ours = fences.filter(({ config }) => Buffer.from(config.label).toString('hex') === label);
+  const refusal = refusalOfMergedRing(
+    wanted,
+    ours.map(({ adoption }) => adoption.evidence),
+  );
   return Promise.all(
     ours.map(async ({ config, adoption, inspection }) => {
       // A fence that translates labels cannot be at observe: it goes as far down as it can.
       const stage = wanted.stage === 'observe' ? config.floor : wanted.stage;
-      const answer = await adoption.machine.request({ ...wanted, stage });
+      const answer = refusal ?? (await adoption.machine.request({ ...wanted, stage }));
       const cluster = escapeBytes(config.label, config.label.length);
       const who = { fence: config.name, cluster, member: inspection.ring?.app() ?? null, from: answer.from };
       const said = showStep(answer);

@@ -1,6 +1,7 @@
 /** Judges requests for another stage, and words the refusals. Pure: what is known of the ring comes as a `Step` of readiness. */
 import { type Dialects, needsTranslation, STAGE_INDEX, STAGES, type Stage, whyNotObserve } from '../policy/stage.ts';
-import { objectionText, type Step } from './readiness/readiness.ts';
+import { isLiving } from '../ring/members.ts';
+import { objectionText, type Situation, type Step } from './readiness/readiness.ts';
 
 /** Who set a stage. A closed list: a metric label. */
 const STAGE_ORIGINS = ['config', 'state_file', 'peers', 'default', 'api', 'auto'] as const;
@@ -96,6 +97,28 @@ export function refusalOf(
   }
   const refused = steps > 0 ? step.readiness !== 'safe' : steps < 0 && step.readiness === 'unsafe';
   return refused ? { why: `${to} is ${NOT_SAFE[step.readiness]}${asLine(': ', step)}`, final: false } : undefined;
+}
+
+/**
+ * Why the fences of a merged ring, asked together, all stay at `observe`; undefined: each is judged alone. Foreigners accuse the members that they no
+ * longer reach, and a fence that stayed behind would let that into the ring.
+ */
+export function refusalOfMergedRing(
+  { stage, force }: Pick<StageRequest, 'stage' | 'force'>,
+  fences: readonly { situation(): Situation; step(to: Stage): Step }[],
+): StageAnswer | undefined {
+  if (stage !== 'accept' || force || fences.length < 2) return undefined;
+  const situations = fences.map((fence) => fence.situation());
+  if (situations.some((situation) => situation.stage !== 'observe')) return undefined;
+  const isMerged = situations.some(({ evidence }) =>
+    evidence.some((row) => isLiving(row) && row.foreignLabel !== undefined),
+  );
+  const step = isMerged
+    ? fences.map((fence) => fence.step(stage)).find(({ readiness }) => readiness !== 'safe')
+    : undefined;
+  if (step === undefined) return undefined;
+  const why = `the fences of a merged ring go together, and at one of them accept is ${NOT_SAFE[step.readiness]}${asLine(': ', step)}`;
+  return { ok: false, from: 'observe', why, step, final: false };
 }
 
 const NOT_SAFE = { safe: 'safe', unsafe: 'not safe', unknown: 'not known to be safe' } as const;

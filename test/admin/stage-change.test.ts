@@ -5,6 +5,7 @@ import { route } from '../../src/admin/routes.ts';
 import { isLoopback, SIGNED_LIFE_MS, signBody } from '../../src/admin/stage-change.ts';
 import type { Objection, Step } from '../../src/adoption/readiness/readiness.ts';
 import type { Stage } from '../../src/policy/stage.ts';
+import { row, situation } from '../adoption/readiness/evidence-rows.ts';
 import { adminFence, processOf, request } from './helpers.ts';
 
 const TOKEN = 'a-token-of-sixteen-characters';
@@ -243,6 +244,37 @@ t.test('all fences of a cluster at once, by its label', async (t) => {
     { fences: [{ fence: 'traces', cluster: 'blue', member: 'a-1', from: 'enforce', stage: 'accept', ...NOBODY }] },
     'as far down as it can be',
   );
+});
+
+t.test('the fences of a merged ring go to accept together, or not at all', async (t) => {
+  const foreigner = row({ name: 'b-1', foreignLabel: Buffer.from('pink') });
+  const ask = async ({ known = [foreigner], readiness = 'unknown', force = false, first = 'observe' }) => {
+    const fence = (stage: Stage, readiness: Step['readiness'], rows: typeof known) => {
+      const step = (to: Stage): Step => ({ to, readiness, against: [], againstTotal: 0, notes: [] });
+      return adminFence({}, { stage, step, situation: situation(rows, { stage }) });
+    };
+    const fences = [
+      fence(first as Stage, 'safe', known),
+      fence('observe', 'safe', []),
+      fence('observe', readiness as Step['readiness'], []),
+    ];
+    const wish = { stage: 'accept', force, label: Buffer.from('blue').toString('hex') };
+    const { body } = await route(processOf(...fences), post(wish), '');
+    return { stages: fences.map(({ stage }) => stage()).join(' '), body };
+  };
+  t.match(await ask({}), {
+    stages: 'observe observe observe',
+    body: /go together, and at one of them accept is not known to be safe/,
+  });
+  t.match(await ask({ readiness: 'safe' }), { stages: 'accept accept accept' });
+  t.match(await ask({ force: true }), { stages: 'accept accept accept' }, 'forced');
+  t.match(await ask({ known: [] }), { stages: 'accept accept observe' }, 'not merged');
+  t.match(
+    await ask({ known: [{ ...foreigner, state: 'dead' }] }),
+    { stages: 'accept accept observe' },
+    'no longer merged',
+  );
+  t.match(await ask({ first: 'accept' }), { stages: 'accept accept observe' }, 'to wait would prolong a split');
 });
 
 t.test('loopback', async (t) => {
