@@ -16,7 +16,7 @@ import type { PeerText } from '../telemetry/peer-text.ts';
 import type { RejectionRow } from '../telemetry/recent-rejections.ts';
 import { nextStage } from './adoption.ts';
 import { time, timeOrNull } from './http.ts';
-import { appLabelNote } from './notes.ts';
+import { appLabelNote, failedJoinsNote } from './notes.ts';
 
 /** Findings, objections and rejected peers that are listed for a ring. */
 const ROWS_MAX = 5;
@@ -63,7 +63,14 @@ export function problemsOf(fence: FenceState, notReady: ProcessState['notReady']
   const { config, tls, inspection } = fence;
   const files = [tls.problem(), inspection.keys.problem()].filter((problem) => problem !== undefined);
   const keys = inspection.keysMismatch() === true ? [KEYS_MISMATCH_TEXT] : [];
-  return [...notReady(config.name), ...files, ...keys, ...appLabelNote(fence), ...otherPortsNote(fence)];
+  return [
+    ...notReady(config.name),
+    ...files,
+    ...keys,
+    ...appLabelNote(fence),
+    ...otherPortsNote(fence),
+    ...failedJoinsNote(fence),
+  ];
 }
 
 function ringStatus(ring: LocalRing, pods: readonly LocalPodState[], gateway: GatewayState) {

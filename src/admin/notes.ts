@@ -29,7 +29,7 @@ export function notesOf(
   const stage = adoption.machine.stage();
   const notes = stage === 'enforce' ? keptOutNotes(fence) : [NOT_PROTECTED[stage], ...halfLabelledNote(fence)];
   if (config.labelWarning !== undefined) notes.unshift(config.labelWarning);
-  notes.unshift(...appLabelNote(fence), ...otherPortsNote(fence));
+  notes.unshift(...appLabelNote(fence), ...otherPortsNote(fence), ...failedJoinsNote(fence));
   if (!context.admission().hasRules && stage !== 'observe') notes.push(NO_RULES[stage]);
   if (!guardsOutbound(config)) {
     notes.push('A listen fence guards inbound gossip only: what the app itself dials does not pass it.');
@@ -67,6 +67,16 @@ export function appLabelNote({ adoption, inspection, config }: FenceState): stri
   if (adoption.machine.stage() === 'observe') return [];
   const mismatch = appLabelMismatch(inspection.ring?.appLabel(), config.dialects.sends);
   return mismatch === undefined ? [] : [`WRONG SETTINGS: ${mismatch}.`];
+}
+
+/** Names the members whose join a fence has cost and cannot make up for, and the ways out. Empty when there are none. */
+export function failedJoinsNote({ adoption }: FenceState): string[] {
+  const addresses = adoption.joinsWithoutKeys();
+  if (addresses.length === 0) return [];
+  const more = addresses.length > LINES_MAX ? ` and ${addresses.length - LINES_MAX} more` : '';
+  return [
+    `THE RING MAY BE SPLIT: a join with ${addresses.slice(0, LINES_MAX).join(', ')}${more} failed before both members had their fences. The fence cannot make up for it, because gossip is encrypted. Give the fence the keys (encryption.keyFiles), or have the app join again.`,
+  ];
 }
 
 function halfLabelledNote({ adoption }: FenceState): string[] {

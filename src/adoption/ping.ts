@@ -1,25 +1,30 @@
 /** Pings other members in memberlist's own way, by datagram and by connection, with the fence's label, transport, keys and certificates. */
 import { randomInt } from 'node:crypto';
 import type { Socket as DatagramSocket, RemoteInfo } from 'node:dgram';
-import { isIPv6, type Socket } from 'node:net';
+import { isIPv6 } from 'node:net';
 import type { FenceConfig } from '../config/resolve.ts';
 import { appSealForm, wireSealForm } from '../policy/decide.ts';
 import type { Dialect } from '../policy/stage.ts';
 import { readFrames } from '../policy/tally.ts';
 import type { Clock } from '../process/clock.ts';
 import { parseAddress } from '../protocol/address.ts';
-import { encodeAlertmanagerFrame } from '../protocol/alertmanager.ts';
-import { type Keyring, openSealedPacket, openSealedStream, sealPacket, sealStream } from '../protocol/encryption.ts';
+import { type Keyring, openSealedPacket, openSealedStream, sealPacket } from '../protocol/encryption.ts';
 import { encodeLabelHeader, peekPacketLabel, sameBytes } from '../protocol/label.ts';
 import { MESSAGE_TYPE } from '../protocol/message-type.ts';
 import { decodeMessage, decompressStream, encodeFencePing, type FencePing } from '../protocol/messages.ts';
 import { decodePacket } from '../protocol/packet.ts';
-import { DSKIT_STREAM } from '../protocol/stream-header.ts';
 import { endpointOf } from '../proxy/addresses.ts';
 import { appSeals, keyOfRing, noteSealOfMember } from '../proxy/app.ts';
 import type { FenceContext, StreamSettings } from '../proxy/engine.ts';
 import type { Network } from '../proxy/network.ts';
-import { dialTls, type TlsTerms } from '../proxy/tls/tls-socket.ts';
+import {
+  ENCRYPTION_VERSION,
+  type MemberStreamOptions,
+  type MemberTransport,
+  type Seal,
+  sendToMember,
+  streamBytes,
+} from './member-stream.ts';
 import type { Pinger, PingResult, ProbeTarget } from './prober.ts';
 import type { RingMemory } from './state-file.ts';
 
@@ -48,8 +53,8 @@ export function createPinger(options: PingerOptions): Pinger {
   // In transparent mode, an answer from a gossip port passes the engine's thread, which may strip its label.
   const seesLabel = ({ port }: ProbeTarget) => config.mode.kind === 'listen' || port !== config.mode.port;
   const openSocket = keepPorts(network);
-  let spoken: { readonly transport: PingTransport | undefined; readonly atMs: number } | undefined;
-  const transportNow = (): PingTransport | undefined => {
+  let spoken: { readonly transport: MemberTransport | undefined; readonly atMs: number } | undefined;
+  const transportNow = (): MemberTransport | undefined => {
     if (streams.transport !== 'auto') return streams.transport;
     if (spoken?.transport === undefined || clock.now() - spoken.atMs > SPOKEN_MS)
       spoken = { transport: spokenTransport(options.tallies()), atMs: clock.now() };
@@ -120,7 +125,11 @@ function concrete(address: string): string | undefined {
 }
 
 /** Seals as the app's own frames are sealed when they leave this fence. */
-function sealOf({ config, context }: PingerOptions, keyring: Keyring, dialect: Dialect = 'own'): PingSeal {
+export function sealOf(
+  { config, context }: Pick<PingerOptions, 'config' | 'context'>,
+  keyring: Keyring,
+  dialect: Dialect = 'own',
+): Seal {
   const { dialects, encryption } = config;
   const form = encryption.reseal ? wireSealForm(dialect === 'own') : appSealForm(dialects, false);
   return { keyring, aad: form === 'label' ? context.label : NO_BYTES };
@@ -137,13 +146,6 @@ export function spokenTransport(tallies: readonly ArrayBufferLike[]): RingMemory
   return seen.dskit > seen.native ? 'dskit' : 'native';
 }
 
-/** How gossip is sealed. */
-interface PingSeal {
-  readonly keyring: Keyring;
-  /** The associated data of frames that leave this fence: the label's bytes, or none. */
-  readonly aad: Uint8Array;
-}
-
 /** Makes pings, and recognises their answers. Any bytes may be given as an answer. */
 interface PingFrames {
   /** A datagram: label header and probe. */
@@ -156,14 +158,11 @@ interface PingFrames {
   streamAnswer(bytes: Uint8Array, seqNo: number): 'answer' | 'more' | 'other' | 'sealed';
 }
 
-/** What every release seals with since protocol 2 (memberlist security.go). */
-const ENCRYPTION_VERSION = 1;
-
 /** Bytes that an answer may unpack to. It holds a number; a datagram may hold some gossip besides. */
 const EXPANDED_MAX_BYTES = 64 * 1024;
 
 /** `seal`: undefined in a ring without encryption. `dialect`: whether the pings carry the label. */
-function createPingFrames(label: Uint8Array, seal: PingSeal | undefined, dialect: Dialect = 'own'): PingFrames {
+function createPingFrames(label: Uint8Array, seal: Seal | undefined, dialect: Dialect = 'own'): PingFrames {
   const header = dialect === 'own' ? encodeLabelHeader(label) : NO_BYTES;
   const isAnswer = (message: Uint8Array, seqNo: number): boolean =>
     decodePacket(message, EXPANDED_MAX_BYTES).messages.some((part) => part.type === 'ackResp' && part.SeqNo === seqNo);
@@ -176,14 +175,7 @@ function createPingFrames(label: Uint8Array, seal: PingSeal | undefined, dialect
           : sealPacket(seal.keyring, plain, seal.aad, ENCRYPTION_VERSION, keyOfRing(seal.keyring));
       return Buffer.concat([header, body]);
     },
-    stream(probe) {
-      const plain = encodeFencePing(probe);
-      const body =
-        seal === undefined
-          ? plain
-          : sealStream(seal.keyring, plain, seal.aad, ENCRYPTION_VERSION, keyOfRing(seal.keyring));
-      return Buffer.concat([header, body]);
-    },
+    stream: (probe) => streamBytes(encodeFencePing(probe), label, dialect, seal),
     packetAnswer(datagram, seqNo) {
       const peeked = peekPacketLabel(datagram);
       if (!peeked.ok) return undefined;
@@ -334,17 +326,9 @@ const STREAM_WAIT_MS = 3_000;
 /** Bytes that are read for an answer: it has a dozen, some fifty when it is sealed. */
 const READ_MAX_BYTES = 4 * 1024;
 
-export type PingTransport = 'native' | 'dskit' | 'alertmanager';
-
-interface StreamPingOptions {
+interface StreamPingOptions extends MemberStreamOptions {
   readonly clock: Clock;
-  readonly network: Network;
   readonly frames: PingFrames;
-  readonly transport: PingTransport;
-  /** Undefined without TLS. */
-  readonly tls: TlsTerms | undefined;
-  /** The address to dial from, for its family; undefined: the system's choice. */
-  readonly localAddress: string | undefined;
 }
 
 /**
@@ -357,9 +341,9 @@ function pingStream(
   seqNo: number,
   waitMs = STREAM_WAIT_MS,
 ): Promise<PingResult> {
-  const { clock, frames, transport } = options;
+  const { clock, frames } = options;
   return new Promise((resolve) => {
-    const socket = dial(options, target);
+    const socket = sendToMember(options, target, frames.stream({ seqNo, node: target.name ?? '' }));
     let settled = false;
     let isThere = false;
     const settle = (result: PingResult) => {
@@ -386,24 +370,8 @@ function pingStream(
     socket.on('close', () => settle(SILENT));
     socket.once('connect', () => {
       isThere = true;
-      const message = frames.stream({ seqNo, node: target.name ?? '' });
-      if (transport === 'dskit') socket.write(Buffer.concat([Uint8Array.of(DSKIT_STREAM), message]));
-      else if (transport === 'native') socket.write(message);
-      else {
-        // The frame needs a record of its own (protocol/alertmanager.ts), so the message waits until it is written.
-        const frame = encodeAlertmanagerFrame({ kind: 'stream', from: '', msg: NO_BYTES });
-        socket.write(frame, () => socket.write(message));
-      }
     });
   });
-}
-
-function dial({ network, tls, localAddress }: StreamPingOptions, { address, port }: ProbeTarget): Socket {
-  const isOurs = localAddress !== undefined && isIPv6(localAddress) === isIPv6(address);
-  const raw = network.connect({ address, port }, isOurs ? localAddress : undefined);
-  if (tls === undefined) return raw;
-  const name = tls.verifyServer === 'name' ? tls.serverName || address : undefined;
-  return dialTls(raw, tls, { sni: tls.serverName, name });
 }
 
 /**

@@ -64,6 +64,8 @@ export interface FenceAdoption {
    * the same evidence, so they come together. Resolves when all have answered or time is over.
    */
   watchPeers(): Promise<void>;
+  /** Addresses of members whose failed join cannot be made up without the gossip keys. */
+  joinsWithoutKeys(): readonly string[];
   start(): void;
   stop(): void;
 }
@@ -116,7 +118,7 @@ export function composeAdoption(options: AdoptionOptions): FenceAdoption {
     admission,
     evidence,
     probes,
-    port: own.port,
+    own,
     stage: () => machine.stage(),
   });
   const logFallbacks = watchFallbacks(config().name, evidence, options);
@@ -142,6 +144,7 @@ export function composeAdoption(options: AdoptionOptions): FenceAdoption {
         }
       });
     },
+    joinsWithoutKeys: identity.joinsWithoutKeys,
     watchPeers() {
       logFallbacks();
       return identity.findStrangers();

@@ -15,6 +15,8 @@ import { parseAddress } from '../protocol/address.ts';
 import type { UnclearPeer } from '../proxy/engine.ts';
 import type { AdoptionOptions, Probes } from './adoption.ts';
 import type { FenceEvidence } from './evidence.ts';
+import { composeLateJoins } from './late-joins.ts';
+import type { OwnAddresses } from './own-addresses.ts';
 
 interface IdentityParts {
   /** What the state file remembers of the ring. */
@@ -22,8 +24,8 @@ interface IdentityParts {
   readonly admission: FenceAdmission;
   readonly evidence: FenceEvidence;
   readonly probes: Probes;
-  /** The app's gossip port. A member of whom only the address is known is taken to have the same. */
-  readonly port: number;
+  /** The app's addresses and gossip port. A member of whom only the address is known is taken to have the same port. */
+  readonly own: OwnAddresses;
   stage(): Stage;
 }
 
@@ -32,13 +34,15 @@ interface FenceIdentity {
   ask(peer: UnclearPeer): Promise<void>;
   /** Asks members that look like another cluster's; resolves when all have answered or time is over. Never rejects. */
   findStrangers(): Promise<void>;
+  /** Addresses of members whose failed join cannot be made up without the gossip keys. */
+  joinsWithoutKeys(): readonly string[];
   start(): void;
   stop(): void;
 }
 
 export function composeIdentity(options: AdoptionOptions, parts: IdentityParts): FenceIdentity {
   const { clock, context, ring, adminPort } = options;
-  const { admission, evidence, probes, stage } = parts;
+  const { admission, evidence, probes, own, stage } = parts;
   const hexLabel = Buffer.from(context.label).toString('hex');
   /** The dialect of the app's frames when they leave the fence. */
   const dialect = () => {
@@ -54,7 +58,7 @@ export function composeIdentity(options: AdoptionOptions, parts: IdentityParts):
   };
   const showsLabel = createLabelWitness({
     round: () => (dialect() === 'own' ? probes.pinger.round() : undefined),
-    port: parts.port,
+    port: own.port,
     ownLabelMs: (address) => known.ownLabelMs(address),
     now: context.now,
   });
@@ -82,13 +86,29 @@ export function composeIdentity(options: AdoptionOptions, parts: IdentityParts):
           // Without witnesses: they only know members of this cluster.
           call: createRollCall({ clock, round, witnesses: [] }),
         });
+  const lateJoins = composeLateJoins(options, {
+    port: own.port,
+    dialect,
+    // At observe this fence has cost no join, and changes nothing.
+    listed: () => (stage() === 'observe' ? [] : admission.listed()),
+    isProven: async (address) => !own.has(address) && (await call(address, [])) === 'answered',
+    mayBeOurs: (address) => own.has(address) || context.admission().admits(address) || known.ownLabelMs(address) > 0,
+    isLocal: own.has,
+  });
   return {
     async ask(peer) {
       await Promise.all([known.ask(peer), owners.ask(peer.address)]);
     },
     findStrangers,
-    start: known.start,
-    stop: known.stop,
+    joinsWithoutKeys: lateJoins.withoutKeys,
+    start() {
+      known.start();
+      lateJoins.start();
+    },
+    stop() {
+      lateJoins.stop();
+      known.stop();
+    },
   };
 }
 

@@ -46,6 +46,7 @@ import {
   stripsInstance,
   trackQuarantineRules,
 } from './merge/quarantine.ts';
+import { OpenJoins } from './open-joins.ts';
 import { type IsUnfenced, OtherPorts } from './other-ports.ts';
 import { ANY_PORT, SenderTable } from './senders.ts';
 
@@ -134,6 +135,8 @@ export class Ring {
   #appLabel: AppLabel | undefined;
   /** Who in our own gossip may be, or is proven to be, another cluster's member. */
   readonly foreigners: Foreigners;
+  /** Peers with whom a join did not come about. */
+  readonly openJoins = new OpenJoins();
   /** When a whole member table was last read from somebody who was not just joining; 0: never. */
   readonly tableMs = () => this.#tableMs;
   /** Our own app's name; undefined until it is known. */
@@ -181,6 +184,7 @@ export class Ring {
   frame(source: FrameSource, form: SealForm | undefined): void {
     this.#senders.frame(source, form);
     this.foreigners.frame(source);
+    this.openJoins.frame(source);
     this.#appLabel = appLabelAfter(this.#appLabel, source);
     if (source.atMs - this.#prunedMs >= PRUNE_EVERY_MS) this.#prune(source.atMs);
   }
@@ -203,7 +207,8 @@ export class Ring {
   }
 
   /** A push/pull begins; its rows follow. */
-  pushPull(source: FrameSource, _header: PushPullHeader): void {
+  pushPull(source: FrameSource, { join }: PushPullHeader): void {
+    if (join) this.openJoins.join(source);
     if (isOwnGossip(source)) this.#merge.ownTable(source.atMs);
   }
 
@@ -221,6 +226,7 @@ export class Ring {
 
   /** Every row that the header announced was read. */
   tableRead(source: FrameSource, { header: { join }, names }: ReadTable): void {
+    this.openJoins.tableRead(source);
     // Who joins lists little more than itself.
     if (!isOwnGossip(source) || (join && !source.answer)) return;
     this.#tableMs = source.atMs;

@@ -42,6 +42,8 @@ export interface FenceState {
     readonly machine: StageMachine;
     readonly admission: Pick<FenceAdmission, 'names'>;
     readonly evidence: AdoptionEvidence;
+    /** Addresses of members whose failed join cannot be made up without the gossip keys. */
+    joinsWithoutKeys(): readonly string[];
   };
   /** Every buffer that this fence counts in; readTallies sums them. */
   tallies(): readonly ArrayBufferLike[];

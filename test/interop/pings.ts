@@ -2,7 +2,7 @@
 import { chmodSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from 'esbuild';
-import type { PingTransport } from '../../src/adoption/ping.ts';
+import type { MemberTransport } from '../../src/adoption/member-stream.ts';
 import type { Host, Lab } from '../lab/lab.ts';
 
 /** Whom to ask, and as whose fence. */
@@ -14,7 +14,7 @@ export interface PingOrder {
   readonly keys?: readonly string[];
   readonly reseal?: boolean;
   /** `native` unless told. */
-  readonly transport?: PingTransport;
+  readonly transport?: MemberTransport;
   readonly tls?: {
     readonly certFile: string;
     readonly keyFile: string;

@@ -20,6 +20,7 @@ export interface StateChange {
     readonly machine?: Partial<Adoption['machine']>;
     readonly admission?: Adoption['admission'];
     readonly evidence?: Partial<AdoptionEvidence>;
+    readonly joinsWithoutKeys?: Adoption['joinsWithoutKeys'];
   };
 }
 
@@ -35,6 +36,7 @@ export function changed(fence: FenceState, change: StateChange): FenceState {
     inspection: { ...fence.inspection, ...change.inspection },
     tls: change.tls ?? fence.tls,
     adoption: {
+      joinsWithoutKeys: change.adoption?.joinsWithoutKeys ?? fence.adoption.joinsWithoutKeys,
       machine: { ...machine, ...change.adoption?.machine },
       admission: change.adoption?.admission ?? admission,
       evidence: { ...evidence, ...change.adoption?.evidence },
@@ -85,6 +87,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
         changes: () => [],
       },
       admission: { names: () => [] },
+      joinsWithoutKeys: () => [],
       evidence: {
         situation: () => situation([]),
         evidence: unknown,

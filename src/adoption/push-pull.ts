@@ -1,0 +1,93 @@
+/** One push/pull of the fence itself with a member: it sends some rows without user state, and reads the member's table from the answer. */
+import type { Dialect } from '../policy/stage.ts';
+import type { Clock } from '../process/clock.ts';
+import { ByteQueue } from '../protocol/codec/byte-queue.ts';
+import { openSealedStream } from '../protocol/encryption.ts';
+import { MESSAGE_TYPE } from '../protocol/message-type.ts';
+import { encodePushPull, type PushPullNode } from '../protocol/messages.ts';
+import { createStreamReader } from '../protocol/stream-message.ts';
+import type { Endpoint } from '../proxy/engine.ts';
+import { type MemberStreamOptions, type Seal, sendToMember, streamBytes } from './member-stream.ts';
+
+/** How long a push/pull may take, ms: memberlist's own TCPTimeout. */
+const PUSH_PULL_MS = 10_000;
+
+/** Rows of an answer that are kept: five times the largest ring that is known. A larger table counts as no answer. */
+const ROWS_MAX = 50_000;
+
+export interface PushPullOptions extends MemberStreamOptions {
+  readonly clock: Clock;
+  readonly label: Uint8Array;
+  /** Whether the request carries the label. */
+  readonly dialect: Dialect;
+  readonly seal: Seal | undefined;
+}
+
+export type PushPullAnswer =
+  | { readonly outcome: 'table'; readonly rows: readonly PushPullNode[] }
+  /** `encrypted`: no key of the fence opens the answer. */
+  | { readonly outcome: 'failed' | 'encrypted' };
+
+/** Sends `rows` as a join, so that the member's own checks of a merge apply. Never rejects, and leaves nothing open. */
+export function pushPull(
+  options: PushPullOptions,
+  member: Endpoint,
+  rows: readonly PushPullNode[],
+): Promise<PushPullAnswer> {
+  const { clock, label, dialect, seal } = options;
+  const request = encodePushPull({ join: true, nodes: rows, userState: new Uint8Array(0) });
+  return new Promise((resolve) => {
+    const socket = sendToMember(options, member, streamBytes(request, label, dialect, seal));
+    const read = createAnswerReader(label, seal);
+    const settle = (answer: PushPullAnswer) => {
+      cancel();
+      socket.destroy();
+      resolve(answer);
+    };
+    const fail = () => settle({ outcome: 'failed' });
+    const cancel = clock.after(PUSH_PULL_MS, fail);
+    socket.on('data', (chunk: Buffer) => {
+      const answer = read(chunk);
+      if (answer !== undefined) settle(answer);
+    });
+    for (const event of ['end', 'error', 'close']) socket.on(event, fail);
+  });
+}
+
+/**
+ * Returns a function that takes the answer's chunks, and returns the outcome once it is known. The user state is read to its end and dropped, because a
+ * member merges the request only after it has sent all of its answer.
+ */
+function createAnswerReader(label: Uint8Array, seal: Seal | undefined): (chunk: Buffer) => PushPullAnswer | undefined {
+  let rows: PushPullNode[] | undefined;
+  const reader = createStreamReader(
+    {
+      pushPull: () => {
+        rows = [];
+      },
+      // The row's bytes are views into a buffer that is used again.
+      node: (row) => rows?.push({ ...row, Addr: copy(row.Addr), Meta: copy(row.Meta), Vsn: copy(row.Vsn) }),
+    },
+    { nodes: ROWS_MAX },
+  );
+  const readPlain = (bytes: Uint8Array): PushPullAnswer | undefined => {
+    const { state } = reader.push(bytes);
+    if (state !== 'done' && state !== 'failed') return undefined;
+    return state === 'done' && rows !== undefined ? { outcome: 'table', rows } : { outcome: 'failed' };
+  };
+  const encrypted = new ByteQueue();
+  let isEncrypted: boolean | undefined;
+  return (chunk) => {
+    isEncrypted ??= chunk[0] === MESSAGE_TYPE.encrypt;
+    if (!isEncrypted) return readPlain(chunk);
+    if (seal === undefined) return { outcome: 'encrypted' };
+    encrypted.append(chunk);
+    const opened = openSealedStream(seal.keyring, encrypted.view(), label);
+    if (opened.ok) return readPlain(opened.value.plain) ?? { outcome: 'failed' };
+    return opened.reason === 'truncated' ? undefined : { outcome: opened.reason === 'no_key' ? 'encrypted' : 'failed' };
+  };
+}
+
+function copy(bytes: Uint8Array): Uint8Array {
+  return Uint8Array.from(bytes);
+}

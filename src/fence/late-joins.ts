@@ -1,0 +1,62 @@
+/** Gives the making up of joins (identity/late-joins.ts) what it needs of one fence: who is listed and proven, and connections to the app and its peers. */
+import { networkInterfaces } from 'node:os';
+import { sealOf } from '../adoption/ping.ts';
+import { pushPull } from '../adoption/push-pull.ts';
+import { createLateJoins, type LateJoins, type LateJoinsOptions } from '../identity/late-joins.ts';
+import { appSealForm } from '../policy/decide.ts';
+import type { Dialect } from '../policy/stage.ts';
+import { escapeText } from '../protocol/codec/text.ts';
+import { appSeals } from '../proxy/app.ts';
+import type { AdoptionOptions } from './adoption.ts';
+
+interface LateJoinsParts extends Pick<LateJoinsOptions, 'listed' | 'isProven' | 'mayBeOurs' | 'isLocal' | 'port'> {
+  /** The dialect of the app's frames when they leave the fence. */
+  dialect(): Dialect;
+}
+
+const NO_LATE_JOINS: LateJoins = { withoutKeys: () => [], start() {}, stop() {} };
+
+/** Does nothing in listen mode, where the app has no seconds without its fence, and while inspection is off. */
+export function composeLateJoins(options: AdoptionOptions, parts: LateJoinsParts): LateJoins {
+  const { clock, context, ring, network, streams, keeper, say } = options;
+  if (ring === undefined || keeper.config().mode.kind !== 'transparent') return NO_LATE_JOINS;
+  const { port } = parts;
+  const { label } = context;
+  const common = { clock, network, label, tls: streams.tls, localAddress: undefined };
+  const keyring = () => (appSeals(context) === false ? undefined : context.payload.keyring());
+  return createLateJoins({
+    ...parts,
+    clock,
+    joins: ring.openJoins,
+    toPeer({ address, transport }, rows) {
+      const [dialect, keys] = [parts.dialect(), keyring()];
+      const seal = keys && sealOf({ config: keeper.config(), context }, keys, dialect);
+      return pushPull({ ...common, transport, dialect, seal }, { address, port }, rows);
+    },
+    async toApp({ address: peer, transport }, rows) {
+      const { dialects } = keeper.config();
+      const dialect = dialects.takes === 'own' ? 'own' : 'none';
+      const keys = keyring();
+      const aad = appSealForm(dialects, dialect === 'own') === 'label' ? label : new Uint8Array(0);
+      const seal = keys && { keyring: keys, aad };
+      // The app may listen on one address of its namespace alone.
+      for (const address of addressesLike(peer, network.inside(networkInterfaces))) {
+        const answer = await pushPull({ ...common, transport, dialect, seal }, { address, port }, rows);
+        if (answer.outcome !== 'failed') return answer;
+      }
+      return { outcome: 'failed' };
+    },
+    onJoined(name, address) {
+      const who = `${escapeText(name)} ${address}`;
+      say('info', `made up for a join with ${who}, which had failed before both had their fences`, { peer: address });
+    },
+  });
+}
+
+/** The addresses of the interfaces that are of the same family as `peer`, without loopback and link-local ones. */
+function addressesLike(peer: string, interfaces: ReturnType<typeof networkInterfaces>): readonly string[] {
+  const family = peer.includes(':') ? 'IPv6' : 'IPv4';
+  return Object.values(interfaces).flatMap((rows = []) =>
+    rows.filter((row) => row.family === family && !row.internal && !row.scopeid).map(({ address }) => address),
+  );
+}

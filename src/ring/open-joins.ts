@@ -1,0 +1,53 @@
+/**
+ * Joins that did not come about. A fence refuses the join of a pod whose own fence is not there yet, and such a pod refuses a join that carries the label.
+ * Many apps join only once, so the fence remembers these peers and makes up for the join later (identity/late-joins.ts).
+ */
+import { BoundedTable } from './bounded.ts';
+import { type FrameSource, isOwnGossip } from './gossip.ts';
+
+export interface OpenJoin {
+  readonly address: string;
+  /** The transport that the join was tried with. */
+  readonly transport: 'native' | 'dskit' | 'alertmanager';
+  /** When it was last tried, ms. */
+  readonly atMs: number;
+}
+
+/** How long a join is remembered, ms. The gateway of the peer's node may take minutes to come. */
+export const OPEN_JOIN_MS = 10 * 60_000;
+
+/** Peers that are remembered; the oldest makes room. Each has completed a TCP handshake, so no forged address is among them. */
+const OPEN_JOINS_MAX = 2_048;
+
+export class OpenJoins {
+  readonly #joins = new BoundedTable<OpenJoin>(OPEN_JOINS_MAX);
+
+  /** Notes a stream that the fence refused. Any stream may have been a join, because an encrypted one does not show what it is. */
+  frame(source: FrameSource): void {
+    const { rejected, kind, labelState } = source;
+    if (rejected && kind === 'stream' && (labelState === 'none' || labelState === 'own')) this.#open(source);
+  }
+
+  /** Notes the start of a push/pull that joins. The app's join stays open until the answer is read. */
+  join(source: FrameSource): void {
+    if (isOwnGossip(source) && source.direction === 'outbound' && !source.answer) this.#open(source);
+  }
+
+  /** Notes a whole member table. If it is an answer, the app and the peer have exchanged their tables. */
+  tableRead(source: FrameSource): void {
+    if (isOwnGossip(source) && source.answer) this.close(source.peer.address);
+  }
+
+  close(address: string): void {
+    this.#joins.delete(address);
+  }
+
+  all(nowMs: number): readonly OpenJoin[] {
+    this.#joins.prune(({ atMs }) => nowMs - atMs > OPEN_JOIN_MS);
+    return this.#joins.values();
+  }
+
+  #open({ peer: { address }, transport, atMs }: FrameSource): void {
+    if (transport !== 'tls' && transport !== 'unknown') this.#joins.put(address, { address, transport, atMs }, false);
+  }
+}
