@@ -153,6 +153,8 @@ export function resolveFence(fence: FenceFile): FenceConfig {
         holdBytes: limits.holdBytes,
         holdBytesTotal: limits.holdBytesTotal,
         pushPullNodes: limits.pushPullNodes,
+        userStateBytes: limits.userStateBytes,
+        decompressedBytes: limits.decompressedBytes,
         announcedBytes: limits.announcedBytes,
       },
     },

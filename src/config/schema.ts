@@ -5,7 +5,7 @@
 import * as z from 'zod';
 import { NAME_PATTERN_MAX_CHARS, parseCidr } from '../policy/admission.ts';
 import { DIALECTS, STAGES, TAKES } from '../policy/stage.ts';
-import { LABEL_MAX_BYTES } from '../protocol/limits.ts';
+import { DECOMPRESSED_MAX_BYTES, LABEL_MAX_BYTES, USER_STATE_MAX_BYTES } from '../protocol/limits.ts';
 import { PEER_PORTS_MAX } from '../ring/other-ports.ts';
 import { gatewaySchema } from './gateway-schema.ts';
 import { admitPods } from './pods-schema.ts';
@@ -160,6 +160,16 @@ const limits = z
       65_536,
       1_048_576,
       'Members that one push/pull towards the app may announce; memberlist reserves about 112 bytes for each at once.',
+    ),
+    userStateBytes: count(
+      USER_STATE_MAX_BYTES,
+      2 ** 30,
+      "Bytes of the app's own state in one push/pull towards the app, such as Alertmanager's silences, or of one user message on a stream. The default is the limit of today's memberlist; older releases have none.",
+    ),
+    decompressedBytes: count(
+      DECOMPRESSED_MAX_BYTES,
+      2 ** 30,
+      'Bytes that one compressed stream towards the app may decompress to: its member table and its user state together.',
     ),
     announcedBytes: count(
       512 * 1024 * 1024,

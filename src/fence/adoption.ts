@@ -102,6 +102,7 @@ export function composeAdoption(options: AdoptionOptions): FenceAdoption {
     stage: () => machine.stage(),
     // A reload may change the stage and the dialects together. The new stage is judged by the new dialects.
     dialects: () => options.keeper.incoming().dialects,
+    settings: options.keeper.incoming,
     admission: context.admission,
     now: clock.now,
     ring,

@@ -20,11 +20,14 @@ import {
   type Situation,
   type Step,
 } from '../adoption/readiness/readiness.ts';
+import { type RejectedFrames, RejectionMemory, rejectedTraffic } from '../adoption/readiness/rejected-traffic.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import type { Admission } from '../policy/admission.ts';
+import type { PolicySettings } from '../policy/decide.ts';
 import { listingOf } from '../policy/ring-pods.ts';
 import type { Stage } from '../policy/stage.ts';
 import { escapeText } from '../protocol/codec/text.ts';
+import type { Rejection } from '../proxy/engine.ts';
 import type { PeerRecord, PeerTable } from '../ring/peers.ts';
 import type { Ring } from '../ring/ring.ts';
 import type { AdoptionEvidence } from '../telemetry/fence-state.ts';
@@ -43,9 +46,11 @@ export interface EvidenceParts {
   stage(): Stage;
   dialects(): Situation['dialects'];
   admission(): Admission;
+  /** The other settings that a step is judged by. They change together with `dialects`. */
+  settings(): Pick<PolicySettings, 'shield' | 'unterminatedTls'>;
   now(): number;
   /** Undefined while inspection is off. */
-  readonly ring: Pick<Ring, 'members' | 'tableMs' | 'appLabel' | 'evictions'> | undefined;
+  readonly ring: Pick<Ring, 'members' | 'tableMs' | 'appLabel' | 'evictions' | 'secondAddress'> | undefined;
   readonly peers: Pick<PeerTable, 'records' | 'lastLossMs'>;
   /** What DNS says (dns/admission.ts): addresses that should be members, and each configured name. */
   readonly dns: {
@@ -65,6 +70,8 @@ export interface EvidenceParts {
 }
 
 export interface FenceEvidence extends AdoptionEvidence {
+  /** Takes note of a frame that was rejected, or that the next stage would have rejected. */
+  noteRejection(rejection: Rejection): void;
   /** Drops what was gathered, so that the next call gathers it anew. */
   renew(): void;
   /** Members whose fences are asked: all that gossip or DNS names. Those that seem to be another cluster's are among them, because they may turn out to be ours. */
@@ -81,6 +88,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   const watchedSinceMs = parts.now();
   const membersEvictedMs = watchGrowth(() => parts.ring?.evictions().members ?? 0, parts.now);
   const leavers = createDnsLeavers(parts.memory.windowMs);
+  const rejections = new MemberRejections(parts);
   let last: EvidenceSnapshot | undefined;
 
   const look = (): EvidenceSnapshot => {
@@ -93,7 +101,8 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       last.situation.dialects === given.dialects &&
       last.admission === given.admission;
     const fresh = last !== undefined && same && nowMs - last.situation.nowMs < FRESH_MS;
-    if (!fresh || last === undefined) last = takeSnapshot(parts, nowMs, given, watchedSinceMs, membersEvictedMs());
+    if (!fresh || last === undefined)
+      last = takeSnapshot(parts, nowMs, given, watchedSinceMs, membersEvictedMs(), rejections);
     return last;
   };
   return {
@@ -105,6 +114,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       steps.set(to, known);
       return known;
     },
+    noteRejection: (rejection) => rejections.note(rejection),
     renew() {
       last = undefined;
     },
@@ -155,7 +165,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   };
 }
 
-function members({ evidence }: Situation): readonly Evidence[] {
+function members({ evidence }: Pick<Situation, 'evidence'>): readonly Evidence[] {
   return evidence.filter(({ state, inDns }) => state !== undefined || inDns);
 }
 
@@ -166,6 +176,28 @@ function isThere(state: Evidence['state']): boolean {
 
 function targetOf({ name, address, port }: Evidence): Target {
   return { name, address, port };
+}
+
+/** The memory of rejections, and whose rows it protects: the members of the last snapshot, and the second addresses of members. */
+class MemberRejections {
+  readonly #parts: EvidenceParts;
+  readonly #memory = new RejectionMemory();
+  #addresses: ReadonlySet<string> = new Set();
+  readonly #isMember = (address: string): boolean =>
+    this.#addresses.has(address) || this.#parts.ring?.secondAddress(address) !== undefined;
+
+  constructor(parts: EvidenceParts) {
+    this.#parts = parts;
+  }
+
+  note(rejection: Rejection): void {
+    this.#memory.note(rejection, this.#isMember(rejection.peer.address));
+  }
+
+  lately(nowMs: number, evidence: readonly Evidence[]): RejectedFrames[] {
+    this.#addresses = new Set(members({ evidence }).map(({ address }) => address));
+    return this.#memory.since(nowMs - this.#parts.memory.windowMs, this.#isMember);
+  }
 }
 
 /** The evidence at one moment, and what was computed from it. */
@@ -186,11 +218,37 @@ function takeSnapshot(
   { stage, dialects, admission }: Pick<Situation, 'stage' | 'dialects'> & Pick<EvidenceSnapshot, 'admission'>,
   watchedSinceMs: number,
   membersEvictedMs: number,
+  rejections: MemberRejections,
 ): EvidenceSnapshot {
   const { ring, peers, dns, local, probe, fence } = parts;
   const { windowMs } = parts.memory;
   const records = peers.records(nowMs, 'addresses');
   const tableMs = ring?.tableMs() ?? 0;
+  const { shield, unterminatedTls } = parts.settings();
+  const known = {
+    nowMs,
+    windowMs,
+    members: ring?.members(nowMs) ?? [],
+    records,
+    admission,
+    secondAddress: (address: string) => ring?.secondAddress(address),
+  };
+  const evidence = gatherEvidence({
+    ...known,
+    tableMs,
+    listed: dns.listed(),
+    hosts: dns.hosts(),
+    isLeaving: (address) => dns.isLeaving(address),
+    local,
+    probe,
+    fence,
+  });
+  const rejected = rejectedTraffic({
+    ...known,
+    evidence,
+    rejected: rejections.lately(nowMs, evidence),
+    policy: { ...dialects, stage, shield, unterminatedTls },
+  });
   const situation = {
     nowMs,
     stage,
@@ -199,20 +257,8 @@ function takeSnapshot(
     hasRules: admission.hasRules,
     windowMs,
     answerLifeMs: answerLifeMs(parts.probeIntervalMs()),
-    evidence: gatherEvidence({
-      nowMs,
-      windowMs,
-      tableMs,
-      members: ring?.members(nowMs) ?? [],
-      listed: dns.listed(),
-      hosts: dns.hosts(),
-      isLeaving: (address) => dns.isLeaving(address),
-      records,
-      admission,
-      local,
-      probe,
-      fence,
-    }),
+    evidence,
+    rejected,
     watchedSinceMs,
     inspects: ring !== undefined,
     tableMs,

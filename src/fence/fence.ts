@@ -164,6 +164,7 @@ function assemble<Path extends DataPath>(
   });
   core.adoption.ask = adoption.ask;
   core.adoption.readGossip = () => adoption.admission.readGossip();
+  core.adoption.noteRejection = adoption.evidence.noteRejection;
   rules.change({ admission: adoption.admission.rules() });
   const logOtherPorts = watchOtherPorts(core, (note) => sink.say(name, 'warn', note, { finding: 'port_not_fenced' }));
   const tellFindings = async () => {
@@ -229,7 +230,7 @@ interface Core {
   readonly first: FirstStage;
   readonly pendingFrames: TimedPendingFrames;
   /** What the data path calls of adoption. Adoption is created after the data path, so these do nothing until `assemble` sets them. */
-  readonly adoption: { ask(peer: UnclearPeer): void; readGossip(): void };
+  readonly adoption: { ask(peer: UnclearPeer): void; readGossip(): void; noteRejection(rejection: Rejection): void };
 }
 
 /** Rejects with a FileError when a file of the fence cannot be read. */
@@ -258,7 +259,11 @@ export async function createCore(
     onFault,
   });
   const tls = await openCertificates(config, monotonicNow, onFault);
-  const adoption = { ask: (_peer: UnclearPeer) => {}, readGossip: () => {} };
+  const adoption = {
+    ask: (_peer: UnclearPeer) => {},
+    readGossip: () => {},
+    noteRejection: (_rejection: Rejection) => {},
+  };
   const pendingFrames = createTimedPendingFrames({
     canAsk: () => canAsk(rules.rules().admission),
     starting: () => rules.rules().starting,
@@ -283,6 +288,7 @@ export async function createCore(
       const unlisted = rejection.reason === 'peer_not_admitted' && rules.admission().awaitsDns(rejection.peer.address);
       const told = unlisted ? { ...rejection, unlisted } : rejection;
       rejections.note(told);
+      adoption.noteRejection(told);
       sink.rejection(config.name, told);
     },
     onFault,

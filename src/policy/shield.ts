@@ -19,9 +19,11 @@ import {
 import { decodeSnappy } from '../protocol/codec/snappy.ts';
 import {
   DATAGRAM_EXPANDED_MAX_BYTES,
+  DECOMPRESSED_MAX_BYTES,
   PACKET_DEPTH_MAX,
   PACKET_EXPANDED_MAX_BYTES,
   PACKET_MESSAGES_MAX,
+  USER_STATE_MAX_BYTES,
 } from '../protocol/limits.ts';
 import { MESSAGE_TYPE } from '../protocol/message-type.ts';
 import { MESSAGE_SCHEMAS, PUSH_PULL_NODE } from '../protocol/messages.ts';
@@ -304,10 +306,18 @@ function harmOfScan(code: number): ShieldReason | undefined {
 export interface StreamShieldLimits {
   /** The most members that a push/pull may announce. */
   readonly pushPullNodes: number;
+  /** The largest user state or user message. */
+  readonly userStateBytes: number;
+  /** The most that a compressed message may decompress to. */
+  readonly decompressedBytes: number;
 }
 
-/** Ten times the largest rings known; at most 7.3 MB reserved for one push/pull, where memberlist itself lets 117 MB pass. */
-export const DEFAULT_STREAM_SHIELD_LIMITS: StreamShieldLimits = { pushPullNodes: 65_536 };
+export const DEFAULT_STREAM_SHIELD_LIMITS: StreamShieldLimits = {
+  // Ten times the largest rings known; at most 7.3 MB reserved for one push/pull, where memberlist itself lets 117 MB pass.
+  pushPullNodes: 65_536,
+  userStateBytes: USER_STATE_MAX_BYTES,
+  decompressedBytes: DECOMPRESSED_MAX_BYTES,
+};
 
 export interface StreamShieldState {
   /** `hold`: more has to be read. `clear` and `harm` are final. */
@@ -371,7 +381,10 @@ export function createStreamShield(limits: StreamShieldLimits = DEFAULT_STREAM_S
       harm ??= harmOfRow(row, bytes, at, end);
     },
   };
-  const reader = createStreamReader(visitor);
+  const reader = createStreamReader(visitor, {
+    userBytes: limits.userStateBytes,
+    expandedBytes: limits.decompressedBytes,
+  });
   let verdict = HOLD;
   const judge = ({ state, failure }: StreamProgress, isOver: boolean): StreamShieldState => {
     const reason = harm ?? (failure === undefined ? undefined : HARM_OF_FAILURE[failure.reason]);

@@ -70,7 +70,7 @@ export interface StreamVisitor {
   compressed?(algorithm: number, bytes: number): void;
 }
 
-/** Each can only lower the limit of the protocol. */
+/** The defaults are the limits of today's memberlist. Older releases have none for bytes, so those two can be raised. */
 export interface StreamBounds {
   /** PUSH_PULL_NODES_MAX. */
   readonly nodes?: number;
@@ -132,7 +132,7 @@ export function createStreamReader(visitor: StreamVisitor, bounds: StreamBounds 
       if (chunk.length === 0) return progress();
       let rest = chunk;
       if (!started && chunk[0] === MESSAGE_TYPE.compress) {
-        const maxBytes = Math.min(bounds.expandedBytes ?? DECOMPRESSED_MAX_BYTES, DECOMPRESSED_MAX_BYTES);
+        const maxBytes = bounds.expandedBytes ?? DECOMPRESSED_MAX_BYTES;
         compress = new CompressReader(visitor, maxBytes, (piece) => message.push(piece));
         rest = chunk.subarray(1);
       }
@@ -191,7 +191,7 @@ class MessageReader {
     this.#visitor = visitor;
     this.#bounds = {
       nodes: Math.min(bounds.nodes ?? PUSH_PULL_NODES_MAX, PUSH_PULL_NODES_MAX),
-      userBytes: Math.min(bounds.userBytes ?? USER_STATE_MAX_BYTES, USER_STATE_MAX_BYTES),
+      userBytes: bounds.userBytes ?? USER_STATE_MAX_BYTES,
     };
   }
 
@@ -449,7 +449,7 @@ class CompressReader {
     if (start < 0) return SCAN.invalid;
     if (start > bytes.length) return SCAN.truncated;
     this.#bufLeft = bytesLength(bytes, at);
-    if (this.#bufLeft > COMPRESSED_MAX_BYTES) return SCAN.claim;
+    if (this.#bufLeft > COMPRESSED_MAX_BYTES * Math.max(1, this.#maxBytes / DECOMPRESSED_MAX_BYTES)) return SCAN.claim;
     this.#visitor.compressed?.(this.#algorithm, this.#bufLeft);
     if (this.#algorithm === COMPRESS_ALGORITHM.lzw) this.#lzw = createLzwDecoder(this.#maxBytes);
     else if (this.#algorithm !== COMPRESS_ALGORITHM.snappy) this.#verdict = 'compress_algorithm';

@@ -132,6 +132,9 @@ export interface PathLimits {
   readonly holdBytesTotal: number;
   /** Members that one push/pull towards the app may announce. */
   readonly pushPullNodes: number;
+  /** Bytes of the user state or user message of one stream towards the app, and of all that it decompresses to. */
+  readonly userStateBytes: number;
+  readonly decompressedBytes: number;
   /** Bytes that all open streams towards the app may make it reserve, for each direction. */
   readonly announcedBytes: number;
 }

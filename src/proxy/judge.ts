@@ -187,17 +187,22 @@ export function preview(context: FenceContext, frame: SeenFrame, peer: CachedPee
   return decide(frame, PEER_VIEWS[view] as PeerView, context.snapshot());
 }
 
+/** What shows only inside a frame: harm, or that it is too large for the shield to hold. */
+export type LateReason = ShieldReason | 'hold_limit';
+
 /**
  * Records harm that was found in a frame after `first` was decided and carried out. In `observe` nothing waits to be looked into, so this
  * counts and reports which later stages would reject the frame for it, besides those that would by its label.
  */
-export function judgeLate(context: FenceContext, frame: SeenFrame, first: Decision, harm: ShieldReason): void {
+export function judgeLate(context: FenceContext, frame: SeenFrame, first: Decision, reason: LateReason): void {
+  // The stages that reject harm are the ones that hold streams.
+  const harm = reason === 'hold_limit' ? 'shield_memory' : reason;
   const nowMs = context.now();
   const view = peerOf(frame).view(context, nowMs);
   const { decision } = decideFrame(context, { ...frame, findHarm: () => harm }, view);
-  const wouldReject = decision.wouldReject.filter(
-    ({ stage }) => !first.wouldReject.some((known) => known.stage === stage),
-  );
+  const wouldReject = decision.wouldReject
+    .filter(({ stage }) => !first.wouldReject.some((known) => known.stage === stage))
+    .map((later) => (later.reason === harm ? { ...later, reason } : later));
   context.tally.wouldReject(frame, wouldReject);
   report(context, frame, { ...decision, reason: undefined, wouldReject }, nowMs);
 }

@@ -22,7 +22,12 @@ import { isFencePing, type Message, NODE_STATE, type PushPullNode } from '../pro
 import { describeNotGossip } from '../protocol/not-gossip.ts';
 import { decodePacket } from '../protocol/packet.ts';
 import { type CodecFailure, failed, type Parsed } from '../protocol/reason.ts';
-import { createStreamReader, type StreamProgress, type StreamReader } from '../protocol/stream-message.ts';
+import {
+  createStreamReader,
+  type StreamProgress,
+  type StreamReader,
+  type StreamVisitor,
+} from '../protocol/stream-message.ts';
 import { addressText, type FrameSource } from './gossip.ts';
 import type { ReadTable, Ring } from './ring.ts';
 
@@ -332,11 +337,11 @@ class StreamInspection {
 
   #createReader(): StreamReader {
     const ring = this.#ring;
-    let table: (ReadTable & { readonly names: string[]; left: number }) | undefined;
-    return createStreamReader({
+    let table: (ReadTable & { readonly names: string[]; listsPeer: boolean; left: number }) | undefined;
+    return createTableReader({
       pushPull: (header) => {
         ring.pushPull(this.#source, header);
-        table = { header, names: [], left: header.nodes };
+        table = { header, names: [], listsPeer: false, left: header.nodes };
         this.#excerpt.add(() => `push/pull${header.join ? ' join' : ''} ${header.nodes} members`);
         if (this.#isDskit) this.#kv = createKvReader((pair) => ring.kv(this.#source, pair));
       },
@@ -345,6 +350,7 @@ class StreamInspection {
         ring.node(this.#source, row);
         if (table !== undefined) {
           if (table.names.length < TABLE_NAMES_MAX) table.names.push(row.Name);
+          table.listsPeer ||= addressText(row.Addr) === this.#source.peer.address;
           if (--table.left === 0) ring.tableRead(this.#source, table);
         }
         this.#excerpt.add(() => describeRow(row));
@@ -365,6 +371,11 @@ class StreamInspection {
       },
     });
   }
+}
+
+/** A reader that takes user states of any length: older members send more than today's memberlist takes, and their tables count too. */
+function createTableReader(visitor: StreamVisitor): StreamReader {
+  return createStreamReader(visitor, { userBytes: Number.POSITIVE_INFINITY });
 }
 
 /** The longest user message on a stream that is collected to read its dskit pair. */
@@ -395,7 +406,7 @@ class StreamInterest {
   #over = false;
 
   constructor(source: Pick<FrameSource, 'transport'>) {
-    this.#reader = createStreamReader({
+    this.#reader = createTableReader({
       pushPull: () => {
         this.#wantsUser = readsUserMessages(source);
       },

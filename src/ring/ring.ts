@@ -48,6 +48,7 @@ import {
 } from './merge/quarantine.ts';
 import { OpenJoins } from './open-joins.ts';
 import { type IsUnfenced, OtherPorts } from './other-ports.ts';
+import { SecondAddresses } from './second-addresses.ts';
 import { ANY_PORT, SenderTable } from './senders.ts';
 
 export interface RingOptions {
@@ -110,6 +111,8 @@ export interface ReadTable {
   readonly header: Pick<PushPullHeader, 'join'>;
   /** The first TABLE_NAMES_MAX of them (read-gossip.ts). */
   readonly names: readonly string[];
+  /** Whether a row has the address of the stream's peer. */
+  readonly listsPeer?: boolean;
 }
 
 export function createRing(options: RingOptions): Ring {
@@ -126,6 +129,7 @@ export class Ring {
   readonly #merge: MergeWatch;
   readonly #instances: Instances;
   readonly #otherPorts: OtherPorts;
+  readonly #secondAddresses: SecondAddresses;
   readonly #quarantineRules: (nowMs: number) => QuarantineRules;
   readonly #addressRules: (nowMs: number) => AddressRules;
   #identity: IdentityRules;
@@ -145,6 +149,8 @@ export class Ring {
   readonly appLabel = () => this.#appLabel;
   /** How many members gossip names, living or gone. */
   readonly size = () => this.#members.size;
+  /** The member that sends from an address which it does not advertise. */
+  readonly secondAddress = (address: string) => this.#secondAddresses.of(address);
   /** The state of a member; undefined for an unknown name. */
   readonly stateOf = (name: string) => this.#members.get(name)?.state;
 
@@ -174,6 +180,7 @@ export class Ring {
     this.#merge = merge;
     this.#instances = instances;
     this.#otherPorts = new OtherPorts(members, options.isUnfenced ?? (() => false));
+    this.#secondAddresses = new SecondAddresses(members, limits.members);
     this.#addressRules = trackAddressRules(members, foreign, merge, () => this.#identity);
     this.#quarantineRules = trackQuarantineRules(() => this.#identity, tables, proven);
     this.#quarantine = { rules: NO_QUARANTINE_RULES, set: createQuarantine(NO_QUARANTINE_RULES) };
@@ -192,6 +199,7 @@ export class Ring {
   message(source: FrameSource, message: Message): void {
     if (message.type === 'ping' && source.direction === 'outbound' && !source.answer)
       this.#otherPorts.pinged(source, message.Node);
+    if (message.type === 'ping' || message.type === 'indirectPing') this.#secondAddresses.ping(source, message);
     const isOwn = isOwnGossip(source);
     if (!isOwn && !isForeignGossip(source)) return;
     if (message.type === 'alive') this.foreigners.alive(source, tupleOf(message.Node, message), 'alive');
@@ -225,8 +233,9 @@ export class Ring {
   }
 
   /** Every row that the header announced was read. */
-  tableRead(source: FrameSource, { header: { join }, names }: ReadTable): void {
+  tableRead(source: FrameSource, { header: { join }, names, listsPeer = false }: ReadTable): void {
     this.openJoins.tableRead(source);
+    if (isOwnGossip(source) && isFromPeer(source)) this.#secondAddresses.table(source, names, listsPeer);
     // Who joins lists little more than itself.
     if (!isOwnGossip(source) || (join && !source.answer)) return;
     this.#tableMs = source.atMs;
@@ -369,6 +378,7 @@ export class Ring {
     this.#instances.prune(nowMs);
     this.#instances.match(new Set(Array.from(this.#members.living(), ({ address }) => address)), nowMs);
     this.#senders.prune(nowMs - SILENT_MS);
+    this.#secondAddresses.prune(nowMs - SILENT_MS);
     this.foreigners.prune(nowMs - SILENT_MS);
   }
 }

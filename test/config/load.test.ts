@@ -80,6 +80,8 @@ t.test('defaults are those of the design', async (t) => {
     holdBytes: 33_554_432,
     holdBytesTotal: 134_217_728,
     pushPullNodes: 65_536,
+    userStateBytes: 20_971_520,
+    decompressedBytes: 41_943_040,
     announcedBytes: 536_870_912,
   });
   t.strictSame(admin, { address: { address: '0.0.0.0', port: 9746 }, writeToken: '' });

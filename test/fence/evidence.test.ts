@@ -27,6 +27,7 @@ function compose(change: Partial<EvidenceParts> = {}) {
     probeIntervalMs: () => 1_000,
     stage: () => stage,
     dialects: () => NONE,
+    settings: () => ({ shield: true, unterminatedTls: 'reject' }),
     admission: () => EVERYONE,
     now: () => nowMs,
     ring,
@@ -168,6 +169,7 @@ t.test('what memory lost is known, and what inspection never saw', async (t) => 
     members: () => [],
     tableMs: () => START_MS,
     appLabel: () => undefined,
+    secondAddress: () => undefined,
     evictions: () => ({ members: lost, own_tuples: 0, foreign_tuples: 0, addresses: 0, kv_keys: 0, instances: 0 }),
   };
   const { evidence, at } = compose({ ring });

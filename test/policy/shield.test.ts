@@ -367,7 +367,7 @@ t.test('the number of members', async (t) => {
     state: 'harm',
     reason: 'shield_push_pull_size',
   });
-  t.strictSame(createStreamShield({ pushPullNodes: 2 }).push(PUSH_PULL), {
+  t.strictSame(createStreamShield({ ...DEFAULT_STREAM_SHIELD_LIMITS, pushPullNodes: 2 }).push(PUSH_PULL), {
     state: 'harm',
     reason: 'shield_push_pull_size',
   });

@@ -16,5 +16,7 @@ export const LIMITS: PathLimits = {
   holdBytes: 32 * 1024 * 1024,
   holdBytesTotal: 128 * 1024 * 1024,
   pushPullNodes: 65_536,
+  userStateBytes: 20_971_520,
+  decompressedBytes: 41_943_040,
   announcedBytes: 512 * 1024 * 1024,
 };

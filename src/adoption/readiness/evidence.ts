@@ -181,6 +181,11 @@ function evidenceOf(
   };
 }
 
+/** Whether a member is known to be another ring's, so that cutting it off is what a step is for. */
+export function isForeigner({ foreignLabel }: Evidence): boolean {
+  return foreignLabel !== undefined;
+}
+
 /** Whether the fence at a member's address guards another cluster. */
 export function hasForeignFence(shown: Pick<Evidence, 'fence'> | undefined): boolean {
   return shown?.fence?.outcome === 'unknown' && shown.fence.problem === 'other_cluster';

@@ -10,6 +10,7 @@ import { type AppLabel, appLabelMismatch } from '../../ring/app-label.ts';
 import { endpointKey } from '../../ring/gossip.ts';
 import { isLiving } from '../../ring/members.ts';
 import { type Evidence, type FenceProblem, hasForeignFence, type ProbeLeg } from './evidence.ts';
+import { type RejectedTraffic, rejectedText } from './rejected-traffic.ts';
 
 /** `unknown`: evidence is missing. It never counts as safe. */
 export type Readiness = 'safe' | 'unsafe' | 'unknown';
@@ -50,6 +51,8 @@ export const OBJECTION_CODES = [
   'dns_unknown',
   /** The app's own frames do not carry the label that the settings say. */
   'app_label',
+  /** The stage would have rejected some of its traffic within the window. */
+  'would_reject',
 ] as const;
 export type ObjectionCode = (typeof OBJECTION_CODES)[number];
 
@@ -93,6 +96,7 @@ export interface Situation {
   readonly windowMs: number;
   readonly answerLifeMs: number;
   readonly evidence: readonly Evidence[];
+  readonly rejected: readonly RejectedTraffic[];
   readonly watchedSinceMs: number;
   readonly inspects: boolean;
   /** When a full member table was last seen. */
@@ -129,7 +133,11 @@ export function readiness(to: Stage, situation: Situation): Step {
     (step) => STAGE_INDEX[step] > STAGE_INDEX[stage] && STAGE_INDEX[step] <= STAGE_INDEX[to],
   );
   const rows = up
-    ? [...ringAgainst(steps, situation), ...steps.flatMap((step) => upAgainst(step, ours, situation))]
+    ? [
+        ...ringAgainst(steps, situation),
+        ...trafficAgainst(situation),
+        ...steps.flatMap((step) => upAgainst(step, ours, situation)),
+      ]
     : to === stage
       ? []
       : [...downRingAgainst(to, situation), ...downAgainst(to, ours, situation)];
@@ -195,6 +203,15 @@ function ringAgainst(steps: readonly Stage[], situation: Situation): Objection[]
     );
   }
   return rows;
+}
+
+/** What `accept` would reject, every stage above it would reject too. */
+function trafficAgainst({ rejected, nowMs }: Situation): Objection[] {
+  return rejected.map((traffic) => {
+    const { name, address, port } = traffic.member;
+    const text = rejectedText(traffic, spanText(nowMs - traffic.frames.lastMs));
+    return { code: 'would_reject', cuts: true, name, address, port, text };
+  });
 }
 
 function memberTableAgainst(situation: Situation): Objection[] {
@@ -512,7 +529,7 @@ export function removable(situation: Situation): Removable {
   if (dialects.takes === 'none') return no('the app does not take the label itself (app.takes)');
   if (stage !== 'enforce' && dialects.wire !== 'own') return no(`the fence is at ${stage}, and not at enforce yet`);
   // A fence that goes from accept to enforce meets what the bare app would meet: its own label out, and nothing else in.
-  const { against, againstTotal } = readiness('enforce', { ...situation, stage: 'accept' });
+  const { against, againstTotal } = readiness('enforce', { ...situation, stage: 'accept', rejected: [] });
   const [first] = against;
   if (first !== undefined) {
     const more = againstTotal > 1 ? `, and ${againstTotal - 1} more` : '';

@@ -9,6 +9,7 @@ import {
   type CachedPeer,
   judge,
   judgeLate,
+  type LateReason,
   preview,
   refuseUnreadStream,
   type SeenFrame,
@@ -82,8 +83,8 @@ export class ExchangeRecord {
   }
 
   /** Counts and reports harm that was found only after the stream was passed on (`observe`). */
-  judgeLate(harm: ShieldReason): void {
-    if (this.#verdict !== undefined) judgeLate(this.#context, this.#verdict.frame, this.#verdict.decision, harm);
+  judgeLate(reason: LateReason): void {
+    if (this.#verdict !== undefined) judgeLate(this.#context, this.#verdict.frame, this.#verdict.decision, reason);
   }
 
   /** Counts and reports a stream that a bound ended before it was judged. */

@@ -3,7 +3,6 @@
  * again. After they have gone on: inspection reads along, and in `observe` the shield counts what it would have rejected.
  */
 import { appSealForm, wireSealForm } from '../../policy/decide.ts';
-import type { ShieldReason } from '../../policy/reason.ts';
 import { type SealForm, sealStream } from '../../protocol/encryption.ts';
 import { DSKIT_DIGEST_BYTES } from '../../protocol/limits.ts';
 import { MESSAGE_TYPE } from '../../protocol/message-type.ts';
@@ -13,7 +12,7 @@ import type { FrameSource } from '../../ring/gossip.ts';
 import { createStreamInterest } from '../../ring/read-gossip.ts';
 import { keyOfRing, noteDialOfApp, noteSealOfMember, noteStreamOfApp } from '../app.ts';
 import type { AcceptedStream, PayloadAccess, StreamTap } from '../engine.ts';
-import type { CachedPeer } from '../judge.ts';
+import type { CachedPeer, LateReason } from '../judge.ts';
 import { PacketPayload } from '../packets.ts';
 import { type HoldClaim, type StreamBudgets, weightOf } from './budget.ts';
 import type { ExchangeParts } from './exchange.ts';
@@ -218,7 +217,7 @@ export class StreamPayload {
     const quarantine = changes ? payload.quarantine() : undefined;
     const opens = toApp ? shields || changes : payload.reseal() || quarantine !== undefined;
     return {
-      shield: shields ? { pushPullNodes: settings.limits.pushPullNodes } : undefined,
+      shield: shields ? settings.limits : undefined,
       quarantine,
       keyring: opens ? payload.keyring() : undefined,
       label,
@@ -285,7 +284,10 @@ export class StreamPayload {
   #lateScan(header: StreamHeader, answer: boolean): LateScan | undefined {
     const rules = this.#rulesOf(header, answer, false);
     if (rules.shield === undefined) return undefined;
-    return new LateScan(this.holdSettings(createStreamScan(rules)), (harm) => this.#record.judgeLate(harm));
+    const { announcedBytes } = this.#parts.settings.limits;
+    return new LateScan(this.holdSettings(createStreamScan(rules)), announcedBytes, (reason) =>
+      this.#record.judgeLate(reason),
+    );
   }
 }
 
@@ -354,17 +356,19 @@ function watchPacket(
   };
 }
 
-/** Looks for harm in a stream that is not held. It uses the budget of held bytes, and gives up where that has no room. */
+/** Finds why a stream that is not held would be rejected if it were. It uses the budget of held bytes, and gives up where that has no room. */
 class LateScan implements Watch {
   /** Dropped at the end, because the scan may hold much memory. */
   #settings: HoldSettings | undefined;
-  readonly #onHarm: (harm: ShieldReason) => void;
+  readonly #announcedMax: number;
+  readonly #onReason: (reason: LateReason) => void;
   readonly #claim: HoldClaim;
   #bytes = 0;
 
-  constructor(settings: HoldSettings, onHarm: (harm: ShieldReason) => void) {
+  constructor(settings: HoldSettings, announcedMax: number, onReason: (reason: LateReason) => void) {
     this.#settings = settings;
-    this.#onHarm = onHarm;
+    this.#announcedMax = announcedMax;
+    this.#onReason = onReason;
     this.#claim = settings.budgets.held.claim(settings.peer, () => undefined);
   }
 
@@ -374,7 +378,10 @@ class LateScan implements Watch {
     this.#bytes += chunk.length;
     const room = this.#claim.take(weightOf(chunk));
     if (scan.push(chunk)) this.#finish(scan);
-    else if (!room || this.#bytes > limits.holdBytes) this.#stop();
+    else if (Math.max(this.#bytes, scan.needsBytes()) > limits.holdBytes) {
+      this.#stop();
+      this.#onReason('hold_limit');
+    } else if (!room) this.#stop();
   }
 
   end(complete: boolean): void {
@@ -388,8 +395,8 @@ class LateScan implements Watch {
 
   #finish(scan: StreamScan): void {
     this.#stop();
-    const harm = scan.harm();
-    if (harm !== undefined) this.#onHarm(harm);
+    const reason = scan.harm() ?? (scan.announcedBytes() > this.#announcedMax ? 'shield_memory' : undefined);
+    if (reason !== undefined) this.#onReason(reason);
   }
 
   #stop(): void {

@@ -39,6 +39,7 @@ export function fedFence({ stage = 'enforce', settings, members = 3, app = 0 }: 
   let atMs = START_MS;
   const now = () => atMs;
   const evidence = composeEvidence({
+    settings: () => ({ shield: true, unterminatedTls: 'reject' }),
     memory: config.memory,
     probeIntervalMs: () => 10_000,
     stage: () => stage,

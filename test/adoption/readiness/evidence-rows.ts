@@ -71,6 +71,7 @@ export function situation(evidence: readonly Evidence[], change: Partial<Situati
     windowMs: WINDOW_MS,
     answerLifeMs: 30_000,
     evidence,
+    rejected: [],
     watchedSinceMs: NOW_MS - 2 * WINDOW_MS,
     inspects: true,
     tableMs: NOW_MS - SECOND_MS,

@@ -61,7 +61,7 @@ function rulesOf({ labelHex, seal }: Golden): StreamRules {
     answer: false,
   };
   return {
-    shield: { pushPullNodes: 65_536 },
+    shield: { pushPullNodes: 65_536, userStateBytes: 20_971_520, decompressedBytes: 41_943_040 },
     quarantine: NOBODY,
     keyring: seal === undefined ? undefined : createKeyring(seal.keysHex.map((key) => Buffer.from(key, 'hex'))),
     label: Buffer.from(seal?.labelHex ?? labelHex, 'hex'),

@@ -7,7 +7,6 @@ import { sameBytes } from '../../../protocol/label.ts';
 import { createQuarantine, type QuarantineSet } from '../../../ring/merge/quarantine.ts';
 import { createPeerTable } from '../../../ring/peers.ts';
 import { shareAppSeals, watchKeyOfRing } from '../../app.ts';
-import { createTokenBucket } from '../../collections.ts';
 import {
   type Cut,
   type FenceContext,
@@ -20,6 +19,7 @@ import {
 import { FloodGuard } from '../../flood/guard.ts';
 import { createInspectionWriter } from '../../inspection/inspection.ts';
 import { canAsk, PendingFramesQueue } from '../../pending-frames.ts';
+import { createRejectionSampler } from '../../rejection-sampler.ts';
 import type { Syscalls } from '../syscalls.ts';
 import type { RawIo } from '../tcp/raw-socket.ts';
 import { type OpenStreams, openRawStreams } from '../tcp/streams.ts';
@@ -53,10 +53,6 @@ export interface WorkerFence {
   expire(nowMs: number): number | undefined;
 }
 
-/** Rejections that are reported: a burst, then so many a second. The counters have them all. */
-const REJECTION_BURST = 200;
-const REJECTIONS_PER_SECOND = 100;
-
 /** `onWaiting`: a frame waits from now on, so `expire` must be called until none does. */
 export function createWorkerFence(
   thread: WorkerThread,
@@ -66,7 +62,7 @@ export function createWorkerFence(
 ): WorkerFence {
   const now = clockFrom(start.clockOffsetMs);
   const status = new FenceStatus(start);
-  const rejections = createTokenBucket(REJECTION_BURST, REJECTIONS_PER_SECOND);
+  const isReported = createRejectionSampler((address) => rules.admission.admits(address));
   const payload = createWorkerPayload(start.payload, start.rings, now, (key) => post({ type: 'ring_key', key }));
   let rules = prepareRules(start.rules);
   const queue = new PendingFramesQueue({
@@ -102,7 +98,7 @@ export function createWorkerFence(
     now,
     onRejection(rejection) {
       flood.rejected(rejection);
-      if (rejections.take(rejection.atMs)) post({ type: 'rejection', rejection });
+      if (isReported(rejection)) post({ type: 'rejection', rejection });
     },
     onFault: (fault) => post({ type: 'fault', fault }),
   };

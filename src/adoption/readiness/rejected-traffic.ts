@@ -1,0 +1,187 @@
+/**
+ * The members' traffic that the stages from `accept` on would have rejected lately. It stands against those stages, whatever the reason. Pure.
+ *
+ * RejectionMemory keeps what the data path reports. `rejectedTraffic` picks what was a member's and would be rejected again by the present rules.
+ */
+import type { Admission } from '../../policy/admission.ts';
+import { type FrameState, type PolicySettings, verdictAt } from '../../policy/decide.ts';
+import { type RejectReason, SHIELD_REASONS } from '../../policy/reason.ts';
+import { MALFORMED_REASONS } from '../../protocol/reason.ts';
+import type { Rejection } from '../../proxy/engine.ts';
+import { BoundedTable } from '../../ring/bounded.ts';
+import { isLiving, type MemberView } from '../../ring/members.ts';
+import type { SecondAddress } from '../../ring/second-addresses.ts';
+import { type Evidence, isForeigner, type PeerShown } from './evidence.ts';
+
+const NO_SHIELD = 'set shield: false';
+const FIX_SENDER = 'no setting lets such a frame pass, so correct its sender';
+const raise = (limit: string): string => `raise limits.${limit} and restart the fence, or ${NO_SHIELD}`;
+
+/** What mends each reason. Undefined where a rejection says nothing about what a later stage does to a member. */
+const REMEDIES: Readonly<Record<RejectReason, string | undefined>> = {
+  peer_not_admitted: 'add that address to admit.cidrs',
+  peer_foreign: 'another cluster sends from the same address, so give each an address of its own',
+  tls_unterminated: 'set app.transport and the certificates under tls, or tls.unterminated: pass',
+  stream_unknown_type: 'check app.transport',
+  label_empty: FIX_SENDER,
+  label_double: FIX_SENDER,
+  dskit_oversize: FIX_SENDER,
+  alertmanager_oversize: FIX_SENDER,
+  alertmanager_malformed: 'check app.transport',
+  shield_bad_length: raise('userStateBytes'),
+  shield_bomb: raise('decompressedBytes'),
+  shield_push_pull_size: raise('pushPullNodes'),
+  shield_memory: raise('announcedBytes'),
+  hold_limit: raise('holdBytes'),
+  shield_empty_message: NO_SHIELD,
+  shield_bad_version: NO_SHIELD,
+  shield_empty_plaintext: NO_SHIELD,
+  shield_bad_incarnation: NO_SHIELD,
+  shield_disguised: NO_SHIELD,
+  // The label says that the frame is another cluster's. A wrong label of our own app has an objection of its own.
+  label_foreign: undefined,
+  // The memory of peers counts unlabelled frames against enforce, and no stage comes after it.
+  label_missing: undefined,
+  // The member is no longer at the address.
+  peer_changed: undefined,
+  // This is about the third address that the ping names. If a member lives there, it has an objection of its own.
+  shield_reflection: undefined,
+  // The sender broke off or stalled, as a member does when it is killed. The app would not get the frame either.
+  label_truncated: undefined,
+  dskit_truncated: undefined,
+  hold_timeout: undefined,
+  // These are the same at every stage.
+  header_timeout: undefined,
+  idle_timeout: undefined,
+  streams_limit: undefined,
+  peer_streams_limit: undefined,
+  not_intercepted: undefined,
+  tls_handshake_failed: undefined,
+};
+
+/** The frames of one peer address that were, or would have been, rejected for one reason. Times in ms. */
+export interface RejectedFrames extends Pick<Rejection, 'direction' | 'labelState' | 'reason'> {
+  readonly address: string;
+  readonly count: number;
+  readonly lastMs: number;
+}
+
+/** Rows that are remembered: as many as the ring's table has members. */
+export const REJECTED_ROWS_MAX = 10_000;
+
+/** Remembers rejections for one window. Rows about members make room only for each other, so that a flood of strangers displaces none. */
+export class RejectionMemory {
+  readonly #table = new BoundedTable<RejectedFrames>(REJECTED_ROWS_MAX);
+
+  note({ peer: { address }, direction, labelState, reason, atMs }: Rejection, isMember: boolean): void {
+    if (REMEDIES[reason] === undefined) return;
+    const key = keyOf({ address, direction, reason });
+    const count = (this.#table.get(key)?.count ?? 0) + 1;
+    this.#table.put(key, { address, direction, labelState, reason, count, lastMs: atMs }, isMember);
+  }
+
+  /** Forgets what is older than `sinceMs` and returns the rest. Protects the rows of peers that have turned out to be members. */
+  since(sinceMs: number, isMember: (address: string) => boolean): RejectedFrames[] {
+    this.#table.prune(({ lastMs }) => lastMs < sinceMs);
+    const rows = this.#table.values();
+    for (const row of rows) if (isMember(row.address)) this.#table.put(keyOf(row), row, true);
+    return rows;
+  }
+}
+
+function keyOf({ address, direction, reason }: Pick<RejectedFrames, 'address' | 'direction' | 'reason'>): string {
+  return `${address} ${direction} ${reason}`;
+}
+
+/** Rejected frames, and the member whose traffic they are. */
+export interface RejectedTraffic {
+  /** Without a name where no frame gave one; then the address is the one that the frames came from. */
+  readonly member: Pick<Evidence, 'name' | 'address'> & { readonly port: number | undefined };
+  readonly frames: RejectedFrames;
+}
+
+export interface TrafficSources {
+  readonly nowMs: number;
+  readonly windowMs: number;
+  readonly rejected: readonly RejectedFrames[];
+  readonly evidence: readonly Evidence[];
+  /** Everybody that gossip names, also the dead. */
+  readonly members: readonly Pick<MemberView, 'name' | 'address' | 'addressSinceMs'>[];
+  readonly records: readonly Pick<PeerShown, 'address' | 'lastOwnMs'>[];
+  readonly admission: Admission;
+  readonly policy: PolicySettings;
+  secondAddress(address: string): SecondAddress | undefined;
+}
+
+/** A member's join is judged before gossip names the member, by at most this long, ms: memberlist's TCPTimeout. */
+const JOIN_MS = 10_000;
+
+/** How long a `peer_foreign` counts, ms. It ends by itself once the other cluster has left the address; else it recurs with every push/pull. */
+const SHARED_ADDRESS_MS = 60_000;
+
+export function rejectedTraffic(sources: TrafficSources): RejectedTraffic[] {
+  if (sources.rejected.length === 0) return [];
+  const ownerOf = createOwnerLookup(sources);
+  const ownMs = new Map(sources.records.map(({ address, lastOwnMs }) => [address, lastOwnMs]));
+  return sources.rejected.flatMap((frames) => {
+    const member = isRejectedAgain(frames, ownMs.get(frames.address) ?? 0, sources) ? ownerOf(frames) : undefined;
+    return member === undefined ? [] : [{ member, frames }];
+  });
+}
+
+/** Judges the frames again by the present rules, so that a reload which mends the setting ends the objection. `ownMs`: when their address last showed the own label. */
+function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, policy, nowMs }: TrafficSources): boolean {
+  const { address, direction, labelState, reason, lastMs } = frames;
+  const labelsNow = ownMs > lastMs;
+  const state: FrameState =
+    MALFORMED_REASONS.find((malformed) => malformed === reason) ??
+    (labelState === 'opaque' ? 'opaque' : labelState === 'own' || labelsNow ? 'own' : 'none');
+  // The shield rejects only what the label and the peer let pass, and it is the shield that holds a stream.
+  if (reason === 'hold_limit' || SHIELD_REASONS.some((harm) => harm === reason)) return policy.shield;
+  const view = {
+    admitted: admission.admits(address),
+    proven: labelsNow,
+    foreign: reason === 'peer_foreign' && nowMs - lastMs <= SHARED_ADDRESS_MS && !admission.shared(address),
+  };
+  const again = verdictAt('accept', { direction, state }, view, policy);
+  return again.verdict === 'reject' && again.reason === reason;
+}
+
+/** Returns a function that finds the living member of ours whose traffic some frames are: by the name that frames from there gave, else by the address. */
+function createOwnerLookup(sources: TrafficSources): (frames: RejectedFrames) => RejectedTraffic['member'] | undefined {
+  const { evidence, members, nowMs, windowMs } = sources;
+  const ours = evidence.filter((row) => !isForeigner(row) && (isLiving(row) || (row.inDns && row.state === undefined)));
+  const byName = new Map(ours.map((row) => [row.name, row]));
+  const byAddress = new Map(ours.map((row) => [row.address, row]));
+  const sinceMs = new Map(members.map(({ name, addressSinceMs }) => [name as string | undefined, addressSinceMs]));
+  const advertised = new Set(members.map(({ address }) => address));
+  const isMerged = evidence.some(isForeigner);
+  return ({ address, reason, lastMs }) => {
+    const shown = sources.secondAddress(address);
+    const second = shown !== undefined && nowMs - shown.atMs <= windowMs ? shown : undefined;
+    const named = second?.member === undefined ? undefined : byName.get(second.member.name);
+    if (named !== undefined && named.address === second?.member?.address) return named;
+    const resident = byAddress.get(address);
+    if (resident !== undefined) {
+      // Readiness objects to a member outside of the admission rules before any of its frames is rejected.
+      const isOwn = reason !== 'peer_not_admitted' && lastMs >= (sinceMs.get(resident.name) ?? 0) - JOIN_MS;
+      return isOwn ? resident : undefined;
+    }
+    // In a merged ring, a table without a writer's name may as well be a foreigner's.
+    const isUnnamed = second !== undefined && second.member === undefined && !advertised.has(address) && !isMerged;
+    return isUnnamed ? { name: undefined, address, port: undefined } : undefined;
+  };
+}
+
+/** One line without the member's name: what would be rejected, and what mends it. `ago` is the age of the last such frame, as text. */
+export function rejectedText({ member, frames }: RejectedTraffic, ago: string): string {
+  const { address, direction, reason, count } = frames;
+  const what = `${count} ${count === 1 ? 'frame' : 'frames'} ${direction === 'inbound' ? 'from' : 'to'}`;
+  const whose =
+    member.address !== address
+      ? `its other address ${address}`
+      : member.port === undefined
+        ? "this address, which sends this ring's member table,"
+        : 'it';
+  return `${what} ${whose} would be rejected (${reason}, the last ${ago} ago): ${REMEDIES[reason]}`;
+}

@@ -1,0 +1,95 @@
+/** What a running fence says of the step to accept, with scripted peers on loopback. */
+
+import { createServer } from 'node:net';
+import t from 'tap';
+import { compressMessage } from '../../src/protocol/codec/compression.ts';
+import { encodePushPull, type PushPullNode } from '../../src/protocol/messages.ts';
+import { eventually } from '../cli/fence-process.ts';
+import { containing, matches } from '../matches.ts';
+import { row } from '../ring/frames.ts';
+import { exchange, force, get, PING, type Place, place, run, type Test } from './adoption-kit.ts';
+
+t.jobs = 3;
+
+const MIB = 1024 * 1024;
+const MEMBER = '127.0.7.2';
+const SETTINGS = { stage: 'observe', admit: { cidrs: ['127.0.7.0/24'] } };
+const TWO = row('two', 'alive', MEMBER);
+
+function table(nodes: PushPullNode[], userBytes = 0): Buffer {
+  return Buffer.from(encodePushPull({ join: false, nodes, userState: new Uint8Array(userBytes) }));
+}
+
+/** Starts a fence in front of an app that reads every stream to its end and answers "ok". */
+async function fenced(t: Test, settings: object) {
+  const where = await place(t);
+  where.write({ ...SETTINGS, ...settings });
+  const app = createServer({ allowHalfOpen: true }, (socket) => {
+    socket.on('error', () => {});
+    socket.on('end', () => socket.end('ok')).resume();
+  });
+  await new Promise<void>((resolve) => app.listen(where.appPort, '127.0.0.1', resolve));
+  t.teardown(() => app.close());
+  return { where, fence: await run(t, where) };
+}
+
+interface StepJson {
+  readonly to: string;
+  readonly readiness: string;
+  readonly against: readonly object[];
+}
+
+/** Waits until accept has that readiness, and returns the objections. */
+async function acceptIs(where: Place, readiness: string): Promise<readonly object[]> {
+  let step: StepJson | undefined;
+  const look = async () => {
+    const { fences } = (await get(where, '/api/v1/adoption')) as { fences: [{ steps: readonly StepJson[] }] };
+    step = fences[0].steps.find(({ to }) => to === 'accept');
+    return step?.readiness === readiness && step.against;
+  };
+  return eventually(`accept is ${readiness}`, look, () => `, but ${JSON.stringify(step)}`);
+}
+
+t.test("a member's second address holds the ring back until a reload admits it; a stranger does not", async (t) => {
+  const { where, fence } = await fenced(t, {});
+  await exchange(where, PING, '127.0.8.9');
+  await exchange(where, table([TWO]), MEMBER);
+  await acceptIs(where, 'safe');
+  await exchange(where, table([TWO]), '127.0.8.2');
+  const text = /^1 frame from its other address 127\.0\.8\.2 .*admit\.cidrs$/;
+  matches(t, await acceptIs(where, 'unsafe'), [{ code: 'would_reject', name: 'two', address: MEMBER, text }]);
+  where.write({ ...SETTINGS, admit: { cidrs: ['127.0.7.0/24', '127.0.8.2'] } });
+  fence.child.kill('SIGHUP');
+  await acceptIs(where, 'safe');
+});
+
+const departed = Array.from({ length: 50 }, (_, i) => row(`gone-${i}`, 'left', '127.0.7.3'));
+const packed = (bytes: number) => Buffer.from(compressMessage(table([TWO], bytes), 0));
+
+for (const [setting, tight, wide, message] of [
+  ['userStateBytes', {}, { userStateBytes: 32 * MIB }, () => table([TWO], 22 * MIB)],
+  ['decompressedBytes', { decompressedBytes: MIB }, {}, () => packed(2 * MIB)],
+  ['pushPullNodes', { pushPullNodes: 50 }, {}, () => table([TWO, ...departed])],
+  ['announcedBytes', { announcedBytes: MIB }, {}, () => table([TWO], 2 * MIB)],
+  ['holdBytes', { holdBytes: 1_000 }, {}, () => table([TWO, ...Array.from({ length: 40 }, () => departed).flat()])],
+] as const) {
+  t.test(
+    `a member's push/pull above limits.${setting} stands against accept, and passes once that is raised`,
+    async (t) => {
+      const bytes = message();
+      const before = await fenced(t, { limits: tight });
+      await exchange(before.where, table([TWO]), MEMBER);
+      await acceptIs(before.where, 'safe');
+      await exchange(before.where, bytes, MEMBER);
+      const objection = { code: 'would_reject', name: 'two', text: containing(`raise limits.${setting} `) };
+      matches(t, await acceptIs(before.where, 'unsafe'), [objection]);
+      before.fence.child.kill('SIGKILL');
+
+      const { where } = await fenced(t, { limits: wide });
+      await exchange(where, bytes, MEMBER);
+      await acceptIs(where, 'safe');
+      t.equal(await force(where, 'accept'), 200);
+      t.equal(String(await exchange(where, bytes, MEMBER)), 'ok');
+    },
+  );
+}
