@@ -150,6 +150,7 @@ function rulesFor(fences: readonly Fence[]): InterceptOptions {
   return {
     fences: modes.map(({ port, peerPorts, proxyPort }) => ({ ...OWNER, port, peerPorts, proxyPort })),
     uid: modes[0]?.uid ?? 0,
+    marksSockets: true,
     // One table serves all fences of the pod. A fence at `observe` must never cut its ring.
     failOpen:
       modes.some(({ whenDown }) => whenDown === 'open') ||

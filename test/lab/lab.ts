@@ -32,6 +32,8 @@ export interface HostOptions {
   readonly ipv6?: string | false;
   /** MTU of the host's link; 1500 unless told. */
   readonly mtu?: number;
+  /** Its network namespace belongs to a user namespace of its own. */
+  readonly hasOwnUsers?: boolean;
   /** Gives the new namespace its link and its addresses, in place of a port of the lab's bridge. */
   connect?(namespace: string): void;
 }
@@ -127,7 +129,7 @@ export function createLab({ name }: { readonly name: string }): Lab {
         ipv4: options.ipv4 ?? `10.77.0.${number}`,
         ipv6: options.ipv6 ?? `fd77::${number.toString(16)}`,
       };
-      addNamespace(namespace);
+      addNamespace(namespace, options.hasOwnUsers);
       if (options.connect !== undefined) options.connect(namespace);
       else plugIn(namespace, bridge, `p${number}`, addresses, options.mtu ?? 1500);
       const host = createHost(hostName, namespace, addresses, sharedDist, () => {

@@ -39,9 +39,18 @@ export function run(command: string, args: readonly string[], env?: NodeJS.Proce
   }
 }
 
+/** Makes the network namespace `$1` inside a user namespace, as a runtime does for a pod with `hostUsers: false`. */
+const ADD_WITH_OWN_USERS = `
+  unshare --user --net sleep 60 >/dev/null 2>&1 &
+  trap "kill $!" EXIT
+  for _ in $(seq 600); do [ "$(readlink /proc/$!/ns/user)" = "$(readlink /proc/$$/ns/user)" ] || break; sleep 0.05; done
+  for map in uid_map gid_map; do echo '0 131072 65536' >/proc/$!/$map; done
+  ip netns attach "$1" $!`;
+
 /** Adds a namespace with lo up and strict reverse-path checks, as the hardest case for a transparent proxy. */
-export function addNamespace(name: string): void {
-  ip('netns', 'add', name);
+export function addNamespace(name: string, hasOwnUsers = false): void {
+  if (hasOwnUsers) run('sh', ['-ec', ADD_WITH_OWN_USERS, 'sh', name]);
+  else ip('netns', 'add', name);
   ip('-n', name, 'link', 'set', 'lo', 'up');
   inNamespace(name, 'sh', [
     '-c',

@@ -6,6 +6,7 @@ import { openSync } from 'node:fs';
 import { constants, endianness } from 'node:os';
 import { StartError } from '../engine.ts';
 import type { Md5 } from '../tcp/scan.ts';
+import { MARK_FENCE } from './kernel/rules.ts';
 
 /** An IP version. */
 export type Family = 4 | 6;
@@ -326,7 +327,17 @@ export function inNamespace(calls: Syscalls, fd: number): Syscalls {
     ...calls,
     sharesPorts: true,
     inside,
-    socket: (...options) => inside(() => calls.socket(...options)),
+    socket(...options) {
+      const socket = inside(() => calls.socket(...options));
+      try {
+        // The kernel rules cannot see the uid of this process in a pod that has a user namespace of its own.
+        calls.setInt(socket, SOL_SOCKET, SO_MARK, MARK_FENCE);
+        return socket;
+      } catch (error) {
+        calls.close(socket);
+        throw error;
+      }
+    },
     netlink: (protocol) => inside(() => calls.netlink(protocol)),
   };
 }

@@ -3,7 +3,7 @@
  * for each family. intercept.ts installs them.
  *
  * Marks. On packets: 0x1 "this belongs to the fence" (routed to lo, where tproxy takes it), 0x3 the fence's own connection to the
- * app under the peer's address, 0x4 the fence's own datagrams, 0x5 let out although the fence is down (--fail-open). On TCP
+ * app under the peer's address, 0x4 the fence's own datagrams, and all else that a gateway sends, 0x5 let out although the fence is down (--fail-open). On TCP
  * connections: 0x3 and 0x4 as on packets, because segments of TIME_WAIT and LAST-ACK have no owner whose uid could be tested.
  * UDP never gets a connection mark: the app's datagrams and the fence's copies of them have the same addresses and ports, so the
  * kernel keeps them as one connection, and a mark set by the fence would let the app's next datagram out unfenced.
@@ -26,6 +26,11 @@ export interface InterceptOptions {
   readonly fences: readonly FencePorts[];
   /** The user id that the process runs under. */
   readonly uid: number;
+  /**
+   * The process marks all of its sockets, and is known by that mark as well. A gateway needs this in pods with `hostUsers: false`, where the kernel maps
+   * every uid through the pod's user namespace, which has none for the gateway.
+   */
+  readonly marksSockets?: boolean;
   /** Let traffic pass unfenced while the process does not run. */
   readonly failOpen: boolean;
 }
@@ -137,9 +142,13 @@ ${chain('untracked_out', 'output', gossipPorts(fences))}`;
 }
 
 /** Segments and datagrams that leave a socket of this namespace. */
-function outputChains({ fences, uid, failOpen }: InterceptOptions): string {
+function outputChains({ fences, uid, marksSockets, failOpen }: InterceptOptions): string {
   const own = ownPorts(fences);
   const ports = gossipPorts(fences);
+  const ofFence = (isFence: string) => `
+    ${isFence} meta mark 0x3 ct mark set 0x3 return
+    ${isFence} ct direction original tcp dport ${ports} ct mark set 0x4 return
+    ${isFence} return`;
   return `
   chain out {
     type route hook output priority mangle; policy accept;${failOpen ? '\n    meta mark 0x5 return' : ''}
@@ -151,10 +160,7 @@ function outputChains({ fences, uid, failOpen }: InterceptOptions): string {
   # fence dialled is marked 0x4: the app's connections, which the fence answers, must not be. The app's answers to a connection
   # that carries the peer's address (0x3) come back to the fence; TIME_WAIT again, so that rule asks for no uid. What the app still
   # sends from the gossip port belongs to a connection that is older than the rules, or whose mark is lost: to the fence as well.
-  chain out_tcp {
-    meta skuid ${uid} meta mark 0x3 ct mark set 0x3 return
-    meta skuid ${uid} ct direction original tcp dport ${ports} ct mark set 0x4 return
-    meta skuid ${uid} return
+  chain out_tcp {${ofFence(`meta skuid ${uid}`)}${marksSockets ? ofFence('meta mark 0x3-0x4') : ''}
     ct mark 0x3 ct direction reply meta mark set 0x1 return
     tcp flags & (syn | ack) == syn ct mark { 0x3, 0x4 } ct mark set 0x0
     ct mark 0x4 ct direction original return
