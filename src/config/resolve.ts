@@ -60,6 +60,8 @@ export interface FenceConfig {
   readonly shield: boolean;
   /** Whether foreign members are stripped from passing gossip. */
   readonly quarantine: boolean;
+  /** Whether those are stripped that a gateway knows as pods of other rings. */
+  readonly stripsOtherRings: boolean;
   /** How long after a start every member that the own gossip lists counts as own, ms. */
   readonly warmUpMs: number;
   /** Bytes of frames that are read below their label each second; 0: inspection is off. */
@@ -127,7 +129,8 @@ export function resolveFence(fence: FenceFile): FenceConfig {
     cidrs: fence.admit.cidrs.map(parseCidr).filter((cidr): cidr is Cidr => cidr !== undefined),
     unterminatedTls: unterminated,
     shield: fence.shield,
-    quarantine: fence.quarantine,
+    quarantine: fence.quarantine === true,
+    stripsOtherRings: fence.quarantine !== false,
     ...(pods === undefined ? { dns } : { dns: [...dns, podsOf(selectionText(pods))], pods }),
     names: fence.admit.names,
     graceMs: fence.admit.grace,

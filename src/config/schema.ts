@@ -366,9 +366,9 @@ export const fenceSchema = z
       .describe('From accept on, reject frames that are known to crash or exhaust receivers.'),
     quarantine: z
       .boolean()
-      .default(false)
+      .optional()
       .describe(
-        'Strip foreign members from the gossip that passes, from accept on, so that a merged ring heals; needs inspection.',
+        'Strip foreign members from the gossip that passes, from accept on, so that a merged ring heals; needs inspection. Where it is not set, a gateway strips the pods of other rings and nobody else; `false` turns that off too.',
       ),
     encryption: z
       .strictObject({

@@ -15,6 +15,7 @@ import type { ListenPath } from '../proxy/listen/listen.ts';
 import type { Network } from '../proxy/network.ts';
 import { canAsk, createTimedPendingFrames, type TimedPendingFrames } from '../proxy/pending-frames.ts';
 import { BoundedTable } from '../ring/bounded.ts';
+import { createAdmittedFilter, NO_OTHER_PODS, type OtherPods } from '../ring/merge/other-pods.ts';
 import { createPeerTable, MEMORY, type PeerHandle, type PeerTable, peerTableBytes } from '../ring/peers.ts';
 import type { Ring } from '../ring/ring.ts';
 import { type FenceState, otherPortsNote } from '../telemetry/fence-state.ts';
@@ -68,6 +69,8 @@ export interface FenceEnv {
   readonly lookup: Lookup;
   /** Whether the address is that of a member of some ring, by the API server: its fence is asked whose it is, admitted or not. */
   readonly isPod?: ((address: string) => boolean) | undefined;
+  /** The pods of other rings than `cluster`, by the API server. The same object until they change. */
+  readonly podsOfOtherRings?: (cluster: string) => OtherPods;
   /** What fences of one ring in this process may ask once for all of them. */
   readonly sharedAnswers?: SharedAnswers;
   /** Whether the app gossiped before the fence came; without it, it is taken for a new one. */
@@ -236,7 +239,7 @@ interface Core {
 /** Rejects with a FileError when a file of the fence cannot be read. */
 export async function createCore(
   config: FenceConfig,
-  { sink, scheduler, stateFile, network }: FenceEnv,
+  { sink, scheduler, stateFile, network, podsOfOtherRings }: FenceEnv,
 ): Promise<Core> {
   const peersBuffer = new SharedArrayBuffer(peerTableBytes(config.memory.peers));
   const tallyBuffer = new SharedArrayBuffer(TALLY_BYTES);
@@ -246,6 +249,7 @@ export async function createCore(
   const rules = createRulesKeeper(config, first);
   const peers = createPeerTable(peersBuffer, config.memory);
   const onFault = (fault: Fault) => sink.fault(config.name, fault);
+  const withoutAdmitted = createAdmittedFilter();
   const inspection = await composeInspection({
     config,
     scheduler,
@@ -253,6 +257,10 @@ export async function createCore(
     now: monotonicNow,
     proven: provenBy(peers),
     quarantine: () => keeper.config().quarantine,
+    otherPods: () =>
+      keeper.config().stripsOtherRings
+        ? withoutAdmitted(podsOfOtherRings?.(config.cluster), rules.admission())
+        : NO_OTHER_PODS,
     graceMs: () => keeper.config().graceMs,
     mayChange: () => rules.rules().policy.stage !== 'observe',
     onExcerpt: (source, text) => rejections.excerpt(source, text),

@@ -19,6 +19,7 @@ import type { InspectionScheduler } from '../proxy/inspection/scheduler.ts';
 import type { Network } from '../proxy/network.ts';
 import { type FrameSource, isFromPeer } from '../ring/gossip.ts';
 import { createKeyFit, KEYS_MISMATCH_TEXT, type KeyFit } from '../ring/key-fit.ts';
+import { NO_OTHER_PODS, type OtherPods } from '../ring/merge/other-pods.ts';
 import { createQuarantine, type QuarantineRules, type QuarantineSet } from '../ring/merge/quarantine.ts';
 import { createStreamInspection, inspectPacket, type OpenFrame, STREAM_BUDGET } from '../ring/read-gossip.ts';
 import { createRing, type Ring } from '../ring/ring.ts';
@@ -61,6 +62,8 @@ interface InspectionOptions {
   proven(address: string, nowMs: number): boolean;
   /** Whether foreign members are stripped; asked about once a second, because a reload changes it. */
   quarantine(): boolean;
+  /** Pods of other rings, which are stripped with or without that. The same object until they change. */
+  otherPods?(): OtherPods;
   /** How long something may look foreign before it is warned of, ms; a reload changes it too. */
   graceMs(): number;
   /** Whether the stage lets frames be changed. */
@@ -75,7 +78,7 @@ export async function composeInspection(options: InspectionOptions): Promise<Fen
   const { config, now } = options;
   const keys = await openGossipKeys(config.encryption.keyFiles, options.onFault);
   const inspected = config.inspectBytesPerSecond > 0 ? openInspection(options, keys) : undefined;
-  const quarantine = keepQuarantineCurrent(inspected?.ring, options.quarantine, now);
+  const quarantine = keepQuarantineCurrent(inspected?.ring, () => isQuarantining(options), now);
   const { reseal } = config.encryption;
   let stopLooking: (() => void) | undefined;
   return {
@@ -114,6 +117,10 @@ export async function composeInspection(options: InspectionOptions): Promise<Fen
   };
 }
 
+function isQuarantining({ quarantine, otherPods }: InspectionOptions): boolean {
+  return quarantine() || (otherPods?.().size ?? 0) > 0;
+}
+
 function openInspection(options: InspectionOptions, keys: GossipKeys) {
   const { config, scheduler, network, now, proven, mayChange, onExcerpt, onFault } = options;
   const own = createOwnAddresses(config.mode, network, now);
@@ -131,7 +138,8 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
     // No setting brings to the fence what a listen fence's app dials, nor what stays in the namespace.
     isUnfenced: (address, port) =>
       mode.kind === 'transparent' && port !== mode.port && !mode.peerPorts.includes(port) && !own.has(address),
-    quarantining: () => options.quarantine() && mayChange(),
+    quarantining: () => isQuarantining(options) && mayChange(),
+    quarantineScope: () => ({ byGossip: options.quarantine(), pods: options.otherPods?.() ?? NO_OTHER_PODS }),
   });
   const seals = createSeals({
     peers: config.memory.peers,

@@ -32,7 +32,7 @@ const objectName = z
 const cpu = z.string().regex(/^\d{1,6}(m|\.\d{1,3})?$/, { error: 'must be an amount of CPU, such as 100m or 1.5' });
 const memory = z.string().regex(/^\d{1,6}(\.\d{1,3})?[MG]i?$/, { error: 'must be an amount of memory, such as 256Mi' });
 
-const { stage, wire, shield, quarantine } = fenceSchema.shape;
+const { stage, wire, shield } = fenceSchema.shape;
 const { sends, takes, transport } = fenceSchema.shape.app.unwrap().shape;
 const { whenDown } = fenceSchema.shape.transparent.unwrap().shape;
 
@@ -81,9 +81,7 @@ export const ANNOTATIONS = {
   transport: transport.unwrap().describe('As `gateway.app.transport`.'),
   wire: wire.unwrap().describe('As `gateway.wire`.'),
   shield: onOrOff.describe(`As \`gateway.shield\`, which is ${shield.def.defaultValue ? 'on' : 'off'} by default.`),
-  quarantine: onOrOff.describe(
-    `As \`gateway.quarantine\`, which is ${quarantine.def.defaultValue ? 'on' : 'off'} by default.`,
-  ),
+  quarantine: onOrOff.describe('As `gateway.quarantine`.'),
   'when-down': whenDown.unwrap().describe('As `gateway.transparent.whenDown`.'),
   ...SIDECAR_ANNOTATIONS,
 } as const satisfies Readonly<Record<string, z.ZodType>>;

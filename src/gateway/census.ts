@@ -2,6 +2,7 @@
 import type { Pod } from '../kubernetes/pod.ts';
 import { canonicalAddress } from '../policy/admission.ts';
 import { escapeText } from '../protocol/codec/text.ts';
+import type { OtherPods } from '../ring/merge/other-pods.ts';
 import type { GatewayState } from '../telemetry/gateway-state.ts';
 import type { Log } from '../telemetry/log/log.ts';
 import type { PeerText } from '../telemetry/peer-text.ts';
@@ -22,6 +23,8 @@ export interface Census {
   readonly podAt: GatewayState['podAt'];
   /** Whether a pod of a ring has the address. */
   isPod(address: string): boolean;
+  /** The pods that are members of rings, but not of the one called `cluster`. The same object until they change. */
+  podsOfOtherRings(cluster: string): OtherPods;
   /** Whether `take` was called. */
   isKnown(): boolean;
   /** What makes it doubtful that a ring is one, in one line, by its name. */
@@ -32,12 +35,22 @@ export function createCensus(log: Pick<Log, 'warn'>): Census {
   let owners: ReadonlyMap<string, readonly CensusMember[]> = new Map();
   let doubts: ReadonlyMap<string, string> = new Map();
   let isKnown = false;
+  /** The living members, and what was made of them for each ring that asked. */
+  let ringPods: {
+    readonly text: string;
+    readonly all: readonly CensusMember[];
+    readonly others: Map<string, OtherPods>;
+  } = { text: '', all: [], others: new Map() };
   return {
     take(members) {
       isKnown = true;
       // The addresses of a finished pod may be another's by now.
       const living = members.filter(({ pod }) => !pod.finished);
       owners = groupBy(living, ({ pod }) => pod.addresses);
+      const text = JSON.stringify(
+        living.map(({ pod, rings }) => [pod.name, pod.addresses, rings?.map(({ cluster }) => cluster)]),
+      );
+      if (text !== ringPods.text) ringPods = { text, all: living, others: new Map() };
       const before = doubts;
       const rings = groupBy(living, (member) => (member.rings ?? []).map(({ cluster }) => cluster));
       doubts = new Map(
@@ -61,6 +74,11 @@ export function createCensus(log: Pick<Log, 'warn'>): Census {
       if (only === undefined || others.length > 0) return undefined;
       return { name: escapeText(only.pod.name), rings: (only.rings ?? []).map(({ cluster }) => escapeText(cluster)) };
     },
+    podsOfOtherRings(cluster) {
+      const known = ringPods.others.get(cluster) ?? otherPodsOf(cluster, ringPods.all);
+      ringPods.others.set(cluster, known);
+      return known;
+    },
     isKnown: () => isKnown,
     isPod: (address) => owners.has(address),
     doubts: () => doubts,
@@ -68,6 +86,12 @@ export function createCensus(log: Pick<Log, 'warn'>): Census {
 }
 
 const DOUBT_BYTES = 500;
+
+function otherPodsOf(cluster: string, all: readonly CensusMember[]): OtherPods {
+  const others = all.filter(({ rings = [] }) => rings.length > 0 && rings.every((ring) => ring.cluster !== cluster));
+  const byName = groupBy(others, ({ pod }) => [pod.name]);
+  return new Map([...byName].map(([name, pods]) => [name, pods.flatMap(({ pod }) => pod.addresses)]));
+}
 
 function ringText(rings: CensusMember['rings']): string {
   const names = (rings ?? []).map(({ cluster }) => escapeText(cluster));

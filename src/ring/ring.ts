@@ -35,6 +35,7 @@ import {
   mergeWarnings,
   WARM_UP_MS,
 } from './merge/merged-rings.ts';
+import { NO_OTHER_PODS } from './merge/other-pods.ts';
 import { strangersIn } from './merge/other-rings-table.ts';
 import {
   createQuarantine,
@@ -42,6 +43,7 @@ import {
   fateOfRow,
   NO_QUARANTINE_RULES,
   type QuarantineRules,
+  type QuarantineScope,
   type QuarantineSet,
   stripsInstance,
   trackQuarantineRules,
@@ -70,6 +72,8 @@ export interface RingOptions {
   isUnfenced?: IsUnfenced;
   /** Whether quarantine is in force: then our app does not see what it strips. Default: never. */
   quarantining?(): boolean;
+  /** Whom quarantine strips. Default: whoever gossip or the identity rules show as foreign. */
+  quarantineScope?(): QuarantineScope;
 }
 
 /** Bounds of the tables, in entries. */
@@ -182,7 +186,8 @@ export class Ring {
     this.#otherPorts = new OtherPorts(members, options.isUnfenced ?? (() => false));
     this.#secondAddresses = new SecondAddresses(members, limits.members);
     this.#addressRules = trackAddressRules(members, foreign, merge, () => this.#identity);
-    this.#quarantineRules = trackQuarantineRules(() => this.#identity, tables, proven);
+    const { quarantineScope = () => ({ byGossip: true, pods: NO_OTHER_PODS }) } = options;
+    this.#quarantineRules = trackQuarantineRules(() => this.#identity, quarantineScope, tables, proven);
     this.#quarantine = { rules: NO_QUARANTINE_RULES, set: createQuarantine(NO_QUARANTINE_RULES) };
     this.foreigners = new Foreigners({ ...tables, senders, addressRules: this.#addressRules });
   }

@@ -26,6 +26,7 @@ import {
 import type { Instances } from '../instances.ts';
 import type { Member, Members } from '../members.ts';
 import type { ForeignTable, MergeWatch } from './merged-rings.ts';
+import { NO_OTHER_PODS, type OtherPods } from './other-pods.ts';
 
 /** A foreigner's instance that our app has in a dskit ring. */
 interface HeldInstance {
@@ -38,6 +39,14 @@ interface HeldInstance {
   readonly timestamp: number;
 }
 
+/** Whom quarantine strips. */
+export interface QuarantineScope {
+  /** Whether it strips whoever gossip or the identity rules show as foreign (`quarantine: true`). */
+  readonly byGossip: boolean;
+  /** These are stripped in any case. The same object until they change. */
+  readonly pods: OtherPods;
+}
+
 /** Structured-clone safe, for the threads that apply them. */
 export interface QuarantineRules {
   /** Members that belong to another cluster, or break the identity rules. */
@@ -46,6 +55,8 @@ export interface QuarantineRules {
   readonly own: readonly Tuple[];
   /** Whoever breaks these is a foreigner as well. */
   readonly identity: IdentityRules;
+  /** Whoever has both the name and an address of one of these is a foreigner as well. Left out when there are none. */
+  readonly pods?: OtherPods;
   /** Left out when there are none. */
   readonly instances?: readonly HeldInstance[];
 }
@@ -76,7 +87,13 @@ interface ForeignInstances {
 }
 
 /** Answers take constant time, except for name patterns. */
-export function createQuarantine({ foreign, own, identity, instances = [] }: QuarantineRules): QuarantineSet {
+export function createQuarantine({
+  foreign,
+  own,
+  identity,
+  pods = NO_OTHER_PODS,
+  instances = [],
+}: QuarantineRules): QuarantineSet {
   const { outside, outsideAddress, outsideName, hasRules } = createIdentity(identity);
   const tuples = new Set(foreign.map(tupleKey));
   const names = new Set(foreign.map(({ name }) => name));
@@ -94,10 +111,11 @@ export function createQuarantine({ foreign, own, identity, instances = [] }: Qua
   }
   return {
     foreignAlive(name, bytes, port) {
-      if (tuples.size === 0 && !hasRules) return false;
+      if (tuples.size === 0 && pods.size === 0 && !hasRules) return false;
       const address = addressText(bytes);
       const key = tupleKey({ name, address, port });
-      return !ownTuples.has(key) && (tuples.has(key) || outside(name, address) !== undefined);
+      const isOtherPod = instanceIds(name).some((host) => pods.get(host)?.includes(address));
+      return !ownTuples.has(key) && (tuples.has(key) || isOtherPod || outside(name, address) !== undefined);
     },
     foreignName: (name) => name !== '' && !ownNames.has(name) && (names.has(name) || outsideName(name)),
     foreignAddress: (address) => !ownAddresses.has(address) && (addresses.has(address) || outsideAddress(address)),
@@ -105,16 +123,21 @@ export function createQuarantine({ foreign, own, identity, instances = [] }: Qua
       const key = endpointKey(address, port);
       return endpoints.has(key) && !ownEndpoints.has(key);
     },
-    instances: foreignInstances({ foreign, own }),
+    instances: foreignInstances({ foreign, own, pods }),
     held: (key) => held.get(key) ?? [],
   };
 }
 
-function foreignInstances({ foreign, own }: Pick<QuarantineRules, 'foreign' | 'own'>): ForeignInstances {
+function foreignInstances({
+  foreign,
+  own,
+  pods = NO_OTHER_PODS,
+}: Pick<QuarantineRules, 'foreign' | 'own' | 'pods'>): ForeignInstances {
   const places = new Set(foreign.flatMap(instanceKeys));
+  for (const [name, addresses] of pods) for (const address of addresses) places.add(instanceKey(name, address));
   for (const key of own.flatMap(instanceKeys)) places.delete(key);
   return {
-    ids: new Set(foreign.flatMap(({ name }) => instanceIds(name))),
+    ids: new Set([...foreign.flatMap(({ name }) => instanceIds(name)), ...pods.keys()]),
     has: (id, address) => places.has(instanceKey(id, hostOf(address))),
   };
 }
@@ -229,10 +252,12 @@ interface RuledTables {
  */
 export function trackQuarantineRules(
   identityRules: () => IdentityRules,
+  scopeNow: () => QuarantineScope,
   { members, foreign, merge, instances }: RuledTables,
   proven: (address: string, nowMs: number) => boolean,
 ): (nowMs: number) => QuarantineRules {
   let known = identityRules();
+  let scope: QuarantineScope = { byGossip: true, pods: NO_OTHER_PODS };
   let rules: QuarantineRules = { ...NO_QUARANTINE_RULES, identity: strippingRules(known) };
   let { outsideName } = createIdentity(rules.identity);
   let last: readonly [foreigners: Tuples, own: Tuples] = [new Map(), new Map()];
@@ -246,6 +271,7 @@ export function trackQuarantineRules(
   const collect = (nowMs: number): readonly [foreigners: Tuples, own: Tuples] => {
     const foreigners = new Map<string, Tuple>();
     const own = new Map<string, Tuple>();
+    if (!scope.byGossip) return [foreigners, own];
     if (!merge.warmingUp(nowMs)) {
       for (const [key, sighting] of foreign.entries()) {
         if (merge.isForeigner(key, sighting, nowMs)) foreigners.set(key, sighting);
@@ -262,9 +288,13 @@ export function trackQuarantineRules(
 
   return (nowMs) => {
     const latest = identityRules();
-    if (latest !== known) {
+    const { byGossip, pods } = scopeNow();
+    // Without quarantine by gossip, rules that change with every answer of DNS change nothing here.
+    const isOtherScope = byGossip !== scope.byGossip || pods !== scope.pods;
+    if (isOtherScope || (byGossip && latest !== known)) {
       known = latest;
-      rules = { ...rules, identity: strippingRules(latest) };
+      scope = { byGossip, pods };
+      rules = { ...rules, identity: byGossip ? strippingRules(latest) : NO_IDENTITY_RULES };
       outsideName = createIdentity(rules.identity).outsideName;
       madeMs = Number.NEGATIVE_INFINITY;
     }
@@ -273,13 +303,19 @@ export function trackQuarantineRules(
     madeAt = merge.changes;
     madeMs = nowMs;
     const made = collect(nowMs);
-    const same = sameKeys(made[0], last[0]) && sameKeys(made[1], last[1]);
-    if (!same) places = foreignInstances({ foreign: plain(made[0]), own: plain(made[1]) });
+    const same = !isOtherScope && sameKeys(made[0], last[0]) && sameKeys(made[1], last[1]);
+    if (!same) places = foreignInstances({ foreign: plain(made[0]), own: plain(made[1]), pods });
     const held = places.ids.size > 0 ? heldBy(instances, places) : [];
     if (same && sameInstances(held, rules.instances ?? [])) return rules;
     last = made;
     const { identity } = rules;
-    rules = { foreign: plain(made[0]), own: plain(made[1]), identity, ...(held.length > 0 && { instances: held }) };
+    rules = {
+      foreign: plain(made[0]),
+      own: plain(made[1]),
+      identity,
+      ...(pods.size > 0 && { pods }),
+      ...(held.length > 0 && { instances: held }),
+    };
     return rules;
   };
 }

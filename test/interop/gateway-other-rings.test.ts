@@ -1,0 +1,57 @@
+/** A pod meets another ring before it has its fence. At `accept` it brings nothing of that ring to ours, and becomes clean itself. */
+import t from 'tap';
+import type { Status } from '../../src/admin/status.ts';
+import { copyDist } from '../lab/dist.ts';
+import { startGateway } from '../lab/gateway.ts';
+import { createLab, type Host } from '../lab/lab.ts';
+import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { until } from '../netns/transparent-kit.ts';
+import { instances, RING_KEY, startKv } from './kv-peers.ts';
+import { eventually, type Peer } from './peers.ts';
+
+const skip = requireTools([...LAB_TOOLS, 'setcap', 'go']);
+const CLEAN_MS = 120_000;
+
+for (const quarantine of [undefined, false]) {
+  t.test(`quarantine: ${quarantine ?? 'not set'}`, { skip }, async (t) => {
+    const lab = createLab({ name: 'gw-others' });
+    const dist = copyDist();
+    t.teardown(() => lab.close().then(dist.remove));
+    const hosts = ['red-0', 'red-1', 'blue-0'].map((name) => lab.addHost(name));
+    const gateway = await startGateway(lab.addHost('node'), dist, { stage: 'accept', quarantine });
+    const giveFences = async (count: number) => {
+      const podOf = (host: Host, i: number) => ({
+        host,
+        name: host.name,
+        release: host.name.slice(0, -2),
+        node: i < count ? 'node' : 'elsewhere',
+      });
+      await gateway.setPods(hosts.map(podOf));
+      const fences = async () => ((await gateway.get('/api/v1/status')) as Status).fences;
+      await until(`${count} fences`, async () => (await fences()).length === count);
+    };
+    await giveFences(1);
+    const peers = await Promise.all(
+      hosts.map((host) => startKv(lab, host, { family: 'ipv4', label: '', skipCheck: false })),
+    );
+    const [fenced, early, foreign] = peers as [Peer, Peer, Peer];
+    const run = async (peer: Peer, command: string) =>
+      t.equal((await peer.command(command)).ok, true, `${peer.name}: ${command}`);
+    for (const peer of peers) await run(peer, `cas ${RING_KEY} ${peer.name}`);
+    const view = async (peer: Peer) =>
+      `members ${(await peer.members()).toSorted()}; instances ${(await instances(peer)).toSorted()}`;
+    const OWN = 'members red-0,red-1; instances red-0,red-1';
+    const MERGED = 'members blue-0,red-0,red-1; instances blue-0,red-0,red-1';
+
+    await run(early, `join ${foreign.endpoint}`);
+    await run(early, `join ${fenced.endpoint}`);
+    await until('the join is merged', async () => /instances.*red-1/.test(await view(fenced)));
+    t.equal(await view(early), MERGED);
+    t.equal(await view(fenced), quarantine === false ? MERGED : OWN);
+    if (quarantine === false) return;
+    await giveFences(2);
+    const isClean = async () => ((await view(early)) === OWN ? undefined : view(early));
+    await t.resolves(eventually('the pod that ran without a fence is clean', CLEAN_MS, isClean));
+    t.equal(await view(fenced), OWN);
+  });
+}
