@@ -18,7 +18,7 @@ export function renderBase(helm: string): Readonly<Record<string, string>> {
     one.deleteIn(['metadata', 'labels', MANAGED_BY]);
     if (one.get('kind') !== 'DaemonSet') continue;
     one.deleteIn(['spec', 'template', 'metadata', 'labels', MANAGED_BY]);
-    one.deleteIn(['spec', 'template', 'metadata', 'annotations']);
+    one.deleteIn(['spec', 'template', 'metadata', 'annotations', 'checksum/config']);
   }
   return {
     'gateway.yaml': `# Made of deploy/chart by \`npm run kustomize\`.\n${others.map((one) => one.toString({ lineWidth: 0 })).join('')}`,

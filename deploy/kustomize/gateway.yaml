@@ -64,6 +64,8 @@ spec:
         app.kubernetes.io/name: ringfence
         app.kubernetes.io/instance: ringfence
         app.kubernetes.io/version: "0.1.0"
+      annotations:
+        kubectl.kubernetes.io/default-container: gateway
     spec:
       serviceAccountName: ringfence
       nodeSelector:

@@ -117,7 +117,7 @@ function keptOutNotes({ adoption, inspection, config: { mode } }: FenceState): s
 function leftDnsNotes({ config, adoption, context }: FenceState): string[] {
   const [title, left] = {
     dns: ['TO WHO LEFT DNS', 'left it'],
-    pods: ['TO A POD THAT IS GONE', 'went'],
+    pods: ['TO AN OLD ADDRESS OF A POD', 'was last listed'],
     both: ['TO WHO IS NO LONGER LISTED', 'went'],
   }[listingOf(config.dns)];
   return bounded(

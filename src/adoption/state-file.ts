@@ -3,7 +3,7 @@
  * written is reported and stops nothing.
  */
 import { randomUUID } from 'node:crypto';
-import { lstat, open, rename } from 'node:fs/promises';
+import { lstat, open, rename, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { readSmallFile } from '../config/secrets/watched-files.ts';
 import { canonicalAddress } from '../policy/admission.ts';
@@ -39,6 +39,8 @@ export interface StateFile {
   save(fence: string, label: Uint8Array, stage: Stage): Promise<void>;
   /** Stores the ring of a fence whose stage is stored. Resolves when it was written or could not be. Never rejects. */
   remember(fence: string, label: Uint8Array, ring: RingMemory): Promise<void>;
+  /** Deletes the file, and writes it no more. Never rejects. */
+  discard(): Promise<void>;
   /** What is wrong with the file now, in one line. */
   problem(): string | undefined;
   /** Tries no more. Resolves once nothing is being written. */
@@ -64,10 +66,11 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
   let writing: Promise<void> | undefined;
   let dirty = false;
   let stopped = false;
+  let isDiscarded = false;
   let cancelRetry: (() => void) | undefined;
 
   const writeAll = async () => {
-    while (dirty) {
+    while (dirty && !isDiscarded) {
       dirty = false;
       try {
         if (isUnread) await setAside(file);
@@ -121,6 +124,12 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
       if (before === undefined) return Promise.resolve();
       kept.set(fence, { ...before, ring: shifted(ring, aheadMs()) });
       return write();
+    },
+    async discard() {
+      isDiscarded = true;
+      await writing;
+      // A file that was not understood may be somebody else's.
+      if (!isUnread) await rm(file, { force: true }).catch((error) => tell(`${file}: ${whyNotWritten(error)}`));
     },
     problem: () => problem,
     async stop() {

@@ -1,6 +1,7 @@
 /** Takes a changed configuration while the fences run, as a whole or not at all: until then the old one stays in force. */
 import type { Clock } from '../process/clock.ts';
 import type { Config } from './resolve.ts';
+import type { FenceFile } from './schema.ts';
 
 /** How often a configuration is tried again whose stage cannot be entered yet, ms. */
 export const TRY_AGAIN_MS = 5_000;
@@ -157,6 +158,18 @@ export function fixedChanges(before: Config['file'], after: Config['file']): rea
   const found: string[] = [];
   compare(byName(before), byName(after), [], found);
   return found;
+}
+
+/** The settings of a fence that only a restart can change, as text to compare. */
+export function fixedSettingsOf(fence: FenceFile): string {
+  const fixed = (value: unknown, path: string): unknown => {
+    if (RELOADABLE.includes(path)) return null;
+    return isRecord(value)
+      ? Object.entries(value).flatMap(([key, one]) => entry(key, fixed(one, `${path}.${key}`)))
+      : value;
+  };
+  const entry = (key: string, value: unknown) => (value === null || value === undefined ? [] : [[key, value]]);
+  return JSON.stringify(fixed(fence, 'fences.*'));
 }
 
 function byName({ fences, ...rest }: Config['file']): unknown {

@@ -46,6 +46,27 @@ export interface Reconfigure {
   take(next: FenceConfig, before: FenceConfig): Promise<string | undefined>;
 }
 
+interface FenceChange {
+  readonly fence: { readonly reconfigure: Reconfigure };
+  readonly to: FenceConfig;
+  readonly from: FenceConfig;
+}
+
+/**
+ * Puts new configurations in force in several fences, or returns why that has to wait. Who is admitted changes in any case and first, because a change of
+ * stage is judged by that. The rest changes only if every fence can enter its new stage.
+ */
+export async function reconfigureAll(changes: readonly FenceChange[]): Promise<string | undefined> {
+  for (const { fence, to } of changes) await fence.reconfigure.admit(to);
+  for (const step of ['refusal', 'take'] as const) {
+    for (const { fence, to, from } of changes) {
+      const why = await fence.reconfigure[step](to, from);
+      if (why !== undefined) return `${to.name}: ${why}`;
+    }
+  }
+  return undefined;
+}
+
 interface ReconfigureOptions {
   readonly keeper: ConfigKeeper;
   readonly machine: OwnedStageMachine;

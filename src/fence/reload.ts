@@ -7,6 +7,7 @@ import { SYSTEM_CLOCK } from '../process/clock.ts';
 import { oneLine } from '../process/exit.ts';
 import type { Log } from '../telemetry/log/log.ts';
 import type { Fence } from './fence.ts';
+import { reconfigureAll } from './reconfigure.ts';
 
 export interface ConfigWatch {
   last: Reload['last'];
@@ -109,10 +110,7 @@ function logResult(result: ReloadResult, log: Log): void {
   }
 }
 
-/**
- * Puts `next` in force in all fences, or returns why it has to wait. Who is admitted changes in any case and first, because a change of stage is
- * judged by that. The rest changes only if every fence can enter its new stage.
- */
+/** Puts `next` in force in all fences, or returns why it has to wait. */
 async function takeConfig(
   next: Config,
   before: Config,
@@ -123,15 +121,8 @@ async function takeConfig(
     const [to, from] = [next, before].map(({ fences: all }) => all.find(({ name }) => name === fence.config.name));
     return to === undefined || from === undefined ? [] : [{ fence, to, from }];
   });
-  for (const { fence, to } of pairs) await fence.reconfigure.admit(to);
-  for (const { fence, to, from } of pairs) {
-    const why = await fence.reconfigure.refusal(to, from);
-    if (why !== undefined) return `${fence.config.name}: ${why}`;
-  }
-  for (const { fence, to, from } of pairs) {
-    const why = await fence.reconfigure.take(to, from);
-    if (why !== undefined) return `${fence.config.name}: ${why}`;
-  }
+  const why = await reconfigureAll(pairs);
+  if (why !== undefined) return why;
   log.setLevel(next.log.level);
   const known = new Set(before.notes.map(({ text }) => text));
   for (const { level, text } of next.notes) if (!known.has(text)) log[level]({}, text);

@@ -1,5 +1,6 @@
 /** Keeps the right fences in front of the pods of this node, while pods, their settings and their network namespaces come and go. */
 import type { GatewayFile } from '../config/gateway-schema.ts';
+import { TRY_AGAIN_MS } from '../config/reload.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import type { Lookup } from '../dns/lookup.ts';
 import type { Rings } from '../dns/rings.ts';
@@ -12,6 +13,7 @@ import { StartError } from '../proxy/engine.ts';
 import type { Log } from '../telemetry/log/log.ts';
 import type { Census } from './census.ts';
 import type { Guard } from './guard.ts';
+import { takeLiveSettings, withoutStepUp } from './live-settings.ts';
 import { type FormerPods, removeLeftovers } from './node/leftovers.ts';
 import type { Namespaces } from './node/namespaces.ts';
 import type { NodeAddresses } from './node/node-addresses.ts';
@@ -35,7 +37,7 @@ export interface GatewayOptions {
   cluster(): KnownCluster | undefined;
   readonly former?: FormerPods;
   readonly namespaces: Pick<Namespaces, 'find' | 'has'>;
-  readonly addresses: Pick<NodeAddresses, 'of' | 'find'>;
+  readonly addresses: Pick<NodeAddresses, 'of' | 'find' | 'ownersOf'>;
   readonly rings: Rings;
   readonly census?: Pick<Census, 'take'>;
   readonly clock: Clock;
@@ -51,6 +53,8 @@ export interface LocalPod {
   readonly plan: PodPlan;
   /** Why it has no fence, as words that follow its name; undefined where it has. */
   readonly why: string | undefined;
+  /** Why its changed settings are not in force yet, as words that follow its name. */
+  readonly waits: string | undefined;
 }
 
 export interface Gateway {
@@ -81,15 +85,21 @@ interface Known {
 interface Wanted extends Pick<Known, 'pod' | 'plan'> {
   /** Stands for its network namespace; undefined while there is none. */
   readonly file: string | undefined;
-  /** Fences that were opened for another key must be opened anew. */
-  readonly key: string;
+  /** All settings of its fences, as text to compare. */
+  readonly settings: string;
 }
 
 /** A pod of this node, and what is done about it. */
 interface Local {
   /** Undefined: the pod is gone, or the selector no longer fits it. */
   wanted: Wanted | undefined;
-  guard: (Guard & { readonly file: string; readonly key: string }) | undefined;
+  guard: (Guard & { readonly file: string; readonly fixedSettings: string }) | undefined;
+  /** The settings that are in force, as in Wanted. */
+  settings: string;
+  /** The settings that the guard has refused, why, and when they are tried again. */
+  refused: { readonly settings: string; readonly why: string; readonly againMs: number } | undefined;
+  /** The fences that it had last. */
+  former: readonly Fence[];
   /** Whether its deletion had begun when the API server last told of it. */
   isLeaving: boolean;
   isBusy: boolean;
@@ -112,15 +122,28 @@ export function createGateway(options: GatewayOptions): Gateway {
   let isPlanned = false;
   let cancel = () => {};
 
-  const open = async (local: Local, { pod, plan: { fences: planned }, key }: Wanted, file: string) => {
+  /** After a power cut the API server names a pod's old addresses for a while. The namespace that has one of them may be another ring's pod by now. */
+  const expectOwnAddresses = async ({ uid, addresses }: Pod) => {
+    const owners = await options.addresses.ownersOf(addresses);
+    // The network plugin may have left a result of a pod that is gone, which counts only where this pod has none.
+    const isOthers = owners.some(
+      (owner) => owner !== uid && (!owners.includes(uid) || locals.get(owner)?.wanted?.pod.finished === false),
+    );
+    if (isOthers) throw new Error(`is listed at ${addresses.join(' and ')}, which the node has given to another pod`);
+  };
+
+  const open = async (local: Local, { pod, plan }: Wanted, file: string) => {
     const name = `${pod.namespace}/${pod.name}`;
     const startMs = clock.now();
     opening++;
     try {
-      const configs = planned.map((fence) => ({ ...fence, dns: [...fence.dns, podsOf(fence.cluster)] }));
+      await expectOwnAddresses(pod);
+      const configs = withoutStepUp(configsOf(plan), local.former);
       const guard = await options.guard(file, configs, lookupIn(rings, options.lookup), pod.running);
       if (isStopped) return await (isRetired ? guard.remove() : guard.leave());
-      local.guard = { ...guard, file, key };
+      local.guard = { ...guard, file, fixedSettings: plan.fixedSettings };
+      local.settings = JSON.stringify(configs);
+      local.former = [];
       fences.push(...guard.fences);
       local.problem = undefined;
       local.isTaken = false;
@@ -145,9 +168,31 @@ export function createGateway(options: GatewayOptions): Gateway {
     const { guard } = local;
     if (guard === undefined) return;
     local.guard = undefined;
+    local.refused = undefined;
+    local.former = guard.fences;
     for (const fence of guard.fences) fences.splice(fences.indexOf(fence), 1);
     if (keepsRules) await guard.leave();
     else await guard.remove();
+  };
+
+  /** Brings the wanted settings to running fences. Whether anything was tried. */
+  const changeSettings = async (local: Local, guard: Guard, { pod, plan, settings }: Wanted): Promise<boolean> => {
+    const { refused } = local;
+    const isDue =
+      refused === undefined
+        ? settings !== local.settings
+        : settings !== refused.settings || clock.now() >= refused.againMs;
+    if (!isDue) return false;
+    const name = `${pod.namespace}/${pod.name}`;
+    const why = await takeLiveSettings(guard.fences, configsOf(plan));
+    local.refused = why === undefined ? undefined : { settings, why, againMs: clock.now() + TRY_AGAIN_MS };
+    if (why === undefined) {
+      local.settings = settings;
+      log.info({ pod: name }, `the settings of ${name} are in force`);
+    } else if (settings !== refused?.settings) {
+      log.warn({ pod: name }, `the new settings are not in force yet, and are tried again: ${oneLine(why)}`);
+    }
+    return true;
   };
 
   /** Does the next thing that a pod needs. Whether there was one. */
@@ -155,21 +200,22 @@ export function createGateway(options: GatewayOptions): Gateway {
     const { wanted, guard } = local;
     const file = wanted?.file;
     if (guard !== undefined && (wanted === undefined || file !== guard.file)) {
-      // A pod that only lost its label goes on running, and the rules would keep its gossip closed.
-      const goesOn = wanted === undefined && !local.isLeaving && namespaces.has(guard.file);
-      await close(local, !goesOn);
+      // The rules would keep gossip closed in a namespace that lives on: its pod only lost its label, or it was another pod's.
+      const livesOn = !local.isLeaving && wanted?.pod.finished !== true && namespaces.has(guard.file);
+      const hasOtherGuard = [...locals.values()].some((other) => other !== local && other.guard?.file === guard.file);
+      await close(local, !livesOn || hasOtherGuard);
       return true;
     }
     if (wanted === undefined || file === undefined) return false;
     const { fences: planned, alone } = wanted.plan;
     // A pod that has a fence keeps it while its settings are wrong: without it, it could lose its ring.
     if (alone?.isMistake === true && guard !== undefined) return false;
-    if (guard !== undefined && guard.key !== wanted.key) {
+    if (guard !== undefined && guard.fixedSettings !== wanted.plan.fixedSettings) {
       // The rules stay for the next fence, which replaces them.
       await close(local, planned.length > 0);
       return true;
     }
-    if (guard !== undefined) return switchQuarantine(guard, planned);
+    if (guard !== undefined) return changeSettings(local, guard, wanted);
     if (planned.length === 0) return false;
     if (clock.now() < local.notBeforeMs || opening >= OPENED_AT_ONCE || leftovers?.has(file)) return false;
     await open(local, wanted, file);
@@ -192,10 +238,13 @@ export function createGateway(options: GatewayOptions): Gateway {
     if (!isStopped) for (const [uid, local] of locals) void work(uid, local);
   };
 
-  /** A pod keeps its namespace for life, whatever the API says of its addresses meanwhile. */
-  const fileOf = ({ addresses, finished }: Pod, { guard }: Local): string | undefined => {
+  /** A pod keeps its namespace until that is gone, or the pod gets other addresses that are found in another one. */
+  const fileOf = ({ addresses, finished, leaving }: Pod, { guard, wanted }: Local): string | undefined => {
     if (finished) return undefined;
-    return guard !== undefined && namespaces.has(guard.file) ? guard.file : namespaces.find(addresses);
+    const kept = guard !== undefined && namespaces.has(guard.file) ? guard.file : undefined;
+    // The address of a pod that is being deleted may be a newer pod's already.
+    const isSettled = kept !== undefined && (leaving || addresses.join() === wanted?.pod.addresses.join());
+    return isSettled && wanted?.file === kept ? kept : (namespaces.find(addresses) ?? kept);
   };
 
   /** Reads what the options tell, and begins what follows from it. */
@@ -220,8 +269,8 @@ export function createGateway(options: GatewayOptions): Gateway {
       const file = fileOf(one.pod, local);
       // What failed in another namespace says nothing about this one.
       if (file !== local.wanted?.file) local.notBeforeMs = 0;
-      const key = local.wanted?.plan === one.plan ? local.wanted.key : keyOf(one.plan);
-      local.wanted = { pod: one.pod, plan: one.plan, file, key };
+      const settings = local.wanted?.plan === one.plan ? local.wanted.settings : JSON.stringify(configsOf(one.plan));
+      local.wanted = { pod: one.pod, plan: one.plan, file, settings };
       local.isLeaving = one.pod.leaving;
     }
     if (options.former !== undefined)
@@ -274,18 +323,9 @@ export function createGateway(options: GatewayOptions): Gateway {
 /** The annotations of a namespace that has none. */
 const NONE = {};
 
-/** Quarantine is turned on during a merge, when the fence must not forget its foreigners. Other changes take a new fence. */
-function keyOf({ fences }: PodPlan): string {
-  return JSON.stringify(fences.map((fence) => ({ ...fence, quarantine: undefined })));
-}
-
-/** Turns quarantine on or off in the running fences, as planned. Whether one of them changed. */
-async function switchQuarantine({ fences }: Guard, planned: PodPlan['fences']): Promise<boolean> {
-  const fence = fences.find(({ config }, i) => config.quarantine !== planned[i]?.quarantine);
-  if (fence === undefined) return false;
-  const { config, reconfigure } = fence;
-  const refusal = await reconfigure.take({ ...config, quarantine: !config.quarantine }, config);
-  return refusal === undefined;
+/** A pod's fences admit the pods of their rings. */
+function configsOf({ fences }: PodPlan): readonly FenceConfig[] {
+  return fences.map((fence) => ({ ...fence, dns: [...fence.dns, podsOf(fence.cluster)] }));
 }
 
 function fileToGuard({ wanted }: Local): string | undefined {
@@ -296,6 +336,9 @@ function newLocal(): Local {
   return {
     wanted: undefined,
     guard: undefined,
+    settings: '',
+    refused: undefined,
+    former: [],
     isLeaving: false,
     isBusy: false,
     problem: undefined,
@@ -305,12 +348,14 @@ function newLocal(): Local {
   };
 }
 
-function statusOf({ wanted, guard, problem, isTaken }: Local): LocalPod | undefined {
-  if (wanted === undefined) return undefined;
+function statusOf({ wanted, guard, problem, isTaken, refused }: Local): LocalPod | undefined {
+  // A pod that has finished gossips no more, so it lacks no fence.
+  if (wanted === undefined || wanted.pod.finished) return undefined;
   const { pod, plan, file } = wanted;
-  if (guard !== undefined) return { pod, plan, why: undefined };
+  const waits = refused && `has new settings that are not in force yet: ${refused.why}`;
+  if (guard !== undefined) return { pod, plan, why: undefined, waits };
   const noFile = file === undefined ? 'has no network namespace here yet' : 'gets its fence now';
-  return { pod, plan: isTaken ? { ...plan, fences: [] } : plan, why: plan.alone?.why ?? problem ?? noFile };
+  return { pod, plan: isTaken ? { ...plan, fences: [] } : plan, why: plan.alone?.why ?? problem ?? noFile, waits };
 }
 
 /** Plans anew only what has changed: each change of one pod would cost as much as all of them. */

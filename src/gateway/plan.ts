@@ -4,6 +4,7 @@ import { fenceFileOf } from '../config/gateway.ts';
 import type { GatewayFile } from '../config/gateway-schema.ts';
 import { formatPath } from '../config/issues.ts';
 import { chooseProxyPorts } from '../config/proxy-ports.ts';
+import { fixedSettingsOf } from '../config/reload.ts';
 import { type FenceConfig, resolveFence } from '../config/resolve.ts';
 import { findFenceProblems, findNamespaceProblems } from '../config/rules.ts';
 import type { FenceFile } from '../config/schema.ts';
@@ -27,6 +28,8 @@ export interface PodPlan {
   readonly rings: readonly Membership[] | undefined;
   /** The fences to run for it, one for each ring. */
   readonly fences: readonly FenceConfig[];
+  /** Their settings that cannot change while they run, as text: a plan with another text takes new fences. */
+  readonly fixedSettings: string;
   /** Undefined where it has fences. */
   readonly alone: LeftAlone | undefined;
   /** What is wrong, and stops nothing: words that follow the pod's name. */
@@ -54,7 +57,7 @@ export const MESHES: ReadonlyMap<string, string> = new Map([
 export function planPod(known: KnownPod, gateway: GatewayFile): PodPlan {
   const { pod, ofNamespace } = known;
   const leave = (why: string, isMistake: boolean, rings?: readonly Membership[]): PodPlan => {
-    return { rings, fences: [], alone: { why, isMistake }, warnings: [] };
+    return { rings, fences: [], fixedSettings: '', alone: { why, isMistake }, warnings: [] };
   };
   if (pod.finished) return leave('has finished', false, []);
   const annotations = readAnnotated(pod.annotations, ofNamespace);
@@ -76,7 +79,8 @@ export function planPod(known: KnownPod, gateway: GatewayFile): PodPlan {
     return leave(`has settings that exclude each other: ${formatPath(problem.path)} ${problem.message}`, true, rings);
   }
   const warnings = [...found.flatMap(labelWarnings), ...annotations.faults.values()];
-  return { rings, fences: fences.map(resolveFence), alone: undefined, warnings };
+  const fixedSettings = fences.map(fixedSettingsOf).join();
+  return { rings, fences: fences.map(resolveFence), fixedSettings, alone: undefined, warnings };
 }
 
 /** The label may come from an annotation, so the gateway's own variables stay out of it. */

@@ -33,6 +33,7 @@ export interface Member extends PlannedPod {
 
 export function surveyPods(pods: readonly KnownPod[], gateway: GatewayFile): Survey {
   const planned = pods
+    .filter(({ pod }) => !pod.finished)
     .map((known) => ({ pod: known.pod, plan: planPod(known, gateway) }))
     .sort((a, b) => compare(nameOf(a.pod), nameOf(b.pod)));
   const rings = new Map<string, Member[]>();

@@ -43,7 +43,7 @@ function showCluster(cluster: string): string {
   return escapeText(cluster, Buffer.byteLength(cluster));
 }
 
-function podState({ pod, plan, why }: LocalPod): LocalPodState {
+function podState({ pod, plan, why, waits }: LocalPod): LocalPodState {
   const state = why === undefined ? 'fenced' : plan.fences.length > 0 ? 'waiting' : 'alone';
   // A pod that has a fence keeps it when its settings become wrong.
   const mistake = state === 'fenced' && plan.alone !== undefined ? [plan.alone.why] : [];
@@ -52,7 +52,9 @@ function podState({ pod, plan, why }: LocalPod): LocalPodState {
     state,
     rings: (plan.rings ?? []).map(({ cluster }) => showCluster(cluster)),
     why: why === undefined ? undefined : escapeText(why, WORDS_BYTES),
-    faults: [...mistake, ...plan.warnings].map((fault) => escapeText(fault, WORDS_BYTES)),
+    faults: [...mistake, ...(waits === undefined ? [] : [waits]), ...plan.warnings].map((fault) =>
+      escapeText(fault, WORDS_BYTES),
+    ),
   };
 }
 

@@ -82,7 +82,7 @@ t.test('the status says whom the app sends to although they left', async (t) => 
     },
   });
   const [{ notes: said } = { notes: [] }] = statusOf(processOf(fence)).fences;
-  t.match(said.join('\n'), /^OUR FRAMES GO TO A POD THAT IS GONE: a\\x0a 10\.0\.0\.1 went 4 s ago; another/m);
+  t.match(said.join('\n'), /^OUR FRAMES GO TO AN OLD ADDRESS OF A POD: a\\x0a 10\.0\.0\.1 was last listed 4 s ago; another/m);
   t.match(said.join('\n'), /^No pods of blue are known: nobody is admitted/m);
 });
 

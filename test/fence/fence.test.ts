@@ -49,6 +49,7 @@ t.test('a kept stage that the fence cannot be any more means the nearest one', a
     ringOf: () => NO_RING,
     save: async () => {},
     remember: async () => {},
+    discard: async () => {},
     problem: () => undefined,
     stop: async () => {},
   };

@@ -38,7 +38,12 @@ function setUp(t: Test) {
       find: (addresses) => [...spaces].find(([, address]) => addresses.includes(address))?.[0],
       has: (file) => spaces.has(file),
     },
-    addresses: { of: (uid) => world.addresses.get(uid) ?? [], find: (uids) => world.asked.push(...uids) },
+    addresses: {
+      of: (uid) => world.addresses.get(uid) ?? [],
+      find: (uids) => world.asked.push(...uids),
+      ownersOf: async (addresses) =>
+        [...world.addresses].flatMap(([uid, given]) => (given.some((one) => addresses.includes(one)) ? uid : [])),
+    },
     rings: createRings(clock),
     clock,
     log: { info: say, warn: say } as unknown as Log,
@@ -207,4 +212,35 @@ t.test("a pod with a mesh's rules is left alone, while another failure keeps it 
       [[planned, 'no']],
     );
   }
+});
+
+t.test('after a power cut the API server names an address that the node has given to another pod', async (t) => {
+  const { after, world, spaces, gateway } = setUp(t);
+  spaces.set('ns-of-other', '10.0.0.1').set('ns-a', '10.0.0.2');
+  world.addresses.set('other', ['10.0.0.1']).set('a', ['10.0.0.2']);
+  const listAt = (address: string) => after(() => Object.assign(world, { pods: [pod('a', address)] }));
+  t.strictSame(await listAt('10.0.0.1'), []);
+  t.strictSame(
+    gateway.pods().map(({ why }) => why),
+    ['is listed at 10.0.0.1, which the node has given to another pod'],
+  );
+  t.strictSame(await listAt('10.0.0.2'), ['open ns-a tempo.default']);
+});
+
+t.test("a fence in another pod's namespace moves once the pod's true address is known", async (t) => {
+  const { after, world, spaces } = setUp(t);
+  spaces.set('ns-of-other', '10.0.0.1').set('ns-a', '10.0.0.2');
+  const listAt = (address: string) => after(() => Object.assign(world, { pods: [pod('a', address)] }));
+  t.strictSame(
+    await listAt('10.0.0.1'),
+    ['open ns-of-other tempo.default'],
+    "the network plugin's results are missing",
+  );
+  t.strictSame(await listAt('10.0.0.2'), ['refresh default/a', 'remove ns-of-other', 'open ns-a tempo.default']);
+});
+
+t.test('a finished pod lacks no fence', async (t) => {
+  const { after, world, gateway } = setUp(t);
+  await after(() => Object.assign(world, { pods: [pod('a', '10.0.0.1', { finished: true })] }));
+  t.strictSame(gateway.pods(), []);
 });

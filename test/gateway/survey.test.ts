@@ -30,7 +30,7 @@ t.test('rings by name, in each those without a fence first; then pods of no know
   );
   t.strictSame(
     others.map(({ pod }) => pod.name),
-    ['e', 'f'],
+    ['f'],
   );
 });
 

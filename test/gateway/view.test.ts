@@ -6,7 +6,13 @@ import { fenceState } from '../telemetry/fence-state.ts';
 import { podOf, tempoPod } from './pods.ts';
 
 const pod = podOf(tempoPod());
-const PLAN = { rings: [{ port: 1, cluster: 'tempo', entries: [] }], fences: [], alone: undefined, warnings: [] };
+const PLAN = {
+  fixedSettings: '',
+  rings: [{ port: 1, cluster: 'tempo', entries: [] }],
+  fences: [],
+  alone: undefined,
+  warnings: [],
+};
 const FENCED = { ...PLAN, fences: [fenceState().fence.config] };
 
 const viewOf = (pods: readonly LocalPod[], problem?: string) =>
@@ -29,10 +35,10 @@ const viewOf = (pods: readonly LocalPod[], problem?: string) =>
 t.test('pods that have a fence, are to get one, and are left alone', async (t) => {
   const alone = { why: 'has a wrong annotation\n', isMistake: true };
   const view = viewOf([
-    { pod, plan: { ...FENCED, warnings: ['has a wrong annotation'] }, why: undefined },
-    { pod, plan: { ...PLAN, alone }, why: undefined },
-    { pod, plan: FENCED, why: 'gets its fence now' },
-    { pod, plan: { ...PLAN, rings: undefined, alone }, why: alone.why },
+    { pod, waits: undefined, plan: { ...FENCED, warnings: ['has a wrong annotation'] }, why: undefined },
+    { pod, waits: undefined, plan: { ...PLAN, alone }, why: undefined },
+    { pod, waits: undefined, plan: FENCED, why: 'gets its fence now' },
+    { pod, waits: undefined, plan: { ...PLAN, rings: undefined, alone }, why: alone.why },
   ]);
   const name = `${pod.namespace}/${pod.name}`;
   const escaped = 'has a wrong annotation\\x0a';

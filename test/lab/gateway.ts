@@ -28,6 +28,7 @@ export interface LabPod {
 }
 
 export interface InstalledGateway {
+  readonly stateFile: string;
   /** The first folder in its PATH. */
   readonly tools: string;
   /** The one that was started last. */
@@ -122,6 +123,7 @@ export function installGateway(node: Host, dist: Dist, common: object, launchOth
   const started: LabProcess[] = [];
   return {
     tools,
+    stateFile: join(state, 'state.json'),
     pids: () => started.flatMap((one) => (one.running() ? one.pid : [])),
     process() {
       const current = started.at(-1);

@@ -90,3 +90,8 @@ capabilities: { drop: [ALL] }
 - name: netns
   hostPath: { path: /run/netns, type: Directory }
 {{- end }}
+
+{{- define "ringfence.state-volume" -}}
+- name: state
+  hostPath: { path: /var/lib/ringfence, type: DirectoryOrCreate }
+{{- end }}

@@ -15,6 +15,7 @@ spec:
     metadata:
       labels: {{- include "ringfence.labels" . | nindent 8 }}
       annotations:
+        kubectl.kubernetes.io/default-container: gateway
         checksum/config: {{ include "ringfence.config" . | sha256sum }}
     spec:
       serviceAccountName: {{ .Release.Name }}
@@ -57,8 +58,7 @@ spec:
       volumes:
         - name: config
           configMap: { name: {{ .Release.Name | quote }} }
-        - name: state
-          hostPath: { path: /var/lib/ringfence, type: DirectoryOrCreate }
+        {{- include "ringfence.state-volume" . | nindent 8 }}
         {{- include "ringfence.netns-volume" . | nindent 8 }}
         - name: cni-results
           hostPath: { path: /var/lib/cni/results, type: DirectoryOrCreate }

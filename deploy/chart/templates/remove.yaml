@@ -25,9 +25,11 @@ spec:
         - name: remove
           {{- include "ringfence.container" . | nindent 10 }}
           # Gateways that run let go of all pods at once, as the job asks them. A ring of which one half sends its label already would lose members.
-          command: [sh, -c, sleep 10; exec ringfence gateway --remove]
+          # The stages go with the rules, also where no gateway runs: a later installation starts at observe.
+          command: [sh, -c, sleep 10; rm -f /var/lib/ringfence/state.json; exec ringfence gateway --remove]
           securityContext: {{- include "ringfence.rights" . | nindent 12 }}
           volumeMounts:
+            - { name: state, mountPath: /var/lib/ringfence }
             {{- include "ringfence.netns-mount" . | nindent 12 }}
       containers:
         # Once it runs, the node is done.
@@ -36,6 +38,7 @@ spec:
           command: [sleep, infinity]
           securityContext: {{- include "ringfence.no-rights" . | nindent 12 }}
       volumes:
+        {{- include "ringfence.state-volume" . | nindent 8 }}
         {{- include "ringfence.netns-volume" . | nindent 8 }}
 ---
 apiVersion: batch/v1

@@ -82,6 +82,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       engines: createEngines(),
       stateFile: await openState(config, log),
       isPod: census.isPod,
+      podsOfOtherRings: census.podsOfOtherRings,
       adminPort: config.admin.address.port,
       writeToken: config.admin.writeToken,
       sharedAnswers: createSharedAnswers(clock),
@@ -125,7 +126,13 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
     const readiness = createReadyChecks(gateway.fences, log, READY_INTERVAL_MS);
     const view = createGatewayView({ node, gateway, census, watches: cluster.watches, totals });
     const state = processState(gateway.fences, readiness.of, { stateFile: env.stateFile?.problem }, view);
-    const admin = await openAdmin(config, { ...state, retire: gateway.retire });
+    const retire = async () => {
+      const left = await gateway.retire();
+      // The rings gossip without fences from now on, so a later installation must not go on at their stages.
+      await env.stateFile?.discard();
+      return left;
+    };
+    const admin = await openAdmin(config, { ...state, retire });
     for (const part of [namespaces, cluster, gateway, readiness]) part.start();
     limitHeapGrowth();
     log.info({ admin: formatEndpoint(admin.address) }, `admin API on http://${formatEndpoint(admin.address)}`);

@@ -19,6 +19,8 @@ export interface NodeAddresses {
   of(uid: string): readonly string[];
   /** Looks for these pods until they have addresses, or others are asked for. */
   find(uids: readonly string[]): void;
+  /** The uids of the pods that were given one of these addresses, read anew. Empty where that cannot be read. Never rejects. */
+  ownersOf(addresses: readonly string[]): Promise<readonly string[]>;
   stop(): void;
 }
 
@@ -67,6 +69,10 @@ export function createNodeAddresses({ clock, read, onChange, onProblem }: NodeAd
       waitMs = AGAIN_MS;
       void look();
     },
+    async ownersOf(addresses) {
+      const results = parseResults(await read().catch(() => ''));
+      return [...results].flatMap(([uid, given]) => (given.some((address) => addresses.includes(address)) ? uid : []));
+    },
     stop() {
       wanted = [];
       cancel();
@@ -78,9 +84,10 @@ export function createNodeAddresses({ clock, read, onChange, onProblem }: NodeAd
 export function parseResults(text: string): ReadonlyMap<string, readonly string[]> {
   const found = new Map<string, readonly string[]>();
   for (const line of text.split('\n')) {
-    const { cniArgs, result } = parseLine(line);
+    const { ifName, cniArgs, result } = parseLine(line);
     const uid = cniArgs?.find(([name]) => name === 'K8S_POD_UID')?.[1];
-    if (uid === undefined) continue;
+    // containerd keeps a result for the loopback interface too, and writes it before the pod has its address.
+    if (uid === undefined || ifName === 'lo') continue;
     const addresses = (result?.ips ?? []).flatMap(({ address = '' }) => {
       const bytes = parseAddress(address.replace(/\/\d+$/, ''));
       return bytes === undefined ? [] : [formatAddress(bytes)];
@@ -92,6 +99,7 @@ export function parseResults(text: string): ReadonlyMap<string, readonly string[
 }
 
 interface CachedInfo {
+  readonly ifName?: string;
   readonly cniArgs?: readonly (readonly [string, string])[];
   readonly result?: { readonly ips?: readonly { readonly address?: string }[] };
 }

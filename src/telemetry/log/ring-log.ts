@@ -173,9 +173,9 @@ export const LEFT: Readonly<Record<Listing, PeerWords>> = {
     many: 'left DNS, and the app goes on sending to them',
   },
   pods: {
-    title: 'POD GONE',
-    one: 'is no pod of the ring any more, and the app goes on sending to it; another may have the address by now',
-    many: 'are no pods of the ring any more, and the app goes on sending to them',
+    title: 'OLD ADDRESS',
+    one: 'is an address that no pod of the ring has any more, and the app goes on sending to it; another pod may have it by now',
+    many: 'have addresses that no pod of the ring has any more, and the app goes on sending to them',
   },
   both: {
     title: 'NO LONGER LISTED',

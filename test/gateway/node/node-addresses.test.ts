@@ -62,3 +62,8 @@ t.test('looks until every pod has an address, ever more seldom', async (t) => {
   await clock.pass(10_000);
   t.equal(reads, 1);
 });
+
+t.test("containerd's result for the loopback interface is no address of the pod", async (t) => {
+  const loopback = JSON.stringify({ ...JSON.parse(result('a', '127.0.0.1/8', '::1/128')), ifName: 'lo' });
+  t.strictSame([...parseResults(loopback)], []);
+});
