@@ -33,9 +33,9 @@ export class OpenJoins {
     if (isOwnGossip(source) && source.direction === 'outbound' && !source.answer) this.#open(source);
   }
 
-  /** Notes a whole member table. If it is an answer, the app and the peer have exchanged their tables. */
+  /** Notes a whole member table. Only a peer's answer to the app closes a join, because the peer's fence asks for the app's table too. */
   tableRead(source: FrameSource): void {
-    if (isOwnGossip(source) && source.answer) this.close(source.peer.address);
+    if (isOwnGossip(source) && source.direction === 'outbound' && source.answer) this.close(source.peer.address);
   }
 
   close(address: string): void {

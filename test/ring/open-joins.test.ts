@@ -25,6 +25,7 @@ t.test("the app's join is open until its answer is read", async (t) => {
   t.strictSame(joins.all(1_000), [], "a peer's join that passed needs nothing");
   joins.join(stream({ direction: 'outbound' }));
   joins.tableRead(stream({ direction: 'outbound' }));
+  joins.tableRead(stream({ answer: true }));
   t.strictSame(joins.all(1_000), OPEN);
   joins.tableRead(stream({ direction: 'outbound', answer: true }));
   t.strictSame(joins.all(1_000), []);
