@@ -12,6 +12,7 @@ import { INSPECTION_SKIP_REASONS } from '../src/proxy/inspection/ring.ts';
 import { METRICS } from '../src/telemetry/metrics/metrics.ts';
 import { GATEWAY_METRICS, RING_METRICS } from '../src/telemetry/metrics/ring-metrics.ts';
 import { WEBHOOK_METRICS } from '../src/webhook/metrics.ts';
+import { containing, matches } from './matches.ts';
 
 const read = (file: string): string => readFileSync(file, 'utf8');
 const PAGES: readonly string[] = [
@@ -35,20 +36,20 @@ t.test(
   'every reason stands in its table, with the sentence of the code where there is one, and no other word does',
   async (t) => {
     for (const reason of REJECT_REASONS) {
-      t.match(metrics, `| \`${reason}\` | ${REASON_SENTENCES[reason]} |`, reason);
+      matches(t, metrics, containing(`| \`${reason}\` | ${REASON_SENTENCES[reason]} |`), reason);
     }
-    t.same(wordsUnder('Rejection reasons').sort(), [...REJECT_REASONS].sort());
-    t.same(wordsUnder('Frames that were not delivered').sort(), [...DROP_REASONS].sort());
-    t.same(wordsUnder('Frames that were not looked into').sort(), [...INSPECTION_SKIP_REASONS].sort());
+    t.strictSame(wordsUnder('Rejection reasons').sort(), [...REJECT_REASONS].sort());
+    t.strictSame(wordsUnder('Frames that were not delivered').sort(), [...DROP_REASONS].sort());
+    t.strictSame(wordsUnder('Frames that were not looked into').sort(), [...INSPECTION_SKIP_REASONS].sort());
   },
 );
 
 t.test('every metric is explained, and no page names one that does not exist', async (t) => {
   const tables = [...METRICS, ...RING_METRICS, ...GATEWAY_METRICS].map(({ name }) => name);
-  for (const name of tables) t.match(metrics, `\`${name}`, name);
+  for (const name of tables) matches(t, metrics, containing(`\`${name}`), name);
   const process = ['config_last_reload_successful', 'config_last_reload_success_timestamp_seconds', 'build_info'];
   const webhook = WEBHOOK_METRICS.map(({ name }) => name);
-  for (const name of webhook) t.match(read('docs/webhook.md'), `\`${name}`, name);
+  for (const name of webhook) matches(t, read('docs/webhook.md'), containing(`\`${name}`), name);
   const known = new Set([...tables, ...webhook, ...process.map((name) => `ringfence_${name}`)]);
   for (const page of PAGES) {
     for (const [name] of read(page).matchAll(/\bringfence_[a-z_]+/g)) t.ok(known.has(name), `${page}: ${name}`);
@@ -119,6 +120,6 @@ t.test('every alert leads to its runbook, which has its severity and delay', asy
     if (alert === undefined) continue;
     const [page, anchor] = annotations.runbook_url.split('#');
     t.ok(anchorsOf(read(page)).has(anchor), annotations.runbook_url);
-    t.match(read(page), new RegExp(`### ${alert}\n\n${labels.severity}, after ${delay},`, 'i'), alert);
+    matches(t, read(page), new RegExp(`### ${alert}\n\n${labels.severity}, after ${delay},`, 'i'), alert);
   }
 });

@@ -4,6 +4,7 @@ import path from 'node:path';
 import t from 'tap';
 import ts from 'typescript';
 import { REASON_SENTENCES, REJECT_REASONS } from '../src/policy/reason.ts';
+import { matches } from './matches.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '..');
 const SRC = path.join(ROOT, 'src');
@@ -158,5 +159,39 @@ t.test('the rules can be broken', async (t) => {
 });
 
 t.test('every reason has a sentence', async (t) => {
-  for (const reason of REJECT_REASONS) t.match(REASON_SENTENCES[reason], /\w+ .*\.$/, reason);
+  for (const reason of REJECT_REASONS) matches(t, REASON_SENTENCES[reason], /\w+ .*\.$/, reason);
+});
+
+/** The assertions of tap that convert types, or take a part for the whole. test/matches.ts and `t.strictSame` replace them. */
+const LOOSE_ASSERTION = /^t\.(same|notSame|(has|notHas)(Strict)?|(match|notMatch)(Only)?(Strict)?|resolveMatch)$/;
+
+/** The loose assertions of one test file. `t.throws` and `t.rejects` compare an object loosely, but not a RegExp or a class. */
+function looseAssertions(file: string, text: string): string[] {
+  const source = ts.createSourceFile(file, text, ts.ScriptTarget.ES2023, true);
+  const found: string[] = [];
+  const visit = (node: ts.Node): void => {
+    if (ts.isCallExpression(node)) {
+      const name = node.expression.getText(source);
+      const hasObject = node.arguments[1] !== undefined && ts.isObjectLiteralExpression(node.arguments[1]);
+      if (LOOSE_ASSERTION.test(name) || (/^t\.(throws|rejects)$/.test(name) && hasObject))
+        found.push(`${file}:${source.getLineAndCharacterOfPosition(node.getStart(source)).line + 1}: ${name}`);
+    }
+    ts.forEachChild(node, visit);
+  };
+  visit(source);
+  return found;
+}
+
+t.test('no test uses a loose assertion', async (t) => {
+  const files = readdirSync(import.meta.dirname, { recursive: true, encoding: 'utf8' }).filter((name) =>
+    /\.tsx?$/.test(name),
+  );
+  t.ok(files.length > 20, `${files.length} files`);
+  const loose = files.flatMap((name) =>
+    looseAssertions(`test/${name}`, readFileSync(path.join(import.meta.dirname, name), 'utf8')),
+  );
+  t.strictSame(loose, [], 'use t.equal, t.strictSame or test/matches.ts');
+  for (const name of ['match', 'notMatch', 'matchStrict', 'has', 'hasStrict', 'same', 'throws', 'rejects'])
+    t.strictSame(looseAssertions('x.ts', `t.${name}(found, {});`), [`x.ts:1: t.${name}`], `t.${name} is found`);
+  t.strictSame(looseAssertions('x.ts', 't.strictSame(set.has(a), text.match(b)); t.throws(run, /why/);'), []);
 });

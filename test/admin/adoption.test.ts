@@ -15,6 +15,7 @@ import {
   SECOND_MS,
   situation,
 } from '../adoption/readiness/evidence-rows.ts';
+import { matches } from '../matches.ts';
 import { START_MS } from '../ring/frames.ts';
 import { mergedRing } from '../ring/merged-ring.ts';
 import type { StateChange } from '../telemetry/fence-state.ts';
@@ -75,7 +76,7 @@ t.test('in full: every other stage with who stands against it, and what is known
   const fallbacks = () => [{ name: 'b\u0007', address: '10.0.0.2', lastMs: 2_000 }];
   const asked = knownFence({ adoption: { admission: { names }, evidence: { fallbacks } } });
   const fence = (await get('/api/v1/adoption', asked)).value.fences[0];
-  t.match(fence, {
+  matches(t, fence, {
     next: 'label',
     readyToAdvance: false,
     membersTotal: 4,
@@ -106,22 +107,22 @@ t.test('in full: every other stage with who stands against it, and what is known
   t.strictSame(fence?.fallbacks, [{ name: 'b\\x07', address: '10.0.0.2', last: '1970-01-01T00:00:02.000Z' }]);
   const [b, tempo, inDns, foreign] = fence?.members ?? [];
   const secondAgo = new Date(NOW_MS - SECOND_MS).toISOString();
-  t.match(b, {
+  matches(t, b, {
     name: 'b',
     unlabelled: { count: 14, last: secondAgo },
     probe: { packet: null, stream: { asked: null, answered: null, silentSince: null } },
     fence: { outcome: 'unknown', stage: null, problem: 'timeout' },
     lastOwn: secondAgo,
   });
-  t.match(tempo, {
+  matches(t, tempo, {
     name: 'tempo-\\x1b1',
     lastOwn: null,
     unlabelled: null,
     probe: { packet: { answered: null } },
     fence: { outcome: 'none' },
   });
-  t.match(inDns, { name: null, address: '10.0.0.9', state: null, inDns: true, probe: null, fence: null });
-  t.match(foreign, {
+  matches(t, inDns, { name: null, address: '10.0.0.9', state: null, inDns: true, probe: null, fence: null });
+  matches(t, foreign, {
     name: 'x',
     state: 'dead',
     foreignLabel: 'green\\x0a',
@@ -145,16 +146,16 @@ t.test('stages that cannot be are no steps, and rows are bounded', async (t) => 
   t.equal(answer?.members.length, ADOPTION_ROWS_MAX);
   t.equal(answer?.membersTotal, ADOPTION_ROWS_MAX + 7);
   const top = knownFence({ config: { ceiling: { stage: 'accept', why: 'because' } } });
-  t.match((await get('/api/v1/adoption', top)).value.fences[0], { next: null, readyToAdvance: false });
+  matches(t, (await get('/api/v1/adoption', top)).value.fences[0], { next: null, readyToAdvance: false });
 });
 
 t.test('bad questions', async (t) => {
-  t.match(await get('/api/v1/adoption?brief=yes', knownFence()), {
+  matches(t, await get('/api/v1/adoption?brief=yes', knownFence()), {
     status: 400,
     value: { error: 'brief must be true or false' },
   });
-  t.match(await get('/api/v1/adoption?fence=none', knownFence()), { status: 404 });
-  t.match(await get('/api/v1/adoption?fence=traces&brief=false', knownFence()), { status: 200 });
+  matches(t, await get('/api/v1/adoption?fence=none', knownFence()), { status: 404 });
+  matches(t, await get('/api/v1/adoption?fence=traces&brief=false', knownFence()), { status: 200 });
 });
 
 async function statusOf(fence: FenceState): Promise<FenceStatus | undefined> {
@@ -165,7 +166,7 @@ async function statusOf(fence: FenceState): Promise<FenceStatus | undefined> {
 t.test('the status has the next step, and says loudly what is not protected', async (t) => {
   const fallbacks = () => [{ name: undefined, address: '10.0.0.2', lastMs: 2_000 }];
   const status = await statusOf(knownFence({ adoption: { evidence: { fallbacks, ambiguous: () => 2 } } }));
-  t.match(status?.adoption, {
+  matches(t, status?.adoption, {
     origin: 'config',
     auto: false,
     starting: false,
@@ -181,12 +182,14 @@ t.test('the status has the next step, and says loudly what is not protected', as
     'b 10.0.0.2: not asked by a labelled ping yet',
     'tempo-\\x1b1 10.0.0.1: drops labelled pings on UDP',
   ]);
-  t.match(status?.notes, [
+  matches(t, status?.notes, [
     /^NOT PROTECTED YET: at accept unlabelled frames/,
     'HALF-LABELLED RING: 1 of 2 other members sent the label in the last 10 min.',
+    /^Answers carry no label/,
+    /^Inspection is off/,
   ]);
   const safe = await statusOf(knownFence({}, { situation: situation([row()]) }));
-  t.match(safe?.adoption, { next: { to: 'label', readiness: 'safe', against: [] }, readyToAdvance: true });
+  matches(t, safe?.adoption, { next: { to: 'label', readiness: 'safe', against: [] }, readyToAdvance: true });
 });
 
 t.test('at enforce: who is kept out although admitted, by name and address', async (t) => {
@@ -194,11 +197,12 @@ t.test('at enforce: who is kept out although admitted, by name and address', asy
   const rows = Array.from({ length: 7 }, (_, i) => row({ name: `bare-${i}`, address: `10.0.0.${i}`, unlabelled }));
   const status = await statusOf(knownFence({}, { situation: situation([...rows, row()], { stage: 'enforce' }) }));
   t.equal(status?.adoption.next, null);
-  t.match(
+  matches(
+    t,
     status?.notes[0],
     /^KEPT OUT: bare-0 10\.0\.0\.0 is admitted and sent 3 frames without the label in the last 20 s: /,
   );
-  t.match(status?.notes[5], 'KEPT OUT: 2 more admitted addresses send without the label.');
+  matches(t, status?.notes[5], 'KEPT OUT: 2 more admitted addresses send without the label.');
 });
 
 t.test('members whose fence answers are fenced', async (t) => {
@@ -220,5 +224,5 @@ t.test('members whose fence answers are fenced', async (t) => {
 t.test('a leg that answers is told from one that was never asked', async (t) => {
   const fence = knownFence({}, { situation: situation([row({ probe: probe(LEG.answered) })]) });
   const [member] = (await get('/api/v1/adoption', fence)).value.fences[0]?.members ?? [];
-  t.match(member?.probe?.stream, { answered: new Date(NOW_MS - SECOND_MS).toISOString(), silentSince: null });
+  matches(t, member?.probe?.stream, { answered: new Date(NOW_MS - SECOND_MS).toISOString(), silentSince: null });
 });

@@ -4,6 +4,7 @@ import { route } from '../../src/admin/routes.ts';
 import type { Status } from '../../src/admin/status.ts';
 import type { Step } from '../../src/adoption/readiness/readiness.ts';
 import type { Stage } from '../../src/policy/stage.ts';
+import { matches, startingWith } from '../matches.ts';
 import { gatewayState, podState } from './gateway-state.ts';
 import { adminFence, processOf, REJECTION, request } from './helpers.ts';
 
@@ -41,7 +42,7 @@ t.test('rings first, then pods by name, then the API server', async (t) => {
   };
   const { gateway, fences: all } = JSON.parse((await get('/api/v1/status', state)).body) as Status;
   t.equal(all.length, 4, 'each fence as ever');
-  t.match(gateway, {
+  matches(t, gateway, {
     node: 'node-1',
     rings: [
       { name: 'loki', pods: { total: 1, fenced: 1 }, doubt: 'several apps', next: { to: 'accept', readiness: 'safe' } },
@@ -60,9 +61,9 @@ t.test('rings first, then pods by name, then the API server', async (t) => {
     apiServer: { isKnown: true, lastAnswer: '1970-01-01T00:00:05.000Z', problem: null },
   });
   t.strictSame(gateway?.pods[3]?.problems, ['has a wrong annotation', 'no app']);
-  t.match(gateway?.pods[4], { name: 'default/e', state: 'alone', why: 'is left alone', problems: [] });
-  t.match(JSON.parse((await get('/api/v1/rejections', state)).body), {
-    fences: [{ rejections: [{ why: '10.0.0.9 is x' }] }],
+  matches(t, gateway?.pods[4], { name: 'default/e', state: 'alone', why: 'is left alone', problems: [] });
+  matches(t, JSON.parse((await get('/api/v1/rejections', state)).body), {
+    fences: startingWith([{ rejections: [{ why: '10.0.0.9 is x' }] }]),
   });
 });
 
@@ -95,16 +96,16 @@ t.test('a stage for the only ring of the node, or for one that is named', async 
     return { status: answer.status, ...(JSON.parse(answer.body) as object) };
   };
   const [a, b, c] = [fence('a', 'tempo'), fence('b', 'tempo'), fence('c', 'loki')];
-  t.match(await post([a, b], { stage: 'accept' }), {
+  matches(t, await post([a, b], { stage: 'accept' }), {
     status: 200,
     fences: [
       { fence: 'a', cluster: 'tempo', stage: 'accept' },
       { fence: 'b', stage: 'accept' },
     ],
   });
-  t.match(await post([a, b, c], { stage: 'label' }), { status: 400, error: 'say which ring (--ring): loki, tempo' });
-  t.match(await post([], { stage: 'label' }), { status: 400, error: 'no pod of this node has a fence yet' });
-  t.match(await post([a, b, c], { stage: 'label', fence: 'a' }), { status: 200, fence: 'a', stage: 'label' });
+  matches(t, await post([a, b, c], { stage: 'label' }), { status: 400, error: 'say which ring (--ring): loki, tempo' });
+  matches(t, await post([], { stage: 'label' }), { status: 400, error: 'no pod of this node has a fence yet' });
+  matches(t, await post([a, b, c], { stage: 'label', fence: 'a' }), { status: 200, fence: 'a', stage: 'label' });
   t.strictSame(
     [a, b, c].map((one) => one.stage()),
     ['label', 'accept', 'observe'],

@@ -4,6 +4,7 @@ import { route } from '../../src/admin/routes.ts';
 import type { Status } from '../../src/admin/status.ts';
 import { createRing } from '../../src/ring/ring.ts';
 import type { FenceState } from '../../src/telemetry/fence-state.ts';
+import { lacks, matches } from '../matches.ts';
 import { START_MS } from '../ring/frames.ts';
 import { alive, mergedRing } from '../ring/merged-ring.ts';
 import type { StateChange } from '../telemetry/fence-state.ts';
@@ -50,7 +51,7 @@ t.test('members, foreigners, keys, instances, findings', async (t) => {
     belongs: 'unknown',
     evidence: 'Nothing was seen of it lately.',
   });
-  t.match(ring.members.rows[2], {
+  matches(t, ring.members.rows[2], {
     outside: 'address',
     foreignLabel: 'green',
     belongs: 'foreign',
@@ -58,7 +59,7 @@ t.test('members, foreigners, keys, instances, findings', async (t) => {
     role: null,
     fenced: null,
   });
-  t.match(ring.foreign, {
+  matches(t, ring.foreign, {
     total: 1,
     rows: [
       {
@@ -70,18 +71,18 @@ t.test('members, foreigners, keys, instances, findings', async (t) => {
       },
     ],
   });
-  t.match(ring.kvKeys, { total: 1, rows: [{ key: 'collectors/ring', codec: 'ringDesc', unreadable: 0 }] });
-  t.match(ring.instances, {
+  matches(t, ring.kvKeys, { total: 1, rows: [{ key: 'collectors/ring', codec: 'ringDesc', unreadable: 0 }] });
+  matches(t, ring.instances, {
     total: 1,
     rows: [{ id: 'ingester-1', address: '10.0.0.1:9095', zone: 'east', state: 'ACTIVE', heartbeat: 1_000 }],
   });
-  t.match(ring.alarms, {
+  matches(t, ring.alarms, {
     total: 1,
     rows: [{ text: /^RINGS MERGE/, label: 'green', broughtBy: { peer: '10.0.0.2:7946', message: 'alive' } }],
   });
-  t.match(ring.warnings, { total: 1, rows: [{ kind: 'member', outside: 'address', key: null }] });
-  t.match(ring, { canTellMerges: true, warmingUp: false });
-  t.notMatch(JSON.stringify(value), /\\u0007/, 'nothing that others chose reaches a terminal');
+  matches(t, ring.warnings, { total: 1, rows: [{ kind: 'member', outside: 'address', key: null }] });
+  matches(t, ring, { canTellMerges: true, warmingUp: false });
+  lacks(t, JSON.stringify(value), /\\u0007/, 'nothing that others chose reaches a terminal');
 });
 
 t.test('the answer is bounded', async (t) => {
@@ -111,11 +112,11 @@ t.test('the answer is bounded', async (t) => {
     const { value } = await get(`/api/v1/members${query}`, merged(ring));
     return value.fences[0].ring.members;
   };
-  t.match(await rows(''), { total: 3_000, rows: { length: 1_000 } });
-  t.match(await rows('?limit=2'), { total: 3_000, rows: { length: 2 } });
-  t.match(await rows('?limit=10000'), { rows: { length: 3_000 } });
+  matches(t, await rows(''), { total: 3_000, rows: { length: 1_000 } });
+  matches(t, await rows('?limit=2'), { total: 3_000, rows: { length: 2 } });
+  matches(t, await rows('?limit=10000'), { rows: { length: 3_000 } });
   for (const limit of ['0', '10001', '-1', 'x', '1e3']) {
-    t.match(await get(`/api/v1/members?limit=${limit}`, merged()), {
+    matches(t, await get(`/api/v1/members?limit=${limit}`, merged()), {
       status: 400,
       value: { error: 'limit must be 1 to 10000' },
     });
@@ -127,7 +128,7 @@ t.test('a fence without inspection has no ring, and says so', async (t) => {
   t.strictSame((await get('/api/v1/members', adminFence())).value, { fences: [{ name: 'traces', ring: null }] });
   const status = (await get('/api/v1/status', adminFence())).value as Status;
   t.equal(status.fences[0]?.ring, null);
-  t.match(status.fences[0]?.notes, [/^NOT PROTECTED YET: at accept/, /^Answers/, /^Inspection is off/]);
+  matches(t, status.fences[0]?.notes, [/^NOT PROTECTED YET: at accept/, /^Answers/, /^Inspection is off/]);
 });
 
 t.test('the status counts and spells out', async (t) => {
@@ -139,7 +140,7 @@ t.test('the status counts and spells out', async (t) => {
     },
   });
   const [fence] = ((await get('/api/v1/status', changed)).value as Status).fences;
-  t.match(fence, {
+  matches(t, fence, {
     ring: {
       members: { alive: 3, suspect: 0, dead: 1, left: 0 },
       foreignSightings: 1,
@@ -159,6 +160,6 @@ t.test('what cannot be told is said', async (t) => {
   const ring = createRing({ startedMs: START_MS, identity: { cidrs: [], names: [] }, graceMs: 0, proven: () => false });
   const notes = async (nowMs: number) =>
     ((await get('/api/v1/status', merged(ring, nowMs))).value as Status).fences[0]?.notes ?? [];
-  t.match((await notes(START_MS)).slice(-2), [/^Merges cannot be told here/, /^Warming up/]);
-  t.match((await notes(START_MS + 3_600_000)).slice(-1), [/^Merges cannot be told here/]);
+  matches(t, (await notes(START_MS)).slice(-2), [/^Merges cannot be told here/, /^Warming up/]);
+  matches(t, (await notes(START_MS + 3_600_000)).slice(-1), [/^Merges cannot be told here/]);
 });

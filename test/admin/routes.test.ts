@@ -3,6 +3,7 @@ import t from 'tap';
 import { route } from '../../src/admin/routes.ts';
 import type { Status } from '../../src/admin/status.ts';
 import { createAdmission, NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
+import { matches } from '../matches.ts';
 import { START_MS } from '../ring/frames.ts';
 import { mergedRing } from '../ring/merged-ring.ts';
 import { adminFence, processOf, REJECTION, request } from './helpers.ts';
@@ -10,17 +11,17 @@ import { adminFence, processOf, REJECTION, request } from './helpers.ts';
 const get = (path: string, view = processOf()) => route(view, request(path), '');
 
 t.test('reading', async (t) => {
-  t.match(await get('/'), { status: 200, contentType: /^text\/plain/, body: /GET {2}\/api\/v1\/status/ });
-  t.match(await get('/healthz'), { status: 200, body: 'ok\n' });
-  t.match(await get('/metrics'), { status: 200, body: 'ringfence_x 1\n' });
-  t.match(await route(processOf(), request('/healthz', { method: 'HEAD' }), ''), { status: 200 });
+  matches(t, await get('/'), { status: 200, contentType: /^text\/plain/, body: /GET {2}\/api\/v1\/status/ });
+  matches(t, await get('/healthz'), { status: 200, body: 'ok\n' });
+  matches(t, await get('/metrics'), { status: 200, body: 'ringfence_x 1\n' });
+  matches(t, await route(processOf(), request('/healthz', { method: 'HEAD' }), ''), { status: 200 });
 });
 
 t.test('readiness says what is missing', async (t) => {
-  t.match(await get('/readyz'), { status: 200, body: 'ready\n' });
+  matches(t, await get('/readyz'), { status: 200, body: 'ready\n' });
   const state = processOf(adminFence(), adminFence({ config: { name: 'logs' } }));
   const notReady = (fence: string) => (fence === 'logs' ? ['the app is not there'] : []);
-  t.match(await get('/readyz', { ...state, notReady }), {
+  matches(t, await get('/readyz', { ...state, notReady }), {
     status: 503,
     body: 'not ready\nlogs: the app is not there\n',
   });
@@ -28,9 +29,9 @@ t.test('readiness says what is missing', async (t) => {
 
 t.test('status', async (t) => {
   const answer = await get('/api/v1/status');
-  t.match(answer, { status: 200, contentType: /^application\/json/ });
+  matches(t, answer, { status: 200, contentType: /^application\/json/ });
   const status = JSON.parse(answer.body) as Status;
-  t.match(status, {
+  matches(t, status, {
     version: '1.2.3',
     fences: [
       {
@@ -64,28 +65,39 @@ const LOUD = /^NOT PROTECTED YET: at accept unlabelled frames of admitted addres
 t.test('the status says what a fence does not protect', async (t) => {
   const notes = async (change: Parameters<typeof adminFence>[0]) =>
     (JSON.parse((await get('/api/v1/status', processOf(adminFence(change)))).body) as Status).fences[0]?.notes;
-  t.match(await notes({}), [LOUD, /^Answers carry no label, and a foreigner that skips verification answers anyone/]);
-  t.match(await notes({ context: { admission: () => createAdmission(NO_ADMISSION_RULES) } }), [
+  matches(t, await notes({}), [
+    LOUD,
+    /^Answers carry no label, and a foreigner that skips verification answers anyone/,
+    /^Inspection is off/,
+  ]);
+  matches(t, await notes({ context: { admission: () => createAdmission(NO_ADMISSION_RULES) } }), [
     LOUD,
     /^No admission rules/,
     /^Answers/,
+    /^Inspection is off/,
   ]);
-  t.match(await notes({ config: { labelWarning: 'SUSPICIOUS LABEL' } }), ['SUSPICIOUS LABEL', LOUD]);
+  matches(t, await notes({ config: { labelWarning: 'SUSPICIOUS LABEL' } }), [
+    'SUSPICIOUS LABEL',
+    LOUD,
+    /^Answers/,
+    /^Inspection is off/,
+  ]);
   const mode = { kind: 'listen', listen: ANY, app: ANY } as const;
-  t.match(await notes({ config: { mode, ceiling: { stage: 'accept', why: 'because' } } }), [
+  matches(t, await notes({ config: { mode, ceiling: { stage: 'accept', why: 'because' } } }), [
     LOUD,
     /^A listen fence guards inbound gossip only/,
     'because',
+    /^Inspection is off/,
   ]);
   const why = 'a.crt: the certificate has expired';
   const tls = { notAfterMs: () => 1_000, problem: () => why };
-  t.match(await notes({ tls }), [LOUD, /^Answers/, /^Inspection is off/, `TLS: ${why}.`]);
+  matches(t, await notes({ tls }), [LOUD, /^Answers/, /^Inspection is off/, `TLS: ${why}.`]);
   const status = async (change: Parameters<typeof adminFence>[0]) =>
     (JSON.parse((await get('/api/v1/status', processOf(adminFence(change)))).body) as Status).fences[0]?.tls;
   t.strictSame(await status({ tls }), { notAfter: '1970-01-01T00:00:01.000Z', problem: why });
   t.equal(await status({}), null);
   const merged = { inspection: { ring: mergedRing() }, context: { now: () => START_MS + 60_000 } };
-  t.match(await notes({ ...merged, adoption: { machine: { stage: () => 'observe' } } }), [
+  matches(t, await notes({ ...merged, adoption: { machine: { stage: () => 'observe' } } }), [
     'NOT PROTECTED YET: at observe every frame passes, those with a foreign label too.',
     /^To part the rings: /,
   ]);
@@ -121,7 +133,7 @@ t.test('peers', async (t) => {
 t.test('rejections, with what their reasons mean', async (t) => {
   const view = processOf(adminFence(), adminFence({ config: { name: 'logs' }, rejections: { rejections: () => [] } }));
   const { body } = await get('/api/v1/rejections', view);
-  t.match(JSON.parse(body), {
+  matches(t, JSON.parse(body), {
     fences: [
       { name: 'traces', leftOut: 4, rejections: [{ peer: '10.0.0.9:50000', reason: 'label_foreign', count: 1 }] },
       { name: 'logs' },
@@ -129,15 +141,16 @@ t.test('rejections, with what their reasons mean', async (t) => {
     reasons: { label_foreign: "The frame carries another cluster's label." },
   });
   const unlisted = adminFence({ rejections: { rejections: () => [{ ...REJECTION, unlisted: true }] } });
-  t.match(JSON.parse((await get('/api/v1/rejections', processOf(unlisted))).body), {
+  matches(t, JSON.parse((await get('/api/v1/rejections', processOf(unlisted))).body), {
     fences: [{ rejections: [{ why: 'DNS does not list it yet' }] }],
   });
   const one = JSON.parse((await get('/api/v1/rejections?fence=logs&limit=5', view)).body) as { fences: unknown[] };
-  t.match(one.fences, [{ name: 'logs' }]);
+  matches(t, one.fences, [{ name: 'logs' }]);
   t.equal(one.fences.length, 1);
-  t.match(await get('/api/v1/rejections?fence=none'), { status: 404, body: /no fence of that name/ });
+  matches(t, await get('/api/v1/rejections?fence=none'), { status: 404, body: /no fence of that name/ });
   for (const limit of ['0', '501', '-1', 'x', '1e3', '']) {
-    t.match(
+    matches(
+      t,
       await get(`/api/v1/rejections?limit=${limit}`),
       { status: 400, body: /limit must be 1 to 500/ },
       `limit=${limit}`,
@@ -147,9 +160,9 @@ t.test('rejections, with what their reasons mean', async (t) => {
 
 t.test('what is not there', async (t) => {
   for (const path of ['/nothing', '/api/v1/status/', '/__proto__', '/constructor', '//', '/api/v1/STATUS']) {
-    t.match(await get(path), { status: 404, contentType: /json/, body: /no such path/ }, path);
+    matches(t, await get(path), { status: 404, contentType: /json/, body: /no such path/ }, path);
   }
   const wrong = await route(processOf(), request('/api/v1/status', { method: 'POST' }), '');
-  t.match(wrong, { status: 405, headers: { allow: 'GET' } });
-  t.match(await get('/api/v1/stage'), { status: 405, headers: { allow: 'POST' } });
+  matches(t, wrong, { status: 405, headers: { allow: 'GET' } });
+  matches(t, await get('/api/v1/stage'), { status: 405, headers: { allow: 'POST' } });
 });

@@ -4,6 +4,7 @@ import { connect, type Socket } from 'node:net';
 import t from 'tap';
 import { AdminStartError, BODY_MAX_BYTES, CONNECTIONS_PER_CLIENT_MAX, startAdmin } from '../../src/admin/server.ts';
 import { eventually } from '../cli/fence-process.ts';
+import { lacks, matches, rejects } from '../matches.ts';
 import { dial, PATIENCE_MS, until } from '../proxy/sockets.ts';
 import { adminFence, processOf } from './helpers.ts';
 
@@ -59,7 +60,7 @@ t.test('a request for events that waits behind another takes no place of a liste
   const { port } = await start(t);
   const requests =
     'GET /api/v1/overview HTTP/1.1\r\nhost: a\r\n\r\nGET /api/v1/events HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n';
-  t.match(await raw(port, requests, false), /^HTTP\/1.1 200 .*HTTP\/1.1 400 .*cannot be pipelined/s);
+  matches(t, await raw(port, requests, false), /^HTTP\/1.1 200 .*HTTP\/1.1 400 .*cannot be pipelined/s);
 });
 
 t.test('a body that is too long is cut off', async (t) => {
@@ -69,23 +70,23 @@ t.test('a body that is too long is cut off', async (t) => {
   t.equal((await post('x'.repeat(BODY_MAX_BYTES))).status, 400, 'the longest is read');
   t.equal((await post('x'.repeat(BODY_MAX_BYTES + 1))).status, 413);
   const endless = `POST /api/v1/stage HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 999999999\r\n\r\n${'x'.repeat(BODY_MAX_BYTES * 4)}`;
-  t.match(await raw(port, endless, false), /^HTTP\/1\.1 413 /);
+  matches(t, await raw(port, endless, false), /^HTTP\/1\.1 413 /);
   t.equal(fence.stage(), 'accept');
 });
 
 t.test('broken requests end, and the server goes on', async (t) => {
   const { url, port } = await start(t);
-  t.match(await raw(port, 'hello\r\n\r\n'), /^HTTP\/1\.1 400 /);
-  t.match(await raw(port, '\xf4\x04blue\x06'), /^HTTP\/1\.1 400 /, 'gossip is no HTTP');
-  t.match(await raw(port, `GET / HTTP/1.1\r\nHost: a\r\nX: ${'x'.repeat(20_000)}\r\n\r\n`), /^HTTP\/1\.1 431 /);
-  t.match(await raw(port, 'GET http://evil/ HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n'), /^HTTP\/1\.1 400 /);
+  matches(t, await raw(port, 'hello\r\n\r\n'), /^HTTP\/1\.1 400 /);
+  matches(t, await raw(port, '\xf4\x04blue\x06'), /^HTTP\/1\.1 400 /, 'gossip is no HTTP');
+  matches(t, await raw(port, `GET / HTTP/1.1\r\nHost: a\r\nX: ${'x'.repeat(20_000)}\r\n\r\n`), /^HTTP\/1\.1 431 /);
+  matches(t, await raw(port, 'GET http://evil/ HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n'), /^HTTP\/1\.1 400 /);
   t.equal(await raw(port, ''), '');
   t.equal((await fetch(`${url}/healthz`)).status, 200);
 });
 
 t.test('a header that does not end is a 408', async (t) => {
   const { port } = await start(t, adminFence(), { headersTimeoutMs: 100 });
-  t.match(await raw(port, 'GET / HTTP/1.1\r\nHost: a\r\n', false), /^HTTP\/1\.1 408 /);
+  matches(t, await raw(port, 'GET / HTTP/1.1\r\nHost: a\r\n', false), /^HTTP\/1\.1 408 /);
 });
 
 t.test('a route that fails is a 500 without its reason', async (t) => {
@@ -99,16 +100,16 @@ t.test('a route that fails is a 500 without its reason', async (t) => {
   const { url } = await start(t, broken);
   const answer = await fetch(`${url}/api/v1/status`);
   t.equal(answer.status, 500);
-  t.notMatch(await answer.text(), /secret/);
+  lacks(t, await answer.text(), /secret/);
 });
 
 t.test('a busy port is one clear line', async (t) => {
   const { port } = await start(t);
-  await t.rejects(startAdmin(processOf(), { ...ANY, address: { address: '127.0.0.1', port } }), {
+  await rejects(t, startAdmin(processOf(), { ...ANY, address: { address: '127.0.0.1', port } }), {
     constructor: AdminStartError,
     message: `the admin API cannot listen on 127.0.0.1:${port}: the port is in use (EADDRINUSE)`,
   });
-  await t.rejects(startAdmin(processOf(), { ...ANY, address: { address: '192.0.2.1', port: 9746 } }), {
+  await rejects(t, startAdmin(processOf(), { ...ANY, address: { address: '192.0.2.1', port: 9746 } }), {
     message: 'the admin API cannot listen on 192.0.2.1:9746: this host does not have that address (EADDRNOTAVAIL)',
   });
 });
@@ -139,7 +140,7 @@ t.test('one client that sits on connections does not keep another out', async (t
   // Connections are taken in the order of their arrival: this one comes after all of those.
   t.equal(await ask('127.0.0.1'), '', 'the sitter gets no more');
   await until('all others are closed', () => refused >= 200 - CONNECTIONS_PER_CLIENT_MAX);
-  if (process.platform === 'linux') t.match(await ask('127.0.0.2'), /200 OK/, 'another address is served');
+  if (process.platform === 'linux') matches(t, await ask('127.0.0.2'), /200 OK/, 'another address is served');
   for (const socket of sitters) socket.destroy();
   await eventually('so is the sitter once it has left', async () => /200 OK/.test(await ask('127.0.0.1')));
 });

@@ -6,6 +6,7 @@ import { isLoopback, SIGNED_LIFE_MS, signBody } from '../../src/admin/stage-chan
 import type { Objection, Step } from '../../src/adoption/readiness/readiness.ts';
 import type { Stage } from '../../src/policy/stage.ts';
 import { row, situation } from '../adoption/readiness/evidence-rows.ts';
+import { lacks, matches } from '../matches.ts';
 import { adminFence, processOf, request } from './helpers.ts';
 
 const TOKEN = 'a-token-of-sixteen-characters';
@@ -34,8 +35,8 @@ t.test('one step up, and back', async (t) => {
     notes: [],
   });
   t.equal(fence.stage(), 'label');
-  t.match(await route(view, post({ stage: 'accept' }), ''), { status: 200 });
-  t.match(await route(view, post({ stage: 'accept' }), ''), { body: /"changed": false/ });
+  matches(t, await route(view, post({ stage: 'accept' }), ''), { status: 200 });
+  matches(t, await route(view, post({ stage: 'accept' }), ''), { body: /"changed": false/ });
   t.strictSame(
     fence.changes.map(({ from, to, by, origin }) => [from, to, by, origin]),
     [
@@ -55,9 +56,9 @@ t.test('a jump needs force, up and down', async (t) => {
     const view = processOf(fence);
     const refused = await route(view, post({ stage: to }), '');
     t.equal(refused.status, 409);
-    t.match(refused.body, new RegExp(`from ${from} to ${to} is \\d steps at once`));
+    matches(t, refused.body, new RegExp(`from ${from} to ${to} is \\d steps at once`));
     t.equal(fence.stage(), from, 'and nothing changed');
-    t.match(await route(view, post({ stage: to, force: true }), ''), { status: 200 });
+    matches(t, await route(view, post({ stage: to, force: true }), ''), { status: 200 });
     t.equal(fence.stage(), to);
   }
 });
@@ -89,21 +90,21 @@ t.test(
     t.equal(fence.stage(), 'accept');
     const forced = await route(view, post({ stage: 'label', force: true }), '');
     t.equal(forced.status, 200);
-    t.match(JSON.parse(forced.body), { changed: true, cuts, unknown, againstTotal: 250, notes: [] });
-    t.match(fence.changes, [{ to: 'label', force: true }]);
+    matches(t, JSON.parse(forced.body), { changed: true, cuts, unknown, againstTotal: 250, notes: [] });
+    matches(t, fence.changes, [{ to: 'label', force: true }]);
   },
 );
 
 t.test('what cannot be is refused, force or not', async (t) => {
   const listen = processOf(adminFence({ config: { ceiling: { stage: 'accept', why: 'egress is unseen' } } }));
   for (const stage of ['label', 'enforce']) {
-    t.match(await route(listen, post({ stage, force: true }), ''), {
+    matches(t, await route(listen, post({ stage, force: true }), ''), {
       status: 409,
       body: /cannot be: egress is unseen/,
     });
   }
   const translating = adminFence({ config: TRANSLATES });
-  t.match(await route(processOf(translating), post({ stage: 'observe', force: true }), ''), {
+  matches(t, await route(processOf(translating), post({ stage: 'observe', force: true }), ''), {
     status: 409,
     body: /observe translates nothing/,
   });
@@ -113,12 +114,12 @@ t.test('what cannot be is refused, force or not', async (t) => {
 t.test('which fence', async (t) => {
   const fences = [adminFence(), adminFence({ config: { name: 'logs' } })];
   const view = processOf(...fences);
-  t.match(await route(view, post({ stage: 'label' }), ''), { status: 400, body: /say which fence: traces, logs/ });
-  t.match(await route(view, post({ stage: 'label', fence: 'x' }), ''), {
+  matches(t, await route(view, post({ stage: 'label' }), ''), { status: 400, body: /say which fence: traces, logs/ });
+  matches(t, await route(view, post({ stage: 'label', fence: 'x' }), ''), {
     status: 404,
     body: /there are: traces, logs/,
   });
-  t.match(await route(view, post({ stage: 'label', fence: 'logs' }), ''), { status: 200 });
+  matches(t, await route(view, post({ stage: 'label', fence: 'logs' }), ''), { status: 200 });
   t.strictSame(
     fences.map((fence) => fence.stage()),
     ['accept', 'label'],
@@ -144,7 +145,7 @@ t.test('bodies that are none', async (t) => {
     [{ stage: 'label', x: 1 }, /may hold fence, label, stage and force only/],
   ];
   for (const [body, error] of bodies) {
-    t.match(await route(view, post(body), ''), { status: 400, body: error }, JSON.stringify(body));
+    matches(t, await route(view, post(body), ''), { status: 400, body: error }, JSON.stringify(body));
   }
   t.strictSame(fence.changes, []);
 });
@@ -189,7 +190,7 @@ t.test('who may', async (t) => {
     const answer = await route(processOf(fence), post({ stage: 'label' }, change), token);
     t.equal(answer.status, status, name);
     t.equal(fence.changes.length, status === 200 ? 1 : 0, `${name}: changed or not`);
-    t.notMatch(answer.body, TOKEN, 'the token is never told');
+    lacks(t, answer.body, TOKEN, 'the token is never told');
   }
 });
 
@@ -202,7 +203,7 @@ t.test('a signature stands for the token: for its body, and for half a minute', 
     return [answer.status, fence.stage()];
   };
   const signed = signBody(TOKEN, body, Date.now());
-  t.notMatch(signed, TOKEN);
+  lacks(t, signed, TOKEN);
   t.strictSame(await ask(signed), [200, 'label']);
   const no = [403, 'accept'];
   t.strictSame(await ask(signed, JSON.stringify({ stage: 'label', force: true })), no, 'another body');
@@ -262,19 +263,20 @@ t.test('the fences of a merged ring go to accept together, or not at all', async
     const { body } = await route(processOf(...fences), post(wish), '');
     return { stages: fences.map(({ stage }) => stage()).join(' '), body };
   };
-  t.match(await ask({}), {
+  matches(t, await ask({}), {
     stages: 'observe observe observe',
     body: /go together, and at one of them accept is not known to be safe/,
   });
-  t.match(await ask({ readiness: 'safe' }), { stages: 'accept accept accept' });
-  t.match(await ask({ force: true }), { stages: 'accept accept accept' }, 'forced');
-  t.match(await ask({ known: [] }), { stages: 'accept accept observe' }, 'not merged');
-  t.match(
+  matches(t, await ask({ readiness: 'safe' }), { stages: 'accept accept accept' });
+  matches(t, await ask({ force: true }), { stages: 'accept accept accept' }, 'forced');
+  matches(t, await ask({ known: [] }), { stages: 'accept accept observe' }, 'not merged');
+  matches(
+    t,
     await ask({ known: [{ ...foreigner, state: 'dead' }] }),
     { stages: 'accept accept observe' },
     'no longer merged',
   );
-  t.match(await ask({ first: 'accept' }), { stages: 'accept accept observe' }, 'to wait would prolong a split');
+  matches(t, await ask({ first: 'accept' }), { stages: 'accept accept observe' }, 'to wait would prolong a split');
 });
 
 t.test('loopback', async (t) => {

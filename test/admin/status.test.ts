@@ -6,6 +6,7 @@ import type { DnsName } from '../../src/dns/resolver.ts';
 import type { SealedPeer } from '../../src/ring/seals.ts';
 import { dnsText, type PeerText } from '../../src/telemetry/peer-text.ts';
 import { row } from '../adoption/readiness/evidence-rows.ts';
+import { matches } from '../matches.ts';
 import { fenceState } from '../telemetry/fence-state.ts';
 import { adminFence, processOf, REJECTION } from './helpers.ts';
 
@@ -34,7 +35,7 @@ t.test('who is kept out by DNS alone, until it is admitted', async (t) => {
   t.strictSame(notesAt(61_000, []), [
     'Not admitted: 10.0.0.7, fd00::1, 10.0.0.8: DNS does not list it yet. Its answers may be a minute old.',
   ]);
-  t.match(notesAt(1_000, ['10.0.0.7', 'fd00::1']), [/^Not admitted: 10\.0\.0\.8: DNS/]);
+  matches(t, notesAt(1_000, ['10.0.0.7', 'fd00::1']), [/^Not admitted: 10\.0\.0\.8: DNS/]);
   t.strictSame(notesAt(1_000, ['10.0.0.7', 'fd00::1', '10.0.0.8']), []);
   t.strictSame(notesAt(61_001, []), []);
   const byPod: PeerText = ({ peer }) =>
@@ -73,7 +74,7 @@ t.test('the status says whom the app sends to although they left', async (t) => 
   t.strictSame(of(1), [
     'OUR FRAMES GO TO WHO LEFT DNS: a\\x0a 10.0.0.1 left it 4 s ago; another may have the address by now.',
   ]);
-  t.match(of(7), { length: 6, 5: 'OUR FRAMES GO TO WHO LEFT DNS: 2 more addresses.' });
+  matches(t, of(7), { length: 6, 5: 'OUR FRAMES GO TO WHO LEFT DNS: 2 more addresses.' });
   const fence = adminFence({
     config: { dns: ['pods of blue'] },
     adoption: {
@@ -82,8 +83,12 @@ t.test('the status says whom the app sends to although they left', async (t) => 
     },
   });
   const [{ notes: said } = { notes: [] }] = statusOf(processOf(fence)).fences;
-  t.match(said.join('\n'), /^OUR FRAMES GO TO AN OLD ADDRESS OF A POD: a\\x0a 10\.0\.0\.1 was last listed 4 s ago; another/m);
-  t.match(said.join('\n'), /^No pods of blue are known: nobody is admitted/m);
+  matches(
+    t,
+    said.join('\n'),
+    /^OUR FRAMES GO TO AN OLD ADDRESS OF A POD: a\\x0a 10\.0\.0\.1 was last listed 4 s ago; another/m,
+  );
+  matches(t, said.join('\n'), /^No pods of blue are known: nobody is admitted/m);
 });
 
 t.test('the status has the notes on DNS', async (t) => {
@@ -108,12 +113,12 @@ const statusWith = (sealed: readonly SealedPeer[], keys = 0, reseal = false, pro
 t.test('counts, and the peers that are apart in words', async (t) => {
   const others = [peer({ state: 'together' }), peer({ state: 'together' }), peer({})];
   const status = statusWith([APART, ...others]);
-  t.match(status, { keys: 0, reseal: false, problem: null, peers: { together: 2, apart: 1, unknown: 1 } });
-  t.match(status.apart, [
+  matches(t, status, { keys: 0, reseal: false, problem: null, peers: { together: 2, apart: 1, unknown: 1 } });
+  matches(t, status.apart, [
     /^encrypted gossip: the app could not open what 10\.0\.0\.5 sealed; .* there are no keys here/,
   ]);
   t.equal(statusWith(Array.from({ length: 50 }, () => APART)).apart.length, 20, 'bounded');
-  t.match(statusWith([], 2, true, 'k: no such file'), {
+  matches(t, statusWith([], 2, true, 'k: no such file'), {
     keys: 2,
     reseal: true,
     problem: 'k: no such file',
@@ -123,16 +128,18 @@ t.test('counts, and the peers that are apart in words', async (t) => {
 t.test('notes: nothing while all is well, what is known as known, and the rest as unknown', async (t) => {
   t.strictSame(encryptionNotes(statusWith([])), []);
   t.strictSame(encryptionNotes(statusWith([peer({ state: 'together' })])), []);
-  t.match(encryptionNotes(statusWith([APART])), [
+  matches(t, encryptionNotes(statusWith([APART])), [
     /^1 peer is apart from the app .*: it has another key, or .* no keys here/,
   ]);
-  t.match(encryptionNotes(statusWith([APART, APART], 1)), [/^2 peers are apart .* \(encryption\.reseal is off\)\.$/]);
-  t.match(encryptionNotes(statusWith([APART], 1, true)), [/another key than this fence and its app\.$/]);
-  t.match(encryptionNotes(statusWith([peer({})])), [
+  matches(t, encryptionNotes(statusWith([APART, APART], 1)), [
+    /^2 peers are apart .* \(encryption\.reseal is off\)\.$/,
+  ]);
+  matches(t, encryptionNotes(statusWith([APART], 1, true)), [/another key than this fence and its app\.$/]);
+  matches(t, encryptionNotes(statusWith([peer({})])), [
     /^Whether the app and 1 peers? can open .* is unknown: no telling answer/,
   ]);
   t.strictSame(encryptionNotes(statusWith([peer({})], 1)), [], 'the keys tell');
-  t.match(encryptionNotes(statusWith([], 1, false, 'k: no such file')), [
+  matches(t, encryptionNotes(statusWith([], 1, false, 'k: no such file')), [
     /read before stay in use: k: no such file\.$/,
   ]);
 });

@@ -18,6 +18,7 @@ import {
   readAdminAnswer,
 } from '../../src/adoption/fleet.ts';
 import { OWN_NETWORK } from '../../src/proxy/network.ts';
+import { matches } from '../matches.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
 import { PROPERTY } from '../property.ts';
 import { PATIENCE_MS } from '../proxy/sockets.ts';
@@ -75,13 +76,13 @@ t.test('what each member’s fence says', async (t) => {
   fleet.start();
   await clock.pass(INTERVAL_MS - 1);
   t.strictSame(state.asked, ['10.0.0.1', '10.0.0.2', '10.0.0.3', '10.0.0.4'], 'an address is asked once');
-  t.match(fleet.report('10.0.0.1', 'a'), { outcome: 'fence', stage: 'accept', starting: false });
-  t.match(fleet.report('10.0.0.1', 'b'), { outcome: 'fence', stage: 'label', starting: true });
-  t.match(fleet.report('10.0.0.1', 'c'), { outcome: 'unknown', problem: 'other_member' });
-  t.match(fleet.report('10.0.0.1', 'x'), { outcome: 'unknown', problem: 'other_member' }, 'of another cluster');
-  t.match(fleet.report('10.0.0.1', undefined), { outcome: 'unknown', problem: 'member_unknown' });
-  t.match(fleet.report('10.0.0.2', 'x'), { outcome: 'unknown', problem: 'other_cluster' });
-  t.match(fleet.report('10.0.0.3', 'a'), { outcome: 'unknown', problem: 'timeout' });
+  matches(t, fleet.report('10.0.0.1', 'a'), { outcome: 'fence', stage: 'accept', starting: false });
+  matches(t, fleet.report('10.0.0.1', 'b'), { outcome: 'fence', stage: 'label', starting: true });
+  matches(t, fleet.report('10.0.0.1', 'c'), { outcome: 'unknown', problem: 'other_member' });
+  matches(t, fleet.report('10.0.0.1', 'x'), { outcome: 'unknown', problem: 'other_member' }, 'of another cluster');
+  matches(t, fleet.report('10.0.0.1', undefined), { outcome: 'unknown', problem: 'member_unknown' });
+  matches(t, fleet.report('10.0.0.2', 'x'), { outcome: 'unknown', problem: 'other_cluster' });
+  matches(t, fleet.report('10.0.0.3', 'a'), { outcome: 'unknown', problem: 'timeout' });
   const none = fleet.report('10.0.0.4', 'a');
   t.equal(none?.outcome, 'none');
   t.equal(none?.atMs, clock.now() - INTERVAL_MS + 1 + 7_500 + state.askMs);
@@ -103,9 +104,14 @@ t.test('answers that do not say whose they are', async (t) => {
     .set('10.0.0.3', fences(fence('a'), fence('a')));
   fleet.start();
   await clock.pass(INTERVAL_MS);
-  t.match(fleet.report('10.0.0.1', 'a'), { outcome: 'unknown', problem: 'member_unknown' });
-  t.match(fleet.report('10.0.0.2', 'a'), { outcome: 'unknown', problem: 'not_a_fence' }, 'they contradict each other');
-  t.match(fleet.report('10.0.0.3', 'a'), { outcome: 'fence', stage: 'accept' });
+  matches(t, fleet.report('10.0.0.1', 'a'), { outcome: 'unknown', problem: 'member_unknown' });
+  matches(
+    t,
+    fleet.report('10.0.0.2', 'a'),
+    { outcome: 'unknown', problem: 'not_a_fence' },
+    'they contradict each other',
+  );
+  matches(t, fleet.report('10.0.0.3', 'a'), { outcome: 'fence', stage: 'accept' });
 });
 
 t.test('nobody is asked who is not admitted', async (t) => {
@@ -145,7 +151,7 @@ t.test('what was said too long ago is not known any more', async (t) => {
   await clock.pass(1_000);
   fleet.stop();
   await clock.pass(29_000);
-  t.match(fleet.report('10.0.0.1', 'a'), { outcome: 'fence' });
+  matches(t, fleet.report('10.0.0.1', 'a'), { outcome: 'fence' });
   await clock.pass(10_000);
   t.equal(fleet.report('10.0.0.1', 'a'), undefined);
 });
@@ -192,19 +198,19 @@ t.test('a fence that answers late once is known by what it said before, and no y
   fleet.start();
   await clock.pass(INTERVAL_MS / 2);
   const said = fleet.report('10.0.0.1', 'a');
-  t.match(said, { outcome: 'fence', stage: 'accept' });
+  matches(t, said, { outcome: 'fence', stage: 'accept' });
   state.answers.set('10.0.0.1', { outcome: 'unknown', problem: 'timeout' });
   await clock.pass(INTERVAL_MS);
   t.equal(state.asked.length, 2);
   t.strictSame(fleet.report('10.0.0.1', 'a'), said);
   await clock.pass(INTERVAL_MS);
-  t.match(fleet.report('10.0.0.1', 'a'), { outcome: 'unknown', problem: 'timeout' }, 'twice says something');
+  matches(t, fleet.report('10.0.0.1', 'a'), { outcome: 'unknown', problem: 'timeout' }, 'twice says something');
   state.answers.set('10.0.0.1', fences(fence('a', { stage: 'label' })));
   await clock.pass(INTERVAL_MS);
-  t.match(fleet.report('10.0.0.1', 'a'), { outcome: 'fence', stage: 'label' });
+  matches(t, fleet.report('10.0.0.1', 'a'), { outcome: 'fence', stage: 'label' });
   state.answers.set('10.0.0.1', { outcome: 'unknown', problem: 'not_a_fence' });
   await clock.pass(INTERVAL_MS);
-  t.match(fleet.report('10.0.0.1', 'a'), { outcome: 'unknown', problem: 'not_a_fence' }, 'a lie is one at once');
+  matches(t, fleet.report('10.0.0.1', 'a'), { outcome: 'unknown', problem: 'not_a_fence' }, 'a lie is one at once');
 });
 
 t.test(
@@ -224,7 +230,7 @@ t.test(
     await refreshed;
     t.equal(state.asked.length, 39, 'who has no fence was not asked');
     t.equal(state.openMax, FLEET_IN_FLIGHT_MAX);
-    t.match(fleet.report('10.0.0.1', 'a'), { outcome: 'fence', stage: 'label' });
+    matches(t, fleet.report('10.0.0.1', 'a'), { outcome: 'fence', stage: 'label' });
     t.equal(clock.planned(), 0);
 
     state.askMs = 60_000;

@@ -20,6 +20,7 @@ import { encodeErrorFrame, encodeMessage, isFencePing } from '../../src/protocol
 import { addCrc, encodeCompound } from '../../src/protocol/packet.ts';
 import type { Transport } from '../../src/protocol/stream-header.ts';
 import { noteStreamOfApp } from '../../src/proxy/app.ts';
+import { matches } from '../matches.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
 import { FOREIGN, makeContext, OWN } from '../proxy/harness.ts';
 import {
@@ -177,7 +178,7 @@ t.test('what is sent', async (t) => {
   const [first, second] = frames as [Buffer, Buffer];
   t.strictSame([...first.subarray(0, OWN_HEADER.length)], [...OWN_HEADER]);
   t.ok(isFencePing(first.subarray(OWN_HEADER.length)));
-  t.match(pingIn(first), { Node: 'm', SourcePort: 0, SourceNode: '' });
+  matches(t, pingIn(first), { Node: 'm', SourcePort: 0, SourceNode: '' });
   t.not(pingIn(first).SeqNo, pingIn(second).SeqNo, 'each has a number of its own');
 });
 

@@ -6,6 +6,7 @@ import {
   type ProbeTarget,
   SELDOM_ROUNDS,
 } from '../../src/adoption/prober.ts';
+import { matches } from '../matches.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
 
 const INTERVAL_MS = 10_000;
@@ -88,14 +89,14 @@ t.test('silence counts from the second loss in a row, and ends with an answer', 
   prober.start();
   const packet = () => prober.report(A)?.packet;
   await clock.pass(1_000);
-  t.match(packet(), { answeredMs: startMs + 2 * PING_MS, silentSinceMs: 0 }, 'one loss is no silence');
+  matches(t, packet(), { answeredMs: startMs + 2 * PING_MS, silentSinceMs: 0 }, 'one loss is no silence');
   await clock.pass(INTERVAL_MS);
-  t.match(packet(), { answeredMs: startMs + 2 * PING_MS, silentSinceMs: startMs + INTERVAL_MS, answer: 'own' });
+  matches(t, packet(), { answeredMs: startMs + 2 * PING_MS, silentSinceMs: startMs + INTERVAL_MS, answer: 'own' });
   t.equal(prober.report(A)?.stream.silentSinceMs, 0, 'the other leg has its own answer');
   await clock.pass(INTERVAL_MS);
-  t.match(packet(), { askedMs: startMs + 2 * INTERVAL_MS, silentSinceMs: startMs + INTERVAL_MS }, 'since the first');
+  matches(t, packet(), { askedMs: startMs + 2 * INTERVAL_MS, silentSinceMs: startMs + INTERVAL_MS }, 'since the first');
   await clock.pass(INTERVAL_MS);
-  t.match(packet(), { answeredMs: startMs + 3 * INTERVAL_MS + PING_MS, silentSinceMs: 0 });
+  matches(t, packet(), { answeredMs: startMs + 3 * INTERVAL_MS + PING_MS, silentSinceMs: 0 });
 });
 
 t.test('who dies during a round is not asked any more, not even a second time', async (t) => {

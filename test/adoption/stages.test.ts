@@ -9,6 +9,7 @@ import {
   type StageMachineOptions,
 } from '../../src/adoption/stages.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../../src/policy/stage.ts';
+import { matches } from '../matches.ts';
 import { settle } from '../process/fake-clock.ts';
 import { against, machineAt, NONE, stepTo, wish } from './stages.ts';
 
@@ -39,25 +40,25 @@ t.test('a refusal names who stands against it; forced, the answer does', async (
   const rows = ['a', 'b', 'c\n', 'd'].map((name) => against(name));
   steps.set('label', stepTo('label', 'unsafe', ...rows));
   const refused = await machine.request(wish('label'));
-  t.match(refused, { ok: false, step: { againstTotal: 4 } });
+  matches(t, refused, { ok: false, step: { againstTotal: 4 } });
   t.equal(
     refused.ok ? '' : refused.why,
     'label is not safe: a 10.0.0.7: drops labelled pings; b 10.0.0.7: drops labelled pings; c\\x0a 10.0.0.7: drops labelled pings; and 1 more',
   );
-  t.match(await machine.request(wish('label', { force: true })), {
+  matches(t, await machine.request(wish('label', { force: true })), {
     ok: true,
     from: 'accept',
     to: 'label',
     step: { against: rows },
   });
   steps.set('enforce', stepTo('enforce', 'unknown'));
-  t.match(await machine.request(wish('enforce')), { ok: false, why: 'enforce is not known to be safe' });
+  matches(t, await machine.request(wish('enforce')), { ok: false, why: 'enforce is not known to be safe' });
 });
 
 t.test('what cannot be is final', async (t) => {
   const ceiling = { stage: 'accept', why: 'egress is unseen' } as const;
   const low = machineAt('accept', { bounds: () => ({ dialects: NONE, ceiling }) });
-  t.match(await low.machine.request(wish('label', { force: true })), {
+  matches(t, await low.machine.request(wish('label', { force: true })), {
     ok: false,
     final: true,
     why: 'label cannot be: egress is unseen',
@@ -65,7 +66,7 @@ t.test('what cannot be is final', async (t) => {
   const translating = machineAt('accept', {
     bounds: () => ({ dialects: { ...NONE, wire: 'own' }, ceiling: undefined }),
   });
-  t.match(await translating.machine.request(wish('observe', { force: true })), { ok: false, final: true });
+  matches(t, await translating.machine.request(wish('observe', { force: true })), { ok: false, final: true });
   t.strictSame([low.applied, translating.applied], [[], []]);
 });
 
@@ -99,16 +100,16 @@ t.test('one change at a time, and the answer comes when it is in force', async (
       }),
   });
   const first = machine.request(wish('label'));
-  t.match(await machine.request(wish('accept')), { ok: false, why: /another change .* is under way/, final: false });
-  t.match(machine.refusal(wish('accept')), { why: /under way/ });
+  matches(t, await machine.request(wish('accept')), { ok: false, why: /another change .* is under way/, final: false });
+  matches(t, machine.refusal(wish('accept')), { why: /under way/ });
   t.strictSame(changes, [], 'nothing is told before it is in force');
   inForce();
-  t.match(await first, { ok: true, to: 'label' });
-  t.match(changes, [{ from: 'accept', to: 'label', origin: 'api' }]);
+  matches(t, await first, { ok: true, to: 'label' });
+  matches(t, changes, [{ from: 'accept', to: 'label', origin: 'api' }]);
   const back = machine.request(wish('accept'));
   await new Promise((resolve) => setImmediate(resolve));
   inForce();
-  t.match(await back, { ok: true }, 'and then the next one');
+  matches(t, await back, { ok: true }, 'and then the next one');
 });
 
 t.test('an apply that fails does not lock the machine', async (t) => {
@@ -120,35 +121,36 @@ t.test('an apply that fails does not lock the machine', async (t) => {
   });
   await t.rejects(machine.request(wish('label')), /no worker/);
   fail = false;
-  t.match(await machine.request(wish('enforce')), { ok: true });
+  matches(t, await machine.request(wish('enforce')), { ok: true });
 });
 
 t.test('a start: its end is taken once, whoever says it', async (t) => {
   const peers = machineAt('observe', { starting: true, start: { stage: 'observe', origin: 'default' } });
   t.ok(peers.machine.starting());
-  t.match(await peers.machine.request(wish('observe')), { ok: false, why: /not known yet/, final: false });
-  t.match(await peers.machine.request(wish('label', { origin: 'auto' })), { ok: false });
+  matches(t, await peers.machine.request(wish('observe')), { ok: false, why: /not known yet/, final: false });
+  matches(t, await peers.machine.request(wish('label', { origin: 'auto' })), { ok: false });
   await peers.machine.begin('enforce', 'peers', 'three at enforce');
-  t.match([peers.machine.starting(), peers.machine.stage(), peers.machine.origin()], [false, 'enforce', 'peers']);
+  matches(t, [peers.machine.starting(), peers.machine.stage(), peers.machine.origin()], [false, 'enforce', 'peers']);
   await peers.machine.begin('observe', 'default', 'late');
   t.equal(peers.machine.stage(), 'enforce', 'a late answer changes nothing');
   t.strictSame(peers.machine.changes(), [{ to: 'enforce', origin: 'peers', count: 1 }]);
 
   const forced = machineAt('observe', { starting: true });
-  t.match(await forced.machine.request(wish('observe', { force: true })), { ok: true }, 'an operator may set it');
+  matches(t, await forced.machine.request(wish('observe', { force: true })), { ok: true }, 'an operator may set it');
   t.strictSame([forced.machine.starting(), forced.applied], [false, ['observe']]);
   await forced.machine.begin('enforce', 'peers', 'late');
   t.equal(forced.machine.stage(), 'observe');
 
   const named = machineAt('observe', { starting: true });
-  t.match(
+  matches(
+    t,
     await named.machine.request(wish('enforce', { origin: 'config' })),
     { ok: true },
     'a configuration goes before',
   );
   const ceiling = { stage: 'accept', why: 'egress' } as const;
   const low = machineAt('observe', { starting: true, bounds: () => ({ dialects: NONE, ceiling }) });
-  t.match(await low.machine.request(wish('label', { force: true })), { ok: false, final: true });
+  matches(t, await low.machine.request(wish('label', { force: true })), { ok: false, final: true });
 });
 
 t.test('changes are counted by where they led and who made them', async (t) => {
@@ -201,7 +203,7 @@ t.test('peers that answer late move a fence that took the default, and no other'
 t.test('a start that force ends says whom that cuts', async (t) => {
   const { machine, steps } = machineAt('observe', { starting: true });
   steps.set('accept', stepTo('accept', 'unsafe', against('a')));
-  t.match(await machine.request(wish('accept', { force: true })), { ok: true, step: { against: [{ name: 'a' }] } });
+  matches(t, await machine.request(wish('accept', { force: true })), { ok: true, step: { against: [{ name: 'a' }] } });
 });
 
 t.test('a step is judged by what fences say at that moment; a forced one does not wait for them', async (t) => {
@@ -216,12 +218,12 @@ t.test('a step is judged by what fences say at that moment; a forced one does no
     made.machine.request(wish('enforce')),
     made.machine.request(wish('accept')),
   ]);
-  t.match(refused, { ok: false, step: { readiness: 'unsafe' } }, 'b went down since it was last asked');
-  t.match(meanwhile, { ok: false, why: /under way/ });
-  t.match([made.machine.stage(), refreshed], ['label', 1]);
-  t.match(await made.machine.request(wish('observe')), { ok: false }, 'what is refused anyway asks nobody');
+  matches(t, refused, { ok: false, step: { readiness: 'unsafe' } }, 'b went down since it was last asked');
+  matches(t, meanwhile, { ok: false, why: /under way/ });
+  matches(t, [made.machine.stage(), refreshed], ['label', 1]);
+  matches(t, await made.machine.request(wish('observe')), { ok: false }, 'what is refused anyway asks nobody');
   t.equal(refreshed, 1);
-  t.match(await made.machine.request(wish('enforce', { force: true })), { ok: true });
+  matches(t, await made.machine.request(wish('enforce', { force: true })), { ok: true });
   t.equal(refreshed, 1);
 });
 
@@ -258,7 +260,7 @@ t.test('never on unsafe or unknown, and a break begins anew', async (t) => {
     steps.set('label', stepTo('label', readiness, against('a')));
     await clock.pass(3_600_000);
     t.equal(machine.stage(), 'accept', readiness);
-    t.match(machine.waitsFor(), /^label: not .*safe: a 10\.0\.0\.7: drops labelled pings$/);
+    matches(t, machine.waitsFor(), /^label: not .*safe: a 10\.0\.0\.7: drops labelled pings$/);
     steps.delete('label');
     await clock.pass(30_000);
     steps.set('label', stepTo('label', 'unknown'));
@@ -315,7 +317,7 @@ t.test(
     t.ok(waits.length <= 2 + 60_000 / SAY_INTERVAL_MS, `${waits.length} lines for 60 changes in a minute`);
     steps.set('label', stepTo('label', 'unsafe', against('last')));
     await clock.pass(SAY_INTERVAL_MS + LOOK_INTERVAL_MS);
-    t.match(waits.at(-1), /^label: not safe: last/, 'the last one is said, if late');
+    matches(t, waits.at(-1), /^label: not safe: last/, 'the last one is said, if late');
   },
 );
 
@@ -324,7 +326,7 @@ t.test('a way down by hand is not undone until somebody goes up by hand', async 
   await machine.request(wish('label'));
   await clock.pass(3_600_000);
   t.equal(machine.stage(), 'label');
-  t.match(machine.waitsFor(), /^enforce: this fence was taken down from enforce by hand/);
+  matches(t, machine.waitsFor(), /^enforce: this fence was taken down from enforce by hand/);
   await machine.request(wish('accept'));
   await machine.request(wish('label'));
   await clock.pass(60_000);
@@ -345,10 +347,10 @@ t.test('the lowest stage by force holds it, though it was there already', async 
     ['accept', 'label', { bounds: () => own }],
   ] as const) {
     const { clock, machine } = autoAt(stage, change);
-    t.match(await machine.request(wish(stage, { force: true })), { ok: true, from: stage, to: stage });
+    matches(t, await machine.request(wish(stage, { force: true })), { ok: true, from: stage, to: stage });
     await clock.pass(3_600_000);
     t.equal(machine.stage(), stage);
-    t.match(machine.waitsFor(), new RegExp(`^${above}: this fence was forced to ${stage} by hand`));
+    matches(t, machine.waitsFor(), new RegExp(`^${above}: this fence was forced to ${stage} by hand`));
     await machine.request(wish(above));
     await clock.pass(60_000);
     t.not(machine.stage(), stage, 'the way up by hand lets it go on');
@@ -356,7 +358,7 @@ t.test('the lowest stage by force holds it, though it was there already', async 
   const { clock, machine } = autoAt('enforce');
   for (let i = 0; i < 2; i++) await machine.request(wish('observe', { force: true }));
   await clock.pass(3_600_000);
-  t.match(machine.waitsFor(), /taken down from enforce/, 'the second time changes nothing');
+  matches(t, machine.waitsFor(), /taken down from enforce/, 'the second time changes nothing');
   const asked = autoAt('observe');
   await asked.machine.request(wish('observe'));
   await asked.clock.pass(60_000);

@@ -10,6 +10,7 @@ import {
   startFrom,
 } from '../../src/adoption/starter.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../../src/policy/stage.ts';
+import { matches } from '../matches.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
 import { NONE } from './stages.ts';
 
@@ -73,7 +74,12 @@ t.test('nobody answers: the lowest, before the first frame has waited too long',
   const running = starterWith({}, { foundRunning: true });
   running.seen('10.0.0.1');
   await running.clock.pass(100);
-  t.match(running.begun, [['observe', 'default']], 'an app that was found running waits for no further peer');
+  matches(
+    t,
+    running.begun,
+    [['observe', 'default', 'none of 1 peers that were asked has a fence that answers']],
+    'an app that was found running waits for no further peer',
+  );
   const alone = starterWith({});
   alone.seen('10.0.0.1', false);
   await alone.clock.pass(2_000);
@@ -86,7 +92,7 @@ t.test('an answer that comes too late changes nothing, and one that hangs does n
   seen('10.0.0.1');
   seen('10.0.0.2');
   await clock.pass(60_000);
-  t.match(begun, [['accept', 'peers']]);
+  matches(t, begun, [['accept', 'peers', 'the fences of the first peers are 1 at accept']]);
   t.equal(begun.length, 1);
   seen('10.0.0.3');
   await clock.pass(60_000);
@@ -119,7 +125,7 @@ t.test('DNS that answers while frames wait is asked from then on', async (t) => 
   starter.look();
   await clock.pass(100);
   t.strictSame(asked, ['10.0.0.5']);
-  t.match(begun, [['enforce', 'peers']]);
+  matches(t, begun, [['enforce', 'peers', 'the fences of the first peers are 1 at enforce']]);
 });
 
 t.test('stopped, it lets go of who waits for it and decides nothing', async (t) => {
@@ -145,7 +151,7 @@ t.test('from every set of reports: next to all of them where that is possible, n
     t.ok(['observe', 'accept'].includes(startFrom(stages, 4, low).stage), 'the ceiling');
     t.not(startFrom(stages, 4, translating).stage, 'observe', 'the floor');
   }
-  t.match(startFrom(['enforce'], 1, low), { stage: 'accept', by: /; enforce cannot be here$/ });
+  matches(t, startFrom(['enforce'], 1, low), { stage: 'accept', by: /; enforce cannot be here$/ });
 });
 
 t.test('a fence that answers after the start is still heard, once, and the asking ends', async (t) => {
@@ -172,7 +178,7 @@ t.test('who was heard while the app was still on its way is asked late', async (
   for (let i = 0; i < 2 * ASKED_MAX; i++) seen(`10.0.1.${i}`, false);
   await clock.pass(1_800);
   t.strictSame(asked, [], 'not while frames wait: whoever the app dials comes first');
-  t.match(begun, [['observe', 'default', /no peer was there/]]);
+  matches(t, begun, [['observe', 'default', /no peer was there/]]);
   await clock.pass(LATE_EVERY_MS + 200);
   t.strictSame(begun.slice(1), [['enforce', 'peers', 'the fences of the first peers are 1 at enforce, asked late']]);
   t.equal(asked.length, ASKED_MAX);
@@ -212,5 +218,5 @@ t.test('a stranger that nothing names and any datagram can make up does not star
   t.equal(clock.planned(), 0);
   seen('10.0.0.1');
   await clock.pass(100);
-  t.match(begun, [['enforce', 'peers']]);
+  matches(t, begun, [['enforce', 'peers', 'the fences of the first peers are 1 at enforce']]);
 });

@@ -11,6 +11,7 @@ import {
   temporaryOf,
   WRITE_WAIT_MS,
 } from '../../src/adoption/state-file.ts';
+import { matches } from '../matches.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
 
 const BLUE = Buffer.from('blue');
@@ -50,7 +51,12 @@ t.test('what was kept is there after a restart, for the same label alone', async
   t.equal(second.state.stageOf('traces', Buffer.from('green')), undefined, 'another label is another cluster');
   t.equal(second.state.stageOf('other', BLUE), undefined);
   await second.state.save('logs', BLUE, 'label');
-  t.match(JSON.parse(readFileSync(file, 'utf8')), { fences: { traces: { stage: 'label' } } }, 'the others stay in it');
+  matches(
+    t,
+    JSON.parse(readFileSync(file, 'utf8')),
+    { fences: { traces: { stage: 'label' } } },
+    'the others stay in it',
+  );
   t.strictSame([first.said, second.said], [[], []]);
 });
 
@@ -79,8 +85,8 @@ t.test('files that are none', async (t) => {
     const file = join(dir, 'state.json');
     writeFileSync(file, content);
     const { state, said } = await opened(file);
-    t.match(said, [why], name);
-    t.match(state.problem(), why);
+    matches(t, said, [why], name);
+    matches(t, state.problem(), why);
     t.equal(state.stageOf('traces', BLUE), undefined, `${name}: no stage is taken from it`);
     await state.save('traces', BLUE, 'accept');
     t.equal(said.at(-1), undefined, `${name}: it is replaced by one that is right, and that is said`);
@@ -123,7 +129,7 @@ t.test('what is remembered of a ring keeps its times, whatever the clocks of bot
   await first.state.remember('traces', BLUE, ring);
   await first.state.save('traces', BLUE, 'label');
   const kept = JSON.parse(readFileSync(file, 'utf8')) as { fences: { traces: { ring: object } } };
-  t.match(kept.fences.traces.ring, {
+  matches(t, kept.fences.traces.ring, {
     transport: 'dskit',
     addresses: [{ atMs: WALL_MS - 7_000, ownMs: WALL_MS - 60_000 }],
   });
@@ -133,7 +139,7 @@ t.test('what is remembered of a ring keeps its times, whatever the clocks of bot
   t.strictSame(found.addresses, [member(1, { atMs: nowMs - 7_000 + 5_000, ownMs: nowMs - 60_000 + 5_000 })]);
   t.strictSame(second.state.ringOf('traces', Buffer.from('green')).addresses, [], 'another label is another ring');
   await second.state.save('traces', Buffer.from('green'), 'label');
-  t.match(JSON.parse(readFileSync(file, 'utf8')), { fences: { traces: { ring: { addresses: [] } } } });
+  matches(t, JSON.parse(readFileSync(file, 'utf8')), { fences: { traces: { ring: { addresses: [] } } } });
 });
 
 t.test('a ring that is damaged costs no stage', async (t) => {
@@ -159,7 +165,7 @@ t.test('a ring that is damaged costs no stage', async (t) => {
   for (const ring of rings) {
     writeFileSync(file, text({ logs: entry(), traces: entry({ ring }) }));
     const { state, said } = await opened(file);
-    t.match(said, [/the ring of its fence 2 is damaged: stages alone are taken from it/], JSON.stringify(ring));
+    matches(t, said, [/the ring of its fence 2 is damaged: stages alone are taken from it/], JSON.stringify(ring));
     t.strictSame([state.stageOf('traces', BLUE), state.ringOf('traces', BLUE).addresses], ['label', []]);
   }
 });
@@ -188,7 +194,7 @@ t.test('places that cannot be written: said once, tried again, right once they c
   const { state, said, clock } = await opened(file);
   await state.save('traces', BLUE, 'accept');
   await state.save('traces', BLUE, 'label');
-  t.match(said, [/its directory does not exist: the stage is not kept/]);
+  matches(t, said, [/its directory does not exist: the stage is not kept/]);
   t.equal(said.length, 1);
   await clock.pass(RETRY_MS);
   await state.save('traces', BLUE, 'label');
@@ -229,7 +235,7 @@ t.test('read-only: its stage is taken, and that the next is not kept is said', a
     const { state, said } = await opened(file);
     t.equal(state.stageOf('traces', BLUE), 'label');
     await state.save('traces', BLUE, 'enforce');
-    t.match(said, [/it cannot be written: permission denied: the stage is not kept/]);
+    matches(t, said, [/it cannot be written: permission denied: the stage is not kept/]);
     await state.stop();
     t.equal((await opened(file)).state.stageOf('traces', BLUE), 'label', 'it is as it was');
   } finally {
@@ -247,9 +253,9 @@ t.test('a directory, a FIFO and a device in its place', async (t) => {
   ] as const;
   for (const [file, unread, unwritten] of files) {
     const { state, said } = await opened(file);
-    t.match(said, [unread], file);
+    matches(t, said, [unread], file);
     await state.save('traces', BLUE, 'accept');
-    if (unwritten !== undefined) t.match(state.problem(), unwritten);
+    if (unwritten !== undefined) matches(t, state.problem(), unwritten);
     await state.stop();
   }
 });

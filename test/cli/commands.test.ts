@@ -6,15 +6,16 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
+import { containing, matches } from '../matches.ts';
 import { DIST, freePort, ringfence } from './fence-process.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { version: string };
 
 t.test('version, help, usage', async (t) => {
-  t.match(await ringfence(['version']), { code: 0, stdout: `ringfence ${version}\n`, stderr: '' });
-  t.match(await ringfence(['--version']), { code: 0, stdout: `ringfence ${version}\n` });
-  t.match(await ringfence(['--help']), { code: 0, stdout: /check-config <file>/ });
+  matches(t, await ringfence(['version']), { code: 0, stdout: `ringfence ${version}\n`, stderr: '' });
+  matches(t, await ringfence(['--version']), { code: 0, stdout: `ringfence ${version}\n` });
+  matches(t, await ringfence(['--help']), { code: 0, stdout: /check-config <file>/ });
   const wrong: readonly [readonly string[], RegExp][] = [
     [[], /Usage: ringfence/],
     [['bogus'], /unknown command 'bogus'/],
@@ -30,7 +31,7 @@ t.test('version, help, usage', async (t) => {
   ];
   const results = [];
   for (const [args, error] of wrong) results.push([args, error, await ringfence(args)] as const);
-  for (const [args, error, result] of results) t.match(result, { code: 64, stderr: error }, args.join(' '));
+  for (const [args, error, result] of results) matches(t, result, { code: 64, stderr: error }, args.join(' '));
 });
 
 t.test('configuration errors are 78, a line each', async (t) => {
@@ -47,12 +48,15 @@ t.test('configuration errors are 78, a line each', async (t) => {
       args.join(' '),
     );
   }
-  t.match(await ringfence(['run', '-c', '/nowhere.yaml']), {
+  matches(t, await ringfence(['run', '-c', '/nowhere.yaml']), {
     code: 78,
     stderr: '/nowhere.yaml: cannot be read: no such file\n',
   });
   const listen = join(root, 'config/quickstart.yaml');
-  t.match(await ringfence(['intercept', '-c', listen, '--print']), { code: 78, stderr: /none of them is transparent/ });
+  matches(t, await ringfence(['intercept', '-c', listen, '--print']), {
+    code: 78,
+    stderr: /none of them is transparent/,
+  });
 });
 
 t.test('check-config says what it found', async (t) => {
@@ -63,22 +67,28 @@ t.test('check-config says what it found', async (t) => {
   );
   const { code, stdout, stderr } = await ringfence(['check-config', file], { CLUSTER: 'blue' });
   t.equal(code, 0);
-  t.match(
+  matches(
+    t,
     stdout,
-    `${file}: ok, 1 fence, 2 WARNINGS\n  a: cluster "blue", stage accept, transparent, port 7946, uid 7946, 0 admission rules\n`,
+    containing(
+      `${file}: ok, 1 fence, 2 WARNINGS\n  a: cluster "blue", stage accept, transparent, port 7946, uid 7946, 0 admission rules\n`,
+    ),
   );
-  t.match(stderr.split('\n'), [/no frame is looked into.*\(warning\)$/, /NO ADMISSION RULES.*\(warning\)$/, '']);
+  matches(t, stderr.split('\n'), [/no frame is looked into.*\(warning\)$/, /NO ADMISSION RULES.*\(warning\)$/, '']);
   const admit = '{ cidrs: [10.0.0.0/8], dns: ["dns+ring.test:7946"], names: [a-*] }';
   writeFileSync(file, `fences: [{ name: a, cluster: b, transparent: {}, admit: ${admit} }]\n`);
-  t.match(await ringfence(['check-config', file]), { code: 0, stdout: /, 3 admission rules\n/ });
+  matches(t, await ringfence(['check-config', file]), { code: 0, stdout: /, 3 admission rules\n/ });
   writeFileSync(file, 'fences: [{ name: a, cluster: b, transparent: {}, encryption: { keyFiles: [/nowhere] } }]');
-  t.match(await ringfence(['check-config', file]), { code: 0, stderr: /a would not start on this machine: .*nowhere/ });
+  matches(t, await ringfence(['check-config', file]), {
+    code: 0,
+    stderr: /a would not start on this machine: .*nowhere/,
+  });
   for (const [stage, said] of [
     ['stage: auto, ', 'auto'],
     ['', 'found out at the start'],
   ] as const) {
     writeFileSync(file, `fences: [{ name: a, cluster: b, ${stage}transparent: {} }]\n`);
-    t.match(await ringfence(['check-config', file]), { code: 0, stdout: new RegExp(`, stage ${said}, `) });
+    matches(t, await ringfence(['check-config', file]), { code: 0, stdout: new RegExp(`, stage ${said}, `) });
   }
 });
 
@@ -93,7 +103,7 @@ t.test('intercept --print shows the rules of the sidecar example, without rights
   const args = ['intercept', '-c', join(root, 'config/sidecar.yaml'), '--print'];
   const closed = await ringfence(args, env);
   t.equal(closed.code, 0, closed.stderr);
-  t.match(closed.stdout, /table inet ringfence/);
+  matches(t, closed.stdout, /table inet ringfence/);
   const open = await ringfence([...args, '--fail-open'], env);
   t.not(open.stdout, closed.stdout, '--fail-open makes other rules');
 });
@@ -101,7 +111,7 @@ t.test('intercept --print shows the rules of the sidecar example, without rights
 t.test('an admin API that is not there, or is none', async (t) => {
   const port = await freePort();
   const gone = await ringfence(['status', '--admin', `http://127.0.0.1:${port}`]);
-  t.match(gone, {
+  matches(t, gone, {
     code: 1,
     stderr: `ringfence: http://127.0.0.1:${port}/api/v1/status: connection refused: is the fence running?\n`,
   });
@@ -128,7 +138,8 @@ t.test('an admin API that is not there, or is none', async (t) => {
   ];
   for (const [name, error] of expected) {
     kind = name;
-    t.match(
+    matches(
+      t,
       await ringfence(['status', '--admin', `http://127.0.0.1:${port}`]),
       { code: 1, stdout: '', stderr: error },
       name,
@@ -137,10 +148,10 @@ t.test('an admin API that is not there, or is none', async (t) => {
 });
 
 t.test('the launcher runs by itself, in the image and by npm start too', async (t) => {
-  t.match(execFileSync(DIST, ['version'], { encoding: 'utf8', timeout: 60_000 }), /^ringfence \d/);
+  matches(t, execFileSync(DIST, ['version'], { encoding: 'utf8', timeout: 60_000 }), /^ringfence \d/);
   const image = readFileSync(join(root, 'Dockerfile'), 'utf8');
   const entry = /^ENTRYPOINT (\[.*\])$/m.exec(image)?.[1] ?? '[]';
-  t.same(JSON.parse(entry), ['node', '--max-semi-space-size=4', '/opt/ringfence/dist/ringfence.js']);
+  t.strictSame(JSON.parse(entry), ['node', '--max-semi-space-size=4', '/opt/ringfence/dist/ringfence.js']);
   const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { scripts: { start: string } };
   t.equal(scripts.start, 'exec dist/ringfence.js demo');
 });

@@ -2,18 +2,19 @@
 import { execFileSync } from 'node:child_process';
 import t from 'tap';
 import { requireTools } from '../lab/tools.ts';
+import { matches } from '../matches.ts';
 import { PATIENCE_MS } from '../proxy/sockets.ts';
 import { ringfence } from './fence-process.ts';
 
 t.test('the help of each command ends with one example, whose flags exist', async (t) => {
   const { stdout } = await ringfence(['--help']);
-  t.match(stdout, /\nExample:\n {2}ringfence .*\n$/);
+  matches(t, stdout, /\nExample:\n {2}ringfence .*\n$/);
   const names = [...stdout.matchAll(/^ {2}(?!help|ringfence)([a-z][a-z-]+)/gm)].map(([, name = '']) => name);
   t.ok(names.length > 10);
   for (const name of names) {
     const [help, example = ''] = (await ringfence([name, '--help'])).stdout.split('\nExample:\n');
-    t.match(example, new RegExp(`^ {2}.*ringfence ${name}.*\n$`), name);
-    for (const [flag] of example.matchAll(/ --?[a-z-]+/g)) t.match(help, new RegExp(`${flag}[ ,]`), flag);
+    matches(t, example, new RegExp(`^ {2}.*ringfence ${name}.*\n$`), name);
+    for (const [flag] of example.matchAll(/ --?[a-z-]+/g)) matches(t, help, new RegExp(`${flag}[ ,]`), flag);
   }
 });
 
@@ -60,5 +61,5 @@ for (const [shell, [program, ...args]] of Object.entries(SHELLS)) {
 }
 
 t.test('an unknown shell', async (t) => {
-  t.match(await ringfence(['completion', 'csh']), { code: 64, stderr: /csh; there are: bash, zsh, fish\n$/ });
+  matches(t, await ringfence(['completion', 'csh']), { code: 64, stderr: /csh; there are: bash, zsh, fish\n$/ });
 });

@@ -2,6 +2,7 @@
 import t from 'tap';
 import { encodeLabelHeader } from '../../src/protocol/label.ts';
 import { ask, exchange, OWN, PING, type Place, place, run } from '../fence/adoption-kit.ts';
+import { containing, matches } from '../matches.ts';
 import { type EchoApp, echoApp, eventually, ringfence, start } from './fence-process.ts';
 
 t.jobs = 4;
@@ -17,7 +18,8 @@ t.test('a fence in front of an app', async (t) => {
   const where = await place(t);
   where.write({ stage: 'accept', limits: { drainGrace: '1h' } });
   const fence = await run(t, where);
-  t.match(
+  matches(
+    t,
     await readyz(where),
     { status: 503, body: /^not ready\ntraces: / },
     'the app is not there yet, and the fence runs',
@@ -34,7 +36,8 @@ t.test('a fence in front of an app', async (t) => {
   t.strictSame(await ask(where, Buffer.concat([OWN, PING])), PING, 'an own packet passes, its label stripped');
   t.equal(await ask(where, Buffer.concat([FOREIGN, PING])), undefined, 'a foreign one does not');
   const explained = await exchange(where, Buffer.concat([FOREIGN, Buffer.from([6])]));
-  t.match(
+  matches(
+    t,
     [explained[0], explained.toString('latin1')],
     [13, /green/],
     'a foreign stream is answered with an error frame',
@@ -43,28 +46,31 @@ t.test('a fence in front of an app', async (t) => {
 
   const page = await (await fetch(`${where.admin}/metrics`)).text();
   for (const kind of ['packet', 'stream']) {
-    t.match(
+    matches(
+      t,
       page,
-      `ringfence_rejected_total{fence="traces",direction="inbound",transport="native",kind="${kind}",reason="label_foreign"} 1`,
+      containing(
+        `ringfence_rejected_total{fence="traces",direction="inbound",transport="native",kind="${kind}",reason="label_foreign"} 1`,
+      ),
     );
   }
   const status = await ringfence(['status', '--admin', where.admin]);
-  t.match([status.code, status.stdout], [0, /^traces: accept \(at most accept\), ready\n/m]);
-  t.match(status.stdout, /rejected {7}label_foreign 2/);
-  t.match(status.stdout, /would reject {3}label 2, enforce 2 /);
-  t.match(status.stdout, /dropped {8}(none|app_unreachable \d+)\n/);
+  matches(t, [status.code, status.stdout], [0, /^traces: accept \(at most accept\), ready\n/m]);
+  matches(t, status.stdout, /rejected {7}label_foreign 2/);
+  matches(t, status.stdout, /would reject {3}label 2, enforce 2 /);
+  matches(t, status.stdout, /dropped {8}(none|app_unreachable \d+)\n/);
   const asJson = await ringfence(['status', '--json', '--fence', 'traces', '--admin', where.admin]);
-  t.match(JSON.parse(asJson.stdout), { fences: [{ name: 'traces', rejected: { label_foreign: 2 } }] });
-  t.match(await ringfence(['status', '--fence', 'x', '--admin', where.admin]), {
+  matches(t, JSON.parse(asJson.stdout), { fences: [{ name: 'traces', rejected: { label_foreign: 2 } }] });
+  matches(t, await ringfence(['status', '--fence', 'x', '--admin', where.admin]), {
     code: 1,
     stderr: /no fence named x; there are: traces\n$/,
   });
 
-  t.match(await ringfence(['stage', 'observe', '--admin', where.admin]), {
+  matches(t, await ringfence(['stage', 'observe', '--admin', where.admin]), {
     code: 0,
-    stdout: 'traces: accept -> observe\n',
+    stdout: containing('traces: accept -> observe\n'),
   });
-  t.match(await ringfence(['stage', 'observe', '--admin', where.admin]), {
+  matches(t, await ringfence(['stage', 'observe', '--admin', where.admin]), {
     code: 0,
     stdout: 'traces: already at observe\n',
   });
@@ -73,13 +79,13 @@ t.test('a fence in front of an app', async (t) => {
     Buffer.concat([FOREIGN, PING]),
     'observe lets everything pass as it is',
   );
-  t.match(await ringfence(['stage', 'enforce', '--admin', where.admin]), {
+  matches(t, await ringfence(['stage', 'enforce', '--admin', where.admin]), {
     code: 1,
     stderr: /enforce cannot be: a listen fence/,
   });
 
   const second = await ringfence(['run', '-c', where.file]);
-  t.match(second, {
+  matches(t, second, {
     code: 1,
     stderr:
       /^ringfence: cannot start: .*127\.0\.0\.1:(\d+): the port is in use \(EADDRINUSE\).*lsof -i :\1.*admin\.address\n$/,
@@ -106,7 +112,8 @@ t.test('a fence in front of an app', async (t) => {
     1,
     'one line for the missing app',
   );
-  t.match(
+  matches(
+    t,
     lines.find(({ msg }) => msg === 'rejected'),
     { fence: 'traces', level: 'warn', reason: 'label_foreign', label: 'green', ownLabel: 'blue', direction: 'inbound' },
   );
@@ -117,8 +124,8 @@ t.test('await ends once the fence forwards, without an app', async (t) => {
   where.write({ stage: 'accept' });
   const wait = (timeout: string) => ringfence(['await', '--admin', where.admin, '--timeout', timeout]);
   const waiting = wait('5m');
-  t.match(await wait('300ms'), { code: 1, stderr: /^ringfence: gave up on http.* after 300ms: connection refused/ });
-  t.match(await wait('soon'), { code: 64, stderr: /--timeout must be a duration/ });
+  matches(t, await wait('300ms'), { code: 1, stderr: /^ringfence: gave up on http.* after 300ms: connection refused/ });
+  matches(t, await wait('soon'), { code: 64, stderr: /--timeout must be a duration/ });
   await run(t, where);
   t.strictSame(await waiting, { code: 0, stdout: '', stderr: '' });
 });
@@ -135,7 +142,7 @@ t.test('a second signal stops at once', async (t) => {
   fence.child.kill('SIGINT');
   const { code, stdout } = await fence.finished;
   t.equal(code, 0);
-  t.match(stdout, /second signal \(SIGINT\): stopping at once/);
+  matches(t, stdout, /second signal \(SIGINT\): stopping at once/);
 });
 
 t.test('two signals at once end it in order, and so does one that comes while it starts', async (t) => {
@@ -149,7 +156,7 @@ t.test('two signals at once end it in order, and so does one that comes while it
   fence.child.kill('SIGINT');
   const both = await fence.finished;
   t.equal(both.code, 0);
-  t.match(both.stdout, /stopped; cut/);
+  matches(t, both.stdout, /stopped; cut/);
 
   const early = start(['run', '-c', where.file]);
   t.teardown(() => early.child.kill('SIGKILL'));
@@ -167,6 +174,6 @@ t.test('the gossip port in use is one clear line', async (t) => {
   t.teardown(() => app.close());
   const { code, stderr } = await ringfence(['run', '-c', where.file]);
   t.equal(code, 1);
-  t.match(stderr, new RegExp(`^ringfence: cannot start: .*127\\.0\\.0\\.1:${where.port}.*\\n$`));
+  matches(t, stderr, new RegExp(`^ringfence: cannot start: .*127\\.0\\.0\\.1:${where.port}.*\\n$`));
   await t.rejects(fetch(`${where.admin}/healthz`), 'and nothing stays behind');
 });

@@ -5,6 +5,7 @@ import t, { type Test } from 'tap';
 import { ask, exchange, force, get, type Place, place, pushPull, run } from '../fence/adoption-kit.ts';
 import { alive, capture, datagram, labelled, pushPull as table } from '../inspect/kit.ts';
 import { requireTools } from '../lab/tools.ts';
+import { containing, lacks, matches } from '../matches.ts';
 import { openPane } from '../terminal/pane.ts';
 import { echoApp, eventually, ringfence, start } from './fence-process.ts';
 
@@ -55,12 +56,12 @@ t.test('watch follows a merge, a resize and a restart of the fence', { skip }, a
   await fence.finished;
   await pane.shows(/CONNECTION LOST.*\nblue has merged/);
   await run(t, where);
-  t.notMatch(await pane.shows(/ live .*Nobody/s), /LOST|has merged/);
+  lacks(t, await pane.shows(/ live .*Nobody/s), /LOST|has merged/);
   await prints(/CONNECTION LOST.*\n.* connected again\n/);
-  t.notMatch(piped.output(), '\x1b');
+  lacks(t, piped.output(), '\x1b');
   piped.child.stdout?.destroy();
   await force(where, 'observe');
-  t.match(await piped.finished, { code: 0, stderr: /^$/ }, 'it ends with its reader');
+  matches(t, await piped.finished, { code: 0, stderr: /^$/ }, 'it ends with its reader');
 });
 
 t.test('watch gives the terminal back, however it ends', { skip }, async (t) => {
@@ -84,7 +85,7 @@ t.test('watch gives the terminal back, however it ends', { skip }, async (t) => 
   pane.press('2');
   await pane.shows(/\[2 members\]/);
   const refused = await ringfence(['watch', '--ring', 'x', '--admin', where.admin]);
-  t.match(refused, { code: 1, stderr: 'no ring named x here; there are: blue' });
+  matches(t, refused, { code: 1, stderr: 'ringfence: no ring named x here; there are: blue\n' });
 });
 
 t.test('status, stage and inspect say their findings first, in colour and in 80 columns', { skip }, async (t) => {
@@ -102,13 +103,13 @@ t.test('status, stage and inspect say their findings first, in colour and in 80 
   }).entries()) {
     pane.run(`ringfence ${command}; echo ended ${i}`);
     const screen = await pane.shows(new RegExp(`^ended ${i}$`, 'm'));
-    t.match(screen, words);
-    t.notMatch(screen, /.{81}/);
-    t.match((await pane.shows(/ended/, '-e')).split('\n')[0], RED);
+    matches(t, screen, words);
+    lacks(t, screen, /.{81}/);
+    matches(t, (await pane.shows(/ended/, '-e')).split('\n')[0], containing(RED));
   }
   pane.run(`NO_COLOR=1 ringfence status --admin ${where.admin}; echo plain`);
-  t.notMatch(await pane.shows(/^plain$/m, '-e'), '\x1b');
-  t.notMatch((await ringfence(['status', '--json', '--admin', where.admin], { FORCE_COLOR: '1' })).stdout, '\x1b');
+  lacks(t, await pane.shows(/^plain$/m, '-e'), '\x1b');
+  lacks(t, (await ringfence(['status', '--json', '--admin', where.admin], { FORCE_COLOR: '1' })).stdout, '\x1b');
 });
 
 t.test('the log is text on a terminal', { skip }, async (t) => {
@@ -118,7 +119,7 @@ t.test('the log is text on a terminal', { skip }, async (t) => {
   // A fence takes the SIGHUP of a closed terminal for a reload.
   pane.run(`ringfence run -c '${where.file}' & read line; kill -9 $!; echo ended`);
   try {
-    t.notMatch(await pane.shows(/^\d\d:\d\d:\d\d INFO {2}fence started fence=traces/m), /.{81}/);
+    lacks(t, await pane.shows(/^\d\d:\d\d:\d\d INFO {2}fence started fence=traces/m), /.{81}/);
   } finally {
     pane.press('Enter');
     await pane.shows(/^ended$/m);

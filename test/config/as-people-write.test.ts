@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { ConfigError, loadConfig, parseConfig } from '../../src/config/load.ts';
 import { summarizeConfig } from '../../src/config/summary.ts';
+import { containing, matches } from '../matches.ts';
 
 const ENV = {
   ...{
@@ -75,7 +76,7 @@ t.test('a label out of a template keeps its bytes, and a warning has the one tha
   ] as const) {
     const [found] = read(fence('', written)).fences;
     t.equal(found?.cluster, label);
-    t.match(found?.labelWarning, `You probably meant "${meant}": ${step}.`);
+    matches(t, found?.labelWarning, containing(`You probably meant "${meant}": ${step}.`));
     t.strictSame(warnings(fence('', written)), [`f:3: fences[0].cluster: ${found?.labelWarning}`]);
     t.equal(
       read(fence('transparent:\u00a0{ port: ${PORT} }', written)).fences[0]?.cluster,
@@ -96,36 +97,43 @@ t.test('a label out of a template keeps its bytes, and a warning has the one tha
 });
 
 t.test("a gateway's labels", async (t) => {
-  t.match(warnings('gateway: { cluster: "{app}.$NAMESPACE", rings: [{ ring: a, cluster: "wan " }] }'), [
+  matches(t, warnings('gateway: { cluster: "{app}.$NAMESPACE", rings: [{ ring: a, cluster: "wan " }] }'), [
     /gateway.cluster: SUSPICIOUS .* write cluster: "{app}.{namespace}"/,
     /gateway.rings\[0\].cluster: SUSPICIOUS .* meant "wan"/,
   ]);
-  t.match(warnings('gateway: { cluster: "{app}.${NAMESPACE}" }'), [
+  matches(t, warnings('gateway: { cluster: "{app}.${NAMESPACE}" }'), [
     /the gateway's own namespace.* meant "{app}.{namespace}"/,
   ]);
   t.strictSame(warnings('gateway: { cluster: "{app.kubernetes.io/instance}.{namespace}:{port}" }'), []);
 });
 
 t.test('other values that are taken, but look wrong', async (t) => {
-  t.match(warnings(fence('limits: { streams: 2.000 }')), ['2.000 is read as 2; for thousands, write 2000']);
-  t.match(warnings(fence('admit: { dns: [a], names: [$RELEASE-*] }')), ['only if it is written ${RELEASE}']);
-  t.match(warnings(`${fence('')}admin: { writeToken: $A_VERY_SECRET_TOKEN }`), [
+  matches(t, warnings(fence('limits: { streams: 2.000 }')), [
+    containing('2.000 is read as 2; for thousands, write 2000'),
+  ]);
+  matches(t, warnings(fence('admit: { dns: [a], names: [$RELEASE-*] }')), [
+    containing('only if it is written ${RELEASE}'),
+  ]);
+  matches(t, warnings(`${fence('')}admin: { writeToken: $A_VERY_SECRET_TOKEN }`), [
     /^(?!.*SECRET).*writeToken: is used as it is/,
   ]);
-  t.match(warnings(fence('admit: { cidrs: [fc00::/7, 0.0.0.0/0, ::/0, "::ffff:0:0/96", 128.0.0.0/1] }')), [
-    ...['0.0.0.0/0 ADMITS EVERY IPv4 ADDRESS', 'EVERY IPv6', 'EVERY IPv4', 'FAR MORE'],
-  ]);
+  matches(
+    t,
+    warnings(fence('admit: { cidrs: [fc00::/7, 0.0.0.0/0, ::/0, "::ffff:0:0/96", 128.0.0.0/1] }')),
+    ['0.0.0.0/0 ADMITS EVERY IPv4 ADDRESS', 'EVERY IPv6', 'EVERY IPv4', 'FAR MORE'].map(containing),
+  );
 });
 
 t.test('a rule or a path that means something else than it seems to', async (t) => {
   const admit = (rules: string) => warnings(fence(`admit: { dns: [a], ${rules} }`));
   for (const name of ['ingester-.*', '.*', '^a', 'a|b', 'a-[0-9]', 'a-{1,2}'])
-    t.match(admit(`names: ["${name}"]`), ['only * and ? are wildcards'], name);
-  for (const name of ['a-* b-*', 'a,b']) t.match(admit(`names: ["${name}"]`), ['is one pattern'], name);
-  for (const cidr of ['10.5.0.0', '0.0.0.0', 'fd00::']) t.match(admit(`cidrs: ["${cidr}"]`), ['one address'], cidr);
+    matches(t, admit(`names: ["${name}"]`), [containing('only * and ? are wildcards')], name);
+  for (const name of ['a-* b-*', 'a,b']) matches(t, admit(`names: ["${name}"]`), [containing('is one pattern')], name);
+  for (const cidr of ['10.5.0.0', '0.0.0.0', 'fd00::'])
+    matches(t, admit(`cidrs: ["${cidr}"]`), [containing('one address')], cidr);
   t.strictSame(admit('names: [a-*, web.*, "*.dc?"], cidrs: [10.5.0.0/32, 10.5.0.10, "::1"]'), []);
-  t.match(warnings(`${fence('')}stateFile: ~/state`), ['write ${HOME}']);
-  t.match(warnings(fence(`encryption: { keyFiles: [${'k'.repeat(43)}=] }`)), ['looks like a key']);
+  matches(t, warnings(`${fence('')}stateFile: ~/state`), [containing('write ${HOME}')]);
+  matches(t, warnings(fence(`encryption: { keyFiles: [${'k'.repeat(43)}=] }`)), [containing('looks like a key')]);
 });
 
 t.test('spellings with one meaning are taken', async (t) => {
@@ -162,12 +170,12 @@ t.test('spellings with one meaning are taken', async (t) => {
     for (const other of others) t.strictSame(read(fence(other)).file, read(fence(usual)).file, other);
   }
   const { fences, notes } = read(fence('listen: 10.0.0.1:7946').replace('127.0.0.1', ''));
-  t.match(fences[0]?.mode, { app: { address: '127.0.0.1', port: 7947 } });
+  matches(t, fences[0]?.mode, { app: { address: '127.0.0.1', port: 7947 } });
   t.equal(notes[0]?.text, 'f:5: fences[0].app.address: read as 127.0.0.1:7947');
   const anchors = 'x-unused: ${UNSET}\ndefaults: &app\n  sends: own\n  takes: own\n';
   const merged = `${anchors}${fence('app: { takes: any, <<: *app }')}`;
-  t.match(read(merged).fences[0]?.dialects, { sends: 'own', takes: 'any' });
-  t.match(refusal(merged.replace('sends: own', 'sends: all')), /^f:3: fences\[0\].app.sends/);
+  matches(t, read(merged).fences[0]?.dialects, { sends: 'own', takes: 'any' });
+  matches(t, refusal(merged.replace('sends: own', 'sends: all')), /^f:3: fences\[0\].app.sends/);
 });
 
 t.test('other spellings are refused with their line, the cause and the right one', async (t) => {
@@ -202,13 +210,13 @@ t.test('other spellings are refused with their line, the cause and the right one
     ['sends: own', 'did you mean sends under fences[0].app?'],
     ['admin: {}', 'did you mean admit, or admin at the top level?'],
   ] as const) {
-    t.match(refusal(fence(line)), /^f:4: [^\n]*$/, line);
-    t.match(refusal(fence(line)), advice, line);
+    matches(t, refusal(fence(line)), /^f:4: [^\n]*$/, line);
+    matches(t, refusal(fence(line)), containing(advice), line);
   }
-  t.match(refusal('fences:\n  a: { cluster: b }'), 'start each entry with "- name: NAME"');
-  t.match(refusal('kind: ConfigMap\nmetadata: {}'), 'this is a Kubernetes manifest');
+  matches(t, refusal('fences:\n  a: { cluster: b }'), containing('start each entry with "- name: NAME"'));
+  matches(t, refusal('kind: ConfigMap\nmetadata: {}'), containing('this is a Kubernetes manifest'));
   const merges = Array.from({ length: 12 }, (_, i) => `x-${i + 1}: &a${i + 1} { <<: [${Array(9).fill(`*a${i}`)}] }`);
-  t.match(refusal(['x-0: &a0 { a: 1 }', ...merges].join('\n')), 'Excessive alias count');
+  matches(t, refusal(['x-0: &a0 { a: 1 }', ...merges].join('\n')), containing('Excessive alias count'));
 });
 
 for (const example of ['quickstart', 'sidecar']) {
@@ -231,7 +239,7 @@ for (const example of ['quickstart', 'sidecar']) {
 
 t.test('the code page of a label is not guessed', async (t) => {
   const dir = t.testdir({ file: Buffer.from(fence('', 'zürich'), 'latin1') });
-  t.match(loadConfig(join(dir, 'file'), {}).fences, [
+  matches(t, loadConfig(join(dir, 'file'), {}).fences, [
     { cluster: 'z\ufffdrich', labelWarning: /save the file as UTF-8/ },
   ]);
 });
@@ -250,8 +258,9 @@ t.test('the summary has what will run, and no token', async (t) => {
     '  admin API on 0.0.0.0:9746, changes from loopback or with the token; no state file',
   ]);
   const gateway = read('gateway: { stage: auto, rings: [{ ring: a, cluster: b, admit: { cidrs: [10.0.0.0/8] } }] }');
-  t.match(
+  matches(
+    t,
     summarizeConfig(gateway, 0).join('\n'),
-    "ring a: cluster b, stage auto\n    admits the ring's pods and 10.0.0.0/8",
+    containing("ring a: cluster b, stage auto\n    admits the ring's pods and 10.0.0.0/8"),
   );
 });

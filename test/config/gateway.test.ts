@@ -1,5 +1,6 @@
 import t from 'tap';
 import { ConfigError, parseConfig } from '../../src/config/load.ts';
+import { matches } from '../matches.ts';
 
 const parse = (text: string) => parseConfig(text, 'g.yaml', {});
 
@@ -18,7 +19,7 @@ t.test(
   async (t) => {
     const { fences, gateway } = parse('gateway: {}');
     t.strictSame(fences, []);
-    t.match(gateway, {
+    matches(t, gateway, {
       selector: ['app.kubernetes.io/part-of=memberlist'],
       namespaces: [],
       cluster: '{app.kubernetes.io/instance}.{namespace}',
@@ -39,9 +40,10 @@ t.test('settings of a fence mean the same for a gateway and for a ring', async (
   rings:
     - { ring: "*:8302", cluster: wan, stage: observe, admit: { cidrs: [10.0.0.0/8] } }`;
   const { gateway, notes } = parse(text);
-  t.match(gateway, { stage: 'auto', limits: { idle: 300_000 }, transparent: { whenDown: 'open' } });
-  t.match(gateway?.rings, [{ ring: '*:8302', cluster: 'wan', stage: 'observe', admit: { cidrs: ['10.0.0.0/8'] } }]);
-  t.match(
+  matches(t, gateway, { stage: 'auto', limits: { idle: 300_000 }, transparent: { whenDown: 'open' } });
+  matches(t, gateway?.rings, [{ ring: '*:8302', cluster: 'wan', stage: 'observe', admit: { cidrs: ['10.0.0.0/8'] } }]);
+  matches(
+    t,
     notes.map(({ text }) => text),
     ['g.yaml:7: gateway.transparent.whenDown: gossip passes UNFENCED while this fence is down'],
   );

@@ -11,6 +11,7 @@ import { CONFIG_MAX_BYTES, ConfigError, loadConfig, parseConfig } from '../../sr
 import { fenceSchema } from '../../src/config/schema.ts';
 import { formatDuration, parseDuration, parseEndpoint } from '../../src/config/units.ts';
 import { formatEndpoint } from '../../src/protocol/address.ts';
+import { matches } from '../matches.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const LISTEN = 'fences: [{ name: a, cluster: blue, listen: "127.0.0.1:7946", app: { address: "127.0.0.1:7947" } }]\n';
@@ -22,7 +23,9 @@ t.test('config/schema.json is what `ringfence schema` prints', async (t) => {
 
 t.test('config/quickstart.yaml', async (t) => {
   const { fences, admin, log, notes } = loadConfig(join(root, 'config/quickstart.yaml'), {});
-  t.match(fences, [{ name: 'traces', cluster: 'tempo-blue.traces', stage: 'observe', ceiling: { stage: 'accept' } }]);
+  matches(t, fences, [
+    { name: 'traces', cluster: 'tempo-blue.traces', stage: 'observe', ceiling: { stage: 'accept' } },
+  ]);
   t.strictSame(fences[0]?.mode, {
     kind: 'listen',
     listen: { address: '127.0.0.1', port: 7946 },
@@ -37,9 +40,9 @@ t.test('config/quickstart.yaml', async (t) => {
 t.test('config/sidecar.yaml', async (t) => {
   const env = { ...SIDECAR_ENV, RINGFENCE_STAGE: 'enforce', RINGFENCE_TOKEN: 'a-token-of-sixteen' };
   const { fences, admin, notes } = loadConfig(join(root, 'config/sidecar.yaml'), env);
-  t.match(fences, [{ cluster: 'tempo.traces', stage: 'enforce', ceiling: undefined, drainGraceMs: 25_000 }]);
-  t.match(fences, [{ dns: ['gossip-ring.traces.svc.cluster.local.'], cidrs: [] }]);
-  t.match(loadConfig(join(root, 'config/sidecar.yaml'), { ...SIDECAR_ENV, RINGFENCE_STAGE: 'auto' }).fences, [
+  matches(t, fences, [{ cluster: 'tempo.traces', stage: 'enforce', ceiling: undefined, drainGraceMs: 25_000 }]);
+  matches(t, fences, [{ dns: ['gossip-ring.traces.svc.cluster.local.'], cidrs: [] }]);
+  matches(t, loadConfig(join(root, 'config/sidecar.yaml'), { ...SIDECAR_ENV, RINGFENCE_STAGE: 'auto' }).fences, [
     { auto: true },
   ]);
   t.strictSame(fences[0]?.mode, {
@@ -57,7 +60,7 @@ t.test('config/sidecar.yaml', async (t) => {
 
 t.test('defaults are those of the design', async (t) => {
   const { fences, admin, log } = parseConfig(LISTEN, 'f', {});
-  t.match(fences[0], {
+  matches(t, fences[0], {
     label: new TextEncoder().encode('blue'),
     dialects: { sends: 'none', takes: 'none', wire: 'none' },
     unterminatedTls: 'reject',
@@ -93,28 +96,28 @@ t.test('each transparent fence has a proxy port of its own', async (t) => {
     const fences = transparent.map((settings, i) => `{ name: f${i}, cluster: c, transparent: ${settings} }`);
     const config = parseConfig(`fences: [${fences.join(', ')}]`, 'f', {});
     const ports = config.fences.map(({ mode }) => mode.kind === 'transparent' && mode.proxyPort);
-    t.same(
+    t.strictSame(
       config.file.fences.map(({ transparent }) => transparent?.proxyPort),
       ports,
       'which a reload compares',
     );
     return ports;
   };
-  t.same(portsOf('{ port: 8301 }'), [17_946]);
-  t.same(portsOf('{ port: 8301 }', '{ port: 8302 }', '{ port: 8303 }'), [17_946, 17_947, 17_948]);
-  t.same(portsOf('{ port: 1 }', '{ port: 2, proxyPort: 17946 }'), [17_947, 17_946], 'one that is set stays');
-  t.same(portsOf('{ port: 1, peerPorts: [17947] }', '{ port: 2 }'), [17_946, 17_948], 'no gossip port is taken');
+  t.strictSame(portsOf('{ port: 8301 }'), [17_946]);
+  t.strictSame(portsOf('{ port: 8301 }', '{ port: 8302 }', '{ port: 8303 }'), [17_946, 17_947, 17_948]);
+  t.strictSame(portsOf('{ port: 1 }', '{ port: 2, proxyPort: 17946 }'), [17_947, 17_946], 'one that is set stays');
+  t.strictSame(portsOf('{ port: 1, peerPorts: [17947] }', '{ port: 2 }'), [17_946, 17_948], 'no gossip port is taken');
 });
 
 t.test('where a fence starts', async (t) => {
   const start = (fence: string) => parseConfig(`fences: [{ name: a, cluster: b, ${fence} }]`, 'f', {});
   const observe = start('transparent: {}, admit: { cidrs: [10.0.0.0/8] }');
-  t.match(observe.fences[0], { stage: undefined, auto: false, floor: 'observe' });
+  matches(t, observe.fences[0], { stage: undefined, auto: false, floor: 'observe' });
   const asked = 'the fences of the first peers say where it starts; without an answer at observe';
   t.strictSame(observe.notes, [{ level: 'info', text: `f:1: fences[0]: no stage is set: ${asked}` }]);
   const translated = start('transparent: {}, wire: own, admit: { cidrs: [10.0.0.0/8] }');
-  t.match(translated.fences[0], { stage: undefined, floor: 'accept' });
-  t.match(translated.notes, [
+  matches(t, translated.fences[0], { stage: undefined, floor: 'accept' });
+  matches(t, translated.notes, [
     { level: 'info', text: /at accept, because the app and the wire speak different dialects/ },
   ]);
   const auto = parseConfig(
@@ -122,7 +125,7 @@ t.test('where a fence starts', async (t) => {
     'f',
     {},
   );
-  t.match(auto.fences[0], { stage: undefined, auto: true, floor: 'observe' });
+  matches(t, auto.fences[0], { stage: undefined, auto: true, floor: 'observe' });
   t.strictSame(auto.notes, [{ level: 'info', text: `f:2: fences[0]: auto: the state file, then ${asked}` }]);
   t.equal(start('transparent: {}, wire: own, app: { sends: own, takes: any }').fences[0]?.floor, 'observe');
   const native = start(
@@ -139,23 +142,23 @@ t.test('what deserves a warning', async (t) => {
       .map(({ text }) => text);
   const rules = 'admit: { cidrs: [10.0.0.0/8] }';
   t.strictSame(warnings(`stage: accept, ${rules}`), []);
-  t.match(warnings('stage: accept'), [
+  matches(t, warnings('stage: accept'), [
     /^f:1: fences\[0\]\.admit: NO ADMISSION RULES at stage accept: unlabelled frames of anyone pass/,
   ]);
-  t.match(warnings('stage: enforce'), [/outbound frames to anyone pass/]);
+  matches(t, warnings('stage: enforce'), [/outbound frames to anyone pass/]);
   t.strictSame(warnings('stage: observe'), [], 'observe lets everyone pass anyway');
   t.strictSame(warnings('admit: { cidrs: [fd00::/8], names: [a-*], grace: 10s }'), []);
-  t.match(warnings('admit: { names: ["a-*"] }'), [
+  matches(t, warnings('admit: { names: ["a-*"] }'), [
     /admit\.names: names alone admit every address whose members gossip does not know yet/,
   ]);
-  t.match(warnings(`${rules}, limits: { inspectBytesPerSecond: 0 }`), [
+  matches(t, warnings(`${rules}, limits: { inspectBytesPerSecond: 0 }`), [
     /limits\.inspectBytesPerSecond: no frame is looked into/,
   ]);
-  t.match(warnings(`${rules}, quarantine: true`), [/quarantine: has no effect at observe/]);
+  matches(t, warnings(`${rules}, quarantine: true`), [/quarantine: has no effect at observe/]);
   t.strictSame(warnings(`${rules}, quarantine: true, stage: accept`), []);
   t.strictSame(warnings('admit: { dns: [ring.test] }'), []);
-  t.match(warnings('stage: auto'), [/NO ADMISSION RULES from accept on/]);
-  t.match(warnings('admit: { dns: [ring.test], names: [a-*] }, limits: { inspectBytesPerSecond: 0 }'), [
+  matches(t, warnings('stage: auto'), [/NO ADMISSION RULES from accept on/]);
+  matches(t, warnings('admit: { dns: [ring.test], names: [a-*] }, limits: { inspectBytesPerSecond: 0 }'), [
     /admit\.names: has no effect while no frame is looked into/,
     /no frame is looked into/,
   ]);
@@ -164,36 +167,38 @@ t.test('what deserves a warning', async (t) => {
     'f',
     {},
   );
-  t.match(both.notes, [
+  matches(t, both.notes, [
     { level: 'info', text: /quarantine: strips nobody for an address/ },
     { level: 'info', text: /admit\.dns: an address is admitted by either/ },
   ]);
   const reseal = 'encryption: { keyFiles: [/k], reseal: on }';
-  t.match(warnings(`${rules}, ${reseal}`), [/encryption\.reseal: has no effect at observe/]);
+  matches(t, warnings(`${rules}, ${reseal}`), [/encryption\.reseal: has no effect at observe/]);
   t.strictSame(warnings(`${rules}, ${reseal}, stage: label`), []);
   const listening = `{ name: a, cluster: b, listen: "127.0.0.1:7946", stage: accept, app: { address: "127.0.0.1:7947" }`;
   const heard = parseConfig(`fences: [${listening}, ${rules}, ${reseal} }]`, 'f', {}).notes;
-  t.match(heard.at(-1), { level: 'warn', text: /reseal: a listen fence does not see what the app dials/ });
+  matches(t, heard.at(-1), { level: 'warn', text: /reseal: a listen fence does not see what the app dials/ });
   const said = parseConfig(`fences: [{ name: a, cluster: b, transparent: {}, stage: label, ${reseal} }]`, 'f', {});
-  t.match(said.notes[0], { level: 'info', text: /reseal: is safe once every fence of the ring has the keys/ });
-  t.match(said.fences[0]?.encryption, { keyFiles: ['/k'], reseal: true });
-  t.match(warnings(`tls: { clientAuth: true }, ${rules}`), [/clientAuth: has no effect/]);
-  t.match(warnings(`tls: { verifyServer: chain }, ${rules}`), [/verifyServer: has no effect/]);
+  matches(t, said.notes[0], { level: 'info', text: /reseal: is safe once every fence of the ring has the keys/ });
+  matches(t, said.fences[0]?.encryption, { keyFiles: ['/k'], reseal: true });
+  matches(t, warnings(`tls: { clientAuth: true }, ${rules}`), [/clientAuth: has no effect/]);
+  matches(t, warnings(`tls: { verifyServer: chain }, ${rules}`), [/verifyServer: has no effect/]);
   const files = 'certFile: /c, keyFile: /k';
   const spoken = `app: { transport: dskit-tls }, ${rules}`;
   t.strictSame(warnings(`tls: { ${files}, caFile: /a }, ${spoken}`), []);
-  t.match(warnings(`tls: { ${files}, clientAuth: false, verifyServer: none }, ${spoken}`), [
+  matches(t, warnings(`tls: { ${files}, clientAuth: false, verifyServer: none }, ${spoken}`), [
     /clientAuth: anyone may open TLS/,
     /verifyServer: no certificate of a member that the fence dials is verified/,
   ]);
-  t.match(warnings(rules, 'admin: { writeToken: short }'), [/^f:2: admin\.writeToken: is shorter than 16 characters$/]);
+  matches(t, warnings(rules, 'admin: { writeToken: short }'), [
+    /^f:2: admin\.writeToken: is shorter than 16 characters$/,
+  ]);
   const open = parseConfig('fences: [{ name: a, cluster: b, transparent: { whenDown: open } }]', 'f', {});
-  t.match(open.notes.at(-1), { level: 'warn', text: /whenDown: gossip passes UNFENCED/ });
+  matches(t, open.notes.at(-1), { level: 'warn', text: /whenDown: gossip passes UNFENCED/ });
   const label = { name: 'a', cluster: 'b', stage: 'accept', admit: { cidrs: ['10.0.0.0/8'] } };
   const app = { address: '127.0.0.1:7947', sends: 'own', takes: 'own' };
   const notesOf = (more: object) => parseConfig(JSON.stringify({ fences: [{ ...label, ...more }] }), 'f', {}).notes;
   const past = [{ level: 'warn', text: /^f:1: fences\[0\]\.wire: a listen fence does not see what the app dials/ }];
-  t.match(notesOf({ listen: '127.0.0.1:7946', app }), past);
+  matches(t, notesOf({ listen: '127.0.0.1:7946', app }), past);
   t.strictSame(notesOf({ listen: '127.0.0.1:7946', app, wire: 'own' }), [], 'nothing to translate');
   t.strictSame(notesOf({ transparent: {}, app: { sends: 'own', takes: 'own' } }), [], 'a transparent fence translates');
 });
@@ -210,7 +215,7 @@ t.test('variables', async (t) => {
   t.equal(cluster('${A}', { A: '12' }), '12', 'text stays text');
   const typed = 'fences: [{ name: a, cluster: b, shield: "${S}", transparent: { port: "${P}" } }]';
   const { fences } = parseConfig(typed, 'f', { S: 'false', P: '7000' });
-  t.match(fences[0]?.mode, { port: 7000 }, 'a variable may stand for a number');
+  matches(t, fences[0]?.mode, { port: 7000 }, 'a variable may stand for a number');
 });
 
 t.test('files that cannot be read', async (t) => {
@@ -227,7 +232,7 @@ t.test('files that cannot be read', async (t) => {
   writeFileSync(join(dir, 'big.yaml'), '#'.repeat(CONFIG_MAX_BYTES + 1));
   t.strictSame(refusal('none.yaml'), ['/none.yaml: cannot be read: no such file']);
   t.strictSame(refusal('d'), ['/d: cannot be read: it is a directory']);
-  t.match(refusal('big.yaml'), [
+  matches(t, refusal('big.yaml'), [
     /^\/big\.yaml: cannot be read: it has 1048577 bytes; a configuration has at most 1048576$/,
   ]);
   t.throws(() => loadConfig('/dev/zero', {}), /cannot be read: it is no regular file/);
@@ -344,11 +349,11 @@ t.test('names in DNS, and what goes with them', async (t) => {
     ],
   });
   const [fence, plain] = parseConfig(text, 'f.yaml', {}).fences;
-  t.match(fence, {
+  matches(t, fence, {
     ...{ dns: names, names: ['a-*'], graceMs: 300_000 },
     adoption: { dnsRefreshMs: 5_000, strangerWaitMs: 0, strangerWaitBytes: 1, probeIntervalMs: 1_000, settleMs: 0 },
   });
-  t.match(plain, {
+  matches(t, plain, {
     ...{ dns: [], names: [], graceMs: 60_000 },
     adoption: {
       ...{ dnsRefreshMs: 30_000, strangerWaitMs: 2_000, strangerWaitBytes: 4 * 1024 * 1024 },
@@ -879,7 +884,7 @@ t.test('what could exhaust the reader is refused', async (t) => {
     const [name, below] = [String.fromCharCode(97 + i), String.fromCharCode(96 + i)];
     laughs.push(`${name}: &${name} [${new Array(9).fill(`*${below}`).join(', ')}]`);
   }
-  t.match(refusal(laughs.join('\n')), [/^f\.yaml:1: YAML: Excessive alias count/], 'an alias bomb');
+  matches(t, refusal(laughs.join('\n')), [/^f\.yaml:1: YAML: Excessive alias count/], 'an alias bomb');
   t.equal(refusal('['.repeat(50_000)).length, 1, 'nesting without end');
   t.equal(
     refusal(fence(...Array.from({ length: 60 }, (_, i) => `k${i}: 1`))).length,

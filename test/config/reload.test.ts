@@ -3,6 +3,7 @@ import t from 'tap';
 import { parseConfig } from '../../src/config/load.ts';
 import { createReload, fixedChanges, type ReloadResult, TRY_AGAIN_MS, WAIT_SAID_MS } from '../../src/config/reload.ts';
 import type { Config } from '../../src/config/resolve.ts';
+import { matches } from '../matches.ts';
 import { createFakeClock, settle } from '../process/fake-clock.ts';
 
 const FENCE = {
@@ -78,36 +79,36 @@ function reloading(take: (next: Config, before: Config) => Promise<string | unde
 
 t.test('taken, or rejected with every reason while the old one stays', async (t) => {
   const { reload, results, taken, clock } = reloading();
-  t.match(reload.last(), { successful: true, problem: undefined });
+  matches(t, reload.last(), { successful: true, problem: undefined });
   await reload.take(textOf({ stage: 'label' }));
   t.strictSame(taken, [['accept', 'label']]);
   const goodMs = reload.last().successMs;
   await clock.pass(1_000);
   await reload.take('{');
-  t.match(reload.last(), { successful: false, problem: /rejected: f\.yaml:1: YAML/, successMs: goodMs });
+  matches(t, reload.last(), { successful: false, problem: /rejected: f\.yaml:1: YAML/, successMs: goodMs });
   await reload.take(textOf({ stage: 'strict', shield: 7 }));
-  t.match(results.at(-1), { outcome: 'rejected', why: [/stage: must be one of/, /shield: must be/] });
+  matches(t, results.at(-1), { outcome: 'rejected', why: [/stage: must be one of/, /shield: must be/] });
   await reload.take(textOf({ stage: 'enforce', cluster: 'green', limits: { hold: '1s' } }));
-  t.match(results.at(-1), {
+  matches(t, results.at(-1), {
     outcome: 'rejected',
     why: ['only a restart can change fences.traces.cluster, fences.traces.limits.hold'],
   });
   t.equal(taken.length, 1, 'not a part of them was taken');
   await reload.take(textOf({ stage: 'enforce' }));
   t.strictSame(taken.at(-1), ['label', 'enforce'], 'held against what is in force, not against what was rejected');
-  t.match(reload.last(), { successful: true, successMs: clock.now() });
+  matches(t, reload.last(), { successful: true, successMs: clock.now() });
 });
 
 t.test('what a stage stands against is tried again until it is taken', async (t) => {
   let why: string | undefined = 'label is not safe';
   const { reload, results, taken, clock } = reloading(async () => why);
   await reload.take(textOf({ stage: 'label' }));
-  t.match(reload.last(), { successful: false, problem: 'the new configuration waits: label is not safe' });
+  matches(t, reload.last(), { successful: false, problem: 'the new configuration waits: label is not safe' });
   await clock.pass(10 * TRY_AGAIN_MS);
   t.equal(results.length, 1, 'said once');
   why = undefined;
   await clock.pass(TRY_AGAIN_MS);
-  t.match(results.at(-1), { outcome: 'in_force' });
+  matches(t, results.at(-1), { outcome: 'in_force' });
   t.strictSame(taken, [['accept', 'label']]);
   await clock.pass(10 * TRY_AGAIN_MS);
   t.equal(taken.length, 1, 'and then no more');
@@ -119,12 +120,12 @@ t.test('another file ends the wait of the one before; going back to what is in f
   );
   await reload.take(textOf({ stage: 'label' }));
   await reload.take(textOf());
-  t.match(reload.last(), { successful: true });
+  matches(t, reload.last(), { successful: true });
   await clock.pass(10 * TRY_AGAIN_MS);
   t.strictSame(taken, [['accept', 'accept']]);
   await reload.take(textOf({ stage: 'label' }));
   reload.unreadable('no such file');
-  t.match(reload.last(), { successful: false, problem: /no such file/ });
+  matches(t, reload.last(), { successful: false, problem: /no such file/ });
   t.notOk(reload.has(textOf({ stage: 'label' })));
   await clock.pass(10 * TRY_AGAIN_MS);
   t.strictSame(
@@ -181,7 +182,7 @@ t.test('what waited and will not be taken any more leaves nothing behind', async
     else reload.unreadable('it is gone');
     await settle();
     t.strictSame(taken, [['accept', 'accept']], `${end}: who was admitted before is so again`);
-    t.match(results.at(-1), { outcome: 'rejected' });
+    matches(t, results.at(-1), { outcome: 'rejected' });
     await reload.take('[');
     await clock.pass(10 * TRY_AGAIN_MS);
     t.equal(taken.length, 1, 'once');

@@ -6,6 +6,7 @@ import t from 'tap';
 import { openerFor } from '../../src/demo/browser.ts';
 import { demo, demoCommand } from '../../src/demo/demo.ts';
 import { start } from '../cli/fence-process.ts';
+import { lacks, matches, rejects, throws } from '../matches.ts';
 import { PATIENCE_MS } from '../proxy/sockets.ts';
 
 t.jobs = 2;
@@ -78,22 +79,28 @@ t.test('behind fences the rings stay three and three, and every attempt is count
   const metrics = await get(`${url}/metrics`);
   t.ok(rejected(metrics, /reason="label_foreign"/) > early, 'and it goes on');
   t.equal(rejected(metrics, /reason="(?!label_foreign)/), 0, 'nothing else is rejected: no member is cut off');
-  t.match(await get(`${url}/api/v1/rejections`), /"label": "tempo-green"/);
+  matches(t, await get(`${url}/api/v1/rejections`), /"label": "tempo-green"/);
   t.equal(await get(`${url}/readyz`), 'ready\n', 'pods that are gone make nobody unready');
   const { story, rings } = JSON.parse(await get(`${url}/api/v1/overview`));
-  t.match(story, {
+  matches(t, story, {
     ended: true,
-    steps: [{}, { text: /green-2 dies/ }, { text: /turns it away/ }, {}, { command: /--merge$/ }],
+    steps: [
+      { text: /gossip side by side/ },
+      { text: /green-2 dies/ },
+      { text: /turns it away/ },
+      { text: String },
+      { command: /--merge$/ },
+    ],
   });
-  t.match(rings, [{ merge: null, knocks: { kind: 'rejected' } }, { merge: null }], 'the page says the same');
-  t.notMatch(show.text, /FOREIGN|another cluster\n/);
+  matches(t, rings, [{ merge: null, knocks: { kind: 'rejected' } }, { merge: null }], 'the page says the same');
+  lacks(t, show.text, /FOREIGN|another cluster\n/);
   // Told by a timer of the same process: where others have the cores it is late too.
   let ticks = 0;
   const timer = setInterval(() => ticks++, 100);
   t.equal(await show.end(), 0);
   clearInterval(timer);
   t.ok(ticks < 30, 'it ends within three seconds');
-  t.match(show.text, /everyone said goodbye; the fences had rejected [1-9]/);
+  matches(t, show.text, /everyone said goodbye; the fences had rejected [1-9]/);
   t.notOk(show.text.includes('\x1b'), 'no colour outside a terminal');
   await t.rejects(get(`${url}/healthz`), 'the admin API is closed');
 });
@@ -116,7 +123,7 @@ t.test('without fences they merge, every list holds all six that live, and it en
     const lists = `6 members in its list: blue-0 blue-1 blue-2 green-0 green-1 green-3
 |7 members in its list: blue-0 blue-1 blue-2 green-0 green-1 green-2 \\(dead, not noticed yet\\) green-3
 `;
-    t.match(show.text, new RegExp(`${name} +(${lists})`));
+    matches(t, show.text, new RegExp(`${name} +(${lists})`));
   }
 });
 
@@ -128,21 +135,23 @@ t.test('what cannot start is one clear line', async (t) => {
   const adminPort = typeof bound === 'object' && bound !== null ? bound.port : 0;
   const line = (message: RegExp) => ({ exitCode: 1, message });
   const port = new Show(t, { fenced: true, net: '127.0.79', adminPort });
-  await t.rejects(port.code, line(new RegExp(`^ringfence demo: .*127.0.0.1:${adminPort}.* in use .*--port`)));
+  await rejects(t, port.code, line(new RegExp(`^ringfence demo: .*127.0.0.1:${adminPort}.* in use .*--port`)));
 
   const member = createServer();
   await new Promise<void>((resolve) => member.listen(7946, '127.0.79.12', resolve));
   t.teardown(() => member.close());
   for (const fenced of [true, false]) {
     const taken = new Show(t, { fenced, net: '127.0.79' });
-    await t.rejects(
+    await rejects(
+      t,
       taken.code,
       line(/127\.0\.79\.12:7946.*Run: ringfence demo (--port 0|--no-fence) --net 127\.0\.8\d$/),
       'a member that is there already',
     );
     // 192.0.2.0/24 is for documentation: no interface has it, as no macOS has 127.0.71.11. Binding sends nothing.
     const absent = new Show(t, { fenced, net: '192.0.2' });
-    await t.rejects(
+    await rejects(
+      t,
       absent.code,
       line(/192\.0\.2\.11.*for n in 11 12 21 22 23 24; do sudo ifconfig lo0 alias 192\.0\.2\.\$n\/32; done$/),
     );
@@ -157,7 +166,7 @@ t.test('where the gossip port is taken in every network, it names a port that wo
     t.teardown(() => other.close());
   }
   const place = { fenced: true, net: '127.1.79' };
-  await t.rejects(new Show(t, place).code, { message: /--net 127\.1\.79 --gossip-port 7956$/ });
+  await rejects(t, new Show(t, place).code, { message: /--net 127\.1\.79 --gossip-port 7956$/ });
   await t.resolves(new Show(t, { ...place, gossipPort: 7956 }).line(/was turned away: remote error/));
 });
 
@@ -171,21 +180,23 @@ t.test('a browser opens only where somebody sits at a display', async (t) => {
 
 t.test('wrong flags end with 64', async (t) => {
   const usage = (message: RegExp) => ({ exitCode: 64, message });
-  t.throws(
+  throws(
+    t,
     () => demoCommand({ fence: false, merge: true, net: '127.0.71', port: '0', gossipPort: '7946' }),
     usage(/--merge/),
   );
   for (const port of ['x', '', '-1', '70000', '1e3']) {
-    t.throws(
+    throws(
+      t,
       () => demoCommand({ fence: true, net: '127.0.71', port, gossipPort: '7946' }),
       usage(/--port/),
       `port ${port}`,
     );
   }
   for (const gossipPort of ['0', '65535']) {
-    t.throws(() => demoCommand({ fence: true, net: '127.0.71', port: '0', gossipPort }), usage(/--gossip-port/));
+    throws(t, () => demoCommand({ fence: true, net: '127.0.71', port: '0', gossipPort }), usage(/--gossip-port/));
   }
   for (const net of ['', '10.0.0', '127.0', '127.0.256', '127.0.0.1', '127.0.\x1b[31m']) {
-    t.throws(() => demoCommand({ fence: true, net, port: '0', gossipPort: '7946' }), usage(/--net/), `net ${net}`);
+    throws(t, () => demoCommand({ fence: true, net, port: '0', gossipPort: '7946' }), usage(/--net/), `net ${net}`);
   }
 });

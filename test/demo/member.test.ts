@@ -19,6 +19,7 @@ import {
   type Message,
 } from '../../src/protocol/messages.ts';
 import { decodePacket } from '../../src/protocol/packet.ts';
+import { matches, rejects } from '../matches.ts';
 import { until } from '../proxy/sockets.ts';
 
 const NET = '127.0.76';
@@ -82,7 +83,7 @@ t.test('three members find each other; one dies, one leaves', async (t) => {
     ['joined m2', 'joined m3', 'suspected m3', 'died m3', 'left m2'],
   );
   await b.stop();
-  await t.rejects(b.join(a.endpoint), { message: /stopped/ }, 'a stopped member dials nobody');
+  await rejects(t, b.join(a.endpoint), { message: /stopped/ }, 'a stopped member dials nobody');
 });
 
 t.test('pings over TCP and UDP, with and without a source, for others, and for a name that is not ours', async (t) => {
@@ -90,7 +91,7 @@ t.test('pings over TCP and UDP, with and without a source, for others, and for a
   await b.join(a.endpoint);
   const source = { SourceAddr: NOTHING, SourcePort: 0, SourceNode: '' };
   const ping = (Node: string) => encodeMessage({ type: 'ping', SeqNo: 77, Node, ...source });
-  t.match(decodeMessage(await exchange(a, ping('m11'))), { value: { type: 'ackResp', SeqNo: 77 } });
+  matches(t, decodeMessage(await exchange(a, ping('m11'))), { value: { type: 'ackResp', SeqNo: 77 } });
   t.equal((await exchange(a, ping('somebody'))).length, 0, 'silence for a wrong name');
 
   const socket = createSocket('udp4');
@@ -114,7 +115,7 @@ t.test('a push/pull from a stranger is answered with our table', async (t) => {
   const answer = decodePushPull(
     await exchange(a, encodePushPull({ join: false, nodes: [], userState: NOTHING }), false),
   );
-  t.match(answer, { ok: true, value: { nodes: [{ Name: 'm21', Port: 7946 }] } });
+  matches(t, answer, { ok: true, value: { nodes: [{ Name: 'm21', Port: 7946 }] } });
   t.equal((await exchange(a, encodeUserStream(Buffer.from('hello')))).length, 0, 'a user message has no answer');
 });
 
@@ -124,28 +125,28 @@ t.test('nonsense on a stream gets an error that says why, or silence for a probe
     const message = decodeMessage(await exchange(a, bytes, halfClose));
     return message.ok && message.value.type === 'err' ? message.value.Error : message;
   };
-  t.match(await why(Uint8Array.of(99)), /type_unknown/);
-  t.match(await why(Uint8Array.of(244, 1, 65, 6)), /type_unexpected/, 'a label is an unknown message to it');
-  t.match(await why(Uint8Array.of(4, 0x80)), /type_unexpected/, 'alive does not come by stream');
-  t.match(await why(Uint8Array.of(6, 0x81)), /EOF inside/);
-  t.match(await why(Uint8Array.of(6, 0x81), false), /within 500 ms/, 'a slow one');
-  t.match(await why(Uint8Array.of(6, 0x81, 0xa5, 0x4e, 0x6f, 0x64, 0x65, 0x73, 0xff)), /nodes_limit/);
+  matches(t, await why(Uint8Array.of(99)), /type_unknown/);
+  matches(t, await why(Uint8Array.of(244, 1, 65, 6)), /type_unexpected/, 'a label is an unknown message to it');
+  matches(t, await why(Uint8Array.of(4, 0x80)), /type_unexpected/, 'alive does not come by stream');
+  matches(t, await why(Uint8Array.of(6, 0x81)), /EOF inside/);
+  matches(t, await why(Uint8Array.of(6, 0x81), false), /within 500 ms/, 'a slow one');
+  matches(t, await why(Uint8Array.of(6, 0x81, 0xa5, 0x4e, 0x6f, 0x64, 0x65, 0x73, 0xff)), /nodes_limit/);
   const endless = Buffer.alloc(STREAM_MAX_BYTES + 1, 0xda);
   endless.set([6, 0x81, 0xdb, 0x7f, 0xff, 0xff, 0xff]);
-  t.match(await why(endless, false), /more than 4194304 bytes/);
+  matches(t, await why(endless, false), /more than 4194304 bytes/);
   t.equal((await exchange(a, NOTHING)).length, 0, 'who says nothing hears nothing');
 });
 
 t.test('a dial that fails says why', async (t) => {
   const a = await start(t, 41);
-  await t.rejects(a.join({ address: `${NET}.42`, port: 7946 }), { name: 'ExchangeError', message: /ECONNREFUSED/ });
+  await rejects(t, a.join({ address: `${NET}.42`, port: 7946 }), { name: 'ExchangeError', message: /ECONNREFUSED/ });
   const advertise = { address: `${NET}.41`, port: 7946 };
   const second = startMember(
     { name: 'second', advertise, timing: TIMING },
     (arrivals) => createBareTransport(advertise, arrivals),
     () => undefined,
   );
-  await t.rejects(second, { code: 'EADDRINUSE' });
+  await rejects(t, second, { code: 'EADDRINUSE' });
 });
 
 t.test('a member lives through 3,000 packets of garbage', async (t) => {
@@ -166,7 +167,7 @@ t.test('a member lives through 3,000 packets of garbage', async (t) => {
   const before = acks;
   await until('both are probed again', () => acks >= before + 4);
   t.strictSame(states(b), { m51: 'alive', m52: 'alive' });
-  t.match(states(a), { m51: 'alive', m52: 'alive' });
+  matches(t, states(a), { m51: 'alive', m52: 'alive' });
 });
 
 const message = (byte: number, size = 10) => new Uint8Array(size).fill(byte);

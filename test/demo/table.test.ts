@@ -5,6 +5,7 @@ import t from 'tap';
 import { LAN_TIMING, MEMBERS_MAX, VERSIONS } from '../../src/demo/settings.ts';
 import { MemberTable, startSuspicion, type TableEvent } from '../../src/demo/table.ts';
 import { decodeMessage, type Message, type MessageOf, NODE_STATE } from '../../src/protocol/messages.ts';
+import { matches } from '../matches.ts';
 import { pause, until } from '../proxy/sockets.ts';
 
 /** A table of "me", what it broadcast, and what it reported. Suspicions end after 40 ms instead of 4 s. */
@@ -34,7 +35,7 @@ function alive(name: string, change: Partial<MessageOf<'alive'>> = {}): MessageO
 
 t.test('a newcomer is told on once; older and equal news is not', async (t) => {
   const { table, sent, kinds } = makeTable(t);
-  t.match(sent, [{ type: 'alive', Node: 'me', Incarnation: 1 }], 'it announces itself');
+  matches(t, sent, [{ type: 'alive', Node: 'me', Incarnation: 1 }], 'it announces itself');
   table.alive(alive('a'));
   table.alive(alive('a'));
   table.alive(alive('a', { Incarnation: 0 }));
@@ -42,7 +43,7 @@ t.test('a newcomer is told on once; older and equal news is not', async (t) => {
   table.alive(alive('a', { Incarnation: 2 }));
   t.equal(sent.length, 3);
   t.strictSame(kinds(), ['joined a']);
-  t.match(table.get('a'), { endpoint: { address: '10.0.0.2', port: 7946 }, incarnation: 2, state: 'alive' });
+  matches(t, table.get('a'), { endpoint: { address: '10.0.0.2', port: 7946 }, incarnation: 2, state: 'alive' });
 });
 
 t.test('what is no member is not taken in', async (t) => {
@@ -102,7 +103,8 @@ t.test('we are never dead in our own list: every accusation is outdone', async (
   table.suspect({ Node: 'me', Incarnation: 5, From: 'a' });
   table.dead({ Node: 'me', Incarnation: 9, From: 'a' });
   table.alive(alive('me', { Incarnation: 20, Addr: Uint8Array.of(10, 0, 0, 1), Meta: Uint8Array.of(1) }));
-  t.match(
+  matches(
+    t,
     sent.map((message) => ('Incarnation' in message ? message.Incarnation : undefined)),
     [1, 6, 10, 21],
   );
@@ -139,7 +141,7 @@ t.test('a push/pull is merged: the dead of others are only suspected', async (t)
 t.test('leaving alone takes no time, and nobody talks us out of it', async (t) => {
   const { table, sent } = makeTable(t);
   await table.leave();
-  t.match(sent.at(-1), { type: 'dead', Node: 'me', From: 'me' });
+  matches(t, sent.at(-1), { type: 'dead', Node: 'me', From: 'me' });
   const before = sent.length;
   table.suspect({ Node: 'me', Incarnation: 5, From: 'a' });
   table.alive(alive('me', { Incarnation: 9, Addr: Uint8Array.of(10, 0, 0, 1) }));

@@ -6,6 +6,7 @@ import { renderChartSchema } from '../../scripts/chart-schema.ts';
 import { monitoringFiles } from '../../scripts/monitoring/files.ts';
 import { parseConfig } from '../../src/config/load.ts';
 import { VERSION } from '../../src/process/version.ts';
+import { containing, matches } from '../matches.ts';
 
 const read = (name: string) => readFileSync(`deploy/chart/${name}`, 'utf8');
 
@@ -22,13 +23,13 @@ t.test(
 
 t.test('it installs the version that it lies beside', async (t) => {
   const { version, appVersion } = parse(read('Chart.yaml'));
-  t.same([version, appVersion], [VERSION, VERSION]);
+  t.strictSame([version, appVersion], [VERSION, VERSION]);
 });
 
 t.test('the example in its values loads', async (t) => {
   const lines = read('values.yaml').match(/^# {3}.*$/gm) ?? [];
   const example = lines.map((line) => line.slice(4)).join('\n');
-  t.match(example, /^gateway:\n {2}stage: /);
+  matches(t, example, /^gateway:\n {2}stage: /);
   t.doesNotThrow(() => parseConfig(example, 'values.yaml', {}));
 });
 
@@ -36,5 +37,5 @@ t.test('the documents have every value', async (t) => {
   const table = readFileSync('docs/kubernetes.md', 'utf8')
     .match(/^\| `.*$/gm)
     ?.join('\n');
-  for (const name of Object.keys(parse(read('values.yaml')))) t.match(table, `\`${name}\``, name);
+  for (const name of Object.keys(parse(read('values.yaml')))) matches(t, table, containing(`\`${name}\``), name);
 });

@@ -7,6 +7,7 @@ import { join, resolve } from 'node:path';
 import t, { type Test } from 'tap';
 import { eventually, freePort, start } from '../cli/fence-process.ts';
 import { requireTools } from '../lab/tools.ts';
+import { matches, startingWith } from '../matches.ts';
 import { DASHBOARD, interpolate, panelOf } from './dashboard.ts';
 
 const skip = requireTools(['prometheus']);
@@ -89,7 +90,11 @@ t.test('the quick start in Prometheus', { skip }, async (t) => {
     }
     const blue = { ring: 'tempo-blue' };
     await seriesOf(panelOf('Knocks in the last hour').expr, blue, (value) => value > 0);
-    t.match(await seriesOf(panelOf('Who knocks?').expr, blue), [{ metric: { ...blue, label: 'tempo-green' } }]);
+    matches(
+      t,
+      await seriesOf(panelOf('Who knocks?').expr, blue),
+      startingWith([{ metric: { ...blue, label: 'tempo-green' } }]),
+    );
   });
 
   t.test('the variables offer what was scraped', async (t) => {

@@ -5,6 +5,7 @@ import { type AdmissionRules, createAdmission, type IdentityRules, parseCidr } f
 import { podsOf } from '../../src/policy/ring-pods.ts';
 import type { Fault } from '../../src/proxy/engine.ts';
 import { type AddressRules, NO_ADDRESS_RULES } from '../../src/ring/members.ts';
+import { matches } from '../matches.ts';
 import { createFakeClock, type FakeClock, settle } from '../process/fake-clock.ts';
 
 const CIDRS = [parseCidr('192.168.0.0/16')].filter((cidr) => cidr !== undefined);
@@ -157,7 +158,7 @@ t.test('what gossip says of addresses is looked at once a second', async (t) => 
   await it.clock.pass(999);
   t.equal(it.changes.length, before);
   await it.clock.pass(1);
-  t.match(it.changes.at(-1), { byName: true, misnamed: ['192.168.0.7'], shared: ['192.168.0.8'] });
+  matches(t, it.changes.at(-1), { byName: true, misnamed: ['192.168.0.7'], shared: ['192.168.0.8'] });
   const { admits, shared } = createAdmission(it.admission.rules());
   t.strictSame([admits('192.168.0.7'), admits('192.168.0.8'), shared('192.168.0.8')], [false, true, true]);
   it.gossip.says = { misnamed: ['192.168.0.7'], shared: ['192.168.0.8'] };
@@ -220,7 +221,7 @@ t.test('a failure and its end are told once each, by name, with what stays', asy
     },
     { code: 'dns_answers', about: 'ring.test', message: 'DNS answers for ring.test again' },
   ]);
-  t.match(it.admission.names(), [
+  matches(t, it.admission.names(), [
     { name: 'ring.test', problem: undefined },
     { name: 'never.test', lastSuccessMs: 0 },
   ]);
@@ -235,14 +236,14 @@ t.test(
     start(it);
     await it.clock.pass(0);
     it.admission.change({ cidrs: [], dns: ['other.test'], names: ['x*'], graceMs: 1_000 });
-    t.match(it.admission.rules(), { cidrs: CIDRS, byDns: true, byName: true, dns: ['10.0.0.1'] });
+    matches(t, it.admission.rules(), { cidrs: CIDRS, byDns: true, byName: true, dns: ['10.0.0.1'] });
     t.equal(it.changes.at(-1), it.admission.rules());
     t.strictSame(it.identities.at(-1), { cidrs: [], names: ['x*'] });
     await it.clock.pass(1_001);
-    t.match(it.admission.rules(), { cidrs: [], dns: ['10.0.0.2'] });
+    matches(t, it.admission.rules(), { cidrs: [], dns: ['10.0.0.2'] });
     it.admission.change({ cidrs: CIDRS, dns: [], names: [], graceMs: 0 });
     await it.clock.pass(1);
-    t.match(it.admission.rules(), { cidrs: CIDRS, byDns: false, byName: false, dns: [] });
+    matches(t, it.admission.rules(), { cidrs: CIDRS, byDns: false, byName: false, dns: [] });
     t.strictSame(it.identities.at(-1), { cidrs: CIDRS, names: [] });
   },
 );
@@ -308,12 +309,12 @@ t.test('who is introduced is admitted beside what DNS lists, and may share an ad
   t.equal(it.admission.rules(), rules, 'nothing new');
   it.admission.learn({ introduced: ['10.0.0.9'] });
   it.admission.learn({ shared: ['10.0.0.9'] });
-  t.match(it.changes.at(-1), { dns: ['10.0.0.9'], shared: ['10.0.0.9'] });
+  matches(t, it.changes.at(-1), { dns: ['10.0.0.9'], shared: ['10.0.0.9'] });
   it.dns.set('ring.test', ['10.0.0.1']);
   await it.clock.pass(REFRESH_MS);
   t.strictSame(it.admission.rules().dns, ['10.0.0.1', '10.0.0.9']);
   it.admission.learn({ introduced: [], shared: [] });
-  t.match(it.changes.at(-1), { dns: ['10.0.0.1'], shared: [] });
+  matches(t, it.changes.at(-1), { dns: ['10.0.0.1'], shared: [] });
 });
 
 t.test('news of pods waits neither for a pod without an address nor for DNS, in any fence of the ring', async (t) => {
@@ -343,7 +344,7 @@ t.test('news of pods waits neither for a pod without an address nor for DNS, in 
   rings.setProblem('no connection');
   await clock.pass(3_600_000);
   t.strictSame(admitted(), ['10.0.0.2', '10.0.0.2'], 'an hour without the API server cuts nobody');
-  t.match(fences[0]?.names()[1], { lastSuccessMs, problem: 'no connection' }, 'and shows as an hour');
+  matches(t, fences[0]?.names()[1], { lastSuccessMs, problem: 'no connection' }, 'and shows as an hour');
   for (const fence of fences) fence.stop();
   t.equal(clock.planned(), 0);
 });

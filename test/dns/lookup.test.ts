@@ -11,6 +11,7 @@ import {
   readResolvConf,
 } from '../../src/dns/lookup.ts';
 import type { DnsAnswer } from '../../src/dns/resolver.ts';
+import { matches, rejects } from '../matches.ts';
 import { createFakeClock, type FakeClock } from '../process/fake-clock.ts';
 import { until } from '../proxy/sockets.ts';
 import { type DnsServer, RCODE, startDnsServer } from './server.ts';
@@ -75,10 +76,10 @@ t.test('every failure has words', async (t) => {
   ];
   for (const [rcode, message] of cases) {
     for (const type of ['A', 'AAAA']) zone.set(`ring.test ${type}`, { rcode });
-    await t.rejects(ask(lookup), { message }, String(message));
+    await rejects(t, ask(lookup), { message }, String(message));
   }
   const nobody = createLookup({ servers: [await deafPort(t)], resolvConf: async () => NO_SEARCH });
-  await t.rejects(ask(nobody), { message: 'A of ring.test: no server there (connection refused)' });
+  await rejects(t, ask(nobody), { message: 'A of ring.test: no server there (connection refused)' });
 });
 
 /** A port of ours that takes nothing: its socket is connected to itself, so that the kernel refuses what others send. */
@@ -103,7 +104,7 @@ t.test('silence and garbage end in time, and are failures', async (t) => {
     const answer = ask(lookup);
     await until('asked', () => asked.length >= before + 2);
     await clock.pass(ANSWER_WAIT_MS);
-    await t.rejects(answer, { message: /^A of ring\.test: (no answer in time|the answer cannot be read)$/ }, what);
+    await rejects(t, answer, { message: /^A of ring\.test: (no answer in time|the answer cannot be read)$/ }, what);
   }
   t.equal(clock.planned(), 0, 'nothing is left behind');
 });
@@ -121,7 +122,7 @@ t.test('a slow answer counts, though the question was repeated meanwhile', async
   const answer = ask(lookup);
   await until('asked', () => asked.length === 2);
   await clock.pass(1_500);
-  t.match(await answer, { addresses: ['10.0.0.1'] });
+  matches(t, await answer, { addresses: ['10.0.0.1'] });
 });
 
 t.test('a lost question is repeated, at another server first', async (t) => {
@@ -135,7 +136,7 @@ t.test('a lost question is repeated, at another server first', async (t) => {
   await until('asked', () => silent.asked.length === 2);
   t.strictSame(answers.asked, []);
   await clock.pass(500);
-  t.match(await answer, { addresses: ['10.0.0.1'] });
+  matches(t, await answer, { addresses: ['10.0.0.1'] });
 });
 
 t.test('a look-up ends with its signal', async (t) => {
@@ -143,10 +144,10 @@ t.test('a look-up ends with its signal', async (t) => {
   for (const domain of ['a.test', 'b.test', 'c.test']) zone.set(`ring.${domain} A`, 'silence');
   const gone = new AbortController();
   gone.abort();
-  await t.rejects(lookup('ring', gone.signal), { message: /cancelled/ });
+  await rejects(t, lookup('ring', gone.signal), { message: /cancelled/ });
   const controller = new AbortController();
   setTimeout(() => controller.abort(), 50);
-  await t.rejects(lookup('ring', controller.signal), { message: /cancelled/ });
+  await rejects(t, lookup('ring', controller.signal), { message: /cancelled/ });
 });
 
 t.test('an answer that is too long for a datagram comes by TCP', async (t) => {
@@ -171,7 +172,7 @@ t.test('a family that fails keeps what it last gave, and that is said', async (t
   t.strictSame(await ask(lookup), { addresses: ['10.0.0.2', 'fd00::1'], problem });
   t.strictSame(await ask(lookup), { addresses: ['10.0.0.2', 'fd00::1'], problem }, 'however long');
   zone.set('ring.test A', { rcode: RCODE.ok });
-  await t.rejects(ask(lookup), { message: problem }, 'no family has addresses: nothing is known');
+  await rejects(t, ask(lookup), { message: problem }, 'no family has addresses: nothing is known');
 });
 
 t.test('a service: its targets, whose failures take nobody with them', async (t) => {
@@ -186,50 +187,50 @@ t.test('a service: its targets, whose failures take nobody with them', async (t)
   t.strictSame(await ask(lookup, name), { addresses: ['10.0.0.1', 'fd00::2'], problem });
   t.strictSame(await ask(lookup, name), { addresses: ['10.0.0.1', 'fd00::2'], problem });
   for (const type of ['A', 'AAAA']) zone.set(`a.ring.test ${type}`, { rcode: RCODE.servFail });
-  t.match(await ask(lookup, name), { addresses: ['10.0.0.1', 'fd00::2'] });
+  matches(t, await ask(lookup, name), { addresses: ['10.0.0.1', 'fd00::2'] });
   zone.set(`${name} SRV`, { targets: ['.'] });
   t.strictSame(await ask(lookup, name), { addresses: [], problem: 'no addresses' }, 'decidedly not there');
   zone.set(`${name} SRV`, { targets: ['new.ring.test'] });
   for (const type of ['A', 'AAAA']) zone.set(`new.ring.test ${type}`, { rcode: RCODE.refused });
-  await t.rejects(ask(lookup, name), { message: 'A of new.ring.test: the server refused (REFUSED)' });
+  await rejects(t, ask(lookup, name), { message: 'A of new.ring.test: the server refused (REFUSED)' });
   zone.set(`${name} SRV`, { targets: Array.from({ length: 2_001 }, (_, i) => `p${i}.x`) });
-  await t.rejects(ask(lookup, name), { message: 'more than 2000 targets' });
+  await rejects(t, ask(lookup, name), { message: 'more than 2000 targets' });
   zone.set(`${name} SRV`, { rcode: RCODE.servFail });
-  await t.rejects(ask(lookup, name), { message: `SRV of ${name}: the server failed (SERVFAIL)` });
+  await rejects(t, ask(lookup, name), { message: `SRV of ${name}: the server failed (SERVFAIL)` });
 });
 
 t.test('the search list: what answered once is the name', async (t) => {
   const { zone, lookup, asked } = await stand(t, { search: ['ns.test', 'wild.test'], ndots: 5 });
   zone.set('ring.ns.test A', { addresses: ['10.0.0.1'] });
   zone.set('ring.wild.test A', { addresses: ['192.0.2.66'] });
-  t.match(await ask(lookup, 'ring'), { addresses: ['10.0.0.1'] });
+  matches(t, await ask(lookup, 'ring'), { addresses: ['10.0.0.1'] });
   t.notOk(
     asked.some((row) => row.includes('wild')),
     'the first that answers ends it',
   );
   for (const type of ['A', 'AAAA']) zone.set(`ring.ns.test ${type}`, { rcode: RCODE.servFail });
-  await t.rejects(ask(lookup, 'ring'), { message: /^A of ring\.ns\.test: the server failed/ }, 'not the wildcard');
+  await rejects(t, ask(lookup, 'ring'), { message: /^A of ring\.ns\.test: the server failed/ }, 'not the wildcard');
   for (const type of ['A', 'AAAA']) zone.set(`ring.ns.test ${type}`, { rcode: RCODE.ok });
-  t.match(await ask(lookup, 'ring'), { addresses: [] }, 'emptied, and not the wildcard');
+  matches(t, await ask(lookup, 'ring'), { addresses: [] }, 'emptied, and not the wildcard');
   zone.delete('ring.ns.test A');
   zone.delete('ring.ns.test AAAA');
-  t.match(await ask(lookup, 'ring'), { addresses: ['192.0.2.66'] }, 'the name is gone');
+  matches(t, await ask(lookup, 'ring'), { addresses: ['192.0.2.66'] }, 'the name is gone');
 });
 
 t.test('the search list: what answered once is gone when it says so, whatever fails beside it', async (t) => {
   const { zone, lookup } = await stand(t, { search: ['ns.test', 'broken.test'], ndots: 5 });
   for (const type of ['A', 'AAAA']) zone.set(`ring.broken.test ${type}`, { rcode: RCODE.servFail });
-  await t.rejects(ask(lookup, 'ring'), { message: /SERVFAIL/ }, 'before it answered, it may be the one that fails');
+  await rejects(t, ask(lookup, 'ring'), { message: /SERVFAIL/ }, 'before it answered, it may be the one that fails');
   zone.set('ring.ns.test A', { addresses: ['10.0.0.1'] });
-  t.match(await ask(lookup, 'ring'), { addresses: ['10.0.0.1'] });
+  matches(t, await ask(lookup, 'ring'), { addresses: ['10.0.0.1'] });
   zone.delete('ring.ns.test A');
-  t.match(await lookup('ring', new AbortController().signal), { addresses: [], isAbsent: true });
+  matches(t, await lookup('ring', new AbortController().signal), { addresses: [], isAbsent: true });
 });
 
 t.test('the search list: a slow server is waited for once, and a silent domain holds up nobody', async (t) => {
   const { zone, lookup, asked } = await stand(t, { search: ['a.test', 'b.test'], ndots: 5 });
   zone.set('ring.test A', { addresses: ['10.0.0.1'] });
-  t.match(await ask(lookup), { addresses: ['10.0.0.1'] });
+  matches(t, await ask(lookup), { addresses: ['10.0.0.1'] });
   const before = asked.length;
   const together = async () => {
     await until('all are asked', () => new Set(asked.slice(before)).size === 6);
@@ -240,10 +241,10 @@ t.test('the search list: a slow server is waited for once, and a silent domain h
     await together();
     return { addresses: ['10.0.0.2'] };
   });
-  t.match(await ask(lookup), { addresses: ['10.0.0.2'] });
+  matches(t, await ask(lookup), { addresses: ['10.0.0.2'] });
   zone.set('ring.test.a.test A', 'silence');
   zone.set('ring.test A', { addresses: ['10.0.0.3'] });
-  t.match(await ask(lookup), { addresses: ['10.0.0.3'] });
+  matches(t, await ask(lookup), { addresses: ['10.0.0.3'] });
 });
 
 t.test("dskit's spelling says what is looked up, and its port nothing", async (t) => {
@@ -269,10 +270,10 @@ t.test('a domain of the search list that fails does not hide the name itself', a
   const { zone, lookup } = await stand(t, { search: ['broken.test', 'empty.test'], ndots: 5 });
   for (const type of ['A', 'AAAA']) zone.set(`ring.test.broken.test ${type}`, { rcode: RCODE.servFail });
   zone.set('ring.test.empty.test A', { rcode: RCODE.ok });
-  await t.rejects(ask(lookup), { message: /SERVFAIL/ }, 'neither empty nor absent while one is not known');
+  await rejects(t, ask(lookup), { message: /SERVFAIL/ }, 'neither empty nor absent while one is not known');
   zone.set('ring.test A', { addresses: ['10.0.0.1'] });
-  t.match(await ask(lookup), { addresses: ['10.0.0.1'] });
-  t.match(await ask(lookup, 'ring.test.'), { addresses: ['10.0.0.1'] });
+  matches(t, await ask(lookup), { addresses: ['10.0.0.1'] });
+  matches(t, await ask(lookup, 'ring.test.'), { addresses: ['10.0.0.1'] });
 });
 
 t.test('a pod of Kubernetes', async (t) => {

@@ -9,6 +9,7 @@ import {
   LOOKUP_TIMEOUT_MS,
   ROUND_GAP_MS,
 } from '../../src/dns/resolver.ts';
+import { matches } from '../matches.ts';
 import { createFakeClock, type FakeClock, settle } from '../process/fake-clock.ts';
 import { PROPERTY } from '../property.ts';
 
@@ -70,7 +71,7 @@ t.test('names are looked up at the start and on a fixed refresh, A and AAAA writ
   await clock.pass(1);
   t.equal(asked.length, 4);
   t.strictSame(resolver.listed(), ['10.0.0.1', '10.0.0.2', 'fd00::2']);
-  t.match(resolver.names(), [
+  matches(t, resolver.names(), [
     { name: 'a', problem: undefined, addresses: 2, lastSuccessMs: clock.now() },
     { name: 'b', addresses: 1 },
   ]);
@@ -117,7 +118,7 @@ t.test('a name that fails keeps its last good answer, however long; said once, a
   t.strictSame(resolver.listed(), ['10.0.0.1', '10.0.0.3']);
   t.strictSame(resolver.addresses(), ['10.0.0.1', '10.0.0.3']);
   t.strictSame(told, ['a: SERVFAIL']);
-  t.match(resolver.names()[0], { problem: 'time-out', lastSuccessMs: goodMs, addresses: 1 });
+  matches(t, resolver.names()[0], { problem: 'time-out', lastSuccessMs: goodMs, addresses: 1 });
   dns.set('a', ['10.0.0.1']);
   await clock.pass(2 * REFRESH_MS);
   t.strictSame(told, ['a: SERVFAIL', 'a: well again']);
@@ -129,7 +130,7 @@ t.test('a name that is gone admits nobody after the grace; one that never answer
   const { clock, resolver, dns, told } = stand(['a', 'typo'], { a: ['10.0.0.1'], typo: absent });
   resolver.start();
   await clock.pass(0);
-  t.match(resolver.names()[1], { lastSuccessMs: 0, problem: 'NXDOMAIN' });
+  matches(t, resolver.names()[1], { lastSuccessMs: 0, problem: 'NXDOMAIN' });
   t.notOk(resolver.answered());
   dns.set('typo', []);
   dns.set('a', new Error('SERVFAIL'));
@@ -137,7 +138,7 @@ t.test('a name that is gone admits nobody after the grace; one that never answer
   dns.set('a', absent);
   await clock.pass(REFRESH_MS);
   t.strictSame([resolver.listed(), resolver.addresses()], [[], ['10.0.0.1']]);
-  t.match(resolver.names()[0], { lastSuccessMs: clock.now(), problem: 'NXDOMAIN', addresses: 0 });
+  matches(t, resolver.names()[0], { lastSuccessMs: clock.now(), problem: 'NXDOMAIN', addresses: 0 });
   await clock.pass(GRACE_MS);
   t.strictSame(resolver.addresses(), ['10.0.0.1'], 'within the grace');
   await clock.pass(1);
@@ -167,7 +168,7 @@ t.test('a part that failed is said although there is an answer', async (t) => {
   resolver.start();
   await clock.pass(0);
   t.strictSame(told, ['a: AAAA: SERVFAIL']);
-  t.match(resolver.names(), [{ problem: 'AAAA: SERVFAIL', addresses: 1, lastSuccessMs: clock.now() }]);
+  matches(t, resolver.names(), [{ problem: 'AAAA: SERVFAIL', addresses: 1, lastSuccessMs: clock.now() }]);
 });
 
 t.test('asking at once is coalesced, and limited to a round a second', async (t) => {
@@ -356,7 +357,7 @@ t.test('an answer with too many addresses is none; what leaves is bounded as wel
   dns.set('a', many('10.2', ADDRESSES_MAX));
   await clock.pass(REFRESH_MS);
   t.equal(resolver.addresses().length, ADDRESSES_MAX + LEFT_MAX);
-  t.match(told.at(-1), /more than 10000 addresses left the answers within the grace/);
+  matches(t, told.at(-1), /more than 10000 addresses left the answers within the grace/);
 });
 
 t.test('an address that comes back, or comes anew, is said so; first answers and what stays are not', async (t) => {

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { createRings } from '../../src/dns/rings.ts';
 import { podsOf, ringOfPods } from '../../src/policy/ring-pods.ts';
+import { matches } from '../matches.ts';
 import { createFakeClock, settle } from '../process/fake-clock.ts';
 
 const member = (cluster: string, ...addresses: string[]) => ({ pod: { addresses }, rings: [{ cluster }] });
@@ -52,7 +53,8 @@ t.test('answers like DNS, and knows who is gone', async (t) => {
   const asOfMs = clock.now();
   await clock.pass(3_600_000);
   rings.setProblem('no answer');
-  t.match(
+  matches(
+    t,
     await rings.lookup(podsOf('two'), signal),
     { addresses: [], problem: 'no answer', asOfMs },
     'what was known stays, and does not pass for fresh',

@@ -8,6 +8,7 @@ import type { FenceConfig } from '../../src/config/resolve.ts';
 import { FenceAdmission } from '../../src/dns/admission.ts';
 import { openSelection } from '../../src/kubernetes/pod-selection.ts';
 import { createAdmission } from '../../src/policy/admission.ts';
+import { matches } from '../matches.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
 import { until } from '../proxy/sockets.ts';
 
@@ -92,18 +93,18 @@ t.test('a server that refuses cuts nobody', async (t) => {
   api.status = 403;
   for (const watch of api.watches) watch.end();
   await passUntil('the refusal', () => admission.names()[0]?.problem !== undefined);
-  t.match(faults, [/^admit\.pods \(app=a in traces\): .* 403: a Role .*; the known pods stay admitted$/]);
+  matches(t, faults, [/^admit\.pods \(app=a in traces\): .* 403: a Role .*; the known pods stay admitted$/]);
   t.ok(admits('10.0.0.1'));
   api.status = 200;
   await passUntil('its end', () => admission.names()[0]?.problem === undefined);
-  t.match(faults.at(-1), /the API server answers again$/);
+  matches(t, faults.at(-1), /the API server answers again$/);
 });
 
 t.test('reloads', async (t) => {
   const { api, admission, admits, clock, configOf, passUntil, faults } = await start(t);
   admission.change(configOf('app=mistyped'));
   await until('the empty list', () => faults.length > 0);
-  t.match(faults, [/no pod with an address fits the selector/]);
+  matches(t, faults, [/no pod with an address fits the selector/]);
   await clock.pass(61_000);
   t.strictSame([admits('10.0.0.1'), admission.answered()], [true, false], 'a mistyped selector cuts nobody');
   admission.change(configOf('app=b'));
@@ -117,9 +118,9 @@ t.test('its own pod tells the namespace and the server', async (t) => {
   const open = (env: NodeJS.ProcessEnv, at: string) =>
     openSelection({ selector: ['app=a'], namespaces: [] }, createFakeClock(), env, at);
   const inPod = { KUBERNETES_SERVICE_HOST: '127.0.0.1' };
-  t.has(open(inPod, folder), { namespaces: ['traces'] });
-  t.match(open(inPod, `${folder}/none`), { why: /automountServiceAccountToken/ });
-  t.match(open({}, folder), { why: /outside of a pod/ });
+  matches(t, open(inPod, folder), { namespaces: ['traces'] });
+  matches(t, open(inPod, `${folder}/none`), { why: /automountServiceAccountToken/ });
+  matches(t, open({}, folder), { why: /outside of a pod/ });
 });
 
 t.test('the settings', async (t) => {

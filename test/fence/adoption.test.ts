@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { echoApp, eventually, freePort, ringfence } from '../cli/fence-process.ts';
 import { requireTools } from '../lab/tools.ts';
+import { including, matches } from '../matches.ts';
 import { adoption, ask, force, get, linesOf, metric, OWN, PING, place, pushPull, run, said } from './adoption-kit.ts';
 
 // Most of it is waiting, for processes that have a port and a directory each.
@@ -25,13 +26,13 @@ t.test('the state file: kept at every change, taken at the next start, not for a
   t.equal(await force(where, 'accept'), 200);
   const kept = () => JSON.parse(readFileSync(stateFile, 'utf8')) as { fences: { traces: { stage: string } } };
   await eventually('it is written', async () => kept().fences.traces.stage === 'accept');
-  t.match(kept(), { version: 2, fences: { traces: { stage: 'accept', label: '626c7565' } } });
+  matches(t, kept(), { version: 2, fences: { traces: { stage: 'accept', label: '626c7565' } } });
   first.child.kill('SIGKILL');
   await first.finished;
 
   const second = await run(t, where);
   await said(second, /^stage accept from the state file$/);
-  t.match(await adoption(where), { stage: 'accept', origin: 'state_file' });
+  matches(t, await adoption(where), { stage: 'accept', origin: 'state_file' });
   second.child.kill('SIGKILL');
   await second.finished;
 
@@ -62,18 +63,21 @@ t.test('a state file that is corrupt, or that cannot be written', async (t) => {
   const unwritable = await run(t, where);
   await said(unwritable, /the stage is not kept over a restart$/);
   t.equal(await force(where, 'accept'), 200, 'it goes on all the same');
-  t.match(await get(where, '/api/v1/status'), {
-    fences: [{ stage: 'accept', notes: /it is a directory: the stage is not kept/ }],
+  matches(t, await get(where, '/api/v1/status'), {
+    fences: [{ stage: 'accept', notes: including(/it is a directory: the stage is not kept/) }],
   });
 });
 
 t.test('a stage that does not exist', async (t) => {
   const where = await place(t);
   where.write({ stage: 'strict' });
-  t.match(await ringfence(['run', '-c', where.file]), { code: 78, stderr: /stage: must be one of observe, accept/ });
+  matches(t, await ringfence(['run', '-c', where.file]), { code: 78, stderr: /stage: must be one of observe, accept/ });
   where.write({ stage: 'observe' });
   await run(t, where);
-  t.match(await ringfence(['stage', 'strict', '--admin', where.admin]), { code: 64, stderr: /no stage named strict/ });
+  matches(t, await ringfence(['stage', 'strict', '--admin', where.admin]), {
+    code: 64,
+    stderr: /no stage named strict/,
+  });
   for (const stage of ['strict', 'auto', '__proto__', '']) {
     const answer = await fetch(`${where.admin}/api/v1/stage`, {
       method: 'POST',
@@ -82,7 +86,7 @@ t.test('a stage that does not exist', async (t) => {
     });
     t.equal(answer.status, 400, JSON.stringify(stage));
   }
-  t.match(await adoption(where), { stage: 'observe' });
+  matches(t, await adoption(where), { stage: 'observe' });
 });
 
 t.test('auto starts where the fences of the first peers are, and its first frames wait for that', async (t) => {
@@ -101,8 +105,8 @@ t.test('auto starts where the fences of the first peers are, and its first frame
   t.teardown(() => app.close());
   const fence = await run(t, where);
   await said(fence, /^stage not known yet/);
-  t.match(await adoption(where), { stage: 'observe', starting: true });
-  t.match(await ringfence(['stage', 'accept', '--admin', where.admin]), {
+  matches(t, await adoption(where), { stage: 'observe', starting: true });
+  matches(t, await ringfence(['stage', 'accept', '--admin', where.admin]), {
     code: 1,
     stderr: /the stage is not known yet/,
   });
@@ -110,7 +114,7 @@ t.test('auto starts where the fences of the first peers are, and its first frame
   const unlabelled = ask(where, PING, '127.0.9.3', 0);
   const labelled = await pushPull(where, '127.0.9.2');
   t.ok(labelled.length > 0, 'a labelled frame passed');
-  t.match(await adoption(where), { stage: 'enforce', origin: 'peers', starting: false });
+  matches(t, await adoption(where), { stage: 'enforce', origin: 'peers', starting: false });
   await said(fence, /^stage enforce: the fences of the first peers are 1 at enforce$/);
   t.equal(
     await unlabelled,
@@ -136,7 +140,7 @@ t.test('nobody to ask: the frames go on at the lowest stage after the wait', asy
   t.ok(tookMs > 600, `it waited ${tookMs} ms`);
   // On a busy machine the frame goes on before the stage is decided, and who sent it is asked once the app answers it.
   await said(fence, /^stage observe: (?:no peer was there to ask|none of 1 peers that were asked has a fence .*)$/);
-  t.match(await adoption(where), { stage: 'observe', origin: 'default', starting: false });
+  matches(t, await adoption(where), { stage: 'observe', origin: 'default', starting: false });
 });
 
 t.test('nobody is kept out, and a neighbour that falls back: both are in the log', async (t) => {
@@ -245,7 +249,7 @@ t.test(
       t.ok(Math.abs(ahead - ms) < 60_000, `${jump}: the log is ${Math.round(ahead / 1000)} s ahead, and goes on`);
       // Three looks of auto, one of everything else that comes once a second.
       await new Promise((resolve) => setTimeout(resolve, 3_000));
-      t.match(await adoption(where), { stage: 'observe', waitsFor: /^accept: safe; taken once/, since });
+      matches(t, await adoption(where), { stage: 'observe', waitsFor: /^accept: safe; taken once/, since });
       t.ok(await known(), 'memory keeps the peer');
       t.strictSame(await ask(where, PING), PING, 'gossip passes');
     }

@@ -7,6 +7,7 @@ import { dirname, join } from 'node:path';
 import t from 'tap';
 import type { FenceStatus } from '../../src/admin/status.ts';
 import { DIST, echoApp, eventually, freePort, start } from '../cli/fence-process.ts';
+import { lacks, matches } from '../matches.ts';
 
 t.jobs = 3;
 
@@ -73,20 +74,20 @@ const WHY = "listen mode runs on node's sockets";
 t.test('every value is taken, and what carries the fence is said', { skip }, async (t) => {
   for (const value of ['auto', 'portable']) {
     const { status } = await look(t, DIST, `    engine: ${value}`);
-    t.match(status, { engine: 'portable', engineReason: WHY });
+    matches(t, status, { engine: 'portable', engineReason: WHY });
   }
   const { status, printed, log } = await look(t, DIST, '    engine: linux');
   const why = `${WHY}; engine: linux has no effect there`;
-  t.match(status, { engine: 'portable', engineReason: why });
+  matches(t, status, { engine: 'portable', engineReason: why });
   t.ok(printed.includes(`listen (portable: ${why})`), printed);
   t.ok(log.includes(`"engine":"portable","engineReason":"${why}"`), log);
-  t.match(log, /engine: has no effect: listen mode has one engine/);
-  t.notMatch(log, /flood_guard_missing/);
+  matches(t, log, /engine: has no effect: listen mode has one engine/);
+  lacks(t, log, /flood_guard_missing/);
 });
 
 t.test('without koffi there is no flood guard, which is said once', { skip }, async (t) => {
   const { status, log } = await look(t, buildWithoutPackages(t), '    engine: linux');
-  t.match(status, { engine: 'portable' });
+  matches(t, status, { engine: 'portable' });
   t.equal(log.match(/"code":"flood_guard_missing".*koffi or its binary for this platform is missing/g)?.length, 1);
 });
 

@@ -6,6 +6,7 @@ import { parseAddress } from '../../src/protocol/address.ts';
 import { createPeerTable, peerTableBytes } from '../../src/ring/peers.ts';
 import { createRing } from '../../src/ring/ring.ts';
 import { fenceAt, LEG, probe } from '../adoption/readiness/evidence-rows.ts';
+import { matches } from '../matches.ts';
 import { alive, appFrame, frame, START_MS } from '../ring/frames.ts';
 
 const WINDOW_MS = 10_000;
@@ -72,7 +73,7 @@ t.test('every source is in it, at most a second old, and never of another stage'
       .sort(),
     ['10.0.0.3', '10.0.0.9', 'a-1', 'b-1'],
   );
-  t.match(evidence.situation(), {
+  matches(t, evidence.situation(), {
     dnsUnknown: ['a\\x0a'],
     hasRules: false,
     inspects: true,
@@ -88,7 +89,7 @@ t.test('every source is in it, at most a second old, and never of another stage'
   t.equal(evidence.step('label'), label);
   t.equal(asked.length, before);
   at(999, 'label');
-  t.match(evidence.situation(), { stage: 'label' });
+  matches(t, evidence.situation(), { stage: 'label' });
   at(2_500);
   t.not(evidence.step('enforce'), label);
   t.ok(asked.length > before);
@@ -158,9 +159,9 @@ t.test('nobody is pinged before its fence was asked, and what it said then count
   ring.message(frame(), alive('b-1', '10.0.0.2'));
   t.strictSame(evidence.pingTargets(), []);
   answers.set('10.0.0.1', undefined).set('10.0.0.2', fenceAt('observe'));
-  t.match(evidence.pingTargets(), [{ name: 'a-1', promising: false }]);
+  matches(t, evidence.pingTargets(), [{ name: 'a-1', promising: false }]);
   answers.set('10.0.0.2', fenceAt('accept'));
-  t.match(evidence.pingTargets(), [{ name: 'a-1' }, { name: 'b-1', promising: true }]);
+  matches(t, evidence.pingTargets(), [{ name: 'a-1' }, { name: 'b-1', promising: true }]);
 });
 
 t.test('what memory lost is known, and what inspection never saw', async (t) => {
@@ -186,11 +187,12 @@ t.test('what memory lost is known, and what inspection never saw', async (t) => 
     said.some((text) => /^memory_evicted: the memory of peers was full/.test(text)),
     `${said}`,
   );
-  t.match(
+  matches(
+    t,
     compose({ ring: undefined })
       .evidence.step('label')
       .against.map(({ code }) => code),
-    ['members_unknown'],
+    ['members_unknown', 'dns_unknown', 'never_seen'],
   );
 });
 
@@ -203,7 +205,7 @@ t.test('fall-backs, shared addresses and whether the fence could go', async (t) 
   peers.learn(bytes('10.0.0.1'), 'none', START_MS - 100);
   t.strictSame(evidence.fallbacks(), [{ name: 'a-1', address: '10.0.0.1', lastMs: START_MS - 100 }]);
   t.equal(evidence.ambiguous(), 1);
-  t.match(evidence.removable(), { yes: false, why: /app\.sends/ });
+  matches(t, evidence.removable(), { yes: false, why: /app\.sends/ });
 });
 
 t.test('whom the app sends to although DNS dropped them', async (t) => {

@@ -14,6 +14,7 @@ import { NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
 import type { Rejection } from '../../src/proxy/engine.ts';
 import { InspectionScheduler } from '../../src/proxy/inspection/scheduler.ts';
 import { OWN_NETWORK } from '../../src/proxy/network.ts';
+import { matches } from '../matches.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
 import { until } from '../proxy/sockets.ts';
 import { rejection } from '../telemetry/helpers.ts';
@@ -57,7 +58,7 @@ t.test('a kept stage that the fence cannot be any more means the nearest one', a
   const { first, rules } = await coreOf(t, listen, stateFile);
   t.strictSame(first, { stage: 'accept', wanted: 'enforce', origin: 'state_file', starting: false });
   t.equal(rules.rules().policy.stage, 'accept');
-  t.match((await coreOf(t, {}, stateFile)).first, { stage: 'enforce', wanted: 'enforce' });
+  matches(t, (await coreOf(t, {}, stateFile)).first, { stage: 'enforce', wanted: 'enforce' });
 });
 
 t.test('a peer that DNS alone keeps out is told apart', async (t) => {
@@ -72,7 +73,7 @@ t.test('a peer that DNS alone keeps out is told apart', async (t) => {
     told.map(({ unlisted }) => unlisted),
     [true, undefined, undefined],
   );
-  t.match(rejections.rejections(2), [{ reason: 'peer_not_admitted', unlisted: false }, { unlisted: false }]);
+  matches(t, rejections.rejections(2), [{ reason: 'peer_not_admitted', unlisted: false }, { unlisted: false }]);
 });
 
 t.test('the admin API of whom the rules do not name is not asked', async (t) => {

@@ -10,6 +10,7 @@ import { createKeyring, sealPacket } from '../../src/protocol/encryption.ts';
 import { addPacketLabel, encodeLabelHeader } from '../../src/protocol/label.ts';
 import { encodeMessage, encodePushPull } from '../../src/protocol/messages.ts';
 import { echoApp, eventually, freePort, opened, ringfence, start } from '../cli/fence-process.ts';
+import { lacks, matches } from '../matches.ts';
 import { PATIENCE_MS } from '../proxy/sockets.ts';
 import { alive } from '../ring/merged-ring.ts';
 
@@ -88,7 +89,7 @@ t.test('members, a rejected table, and a merge', async (t) => {
 
   await stream(port, labelled('green', table('b-\u001b[31m', 9)));
   await eventually('a table that was rejected is read', async () => (await ring()).foreign.rows.length === 1);
-  t.match((await ring()).foreign.rows, [{ name: 'b-\\x1b[31m', label: 'green' }]);
+  matches(t, (await ring()).foreign.rows, [{ name: 'b-\\x1b[31m', label: 'green' }]);
   await eventually('the rejection says what it held', async () => {
     const { rejections } = (await get('/api/v1/rejections')).fences[0];
     return rejections.some(({ excerpt }) => /push\/pull join 1 members .*b-\\x1b\[31m/.test(excerpt));
@@ -97,15 +98,16 @@ t.test('members, a rejected table, and a merge', async (t) => {
 
   await datagram(port, labelled('blue', news('b-\u001b[31m', 9)));
   await eventually('its member in our own gossip is a merge', async () => (await ring()).alarms.rows.length === 1);
-  t.match(
+  matches(
+    t,
     (await ring()).alarms.rows[0]?.text,
     /belongs to cluster "green": brought by an alive message of 127\.0\.0\.1:/,
   );
   await eventually('and a line in the log', async () => running.output().includes('RINGS MERGE: b-'));
   const { stdout } = await ringfence(['status', '--admin', admin]);
-  t.match(stdout, /members {8}alive 3, suspect 0, dead 0, left 0; foreign sightings 1/);
-  t.match(stdout, /merge alarms {3}1\n.*RINGS MERGE: b-/);
-  t.notMatch(stdout + running.output(), '\u001b[31m', 'nothing that others chose reaches the terminal');
+  matches(t, stdout, /members {8}alive 3, suspect 0, dead 0, left 0; foreign sightings 1/);
+  matches(t, stdout, /merge alarms {3}1\n.*RINGS MERGE: b-/);
+  lacks(t, stdout + running.output(), '\u001b[31m', 'nothing that others chose reaches the terminal');
 });
 
 t.test('inspection turned off', async (t) => {
@@ -114,9 +116,9 @@ t.test('inspection turned off', async (t) => {
   const [fence] = (await get('/api/v1/members')).fences;
   t.strictSame(fence, { name: 'traces', ring: null });
   const page = await (await fetch(`${admin}/metrics`)).text();
-  t.notMatch(page, /^ringfence_members\{/m);
+  lacks(t, page, /^ringfence_members\{/m);
   const { stdout } = await ringfence(['status', '--admin', admin]);
-  t.match(stdout, /note {11}Inspection is off/);
+  matches(t, stdout, /note {11}Inspection is off/);
 });
 
 t.test('keys that open nothing are said in metric, status and log, until the right one comes', async (t) => {
@@ -131,14 +133,13 @@ t.test('keys that open nothing are said in metric, status and log, until the rig
     });
   await gossipUntil(1);
   const { stdout } = await ringfence(['status', '--admin', admin]);
-  t.match(stdout, /WRONG GOSSIP KEYS: no key of encryption\.keyFiles opens/);
+  matches(t, stdout, /WRONG GOSSIP KEYS: no key of encryption\.keyFiles opens/);
   writeFileSync(keyFile, `${right.toString('hex')}\n`);
   await gossipUntil(0);
-  t.match((await ring()).members.rows, [{ name: 'a-1' }]);
-  t.match((await get('/api/v1/status')).fences, [{ encryption: { keys: 1 } }]);
+  matches(t, (await ring()).members.rows, [{ name: 'a-1' }]);
+  matches(t, (await get('/api/v1/status')).fences, [{ encryption: { keys: 1 } }]);
   await eventually('the log has both', async () => /gossip_keys_mismatch.*gossip_keys_match/s.test(running.output()));
-  for (const key of [wrong, right.toString('hex'), right.toString('base64')])
-    t.notMatch(stdout + running.output(), key);
+  for (const key of [wrong, right.toString('hex'), right.toString('base64')]) lacks(t, stdout + running.output(), key);
 });
 
 for (const stage of ['observe', 'accept']) {
@@ -159,6 +160,6 @@ for (const stage of ['observe', 'accept']) {
       'HTTP request GET /metrics from Prometheus/2.53.0',
       'TLS ClientHello for tempo.example',
     ]);
-    t.notMatch(running.output(), 'hunter2');
+    lacks(t, running.output(), 'hunter2');
   });
 }

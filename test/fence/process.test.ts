@@ -10,6 +10,7 @@ import { configSchema } from '../../src/config/schema.ts';
 import { openFilesLimit, openFilesNeeded } from '../../src/fence/open-files.ts';
 import { createReadyChecks, MISSES_MAX, SILENT_TICKS_MAX } from '../../src/fence/ready-checks.ts';
 import { DIST } from '../cli/fence-process.ts';
+import { lacks, matches } from '../matches.ts';
 import { settle } from '../process/fake-clock.ts';
 import { PATIENCE_MS } from '../proxy/sockets.ts';
 
@@ -160,12 +161,13 @@ t.test(
     };
     const many = run('streams: 100, sessions: 1000');
     t.equal(many.status, 1, many.stderr);
-    t.match(
+    matches(
+      t,
       many.stdout,
       /"level":"warn".*this process may open 1000 files, and the limits of its fences add up to 1392: raise/,
     );
     const few = run('streams: 100, sessions: 100');
-    t.match([few.status, few.stdout], [1, /ringfence starts/]);
-    t.notMatch(few.stdout, /may open/);
+    matches(t, [few.status, few.stdout], [1, /ringfence starts/]);
+    lacks(t, few.stdout, /may open/);
   },
 );

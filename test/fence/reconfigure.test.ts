@@ -17,6 +17,7 @@ import { InspectionScheduler } from '../../src/proxy/inspection/scheduler.ts';
 import { judge } from '../../src/proxy/judge.ts';
 import { OWN_NETWORK } from '../../src/proxy/network.ts';
 import { machineAt, NONE, stepTo } from '../adoption/stages.ts';
+import { matches } from '../matches.ts';
 import { alive, foreignFrame, frame } from '../ring/frames.ts';
 import { configOf } from './config-kit.ts';
 
@@ -65,7 +66,7 @@ t.test('a stage that changes takes its dialects along, in one change', async (t)
   const { reconfigure, changes, machine, keeper } = fenceAt('observe', before);
   t.equal(await reconfigure.refusal(next, before), undefined);
   t.equal(await reconfigure.take(next, before), undefined);
-  t.match(changes[0], { stage: 'accept', policy: { sends: 'own', takes: 'own', wire: 'none' } });
+  matches(t, changes[0], { stage: 'accept', policy: { sends: 'own', takes: 'own', wire: 'none' } });
   t.equal(machine.stage(), 'accept');
   t.equal(keeper.config(), next);
 });
@@ -77,9 +78,9 @@ t.test('refused, nothing of it is in force but who is admitted', async (t) => {
   await reconfigure.admit(next);
   await reconfigure.admit(next);
   t.strictSame(admitted, [1], 'once');
-  t.match(await reconfigure.refusal(next, before), /^label is not known to be safe/);
-  t.match(await reconfigure.take(next, before), /^label is not known to be safe/);
-  t.match([keeper.config().shield, keeper.config().cidrs.length, machine.stage()], [true, 1, 'accept']);
+  matches(t, await reconfigure.refusal(next, before), /^label is not known to be safe/);
+  matches(t, await reconfigure.take(next, before), /^label is not known to be safe/);
+  matches(t, [keeper.config().shield, keeper.config().cidrs.length, machine.stage()], [true, 1, 'accept']);
   t.strictSame(changes, [{ admission: NO_ADMISSION_RULES }]);
 });
 
@@ -88,9 +89,9 @@ t.test('a stage that the file does not change stays where others put it', async 
   const { reconfigure, machine, changes } = fenceAt('label', before, 'unsafe');
   t.equal(await reconfigure.take(configOf({ stage: 'accept', shield: false }), before), undefined);
   t.equal(machine.stage(), 'label');
-  t.match(changes, [{ policy: { shield: false } }]);
+  matches(t, changes, [{ policy: { shield: false } }]);
   t.equal(await reconfigure.take(configOf({ stage: 'auto' }), before), undefined);
-  t.match([machine.stage(), machine.auto()], ['label', true]);
+  matches(t, [machine.stage(), machine.auto()], ['label', true]);
 });
 
 t.test('dialects in which the stage cannot be mean the nearest one, through the guard', async (t) => {
@@ -100,7 +101,7 @@ t.test('dialects in which the stage cannot be mean the nearest one, through the 
   t.equal(await safe.reconfigure.take(next, before), undefined);
   t.equal(safe.machine.stage(), 'accept', 'observe translates nothing');
   const unsafe = fenceAt('observe', before, 'unsafe');
-  t.match(await unsafe.reconfigure.refusal(next, before), /^accept is not safe/);
+  matches(t, await unsafe.reconfigure.refusal(next, before), /^accept is not safe/);
   t.equal(unsafe.machine.stage(), 'observe');
 });
 
@@ -110,7 +111,7 @@ t.test('while the stage is not known yet, a named one ends that, and nothing els
   t.equal(await reconfigure.take(configOf({ shield: false }), before), undefined);
   t.ok(machine.starting());
   t.equal(await reconfigure.take(configOf({ stage: 'enforce' }), before), undefined);
-  t.match([machine.starting(), machine.stage(), machine.origin()], [false, 'enforce', 'config']);
+  matches(t, [machine.starting(), machine.stage(), machine.origin()], [false, 'enforce', 'config']);
 });
 
 t.test('members are asked less often while no step is ahead', async (t) => {
@@ -140,7 +141,7 @@ t.test('a stage is judged by the dialects that come with it', async (t) => {
   fence.context.peers.unlabelled(parseAddress('10.0.0.3') as Uint8Array, fence.context.now());
   const down = (takes: string) => fence.reconfigure.refusal(configOf({ ...app(takes), stage: 'observe' }), before);
   t.equal(await down('any'), undefined, 'the app takes what is not labelled');
-  t.match(await down('own'), /^observe is not safe: m-1 10\.0\.0\.3: sent unlabelled packets/);
+  matches(t, await down('own'), /^observe is not safe: m-1 10\.0\.0\.3: sent unlabelled packets/);
 });
 
 t.test('a peer that is rejected for a foreigner at its address is found to share it at once', async (t) => {

@@ -7,6 +7,7 @@ import { parseConfig } from '../../src/config/load.ts';
 import { watchConfig } from '../../src/fence/reload.ts';
 import type { Log } from '../../src/telemetry/log/log.ts';
 import { echoApp, eventually, freePort } from '../cli/fence-process.ts';
+import { including, matches } from '../matches.ts';
 import { settle } from '../process/fake-clock.ts';
 import {
   adoption,
@@ -46,7 +47,7 @@ t.test('SIGHUP waits for no look of the watch', async (t) => {
   process.emit('SIGHUP', 'SIGHUP');
   // No timer runs meanwhile.
   await settle();
-  t.match(told, [/^SIGHUP: the configuration is read again$/, IN_FORCE]);
+  matches(t, told, [/^SIGHUP: the configuration is read again$/, IN_FORCE]);
 });
 
 t.test('SIGHUP takes the file at once; what is wrong with it leaves everything as it was', async (t) => {
@@ -78,8 +79,8 @@ t.test('SIGHUP takes the file at once; what is wrong with it leaves everything a
     fence.child.kill('SIGHUP');
     await said(fence, why);
     t.equal(await successful(where), 0);
-    t.match(await get(where, '/api/v1/status'), {
-      fences: [{ stage: 'accept', notes: /the new configuration is rejected/ }],
+    matches(t, await get(where, '/api/v1/status'), {
+      fences: [{ stage: 'accept', notes: including(/the new configuration is rejected/) }],
     });
   }
   t.equal(await ask(where, PING), undefined, 'the old rules are in force');
@@ -113,7 +114,7 @@ t.test('a ConfigMap: the directory behind a symlink is swapped', async (t) => {
   renameSync(join(where.dir, '..data_tmp'), join(where.dir, '..data'));
   rmSync(join(where.dir, '..1'), { recursive: true });
   await said(fence, /^stage changed from accept down to observe by the configuration/);
-  t.match(await adoption(where), { stage: 'observe', origin: 'config' });
+  matches(t, await adoption(where), { stage: 'observe', origin: 'config' });
   t.equal(await metric(where, 'stage_changes_total{fence="traces",to="observe",origin="config"}'), 1);
   t.equal(await successful(where), 1);
   t.notOk(
@@ -138,18 +139,18 @@ t.test(
     );
     t.equal(await metric(where, 'ready_to_advance{fence="traces",to="accept"}'), 0);
     t.equal(await successful(where), 0);
-    t.match(await get(where, '/api/v1/status'), {
-      fences: [{ stage: 'observe', notes: /the new configuration waits/ }],
+    matches(t, await get(where, '/api/v1/status'), {
+      fences: [{ stage: 'observe', notes: including(/the new configuration waits/) }],
     });
     t.ok((await pushPull(where)).length > 0, 'a member table passes');
     await said(fence, /^stage changed from observe up to accept by the configuration; readiness: safe/);
     await eventually('and says so', async () => (await successful(where)) === 1);
-    t.match(await adoption(where), { stage: 'accept', origin: 'config' });
+    matches(t, await adoption(where), { stage: 'accept', origin: 'config' });
 
     where.write({ stage: 'auto' });
     fence.child.kill('SIGHUP');
     await said(fence, IN_FORCE, 2);
-    t.match(await adoption(where), { stage: 'accept', auto: true }, 'auto goes on from where it is');
+    matches(t, await adoption(where), { stage: 'accept', auto: true }, 'auto goes on from where it is');
   },
 );
 
@@ -172,9 +173,9 @@ t.test('of a file for two fences nothing is in force while the stage of one wait
   fence.child.kill('SIGHUP');
   await said(fence, /^the new configuration is not in force yet: f1: accept is not known to be safe/);
   const brief = () => get(where, '/api/v1/adoption?brief=true');
-  t.match(await brief(), { fences: [{ stage: 'accept' }, { stage: 'observe' }] }, 'neither has moved');
+  matches(t, await brief(), { fences: [{ stage: 'accept' }, { stage: 'observe' }] }, 'neither has moved');
   where.write({}, both({ stage: 'observe' }, { stage: 'observe' }));
   fence.child.kill('SIGHUP');
   await said(fence, IN_FORCE);
-  t.match(await brief(), { fences: [{ stage: 'observe' }, { stage: 'observe' }] });
+  matches(t, await brief(), { fences: [{ stage: 'observe' }, { stage: 'observe' }] });
 });

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { createCensus } from '../../src/gateway/census.ts';
 import type { Pod } from '../../src/kubernetes/pod.ts';
+import { matches } from '../matches.ts';
 import { podOf, tempoPod } from './pods.ts';
 
 function setUp() {
@@ -32,7 +33,7 @@ t.test('whose an address is', async (t) => {
   t.equal(say('10.0.0.4'), '10.0.0.4 is default/consul-0 of the rings dc1 and wan');
   t.equal(say('10.0.0.5'), '10.0.0.5 is default/odd-0, whose ring is not known');
   t.equal(say('10.9.0.1'), '10.9.0.1 is default/a of the ring hosts, or one of 2 more pods with this address');
-  t.match(say('10.0.0.6'), /^10\.0\.0\.6 is default\/x{120}\.\.\. of the ring a\\x22\\x0a$/);
+  matches(t, say('10.0.0.6'), /^10\.0\.0\.6 is default\/x{120}\.\.\. of the ring a\\x22\\x0a$/);
 });
 
 t.test('a ring that may be several is said once', async (t) => {
@@ -42,7 +43,7 @@ t.test('a ring that may be several is said once', async (t) => {
   t.strictSame([...census.doubts()], []);
   census.take([app('loki'), app('tempo')]);
   census.take([app('loki'), app('tempo')]);
-  t.match([...census.doubts()], [['one', /^its members are of several apps \(loki, tempo\)/]]);
-  t.match(lines, [/^the ring one may be several: its members are of several apps/]);
+  matches(t, [...census.doubts()], [['one', /^its members are of several apps \(loki, tempo\)/]]);
+  matches(t, lines, [/^the ring one may be several: its members are of several apps/]);
   t.equal(lines.length, 1);
 });

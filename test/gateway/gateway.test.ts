@@ -8,6 +8,7 @@ import type { Guard } from '../../src/gateway/guard.ts';
 import type { Pod } from '../../src/kubernetes/pod.ts';
 import { StartError } from '../../src/proxy/engine.ts';
 import type { Log } from '../../src/telemetry/log/log.ts';
+import { matches } from '../matches.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
 import { podOf, tempoPod } from './pods.ts';
 
@@ -99,8 +100,8 @@ t.test('the life of a pod', async (t) => {
     ['open ns-a tempo.default'],
     'a pod of another node is left to that one',
   );
-  t.match(gateway.fences, [{ config: { name: 'default/a', dns: ['pods of tempo.default'] } }]);
-  t.match(gateway.pods(), [
+  matches(t, gateway.fences, [{ config: { name: 'default/a', dns: ['pods of tempo.default'] } }]);
+  matches(t, gateway.pods(), [
     { pod: { name: 'a' }, why: undefined },
     { pod: { name: 'b' }, why: 'has no address yet' },
   ]);
@@ -190,13 +191,13 @@ t.test('a pod that cannot be guarded is tried again, ever more seldom', async (t
   await after(() => {
     world.pods = [pod('a', '10.0.0.1')];
   });
-  t.match(gateway.pods(), [{ why: 'a mesh is in the pod' }]);
+  matches(t, gateway.pods(), [{ why: 'a mesh is in the pod' }]);
   await clock.pass(60_000);
   t.strictSame(lines, ['cannot guard default/a: a mesh is in the pod'], 'said once');
   world.fails = undefined;
   await clock.pass(31_000);
   t.strictSame(done, ['open ns-a tempo.default']);
-  t.match(gateway.pods(), [{ why: undefined }]);
+  matches(t, gateway.pods(), [{ why: undefined }]);
 });
 
 t.test("a pod with a mesh's rules is left alone, while another failure keeps it waiting", async (t) => {

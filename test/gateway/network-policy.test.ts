@@ -2,6 +2,7 @@ import t from 'tap';
 import { parseConfig } from '../../src/config/load.ts';
 import { policiesFor } from '../../src/gateway/network-policy.ts';
 import { surveyPods } from '../../src/gateway/survey.ts';
+import { matches } from '../matches.ts';
 import { consulServerPod, podOf, tempoPod } from './pods.ts';
 
 function policies(pods: readonly object[], settings = '') {
@@ -47,16 +48,16 @@ t.test('a ring gossips with itself alone, and every other port stays open', asyn
 });
 
 t.test('rings that labels cannot tell, or that no policy can name', async (t) => {
-  t.match(policies([tempoPod({ spec: { hostNetwork: true } })]), [{ policies: [], why: /network of their node/ }]);
-  t.match(policies([tempoPod()], 'cluster: everything'), [{ policies: [], why: /cannot be told by labels/ }]);
+  matches(t, policies([tempoPod({ spec: { hostNetwork: true } })]), [{ policies: [], why: /network of their node/ }]);
+  matches(t, policies([tempoPod()], 'cluster: everything'), [{ policies: [], why: /cannot be told by labels/ }]);
   const annotated = tempoPod({ annotations: { 'ringfence.dev/cluster': 'mine' } });
-  t.match(policies([tempoPod(), annotated]), [
+  matches(t, policies([tempoPod(), annotated]), [
     { cluster: 'mine', policies: [], why: 'has the same labels as tempo.default' },
     { cluster: 'tempo.default', policies: [], why: 'has the same labels as mine' },
   ]);
   const consul = 'selector: app=consul, cluster: "{release}.{namespace}:{port}"';
-  t.match(policies([consulServerPod()], consul), [
+  matches(t, policies([consulServerPod()], consul), [
     { policies: [], why: 'has the same labels as consul.default:8302' },
-    {},
+    { cluster: 'consul.default:8302', policies: [], why: 'has the same labels as consul.default:8301' },
   ]);
 });

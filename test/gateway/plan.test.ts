@@ -2,6 +2,7 @@ import t from 'tap';
 import type { GatewayFile } from '../../src/config/gateway-schema.ts';
 import { parseConfig } from '../../src/config/load.ts';
 import { planPod } from '../../src/gateway/plan.ts';
+import { matches } from '../matches.ts';
 import {
   alertmanagerPod,
   consulClientPod,
@@ -50,13 +51,13 @@ t.test('pods of the charts get a fence for each of their rings', async (t) => {
 t.test('fences of one pod have a proxy port each, which no container lists', async (t) => {
   const containers = [{ name: 'a', ports: [8301, 8302, 17_947].map((containerPort) => ({ containerPort })) }];
   const { fences } = plan(consulServerPod({ spec: { containers } }), `${CONSUL}, ports: [8301, 8302]`);
-  t.match(fences, [{ mode: { proxyPort: 17_946 } }, { mode: { proxyPort: 17_948 } }]);
+  matches(t, fences, [{ mode: { proxyPort: 17_946 } }, { mode: { proxyPort: 17_948 } }]);
 });
 
 t.test('a port that no container lists is taken by its number', async (t) => {
   const bare = { spec: { containers: [{ name: 'tempo' }] } };
   t.strictSame(guarded(tempoPod(bare)), ['default/tempo-ingester-0 tempo.default 7946']);
-  t.match(plan(tempoPod(bare), 'ports: [gossip]'), {
+  matches(t, plan(tempoPod(bare), 'ports: [gossip]'), {
     rings: undefined,
     alone: { why: /^lists no port that gateway\.ports names/, isMistake: true },
   });
@@ -66,16 +67,16 @@ t.test('settings: those of the ring before those of all, the last entry first; a
   const settings =
     'stage: auto, shield: false, limits: { idle: 5m }, ' +
     'rings: [{ ring: "tempo.*", stage: accept, limits: { header: 1s } }, { ring: tempo.traces, stage: label, cluster: "{app.kubernetes.io/name}-{namespace}" }]';
-  t.match(plan(lokiPod(), settings).fences, [{ auto: true, stage: undefined, shield: false }]);
+  matches(t, plan(lokiPod(), settings).fences, [{ auto: true, stage: undefined, shield: false }]);
   const [fence] = plan(tempoPod({ namespace: 'traces' }), settings).fences;
-  t.match(fence, { cluster: 'tempo-traces', auto: false, stage: 'label', shield: false });
-  t.match(fence?.streams.limits, { idleTimeoutMs: 300_000, headerTimeoutMs: 1_000, connectTimeoutMs: 5_000 });
+  matches(t, fence, { cluster: 'tempo-traces', auto: false, stage: 'label', shield: false });
+  matches(t, fence?.streams.limits, { idleTimeoutMs: 300_000, headerTimeoutMs: 1_000, connectTimeoutMs: 5_000 });
 
   const annotated = { annotations: { 'ringfence.dev/stage': 'enforce', 'ringfence.dev/shield': 'on' } };
   const ofNamespace = { stage: 'observe', 'when-down': 'open', cluster: 'all.{namespace}', port: '7946, 9094' };
   const both = plan(tempoPod(annotated), settings, ofNamespace);
-  t.match(both.alone, { why: /two rings of one name \(all\.default\), on the ports 7946 and 9094: put \{port\}/ });
-  t.match(plan(tempoPod(annotated), settings, { ...ofNamespace, port: '9094' }).fences, [
+  matches(t, both.alone, { why: /two rings of one name \(all\.default\), on the ports 7946 and 9094: put \{port\}/ });
+  matches(t, plan(tempoPod(annotated), settings, { ...ofNamespace, port: '9094' }).fences, [
     { cluster: 'all.default', stage: 'enforce', shield: true, mode: { port: 9094, whenDown: 'open' } },
   ]);
 });
@@ -105,7 +106,7 @@ t.test('a pod without a fence: why, whose mistake that is, and whether its addre
   ];
   for (const [parts, why, isMistake, expected] of cases) {
     const found = plan(tempoPod(parts));
-    t.match(found, { fences: [], alone: { why, isMistake }, rings: expected }, why.source);
+    matches(t, found, { fences: [], alone: { why, isMistake }, rings: expected }, why.source);
     t.equal(found.rings?.length, (expected as unknown[] | undefined)?.length, why.source);
   }
 });
@@ -114,8 +115,8 @@ t.test('a wrong annotation that need not be guessed costs a pod no fence: its ri
   const annotations = { 'ringfence.dev/stage': 'enforec', 'ringfence.dev/stge': 'x' };
   const { fences, alone, warnings } = plan(tempoPod({ annotations }), 'stage: enforce', { shield: 'maybe' });
   t.equal(alone, undefined);
-  t.match(fences, [{ stage: undefined, auto: false, shield: true }], 'the stage is that of its ring');
-  t.match(warnings, [
+  matches(t, fences, [{ stage: undefined, auto: false, shield: true }], 'the stage is that of its ring');
+  matches(t, warnings, [
     /^has a wrong annotation in its namespace: ringfence\.dev\/shield must be one of/,
     /^has a wrong annotation: ringfence\.dev\/stage must be one of observe, .* not "enforec"$/,
     /^has a wrong annotation: ringfence\.dev\/stge is unknown; there are: fence, cluster/,
@@ -124,28 +125,28 @@ t.test('a wrong annotation that need not be guessed costs a pod no fence: its ri
 
 t.test('an annotation of the pod stands in for a wrong one of its namespace', async (t) => {
   const annotations = { 'ringfence.dev/fence': 'on' };
-  t.match(plan(tempoPod({ annotations }), '', { fence: 'off' }), { alone: undefined });
-  t.match(plan(tempoPod({ annotations }), '', { fence: 'maybe' }), { alone: undefined, warnings: [] });
+  matches(t, plan(tempoPod({ annotations }), '', { fence: 'off' }), { alone: undefined });
+  matches(t, plan(tempoPod({ annotations }), '', { fence: 'maybe' }), { alone: undefined, warnings: [] });
 });
 
 t.test('settings that exclude each other are named', async (t) => {
   const annotations = { 'ringfence.dev/stage': 'observe', 'ringfence.dev/sends': 'own' };
-  t.match(plan(tempoPod({ annotations })).alone, {
+  matches(t, plan(tempoPod({ annotations })).alone, {
     why: /^has settings that exclude each other: stage observe cannot be: the app \(sends own/,
     isMistake: true,
   });
   const rings = 'rings: [{ ring: "*:8302", transparent: { whenDown: open } }]';
-  t.match(plan(consulServerPod(), `${CONSUL}, ${rings}`).alone, {
+  matches(t, plan(consulServerPod(), `${CONSUL}, ${rings}`).alone, {
     why: /transparent\.whenDown must be closed, as for the fence default\/consul-server-0:8301/,
   });
 });
 
 t.test('a label of a name that every object has is missing all the same', async (t) => {
-  t.match(plan(tempoPod(), 'cluster: "{constructor}"').alone, { why: /^lacks the label constructor/ });
+  matches(t, plan(tempoPod(), 'cluster: "{constructor}"').alone, { why: /^lacks the label constructor/ });
 });
 
 t.test('a pod with a suspicious label gets its fence under that label, and a warning', async (t) => {
   const { fences, warnings } = plan(tempoPod(), '', { cluster: 'tempo.$NAMESPACE' });
   t.equal(fences[0]?.cluster, 'tempo.$NAMESPACE');
-  t.match(warnings, [/^has a SUSPICIOUS LABEL .* meant 'tempo.{namespace}'/]);
+  matches(t, warnings, [/^has a SUSPICIOUS LABEL .* meant 'tempo.{namespace}'/]);
 });

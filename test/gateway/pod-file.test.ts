@@ -2,6 +2,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { type KnownCluster, openPodFile } from '../../src/gateway/pod-file.ts';
+import { matches } from '../matches.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
 import { podOf, tempoPod } from './pods.ts';
 
@@ -47,7 +48,7 @@ t.test('a file that is not ours says so and stops nothing', async (t) => {
   for (const text of ['', '{', '[]', '{"version":2,"pods":[]}', '{"version":1,"pods":[{"uid":1}]}', '{"version":1}']) {
     const { problems, open } = setUp(t, text);
     t.equal((await open()).atStart, undefined, text);
-    t.match(problems, [/state\.json\.pods is not used: /]);
+    matches(t, problems, [/state\.json\.pods is not used: /]);
   }
   const { file, world, problems, open } = setUp(t);
   writeFileSync(file, 'x');
@@ -55,7 +56,7 @@ t.test('a file that is not ours says so and stops nothing', async (t) => {
   const memory = await open();
   memory.changed();
   await memory.stop();
-  t.match(problems, [/is not used/, undefined], 'and it is replaced');
+  matches(t, problems, [/is not used/, undefined], 'and it is replaced');
 });
 
 t.test('the file of a cluster in which nothing changes does not get too old', async (t) => {

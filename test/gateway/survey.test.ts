@@ -1,6 +1,7 @@
 import t from 'tap';
 import { parseConfig } from '../../src/config/load.ts';
 import { nameOf, surveyPods } from '../../src/gateway/survey.ts';
+import { matches } from '../matches.ts';
 import { lokiPod, podOf, tempoPod } from './pods.ts';
 
 function survey(...pods: readonly object[]) {
@@ -36,7 +37,7 @@ t.test('rings by name, in each those without a fence first; then pods of no know
 
 t.test('charts of one release share its name: that their members are one ring is in doubt', async (t) => {
   const labels = { 'app.kubernetes.io/instance': 'lgtm' };
-  t.match(survey(lokiPod({ labels }), tempoPod({ labels })).rings, [
+  matches(t, survey(lokiPod({ labels }), tempoPod({ labels })).rings, [
     { cluster: 'lgtm.default', doubt: /^its members are of several apps \(loki, tempo\)/ },
   ]);
 });

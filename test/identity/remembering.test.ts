@@ -4,6 +4,7 @@ import type { Remembered } from '../../src/adoption/readiness/remembered.ts';
 import type { RingMemory } from '../../src/adoption/state-file.ts';
 import { createRemembering, LOOK_EVERY_MS } from '../../src/identity/remembering.ts';
 import { row } from '../adoption/readiness/evidence-rows.ts';
+import { matches } from '../matches.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
 
 const WINDOW_MS = 600_000;
@@ -40,7 +41,7 @@ t.test('written when members came or went, and a few times in the window', async
   remembering.start();
   now.evidence = [row()];
   await clock.pass(LOOK_EVERY_MS);
-  t.match(saved, [{ transport: 'dskit', addresses: [{ address: A, members: [{ name: 'm-1' }] }] }]);
+  matches(t, saved, [{ transport: 'dskit', addresses: [{ address: A, members: [{ name: 'm-1' }] }] }]);
   await clock.pass(WINDOW_MS / 10 - LOOK_EVERY_MS);
   t.equal(saved.length, 1);
   await clock.pass(LOOK_EVERY_MS);

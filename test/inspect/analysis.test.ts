@@ -9,6 +9,7 @@ import { encodeKvPair, encodeKvRun } from '../../src/protocol/dskit-ring.ts';
 import { createKeyring, sealPacket, sealStream } from '../../src/protocol/encryption.ts';
 import { encodeErrorFrame, encodeMessage } from '../../src/protocol/messages.ts';
 import { encodeCompound } from '../../src/protocol/packet.ts';
+import { containing, lacks, matches, throws } from '../matches.ts';
 import { PROPERTY } from '../property.ts';
 import { ethernet, ip4, udp } from './capture/build.ts';
 import { alive, capture, datagram, dskitPacket, exchange, inspected, labelled, ping, pushPull } from './kit.ts';
@@ -42,8 +43,8 @@ t.test('flows, labels, members and decoded frames', async (t) => {
       ),
     ),
   );
-  t.match(report.labels, [{ label: 'blue', frames: 4, members: 3, senders: [at(A), at(B)] }]);
-  t.match(report.flows, [
+  matches(t, report.labels, [{ label: 'blue', frames: 4, members: 3, senders: [at(A), at(B)] }]);
+  matches(t, report.flows, [
     { protocol: 'udp', source: at(B), destination: at(A), frames: 2, kinds: { alive: 1, dead: 1 }, encrypted: 'no' },
     { protocol: 'udp', source: at(A), destination: at(B), frames: 1, kinds: { ping: 1, alive: 1 } },
     {
@@ -56,7 +57,8 @@ t.test('flows, labels, members and decoded frames', async (t) => {
       kinds: { pushPull: 2 },
     },
   ]);
-  t.match(
+  matches(
+    t,
     report.members.toSorted((x, y) => (x.name < y.name ? -1 : 1)),
     [
       {
@@ -73,7 +75,7 @@ t.test('flows, labels, members and decoded frames', async (t) => {
     ],
   );
   t.strictSame([report.findings, report.problems, report.capture.notes], [[], [], []]);
-  t.match(lines, [
+  matches(t, lines, [
     { frame: 1, protocol: 'udp', label: 'blue', text: 'ping 1 of b | alive a 10.0.0.1:7946 incarnation 7' },
     { text: 'alive b 10.0.0.2:7946 incarnation 1' },
     { text: 'dead a incarnation 7 by b' },
@@ -96,15 +98,15 @@ t.test('dskit: pairs out of packets and of states, digests', async (t) => {
       exchange(A, B, dskitPacket(at(A), new Uint8Array(0)).subarray(0, 20)),
     ),
   );
-  t.match(report.keys.map(({ key, codec, label }) => `${key} ${codec} ${label}`).toSorted(), [
+  matches(t, report.keys.map(({ key, codec, label }) => `${key} ${codec} ${label}`).toSorted(), [
     'ring other blue',
     'state other blue',
   ]);
-  t.match(report.problems, [
+  matches(t, report.problems, [
     { reason: 'digest', count: 1 },
     { reason: 'dskit_truncated', count: 1 },
   ]);
-  t.match(report.labels, [{ label: 'blue', frames: 3, senders: [at(A)] }]);
+  matches(t, report.labels, [{ label: 'blue', frames: 3, senders: [at(A)] }]);
 });
 
 t.test('findings: what touches is named with its evidence', async (t) => {
@@ -114,7 +116,7 @@ t.test('findings: what touches is named with its evidence', async (t) => {
   t.strictSame(sentences(merged.report), [
     'merged_tuple: x at 10.0.0.3:7946 is gossiped alive with label "blue" and label "green": the rings have merged, or one member serves both',
   ]);
-  t.match(merged.findings[0]?.evidence, [
+  matches(t, merged.findings[0]?.evidence, [
     { frame: 1, at: '2026-11-22T14:00:00.000Z', from: at(A), label: 'blue', what: 'alive' },
     { frame: 2, at: '2026-11-22T14:00:00.001Z', from: at(B), label: 'green', what: 'alive' },
   ]);
@@ -218,8 +220,8 @@ t.test('malformed, harmful and unreadable frames', async (t) => {
   ]) {
     t.ok(found.includes(expected), `${expected} in ${found.join(', ')}`);
   }
-  for (const { sentence } of report.problems) t.match(sentence, /\w \w.*\.$/);
-  t.match(lines[1], { text: /^HARMFUL: shield_empty_message \| unreadable: empty$/ });
+  for (const { sentence } of report.problems) matches(t, sentence, /\w \w.*\.$/);
+  matches(t, lines[1], { text: /^HARMFUL: shield_empty_message \| unreadable: empty$/ });
 });
 
 t.test('encryption: with keys it is read, without it is said', async (t) => {
@@ -239,46 +241,49 @@ t.test('encryption: with keys it is read, without it is said', async (t) => {
   );
   const opened = inspected(file, { keyring }).report;
   t.strictSame(opened.members.map(({ name }) => name).toSorted(), ['a', 'b', 'c']);
-  t.match(opened.problems, [{ reason: 'shield_empty_plaintext', source: at(B) }]);
+  matches(t, opened.problems, [{ reason: 'shield_empty_plaintext', source: at(B) }]);
   t.ok(opened.flows.every(({ encrypted }) => encrypted === 'opened'));
   const shut = inspected(file).report;
   t.strictSame(shut.members, []);
-  t.match(shut.labels, [{ label: 'blue', frames: 4 }], 'labels are seen nevertheless');
+  matches(t, shut.labels, [{ label: 'blue', frames: 4 }], 'labels are seen nevertheless');
   t.strictSame(shut.capture.notes, [
     '4 frames are encrypted and no key opens them: give the gossip keys with --key-file',
   ]);
   const other = createKeyring([Buffer.alloc(16)]);
   const wrong = inspected(file, { keyring: other }).report;
   t.strictSame(wrong.members, []);
-  t.match(wrong.capture.notes, [/^4 frames are encrypted and the given keys open nothing/]);
+  matches(t, wrong.capture.notes, [/^4 frames are encrypted and the given keys open nothing/]);
   const twoRings = [keyring, other].map((keys) => datagram(A, B, sealPacket(keys, ping(1), new Uint8Array(0), 1, 0)));
-  t.match(inspected(capture(twoRings), { keyring }).report.capture.notes, [/the given keys open only others/]);
+  matches(t, inspected(capture(twoRings), { keyring }).report.capture.notes, [/the given keys open only others/]);
 });
 
 t.test('what the capture lacks is said', async (t) => {
   const whole = exchange(A, B, pushPull([['a', A]]));
   const [first, , ...rest] = whole;
   const notes = (...records: readonly (Row | readonly Row[])[]) => inspected(capture(...records)).report.capture.notes;
-  t.match(notes(rest), [/^1 TCP connections began before the capture/]);
-  t.match(notes(whole.filter((_, i) => i !== 2)), [/^1 TCP exchanges lack bytes/]);
+  matches(t, notes(rest), [/^1 TCP connections began before the capture/]);
+  matches(t, notes(whole.filter((_, i) => i !== 2)), [/^1 TCP exchanges lack bytes/]);
   const cut = datagram(A, B, labelled('blue', ping(1)));
   const report = inspected(capture({ bytes: cut.bytes.subarray(0, 50), wireBytes: cut.bytes.length })).report;
-  t.match(report.capture.notes, [/^a snapshot length cut 1 frames/]);
-  t.match(
+  matches(t, report.capture.notes, [/^a snapshot length cut 1 frames/]);
+  matches(
+    t,
     report,
     { labels: [{ label: 'blue' }], problems: [{ reason: 'cut' }], members: [] },
     'the label can still be told',
   );
   const long = datagram(A, B, Buffer.from(`\x01\x81\xa4Node\xda\x00\x40${'n'.repeat(64)}`, 'latin1'));
   const short = inspected(capture(cut, { bytes: long.bytes.subarray(0, 96), wireBytes: long.bytes.length })).report;
-  t.notMatch(short.capture.notes.join(), 'encrypted', 'a cut ping is not taken for ciphertext');
-  t.match(notes(exchange(A, B, Buffer.from([22, 3, 1, 0, 0]))), [/^1 connections are TLS/]);
-  t.match(notes(datagram(A, B, ping(1), 9_094)), ['no gossip on port 7946; most frames are on port 9094 (1) (--port)']);
-  t.match(notes({ bytes: Buffer.alloc(14) }), ['no gossip on port 7946 (--port)']);
+  lacks(t, short.capture.notes.join(), 'encrypted', 'a cut ping is not taken for ciphertext');
+  matches(t, notes(exchange(A, B, Buffer.from([22, 3, 1, 0, 0]))), [/^1 connections are TLS/]);
+  matches(t, notes(datagram(A, B, ping(1), 9_094)), [
+    'no gossip on port 7946; most frames are on port 9094 (1) (--port)',
+  ]);
+  matches(t, notes({ bytes: Buffer.alloc(14) }), ['no gossip on port 7946 (--port)']);
   const file = capture(first ?? whole);
-  t.match(inspected(file.subarray(0, -1)).report.capture.notes, [/^the last record is cut short: \d+ bytes/]);
+  matches(t, inspected(file.subarray(0, -1)).report.capture.notes, [/^the last record is cut short: \d+ bytes/]);
   const broken = Buffer.concat([capture(datagram(A, B, ping(1))), Buffer.alloc(16, 255)]);
-  t.match(inspected(broken).report, {
+  matches(t, inspected(broken).report, {
     members: [],
     flows: [{ frames: 1 }],
     capture: { notes: [/^reading stopped at byte \d+: a pcap record/] },
@@ -299,7 +304,7 @@ t.test('only one label; any port', async (t) => {
   t.strictSame([any.problems, any.flows.length], [[], 3], 'what is surely gossip, and nothing else');
   t.strictSame(inspected(file, { ports: ['9999', '53,80'] }).report.members.length, 2);
   const blue = inspected(file, { ports: ['any'], label: 'blue' }).report;
-  t.match([blue.members.map(({ name }) => name), blue.flows.length, blue.labels.length], [['a'], 1, 1]);
+  matches(t, [blue.members.map(({ name }) => name), blue.flows.length, blue.labels.length], [['a'], 1, 1]);
   const none = inspected(file, { ports: ['any'], label: null }).report;
   t.strictSame(none.members.map(({ name }) => name).toSorted(), ['b', 'c']);
   for (const [wrong, why] of [
@@ -308,10 +313,10 @@ t.test('only one label; any port', async (t) => {
     ['65536', /no port/],
     ['1,,2', /no port: $/],
   ] as const) {
-    t.throws(() => parsePorts([wrong]), { exitCode: 64, message: why });
+    throws(t, () => parsePorts([wrong]), { exitCode: 64, message: why });
   }
   const many = Array.from({ length: 65 }, (_, i) => i + 1).join(',');
-  t.throws(() => parsePorts([many]), { message: /at most 64 ports/ });
+  throws(t, () => parsePorts([many]), { message: /at most 64 ports/ });
 });
 
 t.test('attackers fill no table and no terminal', async (t) => {
@@ -320,21 +325,25 @@ t.test('attackers fill no table and no terminal', async (t) => {
   );
   const { report } = inspected(capture(records));
   t.equal(report.labels.length, LABELS_MAX);
-  t.match(report.capture.notes, [
+  matches(t, report.capture.notes, [
     /^5 frames have labels beyond/,
     /^\d+ messages have labels beyond/,
     /left out to bound memory$/,
   ]);
   const evil = inspected(capture(datagram(A, B, labelled('\x1b[2J\n', alive('\x1b]0;x\x07"\\', A)))));
   const text = JSON.stringify([evil.report, evil.lines]);
-  t.notMatch(text, /\\u00|\\n/);
-  t.match([evil.report.labels[0]?.label, evil.report.members[0]?.name], ['\\x1b[2J\\x0a', '\\x1b]0;x\\x07\\x22\\x5c']);
+  lacks(t, text, /\\u00|\\n/);
+  matches(
+    t,
+    [evil.report.labels[0]?.label, evil.report.members[0]?.name],
+    ['\\x1b[2J\\x0a', '\\x1b]0;x\\x07\\x22\\x5c'],
+  );
   const senders = Array.from({ length: PROBLEMS_MAX + 3 }, (_, i) =>
     datagram(`10.9.${i >> 8}.${i & 255}`, B, Uint8Array.of(99)),
   );
   const flood = inspected(capture(senders)).report;
   t.strictSame([flood.problems.length, flood.flows.length], [PROBLEMS_MAX, PROBLEMS_MAX + 3]);
-  t.match(flood.capture.notes, ['3 problems are not listed']);
+  matches(t, flood.capture.notes, ['3 problems are not listed']);
   t.ok(FLOWS_MAX > PROBLEMS_MAX);
 });
 
@@ -436,7 +445,8 @@ t.test('the text starts with the findings, fits 80 columns and cuts no name', as
   const textOf = (...records: readonly (Row | Row[])[]) =>
     reportText(inspected(capture(...records)).report, { write() {} });
   const text = textOf(tables(`${name}@1 g2@3`, `b2@3 ${'y'.repeat(120)}@4`), datagram(A, B, Uint8Array.of(99)));
-  t.match(
+  matches(
+    t,
     text,
     /^Findings \(2\)\n {2}! two rings merged into one over 10\.0\.0\.3:7946.*changed its member's name \(g2, b2\).*No labels.*\nLabels/s,
   );
@@ -444,7 +454,7 @@ t.test('the text starts with the findings, fits 80 columns and cuts no name', as
     text.split('\n').filter((line) => line.length > 80),
     [],
   );
-  t.match(text, `\n  ${name}\n      address: 10.0.0.1;`);
-  t.match(textOf(datagram(A, B, ping(1))), /^Findings: none\n/);
-  t.match(textOf(datagram(A, B, ping(1), 53)), /^Findings: unknown/);
+  matches(t, text, containing(`\n  ${name}\n      address: 10.0.0.1;`));
+  matches(t, textOf(datagram(A, B, ping(1))), /^Findings: none\n/);
+  matches(t, textOf(datagram(A, B, ping(1), 53)), /^Findings: unknown/);
 });

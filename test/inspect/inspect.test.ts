@@ -10,6 +10,7 @@ import type { Report } from '../../src/inspect/report.ts';
 import { Progress } from '../../src/inspect/terminal/progress.ts';
 import { createKeyring, sealPacket } from '../../src/protocol/encryption.ts';
 import { DIST, eventually, ringfence, start } from '../cli/fence-process.ts';
+import { containing, lacks, matches } from '../matches.ts';
 import { PATIENCE_MS } from '../proxy/sockets.ts';
 import { alive, capture, datagram, labelled } from './kit.ts';
 
@@ -30,14 +31,17 @@ t.test('people get a line for each frame, tables and findings', async (t) => {
     '#1 14:00:00.000 udp native 10.0.0.1:7946 > 10.0.0.2:7946 [blue] alive x 10.0.0.1:7946 incarnation 1',
   );
   t.equal(lines[2], 'Findings (3)');
-  t.match(
+  matches(
+    t,
     stdout.replace(/\s+/g, ' '),
-    `pcap, 2 frames, ${MERGE.length - 24 - 32} bytes 2026-11-22 14:00:00.000 to 2026-11-22 14:00:00.001 UTC`,
+    containing(
+      `pcap, 2 frames, ${MERGE.length - 24 - 32} bytes 2026-11-22 14:00:00.000 to 2026-11-22 14:00:00.001 UTC`,
+    ),
   );
   for (const title of ['Labels (2)', 'Flows (2)', 'Members (2)', 'Findings (3)']) t.ok(lines.includes(title), title);
   t.notOk(lines.includes('Keys (0)'), 'no empty tables');
-  t.match(stdout, new RegExp(FINDING.source.replace('^', '^ {2}'), 'm'));
-  t.match(stdout, /^ {6}frame 1, 14:00:00\.000: alive from 10\.0\.0\.1:7946 with label "blue"$/m);
+  matches(t, stdout, new RegExp(FINDING.source.replace('^', '^ {2}'), 'm'));
+  matches(t, stdout, /^ {6}frame 1, 14:00:00\.000: alive from 10\.0\.0\.1:7946 with label "blue"$/m);
 });
 
 t.test('--json gives one document, here from standard input', async (t) => {
@@ -62,7 +66,7 @@ t.test('--json gives one document, here from standard input', async (t) => {
     'frames',
     'framesLeftOut',
   ]);
-  t.match(report, {
+  matches(t, report, {
     version: 1,
     labels: [{ label: 'blue' }],
     members: [{ name: 'x', label: 'blue' }],
@@ -91,7 +95,7 @@ t.test('what cannot be read ends with 1, what was read is shown', async (t) => {
   for (const [file, why] of cases) {
     const { code, stdout, stderr } = await ringfence(['inspect', file]);
     t.equal(code, 1, file);
-    t.match(stderr, why);
+    matches(t, stderr, why);
     t.equal(stdout.includes('Flows'), /note|broken/.test(file), 'what was read is shown');
   }
 });
@@ -103,7 +107,7 @@ t.test('wrong usage ends with 64', async (t) => {
     [['inspect', 'a', '--port', 'gossip'], /^ringfence: --port: no port: gossip\n$/],
     [['inspect', 'a', '--nope'], /unknown option/],
   ];
-  for (const [args, why] of wrong) t.match(await ringfence(args), { code: 64, stderr: why }, args.join(' '));
+  for (const [args, why] of wrong) matches(t, await ringfence(args), { code: 64, stderr: why }, args.join(' '));
 });
 
 t.test('--key-file opens encrypted gossip; a bad file is refused', async (t) => {
@@ -115,14 +119,14 @@ t.test('--key-file opens encrypted gossip; a bad file is refused', async (t) => 
     bad: 'secret words\n',
   });
   const [file, good, bad] = [join(dir, 'a.pcap'), join(dir, 'good'), join(dir, 'bad')];
-  t.match(await ringfence(['inspect', file]), { code: 0, stdout: /1 frames are encrypted and no key opens them/ });
-  t.match(await ringfence(['inspect', file, '--key-file', good]), {
+  matches(t, await ringfence(['inspect', file]), { code: 0, stdout: /1 frames are encrypted and no key opens them/ });
+  matches(t, await ringfence(['inspect', file, '--key-file', good]), {
     code: 0,
     stdout: /^ {2}x +10\.0\.0\.1 +7946 +alive/m,
   });
   const refused = await ringfence(['inspect', file, '--key-file', bad]);
-  t.match(refused, { code: 1, stdout: '', stderr: /^ringfence: .*bad: / });
-  t.notMatch(refused.stderr, /secret/, 'nothing of the file is shown');
+  matches(t, refused, { code: 1, stdout: '', stderr: /^ringfence: .*bad: / });
+  lacks(t, refused.stderr, /secret/, 'nothing of the file is shown');
 });
 
 t.test('a FIFO: findings come as they are proven, and the end of the writer ends it', async (t) => {
@@ -132,11 +136,11 @@ t.test('a FIFO: findings come as they are proven, and the end of the writer ends
   const writer = createWriteStream(fifo);
   writer.write(MERGE);
   await eventually('the finding', async () => FINDING.test(reading.output()));
-  t.notMatch(reading.output(), /Findings/, 'the summary comes last');
+  lacks(t, reading.output(), /Findings/, 'the summary comes last');
   writer.end();
   const { code, stdout } = await reading.finished;
   t.equal(code, 0);
-  t.match(stdout, /Findings \(3\)/);
+  matches(t, stdout, /Findings \(3\)/);
 });
 
 t.test('SIGINT ends with the summary: a pipe, a FIFO without a writer, a file that grows', async (t) => {
@@ -165,12 +169,12 @@ t.test('SIGINT ends with the summary: a pipe, a FIFO without a writer, a file th
   await eventually('the finding', async () => FINDING.test(output));
   piped.kill('SIGINT');
   t.strictSame((await once(piped, 'close'))[0], 0);
-  t.match(output, /Findings \(3\)/);
+  matches(t, output, /Findings \(3\)/);
 
   const waiting = start(['inspect', fifo, '--follow']);
   await eventually('it waits for a writer', async () => waitsForWriter(waiting.child.pid));
   waiting.child.kill('SIGTERM');
-  t.match(await waiting.finished, { code: 1, stderr: /there is nothing in it/ }, 'nothing was read');
+  matches(t, await waiting.finished, { code: 1, stderr: /there is nothing in it/ }, 'nothing was read');
 });
 
 /** How far it has read `file`. */
@@ -196,14 +200,14 @@ t.test('a reader that goes away ends it', async (t) => {
     { timeout: PATIENCE_MS },
   );
   t.equal(status, 0);
-  t.match(stdout.toString(), /^#1 /);
+  matches(t, stdout.toString(), /^#1 /);
 });
 
 t.test('gzip is read; of a file that is cut short, what is there', async (t) => {
   const whole = gzipSync(MERGE);
   const dir = t.testdir({ whole, cut: whole.subarray(0, -8) });
-  t.match(await ringfence(['inspect', join(dir, 'whole')]), { code: 0, stdout: /^Findings \(3\)/ });
-  t.match(await ringfence(['inspect', join(dir, 'cut')]), {
+  matches(t, await ringfence(['inspect', join(dir, 'whole')]), { code: 0, stdout: /^Findings \(3\)/ });
+  matches(t, await ringfence(['inspect', join(dir, 'cut')]), {
     code: 1,
     stdout: /^Findings \(3\)/,
     stderr: /gzip data is cut short/,

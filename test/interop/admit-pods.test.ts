@@ -6,6 +6,7 @@ import { FENCE_UID } from '../lab/dist.ts';
 import { fetchIn } from '../lab/fence.ts';
 import { createLab, type Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { containing, lacks, matches } from '../matches.ts';
 import { joinRing, LABEL, startMember } from './members.ts';
 import { eventually } from './peers.ts';
 
@@ -44,17 +45,17 @@ t.test('members without labels, and a stranger at the address of a finished pod'
 
   const check = async (when: string, words: RegExp) => {
     let status = '';
-    t.match(await stranger.command(`join ${one.endpoint}`), { ok: false }, `${when}: the stranger stays out`);
+    matches(t, await stranger.command(`join ${one.endpoint}`), { ok: false }, `${when}: the stranger stays out`);
     await eventually(`the status says ${words}`, 60_000, async () => {
       status = (await fence.run('status')).output;
       return words.test(status) ? undefined : status;
     });
-    t.match(await two.command(`join ${one.endpoint}`), { ok: true }, 'the member gets in');
-    t.match(await one.command(`join ${two.endpoint}`), { ok: true }, 'and is reached');
+    matches(t, await two.command(`join ${one.endpoint}`), { ok: true }, 'the member gets in');
+    matches(t, await one.command(`join ${two.endpoint}`), { ok: true }, 'and is reached');
     const rejections = JSON.stringify(await fence.get('/api/v1/rejections'));
     for (const text of [status, fence.lines().join('\n'), rejections]) {
-      t.match(text, `${recycled.ipv4} is no known pod of admit.pods`);
-      t.notMatch(text, /DNS/);
+      matches(t, text, containing(`${recycled.ipv4} is no known pod of admit.pods`));
+      lacks(t, text, /DNS/);
     }
   };
   await check('with the API server', /API server +pods of app=tempo in traces: 2 addresses/);

@@ -1,6 +1,7 @@
 /** One run through the stages: each step is asked for before it is taken, and what it did is looked at in every fence and every log. */
 import type { Test } from 'tap';
 import { STAGE_INDEX, STAGES, type Stage } from '../../src/policy/stage.ts';
+import { matches } from '../matches.ts';
 import type { Events } from './adoption-events.ts';
 import type { Alarm } from './adoption-journal.ts';
 import { askStage, isOutdated, type StageAnswer, type Step, sayStep, stepTo } from './adoption-kit.ts';
@@ -112,7 +113,7 @@ async function take(seat: Seat, to: Stage, by: 'cli' | 'api'): Promise<StageAnsw
 
 /** One step down, which needs no force. */
 export async function rollBack(t: Test, run: AdoptionRun, seat: Seat, to: Stage): Promise<void> {
-  t.match(await take(seat, to, 'cli'), { ok: true }, `${seat.name}: ringfence stage ${to}`);
+  matches(t, await take(seat, to, 'cli'), { ok: true }, `${seat.name}: ringfence stage ${to}`);
   run.stages.set(seat.name, to);
 }
 
@@ -150,14 +151,14 @@ export async function forceAndRollBack(
   );
   const refused = await askStage(seat.host, to);
   t.notOk(refused.ok, `${seat.name}: ${to} is refused`);
-  for (const name of cut) t.match(refused.text, new RegExp(`\\b${name}\\b`), `and the refusal names ${name}`);
+  for (const name of cut) matches(t, refused.text, new RegExp(`\\b${name}\\b`), `and the refusal names ${name}`);
   await lost();
   await run.events.run(
     `${seat.name} forced to ${to}`,
     async () => {
       const said = fenceOf(seat).cli('stage', to, '--force', ...ADMIN);
       for (const name of cut)
-        t.match(said, new RegExp(`cuts.*\\b${name}\\b`), `the forced step says that it cuts ${name}`);
+        matches(t, said, new RegExp(`cuts.*\\b${name}\\b`), `the forced step says that it cuts ${name}`);
       run.stages.set(seat.name, to);
     },
     liveMs,

@@ -7,6 +7,7 @@ import { startGateway } from '../lab/gateway.ts';
 import { createLab } from '../lab/lab.ts';
 import { PATIENCE_MS } from '../lab/process.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { containing, lacks, matches } from '../matches.ts';
 import { until } from '../netns/transparent-kit.ts';
 import { instances, startKv } from './kv-peers.ts';
 import { eventually } from './peers.ts';
@@ -39,7 +40,7 @@ t.test('apps that set a label themselves', { skip }, async (t) => {
   await annotate({}, 'tempo.default', 'none');
   await climbSays('tempo.default', /2 of 2 fences did not go.*the app sends the label itself/);
   const { rings } = (await gateway.get('/api/v1/overview')) as Overview;
-  t.match(JSON.stringify(rings[0]?.ladder), 'It would cut off the app behind the fence.');
+  matches(t, JSON.stringify(rings[0]?.ladder), containing('It would cut off the app behind the fence.'));
 
   await annotate({ 'ringfence.dev/cluster': 'traces' }, 'traces', 'none');
   await climbSays('traces', /2 of 2 fences did not go.*the app sends the label "tempo.default"/);
@@ -54,7 +55,7 @@ t.test('apps that set a label themselves', { skip }, async (t) => {
   );
 
   const notes = async () => (await fences()).flatMap((fence) => fence.notes).join('\n');
-  t.notMatch(await notes(), 'WRONG SETTINGS');
+  lacks(t, await notes(), 'WRONG SETTINGS');
   await annotate({ 'ringfence.dev/stage': 'accept' }, 'tempo.default', 'none');
   await t.resolves(
     until('the note', async () => (await notes()).includes('WRONG SETTINGS: the app sends the label itself')),

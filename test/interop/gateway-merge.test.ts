@@ -7,6 +7,7 @@ import { copyDist } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { createLab } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { matches } from '../matches.ts';
 import { until } from '../netns/transparent-kit.ts';
 import { type Agent, startRing } from './serf-agents.ts';
 
@@ -37,8 +38,8 @@ t.test('a merge of two rings that know no labels', { skip }, async (t) => {
     return (await rings()).every(({ mergeAlarms }) => mergeAlarms.total === 2);
   });
   const [ofBlue, ofRed] = await rings();
-  t.match(ofBlue?.mergeAlarms.shown.join('\n'), /r1 at .* belongs to cluster "red\.default"/);
-  t.match(ofRed?.mergeAlarms.shown.join('\n'), /b1 at .* belongs to cluster "blue\.default"/);
+  matches(t, ofBlue?.mergeAlarms.shown.join('\n'), /r1 at .* belongs to cluster "red\.default"/);
+  matches(t, ofRed?.mergeAlarms.shown.join('\n'), /b1 at .* belongs to cluster "blue\.default"/);
   const logged = () =>
     gateway
       .process()
@@ -56,5 +57,5 @@ t.test('a merge of two rings that know no labels', { skip }, async (t) => {
     overview.rings.map(({ verdict }) => verdict.text),
     ['2 of its 4 members belong to red.default.', '2 of its 4 members belong to blue.default.'],
   );
-  t.match(overview.rings[0]?.ladder.next?.command, 'ringfence stage accept --ring blue.default');
+  matches(t, overview.rings[0]?.ladder.next?.command, /^ringfence stage accept --ring blue\.default( --admin \S+)?$/);
 });

@@ -2,6 +2,7 @@
 import t from 'tap';
 import { createLab } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { lacks, matches } from '../matches.ts';
 import { buildMember } from './build.ts';
 import { LABEL, startMember } from './members.ts';
 import { startPeer } from './peers.ts';
@@ -31,9 +32,9 @@ t.test('a foreigner on another port', { skip }, async (t) => {
   for (const { fence, app } of [admitting, narrow]) {
     await fence.process().waitFor(named);
     const { output } = await fence.run('status');
-    t.match(output.replace(/\s+/g, ' '), named, app.name);
-    t.notMatch(output, new RegExp(`KEPT OUT.*${theirs.ipv4}`));
+    matches(t, output.replace(/\s+/g, ' '), named, app.name);
+    lacks(t, output, new RegExp(`KEPT OUT.*${theirs.ipv4}`));
   }
   t.strictSame(await mended.app.members(), ['mended']);
-  t.notMatch(JSON.stringify(await mended.fence.status()), /PORT NOT FENCED/);
+  lacks(t, JSON.stringify(await mended.fence.status()), /PORT NOT FENCED/);
 });

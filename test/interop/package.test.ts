@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { eventually, freePort, type Running, start } from '../cli/fence-process.ts';
 import { requireTools } from '../lab/tools.ts';
+import { lacks, matches } from '../matches.ts';
 
 const NPM_TIMEOUT_MS = 600_000;
 const top = mkdtempSync(join(tmpdir(), 'ringfence-package-'));
@@ -59,7 +60,7 @@ async function quickStart(t: Test, modules: string): Promise<void> {
     example.replace(':7946"', `:${gossip}"`).replace(':7947"', `:${app}"`).replace(':9746"', `:${admin}"`),
   );
   await startUntil(t, entry, ['run', '-c', file], /admin API on/);
-  t.match(run(top, entry, 'status', '--admin', `http://127.0.0.1:${admin}`), /traces/);
+  matches(t, run(top, entry, 'status', '--admin', `http://127.0.0.1:${admin}`), /traces/);
 }
 
 t.test('the package', { skip: requireTools(['git']) }, async (t) => {
@@ -73,7 +74,7 @@ t.test('the package', { skip: requireTools(['git']) }, async (t) => {
 
   t.test('packed in a fresh checkout, without optional packages', async (t) => {
     t.strictSame(packagesIn(packed), ['ringfence']);
-    t.match(readFileSync(join(packed, 'ringfence/dist/LICENSES.txt'), 'utf8'), /=== zod .*\n\nMIT License/);
+    matches(t, readFileSync(join(packed, 'ringfence/dist/LICENSES.txt'), 'utf8'), /=== zod .*\n\nMIT License/);
     t.ok(readFileSync(join(packed, 'ringfence/dist/page/page.js.gz')).length > 0, 'with the page');
     await quickStart(t, packed);
   });
@@ -86,7 +87,7 @@ t.test('the package', { skip: requireTools(['git']) }, async (t) => {
     await quickStart(t, modules);
     const { status, stderr } = attempt(top, 'npm', 'install', '-g', '--prefix', join(top, 'global'), url);
     if (status === 0) t.ok(existsSync(join(top, 'global/bin/ringfence')), 'with -g it works');
-    else t.match(stderr, /cannot install from git with -g: run /, 'with -g it names the way out');
+    else matches(t, stderr, /cannot install from git with -g: run /, 'with -g it names the way out');
   });
 
   t.test('a second npm start names the command that works', async (t) => {
@@ -102,7 +103,7 @@ t.test('the package', { skip: requireTools(['git']) }, async (t) => {
     const node = join(install('old node', 'node@18'), 'node/bin/node');
     for (const args of [[entry, 'demo'], [entry, '--help'], ['scripts/setup.mjs'], ['scripts/build.mjs']]) {
       const stderr = /^ringfence: needs Node >= 20\.15, this is 18\.20 .*\n$/;
-      t.match(attempt(checkout, node, ...args), { status: 1, stderr }, args.join(' '));
+      matches(t, attempt(checkout, node, ...args), { status: 1, stderr }, args.join(' '));
     }
     for (const [version, status] of Object.entries({
       '20.14.0': 1,
@@ -120,13 +121,13 @@ t.test('the package', { skip: requireTools(['git']) }, async (t) => {
   t.test("Alpine's env starts it", { skip: requireTools(['busybox']) }, async (t) => {
     // The kernel passes the rest of the first line as one argument.
     const [, rest = ''] = /^#!\/usr\/bin\/env (.*)/.exec(readFileSync(entry, 'utf8')) ?? [];
-    t.match(run(top, 'busybox', 'env', rest, entry, 'version'), /^ringfence \d/);
+    matches(t, run(top, 'busybox', 'env', rest, entry, 'version'), /^ringfence \d/);
   });
 
   t.test('systemd takes the unit', { skip: requireTools(['systemd-analyze']) }, async (t) => {
     cpSync(join(packed, 'ringfence/deploy/systemd/ringfence.service'), join(top, 'ringfence.service'));
     const { status, stderr } = attempt(top, 'systemd-analyze', 'verify', './ringfence.service');
     t.equal(status, 0, stderr);
-    t.notMatch(stderr, /ringfence\.service/, 'without a warning');
+    lacks(t, stderr, /ringfence\.service/, 'without a warning');
   });
 });

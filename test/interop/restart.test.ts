@@ -9,6 +9,7 @@ import { type LabDns, startDns } from '../lab/dns.ts';
 import type { Fence } from '../lab/fence.ts';
 import { createLab, type Lab } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { matches } from '../matches.ts';
 import { joinRing, LABEL, type MemberOptions, startMember } from './members.ts';
 import { eventually, type Peer } from './peers.ts';
 
@@ -104,7 +105,7 @@ t.test('with a state file members without fences stay, and a new tenant stays ou
   });
   // Only now: those without a fence would have told whoever has the address of a member that they miss.
   const thief = await startMember(lab, lab.addHost('thief', { ipv4: four.host.ipv4 }), OLD);
-  t.match(await thief.command(`join ${one.endpoint}`), { ok: false }, 'it is told nothing of the ring');
+  matches(t, await thief.command(`join ${one.endpoint}`), { ok: false }, 'it is told nothing of the ring');
   await goesOn(t, [one, two, three]);
   t.strictSame(await thief.members(), ['thief']);
 });

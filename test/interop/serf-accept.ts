@@ -3,6 +3,7 @@ import type { Test } from 'tap';
 import type { Fence } from '../lab/fence.ts';
 import { createLab } from '../lab/lab.ts';
 import { rejectedDuring, rejections, transparentConfig } from '../lab/rejections.ts';
+import { matches } from '../matches.ts';
 import { type Agent, allAlive, assertQuiet, assertRing, type Family, startAgent, startRing } from './serf-agents.ts';
 import { marksOf, sleep } from './serf-stand.ts';
 
@@ -49,7 +50,8 @@ export async function acceptArm(t: Test, family: Family): Promise<void> {
     }
   }
   assertQuiet(t, fenced, marks, 'through label to enforce');
-  for (const agent of fenced) t.match(await agent.members(), allAlive(fenced), `at enforce: as ${agent.name} sees it`);
+  for (const agent of fenced)
+    matches(t, await agent.members(), allAlive(fenced), `at enforce: as ${agent.name} sees it`);
   await keptOut(t, fences[0] as Fence, a1, foreigner, 'inbound native stream label_missing');
   await a4.start();
   t.notOk((await a4.join(a1)).ok, 'at enforce a bare member is kept out, admitted or not');

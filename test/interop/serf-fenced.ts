@@ -1,6 +1,7 @@
 /** The fenced arm: what merged in the control arm stays apart, and the counters say why. */
 import type { Test } from 'tap';
 import { pingUdp, probeTcp } from '../lab/probes.ts';
+import { containing, matches } from '../matches.ts';
 import { type Agent, allAlive, assertQuiet, assertRing, type Family, SERF_PORT } from './serf-agents.ts';
 import { buildStand, type FencedHost, growth, marksOf, type Stand, sleep } from './serf-stand.ts';
 import { kernelCount, watchWire } from './serf-wire.ts';
@@ -60,9 +61,10 @@ async function throughTheFence(t: Test, { a, fences }: Stand): Promise<void> {
   }
   const streams = a[0].process().lines().join('\n');
   for (const { name, address } of a.slice(1)) {
-    t.match(
+    matches(
+      t,
       streams,
-      `Stream connection from=${address.includes(':') ? `[${address}]` : address}:`,
+      containing(`Stream connection from=${address.includes(':') ? `[${address}]` : address}:`),
       `a1's app saw ${name}`,
     );
   }
@@ -84,7 +86,7 @@ async function foreignJoins(t: Test, stand: Stand): Promise<void> {
     const grown = await growth(stand, async () => {
       const { ok, output } = await from.join(to);
       t.notOk(ok, `${from.name} cannot join ${to.name}`);
-      t.match(output, /remote error: ringfence: /, 'serf says why');
+      matches(t, output, /remote error: ringfence: /, 'serf says why');
     });
     t.strictSame(grown, { [rejecting]: { [why]: 1 } }, `${rejecting}'s fence says why: ${why}`);
   }

@@ -9,6 +9,7 @@ import type { Stage } from '../../src/policy/stage.ts';
 import type { Fence } from '../lab/fence.ts';
 import { createLab, type Host, type Lab } from '../lab/lab.ts';
 import { rejections } from '../lab/rejections.ts';
+import { matches } from '../matches.ts';
 import { adoptionOf, advance, askStage, assertLabelled, type Guarded, sayStep, stepTo } from './adoption-kit.ts';
 import { ALERTMANAGER_PORT } from './alertmanagers.ts';
 import { type Arrivals, createArrivals } from './arrivals.ts';
@@ -77,7 +78,8 @@ export async function adoptSilences(t: Test, labName: string, timers: SilenceTim
     await assertLabelled(t, name, fence, ['packet', 'stream']);
     t.strictSame(await rejections(fence), {}, `the fence of ${name} rejected nothing`);
   }
-  t.match(
+  matches(
+    t,
     (await adoptionOf(fences.get('one') as Fence)).removable,
     { yes: false, why: /app\.sends/ },
     'one needs its fence',

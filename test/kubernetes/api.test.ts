@@ -18,6 +18,7 @@ import {
 } from '../../src/kubernetes/api.ts';
 import { ApiError, connectionError } from '../../src/kubernetes/api-error.ts';
 import { createAuthority } from '../lab/certificates.ts';
+import { matches } from '../matches.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
 import { until } from '../proxy/sockets.ts';
 
@@ -81,20 +82,20 @@ t.test('in a pod, Kubernetes says where the server is', async (t) => {
   const inPod = settingsInPod({ KUBERNETES_SERVICE_HOST: '10.96.0.1', KUBERNETES_SERVICE_PORT: '6443' });
   const folder = '/var/run/secrets/kubernetes.io/serviceaccount';
   t.strictSame(inPod, { server: 'https://10.96.0.1:6443', tokenFile: `${folder}/token`, caFile: `${folder}/ca.crt` });
-  t.match(settingsInPod({ KUBERNETES_SERVICE_HOST: 'fd00::1' }), { server: 'https://[fd00::1]:443' });
+  matches(t, settingsInPod({ KUBERNETES_SERVICE_HOST: 'fd00::1' }), { server: 'https://[fd00::1]:443' });
   t.equal(settingsInPod({}), undefined);
 });
 
 t.test('an answer is asked for with our token, our name and the query', async (t) => {
   const { api, requests, write } = await serve(t, status(200, { kind: 'PodList' }));
   t.strictSame(await api.get('/api/v1/pods', { labelSelector: 'a in (b,c)' }, ignore), { kind: 'PodList' });
-  t.match(requests[0], {
+  matches(t, requests[0], {
     url: '/api/v1/pods?labelSelector=a+in+%28b%2Cc%29',
     headers: { authorization: 'Bearer first', 'user-agent': /^ringfence\// },
   });
   write('token', 'second');
   await api.get('/api/v1/pods', {}, ignore);
-  t.match(requests[1], { headers: { authorization: 'Bearer second' } }, 'a rotated token is used at once');
+  matches(t, requests[1], { headers: { authorization: 'Bearer second' } }, 'a rotated token is used at once');
 });
 
 t.test('a client certificate says who asks in place of a token', async (t) => {
@@ -103,23 +104,23 @@ t.test('a client certificate says who asks in place of a token', async (t) => {
   const { settings, clock } = await serve(t, name);
   const { certFile, keyFile } = client;
   const api = createApi({ ...settings, tokenFile: undefined, certFile, keyFile }, clock);
-  t.match(await api.get('/', {}, ignore), { CN: 'client' });
+  matches(t, await api.get('/', {}, ignore), { CN: 'client' });
 });
 
 t.test('only who has a certificate of our authority is asked, and a rotated authority applies', async (t) => {
   const { api, requests, write } = await serve(t, status(200, {}));
   write('ca', stranger.cert);
   const refused = await failure(api.get('/', {}, ignore));
-  t.match(refused.message, /^SERVER has a certificate that cannot be trusted: /);
+  matches(t, refused.message, /^SERVER has a certificate that cannot be trusted: /);
   t.ok(refused.cause instanceof Error);
   write('ca', '');
-  t.match((await failure(api.get('/', {}, ignore))).message, /cannot be trusted/, 'an empty file trusts nobody');
+  matches(t, (await failure(api.get('/', {}, ignore))).message, /cannot be trusted/, 'an empty file trusts nobody');
   t.strictSame(requests, [], 'and nobody saw our token');
   write('ca', stranger.cert + authority.cert);
   t.strictSame(await api.get('/', {}, ignore), {});
 
   const other = await serve(t, status(200, {}), nameless);
-  t.match((await failure(other.api.get('/', {}, ignore))).message, /cannot be trusted: .*127\.0\.0\.1/);
+  matches(t, (await failure(other.api.get('/', {}, ignore))).message, /cannot be trusted: .*127\.0\.0\.1/);
 });
 
 t.test('what the server refuses is told with its own words', async (t) => {
@@ -158,8 +159,8 @@ t.test('what the server refuses is told with its own words', async (t) => {
   ];
   for (const [answer, expected] of cases) {
     const { api } = await serve(t, answer);
-    t.match(await failure(api.get('/v1/pods', { limit: '5' }, ignore)), expected);
-    t.match(await failure(api.watch('/v1/pods', {})), expected, 'the same for a watch');
+    matches(t, await failure(api.get('/v1/pods', { limit: '5' }, ignore)), expected);
+    matches(t, await failure(api.watch('/v1/pods', {})), expected, 'the same for a watch');
   }
 });
 
@@ -177,7 +178,8 @@ t.test('a server that is something else, and one that is not there', async (t) =
   await new Promise<void>((resolve) => other.listen(0, '127.0.0.1', resolve));
   t.teardown(() => other.close());
   const server = `https://127.0.0.1:${(other.address() as AddressInfo).port}`;
-  t.match(
+  matches(
+    t,
     (await failure(createApi({ ...settings, server }, clock).get('/', {}, ignore))).message,
     /^SERVER cannot be reached: ./,
   );
@@ -292,6 +294,6 @@ t.test('a watch that reports an error, and one that makes no sense', async (t) =
   for (const [line, expected] of cases) {
     const { api } = await serve(t, (response) => response.end(`${line}\n`));
     const events = await api.watch('/', {});
-    t.match(await failure(events[Symbol.asyncIterator]().next()), expected);
+    matches(t, await failure(events[Symbol.asyncIterator]().next()), expected);
   }
 });

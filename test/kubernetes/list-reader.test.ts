@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { createListReader } from '../../src/kubernetes/list-reader.ts';
+import { throws } from '../matches.ts';
 
 function read(chunks: readonly Buffer[]) {
   const objects: unknown[] = [];
@@ -37,6 +38,6 @@ t.test('a list is the same however it is cut, whatever texts it has', async (t) 
 
 t.test('what is no JSON is refused', async (t) => {
   for (const text of ['', '<html>', '{"items":[{"a":1}', '{"items":[{a}]}', '}}}', '{"items":[{"a":1]]}']) {
-    t.throws(() => read([Buffer.from(text)]), { name: 'SyntaxError' }, text);
+    throws(t, () => read([Buffer.from(text)]), { name: 'SyntaxError' }, text);
   }
 });

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { readPod } from '../../src/kubernetes/pod.ts';
+import { matches } from '../matches.ts';
 
 /** A pod as the API server sends it, cut to what is read and a little more. */
 const OBJECT = {
@@ -46,13 +47,13 @@ t.test('a pod is read with its addresses, ports, sidecars and our annotations al
 
 t.test('a pod that is not scheduled yet, one that has ended, and one that leaves', async (t) => {
   const { metadata } = OBJECT;
-  t.match(readPod({ metadata, spec: {}, status: { phase: 'Pending' } }), { node: undefined, addresses: [] });
-  t.match(readPod({ metadata, status: { phase: 'Succeeded' } }), { finished: true });
-  t.match(readPod({ metadata: { ...metadata, deletionTimestamp: '2026-01-01T00:00:00Z' } }), { leaving: true });
+  matches(t, readPod({ metadata, spec: {}, status: { phase: 'Pending' } }), { node: undefined, addresses: [] });
+  matches(t, readPod({ metadata, status: { phase: 'Succeeded' } }), { finished: true });
+  matches(t, readPod({ metadata: { ...metadata, deletionTimestamp: '2026-01-01T00:00:00Z' } }), { leaving: true });
 });
 
 t.test('what is no pod is refused, and what a pod should not hold is left out', async (t) => {
   for (const object of [undefined, null, 'x', {}, { metadata: { name: 'a' } }]) t.equal(readPod(object), undefined);
   const odd = { ...OBJECT, spec: { containers: [null, { ports: 'x' }] }, status: { podIP: 'nowhere', podIPs: 7 } };
-  t.match(readPod(odd), { addresses: [], containers: [{ name: '' }, { name: '' }] });
+  matches(t, readPod(odd), { addresses: [], containers: [{ name: '' }, { name: '' }] });
 });

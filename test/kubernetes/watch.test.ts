@@ -5,6 +5,7 @@ import { ApiError } from '../../src/kubernetes/api-error.ts';
 import { createNamespaceWatch } from '../../src/kubernetes/namespace-watch.ts';
 import { createPodWatch, listPods } from '../../src/kubernetes/pod-watch.ts';
 import { OBJECTS_MAX, PAUSE_MAX_MS } from '../../src/kubernetes/watch.ts';
+import { matches, rejects } from '../matches.ts';
 import { createFakeClock, settle } from '../process/fake-clock.ts';
 
 interface Asked {
@@ -103,14 +104,14 @@ function startWatch(namespaces: readonly string[] = [], selector: readonly strin
 t.test('a list comes in pages, and the changes after it', async (t) => {
   const { next, watch, changes, known, problems, clock } = startWatch();
   const first = await next();
-  t.match(first, { path: '/api/v1/pods', query: { labelSelector: 'app=tempo', limit: '200' } });
+  matches(t, first, { path: '/api/v1/pods', query: { labelSelector: 'app=tempo', limit: '200' } });
   first.answer(list([pod('a'), pod('b')], '7', 'more'));
   const second = await next();
-  t.match(second.query, { labelSelector: 'app=tempo', continue: 'more' });
+  matches(t, second.query, { labelSelector: 'app=tempo', continue: 'more' });
   t.notOk(watch.synced());
   second.answer(list([pod('c'), { no: 'pod' }], '7'));
   const follow = await next();
-  t.match(follow.query, { resourceVersion: '7' });
+  matches(t, follow.query, { resourceVersion: '7' });
   t.ok(watch.synced());
   t.strictSame(changes.splice(0), ['a,b...', 'a,b,c...', 'a,b,c']);
 
@@ -122,7 +123,7 @@ t.test('a list comes in pages, and the changes after it', async (t) => {
   await events.tell('DELETED', pod('b', '11'));
   await events.tell('DELETED', pod('never-seen', '12'));
   t.strictSame(changes, ['a,b,c,d', 'a,b,c,d', 'a,c,d'], 'only what changed of what is read is told');
-  t.match(watch.pods()[0], { name: 'a', addresses: ['10.0.0.2'] });
+  matches(t, watch.pods()[0], { name: 'a', addresses: ['10.0.0.2'] });
   t.equal(known(), 'a,c,d');
 
   await clock.pass(WATCH_SECONDS * 1_000);
@@ -130,7 +131,7 @@ t.test('a list comes in pages, and the changes after it', async (t) => {
   t.equal(watch.lastAnswerMs(), clock.now());
   await events.end();
   await clock.pass(0);
-  t.match((await next()).query, { resourceVersion: '99' }, 'the next watch follows at once, from the last bookmark');
+  matches(t, (await next()).query, { resourceVersion: '99' }, 'the next watch follows at once, from the last bookmark');
   t.strictSame(problems, []);
 });
 
@@ -255,7 +256,7 @@ t.test('there is an end to how many objects are followed', async (t) => {
   const many = Array.from({ length: OBJECTS_MAX + 1 }, (_, index) => pod(String(index)));
   (await next()).answer(list(many, '1', 'more'));
   await settle();
-  t.match(problems, [/^\/api\/v1\/pods: more than 50000 match/]);
+  matches(t, problems, [/^\/api\/v1\/pods: more than 50000 match/]);
   t.equal(watch.pods().length, OBJECTS_MAX + 1);
   await clock.pass(500_000);
   t.ok(await isQuiet());
@@ -269,11 +270,11 @@ t.test('a single look lists the pods of all namespaces, or says why it cannot', 
   first.answer(list([pod('x')], '1', 'more'));
   (await next()).answer(list([pod('y')], '1'));
   (await next()).answer(list([pod('z')], '1'));
-  t.match(await found, [{ name: 'x' }, { name: 'y' }, { name: 'z' }]);
+  matches(t, await found, [{ name: 'x' }, { name: 'y' }, { name: 'z' }]);
 
   const refused = listPods(api, ['x=y'], []);
   (await next()).answer({ kind: 'Pod' });
-  await t.rejects(refused, { message: '/api/v1/pods is no list' });
+  await rejects(t, refused, { message: '/api/v1/pods is no list' });
 });
 
 t.test('of namespaces their labels and annotations are known', async (t) => {
@@ -282,7 +283,7 @@ t.test('of namespaces their labels and annotations are known', async (t) => {
   const watch = createNamespaceWatch({ api, clock, namespaces: ['traces'], onChange() {}, onProblem() {} });
   watch.start();
   const asked = await next();
-  t.match(asked, { path: '/api/v1/namespaces', query: { fieldSelector: 'metadata.name=traces' } });
+  matches(t, asked, { path: '/api/v1/namespaces', query: { fieldSelector: 'metadata.name=traces' } });
   const annotations = { 'ringfence.dev/stage': 'accept', other: 'x' };
   asked.answer(
     list([{ metadata: { uid: 'u', name: 'traces', labels: { a: 'b' }, annotations } }, { metadata: {} }], '1'),

@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
 import t from 'tap';
+import { matches } from '../matches.ts';
 import { createLab } from './lab.ts';
 import { parseMetrics, sumMetric } from './metrics.ts';
 import { requireTools } from './tools.ts';
@@ -9,7 +10,7 @@ t.test('metrics are read, and what is no metric is an error', async (t) => {
   const samples = parseMetrics(text);
   t.equal(sumMetric(samples, 'x_total'), 5);
   t.equal(sumMetric(samples, 'x_total', { a: '2' }), 3);
-  t.match(samples[0]?.labels, { b: 'q"\n' });
+  matches(t, samples[0]?.labels, { b: 'q"\n' });
   t.equal(sumMetric(samples, 'y'), 1500);
   t.equal(sumMetric(samples, 'z_bucket'), Number.POSITIVE_INFINITY);
   t.throws(() => sumMetric(samples, 'x_total', { a: '3' }), /no series/);
@@ -29,11 +30,11 @@ t.test('a lab', { skip: requireTools(['root', 'ip', 'setpriv']) }, async (t) => 
     "require('node:net').createServer((s) => { console.log('from', s.remoteAddress); s.end(); }).listen(7946, () => console.log('up'))";
   const server = one.spawn(process.execPath, ['-e', listen], { uid: 65534 });
   await server.waitFor(/^up$/);
-  t.match(two.exec(process.execPath, ['-e', knock(one.ipv4)]), /^in/, 'IPv4 reaches the other host');
-  t.match(two.exec(process.execPath, ['-e', knock(one.ipv6)]), /^in/, 'IPv6 too');
+  matches(t, two.exec(process.execPath, ['-e', knock(one.ipv4)]), /^in/, 'IPv4 reaches the other host');
+  matches(t, two.exec(process.execPath, ['-e', knock(one.ipv6)]), /^in/, 'IPv6 too');
   await server.waitFor(new RegExp(`from .*${two.ipv4}$`));
-  t.match(two.exec('cat', ['/proc/sys/net/ipv4/conf/eth0/rp_filter']), /^1/, 'strict reverse-path check');
-  t.match(two.exec('ip', ['link', 'show', 'eth0']), /mtu 1400/);
+  matches(t, two.exec('cat', ['/proc/sys/net/ipv4/conf/eth0/rp_filter']), /^1/, 'strict reverse-path check');
+  matches(t, two.exec('ip', ['link', 'show', 'eth0']), /mtu 1400/);
   t.equal(two.exec('ip', ['route', 'show', 'default']), '', 'no way out');
   t.equal(two.tryExec('false', []).ok, false);
   t.throws(() => two.exec('sh', ['-c', 'echo why >&2; exit 3']), /\(3\): why/);
@@ -44,7 +45,7 @@ t.test('a lab', { skip: requireTools(['root', 'ip', 'setpriv']) }, async (t) => 
   t.notOk(server.running(), 'a removed host takes its processes with it');
   await t.rejects(server.waitFor(/never/), /before the process ended/);
   const heir = lab.addHost('heir', { ipv4: one.ipv4, ipv6: one.ipv6 });
-  t.match(two.exec(process.execPath, ['-e', knock(heir.ipv4)]), /ECONNREFUSED/, 'the recycled address is the heir');
+  matches(t, two.exec(process.execPath, ['-e', knock(heir.ipv4)]), /ECONNREFUSED/, 'the recycled address is the heir');
 
   const left = heir.spawn('sleep', ['60']);
   const namespaces = [heir.namespace, two.namespace];

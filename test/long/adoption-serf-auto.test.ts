@@ -11,6 +11,7 @@ import { fenceOf } from '../interop/adoption-run.ts';
 import { MEMBERS } from '../interop/adoption-schedule.ts';
 import { eventually } from '../interop/peers.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { matches } from '../matches.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'serf']);
 
@@ -82,7 +83,7 @@ async function named(t: Test, { ring }: AutoRing, name: string, bare: string): P
     only,
     `${name}: label is not safe because of ${bare}, and of nobody else: that is what auto waits for`,
   );
-  t.match(fence.cli('status', '--admin', 'http://127.0.0.1:9746'), who, `${name}: ringfence status says it`);
+  matches(t, fence.cli('status', '--admin', 'http://127.0.0.1:9746'), who, `${name}: ringfence status says it`);
   t.ok(
     fence.lines().some((line) => who.test(line)),
     `${name}: the log says it`,

@@ -16,6 +16,7 @@ import { fenceOf } from '../interop/adoption-run.ts';
 import { eventually } from '../interop/peers.ts';
 import { kernelCount, watchWire } from '../interop/serf-wire.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { containing, matches } from '../matches.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'serf']);
 const NAMES = ['a1', 'a2', 'a3', 'a4'] as const;
@@ -129,7 +130,11 @@ async function rollBack(t: Test, { ring, events, rejections }: Fenced, from: Sta
   for (const [i, name] of order.entries()) {
     const fence = fenceOf(ring.seat(name));
     const event = `${name} from ${from} to ${to}`;
-    await events.run(event, async () => t.match(fence.cli('stage', to, ...ADMIN), `-> ${to}`, event), CALM_MS);
+    await events.run(
+      event,
+      async () => matches(t, fence.cli('stage', to, ...ADMIN), containing(`-> ${to}`), event),
+      CALM_MS,
+    );
     // Until the others have heard that its fence is at observe, they still ask it whether it takes labelled frames.
     const noticed = events.alarms.get(event)?.filter((alarm) => to !== 'observe' || !isDroppedPing(alarm));
     t.strictSame(noticed, [], `${event}: nobody noticed`);
@@ -137,7 +142,8 @@ async function rollBack(t: Test, { ring, events, rejections }: Fenced, from: Sta
     if (i > 0 || further === undefined) continue;
     const { ok, text } = await askStage(ring.seat(name).host, further);
     t.notOk(ok, `${name}: ${further} is refused while the others are at ${from}`);
-    for (const other of order.slice(1)) t.match(text, new RegExp(`\\b${other}\\b`), `and the refusal names ${other}`);
+    for (const other of order.slice(1))
+      matches(t, text, new RegExp(`\\b${other}\\b`), `and the refusal names ${other}`);
   }
 }
 

@@ -12,6 +12,7 @@ import { createBareTransport } from '../../src/demo/transport.ts';
 import { encodeMessage } from '../../src/protocol/messages.ts';
 import { buildMember, type MemberlistVersion } from '../interop/build.ts';
 import { requireTools } from '../lab/tools.ts';
+import { matches } from '../matches.ts';
 
 /** Longer than two LAN suspicion timeouts of so small a ring (4 s each): who is going to be suspected has been. */
 const STAY_MS = 12_000;
@@ -143,14 +144,14 @@ for (const { version, net } of RELEASES) {
     await go.line(({ event, name }) => event === 'join' && name === 'ours-0', 5_000);
     const second = new GoMember(binary, ['-name', 'go-1', '-bind', `${net}.3`, '-fast', '-join', `${net}.2:7946`]);
     t.teardown(() => second.kill());
-    t.match(await second.line(({ event }) => event === 'joined', 10_000), { count: 1, error: '' }, 'it joins us');
+    matches(t, await second.line(({ event }) => event === 'joined', 10_000), { count: 1, error: '' }, 'it joins us');
     await until(
       () => living(ours).length === 3,
       5_000,
       () => living(ours).join(),
     );
     await livesTogether(t, ours, events, [go, second]);
-    t.match(await go.ask('ping ours-0'), { ok: true }, 'our ack is good');
+    matches(t, await go.ask('ping ours-0'), { ok: true }, 'our ack is good');
     await refutes(t, go, ours, events, `${net}.9`);
 
     await second.kill();

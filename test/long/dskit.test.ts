@@ -10,6 +10,7 @@ import { createLab, type Host, type Lab } from '../lab/lab.ts';
 import { parseMetrics, sumMetric } from '../lab/metrics.ts';
 import { rejectedDuring, rejections } from '../lab/rejections.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { matches } from '../matches.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'go']);
 const LABEL = 'tempo.prod';
@@ -168,7 +169,7 @@ async function assertKeptOut(t: Test, { fences: [fence, fenceTwo], one, two, oth
     const grown = await rejectedDuring(fence, async () => {
       const { ok, error } = await who.command(`join ${whom.endpoint}`);
       t.notOk(ok, `${who.name} cannot join ${whom.name}`);
-      t.match(error, /remote error: ringfence: /, `${who.name} is told why`);
+      matches(t, error, /remote error: ringfence: /, `${who.name} is told why`);
     });
     t.strictSame(grown, { [reason]: 1 }, `${who.name} to ${whom.name}: counted once, as ${reason}`);
   }

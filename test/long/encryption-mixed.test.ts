@@ -6,6 +6,7 @@ import { GOSSIP_PORT, type Peer } from '../interop/peers.ts';
 import { createLab, type Host } from '../lab/lab.ts';
 import { rejections } from '../lab/rejections.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { matches } from '../matches.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'go']);
 const KEY = Buffer.alloc(24, 'twenty-four bytes of key').toString('base64');
@@ -118,7 +119,7 @@ t.test('whoever is rejected and has the key is told why, under the key', { skip 
   const foreign = await startMember(lab, three, { ...NATIVE, label: 'traces.other', keys });
   await fence.waitUntil('ready');
   const refusal = async (who: Peer, whom: Peer) => (await who.command(`join ${whom.endpoint}`)).error;
-  t.match(await refusal(bare, fenced), /remote error: ringfence: streams without a label are not accepted here/);
-  t.match(await refusal(foreign, fenced), /remote error: ringfence: label "traces.other" is not accepted here/);
-  t.match(await refusal(fenced, bare), /remote error: ringfence: the peer that was dialled is not admitted/);
+  matches(t, await refusal(bare, fenced), /remote error: ringfence: streams without a label are not accepted here/);
+  matches(t, await refusal(foreign, fenced), /remote error: ringfence: label "traces.other" is not accepted here/);
+  matches(t, await refusal(fenced, bare), /remote error: ringfence: the peer that was dialled is not admitted/);
 });

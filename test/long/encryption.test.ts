@@ -8,6 +8,7 @@ import type { Fence } from '../lab/fence.ts';
 import { createLab } from '../lab/lab.ts';
 import { rejections } from '../lab/rejections.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { matches } from '../matches.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'go']);
 
@@ -47,12 +48,13 @@ t.test('without keys the two kinds are told apart, and nothing is lost silently'
     return `${states}` === 'together,apart,apart' ? undefined : JSON.stringify(seen);
   });
   const seen = await sealedPeers(fence);
-  t.match(
+  matches(
+    t,
     seen[native[0].host.ipv4],
     { byPeer: 'refused', byApp: 'unknown' },
     'native1 could not open what old1 sealed',
   );
-  t.match(seen[native[1].host.ipv4], { byApp: 'refused', frames: 'labelled' }, 'old1 could not open native2');
+  matches(t, seen[native[1].host.ipv4], { byApp: 'refused', frames: 'labelled' }, 'old1 could not open native2');
   t.equal(await fence.metric('sealed_peers', { state: 'apart' }), 2);
   t.equal(await fence.metric('sealed_peers', { state: 'together' }), 1);
   t.ok(
@@ -60,7 +62,7 @@ t.test('without keys the two kinds are told apart, and nothing is lost silently'
     'the log says it',
   );
   const status = JSON.stringify(await fence.status());
-  t.match(status, /2 peers are apart from the app .* no keys/, 'and so does the status');
+  matches(t, status, /2 peers are apart from the app .* no keys/, 'and so does the status');
   t.strictSame(await rejections(fence), {}, 'nothing was rejected for it');
   await t.resolves(old[0].waitForMembers(['old1', 'old2'], 1_000), 'each kind is a ring of its own');
   await t.resolves(native[0].waitForMembers(['native1', 'native2'], 1_000));

@@ -9,6 +9,7 @@ import { copyDist } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { createLab } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { matches } from '../matches.ts';
 import { until } from '../netns/transparent-kit.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap', 'serf', 'gcc']);
@@ -45,7 +46,7 @@ t.test('one ring is flooded', { skip }, async (t) => {
   flooder.spawn('node', ['-e', HOLD_CONNECTIONS, target.address]);
   const flooded = async () => (await fences()).find(({ name }) => name.includes(target.name));
   await until('connections are turned away', async () => ((await flooded())?.rejected.peer_streams_limit ?? 0) > 0);
-  t.match(await newcomer.join(calm[0] as Agent), { ok: true }, 'a member joins the other ring meanwhile');
+  matches(t, await newcomer.join(calm[0] as Agent), { ok: true }, 'a member joins the other ring meanwhile');
   const sent = await sending;
 
   const grown = [...calm, newcomer];

@@ -10,6 +10,7 @@ import { eventually, GOSSIP_PORT, type Peer, startPeer } from '../interop/peers.
 import { type Agent, startAgent, startRing } from '../interop/serf-agents.ts';
 import { createLab, type Host, type Lab } from '../lab/lab.ts';
 import { requireTools } from '../lab/tools.ts';
+import { containing, matches, startingWith } from '../matches.ts';
 
 const TOOLS = ['root', 'ip', 'setpriv', 'tcpdump'] as const;
 const GOSSIP_TIMEOUT_MS = 20_000;
@@ -42,10 +43,10 @@ t.test(
     t.strictSame(statusOf(report), await one?.members(), 'the member table is what `serf members` says');
     t.strictSame(placesOf(report), Object.fromEntries(hosts.map(({ name, ipv4 }) => [name, `${ipv4}:${GOSSIP_PORT}`])));
     for (const { versions, incarnation } of report.members) {
-      t.match(versions, /^1-5 \(2\), delegate 2-\d \(\d\)$/, 'protocol and delegate versions');
+      matches(t, versions, /^1-5 \(2\), delegate 2-\d \(\d\)$/, 'protocol and delegate versions');
       t.ok(incarnation > 0);
     }
-    t.match(report.labels, [{ label: null, members: 3 }], 'serf of that age has no labels');
+    matches(t, report.labels, [{ label: null, members: 3 }], 'serf of that age has no labels');
     t.strictSame(report.findings, [], 'a healthy ring has no findings');
     t.strictSame(report.problems, [], 'nor broken frames');
     const protocols = new Set(report.flows.map(({ protocol, transport }) => `${protocol} ${transport}`));
@@ -60,8 +61,8 @@ t.test(
     t.equal(fromHex.capture.counts.frames, report.capture.counts.frames);
 
     const text = await runInspect([capture.file, '-v']);
-    t.match(text.stdout, new RegExp(`alive two ${lab.host('two').ipv4}:${GOSSIP_PORT}`), 'decoded frames');
-    t.match(text.stdout, /^ {2}three +10\.77\.0\.3 +7946 +left\b/m, 'and tables for people');
+    matches(t, text.stdout, new RegExp(`alive two ${lab.host('two').ipv4}:${GOSSIP_PORT}`), 'decoded frames');
+    matches(t, text.stdout, /^ {2}three +10\.77\.0\.3 +7946 +left\b/m, 'and tables for people');
     await assertLive(t, host, live, statusOf(report));
   },
 );
@@ -101,9 +102,10 @@ t.test(
     const senders = report.labels.flatMap((row) => row.senders);
     for (const { endpoint } of [one, two]) t.ok(senders.includes(endpoint), `${endpoint} sends`);
     const elsewhere = await inspectReport(capture.file);
-    t.match(
+    matches(
+      t,
       elsewhere.capture.notes,
-      [/^no gossip on port 7946; most frames are on port 9094 \(\d+\)/],
+      startingWith([/^no gossip on port 7946; most frames are on port 9094 \(\d+\)/]),
       'it says where to look',
     );
     const anywhere = await inspectReport(capture.file, '--port', 'any');
@@ -155,11 +157,13 @@ t.test('dskit: two labelled rings that merge', { skip: requireTools([...TOOLS, '
     said,
     "the member table is dskit's own",
   );
-  t.match(
+  matches(
+    t,
     report.keys.find(({ key }) => key === 'collectors/ring'),
     { codec: 'ringDesc' },
   );
-  t.match(
+  matches(
+    t,
     report.instances.find(({ id }) => id === 'ingester-blue'),
     {
       key: 'collectors/ring',
@@ -176,8 +180,8 @@ function assertMerge(t: Test, report: Report, hosts: readonly Host[], beforeMs: 
   const { address, endpoint } = { address: hosts[2]?.ipv4, endpoint: `${hosts[2]?.ipv4}:${GOSSIP_PORT}` };
   const of = (kind: Finding['kind']) => report.findings.filter((finding) => finding.kind === kind);
   const merged = of('merged_tuple').find(({ sentence }) => sentence.startsWith(`green-1 at ${endpoint} `));
-  t.match(merged?.sentence, /label "tempo\.blue"/, 'the merged tuple is named with its labels');
-  t.match(merged?.sentence, /label "tempo\.green"/);
+  matches(t, merged?.sentence, /label "tempo\.blue"/, 'the merged tuple is named with its labels');
+  matches(t, merged?.sentence, /label "tempo\.green"/);
   for (const { frame, at, from } of merged?.evidence ?? []) {
     t.ok(frame > 0 && Date.parse(at ?? '') >= beforeMs, `frame ${frame} at ${at}, after the join`);
     t.ok(
@@ -222,9 +226,13 @@ t.test(
     await until('serf dials the address of its failed member', 60_000, async () => 'blue-0' in (await green.members()));
     await second.stop();
     const { findings } = await inspectReport(second.file);
-    t.match(findings, [
-      { kind: 'rings_merged', sentence: `over ${lab.host('green-2').ipv4}:` },
-      { kind: 'address_recycled', sentence: 'blue-1' },
-    ]);
+    matches(
+      t,
+      findings,
+      startingWith([
+        { kind: 'rings_merged', sentence: containing(`over ${lab.host('green-2').ipv4}:`) },
+        { kind: 'address_recycled', sentence: containing('blue-1') },
+      ]),
+    );
   },
 );

@@ -20,6 +20,7 @@ import type { Fence } from '../lab/fence.ts';
 import { createLab, type Host, type Lab } from '../lab/lab.ts';
 import { rejectedDuring, rejections } from '../lab/rejections.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { matches } from '../matches.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'go']);
 const APP_PORT = 7947;
@@ -158,7 +159,7 @@ async function intrusion(t: Test, scene: Scene, stage: Stage): Promise<void> {
     },
     `${stage}: the counters say exactly who was rejected, and why`,
   );
-  for (const refusal of refusals) t.match(refusal, /remote error: ringfence: /, `${stage}: the dialler is told`);
+  for (const refusal of refusals) matches(t, refusal, /remote error: ringfence: /, `${stage}: the dialler is told`);
   t.equal(refusals.length, arm.path === 'transparent' ? 4 : 2, `${stage}: and got no other answer`);
   for (const each of others) t.strictSame(await rejections(each), {}, `${stage}: the others were left alone`);
   const names = ring.map(({ name }) => name).toSorted();

@@ -9,6 +9,7 @@ import { eventually, GOSSIP_PORT, type Peer, startPeer } from '../interop/peers.
 import type { Fence } from '../lab/fence.ts';
 import { createLab } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { matches } from '../matches.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'go']);
 const LABEL = 'tempo.dev';
@@ -86,7 +87,8 @@ for (const { name: labName, says, dialler, dialled } of CASES) {
         t.comment(`ours${i + 1}: ${Date.now() - startMs} ms after the join began`);
         for (const { name, text, label } of (await ringOf(fence)).alarms.rows) {
           t.equal(label, LABEL);
-          t.match(
+          matches(
+            t,
             text,
             new RegExp(`^RINGS MERGE: ${name} at [0-9.]+:${GOSSIP_PORT} .* cluster "${LABEL}": brought by`),
           );

@@ -9,6 +9,7 @@ import { type Agent, allAlive, startAgent, startRing } from '../interop/serf-age
 import type { Fence } from '../lab/fence.ts';
 import { createLab, type Lab } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { matches } from '../matches.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'serf']);
 /** Shorter than the default of a minute: the test starts its rings before it ends. */
@@ -79,7 +80,8 @@ async function mergeInto(other: Agent, { b2, fence }: Awaited<ReturnType<typeof 
 async function assertTold(t: Test, fence: Fence, bringer: string): Promise<void> {
   const ring = await ringOf(fence);
   const row = ring.alarms.rows.find(({ name }) => name === 'b2');
-  t.match(
+  matches(
+    t,
     row?.text,
     new RegExp(
       `^RINGS MERGE: b2 at [0-9.]+:7946 is alive in this ring and belongs to cluster "b": brought by .* of ${bringer}`,
@@ -89,8 +91,8 @@ async function assertTold(t: Test, fence: Fence, bringer: string): Promise<void>
   await new Promise((resolve) => setTimeout(resolve, 4_000));
   const lines = fence.lines().filter((line) => line.includes('RINGS MERGE: b2 at'));
   t.equal(lines.length, 1, 'one line in the log');
-  t.match(lines[0], /"level":"error"/);
-  t.match(fence.cli('status', '--admin', 'http://127.0.0.1:9746'), /merge alarms {3}[1-9][\s\S]*RINGS MERGE: b2/);
+  matches(t, lines[0], /"level":"error"/);
+  matches(t, fence.cli('status', '--admin', 'http://127.0.0.1:9746'), /merge alarms {3}[1-9][\s\S]*RINGS MERGE: b2/);
 }
 
 /** A member more, one that restarts, and one that takes the address of another that is gone. */
@@ -153,7 +155,7 @@ t.test('at enforce: a careless fence lets the merge in, and the others name it',
     fences: [{ rejections: { reason: string; excerpt: string }[] }];
   };
   const rejection = fences[0].rejections.find(({ reason }) => reason === 'label_foreign');
-  t.match(rejection?.excerpt, /push\/pull join 2 members .*b[12]/, 'the rejection says what it held');
+  matches(t, rejection?.excerpt, /push\/pull join 2 members .*b[12]/, 'the rejection says what it held');
   t.equal((await ringOf(strict)).alarms.total, 0);
   const startMs = Date.now();
   await mergeInto(a2, b);

@@ -14,6 +14,7 @@ import { startFence } from '../lab/fence.ts';
 import { createLab } from '../lab/lab.ts';
 import { rejections } from '../lab/rejections.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { matches } from '../matches.ts';
 
 /** The last commit whose fences know nothing of introductions, signatures and questions by name. */
 const OLDER = 'af20820';
@@ -88,7 +89,7 @@ t.test('one older fence among new ones', { skip }, async (t) => {
   for (const member of members) t.strictSame(member.events('suspect'), [], `${member.name} suspected nobody`);
   const [older, ...others] = guarded as [Guarded, ...Guarded[]];
   const out = await others[0]?.fence.run('stage', 'observe', '--fleet', '--force', '--token', TOKEN);
-  t.match(out, { ok: false, output: /a3 .*: enforce -> observe[\s\S]*NOT OPENED {2}a1 .*\nrun there/ });
+  matches(t, out, { ok: false, output: /a3 .*: enforce -> observe[\s\S]*NOT OPENED {2}a1 .*\nrun there/ });
   for (const { fence } of others) t.equal(await fence.metric('stage', { stage: 'observe' }), 1);
   older.fence.setStage('observe', '--force');
   t.equal(await older.fence.metric('stage', { stage: 'observe' }), 1, 'what is to be run there opens it');

@@ -78,7 +78,7 @@ t.test('bare members', { skip }, async (t) => {
   );
   t.strictSame(answers[7], TAKES, 'serf behind a fence');
   t.strictSame(fencedSerf.alarms(serfMark), [], 'which complains of nothing');
-  t.same(answers[8], DROPS, 'nobody there');
+  t.strictSame(answers[8], DROPS, 'nobody there');
   const at = { address: first.host.ipv6, port: GOSSIP_PORT };
   const askFirst = (target: PingOrder['targets'][number]) =>
     ask(asker, { label: LABEL, listen: asker.ipv6, targets: [target] });

@@ -13,6 +13,7 @@ import type { Fence } from '../lab/fence.ts';
 import { createLab, type Host, type Lab } from '../lab/lab.ts';
 import { rejectedDuring, rejections } from '../lab/rejections.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { matches } from '../matches.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'go', 'nft']);
 const FOREIGN_PORT = 7_950;
@@ -159,8 +160,8 @@ for (const [stage, bare] of [
     });
     const rows = await peerRows(fence);
     const [row, neighbour] = [rows.get(address), rows.get(shared.ipv4)];
-    t.match(row, { foreign: false, ambiguous: false, lastForeign: null }, 'nothing is held against the member');
-    t.match(neighbour, { ambiguous: true, lastForeign: /Z$/ }, 'the foreigner did show its label there');
+    matches(t, row, { foreign: false, ambiguous: false, lastForeign: null }, 'nothing is held against the member');
+    matches(t, neighbour, { ambiguous: true, lastForeign: /Z$/ }, 'the foreigner did show its label there');
   });
 }
 

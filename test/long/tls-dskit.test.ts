@@ -11,6 +11,7 @@ import type { Fence } from '../lab/fence.ts';
 import { createLab, type Host, type Lab } from '../lab/lab.ts';
 import { rejectedDuring, rejections } from '../lab/rejections.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { lacks, matches } from '../matches.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'go', 'openssl']);
 const LABEL = 'tempo.prod';
@@ -106,7 +107,7 @@ async function assertKeptOut(t: Test, lab: Lab, scene: Scene, naming: Naming, on
     const grown = await rejectedDuring(fence, async () => {
       const { ok, error } = await who.command(`join ${whom.endpoint}`);
       t.notOk(ok, `${who.name} cannot join ${whom.name}`);
-      t.match(error, /remote error: ringfence: /, `${who.name} is told why, inside TLS`);
+      matches(t, error, /remote error: ringfence: /, `${who.name} is told why, inside TLS`);
     });
     t.strictSame(grown, { [reason]: 1 }, `${who.name} to ${whom.name}: counted once, as ${reason}`);
   }
@@ -115,7 +116,7 @@ async function assertKeptOut(t: Test, lab: Lab, scene: Scene, naming: Naming, on
   await new Promise((resolve) => setTimeout(resolve, SETTLE_MS));
   for (const peer of [one, two]) {
     t.strictSame(await peer.members(), ['one', 'two'], `${peer.name} sees its own ring`);
-    t.notMatch((await instances(peer)).join(), /other|bare/, `${peer.name}'s ring is its own`);
+    lacks(t, (await instances(peer)).join(), /other|bare/, `${peer.name}'s ring is its own`);
   }
   t.strictSame(
     [await instances(other), await instances(bare)],
@@ -170,7 +171,7 @@ async function assertRotation(
     ]);
     return output.trim();
   };
-  t.match(await shown(), /CN ?= ?fence$/);
+  matches(t, await shown(), /CN ?= ?fence$/);
   const marks = fences.map((fence) => fence.process().mark());
   const broken = readFileSync(fenceFiles.keyFile, 'utf8').slice(0, 40);
   writeFileSync(fenceFiles.keyFile, broken);
@@ -181,9 +182,9 @@ async function assertRotation(
   await shares(t, one, two, 'ingester-while-broken');
   replace(fenceFiles, authority.issue('rotated', names));
   await Promise.all(fences.map((fence, i) => fence.process().waitFor(/new certificates are in use/, 10_000, marks[i])));
-  t.match(await shown(), /CN ?= ?rotated$/, 'the new certificate is shown');
+  matches(t, await shown(), /CN ?= ?rotated$/, 'the new certificate is shown');
   await shares(t, two, one, 'ingester-rotated');
-  t.notMatch(fences.map((fence) => fence.lines().join()).join(), broken.slice(30), 'no key in the log');
+  lacks(t, fences.map((fence) => fence.lines().join()).join(), broken.slice(30), 'no key in the log');
 }
 
 for (const naming of ['server name', 'address'] as const) {

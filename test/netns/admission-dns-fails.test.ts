@@ -2,6 +2,7 @@
 import t from 'tap';
 import { PATIENCE_MS } from '../lab/process.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { containing, including, matches } from '../matches.ts';
 import { NAME, plain, stand, ZONE } from './admission-dns-kit.ts';
 import { grown, sleep, until } from './transparent-kit.ts';
 
@@ -12,23 +13,28 @@ t.test('while DNS is dead the last good answer stays, said once', { skip }, asyn
   const [friend, late] = [await member('friend'), await member('late')];
   list(friend);
   const us = ours.host.ipv4;
-  t.match(await ours.gets(/^udp/, () => friend.udp(us, 100)), plain(friend.host, 'ipv4'));
+  matches(t, await ours.gets(/^udp/, () => friend.udp(us, 100)), containing(plain(friend.host, 'ipv4')));
   const mark = fence.process().mark();
   dns.answer(false);
   await fence.process().waitFor(/DNS name ring\.test\.: .*no answer in time; its last good answer stays/);
   await sleep(3_000);
-  t.match(await ours.gets(/^udp/, () => friend.udp(us, 100)), plain(friend.host, 'ipv4'), 'long after the grace');
-  t.match(await friend.tcp(us, 1_000), { error: undefined, bytes: 1_001 });
+  matches(
+    t,
+    await ours.gets(/^udp/, () => friend.udp(us, 100)),
+    containing(plain(friend.host, 'ipv4')),
+    'long after the grace',
+  );
+  matches(t, await friend.tcp(us, 1_000), { error: undefined, bytes: 1_001 });
   t.equal(await rejected(), 0);
-  t.match((await late.tcp(us, 100)).text ?? '', /is not accepted|not admitted/, 'nobody new comes in');
-  t.match(await fence.status(), {
-    fences: [{ notes: /DNS name ring\.test\. cannot be looked up \(A of ring\.test: no answer in time\)/ }],
+  matches(t, (await late.tcp(us, 100)).text ?? '', /is not accepted|not admitted/, 'nobody new comes in');
+  matches(t, await fence.status(), {
+    fences: [{ notes: including(/DNS name ring\.test\. cannot be looked up \(A of ring\.test: no answer in time\)/) }],
   });
   t.equal(fence.lines(mark).filter((line) => line.includes('"code":"dns_failing"')).length, 1, 'one line');
   list(friend, late);
   dns.answer(true);
   await fence.process().waitFor(/DNS answers for ring\.test\. again/, PATIENCE_MS, mark);
-  t.match(await ours.gets(/^udp/, () => late.udp(us, 100)), plain(late.host, 'ipv4'));
+  matches(t, await ours.gets(/^udp/, () => late.udp(us, 100)), containing(plain(late.host, 'ipv4')));
 });
 
 t.test('DNS that flaps cuts nobody', { skip }, async (t) => {

@@ -3,6 +3,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import t from 'tap';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { containing, matches } from '../matches.ts';
 import { NAME, plain, stand } from './admission-dns-kit.ts';
 import { FAMILIES, FOREIGN, grown, type Member, until } from './transparent-kit.ts';
 
@@ -20,14 +21,19 @@ t.test('first frames of an unknown peer wait until DNS was asked about it', { sk
   for (const family of FAMILIES) {
     const us = ours.host[family];
     const sender = await join(`udp-in-${family}`);
-    t.match(await ours.gets(/^udp/, () => sender.udp(us, 100)), plain(sender.host, family), `${family}: a datagram in`);
+    matches(
+      t,
+      await ours.gets(/^udp/, () => sender.udp(us, 100)),
+      containing(plain(sender.host, family)),
+      `${family}: a datagram in`,
+    );
     const reader = await join(`udp-out-${family}`);
     const got = await reader.gets(/^udp/, () => ours.udp(reader.host[family], 100));
-    t.match(got, plain(ours.host, family), `${family}: a datagram out`);
+    matches(t, got, containing(plain(ours.host, family)), `${family}: a datagram out`);
     const dialler = await join(`tcp-in-${family}`);
-    t.match(await dialler.tcp(us, 5_000), { error: undefined, bytes: 5_001 }, `${family}: a connection in`);
+    matches(t, await dialler.tcp(us, 5_000), { error: undefined, bytes: 5_001 }, `${family}: a connection in`);
     const dialled = await join(`tcp-out-${family}`);
-    t.match(await ours.tcp(dialled.host[family], 5_000), { error: undefined, bytes: 5_001 }, `${family}: and out`);
+    matches(t, await ours.tcp(dialled.host[family], 5_000), { error: undefined, bytes: 5_001 }, `${family}: and out`);
   }
   t.equal(await rejected(), 0);
   t.equal(await fence.metric('waiting_frames'), 0, 'nobody waits any more');
@@ -41,13 +47,14 @@ t.test('a stranger that DNS does not list is rejected, in both directions, and c
   for (const family of FAMILIES) {
     const [us, them] = [ours.host[family], stranger.host[family]];
     const refused = await stranger.tcp(us, 100);
-    t.match(refused.text ?? '', /is not accepted|not admitted/, `${family}: told so`);
-    t.match((await ours.tcp(them, 100)).text ?? '', /is not accepted|not admitted/, `${family}: nor dialled`);
-    t.same(await ours.during(() => stranger.udp(us, 100)), []);
-    t.same(await stranger.during(() => ours.udp(them, 100)), []);
-    t.match(
+    matches(t, refused.text ?? '', /is not accepted|not admitted/, `${family}: told so`);
+    matches(t, (await ours.tcp(them, 100)).text ?? '', /is not accepted|not admitted/, `${family}: nor dialled`);
+    t.strictSame(await ours.during(() => stranger.udp(us, 100)), []);
+    t.strictSame(await stranger.during(() => ours.udp(them, 100)), []);
+    matches(
+      t,
       await ours.gets(/^udp/, () => friend.udp(us, 100)),
-      plain(friend.host, family),
+      containing(plain(friend.host, family)),
       `${family}: not the friend`,
     );
   }
@@ -73,23 +80,33 @@ t.test('who left DNS is heard within the grace, and not after it', { skip }, asy
   const listed = (count: number) =>
     until(`${count} addresses`, async () => (await fence.metric('admission_dns_addresses', { name: NAME })) === count);
   await listed(4);
-  t.match(await ours.gets(/^udp/, () => leaves.udp(us, 100)), plain(leaves.host, 'ipv4'));
+  matches(t, await ours.gets(/^udp/, () => leaves.udp(us, 100)), containing(plain(leaves.host, 'ipv4')));
   list(stays);
   await listed(2);
-  t.match(await ours.gets(/^udp/, () => leaves.udp(us, 100)), plain(leaves.host, 'ipv4'), 'its leave arrives');
-  t.match(await leaves.tcp(us, 1_000), { error: undefined, bytes: 1_001 }, 'on either transport');
-  t.match(await ours.tcp(leaves.host.ipv4, 1_000), { error: undefined, bytes: 1_001 });
+  matches(
+    t,
+    await ours.gets(/^udp/, () => leaves.udp(us, 100)),
+    containing(plain(leaves.host, 'ipv4')),
+    'its leave arrives',
+  );
+  matches(t, await leaves.tcp(us, 1_000), { error: undefined, bytes: 1_001 }, 'on either transport');
+  matches(t, await ours.tcp(leaves.host.ipv4, 1_000), { error: undefined, bytes: 1_001 });
   t.equal(await rejected(), 0);
   writeFileSync(fence.configFile, readFileSync(fence.configFile, 'utf8').replace('"grace":"1h"', '"grace":"1s"'));
   process.kill(fence.process().pid, 'SIGHUP');
   const isRefused = async () => /is not accepted|not admitted/.test((await leaves.tcp(us, 100)).text ?? '');
   await t.resolves(until('the end of the grace', isRefused), 'after the grace');
-  t.same(await ours.during(() => leaves.udp(us, 100)), []);
-  t.match(await ours.gets(/^udp/, () => stays.udp(us, 100)), plain(stays.host, 'ipv4'));
+  t.strictSame(await ours.during(() => leaves.udp(us, 100)), []);
+  matches(t, await ours.gets(/^udp/, () => stays.udp(us, 100)), containing(plain(stays.host, 'ipv4')));
   // It was asked about a moment ago, and whoever DNS did not name just now is not asked about again within a second.
   list(stays, leaves);
   await listed(4);
-  t.match(await ours.gets(/^udp/, () => leaves.udp(us, 100)), plain(leaves.host, 'ipv4'), 'and when it is back');
+  matches(
+    t,
+    await ours.gets(/^udp/, () => leaves.udp(us, 100)),
+    containing(plain(leaves.host, 'ipv4')),
+    'and when it is back',
+  );
 });
 
 t.test('without a wait the first frame is lost, and DNS is asked all the same', { skip }, async (t) => {
@@ -99,10 +116,10 @@ t.test('without a wait the first frame is lost, and DNS is asked all the same', 
   });
   const late = await member('late');
   list(late);
-  t.same(await ours.during(() => late.udp(ours.host.ipv4, 100)), []);
+  t.strictSame(await ours.during(() => late.udp(ours.host.ipv4, 100)), []);
   t.equal(await grown(1, rejected), 1);
   await until('listed', async () => (await fence.metric('admission_dns_addresses', { name: NAME })) === 2);
-  t.match(await ours.gets(/^udp/, () => late.udp(ours.host.ipv4, 100)), plain(late.host, 'ipv4'));
+  matches(t, await ours.gets(/^udp/, () => late.udp(ours.host.ipv4, 100)), containing(plain(late.host, 'ipv4')));
 });
 
 t.test(
@@ -114,19 +131,20 @@ t.test(
     const us = ours.host.ipv4;
     const byForeign = () => fence.metric('rejected_total', { reason: 'peer_foreign' });
     list(stale);
-    t.match(await ours.gets(/^udp/, () => stale.udp(us, 100)), plain(stale.host, 'ipv4'));
+    matches(t, await ours.gets(/^udp/, () => stale.udp(us, 100)), containing(plain(stale.host, 'ipv4')));
     for (const { tcp } of [stale, recycled])
-      t.match((await tcp(us, 100, { prefix: `${FOREIGN}08` })).text ?? '', /label/);
-    t.same(await ours.during(() => stale.udp(us, 100)), [], 'listed all the time: the listing may be stale');
+      matches(t, (await tcp(us, 100, { prefix: `${FOREIGN}08` })).text ?? '', /label/);
+    t.strictSame(await ours.during(() => stale.udp(us, 100)), [], 'listed all the time: the listing may be stale');
     t.equal(await grown(1, byForeign), 1);
     list(stale, recycled);
-    t.match(
+    matches(
+      t,
       await ours.gets(/^udp/, () => recycled.udp(us, 100)),
-      plain(recycled.host, 'ipv4'),
+      containing(plain(recycled.host, 'ipv4')),
       'anew: its pod is ours',
     );
-    t.match(await ours.tcp(recycled.host.ipv4, 100), { error: undefined, bytes: 101 });
+    matches(t, await ours.tcp(recycled.host.ipv4, 100), { error: undefined, bytes: 101 });
     t.equal(await byForeign(), 1);
-    t.same(await ours.during(() => stale.udp(us, 100)), [], 'the other one is not absolved');
+    t.strictSame(await ours.during(() => stale.udp(us, 100)), [], 'the other one is not absolved');
   },
 );

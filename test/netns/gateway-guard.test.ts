@@ -8,6 +8,7 @@ import { fetchIn } from '../lab/fence.ts';
 import { installGateway } from '../lab/gateway.ts';
 import { createLab } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { containing, matches } from '../matches.ts';
 import { bundleDriver } from './bundle.ts';
 import { digest, FOREIGN, LABEL, OWN, startMember } from './transparent-kit.ts';
 
@@ -49,11 +50,12 @@ t.test('two pods and a stranger', { skip }, async (t) => {
     await t.test(family, async (t) => {
       const to = a2.host[family];
       const line = await a2.gets(/^udp /, () => a1.udp(to, 100));
-      t.match(line, `udp ${a1.host[family]} 7946`, 'the peer keeps its address');
-      t.match(line, digest('08', 100), 'the label is off again');
-      t.match(
+      matches(t, line, containing(`udp ${a1.host[family]} 7946`), 'the peer keeps its address');
+      matches(t, line, containing(digest('08', 100)), 'the label is off again');
+      matches(
+        t,
         await bare.gets(/^udp /, () => a1.udp(bare.host[family], 100)),
-        digest(`${OWN}08`, 100),
+        containing(digest(`${OWN}08`, 100)),
         'labelled on the wire',
       );
       t.strictSame(await a2.during(() => bare.udp(to, 100, { prefix: `${FOREIGN}08` })), [], 'a stranger');
@@ -68,11 +70,11 @@ t.test('two pods and a stranger', { skip }, async (t) => {
         JSON.parse,
         (error: Error) => error.message,
       );
-    t.match(await ask('/api/v1/adoption?brief=true'), { fences: [{ stage: 'enforce' }] });
-    t.match(await ask('/api/v1/peers'), /only other fences are answered here/);
+    matches(t, await ask('/api/v1/adoption?brief=true'), { fences: [{ stage: 'enforce' }] });
+    matches(t, await ask('/api/v1/peers'), /only other fences are answered here/);
     const wish = ['-H', 'content-type: application/json', '-d', '{"fence":"a1","stage":"label"}'];
-    t.match(await ask('/api/v1/stage', ...wish), /needs loopback or the write token/);
-    t.match(await ask('/api/v1/stage', ...wish, '-H', 'authorization: Bearer secret'), { stage: 'label' });
+    matches(t, await ask('/api/v1/stage', ...wish), /needs loopback or the write token/);
+    matches(t, await ask('/api/v1/stage', ...wish, '-H', 'authorization: Bearer secret'), { stage: 'label' });
     const inside = fetchIn(a1.host, 'http://127.0.0.1:9746/api/v1/stage', ...wish);
     await t.rejects(inside, /needs loopback or the write token/, 'the app may not change the stage of its fence');
   });
@@ -86,6 +88,6 @@ t.test("a gateway that cleans up spares a sidecar's rules that are half laid", {
   for (const command of routingCommands()) host.exec('ip', command);
   const gateway = installGateway(lab.addHost('node'), dist, {});
   gateway.setSandboxes([{ host, uid: 'pod' }]);
-  t.match(await gateway.removeRules(), { ok: true, output: /from 0 of 1 network namespace/ });
-  t.match(host.exec('ip', ['rule']), /fwmark 0x1 lookup 100/);
+  matches(t, await gateway.removeRules(), { ok: true, output: /from 0 of 1 network namespace/ });
+  matches(t, host.exec('ip', ['rule']), /fwmark 0x1 lookup 100/);
 });

@@ -6,6 +6,7 @@ import { fetchIn } from '../lab/fence.ts';
 import { API_URL, startGateway } from '../lab/gateway.ts';
 import { createLab, type Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { containing, matches } from '../matches.ts';
 import { digest, startMember, until } from './transparent-kit.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap']);
@@ -26,9 +27,10 @@ async function checkLabels(t: Test, fenced: Host, bare: Host): Promise<void> {
   for (const [i, port] of PORTS.entries()) {
     const [from, to] = await Promise.all([startMember(fenced, port, 9100 + i), startMember(bare, port, 9100 + i)]);
     const header = `f404${Buffer.from(`${port}`).toString('hex')}`;
-    t.match(
+    matches(
+      t,
       await to.gets(/^udp /, () => from.udp(bare.ipv4, 100)),
-      digest(`${header}08`, 100),
+      containing(digest(`${header}08`, 100)),
       'the label of its port',
     );
   }

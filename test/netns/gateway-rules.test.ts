@@ -9,6 +9,7 @@ import { fetchIn } from '../lab/fence.ts';
 import { API_URL, startGateway } from '../lab/gateway.ts';
 import { createLab } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { containing, matches } from '../matches.ts';
 import { sleep, startMember, until } from './transparent-kit.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap']);
@@ -34,7 +35,7 @@ for (const whenDown of ['open', 'closed']) {
       JSON.stringify(await gateway.get('/api/v1/rejections')).includes(stranger.host.ipv4),
     );
     await gateway.process().kill('SIGKILL');
-    if (whenDown === 'open') t.match(await member.gets(/^udp /, knock), stranger.host.ipv4);
+    if (whenDown === 'open') matches(t, await member.gets(/^udp /, knock), containing(stranger.host.ipv4));
     else t.strictSame(await member.during(knock), []);
   });
 }
@@ -51,7 +52,7 @@ printf '%s\\n' "$rules" | ${node.exec('which', ['nft']).trim()} "$@"
 `;
   writeFileSync(nft, hangs, { mode: 0o755 });
   const tries = () => readFileSync(`${nft}.tries`, 'utf8');
-  t.match(await askStage(node, 'accept', true), { ok: true });
+  matches(t, await askStage(node, 'accept', true), { ok: true });
   await until('the gateway changes the rules', async () => tries() !== '');
   // It compares stage and rules every second.
   await sleep(3_000);

@@ -6,6 +6,7 @@ import { copyDist } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { createLab } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { containing, lacks, matches, startingWith } from '../matches.ts';
 import { startMember, until } from './transparent-kit.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap']);
@@ -33,24 +34,28 @@ t.test('two rings on a node', { skip }, async (t) => {
   const from = (member: typeof a1, ring: string) => ({
     why: `${member.host.ipv4} is default/${member.host.name} of the ring ${ring}`,
   });
-  t.match(seen?.rings, [
+  matches(t, seen?.rings, [
     { name: 'loki.default', pods: { total: 1, fenced: 1 }, stages: { accept: 1 } },
-    { name: 'tempo.default', pods: { total: 2, fenced: 2 }, rejected: { shown: [from(b1, 'loki.default')] } },
+    {
+      name: 'tempo.default',
+      pods: { total: 2, fenced: 2 },
+      rejected: { shown: startingWith([from(b1, 'loki.default')]) },
+    },
   ]);
 
   await t.test('the overview names other rings, which show no label', async (t) => {
     const loki = async () => ((await gateway.get('/api/v1/overview')) as Overview).rings[0];
-    t.match((await loki())?.knocks.text, 'Gossip from this ring to tempo.default was stopped.');
+    matches(t, (await loki())?.knocks.text, containing('Gossip from this ring to tempo.default was stopped.'));
     const c1 = await startMember(lab.addHost('c1'));
     await gateway.setPods([...pods, pod(c1, 'mimir', { node: 'without-a-gateway' })]);
     t.strictSame(await b1.during(() => c1.udp(b1.host.ipv4, 100)), []);
     await until('the knock', async () => /^1 member of mimir.default knocked/.test((await loki())?.knocks.text ?? ''));
-    t.match((await loki())?.outsiders.rows, [{ name: 'c1', cluster: 'mimir.default' }]);
+    matches(t, (await loki())?.outsiders.rows, [{ name: 'c1', cluster: 'mimir.default' }]);
   });
 
   await t.test('starts while the API server is away', async (t) => {
     await gateway.process().kill('SIGTERM');
-    t.notMatch(gateway.process().lines().join('\n'), /well again/, 'it kept the pods, and nothing had been wrong');
+    lacks(t, gateway.process().lines().join('\n'), /well again/, 'it kept the pods, and nothing had been wrong');
     await gateway.endApi();
     gateway.start();
     await gateway.process().waitFor(/admin API on/);
@@ -62,7 +67,7 @@ t.test('two rings on a node', { skip }, async (t) => {
 
   await t.test('--remove takes away the rules of a gateway that is gone', async (t) => {
     await gateway.process().kill('SIGTERM');
-    t.match(await gateway.removeRules(), { ok: true, output: /from 3 of 3 network namespaces/ });
+    matches(t, await gateway.removeRules(), { ok: true, output: /from 3 of 3 network namespaces/ });
     t.equal(a1.host.exec('nft', ['list', 'ruleset']), '');
     await b1.gets(/^udp /, () => a1.udp(b1.host.ipv4, 100));
   });

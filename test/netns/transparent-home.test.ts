@@ -2,6 +2,7 @@
 import t from 'tap';
 import type { Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { containing, matches } from '../matches.ts';
 import { config, counter, digest, FAMILIES, FOREIGN, grown, OWN, pair } from './transparent-kit.ts';
 
 const skip = requireTools(LAB_TOOLS);
@@ -22,22 +23,27 @@ t.test('whatever the reverse-path filter says, and when it changes', { skip }, a
       const [us, them] = [ours.host[family], bare.host[family]];
       for (const size of SIZES) {
         const taken = await ours.gets(/^udp/, () => bare.udp(us, size - 1, { prefix: `${OWN}08` }));
-        t.match(
+        matches(
+          t,
           taken,
-          `udp ${them} 7946 ${size} ${digest('08', size - 1)} `,
+          containing(`udp ${them} 7946 ${size} ${digest('08', size - 1)} `),
           `${family}, filter ${filter}: ${size} bytes`,
         );
       }
-      t.same(await ours.during(() => bare.udp(us, 100, { prefix: `${FOREIGN}08` })), [], 'a foreign one does not pass');
+      t.strictSame(
+        await ours.during(() => bare.udp(us, 100, { prefix: `${FOREIGN}08` })),
+        [],
+        'a foreign one does not pass',
+      );
       foreign++;
       const out = await bare.gets(/^udp/, () => ours.udp(them, 100));
-      t.match(out, `udp ${us} 7946 111 ${digest(`${OWN}08`, 100)} `, 'the way out is as it was');
+      matches(t, out, containing(`udp ${us} 7946 111 ${digest(`${OWN}08`, 100)} `), 'the way out is as it was');
     }
   }
   const rejected = () => fence.metric('rejected_total', { reason: 'label_foreign', kind: 'packet' });
   t.equal(await grown(foreign, rejected), foreign);
   t.equal(await fence.metric('overload_dropped_total', { reason: 'send_failed' }), 0);
-  t.same([counter(ours.host, 'bypass_in'), counter(ours.host, 'bypass_out')], [0, 0]);
+  t.strictSame([counter(ours.host, 'bypass_in'), counter(ours.host, 'bypass_out')], [0, 0]);
 });
 
 function linkLocal(host: Host): string {
@@ -52,9 +58,13 @@ t.test('the app sees the interface of its address, and what goes to a link-local
   const [us, them] = [linkLocal(ours.host), linkLocal(bare.host)];
   for (const size of [200, 1_400, 4_000]) {
     const taken = await ours.gets(/^udp/, () => bare.udp(us, size - 1, { prefix: `${OWN}08` }));
-    t.match(taken, `udp ${them} 7946 ${size} ${digest('08', size - 1)} `, `${size} bytes`);
+    matches(t, taken, containing(`udp ${them} 7946 ${size} ${digest('08', size - 1)} `), `${size} bytes`);
   }
-  t.same(await ours.during(() => bare.udp(us, 100, { prefix: `${FOREIGN}08` })), [], 'a foreign one does not pass');
-  t.same(await bare.during(() => ours.udp(them, 100)), [], 'nothing goes out unfenced');
+  t.strictSame(
+    await ours.during(() => bare.udp(us, 100, { prefix: `${FOREIGN}08` })),
+    [],
+    'a foreign one does not pass',
+  );
+  t.strictSame(await bare.during(() => ours.udp(them, 100)), [], 'nothing goes out unfenced');
   t.equal(await grown(1, () => counter(ours.host, 'bypass_out')), 1);
 });

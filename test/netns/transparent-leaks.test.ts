@@ -2,6 +2,7 @@
 import t from 'tap';
 import { createLab, type Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { containing, matches } from '../matches.ts';
 import { config, counter, digest, FAMILIES, FOREIGN, grown, OWN, pair, sleep, until } from './transparent-kit.ts';
 
 const skip = requireTools(LAB_TOOLS);
@@ -30,7 +31,7 @@ t.test('datagrams to everyone are addressed to the app too', { skip }, async (t)
     // The owner of an anycast address lets a second pass before it answers neighbour discovery.
     const dropped = await grown(before + 1, () => counter(ours.host, 'bypass_in'));
     t.equal(dropped, before + 1, `${to}: dropped by the kernel`);
-    t.same(ours.app.lines(mark), []);
+    t.strictSame(ours.app.lines(mark), []);
   }
 });
 
@@ -78,7 +79,7 @@ t.test('datagrams over the MTU after our address changed', { skip }, async (t) =
     ours.host.exec('ip', ['addr', 'add', next, 'dev', 'eth0', ...nodad]);
     // Another destination, because the MTU of the first one's route is remembered for a while.
     const out = await bare.gets(/^udp/, () => ours.udp(second, 4_000));
-    t.match(out, `udp ${next.split('/')[0]} 7946 4011 ${digest(`${OWN}08`, 4_000)} `);
+    matches(t, out, containing(`udp ${next.split('/')[0]} 7946 4011 ${digest(`${OWN}08`, 4_000)} `));
   }
 });
 
@@ -94,7 +95,7 @@ t.test('an address that is a moment old is ours', { skip }, async (t) => {
     const seen = await ours.during(async () => {
       await Promise.all([bare.udp(next, 10), bare.tcp(next, 10)]);
     });
-    t.same(seen, [], `${next}: nothing bare gets in`);
+    t.strictSame(seen, [], `${next}: nothing bare gets in`);
   }
   const rejected = () => fence.metric('rejected_total', { reason: 'label_missing', direction: 'inbound' });
   t.equal(await grown(4, rejected), 4);

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { createLab } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { containing, matches } from '../matches.ts';
 import {
   allFinished,
   commandOf,
@@ -39,7 +40,8 @@ for (const tcpSource of ['peer', 'pod']) {
     await t.resolves(until('as few files as before', isClean), 'no file descriptor is left behind');
     await t.resolves(until('the app is missed', async () => (await fence.metric('app_up')) === 0));
     const { app } = await startMember(ours.host);
-    t.match(
+    matches(
+      t,
       await bare.tcp(ours.host.ipv4, 100),
       { error: undefined, bytes: 101 },
       'and it serves when the app is back',
@@ -60,7 +62,7 @@ t.test('many streams at once leave nothing behind', { skip }, async (t) => {
     );
   for (let round = 0; round < 5; round++) {
     const answers = await burst();
-    t.same(
+    t.strictSame(
       answers.filter(({ error }) => error !== undefined),
       [],
       'none fails',
@@ -84,12 +86,13 @@ t.test('a shutdown forwards until the app is gone', { skip }, async (t) => {
   process.kill(running.pid, 'SIGTERM');
   await sleep(700);
   t.ok(running.running(), 'the app is there, so the fence is');
-  t.match(
+  matches(
+    t,
     await bare.gets(/^udp/, () => ours.udp(bare.host.ipv4, 10)),
-    ` ${OWN.slice(0, 8)}`,
+    containing(` ${OWN.slice(0, 8)}`),
     'new datagrams pass, fenced',
   );
-  t.match(await ours.tcp(bare.host.ipv4, 10), { error: undefined, bytes: 21 }, 'and new streams');
+  matches(t, await ours.tcp(bare.host.ipv4, 10), { error: undefined, bytes: 21 }, 'and new streams');
   await ours.app.kill();
   t.equal(await running.exited(), 0, 'it ends after the app, long before the grace');
 });
@@ -138,9 +141,9 @@ t.test('a packet worker that dies ends the fence, closed', { skip }, async (t) =
   writeFileSync(signal, '');
   t.equal(await running.exited(), 1);
   const line = running.lines().find((text) => text.includes('worker_died')) ?? '';
-  t.match(line, /the engine's thread died \(told to die\): nothing passes any more/);
-  t.same(await bare.during(() => ours.udp(bare.host.ipv4, 10)), []);
-  t.match(await bare.tcp(ours.host.ipv4, 10, { timeout: '300' }), { error: 'TIMEOUT' });
+  matches(t, line, /the engine's thread died \(told to die\): nothing passes any more/);
+  t.strictSame(await bare.during(() => ours.udp(bare.host.ipv4, 10)), []);
+  matches(t, await bare.tcp(ours.host.ipv4, 10, { timeout: '300' }), { error: 'TIMEOUT' });
 });
 
 t.test(
@@ -160,10 +163,10 @@ t.test(
     const clean = ['-u', 'NODE_OPTIONS', 'setpriv', ...user, capable, entry, 'run', '-c', fence.configFile];
     const running = ours.host.spawn('env', clean);
     await running.waitFor(/"msg":"ready"/);
-    t.match(await bare.gets(/^udp/, () => ours.udp(bare.host.ipv4, 10)), ` ${OWN.slice(0, 8)}`);
+    matches(t, await bare.gets(/^udp/, () => ours.udp(bare.host.ipv4, 10)), containing(` ${OWN.slice(0, 8)}`));
     const taken = await ours.gets(/^tcp/, () => bare.tcp(ours.host.ipv4, 10, { prefix: `${OWN}08` }));
-    t.match(taken, `tcp ${bare.host.ipv4} 11 `);
-    t.match(await ours.tcp(bare.host.ipv6, 10), { error: undefined, bytes: 21 });
+    matches(t, taken, containing(`tcp ${bare.host.ipv4} 11 `));
+    matches(t, await ours.tcp(bare.host.ipv6, 10), { error: undefined, bytes: 21 });
   },
 );
 
@@ -193,9 +196,9 @@ t.test("a mark that outlived the fence's connection lets nobody through", { skip
   await hold.kill();
   const orphan = `:${port.toString(16).toUpperCase().padStart(4, '0')} `;
   await until('the orphan is gone', () => !ours.host.exec('cat', ['/proc/net/tcp']).includes(orphan));
-  t.match(ours.host.exec('cat', [TABLE]), new RegExp(`ESTABLISHED .*sport=${port} dport=7946 .*mark=4 `));
+  matches(t, ours.host.exec('cat', [TABLE]), new RegExp(`ESTABLISHED .*sport=${port} dport=7946 .*mark=4 `));
   const before = counter(ours.host, 'bypass_out');
-  t.match(await dial(port, 1_000, "console.log('connected')").waitFor(/./), 'timeout', 'the app with the same port');
+  matches(t, await dial(port, 1_000, "console.log('connected')").waitFor(/./), 'timeout', 'the app with the same port');
   t.ok(counter(ours.host, 'bypass_out') > before, 'is dropped and counted');
 });
 
@@ -211,8 +214,8 @@ t.test('a namespace without IPv6', { skip }, async (t) => {
   const fence = await host.fence(config('label'), { until: 'ready' });
   t.equal(fence.lines().filter((line) => line.includes('ipv6_absent')).length, 1, 'said once');
   const out = await bare.gets(/^udp/, () => ours.udp(bare.host.ipv4, 10));
-  t.match(out, `udp ${host.ipv4} 7946 21 ${digest(`${OWN}08`, 10)}`);
-  t.match(await bare.tcp(host.ipv4, 10, { prefix: `${OWN}08` }), { error: undefined, bytes: 11 });
-  t.same(await ours.during(() => bare.udp(host.ipv4, 10, { prefix: `${FOREIGN}08` })), []);
-  t.match(fence.cli('intercept', '-c', fence.configFile), /IPv6 is off/);
+  matches(t, out, containing(`udp ${host.ipv4} 7946 21 ${digest(`${OWN}08`, 10)}`));
+  matches(t, await bare.tcp(host.ipv4, 10, { prefix: `${OWN}08` }), { error: undefined, bytes: 11 });
+  t.strictSame(await ours.during(() => bare.udp(host.ipv4, 10, { prefix: `${FOREIGN}08` })), []);
+  matches(t, fence.cli('intercept', '-c', fence.configFile), /IPv6 is off/);
 });

@@ -8,6 +8,7 @@ import { DIST } from '../cli/fence-process.ts';
 import { createLab } from '../lab/lab.ts';
 import { run } from '../lab/netns.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { lacks, matches } from '../matches.ts';
 import { bundleDriver } from './bundle.ts';
 import { commandOf, config, notReady, pair, startMember } from './transparent-kit.ts';
 
@@ -28,15 +29,16 @@ t.test('a fence that cannot start', { skip }, async (t) => {
     ours.host.tryExec('env', ['-u', 'NODE_OPTIONS', 'setpriv', ...rights, node, entry, 'run', '-c', file]).output;
   const user = ['--reuid', FENCE_UID, '--regid', FENCE_UID, '--clear-groups'];
   const raw = ['--inh-caps=-all,+net_raw', '--ambient-caps=-all,+net_raw'];
-  t.match(run(...user, ...raw), /\(1\).*17946.* is in use: another fence/s, 'a second fence in the namespace');
-  t.match(run(...user), /\(1\).*CAP_NET_RAW is missing/s, 'without NET_RAW');
-  t.match(
+  matches(t, run(...user, ...raw), /\(1\).*17946.* is in use: another fence/s, 'a second fence in the namespace');
+  matches(t, run(...user), /\(1\).*CAP_NET_RAW is missing/s, 'without NET_RAW');
+  matches(
+    t,
     run('--reuid', '7947', '--regid', '7947', '--clear-groups', ...raw),
     /\(1\).*run as uid 7946/s,
     'another uid',
   );
   const status = readFileSync(`/proc/${fence.process().pid}/status`, 'utf8');
-  t.match(status, /CapEff:\s+0000000000002000/, 'what runs has NET_RAW and nothing else');
+  matches(t, status, /CapEff:\s+0000000000002000/, 'what runs has NET_RAW and nothing else');
 });
 
 t.test('readiness names what is missing', { skip }, async (t) => {
@@ -79,28 +81,28 @@ t.test('interception', { skip }, async (t) => {
 
   cli();
   const once = [ruleset(), routing()];
-  t.match(once[0], /table inet ringfence/);
+  matches(t, once[0], /table inet ringfence/);
   cli();
-  t.same([ruleset(), routing()], once, 'installing twice is installing once');
+  t.strictSame([ruleset(), routing()], once, 'installing twice is installing once');
   cli('--fail-open');
-  t.match(ruleset(), /table ip6 ringfence_open/);
+  matches(t, ruleset(), /table ip6 ringfence_open/);
   cli();
-  t.same([ruleset(), routing()], once, 'closing again leaves nothing open');
+  t.strictSame([ruleset(), routing()], once, 'closing again leaves nothing open');
   cli('--remove');
-  t.same([ruleset(), routing()], clean, 'removing leaves nothing');
-  t.match(cli('--remove'), /nothing to remove/, 'removing twice is no error');
+  t.strictSame([ruleset(), routing()], clean, 'removing leaves nothing');
+  matches(t, cli('--remove'), /nothing to remove/, 'removing twice is no error');
 
   const printed = cli('--print');
   host.exec('sh', ['-c', printed]);
-  t.same([ruleset(), routing()], once, 'what --print prints does the same');
+  t.strictSame([ruleset(), routing()], once, 'what --print prints does the same');
   cli('--remove');
 
   const refusal = (install: readonly string[], undo: readonly string[], why: RegExp) => {
     host.exec(install[0] as string, install.slice(1));
     const { ok, output } = attempt(cli);
     t.notOk(ok, `${install.join(' ')} is refused`);
-    t.match(output, why);
-    t.match(output.trim().split('\n').at(-1) ?? '', /^.*ringfence: intercept: .+$/, 'in one line');
+    matches(t, output, why);
+    matches(t, output.trim().split('\n').at(-1) ?? '', /^.*ringfence: intercept: .+$/, 'in one line');
     host.exec(undo[0] as string, undo.slice(1));
   };
   const other = ['nft', 'add', 'table', 'inet', 'ringfence', '{ comment "ringfence fence=two" ; }'];
@@ -121,7 +123,7 @@ t.test('interception', { skip }, async (t) => {
   const route = ['route', 'add', 'local', '192.0.2.0/24', 'dev', 'lo', 'table', '100'];
   refusal(['ip', ...route], ['ip', 'route', 'del', ...route.slice(2)], /table 100 holds routes that are not ours/);
   cli();
-  t.same([ruleset(), routing()], once, 'and nothing of it stuck');
+  t.strictSame([ruleset(), routing()], once, 'and nothing of it stuck');
 
   const [node, entry] = commandOf(fence.process().pid);
   const install = [
@@ -137,23 +139,23 @@ t.test('interception', { skip }, async (t) => {
     entry,
   ];
   const { output } = host.tryExec('env', [...install, 'intercept', '-c', fence.configFile]);
-  t.match(output, /\(1\).*CAP_NET_ADMIN/s);
+  matches(t, output, /\(1\).*CAP_NET_ADMIN/s);
   const elsewhere = lab.addHost('elsewhere');
   const outside = ['-u', 'NODE_OPTIONS', node, entry, 'intercept', '-c', fence.configFile];
   const entered = attempt(() => run('nsenter', [`--net=/run/netns/${elsewhere.namespace}`, 'env', ...outside]));
-  t.match(entered, { ok: true }, "another namespace's /sys does not make this one the host's");
+  matches(t, entered, { ok: true }, "another namespace's /sys does not make this one the host's");
   const bare = ['-i', 'PATH=/nonexistent', node, entry, 'intercept', '-c', fence.configFile];
-  t.match(elsewhere.tryExec('env', bare), { ok: true }, 'nft is found without a PATH');
+  matches(t, elsewhere.tryExec('env', bare), { ok: true }, 'nft is found without a PATH');
   if (existsSync(LEGACY)) {
     elsewhere.exec(LEGACY, ['-t', 'nat', '-L']);
     const blind = `mount --bind /dev/null $(readlink -f ${LEGACY}-save) && exec env ${outside.join(' ')}`;
     const { ok, output } = elsewhere.tryExec('unshare', ['-m', 'sh', '-c', blind]);
     t.ok(ok, 'legacy tables that cannot be read are no reason to refuse');
-    t.match(output, /a mesh proxy there would go unseen/, 'but said');
+    matches(t, output, /a mesh proxy there would go unseen/, 'but said');
   }
   const hidden = `mount -t tmpfs none /usr/sbin && exec env -u NODE_OPTIONS ${node} ${entry} intercept -c ${fence.configFile}`;
   const { output: missing } = elsewhere.tryExec('unshare', ['-m', 'sh', '-c', hidden]);
-  t.match(missing, /\(1\).*nft \(nftables\) is not installed/s);
+  matches(t, missing, /\(1\).*nft \(nftables\) is not installed/s);
 });
 
 t.test('a machine that lacks something', { skip: skip || requireTools(['busybox', 'iptables-legacy']) }, async (t) => {
@@ -171,23 +173,23 @@ t.test('a machine that lacks something', { skip: skip || requireTools(['busybox'
   // The kernel answers a rule with an unknown counter as it answers one with an unknown expression: ENOENT.
   const without = (words: string) =>
     withTool('nft', `sed -E '/^ *#/!s/^(.* )(${words}) /counter name absent &/' | /usr/sbin/nft "$@"`);
-  t.match(without('fib'), /\(1\).*lacks the module nft_fib_inet: run .*CONFIG_NFT_FIB_INET.*a listen fence/s);
-  t.match(without('tproxy|socket'), /`modprobe -a nft_tproxy nft_socket` on the host/);
-  t.match(without('ct|dup'), /modules nft_ct, nft_dup_ipv4, nft_dup_ipv6: /);
-  t.match(without('meta l4proto udp'), /nft does not say which/);
-  t.notMatch(host.exec('ip', ['rule']), /fwmark/, 'no routing rule is left');
+  matches(t, without('fib'), /\(1\).*lacks the module nft_fib_inet: run .*CONFIG_NFT_FIB_INET.*a listen fence/s);
+  matches(t, without('tproxy|socket'), /`modprobe -a nft_tproxy nft_socket` on the host/);
+  matches(t, without('ct|dup'), /modules nft_ct, nft_dup_ipv4, nft_dup_ipv6: /);
+  matches(t, without('meta l4proto udp'), /nft does not say which/);
+  lacks(t, host.exec('ip', ['rule']), /fwmark/, 'no routing rule is left');
   const fails = (tool: string, line: string) => withTool(tool, `echo '${line}' >&2; exit 1`);
-  t.match(fails('nft', 'Unable to initialize Netlink socket: Protocol not supported'), /the module nf_tables: /);
-  t.match(fails('ip', 'RTNETLINK answers: Operation not supported'), /lacks policy routing/);
-  t.match(withTool('ip', 'exec busybox ip "$@"'), /ip \(iproute2\) is not installed/);
+  matches(t, fails('nft', 'Unable to initialize Netlink socket: Protocol not supported'), /the module nf_tables: /);
+  matches(t, fails('ip', 'RTNETLINK answers: Operation not supported'), /lacks policy routing/);
+  matches(t, withTool('ip', 'exec busybox ip "$@"'), /ip \(iproute2\) is not installed/);
 
   host.exec(LEGACY, ['-t', 'nat', '-N', 'ISTIO_OUTPUT']);
   const withRights = (rights: string) => host.tryExec('setpriv', [`--bounding-set=${rights}`, ...command]).output;
-  t.match(withRights('+net_raw'), /\(1\).*mesh proxy's rules \(ISTIO_OUTPUT\)/s);
-  t.match(withRights('-net_raw'), /WARNING: could not read the legacy iptables rules.*needs root with NET_RAW/);
+  matches(t, withRights('+net_raw'), /\(1\).*mesh proxy's rules \(ISTIO_OUTPUT\)/s);
+  matches(t, withRights('-net_raw'), /WARNING: could not read the legacy iptables rules.*needs root with NET_RAW/);
   host.exec(LEGACY, ['-t', 'nat', '-X', 'ISTIO_OUTPUT']);
-  t.match(without('dup'), /nft_dup_ipv4/);
-  t.match(host.exec('ip', ['rule']), /fwmark/, 'an earlier installation stays');
+  matches(t, without('dup'), /nft_dup_ipv4/);
+  matches(t, host.exec('ip', ['rule']), /fwmark/, 'an earlier installation stays');
 });
 
 t.test('the packet worker', { skip }, async (t) => {
@@ -196,11 +198,16 @@ t.test('the packet worker', { skip }, async (t) => {
   const host = lab.addHost('ours');
   const driver = await bundleDriver('test/netns/worker-driver.ts', t.testdir());
   const drive = (...args: string[]) => host.exec('env', ['-u', 'NODE_OPTIONS', process.execPath, driver, ...args]);
-  t.match(drive('17946'), /^ready\ndied: .+\n$/, 'one that dies is told, once, with the reason');
-  t.match(drive('17946', 'stop'), /^ready\nstopped\n$/, 'one that is told to stop does so');
+  matches(t, drive('17946'), /^ready\ndied: .+\n$/, 'one that dies is told, once, with the reason');
+  matches(t, drive('17946', 'stop'), /^ready\nstopped\n$/, 'one that is told to stop does so');
   const squat = "require('node:dgram').createSocket('udp4').bind(17946, () => process.stdout.write('up\\n'))";
   await host.spawn(process.execPath, ['-e', squat]).waitFor(/^up$/);
-  t.match(drive('17946'), /^StartError port_in_use UDP port 17946 \(IPv4\) is in use/, 'a taken port is a StartError');
+  matches(
+    t,
+    drive('17946'),
+    /^StartError port_in_use UDP port 17946 \(IPv4\) is in use/,
+    'a taken port is a StartError',
+  );
 });
 
 function attempt(action: () => string): { readonly ok: boolean; readonly output: string } {

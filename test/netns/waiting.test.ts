@@ -3,6 +3,7 @@ import t from 'tap';
 import { createLab } from '../lab/lab.ts';
 import { type LabProcess, PATIENCE_MS } from '../lab/process.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { matches } from '../matches.ts';
 import { bundleDriver } from './bundle.ts';
 import { digest, type Member, startMember } from './transparent-kit.ts';
 
@@ -61,7 +62,7 @@ t.test('packets of strangers wait in the worker', { skip }, async (t) => {
       [`asked ${member.host.ipv4}`],
       'one question',
     );
-    t.match(worker.lines().join('\n'), /^waiting [1-5]$/m, 'the main thread sees how many wait');
+    matches(t, worker.lines().join('\n'), /^waiting [1-5]$/m, 'the main thread sees how many wait');
     t.strictSame(await ours.during(() => stranger.udp(ours.host.ipv4, 40)), [], 'nobody named it');
     await worker.waitFor(isRejected(stranger));
     t.strictSame(await end(worker), ['frames inbound pass 5', 'frames inbound reject 1']);

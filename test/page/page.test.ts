@@ -10,6 +10,7 @@ import { fenceOf, gatewayState, podState } from '../admin/gateway-state.ts';
 import { processOf } from '../admin/helpers.ts';
 import { eventually, freePort, start } from '../cli/fence-process.ts';
 import { requireTools } from '../lab/tools.ts';
+import { lacks, matches } from '../matches.ts';
 import { until } from '../proxy/sockets.ts';
 import { launch, type Visit, visit } from './browser.ts';
 import { membersOf, proxyTo, runFences, TOKEN } from './fences.ts';
@@ -61,7 +62,7 @@ t.test('a climb: who is in the way, the refusal of the guard, and the step with 
   await sees('.drawing text', /ingester-1zone-b/);
   await page.locator('.ladder .command button').press('Enter');
   await sees('.ladder button', 'Copied');
-  t.match(await page.evaluate('navigator.clipboard.readText()'), /^ringfence stage accept/);
+  matches(t, await page.evaluate('navigator.clipboard.readText()'), /^ringfence stage accept/);
   t.ok(await page.isDisabled('[type=submit]'), 'no step without a token, not even on loopback');
   await enter('a-guess');
   await sees('.stage-form', 'wrong token');
@@ -78,7 +79,7 @@ t.test('a climb: who is in the way, the refusal of the guard, and the step with 
   await sees('.stage-form', 'Went to accept');
   t.equal(await stage(), 'accept');
   const kept = await page.evaluate<string>('JSON.stringify([localStorage, sessionStorage, document.cookie, location])');
-  t.notMatch(kept + (await page.content()), TOKEN, 'the token is kept nowhere');
+  lacks(t, kept + (await page.content()), TOKEN, 'the token is kept nowhere');
 });
 
 t.test('it is live behind a prefix, but not while paused or hidden, and says when it is not', { skip }, async (t) => {
@@ -191,7 +192,7 @@ t.test('of many rings the worst is open, and hostile names and labels stay text'
   await sees('#members tr', /<img src=x onerror=alert\(1\)>.*<marquee>/);
   await sees('.ring-head h2', 'tempo.dev');
   t.equal(await page.locator('body :is(img, script, iframe, marquee)').count(), 0);
-  t.notMatch(await page.content(), '\u202e');
+  lacks(t, await page.content(), '\u202e');
   t.equal(await page.locator('.rings button').count(), clusters.length);
   await audit('hostile');
   await page.locator('.rings button', { hasText: 'mimir.prod' }).press('Enter');
@@ -225,7 +226,7 @@ t.test('programs get the list of paths, and browsers a small page', async (t) =>
       ),
     );
   for (const headers of [{}, { accept: '*/*' }, { accept: 'text/plain, text/html;q=0' }]) {
-    t.match(String(await read('/', headers)), /^ringfence admin API\n/);
+    matches(t, String(await read('/', headers)), /^ringfence admin API\n/);
   }
   let bytes = 0;
   for (const path of ['/', '/page.js', '/page.css']) {

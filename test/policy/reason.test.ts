@@ -11,11 +11,12 @@ import {
 import { needsTranslation, STAGE_INDEX, STAGES, whyNotObserve, wireDialect } from '../../src/policy/stage.ts';
 import { DROP_REASONS } from '../../src/policy/tally.ts';
 import { MALFORMED_REASONS } from '../../src/protocol/reason.ts';
+import { matches } from '../matches.ts';
 
 t.test('the list of reasons is closed: malformed, refused, shielded and limited, each once', async (t) => {
   t.strictSame(REJECT_REASONS, [...MALFORMED_REASONS, ...REFUSED_REASONS, ...SHIELD_REASONS, ...LIMITED_REASONS]);
   t.equal(new Set(REJECT_REASONS).size, REJECT_REASONS.length);
-  for (const reason of [...REJECT_REASONS, ...DROP_REASONS]) t.match(reason, /^[a-z]+(_[a-z]+)*$/);
+  for (const reason of [...REJECT_REASONS, ...DROP_REASONS]) matches(t, reason, /^[a-z]+(_[a-z]+)*$/);
   for (const reason of DROP_REASONS)
     t.notOk((REJECT_REASONS as readonly string[]).includes(reason), `${reason}: a fault`);
 });
@@ -23,7 +24,7 @@ t.test('the list of reasons is closed: malformed, refused, shielded and limited,
 t.test('every reason has its number and a sentence of its own', async (t) => {
   for (const [i, reason] of REJECT_REASONS.entries()) {
     t.equal(REASON_INDEX[reason], i);
-    t.match(REASON_SENTENCES[reason], /^[A-Z].{20,}\.$/, reason);
+    matches(t, REASON_SENTENCES[reason], /^[A-Z].{20,}\.$/, reason);
   }
   t.strictSame(Object.keys(REASON_SENTENCES).sort(), [...REJECT_REASONS].sort());
   t.equal(new Set(Object.values(REASON_SENTENCES)).size, REJECT_REASONS.length);
@@ -63,7 +64,8 @@ t.test('an app needs no translation only where observe would let it talk to the 
 
 t.test('an app that needs translation is told why it cannot be at observe', async (t) => {
   t.equal(whyNotObserve({ sends: 'none', takes: 'any', wire: 'none' }), undefined);
-  t.match(
+  matches(
+    t,
     whyNotObserve({ sends: 'own', takes: 'any', wire: 'none' }),
     /^observe cannot be: .*sends own, takes any.*wire \(none\)/,
   );

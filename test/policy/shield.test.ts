@@ -16,6 +16,7 @@ import { peekPacketLabel } from '../../src/protocol/label.ts';
 import { encodeMessage, encodePushPull, encodeUserStream } from '../../src/protocol/messages.ts';
 import { addCrc, encodeCompound } from '../../src/protocol/packet.ts';
 import { decodeStreamHeader } from '../../src/protocol/stream-header.ts';
+import { matches } from '../matches.ts';
 import { PROPERTY } from '../property.ts';
 import { DOCUMENTS, isPacket, openSeal, unhex, type Vector } from '../protocol/golden.ts';
 import { ATTACKS, aliveMessage, int64, map, pushPullOf, rowOf } from './attacks.ts';
@@ -110,7 +111,7 @@ for (const attack of ATTACKS) {
       return;
     }
     for (const pieceBytes of [bytes.length, 4096, 7]) {
-      t.match(shieldOf(bytes, pieceBytes), { state: 'harm', reason }, `in pieces of ${pieceBytes}`);
+      matches(t, shieldOf(bytes, pieceBytes), { state: 'harm', reason }, `in pieces of ${pieceBytes}`);
     }
   });
 }

@@ -12,7 +12,7 @@ t.test('what repeats is called at the same moments, whenever it began, until it 
     stop();
   });
   await clock.pass(2_000);
-  t.same(calls, ['a 1000', 'b 1000', 'a 2000']);
+  t.strictSame(calls, ['a 1000', 'b 1000', 'a 2000']);
 });
 
 t.test('an early timer makes no second call, and a late one no burst', async (t) => {
@@ -24,6 +24,6 @@ t.test('an early timer makes no second call, and a late one no burst', async (t)
     await fake.pass(4_500);
     return calls;
   };
-  t.same(await callsWith(-1), [999, 1_999, 2_999, 3_999]);
-  t.same(await callsWith(1_200), [2_200, 4_200]);
+  t.strictSame(await callsWith(-1), [999, 1_999, 2_999, 3_999]);
+  t.strictSame(await callsWith(1_200), [2_200, 4_200]);
 });

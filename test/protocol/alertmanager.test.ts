@@ -3,6 +3,7 @@ import t from 'tap';
 import { decodeAlertmanagerFrame, encodeAlertmanagerFrame } from '../../src/protocol/alertmanager.ts';
 import { encodeProto, type ProtoField } from '../../src/protocol/codec/protobuf.ts';
 import { ALERTMANAGER_FRAME_MAX_BYTES } from '../../src/protocol/limits.ts';
+import { matches } from '../matches.ts';
 import { chunked, PROPERTY } from '../property.ts';
 
 const bytesOf = (text: string) => Uint8Array.from(Buffer.from(text, 'latin1'));
@@ -23,11 +24,11 @@ t.test('a packet, a stream, and what follows them', async (t) => {
     'as protobuf writes it',
   );
   const read = decodeAlertmanagerFrame(Buffer.concat([packet, packet]));
-  t.match(read, { ok: true, done: true, kind: 'packet', from: '10.1.0.1:9094', msgAt: 31, end: 34 });
+  matches(t, read, { ok: true, done: true, kind: 'packet', from: '10.1.0.1:9094', msgAt: 31, end: 34 });
   t.ok(read.ok && read.done && Buffer.from(read.msg).equals(packet.subarray(31, 34)));
   const stream = encodeAlertmanagerFrame({ kind: 'stream', from: 'not written', msg: bytesOf('nor this') });
   t.equal(Buffer.from(stream).toString('hex'), '080000000a0676302e312e30');
-  t.match(decodeAlertmanagerFrame(Buffer.concat([stream, bytesOf('\x06')])), {
+  matches(t, decodeAlertmanagerFrame(Buffer.concat([stream, bytesOf('\x06')])), {
     kind: 'stream',
     from: '',
     msgAt: 12,
@@ -38,7 +39,7 @@ t.test('a packet, a stream, and what follows them', async (t) => {
 t.test('of repeated fields the last counts, unknown ones are skipped, order is free', async (t) => {
   const twice = message([4, 'first'], [9, 'unknown'], [4, 'second'], [3, 'a'], [2, 1], [3, 'b'], [12, 7]);
   const read = decodeAlertmanagerFrame(twice);
-  t.match(read, { kind: 'packet', from: 'b' });
+  matches(t, read, { kind: 'packet', from: 'b' });
   t.equal(read.ok && read.done && Buffer.from(read.msg).toString(), 'second');
   const emptied = frame(
     Buffer.concat([
@@ -51,20 +52,20 @@ t.test('of repeated fields the last counts, unknown ones are skipped, order is f
     ]),
   );
   const none = decodeAlertmanagerFrame(emptied);
-  t.match(none, { kind: 'packet', msgAt: emptied.length, end: emptied.length });
+  matches(t, none, { kind: 'packet', msgAt: emptied.length, end: emptied.length });
   t.equal(none.ok && none.done && none.msg.length, 0);
 });
 
 t.test("a stream's msg is nobody's", async (t) => {
   const read = decodeAlertmanagerFrame(message([3, 'a'], [4, 'ignored']));
-  t.match(read, { ok: true, kind: 'stream', from: 'a' });
+  matches(t, read, { ok: true, kind: 'stream', from: 'a' });
   t.equal(read.ok && read.done && read.msg.length, 0);
   t.equal(read.ok && read.done && read.msgAt, read.ok && read.done && read.end);
 });
 
 t.test('the kind is 32 bits wide, as an enum is in Go', async (t) => {
-  t.match(decodeAlertmanagerFrame(message([2, 2 ** 32])), { ok: true, kind: 'stream' });
-  t.match(decodeAlertmanagerFrame(message([2, 2 ** 32 + 1])), { ok: true, kind: 'packet' });
+  matches(t, decodeAlertmanagerFrame(message([2, 2 ** 32])), { ok: true, kind: 'stream' });
+  matches(t, decodeAlertmanagerFrame(message([2, 2 ** 32 + 1])), { ok: true, kind: 'packet' });
 });
 
 t.test('what Alertmanager refuses is refused', async (t) => {
@@ -85,7 +86,7 @@ t.test('what Alertmanager refuses is refused', async (t) => {
     'a group': frame(Buffer.concat([encodeProto([[1, 'v0.1.0']]), Uint8Array.of(0x2b, 0x2c)])),
   };
   for (const [name, bytes] of Object.entries(cases)) {
-    t.match(decodeAlertmanagerFrame(bytes), { ok: false, reason: 'alertmanager_malformed' }, name);
+    matches(t, decodeAlertmanagerFrame(bytes), { ok: false, reason: 'alertmanager_malformed' }, name);
   }
 });
 
@@ -94,7 +95,7 @@ t.test('the length alone refuses what is too long', async (t) => {
   head.writeUInt32LE(ALERTMANAGER_FRAME_MAX_BYTES + 1);
   t.strictSame(decodeAlertmanagerFrame(head), { ok: false, reason: 'alertmanager_oversize', at: 0 });
   head.writeUInt32LE(0xffff_ffff);
-  t.match(decodeAlertmanagerFrame(head), { ok: false, reason: 'alertmanager_oversize' });
+  matches(t, decodeAlertmanagerFrame(head), { ok: false, reason: 'alertmanager_oversize' });
   head.writeUInt32LE(ALERTMANAGER_FRAME_MAX_BYTES);
   t.strictSame(decodeAlertmanagerFrame(head), { ok: true, done: false, needBytes: ALERTMANAGER_FRAME_MAX_BYTES + 4 });
   const from = 'x';
@@ -108,7 +109,7 @@ t.test('the length alone refuses what is too long', async (t) => {
     msg: Buffer.alloc(ALERTMANAGER_FRAME_MAX_BYTES - 17),
   });
   t.equal(largest.length, ALERTMANAGER_FRAME_MAX_BYTES + 4);
-  t.match(decodeAlertmanagerFrame(largest), { ok: true, done: true });
+  matches(t, decodeAlertmanagerFrame(largest), { ok: true, done: true });
 });
 
 t.test('any chunking gives the same frames; a prefix gives none', async (t) => {

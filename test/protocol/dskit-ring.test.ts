@@ -17,6 +17,7 @@ import {
   RING_CODEC,
 } from '../../src/protocol/dskit-ring.ts';
 import { RING_ENTRIES_MAX } from '../../src/protocol/limits.ts';
+import { matches } from '../matches.ts';
 import { chunked, PROPERTY } from '../property.ts';
 import { type DescInstance, ringDesc } from '../ring/ring-desc-fixture.ts';
 
@@ -51,9 +52,9 @@ t.test('a pair is read and written as dskit writes it', async (t) => {
   t.equal(Buffer.from(encodeKvPair(PAIR)).toString('hex'), Buffer.from(bytes).toString('hex'));
   const empty = { key: '', value: bytesOf(''), codec: '', deleted: false, updateTimeMs: 0 };
   t.strictSame(decodeKvPair(bytesOf('')), { ok: true, value: empty });
-  t.match(decodeKvPair(hex('0a 01 61 0a 01 62 32 01 63')), { ok: true, value: { key: 'b' } }, 'the last counts');
+  matches(t, decodeKvPair(hex('0a 01 61 0a 01 62 32 01 63')), { ok: true, value: { key: 'b' } }, 'the last counts');
   t.strictSame(decodeKvPair(hex('0a 02 61')), { ok: false, reason: 'protobuf_truncated', at: 2 });
-  t.match(decodeKvPair(hex('22 01 01')), { ok: false, reason: 'protobuf_invalid' }, 'deleted as bytes');
+  matches(t, decodeKvPair(hex('22 01 01')), { ok: false, reason: 'protobuf_invalid' }, 'deleted as bytes');
 });
 
 t.test('a run of pairs, whole and cut short', async (t) => {
@@ -61,7 +62,7 @@ t.test('a run of pairs, whole and cut short', async (t) => {
   const whole = read([run]);
   t.strictSame(whole.run, { pairs: 3, oversize: 0, failure: undefined });
   t.strictSame(whole.pairs[0], shown(PAIR));
-  t.match(whole.pairs[1], /"key":"other"/);
+  matches(t, whole.pairs[1], /"key":"other"/);
   t.strictSame(read([]).run, { pairs: 0, oversize: 0, failure: undefined }, 'no state at all');
   t.strictSame(read([bytesOf('')]).run.failure, undefined);
   const first = 4 + encodeKvPair(PAIR).length;
@@ -75,7 +76,7 @@ t.test('reading ends at the first pair that dskit would not read', async (t) => 
   for (const chunks of [[bad], chunked(bad, [...bad.keys()])]) {
     const { pairs, run } = read(chunks);
     t.equal(pairs.length, 1);
-    t.match(run, {
+    matches(t, run, {
       pairs: 1,
       oversize: 0,
       failure: { ok: false, reason: 'protobuf_truncated', at: encodeKvRun([PAIR]).length + 5 },
@@ -98,7 +99,7 @@ t.test('pairs over the cap are passed over, and cost nothing', async (t) => {
   reader.push(hex('01400000'));
   for (let i = 0; i < 100; i++) reader.push(Buffer.alloc(10));
   t.ok(process.memoryUsage().arrayBuffers - before < 1024 * 1024, 'an announced length reserves nothing');
-  t.match(reader.end(), { failure: { reason: 'truncated', at: 0x0140_0004 } });
+  matches(t, reader.end(), { failure: { reason: 'truncated', at: 0x0140_0004 } });
 });
 
 t.test('after a pair that cannot be read nothing is kept', async (t) => {
@@ -108,7 +109,7 @@ t.test('after a pair that cannot be read nothing is kept', async (t) => {
   const piece = Buffer.alloc(64 * 1024);
   for (let i = 0; i < 100; i++) reader.push(piece);
   t.ok(process.memoryUsage().arrayBuffers - before < 1024 * 1024);
-  t.match(reader.end(), { pairs: 0, failure: { reason: 'protobuf_truncated' } });
+  matches(t, reader.end(), { pairs: 0, failure: { reason: 'protobuf_truncated' } });
 });
 
 t.test('any chunking gives the same pairs', async (t) => {
@@ -238,17 +239,17 @@ t.test('what nothing shows is read too: dskit drops a ring that it cannot read w
   ];
   for (const field of fields) {
     const read = decodeRingDesc(RING_CODEC, ring(entry('a', [field])));
-    t.match(read, { ok: false, reason: /^protobuf_/ }, `${field}`);
+    matches(t, read, { ok: false, reason: /^protobuf_/ }, `${field}`);
   }
 });
 
 t.test('a ring that cannot be read is refused with its reason', async (t) => {
   t.strictSame(decodeRingDesc('string', ring()), { ok: false, reason: 'type_unexpected', at: 0 });
-  t.match(decodeRingDesc(RING_CODEC, new Uint8Array(0)), { ok: false, reason: 'snappy_corrupt' });
-  t.match(decodeRingDesc(RING_CODEC, compress(new Uint8Array(101)), 100), { ok: false, reason: 'expanded_limit' });
+  matches(t, decodeRingDesc(RING_CODEC, new Uint8Array(0)), { ok: false, reason: 'snappy_corrupt' });
+  matches(t, decodeRingDesc(RING_CODEC, compress(new Uint8Array(101)), 100), { ok: false, reason: 'expanded_limit' });
   for (const broken of [[0x0a], [0x08, 0x01], [0x0a, 0x02, 0x12, 0x50], [0x0a, 0x03, 0x12, 0x01, 0x80]]) {
     const read = decodeRingDesc(RING_CODEC, compress(Uint8Array.from(broken)));
-    t.match(read, { ok: false, reason: /^protobuf_/ }, `${broken}`);
+    matches(t, read, { ok: false, reason: /^protobuf_/ }, `${broken}`);
   }
 });
 
@@ -259,9 +260,9 @@ t.test('entries are bounded', async (t) => {
   };
   const most = decodeRingDesc(RING_CODEC, many(RING_ENTRIES_MAX));
   t.equal(most.ok && most.value.length, RING_ENTRIES_MAX);
-  t.match(decodeRingDesc(RING_CODEC, many(RING_ENTRIES_MAX + 1)), { ok: false, reason: 'entries_limit' });
+  matches(t, decodeRingDesc(RING_CODEC, many(RING_ENTRIES_MAX + 1)), { ok: false, reason: 'entries_limit' });
   const same = new Array(RING_ENTRIES_MAX + 10).fill(encodeProto([[1, encodeProto([[1, 'i']])]]));
-  t.match(decodeRingDesc(RING_CODEC, compress(Uint8Array.from(Buffer.concat(same)))), {
+  matches(t, decodeRingDesc(RING_CODEC, compress(Uint8Array.from(Buffer.concat(same)))), {
     ok: true,
     value: { length: 1 },
   });

@@ -9,6 +9,7 @@ import {
 } from '../../src/protocol/dskit.ts';
 import { encodeLabelHeader } from '../../src/protocol/label.ts';
 import { decodeStreamHeader, type StreamHeader } from '../../src/protocol/stream-header.ts';
+import { matches } from '../matches.ts';
 import { chunked, PROPERTY } from '../property.ts';
 
 const md5 = (bytes: Uint8Array) => createHash('md5').update(bytes).digest();
@@ -54,40 +55,44 @@ const EVERY_BYTE = Array.from({ length: 400 }, (_, i) => i);
 
 t.test('a label is added, and the digest is that of the labelled packet', async (t) => {
   const out = rewritten(connection(MESSAGE), 'add');
-  t.same(out, connection(labelled(MESSAGE)));
-  t.same(rewritten(connection(MESSAGE), 'add', EVERY_BYTE), out, 'byte by byte');
+  t.strictSame(out, connection(labelled(MESSAGE)));
+  t.strictSame(rewritten(connection(MESSAGE), 'add', EVERY_BYTE), out, 'byte by byte');
 });
 
 t.test('a label is stripped, and the digest is that of the bare packet', async (t) => {
   const out = rewritten(connection(labelled(MESSAGE)), 'strip');
-  t.same(out, connection(MESSAGE));
-  t.same(rewritten(connection(labelled(MESSAGE)), 'strip', EVERY_BYTE), out, 'byte by byte');
+  t.strictSame(out, connection(MESSAGE));
+  t.strictSame(rewritten(connection(labelled(MESSAGE)), 'strip', EVERY_BYTE), out, 'byte by byte');
 });
 
 t.test('keep leaves every byte, wrong digest or right', async (t) => {
   for (const all of [connection(MESSAGE), connection(MESSAGE, Buffer.alloc(16)), connection(Buffer.alloc(0))]) {
-    t.same(rewritten(all, 'keep'), all);
-    t.same(rewritten(all, 'keep', EVERY_BYTE), all);
+    t.strictSame(rewritten(all, 'keep'), all);
+    t.strictSame(rewritten(all, 'keep', EVERY_BYTE), all);
   }
 });
 
 t.test('an empty packet gets a label, and loses it again', async (t) => {
   const empty = connection(Buffer.alloc(0));
   const out = rewritten(empty, 'add', EVERY_BYTE);
-  t.same(out, connection(LABEL_HEADER));
-  t.same(rewritten(out as Buffer, 'strip', EVERY_BYTE), empty);
+  t.strictSame(out, connection(LABEL_HEADER));
+  t.strictSame(rewritten(out as Buffer, 'strip', EVERY_BYTE), empty);
 });
 
 t.test('a packet with a wrong digest never comes out with a right one', async (t) => {
   const wrong = Buffer.alloc(16, 5);
-  t.same(rewritten(connection(MESSAGE, wrong), 'add'), connection(labelled(MESSAGE), wrong), 'its own wrong digest');
-  t.same(rewritten(connection(labelled(MESSAGE), wrong), 'strip'), connection(MESSAGE, wrong));
+  t.strictSame(
+    rewritten(connection(MESSAGE, wrong), 'add'),
+    connection(labelled(MESSAGE), wrong),
+    'its own wrong digest',
+  );
+  t.strictSame(rewritten(connection(labelled(MESSAGE), wrong), 'strip'), connection(MESSAGE, wrong));
   const guessed = md5(labelled(MESSAGE));
   const out = rewritten(connection(MESSAGE, guessed), 'add') as Buffer;
-  t.same(out.subarray(0, -16), Buffer.concat([PREFIX, labelled(MESSAGE)]));
-  t.notSame(out.subarray(-16), guessed, 'not even when it was guessed to be right afterwards');
+  t.strictSame(out.subarray(0, -16), Buffer.concat([PREFIX, labelled(MESSAGE)]));
+  t.strictNotSame(out.subarray(-16), guessed, 'not even when it was guessed to be right afterwards');
   const bare = rewritten(connection(labelled(MESSAGE), md5(MESSAGE)), 'strip') as Buffer;
-  t.notSame(bare.subarray(-16), md5(MESSAGE));
+  t.strictNotSame(bare.subarray(-16), md5(MESSAGE));
 });
 
 t.test('the last 16 bytes are held back until the end', async (t) => {
@@ -125,9 +130,9 @@ t.test('a packet over the cap is refused as soon as it is, and stays refused', a
   t.ok(exact.push(connection(MESSAGE)).ok);
   t.ok(exact.end().ok, 'the cap itself is allowed');
   const over = createDskitRewriter({ ...options, maxPacketBytes: MESSAGE.length - 1 });
-  t.match(over.push(connection(MESSAGE)), { ok: false, reason: 'dskit_oversize' });
-  t.match(over.push(Buffer.alloc(1)), { ok: false, reason: 'dskit_oversize' });
-  t.match(over.end(), { ok: false, reason: 'dskit_oversize' });
+  matches(t, over.push(connection(MESSAGE)), { ok: false, reason: 'dskit_oversize' });
+  matches(t, over.push(Buffer.alloc(1)), { ok: false, reason: 'dskit_oversize' });
+  matches(t, over.end(), { ok: false, reason: 'dskit_oversize' });
 });
 
 t.test('10 MiB are the cap, and pass in bounded memory', async (t) => {
@@ -142,7 +147,7 @@ t.test('10 MiB are the cap, and pass in bounded memory', async (t) => {
   }
   t.equal(out, 2 + LABEL_HEADER.length + 10 * 1024 * 1024 - 16);
   t.ok(rewriter.push(Buffer.alloc(16)).ok, 'and the digest');
-  t.match(rewriter.push(Buffer.alloc(1)), { ok: false, reason: 'dskit_oversize' });
+  matches(t, rewriter.push(Buffer.alloc(1)), { ok: false, reason: 'dskit_oversize' });
 });
 
 const packetBytes = fc.uint8Array({ maxLength: 120 }).filter((packet) => packet[0] !== 244);

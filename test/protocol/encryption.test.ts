@@ -16,6 +16,7 @@ import {
 } from '../../src/protocol/encryption.ts';
 import { KEY_READINGS_MAX, KEYRING_KEYS_MAX, SEALED_STREAM_MAX_BYTES } from '../../src/protocol/limits.ts';
 import { encodeErrorFrame, encodeMessage, encodePushPull } from '../../src/protocol/messages.ts';
+import { lacks, matches, throws } from '../matches.ts';
 import { PROPERTY } from '../property.ts';
 
 const text = (value: string) => Uint8Array.from(Buffer.from(value, 'latin1'));
@@ -46,7 +47,7 @@ t.test('a known frame: AES-GCM as NIST has it, with memberlist framing', async (
     hex('5bc94fbc3221a5db94fae95ae7121a47'),
   ]);
   const known = createKeyring([hex('feffe9928665731c6d6a8f9467308308')]);
-  t.match(openSealedPacket(known, sealed, hex('feedfacedeadbeeffeedfacedeadbeefabaddad2')), {
+  matches(t, openSealedPacket(known, sealed, hex('feedfacedeadbeeffeedfacedeadbeefabaddad2')), {
     ok: true,
     value: {
       plain: Buffer.from(
@@ -73,8 +74,8 @@ t.test('both forms open, in either direction of mixing', async (t) => {
         t.strictSame(openSealedStream(ring, sealStream(ring, PLAIN, aad, version, key), label), expected, 'stream');
       }
       const labelled = sealPacket(ring, PLAIN, LABEL, version, key);
-      t.match(openSealedPacket(ring, labelled, text('another')), { ok: false, reason: 'no_key' });
-      t.match(openSealedPacket(ring, labelled, NONE), { ok: false, reason: 'no_key' });
+      matches(t, openSealedPacket(ring, labelled, text('another')), { ok: false, reason: 'no_key' });
+      matches(t, openSealedPacket(ring, labelled, NONE), { ok: false, reason: 'no_key' });
     }
   }
 });
@@ -100,15 +101,18 @@ t.test('lengths are as security.go encryptedLength has them, and nonces are fres
 });
 
 t.test('a sealed frame that crashes the members that open it is told by its reason', async (t) => {
-  t.match(openSealedPacket(ring, craft(NONE, LABEL, 1), LABEL), { ok: false, reason: 'plaintext_empty' });
-  t.match(openSealedPacket(ring, craft(new Uint8Array(16).fill(16), LABEL), LABEL), {
+  matches(t, openSealedPacket(ring, craft(NONE, LABEL, 1), LABEL), { ok: false, reason: 'plaintext_empty' });
+  matches(t, openSealedPacket(ring, craft(new Uint8Array(16).fill(16), LABEL), LABEL), {
     ok: false,
     reason: 'plaintext_empty',
   });
-  t.match(openSealedPacket(ring, craft(new Uint8Array(16).fill(17), NONE), LABEL), { ok: false, reason: 'padding' });
-  t.match(openSealedPacket(ring, craft(new Uint8Array(32).fill(255), LABEL), LABEL), { ok: false, reason: 'padding' });
+  matches(t, openSealedPacket(ring, craft(new Uint8Array(16).fill(17), NONE), LABEL), { ok: false, reason: 'padding' });
+  matches(t, openSealedPacket(ring, craft(new Uint8Array(32).fill(255), LABEL), LABEL), {
+    ok: false,
+    reason: 'padding',
+  });
   const stream = sealStream(ring, NONE, LABEL, 1, 0);
-  t.match(openSealedStream(ring, stream, LABEL), { ok: false, reason: 'plaintext_empty' });
+  matches(t, openSealedStream(ring, stream, LABEL), { ok: false, reason: 'plaintext_empty' });
 });
 
 t.test('padding that memberlist slices off is sliced off', async (t) => {
@@ -138,20 +142,23 @@ t.test('bytes that are no sealed frame are refused with their reason', async (t)
     reason: 'truncated',
     at: frame.length,
   });
-  t.match(openSealedStream(ring, Buffer.concat([frame, frame]), LABEL), { ok: true }, 'what follows is ignored');
+  matches(t, openSealedStream(ring, Buffer.concat([frame, frame]), LABEL), { ok: true }, 'what follows is ignored');
   const head = (size: number) => Uint8Array.from([10, size >>> 24, (size >> 16) & 255, (size >> 8) & 255, size & 255]);
-  t.match(openSealedStream(ring, head(SEALED_STREAM_MAX_BYTES), LABEL), { reason: 'truncated' });
-  t.match(openSealedStream(ring, head(SEALED_STREAM_MAX_BYTES + 1), LABEL), { reason: 'sealed_limit' });
+  matches(t, openSealedStream(ring, head(SEALED_STREAM_MAX_BYTES), LABEL), { reason: 'truncated' });
+  matches(t, openSealedStream(ring, head(SEALED_STREAM_MAX_BYTES + 1), LABEL), { reason: 'sealed_limit' });
   t.equal(sealedStreamBytes(head(0xffff_ffff)), 0x1_0000_0004);
 });
 
 t.test('a keyring takes keys of three lengths, a bounded number, and shows none', async (t) => {
   for (const size of [0, 15, 17, 31, 33]) {
-    t.throws(() => createKeyring([new Uint8Array(size)]), new RangeError(`a key has 16, 24 or 32 bytes, not ${size}`));
+    throws(t, () => createKeyring([new Uint8Array(size)]), {
+      name: 'RangeError',
+      message: `a key has 16, 24 or 32 bytes, not ${size}`,
+    });
   }
   t.throws(() => createKeyring(new Array(KEYRING_KEYS_MAX * KEY_READINGS_MAX + 1).fill(KEYS[0])), RangeError);
   t.equal(createKeyring(new Array(KEYRING_KEYS_MAX).fill(KEYS[0])).size, KEYRING_KEYS_MAX);
-  t.throws(() => sealPacket(ring, PLAIN, NONE, 1, 3), new RangeError('no key 3 in a keyring of 3'));
+  throws(t, () => sealPacket(ring, PLAIN, NONE, 1, 3), { name: 'RangeError', message: 'no key 3 in a keyring of 3' });
   t.throws(() => sealStream(ring, PLAIN, NONE, 1, -1), RangeError);
   const shown = [
     inspect(ring, { depth: null, showHidden: true }),
@@ -166,7 +173,7 @@ t.test('a keyring takes keys of three lengths, a bounded number, and shows none'
     }
     t.notOk(shown.includes([...key.subarray(0, 4)].join(',')), 'nor as numbers');
   }
-  t.notMatch(shown, /KeyObject|secret/);
+  lacks(t, shown, /KeyObject|secret/);
   const copied = Uint8Array.from(KEYS[0] as Uint8Array);
   const own = createKeyring([copied]);
   const sealed = sealPacket(own, PLAIN, NONE, 1, 0);

@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { addPacketLabel, encodeLabelHeader, peekPacketLabel, sameBytes } from '../../src/protocol/label.ts';
+import { throws } from '../matches.ts';
 import { PROPERTY } from '../property.ts';
 
 const bytes = (...values: number[]) => Uint8Array.from(values);
@@ -42,8 +43,8 @@ t.test('the longest label has 255 bytes, and one byte less of packet is truncate
 });
 
 t.test('a label of 0 or 256 bytes cannot be written', async (t) => {
-  t.throws(() => encodeLabelHeader(new Uint8Array(0)), { name: 'RangeError', message: /1 to 255 bytes, not 0/ });
-  t.throws(() => encodeLabelHeader(new Uint8Array(256)), { name: 'RangeError', message: /not 256/ });
+  throws(t, () => encodeLabelHeader(new Uint8Array(0)), { name: 'RangeError', message: /1 to 255 bytes, not 0/ });
+  throws(t, () => encodeLabelHeader(new Uint8Array(256)), { name: 'RangeError', message: /not 256/ });
   t.strictSame(encodeLabelHeader(bytes(65)), bytes(244, 1, 65));
 });
 

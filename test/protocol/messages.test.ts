@@ -21,6 +21,7 @@ import {
   type PushPull,
 } from '../../src/protocol/messages.ts';
 import { addCrc, decodePacket, encodeCompound } from '../../src/protocol/packet.ts';
+import { matches } from '../matches.ts';
 import { PROPERTY } from '../property.ts';
 
 const hex = (text: string) => Buffer.from(text, 'hex');
@@ -87,12 +88,12 @@ t.test('messages are read and written as memberlist writes them', async (t) => {
 });
 
 t.test('bytes that are no message are refused with their reason', async (t) => {
-  t.match(decodeMessage(bytes()), { ok: false, reason: 'empty' });
-  for (const layer of [6, 7, 9, 10, 12, 244]) t.match(decodeMessage(bytes(layer)), { reason: 'type_unexpected' });
-  for (const type of [14, 99, 243, 255]) t.match(decodeMessage(bytes(type)), { reason: 'type_unknown' });
-  t.match(decodeMessage(bytes(0)), { reason: 'truncated', at: 2 });
-  t.match(decodeMessage(bytes(8, 1, 2)), { value: { type: 'user', data: bytes(1, 2) } });
-  t.match(decodeMessage(bytes(8)), { ok: true }, 'a user message may be empty');
+  matches(t, decodeMessage(bytes()), { ok: false, reason: 'empty' });
+  for (const layer of [6, 7, 9, 10, 12, 244]) matches(t, decodeMessage(bytes(layer)), { reason: 'type_unexpected' });
+  for (const type of [14, 99, 243, 255]) matches(t, decodeMessage(bytes(type)), { reason: 'type_unknown' });
+  matches(t, decodeMessage(bytes(0)), { reason: 'truncated', at: 2 });
+  matches(t, decodeMessage(bytes(8, 1, 2)), { value: { type: 'user', data: bytes(1, 2) } });
+  matches(t, decodeMessage(bytes(8)), { ok: true }, 'a user message may be empty');
 });
 
 const u32 = fc.integer({ min: 0, max: 2 ** 32 - 1 });
@@ -181,29 +182,30 @@ t.test('any message comes back, alone and through any layers of a packet', async
 t.test('a packet is read on after a part that cannot be read', async (t) => {
   const nack = encodeMessage({ type: 'nackResp', SeqNo: 5 });
   const walk = decodePacket(encodeCompound([bytes(), nack, bytes(99), bytes(9, 0x80), nack, bytes(12, 0, 0, 0, 0)]));
-  t.match(walk.messages, [{ type: 'nackResp' }, { type: 'nackResp' }]);
+  matches(t, walk.messages, [{ type: 'nackResp' }, { type: 'nackResp' }]);
   t.strictSame(
     walk.failures.map((failure) => failure.reason),
     ['empty', 'type_unknown', 'lzw_truncated', 'type_unexpected'],
     'an empty part, a type of the future, compress of nothing, and CRC inside',
   );
-  t.match(decodePacket(bytes(7, 2, 0, 1, 0, 9, 11)), { truncatedParts: 1, failures: [{ reason: 'truncated' }] });
+  matches(t, decodePacket(bytes(7, 2, 0, 1, 0, 9, 11)), { truncatedParts: 1, failures: [{ reason: 'truncated' }] });
   const broken = addCrc(nack);
   broken[1] = (broken[1] ?? 0) ^ 1;
-  t.match(decodePacket(broken), { messages: [], failures: [{ reason: 'crc_mismatch' }] });
-  t.match(
+  matches(t, decodePacket(broken), { messages: [], failures: [{ reason: 'crc_mismatch' }] });
+  matches(
+    t,
     decodePacket(compress(nack, 2)),
     { failures: [{ reason: 'compress_algorithm' }] },
     'an algorithm that nobody has',
   );
-  t.match(decodePacket(compress(bytes())), { failures: [{ reason: 'empty' }] });
-  t.match(decodePacket(bytes()), { failures: [{ reason: 'empty' }] });
+  matches(t, decodePacket(compress(bytes())), { failures: [{ reason: 'empty' }] });
+  matches(t, decodePacket(bytes()), { failures: [{ reason: 'empty' }] });
 });
 
 t.test('depth, messages and decompressed bytes of a packet are bounded', async (t) => {
   let nested = encodeMessage({ type: 'nackResp', SeqNo: 1 });
   for (let i = 0; i < 5_000; i++) nested = encodeCompound([nested]);
-  t.match(decodePacket(nested), { messages: [], failures: [{ reason: 'depth_limit' }] });
+  matches(t, decodePacket(nested), { messages: [], failures: [{ reason: 'depth_limit' }] });
   // 255 compounds of 255 empty parts: 65,025 visits without a bound.
   const empties = encodeCompound(new Array<Uint8Array>(255).fill(bytes()));
   const flood = decodePacket(encodeCompound(new Array<Uint8Array>(120).fill(empties)));
@@ -284,28 +286,34 @@ const header = (nodes: string, user: string) =>
   ]);
 
 t.test('counts that crash or exhaust memberlist before v0.6.0', async (t) => {
-  t.match(decodePushPull(header('ff', '00')), { ok: false, reason: 'nodes_limit' }, 'minus one node');
-  t.match(decodePushPull(header('d380000000000000ff', '00')), { ok: false, reason: 'field_range' });
-  t.match(decodePushPull(header('ce00100001', '00')), { ok: false, reason: 'nodes_limit' }, '1,048,577 nodes');
-  t.match(
+  matches(t, decodePushPull(header('ff', '00')), { ok: false, reason: 'nodes_limit' }, 'minus one node');
+  matches(t, decodePushPull(header('d380000000000000ff', '00')), { ok: false, reason: 'field_range' });
+  matches(t, decodePushPull(header('ce00100001', '00')), { ok: false, reason: 'nodes_limit' }, '1,048,577 nodes');
+  matches(
+    t,
     decodePushPull(header('ce00100000', '00')),
     { ok: false, reason: 'truncated' },
     '1,048,576 nodes reserve nothing',
   );
-  t.match(decodePushPull(header('00', 'ff')), { ok: false, reason: 'user_bytes_limit' });
-  t.match(decodePushPull(header('00', 'ce01400001')), { ok: false, reason: 'user_bytes_limit' }, '20 MiB and a byte');
-  t.match(decodePushPull(header('02', '00'), 1), { ok: false, reason: 'nodes_limit' }, "the caller's own bound");
-  t.match(decodePushPull(bytes(4)), { ok: false, reason: 'type_unexpected' });
-  t.match(decompressStream(bytes(9, 0x80)), { ok: false, reason: 'lzw_truncated' }, 'compress of nothing');
-  t.match(decompressStream(Buffer.from(GOLDEN_COMPRESSED, 'hex'), 10), { ok: false, reason: 'expanded_limit' });
+  matches(t, decodePushPull(header('00', 'ff')), { ok: false, reason: 'user_bytes_limit' });
+  matches(
+    t,
+    decodePushPull(header('00', 'ce01400001')),
+    { ok: false, reason: 'user_bytes_limit' },
+    '20 MiB and a byte',
+  );
+  matches(t, decodePushPull(header('02', '00'), 1), { ok: false, reason: 'nodes_limit' }, "the caller's own bound");
+  matches(t, decodePushPull(bytes(4)), { ok: false, reason: 'type_unexpected' });
+  matches(t, decompressStream(bytes(9, 0x80)), { ok: false, reason: 'lzw_truncated' }, 'compress of nothing');
+  matches(t, decompressStream(Buffer.from(GOLDEN_COMPRESSED, 'hex'), 10), { ok: false, reason: 'expanded_limit' });
 });
 
 t.test('a user message on a stream', async (t) => {
   const sent = encodeUserStream(Buffer.from('hi'));
-  t.match(decodeUserStream(sent), { ok: true, value: Buffer.from('hi') });
-  t.match(decodeUserStream(sent.subarray(0, sent.length - 1)), { ok: false, reason: 'truncated', at: sent.length });
-  t.match(decodeUserStream(sent, 1), { ok: false, reason: 'user_bytes_limit' });
-  t.match(decodeUserStream(bytes(6)), { ok: false, reason: 'type_unexpected' });
+  matches(t, decodeUserStream(sent), { ok: true, value: Buffer.from('hi') });
+  matches(t, decodeUserStream(sent.subarray(0, sent.length - 1)), { ok: false, reason: 'truncated', at: sent.length });
+  matches(t, decodeUserStream(sent, 1), { ok: false, reason: 'user_bytes_limit' });
+  matches(t, decodeUserStream(bytes(6)), { ok: false, reason: 'type_unexpected' });
 });
 
 t.test('any push/pull comes back, and garbage is refused', async (t) => {
@@ -358,7 +366,7 @@ t.test('the bytes that memberlist writes for a short error', async (t) => {
 
 t.test('31 bytes are the longest fixraw, 32 are a raw16 and never a str8', async (t) => {
   t.equal(encodeErrorFrame('x'.repeat(31))[8], 0xbf);
-  t.same([...encodeErrorFrame('x'.repeat(32)).subarray(8, 11)], [0xda, 0, 32]);
+  t.strictSame([...encodeErrorFrame('x'.repeat(32)).subarray(8, 11)], [0xda, 0, 32]);
 });
 
 t.test('a long text is cut at its bound, at a character', async (t) => {

@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { addCrc, compoundBytes, decodeCompound, encodeCompound, removeCrc } from '../../src/protocol/packet.ts';
+import { matches } from '../matches.ts';
 
 const hex = (text: string) => Buffer.from(text, 'hex');
 
@@ -65,7 +66,7 @@ t.test('the checksum is IEEE CRC-32, big-endian', async (t) => {
   // "123456789" is the usual check string of CRC-32/ISO-HDLC: 0xcbf43926.
   const packet = addCrc(Buffer.from('123456789'));
   t.equal(Buffer.from(packet).toString('hex'), '0ccbf43926313233343536373839');
-  t.match(removeCrc(packet), { ok: true });
+  matches(t, removeCrc(packet), { ok: true });
 });
 
 t.test('a wrong sum, a short header and no header', async (t) => {

@@ -13,6 +13,7 @@ import {
   type Transport,
   type TransportSetting,
 } from '../../src/protocol/stream-header.ts';
+import { matches } from '../matches.ts';
 import { chunked, PROPERTY } from '../property.ts';
 
 const DIGEST = Buffer.alloc(16, 7);
@@ -77,20 +78,27 @@ function arriving(
 
 t.test('a native stream without a label is decided by its first byte', async (t) => {
   const header = decided(decodeStreamHeader(bytes(6, 131), false, 'auto'));
-  t.match(header, { transport: 'native', kind: 'stream', labelAt: 0, bodyAt: 0, messageType: 6, malformed: undefined });
+  matches(t, header, {
+    transport: 'native',
+    kind: 'stream',
+    labelAt: 0,
+    bodyAt: 0,
+    messageType: 6,
+    malformed: undefined,
+  });
   t.equal(header.label.length, 0);
 });
 
 t.test('a native labelled stream waits for the byte after its label, which may be a second header', async (t) => {
   t.strictSame(decodeStreamHeader(labelled('prod'), false, 'auto'), { done: false });
   const header = decided(decodeStreamHeader(bytes(labelled('prod'), 6), false, 'auto'));
-  t.match(header, { transport: 'native', labelAt: 0, bodyAt: 6, messageType: 6, malformed: undefined });
+  matches(t, header, { transport: 'native', labelAt: 0, bodyAt: 6, messageType: 6, malformed: undefined });
   t.equal(Buffer.from(header.label).toString(), 'prod');
   const double = decided(decodeStreamHeader(bytes(labelled('prod'), 244), false, 'auto'));
   t.equal(double.malformed, 'label_double');
   t.equal(double.label.length, 0);
   const alone = decided(decodeStreamHeader(labelled('prod'), true, 'auto'));
-  t.match(alone, { malformed: undefined, messageType: undefined, bodyAt: 6 }, 'a label and then the end');
+  matches(t, alone, { malformed: undefined, messageType: undefined, bodyAt: 6 }, 'a label and then the end');
 });
 
 t.test('the label is a copy, also of a Buffer', async (t) => {
@@ -121,8 +129,8 @@ t.test('a connection that sent nothing is never decided: it is a probe', async (
 });
 
 t.test('TLS and unknown first bytes are decided at once', async (t) => {
-  t.match(decided(decodeStreamHeader(bytes(22, 3, 1), false, 'auto')), { transport: 'tls', malformed: undefined });
-  t.match(decided(decodeStreamHeader(bytes('GET / HTTP/1.1'), false, 'auto')), {
+  matches(t, decided(decodeStreamHeader(bytes(22, 3, 1), false, 'auto')), { transport: 'tls', malformed: undefined });
+  matches(t, decided(decodeStreamHeader(bytes('GET / HTTP/1.1'), false, 'auto')), {
     transport: 'unknown',
     malformed: 'stream_unknown_type',
     messageType: 71,
@@ -133,15 +141,15 @@ t.test('TLS and unknown first bytes are decided at once', async (t) => {
 
 t.test('a dskit stream carries its label after the type byte', async (t) => {
   t.strictSame(decodeStreamHeader(bytes(2), false, 'auto'), { done: false });
-  t.match(decided(decodeStreamHeader(bytes(2), true, 'auto')), { transport: 'dskit', labelAt: 1, bodyAt: 1 });
+  matches(t, decided(decodeStreamHeader(bytes(2), true, 'auto')), { transport: 'dskit', labelAt: 1, bodyAt: 1 });
   const header = decided(decodeStreamHeader(bytes(2, labelled('prod'), 6), false, 'auto'));
-  t.match(header, { transport: 'dskit', kind: 'stream', labelAt: 1, bodyAt: 7, messageType: 6 });
+  matches(t, header, { transport: 'dskit', kind: 'stream', labelAt: 1, bodyAt: 7, messageType: 6 });
 });
 
 t.test('a dskit packet shows its advertised address and its label', async (t) => {
   const all = bytes(prefix(), labelled('prod'), 3, 'x', DIGEST);
   const header = decided(decodeStreamHeader(all, false, 'auto'));
-  t.match(header, { transport: 'dskit', kind: 'packet', labelAt: 15, bodyAt: 21 });
+  matches(t, header, { transport: 'dskit', kind: 'packet', labelAt: 15, bodyAt: 21 });
   t.equal(advertisedAddress(header, all), '10.0.0.1:7946');
   const native = bytes(labelled('prod'), 6);
   t.equal(advertisedAddress(decided(decodeStreamHeader(native, true, 'auto')), native), '', 'of dskit packets alone');
@@ -153,7 +161,7 @@ t.test('the digest of a dskit packet is never read as its label', async (t) => {
   const digest = bytes(244, 3, 'abc', 3, Buffer.alloc(10));
   const empty = bytes(prefix(''), digest);
   t.strictSame(decodeStreamHeader(empty, false, 'auto'), { done: false });
-  t.match(decided(decodeStreamHeader(empty, true, 'auto')), {
+  matches(t, decided(decodeStreamHeader(empty, true, 'auto')), {
     malformed: undefined,
     bodyAt: 2,
     messageType: undefined,
@@ -276,7 +284,7 @@ t.test('Alertmanager: a STREAM frame is a prefix, and what is none is malformed'
     ],
   ];
   for (const [name, all, expected] of cases) {
-    t.match(decided(arriving([all], 'alertmanager').state), expected, name);
+    matches(t, decided(arriving([all], 'alertmanager').state), expected, name);
     const single = Array.from(all, (byte) => bytes(byte));
     t.strictSame(
       arriving(single, 'alertmanager').state,

@@ -4,6 +4,7 @@ import { compressMessage } from '../../src/protocol/codec/compression.ts';
 import { COMPRESSED_MAX_BYTES } from '../../src/protocol/limits.ts';
 import { encodeMessage, encodePushPull, encodeUserStream, type PushPullNode } from '../../src/protocol/messages.ts';
 import { createStreamReader, type StreamBounds, type StreamProgress } from '../../src/protocol/stream-message.ts';
+import { matches } from '../matches.ts';
 import { ATTACKS, int64, map } from '../policy/attacks.ts';
 import { chunked, PROPERTY } from '../property.ts';
 
@@ -99,7 +100,8 @@ t.test('user messages and the small ones', async (t) => {
     const packed = read([compressMessage(encodeMessage(message), 0)]);
     t.strictSame([packed.said, packed.progress.state], [['compressed 0', message.type], 'done']);
   }
-  t.match(
+  matches(
+    t,
     read([join(encodeMessage({ type: 'err', Error: 'no' }), bytes(9))]).progress,
     { state: 'done' },
     'what follows is ignored',

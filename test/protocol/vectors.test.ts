@@ -7,6 +7,7 @@ import { createDskitRewriter, decodeNodeMeta } from '../../src/protocol/dskit.ts
 import { looksEncrypted } from '../../src/protocol/encryption.ts';
 import { addPacketLabel, encodeLabelHeader, peekPacketLabel } from '../../src/protocol/label.ts';
 import { advertisedAddress, decodeStreamHeader, type StreamHeader } from '../../src/protocol/stream-header.ts';
+import { matches } from '../matches.ts';
 import {
   DOCUMENTS,
   hex,
@@ -54,9 +55,14 @@ function checkSeal(t: Test, vector: Vector, body: Uint8Array): Uint8Array {
   const form = seal?.labelHex === '' ? 'empty' : 'label';
   t.strictSame(opened, { version: seal?.version, key: seal?.key, form }, `${name}: how it is sealed`);
   const other = openSeal(vector, body, keyringOf(vector, [seal?.key ?? 0]));
-  t.match(other, { ok: false, reason: 'no_key' }, `${name}: without that key`);
+  matches(t, other, { ok: false, reason: 'no_key' }, `${name}: without that key`);
   if (form === 'label') {
-    t.match(openSeal(vector, body, keyringOf(vector), unhex('00')), { ok: false, reason: 'no_key' }, `${name}: label`);
+    matches(
+      t,
+      openSeal(vector, body, keyringOf(vector), unhex('00')),
+      { ok: false, reason: 'no_key' },
+      `${name}: label`,
+    );
   }
   return plain;
 }

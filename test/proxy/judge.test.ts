@@ -5,6 +5,7 @@ import type { Stage } from '../../src/policy/stage.ts';
 import { parseAddress } from '../../src/protocol/address.ts';
 import type { FenceContext } from '../../src/proxy/engine.ts';
 import { judge, type SeenFrame } from '../../src/proxy/judge.ts';
+import { matches } from '../matches.ts';
 import { makeContext } from './harness.ts';
 
 const STRANGERS = [{ address: '192.0.2.0', prefix: 24, family: 'ipv4' as const }];
@@ -26,11 +27,11 @@ function reports(stage: Stage, state: FrameState, admitted: boolean) {
 }
 
 t.test('observe reports what accept would reject, and passes it', async (t) => {
-  t.match(reports('observe', 'foreign', true), {
+  matches(t, reports('observe', 'foreign', true), {
     verdict: 'pass',
     rejections: [{ reason: 'label_foreign', wouldRejectAt: 'accept', label: LABEL, labelState: 'foreign' }],
   });
-  t.match(reports('observe', 'none', false), {
+  matches(t, reports('observe', 'none', false), {
     verdict: 'pass',
     rejections: [{ reason: 'peer_not_admitted', wouldRejectAt: 'accept' }],
   });

@@ -29,6 +29,7 @@ import type { FrameSource } from '../../src/ring/gossip.ts';
 import { createQuarantine, NO_QUARANTINE_RULES } from '../../src/ring/merge/quarantine.ts';
 import { createPeerTable, type Evidence, type PeerTable, peerTableBytes } from '../../src/ring/peers.ts';
 import { SENDER_FRESH_MS } from '../../src/ring/read-gossip.ts';
+import { matches } from '../matches.ts';
 import { PROPERTY } from '../property.ts';
 import { FOREIGN, makeContext, OWN, rejected, type TestContext, throughGate } from './harness.ts';
 
@@ -208,10 +209,10 @@ t.test('every reader gets the form that it opens', async (t) => {
       t.equal(rest.length, body.length, `${title}: as long as it was`);
       const aad = wanted[1] === 'label' ? OWN : NONE;
       const opened = openSealedPacket(KEYS, rest, aad);
-      t.match(opened, { ok: true, value: { plain: ACK, version, key: 1, form: wanted[1] } }, `${title}: form`);
+      matches(t, opened, { ok: true, value: { plain: ACK, version, key: 1, form: wanted[1] } }, `${title}: form`);
       if (form === wanted[1]) t.strictSame(rest, Buffer.from(body), `${title}: not a byte of it changed`);
-      else t.notSame(rest.subarray(1, 13), body.subarray(1, 13), `${title}: a nonce of its own`);
-      t.match(made.offered, [{ source: { rejected: false }, bytes: body }], `${title}: offered as it came`);
+      else t.strictNotSame(rest.subarray(1, 13), body.subarray(1, 13), `${title}: a nonce of its own`);
+      matches(t, made.offered, [{ source: { rejected: false }, bytes: body }], `${title}: offered as it came`);
     }
   }
 });
@@ -261,11 +262,11 @@ t.test('without keys a passing packet is the same memory', async (t) => {
   const peer = new CachedPeer(PEER.address, PEER.port);
   const inbound = createPacketGate(context, 'inbound', 'native');
   t.ok(inbound.pass(packet, 0, packet.length, peer, context.now()));
-  t.match(inbound, { at: HEADER.length, length: ACK.length, prefixed: false });
+  matches(t, inbound, { at: HEADER.length, length: ACK.length, prefixed: false });
   t.equal(inbound.memory, packet);
   const outbound = createPacketGate(context, 'outbound', 'native');
   t.ok(outbound.pass(ACK, 0, ACK.length, peer, context.now()));
-  t.match(outbound, { at: 0, length: ACK.length, prefixed: true });
+  matches(t, outbound, { at: 0, length: ACK.length, prefixed: true });
   t.equal(outbound.memory, ACK);
   t.strictSame(outbound.header, HEADER);
 });
@@ -277,7 +278,7 @@ t.test('what opens to nothing, and what harms inside of a seal, is rejected in e
     t.equal(made.pass(labelled(seal('label', NONE)), 'inbound'), undefined, `${stage}: nothing, version 1`);
     t.equal(made.pass(labelled(seal('empty', NONE, 0)), 'inbound'), undefined, `${stage}: nothing, version 0`);
     t.strictSame(rejected(made.reading()), { 'inbound native packet shield_empty_plaintext': 2 });
-    t.match(made.offered, [{ source: { rejected: true } }, { source: { rejected: true } }]);
+    matches(t, made.offered, [{ source: { rejected: true } }, { source: { rejected: true } }]);
     // What our own app sends is not the shield's business.
     t.ok(made.pass(seal('empty', NONE), 'outbound'));
   }
@@ -395,7 +396,8 @@ t.test('quarantine takes foreigners out of both directions, sealed or not, and n
       const made = scene({ stage: 'accept' }, { quarantine: () => set, reseal: () => reseal });
       t.strictSame(made.pass(both, direction), left, `${title}: plaintext`);
       const out = made.pass(seal('empty', both, 0), direction) ?? NONE;
-      t.match(
+      matches(
+        t,
         openSealedPacket(KEYS, out, NONE),
         { ok: true, value: { plain: left, version: 0, key: 1 } },
         `${title}: sealed`,
@@ -408,7 +410,8 @@ t.test('quarantine takes foreigners out of both directions, sealed or not, and n
   }
   const kept = scene({ stage: 'label' }, { quarantine: () => set, reseal: () => false });
   const out = kept.pass(seal('empty', both), 'outbound') ?? NONE;
-  t.match(
+  matches(
+    t,
     openSealedPacket(KEYS, out.subarray(HEADER.length), OWN),
     { ok: true, value: { form: 'empty' } },
     'its form is kept',
@@ -421,9 +424,12 @@ t.test('the keys are asked for anew with each packet', async (t) => {
   let ring = STRANGER;
   const made = scene({ stage: 'label' }, { keyring: () => ring });
   const packet = labelled(seal('label'));
-  t.match(openSealedPacket(KEYS, made.pass(packet, 'inbound') ?? NONE, OWN), { ok: true }, 'not ours to open yet');
+  matches(t, openSealedPacket(KEYS, made.pass(packet, 'inbound') ?? NONE, OWN), { ok: true }, 'not ours to open yet');
   ring = KEYS;
-  t.match(openSealedPacket(KEYS, made.pass(packet, 'inbound') ?? NONE, NONE), { ok: true, value: { form: 'empty' } });
+  matches(t, openSealedPacket(KEYS, made.pass(packet, 'inbound') ?? NONE, NONE), {
+    ok: true,
+    value: { form: 'empty' },
+  });
 });
 
 /** So small that the peers of a run displace each other all the time. */

@@ -19,6 +19,7 @@ import {
   WAITING_MAX,
   WAITING_PER_PEER_MAX,
 } from '../../src/proxy/pending-frames.ts';
+import { containing, matches } from '../matches.ts';
 import { PROPERTY } from '../property.ts';
 import { framed, type Mark, MESSAGE, marked } from './cases.ts';
 import {
@@ -303,7 +304,7 @@ t.test('on the main thread a timer ends the waits, and stopping ends the timer',
   t.equal(pendingFrames.waiting(), 2);
   nowMs = 60;
   await until('the first to be over', () => times.length > 0);
-  t.same([times, pendingFrames.waiting()], [[60], 1]);
+  t.strictSame([times, pendingFrames.waiting()], [[60], 1]);
   nowMs = 90;
   await until('the second to be over', () => times.length === 2);
   pendingFrames.ask({ address: '10.0.0.9', reached: true });
@@ -564,7 +565,7 @@ t.test('a stream of a stranger waits before anything is dialled, in both directi
         const verdict = `${direction} ${carrier} stream none ${named ? 'pass' : 'reject'}`;
         t.strictSame(frames(one.reading()), { [verdict]: 1 });
         if (named) t.strictSame(target.connections[0]?.received(), bytesOf('none'));
-        else t.match(dialler.received().toString('latin1'), 'is not admitted');
+        else matches(t, dialler.received().toString('latin1'), containing('is not admitted'));
         dialler.socket.destroy();
         await fence.idle();
       }

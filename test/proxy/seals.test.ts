@@ -120,7 +120,7 @@ t.test('packets: every pair', async (t) => {
       if (understood) read++;
     }
   }
-  t.same(wrong.slice(0, 10), []);
+  t.strictSame(wrong.slice(0, 10), []);
   t.ok(read > sides.length * sides.length * 0.4, `${read} of ${sides.length ** 2} pairs read each other`);
 });
 

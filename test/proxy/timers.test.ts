@@ -70,11 +70,11 @@ t.test('timers that clear and set others as they fire', (t) => {
   queue.set(10, () => fired.push('third'));
   nowMs = 10;
   queue.run(nowMs);
-  t.same(fired, ['first', 'third']);
+  t.strictSame(fired, ['first', 'third']);
   t.equal(queue.nextMs(), 20);
   nowMs = 20;
   queue.run(nowMs);
-  t.same(fired, ['first', 'third', 'later']);
+  t.strictSame(fired, ['first', 'third', 'later']);
   t.equal(queue.nextMs(), undefined);
   t.end();
 });
@@ -97,7 +97,7 @@ t.test('one that throws is not fired again, and the others are not lost', (t) =>
   queue.set(1, () => fired.push('second'));
   t.throws(() => queue.run(1), /on purpose/);
   queue.run(1);
-  t.same(fired, ['second']);
+  t.strictSame(fired, ['second']);
   t.end();
 });
 
@@ -110,7 +110,7 @@ t.test("node's timers by the same contract", async (t) => {
   await until('the one that was not cleared', () => fired.length > 0);
   one.refresh();
   await new Promise((resolve) => setTimeout(resolve, 30));
-  t.same(fired, ['one']);
+  t.strictSame(fired, ['one']);
 });
 
 t.test("node's timers fire in time, whichever of them was set first", async (t) => {
@@ -129,6 +129,6 @@ t.test("node's timers fire in time, whichever of them was set first", async (t) 
   t.ok((await took) >= 40);
   clearTimeout(alive);
   // On a busy machine both may be due at once.
-  t.same(fired.toSorted(), ['short', 'shorter']);
+  t.strictSame(fired.toSorted(), ['short', 'shorter']);
   long.clear();
 });

@@ -13,6 +13,7 @@ import {
   SILENT_MS,
 } from '../../src/ring/members.ts';
 import { createRing, type RingOptions } from '../../src/ring/ring.ts';
+import { matches } from '../matches.ts';
 import { addressBytes, alive, dead, foreignFrame, frame, row, START_MS, suspect } from './frames.ts';
 import { mergedRing } from './merged-ring.ts';
 import { ringDesc } from './ring-desc-fixture.ts';
@@ -34,7 +35,7 @@ t.test('a member as its alive message describes it', async (t) => {
   const Meta = Buffer.alloc(600, 7);
   members.alive(peer(), alive('a', '10.0.0.1', { Meta, Port: 7000, Incarnation: 9 }));
   const member = members.get('a');
-  t.match(member, {
+  matches(t, member, {
     ...{ name: 'a', address: '10.0.0.1', port: 7000, state: 'alive', incarnation: 9, outside: undefined },
     ...{ protocol: { min: 1, max: 5, current: 2 }, delegate: { min: 2, max: 5, current: 4 } },
     ...{ firstSeenMs: START_MS, addressSinceMs: START_MS, lastSeenMs: START_MS, stateSinceMs: START_MS },
@@ -111,7 +112,7 @@ t.test('versions that memberlist ignores', async (t) => {
   t.equal(members.size, 0);
   members.alive(peer(), alive('a', '10.0.0.1', { Vsn: Uint8Array.of(1, 5, 2) }));
   members.alive(peer(), alive('b', '10.0.0.1', { Vsn: new Uint8Array(0) }));
-  t.match([...members.all()], [{ protocol: undefined }, { protocol: undefined }]);
+  matches(t, [...members.all()], [{ protocol: undefined }, { protocol: undefined }]);
 });
 
 t.test('rows of a push/pull', async (t) => {
@@ -180,7 +181,7 @@ t.test('which rule a member is outside of follows its address', async (t) => {
   const { members, peer, app } = table({ identity: createIdentity({ cidrs, names: ['own-*'] }) });
   members.alive(peer(), alive('own-1'));
   members.alive(peer(), alive('other-1'));
-  t.match([...members.all()], [{ outside: undefined }, { outside: 'name' }]);
+  matches(t, [...members.all()], [{ outside: undefined }, { outside: 'name' }]);
   members.alive(app(), alive('own-1', '10.9.0.1', { Incarnation: 2 }));
   t.equal(members.get('own-1')?.outside, 'address');
 });
@@ -376,5 +377,5 @@ t.test('nobody is quarantined because DNS does not list it', async (t) => {
   t.strictSame(rules.foreign, [{ name: 'b-1', address: '10.0.0.2', port: 7946 }], 'by its name');
   t.equal(ring.quarantineRules(START_MS + 5_000), rules);
   ring.setIdentity({ cidrs: [], names: [], dns: [] });
-  t.match(ring.quarantineRules(START_MS + 5_000), { identity: NONE, foreign: [], own: [] }, 'at once');
+  matches(t, ring.quarantineRules(START_MS + 5_000), { identity: NONE, foreign: [], own: [] }, 'at once');
 });

@@ -24,6 +24,7 @@ import {
   peerTableBytes,
   STAMP_FRESH_MS,
 } from '../../src/ring/peers.ts';
+import { matches } from '../matches.ts';
 import { PROPERTY } from '../property.ts';
 import { HAMMERED, type HammerData, type HammerResult } from './hammer.ts';
 
@@ -273,7 +274,7 @@ t.test('unlabelled frames are counted, and anew after a window without any', asy
   table.learn(PEER, 'own', lastMs + OPTIONS.windowMs + 1);
   t.equal(of(lastMs + OPTIONS.windowMs + 1), undefined, 'too long ago, though the record lives');
   table.unlabelled(PEER, lastMs + OPTIONS.windowMs + 1);
-  t.match(of(lastMs + OPTIONS.windowMs + 1), { count: 1, sinceMs: lastMs + OPTIONS.windowMs + 1 });
+  matches(t, of(lastMs + OPTIONS.windowMs + 1), { count: 1, sinceMs: lastMs + OPTIONS.windowMs + 1 });
   t.equal(table.records(NOW).find(({ port }) => port === 0)?.lastNoneMs, 0, 'a datagram is no TCP exchange');
 });
 
@@ -541,7 +542,7 @@ t.test('a record that a dead thread left half written is nothing, and is written
   t.equal(table.recall(peerOf(1), NOW).proven, false);
   t.strictSame(table.records(NOW), []);
   table.learn(peerOf(1), 'none', NOW + 1);
-  t.match(table.records(NOW + 1), [{ lastOwnMs: 0, lastNoneMs: NOW + 1 }]);
+  matches(t, table.records(NOW + 1), [{ lastOwnMs: 0, lastNoneMs: NOW + 1 }]);
   t.equal(table.records(NOW + 1).length, 1);
 });
 
@@ -571,7 +572,7 @@ t.test('the last bit of a word, which makes it negative, is a slot as the others
   for (let slot = 0; slot < 64; slot++) used.add(slot);
   const seen: number[] = [];
   used.each((slot) => seen.push(slot));
-  t.same(
+  t.strictSame(
     seen,
     Array.from({ length: 64 }, (_, slot) => slot),
   );

@@ -34,6 +34,7 @@ import {
 import { createRing, type Ring } from '../../src/ring/ring.ts';
 import { createSeals } from '../../src/ring/seals.ts';
 import { ANY_PORT, SenderTable } from '../../src/ring/senders.ts';
+import { matches } from '../matches.ts';
 import { chunked, PROPERTY } from '../property.ts';
 import { addressBytes, alive, dead, foreignFrame, frame, ping, row, START_MS, suspect } from './frames.ts';
 
@@ -64,7 +65,7 @@ t.test('every message reaches the ring', async (t) => {
     failures: [],
     excerpt: 'alive a 10.0.0.1:7946 inc 1 | alive b 10.0.0.1:7946 inc 1 | suspect b inc 1 from accuser',
   });
-  t.match(ring.members(START_MS), [
+  matches(t, ring.members(START_MS), [
     { name: 'a', state: 'alive' },
     { name: 'b', state: 'suspect' },
   ]);
@@ -97,11 +98,11 @@ t.test('what each message says, in short', async (t) => {
 t.test('an excerpt is bounded, and counts the rest', async (t) => {
   const many = encodeCompound(Array.from({ length: 200 }, (_, i) => encodeMessage(alive(`member-${i}`))));
   const { excerpt } = inspected(newRing(), frame(), many, undefined);
-  t.match(excerpt, /^alive member-0 10\.0\.0\.1:7946 inc 1 \| .* \| \+19\d$/);
+  matches(t, excerpt, /^alive member-0 10\.0\.0\.1:7946 inc 1 \| .* \| \+19\d$/);
   t.ok(excerpt.length <= EXCERPT_MAX_CHARS);
   const long = inspected(newRing(), frame(), encodeMessage(alive('\n'.repeat(500))), undefined);
   t.ok(long.excerpt.length <= EXCERPT_MAX_CHARS);
-  t.match(long.excerpt, /^alive \\x0a/);
+  matches(t, long.excerpt, /^alive \\x0a/);
   const three = new Excerpt();
   for (const part of ['a'.repeat(100), 'b'.repeat(150), 'c']) three.add(() => part);
   t.equal(three.toString(), `${'a'.repeat(100)} | +2`, 'what does not fit whole is not shown, nor what follows');
@@ -120,13 +121,13 @@ t.test('an excerpt is bounded, and counts the rest', async (t) => {
 t.test('what cannot be read is said', async (t) => {
   const ring = newRing();
   const half = encodeCompound([Uint8Array.of(99), encodeMessage(alive('a'))]);
-  t.match(inspected(ring, frame(), half, undefined), { messages: 1, failures: [{ reason: 'type_unknown' }] });
-  t.match(inspected(ring, frame(), Uint8Array.of(99, 0x41), undefined), {
+  matches(t, inspected(ring, frame(), half, undefined), { messages: 1, failures: [{ reason: 'type_unknown' }] });
+  matches(t, inspected(ring, frame(), Uint8Array.of(99, 0x41), undefined), {
     messages: 0,
     excerpt: '2 bytes, text',
     failures: [{ reason: 'type_unknown' }],
   });
-  t.match(inspected(ring, frame(), encodeMessage(alive('b')), undefined, 10), {
+  matches(t, inspected(ring, frame(), encodeMessage(alive('b')), undefined, 10), {
     messages: 0,
     failures: [{ reason: 'expanded_limit', at: 10 }],
     excerpt: /^\d+ bytes$/,
@@ -138,18 +139,23 @@ t.test('sealed packets', async (t) => {
   const ring = newRing();
   const source = frame({ labelState: 'own', label: LABEL, peer: { address: '10.0.0.1', port: 7946 } });
   const sealed = (aad: Uint8Array, version: 0 | 1) => sealPacket(KEYRING, encodeMessage(alive('a')), aad, version, 0);
-  t.match(inspected(ring, source, sealed(LABEL, 1), undefined), {
+  matches(t, inspected(ring, source, sealed(LABEL, 1), undefined), {
     ...{ messages: 0, failures: [{ reason: 'no_key' }] },
     excerpt: /^encrypted, \d+ bytes$/,
   });
   const other = createKeyring([new Uint8Array(16).fill(2)]);
-  t.match(inspected(ring, source, sealed(LABEL, 1), other), { messages: 0, failures: [{ reason: 'no_key' }] });
+  matches(t, inspected(ring, source, sealed(LABEL, 1), other), { messages: 0, failures: [{ reason: 'no_key' }] });
   t.strictSame(names(ring), []);
-  t.match(inspected(ring, source, sealed(LABEL, 1), KEYRING), { messages: 1, excerpt: /^alive a/ });
-  t.match(ring.members(START_MS), [{ name: 'a', sealForm: 'label', fenced: undefined }]);
+  matches(t, inspected(ring, source, sealed(LABEL, 1), KEYRING), { messages: 1, excerpt: /^alive a/ });
+  matches(t, ring.members(START_MS), [{ name: 'a', sealForm: 'label', fenced: undefined }]);
   inspected(ring, source, sealed(new Uint8Array(0), 0), KEYRING);
-  t.match(ring.members(START_MS), [{ name: 'a', sealForm: 'empty', fenced: true }]);
-  t.match(inspected(ring, source, encodeMessage(alive('plain')), KEYRING), { messages: 1 }, 'plain among sealed ones');
+  matches(t, ring.members(START_MS), [{ name: 'a', sealForm: 'empty', fenced: true }]);
+  matches(
+    t,
+    inspected(ring, source, encodeMessage(alive('plain')), KEYRING),
+    { messages: 1 },
+    'plain among sealed ones',
+  );
 });
 
 t.test("dskit's pairs, on dskit's transport", async (t) => {
@@ -159,7 +165,7 @@ t.test("dskit's pairs, on dskit's transport", async (t) => {
   t.equal(inspected(ring, frame({ transport: 'dskit' }), packet, undefined).excerpt, 'kv collectors/ring');
   const garbage = encodeMessage({ type: 'user', data: Uint8Array.of(0xff, 0xff) });
   t.equal(inspected(ring, frame({ transport: 'dskit' }), garbage, undefined).excerpt, 'user 2 bytes');
-  t.match(ring.instances(START_MS).keys, [{ key: 'collectors/ring' }]);
+  matches(t, ring.instances(START_MS).keys, [{ key: 'collectors/ring' }]);
   const other = newRing();
   inspected(other, frame(), packet, undefined);
   t.strictSame(other.instances(START_MS).keys, [], "another app's messages are its own");
@@ -234,9 +240,14 @@ t.test('a push/pull, its user state not asked for', async (t) => {
 
 t.test('of a foreign one that was cut short, the rows that came', async (t) => {
   const { ring, outcome } = read([table.subarray(0, -130)], { source: foreignFrame(), complete: false });
-  t.match(ring.foreignTuples(START_MS), [{ name: 'a' }]);
-  t.match(outcome, { messages: 1, failures: [], excerpt: /^push\/pull join 2 members \| alive a/ });
-  t.match(read([table.subarray(0, -130)]).outcome, { failures: [{ reason: 'truncated' }] }, 'as a whole it is broken');
+  matches(t, ring.foreignTuples(START_MS), [{ name: 'a' }]);
+  matches(t, outcome, { messages: 1, failures: [], excerpt: /^push\/pull join 2 members \| alive a/ });
+  matches(
+    t,
+    read([table.subarray(0, -130)]).outcome,
+    { failures: [{ reason: 'truncated' }] },
+    'as a whole it is broken',
+  );
 });
 
 t.test('any chunking gives one result', async (t) => {
@@ -274,21 +285,21 @@ t.test('any chunking gives one result', async (t) => {
 t.test("dskit's pairs: of the user state, and streamed", async (t) => {
   const userState = encodeKvRun([pair, { ...pair, key: 'other' }]);
   const state = read([encodePushPull({ join: false, nodes, userState })], { source: DSKIT });
-  t.match(state.ring.instances(START_MS).keys, [{ key: 'collectors/ring' }, { key: 'other' }]);
+  matches(t, state.ring.instances(START_MS).keys, [{ key: 'collectors/ring' }, { key: 'other' }]);
   const broken = read([encodePushPull({ join: false, nodes, userState: userState.subarray(0, -1) })], {
     source: DSKIT,
   });
-  t.match(broken.outcome, { messages: 2, failures: [{ reason: 'truncated' }] });
+  matches(t, broken.outcome, { messages: 2, failures: [{ reason: 'truncated' }] });
   const user = read([encodeUserStream(encodeKvPair(pair))], { source: DSKIT });
-  t.match(user.ring.instances(START_MS).keys, [{ key: 'collectors/ring' }]);
+  matches(t, user.ring.instances(START_MS).keys, [{ key: 'collectors/ring' }]);
   t.equal(user.outcome.excerpt, 'user 24 bytes | kv collectors/ring');
   const garbage = read([encodeUserStream(Uint8Array.of(0xff))], { source: DSKIT });
   t.strictSame(garbage.outcome, { messages: 1, failures: [], excerpt: 'user 1 bytes' });
   const cut = read([encodeUserStream(encodeKvPair(pair)).subarray(0, -1)], { source: DSKIT, complete: false });
   t.strictSame(cut.ring.instances(START_MS).keys, [], 'half a pair is none');
   const large = read([encodeUserStream(new Uint8Array(2 * 1024 * 1024))], { source: DSKIT });
-  t.match(large, { wanted: [false], outcome: { excerpt: 'user 2097152 bytes' } }, 'not collected');
-  t.match(read([encodeUserStream(encodeKvPair(pair))]).wanted, [false], "another app's");
+  matches(t, large, { wanted: [false], outcome: { excerpt: 'user 2097152 bytes' } }, 'not collected');
+  matches(t, read([encodeUserStream(encodeKvPair(pair))]).wanted, [false], "another app's");
 });
 
 t.test('sealed streams', async (t) => {
@@ -296,30 +307,38 @@ t.test('sealed streams', async (t) => {
   const { ring, outcome, names } = read([sealed], { source: OWN_STREAM, keyring: STREAM_KEYS });
   t.strictSame(names, ['a', 'b']);
   t.equal(outcome.excerpt, EXCERPT);
-  t.match(ring.members(START_MS), [{ sealForm: 'label' }, {}]);
+  matches(t, ring.members(START_MS), [{ sealForm: 'label' }, { name: 'b' }]);
   const empty = sealStream(STREAM_KEYS, table, new Uint8Array(0), 0, 0);
-  t.match(read([empty], { source: OWN_STREAM, keyring: STREAM_KEYS }).ring.members(START_MS), [{ fenced: true }, {}]);
+  matches(t, read([empty], { source: OWN_STREAM, keyring: STREAM_KEYS }).ring.members(START_MS), [
+    { fenced: true },
+    { name: 'b' },
+  ]);
 
   const unread = (reason: string) => ({ messages: 0, failures: [{ reason }], excerpt: /^encrypted, \d+ bytes$/ });
-  t.match(read([sealed], { source: OWN_STREAM }), { wanted: [false], outcome: unread('no_key') });
+  matches(t, read([sealed], { source: OWN_STREAM }), { wanted: [false], outcome: unread('no_key') });
   const other = createKeyring([new Uint8Array(32).fill(2)]);
-  t.match(read([sealed], { source: OWN_STREAM, keyring: other }).outcome, unread('no_key'));
+  matches(t, read([sealed], { source: OWN_STREAM, keyring: other }).outcome, unread('no_key'));
   const budget = { maxBytes: 1_000, sealedBytes: 64 };
-  t.match(read([sealed], { source: OWN_STREAM, keyring: STREAM_KEYS, budget }).outcome, unread('sealed_limit'));
-  t.match(read([sealed.subarray(0, -1)], { source: OWN_STREAM, keyring: STREAM_KEYS }).outcome, unread('truncated'));
-  t.match(read([sealed.subarray(0, 3)], { source: OWN_STREAM, keyring: STREAM_KEYS }).outcome, unread('truncated'));
-  t.match(read([sealed.subarray(0, 3)], { source: OWN_STREAM, complete: false }).outcome, { failures: [] });
+  matches(t, read([sealed], { source: OWN_STREAM, keyring: STREAM_KEYS, budget }).outcome, unread('sealed_limit'));
+  matches(t, read([sealed.subarray(0, -1)], { source: OWN_STREAM, keyring: STREAM_KEYS }).outcome, unread('truncated'));
+  matches(t, read([sealed.subarray(0, 3)], { source: OWN_STREAM, keyring: STREAM_KEYS }).outcome, unread('truncated'));
+  matches(t, read([sealed.subarray(0, 3)], { source: OWN_STREAM, complete: false }).outcome, { failures: [] });
   const short = sealStream(STREAM_KEYS, table.subarray(0, 30), LABEL, 1, 0);
-  t.match(read([short], { source: OWN_STREAM, keyring: STREAM_KEYS }).outcome, { failures: [{ reason: 'truncated' }] });
+  matches(t, read([short], { source: OWN_STREAM, keyring: STREAM_KEYS }).outcome, {
+    failures: [{ reason: 'truncated' }],
+  });
 });
 
 t.test('what is no message', async (t) => {
-  t.match(read([]).outcome, { messages: 0, failures: [], excerpt: '' }, 'a probe that says nothing');
-  t.match(read([new Uint8Array(0)]).wanted, [true]);
+  matches(t, read([]).outcome, { messages: 0, failures: [], excerpt: '' }, 'a probe that says nothing');
+  matches(t, read([new Uint8Array(0)]).wanted, [true]);
   const bad = read([Uint8Array.of(99, 1, 2), Uint8Array.of(3)]);
-  t.match(bad, { wanted: [false, false], outcome: { messages: 0, failures: [{}], excerpt: '3 bytes' } });
+  matches(t, bad, {
+    wanted: [false, false],
+    outcome: { messages: 0, failures: [{ reason: 'type_unexpected' }], excerpt: '3 bytes' },
+  });
   const budget = { maxBytes: 30, sealedBytes: 30 };
-  t.match(read([table.subarray(0, 20), table.subarray(20)], { budget }), {
+  matches(t, read([table.subarray(0, 20), table.subarray(20)], { budget }), {
     wanted: [true, false],
     outcome: { failures: [{ reason: 'expanded_limit', at: 30 }] },
   });
@@ -435,7 +454,7 @@ t.test('that a peer spoke twice at one time is known after the first', async (t)
     senders.frame(source, undefined);
     const once = known();
     senders.frame(source, undefined);
-    t.same(known(), once);
+    t.strictSame(known(), once);
   }
 });
 
@@ -447,7 +466,7 @@ t.test('nothing else is left unread', async (t) => {
     true,
   );
   t.equal(isSkipped(frame({ transport: 'dskit' }), user), false);
-  t.same([readsUserMessages({ transport: 'dskit' }), readsUserMessages({ transport: 'native' })], [true, false]);
+  t.strictSame([readsUserMessages({ transport: 'dskit' }), readsUserMessages({ transport: 'native' })], [true, false]);
   for (const packet of [
     ...[new Uint8Array(0), encodeCompound([user]), addCrc(user), ...MESSAGES],
     ...[sealPacket(STREAM_KEYS, user, new Uint8Array(0), 1, 0), sealPacket(STREAM_KEYS, user, new Uint8Array(0), 0, 0)],
@@ -509,7 +528,10 @@ t.test('what a table is followed by interests in dskit alone', async (t) => {
   t.equal(native.push(head.subarray(-1)), false);
   t.equal(native.push(state), false);
   const dskit = createStreamInterest(DSKIT);
-  t.same([dskit.push(head), dskit.push(state.subarray(1)), dskit.push(state.subarray(0, 1))], [true, true, false]);
+  t.strictSame(
+    [dskit.push(head), dskit.push(state.subarray(1)), dskit.push(state.subarray(0, 1))],
+    [true, true, false],
+  );
 });
 
 t.test('a compressed message is of interest to its end, and is not unpacked for that', async (t) => {

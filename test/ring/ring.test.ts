@@ -9,6 +9,7 @@ import { SILENT_MS } from '../../src/ring/members.ts';
 import { warningText } from '../../src/ring/merge/merged-rings.ts';
 import { otherPortsText, PINGED_MS } from '../../src/ring/other-ports.ts';
 import { createRing, type RingOptions } from '../../src/ring/ring.ts';
+import { containing, matches } from '../matches.ts';
 import { alive, appFrame, dead, foreignFrame, frame, ping, row, START_MS, suspect } from './frames.ts';
 import { ringDesc } from './ring-desc-fixture.ts';
 
@@ -37,11 +38,11 @@ t.test("the app's label against the settings", async (t) => {
     ring.frame(other, undefined);
   t.equal(ring.appLabel(), undefined, 'only whole frames of the app count');
   ring.frame(appFrame(), undefined);
-  t.match(said(), ['undefined', 'the app sends no label']);
+  matches(t, said(), ['undefined', containing('the app sends no label')]);
   ring.frame(appFrame(own), undefined);
-  t.match(said(), ['the app sends the label itself', 'undefined']);
+  matches(t, said(), [containing('the app sends the label itself'), 'undefined']);
   ring.frame(appFrame({ labelState: 'foreign', label: Buffer.from('b\n') }), undefined);
-  t.match(said(), [/label "b\\x0a".* set cluster to it, and app.sends/, /set cluster to it$/]);
+  matches(t, said(), [/label "b\\x0a".* set cluster to it, and app.sends/, /set cluster to it$/]);
 });
 
 t.test('what a member showed itself', async (t) => {
@@ -49,7 +50,7 @@ t.test('what a member showed itself', async (t) => {
   const view = () => ring.members(LATER_MS)[0];
   const peer = { address: '10.0.0.1', port: 7946 };
   ring.message(frame({ peer: { address: '10.0.0.2', port: 7946 } }), alive('a'));
-  t.match(view(), {
+  matches(t, view(), {
     labelState: undefined,
     lastHeardMs: undefined,
     sealForm: undefined,
@@ -57,26 +58,26 @@ t.test('what a member showed itself', async (t) => {
     app: false,
   });
   ring.frame(frame({ peer, atMs: START_MS + 1 }), undefined);
-  t.match(view(), { labelState: 'none', lastHeardMs: START_MS + 1 });
+  matches(t, view(), { labelState: 'none', lastHeardMs: START_MS + 1 });
   ring.frame(foreignFrame('blue', { peer, atMs: START_MS + 2 }), undefined);
-  t.match(view(), { labelState: 'foreign', lastHeardMs: START_MS + 1 }, 'what is rejected is no word of the member');
+  matches(t, view(), { labelState: 'foreign', lastHeardMs: START_MS + 1 }, 'what is rejected is no word of the member');
   ring.frame(frame({ peer, ...own, atMs: START_MS + 3 }), 'label');
-  t.match(view(), { labelState: 'own', sealForm: 'label', fenced: undefined, lastHeardMs: START_MS + 3 });
+  matches(t, view(), { labelState: 'own', sealForm: 'label', fenced: undefined, lastHeardMs: START_MS + 3 });
   ring.frame(frame({ peer, ...own, atMs: START_MS + 4 }), 'empty');
-  t.match(view(), { sealForm: 'empty', fenced: true }, 'labelled, but sealed without: a fence stands there');
+  matches(t, view(), { sealForm: 'empty', fenced: true }, 'labelled, but sealed without: a fence stands there');
   ring.frame(frame({ peer, atMs: START_MS + 5 }), 'empty');
-  t.match(view(), { labelState: 'none', fenced: undefined });
+  matches(t, view(), { labelState: 'none', fenced: undefined });
   ring.frame(
     frame({ ...own, peer, atMs: START_MS + 6, direction: 'outbound', answer: true, kind: 'stream' }),
     undefined,
   );
-  t.match(view(), { labelState: 'none', lastHeardMs: START_MS + 6 }, 'an answer shows no label');
+  matches(t, view(), { labelState: 'none', lastHeardMs: START_MS + 6 }, 'an answer shows no label');
   ring.frame(appFrame({ ...own, peer, atMs: START_MS + 7 }), undefined);
-  t.match(view(), { labelState: 'none', lastHeardMs: START_MS + 6 }, 'our own frames teach nothing of the peer');
+  matches(t, view(), { labelState: 'none', lastHeardMs: START_MS + 6 }, 'our own frames teach nothing of the peer');
   t.strictSame(ring.warnings(LATER_MS), []);
   ring.message(frame({ peer, atMs: START_MS + SILENT_MS }), alive('a', '10.0.0.1', { Incarnation: 2 }));
   ring.members(START_MS + SILENT_MS + 7);
-  t.match(ring.members(START_MS + SILENT_MS + 7)[0], { labelState: undefined }, 'forgotten in the end');
+  matches(t, ring.members(START_MS + SILENT_MS + 7)[0], { labelState: undefined }, 'forgotten in the end');
 });
 
 t.test('members that share an address are told apart by ports, or not at all', async (t) => {
@@ -85,7 +86,7 @@ t.test('members that share an address are told apart by ports, or not at all', a
   ring.message(frame(), alive('b', '10.0.0.1', { Port: 7002 }));
   ring.frame(frame({ peer: { address: '10.0.0.1', port: 7001 } }), undefined);
   ring.frame(frame({ peer: { address: '10.0.0.1', port: 40_000 }, kind: 'stream', ...own }), undefined);
-  t.match(ring.members(START_MS), [
+  matches(t, ring.members(START_MS), [
     { name: 'a', labelState: 'none' },
     { name: 'b', labelState: undefined },
   ]);
@@ -125,15 +126,15 @@ t.test('our app is known by its own probes, and is fenced', async (t) => {
   const ring = newRing();
   ring.message(frame(), alive('me'));
   ring.message(frame(), ping('me', 'liar'));
-  t.match(ring.members(START_MS), [{ app: false, fenced: undefined }]);
+  matches(t, ring.members(START_MS), [{ app: false, fenced: undefined }]);
   t.equal(ring.app(), undefined);
   ring.message(appFrame(), ping('a', 'me'));
-  t.match(ring.members(START_MS), [{ app: true, fenced: true }]);
+  matches(t, ring.members(START_MS), [{ app: true, fenced: true }]);
   t.equal(ring.app(), 'me');
   ring.message(frame(), suspect('me'));
-  t.match(ring.members(START_MS), [{ state: 'alive' }]);
+  matches(t, ring.members(START_MS), [{ state: 'alive' }]);
   ring.message(appFrame(), dead('me', 1, 'me'));
-  t.match(ring.members(START_MS), [{ state: 'left' }]);
+  matches(t, ring.members(START_MS), [{ state: 'left' }]);
 });
 
 t.test('when a member table was last read whole: not one of who just joins, nor of strangers', async (t) => {
@@ -176,13 +177,13 @@ t.test('members outside of the identity rules, after the grace', async (t) => {
   ring.message(frame(), alive('a-3', '10.9.0.2'));
   ring.message(frame(), dead('a-3'));
   t.strictSame(ring.warnings(START_MS + GRACE_MS), [], 'not yet');
-  t.match(ring.warnings(START_MS + GRACE_MS + 6), [
+  matches(t, ring.warnings(START_MS + GRACE_MS + 6), [
     { kind: 'member', outside: 'address', name: 'a-2', address: '10.9.0.1', sinceMs: START_MS, key: undefined },
     { kind: 'member', outside: 'name', name: 'b-1', address: '10.0.0.2', sinceMs: START_MS + 5 },
   ]);
   const few = newRing({ identity: { cidrs: cidrs('10.0.0.0/24'), names: [] }, limits: { warnings: 2 } });
   for (let i = 0; i < 9; i++) few.message(frame({ atMs: START_MS + i }), alive(`x-${i}`, '10.9.0.1'));
-  t.match(few.warnings(LATER_MS), [{ name: 'x-0' }, { name: 'x-1' }], 'bounded, the longest first');
+  matches(t, few.warnings(LATER_MS), [{ name: 'x-0' }, { name: 'x-1' }], 'bounded, the longest first');
 });
 
 const pair = (instances: Parameters<typeof ringDesc>[0], key = 'collectors/ring') => ({
@@ -197,7 +198,7 @@ t.test("dskit's keys and instances", async (t) => {
   ring.kv(frame(), { key: 'x'.repeat(513), value: Uint8Array.of(1), codec: '', deleted: false, updateTimeMs: 0 });
   ring.kv(frame(), { key: 'c', value: Uint8Array.of(1), codec: 'x'.repeat(513), deleted: false, updateTimeMs: 0 });
   ring.kv(frame(), pair([{ id: 'y'.repeat(513), address: '10.0.0.1:9095', zone: '', timestamp: 0 }], 'ha2'));
-  t.match(ring.instances(START_MS + 9), {
+  matches(t, ring.instances(START_MS + 9), {
     keys: [
       {
         key: 'collectors/ring',
@@ -311,13 +312,14 @@ t.test('an instance that was in another ring before is warned of at once', async
   ring.kv(frame({ atMs: laterMs }), pair(heard));
   ring.kv(frame({ atMs: laterMs }), pair([instance('c-1', '10.9.0.8', hourAgo)], 'new/ring'));
   const warnings = ring.warnings(laterMs + 1).filter(({ name }) => name !== 'a-2');
-  t.match(
+  matches(
+    t,
     warnings,
     [{ kind: 'instance', name: 'b-1', fromOtherRing: true }],
     'not ours that moved, nor a newcomer, nor the first of a new key',
   );
   t.equal(warnings.length, 1);
-  t.match(warnings.map(warningText), [
+  matches(t, warnings.map(warningText), [
     /b-1 at .*outside of admit.cidrs; it was in another ring before; if it is not yours/,
   ]);
 });
@@ -331,7 +333,7 @@ t.test('instances outside of the identity rules', async (t) => {
       { id: 'b-1', address: '10.0.0.1:9095', zone: '', timestamp: 0 },
     ]),
   );
-  t.match(ring.warnings(START_MS + GRACE_MS + 1), [
+  matches(t, ring.warnings(START_MS + GRACE_MS + 1), [
     { kind: 'instance', outside: 'address', name: 'a-1' },
     { kind: 'instance', outside: 'name', name: 'b-1' },
   ]);
@@ -348,7 +350,8 @@ t.test('with quarantine in effect, the members are those that our app still sees
   ring.message(frame(), alive('b-1', '10.1.0.1', { Incarnation: 5 }));
   ring.node(frame({ peer: { address: '10.1.0.1', port: 7946 } }), row('a-1', 'dead'));
   ring.node(frame(), row('b-2', 'alive', '10.1.0.2'));
-  t.match(
+  matches(
+    t,
     ring.members(START_MS).map(({ name, state }) => [name, state]),
     [
       ['b-1', 'dead'],
@@ -406,12 +409,13 @@ t.test('members on ports that pass no fence', async (t) => {
   ring.message(appFrame({ peer, rejected: true }), ping('pinged'));
   t.strictSame(names(), ['pinged', 'named']);
   t.equal(ring.size(), 3, 'a ping makes no member');
-  t.match(
+  matches(
+    t,
     otherPortsText(ring.onOtherPorts(START_MS), [7950]),
     /to pinged 10.0.0.5:7947, named 10.0.0.3:7948 do not .* transparent.peerPorts: \[7947, 7948, 7950\]/,
   );
   ring.message(frame(), dead('named'));
   t.strictSame(names(START_MS + PINGED_MS + 1), []);
   const many = Array.from({ length: 17 }, (_, i) => ({ name: 'a\nb', address: 'fd00::1', port: 30_000 + i }));
-  t.match(otherPortsText(many, []), /^.*\[fd00::1\]:30002 and 14 more .* has 17 other ports.*$/);
+  matches(t, otherPortsText(many, []), /^.*\[fd00::1\]:30002 and 14 more .* has 17 other ports.*$/);
 });

@@ -2,6 +2,7 @@ import fc from 'fast-check';
 import t from 'tap';
 import type { FrameSource } from '../../src/ring/gossip.ts';
 import { apartText, createSeals, type SealedPeer, whyText } from '../../src/ring/seals.ts';
+import { lacks, matches } from '../matches.ts';
 
 const WINDOW_MS = 60_000;
 const REFUSED = Uint8Array.of(10, 0, 0, 0, 0x6a, 1, 2, 3);
@@ -36,7 +37,7 @@ t.test('what the answers say, and by whom', async (t) => {
   for (const [name, more, bytes, expected] of cases) {
     const { one, stream } = watch();
     t.notOk(stream(more, bytes), `${name}: six bytes are enough`);
-    t.match(one(), { address: '10.0.0.5', ...expected }, name);
+    matches(t, one(), { address: '10.0.0.5', ...expected }, name);
   }
 });
 
@@ -58,9 +59,9 @@ t.test('what says nothing leaves no trace', async (t) => {
 t.test('sealed packets show where they stood', async (t) => {
   const { one, packet } = watch();
   packet({}, SEALED_PACKET);
-  t.match(one(), { frames: 'labelled', state: 'unknown' });
+  matches(t, one(), { frames: 'labelled', state: 'unknown' });
   packet({ labelState: 'none' }, SEALED_PACKET);
-  t.match(one(), { frames: 'both', state: 'unknown' });
+  matches(t, one(), { frames: 'both', state: 'unknown' });
 });
 
 t.test('being apart is said once, again after it was over, and evidence ends', async (t) => {
@@ -73,7 +74,7 @@ t.test('being apart is said once, again after it was over, and evidence ends', a
   t.equal(one(3_000)?.state, 'together', 'the latest word counts');
   stream({ answer: true, atMs: 4_000 }, REFUSED);
   t.equal(apart.length, 2);
-  t.match(apart[1], { address: '10.0.0.5', byApp: 'refused', lastMs: 4_000 });
+  matches(t, apart[1], { address: '10.0.0.5', byApp: 'refused', lastMs: 4_000 });
   t.equal(one(4_000 + WINDOW_MS)?.state, 'apart');
   t.strictSame(seals.peers(4_001 + WINDOW_MS), []);
   stream({ answer: true, atMs: 5_000 + 2 * WINDOW_MS }, REFUSED);
@@ -115,15 +116,16 @@ t.test('who could not open whose, where it stood, and what it can come from', as
   };
   const blind = { keys: 0, reseal: false };
   const text = apartText(peer, blind);
-  t.match(text, /could not open what 10\.0\.0\.5 sealed, and 10\.0\.0\.5 could not open what the app sealed/);
-  t.match(text, /its sealed frames stand with and without a label: it has another key, or/);
-  t.notMatch(apartText({ ...peer, frames: undefined }, blind), /stand/);
-  t.match(apartText({ ...peer, frames: 'unlabelled', byPeer: 'unknown' }, blind), /stand without a label/);
-  t.match(
+  matches(t, text, /could not open what 10\.0\.0\.5 sealed, and 10\.0\.0\.5 could not open what the app sealed/);
+  matches(t, text, /its sealed frames stand with and without a label: it has another key, or/);
+  lacks(t, apartText({ ...peer, frames: undefined }, blind), /stand/);
+  matches(t, apartText({ ...peer, frames: 'unlabelled', byPeer: 'unknown' }, blind), /stand without a label/);
+  matches(
+    t,
     apartText({ ...peer, frames: 'labelled', byApp: 'opened' }, blind),
     /^encrypted gossip: 10\.0\.0\.5 could not/,
   );
-  t.match(whyText(blind), /there are no keys here/);
-  t.match(whyText({ keys: 1, reseal: false }), /encryption\.reseal is off/);
-  t.match(whyText({ keys: 1, reseal: true }), /another key than this fence and its app$/);
+  matches(t, whyText(blind), /there are no keys here/);
+  matches(t, whyText({ keys: 1, reseal: false }), /encryption\.reseal is off/);
+  matches(t, whyText({ keys: 1, reseal: true }), /another key than this fence and its app$/);
 });

@@ -5,6 +5,7 @@ import t from 'tap';
 import { jsonPatch, type PatchOperation } from '../../src/sidecar/changes.ts';
 import { injectPod, uninjectPod } from '../../src/sidecar/inject.ts';
 import type { Surroundings } from '../../src/sidecar/target.ts';
+import { lacks, matches } from '../matches.ts';
 import { PROPERTY } from '../property.ts';
 import { APP, configOf, type Json, LABELS, member, OPTIONS } from './pods.ts';
 
@@ -62,26 +63,26 @@ t.test(
     t.strictSame(names(spec.initContainers), ['chown', 'ringfence-rules', 'ringfence', 'agent']);
     t.strictSame(spec.containers, [APP]);
     const [, rules, fence] = spec.initContainers;
-    t.hasStrict(rules.securityContext, { runAsUser: 0, runAsNonRoot: false });
+    matches(t, rules.securityContext, { runAsUser: 0, runAsNonRoot: false });
     t.strictSame(fence.securityContext.capabilities, { drop: ['ALL'], add: ['NET_RAW'] });
-    t.hasStrict(fence, { restartPolicy: 'Always', startupProbe: { httpGet: { path: '/startupz' } } });
-    t.notMatch(JSON.stringify(fence), '/readyz');
+    matches(t, fence, { restartPolicy: 'Always', startupProbe: { httpGet: { path: '/startupz' } } });
+    lacks(t, JSON.stringify(fence), '/readyz');
   },
 );
 
 t.test('a plain container comes first and holds the app back; kubectl still takes the app', async (t) => {
   const { spec, metadata } = injected(member({ 'admin-port': '9000' }), { plainContainer: true });
   t.strictSame(names(spec.containers), ['ringfence', 'app']);
-  t.match(spec.containers[0].lifecycle.postStart.exec.command.join(' '), /await .*:9000$/);
+  matches(t, spec.containers[0].lifecycle.postStart.exec.command.join(' '), /await .*:9000$/);
   t.equal(metadata.annotations['kubectl.kubernetes.io/default-container'], 'app');
   const job = injectPod(member({}, { restartPolicy: 'OnFailure' }), { ...OPTIONS, plainContainer: true });
-  t.match(job, { kind: 'unfit', why: /would never end/ });
+  matches(t, job, { kind: 'unfit', why: /would never end/ });
 });
 
 t.test('by default the fence has no stage, keeps the one it gets, and lets gossip pass while it is down', async (t) => {
   const pod = injected(member(), {}, { namespace: 'elsewhere' });
   const { fences, stateFile, admin } = configOf(pod);
-  t.hasStrict(fences[0], { cluster: 'tempo.traces', stage: undefined, transparent: { port: 7946, whenDown: 'open' } });
+  matches(t, fences[0], { cluster: 'tempo.traces', stage: undefined, transparent: { port: 7946, whenDown: 'open' } });
   t.equal(stateFile, `${pod.spec.initContainers[1].volumeMounts[1].mountPath}/state.json`);
   t.equal(admin.address, '[::]:9746');
   t.equal(fenceOf({ stage: 'auto' })?.transparent?.whenDown, 'closed');
@@ -91,7 +92,7 @@ t.test('by default the fence has no stage, keeps the one it gets, and lets gossi
 t.test("the fence makes way for the app's user, ports and time to stop", async (t) => {
   const pod = injected(member({}, { securityContext: { runAsUser: 7946 }, ...withPorts({ other: 17946 }) }));
   t.equal(pod.spec.initContainers[1].securityContext.runAsUser, 7947);
-  t.hasStrict(configOf(pod).fences[0]?.transparent, { uid: 7947, proxyPort: 17947 });
+  matches(t, configOf(pod).fences[0]?.transparent, { uid: 7947, proxyPort: 17947 });
   const drains = [0, 1_200, 4_800].map(
     (seconds) => fenceOf({}, { terminationGracePeriodSeconds: seconds })?.limits.drainGrace,
   );
@@ -113,24 +114,24 @@ t.test('admission follows the annotations, and only admit.pods brings a token', 
     'admit-dns': '{app.kubernetes.io/instance}-ring.{namespace}.svc, b',
     'admit-cidrs': 'fd00::/8',
   })?.admit;
-  t.hasStrict(admit, { dns: ['tempo-ring.traces.svc', 'b'], cidrs: ['fd00::/8'], pods: undefined });
+  matches(t, admit, { dns: ['tempo-ring.traces.svc', 'b'], cidrs: ['fd00::/8'], pods: undefined });
   const pod = injected(member({ 'admit-pods': 'on' }, { automountServiceAccountToken: false }));
   t.strictSame(configOf(pod).fences[0]?.admit.pods?.selector, [
     'app.kubernetes.io/instance=tempo,app.kubernetes.io/part-of=memberlist',
   ]);
   t.ok(names(pod.spec.initContainers[1].volumeMounts).includes('ringfence-account'));
-  t.notMatch(JSON.stringify(injected(member({ 'admit-pods': 'off' }), { admitPods: true })), 'serviceAccountToken');
-  t.match(injectPod(member(), OPTIONS), { warnings: [/has no admission rule/] });
+  lacks(t, JSON.stringify(injected(member({ 'admit-pods': 'off' }), { admitPods: true })), 'serviceAccountToken');
+  matches(t, injectPod(member(), OPTIONS), { warnings: [/has no admission rule/] });
 });
 
 t.test('listen mode needs no rights, on either address family', async (t) => {
   const pod = injected(member({ 'app-port': '7947' }, withPorts({ gossip: 7947 })), {}, level('restricted'));
   t.strictSame(names(pod.spec.initContainers), ['ringfence']);
-  t.hasStrict(pod.spec.initContainers[0].securityContext, {
+  matches(t, pod.spec.initContainers[0].securityContext, {
     allowPrivilegeEscalation: false,
     capabilities: { add: undefined },
   });
-  t.hasStrict(configOf(pod, { POD_IP: '10.0.0.1' }).fences[0], {
+  matches(t, configOf(pod, { POD_IP: '10.0.0.1' }).fences[0], {
     listen: '10.0.0.1:7946',
     app: { address: '10.0.0.1:7947' },
   });
@@ -140,9 +141,9 @@ t.test('listen mode needs no rights, on either address family', async (t) => {
 t.test('a ConfigMap replaces the generated file, and Secrets bring certificates and the token', async (t) => {
   const pod = member({ 'config-map': 'mine', stage: 'auto' });
   t.strictSame(injected(pod).spec.volumes[0].configMap, { name: 'mine' });
-  t.match(injectPod(pod, OPTIONS), { warnings: [/ignores ringfence.dev\/stage$/] });
+  matches(t, injectPod(pod, OPTIONS), { warnings: [/ignores ringfence.dev\/stage$/] });
   const tls = injected(member({ transport: 'dskit-tls', secret: 'certs', 'token-secret': 'token' }));
-  t.hasStrict(configOf(tls, { RINGFENCE_TOKEN: 'word' }), {
+  matches(t, configOf(tls, { RINGFENCE_TOKEN: 'word' }), {
     fences: [{ tls: { caFile: '/etc/ringfence-secret/ca.crt' } }],
     admin: { writeToken: 'word' },
   });
@@ -220,5 +221,6 @@ t.test('a member that cannot have a sidecar is told why, and the way out', async
     [member({}, { volumes: { name: 'data' } }), /spec.volumes must be a list/],
     [null, /has no containers/, { members: 'all' }],
   ];
-  for (const [pod, why, around] of cases) t.match(injectPod(pod, OPTIONS, around), { kind: 'unfit', why }, why.source);
+  for (const [pod, why, around] of cases)
+    matches(t, injectPod(pod, OPTIONS, around), { kind: 'unfit', why }, why.source);
 });

@@ -5,6 +5,7 @@ import t from 'tap';
 import { parse, stringify } from 'yaml';
 import { INPUT_MAX_MIB } from '../../src/cli/sidecar/files.ts';
 import { DIST } from '../cli/fence-process.ts';
+import { containing, matches } from '../matches.ts';
 import { APP, configOf, type Json, LABELS, member, OPTIONS, objectsOf, podOf, rewrite, workload } from './pods.ts';
 
 const service = (spec: object = {}, metadata: object = {}) => ({
@@ -19,7 +20,7 @@ const kinds = (text: string) => objectsOf(text).map(({ kind }) => kind);
 t.test('a Service names the ring only if it lists every member, early, and nobody of another ring', async (t) => {
   const first = workload(member({}, {}, { ...LABELS, part: 'a' }), 'Deployment', { name: 'a', namespace: 'traces' });
   const stranger = workload(member({}, {}, { ...LABELS, 'app.kubernetes.io/instance': 'loki' }));
-  t.hasStrict(admitOf([first, workload(), stranger, service()]), { dns: ['ring.traces.svc'], pods: undefined });
+  matches(t, admitOf([first, workload(), stranger, service()]), { dns: ['ring.traces.svc'], pods: undefined });
   for (const others of [
     [service({ clusterIP: '' })],
     [service({ publishNotReadyAddresses: false })],
@@ -30,7 +31,7 @@ t.test('a Service names the ring only if it lists every member, early, and nobod
     [service({ selector: { 'app.kubernetes.io/part-of': 'memberlist' } }), stranger],
     [service(), workload(member({}, { dnsPolicy: 'Default' }))],
   ]) {
-    t.match(admitOf([first, ...others]), { dns: { length: 0 }, pods: { selector: [/instance=tempo/] } });
+    matches(t, admitOf([first, ...others]), { dns: { length: 0 }, pods: { selector: [/instance=tempo/] } });
   }
 });
 
@@ -46,14 +47,14 @@ t.test('one Role serves an account, and goes when nobody needs it', async (t) =>
 t.test('an update keeps the Service and the settings of the first run, and a mistake keeps the fence', async (t) => {
   const [before] = objectsOf(rewrite([workload(), service()], { settings: { stage: 'auto' } }).text);
   const { outcomes, text } = rewrite([before], { image: 'new:2' });
-  t.match(outcomes, [
+  matches(t, outcomes, [
     { action: 'updated', pod: { spec: { initContainers: [{ image: 'new:2' }, { image: 'new:2' }] } } },
   ]);
   t.strictSame(configOf(outcomes[0]?.pod), configOf(podOf(before)));
   t.equal(configOf(rewrite(text, { settings: { stage: '' } }).outcomes[0]?.pod).fences[0]?.stage, undefined);
   t.equal(rewrite(text, { podSecurity: 'baseline' }).text, text);
-  t.match(rewrite(text, { settings: { cluster: 'new' } }).outcomes, [{ warnings: [/CHANGES ITS LABEL/] }]);
-  t.match(rewrite(text, { settings: { inject: 'disabled' } }).outcomes, [{ action: 'removed' }]);
+  matches(t, rewrite(text, { settings: { cluster: 'new' } }).outcomes, [{ warnings: [/CHANGES ITS LABEL/] }]);
+  matches(t, rewrite(text, { settings: { inject: 'disabled' } }).outcomes, [{ action: 'removed' }]);
 });
 
 t.test('what would go wrong later is said now', async (t) => {
@@ -90,7 +91,7 @@ t.test('what would go wrong later is said now', async (t) => {
   ];
   for (const [objects, words] of cases) {
     const [outcome] = rewrite(objects).outcomes;
-    t.match(outcome?.why ?? outcome?.warnings?.join(), words, words.source);
+    matches(t, outcome?.why ?? outcome?.warnings?.join(), words, words.source);
   }
 });
 
@@ -109,7 +110,7 @@ t.test('a change or removal that would cut members off is reported', async (t) =
   ];
   for (const [settings, change, words] of cases) {
     const { text } = rewrite([workload()], { settings });
-    t.match(rewrite(text, change).outcomes[0]?.warnings?.join(), words, words.source);
+    matches(t, rewrite(text, change).outcomes[0]?.warnings?.join(), words, words.source);
   }
 });
 
@@ -124,13 +125,13 @@ t.test('what seems to gossip and gets no fence is reported', async (t) => {
     { apiVersion: 'monitoring.coreos.com/v1', kind: 'Alertmanager' },
     service(),
   ]);
-  t.match(missed.join('\n'), /^Rollout one .*webhook\nAlertmanager .*webhook\nDaemonSet one .*port: "8301"$/);
+  matches(t, missed.join('\n'), /^Rollout one .*webhook\nAlertmanager .*webhook\nDaemonSet one .*port: "8301"$/);
 });
 
 t.test("a pod's annotation wins over --set, and the report says so", async (t) => {
   const [outcome] = rewrite([workload(member({ stage: 'auto' }))], { settings: { stage: 'observe' } }).outcomes;
   t.equal(configOf(outcome?.pod).fences[0]?.stage, 'auto');
-  t.match(outcome?.warnings, [/win over --set: change ringfence.dev\/stage/]);
+  matches(t, outcome?.warnings, [/win over --set: change ringfence.dev\/stage/]);
 });
 
 t.test('an update of one workload still admits the rest of its ring', async (t) => {
@@ -166,7 +167,7 @@ t.test('with deploy/values, the members of each chart get a sidecar and no warni
       transparent: { port },
       admit: { dns: [`${chart}-${ring}.traces.svc`] },
     };
-    t.hasStrict(configOf(changed[0]?.pod).fences, [fence]);
+    matches(t, configOf(changed[0]?.pod).fences, [fence]);
   }
 });
 
@@ -179,11 +180,12 @@ t.test('the command keeps the encoding, and reports on standard error', async (t
   for (const encoding of ['utf8', 'utf16le'] as const) {
     const input = Buffer.from(`\ufeff# é\n${stringify(workload())}`.replaceAll('\n', '\r\n'), encoding);
     const { stdout, stderr } = inject(input, '--set', 'stage=auto');
-    t.match(
+    matches(
+      t,
       stderr,
       /^injected +Deployment one: ring tempo.NAMESPACE, port 7946, .*stage auto\n.*Pod Security.*--image/s,
     );
-    t.match(stdout.toString(encoding), 'name: ringfence-rules\r\n');
+    matches(t, stdout.toString(encoding), containing('name: ringfence-rules\r\n'));
     t.strictSame(inject(stdout, '--uninject').stdout, input);
   }
 });
@@ -199,7 +201,7 @@ t.test('the command joins files, and prints no manifest when it fails', async (t
   const file = `${t.testdir({ 'a.json': JSON.stringify(workload()) + JSON.stringify(service()) })}/a.json`;
   const skipped = inject(unfit, file, '-', '--unfit', 'skip');
   t.strictSame(kinds(String(skipped.stdout)), ['Deployment', 'Service', 'DaemonSet']);
-  t.match(skipped, { status: 0, stderr: /^SKIPPED +DaemonSet \?\[2J is on the network/m });
+  matches(t, skipped, { status: 0, stderr: /^SKIPPED +DaemonSet \?\[2J is on the network/m });
   const cases: [string | Buffer, string[], number, RegExp][] = [
     [unfit, [file, '-'], 1, /^REFUSED .*--unfit skip/s],
     ['', [], 1, /the input is empty/],
@@ -209,5 +211,5 @@ t.test('the command joins files, and prints no manifest when it fails', async (t
     ['', ['--image', 'ringfence:'], 64, /Name an image/],
   ];
   for (const [input, args, status, stderr] of cases)
-    t.match(inject(input, ...args), { status, stderr, stdout: { length: 0 } });
+    matches(t, inject(input, ...args), { status, stderr, stdout: { length: 0 } });
 });

@@ -6,6 +6,7 @@ import { stringify } from 'yaml';
 import { injectPod } from '../../src/sidecar/inject.ts';
 import { DOCUMENT_MAX_CHARACTERS, DOCUMENTS_MAX } from '../../src/sidecar/manifests/documents.ts';
 import { WORKLOADS_MAX } from '../../src/sidecar/manifests/workloads.ts';
+import { containing, matches, throws } from '../matches.ts';
 import { PROPERTY } from '../property.ts';
 import { APP, type Json, KINDS, LABELS, member, OPTIONS, objectsOf, podOf, rewrite, workload } from './pods.ts';
 
@@ -105,9 +106,9 @@ t.test('forms that no library writes', async (t) => {
 t.test("block style only gains lines, in the file's own indentation", async (t) => {
   const input = `${SPEC}    tty: on   # 1.1\n  volumes:\n  - name: 'a'\n    secret: {defaultMode: 0644}\n`;
   const output = checkRoundTrip(input);
-  t.match(output, `${input.slice(POD.length)}  - name: ringfence-config\n`);
-  t.match(output, '\n  initContainers:\n  - name: ringfence-rules\n');
-  t.match(rewrite(`${SPEC}  hostNetwork: yes\n`, { all: true }).outcomes, [{ why: /hostNetwork/ }]);
+  matches(t, output, containing(`${input.slice(POD.length)}  - name: ringfence-config\n`));
+  matches(t, output, containing('\n  initContainers:\n  - name: ringfence-rules\n'));
+  matches(t, rewrite(`${SPEC}  hostNetwork: yes\n`, { all: true }).outcomes, [{ why: /hostNetwork/ }]);
 });
 
 t.test('JSON objects in a row stay so, with their Roles', async (t) => {
@@ -148,5 +149,5 @@ t.test('bad input is refused with its place and cause', async (t) => {
     [`kind: PodList\nitems: [${'{},'.repeat(WORKLOADS_MAX + 1)}]`, /more than 2000 workloads/],
   ];
   for (const [text, message] of cases)
-    t.throws(() => rewrite(text), { name: 'ManifestError', message }, message.source);
+    throws(t, () => rewrite(text), { name: 'ManifestError', message }, message.source);
 });

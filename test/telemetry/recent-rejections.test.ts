@@ -11,6 +11,7 @@ import {
   REJECTION_ROWS_MAX,
   REJECTIONS_PER_SECOND_MAX,
 } from '../../src/telemetry/recent-rejections.ts';
+import { matches } from '../matches.ts';
 import { changed, fenceState } from './fence-state.ts';
 import { parsePage, rejection } from './helpers.ts';
 
@@ -21,7 +22,7 @@ t.test('rejections of one peer for one reason are one row, the newest first', as
   sightings.note(rejection({ atMs: 1 }));
   sightings.note(rejection({ address: '10.0.0.8', atMs: 2 }));
   sightings.note(rejection({ atMs: 3, peer: { address: '10.0.0.9', port: 50_001 }, text: 'red' }));
-  t.match(sightings.rejections(10), [
+  matches(t, sightings.rejections(10), [
     {
       peer: { address: '10.0.0.9', port: 50_001 },
       label: 'red',
@@ -77,11 +78,11 @@ t.test('what observe let pass is a row of its own, and its label is a foreign la
   const sightings = createRecentRejections({ windowMs: WINDOW_MS });
   sightings.note(rejection({ atMs: 1, wouldRejectAt: 'accept' }));
   sightings.note(rejection({ atMs: 2 }));
-  t.match(sightings.rejections(10), [
+  matches(t, sightings.rejections(10), [
     { wouldRejectAt: undefined, count: 1 },
     { wouldRejectAt: 'accept', count: 1 },
   ]);
-  t.match(sightings.foreignLabels(3, 10), [{ label: 'green', count: 2 }]);
+  matches(t, sightings.foreignLabels(3, 10), [{ label: 'green', count: 2 }]);
   t.strictSame([...sightings.foreignPeers(3)], ['10.0.0.9']);
 });
 
@@ -138,7 +139,7 @@ t.test('tables are bounded, and say what they dropped', async (t) => {
   t.equal(sightings.rejections(10_000).length, REJECTION_ROWS_MAX);
   t.equal(sightings.foreignLabels(2 * total, 10_000).length, FOREIGN_LABELS_MAX);
   t.equal(sightings.foreignPeers(2 * total).size, FOREIGN_PEERS_MAX);
-  t.match(sightings.rejections(1), [{ label: `l${total - 1}` }], 'the newest stay');
+  matches(t, sightings.rejections(1), [{ label: `l${total - 1}` }], 'the newest stay');
   t.strictSame(sightings.evictions(), {
     rejections: total - REJECTION_ROWS_MAX,
     foreignLabels: total - FOREIGN_LABELS_MAX,
@@ -149,10 +150,10 @@ t.test('tables are bounded, and say what they dropped', async (t) => {
 t.test('a flood is left out past a rate, and that is counted', async (t) => {
   const sightings = createRecentRejections({ windowMs: WINDOW_MS });
   for (let i = 0; i < REJECTIONS_PER_SECOND_MAX * 3; i++) sightings.note(rejection({ atMs: 10_000 + (i % 1_000) }));
-  t.match(sightings.rejections(1), [{ count: REJECTIONS_PER_SECOND_MAX }]);
+  matches(t, sightings.rejections(1), [{ count: REJECTIONS_PER_SECOND_MAX }]);
   t.equal(sightings.leftOut(), REJECTIONS_PER_SECOND_MAX * 2);
   sightings.note(rejection({ atMs: 11_000 }));
-  t.match(sightings.rejections(1), [{ count: REJECTIONS_PER_SECOND_MAX + 1 }], 'the next second counts again');
+  matches(t, sightings.rejections(1), [{ count: REJECTIONS_PER_SECOND_MAX + 1 }], 'the next second counts again');
 });
 
 t.test('no label breaks the metrics page, whatever its bytes', async (t) => {

@@ -7,6 +7,7 @@ import { Screen } from '../../src/terminal/screen.ts';
 import { PLAIN, styleOf } from '../../src/terminal/style.ts';
 import { table } from '../../src/terminal/table.ts';
 import { clipped, draw, toned, widthOf } from '../../src/terminal/text.ts';
+import { matches } from '../matches.ts';
 
 const at = (columns: number, block: Block) => render([block], { ...PLAIN, columns }).split('\n');
 const write = () => {};
@@ -70,7 +71,7 @@ t.test('a table gives its keys room first, in 80 columns of a pipe', async (t) =
     `      address: ${address}`,
     `  環境${' '.repeat(41)}alive`,
   ]);
-  t.match(at(120, block)[0], /ZONE$/);
+  matches(t, at(120, block)[0], /ZONE$/);
   t.equal(at(120, block)[1], `  ${name}  ${address}  alive  a`);
 });
 

@@ -9,6 +9,7 @@ import { injectPod, type Patched } from '../../src/sidecar/inject.ts';
 import { decide, type Policy } from '../../src/webhook/decide.ts';
 import { followNamespaces, LOOKUP_MAX_MS } from '../../src/webhook/namespaces.ts';
 import { answerReview, type NewPod, readReview } from '../../src/webhook/review.ts';
+import { lacks, matches } from '../matches.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
 import { APP, INJECT, member, reviewOf, SKIPPED } from './pods.ts';
 
@@ -49,19 +50,19 @@ t.test('an unfit member is skipped or denied, with its reason', async (t) => {
   for (const [words, pod, namespace] of cases) {
     const skipped = decideOn(pod, namespace);
     const { why, patch } = skipped;
-    t.match(why, words);
-    t.match(why, /^the pod [ -~]+$/);
+    matches(t, why, words);
+    matches(t, why, /^the pod [ -~]+$/);
     t.strictSame(patch, [{ op: 'add', path: '/metadata/annotations', value: { [SKIPPED]: why } }]);
-    t.match(answerReview('u', skipped), { response: { uid: 'u', allowed: true, warnings: [words] } });
+    matches(t, answerReview('u', skipped), { response: { uid: 'u', allowed: true, warnings: [words] } });
     const denied = answerReview('u', decideOn(pod, namespace, { unfit: 'deny' }));
-    t.match(denied, { response: { uid: 'u', allowed: false, status: { code: 403, message: why } } });
+    matches(t, denied, { response: { uid: 'u', allowed: false, status: { code: 403, message: why } } });
   }
 });
 
 t.test('a skipped member says when that cuts it off', async (t) => {
   const why = (annotations: Record<string, string>) => decideOn(member({}, { hostNetwork: true }), { annotations }).why;
-  t.match(why({ stage: 'enforce' }), /^the pod IS CUT OFF.*at enforce.*hostNetwork/);
-  t.notMatch(why({ stage: 'accept' }), /CUT OFF/);
+  matches(t, why({ stage: 'enforce' }), /^the pod IS CUT OFF.*at enforce.*hostNetwork/);
+  lacks(t, why({ stage: 'accept' }), /CUT OFF/);
 });
 
 t.test('a copy of a skipped pod loses the reason when it gets a sidecar', async (t) => {
@@ -71,19 +72,19 @@ t.test('a copy of a skipped pod loses the reason when it gets a sidecar', async 
 
 t.test('a mesh that came after the sidecar', async (t) => {
   const meshed = withValue(INJECTED.pod, ['spec', 'containers'], [APP, { name: 'linkerd-proxy' }]);
-  t.match(decideOn(meshed, {}, { unfit: 'deny' }), { outcome: 'denied', why: /Linkerd/ });
+  matches(t, decideOn(meshed, {}, { unfit: 'deny' }), { outcome: 'denied', why: /Linkerd/ });
 });
 
 t.test('beside a gateway', async (t) => {
   const beside = (gateway: object, annotations?: object) =>
     decideOn(member(annotations), {}, { gateway: parseConfig(JSON.stringify({ gateway }), 'file', {}).gateway });
-  t.match(beside({}), { outcome: 'skipped', why: /guarded by the gateway/ });
+  matches(t, beside({}), { outcome: 'skipped', why: /guarded by the gateway/ });
   t.equal(beside({}, { [INJECT]: 'enabled' }).outcome, 'injected');
   t.equal(beside({ namespaces: ['logs'] }).outcome, 'injected');
   t.equal(beside({ selector: 'app=loki' }).outcome, 'injected');
   t.equal(beside({ ports: ['serf'] }).outcome, 'injected', 'the gateway finds no port to guard');
   const renaming = { cluster: 'eu.{namespace}' };
-  t.match(beside(renaming, { [INJECT]: 'enabled' }), { outcome: 'skipped', why: /cluster: eu.traces$/ });
+  matches(t, beside(renaming, { [INJECT]: 'enabled' }), { outcome: 'skipped', why: /cluster: eu.traces$/ });
   t.equal(beside(renaming, { [INJECT]: 'enabled', 'ringfence.dev/cluster': 'eu.traces' }).outcome, 'injected');
 });
 
@@ -120,11 +121,11 @@ t.test('only the creation of a pod is reviewed', async (t) => {
 });
 
 t.test('a body that is no review is refused with its cause', async (t) => {
-  t.match(readReview('{"password'), /^the body is not JSON$/);
-  t.match(readReview('null'), /not an AdmissionReview of admission.k8s.io\/v1$/);
-  t.match(readReview(reviewOf(member()).replace('io/v1', 'io/v1beta1')), /apiVersion is missing or wrong/);
-  t.match(readReview(reviewOf(member(), { namespace: 'a,b' })), /request.namespace is missing or wrong/);
-  t.match(readReview(reviewOf(null)), /needs request.namespace and request.object/);
+  matches(t, readReview('{"password'), /^the body is not JSON$/);
+  matches(t, readReview('null'), /not an AdmissionReview of admission.k8s.io\/v1$/);
+  matches(t, readReview(reviewOf(member()).replace('io/v1', 'io/v1beta1')), /apiVersion is missing or wrong/);
+  matches(t, readReview(reviewOf(member(), { namespace: 'a,b' })), /request.namespace is missing or wrong/);
+  matches(t, readReview(reviewOf(null)), /needs request.namespace and request.object/);
 });
 
 t.test('a silent API server does not hold a review', async (t) => {

@@ -8,6 +8,7 @@ import t from 'tap';
 import { BODIES_MAX_BYTES, REVIEW_MAX_BYTES } from '../../src/webhook/server.ts';
 import { eventually, freePort, ringfence, start } from '../cli/fence-process.ts';
 import { createAuthority } from '../lab/certificates.ts';
+import { containing, matches } from '../matches.ts';
 import { INJECT, member, reviewOf } from './pods.ts';
 
 const folder = t.testdir();
@@ -65,38 +66,39 @@ async function announce(bytes: number): Promise<ClientRequest> {
 t.test('it is not ready, and guesses nothing, until it may read namespaces', async (t) => {
   await logged(/namespaces: .* 403/);
   t.equal(await admin('/healthz'), '200 ok\n');
-  t.match(await admin('/readyz'), /^503 .*ClusterRole must allow/);
-  t.match(await post(REVIEW), { status: 500, error: /ClusterRole must allow/ });
+  matches(t, await admin('/readyz'), /^503 .*ClusterRole must allow/);
+  matches(t, await post(REVIEW), { status: 500, error: /ClusterRole must allow/ });
   apiStatus = 200;
   await eventually('ready', async () => (await admin('/readyz')) === '200 ok\n');
-  t.match(await post(reviewOf(member(), { namespace: 'missing' })), { status: 500, error: /no namespace missing/ });
+  matches(t, await post(reviewOf(member(), { namespace: 'missing' })), { status: 500, error: /no namespace missing/ });
 });
 
 t.test('a label counts before the watch reports it; reviews are logged and counted, dry runs are not', async (t) => {
   t.strictSame((await post(reviewOf(member()))).response, { uid: 'review-1', allowed: true });
   traces.labels = { [INJECT]: 'enabled' };
   const answer = await post(reviewOf(member()));
-  t.match(answer, PATCHED);
+  matches(t, answer, PATCHED);
   t.strictSame(await post(reviewOf(member(), { dryRun: true })), answer);
   traces.annotations = { 'linkerd.io/inject': 'enabled' };
   await post(reviewOf(member()));
   await logged(/"warn".*skipped traces\/tempo-\*: the pod .*Linkerd/);
   const metrics = await admin('/metrics');
-  for (const outcome of ['ignored', 'injected', 'skipped']) t.match(metrics, `_total{outcome="${outcome}"} 1\n`);
-  t.match(metrics, 'ringfence_webhook_failures_total 2\n');
+  for (const outcome of ['ignored', 'injected', 'skipped'])
+    matches(t, metrics, containing(`_total{outcome="${outcome}"} 1\n`));
+  matches(t, metrics, containing('ringfence_webhook_failures_total 2\n'));
 });
 
 t.test('bad requests and bounds', async (t) => {
-  t.match(await post('{'), { status: 400, error: 'not JSON' });
-  t.match(await post(REVIEW, { path: '/mutate' }), { status: 404, error: 'POST /inject' });
-  t.match(await post(REVIEW.padEnd(REVIEW_MAX_BYTES)), PATCHED);
-  t.match(await post('', { headers: { 'content-length': REVIEW_MAX_BYTES + 1 } }), { status: 413 });
+  matches(t, await post('{'), { status: 400, error: 'the body is not JSON' });
+  matches(t, await post(REVIEW, { path: '/mutate' }), { status: 404, error: containing('POST /inject') });
+  matches(t, await post(REVIEW.padEnd(REVIEW_MAX_BYTES)), PATCHED);
+  matches(t, await post('', { headers: { 'content-length': REVIEW_MAX_BYTES + 1 } }), { status: 413 });
   const chunked = open();
   chunked.write(REVIEW.padEnd(REVIEW_MAX_BYTES + 1));
-  t.match(await answerTo(chunked), { status: 413 });
+  matches(t, await answerTo(chunked), { status: 413 });
   const length = BODIES_MAX_BYTES / REVIEW_MAX_BYTES;
   const slow = await Promise.all(Array.from({ length }, () => announce(REVIEW_MAX_BYTES)));
-  t.match(await post(REVIEW), { status: 503 });
+  matches(t, await post(REVIEW), { status: 503 });
   for (const sent of slow) sent.destroy();
   await eventually('room again', async () => (await post(REVIEW)).status === 200);
 });
@@ -110,17 +112,17 @@ t.test('a start that cannot work says why', async (t) => {
     [API, 1, /the webhook cannot listen on .* in use/],
   ] as const;
   for (const [more, code, stderr] of cases) {
-    t.match(await ringfence([...ARGS, ...more], { KUBERNETES_SERVICE_HOST: '' }), { code, stderr });
+    matches(t, await ringfence([...ARGS, ...more], { KUBERNETES_SERVICE_HOST: '' }), { code, stderr });
   }
 });
 
 t.test('half of a rotation keeps the old pair', async (t) => {
   copyFileSync(next.certFile, served.certFile);
   await logged(/the last good certificate stays in use/);
-  t.match(await post(REVIEW, { ca: oldCa.cert }), PATCHED);
+  matches(t, await post(REVIEW, { ca: oldCa.cert }), PATCHED);
   copyFileSync(next.keyFile, served.keyFile);
   await logged(/new certificates are in use/);
-  t.match(await post(REVIEW, { ca: newCa.cert }), PATCHED);
+  matches(t, await post(REVIEW, { ca: newCa.cert }), PATCHED);
 });
 
 t.test('after a signal it is not ready, and finishes what it has begun', async (t) => {
@@ -134,6 +136,6 @@ t.test('after a signal it is not ready, and finishes what it has begun', async (
       () => true,
     ),
   );
-  t.match(await answerTo(last.end(REVIEW)), { ...PATCHED, connection: 'close' });
-  t.match(await webhook.finished, { code: 0, stderr: /^$/ });
+  matches(t, await answerTo(last.end(REVIEW)), { ...PATCHED, connection: 'close' });
+  matches(t, await webhook.finished, { code: 0, stderr: /^$/ });
 });

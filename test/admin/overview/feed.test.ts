@@ -16,6 +16,7 @@ import {
 import type { Overview } from '../../../src/admin/overview/model.ts';
 import { startAdmin } from '../../../src/admin/server.ts';
 import { eventually } from '../../cli/fence-process.ts';
+import { matches } from '../../matches.ts';
 import { createFakeClock } from '../../process/fake-clock.ts';
 import { until } from '../../proxy/sockets.ts';
 import { processOf } from '../helpers.ts';
@@ -52,7 +53,7 @@ t.test('one overview for all, sent on change, and none while nobody listens', as
   t.equal(await feed.json(), '{"title":"a"}');
   await clock.pass(HEARTBEAT_MS);
   t.equal(source.made, 1 + HEARTBEAT_MS / PAUSE_MS.min);
-  t.match(one.events, [/^event: time\ndata: {"now":".*Z"}\n\n$/, /^event: overview\n/, /^event: time\n/]);
+  matches(t, one.events, [/^event: time\ndata: {"now":".*Z"}\n\n$/, /^event: overview\n/, /^event: time\n/]);
   source.title = 'b';
   await clock.pass(PAUSE_MS.min);
   t.strictSame([one.titles(), other.titles()], ['ab', 'ab']);
@@ -116,7 +117,7 @@ t.test('over HTTP, streams leave room for probes, and end with the server', asyn
     return { response, text: () => chunks.join('') };
   };
   const head = await fetch(`${url}/api/v1/events`, { method: 'HEAD' });
-  t.match(head.headers.get('content-type'), 'text/event-stream');
+  matches(t, head.headers.get('content-type'), 'text/event-stream; charset=utf-8');
   const streams = await Promise.all(Array.from({ length: LISTENERS_PER_CLIENT_MAX }, open));
   t.equal((await open()).response.statusCode, 503);
   t.equal((await fetch(`${url}/healthz`)).status, 200);

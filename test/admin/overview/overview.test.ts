@@ -6,6 +6,7 @@ import { overviewOf, ROWS_MAX } from '../../../src/admin/overview/overview.ts';
 import type { FenceState } from '../../../src/telemetry/fence-state.ts';
 import { FLOOD_PER_SECOND, KNOCKERS_MAX } from '../../../src/telemetry/knock-counts.ts';
 import { belongingCounts } from '../../../src/telemetry/ring-members.ts';
+import { containing, lacks, matches, startingWith } from '../../matches.ts';
 import { alive, dead, START_MS } from '../../ring/frames.ts';
 import { mergedRing } from '../../ring/merged-ring.ts';
 import { changed } from '../../telemetry/fence-state.ts';
@@ -51,11 +52,14 @@ t.test('knocks are those of the last hour', async (t) => {
     await verdictOf(fence),
     'own: tempo.prod is on its own. 3 members of tempo.dev knocked 42 times in the last hour.',
   );
-  t.has((await ringOf(fence)).outsideClusters.rows, [{ cluster: 'tempo.dev', members: 3, rejected: 42, letIn: 0 }]);
+  matches(t, (await ringOf(fence)).outsideClusters.rows, [
+    { cluster: 'tempo.dev', members: 3, rejected: 42, letIn: 0 },
+  ]);
   fence.pass(61 * MINUTE_MS);
   fence.knock({ reason: 'idle_timeout' });
   fence.knock({ direction: 'outbound', reason: 'peer_not_admitted' });
-  t.match(
+  matches(
+    t,
     await verdictOf(fence),
     /Nobody knocked in the last hour. Gossip from this ring to [\d.]+ was stopped. Some frames were rejected for other/,
   );
@@ -64,9 +68,13 @@ t.test('knocks are those of the last hour', async (t) => {
 t.test('counts that may be too low say so', async (t) => {
   const [fast, many] = [fedFence(), fedFence()];
   for (let i = 0; i < FLOOD_PER_SECOND; i++) fast.knock({});
-  t.match(await verdictOf(fast), `knocked at least ${FLOOD_PER_SECOND} times`);
+  matches(t, await verdictOf(fast), containing(`knocked at least ${FLOOD_PER_SECOND} times`));
   for (let i = 0; i <= KNOCKERS_MAX; i++) many.knock({ atMs: START_MS + 100 * i, text: `c-${i}` });
-  t.match(await verdictOf(many), `of ${KNOCKERS_MAX} other clusters knocked at least ${KNOCKERS_MAX} times`);
+  matches(
+    t,
+    await verdictOf(many),
+    containing(`of ${KNOCKERS_MAX} other clusters knocked at least ${KNOCKERS_MAX} times`),
+  );
 });
 
 t.test('a rejected member is no outsider, and a foreigner at its address is one', async (t) => {
@@ -75,7 +83,11 @@ t.test('a rejected member is no outsider, and a foreigner at its address is one'
   fence.knock({ ...UNLABELLED, address: '10.9.0.1' });
   fence.knock({ address: '10.0.0.2' });
   const { knocks, outsiders, rejections } = await ringOf(fence);
-  t.match(knocks.text, '1 member of tempo.dev, 1 address without a label and 1 member of this ring knocked 3 times');
+  matches(
+    t,
+    knocks.text,
+    containing('1 member of tempo.dev, 1 address without a label and 1 member of this ring knocked 3 times'),
+  );
   t.strictSame(
     outsiders.rows.map(({ address }) => address),
     ['10.9.0.1', '10.0.0.2'],
@@ -90,33 +102,36 @@ t.test('at observe nobody is said to be turned away', async (t) => {
   const fence = fedFence({ stage: 'observe' });
   fence.knock({ wouldRejectAt: 'accept' });
   const head = 'tempo.dev knocked and was let in';
-  t.match((await ringOf(fence)).knocks, { kind: 'let_in', head, text: /once .* 1 frame passed/ });
+  matches(t, (await ringOf(fence)).knocks, { kind: 'let_in', head, text: /once .* 1 frame passed/ });
 });
 
 t.test('what is not known is not called own', async (t) => {
-  t.match(await verdictOf(adminFence()), /^unsure: .*Inspection is off/);
+  matches(t, await verdictOf(adminFence()), /^unsure: .*Inspection is off/);
   const lonely = fedFence({ members: 0 });
   lonely.hear(alive('prod-0'));
-  t.match(await verdictOf(lonely), /^unsure: .*No full member table/);
+  matches(t, await verdictOf(lonely), /^unsure: .*No full member table/);
   const [fence, withoutRules] = [fedFence({ stage: 'accept' }), fedFence({ settings: { admit: {} } })];
   for (const one of [fence, withoutRules]) one.hear(alive('new', '10.0.9.9'));
-  t.match(await verdictOf(withoutRules), /^no_merge_seen/, 'it has just joined, at enforce');
+  matches(t, await verdictOf(withoutRules), /^no_merge_seen/, 'it has just joined, at enforce');
   withoutRules.pass(MINUTE_MS);
-  t.match(await verdictOf(withoutRules), /^unsure: Nobody can tell/);
-  t.match(await verdictOf(fence), /^unsure: Too early/);
+  matches(t, await verdictOf(withoutRules), /^unsure: Nobody can tell/);
+  matches(t, await verdictOf(fence), /^unsure: Too early/);
   fence.pass(MINUTE_MS);
-  t.match(await verdictOf(fence), /^no_merge_seen: .* new showed neither/);
+  matches(t, await verdictOf(fence), /^no_merge_seen: .* new showed neither/);
   fence.hear(alive('far', '10.9.0.1'));
-  t.match(await verdictOf(fence), /^unsure: .*rules do not name far/);
+  matches(t, await verdictOf(fence), /^unsure: .*rules do not name far/);
   fence.pass(2 * MINUTE_MS);
-  t.match(await verdictOf(fence), /^unsure: Strangers may be in tempo.prod. far does not/);
-  t.has(await ringOf(fence), { merge: { certain: false }, members: { rows: [{ name: 'far', doubtful: true }] } });
+  matches(t, await verdictOf(fence), /^unsure: Strangers may be in tempo.prod. far does not/);
+  matches(t, await ringOf(fence), {
+    merge: { certain: false },
+    members: { rows: startingWith([{ name: 'far', doubtful: true }]) },
+  });
 });
 
 t.test("another cluster's fence at a member's address is a doubt", async (t) => {
   const fence = fedFence();
   fence.reports.set('prod-2', { outcome: 'unknown', problem: 'other_cluster', atMs: START_MS });
-  t.match(await verdictOf(fence), /^unsure: .*where gossip has prod-2/);
+  matches(t, await verdictOf(fence), /^unsure: .*where gossip has prod-2/);
 });
 
 for (const when of ['during the warm-up', 'after its cluster has heard of ours']) {
@@ -130,13 +145,14 @@ for (const when of ['during the warm-up', 'after its cluster has heard of ours']
     fence.pass(1_500);
     fence.hear(alive('dev-0', '10.0.9.0'));
     fence.pass(MINUTE_MS);
-    t.match(
+    matches(
+      t,
       await verdictOf(fence),
       /^unsure: Strangers may be in tempo.prod. Gossip of tempo.dev also lists dev-0, and/,
     );
-    t.has((await ringOf(fence)).members.rows[0], { name: 'dev-0', doubtful: true });
+    matches(t, (await ringOf(fence)).members.rows[0], { name: 'dev-0', doubtful: true });
     fence.hear(dead('dev-0'));
-    t.match(await verdictOf(fence), /^own/);
+    matches(t, await verdictOf(fence), /^own/);
   });
 }
 
@@ -145,14 +161,14 @@ t.test('a knock makes a ring without rules no surer', async (t) => {
   fence.hear(alive('new', '10.0.9.9'));
   fence.claim('dev-0', '10.0.9.0');
   fence.pass(MINUTE_MS);
-  t.match(await verdictOf(fence), /^unsure: Nobody can tell/);
+  matches(t, await verdictOf(fence), /^unsure: Nobody can tell/);
 });
 
 t.test('no note denies the merge that one of the fences has seen', async (t) => {
   const [blind, witness] = [fedFence({ settings: { admit: {} } }), fedFence({ settings: { admit: {} }, app: 1 })];
-  t.match((await ringOf(blind, witness)).notes.join(), 'Merges cannot be told');
+  matches(t, (await ringOf(blind, witness)).notes.join(), containing('Merges cannot be told'));
   witness.merge('dev-0', '10.0.9.0');
-  t.notMatch((await ringOf(blind, witness)).notes.join(), 'Merges cannot be told');
+  lacks(t, (await ringOf(blind, witness)).notes.join(), 'Merges cannot be told');
 });
 
 t.test('a merge lasts while a foreigner is alive', async (t) => {
@@ -167,7 +183,7 @@ t.test('a merge lasts while a foreigner is alive', async (t) => {
     ['admit:\n  names: ["prod-*"]\nquarantine: true', 'ringfence stage label', null],
   );
   fence.hear(dead('dev-0'));
-  t.match(await verdictOf(fence), /^own: .* 1 merge alarm still stands/);
+  matches(t, await verdictOf(fence), /^own: .* 1 merge alarm still stands/);
   t.equal((await ringOf(fence)).merge, null);
 });
 
@@ -192,17 +208,19 @@ t.test('the command names what it has to', async (t) => {
   const a = at('observe', 'a');
   const next = async (fences: FenceState[], admin = OPTIONS.admin) =>
     (await overviewOf(processOf(...fences), { ...OPTIONS, admin })).rings[0]?.ladder.next;
-  t.has(await next([a]), { command: 'ringfence stage accept', request: { stage: 'accept', fence: 'a' } });
-  t.has(await next([a, at('observe', 'b', 'other')]), { command: 'ringfence stage accept --fence a' });
-  t.has(await next([a, at('observe', 'b')]), {
+  matches(t, await next([a]), { command: 'ringfence stage accept', request: { stage: 'accept', fence: 'a' } });
+  matches(t, await next([a, at('observe', 'b', 'other')]), { command: 'ringfence stage accept --fence a' });
+  matches(t, await next([a, at('observe', 'b')]), {
     command: "ringfence stage accept --ring 'it'\\''s'",
     request: { label: '69742773' },
   });
-  t.has(await next([at('label', 'b'), a]), { command: 'ringfence stage accept --fence a' }, 'b is not taken down');
-  t.match(await next([a], { address: '::', port: 1 }), { command: '--admin http://127.0.0.1:1' });
-  t.match(await next([a], { address: 'fd00::1', port: 9746 }), {
-    command: "--admin 'http://[fd00::1]:9746'",
-    lead: 'with its own address and the write token',
+  matches(t, await next([at('label', 'b'), a]), { command: 'ringfence stage accept --fence a' }, 'b is not taken down');
+  matches(t, await next([a], { address: '::', port: 1 }), {
+    command: 'ringfence stage accept --admin http://127.0.0.1:1',
+  });
+  matches(t, await next([a], { address: 'fd00::1', port: 9746 }), {
+    command: "ringfence stage accept --admin 'http://[fd00::1]:9746'",
+    lead: containing('with its own address and the write token'),
   });
 });
 
@@ -216,22 +234,24 @@ t.test('a gateway has one entry for each ring, and misses no merge that one fenc
   const pods = () => [podState(), podState({ name: 'default/z', state: 'alone', why: 'is on the host network' })];
   const state = { ...processOf(...tempo, loki), gateway: gatewayState({ pods }), notReady: () => ['the app is down'] };
   const { verdict, worst, rings, gateway } = await overviewOf(state, OPTIONS);
-  t.match(verdict, {
+  matches(t, verdict, {
     head: 'tempo.prod has merged with tempo.dev',
-    text: 'belongs to tempo.dev. 1 pod is left without a fence.',
+    text: containing('belongs to tempo.dev. 1 pod is left without a fence.'),
   });
   t.equal(worst, 'tempo.prod');
   t.equal(rings[0]?.ladder.next?.command, 'ringfence stage accept --ring loki');
-  t.has(rings[1], {
+  matches(t, rings[1], {
     living: { own: 8, foreign: 1, unknown: 0 },
     rejections: { total: 1, rows: [{ count: 6 }] },
     problems: ['t-0, t-1, t-2 and 3 more: the app is down.'],
-    merge: { remedy: { steps: [{ code: 'ringfence.dev/quarantine=on' }] } },
+    merge: {
+      remedy: { steps: [{ code: 'ringfence.dev/quarantine=on' }, { text: /^Fence whoever brought them/, code: null }] },
+    },
   });
   t.equal(rings[1]?.members.rows.filter(({ local }) => local).length, 6);
   t.strictSame(belongingCounts(tempo), { own: 8, foreign: 1, unknown: 0 }, 'the metric agrees');
   t.equal(gateway?.pods.rows[0]?.name, 'default/z');
-  t.has(await overviewOf({ ...state, fences: [] }, OPTIONS), { verdict: { kind: 'unsure' }, worst: null });
+  matches(t, await overviewOf({ ...state, fences: [] }, OPTIONS), { verdict: { kind: 'unsure' }, worst: null });
 });
 
 t.test('what a fence without its app remembers does not count beside others', async (t) => {
@@ -245,5 +265,5 @@ t.test('rows are bounded, and the foreigner is among them', async (t) => {
   const { members, verdict } = await ringOf(fence);
   t.strictSame([members.total, members.rows.length, members.rows[0]?.name], [ROWS_MAX.ring + 1, ROWS_MAX.ring, 'z-0']);
   t.equal(members.rows[3]?.name, 'prod-2', 'before prod-10');
-  t.match(verdict.text, '1 of its 2,001 members');
+  matches(t, verdict.text, containing('1 of its 2,001 members'));
 });

@@ -18,6 +18,7 @@ import { InspectionScheduler } from '../../../src/proxy/inspection/scheduler.ts'
 import { OWN_NETWORK } from '../../../src/proxy/network.ts';
 import { eventually } from '../../cli/fence-process.ts';
 import { configOf } from '../../fence/config-kit.ts';
+import { containing, lacks, matches } from '../../matches.ts';
 import { gatewayState } from '../gateway-state.ts';
 
 const NET = '127.0.69';
@@ -109,10 +110,15 @@ t.jobs = 4;
 t.test('a quiet ring, and then a stranger with a hostile name and label knocks', async (t) => {
   const [prod] = await startRing(t, 'prod', 'enforce');
   const quiet = await prod.ring('on its own', ({ verdict, living }) => verdict.kind === 'own' && living.total === 2);
-  t.has(quiet, {
+  matches(t, quiet, {
     knocks: { kind: 'none' },
     ladder: { next: null },
-    members: { rows: [{ name: 'prod-0', local: true }] },
+    members: {
+      rows: [
+        { name: 'prod-0', local: true },
+        { name: 'prod-1', belongs: 'own' },
+      ],
+    },
   });
   const stranger = await startPod(t, '<img>\n\ndata: \u001b[2J', '<b>"\u00e9', 'enforce');
   await t.rejects(stranger.join(prod));
@@ -122,11 +128,16 @@ t.test('a quiet ring, and then a stranger with a hostile name and label knocks',
     ({ rejections: { rows } }) => rows[0]?.count === 2 && rows[0].excerpt !== '',
   );
   const [name, cluster] = ['<img>\\x0a\\x0adata: \\x1b[2J', '<b>\\x22\\xc3\\xa9'];
-  t.has(ring.verdict, { kind: 'own', text: `1 member of ${cluster} knocked 2 times since the fence started.` });
-  t.has(ring.outsiders.rows, [{ name, cluster, address: stranger.listen.address, rejected: 2 }]);
-  t.match(ring.rejections.rows, [{ name, sentence: "another cluster's label", excerpt: 'push/pull' }]);
-  t.has(ring.peers.rows, [{ name, labelState: 'foreign' }]);
-  t.notMatch((await prod.get('/api/v1/overview')).trim(), /[^ -~]|\\[un]/);
+  matches(t, ring.verdict, { kind: 'own', text: `1 member of ${cluster} knocked 2 times since the fence started.` });
+  matches(t, ring.outsiders.rows, [{ name, cluster, address: stranger.listen.address, rejected: 2 }]);
+  matches(t, ring.rejections.rows, [
+    { name, sentence: "The frame carries another cluster's label.", excerpt: containing('push/pull') },
+  ]);
+  matches(t, ring.peers.rows, [
+    { name, labelState: 'foreign' },
+    { name: 'prod-1', labelState: 'own', admitted: true },
+  ]);
+  lacks(t, (await prod.get('/api/v1/overview')).trim(), /[^ -~]|\\[un]/);
 });
 
 t.test(
@@ -139,19 +150,19 @@ t.test(
       'merged',
       ({ living, ladder }) => living.foreign === 2 && living.own === 2 && ladder.advice.kind === 'safe',
     );
-    t.has(ring.verdict, { kind: 'merged', text: '2 of its 4 members belong to tempo.dev.' });
+    matches(t, ring.verdict, { kind: 'merged', text: '2 of its 4 members belong to tempo.dev.' });
     t.equal(ring.knocks.head, 'Nobody was turned away');
-    t.match(ring.merge?.arrivals.rows[0]?.text, `Brought by a push/pull of ${dev.listen.address}:`);
+    matches(t, ring.merge?.arrivals.rows[0]?.text, containing(`Brought by a push/pull of ${dev.listen.address}:`));
     const stranger = { name: 'dev-0', belongs: 'foreign', evidence: 'Its fence guards it for tempo.dev.' };
-    t.has(ring.members.rows[0], stranger);
-    t.has(JSON.parse(await prod.get('/api/v1/members')).fences[0].ring.members.rows[0], stranger);
-    t.has(JSON.parse(await prod.get('/api/v1/adoption')).fences[0].members[0], {
+    matches(t, ring.members.rows[0], stranger);
+    matches(t, JSON.parse(await prod.get('/api/v1/members')).fences[0].ring.members.rows[0], stranger);
+    matches(t, JSON.parse(await prod.get('/api/v1/adoption')).fences[0].members[0], {
       ...stranger,
       foreignLabel: 'tempo.dev',
     });
     const metrics = await prod.get('/metrics');
-    t.match(metrics, /^ringfence_members_belonging{.*"foreign".*} 2$/m);
-    t.match(metrics, /^ringfence_merge_alarms{.*} 2$/m);
+    matches(t, metrics, /^ringfence_members_belonging{.*"foreign".*} 2$/m);
+    matches(t, metrics, /^ringfence_merge_alarms{.*} 2$/m);
     await eventually('label is granted', async () => (await prod.climb(ring)) === 200);
   },
 );
@@ -162,7 +173,7 @@ t.test('a member without a fence stands against label, by name', async (t) => {
   const bare = await startApp(t, 'querier-0', endpoint, (arrivals) => createBareTransport(endpoint, arrivals));
   await bare.join(prod.listen);
   const ring = await prod.ring('unsafe', ({ ladder }) => ladder.advice.text === 'It would cut off querier-0.');
-  t.has(ring.members.rows[0], { name: 'querier-0', belongs: 'unknown', inTheWay: 'cut', fence: 'none' });
+  matches(t, ring.members.rows[0], { name: 'querier-0', belongs: 'unknown', inTheWay: 'cut', fence: 'none' });
   t.equal(ring.ladder.next?.command, `ringfence stage label --admin ${prod.url}`);
   t.equal(await prod.climb(ring), 409);
 });

@@ -2,6 +2,7 @@
 import t from 'tap';
 import { belongingOf } from '../../../src/adoption/readiness/belonging.ts';
 import type { Evidence } from '../../../src/adoption/readiness/evidence.ts';
+import { matches } from '../../matches.ts';
 import { fenceAt, NO_FENCE, NOW_MS, row, situation, WINDOW_MS } from './evidence-rows.ts';
 
 const MEMBER: Parameters<typeof belongingOf>[0] = { app: false, foreignLabel: undefined, outside: undefined };
@@ -14,9 +15,9 @@ function judge(member: Partial<typeof MEMBER>, shown?: Partial<Evidence>): strin
 }
 
 t.test('own by what it showed itself', async (t) => {
-  t.match(judge({ app: true }), /^own: .*behind this fence/);
-  t.match(judge({}, { fence: fenceAt('observe') }), /^own: Its fence/);
-  t.match(judge({}, { ownMs: NOW_MS - WINDOW_MS, fence: NO_FENCE }), /^own: .*label/);
+  matches(t, judge({ app: true }), /^own: .*behind this fence/);
+  matches(t, judge({}, { fence: fenceAt('observe') }), /^own: Its fence/);
+  matches(t, judge({}, { ownMs: NOW_MS - WINDOW_MS, fence: NO_FENCE }), /^own: .*label/);
 });
 
 t.test('foreign by the signs of the alarm, whatever it showed before', async (t) => {
@@ -26,11 +27,11 @@ t.test('foreign by the signs of the alarm, whatever it showed before', async (t)
 });
 
 t.test('without evidence, or with evidence against it, nobody is own', async (t) => {
-  t.match(judge({}), /^unknown: Nothing was seen/);
-  t.match(judge({}, { admitted: true, inDns: true }), /^unknown: .*neither/);
-  t.match(judge({}, { ownMs: NOW_MS - WINDOW_MS - 1 }), /^unknown/);
-  t.match(judge({}, { ambiguous: true }), /^unknown: It shares/);
-  t.match(judge({}, { ownMs: NOW_MS, fence: OTHER_CLUSTER }), /^unknown: .*another cluster/);
-  t.match(judge({ outside: 'address' }, { ownMs: NOW_MS }), /^unknown: Its address/);
-  t.match(judge({ outside: 'name' }, { fence: fenceAt('enforce') }), /^unknown: Its name/);
+  matches(t, judge({}), /^unknown: Nothing was seen/);
+  matches(t, judge({}, { admitted: true, inDns: true }), /^unknown: .*neither/);
+  matches(t, judge({}, { ownMs: NOW_MS - WINDOW_MS - 1 }), /^unknown/);
+  matches(t, judge({}, { ambiguous: true }), /^unknown: It shares/);
+  matches(t, judge({}, { ownMs: NOW_MS, fence: OTHER_CLUSTER }), /^unknown: .*another cluster/);
+  matches(t, judge({ outside: 'address' }, { ownMs: NOW_MS }), /^unknown: Its address/);
+  matches(t, judge({ outside: 'name' }, { fence: fenceAt('enforce') }), /^unknown: Its name/);
 });

@@ -9,6 +9,7 @@ import {
 import { type Cidr, createAdmission, NO_ADMISSION_RULES, parseCidr } from '../../../src/policy/admission.ts';
 import type { MemberView } from '../../../src/ring/members.ts';
 import type { PeerRecord } from '../../../src/ring/peers.ts';
+import { matches } from '../../matches.ts';
 import { fenceAt, LEG, NO_FENCE, NOW_MS, row, SECOND_MS, WINDOW_MS } from './evidence-rows.ts';
 
 function member(name: string, address: string, change: Partial<MemberView> = {}): MemberView {
@@ -83,7 +84,7 @@ t.test('who counts: whom gossip named within the window, but those who left and 
     rows.map(({ leaving }) => leaving),
     [false, true, false, false, false],
   );
-  t.match(rows[0], {
+  matches(t, rows[0], {
     port: 7946,
     state: 'alive',
     namedMs: NOW_MS - SECOND_MS,
@@ -91,7 +92,7 @@ t.test('who counts: whom gossip named within the window, but those who left and 
     admitted: true,
     fenced: false,
   });
-  t.match(rows[4], { fenced: true, foreignLabel: new Uint8Array([1]) });
+  matches(t, rows[4], { fenced: true, foreignLabel: new Uint8Array([1]) });
 });
 
 t.test('whom the last full table named stays a member until the next one, however old that is', async (t) => {
@@ -117,7 +118,7 @@ t.test('what DNS lists counts too, under our own port', async (t) => {
   ];
   const rows = gather({ members, listed: ['10.0.0.1', '10.0.0.4', '10.0.0.9', '10.0.0.100', '192.0.2.1'] });
   t.strictSame(names(rows), ['a', 'left', '10.0.0.9', '192.0.2.1']);
-  t.match(rows[2], {
+  matches(t, rows[2], {
     name: undefined,
     state: undefined,
     namedMs: 0,
@@ -126,7 +127,7 @@ t.test('what DNS lists counts too, under our own port', async (t) => {
     admitted: true,
     ownMs: 0,
   });
-  t.match(rows[3], { admitted: false, leaving: false });
+  matches(t, rows[3], { admitted: false, leaving: false });
 
   const hosts = [
     ['10.0.0.1', 'fd00::1'],
@@ -161,7 +162,7 @@ t.test('addresses of neither kind count while they send unlabelled frames, where
   const rows = gather({ members, records, listed: ['10.0.0.9'] });
   t.strictSame(names(rows), ['a', '10.0.0.9', '10.0.0.2', '10.0.0.5']);
   t.strictSame(rows[0]?.unlabelled, SENT);
-  t.match(rows[2], { state: undefined, inDns: false, unlabelled: SENT });
+  matches(t, rows[2], { state: undefined, inDns: false, unlabelled: SENT });
 });
 
 t.test('what is too old or was never sent is no unlabelled frame', async (t) => {
@@ -295,7 +296,7 @@ t.test('who left DNS and is sent to since, for as long as that goes on', async (
   t.strictSame(leavers.sentTo([sent('10.0.0.1', 1_999)], names, 3_000), [], 'nothing since it left');
   t.strictSame(leavers.sentTo(records, names, 40_000), [], 'it has ended');
   leavers.note(['10.0.0.1', '10.0.0.3'], 4_000);
-  t.match(leavers.sentTo(records, names, 4_000), [{ name: 'b' }], 'who is listed again did not leave');
+  matches(t, leavers.sentTo(records, names, 4_000), [{ name: 'b' }], 'who is listed again did not leave');
 });
 
 t.test('who left is remembered for the window, and not without bounds', async (t) => {

@@ -16,6 +16,7 @@ import {
   spanText,
 } from '../../../src/adoption/readiness/readiness.ts';
 import { needsTranslation, STAGE_INDEX, STAGES, type Stage } from '../../../src/policy/stage.ts';
+import { containing, matches, startingWith } from '../../matches.ts';
 import {
   dnsRow,
   fenceAt,
@@ -90,11 +91,11 @@ t.test('what a fence said is told with its age, once that is more than a few sec
     'drops labelled pings (its fence is at observe, said 40 s ago)',
   ]);
   const old = { fence: at('observe', 40 * SECOND_MS) };
-  t.match(text('label', [row(old)]), [/its fence is at observe, two stages below \(said 40 s ago\)$/]);
-  t.match(text('label', [row({ ...old, probe: undefined })]), [/ an app that drops them \(said 40 s ago\)$/]);
+  matches(t, text('label', [row(old)]), [/its fence is at observe, two stages below \(said 40 s ago\)$/]);
+  matches(t, text('label', [row({ ...old, probe: undefined })]), [/ an app that drops them \(said 40 s ago\)$/]);
   t.strictSame(text('enforce', [row(old)], { stage: 'label' }), ['its fence is at observe (said 40 s ago)']);
   const ahead = [row({ fence: at('enforce', 40 * SECOND_MS) })];
-  t.match(text('accept', ahead, { stage: 'label' }), [/more than one stage above accept \(said 40 s ago\)$/]);
+  matches(t, text('accept', ahead, { stage: 'label' }), [/more than one stage above accept \(said 40 s ago\)$/]);
 });
 
 t.test('label: who does not take the label', async (t) => {
@@ -249,9 +250,9 @@ t.test("accept: a dead member whose address is behind another cluster's fence", 
 
 t.test('accept: an app whose label does not fit the settings', async (t) => {
   const appLabel = { labelState: 'foreign', label: Buffer.from('other') } as const;
-  t.match(said('accept', situation([row()], { stage: 'observe', appLabel })), [
+  matches(t, said('accept', situation([row()], { stage: 'observe', appLabel })), [
     'unsafe',
-    ['app_label', true, '"other"'],
+    ['app_label', true, containing('"other"')],
   ]);
   t.strictSame(said('observe', situation([], { stage: 'accept', appLabel })), ['safe'], 'the way back stays open');
 });
@@ -271,7 +272,7 @@ t.test('foreigners, and the dead whose place is taken, are noted and not waited 
   ]);
   const unlabelled = { count: 1, sinceMs: NOW_MS, lastMs: NOW_MS };
   const admitted = row({ name: 'x', unlabelled, foreignLabel: new Uint8Array([98]) });
-  t.match(readiness('accept', situation([row(), admitted], { stage: 'observe' })).notes, [
+  matches(t, readiness('accept', situation([row(), admitted], { stage: 'observe' })).notes, [
     'foreign x 10.0.0.1 label "b": its unlabelled frames are admitted, so label cuts it first',
   ]);
   const taken = situation([row({ foreignLabel: new Uint8Array([1]) }), dead]);
@@ -321,10 +322,10 @@ t.test('down: only evidence is unsafe', async (t) => {
     'unknown',
     ['not_heard', false, 'm-1 10.0.0.1: not heard in the last 10 min: it may take no unlabelled frames'],
   ]);
-  t.match(said('accept', situation([row({ fence: undefined })], at('label', { tableMs: 0 }))), [
+  matches(t, said('accept', situation([row({ fence: undefined })], at('label', { tableMs: 0 }))), [
     'unknown',
-    ['members_unknown', false],
-    ['fence_unknown', false],
+    ['members_unknown', false, /^no full member table was seen yet/],
+    startingWith(['fence_unknown', false]),
   ]);
   const both = { dialects: { sends: 'none', takes: 'any', wire: 'none' } } as const;
   t.strictSame(said('observe', situation([row({ fence: NO_FENCE })], at('accept', both))), ['safe']);
@@ -476,18 +477,21 @@ for (const code of NEEDED) {
 const native = { sends: 'own', takes: 'own', wire: 'none' } as const;
 
 t.test('the fence is removable when the app and every member speak the label themselves', async (t) => {
-  t.match(removable(situation([row()], { stage: 'enforce', dialects: native })), { yes: true });
-  t.match(removable(situation([row()], { stage: 'enforce', dialects: { ...native, takes: 'any' } })), { yes: true });
-  t.match(removable(situation([row()], { stage: 'observe', dialects: { ...native, wire: 'own' } })), { yes: true });
+  matches(t, removable(situation([row()], { stage: 'enforce', dialects: native })), { yes: true });
+  matches(t, removable(situation([row()], { stage: 'enforce', dialects: { ...native, takes: 'any' } })), { yes: true });
+  matches(t, removable(situation([row()], { stage: 'observe', dialects: { ...native, wire: 'own' } })), { yes: true });
 });
 
 t.test('a fence that is not removable says why', async (t) => {
   const why = (change: object, rows = [row()]) =>
     removable(situation(rows, { stage: 'enforce', dialects: native, ...change }));
-  t.match(why({ dialects: { ...native, sends: 'none' } }), { yes: false, why: /app\.sends/ });
-  t.match(why({ dialects: { ...native, takes: 'none' } }), { yes: false, why: /app\.takes/ });
-  t.match(why({ stage: 'label' }), { yes: false, why: 'the fence is at label, and not at enforce yet' });
+  matches(t, why({ dialects: { ...native, sends: 'none' } }), { yes: false, why: /app\.sends/ });
+  matches(t, why({ dialects: { ...native, takes: 'none' } }), { yes: false, why: /app\.takes/ });
+  matches(t, why({ stage: 'label' }), { yes: false, why: 'the fence is at label, and not at enforce yet' });
   const silent = row({ name: 'old', probe: probe(LEG.silent) });
-  t.match(why({}, [silent]), { yes: false, why: /: old 10\.0\.0\.1: drops labelled pings \(its fence is at label\)$/ });
-  t.match(why({}, [silent, row({ ownMs: 0 })]), { yes: false, why: /, and 1 more$/ });
+  matches(t, why({}, [silent]), {
+    yes: false,
+    why: /: old 10\.0\.0\.1: drops labelled pings \(its fence is at label\)$/,
+  });
+  matches(t, why({}, [silent, row({ ownMs: 0 })]), { yes: false, why: /, and 1 more$/ });
 });

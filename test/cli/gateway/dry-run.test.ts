@@ -4,6 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { alertmanagerPod, consulClientPod, consulServerPod, lokiPod, tempoPod } from '../../gateway/pods.ts';
+import { containing, matches } from '../../matches.ts';
 import { ringfence } from '../fence-process.ts';
 
 const TRACES = { metadata: { uid: 'n-1', name: 'traces', annotations: { 'ringfence.dev/stage': 'accept' } } };
@@ -95,32 +96,36 @@ t.test('a pod of two rings stands in both, and counts once', async (t) => {
   const settings = 'selector: app=consul, namespaces: [default], cluster: "{release}.{namespace}:{port}"';
   const { asked, look } = await serve(t, [consulServerPod(), consulClientPod()], settings);
   const { stdout } = await look();
-  t.match(stdout, /^2 of 2 pods would be fenced, in 2 rings\n/);
-  t.match(stdout, /\nconsul\.default:8301: 2 of 2 members\n/);
-  t.match(stdout, /\nconsul\.default:8302: 1 of 1 member\n.*consul-server-0 +port 8302, stage found out at the start,/);
+  matches(t, stdout, /^2 of 2 pods would be fenced, in 2 rings\n/);
+  matches(t, stdout, /\nconsul\.default:8301: 2 of 2 members\n/);
+  matches(
+    t,
+    stdout,
+    /\nconsul\.default:8302: 1 of 1 member\n.*consul-server-0 +port 8302, stage found out at the start,/,
+  );
   t.equal(asked[0], '/api/v1/namespaces/default/pods app=consul');
 });
 
 t.test('no pod at all: what to set', async (t) => {
   const { look } = await serve(t, []);
-  t.match(await look(), {
+  matches(t, await look(), {
     code: 0,
     stdout:
       'No pod in any namespace has the labels app.kubernetes.io/part-of=memberlist: set gateway.selector to those of the members.\n',
   });
-  t.match((await look('--node', 'n')).stdout, /^No pod in any namespace on the node n has the labels/);
+  matches(t, (await look('--node', 'n')).stdout, /^No pod in any namespace on the node n has the labels/);
 });
 
 t.test('an API server that refuses, and none at all', async (t) => {
   const { look } = await serve(t, [], '', 403);
-  t.match(await look(), {
+  matches(t, await look(), {
     code: 1,
     stdout: '',
     stderr: /^ringfence: http.* 403.*pods is forbidden\n$/,
   });
   const file = join(t.testdir({ 'g.yaml': 'gateway: {}' }), 'g.yaml');
   const outside = await ringfence(['gateway', '--dry-run', '-c', file], { KUBERNETES_SERVICE_HOST: '' });
-  t.match(outside, { code: 78, stderr: /outside of a pod no API server is known: set gateway\.api\.server/ });
+  matches(t, outside, { code: 78, stderr: /outside of a pod no API server is known: set gateway\.api\.server/ });
 });
 
 t.test('files with gateway and with fences are for different commands', async (t) => {
@@ -133,13 +138,15 @@ t.test('files with gateway and with fences are for different commands', async (t
       stderr: `${gateway}: configures a gateway: run it with ringfence gateway -c ${gateway}\n`,
     });
   }
-  t.match(await ringfence(['gateway', '--dry-run', '-c', fences]), {
+  matches(t, await ringfence(['gateway', '--dry-run', '-c', fences]), {
     code: 78,
     stderr: `${fences}: configures fences: run them with ringfence run -c ${fences}, or write gateway in place of fences\n`,
   });
-  t.match(await ringfence(['check-config', gateway]), {
+  matches(t, await ringfence(['check-config', gateway]), {
     code: 0,
-    stdout: `${gateway}: ok, a gateway\n  pods app.kubernetes.io/part-of=memberlist in all namespaces: cluster {app.kubernetes.io/instance}.{namespace}, stage found out at the start\n`,
+    stdout: containing(
+      `${gateway}: ok, a gateway\n  pods app.kubernetes.io/part-of=memberlist in all namespaces: cluster {app.kubernetes.io/instance}.{namespace}, stage found out at the start\n`,
+    ),
   });
 });
 
@@ -148,7 +155,8 @@ t.test('network policies, as kubectl takes them', async (t) => {
   const { code, stdout, stderr } = await policies();
   t.equal(code, 0);
   t.equal(stderr, 'no policy: tempo.traces has members on the network of their node, which no policy can name\n');
-  t.match(
+  matches(
+    t,
     stdout,
     /^---\napiVersion: networking\.k8s\.io\/v1\nkind: NetworkPolicy\n[\s\S]*podSelector:\n {4}matchLabels:\n {6}app\.kubernetes\.io\/instance: main\n/,
   );

@@ -13,6 +13,7 @@ import { CliError } from '../../../src/process/exit.ts';
 import type { FenceState } from '../../../src/telemetry/fence-state.ts';
 import { adminFence, processOf, type RecordedFence } from '../../admin/helpers.ts';
 import { row, situation } from '../../adoption/readiness/evidence-rows.ts';
+import { matches } from '../../matches.ts';
 import { PATIENCE_MS } from '../../proxy/sockets.ts';
 import { changed } from '../../telemetry/fence-state.ts';
 import { freePort, ringfence } from '../fence-process.ts';
@@ -122,7 +123,7 @@ t.test('an app that speaks otherwise than the wire: accept is as open as its fen
   const b = fenceOf('b-1', { dialects: { sends: 'none', takes: 'none', wire: 'own' }, floor: 'accept' });
   await listen(t, 1, port, asked([['b-1', 2]]));
   await listen(t, 2, port, b);
-  t.match(await openAll(t, port), { code: 0, stdout: /^b-1 127\.0\.0\.2: enforce -> accept$/m });
+  matches(t, await openAll(t, port), { code: 0, stdout: /^b-1 127\.0\.0\.2: enforce -> accept$/m });
   t.equal(b.stage(), 'accept');
 });
 
@@ -150,7 +151,7 @@ t.test('an answer that does not show an open stage opens nothing', async (t) => 
   }
   const { code, stdout, stderr } = await openAll(t, port);
   t.equal(code, 1);
-  t.match(stdout, /^e-1 127\.0\.0\.5: label -> observe$/m);
+  matches(t, stdout, /^e-1 127\.0\.0\.5: label -> observe$/m);
   t.strictSame(stderr.slice(0, -1), [
     'NOT OPENED  b-1 127.0.0.2: it says that its stage is none',
     'NOT OPENED  c-1 127.0.0.3: it says that its stage is enforce',
@@ -171,7 +172,7 @@ t.test('the time for opening begins when the fence has said who there is', async
   };
   await listen(t, 1, port, changed(here, { adoption: { evidence: { evidence: slow } } }));
   await listen(t, 2, port, fenceOf('b-1'));
-  t.match(await openAll(t, port), { code: 0, stderr: [] });
+  matches(t, await openAll(t, port), { code: 0, stderr: [] });
   t.ok(aheadMs > 0);
 });
 
@@ -183,7 +184,7 @@ t.test('who does not answer holds up nobody for longer than the time there is', 
   t.teardown(() => mute.close());
   const { code, stderr } = await openAll(t, port, 3_000);
   t.equal(code, 1);
-  t.match(stderr.at(-2), /^NOT OPENED {2}g-1 127\.0\.0\.7: no answer within \d+ ms$/);
+  matches(t, stderr.at(-2), /^NOT OPENED {2}g-1 127\.0\.0\.7: no answer within \d+ ms$/);
 });
 
 t.test('without the token nothing is changed: one open fence among closed ones is cut off', async (t) => {
@@ -193,15 +194,18 @@ t.test('without the token nothing is changed: one open fence among closed ones i
   const admin = ['--admin', `http://127.0.0.1:${port}`];
   const refused = await ringfence([...OPEN, ...admin], { RINGFENCE_TOKEN: '' });
   const said = /nothing was changed: .*write token.*\n {2}b-1 127\.0\.0\.2\n.*run here/;
-  t.match(refused, { code: 1, stdout: '', stderr: said });
+  matches(t, refused, { code: 1, stdout: '', stderr: said });
   t.equal(here.stage(), 'enforce');
   for (const args of [
     ['stage', 'observe', '--fleet'],
     ['stage', 'label', '--fleet', '--force'],
   ]) {
-    t.match(await ringfence([...args, ...admin]), { code: 64, stderr: /--fleet .* goes with observe --force alone/ });
+    matches(t, await ringfence([...args, ...admin]), {
+      code: 64,
+      stderr: /--fleet .* goes with observe --force alone/,
+    });
   }
-  t.match(await ringfence([...OPEN, ...admin, '--fence', 'x']), { code: 1, stderr: /no fence named x/ });
+  matches(t, await ringfence([...OPEN, ...admin, '--fence', 'x']), { code: 1, stderr: /no fence named x/ });
 });
 
 t.test('fences of one process: of one ring all, of several the one that is named', async (t) => {
@@ -212,9 +216,9 @@ t.test('fences of one process: of one ring all, of several the one that is named
   const server = await startAdmin(processOf(one, two, green), { address, writeToken: '' });
   t.teardown(() => server.stop());
   const open = (...args: string[]) => ringfence([...OPEN, ...args, '--admin', `http://127.0.0.1:${port}`]);
-  t.match(await open(), { code: 1, stderr: /say which by --ring: blue, / });
-  t.match(await open('--ring', 'red'), { code: 1, stderr: /no ring named red here; there are: blue, / });
-  t.match(await open('--ring', 'blue'), {
+  matches(t, await open(), { code: 1, stderr: /say which by --ring: blue, / });
+  matches(t, await open('--ring', 'red'), { code: 1, stderr: /no ring named red here; there are: blue, / });
+  matches(t, await open('--ring', 'blue'), {
     code: 0,
     stdout: /^traces \(here\).*\nsecond \(here\).*\n.*, not asked\n$/,
   });

@@ -7,6 +7,7 @@ import { gatewayParts } from '../../../src/cli/status/gateway.ts';
 import { render } from '../../../src/terminal/layout.ts';
 import { fenceOf, gatewayState, podState } from '../../admin/gateway-state.ts';
 import { processOf } from '../../admin/helpers.ts';
+import { matches } from '../../matches.ts';
 import { ringfence } from '../fence-process.ts';
 
 async function serve(t: Test, ...fences: ReturnType<typeof fenceOf>[]) {
@@ -39,7 +40,7 @@ t.test('the verdict, what is off, then rings with what to do next', async (t) =>
   );
   const { code, stdout } = await call('status');
   t.equal(code, 0);
-  t.match(stdout, /^2 of 2 rings are in doubt\..*\n {2}verdict {3}The members of one /s);
+  matches(t, stdout, /^2 of 2 rings are in doubt\..*\n {2}verdict {3}The members of one /s);
   const lines = stdout
     .replace(/\d+ s ago/, 'N s ago')
     .replace(/http:\S+/, 'URL')
@@ -65,19 +66,21 @@ t.test('the verdict, what is off, then rings with what to do next', async (t) =>
     '  passes    10.0.0.9 is default/z of the ring z: 2 frames from it, peer_not_admitted; accept will reject it',
     '',
   ]);
-  t.match(
+  matches(
+    t,
     (await call('status', '--ring', 'one')).stdout,
     /^The members of one .*\nnode node-1: 2 of 2 pods fenced, in 1 ring\n.*\none: observe/s,
   );
-  t.match(await call('status', '--ring', 'two'), {
+  matches(t, await call('status', '--ring', 'two'), {
     code: 1,
     stderr: "ringfence: no ring named two here; there are: it's, one\n",
   });
-  t.match(
+  matches(
+    t,
     (await call('status', '--fence', 'default/a')).stdout,
     /^default\/a: observe, NOT READY\n {2}cluster {8}one\n/m,
   );
-  t.match(JSON.parse((await call('status', '--json', '--ring', 'one')).stdout), {
+  matches(t, JSON.parse((await call('status', '--json', '--ring', 'one')).stdout), {
     gateway: { node: 'node-1' },
     fences: [{ name: 'default/a' }, { name: 'default/b' }],
   });
@@ -97,7 +100,7 @@ t.test('every member of each ring once', async (t) => {
   t.strictSame(await names(), [...one, 'two, as default/g sees it: observe; accept is safe', 'c']);
   t.strictSame(await names('--ring', 'one'), one);
   t.strictSame((await names('--fence', 'default/b')).slice(1), ['default/b: observe; accept is safe', 'a', 'c']);
-  t.match(await call('status', '--fleet', '--ring', 'x'), {
+  matches(t, await call('status', '--fleet', '--ring', 'x'), {
     code: 1,
     stderr: /no ring named x here; there are: one, two/,
   });
@@ -106,18 +109,20 @@ t.test('every member of each ring once', async (t) => {
 t.test('all fences of a ring go to a stage, each judged for itself', async (t) => {
   const [a, b, g] = [fenceOf('a', 'one', [B, C]), fenceOf('b', 'one', [A, C], false), fenceOf('g', 'two', [C])];
   const call = await serve(t, a, b, g);
-  t.match(await call('stage', 'accept'), { code: 1, stderr: /say which ring \(--ring\): one, two\n$/ });
+  matches(t, await call('stage', 'accept'), { code: 1, stderr: /say which ring \(--ring\): one, two\n$/ });
   const some = await call('stage', 'accept', '--ring', 'one');
-  t.match(some, { code: 1, stdout: 'one: observe -> accept, 1 of 2 fences on this node\n' });
+  matches(t, some, { code: 1, stdout: 'one: observe -> accept, 1 of 2 fences on this node\n' });
   const why = 'not named by the admission rules: .*';
-  t.match(some.stderr, /^ringfence: one: 1 of 2 fences did not go to accept\n {2}default\/b: accept is not safe\n/);
-  t.match(
+  matches(t, some.stderr, /^ringfence: one: 1 of 2 fences did not go to accept\n {2}default\/b: accept is not safe\n/);
+  matches(
+    t,
     some.stderr,
     new RegExp(`^  would cut: a 10\\.0\\.0\\.1: ${why}\\n  would cut: c 10\\.0\\.0\\.3: ${why}$`, 'm'),
   );
   const forced = await call('stage', 'accept', '--ring', 'one', '--force');
-  t.match(forced, { code: 0, stderr: '' });
-  t.match(
+  matches(t, forced, { code: 0, stderr: '' });
+  matches(
+    t,
     forced.stdout,
     /^one: already at accept, 1 of 2 fences on this node\none: observe -> accept, 1 of 2 fences on this node\n {2}cuts: a 10/,
   );
@@ -125,7 +130,7 @@ t.test('all fences of a ring go to a stage, each judged for itself', async (t) =
     [a, b, g].map((fence) => fence.stage()),
     ['accept', 'accept', 'observe'],
   );
-  t.match(await call('stage', 'accept', '--ring', 'x'), { code: 1, stderr: /no ring named x here/ });
+  matches(t, await call('stage', 'accept', '--ring', 'x'), { code: 1, stderr: /no ring named x here/ });
 });
 
 t.test('a node full of pods fits a screen, and what is odd is said at all', async (t) => {
@@ -148,11 +153,11 @@ t.test('a node full of pods fits a screen, and what is odd is said at all', asyn
   const apiServer = { isKnown: true, lastAnswer: '1970-01-01T00:00:00.000Z', problem: 'connection refused' };
   const shown = formatGateway({ node: 'n', rings, pods, apiServer }, 60_000);
   t.ok(shown.split('\n').length <= 60, `${shown.split('\n').length} lines`);
-  t.match(shown, /^ring-0: observe to accept \(1 at observe, 9 at accept\); 10 of 10 pods fenced$/m);
-  t.match(shown, /^ {2}default\/pod-0, default\/pod-2, default\/pod-4 and 27 more: the app is down$/m);
-  t.match(shown, /^ {2}and 19 more; --json has all$/m);
-  t.match(shown, /^API server: PROBLEM, last heard 60 s ago: connection refused\. /m);
-  t.match(formatGateway({ apiServer: { isKnown: true } }, 0), /^No pod here has the labels of gateway\.selector/m);
+  matches(t, shown, /^ring-0: observe to accept \(1 at observe, 9 at accept\); 10 of 10 pods fenced$/m);
+  matches(t, shown, /^ {2}default\/pod-0, default\/pod-2, default\/pod-4 and 27 more: the app is down$/m);
+  matches(t, shown, /^ {2}and 19 more; --json has all$/m);
+  matches(t, shown, /^API server: PROBLEM, last heard 60 s ago: connection refused\. /m);
+  matches(t, formatGateway({ apiServer: { isKnown: true } }, 0), /^No pod here has the labels of gateway\.selector/m);
   const [ring = {}] = rings;
   const merged = {
     mergeAlarms: { total: 7, shown: ['RINGS MERGE: x\u001b'] },
@@ -160,7 +165,7 @@ t.test('a node full of pods fits a screen, and what is odd is said at all', asyn
     next: { auto: true, to: 'label', waitsFor: 'w' },
   };
   const odd = formatGateway({ rings: [{ ...ring, ...merged }, 7, null], pods: [null] }, 0);
-  t.match(odd, /^ {2}ALARM {5}RINGS MERGE: x\?\n {12}and 6 more\n {2}to do {5}annotate the pods/m);
-  t.match(odd, /^ {2}DOUBTFUL {2}two apps\n {2}next {6}climbs by itself; w$/m);
-  t.match(odd, /^API server: has not told yet which pods there are$/m);
+  matches(t, odd, /^ {2}ALARM {5}RINGS MERGE: x\?\n {12}and 6 more\n {2}to do {5}annotate the pods/m);
+  matches(t, odd, /^ {2}DOUBTFUL {2}two apps\n {2}next {6}climbs by itself; w$/m);
+  matches(t, odd, /^API server: has not told yet which pods there are$/m);
 });

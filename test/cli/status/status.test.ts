@@ -16,6 +16,7 @@ import {
   SECOND_MS,
   situation,
 } from '../../adoption/readiness/evidence-rows.ts';
+import { containing, matches } from '../../matches.ts';
 import { freePort, ringfence } from '../fence-process.ts';
 
 const known = situation([
@@ -45,13 +46,13 @@ t.test('status: the next step and every line that stands against it', async (t) 
   const admin = await openAdmin(t);
   const { code, stdout } = await ringfence(['status', ...admin]);
   t.equal(code, 0);
-  t.match(stdout, /^ {2}next {11}label is NOT SAFE$/m);
-  t.match(stdout, /^ {17}cuts {5}tempo-ingester-3 10\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m);
-  t.match(stdout, /^ {17}unknown {2}10\.0\.0\.9: in DNS, never seen$/m);
-  t.match(stdout, /^ {17}note {5}foreign x 10\.0\.0\.3 label .*green.*: the step cuts it, as it should$/m);
-  t.match(stdout, /^ {2}removable {6}no: the app does not send the label itself/m);
-  t.match(stdout, /^ {2}note {11}NOT PROTECTED YET: at accept/m);
-  t.match(JSON.parse((await ringfence(['status', '--json', ...admin])).stdout), {
+  matches(t, stdout, /^ {2}next {11}label is NOT SAFE$/m);
+  matches(t, stdout, /^ {17}cuts {5}tempo-ingester-3 10\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m);
+  matches(t, stdout, /^ {17}unknown {2}10\.0\.0\.9: in DNS, never seen$/m);
+  matches(t, stdout, /^ {17}note {5}foreign x 10\.0\.0\.3 label .*green.*: the step cuts it, as it should$/m);
+  matches(t, stdout, /^ {2}removable {6}no: the app does not send the label itself/m);
+  matches(t, stdout, /^ {2}note {11}NOT PROTECTED YET: at accept/m);
+  matches(t, JSON.parse((await ringfence(['status', '--json', ...admin])).stdout), {
     fences: [{ adoption: { next: { to: 'label', readiness: 'unsafe' } } }],
   });
 });
@@ -82,11 +83,11 @@ t.test('status --fleet: a table of every member', async (t) => {
       '',
     ],
   );
-  t.match(JSON.parse((await ringfence(['status', '--fleet', '--json', ...admin])).stdout), {
+  matches(t, JSON.parse((await ringfence(['status', '--fleet', '--json', ...admin])).stdout), {
     version: '1.2.3',
     fences: [{ name: 'traces', membersTotal: 4 }],
   });
-  t.match(await ringfence(['status', '--fleet', '--fence', 'other', ...admin]), {
+  matches(t, await ringfence(['status', '--fleet', '--fence', 'other', ...admin]), {
     code: 1,
     stderr: /no fence of that name/,
   });
@@ -95,14 +96,15 @@ t.test('status --fleet: a table of every member', async (t) => {
 t.test('stage: a refusal names whom it would cut, force says whom it cuts', async (t) => {
   const admin = await openAdmin(t);
   const refused = await ringfence(['stage', 'label', ...admin]);
-  t.match(refused, { code: 1, stdout: '', stderr: /^ringfence: http:\S+\/api\/v1\/stage: label is not safe/ });
-  t.match(
+  matches(t, refused, { code: 1, stdout: '', stderr: /^ringfence: http:\S+\/api\/v1\/stage: label is not safe/ });
+  matches(
+    t,
     refused.stderr,
     /^ {2}would cut: tempo-ingester-3 10\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m,
   );
-  t.match(refused.stderr, /^ {2}unknown: 10\.0\.0\.9: in DNS, never seen$/m);
+  matches(t, refused.stderr, /^ {2}unknown: 10\.0\.0\.9: in DNS, never seen$/m);
   const stranger = '  note: foreign x 10.0.0.3 label "green": the step cuts it, as it should';
-  t.match(refused.stderr, stranger, 'who does not stand against it');
+  matches(t, refused.stderr, containing(stranger), 'who does not stand against it');
   t.strictSame(await ringfence(['stage', 'label', '--force', ...admin]), {
     code: 0,
     stderr: '',
@@ -114,7 +116,7 @@ t.test('stage: a refusal names whom it would cut, force says whom it cuts', asyn
       '',
     ].join('\n'),
   });
-  t.match(await ringfence(['stage', 'label', ...admin]), { code: 0, stdout: 'traces: already at label\n' });
+  matches(t, await ringfence(['stage', 'label', ...admin]), { code: 0, stdout: 'traces: already at label\n' });
 });
 
 t.test('answers of other versions and of other programs', async (t) => {
@@ -137,21 +139,21 @@ t.test('answers of other versions and of other programs', async (t) => {
   await new Promise<void>((resolve) => server.listen(port, '127.0.0.1', resolve));
   t.teardown(() => server.close());
   const call = (...args: string[]) => ringfence([...args, '--admin', `http://127.0.0.1:${port}`]);
-  t.match(await call('status'), { code: 0, stdout: /adoption {7}not told: the fence is of another version/ });
+  matches(t, await call('status'), { code: 0, stdout: /adoption {7}not told: the fence is of another version/ });
   adoption = undefined;
-  t.match(await call('status'), { code: 0, stdout: /not told/ });
-  t.match(await call('status', '--fleet'), { code: 1, stderr: /answered 404/ });
+  matches(t, await call('status'), { code: 0, stdout: /not told/ });
+  matches(t, await call('status', '--fleet'), { code: 1, stderr: /answered 404/ });
   answer = odd;
-  t.match(await call('status'), { code: 0, stdout: /^ {2}next {11}undefined is unknown$/m });
+  matches(t, await call('status'), { code: 0, stdout: /^ {2}next {11}undefined is unknown$/m });
   for (const wrong of [null, [], { fences: 7 }, { fences: [null] }, { fences: [{ name: 1, stage: 'label' }] }]) {
     adoption = wrong;
-    t.match(await call('status', '--fleet'), {
+    matches(t, await call('status', '--fleet'), {
       code: 1,
       stderr: 'ringfence: the answer is not the adoption of a fence\n',
     });
   }
   adoption = { fences: [] };
-  t.match(await call('status', '--fleet'), { code: 1, stderr: /no fence named/ });
+  matches(t, await call('status', '--fleet'), { code: 1, stderr: /no fence named/ });
   adoption = {
     fences: [
       {
@@ -179,9 +181,9 @@ t.test('answers of other versions and of other programs', async (t) => {
   };
   const { code, stdout } = await call('status', '--fleet');
   t.equal(code, 0);
-  t.match(stdout, /^a\?: label; enforce is safe$/m);
-  t.match(stdout, /^ {2}unknown {2}x $/m);
-  t.match(stdout, /^ {2}and 3 more$/m);
-  t.match(stdout, /^ {2}m{75}\.\.\.\n +address: \[fd00::1\]:7946;/m);
-  t.match(stdout, /^and 6 more members$/m);
+  matches(t, stdout, /^a\?: label; enforce is safe$/m);
+  matches(t, stdout, /^ {2}unknown {2}x $/m);
+  matches(t, stdout, /^ {2}and 3 more$/m);
+  matches(t, stdout, /^ {2}m{75}\.\.\.\n +address: \[fd00::1\]:7946;/m);
+  matches(t, stdout, /^and 6 more members$/m);
 });

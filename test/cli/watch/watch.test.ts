@@ -12,6 +12,7 @@ import { heightOf } from '../../../src/terminal/screen.ts';
 import { draw } from '../../../src/terminal/text.ts';
 import { fenceOf, gatewayState, podState } from '../../admin/gateway-state.ts';
 import { processOf } from '../../admin/helpers.ts';
+import { containing, lacks, matches } from '../../matches.ts';
 import { createFakeClock, settle } from '../../process/fake-clock.ts';
 import { pause } from '../../proxy/sockets.ts';
 
@@ -50,18 +51,22 @@ function screenAfter(overview: Overview, keys: readonly string[], size = { colum
 
 t.test('among 1,000 members one foreigner shows, and the last member can be reached', async (t) => {
   const crowd = withMembers(Array.from({ length: 1_000 }, (_, i) => member(i)));
-  t.match(screenAfter(crowd, []), /o o X o o +o own 999 {3}X foreign 1.*1000 members/s);
-  t.match(screenAfter(crowd, ['2']), /x2x4z-0 +alive +FOREIGN/);
-  t.match(screenAfter(crowd, ['2', 'end']), '1234:999');
-  t.notMatch(screenAfter(crowd, ['2', 'end', 'down', 'up']), '1234:999', 'scrolling stops at the end');
+  matches(t, screenAfter(crowd, []), /o o X o o +o own 999 {3}X foreign 1.*1000 members/s);
+  matches(t, screenAfter(crowd, ['2']), /x2x4z-0 +alive +FOREIGN/);
+  matches(t, screenAfter(crowd, ['2', 'end']), containing('1234:999'));
+  lacks(t, screenAfter(crowd, ['2', 'end', 'down', 'up']), '1234:999', 'scrolling stops at the end');
 });
 
 t.test('a gateway: its rings in turn, and its pods', async (t) => {
-  t.match(screenAfter({ ...GATEWAY, worst: LONG_RING }, []), 'ring 2 of 2');
-  t.match(screenAfter(GATEWAY, ['left', 'left']), /ring 1 of 2.*1 pod without a fence/s);
-  t.match(screenAfter(GATEWAY, ['right'], { columns: 80, rows: 40 }), `ringfence stage accept --ring ${LONG_RING}\n`);
-  t.match(screenAfter(GATEWAY, ['4', 'end']), 'default/x: no fence: has finished');
-  t.match(screenAfter({ ...GATEWAY, rings: [] }, ['right']), 'Pods of node-1');
+  matches(t, screenAfter({ ...GATEWAY, worst: LONG_RING }, []), containing('ring 2 of 2'));
+  matches(t, screenAfter(GATEWAY, ['left', 'left']), /ring 1 of 2.*1 pod without a fence/s);
+  matches(
+    t,
+    screenAfter(GATEWAY, ['right'], { columns: 80, rows: 40 }),
+    containing(`ringfence stage accept --ring ${LONG_RING}\n`),
+  );
+  matches(t, screenAfter(GATEWAY, ['4', 'end']), containing('default/x: no fence: has finished'));
+  matches(t, screenAfter({ ...GATEWAY, rings: [] }, ['right']), containing('Pods of node-1'));
 });
 
 t.test('every view fills a screen of any size exactly', async (t) => {
@@ -88,7 +93,7 @@ t.test('a pipe gets only what changed', async (t) => {
   const two = [member(0), member(1)];
   t.ok(after(withMembers(two, { problems: ['down for 5 s'] })).includes('one: PROBLEM: down for 5 s'));
   t.strictSame(after(withMembers(two, { problems: ['down for 6 s'] })), []);
-  t.match(after(withMembers([{ ...member(0), state: 'suspect' }])), [
+  matches(t, after(withMembers([{ ...member(0), state: 'suspect' }])), [
     'one: members: own 0, foreign 1, unknown 0',
     /^one: member \S+-0 \S+: suspect, FOREIGN/,
     'one: problem ended: down for 6 s',
@@ -116,7 +121,7 @@ t.test('events come in pieces, and a silent stream is lost', async (t) => {
       await pause(20);
     }
   });
-  t.match((await news.next()).value, { overview: { title: GATEWAY.title } });
+  matches(t, (await news.next()).value, { overview: { title: GATEWAY.title } });
   const next = news.next();
   await settle();
   await clock.pass(SILENCE_MAX_MS);

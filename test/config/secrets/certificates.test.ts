@@ -8,6 +8,7 @@ import { type FenceTls, openCertificates } from '../../../src/config/secrets/cer
 import type { Fault, StreamSettings } from '../../../src/proxy/engine.ts';
 import { eventually, freePort, start } from '../../cli/fence-process.ts';
 import { createAuthority } from '../../lab/certificates.ts';
+import { lacks, matches } from '../../matches.ts';
 import { hurried } from '../../process/fake-clock.ts';
 import { until } from '../../proxy/sockets.ts';
 
@@ -63,7 +64,7 @@ t.test('a rotation is taken up once two looks agree, and the last good files sta
   await files.check();
   await files.check();
   t.strictSame(said, ['the last good certificate stays in use: key: it is not the key of the certificate in cert']);
-  t.match(files.problem(), /key: it is not the key of the certificate in .*cert$/);
+  matches(t, files.problem(), /key: it is not the key of the certificate in .*cert$/);
   t.equal(context(), before);
   write('key', second.key);
   await files.check();
@@ -80,7 +81,7 @@ t.test('a rotation is taken up once two looks agree, and the last good files sta
   await files.check();
   await files.check();
   t.strictSame(said.slice(3), ['the last good certificate stays in use: ca: no such file'], 'said once');
-  t.notMatch(said.join(), /PRIVATE|BEGIN/);
+  lacks(t, said.join(), /PRIVATE|BEGIN/);
 });
 
 const broken: Readonly<Record<string, readonly [Readonly<Record<string, string>>, string]>> = {
@@ -98,7 +99,7 @@ for (const [what, [content, message]] of Object.entries(broken)) {
     const said = open(t, content).catch((error: Error) => {
       return { ...error, message: error.message.replaceAll(`${t.testdirName}/`, '') };
     });
-    t.match(await said, { name: 'FileError', setting: 'tls', message });
+    matches(t, await said, { name: 'FileError', setting: 'tls', message });
   });
 }
 
@@ -113,7 +114,7 @@ t.test('without a CA, and a certificate that ages', async (t) => {
   await files.check();
   clock(0);
   await files.check();
-  t.match(said, [
+  matches(t, said, [
     /^cert: the certificate expires soon/,
     /^cert: the certificate has expired/,
     /^cert: the certificate is not valid yet/,
@@ -168,8 +169,8 @@ t.test('certificate files that cannot be used: exit code 78, naming the file', a
     writeFileSync(file, JSON.stringify({ admin: { address: '127.0.0.1:0' }, fences: [fence] }));
     const { code, stdout, stderr } = await start(['run', '-c', file]).finished;
     t.equal(code, 78);
-    t.match(stderr, message);
-    t.notMatch(stdout + stderr, /PRIVATE KEY/);
+    matches(t, stderr, message);
+    lacks(t, stdout + stderr, /PRIVATE KEY/);
   }
 });
 
@@ -190,12 +191,16 @@ t.test('a certificate file that breaks is seen in the status and the metrics, an
   const { child, finished } = start(['run', '-c', file]);
   t.teardown(() => child.kill('SIGKILL'));
   const get = async (path: string) => (await fetch(`http://127.0.0.1:${admin}${path}`)).text();
-  t.match(await eventually('metrics', () => get('/metrics')), /^ringfence_tls_problem\{fence="a"\} 0$/m);
-  t.match(await get('/metrics'), /^ringfence_tls_certificate_not_after_seconds\{fence="a"\} 1\d{9}$/m);
+  matches(t, await eventually('metrics', () => get('/metrics')), /^ringfence_tls_problem\{fence="a"\} 0$/m);
+  matches(t, await get('/metrics'), /^ringfence_tls_certificate_not_after_seconds\{fence="a"\} 1\d{9}$/m);
   writeFileSync(certFile, 'broken');
   const broken = async () => /tls_problem\{fence="a"\} 1$/m.test(await get('/metrics'));
   t.ok(await eventually('the problem', broken));
-  t.match(await get('/api/v1/status'), /TLS: the last good certificate stays in use: .*breaks\.crt: it holds no PEM/);
+  matches(
+    t,
+    await get('/api/v1/status'),
+    /TLS: the last good certificate stays in use: .*breaks\.crt: it holds no PEM/,
+  );
   child.kill('SIGKILL');
   await finished;
 });

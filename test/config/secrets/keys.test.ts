@@ -11,6 +11,7 @@ import { openSealedPacket, sealPacket } from '../../../src/protocol/encryption.t
 import { KEYRING_KEYS_MAX } from '../../../src/protocol/limits.ts';
 import type { Fault } from '../../../src/proxy/engine.ts';
 import { eventually, freePort, ringfence } from '../../cli/fence-process.ts';
+import { containing, lacks, matches, rejects } from '../../matches.ts';
 import { hurried } from '../../process/fake-clock.ts';
 import { until } from '../../proxy/sockets.ts';
 
@@ -52,13 +53,13 @@ t.test('the first key of the first file is the primary one, and none counts twic
 });
 
 t.test('a file that cannot be used at the start is named', async (t) => {
-  await t.rejects(watch(t, { a: base64(1), b: 'no key at all' }), {
+  await rejects(t, watch(t, { a: base64(1), b: 'no key at all' }), {
     name: 'FileError',
     setting: 'encryption.keyFiles',
     message: /\/b: line 1 is not base64 or hex/,
   });
   const tooMany = Array.from({ length: KEYRING_KEYS_MAX }, (_, i) => i + 1);
-  await t.rejects(watch(t, { a: base64(...tooMany), b: base64(99) }), { message: /more than 32 keys together/ });
+  await rejects(t, watch(t, { a: base64(...tooMany), b: base64(99) }), { message: /more than 32 keys together/ });
 });
 
 t.test('a rotation is taken up at the second look that agrees', async (t) => {
@@ -90,7 +91,7 @@ t.test('the last good keys stay in use while a file is broken, and that is said 
   remove('a');
   await settle();
   t.strictSame(keys.bytes(), [key(1), key(2)]);
-  t.match(keys.problem(), /\/a: no such file$/);
+  matches(t, keys.problem(), /\/a: no such file$/);
   write('a', base64(1));
   write('b', base64(2));
   await settle();
@@ -131,16 +132,16 @@ t.test('files on a disk: rewritten, replaced by a symlink, and what is no file',
   });
   await until('it looks by itself', () => keys.bytes()[0]?.[0] === 3);
   t.strictSame(keys.bytes(), [key(3)]);
-  t.notMatch(inspect(keys, { depth: 9, showHidden: true }), /\b3, 3\b|Awj|Aw==/, 'and shows no key');
+  lacks(t, inspect(keys, { depth: 9, showHidden: true }), /\b3, 3\b|Awj|Aw==/, 'and shows no key');
 
-  await t.rejects(readSmallFile(at('gone'), 80), { message: 'no such file' });
-  await t.rejects(readSmallFile(at('big'), 80), { message: 'it has more than 80 bytes' });
-  await t.rejects(readSmallFile(dir, 80), { message: 'it is a directory' });
-  await t.rejects(readSmallFile('/dev/zero', 80), { message: 'it is no regular file' });
-  await t.rejects(readSmallFile(join(at('big'), 'x'), 80), { message: 'cannot be read (ENOTDIR)' });
+  await rejects(t, readSmallFile(at('gone'), 80), { message: 'no such file' });
+  await rejects(t, readSmallFile(at('big'), 80), { message: 'it has more than 80 bytes' });
+  await rejects(t, readSmallFile(dir, 80), { message: 'it is a directory' });
+  await rejects(t, readSmallFile('/dev/zero', 80), { message: 'it is no regular file' });
+  await rejects(t, readSmallFile(join(at('big'), 'x'), 80), { message: 'cannot be read (ENOTDIR)' });
   mkdirSync(at('pipes'));
   execFileSync('mkfifo', [at('pipes/one')]);
-  await t.rejects(readSmallFile(at('pipes/one'), 80), { message: 'it is no regular file' });
+  await rejects(t, readSmallFile(at('pipes/one'), 80), { message: 'it is no regular file' });
 });
 
 const keyOf = (bytes: number, fill: number) => new Uint8Array(bytes).fill(fill);
@@ -231,8 +232,8 @@ t.test('what is no key file is refused with a reason that holds nothing of it', 
   for (const [name, content, why] of cases) {
     const bytes = typeof content === 'string' ? Buffer.from(content) : content;
     const said = parseKeyFile(bytes);
-    t.match(said, why, name);
-    if (bytes.length > 8) t.notMatch(said, good.slice(0, 8), `${name}: no key text`);
+    matches(t, said, why, name);
+    if (bytes.length > 8) lacks(t, said, good.slice(0, 8), `${name}: no key text`);
   }
 });
 
@@ -240,7 +241,7 @@ t.test('the largest file that is taken', async (t) => {
   const text = `${base64Of(A)}\n`.padEnd(64 * 1024, '#');
   const { keys } = await watch(t, { a: text });
   t.strictSame(keys.bytes(), [A]);
-  await t.rejects(watch(t, { a: `${text}#` }), { message: /\/a: it has more than 65536 bytes$/ });
+  await rejects(t, watch(t, { a: `${text}#` }), { message: /\/a: it has more than 65536 bytes$/ });
 });
 
 // Gossip keys at the start of a fence and while it runs: what is said of their files, and that it is nothing of the keys.
@@ -263,7 +264,7 @@ t.test('the configuration names a key file that cannot be used', async (t) => {
   const secret = Buffer.from('a key that was pasted by mistake');
   for (const pasted of [...[16, 24, 32].map((bytes) => secret.toString('base64', 0, bytes)), secret.toString('hex')]) {
     const { code, stderr, stdout } = await run(`["${pasted}"]`);
-    t.match({ code, stderr }, { code: 78, stderr: /looks like a key/ });
+    matches(t, { code, stderr }, { code: 78, stderr: /looks like a key/ });
     t.notOk(`${stdout}${stderr}`.includes(pasted), 'a key in place of its path is not shown');
   }
   for (const [name, why] of [
@@ -273,9 +274,9 @@ t.test('the configuration names a key file that cannot be used', async (t) => {
   ] as const) {
     const { code, stderr, stdout } = await run(`["${join(dir, 'good')}", "${join(dir, name)}"]`);
     t.equal(code, 78, name);
-    t.match(stderr, `${join(dir, name)}: ${why}`, `${name}: the file and why`);
-    t.notMatch(stderr + stdout, secretKey.slice(0, 8), `${name}: nothing of a key`);
-    t.notMatch(stderr, /\n.*\n/, `${name}: one line`);
+    matches(t, stderr, containing(`${join(dir, name)}: ${why}`), `${name}: the file and why`);
+    lacks(t, stderr + stdout, secretKey.slice(0, 8), `${name}: nothing of a key`);
+    lacks(t, stderr, /\n.*\n/, `${name}: one line`);
   }
   const checked = await ringfence(['check-config', file]);
   t.equal(checked.code, 0, 'check-config only warns of keys: they may be elsewhere');
@@ -295,7 +296,7 @@ t.test('a fence takes up new keys, and keeps the last good ones', async (t) => {
   writeFileSync(file, `${Buffer.alloc(16, 9).toString('base64')}\n${secretKey}\n`);
   await eventually('two keys are in use', async () => changes === 1);
   const second = keys.keyring();
-  t.match(openSealedPacket(second as NonNullable<typeof second>, sealed, NONE), { ok: true, value: { key: 1 } });
+  matches(t, openSealedPacket(second as NonNullable<typeof second>, sealed, NONE), { ok: true, value: { key: 1 } });
   t.equal(keys.count(), 2);
   rmSync(file);
   await eventually('the problem is known', async () => keys.problem() !== undefined);
@@ -307,7 +308,7 @@ t.test('a fence takes up new keys, and keeps the last good ones', async (t) => {
     ['gossip_keys_changed', 'key_files_unreadable', 'key_files_readable'],
   );
   const said = JSON.stringify(faults) + inspect(keys, { depth: 9, showHidden: true }) + inspect(second, { depth: 9 });
-  t.notMatch(said, new RegExp(`${secretKey.slice(0, 8)}|${SECRET.toString('hex').slice(0, 8)}|01234567|48, 49, 50`));
+  lacks(t, said, new RegExp(`${secretKey.slice(0, 8)}|${SECRET.toString('hex').slice(0, 8)}|01234567|48, 49, 50`));
 });
 
 t.test('without files there are no keys', async (t) => {

@@ -2,6 +2,7 @@ import { renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { createNamespaces } from '../../../src/gateway/node/namespaces.ts';
+import { matches } from '../../matches.ts';
 import { createFakeClock } from '../../process/fake-clock.ts';
 
 t.test('finds the namespace of a pod by its addresses', async (t) => {
@@ -57,7 +58,7 @@ t.test('finds the namespace of a pod by its addresses', async (t) => {
   await t.test('the directory is away', async (t) => {
     renameSync(directory, `${directory}-away`);
     await clock.pass(5_000);
-    t.match(problems, [/cannot be read: no pod of this node can be fenced/]);
+    matches(t, problems, [/cannot be read: no pod of this node can be fenced/]);
     t.equal(namespaces.find(['10.0.0.1']), join(directory, 'a'), 'what was found stays');
     renameSync(`${directory}-away`, directory);
     await clock.pass(5_000);

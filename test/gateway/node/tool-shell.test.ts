@@ -3,6 +3,7 @@ import t, { type Test } from 'tap';
 import { openToolShell } from '../../../src/gateway/node/tool-shell.ts';
 import { runTool, TOOL_OUTPUT_MAX_BYTES } from '../../../src/proxy/transparent/kernel/tools.ts';
 import { eventually } from '../../interop/peers.ts';
+import { matches } from '../../matches.ts';
 
 const skip = process.platform === 'linux' ? false : 'LEFT OUT: a gateway needs Linux';
 
@@ -49,7 +50,7 @@ t.test('the launcher starts the shell, which ends when it is closed', { skip }, 
   const last = run('printenv', ['SHELL_PID'], '');
   close();
   const result = await last;
-  t.match(result, { stdout: /^\d+\n$/ });
+  matches(t, result, { stdout: /^\d+\n$/ });
   const pid = result.outcome === 'done' ? result.stdout.trim() : 'self';
   await t.resolves(eventually('its end', 60_000, () => (existsSync(`/proc/${pid}`) ? 'it runs' : undefined)));
 });
@@ -58,7 +59,7 @@ t.test('a launcher that fails is the reason of every command', { skip }, async (
   const refused = open(t, ['sh', '-c', 'printf "Operation not permitted" >&2; exit 127']);
   for (const _ of [1, 2])
     t.strictSame(await refused.run('true', [], ''), { outcome: 'failed', why: 'Operation not permitted' });
-  t.match(await open(t, ['no-such-launcher']).run('true', [], ''), { why: /no-such-launcher ENOENT/ });
+  matches(t, await open(t, ['no-such-launcher']).run('true', [], ''), { why: /no-such-launcher ENOENT/ });
 });
 
 t.test('a tool that hangs is ended, and the next one runs', { skip }, async (t) => {
@@ -70,7 +71,7 @@ t.test('a tool that hangs is ended, and the next one runs', { skip }, async (t) 
 });
 
 t.test('output has a bound', { skip }, async (t) => {
-  t.match(await open(t).run('sh', ['-c', `yes | head -c ${TOOL_OUTPUT_MAX_BYTES + 1}`], ''), {
+  matches(t, await open(t).run('sh', ['-c', `yes | head -c ${TOOL_OUTPUT_MAX_BYTES + 1}`], ''), {
     why: /printed more than/,
   });
 });

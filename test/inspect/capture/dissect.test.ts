@@ -10,6 +10,7 @@ import {
 } from '../../../src/inspect/capture/dissect.ts';
 import { findIp, LINK, VLAN_TAGS_MAX } from '../../../src/inspect/capture/link.ts';
 import type { CapturedFrame } from '../../../src/inspect/capture/reader.ts';
+import { matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 import { ethernet, FLAGS, ip4, ip6, tcp, udp } from './build.ts';
 
@@ -66,7 +67,7 @@ t.test('datagrams of IPv4, IPv6 and hex text come with their addresses and paylo
     frame4(17, udp(7_946, 7_946, DATA, 0)),
     frame4(17, udp(7_946, 7_946, DATA, 4)),
   ]);
-  t.match(datagrams, [
+  matches(t, datagrams, [
     {
       number: 1,
       atMs: 1_000,
@@ -84,7 +85,7 @@ t.test('datagrams of IPv4, IPv6 and hex text come with their addresses and paylo
     datagrams.map(({ payload }) => Buffer.from(payload).toString()),
     ['gossip', 'gossip', 'gossip', 'gos', 'gossip', ''],
   );
-  t.match(counts, { frames: 6, udp: 5, cut: 1, malformed: 0 });
+  matches(t, counts, { frames: 6, udp: 5, cut: 1, malformed: 0 });
 });
 
 t.test('a datagram is put together from fragments, a connection from segments', async (t) => {
@@ -97,9 +98,9 @@ t.test('a datagram is put together from fragments, a connection from segments', 
     frame4(6, tcp(40_000, 7_946, 100, FLAGS.ack, DATA)),
     { bytes: frame4(6, tcp(40_000, 7_946, 106, FLAGS.ack | FLAGS.fin, DATA)).bytes.subarray(0, 56), wireBytes: 60 },
   ]);
-  t.match(datagrams, [{ number: 2, payload: Buffer.alloc(20, 97) }]);
+  matches(t, datagrams, [{ number: 2, payload: Buffer.alloc(20, 97) }]);
   t.strictSame(told, [`${ONE} ${TWO}:7946`, 'dialler gossip', 'dialler go', 'dialler <4>', 'dialler fin', 'cut']);
-  t.match(counts, { fragments: 3, tcp: 3, cut: 1 });
+  matches(t, counts, { fragments: 3, tcp: 3, cut: 1 });
   t.strictSame([dissector.lostDatagrams(), dissector.evictedConnections()], [1, 0]);
 });
 
@@ -116,7 +117,7 @@ t.test('what is left out is counted', async (t) => {
     frame4(6, tcp(40_000, 443, 1, FLAGS.syn)),
     frame4(6, tcp(443, 40_000, 1, FLAGS.syn)),
   ]);
-  t.match(counts, {
+  matches(t, counts, {
     frames: 10,
     notIp: 1,
     linkUnknown: 1,
@@ -243,14 +244,15 @@ t.test('gossip is taken out of tunnels', async (t) => {
     'IP in IP, nested': nested(TUNNEL_DEPTH_MAX),
   };
   for (const [name, bytes] of Object.entries(tunnels)) {
-    t.match(
+    matches(
+      t,
       read(bytes),
       { datagrams: [{ source: { address: ONE }, payload: Uint8Array.from(DATA) }], counts: { tunnelled: 1, udp: 1 } },
       name,
     );
   }
-  t.match(read(nested(TUNNEL_DEPTH_MAX + 1)).counts, { udp: 0, otherProtocols: 1 });
-  t.match(read(outer(17, udp(7_946, 7_946, vxlan))).counts, { udp: 1, tunnelled: 0 }, 'a user message is no tunnel');
+  matches(t, read(nested(TUNNEL_DEPTH_MAX + 1)).counts, { udp: 0, otherProtocols: 1 });
+  matches(t, read(outer(17, udp(7_946, 7_946, vxlan))).counts, { udp: 1, tunnelled: 0 }, 'a user message is no tunnel');
   for (const bytes of [outer(50, DATA), outer(17, udp(51_820, 51_820, DATA))])
     t.equal(read(bytes).counts.encryptedTunnel, 1);
 });

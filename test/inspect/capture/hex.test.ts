@@ -9,6 +9,7 @@ import { LINK } from '../../../src/inspect/capture/link.ts';
 import { RECORD_MAX_BYTES } from '../../../src/inspect/capture/pcap.ts';
 import { placeText } from '../../../src/inspect/capture/reader.ts';
 import { addCrc, encodeCompound } from '../../../src/protocol/packet.ts';
+import { matches } from '../../matches.ts';
 import { chunked, PROPERTY } from '../../property.ts';
 import { alive, datagram, dskitPacket, labelled, ping, pushPull } from '../kit.ts';
 import { ethernet, ip4, ip6, pcap, readAll, udp } from './build.ts';
@@ -126,7 +127,7 @@ t.test('the bytes tell which header they start with', async (t) => {
     [`02000000${IP}`, LINK.null],
     [`0180c2000000${noise(1)}`, LINK.ethernet],
   ];
-  for (const [digits, linkType] of cases) t.match(read(digits).frames, [{ linkType }], digits.slice(0, 40));
+  for (const [digits, linkType] of cases) matches(t, read(digits).frames, [{ linkType }], digits.slice(0, 40));
 });
 
 t.test('what is no packet is named for what it is', async (t) => {

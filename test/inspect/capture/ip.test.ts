@@ -12,6 +12,7 @@ import {
   IP_PAYLOAD_MAX_BYTES,
   type IpPacket,
 } from '../../../src/inspect/capture/ip.ts';
+import { matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 import { ip4, ip6 } from './build.ts';
 
@@ -25,7 +26,13 @@ function packet(bytes: Uint8Array, at = 0): IpPacket {
 
 t.test('an IPv4 packet gives its payload without options and padding', async (t) => {
   const plain = packet(ip4('10.0.0.1', '192.168.255.2', 17, DATA));
-  t.match(plain, { source: '10.0.0.1', destination: '192.168.255.2', protocol: 17, missing: 0, fragment: undefined });
+  matches(t, plain, {
+    source: '10.0.0.1',
+    destination: '192.168.255.2',
+    protocol: 17,
+    missing: 0,
+    fragment: undefined,
+  });
   t.strictSame(Buffer.from(plain.payload), DATA);
   const padded = packet(
     Buffer.concat([Buffer.alloc(3), ip4('1.2.3.4', '5.6.7.8', 6, DATA, { options: Buffer.alloc(8) }), Buffer.alloc(9)]),
@@ -33,21 +40,21 @@ t.test('an IPv4 packet gives its payload without options and padding', async (t)
   );
   t.strictSame([Buffer.from(padded.payload), padded.missing], [DATA, 0], 'options, and padding of the link');
   const cut = packet(ip4('1.2.3.4', '5.6.7.8', 6, DATA).subarray(0, 22));
-  t.match([cut.payload.length, cut.missing], [2, 6]);
+  matches(t, [cut.payload.length, cut.missing], [2, 6]);
   t.strictSame(
     Buffer.from(packet(ip4('1.2.3.4', '5.6.7.8', 6, DATA, { total: 0 })).payload),
     DATA,
     'not segmented yet',
   );
-  t.match(packet(ip4('1.2.3.4', '5.6.7.8', 6, DATA, { id: 77, offset: 16, more: true })), {
+  matches(t, packet(ip4('1.2.3.4', '5.6.7.8', 6, DATA, { id: 77, offset: 16, more: true })), {
     fragment: { id: 77, offset: 16, more: true },
   });
-  t.match(packet(ip4('1.2.3.4', '5.6.7.8', 6, DATA, { offset: 8 })), { fragment: { offset: 8, more: false } });
+  matches(t, packet(ip4('1.2.3.4', '5.6.7.8', 6, DATA, { offset: 8 })), { fragment: { offset: 8, more: false } });
 });
 
 t.test('an IPv6 packet gives its payload behind all extension headers', async (t) => {
   const plain = packet(ip6('fd77::1', 'fd77::2', 17, DATA));
-  t.match(plain, { source: 'fd77::1', destination: 'fd77::2', protocol: 17, missing: 0, fragment: undefined });
+  matches(t, plain, { source: 'fd77::1', destination: 'fd77::2', protocol: 17, missing: 0, fragment: undefined });
   t.strictSame(Buffer.from(plain.payload), DATA);
   const options = [0, 0, 0, 0, 0, 0, 0, 0];
   const chained = packet(
@@ -58,14 +65,15 @@ t.test('an IPv6 packet gives its payload behind all extension headers', async (t
       [51, [0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]],
     ]),
   );
-  t.match(chained, { protocol: 6, missing: 0 });
+  matches(t, chained, { protocol: 6, missing: 0 });
   t.strictSame(Buffer.from(chained.payload), DATA, 'after every extension header');
   const first = packet(ip6('fd77::1', 'fd77::2', 17, DATA, [[44, [0, 0, 0, 1, 0, 0, 0, 9]]]));
-  t.match(first, { protocol: 17, fragment: { id: 9, offset: 0, more: true } });
+  matches(t, first, { protocol: 17, fragment: { id: 9, offset: 0, more: true } });
   const later = packet(ip6('fd77::1', 'fd77::2', 60, DATA, [[44, [0, 0, 0, 8, 0, 0, 0, 9]]]));
-  t.match(later, { protocol: 60, fragment: { id: 9, offset: 8, more: false } });
+  matches(t, later, { protocol: 60, fragment: { id: 9, offset: 8, more: false } });
   t.strictSame(Buffer.from(later.payload), DATA, 'what follows a later fragment is payload');
-  t.match(
+  matches(
+    t,
     packet(ip6('fd77::1', 'fd77::2', 17, DATA, [[44, [0, 0, 0, 0, 0, 0, 0, 9]]])),
     { protocol: 17, fragment: undefined },
     'a fragment that is all',
@@ -189,14 +197,14 @@ t.test('a fragment that does not fit discards its datagram', async (t) => {
 
 t.test('waiting datagrams are bounded in number, bytes and time', async (t) => {
   const many = Array.from({ length: FRAGMENTED_MAX + 5 }, (_, id) => ({ ...A, id }));
-  t.match(feed(many), { lost: 5, waiting: FRAGMENTED_MAX });
+  matches(t, feed(many), { lost: 5, waiting: FRAGMENTED_MAX });
   const size = 32_768;
   const large = Array.from({ length: FRAGMENTED_TOTAL_MAX_BYTES / size + 2 }, (_, id) => ({
     offset: 0,
     text: Buffer.alloc(size),
     id,
   }));
-  t.match(feed(large), { lost: 2, waiting: FRAGMENTED_TOTAL_MAX_BYTES / size });
+  matches(t, feed(large), { lost: 2, waiting: FRAGMENTED_TOTAL_MAX_BYTES / size });
   const reassembler = createReassembler();
   feed([A], reassembler, 0);
   feed([{ ...A, id: 2 }], reassembler, FRAGMENTED_TIMEOUT_MS + 1);

@@ -3,6 +3,7 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { INTERFACES_MAX } from '../../../src/inspect/capture/pcap.ts';
+import { matches } from '../../matches.ts';
 import { chunked, PROPERTY } from '../../property.ts';
 import { pcap, pcapng, readAll } from './build.ts';
 
@@ -21,7 +22,7 @@ for (const big of [false, true]) {
       );
       const { frames, format, failure, cutBytes } = readAll([file]);
       t.strictSame([format, failure, cutBytes], ['pcap', undefined, 0]);
-      t.match(frames, [
+      matches(t, frames, [
         { number: 1, linkType: 276, wireBytes: 5 },
         { number: 2, linkType: 276, wireBytes: 900 },
       ]);
@@ -39,30 +40,30 @@ t.test('rotated files that cat has joined are one capture', async (t) => {
   ]);
   const { frames, failure } = readAll([...joined].map((byte) => Buffer.of(byte)));
   t.equal(failure, undefined);
-  t.match(frames, [{ number: 1 }, { number: 2, linkType: 276, wireBytes: 5 }]);
+  matches(t, frames, [{ number: 1 }, { number: 2, linkType: 276, wireBytes: 5 }]);
   const likeMagic = pcap([{ bytes: BYTES, atMs: 0x4d3cb2a1 * 1e3 }]);
   t.equal(readAll([likeMagic]).frames.length, 1, 'a time that reads as the magic starts no file');
 });
 
 t.test('the link type stands below the length of the checksum', async (t) => {
-  t.match(readAll([pcap([{ bytes: BYTES }], { linkType: 0x24000001 })]).frames, [{ linkType: 1 }]);
+  matches(t, readAll([pcap([{ bytes: BYTES }], { linkType: 0x24000001 })]).frames, [{ linkType: 1 }]);
 });
 
 t.test('a length on the wire below what was captured is the latter', async (t) => {
-  t.match(readAll([pcap([{ bytes: BYTES, wireBytes: 1 }])]).frames, [{ wireBytes: 5 }]);
+  matches(t, readAll([pcap([{ bytes: BYTES, wireBytes: 1 }])]).frames, [{ wireBytes: 5 }]);
 });
 
 t.test('what is broken is told with its place', async (t) => {
   const whole = pcap([{ bytes: BYTES }, { bytes: BYTES }]);
   const version = Buffer.from(whole);
   version.writeUInt16LE(3, 4);
-  t.match(readAll([version]), { failure: { reason: 'version_unknown', at: 0 }, frames: [] });
+  matches(t, readAll([version]), { failure: { reason: 'version_unknown', at: 0 }, frames: [] });
   const long = Buffer.from(whole);
   long.writeUInt32LE(262_145, 24 + 21 + 8);
-  t.match(readAll([long]), { failure: { reason: 'record_length', at: 45 }, frames: [{ number: 1 }] });
-  t.match(readAll([whole.subarray(0, 50)]), { failure: undefined, cutBytes: 5, frames: [{ number: 1 }] });
-  t.match(readAll([whole.subarray(0, 64)]), { failure: undefined, cutBytes: 19, frames: [{ number: 1 }] });
-  t.match(readAll([whole.subarray(0, 20)]), { failure: undefined, cutBytes: 20, frames: [] });
+  matches(t, readAll([long]), { failure: { reason: 'record_length', at: 45 }, frames: [{ number: 1 }] });
+  matches(t, readAll([whole.subarray(0, 50)]), { failure: undefined, cutBytes: 5, frames: [{ number: 1 }] });
+  matches(t, readAll([whole.subarray(0, 64)]), { failure: undefined, cutBytes: 19, frames: [{ number: 1 }] });
+  matches(t, readAll([whole.subarray(0, 20)]), { failure: undefined, cutBytes: 20, frames: [] });
 });
 
 t.test('property: any chunking gives the same frames', async (t) => {
@@ -114,7 +115,7 @@ for (const big of [false, true]) {
     ]);
     const { frames, failure, format, cutBytes } = readAll([file]);
     t.strictSame([failure, format, cutBytes], [undefined, 'pcapng', 0]);
-    t.match(frames, [
+    matches(t, frames, [
       { number: 1, linkType: 1, atMs: LATER_US / 1e3, wireBytes: 900 },
       { number: 2, linkType: 101, atMs: 65_000, wireBytes: 5 },
       { number: 3, linkType: 1, atMs: 2 },
@@ -134,7 +135,7 @@ for (const big of [false, true]) {
       const offset = ng.words(0xffffffff, 0xffffffff);
       const cut = Buffer.concat([ng.option(14, offset), Buffer.from(big ? [0, 9, 0, 99] : [9, 0, 99, 0])]);
       const file = Buffer.concat([ng.section(), ng.interface(1, 0, [cut]), ng.enhanced(0, 5_000_000, BYTES)]);
-      t.match(readAll([file]).frames, [{ atMs: 4_000 }]);
+      matches(t, readAll([file]).frames, [{ atMs: 4_000 }]);
     },
   );
 
@@ -152,11 +153,12 @@ for (const big of [false, true]) {
       ['of interface 7', Buffer.concat([prefix, ng.enhanced(7, 0, BYTES)]), 'interface_unknown', at],
       ['simple without interface', Buffer.concat([ng.section(), ng.simple(1, BYTES)]), 'interface_unknown', 28],
     ];
-    for (const [name, file, reason, place] of cases) t.match(readAll([file]), { failure: { reason, at: place } }, name);
+    for (const [name, file, reason, place] of cases)
+      matches(t, readAll([file]), { failure: { reason, at: place } }, name);
     const many = Array.from({ length: INTERFACES_MAX }, () => ng.interface(1));
-    t.match(readAll([Buffer.concat([...start, ...many])]), { failure: { reason: 'interfaces_limit' } });
+    matches(t, readAll([Buffer.concat([...start, ...many])]), { failure: { reason: 'interfaces_limit' } });
     const whole = Buffer.concat([prefix, ng.enhanced(0, 0, BYTES)]);
-    t.match(readAll([whole.subarray(0, -1)]), { failure: undefined, cutBytes: 39, frames: [] });
+    matches(t, readAll([whole.subarray(0, -1)]), { failure: undefined, cutBytes: 39, frames: [] });
   });
 }
 

@@ -3,15 +3,21 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { CAPTURE_SENTENCES, createCaptureReader } from '../../../src/inspect/capture/reader.ts';
+import { matches } from '../../matches.ts';
 import { chunked, PROPERTY } from '../../property.ts';
 import { pcap, readAll } from './build.ts';
 
 t.test('the first bytes tell the format', async (t) => {
-  t.match(readAll([]), { format: undefined, failure: { reason: 'empty', at: 0 } });
-  t.match(readAll([Buffer.from([0xa1, 0xb2, 0])]), { failure: { reason: 'not_a_capture' } });
-  t.match(readAll([Buffer.from('\x89PNG\r\n')]), { format: undefined, failure: { reason: 'not_a_capture', at: 0 } });
-  t.match(readAll([Buffer.from('00')]), { format: 'hex', failure: { reason: 'hex_unknown' } }, 'shorter than a magic');
-  for (const sentence of Object.values(CAPTURE_SENTENCES)) t.match(sentence, /\w \w/);
+  matches(t, readAll([]), { format: undefined, failure: { reason: 'empty', at: 0 } });
+  matches(t, readAll([Buffer.from([0xa1, 0xb2, 0])]), { failure: { reason: 'not_a_capture' } });
+  matches(t, readAll([Buffer.from('\x89PNG\r\n')]), { format: undefined, failure: { reason: 'not_a_capture', at: 0 } });
+  matches(
+    t,
+    readAll([Buffer.from('00')]),
+    { format: 'hex', failure: { reason: 'hex_unknown' } },
+    'shorter than a magic',
+  );
+  for (const sentence of Object.values(CAPTURE_SENTENCES)) matches(t, sentence, /\w \w/);
 });
 
 t.test('nothing is read after a failure', async (t) => {
@@ -19,7 +25,7 @@ t.test('nothing is read after a failure', async (t) => {
   t.notOk(reader.push(Buffer.from([0xff, 0xff, 0xff, 1])));
   t.notOk(reader.push(pcap([{ bytes: Buffer.from('x') }])));
   reader.end();
-  t.match(reader.failure(), { reason: 'not_a_capture' });
+  matches(t, reader.failure(), { reason: 'not_a_capture' });
 });
 
 t.test('frames come as soon as they are there', async (t) => {

@@ -13,6 +13,7 @@ import {
   type TcpSegment,
   TcpSide,
 } from '../../../src/inspect/capture/tcp.ts';
+import { matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 import { FLAGS, tcp } from './build.ts';
 
@@ -76,12 +77,17 @@ t.test('a whole connection is told in order, and once', async (t) => {
 });
 
 t.test('the SYN tells who dialled; without it the gossip port does', async (t) => {
-  t.match(follow([segment(B, A, 1, SYN)]).told, ['1 10.0.0.2>10.0.0.1'], 'a SYN from the gossip port');
-  t.match(follow([segment(B, A, 1, SYN | ACK)]).told, ['1 10.0.0.1>10.0.0.2'], 'a SYN-ACK first');
-  t.match(follow([segment(B, A, 1, ACK, 'x')]).told, ['1 10.0.0.1>10.0.0.2 midway', '1 answerer x @1']);
-  t.match(follow([segment(A, B, 1, ACK, 'x')]).told, ['1 10.0.0.1>10.0.0.2 midway', '1 dialler x @1']);
+  matches(t, follow([segment(B, A, 1, SYN)]).told, ['1 10.0.0.2>10.0.0.1', '1 cut @1'], 'a SYN from the gossip port');
+  matches(t, follow([segment(B, A, 1, SYN | ACK)]).told, ['1 10.0.0.1>10.0.0.2', '1 cut @1'], 'a SYN-ACK first');
+  matches(t, follow([segment(B, A, 1, ACK, 'x')]).told, ['1 10.0.0.1>10.0.0.2 midway', '1 answerer x @1', '1 cut @1']);
+  matches(t, follow([segment(A, B, 1, ACK, 'x')]).told, ['1 10.0.0.1>10.0.0.2 midway', '1 dialler x @1', '1 cut @1']);
   const both = { address: '10.0.0.3', port: 7_946 };
-  t.match(follow([segment(B, both, 1, ACK, 'x')]).told, ['1 10.0.0.2>10.0.0.3 midway'], 'both: the first speaker');
+  matches(
+    t,
+    follow([segment(B, both, 1, ACK, 'x')]).told,
+    ['1 10.0.0.2>10.0.0.3 midway', '1 dialler x @1', '1 cut @1'],
+    'both: the first speaker',
+  );
   t.strictSame(
     follow([segment(A, B, 1, ACK), segment(A, B, 1, RST), segment(A, B, 1, FIN)]).told,
     [],
@@ -113,7 +119,8 @@ t.test('a reset ends a connection, and a new SYN of the same ports begins anothe
     '2 cut @5',
   ]);
   const after = [...reset, segment(A, B, 99, SYN), segment(A, B, 100, ACK, 'new')];
-  t.match(
+  matches(
+    t,
     follow(after).told.slice(3),
     ['2 10.0.0.1>10.0.0.2', '2 dialler new @7', '2 cut @7'],
     'after the end, the same number too',
@@ -149,7 +156,7 @@ t.test('the table is bounded in connections and in bytes behind gaps', async (t)
 
 t.test('a segment is read behind its options; a cut or short header is none', async (t) => {
   const bytes = tcp(40_000, 7_946, 0xfffffffe, SYN | ACK, Buffer.from('data'));
-  t.match(decodeTcp(bytes, 3, 'a', 'b'), {
+  matches(t, decodeTcp(bytes, 3, 'a', 'b'), {
     source: { address: 'a', port: 40_000 },
     destination: { address: 'b', port: 7_946 },
     seq: -2,
@@ -307,7 +314,7 @@ t.test('holes become gaps at the end, or when too much waits', async (t) => {
   large.put(1, 'x'.repeat(TCP_HELD_MAX_BYTES));
   t.equal(large.out(), '');
   large.put(TCP_HELD_MAX_BYTES + 1, 'y');
-  t.match(large.out(), /^<1>x+y$/);
+  matches(t, large.out(), /^<1>x+y$/);
   const many = side();
   for (let i = 0; i <= TCP_HELD_SEGMENTS_MAX; i++) many.put(2 * i + 1, 'x');
   t.equal(many.out(), '<1>x');

@@ -8,6 +8,7 @@ import { parse, parseAllDocuments } from 'yaml';
 import { renderBase } from '../../../scripts/kustomize-base.ts';
 import { startAdmin } from '../../../src/admin/server.ts';
 import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
+import { lacks, matches } from '../../matches.ts';
 import { until } from '../../netns/transparent-kit.ts';
 import { startApiServer } from './api-server.ts';
 import { startContainer } from './container.ts';
@@ -84,20 +85,20 @@ t.test('the chart on an API server', { skip }, async (t) => {
     await addNamespace('strict', 'baseline');
     const { ok, output } = await run('install', 'strict', CHART, '-n', 'strict');
     t.ok(ok, output);
-    t.match(output, /IT HAS baseline: NO GATEWAY CAN START/);
+    matches(t, output, /IT HAS baseline: NO GATEWAY CAN START/);
     t.ok((await run('uninstall', 'strict', '-n', 'strict', '--no-hooks')).ok);
   });
 
   t.test('a mistake is refused before anything is there', async (t) => {
     const { ok, output } = await run('install', 'ringfence', CHART, '-n', 'ringfence', '--set', 'gateway.stage=on');
     t.notOk(ok);
-    t.match(output, /'\/gateway\/stage': value must be one of 'observe', 'accept'/);
+    matches(t, output, /'\/gateway\/stage': value must be one of 'observe', 'accept'/);
   });
 
   t.test('installed, and changed in every value', async (t) => {
     const installed = await run('install', 'ringfence', CHART, '-n', 'ringfence');
     t.ok(installed.ok, installed.output);
-    t.notMatch(installed.output, /NO GATEWAY/);
+    lacks(t, installed.output, /NO GATEWAY/);
     const pods = async () => (await get('/api/v1/namespaces/ringfence/pods')).items;
     await until('a pod for each node', async () => (await pods()).length === NODES.length);
 
@@ -115,39 +116,42 @@ t.test('the chart on an API server', { skip }, async (t) => {
     const file = join(folder, 'values.json');
     writeFileSync(file, JSON.stringify(VALUES));
     const defaults = parse(readFileSync(join(CHART, 'values.yaml'), 'utf8'));
-    t.same(Object.keys(VALUES).sort(), Object.keys(defaults).sort());
+    t.strictSame(Object.keys(VALUES).sort(), Object.keys(defaults).sort());
     const changed = await run('upgrade', 'ringfence', CHART, '-n', 'ringfence', '--values', file);
     t.ok(changed.ok, changed.output);
 
     const { template } = (await get('/apis/apps/v1/namespaces/ringfence/daemonsets/ringfence')).spec;
     const { priorityClassName, nodeSelector, tolerations, imagePullSecrets } = template.spec;
     const { priorityClassName: priority, ...same } = VALUES;
-    t.match(same, { nodeSelector, tolerations, imagePullSecrets });
+    matches(t, same, { nodeSelector, tolerations, imagePullSecrets });
     t.equal(priorityClassName, priority);
     const [gateway] = template.spec.containers;
-    t.match(gateway, {
+    matches(t, gateway, {
       image: 'registry.example/ringfence:next',
       imagePullPolicy: 'Always',
       resources: VALUES.resources,
     });
-    t.match(gateway.env[1].valueFrom.secretKeyRef, { name: 'ringfence-token', key: 'write' });
+    matches(t, gateway.env[1].valueFrom.secretKeyRef, { name: 'ringfence-token', key: 'write' });
     const config = parse((await get('/api/v1/namespaces/ringfence/configmaps/ringfence')).data['ringfence.yaml']);
-    t.match(config, { gateway: VALUES.gateway, log: VALUES.log, admin: { writeToken: /RINGFENCE_TOKEN/ } });
+    matches(t, config, { gateway: VALUES.gateway, log: VALUES.log, admin: { writeToken: /RINGFENCE_TOKEN/ } });
     const monitor = await get('/apis/monitoring.coreos.com/v1/namespaces/ringfence/podmonitors/ringfence');
-    t.match(monitor, {
+    matches(t, monitor, {
       metadata: { labels: { release: 'prometheus' } },
       spec: { podMetricsEndpoints: [{ interval: '10s' }] },
     });
     const dashboard = await get('/api/v1/namespaces/monitoring/configmaps/ringfence-dashboard');
-    t.match(dashboard.metadata, { labels: { grafana_dashboard: '1', team: 'sre' }, annotations: { folder: 'Rings' } });
+    matches(t, dashboard.metadata, {
+      labels: { grafana_dashboard: '1', team: 'sre' },
+      annotations: { folder: 'Rings' },
+    });
     t.equal(dashboard.data['ringfence.json'], deployed('dashboard.json'));
     const rules = await get('/apis/monitoring.coreos.com/v1/namespaces/monitoring/prometheusrules/ringfence-alerts');
-    t.match(rules.metadata.labels, VALUES.alerts.labels);
+    matches(t, rules.metadata.labels, VALUES.alerts.labels);
     t.strictSame(rules.spec, parse(deployed('alerts.yaml').replaceAll('docs/', VALUES.alerts.docsUrl)));
     const policy = await get('/apis/networking.k8s.io/v1/namespaces/ringfence/networkpolicies/ringfence');
-    t.match(policy.spec.ingress[0].from[0], VALUES.networkPolicy.from[0]);
+    matches(t, policy.spec.ingress[0].from[0], VALUES.networkPolicy.from[0]);
     const webhook = await get('/apis/apps/v1/namespaces/ringfence/deployments/ringfence-webhook');
-    t.has(webhook.spec, {
+    matches(t, webhook.spec, {
       replicas: 3,
       template: { spec: { imagePullSecrets, tolerations: VALUES.webhook.tolerations } },
     });
@@ -196,7 +200,7 @@ t.test('the chart on an API server', { skip }, async (t) => {
     const [gateway] = template.spec.containers;
     const args = ['gateway', '--dry-run', '-c', '/etc/ringfence/ringfence.yaml'];
     const [code, output] = await runInPod({ ...gateway, args }, '');
-    t.match(output, /No pod in any namespace has the labels/);
+    matches(t, output, /No pod in any namespace has the labels/);
     t.equal(code, 0);
   });
 
@@ -234,15 +238,15 @@ t.test('the chart on an API server', { skip }, async (t) => {
     };
     const stuck = await uninstall(['n1']);
     t.notOk(stuck.ok, stuck.output);
-    t.match(outputs[0], /node\/n2 .*ringfence gateway --remove/);
-    t.notMatch(outputs[0], /node\/n1/);
-    t.same(retired, ['n1'], 'the gateway of the other node lays no rules any more');
+    matches(t, outputs[0], /node\/n2 .*ringfence gateway --remove/);
+    lacks(t, outputs[0], /node\/n1/);
+    t.strictSame(retired, ['n1'], 'the gateway of the other node lays no rules any more');
     t.ok(await get('/apis/apps/v1/namespaces/ringfence/daemonsets/ringfence'), 'the gateways are still there');
 
     const done = await uninstall(NODES);
     t.ok(done.ok, `${done.output}\n${outputs[1]}`);
     const left = await get('/apis/apps/v1/namespaces/ringfence/daemonsets');
-    t.same(left.items, []);
+    t.strictSame(left.items, []);
   });
 
   t.test('the kustomize base', async (t) => {

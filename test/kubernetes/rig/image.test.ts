@@ -8,6 +8,7 @@ import { copyDist } from '../../lab/dist.ts';
 import { API_URL, startGateway } from '../../lab/gateway.ts';
 import { createLab } from '../../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
+import { lacks, matches, startingWith } from '../../matches.ts';
 import { config, FOREIGN, type Member, startMember, until } from '../../netns/transparent-kit.ts';
 import { member, OPTIONS } from '../../sidecar/pods.ts';
 import { type Container, type PodSpec, startContainer } from './container.ts';
@@ -81,23 +82,23 @@ t.test('the image', { skip }, async (t) => {
     const [dryRun = [], status = []] = [...page.matchAll(/^kubectl exec -n ringfence ds\/ringfence -- (.*)$/gm)].map(
       ([, command = '']) => command.replace(/ +#.*/, '').split(' '),
     );
-    t.match(container.exec(...dryRun), /pods would be fenced, in 2 rings/);
-    t.match(container.exec(...status), /tempo\.default/);
+    matches(t, container.exec(...dryRun), /pods would be fenced, in 2 rings/);
+    matches(t, container.exec(...status), /tempo\.default/);
     const open = /`kubectl exec .* -- (.*) --ring NAME`/.exec(page)?.[1]?.split(' ') ?? [];
-    t.match(container.exec(...open, '--ring', 'tempo.default'), /observe/);
+    matches(t, container.exec(...open, '--ring', 'tempo.default'), /observe/);
 
-    const isBare = () => t.notMatch(a1.host.exec('nft', ['list', 'ruleset']), /ringfence/);
+    const isBare = () => lacks(t, a1.host.exec('nft', ['list', 'ruleset']), /ringfence/);
     await gateway.process().kill();
     const all = `${first}${mount(a2)}touch ${netns}/left-over`;
     const remove = run({ ...pod.containers[0], args: ['gateway', '--remove'] }, state, all);
     t.equal(await remove.exited(), 0, remove.lines().join('\n'));
-    t.match(remove.lines(), [/from 3 of 4 network namespaces/]);
+    matches(t, remove.lines(), startingWith([/from 3 of 4 network namespaces/]));
     isBare();
 
     gateway.start();
     await until('a fence again', async () => (await fences().catch(() => 0)) > 0);
     const [, command = ''] = /`kubectl exec -n ringfence POD -- (.*)`/.exec(page) ?? [];
-    t.match(container.exec(...command.split(' ')), /the gateway here has let go of all pods/);
+    matches(t, container.exec(...command.split(' ')), /the gateway here has let go of all pods/);
     isBare();
   });
 

@@ -10,6 +10,7 @@ import { fenceOf, gatewayState } from '../../admin/gateway-state.ts';
 import { processOf } from '../../admin/helpers.ts';
 import { DIST, eventually, freePort, ringfence } from '../../cli/fence-process.ts';
 import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
+import { matches } from '../../matches.ts';
 import { startApiServer } from './api-server.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'go', 'k8s.io modules']);
@@ -91,13 +92,14 @@ t.test('a selector and a Role are enough', { skip }, async (t) => {
     const at = (node: number) => ['--token', 'secret', '--admin', `http://127.79.47.${node + 1}:${adminPort}`];
     const call = (...args: string[]) => promisify(execFile)('unshare', [...inPod, ...args, ...at(0)], { env });
     await ringfence(['stage', 'accept', '--force', ...at(1)]);
-    t.match(
+    matches(
+      t,
       (await call('status', '--fleet')).stdout,
       /^1 fence in 1 ring on 2 nodes\nNO ANSWER from node-2 \(gateway-2\): connection refused.*\n\nfar, as default\/g sees it: accept/,
     );
     const open = (ring: string) => call('stage', 'observe', '--fleet', '--force', '--ring', ring);
     await t.rejects(open('near'), /there are: far\nNO ANSWER from node-2/);
-    t.match((await open('far')).stdout, /^default\/g \(http:.*\): accept -> observe$/m);
+    matches(t, (await open('far')).stdout, /^default\/g \(http:.*\): accept -> observe$/m);
     t.equal(far.stage(), 'observe');
   });
 

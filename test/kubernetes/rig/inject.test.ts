@@ -5,6 +5,7 @@ import t from 'tap';
 import { stringify } from 'yaml';
 import { DIST, eventually } from '../../cli/fence-process.ts';
 import { requireTools } from '../../lab/tools.ts';
+import { lacks } from '../../matches.ts';
 import { type Json, objectsOf, rewrite } from '../../sidecar/pods.ts';
 import { startApiServer } from './api-server.ts';
 import { helm } from './tools.ts';
@@ -56,5 +57,5 @@ t.test('Helm installs injected charts', { skip: requireTools(['go', 'k8s.io modu
     'a second run over the live object restarts no pod',
   );
   t.equal((await change({ image: 'fence:2' })).spec.template.spec.initContainers[1].image, 'fence:2');
-  t.notMatch(JSON.stringify((await change({ uninject: true })).spec), 'ringfence');
+  lacks(t, JSON.stringify((await change({ uninject: true })).spec), 'ringfence');
 });

@@ -8,6 +8,7 @@ import { createNamespaceWatch } from '../../../src/kubernetes/namespace-watch.ts
 import { createPodWatch, listPods } from '../../../src/kubernetes/pod-watch.ts';
 import { type Clock, SYSTEM_CLOCK } from '../../../src/process/clock.ts';
 import { requireTools } from '../../lab/tools.ts';
+import { matches } from '../../matches.ts';
 import { until } from '../../proxy/sockets.ts';
 import { startApiServer } from './api-server.ts';
 
@@ -96,7 +97,7 @@ t.test('a real API server', { skip }, async (t) => {
     watch.start();
     t.teardown(() => watch.stop());
     await until('the namespace', () => watch.namespaces().length === 1);
-    t.match(watch.namespaces(), [{ name: 'annotated', annotations: {} }]);
+    matches(t, watch.namespaces(), [{ name: 'annotated', annotations: {} }]);
     const annotations = { 'ringfence.dev/stage': 'accept' };
     await server.call('PATCH', '/api/v1/namespaces/annotated', { metadata: { annotations } });
     await until('its annotation', () => watch.namespaces()[0]?.annotations['stage'] === 'accept');
@@ -111,7 +112,8 @@ t.test('a real API server', { skip }, async (t) => {
     const { server: address, caFile } = server.settings;
     const { watch, names, problems } = startWatch(t, 'guarded', { server: address, caFile, tokenFile });
     await until('a refusal', () => problems.length === 1);
-    t.match(
+    matches(
+      t,
       problems[0],
       /\/pods answers 403: a Role or ClusterRole must allow us .*"system:serviceaccount:guarded:gateway"/,
     );
@@ -135,7 +137,7 @@ t.test('a real API server', { skip }, async (t) => {
     writeFileSync(tokenFile, 'ended');
     watch.start();
     await until('a refusal', () => problems.length === 3);
-    t.match(problems[2], /answers 401: it does not accept our token/);
+    matches(t, problems[2], /answers 401: it does not accept our token/);
     t.equal(names(), 'a', 'what is known stays');
     writeFileSync(tokenFile, status.token);
     await until('the new token in use', () => problems.length === 4);
@@ -159,7 +161,7 @@ t.test('a real API server', { skip }, async (t) => {
     const path = '/api/v1/namespaces/restarted/pods';
     const watchFromStart = async () =>
       (await admin.watch(path, { resourceVersion: '1' }))[Symbol.asyncIterator]().next();
-    t.match(await watchFromStart().catch((error: unknown) => error), { status: 410 });
+    matches(t, await watchFromStart().catch((error: unknown) => error), { status: 410 });
     watch.start();
     await until('the pods of now', () => names() === 'b,c');
     await until('no problem', () => problems.at(-1) === undefined);
@@ -172,7 +174,7 @@ t.test('a real API server', { skip }, async (t) => {
     server.pause();
     t.teardown(server.resume);
     await until('a problem', () => problems.length === 1);
-    t.match(problems[0], /within 65 s/);
+    matches(t, problems[0], /within 65 s/);
     t.equal(names(), 'a', 'what is known stays');
     server.resume();
     await createPod('hanging', 'b');
@@ -189,6 +191,6 @@ t.test('a real API server', { skip }, async (t) => {
     await server.start();
     await createPods('restored', ['c']);
     await until('the pods of now', () => names() === 'c');
-    t.match(watch.pods(), [{ namespace: 'restored' }]);
+    matches(t, watch.pods(), [{ namespace: 'restored' }]);
   });
 });

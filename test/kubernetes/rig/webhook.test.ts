@@ -12,6 +12,7 @@ import { answerReview } from '../../../src/webhook/review.ts';
 import { DIST } from '../../cli/fence-process.ts';
 import { createAuthority } from '../../lab/certificates.ts';
 import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
+import { containing, lacks, matches } from '../../matches.ts';
 import { until } from '../../netns/transparent-kit.ts';
 import { APP, INJECT, MEMBER_LABELS, member, SKIPPED } from '../../webhook/pods.ts';
 import { type ApiServer, startApiServer } from './api-server.ts';
@@ -154,28 +155,28 @@ t.test('the webhook on an API server', { skip }, async (t) => {
   const replicas = await openReplicas(t, server, join(folder, 'run'));
 
   await t.test('it installs without a gateway, under Pod Security restricted', async (t) => {
-    t.notMatch(installed.stdout, /gateway/i);
+    lacks(t, installed.stdout, /gateway/i);
     t.equal(installed.stderr, '');
     t.strictSame((await call('GET', '/apis/apps/v1/daemonsets')).items, []);
     const { spec } = await call('GET', '/apis/policy/v1/namespaces/ringfence/poddisruptionbudgets/ringfence-webhook');
     await until('two replicas', async () => (await list('ringfence', 'pods')).length === 2);
     const [service] = await list('ringfence', 'services');
     for (const { metadata } of await list('ringfence', 'pods')) {
-      t.has(metadata.labels, spec.selector.matchLabels);
-      t.has(metadata.labels, service.spec.selector);
+      matches(t, metadata.labels, spec.selector.matchLabels);
+      matches(t, metadata.labels, service.spec.selector);
     }
   });
 
   await t.test('while it is down, only pods that opted in wait', async (t) => {
     await until('the registration', async () => DOWN.test(await tryPod('traces', member())));
-    t.match(await tryPod('default', member(OPTED_IN)), DOWN);
+    matches(t, await tryPod('default', member(OPTED_IN)), DOWN);
     t.equal(await tryPod('default', member()), 'app');
     t.equal(await tryPod('traces', member({ [INJECT]: 'disabled' })), 'app');
     t.equal(await tryPod('kube-system', member(OPTED_IN)), 'app');
     const [{ metadata, spec }] = await list('ringfence', 'pods');
     t.equal(await tryPod('ringfence', member(undefined, spec, metadata.labels)), 'webhook');
     await apply('traces', workload('waiting'));
-    t.match(await refusalOf('traces', 'waiting'), DOWN);
+    matches(t, await refusalOf('traces', 'waiting'), DOWN);
   });
 
   let replica = await replicas.start();
@@ -186,8 +187,8 @@ t.test('the webhook on an API server', { skip }, async (t) => {
       await apply('traces', workload(kind.toLowerCase(), kind));
       const pod = await podOf('traces', kind.toLowerCase());
       t.equal(containersOf(pod), FENCED, kind);
-      t.has(pod.spec.initContainers[1], { image: 'ringfence:next', restartPolicy: 'Always' });
-      t.match(pod.metadata.annotations['ringfence.dev/config'], 'gossip-ring.traces.svc');
+      matches(t, pod.spec.initContainers[1], { image: 'ringfence:next', restartPolicy: 'Always' });
+      matches(t, pod.metadata.annotations['ringfence.dev/config'], containing('gossip-ring.traces.svc'));
     }
   });
 
@@ -198,7 +199,7 @@ t.test('the webhook on an API server', { skip }, async (t) => {
     t.equal(await tryPod('traces', member(undefined, { containers: [{ ...APP, ports: [] }] }, {})), 'app');
     t.strictSame(await list('default', 'pods'), []);
     const misspelled = await create('default', member({ [INJECT]: 'enable' }));
-    t.match(misspelled.metadata.annotations[SKIPPED], /wrong annotation: ringfence.dev\/inject/);
+    matches(t, misspelled.metadata.annotations[SKIPPED], /wrong annotation: ringfence.dev\/inject/);
   });
 
   await t.test('a sidecar from ringfence inject stays as it is', async (t) => {
@@ -217,7 +218,7 @@ t.test('the webhook on an API server', { skip }, async (t) => {
     await replica.waitFor(/present traces\/tempo-/, undefined, from);
     const meshed = await create('traces', followedBy('istio-proxy'));
     t.equal(containersOf(meshed), 'app istio-proxy');
-    t.match(meshed.metadata.annotations[SKIPPED], /Istio/);
+    matches(t, meshed.metadata.annotations[SKIPPED], /Istio/);
   });
 
   for (const level of ['baseline', 'restricted']) {
@@ -226,10 +227,10 @@ t.test('the webhook on an API server', { skip }, async (t) => {
       await apply(level, workload('skipped'));
       const pod = await podOf(level, 'skipped');
       t.equal(containersOf(pod), 'app');
-      t.match(pod.metadata.annotations[SKIPPED], new RegExp(`Pod Security ${level}.*listen mode.*accept`));
+      matches(t, pod.metadata.annotations[SKIPPED], new RegExp(`Pod Security ${level}.*listen mode.*accept`));
       t.equal(await tryPod(level, member({ 'ringfence.dev/app-port': '7947' })), 'ringfence app', 'listen mode');
       await apply(level, piped(workload('piped')));
-      t.match(await refusalOf(level, 'piped'), /violates PodSecurity.*NET_ADMIN/);
+      matches(t, await refusalOf(level, 'piped'), /violates PodSecurity.*NET_ADMIN/);
     });
   }
 
@@ -262,13 +263,13 @@ t.test('the webhook on an API server', { skip }, async (t) => {
 
   await t.test("a denial has its reason in the ReplicaSet's event", async (t) => {
     await apply('baseline', workload('denied'));
-    t.match(await refusalOf('baseline', 'denied'), /denied the request: the pod is under Pod Security baseline/);
+    matches(t, await refusalOf('baseline', 'denied'), /denied the request: the pod is under Pod Security baseline/);
     t.strictSame(await list('baseline', 'pods?labelSelector=app=denied'), []);
   });
 
   await t.test('down with failurePolicy Ignore: pods start without a fence', async (t) => {
     await replica.kill();
-    t.match(await tryPod('traces', member()), DOWN);
+    matches(t, await tryPod('traces', member()), DOWN);
     await upgrade(
       'webhook.failurePolicy=Ignore,webhook.unfit=skip,webhook.plainContainer=true,webhook.admitPods=true,gateway.enabled=true',
     );
@@ -278,10 +279,10 @@ t.test('the webhook on an API server', { skip }, async (t) => {
 
   await t.test('beside a gateway, as a plain container that admits pods', async (t) => {
     await replicas.start();
-    t.match((await create('traces', member())).metadata.annotations[SKIPPED], /guarded by the gateway/);
+    matches(t, (await create('traces', member())).metadata.annotations[SKIPPED], /guarded by the gateway/);
     const { spec, metadata } = await create('default', member(OPTED_IN));
     t.equal(spec.containers[0].name, 'ringfence');
-    t.match(metadata.annotations['ringfence.dev/config'], /pods:\s+selector/);
+    matches(t, metadata.annotations['ringfence.dev/config'], /pods:\s+selector/);
     await t.rejects(upgrade('gateway.enabled=false'), /leave their kernel rules/);
   });
 });

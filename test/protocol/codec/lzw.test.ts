@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import t from 'tap';
 import { createLzwDecoder, decodeLzw, encodeLzw } from '../../../src/protocol/codec/lzw.ts';
+import { matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 
 const sha256 = (bytes: Uint8Array) => createHash('sha256').update(bytes).digest('hex');
@@ -36,14 +37,16 @@ t.test('a table that stays full, which Go reads too', async (t) => {
 
 t.test('refuses what Go refuses', async (t) => {
   const packed = encodeLzw(Buffer.from('abcabcabcabc'));
-  t.match(
+  matches(
+    t,
     decodeLzw(packed.subarray(0, packed.length - 2), 100),
     { ok: false, reason: 'truncated' },
     'cut before its end',
   );
-  t.match(decodeLzw(new Uint8Array(0), 100), { ok: false, reason: 'truncated' }, 'nothing');
+  matches(t, decodeLzw(new Uint8Array(0), 100), { ok: false, reason: 'truncated' }, 'nothing');
   // Nine bits each: clear (256), then 300, which no entry has yet.
-  t.match(
+  matches(
+    t,
     decodeLzw(Uint8Array.of(0x00, 0x59, 0x02, 0x00), 100),
     { ok: false, reason: 'lzw_code' },
     'a code of the future',
@@ -53,9 +56,9 @@ t.test('refuses what Go refuses', async (t) => {
 t.test('stops at its cap', async (t) => {
   const bomb = encodeLzw(new Uint8Array(1_000_000));
   t.ok(bomb.length < 5_000, 'the bomb is small');
-  t.match(decodeLzw(bomb, 999_999), { ok: false, reason: 'expanded_limit' });
+  matches(t, decodeLzw(bomb, 999_999), { ok: false, reason: 'expanded_limit' });
   t.equal(decodeLzw(bomb, 1_000_000).ok, true);
-  t.match(decodeLzw(encodeLzw(Uint8Array.of(1)), 0), { ok: false, reason: 'expanded_limit' });
+  matches(t, decodeLzw(encodeLzw(Uint8Array.of(1)), 0), { ok: false, reason: 'expanded_limit' });
 });
 
 t.test('what is written comes back, and garbage stays within the limit', async (t) => {

@@ -3,6 +3,7 @@ import fc from 'fast-check';
 import t from 'tap';
 import { decodeStruct, encodeStruct, type Schema } from '../../../src/protocol/codec/msgpack.ts';
 import { decodeText, encodeText } from '../../../src/protocol/codec/text.ts';
+import { matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 import { decodeStruct as decodeNaively } from './msgpack-naive.ts';
 
@@ -76,14 +77,14 @@ t.test('nil is zero, 0 and 1 are bools, absent fields are zero, the last of a re
   t.equal(one('Name', 'c0'), '');
   t.equal(one('Flag', '01'), true);
   t.equal(one('Flag', 'c2'), false);
-  t.match(read('80'), { value: { fields: { Small: 0, Flag: false, Name: '' }, end: 1 } });
-  t.match(read('c0'), { value: { fields: { Seq: 0 }, end: 1 } });
-  t.match(read(`82 ${key('Seq')} 01 ${key('Seq')} 02`), { value: { fields: { Seq: 2 } } });
+  matches(t, read('80'), { value: { fields: { Small: 0, Flag: false, Name: '' }, end: 1 } });
+  matches(t, read('c0'), { value: { fields: { Seq: 0 }, end: 1 } });
+  matches(t, read(`82 ${key('Seq')} 01 ${key('Seq')} 02`), { value: { fields: { Seq: 2 } } });
 });
 
 t.test('the array form of a struct, shorter and longer', async (t) => {
-  t.match(read('92 05 cd1f0a'), { value: { fields: { Small: 5, Port: 7946, Seq: 0 }, end: 5 } });
-  t.match(read('98 05 06 07 08 c3 c0 a161 ca3f800000'), {
+  matches(t, read('92 05 cd1f0a'), { value: { fields: { Small: 5, Port: 7946, Seq: 0 }, end: 5 } });
+  matches(t, read('98 05 06 07 08 c3 c0 a161 ca3f800000'), {
     value: { fields: { Seq: 7, Flag: true, Name: 'a' }, end: 14 },
   });
 });
@@ -100,17 +101,18 @@ t.test('unknown keys are skipped, whatever they hold; names of Object are unknow
     'c7020a0b0c',
     'cb0000000000000000',
   ]) {
-    t.match(read(`82 ${key('Other')} ${value} ${key('Seq')} 09`), { value: { fields: { Seq: 9 } } }, value);
+    matches(t, read(`82 ${key('Other')} ${value} ${key('Seq')} 09`), { value: { fields: { Seq: 9 } } }, value);
   }
-  t.match(read(`82 ${key('__proto__')} 07 ${key('toString')} 07`), { ok: true });
+  matches(t, read(`82 ${key('__proto__')} 07 ${key('toString')} 07`), { ok: true });
 });
 
 t.test('bounds', async (t) => {
-  t.match(read(`81 ${key('Other')} ${'91'.repeat(40)} 07`), { ok: false, reason: 'depth_limit' });
-  t.match(read('df ffffffff'), { ok: false, reason: 'entries_limit' });
-  t.match(read(`81 ${key('Other')} dd ffffffff`), { ok: false, reason: 'entries_limit' });
-  t.match(read('07'), { ok: false, reason: 'not_a_map', at: 0 });
-  t.match(
+  matches(t, read(`81 ${key('Other')} ${'91'.repeat(40)} 07`), { ok: false, reason: 'depth_limit' });
+  matches(t, read('df ffffffff'), { ok: false, reason: 'entries_limit' });
+  matches(t, read(`81 ${key('Other')} dd ffffffff`), { ok: false, reason: 'entries_limit' });
+  matches(t, read('07'), { ok: false, reason: 'not_a_map', at: 0 });
+  matches(
+    t,
     read(`81 ${key('Data')} db ffffffff 00`),
     { ok: false, reason: 'truncated', at: 11 + 0xffffffff },
     'nothing is allocated',

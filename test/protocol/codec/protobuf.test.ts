@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { encodeProto, encodeVarint, ProtoReader } from '../../../src/protocol/codec/protobuf.ts';
+import { matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 
 const hex = (text: string) => Uint8Array.from(Buffer.from(text.replaceAll(' ', ''), 'hex'));
@@ -43,7 +44,7 @@ t.test('numbers: 64 bits, signs, and what does not fit', async (t) => {
   t.equal(at(hex('08 00')).bool(), false);
   t.equal(at(hex('08 ffffffffffffffffff7e')).int64(), 2 ** 63 - 1, 'bits beyond 64 are dropped');
   t.equal(at(hex('08 80808080808080808002')).bool(), false, 'so that nothing is left of this one');
-  t.match(at(hex('08 ffffffffffffffffffff01')).failure, { reason: 'protobuf_invalid', at: 1 }, 'eleven bytes');
+  matches(t, at(hex('08 ffffffffffffffffffff01')).failure, { reason: 'protobuf_invalid', at: 1 }, 'eleven bytes');
   t.equal(at(hex('8a8080808001 01 61')).field, 1, 'a field number keeps its low 32 bits');
 });
 
@@ -53,7 +54,7 @@ t.test('fields of other numbers and types are skipped; groups and field 0 are no
   while (reader.next()) fields.push(reader.field);
   t.strictSame([fields, reader.failure], [[1, 2, 3, 4, 5], undefined]);
   for (const bad of ['0b 0c', '0c', '0e', '0f', '00 01', '02 00', 'fa ff ff ff 7f 00']) {
-    t.match(at(hex(bad)).failure, { reason: 'protobuf_invalid', at: 0 }, bad);
+    matches(t, at(hex(bad)).failure, { reason: 'protobuf_invalid', at: 0 }, bad);
   }
 });
 
@@ -84,7 +85,7 @@ t.test('a field of another wire type fails the message', async (t) => {
   for (const read of reads) {
     const reader = at(hex('08 01 08 01'));
     t.equal(read(reader), 0);
-    t.match(reader.failure, { reason: 'protobuf_invalid' });
+    matches(t, reader.failure, { reason: 'protobuf_invalid' });
     t.notOk(reader.next());
   }
   for (const read of [
@@ -94,9 +95,9 @@ t.test('a field of another wire type fails the message', async (t) => {
   ]) {
     const reader = at(hex('0a 01 05'));
     t.equal(read(reader), 0);
-    t.match(reader.failure, { reason: 'protobuf_invalid' });
+    matches(t, reader.failure, { reason: 'protobuf_invalid' });
   }
-  t.match(at(hex('0d 01020304')).countPacked(), 0);
+  matches(t, at(hex('0d 01020304')).countPacked(), 0);
 });
 
 t.test('packed runs: the last number may reach beyond, as in gogo', async (t) => {
@@ -112,7 +113,7 @@ t.test('packed runs: the last number may reach beyond, as in gogo', async (t) =>
   ] as const) {
     const broken = at(hex(cut));
     broken.countPacked();
-    t.match(broken.failure, { reason });
+    matches(t, broken.failure, { reason });
     t.notOk(broken.next());
   }
 });
@@ -134,13 +135,13 @@ t.test('entries of a map: wire types are not looked at, values may reach beyond 
   t.notOk(entry.next());
   t.equal(entry.failure, undefined);
   t.notOk(outer.next(), 'and the message goes on behind the entry');
-  t.match(outer.failure, { reason: 'protobuf_truncated', at: 5 }, 'where it may make no sense');
+  matches(t, outer.failure, { reason: 'protobuf_truncated', at: 5 }, 'where it may make no sense');
   const long = entryOf('0a 02 0a 04 61 62 63').entry;
   t.notOk(long.next());
-  t.match(long.failure, { reason: 'protobuf_truncated' }, 'not beyond the message');
+  matches(t, long.failure, { reason: 'protobuf_truncated' }, 'not beyond the message');
   const unknown = entryOf('0a 03 1a 02 61 62').entry;
   t.notOk(unknown.next());
-  t.match(unknown.failure, { reason: 'protobuf_truncated' }, 'an unknown field has to keep inside');
+  matches(t, unknown.failure, { reason: 'protobuf_truncated' }, 'an unknown field has to keep inside');
   const numbers = at(hex('0a 04 08 05 10 07')).entry('number', 'number');
   t.ok(numbers.next() && numbers.int32() === 5 && numbers.next() && numbers.int64() === 7);
   const none = at(hex('08 01')).entry('bytes', 'bytes');
@@ -155,10 +156,10 @@ t.test('a reader keeps inside its part of the bytes', async (t) => {
   t.equal(reader.failure, undefined);
   const cut = new ProtoReader(bytes, 1, 2);
   t.notOk(cut.next());
-  t.match(cut.failure, { reason: 'protobuf_truncated', at: 2 });
+  matches(t, cut.failure, { reason: 'protobuf_truncated', at: 2 });
   const long = new ProtoReader(hex('0a 02 61 62'), 0, 3);
   t.notOk(long.next());
-  t.match(long.failure, { reason: 'protobuf_truncated', at: 2 }, 'a length that ends after the part');
+  matches(t, long.failure, { reason: 'protobuf_truncated', at: 2 }, 'a length that ends after the part');
 });
 
 t.test('what is written comes back; zero and empty are left out', async (t) => {

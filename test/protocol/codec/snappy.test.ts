@@ -7,6 +7,7 @@ import {
   decompressMessage,
 } from '../../../src/protocol/codec/compression.ts';
 import { decodeSnappy, encodeSnappy } from '../../../src/protocol/codec/snappy.ts';
+import { matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 
 const MAX = 1_000_000;
@@ -38,14 +39,14 @@ const BLOCKS: readonly [string, string, string | undefined][] = [
 t.test('reads what Go reads, and refuses what Go refuses', async (t) => {
   for (const [name, block, expected] of BLOCKS) {
     const decoded = decodeSnappy(bytes(block), MAX);
-    if (expected === undefined) t.match(decoded, { ok: false, reason: 'snappy_corrupt' }, name);
+    if (expected === undefined) matches(t, decoded, { ok: false, reason: 'snappy_corrupt' }, name);
     else t.equal(decoded.ok && Buffer.from(decoded.value).toString('hex'), expected, name);
   }
 });
 
 t.test('a claim is checked before it is believed', async (t) => {
   const before = process.memoryUsage().arrayBuffers;
-  t.match(decodeSnappy(bytes('ffffffff0f 00 61'), MAX), { ok: false, reason: 'expanded_limit' });
+  matches(t, decodeSnappy(bytes('ffffffff0f 00 61'), MAX), { ok: false, reason: 'expanded_limit' });
   t.ok(process.memoryUsage().arrayBuffers - before < MAX, 'nothing of it was allocated');
 });
 
@@ -76,8 +77,8 @@ t.test('a compress message opens with either algorithm, within its limit, and na
     const opened = decompressMessage(compressMessage(message, algorithm), 100);
     t.ok(opened.ok && message.equals(opened.value), `algorithm ${algorithm}`);
     t.equal(compressAlgorithm(compressMessage(message, algorithm)), algorithm);
-    t.match(decompressMessage(compressMessage(message, algorithm), 10), { ok: false, reason: 'expanded_limit' });
-    t.match(decompressMessage(compressMessage(new Uint8Array(0), algorithm), 10), { ok: false, reason: 'empty' });
+    matches(t, decompressMessage(compressMessage(message, algorithm), 10), { ok: false, reason: 'expanded_limit' });
+    matches(t, decompressMessage(compressMessage(new Uint8Array(0), algorithm), 10), { ok: false, reason: 'empty' });
   }
   t.equal(compressAlgorithm(bytes('09 81 a4 416c676f 02')), undefined, 'an algorithm that no member knows');
   t.equal(compressAlgorithm(bytes('09')), undefined, 'no body');

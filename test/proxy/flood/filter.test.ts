@@ -32,6 +32,7 @@ import {
   SOL_IPV6,
   type Syscalls,
 } from '../../../src/proxy/transparent/syscalls.ts';
+import { matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 import { letsIn } from './bpf-kit.ts';
 
@@ -219,9 +220,9 @@ t.test('who cannot be told by networks is told by address, and never who is admi
       'fd00::1',
       '192.0.2.1',
     ]);
-  t.same(by({}), { kind: 'none' }, 'everyone is admitted');
-  t.same(by({ cidrs, byDns: true, dns: ['fd00::1'] }), { kind: 'from', sources: [bytes('192.0.2.1')] });
-  t.match(by({ cidrs: Array(65).fill(cidrs[0]) }), { kind: 'from' }, 'more networks than the filter holds');
+  t.strictSame(by({}), { kind: 'none' }, 'everyone is admitted');
+  t.strictSame(by({ cidrs, byDns: true, dns: ['fd00::1'] }), { kind: 'from', sources: [bytes('192.0.2.1')] });
+  matches(t, by({ cidrs: Array(65).fill(cidrs[0]) }), { kind: 'from' }, 'more networks than the filter holds');
 });
 
 const SETTINGS: PolicySettings = {

@@ -11,6 +11,7 @@ import { FloodGuard, LOOK_MS } from '../../../src/proxy/flood/guard.ts';
 import { LISTED_REJECTIONS, QUIET_MS } from '../../../src/proxy/flood/meter.ts';
 import { createTimerQueue } from '../../../src/proxy/timers.ts';
 import { SO_ATTACH_FILTER, SO_DETACH_FILTER, SystemError } from '../../../src/proxy/transparent/syscalls.ts';
+import { matches } from '../../matches.ts';
 import { letsIn } from './bpf-kit.ts';
 
 const SOCKETS = [5, 6];
@@ -139,18 +140,18 @@ t.test('on by the rate, off once it is quiet, and every drop counted', async (t)
   t.equal(filters.size, 0);
   t.notOk(active());
   t.strictSame(log, ['flood_guard_on', 'flood_guard_off']);
-  t.match(dropped(), { kernel_filter: FLOOD * 60, socket_overflow: 0 }, "across the wrap of the kernel's count");
+  matches(t, dropped(), { kernel_filter: FLOOD * 60, socket_overflow: 0 }, "across the wrap of the kernel's count");
 });
 
 t.test('what a full buffer lost is told apart', async (t) => {
   const { run, overflow, dropped } = harness();
   overflow(100);
   run(1_000, 0);
-  t.match(dropped(), { kernel_filter: 0, socket_overflow: 100 }, 'without a filter it is all that');
+  matches(t, dropped(), { kernel_filter: 0, socket_overflow: 100 }, 'without a filter it is all that');
   run(LOOK_MS, FLOOD);
   overflow(30);
   run(1_000, FLOOD);
-  t.match(dropped(), { kernel_filter: FLOOD, socket_overflow: 130 });
+  matches(t, dropped(), { kernel_filter: FLOOD, socket_overflow: 130 });
 });
 
 t.test('a flood goes on, whatever overflows elsewhere in the namespace', async (t) => {
@@ -268,7 +269,7 @@ t.test('turned off, and stopped', async (t) => {
   t.equal(filters.size, 0);
   t.notOk(active());
   t.equal(timers.nextMs(), undefined, 'no timer stays');
-  t.match(dropped(), { kernel_filter: (FLOOD * LOOK_MS) / 1_000, socket_overflow: 3 });
+  matches(t, dropped(), { kernel_filter: (FLOOD * LOOK_MS) / 1_000, socket_overflow: 3 });
   guard.stop();
 });
 

@@ -88,7 +88,7 @@ t.test(
     const expected = sockets.map((socket) => dropsOf(table, tableKey(socket.address())?.key ?? ''));
     t.ok(expected.every((drops) => drops > 0) && expected[0] !== expected[1], `${expected}`);
     await until('the tables to be read', () => (counted[0] ?? 0) > 0 && (counted[1] ?? 0) > 0);
-    t.same(counted, [expected[0], expected[1], 0]);
+    t.strictSame(counted, [expected[0], expected[1], 0]);
     for (const stop of stops) stop();
     for (const socket of [...sockets, ...senders]) socket.close();
   },

@@ -46,7 +46,7 @@ for (const host of ['127.0.0.1', '0.0.0.0', '::']) {
     });
     const counted = () => rejections() + drops('kernel_filter') + drops('socket_overflow');
     await until('those before it', () => counted() === foreign);
-    t.same(
+    t.strictSame(
       made.faults.map(({ code }) => code).filter((code) => code.startsWith('flood')),
       ['flood_guard_on'],
     );

@@ -9,6 +9,7 @@ import {
   QUIET_MS,
   WINDOW_MS,
 } from '../../../src/proxy/flood/meter.ts';
+import { matches } from '../../matches.ts';
 
 const LOOK_MS = 250;
 const LIMIT = 1_000;
@@ -61,7 +62,7 @@ t.test('waves do not make it flap', async (t) => {
   }
   t.ok(changes.length <= 5, `longer ones end it, later each time: ${changes.join(', ')}`);
   run(QUIET_MAX_MS, 0);
-  t.match(changes.at(-1), /^off/, 'it ends');
+  matches(t, changes.at(-1), /^off/, 'it ends');
   const after = changes.length;
   run(2 * QUIET_MAX_MS, 0);
   run(LOOK_MS, LIMIT);

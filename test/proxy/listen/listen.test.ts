@@ -9,6 +9,7 @@ import t from 'tap';
 import { peekPacketLabel } from '../../../src/protocol/label.ts';
 import { appSeals } from '../../../src/proxy/app.ts';
 import { BoundedSender, SentCounter } from '../../../src/proxy/listen/sender.ts';
+import { matches, rejects } from '../../matches.ts';
 import { MESSAGE, marked, pathCases } from '../cases.ts';
 import { garbage } from '../garbage.ts';
 import { dropped, frames, makeContext, OWN, rejected, type TestContext, withClock } from '../harness.ts';
@@ -31,7 +32,7 @@ t.test('UDP and TCP pass over IPv6', async (t) => {
   await sendAll(dialler, [marked('own', MESSAGE)]);
   t.equal(await dialler.ended(), 'fin');
   t.equal(dialler.received().toString(), 'answer');
-  t.same(rejected(made.reading()), {});
+  t.strictSame(rejected(made.reading()), {});
   peer.socket.close();
   await path.stop();
   await app.close();
@@ -50,7 +51,7 @@ t.test('a socket on [::] serves IPv4 peers under their IPv4 address', async (t) 
   await until('what the app sends by itself', () => peer.got.length === 2);
   peer.socket.send(marked('foreign', MESSAGE), port, '127.0.0.1');
   await until('the rejection', () => made.rejections.length === 1);
-  t.match(made.rejections, [{ reason: 'label_foreign', peer: { address: '127.0.0.1', port: peer.port } }]);
+  matches(t, made.rejections, [{ reason: 'label_foreign', peer: { address: '127.0.0.1', port: peer.port } }]);
   peer.socket.close();
   await path.stop();
   await app.close();
@@ -75,7 +76,7 @@ t.test('a fence on every address answers from the one that was asked', async (t)
       await until('the datagram', () => app.udp.got.length > before);
       app.udp.socket.send('ack', app.udp.got[before]?.from.port ?? 0, '127.0.0.1');
       await until('the answer', () => peer.got.length === 1);
-      t.match(peer.got[0]?.from, { address: asked, port }, `${host}, asked at ${asked}`);
+      matches(t, peer.got[0]?.from, { address: asked, port }, `${host}, asked at ${asked}`);
       peer.socket.close();
     }
     await path.stop();
@@ -92,7 +93,7 @@ t.test('while the app is down that is reported once, and the app is probed until
   await once(gone.tcp.server, 'close').catch(() => undefined);
   const { path, port } = await startPath(made, at(gone.port));
   await until('the first probe', () => path.appUp() === false);
-  t.match(await path.notReady(), { app: [/the app at 127\.0\.0\.1:\d+ is not reachable/] });
+  matches(t, await path.notReady(), { app: [/the app at 127\.0\.0\.1:\d+ is not reachable/] });
   const peer = await startUdp();
   const send = () => peer.socket.send(marked('own', MESSAGE), port, '127.0.0.1');
   send();
@@ -102,28 +103,28 @@ t.test('while the app is down that is reported once, and the app is probed until
   await until('the refusal', () => (dropped(made.reading()).app_unreachable ?? 0) >= 1);
   const app = createServer((socket) => socket.destroy()).listen(gone.port, '127.0.0.1');
   await until('the app to be seen', () => path.appUp() === true);
-  t.same(await path.notReady(), { path: [], app: [] });
-  t.same(
+  t.strictSame(await path.notReady(), { path: [], app: [] });
+  t.strictSame(
     made.faults.map(({ code }) => code),
     ['app_unreachable', 'app_reachable'],
   );
   app.close();
   peer.socket.close();
-  t.same(await path.stop(), { streams: 0, sessions: 1 });
+  t.strictSame(await path.stop(), { streams: 0, sessions: 1 });
 });
 
 t.test('a start fails with a clear message for a port in use and for an address of another machine', async (t) => {
   const made = makeContext();
   const app = await startApp();
   const held = app.port;
-  await t.rejects(startPath(made, { port: held, ...at(1) }), {
+  await rejects(t, startPath(made, { port: held, ...at(1) }), {
     name: 'StartError',
     code: 'EADDRINUSE',
     message: `cannot listen on 127.0.0.1:${held} (TCP): the port is in use by another process`,
   });
   await app.tcp.close();
   await pause(20);
-  await t.rejects(startPath(made, { port: held, ...at(1) }), {
+  await rejects(t, startPath(made, { port: held, ...at(1) }), {
     code: 'EADDRINUSE',
     message: `cannot listen on 127.0.0.1:${held} (UDP): the port is in use by another process`,
   });
@@ -131,7 +132,7 @@ t.test('a start fails with a clear message for a port in use and for an address 
   await once(retry, 'listening');
   retry.close();
   app.udp.socket.close();
-  await t.rejects(startPath(made, { host: '192.0.2.1', port: 7946, ...at(1) }), {
+  await rejects(t, startPath(made, { host: '192.0.2.1', port: 7946, ...at(1) }), {
     code: 'EADDRNOTAVAIL',
     message: 'cannot listen on 192.0.2.1:7946 (TCP): no interface of this machine has that address',
   });
@@ -176,7 +177,7 @@ t.test('drain ends with its grace, or with a stop', async (t) => {
   });
   await path.stop();
   await until('the drain to end with the stop', () => drained);
-  t.match(await path.notReady(), { path: [/sockets on 127\.0\.0\.1:\d+ are not open/] });
+  matches(t, await path.notReady(), { path: [/sockets on 127\.0\.0\.1:\d+ are not open/] });
   await app.close();
 });
 
@@ -192,7 +193,7 @@ t.test('an app in the same process sends through the fence', async (t) => {
   path.outboundPacket(Buffer.from('ping'), to);
   await until('the datagram', () => other.udp.got.length === 1);
   t.equal(other.udp.got[0]?.bytes.toString('latin1'), marked('own', Buffer.from('ping')).toString('latin1'));
-  t.match(other.udp.got[0]?.from, { address: '127.0.0.5', port: port });
+  matches(t, other.udp.got[0]?.from, { address: '127.0.0.5', port: port });
   const entry = createServer({ allowHalfOpen: true, pauseOnConnect: true }, (socket) =>
     path.outboundStream(socket, to),
   );
@@ -204,7 +205,10 @@ t.test('an app in the same process sends through the fence', async (t) => {
   t.equal(dialler.received().toString(), 'answer');
   t.ok(other.tcp.connections[0]?.received().equals(marked('own', MESSAGE)));
   t.equal(other.tcp.connections[0]?.from, '127.0.0.5', 'from the advertised host address');
-  t.same(frames(made.reading()), { 'outbound native packet none pass': 1, 'outbound native stream none pass': 1 });
+  t.strictSame(frames(made.reading()), {
+    'outbound native packet none pass': 1,
+    'outbound native stream none pass': 1,
+  });
   entry.close();
   await path.stop();
   path.outboundPacket(Buffer.from('too late'), to);
@@ -222,9 +226,9 @@ t.test('stop cuts what is open, says so, and can be called twice', async (t) => 
   peer.socket.send(marked('own', MESSAGE), port, '127.0.0.1');
   await until('both', () => path.counts().sessions === 1 && path.counts().streamsInbound === 1);
   await until('the app', () => app.tcp.connections.some((connection) => connection.received().length > 0));
-  t.same(await path.stop(), { streams: 1, sessions: 1 });
+  t.strictSame(await path.stop(), { streams: 1, sessions: 1 });
   t.equal(await dialler.ended(), 'reset');
-  t.same(await path.stop(), { streams: 0, sessions: 0 });
+  t.strictSame(await path.stop(), { streams: 0, sessions: 0 });
   peer.socket.close();
   await app.close();
 });
@@ -241,12 +245,12 @@ t.test('every stage and label state, inbound', async (t) => {
     if (row.delivered !== undefined) {
       await until('the datagram', () => app.udp.got.length === 1);
       t.equal(app.udp.got[0]?.bytes.toString('hex'), row.delivered.toString('hex'), row.name);
-      t.same(rejected(made.reading()), {});
+      t.strictSame(rejected(made.reading()), {});
     } else {
       await pause(10);
       t.equal(app.udp.got.length, 0, row.name);
       t.equal(path.counts().sessions, 0, 'and no session is opened for it');
-      t.same(rejected(made.reading()), { [`inbound native packet ${row.reason}`]: 1 });
+      t.strictSame(rejected(made.reading()), { [`inbound native packet ${row.reason}`]: 1 });
     }
     peer.socket.close();
     await path.stop();
@@ -273,7 +277,7 @@ t.test('every stage and label state, answers of the app', async (t) => {
     } else {
       await pause(10);
       t.equal(peer.got.length, 0, row.name);
-      t.same(rejected(made.reading()), { [`outbound native packet ${row.reason}`]: 1 });
+      t.strictSame(rejected(made.reading()), { [`outbound native packet ${row.reason}`]: 1 });
     }
     peer.socket.close();
     await path.stop();
@@ -328,8 +332,8 @@ t.test('answers reach the right peer, the least recently used session goes first
   app.udp.socket.send('to 0', first, '127.0.0.1');
   app.udp.socket.send('to 1', second, '127.0.0.1');
   await until('both answers', () => peers[0]?.got.length === 1 && peers[1]?.got.length === 1);
-  t.match(peers[0]?.got[0]?.bytes.toString(), /to 0$/);
-  t.match(peers[1]?.got[0]?.bytes.toString(), /to 1$/);
+  matches(t, peers[0]?.got[0]?.bytes.toString(), /to 0$/);
+  matches(t, peers[1]?.got[0]?.bytes.toString(), /to 1$/);
   t.equal(await say(0), first);
   await say(2);
   t.equal(path.counts().sessions, 2);
@@ -339,7 +343,7 @@ t.test('answers reach the right peer, the least recently used session goes first
   await until('idle sessions to expire', () => path.counts().sessions === 0);
   t.equal(path.counts().sessionEvictions, 1, 'expiring is no eviction');
   for (const { socket } of peers) socket.close();
-  t.same((await path.stop()).sessions, 0);
+  t.strictSame((await path.stop()).sessions, 0);
   await app.close();
 });
 
@@ -362,7 +366,7 @@ t.test('the app down is counted, and found again', async (t) => {
   await until('the datagram', () => back.got.length === 1);
   back.socket.close();
   peer.socket.close();
-  t.same((await path.stop()).sessions, 1);
+  t.strictSame((await path.stop()).sessions, 1);
 });
 
 t.test("what a stranger sends to a session's socket is not taken for an answer of the app", async (t) => {
@@ -377,7 +381,7 @@ t.test("what a stranger sends to a session's socket is not taken for an answer o
   await pause(50);
   app.udp.socket.send('ack', app.udp.got[0]?.from.port ?? 0, '127.0.0.1');
   await until('the answer', () => peer.got.length === 1);
-  t.match(peer.got[0]?.bytes.toString(), /ack$/);
+  matches(t, peer.got[0]?.bytes.toString(), /ack$/);
   for (const { socket } of [peer, stranger]) socket.close();
   await path.stop();
   await app.close();
@@ -446,7 +450,7 @@ t.test('random bytes are counted once each, and what is rejected reaches nobody'
   }
   await until('the last of them', () => app.udp.got.length >= expected.length);
   t.ok(expected.length > 10);
-  t.same(
+  t.strictSame(
     app.udp.got.map(({ bytes }) => bytes.toString('hex')),
     expected,
     'exactly the own-labelled ones, stripped, in order',
@@ -484,11 +488,11 @@ t.test(
       const got = app.got.map(({ bytes }) => bytes.subarray(1).toString());
       for (const peer of ['0', '1', '2']) {
         const of = (list: string[]) => list.filter((text) => text.startsWith(peer));
-        t.same(of(got), of(expected), `${sessions} sessions: in its order`);
+        t.strictSame(of(got), of(expected), `${sessions} sessions: in its order`);
       }
       t.equal(path.counts().sessions, Math.min(3, sessions));
       t.equal(path.counts().sessionEvictions > 0, sessions < 3);
-      t.same(dropped(made.reading()), {});
+      t.strictSame(dropped(made.reading()), {});
       t.equal(forwarded(made, 'inbound'), 30, 'each has its place in the histogram');
       await path.stop();
       for (const { socket } of [app, ...peers]) socket.close();
@@ -506,7 +510,7 @@ t.test('what the kernel refuses is dropped, not forwarded', async (t) => {
   for (let i = 0; i < count; i++) peer.socket.send(marked('own', Buffer.of(8, i)), port, '127.0.0.1');
   // Every second one meets what became of the one before.
   await until('the refusals', () => (dropped(made.reading()).app_unreachable ?? 0) === count / 2);
-  t.same(frames(made.reading()), { 'inbound native packet own pass': count });
+  t.strictSame(frames(made.reading()), { 'inbound native packet own pass': count });
   t.equal(forwarded(made, 'inbound'), count / 2, 'the others were handed over');
   peer.socket.close();
   await path.stop();
@@ -527,7 +531,7 @@ t.test('answers are counted as they leave, from when they came', async (t) => {
   sender.sendTo(Buffer.alloc(65_508), socket.address().port, '127.0.0.1');
   t.equal(forwarded(made, 'outbound'), 0, 'not before node has told of them');
   await until('them', () => forwarded(made, 'outbound') === 3);
-  t.same(failures, ['EMSGSIZE']);
+  t.strictSame(failures, ['EMSGSIZE']);
   const row = made.reading().forward.find(({ direction, kind }) => direction === 'outbound' && kind === 'packet');
   t.ok(Math.abs((row?.sumSeconds ?? 0) - 0.06) < 1e-9, 'three times 20 ms');
   socket.close();

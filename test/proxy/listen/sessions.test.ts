@@ -8,6 +8,7 @@ import t from 'tap';
 import { numericLookup } from '../../../src/proxy/addresses.ts';
 import { ListenPath } from '../../../src/proxy/listen/listen.ts';
 import { Remotes, SEARCH_PAUSE_MS, Sessions } from '../../../src/proxy/listen/sessions.ts';
+import { matches } from '../../matches.ts';
 import { MESSAGE, marked } from '../cases.ts';
 import { dropped, frames, makeContext, type TestContext, withClock } from '../harness.ts';
 import { LIMITS } from '../limits.ts';
@@ -69,7 +70,7 @@ t.test(
       for (let i = 0; i < 64; i++) held.push(openSync('/dev/null', 'r'));
       t.fail('the limit did not hold');
     } catch (error) {
-      t.match(error, { code: 'EMFILE' });
+      matches(t, error, { code: 'EMFILE' });
     }
     try {
       send();
@@ -84,7 +85,7 @@ t.test(
     }
     send();
     await until('the next datagram', () => got === 1);
-    t.same(frames(made.reading()), { 'inbound native packet own pass': 2 });
+    t.strictSame(frames(made.reading()), { 'inbound native packet own pass': 2 });
     peer.close();
     await path.stop();
     app.close();
@@ -110,7 +111,7 @@ t.test('what reaches the socket of a session before it is connected is no answer
   } as typeof connect;
   sessions.send(Buffer.from('ping'), new Remotes().of('127.0.0.9', 7946), made.context.now());
   await until('the answer', () => answers.includes('answer to ping'));
-  t.same(answers, ['answer to ping']);
+  t.strictSame(answers, ['answer to ping']);
   sessions.stop();
   app.close();
   stranger.close();
@@ -142,7 +143,7 @@ t.test(
     for (let host = 1; host <= 20; host++) send(host);
     t.equal(searches, 1);
     t.equal(dropped(made.reading()).send_failed, 20);
-    t.same(
+    t.strictSame(
       made.faults.map(({ code }) => code),
       ['ports_exhausted'],
     );

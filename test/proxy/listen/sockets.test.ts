@@ -39,7 +39,7 @@ t.test('a kernel that refuses what is too much is asked for less, and the socket
     asked.length = 0;
     const { tcp, udp, at } = await bindBoth({ address: '127.0.0.1', port: 0 });
     t.equal(udp.address().port, at.port);
-    t.same(
+    t.strictSame(
       asked,
       Array.from({ length: times }, (_, i) => RECEIVE_BUFFER_BYTES / 2 ** i),
     );

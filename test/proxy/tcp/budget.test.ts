@@ -11,12 +11,12 @@ t.test('held bytes: who finds no room waits, one goes on, and the others follow 
   t.equal(a?.take(10), false, 'the other waits too');
   t.equal(b?.take(10), true, 'the one goes on');
   t.equal(budget.used(), 100);
-  t.same(woken, []);
+  t.strictSame(woken, []);
   b?.release();
-  t.same(woken, ['a'], 'the oldest of those that wait is the next');
+  t.strictSame(woken, ['a'], 'the oldest of those that wait is the next');
   t.equal(a?.take(1), true);
   a?.release();
-  t.same(woken, ['a', 'c']);
+  t.strictSame(woken, ['a', 'c']);
   c?.release();
   c?.release();
   t.equal(budget.used(), 0);
@@ -69,11 +69,11 @@ t.test('held bytes: who is told of room may end others, and begin new ones', asy
   const c = budget.claim('c', () => woken.push('c'));
   t.equal(c.take(1), false);
   large.release();
-  t.same(woken, ['a', 'c'], 'whoever waited and is still there');
+  t.strictSame(woken, ['a', 'c'], 'whoever waited and is still there');
   t.equal(late[0]?.take(1), true);
   for (const claim of [a, c, ...late]) claim.release();
   t.equal(budget.used(), 1, 'that of the first');
-  t.same(woken, ['a', 'c']);
+  t.strictSame(woken, ['a', 'c']);
 });
 
 t.test('held bytes: one that is ended by who is told of room has no turn, and keeps nobody waiting', async (t) => {
@@ -90,7 +90,7 @@ t.test('held bytes: one that is ended by who is told of room has no turn, and ke
   for (const one of greedy) t.equal(one.take(20), false);
   t.equal(modest.take(1), false);
   large.release();
-  t.same(woken, ['modest', 'two'], 'the one that was next is over, and the other goes on alone for a moment');
+  t.strictSame(woken, ['modest', 'two'], 'the one that was next is over, and the other goes on alone for a moment');
   modest.release();
   t.equal(budget.used(), 0);
   t.equal(claim('later', 'later').take(60), true, 'whoever comes then may go on');
@@ -102,7 +102,7 @@ t.test('announced bytes: what fits goes at once, what does not waits, what never
   const first = budget.claim('first', 70, () => order.push('first'));
   const large = budget.claim('large', 60, () => order.push('large'));
   const small = budget.claim('small', 30, () => order.push('small'));
-  t.same(order, ['first', 'small'], 'whoever fits goes');
+  t.strictSame(order, ['first', 'small'], 'whoever fits goes');
   t.equal(
     budget.claim('never', 101, () => order.push('never')),
     undefined,
@@ -111,7 +111,7 @@ t.test('announced bytes: what fits goes at once, what does not waits, what never
   gone?.release();
   first?.release();
   first?.release();
-  t.same(order, ['first', 'small', 'large']);
+  t.strictSame(order, ['first', 'small', 'large']);
   small?.release();
   large?.release();
   t.equal(budget.used(), 0);
@@ -134,9 +134,9 @@ t.test(
     const another = claim('another', 'another');
     t.equal(another.take(50), false, 'all is used up');
     second?.release();
-    t.same(woken, ['another', 'first'], 'there is room again, and beyond the share one of the greedy goes on');
+    t.strictSame(woken, ['another', 'first'], 'there is room again, and beyond the share one of the greedy goes on');
     first?.release();
-    t.same(woken, ['another', 'first', 'third']);
+    t.strictSame(woken, ['another', 'first', 'third']);
     for (const one of [...greedy, other, another]) one.release();
     t.equal(budget.used(), 0);
   },
@@ -152,7 +152,7 @@ t.test('held bytes: when all is used up, who keeps to its share has the next tur
   t.equal(modest.take(5), false);
   // It was the one that could go on; what it gives back makes no room yet.
   greedy[1]?.release();
-  t.same(woken, ['modest']);
+  t.strictSame(woken, ['modest']);
 });
 
 t.test('announced bytes: one peer reserves a quarter at most, or one stream of any size', async (t) => {
@@ -161,13 +161,13 @@ t.test('announced bytes: one peer reserves a quarter at most, or one stream of a
   const claim = (peer: string, bytes: number, name: string) => budget.claim(peer, bytes, () => order.push(name));
   const large = claim('greedy', 40, 'large');
   const more = claim('greedy', 10, 'more');
-  t.same(order, ['large']);
+  t.strictSame(order, ['large']);
   claim('other', 20, 'a');
   claim('other', 5, 'b');
   claim('other', 1, 'c');
-  t.same(order, ['large', 'a', 'b'], 'others go');
+  t.strictSame(order, ['large', 'a', 'b'], 'others go');
   large?.release();
-  t.same(order, ['large', 'a', 'b', 'more']);
+  t.strictSame(order, ['large', 'a', 'b', 'more']);
   more?.release();
   t.equal(budget.used(), 25);
 });

@@ -157,7 +157,7 @@ for (const [stage, seed] of [
     const told = [...apps, ...diallers].filter(({ recorded, tells }) => tells && recorded.ending() === 'fin');
     t.ok(told.length > STREAMS / 4, `${told.length} ends are known to be a FIN`);
     const wrong = [...apps.map((side) => wrongWith(side, diallers)), ...diallers.map((side) => wrongWith(side, apps))];
-    t.same(
+    t.strictSame(
       wrong.filter((what) => what !== undefined),
       [],
     );

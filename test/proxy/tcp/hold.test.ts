@@ -7,6 +7,7 @@ import { createKeyring, openSealedPacket, sealPacket } from '../../../src/protoc
 import { encodeMessage } from '../../../src/protocol/messages.ts';
 import { createStreams } from '../../../src/proxy/tcp/streams.ts';
 import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/ring/merge/quarantine.ts';
+import { matches } from '../../matches.ts';
 import { framed, marked } from '../cases.ts';
 import {
   exchange,
@@ -35,13 +36,13 @@ t.test('a push/pull is dialled through once its rows are there, and its user sta
   dialler.socket.write(marked('own', message).subarray(0, 13 + rowsAt - 1));
   await until('it to be read', () => fence.taken() === 13 + rowsAt - 1);
   t.equal(fence.dials(), 0, 'the last row is not whole');
-  t.same(frames(made.reading()), {}, 'and nothing is counted yet');
+  t.strictSame(frames(made.reading()), {}, 'and nothing is counted yet');
   dialler.socket.write(message.subarray(rowsAt - 1, rowsAt + 10));
   await until('the app to have the rows', () => (target.connections[0]?.received().length ?? 0) === rowsAt + 10);
   dialler.socket.end(message.subarray(rowsAt + 10));
   await dialler.ended();
   t.ok(target.connections[0]?.received().equals(message));
-  t.same(frames(made.reading()), { 'inbound native stream own pass': 1 });
+  t.strictSame(frames(made.reading()), { 'inbound native stream own pass': 1 });
   const bytes = made.reading().bytes.reduce((sum, { value }) => sum + value, 0);
   t.equal(bytes, message.length + 13, 'every byte is counted once');
 });
@@ -59,7 +60,8 @@ t.test('any chunking: what is clear comes out as it went in, what harms never do
           await sendAll(dialler, chunks);
           t.equal(await dialler.ended(), 'fin');
           if (!harmless)
-            t.match(
+            matches(
+              t,
               dialler.received().toString('latin1'),
               /ringfence: the stream is not let through \(shield_bad_version\)/,
             );
@@ -70,7 +72,7 @@ t.test('any chunking: what is clear comes out as it went in, what harms never do
         t.ok(connection.received().equals(framed(carrier, message)));
       }
       const transport = carrier === 'native' ? 'native' : 'dskit';
-      t.same(rejected(made.reading()), harmless ? {} : { [`inbound ${transport} stream shield_bad_version`]: 4 });
+      t.strictSame(rejected(made.reading()), harmless ? {} : { [`inbound ${transport} stream shield_bad_version`]: 4 });
       t.equal(made.rejections.length, harmless ? 0 : 4);
     }
   }
@@ -89,17 +91,17 @@ t.test('the shield is for the app: what the app sends is not looked into, and no
     await sendAll(dialler, [HARMFUL]);
     await dialler.ended();
     t.ok(target.connections[0]?.received().equals(HARMFUL), `${direction} ${stage}`);
-    t.same(rejected(made.reading()), {});
+    t.strictSame(rejected(made.reading()), {});
     const would = made
       .reading()
       .wouldReject.filter(({ value, reason }) => value > 0 && reason === 'shield_bad_version');
-    t.same(
+    t.strictSame(
       would.map((entry) => entry.stage),
       stage === 'observe' ? ['accept', 'label'] : [],
       'observe counts what later stages would do; enforce would reject it for its label',
     );
-    if (stage === 'observe') t.match(made.rejections, [{ reason: 'shield_bad_version', wouldRejectAt: 'accept' }]);
-    else t.same(made.rejections, []);
+    if (stage === 'observe') matches(t, made.rejections, [{ reason: 'shield_bad_version', wouldRejectAt: 'accept' }]);
+    else t.strictSame(made.rejections, []);
   }
 });
 
@@ -113,9 +115,9 @@ t.test('harm in an answer never reaches the app that dialled', async (t) => {
     t.equal(await app.ended(), 'reset');
     t.equal(app.received().length, 0);
     t.equal(await target.connections[0]?.ended(), 'reset');
-    t.same(rejected(made.reading()), { 'outbound native stream shield_bad_version': 1 });
-    t.same(frames(made.reading()), { 'outbound native stream none pass': 1 });
-    t.match(made.rejections, [{ reason: 'shield_bad_version', direction: 'outbound' }]);
+    t.strictSame(rejected(made.reading()), { 'outbound native stream shield_bad_version': 1 });
+    t.strictSame(frames(made.reading()), { 'outbound native stream none pass': 1 });
+    matches(t, made.rejections, [{ reason: 'shield_bad_version', direction: 'outbound' }]);
   }
 });
 
@@ -145,7 +147,7 @@ t.test('a dialler that goes away while it is held is counted, and nobody is dial
   await until('it to be read', () => fence.taken() === 40);
   dialler.socket.resetAndDestroy();
   await fence.idle();
-  t.same(frames(made.reading()), { 'inbound native stream none pass': 1 });
+  t.strictSame(frames(made.reading()), { 'inbound native stream none pass': 1 });
   t.equal(fence.dials(), 0);
 });
 
@@ -161,13 +163,13 @@ t.test('time: a slow sender passes within the bound, a slower one is reset', asy
       await until('a piece to be read', () => fence.taken() === sent);
       timers.pass(LIMITS.holdTimeoutMs / 3 - 1);
     }
-    t.same([fence.dials(), dialler.ending()], [0, 'open']);
+    t.strictSame([fence.dials(), dialler.ending()], [0, 'open']);
     if (!passes) timers.pass(3);
     else dialler.socket.end(message.subarray(90));
     t.equal(await dialler.ended(), passes ? 'fin' : 'reset');
     t.equal(fence.dials(), passes ? 1 : 0);
-    t.same(rejected(made.reading()), passes ? {} : { 'inbound native stream hold_timeout': 1 });
-    if (!passes) t.match(made.rejections, [{ reason: 'hold_timeout', labelState: 'none', bytes: 90 }]);
+    t.strictSame(rejected(made.reading()), passes ? {} : { 'inbound native stream hold_timeout': 1 });
+    if (!passes) matches(t, made.rejections, [{ reason: 'hold_timeout', labelState: 'none', bytes: 90 }]);
   }
 });
 
@@ -180,8 +182,8 @@ t.test('bytes: what is larger than the fence holds is rejected, and says so', as
   await until('as much as may be held', () => fence.taken() === 900);
   dialler.socket.end(pushPull(names).subarray(900, 2_000));
   t.equal(await dialler.ended(), 'fin');
-  t.match(dialler.received().toString('latin1'), /not let through \(hold_limit\)/);
-  t.same(rejected(made.reading()), { 'inbound native stream hold_limit': 1 });
+  matches(t, dialler.received().toString('latin1'), /not let through \(hold_limit\)/);
+  t.strictSame(rejected(made.reading()), { 'inbound native stream hold_limit': 1 });
   t.equal(fence.dials(), 0);
 });
 
@@ -215,7 +217,7 @@ t.test('bytes of all: others wait for room, then pass; without room they end in 
   timers.pass(LIMITS.holdTimeoutMs / 2);
   t.equal(await third.ended(), 'reset', 'who blocks the rest does so no longer than its own time');
   t.equal(await fourth.ended(), 'fin');
-  t.same(rejected(made.reading()), { 'inbound native stream hold_timeout': 1 });
+  t.strictSame(rejected(made.reading()), { 'inbound native stream hold_timeout': 1 });
 });
 
 t.test('bytes of all: of a stream that finds no room not one more piece is read', async (t) => {
@@ -264,8 +266,8 @@ t.test('reservations: further ones wait, then are rejected; the directions have 
   await until('the third to be held', () => fence.taken() > before);
   timers.pass(limits.holdTimeoutMs);
   t.equal(await third.ended(), 'fin');
-  t.match(third.received().toString('latin1'), /shield_memory/);
-  t.same(rejected(made.reading()), { 'inbound native stream shield_memory': 1 });
+  matches(t, third.received().toString('latin1'), /shield_memory/);
+  t.strictSame(rejected(made.reading()), { 'inbound native stream shield_memory': 1 });
   const huge = await dial(fence.port);
   huge.socket.end(pushPull(['one'], Buffer.alloc(500_000)));
   t.equal(await huge.ended(), 'fin', 'what can never fit is told at once');
@@ -296,7 +298,7 @@ t.test('a peer that reserves or holds all it can keeps no other waiting', async 
     const other = await dial(fence.port);
     await sendAll(other, [message]);
     t.equal(await other.ended(), 'fin', 'no time has passed for the others');
-    t.same(rejected(made.reading()), {});
+    t.strictSame(rejected(made.reading()), {});
     t.ok(target.connections.some((connection) => connection.received().equals(message)));
     for (const { socket } of busy) socket.destroy();
   }
@@ -312,7 +314,7 @@ t.test('a stage that changes while a stream is held is the one that decides', as
     made.setStage(stage);
     dialler.socket.end(HARMFUL.subarray(40));
     t.equal(await dialler.ended(), 'fin');
-    t.same(rejected(made.reading()), stage === 'observe' ? {} : { 'inbound native stream label_missing': 1 });
+    t.strictSame(rejected(made.reading()), stage === 'observe' ? {} : { 'inbound native stream label_missing': 1 });
     t.equal(fence.dials(), stage === 'observe' ? 1 : 0);
     if (stage === 'observe') t.ok(target.connections[0]?.received().equals(HARMFUL));
   }
@@ -359,7 +361,7 @@ t.test('a packet waits for its FIN, and passes as it came but for the label', as
       const made = makeContext({ stage: 'accept' });
       const got = await through(made, split ? bytewise(sent) : [sent]);
       t.ok(got?.equals(framed('dskit-packet', alive('friend'))));
-      t.same(frames(made.reading()), { [`inbound dskit packet ${mark} pass`]: 1 });
+      t.strictSame(frames(made.reading()), { [`inbound dskit packet ${mark} pass`]: 1 });
     }
   }
 });
@@ -377,7 +379,7 @@ t.test('a packet that harms is rejected, and never dialled through', async (t) =
   for (const chunks of [[bad], bytewise(bad)]) {
     const made = makeContext({ stage: 'accept' });
     t.equal(await through(made, chunks), undefined);
-    t.same(rejected(made.reading()), { 'inbound dskit packet shield_bad_version': 1 });
+    t.strictSame(rejected(made.reading()), { 'inbound dskit packet shield_bad_version': 1 });
   }
 });
 
@@ -385,8 +387,8 @@ t.test('at observe it passes, and is counted for the later stages', async (t) =>
   const bad = framed('dskit-packet', marked('own', alive('friend', Uint8Array.of(1, 2))));
   const made = makeContext({ stage: 'observe' });
   t.ok((await through(made, bytewise(bad)))?.equals(bad));
-  t.same(rejected(made.reading()), {});
-  t.match(made.rejections, [{ reason: 'shield_bad_version', wouldRejectAt: 'accept', kind: 'packet' }]);
+  t.strictSame(rejected(made.reading()), {});
+  matches(t, made.rejections, [{ reason: 'shield_bad_version', wouldRejectAt: 'accept', kind: 'packet' }]);
 });
 
 t.test('a connection that never ends is reset in time', async (t) => {
@@ -395,7 +397,7 @@ t.test('a connection that never ends is reset in time', async (t) => {
   const dialler = await dial(fence.port);
   dialler.socket.write(framed('dskit-packet', marked('own', alive('friend'))));
   t.equal(await dialler.ended(), 'reset');
-  t.same(rejected(made.reading()), { 'inbound dskit packet hold_timeout': 1 });
+  t.strictSame(rejected(made.reading()), { 'inbound dskit packet hold_timeout': 1 });
   t.equal(fence.dials(), 0);
 });
 
@@ -418,9 +420,9 @@ t.test('quarantine leaves nothing of a packet: nobody is dialled, and it is coun
   const made = withInside(makeContext({ stage: 'accept' }), { quarantine: () => quarantine });
   const sent = framed('dskit-packet', marked('own', alive('stranger')));
   t.equal(await through(made, [sent]), undefined);
-  t.same(rejected(made.reading()), {}, 'the frame itself was in order');
+  t.strictSame(rejected(made.reading()), {}, 'the frame itself was in order');
   const { stripped, dropped } = made.reading().quarantined;
-  t.same([stripped, dropped], [1, 0]);
+  t.strictSame([stripped, dropped], [1, 0]);
   t.ok(
     (await through(made, [framed('dskit-packet', alive('friend'))]))?.equals(framed('dskit-packet', alive('friend'))),
   );
@@ -445,7 +447,7 @@ t.test('inspection is offered the packet once it is whole: passed, rejected, hel
     await through(made, bytewise(sent));
     await until('the offer', () => seen.length > 0);
     const body = sent === foreign ? alive('stranger') : alive('friend');
-    t.same(
+    t.strictSame(
       seen,
       [[isRejected, sent === foreign ? 'foreign' : 'own', body.toString('hex')]],
       `${stage} shield ${shield}`,

@@ -9,6 +9,7 @@ import { decodePushPull, encodeMessage, encodePushPull } from '../../../src/prot
 import type { PayloadAccess } from '../../../src/proxy/engine.ts';
 import type { FrameSource } from '../../../src/ring/gossip.ts';
 import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/ring/merge/quarantine.ts';
+import { matches } from '../../matches.ts';
 import { framed, marked } from '../cases.ts';
 import {
   exchange,
@@ -41,9 +42,9 @@ t.test('quarantine strips rows of requests and answers, in both directions', asy
     for (const chunks of [[MERGED], headBytewise(MERGED, 200)]) {
       const made = withInside(makeContext({ stage: 'accept' }), { quarantine: () => QUARANTINE });
       const got = await exchange(made, chunks, [MERGED], { direction });
-      t.same(names(got.request ?? Buffer.alloc(0)), ['friend'], `${direction} request`);
-      t.same(names(got.answer), ['friend'], `${direction} answer`);
-      t.same(made.reading().quarantined.stripped, 2);
+      t.strictSame(names(got.request ?? Buffer.alloc(0)), ['friend'], `${direction} request`);
+      t.strictSame(names(got.answer), ['friend'], `${direction} answer`);
+      t.strictSame(made.reading().quarantined.stripped, 2);
     }
   }
 });
@@ -59,7 +60,7 @@ t.test('quarantine reaches into encrypted streams, and the seal is as it came', 
   for (const sealed of [got.request?.subarray(13) ?? Buffer.of(), got.answer]) {
     const opened = openSealedStream(keys, sealed, OWN);
     t.ok(opened.ok && opened.value.form === 'label');
-    t.same(opened.ok ? names(opened.value.plain) : [], ['friend']);
+    t.strictSame(opened.ok ? names(opened.value.plain) : [], ['friend']);
   }
 });
 
@@ -78,7 +79,7 @@ t.test("a foreigner's probe over TCP is dropped: nobody is dialled", async (t) =
   const got = await exchange(made, [ping], ['ack']);
   t.equal(got.request, undefined);
   t.equal(got.answer.length, 0);
-  t.same(made.reading().quarantined.dropped, 1);
+  t.strictSame(made.reading().quarantined.dropped, 1);
 });
 
 t.test('at observe quarantine changes nothing', async (t) => {
@@ -124,7 +125,8 @@ t.test('inspection reads requests and answers as they came, after the label', as
         const sent = framed(carrier, marked('own', request));
         await exchange(made, split ? headBytewise(sent, 150) : [sent], [answer]);
         const what = `${stage} ${carrier} ${split ? 'split' : 'whole'}`;
-        t.match(
+        matches(
+          t,
           tapped,
           [{ source: { answer: false, rejected: false, labelState: 'own' } }, { source: { answer: true } }],
           what,
@@ -135,7 +137,7 @@ t.test('inspection reads requests and answers as they came, after the label', as
         t.ok(request.toString('hex').startsWith(read) && read.length >= 2 * table, `${what}: request`);
         t.ok(answer.toString('hex').startsWith(answered), `${what}: answer`);
         t.equal(answered.length >= 2 * (answer.length - (whole ? 0 : STATE.length)), true, `${what}: all of interest`);
-        t.same(
+        t.strictSame(
           tapped.map(({ ended }) => ended),
           [true, true],
           what,
@@ -153,10 +155,10 @@ t.test('inspection reads rejected streams, what is drained of them too', async (
     const sent = framed('dskit-stream', marked('foreign', request));
     await exchange(made, split ? headBytewise(sent, 100) : [sent]);
     t.equal(tapped.length, 1);
-    t.match(tapped[0]?.source, { rejected: true, labelState: 'foreign', answer: false });
+    matches(t, tapped[0]?.source, { rejected: true, labelState: 'foreign', answer: false });
     t.ok(tapped[0]?.bytes === request.toString('hex'), 'all of it');
     t.equal(tapped[0]?.ended, true);
-    t.same(rejected(made.reading()), { 'inbound dskit stream label_foreign': 1 });
+    t.strictSame(rejected(made.reading()), { 'inbound dskit stream label_foreign': 1 });
   }
 });
 
@@ -185,7 +187,10 @@ t.test(
       await fence.idle();
       const ofBusy = inspected.filter((address) => address === '127.0.0.2').length;
       t.ok(ofBusy > 0 && ofBusy <= 6, `${mark}: ${ofBusy} of ${busy.length} fitted`);
-      t.same(Object.keys(rejected(made.reading())), stage === 'observe' ? [] : ['inbound dskit packet label_foreign']);
+      t.strictSame(
+        Object.keys(rejected(made.reading())),
+        stage === 'observe' ? [] : ['inbound dskit packet label_foreign'],
+      );
     }
   },
 );
@@ -304,14 +309,14 @@ t.test('a native member dials an app that predates labels, and reads its answer'
       const answer = sealed(ANSWER, 'empty', version);
       const inside = { keyring: () => KEYS, reseal: () => true };
       const got = await through(request, answer, { inside, chunked });
-      t.same(formOf(got.request, REQUEST), ['empty', version, 1], "the app's form, the same version and key");
-      t.same(
+      t.strictSame(formOf(got.request, REQUEST), ['empty', version, 1], "the app's form, the same version and key");
+      t.strictSame(
         formOf(got.answer, ANSWER),
         ['label', version, 1],
         'the answer carries no header, and the label in its data',
       );
-      t.same(rejected(got.made.reading()), {});
-      t.same(sealCounts(got.made), {
+      t.strictSame(rejected(got.made.reading()), {});
+      t.strictSame(sealCounts(got.made), {
         opened: [
           ['inbound', 'stream', 'label', 1],
           ['inbound', 'stream', 'empty', 1],
@@ -327,8 +332,8 @@ t.test('the app dials a native member, with reseal and without', async (t) => {
     const inside = { keyring: () => KEYS, reseal: () => reseal };
     const got = await through(sealed(REQUEST, 'empty'), sealed(ANSWER, 'label'), { inside, direction: 'outbound' });
     t.ok(got.request.subarray(0, 13).equals(marked('own', Buffer.alloc(0))), 'with the label in front');
-    t.same(formOf(got.request.subarray(13), REQUEST)?.[0], reseal ? 'label' : 'empty');
-    t.same(formOf(got.answer, ANSWER), ['empty', 1, 1], 'towards the app always in its form');
+    t.strictSame(formOf(got.request.subarray(13), REQUEST)?.[0], reseal ? 'label' : 'empty');
+    t.strictSame(formOf(got.answer, ANSWER), ['empty', 1, 1], 'towards the app always in its form');
     if (!reseal) t.ok(got.request.subarray(13).length === sealed(REQUEST, 'empty').length);
   }
 });
@@ -339,7 +344,7 @@ t.test('between fenced members nothing has to be sealed anew, and bytes stay as 
   const got = await through(marked('own', request), answer, { inside: { keyring: () => KEYS } });
   t.ok(got.request.equals(request));
   t.ok(got.answer.equals(answer));
-  t.same(sealCounts(got.made).resealed, []);
+  t.strictSame(sealCounts(got.made).resealed, []);
   const with2 = await through(marked('own', request), answer, { inside: { keyring: () => KEYS, reseal: () => true } });
   t.ok(with2.answer.equals(answer), 'who sealed without the label reads without: it is answered so');
 });
@@ -351,12 +356,12 @@ t.test('what no key opens, and every stream at observe, passes as it came', asyn
   const got = await through(marked('own', request), answer, { inside });
   t.ok(got.request.equals(request));
   t.ok(got.answer.equals(answer));
-  t.same(sealCounts(got.made).opened, [['inbound', 'stream', 'no_key', 2]]);
+  t.strictSame(sealCounts(got.made).opened, [['inbound', 'stream', 'no_key', 2]]);
   const observed = await through(sealed(REQUEST, 'label'), sealed(ANSWER, 'label'), { inside, stage: 'observe' });
-  t.same(formOf(observed.request, REQUEST)?.[0], 'label');
-  t.same(formOf(observed.answer, ANSWER)?.[0], 'label');
+  t.strictSame(formOf(observed.request, REQUEST)?.[0], 'label');
+  t.strictSame(formOf(observed.answer, ANSWER)?.[0], 'label');
   const keyless = await through(marked('own', sealed(REQUEST, 'label')), sealed(ANSWER, 'empty'), { inside: {} });
-  t.same(formOf(keyless.request, REQUEST)?.[0], 'label', 'without keys neither');
+  t.strictSame(formOf(keyless.request, REQUEST)?.[0], 'label', 'without keys neither');
 });
 
 t.test('a frame that announces more than members take is not waited for', async (t) => {
@@ -379,8 +384,8 @@ t.test('harm inside is found, and the dialler is told in a form that it reads', 
     t.equal(await dialler.ended(), 'fin');
     const told = openSealedStream(KEYS, dialler.received(), OWN);
     t.ok(told.ok && told.value.form === form, 'sealed as its own request was');
-    if (told.ok) t.match(Buffer.from(told.value.plain).toString('latin1'), /^\r\x81\xa5Error.*shield_bad_version/s);
-    t.same(Object.values(rejected(made.reading())), [1]);
+    if (told.ok) matches(t, Buffer.from(told.value.plain).toString('latin1'), /^\r\x81\xa5Error.*shield_bad_version/s);
+    t.strictSame(Object.values(rejected(made.reading())), [1]);
     t.equal(fence.dials(), 0);
   }
 });
@@ -393,15 +398,16 @@ t.test('a frame that opens to nothing is harm, in requests and in answers', asyn
   const dialler = await dial(fence.port);
   await sendAll(dialler, [marked('own', nothing)]);
   t.equal(await dialler.ended(), 'fin');
-  t.match(
+  matches(
+    t,
     openSealedStream(KEYS, dialler.received(), OWN),
     { ok: true, value: { key: 0, form: 'label' } },
     'told, sealed',
   );
-  t.same(rejected(made.reading()), { 'inbound native stream shield_empty_plaintext': 1 });
+  t.strictSame(rejected(made.reading()), { 'inbound native stream shield_empty_plaintext': 1 });
   const got = await through(REQUEST, nothing, { inside: { keyring: () => KEYS }, direction: 'outbound' });
   t.equal(got.answer.length, 0);
-  t.same(rejected(got.made.reading()), { 'outbound native stream shield_empty_plaintext': 1 });
+  t.strictSame(rejected(got.made.reading()), { 'outbound native stream shield_empty_plaintext': 1 });
 });
 
 t.test(
@@ -428,8 +434,8 @@ t.test(
         if (ring !== undefined) {
           const opened = openSealedStream(ring, dialler.received(), aad);
           const form = aad.length === 0 ? 'empty' : 'label';
-          t.match(opened, { ok: true, value: { key: 0, version: 1, form } }, name);
-          t.match(opened.ok ? Buffer.from(opened.value.plain).toString('latin1') : '', /Error.*ringfence: /s, name);
+          matches(t, opened, { ok: true, value: { key: 0, version: 1, form } }, name);
+          matches(t, opened.ok ? Buffer.from(opened.value.plain).toString('latin1') : '', /Error.*ringfence: /s, name);
         }
       }
     }
@@ -444,8 +450,8 @@ t.test('at observe harm inside an encrypted stream is counted, and passes', asyn
     chunked: true,
   });
   t.ok(got.request.equals(marked('own', request)));
-  t.same(rejected(got.made.reading()), {});
-  t.match(got.made.rejections, [{ reason: 'shield_bad_version', wouldRejectAt: 'accept' }]);
+  t.strictSame(rejected(got.made.reading()), {});
+  matches(t, got.made.rejections, [{ reason: 'shield_bad_version', wouldRejectAt: 'accept' }]);
   t.equal(got.made.rejections.length, 1);
 });
 
@@ -467,7 +473,7 @@ t.test('the largest user state passes at the default bounds: plain, packed, encr
   ];
   for (const [name, request, answer, inside] of cases) {
     const got = await through(marked('own', request), answer, { inside });
-    t.same(rejected(got.made.reading()), {}, name);
+    t.strictSame(rejected(got.made.reading()), {}, name);
     t.equal(got.request.length, request.length, `${name}: request`);
     t.equal(got.answer.length, answer.length, `${name}: answer`);
     if (name !== 'encrypted') t.ok(got.request.equals(request) && got.answer.equals(answer), name);

@@ -47,14 +47,14 @@ function noting(act: (socket: StreamSocket) => void) {
 t.test('what pauses and resumes while a chunk is taken counts as it is in the end', async (t) => {
   const both = noting((socket) => void socket.pause().resume());
   both.socket.emit('data', Buffer.from('a'));
-  t.same(both.socket.asked, []);
+  t.strictSame(both.socket.asked, []);
   const paused = noting((socket) => void socket.pause().resume().pause());
   paused.socket.emit('data', Buffer.from('a'));
-  t.same(paused.socket.asked, ['pause']);
+  t.strictSame(paused.socket.asked, ['pause']);
   paused.front.pause();
-  t.same(paused.socket.asked, ['pause'], 'once');
+  t.strictSame(paused.socket.asked, ['pause'], 'once');
   paused.front.resume();
-  t.same(paused.socket.asked, ['pause', 'resume'], 'outside a chunk at once');
+  t.strictSame(paused.socket.asked, ['pause', 'resume'], 'outside a chunk at once');
 });
 
 t.test('after its end a socket is neither paused nor resumed, and it says what has happened', async (t) => {
@@ -62,7 +62,7 @@ t.test('after its end a socket is neither paused nor resumed, and it says what h
   socket.emit('end');
   t.equal(front.readableEnded, true);
   front.pause().resume().pause();
-  t.same(socket.asked, []);
+  t.strictSame(socket.asked, []);
   t.equal(front.closed, false);
   socket.emit('close', false);
   t.equal(front.closed, true);

@@ -9,6 +9,7 @@ import type { Stage } from '../../../src/policy/stage.ts';
 import { NodeSocket } from '../../../src/proxy/tcp/node-sockets.ts';
 import { passing, startRelay } from '../../../src/proxy/tcp/relay.ts';
 import { reset } from '../../../src/proxy/tcp/socket.ts';
+import { matches } from '../../matches.ts';
 import { type Carrier, framed, MESSAGE, marked } from '../cases.ts';
 import { exchange, fenceTo, frames, handTimers, makeContext, rejected, startFence } from '../harness.ts';
 import { LIMITS } from '../limits.ts';
@@ -171,7 +172,7 @@ t.test('any chunking gives one verdict and the same bytes', async (t) => {
           if (request !== undefined) outputs.add(request.toString('hex'));
         }
         const reading = made.reading();
-        t.same(Object.values(frames(reading)), [ways.length], `${stage} ${carrier} ${mark}: one verdict`);
+        t.strictSame(Object.values(frames(reading)), [ways.length], `${stage} ${carrier} ${mark}: one verdict`);
         t.equal(outputs.size, Object.keys(rejected(reading)).length === 0 ? 1 : 0);
       }
     }
@@ -188,7 +189,7 @@ t.test('observe is byte for byte transparent, whatever the bytes are', async (t)
     t.equal(ending, 'fin');
     t.ok(request?.equals(sent), `starts with ${start}`);
   }
-  t.same(rejected(made.reading()), {});
+  t.strictSame(rejected(made.reading()), {});
   const seen = Object.values(frames(made.reading())).reduce((sum, value) => sum + value, 0);
   t.equal(seen, starts.length, 'and every one is counted');
 });
@@ -262,7 +263,7 @@ t.test('a side that drips and never reads does not outlive the other by more tha
       timers.pass(IDLE_MS / 10);
     }
     await until(`the exchange to end without its ${gone}`, () => far.closed);
-    t.same(cuts, ['idle_timeout']);
+    t.strictSame(cuts, ['idle_timeout']);
     staying.destroy();
     server.close();
     await target.close();
@@ -427,7 +428,7 @@ t.test('a writer whose reader takes nothing is ended by the idle time', async (t
   dialler.socket.write(longRequest(48 * MIB));
   t.equal(await dialler.ended(), 'reset');
   await gone(fence);
-  t.match(made.rejections, [{ reason: 'idle_timeout' }]);
+  matches(t, made.rejections, [{ reason: 'idle_timeout' }]);
   await fence.close();
   await target.close();
 });

@@ -18,6 +18,7 @@ import {
 } from '../../../src/proxy/tcp/scan.ts';
 import type { FrameSource } from '../../../src/ring/gossip.ts';
 import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/ring/merge/quarantine.ts';
+import { matches } from '../../matches.ts';
 import { chunked, PROPERTY } from '../../property.ts';
 
 const VECTORS = path.resolve(import.meta.dirname, '../../fixtures/vectors');
@@ -103,7 +104,7 @@ t.test('every golden stream passes in any chunking, byte for byte', async (t) =>
     const scan = createStreamScan(rulesOf(golden));
     if (!feed(scan, [message]).equals(message)) t.fail(golden.name);
     if (scan.harm() !== undefined) t.fail(`${golden.name}: ${scan.harm()}`);
-    if (golden.seal !== undefined) t.match(scan.opened(), { key: golden.seal.key, version: golden.seal.version });
+    if (golden.seal !== undefined) matches(t, scan.opened(), { key: golden.seal.key, version: golden.seal.version });
   }
 });
 
@@ -121,7 +122,7 @@ t.test('encrypted ones are opened, and sealed again in the form that is asked fo
     const second = createStreamScan(rules);
     second.push(sealed);
     const [one, other] = [first.opened(), second.opened()];
-    t.same([other?.form, other?.version, other?.key], ['empty', one?.version, one?.key]);
+    t.strictSame([other?.form, other?.version, other?.key], ['empty', one?.version, one?.key]);
     t.equal(sealed.length, message.length, 'the same version seals to the same length');
   }
 });

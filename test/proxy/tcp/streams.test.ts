@@ -2,6 +2,7 @@ import { connect, createServer } from 'node:net';
 import t from 'tap';
 import type { Direction } from '../../../src/policy/decide.ts';
 import { createStreams } from '../../../src/proxy/tcp/streams.ts';
+import { lacks, matches } from '../../matches.ts';
 import { framed, MESSAGE, marked, type PathCase, pathCases } from '../cases.ts';
 import { dropped, fenceTo, frames, handTimers, makeContext, rejected, startFence } from '../harness.ts';
 import { LIMITS } from '../limits.ts';
@@ -28,14 +29,14 @@ t.test('every stage, label state, transport and direction', async (t) => {
       await dialler.ended();
       if (row.delivered !== undefined) {
         t.equal(target.connections.length, 1);
-        t.same(target.connections[0]?.received().toString('hex'), row.delivered.toString('hex'));
+        t.strictSame(target.connections[0]?.received().toString('hex'), row.delivered.toString('hex'));
         t.equal(await target.connections[0]?.ended(), 'fin');
         t.equal(dialler.received().toString(), 'answer', 'the answer is raw');
-        t.same(rejected(made.reading()), {});
+        t.strictSame(rejected(made.reading()), {});
       } else {
         t.equal(fence.dials(), 0);
         t.equal(target.connections.length, 0, 'not even a connection');
-        t.same(rejected(made.reading()), { [`${row.direction} ${transportOf(row)} ${row.reason}`]: 1 });
+        t.strictSame(rejected(made.reading()), { [`${row.direction} ${transportOf(row)} ${row.reason}`]: 1 });
         t.equal(made.rejections[0]?.reason, row.reason);
         t.equal(dialler.received()[0], row.carrier === 'dskit-packet' ? undefined : 13, 'streams are told why');
       }
@@ -100,7 +101,7 @@ t.test('one that is refused, or gone already, is over at once', async (t) => {
   t.equal(closes, 1);
   streams.accept(new Puppet().destroy(), stream);
   t.equal(closes, 2);
-  t.same(streams.counts(), { inbound: 0, outbound: 0 });
+  t.strictSame(streams.counts(), { inbound: 0, outbound: 0 });
 });
 
 // Hostile, slow and idle streams, limits, and an app that is not there.
@@ -119,7 +120,7 @@ t.test('slow loris: a header that does not end in time', async (t) => {
   t.ok(diallers.every((dialler) => dialler.ending() === 'open'));
   timers.pass(1);
   for (const dialler of diallers) t.equal(await dialler.ended(), 'reset');
-  t.same(rejected(made.reading()), {
+  t.strictSame(rejected(made.reading()), {
     'inbound native stream header_timeout': 2,
     'inbound dskit stream header_timeout': 3,
   });
@@ -139,8 +140,8 @@ t.test('a connection without a byte is a probe: neither frame nor rejection, and
     if (how === 'reset') dialler.socket.resetAndDestroy();
     else t.equal(await dialler.ended(), 'fin', `${how}: closed quietly`);
     await fence.idle();
-    t.same(frames(made.reading()), {});
-    t.same(made.rejections, []);
+    t.strictSame(frames(made.reading()), {});
+    t.strictSame(made.rejections, []);
     t.equal(fence.dials(), 0);
   }
 });
@@ -157,7 +158,7 @@ t.test('a FIN or a reset in the middle of a header', async (t) => {
       await fence.idle();
       dialler.socket.destroy();
     }
-    t.same(rejected(made.reading()), {
+    t.strictSame(rejected(made.reading()), {
       'inbound native stream label_truncated': 2,
       'inbound dskit packet dskit_truncated': 2,
     });
@@ -174,7 +175,7 @@ t.test('garbage and TLS are counted, reset, and go nowhere', async (t) => {
     t.equal(await dialler.ended(), 'reset');
     t.equal(dialler.received().length, 0);
   }
-  t.same(rejected(made.reading()), {
+  t.strictSame(rejected(made.reading()), {
     'inbound unknown stream stream_unknown_type': 2,
     'inbound tls stream tls_unterminated': 1,
   });
@@ -202,7 +203,7 @@ t.test('limits: streams in total, streams of one peer', async (t) => {
   await until('three pass', () => fence.dials() === 3);
   t.equal(await (await dial(fence.port)).ended(), 'reset', 'a third of the same peer');
   t.equal(await (await dial(fence.port, '127.0.0.3')).ended(), 'reset', 'a fourth of another');
-  t.same(rejected(made.reading()), {
+  t.strictSame(rejected(made.reading()), {
     'inbound unknown stream peer_streams_limit': 1,
     'inbound unknown stream streams_limit': 1,
   });
@@ -277,7 +278,7 @@ t.test('a member finds room among half-open connections from its own address', a
   await sendAll(member, [marked('own', MESSAGE)]);
   await member.ended();
   t.equal(member.received().toString(), 'answer');
-  t.match(made.rejections, [{ reason: 'peer_streams_limit', peer: { address: MEMBER } }]);
+  matches(t, made.rejections, [{ reason: 'peer_streams_limit', peer: { address: MEMBER } }]);
 });
 
 t.test('strangers that use up the inbound limits do not keep the app from dialling', async (t) => {
@@ -292,7 +293,7 @@ t.test('strangers that use up the inbound limits do not keep the app from dialli
   const own = [await dial(fence.port), await dial(fence.port)];
   await until('two outbound', () => fence.streams.counts().outbound === 2);
   t.equal(await (await dial(fence.port)).ended(), 'reset', 'outbound has its own limit');
-  t.same(fence.streams.counts(), { inbound: 2, outbound: 2 });
+  t.strictSame(fence.streams.counts(), { inbound: 2, outbound: 2 });
   for (const { socket } of [...held, ...own]) socket.destroy();
 });
 
@@ -312,12 +313,12 @@ t.test('an exchange that falls silent is reset on both sides; one that drips is 
       from.socket.write('.');
       await until('a drop of it', () => to.received().length > before);
     }
-    t.same([dialler.ending(), app.ending()], ['open', 'open']);
+    t.strictSame([dialler.ending(), app.ending()], ['open', 'open']);
     timers.pass(LIMITS.idleTimeoutMs);
     t.equal(await dialler.ended(), 'reset');
     t.equal(await app.ended(), 'reset');
-    t.same(rejected(made.reading()), { 'inbound native stream idle_timeout': 1 });
-    t.match(made.rejections, [{ reason: 'idle_timeout', labelState: 'own' }]);
+    t.strictSame(rejected(made.reading()), { 'inbound native stream idle_timeout': 1 });
+    matches(t, made.rejections, [{ reason: 'idle_timeout', labelState: 'own' }]);
   }
 });
 
@@ -336,7 +337,7 @@ t.test('a dskit packet of more than 10 MiB is reset and never ends with a FIN', 
     t.equal(await dialler.ended(), 'reset');
     t.equal(target.connections.length, shield ? 0 : 1, 'what is held never reaches the app');
     if (!shield) t.equal(await target.connections[0]?.ended(), 'reset');
-    t.same(rejected(made.reading()), { 'inbound dskit packet dskit_oversize': 1 });
+    t.strictSame(rejected(made.reading()), { 'inbound dskit packet dskit_oversize': 1 });
   }
 });
 
@@ -356,8 +357,8 @@ t.test('how a rejected stream is told so', async (t) => {
     await fence.idle();
     const answer = dialler.received().toString('latin1');
     if (rejectStreams === 'explain') {
-      t.match(answer, /^\r\x81\xa5Error\xda..ringfence: label "other\.traces" is not accepted here$/s);
-      t.notMatch(answer, /prod/, 'ours is not named');
+      matches(t, answer, /^\r\x81\xa5Error\xda..ringfence: label "other\.traces" is not accepted here$/s);
+      lacks(t, answer, /prod/, 'ours is not named');
     } else t.equal(answer, '');
   }
 });
@@ -375,7 +376,7 @@ t.test('the explanation escapes and bounds the label, and names what is missing'
     const dialler = await dial(fence.port);
     await sendAll(dialler, [sent]);
     t.equal(await dialler.ended(), 'fin');
-    t.match(dialler.received().toString('utf8'), pattern);
+    matches(t, dialler.received().toString('utf8'), pattern);
   }
   const encrypted = await dial(fence.port);
   encrypted.socket.write(marked('foreign', Buffer.from([10, 0, 0, 0, 9, 1])));
@@ -388,7 +389,7 @@ t.test('the app that dials a stranger is told so', async (t) => {
   const app = await dial(fence.port);
   await sendAll(app, [MESSAGE]);
   await app.ended();
-  t.match(app.received().toString('latin1'), /the peer that was dialled is not admitted/);
+  matches(t, app.received().toString('latin1'), /the peer that was dialled is not admitted/);
   t.equal(fence.dials(), 0);
 });
 
@@ -425,8 +426,8 @@ t.test('the app down, then up: reset, counted, and one fault for each change', a
     t.equal(await dialler.ended(), 'reset');
   }
   t.equal(fence.streams.appUp(), false);
-  t.same(dropped(made.reading()), { app_unreachable: 3 });
-  t.same(
+  t.strictSame(dropped(made.reading()), { app_unreachable: 3 });
+  t.strictSame(
     made.faults.map(({ code }) => code),
     ['app_unreachable'],
   );
@@ -436,7 +437,7 @@ t.test('the app down, then up: reset, counted, and one fault for each change', a
   await sendAll(dialler, [marked('own', MESSAGE)]);
   t.equal(await dialler.ended(), 'fin');
   t.equal(fence.streams.appUp(), true);
-  t.same(
+  t.strictSame(
     made.faults.map(({ code }) => code),
     ['app_unreachable', 'app_reachable'],
   );
@@ -452,8 +453,8 @@ t.test('a peer that takes no connection is no fault of ours', async (t) => {
   const app = await dial(fence.port);
   app.socket.write(MESSAGE);
   t.equal(await app.ended(), 'reset');
-  t.same(dropped(made.reading()), { peer_unreachable: 1 });
-  t.same(made.faults, []);
+  t.strictSame(dropped(made.reading()), { peer_unreachable: 1 });
+  t.strictSame(made.faults, []);
   t.equal(fence.streams.appUp(), undefined);
   await fence.close();
 });
@@ -482,7 +483,7 @@ t.test('a stage that tightens under an observed stream cuts it when its header s
   dialler.socket.write(marked('foreign', MESSAGE));
   t.equal(await dialler.ended(), 'reset');
   t.equal(target.connections[0]?.received().length, 0);
-  t.same(rejected(made.reading()), { 'inbound native stream label_foreign': 1 });
+  t.strictSame(rejected(made.reading()), { 'inbound native stream label_foreign': 1 });
   t.ok(
     made.reading().bytes.every(({ value }) => value === 0),
     'bytes of a rejected frame are none of a passing one',
@@ -503,13 +504,13 @@ t.test('observe counts every byte, also of a header that never ends', async (t) 
     await until('the end at the app', () => target.connections[0]?.ending() !== 'open');
     target.connections[0]?.socket.destroy();
     await until('the stream to end', () => fence.streams.counts().inbound === 0);
-    t.same(frames(made.reading()), { 'inbound native stream malformed pass': 1 }, how);
+    t.strictSame(frames(made.reading()), { 'inbound native stream malformed pass': 1 }, how);
     t.equal(
       made.reading().bytes.reduce((sum, { value }) => sum + value, 0),
       3,
       `${how}: its bytes`,
     );
-    t.same(rejected(made.reading()), how === 'silence' ? { 'inbound native stream idle_timeout': 1 } : {}, how);
+    t.strictSame(rejected(made.reading()), how === 'silence' ? { 'inbound native stream idle_timeout': 1 } : {}, how);
     dialler.socket.destroy();
   }
 });

@@ -12,6 +12,7 @@ import type { Direction } from '../../../src/policy/decide.ts';
 import type { Stage } from '../../../src/policy/stage.ts';
 import { ALERTMANAGER_FRAME_MAX_BYTES } from '../../../src/protocol/limits.ts';
 import { createNodeStreams } from '../../../src/proxy/tcp/node-sockets.ts';
+import { containing, matches } from '../../matches.ts';
 import { type Mark, MESSAGE, marked } from '../cases.ts';
 import { dropped, exchange, fenceTo, frames, handTimeouts, makeContext, rejected } from '../harness.ts';
 import { LIMITS } from '../limits.ts';
@@ -78,7 +79,7 @@ t.test('streams: the frame is a prefix, and its own write', async (t) => {
   t.strictSame(got.request, stream('none'));
   t.strictSame(frames(made.reading()), { 'inbound alertmanager stream own pass': 1 });
   const refused = await exchange(made, [stream('foreign')], ['answer'], alertmanager);
-  t.match(refused.answer.toString('latin1'), 'is not accepted here', 'a refused stream is told why');
+  matches(t, refused.answer.toString('latin1'), containing('is not accepted here'), 'a refused stream is told why');
 });
 
 const HUGE = Buffer.from('ffffffff0a0676302e312e30', 'hex');
@@ -255,7 +256,7 @@ t.test('a side that takes nothing for the idle time ends both', async (t) => {
     if (ends) dialler.socket.end();
     await fence.idle();
     t.strictSame(rejected(made.reading()), { 'inbound alertmanager packet idle_timeout': 1 });
-    t.match(made.faults, [{ code: 'packets_stalled_inbound', message: /^the app took no packet for 300 ms/ }]);
+    matches(t, made.faults, [{ code: 'packets_stalled_inbound', message: /^the app took no packet for 300 ms/ }]);
   }
 });
 

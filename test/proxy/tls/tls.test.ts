@@ -5,6 +5,7 @@
 
 import { connect } from 'node:net';
 import t from 'tap';
+import { containing, lacks, matches } from '../../matches.ts';
 import { framed, MESSAGE, marked } from '../cases.ts';
 import { dropped, FOREIGN, fenceTo, frames, makeContext, OWN, rejected } from '../harness.ts';
 import { ALERTMANAGER_STREAM, alertmanagerPacket, GOSSIP } from '../messages.ts';
@@ -98,7 +99,7 @@ for (const maxVersion of ['TLSv1.3', 'TLSv1.2'] as const) {
       const dialler = await dialSecure(fence.port, { ...AS_MEMBER, maxVersion });
       dialler.tls.end(framed('dskit-stream', marked('foreign', MESSAGE)));
       t.equal(await dialler.ended(), 'fin');
-      t.match(dialler.received().toString('latin1'), `label "${FOREIGN}" is not accepted here`);
+      matches(t, dialler.received().toString('latin1'), containing(`label "${FOREIGN}" is not accepted here`));
       t.strictSame(rejected(made.reading()), { 'inbound dskit stream label_foreign': 1 });
       t.equal(fence.dials(), 0);
     },
@@ -116,7 +117,7 @@ for (const maxVersion of ['TLSv1.3', 'TLSv1.2'] as const) {
       dialler.tls.write(STREAM);
       t.equal(await dialler.ended(), 'reset');
       t.strictSame(rejected(made.reading()), { 'inbound tls stream tls_handshake_failed': 1 }, 'in observe too');
-      t.match(made.faults, [
+      matches(t, made.faults, [
         {
           code: 'tls_handshake_failed_inbound',
           message: /the peer 127\.0\.0\.1:\d+ could not open TLS to this fence: (no client certificate|[A-Z0-9_]+)$/,
@@ -156,7 +157,7 @@ t.test('what is no TLS: plaintext, a stalled handshake, a probe', async (t) => {
     'inbound unknown stream stream_unknown_type': 1,
     'inbound tls stream tls_handshake_failed': 1,
   });
-  t.match(made.faults, [{ message: /timed out$/ }]);
+  matches(t, made.faults, [{ message: /timed out$/ }]);
   t.equal(fence.dials(), 0);
   await fence.idle();
 });
@@ -182,7 +183,7 @@ t.test('plaintext on a TLS transport goes to inspection, for its excerpt', async
   const plain = await dial(fence.port);
   plain.socket.write('GET /ready');
   await plain.ended();
-  t.match(shown, [{ transport: 'unknown', labelState: 'malformed', rejected: true, text: 'GET /ready' }]);
+  matches(t, shown, [{ transport: 'unknown', labelState: 'malformed', rejected: true, text: 'GET /ready' }]);
 });
 
 t.test('observe opens TLS and changes nothing inside', async (t) => {
@@ -236,7 +237,7 @@ for (const { title, server, servername = 'member.test', terms = {}, passes } of 
       t.equal(target.connections[0]?.servername, terms.serverName || servername);
     } else {
       t.strictSame(rejected(made.reading()), { 'outbound tls stream tls_handshake_failed': 1 });
-      t.match(made.faults, [
+      matches(t, made.faults, [
         { code: 'tls_failed_outbound', message: /^TLS with the peer 127\.0\.0\.1:\d+ failed: [A-Z_]+$/ },
       ]);
       t.equal(target.connections[0]?.received().length ?? 0, 0, 'not a byte of it was sent');
@@ -262,7 +263,8 @@ t.test("the app's name is not a stranger's to choose, and an app with a wrong ch
   again.tls.end(STREAM);
   t.equal(await again.ended(), 'reset');
   t.equal(second.streams.appUp(), false);
-  t.match(
+  matches(
+    t,
     made.faults.map(({ code }) => code),
     ['tls_failed_inbound', 'app_unreachable'],
   );
@@ -377,11 +379,11 @@ t.test('an app that speaks no TLS is said to be one', async (t) => {
   const dialler = await dialSecure(fence.port, AS_MEMBER);
   dialler.tls.end(STREAM);
   t.equal(await dialler.ended(), 'reset');
-  t.match(made.faults, [
+  matches(t, made.faults, [
     { code: 'tls_failed_inbound', message: /^TLS with the app failed: \S+$/ },
     { code: 'app_unreachable' },
   ]);
-  for (const { message } of made.faults) t.notMatch(message, /\n/, 'one line');
+  for (const { message } of made.faults) lacks(t, message, /\n/, 'one line');
 });
 
 t.test('a handshake that does not end makes room for a member, and is no failure of TLS', async (t) => {

@@ -2,6 +2,7 @@
 import t from 'tap';
 import { NEWS_MS, WARM_UP_MS } from '../../../src/ring/merge/merged-rings.ts';
 import { createRing, type RingOptions } from '../../../src/ring/ring.ts';
+import { matches } from '../../matches.ts';
 import { alive, appFrame, foreignFrame, frame, row, START_MS } from '../frames.ts';
 
 const LATER_MS = START_MS + 5 * WARM_UP_MS;
@@ -28,10 +29,10 @@ t.test('who speaks under a foreign label, and answers to a name of our own gossi
   t.strictSame(ring.foreigners.suspects(LATER_MS), []);
   ring.frame(shown(X, LATER_MS + 5), undefined);
   const [suspect] = ring.foreigners.suspects(LATER_MS + 5);
-  t.match(suspect, { name: 'b-1', address: X, port: 7946, label: BLUE });
+  matches(t, suspect, { name: 'b-1', address: X, port: 7946, label: BLUE });
   t.strictSame(ring.alarms(LATER_MS + 5), [], 'no proof yet');
   if (suspect !== undefined) ring.foreigners.answered(suspect, LATER_MS + 9);
-  t.match(ring.alarms(LATER_MS + 9), [
+  matches(t, ring.alarms(LATER_MS + 9), [
     {
       name: 'b-1',
       atMs: LATER_MS,
@@ -40,7 +41,7 @@ t.test('who speaks under a foreign label, and answers to a name of our own gossi
     },
   ]);
   t.strictSame(ring.foreigners.suspects(LATER_MS + 9), [], 'asked no more');
-  t.match(ring.members(LATER_MS + 9), [{ name: 'b-1', foreignLabel: BLUE }]);
+  matches(t, ring.members(LATER_MS + 9), [{ name: 'b-1', foreignLabel: BLUE }]);
   ring.foreigners.answered({ name: 'nobody', address: X, port: 7946 }, LATER_MS + 9);
   t.equal(ring.alarmsRaised(), 1);
 });
@@ -50,7 +51,7 @@ t.test('during the warm-up too: a proof needs no order', async (t) => {
   ring.message(frame(), alive('b-1', X));
   ring.frame(sent(X, START_MS + 5), undefined);
   for (const suspect of ring.foreigners.suspects(START_MS + 5)) ring.foreigners.answered(suspect, START_MS + 5);
-  t.match(ring.alarms(START_MS + 5), [{ name: 'b-1' }]);
+  matches(t, ring.alarms(START_MS + 5), [{ name: 'b-1' }]);
 });
 
 t.test('nobody of ours is suspected', async (t) => {
@@ -99,16 +100,16 @@ t.test('a fence says whose its member is, and may take it back', async (t) => {
   foreigners.guarded('a-1', '10.0.0.1', undefined, LATER_MS + 1);
   t.strictSame(ring.alarms(LATER_MS + 1), [], 'said of somebody else, or of ours');
   for (let i = 1; i < 4; i++) foreigners.guarded('b-1', X, BLUE, LATER_MS + i);
-  t.match(ring.alarms(LATER_MS + 4), [{ name: 'b-1', foreign: { broughtBy: { message: 'fence' } } }]);
+  matches(t, ring.alarms(LATER_MS + 4), [{ name: 'b-1', foreign: { broughtBy: { message: 'fence' } } }]);
   t.equal(ring.alarmsRaised(), 1, 'once');
-  t.match(ring.quarantineRules(LATER_MS + 4).foreign, [{ name: 'b-1' }]);
+  matches(t, ring.quarantineRules(LATER_MS + 4).foreign, [{ name: 'b-1' }]);
   foreigners.guarded('b-1', X, undefined, LATER_MS + 5);
   t.strictSame(ring.alarms(LATER_MS + 5), [], 'a cluster that is renamed, fence by fence');
-  t.match(ring.members(LATER_MS + 5), [{ foreignLabel: undefined }, { foreignLabel: undefined }]);
+  matches(t, ring.members(LATER_MS + 5), [{ foreignLabel: undefined }, { foreignLabel: undefined }]);
   ring.frame(shown(X, LATER_MS + 6), undefined);
   for (const suspect of foreigners.suspects(LATER_MS + 6)) foreigners.answered(suspect, LATER_MS + 6);
   foreigners.guarded('b-1', X, undefined, LATER_MS + 7);
-  t.match(ring.alarms(LATER_MS + 7), [{ name: 'b-1' }], 'what the member itself showed, no fence takes back');
+  matches(t, ring.alarms(LATER_MS + 7), [{ name: 'b-1' }], 'what the member itself showed, no fence takes back');
 });
 
 t.test('the order is that in which frames passed, not that in which they were read', async (t) => {
@@ -119,14 +120,14 @@ t.test('the order is that in which frames passed, not that in which they were re
   ring.message(frame(at(LATER_MS + 10)), alive('a-1'));
   ring.node(shown(X, LATER_MS), row('b-1', 'alive', X));
   ring.node(shown(X, LATER_MS + 11), row('a-1'));
-  t.match(ring.alarms(LATER_MS + 20), [{ name: 'b-1', atMs: LATER_MS + 10, broughtBy: { peer: bringer } }]);
+  matches(t, ring.alarms(LATER_MS + 20), [{ name: 'b-1', atMs: LATER_MS + 10, broughtBy: { peer: bringer } }]);
   const late = newRing();
   late.node(shown(X, LATER_MS + 5), row('a-1'));
   late.message(frame(at(LATER_MS)), alive('a-1'));
   t.strictSame(late.alarms(LATER_MS + 5), [], 'nor is one of ours accused by it');
   late.node(shown(X, LATER_MS + 9), row('c-1'));
   late.node(shown('10.0.0.8', LATER_MS + 1, 'red'), row('c-1'));
-  t.match(late.foreignTuples(LATER_MS + 9), [{}, { firstMs: LATER_MS + 1, label: Buffer.from('red') }]);
+  matches(t, late.foreignTuples(LATER_MS + 9), [{ name: 'a-1' }, { firstMs: LATER_MS + 1, label: Buffer.from('red') }]);
 });
 
 t.test('strangers who have heard of us name newcomers of ours too', async (t) => {

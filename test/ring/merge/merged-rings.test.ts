@@ -12,6 +12,7 @@ import {
   warningText,
 } from '../../../src/ring/merge/merged-rings.ts';
 import { createRing, type RingOptions } from '../../../src/ring/ring.ts';
+import { matches } from '../../matches.ts';
 import { alive, appFrame, foreignFrame, frame, row, START_MS } from '../frames.ts';
 import { type ModelFence, type ModelMember, World } from '../gossip-model.ts';
 import { mergedRing } from '../merged-ring.ts';
@@ -40,7 +41,7 @@ t.test('foreign first, then in our own gossip: an alarm that says who brought it
   const peer = { address: '10.0.0.2', port: 7946 };
   ring.message(frame({ ...at(LATER_MS + 5), peer }), alive('b-1', '10.1.0.9'));
   ring.message(frame({ ...at(LATER_MS + 9), peer }), alive('b-1', '10.1.0.9'));
-  t.match(ring.alarms(LATER_MS + 9), [
+  matches(t, ring.alarms(LATER_MS + 9), [
     {
       ...{ name: 'b-1', address: '10.1.0.9', port: 7946, atMs: LATER_MS + 5, lastOwnMs: LATER_MS + 9 },
       broughtBy: { message: 'alive', by: 'peer', peer, direction: 'inbound', transport: 'native', kind: 'packet' },
@@ -52,8 +53,8 @@ t.test('foreign first, then in our own gossip: an alarm that says who brought it
     },
   ]);
   t.equal(ring.alarmsRaised(), 1, 'once');
-  t.match(ring.foreignTuples(LATER_MS + 9), [{ name: 'b-1', own: false, lastMs: LATER_MS + 9 }]);
-  t.match(ring.members(LATER_MS + 9), [{ name: 'b-1', foreignLabel: Buffer.from('blue') }]);
+  matches(t, ring.foreignTuples(LATER_MS + 9), [{ name: 'b-1', own: false, lastMs: LATER_MS + 9 }]);
+  matches(t, ring.members(LATER_MS + 9), [{ name: 'b-1', foreignLabel: Buffer.from('blue') }]);
 });
 
 t.test('any difference of the tuple is another member', async (t) => {
@@ -72,8 +73,8 @@ t.test('what was ours first is ours', async (t) => {
   ring.message(foreignFrame('blue', at(LATER_MS + 1)), alive('a-1'));
   ring.message(frame(at(LATER_MS + 2)), alive('a-1', '10.0.0.1', { Incarnation: 2 }));
   t.strictSame(ring.alarms(LATER_MS + 2), []);
-  t.match(ring.foreignTuples(LATER_MS + 2), [{ name: 'a-1', own: true }]);
-  t.match(ring.members(LATER_MS + 2), [{ foreignLabel: undefined }]);
+  matches(t, ring.foreignTuples(LATER_MS + 2), [{ name: 'a-1', own: true }]);
+  matches(t, ring.members(LATER_MS + 2), [{ foreignLabel: undefined }]);
 });
 
 t.test('during the warm-up the order is unknown: own gossip counts as first', async (t) => {
@@ -86,7 +87,7 @@ t.test('during the warm-up the order is unknown: own gossip counts as first', as
   t.ok(ring.warmingUp(START_MS + WARM_UP_MS - 1));
   t.notOk(ring.warmingUp(START_MS + WARM_UP_MS));
   ring.message(frame(at(START_MS + WARM_UP_MS)), alive('b-1', '10.1.0.1'));
-  t.match(ring.alarms(START_MS + WARM_UP_MS), [{ name: 'b-1' }]);
+  matches(t, ring.alarms(START_MS + WARM_UP_MS), [{ name: 'b-1' }]);
 });
 
 t.test('the warm-up waits for a whole table, not for ever', async (t) => {
@@ -115,13 +116,14 @@ t.test('an address that proved own since then is own', async (t) => {
   ring.message(foreignFrame('blue', at(LATER_MS + 1)), alive('relabelled', '10.0.0.2'));
   own(LATER_MS + 2, '10.0.0.2');
   proven.add('10.0.0.2');
-  t.match(ring.foreignTuples(LATER_MS + 2), [
+  matches(t, ring.foreignTuples(LATER_MS + 2), [
     { name: 'recycled', own: false },
     { name: 'relabelled', own: true },
   ]);
   ring.message(frame(at(LATER_MS + 3)), alive('recycled'));
   ring.message(frame(at(LATER_MS + 3)), alive('relabelled', '10.0.0.2'));
-  t.match(
+  matches(
+    t,
     ring.alarms(LATER_MS + 3),
     [{ name: 'recycled' }],
     'an address that was ours before it was recycled proves nothing',
@@ -143,7 +145,7 @@ t.test('what our own app says, and in what frames', async (t) => {
   ring.message(frame({ ...at(LATER_MS), labelState: 'opaque' }), alive('b-1', '10.1.0.1'));
   t.strictSame(ring.alarms(LATER_MS), [], 'rejected frames are not our gossip');
   ring.message(appFrame(at(LATER_MS)), alive('b-1', '10.1.0.1'));
-  t.match(ring.alarms(LATER_MS), [{ name: 'b-1', broughtBy: { by: 'app', direction: 'outbound' } }]);
+  matches(t, ring.alarms(LATER_MS), [{ name: 'b-1', broughtBy: { by: 'app', direction: 'outbound' } }]);
 });
 
 t.test('an alarm stands while either side names the tuple, and is raised anew after that', async (t) => {
@@ -155,12 +157,12 @@ t.test('an alarm stands while either side names the tuple, and is raised anew af
   merge(LATER_MS);
   t.equal(ring.alarms(LATER_MS + OWN_TUPLE_MS + 1).length, 1, 'the foreign side is remembered longer');
   merge(LATER_MS + OWN_TUPLE_MS + 2);
-  t.match(ring.alarms(LATER_MS + OWN_TUPLE_MS + 2), [{ atMs: LATER_MS, lastOwnMs: LATER_MS + OWN_TUPLE_MS + 2 }]);
+  matches(t, ring.alarms(LATER_MS + OWN_TUPLE_MS + 2), [{ atMs: LATER_MS, lastOwnMs: LATER_MS + OWN_TUPLE_MS + 2 }]);
   t.equal(ring.alarmsRaised(), 1, 'still the same');
   const forgotten = LATER_MS + OWN_TUPLE_MS + 2 + FOREIGN_TUPLE_MS + 1;
   t.strictSame(ring.alarms(forgotten), []);
   merge(forgotten);
-  t.match(ring.alarms(forgotten), [{ atMs: forgotten }]);
+  matches(t, ring.alarms(forgotten), [{ atMs: forgotten }]);
   t.equal(ring.alarmsRaised(), 2);
 });
 
@@ -170,7 +172,7 @@ t.test('an alarm names who brought the member first, in whichever order the fram
   ring.message(foreignFrame('blue', at(LATER_MS)), stranger);
   ring.message(appFrame(at(LATER_MS + 20)), stranger);
   ring.message(frame(at(LATER_MS + 10)), stranger);
-  t.match(ring.alarms(LATER_MS + 30), [{ atMs: LATER_MS + 10, broughtBy: { by: 'peer', atMs: LATER_MS + 10 } }]);
+  matches(t, ring.alarms(LATER_MS + 30), [{ atMs: LATER_MS + 10, broughtBy: { by: 'peer', atMs: LATER_MS + 10 } }]);
 });
 
 t.test('alarms are listed newest first, and bounded', async (t) => {
@@ -196,7 +198,7 @@ t.test('floods of own gossip displace no own evidence of members that spoke to u
   ring.message(foreignFrame('blue', at(LATER_MS)), alive('a-1'));
   ring.message(frame(at(LATER_MS)), alive('a-1'));
   t.strictSame(ring.alarms(LATER_MS), []);
-  t.match(ring.evictions(), { members: 982, own_tuples: 961, foreign_tuples: 0 });
+  matches(t, ring.evictions(), { members: 982, own_tuples: 961, foreign_tuples: 0 });
 });
 
 const LOCAL = { address: '127.0.0.0', prefix: 8, family: 'ipv4' } as const;
@@ -241,7 +243,8 @@ t.test('warnings name the rule that is broken', async (t) => {
   ] as const) {
     ring.setIdentity(rules);
     const lines = ring.warnings(START_MS + 60_000).map(warningText);
-    t.match(
+    matches(
+      t,
       lines.find((line) => / is a member /.test(line)),
       said,
       'what is set, and nothing else',
@@ -263,7 +266,8 @@ t.test('warnings name the rule that is broken', async (t) => {
     warningText({ ...instance, kind: 'instance_without_member', outside: undefined, key: 'collectors/ring' }),
     'i-1 at h:1 is an instance of the ring "collectors/ring", and no member of the gossip is at its address; if it is not yours, part the rings, then forget i-1 on the ring page of a member of yours: /ingester/ring (in Loki /ring)',
   );
-  t.match(
+  matches(
+    t,
     warningText({ ...instance, kind: 'instance', outside: 'address', leaving: true }),
     /outside of admit\.cidrs; quarantine removes it within minutes of its last heartbeat$/,
   );
@@ -477,7 +481,7 @@ t.test('the first sighting stands, the last is noted', async (t) => {
   t.ok(table.note(tuple('b-1'), label, by('10.1.0.1')));
   label.fill(0);
   t.notOk(table.note(tuple('b-1'), Buffer.from('red'), by('10.1.0.2', 'stream', START_MS + 5)));
-  t.match(table.get(tupleKey(tuple('b-1'))), {
+  matches(t, table.get(tupleKey(tuple('b-1'))), {
     ...{ name: 'b-1', firstMs: START_MS, lastMs: START_MS + 5, broughtBy: { peer: { address: '10.1.0.1' } } },
     label: Uint8Array.from(BLUE),
   });

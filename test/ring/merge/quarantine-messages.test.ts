@@ -23,6 +23,7 @@ import { addCrc, decodePacket, encodeCompound } from '../../../src/protocol/pack
 import type { FrameSource } from '../../../src/ring/gossip.ts';
 import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/ring/merge/quarantine.ts';
 import { quarantinePacket, quarantinePushPull } from '../../../src/ring/merge/quarantine-messages.ts';
+import { matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 import { addressBytes, alive, appFrame, dead, frame, ping, row, suspect } from '../frames.ts';
 import { type DescInstance, ringDesc } from '../ring-desc-fixture.ts';
@@ -208,9 +209,9 @@ t.test("a foreigner's word about own members goes", async (t) => {
   t.equal(hex(message), hex(table(ownRow, foreignDead)));
   t.strictSame(counts, { stripped: 1, dropped: 3 });
   const dialled = appFrame({ kind: 'stream', peer: { address: '10.1.0.1', port: 7946 }, answer: true });
-  t.match(runExchange(all, dialled), { stripped: 1, dropped: 3 }, 'its answer to our app as well');
+  matches(t, runExchange(all, dialled), { stripped: 1, dropped: 3 }, 'its answer to our app as well');
   const request = appFrame({ kind: 'stream', peer: { address: '10.1.0.1', port: 7946 } });
-  t.match(runExchange(all, request), { stripped: 1, dropped: 0 }, 'what our app tells it is our word');
+  matches(t, runExchange(all, request), { stripped: 1, dropped: 0 }, 'what our app tells it is our word');
 });
 
 t.test(
@@ -295,7 +296,10 @@ t.test('rows as their writer wrote them', async (t) => {
   const { message, stripped } = runExchange(withOdd);
   t.equal(stripped, 1);
   t.ok(Buffer.from(message ?? []).includes(odd), 'its bytes stay');
-  t.match(decodePushPull(message ?? new Uint8Array(0)), { ok: true, value: { nodes: [{ Name: 'a' }], join: false } });
+  matches(t, decodePushPull(message ?? new Uint8Array(0)), {
+    ok: true,
+    value: { nodes: [{ Name: 'a' }], join: false },
+  });
   t.ok(
     Buffer.from(message ?? [])
       .toString('latin1')
@@ -409,7 +413,7 @@ t.test('they go in both directions; our app alone is told that those which it ha
   );
   const { packet, ...counts } = quarantinePacket(message(pair([ownInstance, fresh])), INSTANCES, IN);
   t.strictSame(counts, { stripped: 2, dropped: 0 });
-  t.match(decodeKvPair(packet?.subarray(1) ?? new Uint8Array(0)), {
+  matches(t, decodeKvPair(packet?.subarray(1) ?? new Uint8Array(0)), {
     value: { key: 'collectors/ring', updateTimeMs: 5 },
   });
 });
@@ -443,7 +447,7 @@ t.test('the user state of a push/pull', async (t) => {
   const { message: kept, ...counts } = quarantinePushPull(table, INSTANCES, { ...IN, kind: 'stream' });
   t.strictSame(counts, { stripped: 2, dropped: 0 });
   const read = decodePushPull(kept ?? new Uint8Array(0));
-  t.match(read, { ok: true, value: { nodes: [{ Name: 'a-1' }] } });
+  matches(t, read, { ok: true, value: { nodes: [{ Name: 'a-1' }] } });
   const bones = pair([{ ...fresh, state: 4, timestamp: NOW_S - 9 }, ownInstance]);
   const state = Buffer.from(read.ok ? read.value.userState : []);
   t.ok(state.subarray(0, -5).indexOf(encodeKvPair(clean)) === 4, 'other pairs keep their bytes');

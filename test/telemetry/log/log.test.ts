@@ -7,26 +7,27 @@ import {
   SAMPLED_KEYS_MAX,
   SAMPLED_LINES_MAX,
 } from '../../../src/telemetry/log/log.ts';
+import { matches } from '../../matches.ts';
 import { until } from '../../proxy/sockets.ts';
 import { rejection } from '../helpers.ts';
 
 t.test('the first is a line at once, the rest is a count at the end of the interval', async (t) => {
   const sampler = createSampler();
-  t.match(sampler.note('a', rejection()), { fence: 'a', first: true, count: 1, reason: 'label_foreign' });
+  matches(t, sampler.note('a', rejection()), { fence: 'a', first: true, count: 1, reason: 'label_foreign' });
   for (let i = 0; i < 5; i++) t.equal(sampler.note('a', rejection({ atMs: i })), undefined);
-  t.match(sampler.note('b', rejection()), { fence: 'b', first: true }, 'another fence');
-  t.match(sampler.note('a', rejection({ reason: 'peer_foreign' })), { first: true }, 'another reason');
-  t.match(sampler.note('a', rejection({ address: '10.0.0.1' })), { first: true }, 'another peer');
+  matches(t, sampler.note('b', rejection()), { fence: 'b', first: true }, 'another fence');
+  matches(t, sampler.note('a', rejection({ reason: 'peer_foreign' })), { first: true }, 'another reason');
+  matches(t, sampler.note('a', rejection({ address: '10.0.0.1' })), { first: true }, 'another peer');
   t.equal(
     sampler.note('a', rejection({ peer: { address: '10.0.0.9', port: 1 } })),
     undefined,
     'a port makes no other peer',
   );
-  t.match(sampler.flush(), [{ fence: 'a', first: false, count: 6, rejection: { peer: { port: 1 } } }]);
+  matches(t, sampler.flush(), [{ fence: 'a', first: false, count: 6, rejection: { peer: { port: 1 } } }]);
   t.equal(sampler.note('a', rejection()), undefined, 'still the same story');
-  t.match(sampler.flush(), [{ count: 1 }]);
+  matches(t, sampler.flush(), [{ count: 1 }]);
   t.strictSame(sampler.flush(), [], 'silence ends the story');
-  t.match(sampler.note('a', rejection()), { first: true }, 'so the next one is a first one');
+  matches(t, sampler.note('a', rejection()), { first: true }, 'so the next one is a first one');
 });
 
 t.test('many peers cannot flood log or memory, and none is left out of the counts', async (t) => {
@@ -41,17 +42,17 @@ t.test('many peers cannot flood log or memory, and none is left out of the count
   t.ok(summary.length <= SAMPLED_LINES_MAX + 1);
   const counted = summary.reduce((sum, { count }) => sum + count, lines);
   t.equal(counted, 2 * peers, 'every rejection is in a line or a summary');
-  t.match(summary.at(-1), { rejection: undefined, reason: 'label_foreign' });
-  t.match(sampler.note('a', rejection({ address: 'new' })), { first: true }, 'the next interval has lines again');
+  matches(t, summary.at(-1), { rejection: undefined, reason: 'label_foreign' });
+  matches(t, sampler.note('a', rejection({ address: 'new' })), { first: true }, 'the next interval has lines again');
 });
 
 t.test("a flood at one fence does not hide another fence's peers", async (t) => {
   const sampler = createSampler();
   for (let i = 0; i < SAMPLED_LINES_MAX * 10; i++)
     sampler.note('a', rejection({ address: `p${i % SAMPLED_LINES_MAX}` }));
-  t.match(sampler.note('b', rejection()), { fence: 'b', first: true });
+  matches(t, sampler.note('b', rejection()), { fence: 'b', first: true });
   sampler.note('b', rejection());
-  t.has(sampler.flush().at(-1), { fence: 'b', count: 1, rejection: rejection() });
+  matches(t, sampler.flush().at(-1), { fence: 'b', count: 1, rejection: rejection() });
 });
 
 /** A log into a list of lines. */
@@ -72,7 +73,7 @@ t.test('a rejection has its fields, escaped', async (t) => {
   log.rejection('traces', rejection({ text: 'x"\n{', address: 'fd00::1' }));
   log.rejection('traces', rejection({ address: 'fd00::1' }));
   t.equal(lines.length, 1);
-  t.match(JSON.parse(lines[0] ?? ''), {
+  matches(t, JSON.parse(lines[0] ?? ''), {
     level: 'warn',
     fence: 'traces',
     peer: '[fd00::1]:50000',
@@ -86,7 +87,8 @@ t.test('a rejection has its fields, escaped', async (t) => {
     msg: 'rejected',
   });
   log.close();
-  t.match(
+  matches(
+    t,
     JSON.parse(lines[1] ?? ''),
     { count: 1, label: 'green', msg: 'rejected again since the last summary' },
     'closing tells the rest',
@@ -97,7 +99,8 @@ t.test('what observe let pass is told as such, apart from rejections', async (t)
   const { log, lines } = capture();
   log.rejection('traces', rejection({ wouldRejectAt: 'accept' }));
   log.rejection('traces', rejection());
-  t.match(
+  matches(
+    t,
     lines.map((line) => JSON.parse(line)),
     [{ wouldRejectAt: 'accept', msg: /^passed, but would be rejected/ }, { msg: /^rejected/ }],
   );
@@ -135,7 +138,7 @@ t.test('levels, faults, text', async (t) => {
   log.fault('traces', { code: 'send_failed', message: 'ENOBUFS' });
   for (let i = 0; i < 50; i++) log.fault('traces', { code: 'send_failed', message: `ENOBUFS ${i}` });
   log.close();
-  t.match(lines, [
+  matches(t, lines, [
     /^\d{4}-\d\d-\d\dT[\d:.]+Z WARN {2}ENOBUFS fence=traces code=send_failed\n$/,
     /ENOBUFS 49 \(the last of 50 more\) fence=traces code=send_failed count=50\n$/,
   ]);
@@ -165,10 +168,10 @@ t.test("otel has OTLP's shape and the names of the semantic conventions", async 
   const attributes = (of: { attributes: { key: string; value: object }[] }) =>
     Object.fromEntries(of.attributes.map(({ key, value }) => [key, value]));
   const text = (stringValue: string) => ({ stringValue });
-  t.hasStrict(attributes(first.resource), { 'service.name': text('ringfence'), 'k8s.node.name': text('node-7') });
+  matches(t, attributes(first.resource), { 'service.name': text('ringfence'), 'k8s.node.name': text('node-7') });
   const [record] = first.scopeLogs[0].logRecords;
-  t.match(record, { timeUnixNano: /^\d{19}$/, severityNumber: 13, severityText: 'WARN', body: text('rejected') });
-  t.hasStrict(attributes(record), {
+  matches(t, record, { timeUnixNano: /^\d{19}$/, severityNumber: 13, severityText: 'WARN', body: text('rejected') });
+  matches(t, attributes(record), {
     'network.peer.address': text('fd00::1'),
     'network.peer.port': { intValue: '50000' },
     'network.io.direction': text('receive'),

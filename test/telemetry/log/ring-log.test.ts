@@ -11,6 +11,7 @@ import {
   PEER_LINE_EVERY_MS,
   PEER_LINES_MAX,
 } from '../../../src/telemetry/log/ring-log.ts';
+import { matches } from '../../matches.ts';
 import { START_MS } from '../../ring/frames.ts';
 import { mergedRing } from '../../ring/merged-ring.ts';
 
@@ -27,16 +28,17 @@ t.test('one line for a finding, whatever happens again', async (t) => {
   const ring = mergedRing();
   for (let second = 3; second < 9; second++) merges.look('traces', ring, START_MS + second * 1_000);
   t.equal(lines.length, 2);
-  t.match(lines[1], /^error \{"fence":"traces"\} To part the rings: /, 'no finding of its own');
-  t.match(
+  matches(t, lines[1], /^error \{"fence":"traces"\} To part the rings: /, 'no finding of its own');
+  matches(
+    t,
     lines[0],
     /^error \{"fence":"traces","finding":"merge_alarm"\} RINGS MERGE: b\\x07\\x221 at 10\.0\.0\.9:7946 .* brought by/,
   );
   for (let second = 20; second < 30; second++) merges.look('traces', ring, START_MS + second * 1_000);
   t.equal(lines.length, 3, 'the warning, once it is due');
-  t.match(lines[2], /^warn .*outside of admit\.cidrs/);
+  matches(t, lines[2], /^warn .*outside of admit\.cidrs/);
   merges.look('traces', { alarms: () => [], warnings: () => [] }, START_MS + 40_000);
-  t.match(lines.slice(3), [/^info .* 1 merge alarms ended/, /^info .* 1 merge warnings ended/]);
+  matches(t, lines.slice(3), [/^info .* 1 merge alarms ended/, /^info .* 1 merge warnings ended/]);
   merges.look('traces', ring, START_MS + 41_000);
   t.equal(lines.length, 8, 'what comes back is said again');
 });
@@ -59,8 +61,8 @@ t.test('a whole cluster that merges is a few lines', async (t) => {
   }));
   for (let i = 0; i < 3; i++) merges.look('traces', { alarms: () => alarms, warnings: () => warnings }, 0);
   t.equal(lines.length, 2 * (FINDING_LINES_MAX + 1) + 1);
-  t.match(lines[FINDING_LINES_MAX], /295 more members of other clusters/);
-  t.match(lines.at(-2), /295 more members or instances outside the rules/);
+  matches(t, lines[FINDING_LINES_MAX], /295 more members of other clusters/);
+  matches(t, lines.at(-2), /295 more members or instances outside the rules/);
 });
 
 t.test('strangers that came with a ring of their own: what to do is said with them', async (t) => {
@@ -78,11 +80,16 @@ t.test('strangers that came with a ring of their own: what to do is said with th
   t.equal(lines.length, 1);
   const brought = { ...alone, name: 'b-2', broughtBy: { address: '10.0.0.8', port: 7946 } };
   merges.look('traces', { alarms: () => [], warnings: () => [alone, brought] }, 0);
-  t.match(lines.slice(1), [/b-2 .*10\.0\.0\.8:7946 brought it/, /^error .*To part the rings/]);
+  matches(t, lines.slice(1), [/b-2 .*10\.0\.0\.8:7946 brought it/, /^error .*To part the rings/]);
   merges.look('traces', { alarms: () => [], warnings: () => [] }, 0);
   const instance = { ...alone, kind: 'instance', key: 'collectors/ring', fromOtherRing: true } as const;
   merges.look('traces', { alarms: () => [], warnings: () => [instance] }, 0);
-  t.match(lines.slice(-2), [/b-1 .*it was in another ring before/, /^error .*To part the rings/], 'of an instance too');
+  matches(
+    t,
+    lines.slice(-2),
+    [/b-1 .*it was in another ring before/, /^error .*To part the rings/],
+    'of an instance too',
+  );
 });
 
 // A line for each peer that falls back, at most one a minute, and never a flood of them.
@@ -115,13 +122,15 @@ t.test('a whole cluster that goes back is a few lines', async (t) => {
   const peers = Array.from({ length: 20_000 }, (_, i) => ({ name: undefined, address: `a${i}`, lastMs: 1_000 }));
   look(peers, 2_000);
   t.equal(lines.length, PEER_LINES_MAX + 1);
-  t.match(lines.at(-1), /"more":19995.*FALL-BACK: 19995 more peers/);
+  matches(t, lines.at(-1), /"more":19995.*FALL-BACK: 19995 more peers/);
 });
 
 t.test('who left DNS and is sent to', async (t) => {
   const { lines, look } = warningRecorder(LEFT.dns);
   look([{ name: 'a', address: '10.0.0.1', lastMs: 1_000 }], 2_000);
-  t.match(lines, [/LEFT DNS: a 10\.0\.0\.1 left DNS, and the app goes on sending to it; another may have the address/]);
+  matches(t, lines, [
+    /LEFT DNS: a 10\.0\.0\.1 left DNS, and the app goes on sending to it; another may have the address/,
+  ]);
 });
 
 t.test('the fences of one ring log a finding once', async (t) => {

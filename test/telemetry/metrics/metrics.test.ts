@@ -10,6 +10,7 @@ import type { SealedPeer } from '../../../src/ring/seals.ts';
 import type { FenceState } from '../../../src/telemetry/fence-state.ts';
 import { createMetrics, METRICS } from '../../../src/telemetry/metrics/metrics.ts';
 import { configOf } from '../../fence/config-kit.ts';
+import { containing, lacks, matches } from '../../matches.ts';
 import { START_MS } from '../../ring/frames.ts';
 import { mergedRing } from '../../ring/merged-ring.ts';
 import { changed, fenceState } from '../fence-state.ts';
@@ -65,10 +66,10 @@ const DESIGN: Readonly<Record<string, readonly string[]>> = {
 
 t.test('what the kernel dropped is absent where it cannot be read, and no zero', async (t) => {
   const page = await createMetrics([fenceState({ path: { bypassDropped: () => undefined } }).fence], '1.2.3').render();
-  t.notMatch(page, /^ringfence_bypass_dropped_total\{/m);
+  lacks(t, page, /^ringfence_bypass_dropped_total\{/m);
   const path = { bypassDropped: () => ({ inbound: 4, outbound: 2 }) };
   const readable = await createMetrics([fenceState({ path }).fence], '1.2.3').render();
-  t.match(readable, 'ringfence_bypass_dropped_total{fence="traces",direction="inbound"} 4');
+  matches(t, readable, containing('ringfence_bypass_dropped_total{fence="traces",direction="inbound"} 4'));
 });
 
 t.test('the watched configuration is there where there is one', async (t) => {
@@ -77,7 +78,7 @@ t.test('the watched configuration is there where there is one', async (t) => {
   const page = parsePage(await createMetrics([fence], '1.2.3', () => last).render());
   t.equal(page.get('ringfence_config_last_reload_successful'), 0);
   t.equal(page.get('ringfence_config_last_reload_success_timestamp_seconds'), 5);
-  t.notMatch(await createMetrics([fence], '1.2.3').render(), /reload/, 'the demo has none');
+  lacks(t, await createMetrics([fence], '1.2.3').render(), /reload/, 'the demo has none');
 });
 
 const RING_NAME = { name: 'ring.test', lastSuccessMs: 1_500, problem: undefined, addresses: 7 };
@@ -109,8 +110,8 @@ t.test('names and labels are those of the design', async (t) => {
       : (DESIGN[name] ?? DESIGN[histogram]);
     t.strictSame(labelNames(series), expected, series);
   }
-  t.match(page, '# TYPE ringfence_forward_seconds histogram');
-  t.match(page, '# TYPE ringfence_frames_total counter');
+  matches(t, page, containing('# TYPE ringfence_forward_seconds histogram'));
+  matches(t, page, containing('# TYPE ringfence_frames_total counter'));
   t.equal(parsePage(page).get(`ringfence_build_info{version="1.2.3",node="${process.versions.node}"}`), 1);
 });
 
@@ -305,11 +306,7 @@ t.test('what the ring says, and what was not looked at', async (t) => {
     t.equal(at('table_evictions_total', `,table="${table}"`), 0, table);
   }
   const blind = await createMetrics([fenceState().fence], '0').render();
-  t.notMatch(
-    blind,
-    /^ringfence_(members|merge_alarms|merge_warnings|inspection_skipped_total)\{/m,
-    'unknown is no zero',
-  );
+  lacks(t, blind, /^ringfence_(members|merge_alarms|merge_warnings|inspection_skipped_total)\{/m, 'unknown is no zero');
 });
 
 t.test('each name of admit.dns has its series from the start', async (t) => {
@@ -360,8 +357,8 @@ t.test('encrypted gossip in figures', async (t) => {
 
 t.test('without keys nothing was ever opened', async (t) => {
   const page = await createMetrics([fenceState().fence], '1.2.3').render();
-  t.notMatch(page, /^ringfence_(re)?sealed_frames_total\{/m);
-  t.match(page, /^ringfence_gossip_keys\{fence="traces"\} 0$/m);
+  lacks(t, page, /^ringfence_(re)?sealed_frames_total\{/m);
+  matches(t, page, /^ringfence_gossip_keys\{fence="traces"\} 0$/m);
 });
 
 t.test("the fence's certificate in figures, only where there is one", async (t) => {

@@ -1,6 +1,7 @@
 /** What happens to a ring of injected pods, and what must hold then. */
 import type { Test } from 'tap';
 import { parseMetrics, sumMetric } from '../../../lab/metrics.ts';
+import { matches, startingWith } from '../../../matches.ts';
 import { until } from '../../../netns/transparent-kit.ts';
 import { APPS } from '../rings/apps.ts';
 import { CONTAINED_APPS } from './apps.ts';
@@ -27,7 +28,7 @@ export async function hasFewRights(t: Test, ring: Ring): Promise<void> {
   t.strictSame(['Uid', 'Gid', 'Seccomp'].map(field), ['7946', '7946', '2']);
   t.equal(Number.parseInt(field('CapBnd'), 16), isListenMode(ring) ? 0 : NET_RAW);
   if (isListenMode(ring)) t.equal(field('NoNewPrivs'), '1');
-  t.match(await exec(pod, 'touch', '/tmp/file'), /Read-only file system/);
+  matches(t, await exec(pod, 'touch', '/tmp/file'), /Read-only file system/);
 }
 
 /** A stream that the app dials before the fence is there gets through by TCP's retries, so the join alone does not show the order. */
@@ -44,7 +45,7 @@ export async function startsFirst(t: Test, ring: Ring): Promise<void> {
 }
 
 export function statusSays(words: RegExp): (t: Test, ring: Ring) => Promise<void> {
-  return async (t, { injected: [, pod] }) => void t.match(await exec(pod, 'ringfence', 'status'), words);
+  return async (t, { injected: [, pod] }) => void matches(t, await exec(pod, 'ringfence', 'status'), words);
 }
 
 export async function keepsForeignRingOut(t: Test, ring: Ring): Promise<void> {
@@ -106,10 +107,10 @@ export async function restartsFence(t: Test, ring: Ring): Promise<void> {
 /** Without a stage in its annotations, a fence starts at observe, and keeps the stage that it is given in its volume. */
 export async function keepsStage(t: Test, ring: Ring): Promise<void> {
   const [pod] = ring.injected;
-  t.match(await exec(pod, 'ringfence', 'stage', 'accept', '--force'), /observe -> accept/);
+  matches(t, await exec(pod, 'ringfence', 'stage', 'accept', '--force'), /observe -> accept/);
   await until('the state file', async () => /"accept"/.test(await exec(pod, 'cat', '/var/lib/ringfence/state.json')));
   await restartsFence(t, ring);
-  t.match(JSON.parse(await pod.get(ADMIN_PORT, '/api/v1/status')), { fences: [{ stage: 'accept' }] });
+  matches(t, JSON.parse(await pod.get(ADMIN_PORT, '/api/v1/status')), { fences: startingWith([{ stage: 'accept' }]) });
 }
 
 export async function isLeftAloneByGateway(t: Test, { cluster: { gateway }, old, injected }: Ring): Promise<void> {
@@ -119,7 +120,7 @@ export async function isLeftAloneByGateway(t: Test, { cluster: { gateway }, old,
     touched.map(({ name }) => name),
     [old.name],
   );
-  t.match(JSON.stringify(await gateway.get('/api/v1/status')), /has a fence of its own, in a sidecar/);
+  matches(t, JSON.stringify(await gateway.get('/api/v1/status')), /has a fence of its own, in a sidecar/);
 }
 
 export async function leaves(t: Test, ring: Ring): Promise<void> {

@@ -18,6 +18,7 @@ import {
   renderRules,
   renderTables,
 } from '../../../../src/proxy/transparent/kernel/rules.ts';
+import { containing, lacks, matches } from '../../../matches.ts';
 
 const TRACES: FencePorts = { fence: 'traces', port: 7946, peerPorts: [7950, 7946], proxyPort: 17_946 };
 const OPTIONS: InterceptOptions = { fences: [TRACES], uid: 7946, failOpen: false };
@@ -42,21 +43,23 @@ t.test('what the rules must never lose', async (t) => {
   const closed = renderTables(OPTIONS);
   t.ok(closed.startsWith(renderRemoval()), 'replaced in one transaction');
   const chain = (name: string) => chainOf(closed, name);
-  t.notMatch(chain('out_udp'), /ct mark/, 'UDP has no connection marks: the app and the fence share the connection');
-  t.match(chain('out_udp'), /udp sport 7946/, 'datagrams from the gossip port');
+  lacks(t, chain('out_udp'), /ct mark/, 'UDP has no connection marks: the app and the fence share the connection');
+  matches(t, chain('out_udp'), /udp sport 7946/, 'datagrams from the gossip port');
   const reply =
     chain('out_tcp')
       .split('\n')
       .find((line) => line.includes('ct direction reply')) ?? '';
-  t.notMatch(reply, /skuid/, 'the reply rule must not ask for a uid');
-  t.match(
+  lacks(t, reply, /skuid/, 'the reply rule must not ask for a uid');
+  matches(
+    t,
     chain('out_tcp'),
     /ct direction original tcp dport .* ct mark set 0x4/,
     'only what the fence dials is marked',
   );
-  t.match(chain('fence_7946').trim().split('\n').at(-1), /counter name bypass_in drop$/, 'the way in ends closed');
-  t.match(chain('fence_7946'), /iif "lo" counter name bypass_out drop$/m, 'and the way out');
-  t.match(
+  matches(t, chain('fence_7946').trim().split('\n').at(-1), /counter name bypass_in drop$/, 'the way in ends closed');
+  matches(t, chain('fence_7946'), /iif "lo" counter name bypass_out drop$/m, 'and the way out');
+  matches(
+    t,
     chain('out_tcp'),
     /tcp sport 7946 meta skuid != 7946 meta mark set 0x1/,
     'nor leaves a segment of the app itself',
@@ -65,26 +68,27 @@ t.test('what the rules must never lose', async (t) => {
     chain('pre').indexOf(rule),
   );
   t.ok(cast > 0 && cast < others, 'what is for everyone is not let through as what is for others');
-  t.match(chain('post'), /oif != "lo" meta mark 0x1 goto leaked/);
-  t.match(chain('leaked'), /counter name bypass_out drop/);
+  matches(t, chain('post'), /oif != "lo" meta mark 0x1 goto leaked/);
+  matches(t, chain('leaked'), /counter name bypass_out drop/);
 
   const open = renderTables({ ...OPTIONS, failOpen: true });
-  t.notMatch(
+  lacks(
+    t,
     open.replaceAll(/th dport 17946 counter name bypass_in drop|meta mark 0x5 drop|chain to_many {[^}]*}[^}]*}/g, ''),
     /drop/,
     'open: no drops, but of what is for everyone',
   );
-  t.match(open, /dup to ip daddr/);
-  t.match(open, /dup to ip6 daddr/);
+  matches(t, open, /dup to ip daddr/);
+  matches(t, open, /dup to ip6 daddr/);
 });
 
 t.test('numbers stand where they belong', async (t) => {
   const fences = [{ fence: 'traces', port: 1111, peerPorts: [], proxyPort: 2222 }];
   const text = renderTables({ fences, uid: 3333, failOpen: false });
-  t.notMatch(text, /7946|7950/);
-  t.match(text, /tcp dport 1111 meta mark set 0x1/);
-  t.match(text, /tproxy ip6 to \[::1\]:2222/);
-  t.match(text, /meta skuid 3333 return/);
+  lacks(t, text, /7946|7950/);
+  matches(t, text, /tcp dport 1111 meta mark set 0x1/);
+  matches(t, text, /tproxy ip6 to \[::1\]:2222/);
+  matches(t, text, /meta skuid 3333 return/);
 });
 
 t.test('two fences', async (t) => {
@@ -92,7 +96,7 @@ t.test('two fences', async (t) => {
   const fromApp = chainOf(text, 'from_app');
   const order = ['sport 8301', 'sport 8302', 'dport { 8301, 8311 }', 'dport 8302'].map((port) => fromApp.indexOf(port));
   t.ok((order[0] as number) > 0);
-  t.same(
+  t.strictSame(
     order,
     order.toSorted((a, b) => a - b),
     "the app's own port says whose its traffic is, before the peer's",
@@ -101,8 +105,8 @@ t.test('two fences', async (t) => {
     [8301, 17_946],
     [8302, 17_947],
   ]) {
-    t.match(chainOf(text, `fence_${port}`), `tproxy ip to 127.0.0.1:${proxyPort} accept`);
-    t.match(chainOf(text, `fence_${port}`), `counter name bypass_in_${port} drop`);
+    matches(t, chainOf(text, `fence_${port}`), containing(`tproxy ip to 127.0.0.1:${proxyPort} accept`));
+    matches(t, chainOf(text, `fence_${port}`), containing(`counter name bypass_in_${port} drop`));
   }
 });
 
@@ -136,15 +140,15 @@ t.test('options', async (t) => {
   const why = (change: Partial<FencePorts>, more: Partial<InterceptOptions> = {}) =>
     refuseOptions({ ...OPTIONS, fences: [{ ...TRACES, ...change }, lan], ...more });
   t.equal(why({}), undefined);
-  t.match(why({}, { fences: [] }), /no fence/);
-  t.match(why({}, { uid: 1337 }), /Istio/);
-  t.match(why({}, { uid: 0 }), /uid 0 /);
-  t.match(why({ proxyPort: 7950 }), /7950 is a gossip port/);
-  t.match(why({ port: 70_000 }), /70000 is no port/);
-  t.match(why({ fence: 'a"; flush ruleset' }), /fence name/, 'nothing gets into the rules by a name');
-  t.match(why({ port: 8301 }), /^port of the fence lan: 8301 is taken: the fence traces has it as port$/);
-  t.match(why({ peerPorts: [8301] }), /^port of the fence lan: 8301 is taken.* as peerPorts$/);
-  t.match(why({ proxyPort: 17_947 }), /^proxyPort of the fence lan: 17947 is taken/);
+  matches(t, why({}, { fences: [] }), /no fence/);
+  matches(t, why({}, { uid: 1337 }), /Istio/);
+  matches(t, why({}, { uid: 0 }), /uid 0 /);
+  matches(t, why({ proxyPort: 7950 }), /7950 is a gossip port/);
+  matches(t, why({ port: 70_000 }), /70000 is no port/);
+  matches(t, why({ fence: 'a"; flush ruleset' }), /fence name/, 'nothing gets into the rules by a name');
+  matches(t, why({ port: 8301 }), /^port of the fence lan: 8301 is taken: the fence traces has it as port$/);
+  matches(t, why({ peerPorts: [8301] }), /^port of the fence lan: 8301 is taken.* as peerPorts$/);
+  matches(t, why({ proxyPort: 17_947 }), /^proxyPort of the fence lan: 17947 is taken/);
 });
 
 t.test('rights', async (t) => {
@@ -156,10 +160,10 @@ t.test('rights', async (t) => {
 t.test('the host network', async (t) => {
   const why = (inode: number, initialSysctls: boolean | undefined, ...devices: string[]) =>
     refuseHostNetwork({ netns: `net:[${inode}]`, initialSysctls, devices });
-  t.match(why(4026531833, undefined), /initial network namespace.*hostNetwork/);
-  t.match(why(4026531992, false), /initial network namespace/);
-  t.match(why(4026532177, true), /initial network namespace/, 'whatever its number');
-  t.match(why(4026532177, undefined, 'ens3'), /interface ens3 is a device of the machine/);
+  matches(t, why(4026531833, undefined), /initial network namespace.*hostNetwork/);
+  matches(t, why(4026531992, false), /initial network namespace/);
+  matches(t, why(4026532177, true), /initial network namespace/, 'whatever its number');
+  matches(t, why(4026532177, undefined, 'ens3'), /interface ens3 is a device of the machine/);
   t.equal(why(4026532177, undefined), undefined);
   t.equal(why(4026532177, false, 'net1'), undefined, 'a pod may have a device of its own');
 });
@@ -174,24 +178,24 @@ t.test('tables of others', async (t) => {
   t.equal(refuseOtherTable(table('traces'), traces), undefined);
   const former = 'table inet ringfence {\n\tcomment "ringfence fence=traces"\n\tchain out {\n\t}\n}\n';
   t.equal(refuseOtherTable(former, traces), undefined, 'releases before several fences named theirs at the table');
-  t.match(refuseOtherTable(table('logs'), traces), /rules of the fence "logs"/);
-  t.match(refuseOtherTable(table('logs', 'metrics'), traces), /rules of the fence "logs" and "metrics"/);
+  matches(t, refuseOtherTable(table('logs'), traces), /rules of the fence "logs"/);
+  matches(t, refuseOtherTable(table('logs', 'metrics'), traces), /rules of the fence "logs" and "metrics"/);
   t.equal(refuseOtherTable(table('logs', 'traces'), traces), undefined, 'a fence was taken out of the file');
   t.equal(refuseOtherTable(table('traces'), [{ fence: 'logs' }, ...traces]), undefined, 'or added to it');
-  t.match(refuseOtherTable(table(), traces), /no fence made/);
+  matches(t, refuseOtherTable(table(), traces), /no fence made/);
   const elsewhere = `${table()}table ip z {\n\tcomment "ringfence fence=traces"\n}\n`;
-  t.match(refuseOtherTable(elsewhere, traces), /no fence made/, "another table's comment is no proof");
+  matches(t, refuseOtherTable(elsewhere, traces), /no fence made/, "another table's comment is no proof");
 });
 
 t.test('mesh proxies', async (t) => {
   const istio = ['ISTIO_INBOUND', 'ISTIO_REDIRECT', 'istio-proxy-nat', 'linkerd_out', 'PROXY_INIT_OUTPUT'];
   const others = ['KUMA_MESH_INBOUND', 'CONSUL_PROXY_OUTPUT', 'OSM_PROXY_INBOUND', 'APPMESH_EGRESS'];
   for (const chain of [...istio, ...others]) {
-    t.match(refuseMesh(['', `:${chain} - [0:0]`]), new RegExp(chain));
+    matches(t, refuseMesh(['', `:${chain} - [0:0]`]), new RegExp(chain));
   }
   const own = 'table inet ringfence {\n\tcomment "ringfence fence=istio-gossip"\n}';
   t.equal(refuseMesh([own]), undefined, "a fence's own name is no mesh's");
-  t.match(refuseMesh([`${own}\ntable inet istio-ambient-nat {\n}`]), /istio-ambient-nat/);
+  matches(t, refuseMesh([`${own}\ntable inet istio-ambient-nat {\n}`]), /istio-ambient-nat/);
   t.equal(refuseMesh(['table ip nat {\n\tchain KUBE-SERVICES {\n\t}\n}', ':PREROUTING ACCEPT [0:0]']), undefined);
 });
 
@@ -204,7 +208,11 @@ t.test('routing', async (t) => {
   t.ok(isOwnRoute({ type: '2', dst: 'default', dev: 'lo', protocol: '146' }), 'as `ip -N` writes it');
   const main: IpRule = { priority: 32_766, table: '254' };
   t.equal(refuseRouting('-4', [main, own], []), undefined);
-  t.match(refuseRouting('-4', [{ priority: 9, fwmark: '0x539', fwmask: '0xfff', table: '133' }], []), /fwmark 0x539/);
-  t.match(refuseRouting('-6', [{ priority: 9, table: '100' }], []), /ip -6 rule.*preference 9/);
-  t.match(refuseRouting('-4', [], [{ dst: 'default', dev: 'eth0' }]), /table 100 holds routes/);
+  matches(
+    t,
+    refuseRouting('-4', [{ priority: 9, fwmark: '0x539', fwmask: '0xfff', table: '133' }], []),
+    /fwmark 0x539/,
+  );
+  matches(t, refuseRouting('-6', [{ priority: 9, table: '100' }], []), /ip -6 rule.*preference 9/);
+  matches(t, refuseRouting('-4', [], [{ dst: 'default', dev: 'eth0' }]), /table 100 holds routes/);
 });

@@ -66,7 +66,7 @@ t.test('a late datagram proves nothing, and is not taken for gossip of a strange
   const tell = (result: TestResult) => fence.take({ type: 'self_test', ...result });
   const first = fence.selfTest(FAMILIES);
   for (const family of FAMILIES) tell({ family, nonce: nonces[0] as Uint8Array, problem: 'late' });
-  t.same([...(await first).keys()], FAMILIES);
+  t.strictSame([...(await first).keys()], FAMILIES);
 
   const told: TestResult[] = [];
   const tests = new SelfTests(
@@ -86,10 +86,10 @@ t.test('a late datagram proves nothing, and is not taken for gossip of a strange
   const second = fence.selfTest(FAMILIES);
   for (const nonce of nonces) tests.begin(FAMILIES, nonce);
   comesBack(nonces[0]);
-  t.same(rejected(made.reading()), {}, 'nothing is rejected, and nobody warned');
+  t.strictSame(rejected(made.reading()), {}, 'nothing is rejected, and nobody warned');
   for (const result of told.splice(0)) tell(result);
   for (const family of FAMILIES) tell({ family, nonce: nonces[1] as Uint8Array, problem: 'gone' });
-  t.same([...(await second).values()], ['gone', 'gone'], 'the rules may have gone since');
+  t.strictSame([...(await second).values()], ['gone', 'gone'], 'the rules may have gone since');
 
   const third = fence.selfTest(FAMILIES);
   tests.begin(FAMILIES, nonces[2] as Uint8Array);
@@ -98,7 +98,7 @@ t.test('a late datagram proves nothing, and is not taken for gossip of a strange
   t.equal((await third).size, 0, 'what comes back in time proves that they stand');
 
   comesBack(new Uint8Array(NONCE_BYTES));
-  t.same(rejected(made.reading()), { 'inbound native packet peer_not_admitted': 2 }, "nobody else's is taken");
+  t.strictSame(rejected(made.reading()), { 'inbound native packet peer_not_admitted': 2 }, "nobody else's is taken");
 });
 
 t.test('a test of another process, which takes over, is neither told nor judged', (t) => {

@@ -12,6 +12,7 @@ import type { Syscalls } from '../../../../src/proxy/transparent/syscalls.ts';
 import { acceptStreams } from '../../../../src/proxy/transparent/tcp/accept-loop.ts';
 import { rawDiallers } from '../../../../src/proxy/transparent/tcp/dial.ts';
 import { RawIo, type RawSocket } from '../../../../src/proxy/transparent/tcp/raw-socket.ts';
+import { matches } from '../../../matches.ts';
 import { dial, leastMs, pause, type Recorded, startRecorder, until } from '../../sockets.ts';
 import { dialRaw, eventsOf, listenStreams, type SocketEvents, turnedLoop } from './raw-kit.ts';
 
@@ -233,7 +234,7 @@ for (const [way, open] of Object.entries({ accepted, dialled })) {
         pair.close();
         return result;
       };
-      t.same(await of('raw'), await of('node'));
+      t.strictSame(await of('raw'), await of('node'));
     });
   }
 }
@@ -248,7 +249,7 @@ t.test('data and a reset right behind it: the data first, then the error, never 
     pair.subject.resume();
     await closed(pair);
     t.notOk(pair.story.includes('end'), pair.story.join());
-    t.same(pair.story.slice(-2), ['error', 'close true']);
+    t.strictSame(pair.story.slice(-2), ['error', 'close true']);
     pair.close();
   }
 });
@@ -266,7 +267,7 @@ t.test('writing meets the reset first: what had arrived is still given', async (
   t.ok(errors.every((error) => error instanceof Error) && errors.length === 2);
   pair.subject.resume();
   await closed(pair);
-  t.same(pair.story, ['data', 'error', 'close true']);
+  t.strictSame(pair.story, ['data', 'error', 'close true']);
   t.equal(Buffer.concat(pair.got).toString(), 'an answer');
   pair.close();
 });
@@ -276,7 +277,7 @@ t.test('a paused socket notices a reset, with nothing left to read', async (t) =
   await pause(10);
   pair.peer.socket.resetAndDestroy();
   await closed(pair);
-  t.same(pair.story, ['error', 'close true']);
+  t.strictSame(pair.story, ['error', 'close true']);
   pair.close();
 });
 
@@ -300,7 +301,7 @@ t.test('after its close nobody is told anything, whatever was still in hand', as
       pair.events.on(event, () => late.push(event));
     pair.subject.resume().destroy(new Error('again'));
     await pause(5);
-    t.same([late, pair.story.length], [[], told]);
+    t.strictSame([late, pair.story.length], [[], told]);
     pair.peer.socket.destroy();
     pair.close();
   }
@@ -325,14 +326,14 @@ t.test('nobody there, no such address, no socket: an error and a close', async (
     events.on('error', ({ message }) => errors.push(message));
     socket.write(Buffer.from('hello'));
     await until('the close', () => socket.closed);
-    t.same(story, ['error', 'close true']);
-    t.match(errors[0], why);
+    t.strictSame(story, ['error', 'close true']);
+    matches(t, errors[0], why);
   }
   const early = dialRaw(io, { ...LOOPBACK, port: gone.port });
   const { story } = told(early);
   early.destroy();
   await until('the close', () => early.closed);
-  t.same(story, ['close false']);
+  t.strictSame(story, ['close false']);
   const from = await startRecorder();
   const bound = diallers.plain({ ...LOOPBACK, port: from.port }, '127.0.0.3');
   await until('a connection', () => from.connections.length > 0);
@@ -366,7 +367,7 @@ t.test('without descriptors the listener rests, and takes who waited once there 
   });
   const client = await dial(at.port);
   await until('the connection', () => sockets.length > 0);
-  t.same(faults, ['accept: EMFILE', 'accept: EMFILE']);
+  t.strictSame(faults, ['accept: EMFILE', 'accept: EMFILE']);
   t.ok(accepts <= 5, `${accepts} calls`);
   for (const socket of sockets) socket.destroy();
   client.socket.destroy();

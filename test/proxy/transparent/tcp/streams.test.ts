@@ -105,8 +105,8 @@ t.test('an answer and its end, before the next turn: never watched', async (t) =
   calls.shutdown(peer);
   loop.turn(WAIT_MS);
   t.equal(waits.at(-1), 0, 'the next one does not wait');
-  t.same(story, ['answer', 'end']);
-  t.same(watched, []);
+  t.strictSame(story, ['answer', 'end']);
+  t.strictSame(watched, []);
   calls.close(peer);
   close();
 });
@@ -120,8 +120,8 @@ t.test('a reset before the next turn is told', async (t) => {
   calls.close(peer);
   loop.turn(WAIT_MS);
   loop.turn(0);
-  t.same(story, ['error', 'close']);
-  t.same(watched, []);
+  t.strictSame(story, ['error', 'close']);
+  t.strictSame(watched, []);
   close();
 });
 
@@ -131,14 +131,14 @@ t.test('an answer that takes longer: watched from the next turn on, once', async
   loop.turn(0);
   const peer = accept();
   loop.turn(10);
-  t.same(story, []);
-  t.same(watched, [socket.fd]);
+  t.strictSame(story, []);
+  t.strictSame(watched, [socket.fd]);
   calls.send(peer, Buffer.from('answer'));
   loop.turn(WAIT_MS);
   calls.shutdown(peer);
   loop.turn(WAIT_MS);
-  t.same(story, ['answer', 'end']);
-  t.same(watched, [socket.fd]);
+  t.strictSame(story, ['answer', 'end']);
+  t.strictSame(watched, [socket.fd]);
   calls.close(peer);
   close();
 });
@@ -151,10 +151,10 @@ t.test('one that is paused meanwhile is not read, and waits', async (t) => {
   const peer = accept();
   calls.send(peer, Buffer.from('answer'));
   loop.turn(10);
-  t.same(story, []);
+  t.strictSame(story, []);
   socket.resume();
   loop.turn(WAIT_MS);
-  t.same(story, ['answer']);
+  t.strictSame(story, ['answer']);
   calls.close(peer);
   close();
 });

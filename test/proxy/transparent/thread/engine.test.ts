@@ -33,6 +33,7 @@ import { createWorkerFence } from '../../../../src/proxy/transparent/thread/work
 import { engineEvents, fenceStart } from '../../../../src/proxy/transparent/transparent.ts';
 import { createDatagramBatches } from '../../../../src/proxy/transparent/udp/batch.ts';
 import { peerTableBytes } from '../../../../src/ring/peers.ts';
+import { matches } from '../../../matches.ts';
 import { marked } from '../../cases.ts';
 import { makeContext, OWN, rejected, withInside } from '../../harness.ts';
 import { createRecorder, type RecordedStream } from '../../inspection/kit.ts';
@@ -171,8 +172,8 @@ t.test(
     const { read } = fence.own;
     await until('both ends', () => read().filter(({ complete }) => complete !== undefined).length === 2);
     const [first, second] = read();
-    t.match(first?.source, { answer: false, rejected: false, labelState: 'own', peer: { address: '127.0.0.1' } });
-    t.match(second?.source, { answer: true, rejected: false });
+    matches(t, first?.source, { answer: false, rejected: false, labelState: 'own', peer: { address: '127.0.0.1' } });
+    matches(t, second?.source, { answer: true, rejected: false });
     t.ok(tellsTable(first, request, 600_000) && first?.complete, 'the request');
     t.ok(tellsTable(second, answer, 700_000) && second?.complete, 'the answer');
     t.equal(appSeals(fence.made.context), false);
@@ -198,15 +199,15 @@ t.test('rejected streams: inspection reads what is drained of them, and the repo
   await exchange(fence.port, marked('foreign', request));
   const { read } = fence.rejectedOnes;
   await until('its end', () => read()[0]?.complete !== undefined);
-  t.match(read()[0], { source: { rejected: true, labelState: 'foreign' }, complete: true });
+  matches(t, read()[0], { source: { rejected: true, labelState: 'foreign' }, complete: true });
   t.ok(tellsTable(read()[0], request, 200_000), 'all of interest');
   await until('the report', () => fence.made.rejections.length > 0);
-  t.match(fence.made.rejections, [
+  matches(t, fence.made.rejections, [
     { reason: 'label_foreign', direction: 'inbound', kind: 'stream', peer: { address: '127.0.0.1' } },
   ] as Partial<Rejection>[]);
   const [report] = fence.made.rejections;
   t.equal(report?.label.buffer.byteLength, report?.label.length, 'the label came alone');
-  t.same(rejected(fence.reading()), { 'inbound native stream label_foreign': 1 });
+  t.strictSame(rejected(fence.reading()), { 'inbound native stream label_foreign': 1 });
   t.equal(fence.arrived(), undefined, 'the app saw nothing');
 });
 
@@ -244,7 +245,7 @@ t.test('harm that is found beside an observed stream is reported later', async (
   await exchange(fence.port, HARMFUL);
   t.ok(fence.arrived()?.received().equals(HARMFUL), 'it passed untouched');
   await until('the report', () => fence.made.rejections.length > 0);
-  t.match(fence.made.rejections, [{ reason: /^shield_/, wouldRejectAt: /./, kind: 'stream' }] as object[]);
+  matches(t, fence.made.rejections, [{ reason: /^shield_/, wouldRejectAt: /./, kind: 'stream' }] as object[]);
   const would = fence.reading().wouldReject.filter(({ value }) => value > 0);
   t.ok(would.length > 0, 'and counted');
 });
@@ -330,7 +331,7 @@ t.test('an event in hand for a descriptor that was closed is not told to the nex
     writeSync(fd, ONE);
   }
   loop.turn(100);
-  t.same(told, ['one of both']);
+  t.strictSame(told, ['one of both']);
   for (const fd of fds) calls.close(fd);
   loop.close();
 });

@@ -14,6 +14,7 @@ import {
 } from '../../../../src/proxy/engine.ts';
 import { NONCE_BYTES, TEST_ADDRESSES } from '../../../../src/proxy/transparent/kernel/self-test.ts';
 import { createPeerTable, peerTableBytes } from '../../../../src/ring/peers.ts';
+import { matches } from '../../../matches.ts';
 import { PROPERTY } from '../../../property.ts';
 import { pathCases } from '../../cases.ts';
 import { makeContext, rejected } from '../../harness.ts';
@@ -77,7 +78,7 @@ t.test('the destination tells the direction, the stage what becomes of the label
   path.handle(datagram('10.0.0.2', '10.0.0.1', labelled));
   path.handle(datagram('fd00::1', 'fd00::2', body));
   path.handle(datagram('fd00::2', 'fd00::1', labelled));
-  t.same(sent(), [
+  t.strictSame(sent(), [
     { family: 4, from: '10.0.0.1 7946', to: '10.0.0.2 7946', bytes: labelled },
     { family: 4, from: '10.0.0.2 7946', to: '10.0.0.1 7946', bytes: body },
     { family: 6, from: 'fd00::1 7946', to: 'fd00::2 7946', bytes: labelled },
@@ -93,8 +94,10 @@ t.test('the destination tells the direction, the stage what becomes of the label
 t.test('what is sent to the proxy port itself', async (t) => {
   const { path, sent, rejections, reading } = harness('observe');
   path.handle(datagram('10.0.0.2', '10.0.0.1', body, 17_946));
-  t.same(sent(), []);
-  t.match(rejections, [{ reason: 'not_intercepted', peer: { address: '10.0.0.2', port: 7946 }, direction: 'inbound' }]);
+  t.strictSame(sent(), []);
+  matches(t, rejections, [
+    { reason: 'not_intercepted', peer: { address: '10.0.0.2', port: 7946 }, direction: 'inbound' },
+  ]);
   t.equal(sum(reading().rejected), 1);
 });
 
@@ -102,8 +105,8 @@ t.test("the self-test's datagram goes no further; a gossip frame to the same add
   const { path, sent, tests } = harness('observe');
   path.handle(datagram('10.0.0.1', TEST_ADDRESSES[4], Buffer.alloc(NONCE_BYTES)));
   path.handle(datagram('fd00::1', TEST_ADDRESSES[6], Buffer.alloc(NONCE_BYTES)));
-  t.same(tests, [4, 6]);
-  t.same(sent(), []);
+  t.strictSame(tests, [4, 6]);
+  t.strictSame(sent(), []);
   path.handle(datagram('10.0.0.1', TEST_ADDRESSES[4], body));
   path.handle(datagram('10.0.0.1', '10.0.0.2', Buffer.alloc(NONCE_BYTES)));
   t.equal(sent().length, 2);
@@ -114,10 +117,10 @@ t.test('a datagram that cannot be sent is counted, and said a few times', async 
   for (let i = 0; i < 20; i++) failing.path.handle(datagram('10.0.0.1', '10.0.0.2', body));
   for (let i = 0; i < 3; i++) failing.path.handle(datagram('10.0.0.2', '10.0.0.1', body));
   const dropped = Object.fromEntries(failing.reading().dropped.map(({ reason, value }) => [reason, value]));
-  t.match(dropped, { peer_unreachable: 20, app_unreachable: 3, send_failed: 0 });
+  matches(t, dropped, { peer_unreachable: 20, app_unreachable: 3, send_failed: 0 });
   t.equal(failing.reading().oversize, 23);
   t.equal(failing.faults.length, 5);
-  t.match(failing.faults[0], { code: 'packet_send_failed', message: /9 bytes to 10\.0\.0\.2 .*EHOSTUNREACH/ });
+  matches(t, failing.faults[0], { code: 'packet_send_failed', message: /9 bytes to 10\.0\.0\.2 .*EHOSTUNREACH/ });
 });
 
 t.test('no bytes break it, and observe forwards all of them as they are', async (t) => {
@@ -167,6 +170,6 @@ t.test('datagrams: every stage and label state, both directions', async (t) => {
       row.name,
     );
     const counted = row.reason === undefined ? {} : { [`${row.direction} native packet ${row.reason}`]: 1 };
-    t.same(rejected(made.reading()), counted);
+    t.strictSame(rejected(made.reading()), counted);
   }
 });

@@ -10,6 +10,7 @@ import {
 import { createDatagramBatches } from '../../../../src/proxy/transparent/udp/batch.ts';
 import { Flows } from '../../../../src/proxy/transparent/udp/flows.ts';
 import { PacketSender, type SenderEvents } from '../../../../src/proxy/transparent/udp/sender.ts';
+import { throws } from '../../../matches.ts';
 import { createKernelKit } from '../kernel-kit.ts';
 
 function harness(refused = -1, mtu = 1_500) {
@@ -70,7 +71,7 @@ function received(
 
 t.test('a kernel that refuses the mark', async (t) => {
   const { opened, calls, batches, events } = harness(SO_MARK);
-  t.throws(() => new PacketSender(calls, 6, batches, events), {
+  throws(t, () => new PacketSender(calls, 6, batches, events), {
     code: 'mark_refused',
     message: /Linux 5\.17, or CAP_NET_ADMIN/,
   });
@@ -87,7 +88,7 @@ t.test('no descriptor left for the second socket', async (t) => {
       return first(family, type);
     },
   };
-  t.throws(() => new PacketSender(short as Syscalls, 4, batches, events), { code: 'EMFILE' });
+  throws(t, () => new PacketSender(short as Syscalls, 4, batches, events), { code: 'EMFILE' });
   t.equal(opened.size, 0, 'nothing stays open');
 });
 
@@ -100,7 +101,7 @@ t.test('a buffer that cannot be had is no reason to stop', async (t) => {
 t.test('whole packets leave in a batch, with their headers, in their order', async (t) => {
   const { sendAll, kernel, told } = received([0, 10, 200]);
   sendAll();
-  t.same(
+  t.strictSame(
     kernel.sent.map(({ bytes }) => bytes.length),
     [28, 38, 228],
   );
@@ -109,7 +110,7 @@ t.test('whole packets leave in a batch, with their headers, in their order', asy
   t.equal(second?.bytes.subarray(20, 24).toString('hex'), '1f0a1b58', 'ports');
   t.equal(second?.bytes.subarray(28).toString(), 'a'.repeat(10));
   t.equal(second?.name.toString('hex'), '020000000a0000020000000000000000', 'to the address, and no port');
-  t.same(told, ['sent 10.0.0.2', 'sent 10.0.0.2', 'sent 10.0.0.2']);
+  t.strictSame(told, ['sent 10.0.0.2', 'sent 10.0.0.2', 'sent 10.0.0.2']);
 });
 
 t.test('only what goes to one of our own addresses goes without a checksum', async (t) => {
@@ -134,29 +135,29 @@ t.test('IPv6: a raw socket takes no port', async (t) => {
 t.test('what is larger than the route takes goes in pieces, after what came before it', async (t) => {
   const { sendAll, kernel, told } = received([10, 3_000, 10]);
   sendAll();
-  t.same(
+  t.strictSame(
     kernel.sent.map(({ bytes }) => bytes.length),
     [38, 1_500, 1_500, 68, 38],
   );
-  t.same(told, ['sent 10.0.0.2', 'oversize 10.0.0.2', 'sent 10.0.0.2', 'sent 10.0.0.2']);
+  t.strictSame(told, ['sent 10.0.0.2', 'oversize 10.0.0.2', 'sent 10.0.0.2', 'sent 10.0.0.2']);
 });
 
 t.test('what never fits is said', async (t) => {
   const { sendAll, kernel, told } = received([65_508]);
   sendAll();
-  t.same(kernel.sent, []);
-  t.same(told, ['oversize 10.0.0.2', 'send_failed EMSGSIZE 10.0.0.2 65508']);
+  t.strictSame(kernel.sent, []);
+  t.strictSame(told, ['oversize 10.0.0.2', 'send_failed EMSGSIZE 10.0.0.2 65508']);
 });
 
 t.test('one that is refused leaves the others alone; a full queue takes the rest', async (t) => {
   const one = received([1, 2, 3]);
   one.kernel.refuse = (n) => (n === 1 || n === 2 ? 'EHOSTUNREACH' : undefined);
   one.sendAll();
-  t.same(one.told, ['peer_unreachable EHOSTUNREACH 10.0.0.2 2', 'sent 10.0.0.2', 'sent 10.0.0.2']);
+  t.strictSame(one.told, ['peer_unreachable EHOSTUNREACH 10.0.0.2 2', 'sent 10.0.0.2', 'sent 10.0.0.2']);
   const full = received([1, 2, 3, 4]);
   full.kernel.refuse = (n) => (n >= 2 ? 'ENOBUFS' : undefined);
   full.sendAll();
-  t.same(full.told, [
+  t.strictSame(full.told, [
     'backlog_full ENOBUFS 10.0.0.2 3',
     'backlog_full ENOBUFS 10.0.0.2 4',
     'sent 10.0.0.2',
@@ -165,5 +166,5 @@ t.test('one that is refused leaves the others alone; a full queue takes the rest
   const pieces = received([3_000]);
   pieces.kernel.refuse = (n) => (n === 1 ? 'ENETUNREACH' : undefined);
   pieces.sendAll();
-  t.same(pieces.told, ['oversize 10.0.0.2', 'peer_unreachable ENETUNREACH 10.0.0.2 3000']);
+  t.strictSame(pieces.told, ['oversize 10.0.0.2', 'peer_unreachable ENETUNREACH 10.0.0.2 3000']);
 });
