@@ -1,6 +1,7 @@
 /** Judges requests for another stage, and words the refusals. Pure: what is known of the ring comes as a `Step` of readiness. */
 import { type Dialects, needsTranslation, STAGE_INDEX, STAGES, type Stage, whyNotObserve } from '../policy/stage.ts';
 import { isLiving } from '../ring/members.ts';
+import { isForeigner } from './readiness/evidence.ts';
 import { objectionText, type Situation, type Step } from './readiness/readiness.ts';
 
 /** Who set a stage. A closed list: a metric label. */
@@ -110,9 +111,7 @@ export function refusalOfMergedRing(
   if (stage !== 'accept' || force || fences.length < 2) return undefined;
   const situations = fences.map((fence) => fence.situation());
   if (situations.some((situation) => situation.stage !== 'observe')) return undefined;
-  const isMerged = situations.some(({ evidence }) =>
-    evidence.some((row) => isLiving(row) && row.foreignLabel !== undefined),
-  );
+  const isMerged = situations.some(({ evidence }) => evidence.some((row) => isLiving(row) && isForeigner(row)));
   const step = isMerged
     ? fences.map((fence) => fence.step(stage)).find(({ readiness }) => readiness !== 'safe')
     : undefined;

@@ -42,6 +42,8 @@ export interface StageMachineOptions {
   /** Asked each time, because a reload changes it. */
   bounds(): StageBounds;
   step(stage: Stage): Step;
+  /** Whether the app is known to be a ring of one, which has no peers to take a stage from. Default: never. */
+  isAlone?(): boolean;
   /** Asks the fences of the others anew: one of them may just have gone the other way. Ends within a bound. */
   refresh(): Promise<void>;
   /** Resolves when every thread decides by `stage`. */
@@ -55,8 +57,10 @@ export interface StageMachineOptions {
 }
 
 export interface OwnedStageMachine extends StageMachine {
-  /** Ends the start with `stage`. Later it has an effect only if the stage is still the default one and peers answered late. */
+  /** Ends the start with `stage`. Later it has an effect only if peers answered late, and the stage is still the default one or `climbedAlone`. */
   begin(stage: Stage, origin: 'peers' | 'default', by: string): Promise<void>;
+  /** Whether auto climbed from the start as a ring of one, and no peer's fence has told its stage since. */
+  climbedAlone(): boolean;
   /** How a request would be refused now; undefined: it would be granted. */
   refusal(wanted: StageRequest): (StageAnswer & { readonly ok: false }) | undefined;
   setAuto(on: boolean): void;
@@ -75,11 +79,14 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
   let { starting } = options;
   let sinceMs = clock.now();
   let busy = false;
+  let climbedAlone = false;
+  const waitsForPeers = () => starting && options.isAlone?.() !== true;
   const changes = new Map<string, { readonly to: Stage; readonly origin: StageOrigin; count: number }>();
 
   const enter = async (change: StageChange): Promise<void> => {
     busy = true;
     ({ to: stage, origin } = change);
+    climbedAlone = origin === 'auto' && (starting || climbedAlone);
     starting = false;
     sinceMs = clock.now();
     const key = `${change.to} ${change.origin}`;
@@ -98,7 +105,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
   const weigh = (wanted: StageRequest) => {
     const no = (why: string, final: boolean, step?: Step) => ({ ok: false, from: stage, why, step, final }) as const;
     if (busy) return { step: undefined, refused: no(BUSY_WHY, false) };
-    if (starting) {
+    if (waitsForPeers() || (starting && (wanted.origin === 'config' || wanted.force))) {
       // A stage that the configuration names is better than what peers would say.
       if (wanted.origin !== 'config' && !wanted.force) return { step: undefined, refused: no(STARTING_WHY, false) };
       const never = impossible(wanted.stage, options.bounds());
@@ -143,7 +150,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     settleMs: options.settleMs,
     random: options.random,
     stage: () => stage,
-    mayLook: () => !busy && !starting,
+    mayLook: () => !busy && !waitsForPeers(),
     bounds: options.bounds,
     step: options.step,
     climb: (to) => request({ stage: to, force: false, origin: 'auto', by: 'auto' }),
@@ -159,9 +166,11 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     waitsFor: auto.waitsFor,
     request,
     refusal: (wanted) => (!busy && !starting && wanted.stage === stage ? undefined : weigh(wanted).refused),
+    climbedAlone: () => climbedAlone,
     changes: () => [...changes.values()],
     async begin(to, from, by) {
-      const late = origin === 'default' && from === 'peers' && to !== stage;
+      const late = (origin === 'default' || climbedAlone) && from === 'peers' && to !== stage;
+      if (from === 'peers') climbedAlone = false;
       if (busy || !(starting || late)) return;
       await enter({ from: stage, to, origin: from, force: false, by, step: undefined });
       // Frames wait for the stage, so nobody waits for the disk.

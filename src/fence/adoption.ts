@@ -2,6 +2,7 @@
 import { createAdminAsker, createFleet, type Fleet } from '../adoption/fleet.ts';
 import { createPinger } from '../adoption/ping.ts';
 import { createProber } from '../adoption/prober.ts';
+import { namesOthers } from '../adoption/readiness/alone.ts';
 import { askAlone, type SharedAnswers } from '../adoption/shared-answers.ts';
 import { impossible, type StageBounds, type StageOrigin, stageAbove } from '../adoption/stage-guard.ts';
 import { changeText, createStageMachine, type OwnedStageMachine } from '../adoption/stages.ts';
@@ -21,6 +22,7 @@ import { createPeerLog, FELL_BACK, LEFT } from '../telemetry/log/ring-log.ts';
 import { composeEvidence, type FenceEvidence } from './evidence.ts';
 import { composeIdentity } from './identity.ts';
 import { createOwnAddresses, type OwnAddresses } from './own-addresses.ts';
+import { createReadyWatch } from './ready-watch.ts';
 import type { ConfigKeeper } from './reconfigure.ts';
 import { policyOf, type RulesChange } from './rules.ts';
 
@@ -47,6 +49,8 @@ export interface AdoptionOptions {
   readonly foundRunning: boolean;
   readonly say: Say;
   tallies(): readonly ArrayBufferLike[];
+  /** Whether the app listens and the data path works. */
+  isReady(): Promise<boolean>;
   /** Resolves when every thread uses the changed rules. */
   setRules(change: RulesChange): Promise<void>;
   /** Called when every question about the peer at `address` is answered, so that its waiting frames can be judged. */
@@ -96,6 +100,7 @@ export function composeAdoption(options: AdoptionOptions): FenceAdoption {
       pingTargets: () => evidence.pingTargets(),
     },
   );
+  const ready = createReadyWatch(options.isReady, clock.now);
   const evidence = composeEvidence({
     memory,
     probeIntervalMs: intervalMs,
@@ -103,6 +108,7 @@ export function composeAdoption(options: AdoptionOptions): FenceAdoption {
     // A reload may change the stage and the dialects together. The new stage is judged by the new dialects.
     dialects: () => options.keeper.incoming().dialects,
     settings: options.keeper.incoming,
+    readySinceMs: ready.sinceMs,
     admission: context.admission,
     now: clock.now,
     ring,
@@ -148,6 +154,14 @@ export function composeAdoption(options: AdoptionOptions): FenceAdoption {
     joinsWithoutKeys: identity.joinsWithoutKeys,
     watchPeers() {
       logFallbacks();
+      void ready.look(stageAbove(machine.stage()) !== undefined && !namesOthers(evidence.evidence()));
+      if (machine.climbedAlone()) {
+        // The app may only have been slow to join a ring that is at another stage. So the fences of its first peers are still asked.
+        const dialled = context.peers
+          .records(clock.now())
+          .filter(({ lastSentMs, address }) => lastSentMs > 0 && !own.has(address));
+        for (const { address } of dialled) starter?.seen({ address, reached: true });
+      }
       return identity.findStrangers();
     },
     start() {
@@ -203,6 +217,7 @@ function createMachine(options: AdoptionOptions, evidence: FenceEvidence, fleet:
     random: Math.random,
     bounds: keeper.incoming,
     step: evidence.step,
+    isAlone: () => evidence.situation().alone,
     async refresh() {
       await fleet.refresh();
       evidence.renew();

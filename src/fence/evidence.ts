@@ -1,5 +1,6 @@
 /** Gathers what is known of the other members of a fence's ring, about once a second, and judges each step to another stage by it. */
 import type { ProbeTarget } from '../adoption/prober.ts';
+import { isAlone } from '../adoption/readiness/alone.ts';
 import {
   createDnsLeavers,
   type Evidence,
@@ -11,6 +12,7 @@ import {
   type ProbeReport,
   type Target,
 } from '../adoption/readiness/evidence.ts';
+import { markQuarantined } from '../adoption/readiness/quarantined.ts';
 import {
   answerLifeMs,
   dropsUnasked,
@@ -23,7 +25,6 @@ import {
 import { type RejectedFrames, RejectionMemory, rejectedTraffic } from '../adoption/readiness/rejected-traffic.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import type { Admission } from '../policy/admission.ts';
-import type { PolicySettings } from '../policy/decide.ts';
 import { listingOf } from '../policy/ring-pods.ts';
 import type { Stage } from '../policy/stage.ts';
 import { escapeText } from '../protocol/codec/text.ts';
@@ -47,10 +48,14 @@ export interface EvidenceParts {
   dialects(): Situation['dialects'];
   admission(): Admission;
   /** The other settings that a step is judged by. They change together with `dialects`. */
-  settings(): Pick<PolicySettings, 'shield' | 'unterminatedTls'>;
+  settings(): Pick<FenceConfig, 'shield' | 'unterminatedTls' | 'quarantine'>;
+  /** Since when the app is known to listen and the data path to work, ms; 0: that is not known. */
+  readySinceMs(): number;
   now(): number;
   /** Undefined while inspection is off. */
-  readonly ring: Pick<Ring, 'members' | 'tableMs' | 'appLabel' | 'evictions' | 'secondAddress'> | undefined;
+  readonly ring:
+    | Pick<Ring, 'members' | 'tableMs' | 'appLabel' | 'evictions' | 'secondAddress' | 'quarantineRules'>
+    | undefined;
   readonly peers: Pick<PeerTable, 'records' | 'lastLossMs'>;
   /** What DNS says (dns/admission.ts): addresses that should be members, and each configured name. */
   readonly dns: {
@@ -224,7 +229,7 @@ function takeSnapshot(
   const { windowMs } = parts.memory;
   const records = peers.records(nowMs, 'addresses');
   const tableMs = ring?.tableMs() ?? 0;
-  const { shield, unterminatedTls } = parts.settings();
+  const { shield, unterminatedTls, quarantine } = parts.settings();
   const known = {
     nowMs,
     windowMs,
@@ -233,7 +238,7 @@ function takeSnapshot(
     admission,
     secondAddress: (address: string) => ring?.secondAddress(address),
   };
-  const evidence = gatherEvidence({
+  const gathered = gatherEvidence({
     ...known,
     tableMs,
     listed: dns.listed(),
@@ -243,6 +248,8 @@ function takeSnapshot(
     probe,
     fence,
   });
+  const stripped = quarantine ? (ring?.quarantineRules(nowMs).foreign ?? []) : [];
+  const evidence = markQuarantined(gathered, { ...known, stripped });
   const rejected = rejectedTraffic({
     ...known,
     evidence,
@@ -262,6 +269,13 @@ function takeSnapshot(
     watchedSinceMs,
     inspects: ring !== undefined,
     tableMs,
+    alone: isAlone({
+      ...known,
+      evidence,
+      local,
+      readySinceMs: parts.readySinceMs(),
+      traffic: () => peers.records(nowMs),
+    }),
     peersEvictedMs: peers.lastLossMs(),
     membersEvictedMs,
     sealedWithoutKeys: parts.sealedWithoutKeys(),

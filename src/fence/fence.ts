@@ -162,6 +162,10 @@ function assemble<Path extends DataPath>(
     foundRunning,
     say: (level, message, fields) => sink.say(name, level, message, fields),
     tallies,
+    async isReady() {
+      const why = await path.notReady();
+      return why.path.length + why.app.length === 0;
+    },
     setRules,
     answered: (address) => path.answered(address),
   });

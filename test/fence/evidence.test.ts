@@ -3,6 +3,7 @@ import { composeEvidence, type EvidenceParts } from '../../src/fence/evidence.ts
 import { type Cidr, createAdmission, NO_ADMISSION_RULES, parseCidr } from '../../src/policy/admission.ts';
 import type { Stage } from '../../src/policy/stage.ts';
 import { parseAddress } from '../../src/protocol/address.ts';
+import { NO_QUARANTINE_RULES } from '../../src/ring/merge/quarantine.ts';
 import { createPeerTable, peerTableBytes } from '../../src/ring/peers.ts';
 import { createRing } from '../../src/ring/ring.ts';
 import { fenceAt, LEG, probe } from '../adoption/readiness/evidence-rows.ts';
@@ -28,7 +29,8 @@ function compose(change: Partial<EvidenceParts> = {}) {
     probeIntervalMs: () => 1_000,
     stage: () => stage,
     dialects: () => NONE,
-    settings: () => ({ shield: true, unterminatedTls: 'reject' }),
+    settings: () => ({ shield: true, unterminatedTls: 'reject', quarantine: false }),
+    readySinceMs: () => 0,
     admission: () => EVERYONE,
     now: () => nowMs,
     ring,
@@ -171,6 +173,7 @@ t.test('what memory lost is known, and what inspection never saw', async (t) => 
     tableMs: () => START_MS,
     appLabel: () => undefined,
     secondAddress: () => undefined,
+    quarantineRules: () => NO_QUARANTINE_RULES,
     evictions: () => ({ members: lost, own_tuples: 0, foreign_tuples: 0, addresses: 0, kv_keys: 0, instances: 0 }),
   };
   const { evidence, at } = compose({ ring });

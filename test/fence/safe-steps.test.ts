@@ -4,10 +4,24 @@ import { createServer } from 'node:net';
 import t from 'tap';
 import { compressMessage } from '../../src/protocol/codec/compression.ts';
 import { encodePushPull, type PushPullNode } from '../../src/protocol/messages.ts';
-import { eventually } from '../cli/fence-process.ts';
+import { echoApp, eventually, freePort } from '../cli/fence-process.ts';
 import { containing, matches } from '../matches.ts';
+import { pause } from '../proxy/sockets.ts';
 import { row } from '../ring/frames.ts';
-import { exchange, force, get, PING, type Place, place, run, type Test } from './adoption-kit.ts';
+import {
+  adoption,
+  ask,
+  exchange,
+  force,
+  get,
+  OWN,
+  PING,
+  type Place,
+  place,
+  run,
+  said,
+  type Test,
+} from './adoption-kit.ts';
 
 t.jobs = 3;
 
@@ -61,6 +75,42 @@ t.test("a member's second address holds the ring back until a reload admits it; 
   where.write({ ...SETTINGS, admit: { cidrs: ['127.0.7.0/24', '127.0.8.2'] } });
   fence.child.kill('SIGHUP');
   await acceptIs(where, 'safe');
+});
+
+t.test('the foreigners of an unlabelled merge hold the ring back only until quarantine is on', async (t) => {
+  const { where, fence } = await fenced(t, {});
+  const merged = table([TWO, row('foreigner', 'alive', '127.0.9.1')]);
+  await exchange(where, merged, MEMBER);
+  await exchange(where, merged, '127.0.9.1');
+  matches(t, await acceptIs(where, 'unsafe'), [{ code: 'not_admitted', name: 'foreigner' }]);
+  where.write({ ...SETTINGS, quarantine: true });
+  fence.child.kill('SIGHUP');
+  await acceptIs(where, 'safe');
+  await exchange(where, table([TWO]), '127.0.8.2');
+  matches(t, await acceptIs(where, 'unsafe'), [{ code: 'would_reject', name: 'two' }], 'a second address still counts');
+});
+
+const LONE = { stage: 'auto', admit: SETTINGS.admit, memory: { window: '2s' }, limits: { settle: '0s' } };
+
+t.test('a ring of one climbs once its app listens, and then follows the fence of its first peer', async (t) => {
+  const adminPort = await freePort();
+  const native = (at: Place) => ({
+    wire: 'own',
+    app: { sends: 'own', takes: 'own', address: `127.0.0.1:${at.appPort}` },
+  });
+  const peer = await place(t, MEMBER, adminPort);
+  peer.write({ ...LONE, ...native(peer), stage: 'accept' });
+  await run(t, peer);
+  const where = await place(t, '127.0.7.1', adminPort);
+  where.write({ ...LONE, ...native(where) });
+  const fence = await run(t, where);
+  await pause(7_000);
+  matches(t, await adoption(where), { stage: 'observe', starting: true }, 'without an app nothing is known');
+  const app = await echoApp(where.appPort);
+  t.teardown(() => app.close());
+  await said(fence, /^stage changed from label up to enforce by auto/);
+  await ask(where, Buffer.concat([OWN, PING]), MEMBER);
+  await said(fence, /^stage accept: the fences of the first peers are 1 at accept/);
 });
 
 const departed = Array.from({ length: 50 }, (_, i) => row(`gone-${i}`, 'left', '127.0.7.3'));

@@ -64,6 +64,8 @@ export interface Evidence {
   readonly ambiguous: boolean;
   /** The label of another cluster that it is known by; undefined for a member of ours. */
   readonly foreignLabel: Uint8Array | undefined;
+  /** The admission rules call it a foreigner, and quarantine is on (quarantined.ts). */
+  readonly quarantined?: true;
   /** When it last sent the own label in a way that no single forged datagram can: by connection, or in answer to a ping. */
   readonly ownMs: number;
   /** Its unlabelled frames within the window, forged or not. */
@@ -111,7 +113,7 @@ export interface Target {
 }
 
 /**
- * One row for each other member that gossip named within the window (or since the last full table, if that is older) and that did not leave, for each
+ * One row for each other member that gossip named within the window (or since the last full table, if that is older) and that is not gone for good, for each
  * further address that DNS lists, and for each other admitted address that sent unlabelled frames within the window.
  */
 export function gatherEvidence(sources: EvidenceSources): Evidence[] {
@@ -120,7 +122,7 @@ export function gatherEvidence(sources: EvidenceSources): Evidence[] {
   const listed = new Set(sources.listed.filter((address) => !local.has(address)));
   // A member of the last full table is one until the next table: an app alone may take a minute to its first push/pull.
   const sinceMs = tableMs > 0 ? Math.min(nowMs - windowMs, tableMs) : nowMs - windowMs;
-  const lately = others.filter(({ lastSeenMs }) => lastSeenMs >= sinceMs);
+  const lately = others.filter((member) => member.lastSeenMs >= sinceMs && !isGoneForGood(member, listed, sources));
   const staying = lately.filter(({ state }) => state !== 'left');
   const taken = new Set(staying.map(({ address }) => address));
   // A member that left stays while DNS lists its address, unless another member has it now.
@@ -144,6 +146,23 @@ export function gatherEvidence(sources: EvidenceSources): Evidence[] {
     if (!over && sources.admission.admits(address)) rows.push(nameless(address));
   }
   return rows;
+}
+
+/** A member that gossip last named this long before a full table is not in that table, ms. It is several times what one push/pull may take. */
+const FORGOTTEN_MS = 60_000;
+
+/**
+ * Whether a member died and its address is no longer the ring's, as after a reboot: no step can cut it off. Its death may have passed unseen, if the app
+ * restarted too. Then the ring's tables no longer have it, and it is silent.
+ */
+function isGoneForGood(
+  member: MemberView,
+  listed: ReadonlySet<string>,
+  { admission, tableMs }: EvidenceSources,
+): boolean {
+  const { address, state, foreignLabel, lastSeenMs, lastHeardMs = 0 } = member;
+  if (foreignLabel !== undefined || listed.has(address) || admission.admits(address)) return false;
+  return state === 'dead' || Math.max(lastSeenMs, lastHeardMs) < tableMs - FORGOTTEN_MS;
 }
 
 function evidenceOf(
@@ -182,8 +201,8 @@ function evidenceOf(
 }
 
 /** Whether a member is known to be another ring's, so that cutting it off is what a step is for. */
-export function isForeigner({ foreignLabel }: Evidence): boolean {
-  return foreignLabel !== undefined;
+export function isForeigner({ foreignLabel, quarantined }: Evidence): boolean {
+  return foreignLabel !== undefined || quarantined === true;
 }
 
 /** Whether the fence at a member's address guards another cluster. */

@@ -9,7 +9,7 @@ import { escapeBytes, escapeText } from '../../protocol/codec/text.ts';
 import { type AppLabel, appLabelMismatch } from '../../ring/app-label.ts';
 import { endpointKey } from '../../ring/gossip.ts';
 import { isLiving } from '../../ring/members.ts';
-import { type Evidence, type FenceProblem, hasForeignFence, type ProbeLeg } from './evidence.ts';
+import { type Evidence, type FenceProblem, hasForeignFence, isForeigner, type ProbeLeg } from './evidence.ts';
 import { type RejectedTraffic, rejectedText } from './rejected-traffic.ts';
 
 /** `unknown`: evidence is missing. It never counts as safe. */
@@ -101,6 +101,8 @@ export interface Situation {
   readonly inspects: boolean;
   /** When a full member table was last seen. */
   readonly tableMs: number;
+  /** The app is known to be a ring of one (alone.ts), so that no table will come. */
+  readonly alone: boolean;
   /** When the memory of peers, or the table of members, was last full and forgot something. */
   readonly peersEvictedMs: number;
   readonly membersEvictedMs: number;
@@ -127,7 +129,7 @@ export function answerLifeMs(probeIntervalMs: number): number {
 export function readiness(to: Stage, situation: Situation): Step {
   const { stage, evidence } = situation;
   const superseded = supersededRows(evidence);
-  const ours = evidence.filter((row) => row.foreignLabel === undefined && !superseded.has(row));
+  const ours = evidence.filter((row) => !isForeigner(row) && !superseded.has(row));
   const up = STAGE_INDEX[to] > STAGE_INDEX[stage];
   const steps = UPPER_STAGES.filter(
     (step) => STAGE_INDEX[step] > STAGE_INDEX[stage] && STAGE_INDEX[step] <= STAGE_INDEX[to],
@@ -219,7 +221,7 @@ function memberTableAgainst(situation: Situation): Objection[] {
   const rows: Objection[] = [];
   if (!inspects) {
     rows.push(unknown('members_unknown', 'inspection is off (limits.inspectBytesPerSecond: 0): members are unknown'));
-  } else if (!lately(tableMs, situation)) {
+  } else if (!lately(tableMs, situation) && !situation.alone) {
     const since = tableMs === 0 ? 'yet' : `in the last ${spanText(windowMs)}`;
     rows.push(unknown('members_unknown', `no full member table was seen ${since}: it comes with the next push/pull`));
   }
@@ -250,9 +252,7 @@ export function lately(atMs: number, { nowMs, windowMs }: Situation): boolean {
  */
 function supersededRows(evidence: readonly Evidence[]): ReadonlySet<Evidence> {
   const living = new Set(
-    evidence
-      .filter((row) => isLiving(row) && row.foreignLabel === undefined)
-      .map(({ address, port }) => endpointKey(address, port)),
+    evidence.filter((row) => isLiving(row) && !isForeigner(row)).map(({ address, port }) => endpointKey(address, port)),
   );
   const isTaken = (row: Evidence): boolean =>
     living.has(endpointKey(row.address, row.port)) || (hasForeignFence(row) && !row.admitted && !row.ambiguous);
@@ -266,7 +266,11 @@ function upNotes(
   superseded: ReadonlySet<Evidence>,
 ): string[] {
   const foreigners = situation.evidence.flatMap((row) => {
-    if (row.foreignLabel === undefined) return [];
+    if (row.foreignLabel === undefined) {
+      return row.quarantined
+        ? [`${whoText(row)} is outside of the admission rules and quarantined: the step cuts it off`]
+        : [];
+    }
     const stays = to === 'accept' && row.admitted && row.unlabelled !== undefined;
     const what = stays
       ? 'its unlabelled frames are admitted, so label cuts it first'

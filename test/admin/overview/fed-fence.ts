@@ -39,7 +39,8 @@ export function fedFence({ stage = 'enforce', settings, members = 3, app = 0 }: 
   let atMs = START_MS;
   const now = () => atMs;
   const evidence = composeEvidence({
-    settings: () => ({ shield: true, unterminatedTls: 'reject' }),
+    settings: () => ({ shield: true, unterminatedTls: 'reject', quarantine: false }),
+    readySinceMs: () => 0,
     memory: config.memory,
     probeIntervalMs: () => 10_000,
     stage: () => stage,

@@ -75,6 +75,7 @@ export function situation(evidence: readonly Evidence[], change: Partial<Situati
     watchedSinceMs: NOW_MS - 2 * WINDOW_MS,
     inspects: true,
     tableMs: NOW_MS - SECOND_MS,
+    alone: false,
     peersEvictedMs: 0,
     membersEvictedMs: 0,
     sealedWithoutKeys: false,
