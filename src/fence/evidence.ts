@@ -29,6 +29,7 @@ import { listingOf } from '../policy/ring-pods.ts';
 import type { Stage } from '../policy/stage.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import type { Rejection } from '../proxy/engine.ts';
+import { isOtherPod, NO_QUARANTINE_RULES } from '../ring/merge/quarantine.ts';
 import type { PeerRecord, PeerTable } from '../ring/peers.ts';
 import type { Ring } from '../ring/ring.ts';
 import type { AdoptionEvidence } from '../telemetry/fence-state.ts';
@@ -248,7 +249,10 @@ function takeSnapshot(
     probe,
     fence,
   });
-  const stripped = quarantine ? (ring?.quarantineRules(nowMs).foreign ?? []) : [];
+  const { foreign, pods } = ring?.quarantineRules(nowMs) ?? NO_QUARANTINE_RULES;
+  const otherPods =
+    pods === undefined ? [] : known.members.filter(({ name, address }) => isOtherPod(pods, name, address));
+  const stripped = [...(quarantine ? foreign : []), ...otherPods];
   const evidence = markQuarantined(gathered, { ...known, stripped });
   const rejected = rejectedTraffic({
     ...known,

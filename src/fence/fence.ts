@@ -260,7 +260,8 @@ export async function createCore(
     network,
     now: monotonicNow,
     proven: provenBy(peers),
-    quarantine: () => keeper.config().quarantine,
+    // At observe quarantine changes nothing, and a reload that turns it on together with accept must be judged with it.
+    quarantine: () => (rules.rules().policy.stage === 'observe' ? keeper.incoming() : keeper.config()).quarantine,
     otherPods: () =>
       keeper.config().stripsOtherRings
         ? withoutAdmitted(podsOfOtherRings?.(config.cluster), rules.admission())

@@ -239,3 +239,16 @@ t.test('rules that were just taken are judged by what they say, not by what was 
   dialects = { ...NONE, wire: 'own' };
   t.equal(evidence.situation().dialects, dialects);
 });
+
+t.test('the pod of another ring, which a gateway strips by itself, stands against no step', async (t) => {
+  const pods = new Map([['other', ['10.9.0.1']]]);
+  const identity = { cidrs: [], names: [] };
+  const quarantineScope = () => ({ byGossip: false, pods });
+  const ring = createRing({ startedMs: START_MS, identity, graceMs: 0, proven: () => false, quarantineScope });
+  ring.message(frame(), alive('other', '10.9.0.1'));
+  ring.message(frame(), alive('ours', '10.9.0.2'));
+  const admission = createAdmission({ ...NO_ADMISSION_RULES, cidrs: [parseCidr('10.0.0.0/24') as Cidr] });
+  const { evidence } = compose({ ring, stage: () => 'observe', admission: () => admission });
+  const named = evidence.step('accept').against.flatMap(({ name }) => name ?? []);
+  t.strictSame(named, ['ours']);
+});

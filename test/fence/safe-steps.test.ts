@@ -90,6 +90,15 @@ t.test('the foreigners of an unlabelled merge hold the ring back only until quar
   matches(t, await acceptIs(where, 'unsafe'), [{ code: 'would_reject', name: 'two' }], 'a second address still counts');
 });
 
+t.test('one reload may turn quarantine on and go to accept', async (t) => {
+  const { where, fence } = await fenced(t, {});
+  await exchange(where, table([TWO, row('foreigner', 'alive', '127.0.9.1')]), MEMBER);
+  await acceptIs(where, 'unsafe');
+  where.write({ ...SETTINGS, quarantine: true, stage: 'accept' });
+  fence.child.kill('SIGHUP');
+  await t.resolves(said(fence, /^stage changed from observe up to accept by the configuration/));
+});
+
 const LONE = { stage: 'auto', admit: SETTINGS.admit, memory: { window: '2s' }, limits: { settle: '0s' } };
 
 t.test('a ring of one climbs once its app listens, and then follows the fence of its first peer', async (t) => {

@@ -64,7 +64,7 @@ export interface Evidence {
   readonly ambiguous: boolean;
   /** The label of another cluster that it is known by; undefined for a member of ours. */
   readonly foreignLabel: Uint8Array | undefined;
-  /** The admission rules call it a foreigner, and quarantine is on (quarantined.ts). */
+  /** Quarantine strips it from gossip, from accept on (quarantined.ts). */
   readonly quarantined?: true;
   /** When it last sent the own label in a way that no single forged datagram can: by connection, or in answer to a ping. */
   readonly ownMs: number;

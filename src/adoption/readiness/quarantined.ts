@@ -1,11 +1,11 @@
-/** The members that `quarantine: true` is meant to remove. A step that cuts them off does what the operator asked for. Pure. */
+/** The members that quarantine is meant to remove. A step that cuts them off does what the operator asked for. Pure. */
 import { type Tuple, tupleKey } from '../../ring/gossip.ts';
 import { isLiving, type MemberView } from '../../ring/members.ts';
 import type { SecondAddress } from '../../ring/second-addresses.ts';
 import type { Evidence, EvidenceSources } from './evidence.ts';
 
 export interface QuarantineSources extends Pick<EvidenceSources, 'admission'> {
-  /** Whom quarantine strips from gossip; empty while it is off. */
+  /** Whom quarantine strips from gossip, from accept on. */
   readonly stripped: readonly Tuple[];
   readonly members: readonly Pick<MemberView, 'state' | 'outside'>[];
   readonly records: readonly { readonly address: string }[];

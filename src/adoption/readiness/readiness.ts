@@ -267,9 +267,7 @@ function upNotes(
 ): string[] {
   const foreigners = situation.evidence.flatMap((row) => {
     if (row.foreignLabel === undefined) {
-      return row.quarantined
-        ? [`${whoText(row)} is outside of the admission rules and quarantined: the step cuts it off`]
-        : [];
+      return row.quarantined ? [`${whoText(row)} is quarantined as a foreigner: the step cuts it off`] : [];
     }
     const stays = to === 'accept' && row.admitted && row.unlabelled !== undefined;
     const what = stays

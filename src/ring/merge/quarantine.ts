@@ -86,6 +86,11 @@ interface ForeignInstances {
   has(id: string, address: string): boolean;
 }
 
+/** Whether a member has both the name and an address of one of `pods`. */
+export function isOtherPod(pods: OtherPods, name: string, address: string): boolean {
+  return instanceIds(name).some((host) => pods.get(host)?.includes(address));
+}
+
 /** Answers take constant time, except for name patterns. */
 export function createQuarantine({
   foreign,
@@ -114,8 +119,10 @@ export function createQuarantine({
       if (tuples.size === 0 && pods.size === 0 && !hasRules) return false;
       const address = addressText(bytes);
       const key = tupleKey({ name, address, port });
-      const isOtherPod = instanceIds(name).some((host) => pods.get(host)?.includes(address));
-      return !ownTuples.has(key) && (tuples.has(key) || isOtherPod || outside(name, address) !== undefined);
+      return (
+        !ownTuples.has(key) &&
+        (tuples.has(key) || isOtherPod(pods, name, address) || outside(name, address) !== undefined)
+      );
     },
     foreignName: (name) => name !== '' && !ownNames.has(name) && (names.has(name) || outsideName(name)),
     foreignAddress: (address) => !ownAddresses.has(address) && (addresses.has(address) || outsideAddress(address)),
