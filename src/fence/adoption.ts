@@ -107,7 +107,7 @@ export function composeAdoption(options: AdoptionOptions): FenceAdoption {
     stage: () => machine.stage(),
     // A reload may change the stage and the dialects together. The new stage is judged by the new dialects.
     dialects: () => options.keeper.incoming().dialects,
-    settings: options.keeper.incoming,
+    settings: () => ({ ...policyOf(options.keeper.incoming()), quarantine: options.keeper.incoming().quarantine }),
     readySinceMs: ready.sinceMs,
     admission: context.admission,
     now: clock.now,

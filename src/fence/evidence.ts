@@ -25,6 +25,7 @@ import {
 import { type RejectedFrames, RejectionMemory, rejectedTraffic } from '../adoption/readiness/rejected-traffic.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import type { Admission } from '../policy/admission.ts';
+import type { PolicySettings } from '../policy/decide.ts';
 import { listingOf } from '../policy/ring-pods.ts';
 import type { Stage } from '../policy/stage.ts';
 import { escapeText } from '../protocol/codec/text.ts';
@@ -49,7 +50,7 @@ export interface EvidenceParts {
   dialects(): Situation['dialects'];
   admission(): Admission;
   /** The other settings that a step is judged by. They change together with `dialects`. */
-  settings(): Pick<FenceConfig, 'shield' | 'unterminatedTls' | 'quarantine'>;
+  settings(): Pick<PolicySettings, 'shield' | 'shieldLimits' | 'unterminatedTls'> & Pick<FenceConfig, 'quarantine'>;
   /** Since when the app is known to listen and the data path to work, ms; 0: that is not known. */
   readySinceMs(): number;
   now(): number;
@@ -197,7 +198,7 @@ class MemberRejections {
   }
 
   note(rejection: Rejection): void {
-    this.#memory.note(rejection, this.#isMember(rejection.peer.address));
+    this.#memory.note(rejection, this.#isMember(rejection.peer.address), this.#parts.settings().shieldLimits);
   }
 
   lately(nowMs: number, evidence: readonly Evidence[]): RejectedFrames[] {
@@ -230,7 +231,7 @@ function takeSnapshot(
   const { windowMs } = parts.memory;
   const records = peers.records(nowMs, 'addresses');
   const tableMs = ring?.tableMs() ?? 0;
-  const { shield, unterminatedTls, quarantine } = parts.settings();
+  const { quarantine, ...settings } = parts.settings();
   const known = {
     nowMs,
     windowMs,
@@ -258,7 +259,7 @@ function takeSnapshot(
     ...known,
     evidence,
     rejected: rejections.lately(nowMs, evidence),
-    policy: { ...dialects, stage, shield, unterminatedTls },
+    policy: { ...dialects, ...settings, stage },
   });
   const situation = {
     nowMs,

@@ -22,8 +22,9 @@ export interface RulesKeeper {
 }
 
 /** The policy settings of a configuration, without the stage. */
-export function policyOf({ dialects, unterminatedTls, shield }: FenceConfig): Omit<PolicySettings, 'stage'> {
-  return { ...dialects, unterminatedTls, shield };
+export function policyOf({ dialects, unterminatedTls, shield, streams }: FenceConfig): Omit<PolicySettings, 'stage'> {
+  const { pushPullNodes, userStateBytes, decompressedBytes } = streams.limits;
+  return { ...dialects, unterminatedTls, shield, shieldLimits: { pushPullNodes, userStateBytes, decompressedBytes } };
 }
 
 export function createRulesKeeper(config: FenceConfig, first: { stage: Stage; starting: boolean }): RulesKeeper {

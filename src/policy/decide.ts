@@ -7,6 +7,7 @@
 import type { SealForm } from '../protocol/encryption.ts';
 import { MALFORMED_REASONS, type MalformedReason } from '../protocol/reason.ts';
 import { type RejectReason, SHIELD_REASONS, type ShieldReason } from './reason.ts';
+import type { StreamShieldLimits } from './shield.ts';
 import { type Dialect, type Dialects, STAGE_INDEX, STAGES, type Stage, wireDialect } from './stage.ts';
 
 export const DIRECTIONS = ['inbound', 'outbound'] as const;
@@ -92,6 +93,8 @@ export interface PolicySettings extends Dialects {
   readonly unterminatedTls: 'pass' | 'reject';
   /** Whether frames that are known to crash or exhaust receivers are rejected from `accept` on. */
   readonly shield: boolean;
+  /** The shield's limits as the last reload left them; without them, those that the data path was started with. */
+  readonly shieldLimits?: StreamShieldLimits;
 }
 
 /** Settings, and the decision for every combination of facts. Immutable. */
@@ -124,8 +127,8 @@ const snapshots = new Map<string, Snapshot>();
 
 /** Decides every combination of facts. Equal settings share a snapshot. */
 export function createSnapshot(settings: PolicySettings): Snapshot {
-  const { stage, sends, takes, wire, unterminatedTls, shield } = settings;
-  const key = `${stage} ${sends} ${takes} ${wire} ${unterminatedTls} ${shield}`;
+  const { stage, sends, takes, wire, unterminatedTls, shield, shieldLimits } = settings;
+  const key = `${stage} ${sends} ${takes} ${wire} ${unterminatedTls} ${shield} ${JSON.stringify(shieldLimits)}`;
   const known = snapshots.get(key);
   if (known !== undefined) return known;
   const table = new Array<Decision>(HARMS.length * DIRECTIONS.length * FRAME_STATES.length * PEER_VIEWS.length);

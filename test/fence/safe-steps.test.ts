@@ -140,11 +140,18 @@ for (const [setting, tight, wide, message] of [
       await exchange(before.where, table([TWO]), MEMBER);
       await acceptIs(before.where, 'safe');
       await exchange(before.where, bytes, MEMBER);
-      const objection = { code: 'would_reject', name: 'two', text: containing(`raise limits.${setting} `) };
+      const objection = { code: 'would_reject', name: 'two', text: containing(`raise limits.${setting}`) };
       matches(t, await acceptIs(before.where, 'unsafe'), [objection]);
-      before.fence.child.kill('SIGKILL');
 
-      const { where } = await fenced(t, { limits: wide });
+      let { where } = before;
+      if (setting === 'announcedBytes' || setting === 'holdBytes') {
+        before.fence.child.kill('SIGKILL');
+        ({ where } = await fenced(t, { limits: wide }));
+      } else {
+        where.write({ ...SETTINGS, limits: wide });
+        before.fence.child.kill('SIGHUP');
+        await acceptIs(where, 'safe');
+      }
       await exchange(where, bytes, MEMBER);
       await acceptIs(where, 'safe');
       t.equal(await force(where, 'accept'), 200);

@@ -6,6 +6,7 @@
 import type { Admission } from '../../policy/admission.ts';
 import { type FrameState, type PolicySettings, verdictAt } from '../../policy/decide.ts';
 import { type RejectReason, SHIELD_REASONS } from '../../policy/reason.ts';
+import type { StreamShieldLimits } from '../../policy/shield.ts';
 import { MALFORMED_REASONS } from '../../protocol/reason.ts';
 import type { Rejection } from '../../proxy/engine.ts';
 import { BoundedTable } from '../../ring/bounded.ts';
@@ -15,7 +16,20 @@ import { type Evidence, isForeigner, type PeerShown } from './evidence.ts';
 
 const NO_SHIELD = 'set shield: false';
 const FIX_SENDER = 'no setting lets such a frame pass, so correct its sender';
-const raise = (limit: string): string => `raise limits.${limit} and restart the fence, or ${NO_SHIELD}`;
+const raise = (limit: string): string => `raise limits.${limit}, or ${NO_SHIELD}`;
+
+/** The limits behind the shield's reasons, as far as a reload can change them. */
+const LIVE_LIMITS: Partial<Record<RejectReason, keyof StreamShieldLimits>> = {
+  shield_bad_length: 'userStateBytes',
+  shield_bomb: 'decompressedBytes',
+  shield_push_pull_size: 'pushPullNodes',
+};
+
+/** The value of that limit; 0 where the reason has none. */
+function limitOf(reason: RejectReason, limits: StreamShieldLimits | undefined): number {
+  const name = LIVE_LIMITS[reason];
+  return name === undefined || limits === undefined ? 0 : limits[name];
+}
 
 /** What mends each reason. Undefined where a rejection says nothing about what a later stage does to a member. */
 const REMEDIES: Readonly<Record<RejectReason, string | undefined>> = {
@@ -31,8 +45,8 @@ const REMEDIES: Readonly<Record<RejectReason, string | undefined>> = {
   shield_bad_length: raise('userStateBytes'),
   shield_bomb: raise('decompressedBytes'),
   shield_push_pull_size: raise('pushPullNodes'),
-  shield_memory: raise('announcedBytes'),
-  hold_limit: raise('holdBytes'),
+  shield_memory: raise('announcedBytes and restart the fence'),
+  hold_limit: raise('holdBytes and restart the fence'),
   shield_empty_message: NO_SHIELD,
   shield_bad_version: NO_SHIELD,
   shield_empty_plaintext: NO_SHIELD,
@@ -64,6 +78,8 @@ export interface RejectedFrames extends Pick<Rejection, 'direction' | 'labelStat
   readonly address: string;
   readonly count: number;
   readonly lastMs: number;
+  /** The limit that the last of them exceeded (`limitOf`). */
+  readonly limit: number;
 }
 
 /** Rows that are remembered: as many as the ring's table has members. */
@@ -73,11 +89,19 @@ export const REJECTED_ROWS_MAX = 10_000;
 export class RejectionMemory {
   readonly #table = new BoundedTable<RejectedFrames>(REJECTED_ROWS_MAX);
 
-  note({ peer: { address }, direction, labelState, reason, atMs }: Rejection, isMember: boolean): void {
+  note(
+    { peer: { address }, direction, labelState, reason, atMs }: Rejection,
+    isMember: boolean,
+    limits?: StreamShieldLimits,
+  ): void {
     if (REMEDIES[reason] === undefined) return;
     const key = keyOf({ address, direction, reason });
     const count = (this.#table.get(key)?.count ?? 0) + 1;
-    this.#table.put(key, { address, direction, labelState, reason, count, lastMs: atMs }, isMember);
+    this.#table.put(
+      key,
+      { address, direction, labelState, reason, count, lastMs: atMs, limit: limitOf(reason, limits) },
+      isMember,
+    );
   }
 
   /** Forgets what is older than `sinceMs` and returns the rest. Protects the rows of peers that have turned out to be members. */
@@ -137,7 +161,10 @@ function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, pol
     MALFORMED_REASONS.find((malformed) => malformed === reason) ??
     (labelState === 'opaque' ? 'opaque' : labelState === 'own' || labelsNow ? 'own' : 'none');
   // The shield rejects only what the label and the peer let pass, and it is the shield that holds a stream.
-  if (reason === 'hold_limit' || SHIELD_REASONS.some((harm) => harm === reason)) return policy.shield;
+  if (reason === 'hold_limit' || SHIELD_REASONS.some((harm) => harm === reason)) {
+    // If a raised limit is still too low, the next push/pull shows that.
+    return policy.shield && limitOf(reason, policy.shieldLimits) <= frames.limit;
+  }
   const view = {
     admitted: admission.admits(address),
     proven: labelsNow,

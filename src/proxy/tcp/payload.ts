@@ -213,11 +213,12 @@ export class StreamPayload {
     const { context, settings } = this.#parts;
     const { payload, label } = context;
     const toApp = (this.#stream.direction === 'inbound') !== answer;
-    const shields = toApp && context.snapshot().settings.shield;
+    const { shield, shieldLimits = settings.limits } = context.snapshot().settings;
+    const shields = toApp && shield;
     const quarantine = changes ? payload.quarantine() : undefined;
     const opens = toApp ? shields || changes : payload.reseal() || quarantine !== undefined;
     return {
-      shield: shields ? settings.limits : undefined,
+      shield: shields ? shieldLimits : undefined,
       quarantine,
       keyring: opens ? payload.keyring() : undefined,
       label,

@@ -27,7 +27,16 @@ const admitting = (cidr: string, shared: string[] = []) =>
   createAdmission({ ...NO_ADMISSION_RULES, cidrs: [parseCidr(cidr) as Cidr], shared });
 
 function frames(address: string, reason: RejectReason, change: Partial<RejectedFrames> = {}): RejectedFrames {
-  return { address, reason, direction: 'inbound', labelState: 'none', count: 13, lastMs: NOW_MS - 1_000, ...change };
+  return {
+    address,
+    reason,
+    direction: 'inbound',
+    labelState: 'none',
+    count: 13,
+    limit: 0,
+    lastMs: NOW_MS - 1_000,
+    ...change,
+  };
 }
 
 /** The objections to accept, as lines. */
@@ -77,10 +86,13 @@ t.test('an address that sends the member table without a name counts, unless the
 t.test("frames at a member's own address stand against the stage while the present rules reject them", async (t) => {
   const large = frames(MEMBER.address, 'shield_bad_length');
   t.strictSame(against(large), [
-    'm-1 10.0.0.1: 13 frames from it would be rejected (shield_bad_length, the last 1 s ago): raise limits.userStateBytes and restart the fence, or set shield: false',
+    'm-1 10.0.0.1: 13 frames from it would be rejected (shield_bad_length, the last 1 s ago): raise limits.userStateBytes, or set shield: false',
   ]);
   t.equal(against(large, { evidence: [dnsRow()] }).length, 1, 'only DNS names it');
   t.strictSame(against(large, { policy: { ...POLICY, shield: false } }), []);
+  const shieldLimits = { pushPullNodes: 1, userStateBytes: 100, decompressedBytes: 1 };
+  t.equal(against({ ...large, limit: 100 }, { policy: { ...POLICY, shieldLimits } }).length, 1);
+  t.strictSame(against({ ...large, limit: 99 }, { policy: { ...POLICY, shieldLimits } }), [], 'the limit was raised');
   const members = [{ ...MEMBER, addressSinceMs: NOW_MS }];
   t.equal(against(large, { members }).length, 1, 'it was its join');
   t.strictSame(against({ ...large, lastMs: NOW_MS - 60_000 }, { members }), [], 'somebody else had the address then');
