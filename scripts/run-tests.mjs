@@ -17,6 +17,7 @@ for (const [signal, code] of [
 
 /**
  * Runs `files`, `jobs` at a time, in their order. Prints a line for each, and of one that fails everything but its passed assertions.
+ * A comment that begins with `NOTE: ` is printed in any case.
  * Of the files for which `isHeavy` holds, one runs at a time.
  * `timeoutMs` ends a file that hangs; it is no limit on speed. Gives the numbers of assertions, and what was skipped with its reason.
  */
@@ -31,7 +32,7 @@ export async function runTests(files, { jobs, timeoutMs, env = {}, isHeavy = () 
       totals.passed += passed;
       totals.failed += failed;
       totals.skipped.push(...skipped);
-      if (failed > 0) console.log(output.join('\n'));
+      for (const line of output) if (failed > 0 || /^\s*# NOTE: /.test(line)) console.log(line);
       console.log(`  ${failed > 0 ? 'FAILED' : 'ok'} ${file} ${seconds.toFixed(1)} s`);
     }
   };

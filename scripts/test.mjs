@@ -1,6 +1,6 @@
 /**
  * What `npm test` runs: the unit tests, with the pure core covered, and the tests of kernel rules and real members as far as the machine allows. What
- * is left out is said loudly; with CI=true nothing may be. `--unit` runs the unit tests alone, `--kubernetes` and `--long` what `npm run test:kubernetes` and
+ * is left out is said loudly; with CI=true nothing may be, except real Kubernetes nodes. `--unit` runs the unit tests alone, `--kubernetes` and `--long` what `npm run test:kubernetes` and
  * `npm run ci:long` are for, and other arguments are parts of the paths to run. The last line is `N passed, N failed`, counted in assertions.
  */
 import { spawnSync } from 'node:child_process';
@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 import { runTests } from './run-tests.mjs';
 import './typescript.mjs';
 
-const { LAB_TOOLS, missingTools, TOOLS } = await import('../test/lab/tools.ts');
+const { LAB_TOOLS, missingTools, NO_NODES, TOOLS } = await import('../test/lab/tools.ts');
 
 process.chdir(fileURLToPath(new URL('..', import.meta.url)));
 const CI = process.env.CI === 'true';
@@ -27,7 +27,7 @@ const HEAVY = /^test\/long\/(adoption-|encryption\.)/;
 /** It waits for timers of some twenty minutes: begun first, it runs beside the others. */
 const IDLE = 'test/long/default-timers.test.ts';
 /** What a run takes on two cores, minutes, once Go has built the members. */
-const MINUTES = { short: 4, long: 30, kubernetes: 14, unit: 5 };
+const MINUTES = { short: 4, long: 30, kubernetes: 17, unit: 5 };
 /** Tests that run only when they are asked for. */
 const APART = { long: 'long/', kubernetes: 'kubernetes/rig/' };
 
@@ -130,8 +130,9 @@ function report() {
   console.log('');
   for (const what of skipped) console.log(`LEFT OUT: ${what.replace('LEFT OUT: ', '')}`);
   if (files.length === 0) console.log('no test file matches');
-  const isIncomplete = files.length === 0 || (CI && skipped.length > 0);
-  if (CI && skipped.length > 0) console.log('CI=true: nothing may be left out');
+  const isSkipForbidden = CI && skipped.some((what) => !what.includes(NO_NODES));
+  const isIncomplete = files.length === 0 || isSkipForbidden;
+  if (isSkipForbidden) console.log('CI=true: nothing may be left out');
   console.log(`${((Date.now() - startMs) / MINUTE_MS).toFixed(1)} minutes`);
   console.log(`${passed} passed, ${failed + (isIncomplete ? 1 : 0)} failed`);
   process.exitCode = failed > 0 || isIncomplete ? 1 : 0;

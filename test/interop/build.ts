@@ -45,6 +45,11 @@ export function buildKv(): Promise<string> {
   return buildProgram({ name: 'kv', sources: ['dskit', 'common'], module: 'dskit', tags: [] });
 }
 
+/** The path of the built dskit member that runs by itself in a pod (dskit-pod/main.go). */
+export function buildDskitPod(): Promise<string> {
+  return buildProgram({ name: 'dskit-pod', sources: ['dskit-pod'], module: 'dskit', tags: [] });
+}
+
 /** The path of the built cluster of an Alertmanager (alertmanager/main.go). */
 export function buildAlertmanager(): Promise<string> {
   return buildProgram({ name: 'am', sources: ['alertmanager', 'common'], module: 'alertmanager', tags: [] });

@@ -76,6 +76,16 @@ function hasKoffi(): boolean {
   }
 }
 
+/** Begins the reason for leaving out the tests on real nodes. It is the one thing that CI may leave out, because most machines have cgroup v2. */
+export const NO_NODES = 'THIS MACHINE CANNOT RUN KUBERNETES NODES';
+
+/** As `requireTools`, for a test on real Kubernetes nodes. */
+export function requireNodes(): string | false {
+  if (!existsSync('/sys/fs/cgroup/memory')) return `${NO_NODES}: they need cgroup v1`;
+  if (!works('micromamba', ['--version'])) return `${NO_NODES}: micromamba is needed to install their programs`;
+  return requireTools([...LAB_TOOLS, 'go', 'serf', 'buildah', 'git', 'openssl', 'iptables-legacy']);
+}
+
 export function missingTools(tools: readonly Tool[]): readonly Tool[] {
   return tools.filter((tool) => !TOOLS[tool].works());
 }

@@ -8,7 +8,16 @@ import type { Test } from 'tap';
 const ROOT = join(import.meta.dirname, '..', '..', '..');
 const NAME = 'localhost/ringfence-test';
 /** All that the Dockerfile reads. */
-const SOURCES = ['Dockerfile', 'package.json', 'package-lock.json', 'scripts', 'src', 'config', 'LICENSE'];
+const SOURCES = [
+  'Dockerfile',
+  'package.json',
+  'package-lock.json',
+  'scripts/build.mjs',
+  'scripts/node-version.cjs',
+  'src',
+  'config',
+  'LICENSE',
+];
 /** Packages are fetched from Debian and npm. */
 const BUILD_TIMEOUT_MS = 1_200_000;
 
@@ -20,17 +29,22 @@ export interface Image {
   readonly workingDirectory: string;
 }
 
+/** The name of the image of the sources in `root`. */
+export function buildImage(root = ROOT): string {
+  const name = `${NAME}:${hashOf(root)}`;
+  const known = (...flags: string[]) => buildah('images', '--format', '{{.Name}}:{{.Tag}}', ...flags).split('\n');
+  if (known().includes(name)) return name;
+  execFileSync(join(import.meta.dirname, 'base-image.sh'), { stdio: 'inherit', timeout: BUILD_TIMEOUT_MS });
+  // Those of former sources have some 500 MB each. A recent one may be in use by another checkout.
+  const former = known('--filter', 'until=1h').filter((one) => one.startsWith(`${NAME}:`));
+  for (const old of former) buildah('rmi', '--force', old);
+  buildah('build', '--quiet', '--isolation', 'chroot', '--pull-never', '--format', 'docker', '--tag', name, root);
+  return name;
+}
+
 /** Its files are gone when the test ends. */
 export function openImage(t: Test): Image {
-  const name = `${NAME}:${hashOf(SOURCES)}`;
-  const known = (...flags: string[]) => buildah('images', '--format', '{{.Name}}:{{.Tag}}', ...flags).split('\n');
-  if (!known().includes(name)) {
-    execFileSync(join(import.meta.dirname, 'base-image.sh'), { stdio: 'inherit', timeout: BUILD_TIMEOUT_MS });
-    // Those of former sources have some 500 MB each. A recent one may be in use by another checkout.
-    const former = known('--filter', 'until=1h').filter((one) => one.startsWith(`${NAME}:`));
-    for (const old of former) buildah('rmi', '--force', old);
-    buildah('build', '--quiet', '--isolation', 'chroot', '--pull-never', '--format', 'docker', '--tag', name, ROOT);
-  }
+  const name = buildImage();
   const { OCIv1 } = JSON.parse(buildah('inspect', '--type', 'image', name)) as {
     OCIv1: { config: { Entrypoint: string[]; Env: string[]; WorkingDir: string } };
   };
@@ -40,18 +54,18 @@ export function openImage(t: Test): Image {
   return { root: buildah('mount', container), entrypoint, env, workingDirectory };
 }
 
-function buildah(...args: readonly string[]): string {
+export function buildah(...args: readonly string[]): string {
   const options = { encoding: 'utf8', timeout: BUILD_TIMEOUT_MS, maxBuffer: 64 * 1024 * 1024 } as const;
   // vfs needs no kernel module.
   return execFileSync('buildah', ['--storage-driver', 'vfs', ...args], options).trim();
 }
 
-function hashOf(names: readonly string[]): string {
+function hashOf(root: string): string {
   const hash = createHash('sha256');
   const add = (path: string): void => {
     if (statSync(path).isDirectory()) for (const name of readdirSync(path).sort()) add(join(path, name));
-    else hash.update(path.slice(ROOT.length)).update(readFileSync(path));
+    else hash.update(path.slice(root.length)).update(readFileSync(path));
   };
-  for (const name of names) add(join(ROOT, name));
+  for (const name of SOURCES) add(join(root, name));
   return hash.digest('hex').slice(0, 16);
 }

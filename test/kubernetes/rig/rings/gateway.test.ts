@@ -28,11 +28,9 @@ const SCENES: Readonly<Record<string, (t: Test, cluster: Cluster) => Promise<voi
   'without them the rings merge': scenes.merge,
 };
 
-/** Each app meets each layout and each family, and each layout each family. */
+/** IPv4 is tested on real nodes (../nodes), which have neither IPv6 nor an overlay. */
 const VARIANTS: readonly Variant[] = [
   { app: 'serf', layout: 'overlay', family: 'ipv6' },
-  { app: 'dskit', layout: 'overlay', family: 'ipv4' },
-  { app: 'serf', layout: 'routed', family: 'ipv4' },
   { app: 'dskit', layout: 'routed', family: 'ipv6' },
 ];
 

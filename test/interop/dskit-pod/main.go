@@ -1,0 +1,115 @@
+// Command dskit-pod is a member of a dskit ring as a pod of Tempo runs it, with dskit's default settings: it joins once at its start, at the
+// addresses of a headless Service, and never again. It registers an instance in the ring and keeps its heartbeat. Port 3200 tells what it knows.
+//
+// Usage: dskit-pod MEMBER INSTANCE ADDRESS SERVICE
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"hash/crc32"
+	"html/template"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/go-kit/log"
+	"github.com/grafana/dskit/flagext"
+	"github.com/grafana/dskit/kv/codec"
+	"github.com/grafana/dskit/kv/memberlist"
+	"github.com/grafana/dskit/ring"
+	"github.com/grafana/dskit/services"
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+const (
+	ringKey   = "ring"
+	heartbeat = 2 * time.Second
+)
+
+// resolver is a DNSProvider that gives every address of one name, written as dns+NAME.
+type resolver struct {
+	mutex sync.Mutex
+	found []string
+}
+
+func (r *resolver) Resolve(ctx context.Context, names []string) error {
+	addresses, err := net.DefaultResolver.LookupHost(ctx, strings.TrimPrefix(names[0], "dns+"))
+	r.mutex.Lock()
+	defer r.mutex.Unlock()
+	r.found = nil
+	for _, address := range addresses {
+		r.found = append(r.found, net.JoinHostPort(address, "7946"))
+	}
+	return err
+}
+
+func (r *resolver) Addresses() []string {
+	r.mutex.Lock()
+	defer r.mutex.Unlock()
+	return append([]string(nil), r.found...)
+}
+
+func main() {
+	name, instance, address, seeds := os.Args[1], os.Args[2], os.Args[3], os.Args[4]
+	var cfg memberlist.KVConfig
+	flagext.DefaultValues(&cfg)
+	cfg.NodeName, cfg.RandomizeNodeName = name, false
+	cfg.AdvertiseAddr = address
+	cfg.JoinMembers = []string{"dns+" + seeds}
+	cfg.Codecs = []codec.Codec{ring.GetCodec()}
+	logger := log.With(log.NewLogfmtLogger(log.NewSyncWriter(os.Stderr)), "ts", log.DefaultTimestampUTC)
+	service := memberlist.NewKVInitService(&cfg, logger, &resolver{}, prometheus.NewRegistry())
+	must(services.StartAndAwaitRunning(context.Background(), service))
+	kv, err := service.GetMemberlistKV()
+	must(err)
+	client, err := memberlist.NewClient(kv, ring.GetCodec())
+	must(err)
+	go beat(client, instance, address, logger)
+	http.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
+		json.NewEncoder(w).Encode(map[string]any{"name": name, "alive": alive(service), "heartbeats": heartbeats(client)})
+	})
+	must(http.ListenAndServe(":3200", nil))
+}
+
+func beat(client *memberlist.Client, instance, address string, logger log.Logger) {
+	started, tokens := time.Now(), []uint32{crc32.ChecksumIEEE([]byte(instance))}
+	for ; ; time.Sleep(heartbeat) {
+		err := client.CAS(context.Background(), ringKey, func(in any) (any, bool, error) {
+			desc := ring.GetOrCreateRingDesc(in)
+			desc.AddIngester(instance, address+":9095", "", tokens, ring.ACTIVE, started, false, time.Time{}, nil)
+			return desc, true, nil
+		})
+		if err != nil {
+			logger.Log("msg", "the heartbeat was not written", "err", err)
+		}
+	}
+}
+
+// alive asks dskit's status page, the only way to the member list. It lists the members that are not given up.
+func alive(service *memberlist.KVInitService) []string {
+	page := template.Must(template.New("").Parse("{{range .SortedMembers}}{{.Name}} {{end}}"))
+	recorder := httptest.NewRecorder()
+	memberlist.NewHTTPStatusHandler(service, page).ServeHTTP(recorder, httptest.NewRequest(http.MethodGet, "/", nil))
+	return strings.Fields(recorder.Body.String())
+}
+
+// heartbeats gives the last heartbeat of every instance in the ring, in seconds since the epoch.
+func heartbeats(client *memberlist.Client) map[string]int64 {
+	times := map[string]int64{}
+	value, _ := client.Get(context.Background(), ringKey)
+	for id, instance := range ring.GetOrCreateRingDesc(value).Ingesters {
+		times[id] = instance.Timestamp
+	}
+	return times
+}
+
+func must(err error) {
+	if err != nil {
+		panic(err)
+	}
+}

@@ -1,0 +1,127 @@
+/** The chart on real nodes, by the commands of docs/kubernetes.md. */
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Test } from 'tap';
+import type { Status } from '../../../../src/admin/status.ts';
+import type { Stage } from '../../../../src/policy/stage.ts';
+import { buildImage } from '../image.ts';
+import { type Cluster, NODES, PATIENCE_MS, waitUntil } from './cluster.ts';
+import { FENCED, isOfRing, memberPods } from './rings.ts';
+
+const ROOT = join(import.meta.dirname, '..', '..', '..', '..');
+/** The commit of the release from which users upgrade. */
+export const RELEASED = '7a4247a';
+const WAIT = ['--wait', `--timeout=${PATIENCE_MS / 1_000}s`];
+
+/** Lets a ring climb in a minute. */
+export const QUICK_CLIMB = [
+  'gateway.limits.probeInterval=1s',
+  'gateway.limits.settle=3s',
+  'gateway.limits.mergeWarmUp=1s',
+  'gateway.memory.window=20s',
+];
+/** The manual's advice for busy nodes. */
+const BUSY_NODE = 'resources.requests.cpu=300m';
+
+/** A chart, and its image on the nodes. */
+export interface Version {
+  readonly chart: string;
+  readonly image: string;
+}
+
+/** Builds the checkout, or a commit of it, and puts the image on the nodes. */
+export async function loadVersion(t: Test, cluster: Cluster, commit?: string): Promise<Version> {
+  const root = commit === undefined ? ROOT : checkOut(t, commit);
+  const image = `localhost/ringfence:${commit ?? 'today'}`;
+  await cluster.load(buildImage(root), image);
+  return { chart: join(root, 'deploy', 'chart'), image };
+}
+
+function checkOut(t: Test, commit: string): string {
+  const folder = mkdtempSync(join(tmpdir(), 'ringfence-release-'));
+  t.teardown(() => rmSync(folder, { recursive: true }));
+  execFileSync('bash', ['-o', 'pipefail', '-c', 'git archive "$0" | tar -x -C "$1"', commit, folder], { cwd: ROOT });
+  return folder;
+}
+
+export async function createNamespace(cluster: Cluster): Promise<void> {
+  await cluster.run('kubectl', 'create', 'namespace', 'ringfence');
+  await cluster.run('kubectl', 'label', 'namespace', 'ringfence', 'pod-security.kubernetes.io/enforce=privileged');
+}
+
+export async function install(
+  cluster: Cluster,
+  { chart, image }: Version,
+  ...values: readonly string[]
+): Promise<void> {
+  await helm(cluster, 'install', chart, ...WAIT, ...set([...imageValues(image), BUSY_NODE, ...values]));
+}
+
+/** Keeps the values that were set before, and takes the defaults of the chart that it is given. */
+export async function upgrade(
+  cluster: Cluster,
+  { chart, image }: Version,
+  ...values: readonly string[]
+): Promise<void> {
+  await helm(
+    cluster,
+    'upgrade',
+    chart,
+    '--reset-then-reuse-values',
+    ...WAIT,
+    ...set([...imageValues(image), ...values]),
+  );
+  await untilReplaced(cluster);
+}
+
+function imageValues(image: string): readonly string[] {
+  const [repository, tag] = image.split(':');
+  return [`image.repository=${repository}`, `image.tag=${tag}`];
+}
+
+export function helm(cluster: Cluster, command: string, ...args: readonly string[]): Promise<string> {
+  return cluster.run('helm', command, 'ringfence', '-n', 'ringfence', ...args);
+}
+
+export const set = (values: readonly string[]): readonly string[] => values.flatMap((value) => ['--set', value]);
+
+/** Waits until the gateways of the former revision have ended. */
+export async function untilReplaced(cluster: Cluster): Promise<void> {
+  await cluster.run('kubectl', 'rollout', 'status', '-n', 'ringfence', 'ds/ringfence', WAIT[1] as string);
+  await waitUntil('one gateway is left on each node', async () => {
+    const pods = (await cluster.run('kubectl', 'get', 'pods', '-n', 'ringfence', '-o', 'name')).trim().split('\n');
+    return pods.length === NODES.length ? [] : pods;
+  });
+}
+
+/** Runs the command line in one of the gateways. */
+export function ringfence(cluster: Cluster, ...args: readonly string[]): Promise<string> {
+  return cluster.run('kubectl', 'exec', '-n', 'ringfence', 'ds/ringfence', '--', 'ringfence', ...args);
+}
+
+/** Asks every gateway at a route of its admin API. */
+export async function askGateways(cluster: Cluster, route: string): Promise<readonly unknown[]> {
+  const pods = await cluster.pods('ringfence', 'app.kubernetes.io/name=ringfence');
+  return Promise.all(pods.map(({ address }) => cluster.getJson(`http://${address}:9746${route}`)));
+}
+
+/** The fences of all nodes. */
+export async function fences(cluster: Cluster): Promise<Status['fences']> {
+  return ((await askGateways(cluster, '/api/v1/status')) as Status[]).flatMap((status) => status.fences);
+}
+
+/** Waits until every pod of the fenced rings has a fence at `stage`, and no other pod has one. */
+export function reachStage(cluster: Cluster, stage: Stage): Promise<void> {
+  const problems = async () => {
+    const pods = (await memberPods(cluster)).filter(({ name }) => FENCED.some((ring) => isOfRing(ring, name)));
+    const found = await fences(cluster);
+    const names = (all: readonly { name: string }[]) => `${all.map(({ name }) => name.split('/').at(-1)).sort()}`;
+    if (names(found) !== names(pods)) return [`there are fences for ${names(found)}, not for ${names(pods)}`];
+    return found
+      .filter((fence) => fence.stage !== stage)
+      .map((fence) => `${fence.name} is at ${fence.stage}: ${JSON.stringify(fence.adoption)}`);
+  };
+  return waitUntil(`every fence is at ${stage}`, problems);
+}

@@ -1,0 +1,171 @@
+/** Rings of serf and dskit as StatefulSets that join through a headless Service, and what their members say. No app sets a cluster label. */
+import { execFileSync } from 'node:child_process';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { buildDskitPod } from '../../../interop/build.ts';
+import { buildah } from '../image.ts';
+import { type Cluster, NODES, type NodeNumber, type Pod, waitUntil } from './cluster.ts';
+
+export const NAMESPACE = 'rings';
+const IMAGE = 'localhost/members:1';
+
+export interface Ring {
+  /** The names of its pods are this and a number. */
+  readonly name: string;
+  readonly app: 'serf' | 'dskit';
+  /** Whether its pods have the label that gateways select by default. */
+  readonly isFenced: boolean;
+}
+
+/** For each app a ring that gateways guard, and a control ring that they leave alone. */
+export const RINGS: readonly Ring[] = [
+  { name: 'serf', app: 'serf', isFenced: true },
+  { name: 'dskit', app: 'dskit', isFenced: true },
+  { name: 'control-serf', app: 'serf', isFenced: false },
+  { name: 'control-dskit', app: 'dskit', isFenced: false },
+];
+export const FENCED = RINGS.filter(({ isFenced }) => isFenced);
+
+/** What one member knows. */
+export interface View {
+  readonly pod: Pod;
+  readonly name: string;
+  /** The members that it has not given up. */
+  readonly alive: readonly string[];
+  /** Serf's members of any state, or dskit's members and ring instances. */
+  readonly known: readonly string[];
+  /** Of dskit: the last heartbeat of each ring instance, in seconds since the epoch. */
+  readonly heartbeats?: Readonly<Record<string, number>>;
+}
+
+/** Puts an image with this machine's serf, the dskit member and a shell on the nodes. */
+export async function prepareRings(cluster: Cluster): Promise<void> {
+  const where = async (program: string) => (await cluster.run('sh', '-c', `command -v ${program}`)).trim();
+  const programs = { serf: await where('serf'), 'dskit-pod': await buildDskitPod() };
+  const container = buildah('from', 'scratch');
+  const copy = (from: string, to: string) => buildah('copy', '--quiet', container, from, to);
+  for (const [name, path] of Object.entries(programs)) copy(path, `/bin/${name}`);
+  for (const name of ['sh', 'head']) copy(await where('busybox'), `/bin/${name}`);
+  for (const library of librariesOf([...Object.values(programs), await where('busybox')])) copy(library, library);
+  copy(join(import.meta.dirname, 'member.sh'), '/bin/member.sh');
+  const image = buildah('commit', '--quiet', '--rm', container);
+  await cluster.load(image, IMAGE).finally(() => buildah('rmi', image));
+  await cluster.run('kubectl', 'create', 'namespace', NAMESPACE);
+}
+
+function librariesOf(programs: readonly string[]): ReadonlySet<string> {
+  // ldd fails for a program that needs none.
+  const text = execFileSync('sh', ['-c', 'ldd "$@" 2>/dev/null || true', 'sh', ...programs], { encoding: 'utf8' });
+  return new Set(text.match(/\/\S+(?= \(0x)/g));
+}
+
+interface Placement {
+  /** The ring whose Service its members dial: by default their own. */
+  readonly joins?: Ring;
+  /** By default the pods are spread evenly. */
+  readonly node?: NodeNumber;
+}
+
+/** Creates a ring or changes its size. All new pods start at once, and a pod that is one too many ends without a goodbye. */
+export function applyRing(cluster: Cluster, ring: Ring, replicas: number, placement: Placement = {}): Promise<void> {
+  const { joins = ring, node } = placement;
+  const metadata = { name: ring.name, namespace: NAMESPACE };
+  const own = { 'app.kubernetes.io/instance': ring.name };
+  const labels = ring.isFenced ? { ...own, 'app.kubernetes.io/part-of': 'memberlist' } : own;
+  const container = {
+    name: 'member',
+    image: IMAGE,
+    command: ['/bin/member.sh', ring.app, `${joins.name}.${NAMESPACE}.svc.cluster.local`],
+    env: [{ name: 'POD_IP', valueFrom: { fieldRef: { fieldPath: 'status.podIP' } } }],
+    ports: [{ name: 'gossip', containerPort: 7946 }],
+    // Without a request a pod gets next to no CPU on a busy machine.
+    resources: { requests: { cpu: '60m' } },
+    volumeMounts: [{ name: 'logs', mountPath: '/logs' }],
+  };
+  const spread = {
+    maxSkew: 1,
+    topologyKey: 'kubernetes.io/hostname',
+    whenUnsatisfiable: 'DoNotSchedule',
+    labelSelector: { matchLabels: own },
+  };
+  const spec = {
+    ...(node === undefined ? { topologySpreadConstraints: [spread] } : { nodeName: `node${node}` }),
+    automountServiceAccountToken: false,
+    terminationGracePeriodSeconds: 1,
+    containers: [container],
+    volumes: [{ name: 'logs', hostPath: { path: '/var/log/members', type: 'DirectoryOrCreate' } }],
+  };
+  return cluster.apply([
+    {
+      apiVersion: 'v1',
+      kind: 'Service',
+      metadata,
+      spec: { clusterIP: 'None', publishNotReadyAddresses: true, selector: own, ports: [{ port: 7946 }] },
+    },
+    {
+      apiVersion: 'apps/v1',
+      kind: 'StatefulSet',
+      metadata,
+      spec: {
+        replicas,
+        serviceName: ring.name,
+        podManagementPolicy: 'Parallel',
+        selector: { matchLabels: own },
+        template: { metadata: { labels }, spec },
+      },
+    },
+  ]);
+}
+
+export const isOfRing = (ring: Ring, name: string): boolean => RegExp(`^${ring.name}-\\d`).test(name);
+
+/** The ready pods of all rings. */
+export const memberPods = (cluster: Cluster): Promise<readonly Pod[]> =>
+  cluster.pods(NAMESPACE, 'app.kubernetes.io/instance');
+
+/** Waits until so many pods run, and no other is still starting or ending. */
+export function untilPods(cluster: Cluster, count: number): Promise<void> {
+  return waitUntil(`${count} pods run`, async () => {
+    const all = (await cluster.run('kubectl', 'get', 'pods', '-n', NAMESPACE, '--no-headers')).trim().split('\n');
+    return all.length === count && all.every((line) => line.includes(' Running ')) ? [] : all;
+  });
+}
+
+/** Rejects when another member answers at the pod's address: after a power cut the API server still lists the old ones. */
+export async function viewOf(cluster: Cluster, ring: Ring, pod: Pod): Promise<View> {
+  const view = await (ring.app === 'serf' ? serfView : dskitView)(cluster, pod);
+  if (!view.name.startsWith(`${pod.name}-`)) throw new Error(`${view.name} answers at the address of ${pod.name}`);
+  return view;
+}
+
+async function serfView(cluster: Cluster, pod: Pod): Promise<View> {
+  const ask = async (what: string) => JSON.parse(await serf(cluster, pod, what, '-format=json'));
+  const { agent } = (await ask('info')) as { agent: { name: string } };
+  const { members } = (await ask('members')) as { members: { name: string; status: string }[] };
+  const alive = members.filter(({ status }) => status === 'alive').map(({ name }) => name);
+  return { pod, name: agent.name, alive, known: members.map(({ name }) => name) };
+}
+
+async function dskitView(cluster: Cluster, pod: Pod): Promise<View> {
+  const answer = await cluster.getJson(`http://${pod.address}:3200/`);
+  const { name, alive, heartbeats } = answer as Required<Pick<View, 'name' | 'alive' | 'heartbeats'>>;
+  return { pod, name, alive, heartbeats, known: [...alive, ...Object.keys(heartbeats)] };
+}
+
+/** Runs a command of serf against the agent of a pod. */
+export function serf(cluster: Cluster, pod: Pod, command: string, ...args: readonly string[]): Promise<string> {
+  return cluster.run('timeout', '20', 'serf', command, `-rpc-addr=${pod.address}:7373`, ...args);
+}
+
+/** Every line that members have logged so far, those of former pods too, by the path of its file. Each begins with the name of its pod. */
+export function memberLogs(cluster: Cluster): ReadonlyMap<string, readonly string[]> {
+  const folders = NODES.map((node) => join(cluster.folder(node, 'log'), 'members')).filter((one) => existsSync(one));
+  return new Map(
+    folders.flatMap((folder) =>
+      readdirSync(folder).map((file) => {
+        const lines = readFileSync(join(folder, file), 'utf8').split('\n').slice(0, -1);
+        return [join(folder, file), lines.map((line) => `${file.replace(/\.log$/, '')}: ${line.trim()}`)] as const;
+      }),
+    ),
+  );
+}

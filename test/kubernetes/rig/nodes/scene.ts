@@ -1,0 +1,91 @@
+/** What must hold in every scene on real nodes, by the words of the members themselves. */
+import type { Test } from 'tap';
+import { type Cluster, PATIENCE_MS, problemsAfterWaiting, waitUntil } from './cluster.ts';
+import { applyRing, isOfRing, memberLogs, memberPods, RINGS, type Ring, type View, viewOf } from './rings.ts';
+
+/** A dskit member writes its heartbeat every 2 s. One that is older than this does not arrive any more. */
+const HEARTBEAT_MAX_AGE_S = 30;
+
+export interface Expected {
+  /** How many pods each ring has at the end. */
+  readonly size: number;
+  /** How soon after the act the rings must be whole. */
+  readonly withinMs?: number;
+}
+
+/** Starts all rings without any fence, and waits until they are whole. */
+export async function startRings(cluster: Cluster, size: number): Promise<void> {
+  // One pod comes first, because pods that start together may each find only themselves.
+  for (const replicas of [1, size]) {
+    await resizeRings(cluster, replicas);
+    await waitUntil('the rings are whole', async () => (await survey(cluster, replicas)).problems);
+  }
+}
+
+export async function resizeRings(cluster: Cluster, size: number): Promise<void> {
+  await Promise.all(RINGS.map((ring) => applyRing(cluster, ring, size)));
+}
+
+/**
+ * Runs `act`, and asserts that every ring becomes whole, that no fenced ring knows anybody foreign, and that no member that still runs was given up
+ * meanwhile. Suspicions are only printed, beside those of the control rings: a busy machine causes them too. Resolves with the members' log lines.
+ */
+export async function scene(
+  t: Test,
+  cluster: Cluster,
+  { size, withinMs = PATIENCE_MS }: Expected,
+  act: () => Promise<void>,
+): Promise<readonly string[]> {
+  const before = memberLogs(cluster);
+  await act();
+  const actedMs = Date.now();
+  let views: readonly View[] = [];
+  const problems = await problemsAfterWaiting(async () => {
+    const found = await survey(cluster, size);
+    views = found.views;
+    return found.problems;
+  }, withinMs);
+  const seconds = Math.round((Date.now() - actedMs) / 1_000);
+  t.strictSame(problems, [], `every ring is whole, and the fenced ones have nothing foreign (after ${seconds} s)`);
+
+  const lines = [...memberLogs(cluster)].flatMap(([file, all]) => all.slice(before.get(file)?.length ?? 0));
+  const suspicions = RINGS.map((ring) => {
+    const living = new Set(views.map(({ name }) => name).filter((name) => isOfRing(ring, name)));
+    const about = (pattern: RegExp) =>
+      lines.filter((line) => isOfRing(ring, line) && living.has(pattern.exec(line)?.[1] ?? ''));
+    const givenUp = about(/(?:Marking|EventMemberFailed:) (\S+)/);
+    // The control rings tell whether the machine or the product is to blame for a failure. They are not what is tested.
+    if (ring.isFenced) t.strictSame(givenUp, [], `no member of ${ring.name} is given up`);
+    return `${ring.name} ${about(/Suspect (\S+) has failed/).length}${givenUp.length > 0 ? ' (and members were given up)' : ''}`;
+  });
+  t.comment(`NOTE: ${t.name}: suspicions in ${suspicions.join(', ')}`);
+  return lines;
+}
+
+async function survey(cluster: Cluster, size: number): Promise<{ views: View[]; problems: string[] }> {
+  const pods = await memberPods(cluster);
+  const result = { views: [] as View[], problems: [] as string[] };
+  for (const ring of RINGS) {
+    const own = pods.filter(({ name }) => isOfRing(ring, name));
+    if (own.length !== size) {
+      result.problems.push(`${ring.name} has ${own.length} ready pods, not ${size}`);
+      continue;
+    }
+    const views = await Promise.all(own.map((pod) => viewOf(cluster, ring, pod)));
+    result.views.push(...views);
+    result.problems.push(...views.flatMap((view) => problemsOf(ring, view, views)));
+  }
+  return result;
+}
+
+function problemsOf(ring: Ring, { pod, alive, known, heartbeats }: View, all: readonly View[]): readonly string[] {
+  const isStale = (instance: string) => Date.now() / 1_000 - (heartbeats?.[instance] ?? 0) > HEARTBEAT_MAX_AGE_S;
+  const findings = {
+    'lacks the members': all.map(({ name }) => name).filter((name) => !alive.includes(name)),
+    'has no fresh heartbeat of': ring.app === 'dskit' ? all.map((view) => view.pod.name).filter(isStale) : [],
+    'knows the foreigners': ring.isFenced ? known.filter((name) => !isOfRing(ring, name)) : [],
+  };
+  return Object.entries(findings).flatMap(([what, names]) =>
+    names.length === 0 ? [] : `${pod.name} on node ${pod.node} ${what} ${names.join(', ')}`,
+  );
+}
