@@ -10,6 +10,8 @@ const labels = z.record(z.string(), z.string());
 
 const WEBHOOK = z.strictObject({
   enabled: z.boolean(),
+  // An upgrade with --reuse-values from a chart without this value has none.
+  awaitGateway: z.boolean().optional(),
   failurePolicy: z.enum(['Fail', 'Ignore']),
   unfit: z.enum(['skip', 'deny']),
   plainContainer: z.boolean(),

@@ -12,6 +12,8 @@ gateway: { enabled: true }
 # Adds a fence as a sidecar to new pods that opt in: docs/webhook.md.
 webhook:
   enabled: false
+  # Holds the apps of new members back until the gateway has given their pods a fence: docs/kubernetes.md. It needs no `enabled`.
+  awaitGateway: false
   # While no replica answers. Fail: pods that opted in wait. Ignore: they start without a fence, and their ring may not take them in.
   failurePolicy: Fail
   # For a pod that cannot have a fence. skip: it starts without one, with the reason in an annotation. deny: it is not created.

@@ -82,8 +82,8 @@ const ROUTES: Readonly<Record<string, Route>> = {
   },
 };
 
-/** What fences ask each other, and `--fleet` asks them all. */
-export const PEER_PATHS: ReadonlySet<string> = new Set(['/api/v1/adoption', '/api/v1/stage']);
+/** What a gateway answers inside a pod: to other fences, to `--fleet`, and to the init container that waits for the fence. */
+export const PEER_PATHS: ReadonlySet<string> = new Set(['/api/v1/adoption', '/api/v1/stage', '/startupz']);
 
 /** Answers one request. */
 export async function route(

@@ -1,7 +1,7 @@
 /** Decides what becomes of a new pod. sidecar/inject.ts says what is injected; this adds opting in, the gateway, and skipping or denying. No I/O. */
 import type { GatewayFile } from '../config/gateway-schema.ts';
 import { ANNOTATIONS, readAnnotated } from '../gateway/annotations.ts';
-import { MESHES, planPod } from '../gateway/plan.ts';
+import { MESHES, type PodPlan, planPod } from '../gateway/plan.ts';
 import type { Namespace } from '../kubernetes/namespace-watch.ts';
 import { ANNOTATION_PREFIX, type Pod } from '../kubernetes/pod.ts';
 import { matchesSelector } from '../kubernetes/selector.ts';
@@ -77,23 +77,30 @@ function refuse({ object }: NewPod, words: string, { unfit }: Policy): Decision 
 /** A gateway leaves a pod with a sidecar alone. That must be asked for, and must not change the label of the pod's ring. */
 function gatewayConflict(
   pod: Pod,
-  { annotations }: Namespace,
+  namespace: Namespace,
   injection: Injection,
   gateway: GatewayFile | undefined,
 ): string | undefined {
-  if (gateway === undefined || !isWatchedBy(gateway, pod)) return undefined;
-  const { rings = [], alone } = planPod(
-    { pod: { ...pod, addresses: [SOME_ADDRESS] }, ofNamespace: annotations },
-    gateway,
-  );
-  if (alone !== undefined) return undefined;
-  if (readAnnotated(pod.annotations, annotations).values.inject === undefined) {
+  const rings = gatewayRingsOf(pod, namespace, gateway);
+  if (rings === undefined) return undefined;
+  if (readAnnotated(pod.annotations, namespace.annotations).values.inject === undefined) {
     return `is guarded by the gateway already: annotate it ${INJECT}: enabled for a sidecar instead, or disabled to keep the gateway`;
   }
   const own = injection.kind === 'patched' ? injection.rings : [];
   const renamed = rings.find(({ port, cluster }) => own.some((ring) => ring.port === port && ring.cluster !== cluster));
   if (renamed === undefined) return undefined;
   return `is in the gateway's ring ${renamed.cluster}, and a sidecar with another label would cut it off: annotate it ${ANNOTATION_PREFIX}cluster: ${renamed.cluster}`;
+}
+
+/** The rings in which a gateway will guard the new pod; undefined where none will. */
+export function gatewayRingsOf(
+  pod: Pod,
+  { annotations }: Namespace,
+  gateway: GatewayFile | undefined,
+): PodPlan['rings'] {
+  if (gateway === undefined || !isWatchedBy(gateway, pod)) return undefined;
+  const { rings, alone } = planPod({ pod: { ...pod, addresses: [SOME_ADDRESS] }, ofNamespace: annotations }, gateway);
+  return alone === undefined ? rings : undefined;
 }
 
 function isWatchedBy({ namespaces, selector }: GatewayFile, { namespace, labels }: Pod): boolean {

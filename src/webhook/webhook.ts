@@ -8,6 +8,7 @@ import { oneLine } from '../process/exit.ts';
 import type { Endpoint } from '../proxy/engine.ts';
 import type { Log } from '../telemetry/log/log.ts';
 import type { MetricsPage } from '../telemetry/metrics/metrics-page.ts';
+import { awaitGatewayPatch } from './await-gateway.ts';
 import { decide, isSelected, type Policy } from './decide.ts';
 import { createWebhookMetrics, type WebhookState } from './metrics.ts';
 import { followNamespaces, type Namespaces } from './namespaces.ts';
@@ -45,7 +46,10 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
     name: 'the webhook',
     address: options.listen,
     certificates: certificates.value,
-    routes: { 'POST /inject': (body) => review(body, namespaces, state, options) },
+    routes: {
+      'POST /inject': (body) => review(body, namespaces, state, options),
+      'POST /await-gateway': (body) => reviewForGateway(body, namespaces, options),
+    },
     onFailure(why) {
       state.failures++;
       log.fault('webhook', { code: 'review_failed', message: oneLine(why) });
@@ -106,6 +110,23 @@ async function review(
     logDecision(log, pod, decision);
   }
   return json(200, answerReview(uid, decision));
+}
+
+/** Never denies a pod: the init container only saves it some seconds without a fence. */
+async function reviewForGateway(
+  body: string,
+  namespaces: Namespaces,
+  { policy, log }: WebhookOptions,
+): Promise<AdminResponse> {
+  const request = readReview(body);
+  if (typeof request === 'string') throw new HttpError(400, request);
+  const { uid, pod, isDryRun } = request;
+  if (pod === undefined) return json(200, answerReview(uid, { outcome: 'ignored' }));
+  const { namespace, name } = pod.summary;
+  const patch = awaitGatewayPatch(pod, await namespaces.find(namespace, () => true), policy);
+  const who = oneLine(`${namespace}/${name}`);
+  if (patch.length > 0 && !isDryRun) log.info({ pod: who }, `the app of ${who} will wait for its fence`);
+  return json(200, answerReview(uid, { outcome: patch.length > 0 ? 'injected' : 'ignored', patch }));
 }
 
 const LEVELS = { injected: 'info', present: 'debug', ignored: 'debug', skipped: 'warn', denied: 'warn' } as const;

@@ -1,3 +1,8 @@
+{{/* Empty where the webhook has nothing to do. */}}
+{{- define "ringfence.has-webhook" -}}
+{{ if or .Values.webhook.enabled .Values.webhook.awaitGateway }}true{{ end }}
+{{- end }}
+
 {{- define "ringfence.webhook.name" -}}
 {{ .Release.Name }}-webhook
 {{- end }}

@@ -1,4 +1,4 @@
-{{- if and .Values.webhook.enabled .Values.webhook.certManager.enabled }}
+{{- if and (include "ringfence.has-webhook" .) .Values.webhook.certManager.enabled }}
 {{- $name := include "ringfence.webhook.name" . }}
 {{- $metadata := include "ringfence.webhook.metadata" . | fromYaml }}
 {{- $issuer := .Values.webhook.certManager.issuerRef }}

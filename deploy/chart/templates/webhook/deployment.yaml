@@ -1,4 +1,4 @@
-{{- if .Values.webhook.enabled }}
+{{- if (include "ringfence.has-webhook" .) }}
 {{- $webhook := .Values.webhook }}
 {{- $hasGateway := include "ringfence.has-gateway" . }}
 apiVersion: apps/v1

@@ -1,4 +1,4 @@
-{{- if and .Values.webhook.enabled .Values.podMonitor.enabled }}
+{{- if and (include "ringfence.has-webhook" .) .Values.podMonitor.enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
@@ -13,7 +13,7 @@ spec:
     - { port: admin, interval: {{ .Values.podMonitor.interval }} }
 {{- end }}
 
-{{- if and .Values.webhook.enabled .Values.networkPolicy.enabled }}
+{{- if and (include "ringfence.has-webhook" .) .Values.networkPolicy.enabled }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

@@ -1,4 +1,4 @@
-{{- if .Values.webhook.enabled }}
+{{- if (include "ringfence.has-webhook" .) }}
 {{- $name := include "ringfence.webhook.name" . }}
 apiVersion: v1
 kind: ServiceAccount

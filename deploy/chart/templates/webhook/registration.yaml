@@ -1,4 +1,4 @@
-{{- if .Values.webhook.enabled }}
+{{- if (include "ringfence.has-webhook" .) }}
 {{- if lt (regexFind "[0-9]+" .Capabilities.KubeVersion.Minor | int) 28 }}
 {{- fail "the webhook needs Kubernetes 1.28 or newer: an older API server ignores matchConditions, and every pod of the cluster would depend on the webhook. Use `ringfence inject`, or give `helm template` a --kube-version" }}
 {{- end }}
@@ -39,9 +39,9 @@ metadata:
   annotations:
     cert-manager.io/inject-ca-from: {{ .Release.Namespace }}/{{ $name }}
   {{- end }}
-# One entry for each way to opt in. The API server does the selecting, so that no other pod depends on the webhook.
 webhooks:
-  {{- range $optIn := list "namespace" "pod" }}
+  {{- /* One entry for each way to opt in. The API server does the selecting, so that no other pod depends on the webhook. */}}
+  {{- range $optIn := ternary (list "namespace" "pod") list $webhook.enabled }}
   - name: {{ $optIn }}.inject.ringfence.dev
     admissionReviewVersions: [v1]
     sideEffects: None
@@ -71,5 +71,29 @@ webhooks:
       - name: annotated
         expression: {{ quote $isAnnotated }}
       {{- end }}
+  {{- end }}
+  {{- if $webhook.awaitGateway }}
+  {{- if not (include "ringfence.has-gateway" .) }}
+  {{- fail "webhook.awaitGateway waits for gateways, and gateway.enabled=false installs none" }}
+  {{- end }}
+  # It comes last, because a pod that got a sidecar above has no gateway to wait for. No pod depends on it.
+  - name: await-gateway.ringfence.dev
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Ignore
+    timeoutSeconds: 3
+    clientConfig:
+      service: { name: {{ $name }}, namespace: {{ .Release.Namespace | quote }}, path: /await-gateway }
+      {{- with $bundle }}
+      caBundle: {{ b64enc . }}
+      {{- end }}
+    rules:
+      - { apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE], scope: Namespaced }
+    namespaceSelector:
+      matchExpressions:
+        - { key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, kube-node-lease] }
+    objectSelector:
+      matchExpressions:
+        - { key: app.kubernetes.io/name, operator: NotIn, values: [ringfence, ringfence-webhook, ringfence-remover] }
   {{- end }}
 {{- end }}
