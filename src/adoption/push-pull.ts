@@ -6,7 +6,7 @@ import { openSealedStream } from '../protocol/encryption.ts';
 import { MESSAGE_TYPE } from '../protocol/message-type.ts';
 import { encodePushPull, type PushPullNode } from '../protocol/messages.ts';
 import { createStreamReader } from '../protocol/stream-message.ts';
-import type { Endpoint } from '../proxy/engine.ts';
+import type { Endpoint, PathLimits } from '../proxy/engine.ts';
 import { type MemberStreamOptions, type Seal, sendToMember, streamBytes } from './member-stream.ts';
 
 /** How long a push/pull may take, ms: memberlist's own TCPTimeout. */
@@ -21,6 +21,8 @@ export interface PushPullOptions extends MemberStreamOptions {
   /** Whether the request carries the label. */
   readonly dialect: Dialect;
   readonly seal: Seal | undefined;
+  /** How large a member's state may be. */
+  readonly limits: Pick<PathLimits, 'userStateBytes' | 'decompressedBytes'>;
 }
 
 export type PushPullAnswer =
@@ -38,7 +40,7 @@ export function pushPull(
   const request = encodePushPull({ join: true, nodes: rows, userState: new Uint8Array(0) });
   return new Promise((resolve) => {
     const socket = sendToMember(options, member, streamBytes(request, label, dialect, seal));
-    const read = createAnswerReader(label, seal);
+    const read = createAnswerReader(options);
     const settle = (answer: PushPullAnswer) => {
       cancel();
       socket.destroy();
@@ -58,7 +60,7 @@ export function pushPull(
  * Returns a function that takes the answer's chunks, and returns the outcome once it is known. The user state is read to its end and dropped, because a
  * member merges the request only after it has sent all of its answer.
  */
-function createAnswerReader(label: Uint8Array, seal: Seal | undefined): (chunk: Buffer) => PushPullAnswer | undefined {
+function createAnswerReader({ label, seal, limits }: PushPullOptions): (chunk: Buffer) => PushPullAnswer | undefined {
   let rows: PushPullNode[] | undefined;
   const reader = createStreamReader(
     {
@@ -68,7 +70,7 @@ function createAnswerReader(label: Uint8Array, seal: Seal | undefined): (chunk: 
       // The row's bytes are views into a buffer that is used again.
       node: (row) => rows?.push({ ...row, Addr: copy(row.Addr), Meta: copy(row.Meta), Vsn: copy(row.Vsn) }),
     },
-    { nodes: ROWS_MAX },
+    { nodes: ROWS_MAX, userBytes: limits.userStateBytes, expandedBytes: limits.decompressedBytes },
   );
   const readPlain = (bytes: Uint8Array): PushPullAnswer | undefined => {
     const { state } = reader.push(bytes);

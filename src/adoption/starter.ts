@@ -25,6 +25,8 @@ const DECIDE_AT = 0.9;
 export const LATE_EVERY_MS = 5_000;
 export const LATE_MAX = 120;
 
+type StartBounds = StageBounds & Pick<FenceConfig, 'defaultStage'>;
+
 interface StarterOptions {
   readonly clock: Clock;
   /** How long a frame waits at most, ms. */
@@ -32,7 +34,7 @@ interface StarterOptions {
   /** The app gossiped before the fence came: while its frames wait, its ring suspects it. */
   readonly foundRunning: boolean;
   /** Asked when the start is decided, because a reload changes it. */
-  bounds(): StageBounds;
+  bounds(): StartBounds;
   /** Addresses that DNS lists, without our own. */
   listed(): readonly string[];
   /** Whether `address` is admitted and not our own. */
@@ -132,13 +134,13 @@ export function createStarter(options: StarterOptions): Starter {
 export function startFrom(
   stages: readonly Stage[],
   asked: number,
-  bounds: StageBounds,
+  bounds: StartBounds,
 ): { readonly stage: Stage; readonly origin: 'peers' | 'default'; readonly by: string } {
-  const lowest = nearestPossible('observe', bounds);
+  const byDefault = nearestPossible(bounds.defaultStage ?? 'observe', bounds);
   if (stages.length === 0) {
     const by =
       asked === 0 ? 'no peer was there to ask' : `none of ${asked} peers that were asked has a fence that answers`;
-    return { stage: lowest, origin: 'default', by };
+    return { stage: byDefault, origin: 'default', by };
   }
   const indices = stages.map((stage) => STAGE_INDEX[stage]);
   const [least, greatest] = [Math.min(...indices), Math.max(...indices)];
@@ -169,12 +171,12 @@ export interface FirstStage {
 
 /** By the configuration, else the state file, else the fences of the first peers, else the lowest stage. */
 export function firstStage(config: FenceConfig, stateFile: StateFile | undefined): FirstStage {
-  const { stage, floor, adoption } = config;
+  const { stage, floor, defaultStage = floor, adoption } = config;
   if (stage !== undefined) return { stage, wanted: stage, origin: 'config', starting: false };
   const kept = stateFile?.stageOf(config.name, config.label);
   if (kept !== undefined) {
     return { stage: nearestPossible(kept, config), wanted: kept, origin: 'state_file', starting: false };
   }
   // If frames do not wait, there is no time to ask.
-  return { stage: floor, wanted: floor, origin: 'default', starting: adoption.strangerWaitMs > 0 };
+  return { stage: defaultStage, wanted: defaultStage, origin: 'default', starting: adoption.strangerWaitMs > 0 };
 }

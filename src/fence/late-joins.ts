@@ -22,7 +22,7 @@ export function composeLateJoins(options: AdoptionOptions, parts: LateJoinsParts
   if (ring === undefined || keeper.config().mode.kind !== 'transparent') return NO_LATE_JOINS;
   const { port } = parts;
   const { label } = context;
-  const common = { clock, network, label, tls: streams.tls, localAddress: undefined };
+  const common = { clock, network, label, tls: streams.tls, limits: streams.limits, localAddress: undefined };
   const keyring = () => (appSeals(context) === false ? undefined : context.payload.keyring());
   return createLateJoins({
     ...parts,

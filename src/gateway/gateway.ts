@@ -13,7 +13,7 @@ import { StartError } from '../proxy/engine.ts';
 import type { Log } from '../telemetry/log/log.ts';
 import type { Census } from './census.ts';
 import type { Guard } from './guard.ts';
-import { takeLiveSettings, withoutStepUp } from './live-settings.ts';
+import { startSettings, takeLiveSettings } from './live-settings.ts';
 import { type FormerPods, removeLeftovers } from './node/leftovers.ts';
 import type { Namespaces } from './node/namespaces.ts';
 import type { NodeAddresses } from './node/node-addresses.ts';
@@ -24,6 +24,8 @@ import type { KnownCluster } from './pod-file.ts';
 const TICK_MS = 1_000;
 /** The longest time between two tries, ms. */
 const TRY_AGAIN_MAX_MS = 30_000;
+/** The network plugin writes a pod's result a moment after its namespace has the address. So the results are read again after this time, ms. */
+const CHECK_AGAIN_MS = 1_000;
 /** Pods that are opened at a time: each starts children that lay its rules. */
 const OPENED_AT_ONCE = 4;
 /** Codes of a StartError that say: the pod has somebody else's rules. No gateway could guard it, so an update must not wait for it. */
@@ -93,7 +95,11 @@ interface Wanted extends Pick<Known, 'pod' | 'plan'> {
 interface Local {
   /** Undefined: the pod is gone, or the selector no longer fits it. */
   wanted: Wanted | undefined;
-  guard: (Guard & { readonly file: string; readonly fixedSettings: string }) | undefined;
+  guard: (Guard & { readonly file: string; readonly addresses: string; readonly fixedSettings: string }) | undefined;
+  /** The namespace in which its guard is opening, running or closing. No other pod's guard may open there meanwhile. */
+  holds: string | undefined;
+  /** When it is checked once more that the namespace is this pod's. */
+  checkAgainMs: number;
   /** The settings that are in force, as in Wanted. */
   settings: string;
   /** The settings that the guard has refused, why, and when they are tried again. */
@@ -122,26 +128,33 @@ export function createGateway(options: GatewayOptions): Gateway {
   let isPlanned = false;
   let cancel = () => {};
 
-  /** After a power cut the API server names a pod's old addresses for a while. The namespace that has one of them may be another ring's pod by now. */
-  const expectOwnAddresses = async ({ uid, addresses }: Pod) => {
+  /**
+   * Whether the node has given one of the pod's addresses to another pod. After a power cut the API server names a pod's old addresses for a while, and the
+   * namespace that has one of them may be another ring's by now.
+   */
+  const isMisplaced = async ({ uid, addresses }: Pod): Promise<boolean> => {
     const owners = await options.addresses.ownersOf(addresses);
-    // The network plugin may have left a result of a pod that is gone, which counts only where this pod has none.
-    const isOthers = owners.some(
-      (owner) => owner !== uid && (!owners.includes(uid) || locals.get(owner)?.wanted?.pod.finished === false),
-    );
-    if (isOthers) throw new Error(`is listed at ${addresses.join(' and ')}, which the node has given to another pod`);
+    // The network plugin may have left an old result. Beside this pod's own, it counts only while the API server lists that pod at the address too.
+    const isListedThere = (owner: string) => {
+      const other = locals.get(owner)?.wanted?.pod;
+      return other?.finished === false && other.addresses.some((address) => addresses.includes(address));
+    };
+    return owners.some((owner) => owner !== uid && (!owners.includes(uid) || isListedThere(owner)));
   };
 
   const open = async (local: Local, { pod, plan }: Wanted, file: string) => {
     const name = `${pod.namespace}/${pod.name}`;
     const startMs = clock.now();
     opening++;
+    local.holds = file;
     try {
-      await expectOwnAddresses(pod);
-      const configs = withoutStepUp(configsOf(plan), local.former);
+      if (await isMisplaced(pod))
+        throw new Error(`is listed at ${pod.addresses.join(' and ')}, which the node has given to another pod`);
+      const configs = startSettings(configsOf(plan), local.former, plan.isStageAnnotated === true);
       const guard = await options.guard(file, configs, lookupIn(rings, options.lookup), pod.running);
       if (isStopped) return await (isRetired ? guard.remove() : guard.leave());
-      local.guard = { ...guard, file, fixedSettings: plan.fixedSettings };
+      local.guard = { ...guard, file, addresses: pod.addresses.join(), fixedSettings: plan.fixedSettings };
+      local.checkAgainMs = clock.now() + CHECK_AGAIN_MS;
       local.settings = JSON.stringify(configs);
       local.former = [];
       fences.push(...guard.fences);
@@ -158,6 +171,7 @@ export function createGateway(options: GatewayOptions): Gateway {
       local.isTaken = error instanceof StartError && TAKEN.includes(error.code);
     } finally {
       opening--;
+      local.holds = local.guard?.file;
       // Another pod may have waited for its turn.
       queueMicrotask(workAll);
     }
@@ -171,8 +185,11 @@ export function createGateway(options: GatewayOptions): Gateway {
     local.refused = undefined;
     local.former = guard.fences;
     for (const fence of guard.fences) fences.splice(fences.indexOf(fence), 1);
-    if (keepsRules) await guard.leave();
-    else await guard.remove();
+    await (keepsRules ? guard.leave() : guard.remove()).finally(() => {
+      local.holds = undefined;
+    });
+    // Another pod may have waited for the namespace.
+    queueMicrotask(workAll);
   };
 
   /** Brings the wanted settings to running fences. Whether anything was tried. */
@@ -182,7 +199,9 @@ export function createGateway(options: GatewayOptions): Gateway {
       refused === undefined
         ? settings !== local.settings
         : settings !== refused.settings || clock.now() >= refused.againMs;
-    if (!isDue) return false;
+    // An annotated stage is judged once the fences know at which stage their ring is.
+    if (!isDue || (plan.isStageAnnotated && guard.fences.some(({ adoption }) => adoption.machine.starting())))
+      return false;
     const name = `${pod.namespace}/${pod.name}`;
     const why = await takeLiveSettings(guard.fences, configsOf(plan));
     local.refused = why === undefined ? undefined : { settings, why, againMs: clock.now() + TRY_AGAIN_MS };
@@ -202,11 +221,15 @@ export function createGateway(options: GatewayOptions): Gateway {
     if (guard !== undefined && (wanted === undefined || file !== guard.file)) {
       // The rules would keep gossip closed in a namespace that lives on: its pod only lost its label, or it was another pod's.
       const livesOn = !local.isLeaving && wanted?.pod.finished !== true && namespaces.has(guard.file);
-      const hasOtherGuard = [...locals.values()].some((other) => other !== local && other.guard?.file === guard.file);
-      await close(local, !livesOn || hasOtherGuard);
+      await close(local, !livesOn);
       return true;
     }
     if (wanted === undefined || file === undefined) return false;
+    if (guard !== undefined && clock.now() >= local.checkAgainMs) {
+      local.checkAgainMs = Number.POSITIVE_INFINITY;
+      if (await isMisplaced(wanted.pod)) await close(local, false);
+      return true;
+    }
     const { fences: planned, alone } = wanted.plan;
     // A pod that has a fence keeps it while its settings are wrong: without it, it could lose its ring.
     if (alone?.isMistake === true && guard !== undefined) return false;
@@ -218,6 +241,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     if (guard !== undefined) return changeSettings(local, guard, wanted);
     if (planned.length === 0) return false;
     if (clock.now() < local.notBeforeMs || opening >= OPENED_AT_ONCE || leftovers?.has(file)) return false;
+    if ([...locals.values()].some(({ holds }) => holds === file)) return false;
     await open(local, wanted, file);
     return true;
   };
@@ -239,12 +263,12 @@ export function createGateway(options: GatewayOptions): Gateway {
   };
 
   /** A pod keeps its namespace until that is gone, or the pod gets other addresses that are found in another one. */
-  const fileOf = ({ addresses, finished, leaving }: Pod, { guard, wanted }: Local): string | undefined => {
+  const fileOf = ({ addresses, finished, leaving }: Pod, { guard }: Local): string | undefined => {
     if (finished) return undefined;
     const kept = guard !== undefined && namespaces.has(guard.file) ? guard.file : undefined;
     // The address of a pod that is being deleted may be a newer pod's already.
-    const isSettled = kept !== undefined && (leaving || addresses.join() === wanted?.pod.addresses.join());
-    return isSettled && wanted?.file === kept ? kept : (namespaces.find(addresses) ?? kept);
+    const isSettled = kept !== undefined && (leaving || addresses.join() === guard?.addresses);
+    return isSettled ? kept : (namespaces.find(addresses) ?? kept);
   };
 
   /** Reads what the options tell, and begins what follows from it. */
@@ -336,6 +360,8 @@ function newLocal(): Local {
   return {
     wanted: undefined,
     guard: undefined,
+    holds: undefined,
+    checkAgainMs: Number.POSITIVE_INFINITY,
     settings: '',
     refused: undefined,
     former: [],

@@ -23,18 +23,26 @@ export async function takeLiveSettings(
       by: 'the configuration',
     });
   }
-  return reconfigureAll(changes);
+  const why = await reconfigureAll(changes);
+  return why?.replace(', or force it', ', or write auto as the stage');
 }
 
 /**
- * The settings for fences that replace `former`, because a setting has changed that takes a new fence. They start no higher than the stage that their ring
- * had here, and `takeLiveSettings` has the rest of the way judged.
+ * The settings with which a pod's fences start. An annotated stage may be one that the ring's running fences have refused, and a fence that started there
+ * would be cut off. So it starts where the ring is: as the `former` fences of the pod, else by the state file or its peers. `takeLiveSettings` has the rest
+ * of the way judged.
  */
-export function withoutStepUp(planned: readonly FenceConfig[], former: readonly Fence[]): readonly FenceConfig[] {
+export function startSettings(
+  planned: readonly FenceConfig[],
+  former: readonly Fence[],
+  isStageAnnotated: boolean,
+): readonly FenceConfig[] {
   return planned.map((config) => {
-    const before = former.find((fence) => fence.config.cluster === config.cluster);
-    if (before === undefined || config.stage === undefined || config.stage === before.config.stage) return config;
-    const stage = nearestPossible(before.adoption.machine.stage(), config);
-    return STAGE_INDEX[stage] < STAGE_INDEX[config.stage] ? { ...config, stage } : config;
+    const { stage, floor, cluster } = config;
+    if (!isStageAnnotated || stage === undefined || stage === floor) return config;
+    const machine = former.find((fence) => fence.config.cluster === cluster)?.adoption.machine;
+    if (machine === undefined || machine.starting()) return { ...config, stage: undefined, defaultStage: stage };
+    const present = nearestPossible(machine.stage(), config);
+    return STAGE_INDEX[present] < STAGE_INDEX[stage] ? { ...config, stage: present } : config;
   });
 }

@@ -30,6 +30,8 @@ export interface PodPlan {
   readonly fences: readonly FenceConfig[];
   /** Their settings that cannot change while they run, as text: a plan with another text takes new fences. */
   readonly fixedSettings: string;
+  /** Whether an annotation names their stage, and not the gateway's configuration. */
+  readonly isStageAnnotated?: boolean;
   /** Undefined where it has fences. */
   readonly alone: LeftAlone | undefined;
   /** What is wrong, and stops nothing: words that follow the pod's name. */
@@ -80,7 +82,14 @@ export function planPod(known: KnownPod, gateway: GatewayFile): PodPlan {
   }
   const warnings = [...found.flatMap(labelWarnings), ...annotations.faults.values()];
   const fixedSettings = fences.map(fixedSettingsOf).join();
-  return { rings, fences: fences.map(resolveFence), fixedSettings, alone: undefined, warnings };
+  return {
+    rings,
+    fences: fences.map(resolveFence),
+    fixedSettings,
+    isStageAnnotated: annotations.values.stage !== undefined,
+    alone: undefined,
+    warnings,
+  };
 }
 
 /** The label may come from an annotation, so the gateway's own variables stay out of it. */

@@ -13,7 +13,10 @@ import type { OpenJoin, OpenJoins } from '../ring/open-joins.ts';
 const LOOK_EVERY_MS = 1_000;
 /** The pause after a try doubles up to this, ms. */
 const PAUSE_MAX_MS = 8_000;
-/** Joins that are tried at a time. Each makes the app write its whole state. */
+/** Each try that reaches a member makes both apps write their whole state. After so many of them, the pause is a minute. */
+const QUICK_TRIES = 10;
+const SLOW_PAUSE_MS = 60_000;
+/** Joins that are tried at a time. */
 const TRIED_AT_ONCE = 4;
 
 type Rows = readonly PushPullNode[];
@@ -42,11 +45,13 @@ export interface LateJoins {
   stop(): void;
 }
 
-/** `told`: both were sent the other's row; the next try shows whether they took it. */
-type Outcome = 'joined' | 'told' | 'later' | 'encrypted';
+/** `unproven`: the peer has not shown that it is of this ring. `told`: both were sent the other's row; the next try shows whether they took it. */
+type Outcome = 'joined' | 'told' | 'unproven' | 'later' | 'encrypted';
 
 interface Attempt {
   isRunning: boolean;
+  /** Tries that reached a member. */
+  tries: number;
   pauseMs: number;
   dueMs: number;
   outcome: Outcome;
@@ -72,7 +77,8 @@ export function createLateJoins(options: LateJoinsOptions): LateJoins {
     attempt.outcome = await tried.catch((): Outcome => 'later');
     running--;
     attempt.isRunning = false;
-    attempt.dueMs = clock.now() + attempt.pauseMs;
+    if (attempt.outcome !== 'unproven') attempt.tries++;
+    attempt.dueMs = clock.now() + (attempt.tries < QUICK_TRIES ? attempt.pauseMs : SLOW_PAUSE_MS);
     attempt.pauseMs = Math.min(PAUSE_MAX_MS, 2 * attempt.pauseMs);
     if (attempt.outcome === 'joined') joins.close(join.address);
   };
@@ -86,7 +92,7 @@ export function createLateJoins(options: LateJoinsOptions): LateJoins {
     for (const [address, { isRunning }] of attempts) if (!isRunning && !wanted.has(address)) attempts.delete(address);
     for (const address of wanted.keys()) {
       if (attempts.has(address)) continue;
-      attempts.set(address, { isRunning: false, pauseMs: LOOK_EVERY_MS, dueMs: nowMs + 1, outcome: 'later' });
+      attempts.set(address, { isRunning: false, tries: 0, pauseMs: LOOK_EVERY_MS, dueMs: nowMs + 1, outcome: 'later' });
     }
     // The longest wait comes first, so that peers which never answer cannot take every turn.
     const due = [...attempts].filter(([, { isRunning, dueMs }]) => !isRunning && dueMs <= nowMs);
@@ -106,7 +112,7 @@ export function createLateJoins(options: LateJoinsOptions): LateJoins {
 
 /** `wasTold`: the last try sent both their rows. */
 async function introduce(options: LateJoinsOptions, join: OpenJoin, wasTold: boolean): Promise<Outcome> {
-  if (!(await options.isProven(join.address))) return 'later';
+  if (!(await options.isProven(join.address))) return 'unproven';
   const ofPeer = await options.toPeer(join, []);
   const ofApp = ofPeer.outcome === 'table' ? await options.toApp(join, []) : ofPeer;
   if (ofPeer.outcome !== 'table' || ofApp.outcome !== 'table')

@@ -10,6 +10,8 @@ const CONTAINER = 'ringfence-await';
 /** After a boot a gateway needs some ten seconds. An app starts without a fence after this time, so that a missing gateway stops nothing. */
 const WAIT_MAX = '60s';
 
+const RESOURCES = { cpu: '100m', memory: '128Mi' } as const;
+
 /** The patch that adds the init container. Empty for a pod that no gateway will guard, and for one that has the container already. */
 export function awaitGatewayPatch(
   pod: NewPod,
@@ -32,7 +34,8 @@ function containerOf(image: string): object {
     // The gateway has brought the image to the node, and the pod may lack the secret to pull it.
     imagePullPolicy: 'IfNotPresent',
     command: ['sh', '-c', `ringfence await --timeout ${WAIT_MAX} || echo 'The app starts without a fence.'`],
-    resources: { requests: { cpu: '50m', memory: '64Mi' }, limits: { cpu: '1', memory: '256Mi' } },
+    // Requests that differ from the limits would take a pod out of the QoS class Guaranteed.
+    resources: { requests: RESOURCES, limits: RESOURCES },
     securityContext: {
       runAsNonRoot: true,
       runAsUser: 7946,

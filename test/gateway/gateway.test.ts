@@ -245,3 +245,14 @@ t.test('a finished pod lacks no fence', async (t) => {
   await after(() => Object.assign(world, { pods: [pod('a', '10.0.0.1', { finished: true })] }));
   t.strictSame(gateway.pods(), []);
 });
+
+t.test("a result that the network plugin writes late takes the fence out of the other pod's namespace", async (t) => {
+  const { after, world, spaces, gateway, clock, done } = setUp(t);
+  spaces.set('ns-b', '10.0.0.1');
+  gateway.start();
+  const pods = [pod('a', '10.0.0.1'), pod('b', '10.0.0.1', { annotations: { cluster: 'other' } })];
+  t.strictSame(await after(() => Object.assign(world, { pods })), ['open ns-b tempo.default'], 'one guard at a time');
+  world.addresses.set('b', ['10.0.0.1']);
+  await clock.pass(10_000);
+  t.strictSame(done.slice(1), ['remove ns-b', 'open ns-b other']);
+});

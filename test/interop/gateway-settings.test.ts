@@ -17,15 +17,14 @@ t.test('the stage of running pods', { skip }, async (t) => {
   const dist = copyDist();
   t.teardown(() => lab.close().then(dist.remove));
   const start = (name: string) => startAgent(lab, lab.addHost(name), 'ipv4');
-  const [one, two] = await Promise.all([start('one'), start('two')]);
+  const [one, two, late] = await Promise.all([start('one'), start('two'), start('late')]);
+  const pods = [one, two];
   const gateway = await startGateway(lab.addHost('node'), dist, {});
   const annotate = (values: Record<string, string>) => {
     const annotations = Object.fromEntries(
       Object.entries(values).map(([key, value]) => [`ringfence.dev/${key}`, value]),
     );
-    return gateway.setPods(
-      [one, two].map((agent) => ({ host: agent.host, name: agent.name, release: 'red', annotations })),
-    );
+    return gateway.setPods(pods.map((agent) => ({ host: agent.host, name: agent.name, release: 'red', annotations })));
   };
   const status = async () => (await gateway.get('/api/v1/status')) as Status;
   const stages = async () => (await status()).fences.map(({ stage }) => stage).join();
@@ -55,6 +54,15 @@ t.test('the stage of running pods', { skip }, async (t) => {
   await annotate({ stage: 'observe', 'when-down': 'open' });
   await until('a step down', async () => (await stages()) === 'observe,observe');
   t.strictSame([await problems(), starts()], [[], 4]);
+
+  await annotate({ stage: 'enforce', 'when-down': 'open' });
+  await until('both refuse again', async () => (await problems()).length === 2);
+  pods.push(late);
+  await annotate({ stage: 'enforce', 'when-down': 'open' });
+  await until('a fence for the new pod', () => starts() === 5);
+  await until('the new pod joins', async () => (await late.join(one)).ok);
+  await until('the new pod refuses too', async () => (await problems()).length === 3);
+  t.equal(await stages(), 'observe,observe,observe', 'a new pod starts where its ring is');
 
   t.equal(existsSync(gateway.stateFile), true);
   await gateway.post('/api/v1/retire');
