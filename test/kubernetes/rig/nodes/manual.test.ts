@@ -1,4 +1,6 @@
-/** docs/kubernetes.md on real nodes beside running rings. */
+/** docs/kubernetes.md on real nodes beside running rings, and then the upgrade from the last release and back. */
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { requireNodes } from '../../../lab/tools.ts';
 import { type Cluster, NODES, type Pod, sleep, startCluster, waitUntil } from './cluster.ts';
@@ -12,6 +14,7 @@ const SIZE = 4;
 const SMALLER = SIZE - 1;
 /** Longer than serf needs to give up a silent member, and than dskit needs to suspect one. */
 const WATCH_MS = 10_000;
+const EVENT_PAUSE_MS = 1_000;
 
 t.test('two fenced rings and two control rings on real nodes', { skip }, async (t) => {
   const cluster = await startCluster(t);
@@ -27,6 +30,15 @@ t.test('two fenced rings and two control rings on real nodes', { skip }, async (
       uninstall: (t) => uninstall(t, cluster),
     }),
   );
+  if (!t.passing()) return;
+  await t.test('the last release', async (t) => {
+    const released = await gateways.loadVersion(t, cluster, gateways.RELEASED);
+    await inTurn(t, {
+      'the last release climbs to enforce': (t) => installReleased(t, cluster, released),
+      'upgrade from the last release': (t) => changeVersion(t, cluster, today),
+      'back to the last release': (t) => changeVersion(t, cluster, released),
+    });
+  });
 });
 
 /** Each scene builds on the one before, so the first failure ends them. */
@@ -103,4 +115,92 @@ async function uninstall(t: Test, cluster: Cluster): Promise<void> {
     await sleep(WATCH_MS);
   });
   t.equal(await podsWithRules(), 0, 'no pod has kernel rules any more');
+}
+
+function installReleased(t: Test, cluster: Cluster, released: gateways.Version): Promise<unknown> {
+  return scene(t, cluster, { size: SMALLER }, async () => {
+    await resizeRings(cluster, SMALLER);
+    await rings.untilPods(cluster, SMALLER * rings.RINGS.length);
+    // The release must write the stored state itself, as on a cluster that never had a newer one.
+    for (const node of NODES) await cluster.onNode(node, 'rm', '-rf', '/var/lib/ringfence');
+    await gateways.install(cluster, released, 'gateway.stage=auto', ...gateways.QUICK_CLIMB);
+    await gateways.reachStage(cluster, 'enforce');
+  });
+}
+
+/** Meanwhile dskit's members write heartbeats, and serf's members send events. */
+async function changeVersion(t: Test, cluster: Cluster, version: gateways.Version): Promise<void> {
+  const stored = storedState(cluster);
+  t.equal(stored.length, SMALLER * rings.FENCED.length, 'the state of every fence is stored');
+  const senders = (await rings.memberPods(cluster)).filter(({ name }) => name.startsWith('serf-'));
+  const events: string[] = [];
+  let isOver = false;
+  const sendEvents = async () => {
+    while (!isOver) {
+      const event = `event-${Date.now()}`;
+      await rings.serf(cluster, senders[events.length % senders.length] as Pod, 'event', '-coalesce=false', event);
+      events.push(event);
+      await sleep(EVENT_PAUSE_MS);
+    }
+  };
+  const change = async () => {
+    await gateways.upgrade(cluster, version);
+    await sleep(WATCH_MS);
+  };
+  await scene(t, cluster, { size: SMALLER }, async () => {
+    await Promise.all([sendEvents(), change().finally(() => (isOver = true))]);
+  });
+  await waitUntil('every member of serf has every event', async () => {
+    const lines = [...rings.memberLogs(cluster).values()].flat();
+    const has = (pod: Pod, event: string) => lines.some((one) => one.startsWith(`${pod.name}:`) && one.endsWith(event));
+    return senders.flatMap((pod) => events.filter((one) => !has(pod, one)).map((one) => `${pod.name} lacks ${one}`));
+  });
+
+  const images = 'jsonpath={.items[*].spec.containers[0].image}';
+  const running = (await cluster.run('kubectl', 'get', 'pods', '-n', 'ringfence', '-o', images)).split(' ');
+  t.strictSame(
+    running,
+    NODES.map(() => version.image),
+    'the gateways run the other version',
+  );
+  t.strictSame(
+    (await gateways.fences(cluster)).map(({ stage, adoption, notes }) => ({
+      stage,
+      origin: adoption.origin,
+      problems: notes.filter((note) => note.includes('state.json')),
+    })),
+    stored.map(() => ({ stage: 'enforce', origin: 'state_file', problems: [] })),
+    'every fence took its stage from the stored state, and found nothing wrong with it',
+  );
+  const now = storedState(cluster);
+  const kept = (name: string) => now.find((fence) => fence.name === name)?.addresses ?? [];
+  const peers = new Set((await rings.memberPods(cluster)).map(({ address }) => address));
+  for (const { name, addresses } of stored) {
+    const living = addresses.filter((address) => peers.has(address));
+    t.ok(living.length > 0, `${name} had members in the stored state`);
+    t.strictSame(
+      living.filter((address) => !kept(name).includes(address)),
+      [],
+      `${name} still remembers them`,
+    );
+  }
+  for (const node of NODES) {
+    const unread = readdirSync(stateFolder(cluster, node)).filter((file) => file.endsWith('.unread'));
+    t.strictSame(unread, [], `no file was set aside on node ${node}`);
+  }
+}
+
+const stateFolder = (cluster: Cluster, node: Pod['node']): string => join(cluster.folder(node, 'lib'), 'ringfence');
+
+/** The fences in the state files of all nodes, with the addresses that each remembers. */
+function storedState(cluster: Cluster): readonly { name: string; addresses: readonly string[] }[] {
+  return NODES.flatMap((node) => {
+    const { fences } = JSON.parse(readFileSync(join(stateFolder(cluster, node), 'state.json'), 'utf8')) as {
+      fences: Record<string, { ring?: { addresses: { address: string }[] } }>;
+    };
+    return Object.entries(fences).map(([name, { ring }]) => ({
+      name,
+      addresses: ring?.addresses.map(({ address }) => address) ?? [],
+    }));
+  });
 }
