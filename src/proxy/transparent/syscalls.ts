@@ -6,6 +6,7 @@ import { openSync } from 'node:fs';
 import { constants, endianness } from 'node:os';
 import { StartError } from '../engine.ts';
 import type { Md5 } from '../tcp/scan.ts';
+import { CAP_NET_RAW } from './kernel/host-checks.ts';
 import { MARK_FENCE } from './kernel/rules.ts';
 
 /** An IP version. */
@@ -315,6 +316,8 @@ let home: number | undefined;
 export function inNamespace(calls: Syscalls, fd: number): Syscalls {
   home ??= openSync('/proc/thread-self/ns/net', 'r');
   const back = home;
+  // Marking a socket needs NET_RAW in this thread, and the image only permits it. Where it is missing, `socket` fails with EPERM.
+  calls.raiseCapability(CAP_NET_RAW);
   const inside = <T>(work: () => T): T => {
     calls.enterNamespace(fd);
     try {
