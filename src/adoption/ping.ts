@@ -88,7 +88,8 @@ export function createPinger(options: PingerOptions): Pinger {
       const datagrams = transport === 'native' && streams.tls === undefined;
       return {
         packet: datagrams ? async (target) => (mayAsk(target) ? packets.ping(target) : UNABLE) : undefined,
-        stream: async (target, waitMs) => (mayAsk(target) ? pingStream(stream, target, nextSeqNo(), waitMs) : UNABLE),
+        stream: async (target, waitMs, slowMs) =>
+          mayAsk(target) ? pingStream(stream, target, nextSeqNo(), waitMs, slowMs) : UNABLE,
         close: () => packets.close(),
       };
     },
@@ -332,7 +333,7 @@ interface StreamPingOptions extends MemberStreamOptions {
 }
 
 /**
- * Pings on a new connection, as memberlist does over TCP (net.go `sendPingAndWaitForAck`). Ends within a few times `waitMs`, never rejects, and leaves
+ * Pings on a new connection, as memberlist does over TCP (net.go `sendPingAndWaitForAck`). Ends within a few times `waitMs` and `slowMs`, never rejects, and leaves
  * nothing open.
  */
 function pingStream(
@@ -340,6 +341,7 @@ function pingStream(
   target: ProbeTarget,
   seqNo: number,
   waitMs = STREAM_WAIT_MS,
+  slowMs = 0,
 ): Promise<PingResult> {
   const { clock, frames } = options;
   return new Promise((resolve) => {
@@ -355,7 +357,12 @@ function pingStream(
       else socket.destroy();
       resolve(result);
     };
-    const cancel = answerTimeout(clock, waitMs, (heard) => settle(heard ? (isThere ? SILENT : ABSENT) : LATE));
+    const giveUp = (heard: boolean) => settle(heard ? (isThere ? SILENT : ABSENT) : LATE);
+    let cancel = answerTimeout(clock, waitMs, (heard) => {
+      // Whoever is asked for another name hangs up at once. A connection that stays open has a slow member behind it.
+      if (isThere && slowMs > 0) cancel = answerTimeout(clock, slowMs, giveUp);
+      else giveUp(heard);
+    });
     let seen: Uint8Array = NO_BYTES;
     socket.on('data', (chunk: Buffer) => {
       if (settled) return;

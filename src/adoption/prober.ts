@@ -40,8 +40,8 @@ export type PingResult =
 export interface PingRound {
   /** Undefined where the transport has no datagrams. */
   readonly packet: ((target: ProbeTarget) => Promise<PingResult>) | undefined;
-  /** `waitMs`: from dialling to the answer; by default long enough for a slow member. */
-  stream(target: ProbeTarget, waitMs?: number): Promise<PingResult>;
+  /** `waitMs`: from dialling to the answer; by default long enough for a slow member. `slowMs`: how much longer to wait if the connection was accepted. */
+  stream(target: ProbeTarget, waitMs?: number, slowMs?: number): Promise<PingResult>;
   /** Must be called after the last ping has ended. */
   close(): void;
 }

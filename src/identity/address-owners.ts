@@ -6,7 +6,7 @@ import type { ProbeTarget } from '../adoption/prober.ts';
 import { mayHaveNewOwner } from '../policy/admission.ts';
 import type { Clock } from '../process/clock.ts';
 import type { Ring } from '../ring/ring.ts';
-import { type RollCall, shareAnswers } from './roll-call.ts';
+import { type Outcome, type RollCall, shareAnswers } from './roll-call.ts';
 
 /** Addresses with a silent member that are kept; a ring of thousands has hundreds after a rolling restart. */
 const CHANGED_MAX = 4_096;
@@ -53,10 +53,8 @@ export function createAddressOwners(options: AddressOwnersOptions): AddressOwner
     if (isNew) options.onChange([...changed]);
   };
 
-  const look = async (address: string): Promise<void> => {
-    const askedMs = clock.now();
-    const members = options.at(address);
-    const found = members.length === 0 ? 'silent' : await options.call(address, members);
+  /** `isKnown`: gossip has a member at the address. */
+  const judge = (address: string, found: Outcome, isKnown: boolean, askedMs: number): void => {
     // Without an answer in time the address counts as changed: news that a member misses comes with the next exchange of tables, but a merge stays.
     // If we cannot ask at all, nothing is new; where the member was silent before, its time goes on.
     if (found === 'unable' && !silent.has(address)) return;
@@ -64,11 +62,18 @@ export function createAddressOwners(options: AddressOwnersOptions): AddressOwner
     const sinceMs = found === 'nobody' ? clock.now() : (silent.get(address) ?? askedMs);
     const answered = found === 'answered';
     const showedLabel = options.ownLabelMs(address) >= sinceMs;
-    const isKnown = members.length > 0;
     const silentMs = clock.now() - sinceMs;
     const isNamed = options.isNamed(address, sinceMs + DNS_ANSWER_MS);
     const hasChanged = mayHaveNewOwner({ isKnown, answered, showedLabel, silentMs, isNamed });
     note(address, isKnown && !answered && !showedLabel ? sinceMs : undefined, hasChanged);
+  };
+
+  const look = async (address: string): Promise<void> => {
+    const askedMs = clock.now();
+    const members = options.at(address);
+    const take = (found: Outcome) => judge(address, found, members.length > 0, askedMs);
+    // While a slow member is waited for, datagrams leave without their news and streams wait. Its answer ends both at once.
+    take(members.length === 0 ? 'silent' : await options.call(address, members, () => take('late')));
   };
 
   return { ask: (address) => share(address, () => look(address)) };

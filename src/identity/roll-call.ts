@@ -9,6 +9,8 @@ import type { Clock } from '../process/clock.ts';
 const ANSWER_WAIT_MS = 1_800;
 /** How long a member may take to answer, ms. By then it is also known whether anybody takes connections there. */
 const MEMBER_WAIT_MS = 1_700;
+/** How much longer a member may take that has accepted the connection, ms. With MEMBER_WAIT_MS it is less than a stream waits for the answer. */
+const SLOW_WAIT_MS = 7_000;
 /** When the next way of asking is tried beside one that has not answered yet, ms. An answer takes a few. */
 const STEP_MS = 250;
 /** Members of one address that are asked. */
@@ -28,16 +30,20 @@ export interface RollCallOptions {
   readonly witnesses: readonly ((address: string) => Promise<boolean>)[];
 }
 
-/** Whether one of `members` answers at `address`, or a witness speaks for it. Never rejects. */
-export type RollCall = (address: string, members: readonly ProbeTarget[]) => Promise<Outcome>;
+/**
+ * Whether one of `members` answers at `address`, or a witness speaks for it. Never rejects. With `onSlow`, a member that is late is waited for,
+ * and `onSlow` is called when the usual time is over.
+ */
+export type RollCall = (address: string, members: readonly ProbeTarget[], onSlow?: () => void) => Promise<Outcome>;
 
 export function createRollCall({ clock, round: open, witnesses }: RollCallOptions): RollCall {
-  const callNow = (address: string, named: readonly ProbeTarget[]): Promise<Outcome> => {
+  const callNow = (address: string, named: readonly ProbeTarget[], onSlow?: () => void): Promise<Outcome> => {
     const callAll = async (): Promise<Outcome> => {
       // By connections alone: memberlist puts news of the ring into its answer to a datagram, and counts it as told.
       const round = open();
       if (round === undefined) return 'unable';
-      const results = await Promise.all(named.map((member) => round.stream(member, MEMBER_WAIT_MS)));
+      const slowMs = onSlow === undefined ? 0 : SLOW_WAIT_MS;
+      const results = await Promise.all(named.map((member) => round.stream(member, MEMBER_WAIT_MS, slowMs)));
       round.close();
       return outcomeOf(results.map(outcomeOfPing)) ?? 'unable';
     };
@@ -45,25 +51,31 @@ export function createRollCall({ clock, round: open, witnesses }: RollCallOption
       return (await knows(address)) ? 'answered' : undefined;
     });
     if (named.length === 0) return firstAnswer(clock, others, 'silent');
-    return firstAnswer(clock, [callAll, ...others], 'late');
+    return firstAnswer(clock, [callAll, ...others], 'late', onSlow);
   };
   const share = shareAnswers<Outcome>();
-  return (address, members) => {
+  return (address, members, onSlow) => {
     const named = members.slice(0, NAMES_MAX);
-    const key = JSON.stringify([address, named.map(({ name, port }) => [name, port])]);
-    return share(key, () => callNow(address, named));
+    const key = JSON.stringify([address, named.map(({ name, port }) => [name, port]), onSlow === undefined]);
+    return share(key, () => callNow(address, named, onSlow));
   };
 }
 
-/** Tries `steps` in order, each once the one before has no answer or took STEP_MS. The first answer counts; `otherwise`: there was none in time. */
+/**
+ * Tries `steps` in order, each once the one before has no answer or took STEP_MS. The first answer counts; `otherwise`: there was none in time. With
+ * `onSlow`, the first step is waited for beyond that time.
+ */
 function firstAnswer(
   clock: Clock,
   steps: readonly (() => Promise<Outcome | undefined>)[],
   otherwise: Outcome,
+  onSlow?: () => void,
 ): Promise<Outcome> {
   return new Promise((resolve) => {
     const outcomes: (Outcome | undefined)[] = [];
     let taken = 0;
+    let isFirstOpen = true;
+    let isOverdue = false;
     let cancelStep = () => {};
     /** `heard`: whether an answer would have been heard. */
     const settle = (heard = true) => {
@@ -71,7 +83,11 @@ function firstAnswer(
       cancelWait();
       resolve(outcomeOf(outcomes) ?? (heard ? otherwise : 'late'));
     };
-    const cancelWait = answerTimeout(clock, ANSWER_WAIT_MS, settle);
+    const cancelWait = answerTimeout(clock, ANSWER_WAIT_MS, (heard) => {
+      isOverdue = true;
+      if (onSlow !== undefined && isFirstOpen) onSlow();
+      else settle(heard);
+    });
     const step = () => {
       cancelStep();
       const ask = steps[taken++];
@@ -79,7 +95,8 @@ function firstAnswer(
       cancelStep = clock.after(STEP_MS, step);
       void ask().then((outcome) => {
         outcomes.push(outcome);
-        if (outcome === 'answered' || outcomes.length === steps.length) settle();
+        if (ask === steps[0]) isFirstOpen = false;
+        if (outcome === 'answered' || outcomes.length === steps.length || (isOverdue && !isFirstOpen)) settle();
         else if (outcomes.length === taken) step();
       });
     };

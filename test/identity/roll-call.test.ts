@@ -105,3 +105,23 @@ t.test('two who ask the same at a time share one question', async (t) => {
   await call(ADDRESS, [MEMBER]);
   t.equal(pings, 2, 'an answer that was given is not kept');
 });
+
+t.test('a slow member is waited for, and its late answer counts at once', async (t) => {
+  let answer = (_: PingResult) => {};
+  const stream = () =>
+    new Promise<PingResult>((resolve) => {
+      answer = resolve;
+    });
+  const { clock, call } = stand({
+    round: () => ({ packet: undefined, stream, close() {} }),
+    witnesses: [async () => false],
+  });
+  const seen: string[] = [];
+  const over = call(ADDRESS, [MEMBER], () => seen.push('slow')).then((outcome) => seen.push(outcome));
+  await clock.pass(5_000);
+  await new Promise(setImmediate);
+  t.strictSame(seen, ['slow']);
+  answer(ANSWERED);
+  await over;
+  t.strictSame(seen, ['slow', 'answered']);
+});
