@@ -4,11 +4,16 @@
  * RejectionMemory keeps what the data path reports. `rejectedTraffic` picks what was a member's and would be rejected again by the present rules.
  */
 import type { Admission } from '../../policy/admission.ts';
-import { type FrameState, type PolicySettings, verdictAt } from '../../policy/decide.ts';
+import {
+  type Direction,
+  type FrameState,
+  type LabelState,
+  type PolicySettings,
+  verdictAt,
+} from '../../policy/decide.ts';
 import { type RejectReason, SHIELD_REASONS } from '../../policy/reason.ts';
 import type { StreamShieldLimits } from '../../policy/shield.ts';
 import { MALFORMED_REASONS } from '../../protocol/reason.ts';
-import type { Rejection } from '../../proxy/engine.ts';
 import { BoundedTable } from '../../ring/bounded.ts';
 import { isLiving, type MemberView } from '../../ring/members.ts';
 import type { SecondAddress } from '../../ring/second-addresses.ts';
@@ -72,6 +77,15 @@ const REMEDIES: Readonly<Record<RejectReason, string | undefined>> = {
   not_intercepted: undefined,
   tls_handshake_failed: undefined,
 };
+
+/** What is read of the data path's report of one frame. */
+interface Rejection {
+  readonly peer: { readonly address: string };
+  readonly direction: Direction;
+  readonly labelState: LabelState;
+  readonly reason: RejectReason;
+  readonly atMs: number;
+}
 
 /** The frames of one peer address that were, or would have been, rejected for one reason. Times in ms. */
 export interface RejectedFrames extends Pick<Rejection, 'direction' | 'labelState' | 'reason'> {
