@@ -20,14 +20,14 @@ const PURE = ['protocol', 'policy', 'ring', 'inspect/capture', 'adoption/readine
 const COVERAGE = 'build/coverage';
 /** Members mostly wait for each other, so that more of them than there are cores may run at a time; rings that grow and climb for minutes need theirs. */
 const REAL_JOBS = { short: 4, long: 3, kubernetes: 1 };
-/** These flood, or compress megabytes. Each fills two cores by itself, and starved members of other tests would miss their pings. */
-const ALONE = /^test\/long\/(flood|memberlist)/;
+/** These flood, compress megabytes, run Kubernetes nodes or measure a starved gateway. Each fills two cores by itself, and starved members of other tests would miss their pings. */
+const ALONE = /^test\/long\/(flood|memberlist|nodes-|starved)/;
 /** These run many fences with shortened timers, or large sealed tables. Two of them together fill two cores. */
 const HEAVY = /^test\/long\/(adoption-|encryption\.)/;
 /** It waits for timers of some twenty minutes: begun first, it runs beside the others. */
 const IDLE = 'test/long/default-timers.test.ts';
 /** What a run takes on two cores, minutes, once Go has built the members. */
-const MINUTES = { short: 4, long: 30, kubernetes: 17, unit: 5 };
+const MINUTES = { short: 4, long: 55, kubernetes: 17, unit: 5 };
 /** Tests that run only when they are asked for. */
 const APART = { long: 'long/', kubernetes: 'kubernetes/rig/' };
 
@@ -59,7 +59,7 @@ await suite('unit tests of the pure core', pure, {
 if (pure.length > 0 && parts.length === 0) checkCoverage();
 const alone = real.filter((file) => ALONE.test(file));
 const together = real.filter((file) => !ALONE.test(file));
-await suite('real members that need the whole machine', alone, { jobs: 1, timeoutMs: 20 * MINUTE_MS });
+await suite('real members that need the whole machine', alone, { jobs: 1, timeoutMs: 40 * MINUTE_MS });
 await suite('kernel rules and real members', together, {
   jobs: REAL_JOBS[kind],
   isHeavy: (file) => HEAVY.test(file),

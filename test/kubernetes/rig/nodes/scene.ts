@@ -1,6 +1,6 @@
 /** What must hold in every scene on real nodes, by the words of the members themselves. */
 import type { Test } from 'tap';
-import { type Cluster, PATIENCE_MS, problemsAfterWaiting, waitUntil } from './cluster.ts';
+import { type Cluster, type NodeNumber, PATIENCE_MS, problemsAfterWaiting, waitUntil } from './cluster.ts';
 import { applyRing, isOfRing, memberLogs, memberPods, RINGS, type Ring, type View, viewOf } from './rings.ts';
 
 /** A dskit member writes its heartbeat every 2 s. One that is older than this does not arrive any more. */
@@ -11,6 +11,8 @@ export interface Expected {
   readonly size: number;
   /** How soon after the act the rings must be whole. */
   readonly withinMs?: number;
+  /** Pods of these nodes have run without a fence. Serf lists whom it met then as failed, for a day, and nothing can take that out. */
+  readonly rebooted?: ReadonlySet<NodeNumber>;
 }
 
 /** Starts all rings without any fence, and waits until they are whole. */
@@ -33,7 +35,7 @@ export async function resizeRings(cluster: Cluster, size: number): Promise<void>
 export async function scene(
   t: Test,
   cluster: Cluster,
-  { size, withinMs = PATIENCE_MS }: Expected,
+  { size, withinMs = PATIENCE_MS, rebooted }: Expected,
   act: () => Promise<void>,
 ): Promise<readonly string[]> {
   const before = memberLogs(cluster);
@@ -41,7 +43,7 @@ export async function scene(
   const actedMs = Date.now();
   let views: readonly View[] = [];
   const problems = await problemsAfterWaiting(async () => {
-    const found = await survey(cluster, size);
+    const found = await survey(cluster, size, rebooted);
     views = found.views;
     return found.problems;
   }, withinMs);
@@ -62,7 +64,11 @@ export async function scene(
   return lines;
 }
 
-async function survey(cluster: Cluster, size: number): Promise<{ views: View[]; problems: string[] }> {
+async function survey(
+  cluster: Cluster,
+  size: number,
+  rebooted?: Expected['rebooted'],
+): Promise<{ views: View[]; problems: string[] }> {
   const pods = await memberPods(cluster);
   const result = { views: [] as View[], problems: [] as string[] };
   for (const ring of RINGS) {
@@ -73,7 +79,9 @@ async function survey(cluster: Cluster, size: number): Promise<{ views: View[]; 
     }
     const views = await Promise.all(own.map((pod) => viewOf(cluster, ring, pod)));
     result.views.push(...views);
-    result.problems.push(...views.flatMap((view) => problemsOf(ring, view, views)));
+    const mayListFailed = ({ pod }: View) => ring.app === 'serf' && rebooted?.has(pod.node) === true;
+    const judged = views.map((view) => (mayListFailed(view) ? { ...view, known: view.alive } : view));
+    result.problems.push(...judged.flatMap((view) => problemsOf(ring, view, views)));
   }
   return result;
 }
