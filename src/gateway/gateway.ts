@@ -132,8 +132,9 @@ export function createGateway(options: GatewayOptions): Gateway {
    * Whether the node has given one of the pod's addresses to another pod. After a power cut the API server names a pod's old addresses for a while, and the
    * namespace that has one of them may be another ring's by now.
    */
-  const isMisplaced = async ({ uid, addresses }: Pod): Promise<boolean> => {
-    const owners = await options.addresses.ownersOf(addresses);
+  const isMisplaced = async (pod: Pod): Promise<boolean> => {
+    const { uid, addresses } = pod;
+    const owners = await options.addresses.ownersOf(pod);
     // The network plugin may have left an old result. Beside this pod's own, it counts only while the API server lists that pod at the address too.
     const isListedThere = (owner: string) => {
       const other = locals.get(owner)?.wanted?.pod;

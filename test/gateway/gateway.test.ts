@@ -42,7 +42,7 @@ function setUp(t: Test) {
     addresses: {
       of: (uid) => world.addresses.get(uid) ?? [],
       find: (uids) => world.asked.push(...uids),
-      ownersOf: async (addresses) =>
+      ownersOf: async ({ addresses }) =>
         [...world.addresses].flatMap(([uid, given]) => (given.some((one) => addresses.includes(one)) ? uid : [])),
     },
     rings: createRings(clock),

@@ -3,6 +3,7 @@
  * to each pod. Only root may read those files, so `grep` does it, with a right of its own.
  */
 import { execFile } from 'node:child_process';
+import type { Pod } from '../../kubernetes/pod.ts';
 import type { Clock } from '../../process/clock.ts';
 import { formatAddress, parseAddress } from '../../protocol/address.ts';
 import { withRight } from './rights.ts';
@@ -19,8 +20,8 @@ export interface NodeAddresses {
   of(uid: string): readonly string[];
   /** Looks for these pods until they have addresses, or others are asked for. */
   find(uids: readonly string[]): void;
-  /** The uids of the pods that were given one of these addresses, read anew. Empty where that cannot be read. Never rejects. */
-  ownersOf(addresses: readonly string[]): Promise<readonly string[]>;
+  /** The uids of the pods that were given one of this pod's addresses, read anew. Empty where that cannot be read. Never rejects. */
+  ownersOf(pod: Pick<Pod, 'uid' | 'namespace' | 'name' | 'addresses'>): Promise<readonly string[]>;
   stop(): void;
 }
 
@@ -69,8 +70,8 @@ export function createNodeAddresses({ clock, read, onChange, onProblem }: NodeAd
       waitMs = AGAIN_MS;
       void look();
     },
-    async ownersOf(addresses) {
-      const results = parseResults(await read().catch(() => ''));
+    async ownersOf({ addresses, ...pod }) {
+      const results = parseResults(await read().catch(() => ''), pod);
       return [...results].flatMap(([uid, given]) => (given.some((address) => addresses.includes(address)) ? uid : []));
     },
     stop() {
@@ -80,12 +81,21 @@ export function createNodeAddresses({ clock, read, onChange, onProblem }: NodeAd
   };
 }
 
-/** Reads libcni's cache (libcni/api.go `cachedInfo`): a JSON object a line. Lines of anything else are passed over. */
-export function parseResults(text: string): ReadonlyMap<string, readonly string[]> {
+/**
+ * Reads libcni's cache (libcni/api.go `cachedInfo`): a JSON object a line. Lines of anything else are passed over. A result with the name of
+ * `pod` counts under its uid, because the node knows a static pod by another uid than the API server does.
+ */
+export function parseResults(
+  text: string,
+  pod?: Pick<Pod, 'uid' | 'namespace' | 'name'>,
+): ReadonlyMap<string, readonly string[]> {
   const found = new Map<string, readonly string[]>();
   for (const line of text.split('\n')) {
     const { ifName, cniArgs, result } = parseLine(line);
-    const uid = cniArgs?.find(([name]) => name === 'K8S_POD_UID')?.[1];
+    const argument = (key: string) => cniArgs?.find(([name]) => name === key)?.[1];
+    const isPod =
+      pod !== undefined && argument('K8S_POD_NAMESPACE') === pod.namespace && argument('K8S_POD_NAME') === pod.name;
+    const uid = isPod ? pod.uid : argument('K8S_POD_UID');
     // containerd keeps a result for the loopback interface too, and writes it before the pod has its address.
     if (uid === undefined || ifName === 'lo') continue;
     const addresses = (result?.ips ?? []).flatMap(({ address = '' }) => {

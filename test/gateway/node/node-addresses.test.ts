@@ -67,3 +67,18 @@ t.test("containerd's result for the loopback interface is no address of the pod"
   const loopback = JSON.stringify({ ...JSON.parse(result('a', '127.0.0.1/8', '::1/128')), ifName: 'lo' });
   t.strictSame([...parseResults(loopback)], []);
 });
+
+t.test('who was given the address of a pod', async (t) => {
+  const cniArgs = Object.entries({ K8S_POD_UID: 'on-node', K8S_POD_NAMESPACE: 'logs', K8S_POD_NAME: 'static' });
+  const text = `${JSON.stringify({ ...JSON.parse(result('a', '10.0.0.1/24')), cniArgs })}\n${result('b', '10.0.0.2/24')}`;
+  const { ownersOf } = createNodeAddresses({
+    clock: createFakeClock(),
+    read: async () => text,
+    onChange() {},
+    onProblem() {},
+  });
+  const pod = { uid: 'in-api', namespace: 'logs', name: 'static' };
+  t.strictSame(await ownersOf({ ...pod, addresses: ['10.0.0.1'] }), ['in-api'], 'a static pod has two uids');
+  t.strictSame(await ownersOf({ ...pod, addresses: ['10.0.0.2'] }), ['b']);
+  t.strictSame(await ownersOf({ ...pod, addresses: ['10.0.0.3'] }), []);
+});
