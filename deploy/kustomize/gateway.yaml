@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/instance: ringfence
     app.kubernetes.io/version: "0.1.0"
 ---
-# Who is at an address: the pods of every node, because rings span nodes.
+# Who is at an address: the pods of every node, because rings span nodes. Services tell which ClusterIPs lead to a ring.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -21,7 +21,7 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
 rules:
   - apiGroups: [ "" ]
-    resources: [ pods, namespaces ]
+    resources: [ pods, namespaces, services ]
     verbs: [ get, list, watch ]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -261,6 +261,7 @@ export class FenceAdmission {
   #makeRules(): AdmissionRules {
     const { changed, introduced, shared } = this.#facts;
     if (this.#resolver.answered()) this.#cidrs = this.#config.cidrs;
+    const services = this.#resolver.services();
     return {
       cidrs: this.#cidrs,
       byDns: this.#config.dns.length > 0,
@@ -270,6 +271,7 @@ export class FenceAdmission {
       shared: merged([this.#gossip.shared, shared], this.#rules.shared),
       asksMembers: this.#options.asksMembers,
       newOwners: changed,
+      ...(services && { services }),
     };
   }
 }

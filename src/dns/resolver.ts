@@ -3,6 +3,7 @@
  * answer, and an address that left the answers stays for the grace. An answer without addresses admits nobody, and never everyone.
  */
 import { canonicalAddress } from '../policy/admission.ts';
+import type { RingService } from '../policy/ring-services.ts';
 import type { Clock } from '../process/clock.ts';
 
 /** The least time between the starts of two rounds, ms: whoever sends us frames must not choose how often DNS is asked. */
@@ -34,6 +35,8 @@ export interface DnsAnswer {
   readonly asOfMs?: number;
   /** Addresses of one host each, where it has several: a member is seen at one of them. */
   readonly hosts?: readonly (readonly string[])[];
+  /** The Services that lead to these addresses. The same array until they change. */
+  readonly services?: readonly RingService[];
 }
 
 /** How one name stands. */
@@ -57,7 +60,7 @@ interface ResolverOptions {
   /** How long an address stays after it left the answers, ms. */
   readonly graceMs: number;
   /**
-   * `addresses()`, `listed()` or `answered()` changed. `newlyListed`: addresses that no answer had before. Those of a name's first answer are left
+   * `addresses()`, `listed()`, `services()` or `answered()` changed. `newlyListed`: addresses that no answer had before. Those of a name's first answer are left
    * out.
    */
   onChange(newlyListed: readonly string[]): void;
@@ -109,6 +112,11 @@ export class DnsResolver {
   /** DnsAnswer.hosts of all names. */
   hosts(): readonly (readonly string[])[] {
     return this.#names.flatMap(({ hosts }) => hosts);
+  }
+
+  /** DnsAnswer.services of the one name that has any. The same array until they change. */
+  services(): readonly RingService[] | undefined {
+    return this.#names.find(({ services }) => services !== undefined)?.services;
   }
 
   /** Whether every name answered at least once. */
@@ -256,7 +264,7 @@ export class DnsResolver {
 
   #take(
     name: NameState,
-    { addresses, problem, isAbsent = false, isExact = false, hosts = [], asOfMs }: DnsAnswer,
+    { addresses, problem, isAbsent = false, isExact = false, hosts = [], services, asOfMs }: DnsAnswer,
   ): void {
     const isFirst = name.lastSuccessMs === 0;
     // A name that never existed may be mistyped: that is no answer, so that it cuts nobody.
@@ -270,10 +278,13 @@ export class DnsResolver {
       return;
     }
     name.hosts = hosts;
+    const hasOtherServices = name.services !== services;
+    name.services = services;
     const before = new Set(this.#listed);
     const isChanged = name.answer(found, asOfMs ?? this.#options.clock.now(), isExact);
     this.#setProblem(name, name.hasOverflow ? OVERFLOW_PROBLEM : problem);
-    if (isChanged) this.#publish(isFirst ? [] : [...found].filter((address) => !before.has(address)), true);
+    if (isChanged || hasOtherServices)
+      this.#publish(isFirst ? [] : [...found].filter((address) => !before.has(address)), true);
   }
 
   #setProblem(name: NameState, why: string | undefined): void {
@@ -338,6 +349,8 @@ class NameState {
   listed: ReadonlySet<string> = new Set();
   /** DnsAnswer.hosts of the last good answer. */
   hosts: readonly (readonly string[])[] = [];
+  /** DnsAnswer.services of the last good answer. */
+  services: readonly RingService[] | undefined;
   /** 0: it has not answered yet. */
   lastSuccessMs = 0;
   /** More than LEFT_MAX addresses left with the last change. */

@@ -3,8 +3,10 @@
  * (admission.ts).
  */
 
+import { isDeepStrictEqual } from 'node:util';
 import type { Pod } from '../kubernetes/pod.ts';
 import { ringOfPods } from '../policy/ring-pods.ts';
+import type { RingService } from '../policy/ring-services.ts';
 import type { Clock } from '../process/clock.ts';
 import type { Lookup } from './lookup.ts';
 
@@ -18,8 +20,8 @@ export interface RingMember {
 }
 
 export interface Rings {
-  /** Takes all members of now. Returns the rings whose addresses changed. */
-  take(members: Iterable<RingMember>): readonly string[];
+  /** Takes all members of now, and the Services of each ring. Returns the rings whose addresses or Services changed. */
+  take(members: Iterable<RingMember>, services?: ReadonlyMap<string, readonly RingService[]>): readonly string[];
   /** Why nothing new is learned of them, in one line; undefined: all is well. */
   setProblem(why: string | undefined): void;
   /** Looks up names that `podsOf` gives. */
@@ -32,6 +34,8 @@ interface Ring {
   readonly hosts: readonly (readonly string[])[];
   /** A member has no address yet. */
   readonly isExpecting: boolean;
+  /** The same array until they change. */
+  readonly services?: readonly RingService[] | undefined;
 }
 
 const NO_RING: Ring = { addresses: [], hosts: [], isExpecting: false };
@@ -44,13 +48,19 @@ export function createRings(clock: Clock): Rings {
   const waiting = new Set<() => void>();
   const ringOf = (cluster: string, all = rings) => all?.get(cluster) ?? NO_RING;
   return {
-    take(members) {
+    take(members, services) {
       const before = rings ?? new Map<string, Ring>();
-      rings = new Map([...collect(members)].map(([cluster, found]) => [cluster, toRing(found)]));
+      const servicesOf = (cluster: string): Ring['services'] => {
+        const [old, now] = [ringOf(cluster, before).services, services?.get(cluster)];
+        return isDeepStrictEqual(old, now) ? old : now;
+      };
+      rings = new Map(
+        [...collect(members)].map(([cluster, found]) => [cluster, { ...toRing(found), services: servicesOf(cluster) }]),
+      );
       for (const check of waiting) check();
       return [...new Set([...before.keys(), ...rings.keys()])]
         .sort()
-        .filter((cluster) => ringOf(cluster).addresses.join() !== ringOf(cluster, before).addresses.join());
+        .filter((cluster) => differ(ringOf(cluster), ringOf(cluster, before)));
     },
     setProblem(problem) {
       failure = problem === undefined ? undefined : { problem, asOfMs: failure?.asOfMs ?? clock.now() };
@@ -63,10 +73,14 @@ export function createRings(clock: Clock): Rings {
       if (!canAnswer()) await waitUntil(canAnswer, waiting, clock, signal);
       if (rings === undefined)
         throw new Error(failure?.problem ?? 'the API server has not told yet which pods there are');
-      const { addresses, hosts } = ringOf(cluster);
-      return { addresses, hosts, isExact: true, ...failure };
+      const { addresses, hosts, services } = ringOf(cluster);
+      return { addresses, hosts, isExact: true, ...(services && { services }), ...failure };
     },
   };
+}
+
+function differ(a: Ring, b: Ring): boolean {
+  return a.addresses.join() !== b.addresses.join() || a.services !== b.services;
 }
 
 function toRing({ hosts, isExpecting }: Found): Ring {

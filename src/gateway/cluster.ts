@@ -3,9 +3,10 @@ import type { GatewayFile } from '../config/gateway-schema.ts';
 import type { KubernetesApi } from '../kubernetes/api.ts';
 import { createNamespaceWatch, type NamespaceWatch } from '../kubernetes/namespace-watch.ts';
 import { createPodWatch, type PodWatch } from '../kubernetes/pod-watch.ts';
+import { createServiceWatch, type Service } from '../kubernetes/service-watch.ts';
 import type { Clock } from '../process/clock.ts';
 import type { Log } from '../telemetry/log/log.ts';
-import { type KnownCluster, openPodFile } from './pod-file.ts';
+import { type KnownCluster, openPodFile, type PodFile } from './pod-file.ts';
 
 /** How long the API server may take before what the last gateway knew counts, ms. */
 const API_WAIT_MS = 5_000;
@@ -53,12 +54,19 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
     ...watched,
     onProblem: sayProblem(log, 'the namespaces of the API server'),
   });
+  // Nothing waits for this watch, and readiness does not depend on it: a ClusterRole of an earlier release does not allow it.
+  const services = createServiceWatch({ ...watched, onProblem: sayServicesProblem(log) });
+  /** Until the API server has listed or refused them, those of the last gateway count. */
+  const knownServices = (): readonly Service[] =>
+    services.synced() || services.problem() !== undefined
+      ? services.objects().filter(({ ports }) => ports.length > 0)
+      : (memory?.atStart?.services ?? []);
   const told = (): KnownCluster | undefined => {
     if (!pods.synced() || !namespaces.synced()) return undefined;
     const annotations = new Map(namespaces.namespaces().map((one) => [one.name, one.annotations]));
-    return { pods: pods.pods(), annotations };
+    return { pods: pods.pods(), annotations, services: knownServices() };
   };
-  const memory =
+  const memory: PodFile | undefined =
     options.file === undefined
       ? undefined
       : await openPodFile({
@@ -84,14 +92,26 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
     start() {
       pods.start();
       namespaces.start();
+      services.start();
       cancel = clock.after(API_WAIT_MS, remember);
     },
     async stop() {
       cancel();
       pods.stop();
       namespaces.stop();
+      services.stop();
       await memory?.stop();
     },
+  };
+}
+
+/** Logs once that Services cannot be watched, whatever the later reasons are, and once when they can again. */
+function sayServicesProblem(log: Pick<Log, 'info' | 'warn'>): (why: string | undefined) => void {
+  const say = sayProblem(log, 'the Services of the API server');
+  let first: string | undefined;
+  return (why) => {
+    first = why === undefined ? undefined : (first ?? why);
+    say(first && `${first}. From accept on, a join through a ClusterIP that the gateway does not know is rejected`);
   };
 }
 

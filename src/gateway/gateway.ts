@@ -19,6 +19,7 @@ import type { Namespaces } from './node/namespaces.ts';
 import type { NodeAddresses } from './node/node-addresses.ts';
 import { type PodPlan, planPod } from './plan.ts';
 import type { KnownCluster } from './pod-file.ts';
+import { findRingServices } from './services.ts';
 
 /** How often stages are compared with the kernel rules, and pods that could not be guarded are tried again, ms. */
 const TICK_MS = 1_000;
@@ -282,7 +283,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     known = new Map(
       pods.map((pod) => [pod.uid, know(pod, annotations.get(pod.namespace) ?? NONE, options, known.get(pod.uid))]),
     );
-    const changed = new Set(rings.take(known.values()));
+    const changed = new Set(rings.take(known.values(), findRingServices(cluster.services ?? [], known.values())));
     options.census?.take([...known.values()]);
     for (const { config, adoption } of fences) if (changed.has(config.cluster)) adoption.admission.refresh();
     const here = new Map([...known].filter(([, { pod }]) => pod.node === node));

@@ -4,7 +4,8 @@
  */
 import { replaceFile } from '../adoption/state-file.ts';
 import { readSmallFile } from '../config/secrets/watched-files.ts';
-import type { Pod } from '../kubernetes/pod.ts';
+import { fieldsOf, type Pod } from '../kubernetes/pod.ts';
+import type { Service } from '../kubernetes/service-watch.ts';
 import type { Clock } from '../process/clock.ts';
 
 const VERSION = 1;
@@ -21,6 +22,8 @@ export interface KnownCluster {
   readonly pods: readonly Pod[];
   /** By the name of the namespace, as in `Pod.annotations`. */
   readonly annotations: ReadonlyMap<string, Readonly<Record<string, string>>>;
+  /** Undefined where they are not known. Earlier releases neither write nor read them. */
+  readonly services?: readonly Service[];
 }
 
 export interface PodFile {
@@ -50,8 +53,14 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
   const write = async () => {
     const cluster = known();
     if (cluster === undefined) return;
-    const { pods, annotations } = cluster;
-    const state = { version: VERSION, atMs: options.wallNow(), pods, annotations: Object.fromEntries(annotations) };
+    const { pods, annotations, services } = cluster;
+    const state = {
+      version: VERSION,
+      atMs: options.wallNow(),
+      pods,
+      annotations: Object.fromEntries(annotations),
+      services,
+    };
     try {
       await replaceFile(file, `${JSON.stringify(state)}\n`);
       onProblem(undefined);
@@ -85,15 +94,27 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
 async function load({ file, wallNow, onProblem }: PodFileOptions): Promise<KnownCluster | undefined> {
   try {
     const text = new TextDecoder().decode(await readSmallFile(file, FILE_MAX_BYTES));
-    const { version, atMs, pods, annotations } = JSON.parse(text) as Record<string, unknown>;
+    const { version, atMs, pods, annotations, services } = JSON.parse(text) as Record<string, unknown>;
     if (version !== VERSION || !Array.isArray(pods) || !pods.every(isPod)) throw new Error('it is of another release');
     if (wallNow() - Number(atMs) > AGE_MAX_MS) return undefined;
-    return { pods, annotations: new Map(Object.entries(annotations as KnownCluster['annotations'])) };
+    return {
+      pods,
+      annotations: new Map(Object.entries(annotations as KnownCluster['annotations'])),
+      ...(Array.isArray(services) && { services: services.filter(isService) }),
+    };
   } catch (error) {
     const { cause, message } = error as Error;
     if ((cause as NodeJS.ErrnoException | undefined)?.code !== 'ENOENT') onProblem(`${file} is not used: ${message}`);
     return undefined;
   }
+}
+
+function isService(value: unknown): value is Service {
+  const { namespace, name, addresses, selector, ports } = fieldsOf(value);
+  const hasTexts =
+    Array.isArray(addresses) && [namespace, name, ...addresses].every((text) => typeof text === 'string');
+  const hasPorts = Array.isArray(ports) && ports.every((one) => typeof fieldsOf(one)['port'] === 'number');
+  return hasTexts && hasPorts && Object.keys(fieldsOf(selector)).length > 0;
 }
 
 function isPod(value: unknown): value is Pod {

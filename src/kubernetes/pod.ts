@@ -16,6 +16,8 @@ export interface Pod {
   readonly hostNetwork: boolean;
   /** Whether its containers have started. */
   readonly running: boolean;
+  /** Set while it is ready, so that Services lead to it. */
+  readonly ready?: true;
   /** Whether all its containers have ended for good. */
   readonly finished: boolean;
   /** Whether its deletion has begun. */
@@ -43,7 +45,7 @@ export function readPod(object: unknown): Pod | undefined {
   const { metadata, spec, status } = fieldsOf(object);
   const { uid, namespace, name, labels, annotations, deletionTimestamp } = fieldsOf(metadata);
   const { nodeName, hostNetwork, containers, initContainers } = fieldsOf(spec);
-  const { phase, podIP, podIPs } = fieldsOf(status);
+  const { phase, podIP, podIPs, conditions } = fieldsOf(status);
   if (typeof uid !== 'string' || typeof namespace !== 'string' || typeof name !== 'string') return undefined;
   const sidecars = listOf(initContainers).filter((one) => {
     const { restartPolicy } = fieldsOf(one);
@@ -60,6 +62,7 @@ export function readPod(object: unknown): Pod | undefined {
     addresses: [...new Set(addresses)],
     hostNetwork: hostNetwork === true,
     running: phase === 'Running',
+    ...(listOf(conditions).some(isReadyCondition) && { ready: true }),
     finished: phase === 'Succeeded' || phase === 'Failed',
     leaving: typeof deletionTimestamp === 'string',
     containers: [...sidecars, ...listOf(containers)].map(readContainer),
@@ -70,6 +73,11 @@ export function readPod(object: unknown): Pod | undefined {
 export function readAnnotations(annotations: unknown): Readonly<Record<string, string>> {
   const ours = Object.entries(textsOf(annotations)).filter(([key]) => key.startsWith(ANNOTATION_PREFIX));
   return Object.fromEntries(ours.map(([key, value]) => [key.slice(ANNOTATION_PREFIX.length), value]));
+}
+
+function isReadyCondition(condition: unknown): boolean {
+  const { type, status } = fieldsOf(condition);
+  return type === 'Ready' && status === 'True';
 }
 
 function readContainer(container: unknown): Container {

@@ -4,6 +4,7 @@
  */
 import { isIPv4, isIPv6 } from 'node:net';
 import { formatAddress, isV4Mapped, parseAddress } from '../protocol/address.ts';
+import type { RingService } from './ring-services.ts';
 
 export interface Cidr {
   readonly address: string;
@@ -28,6 +29,8 @@ export interface AdmissionRules {
   readonly asksMembers: boolean;
   /** Addresses where the members that gossip has there no longer answer. */
   readonly newOwners: readonly string[];
+  /** The ClusterIPs through which the app may join its ring. Only a gateway knows them. */
+  readonly services?: readonly RingService[];
 }
 
 export const NO_ADMISSION_RULES: AdmissionRules = {
@@ -54,6 +57,8 @@ export interface Admission {
   awaitsDns(address: string): boolean;
   shared(address: string): boolean;
   hasNewOwner(address: string): boolean;
+  /** The ring's Services. Those whose address the rules admit are left out: the operator has said that these are dialled as they are. */
+  readonly services: readonly RingService[];
 }
 
 /** Addresses whose verdict is cached: there may be thousands of CIDRs to try. */
@@ -78,6 +83,7 @@ export function createAdmission(rules: AdmissionRules): Admission {
     revision: ++revisions,
     hasRules,
     asksMembers,
+    services: (rules.services ?? []).filter(({ address }) => !judge(address)),
     admits(address) {
       if (!hasRules) return true;
       const known = verdicts.get(address);

@@ -156,8 +156,11 @@ export interface AcceptedStream<S extends Resettable = StreamSocket> {
   /**
    * Opens the connection to the other side: to the app for inbound, to the peer for outbound. The socket that it returns is
    * connecting and lets a half-close leave the other half open. Called at most once, and never for a stream that is rejected.
+   * `to`: where a stream with `from` goes in place of `peer`.
    */
-  dial(): S;
+  dial(to?: Endpoint): S;
+  /** The address that the app dialled from. Given for outbound streams that can be led elsewhere. */
+  readonly from?: string;
   /** Called once, when every socket of the stream has closed, or it was refused. */
   onClosed?(): void;
 }

@@ -6,6 +6,7 @@ import type { FenceConfig } from '../config/resolve.ts';
 import type { FenceTls } from '../config/secrets/certificates.ts';
 import type { GossipKeys } from '../config/secrets/keys.ts';
 import type { FenceAdmission } from '../dns/admission.ts';
+import { unfencedServicesNote } from '../policy/ring-services.ts';
 import { STAGE_INDEX, type Stage } from '../policy/stage.ts';
 import type { DataPath, FenceContext } from '../proxy/engine.ts';
 import type { InspectionSkipped } from '../proxy/inspection/ring.ts';
@@ -87,14 +88,16 @@ export function guardsOutbound({ mode }: FenceConfig): boolean {
   return mode.kind === 'transparent' || mode.appInside === true;
 }
 
-/** Names the members whom the app dials past the fence, and the setting that mends it. Empty when there are none. */
+/** Names the members and Services that the app dials past the fence, and the setting that mends it. Empty when there are none. */
 export function otherPortsNote({
   config: { mode },
   context,
   inspection,
 }: Pick<FenceState, 'config' | 'context' | 'inspection'>): string[] {
+  if (mode.kind !== 'transparent') return [];
   const members = inspection.ring?.onOtherPorts(context.now()) ?? [];
-  return mode.kind === 'transparent' && members.length > 0 ? [otherPortsText(members, mode.peerPorts)] : [];
+  const services = unfencedServicesNote(context.admission().services, mode.port, mode.peerPorts);
+  return members.length > 0 ? [otherPortsText(members, mode.peerPorts), ...services] : services;
 }
 
 /** Whether `to` is above the present stage and safe to enter. */

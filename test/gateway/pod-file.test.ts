@@ -44,6 +44,29 @@ t.test('what was known is there after a restart', async (t) => {
   t.equal((await open()).atStart, undefined, 'but not for ever');
 });
 
+t.test('Services are kept in a file of version 1, and one that cannot be read costs no pod', async (t) => {
+  const { world, open, file } = setUp(t);
+  const ports = [{ port: 7946, target: 'memberlist' }];
+  const service = {
+    uid: 's',
+    namespace: 'default',
+    name: 'join',
+    addresses: ['10.96.0.5'],
+    selector: { a: 'b' },
+    ports,
+  };
+  world.known = { ...cluster, services: [service] };
+  const memory = await open();
+  memory.changed();
+  await memory.stop();
+  t.strictSame((await open()).atStart, world.known);
+  const written = JSON.parse(readFileSync(file, 'utf8'));
+  t.equal(written.version, 1, 'so that a rollback opens it');
+  const broken = [null, { ...service, addresses: [1] }, { ...service, ports: [null] }, { ...service, selector: {} }];
+  writeFileSync(file, JSON.stringify({ ...written, services: [...broken, service] }));
+  t.strictSame((await open()).atStart, world.known);
+});
+
 t.test('a file that is not ours says so and stops nothing', async (t) => {
   for (const text of ['', '{', '[]', '{"version":2,"pods":[]}', '{"version":1,"pods":[{"uid":1}]}', '{"version":1}']) {
     const { problems, open } = setUp(t, text);

@@ -50,6 +50,8 @@ export interface InstalledGateway {
 export interface Gateway extends InstalledGateway {
   /** Tells the API server which pods there are, and the node which namespaces. */
   setPods(pods: readonly LabPod[]): Promise<void>;
+  /** Tells the API server which Services there are. Until then it refuses to list them, as it does without the right. */
+  setServices(services: readonly object[]): Promise<void>;
   /** The API server goes for good. */
   endApi(): Promise<void>;
 }
@@ -71,6 +73,9 @@ export async function startGateway(node: Host, dist: Dist, settings: object, lau
       gateway.setSandboxes(here.map((pod) => ({ host: pod.host, uid: uidOf(pod) })));
       const objects = JSON.stringify(pods.map((pod) => podObject(pod, node.name)));
       await fetchIn(node, `${API_URL}/pods`, '-X', 'PUT', '--data-binary', objects);
+    },
+    async setServices(services) {
+      await fetchIn(node, `${API_URL}/services`, '-X', 'PUT', '--data-binary', JSON.stringify(services));
     },
     endApi: () => server.kill('SIGKILL'),
   };

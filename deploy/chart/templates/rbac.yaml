@@ -6,7 +6,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "ringfence.labels" . | nindent 4 }}
 ---
-# Who is at an address: the pods of every node, because rings span nodes.
+# Who is at an address: the pods of every node, because rings span nodes. Services tell which ClusterIPs lead to a ring.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -14,7 +14,7 @@ metadata:
   labels: {{- include "ringfence.labels" . | nindent 4 }}
 rules:
   - apiGroups: [""]
-    resources: [pods, namespaces]
+    resources: [pods, namespaces, services]
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

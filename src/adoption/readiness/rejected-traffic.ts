@@ -179,6 +179,8 @@ function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, pol
     // If a raised limit is still too low, the next push/pull shows that.
     return policy.shield && limitOf(reason, policy.shieldLimits) <= frames.limit;
   }
+  // The gateway has learned since that the app dialled a Service of the ring.
+  if (direction === 'outbound' && admission.services.some((service) => service.address === address)) return false;
   const view = {
     admitted: admission.admits(address),
     proven: labelsNow,

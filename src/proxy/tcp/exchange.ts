@@ -5,13 +5,14 @@
  * on the exchange reads the header, holds the stream as long as a rule must see more of it, judges it once, and only then dials. So nothing of a
  * rejected stream reaches the other side, not even a connection.
  */
-import type { Rewrite } from '../../policy/decide.ts';
+import { type Rewrite, VIEW } from '../../policy/decide.ts';
 import type { LimitedReason, RejectReason, ShieldReason } from '../../policy/reason.ts';
+import { choosePod } from '../../policy/ring-services.ts';
 import { createDskitRewriter } from '../../protocol/dskit.ts';
 import { DSKIT_DIGEST_BYTES, DSKIT_PACKET_MAX_BYTES } from '../../protocol/limits.ts';
 import { detectTransport, type StreamHeader } from '../../protocol/stream-header.ts';
 import type { AppHealth } from '../app.ts';
-import type { AcceptedStream, FenceContext, StreamSettings } from '../engine.ts';
+import type { AcceptedStream, Endpoint, FenceContext, StreamSettings } from '../engine.ts';
 import { isAboutPeer } from '../judge.ts';
 import type { Timer, Timers } from '../timers.ts';
 import type { StreamBudgets } from './budget.ts';
@@ -31,6 +32,9 @@ const NOBODY: SocketOwner = new IdleOwner();
 
 /** A dial that took longer than this, ms, may have been answered by a new owner of the address. */
 const PROMPT_CONNECT_MS = 20;
+
+/** Pods that one stream to a ClusterIP may wait for, one after the other. Each may take two seconds, and memberlist gives a join ten. */
+const PODS_ASKED_MAX = 3;
 
 /** What an exchange needs. All exchanges of one fence and direction share it. */
 export interface ExchangeParts {
@@ -61,9 +65,14 @@ interface Passing {
 export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler {
   readonly #parts: ExchangeParts;
   readonly #socket: StreamSocket;
+  /** As it was accepted. */
   readonly #stream: AcceptedStream;
-  readonly #record: ExchangeRecord;
-  readonly #inspection: StreamPayload;
+  /** These two are about the pod that stands in for a ClusterIP, once there is one (`#leadToPod`). */
+  #record: ExchangeRecord;
+  #inspection: StreamPayload;
+  /** What is dialled in place of the ClusterIP that the app dialled. */
+  #pod: Endpoint | undefined;
+  #podsAsked = 0;
   /** Handles the events of both sockets at present: the header's reader, a hold, the relay, or the drain of a rejected stream. */
   #phase: SocketOwner = NOBODY;
   #upstream: StreamSocket | undefined;
@@ -169,7 +178,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
 
   /**
    * Waits, with the socket paused, until it is known who the peer is or at which stage the fence is; calls `again` then. An exchange waits once
-   * at most. Returns whether it waits.
+   * at most, or once for each pod that stands in for a ClusterIP. Returns whether it waits.
    */
   #wait(again: () => void, mayHaveLeft = false): boolean {
     if (this.#waited) return false;
@@ -179,7 +188,38 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     return this.#waited;
   }
 
+  /**
+   * If the app dialled a ClusterIP of its ring, picks the pod that the stream is judged by and goes to (policy/ring-services.ts). It picks another one if
+   * the first has turned out to be unfit. In `observe` the stream still goes to the ClusterIP. Returns whether the pod is the app's own.
+   */
+  #leadToPod(): boolean {
+    const { context, peers } = this.#parts;
+    const { peer: dialled, from } = this.#stream;
+    if (from === undefined) return false;
+    const service = context
+      .admission()
+      .services.find(({ address, port }) => address === dialled.address && port === dialled.port);
+    const isFit = ({ address, port }: Endpoint): boolean =>
+      (peers(address, port).view(context, context.now()) & ~VIEW.proven) === VIEW.admitted;
+    if (service === undefined || (this.#pod !== undefined && isFit(this.#pod))) return false;
+    const other = choosePod(service, from, Math.random(), isFit);
+    const pod = other ?? (service.pods[0] as Endpoint);
+    const observes = this.#inspection.observes();
+    if (!observes) this.#pod = pod;
+    if (++this.#podsAsked <= PODS_ASKED_MAX) this.#waited = false;
+    const stream = observes ? this.#stream : { ...this.#stream, peer: pod };
+    const peer = peers(pod.address, pod.port);
+    this.#record = new ExchangeRecord(context, stream, peer);
+    this.#inspection = new StreamPayload(this.#parts, stream, peer, this.#record);
+    return other === undefined;
+  }
+
   headerRead(header: StreamHeader, head: Buffer): void {
+    if (this.#leadToPod() && !this.#socket.destroyed) {
+      // The app joins itself. That passes untouched, as it does when the app dials its own address.
+      this.#relay([head], passing, passing, false);
+      return;
+    }
     const isProbe = isPingStream(header, head);
     const { reason } = this.#record.preview(header, isProbe);
     const checksMember = this.#record.checksMember();
@@ -318,6 +358,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 
   #observe(): void {
+    this.#leadToPod();
     this.#headerTap = createHeaderTap(this.#parts.settings.transport, (header, head) => {
       // `observe` rejects nothing: the stage has changed since the stream was accepted.
       if (this.#record.judge(header, head.length, isPingStream(header, head)).verdict === 'reject') this.cut();
@@ -384,7 +425,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     const { connectTimeoutMs } = this.#parts.settings.limits;
     let upstream: StreamSocket;
     try {
-      upstream = this.#stream.dial();
+      upstream = this.#stream.dial(this.#pod);
     } catch (cause) {
       this.#unreachable(cause instanceof Error ? cause.message : 'no socket could be opened');
       return undefined;

@@ -124,12 +124,13 @@ export class TlsConnection implements Connection {
   /** The stream inside TLS. `sni`: the name that the dialler asked for. */
   #inside(sni: string): AcceptedStream<Socket> {
     const { terms } = this.#parts;
-    const { direction, peer } = this.#stream;
+    const { direction, peer, from } = this.#stream;
     return {
       direction,
       peer,
-      dial: () => {
-        const raw = this.#stream.dial().setKeepAlive(true, KEEP_ALIVE_MS);
+      ...(from !== undefined && { from }),
+      dial: (to) => {
+        const raw = this.#stream.dial(to).setKeepAlive(true, KEEP_ALIVE_MS);
         const tls = dialTls(raw, terms, serverCheck(terms, direction, sni, peer.address));
         tls.on('error', (error) => this.#dialFailed(causeOf(error)));
         return tls;

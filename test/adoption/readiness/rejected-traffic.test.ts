@@ -79,6 +79,9 @@ t.test('an address that sends the member table without a name counts, unless the
     "10.0.1.1: 1 frame to this address, which sends this ring's member table, would be rejected (peer_not_admitted, the last 1 s ago): add that address to admit.cidrs",
   ]);
   t.strictSame(against(dialled, { secondAddress, evidence: [FOREIGNER] }), []);
+  const services = [{ name: 'default/join', address: SECOND, port: 7946, pods: [MEMBER] }];
+  const admission = createAdmission({ ...NO_ADMISSION_RULES, byDns: true, dns: [MEMBER.address], services });
+  t.strictSame(against(dialled, { secondAddress, admission }), [], 'it has turned out to be a Service of the ring');
   const members = [{ name: 'dead', address: SECOND, addressSinceMs: 0 }];
   t.strictSame(against(dialled, { secondAddress, members }), [], "it is a dead member's address");
 });

@@ -114,7 +114,7 @@ export function createConnectionHandler<S extends Resettable>(
     const family = destination.address.includes(':') ? 'IPv6' : 'IPv4';
     // With several addresses, the kernel might not choose the one that the app dialled from, by which its peers know it.
     const from = local.several(family) ? source.address : undefined;
-    const dial = () => diallers.plain(destination, from);
-    streams.accept(socket, { direction: 'outbound', peer: destination, dial });
+    const dial = (to: Endpoint = destination) => diallers.plain(to, from);
+    streams.accept(socket, { direction: 'outbound', peer: destination, from: source.address, dial });
   };
 }
