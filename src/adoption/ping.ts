@@ -149,8 +149,8 @@ export function spokenTransport(tallies: readonly ArrayBufferLike[]): RingMemory
 
 /** Makes pings, and recognises their answers. Any bytes may be given as an answer. */
 interface PingFrames {
-  /** A datagram: label header and probe. */
-  packet(probe: FencePing): Uint8Array;
+  /** A datagram: label header and probe. Zeros behind the probe, which members do not read, make it at least `paddedBytes` long. */
+  packet(probe: FencePing, paddedBytes?: number): Uint8Array;
   /** The bytes on a connection, without the framing of the transport: label header and probe. */
   stream(probe: FencePing): Uint8Array;
   /** The label state of a datagram that answers the ping `seqNo`; undefined for any other datagram. */
@@ -167,14 +167,19 @@ function createPingFrames(label: Uint8Array, seal: Seal | undefined, dialect: Di
   const header = dialect === 'own' ? encodeLabelHeader(label) : NO_BYTES;
   const isAnswer = (message: Uint8Array, seqNo: number): boolean =>
     decodePacket(message, EXPANDED_MAX_BYTES).messages.some((part) => part.type === 'ackResp' && part.SeqNo === seqNo);
+  const datagramOf = (plain: Uint8Array): Uint8Array => {
+    const body =
+      seal === undefined
+        ? plain
+        : sealPacket(seal.keyring, plain, seal.aad, ENCRYPTION_VERSION, keyOfRing(seal.keyring));
+    return Buffer.concat([header, body]);
+  };
   return {
-    packet(probe) {
+    packet(probe, paddedBytes = 0) {
       const plain = encodeFencePing(probe);
-      const body =
-        seal === undefined
-          ? plain
-          : sealPacket(seal.keyring, plain, seal.aad, ENCRYPTION_VERSION, keyOfRing(seal.keyring));
-      return Buffer.concat([header, body]);
+      const datagram = datagramOf(plain);
+      const missing = paddedBytes - datagram.length;
+      return missing > 0 ? datagramOf(Buffer.concat([plain, Buffer.alloc(missing)])) : datagram;
     },
     stream: (probe) => streamBytes(encodeFencePing(probe), label, dialect, seal),
     packetAnswer(datagram, seqNo) {
@@ -301,7 +306,7 @@ function createPacketPings(options: PacketPingsOptions): PacketPings {
         };
         waiting.set(key, { seqNo, socket, take, settle });
         sent(target);
-        const datagram = frames.packet({ seqNo, node: target.name ?? '' });
+        const datagram = frames.packet({ seqNo, node: target.name ?? '' }, target.paddedBytes);
         try {
           socket.send(datagram, target.port, target.address, (error) => {
             if (error !== null && waiting.get(key)?.seqNo === seqNo) settle(resultOfError(error));

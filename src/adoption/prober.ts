@@ -25,6 +25,8 @@ export interface ProbeTarget {
   readonly port: number;
   /** Its fence is known to take the label by now, so it is asked in every round. */
   readonly promising?: boolean;
+  /** Its datagram is padded to this size. The prober sends such a ping besides the ordinary one, to see whether fragments arrive. */
+  readonly paddedBytes?: number | undefined;
 }
 
 /** The outcome of one ping. */
@@ -80,6 +82,8 @@ interface Entry {
   readonly names: ReadonlySet<string | undefined>;
   packet: ProbeLeg | undefined;
   stream: ProbeLeg;
+  /** Undefined unless the target has `paddedBytes`. */
+  padded: ProbeLeg | undefined;
   /** Rounds in a row without any answer. */
   silentRounds: number;
 }
@@ -131,6 +135,7 @@ export function createProber({
         names,
         packet: round.packet === undefined ? undefined : (entry?.packet ?? NEVER_ASKED),
         stream: entry?.stream ?? NEVER_ASKED,
+        padded: target.paddedBytes === undefined ? undefined : (entry?.padded ?? NEVER_ASKED),
         silentRounds: entry?.silentRounds ?? 0,
       });
     }
@@ -146,12 +151,16 @@ export function createProber({
     return undefined;
   };
 
-  const ask = async (target: ProbeTarget, leg: 'packet' | 'stream', ping: PingRound['stream']): Promise<void> => {
+  const ask = async (
+    target: ProbeTarget,
+    leg: 'packet' | 'stream' | 'padded',
+    ping: PingRound['stream'],
+  ): Promise<void> => {
     if (isGone(target)) return;
     const entry = entries.get(keyOf(target.address, target.port));
     const askedMs = clock.now();
-    const { name = '', address, port } = target;
-    const result = await share(`${leg} ${address} ${port} ${name}`, async () => {
+    const { name = '', address, port, paddedBytes = 0 } = target;
+    const result = await share(`${leg} ${leg === 'padded' ? paddedBytes : 0} ${address} ${port} ${name}`, async () => {
       const first = await ping(target);
       // One datagram may be lost, and one connection may meet a full queue. Only a second loss counts.
       return first.outcome === 'silent' && !isGone(target) ? ping(target) : first;
@@ -172,11 +181,14 @@ export function createProber({
       const { packet } = round;
       const stream = round.stream.bind(round);
       await Promise.all([
-        packet === undefined ? undefined : ask(target, 'packet', packet),
+        packet === undefined ? undefined : ask({ ...target, paddedBytes: undefined }, 'packet', packet),
         ask(target, 'stream', stream),
       ]);
       const entry = entries.get(keyOf(target.address, target.port));
       if (entry === undefined) return;
+      // Silence says something about fragments only while the member answers small datagrams.
+      if (packet !== undefined && entry.padded !== undefined && entry.packet?.silentSinceMs === 0)
+        await ask(target, 'padded', packet);
       const legs = entry.packet === undefined ? [entry.stream] : [entry.packet, entry.stream];
       entry.silentRounds = legs.every(({ silentSinceMs }) => silentSinceMs > 0) ? entry.silentRounds + 1 : 0;
     },
@@ -189,7 +201,8 @@ export function createProber({
       // The address may have gone to somebody else since the round began.
       if (entry === undefined || !entry.names.has(name)) return undefined;
       if ((entry.packet ?? NEVER_ASKED).askedMs + entry.stream.askedMs === 0) return undefined;
-      return { packet: entry.packet, stream: entry.stream };
+      const { packet, stream, padded } = entry;
+      return { packet, stream, ...(padded && { padded }) };
     },
     start: () => rounds.start(),
     stop() {

@@ -22,14 +22,19 @@ import {
   type Situation,
   type Step,
 } from '../adoption/readiness/readiness.ts';
-import { type RejectedFrames, RejectionMemory, rejectedTraffic } from '../adoption/readiness/rejected-traffic.ts';
+import {
+  type NotedFrame,
+  paddedPingBytes,
+  type RejectedFrames,
+  RejectionMemory,
+  rejectedTraffic,
+} from '../adoption/readiness/rejected-traffic.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import type { Admission } from '../policy/admission.ts';
 import type { PolicySettings } from '../policy/decide.ts';
 import { listingOf } from '../policy/ring-pods.ts';
 import type { Stage } from '../policy/stage.ts';
 import { escapeText } from '../protocol/codec/text.ts';
-import type { Rejection } from '../proxy/engine.ts';
 import { isOtherPod, NO_QUARANTINE_RULES } from '../ring/merge/quarantine.ts';
 import type { PeerRecord, PeerTable } from '../ring/peers.ts';
 import type { Ring } from '../ring/ring.ts';
@@ -77,8 +82,8 @@ export interface EvidenceParts {
 }
 
 export interface FenceEvidence extends AdoptionEvidence {
-  /** Takes note of a frame that was rejected, or that the next stage would have rejected. */
-  noteRejection(rejection: Rejection): void;
+  /** Takes note of a frame that was rejected, or that a later stage would have rejected or fragmented. */
+  noteRejection(rejection: NotedFrame): void;
   /** Drops what was gathered, so that the next call gathers it anew. */
   renew(): void;
   /** Members whose fences are asked: all that gossip or DNS names. Those that seem to be another cluster's are among them, because they may turn out to be ours. */
@@ -153,6 +158,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       if (situation.stage === 'observe') return [];
       // An app gossips at one address of a dual-stack pod. A ping to the other is refused, and its fence would report the app as down.
       const dualStack = new Set(parts.dns.hosts().flat());
+      const paddings = paddedPingBytes(situation.rejected);
       return (
         members(situation)
           .filter(({ foreignLabel, state }) => foreignLabel === undefined && isThere(state))
@@ -166,6 +172,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
             address: row.address,
             port: row.port,
             promising: row.fence?.outcome === 'fence',
+            ...(paddings.has(row.address) && { paddedBytes: paddings.get(row.address) }),
           }))
       );
     },
@@ -197,7 +204,7 @@ class MemberRejections {
     this.#parts = parts;
   }
 
-  note(rejection: Rejection): void {
+  note(rejection: NotedFrame): void {
     this.#memory.note(rejection, this.#isMember(rejection.peer.address), this.#parts.settings().shieldLimits);
   }
 

@@ -1,4 +1,5 @@
 /** Builds one fence from its configuration: the rules for frames, the data path that carries them, inspection and adoption. */
+import type { NotedFrame } from '../adoption/readiness/rejected-traffic.ts';
 import type { SharedAnswers } from '../adoption/shared-answers.ts';
 import { type FirstStage, firstStage } from '../adoption/starter.ts';
 import type { StateFile } from '../adoption/state-file.ts';
@@ -237,7 +238,7 @@ interface Core {
   readonly first: FirstStage;
   readonly pendingFrames: TimedPendingFrames;
   /** What the data path calls of adoption. Adoption is created after the data path, so these do nothing until `assemble` sets them. */
-  readonly adoption: { ask(peer: UnclearPeer): void; readGossip(): void; noteRejection(rejection: Rejection): void };
+  readonly adoption: { ask(peer: UnclearPeer): void; readGossip(): void; noteRejection(rejection: NotedFrame): void };
 }
 
 /** Rejects with a FileError when a file of the fence cannot be read. */
@@ -275,7 +276,7 @@ export async function createCore(
   const adoption = {
     ask: (_peer: UnclearPeer) => {},
     readGossip: () => {},
-    noteRejection: (_rejection: Rejection) => {},
+    noteRejection: (_rejection: NotedFrame) => {},
   };
   const pendingFrames = createTimedPendingFrames({
     canAsk: () => canAsk(rules.rules().admission),
@@ -304,6 +305,8 @@ export async function createCore(
       adoption.noteRejection(told);
       sink.rejection(config.name, told);
     },
+    onLabelOverMtu: (datagram) =>
+      adoption.noteRejection({ ...datagram, direction: 'outbound', labelState: 'none', reason: 'label_over_mtu' }),
     onFault,
   };
   return {

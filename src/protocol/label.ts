@@ -52,3 +52,14 @@ export function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
   for (let i = 0; i < a.length; i++) if (a[i] !== b[i]) return false;
   return true;
 }
+
+/** How a datagram and its label compare with the MTU of its route. */
+export interface DatagramSizes {
+  /** Its payload without the label. */
+  readonly bytes: number;
+  /** What the label header adds. */
+  readonly labelBytes: number;
+  readonly mtu: number;
+  /** The largest payload that the MTU holds beside the headers of IP and UDP. */
+  readonly roomBytes: number;
+}

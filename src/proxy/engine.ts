@@ -5,6 +5,7 @@ import type { RejectReason } from '../policy/reason.ts';
 import type { Stage } from '../policy/stage.ts';
 import type { Tally } from '../policy/tally.ts';
 import type { Keyring } from '../protocol/encryption.ts';
+import type { DatagramSizes } from '../protocol/label.ts';
 import type { Transport, TransportSetting } from '../protocol/stream-header.ts';
 import type { FrameSource } from '../ring/gossip.ts';
 import type { QuarantineRules, QuarantineSet } from '../ring/merge/quarantine.ts';
@@ -37,6 +38,13 @@ export interface Rejection {
   readonly label: Uint8Array;
   /** Bytes of the frame, as far as it was read. */
   readonly bytes: number;
+}
+
+/** An unlabelled datagram of the app that fits the MTU of its route, and would not with the label. */
+export interface LabelOverMtu {
+  readonly atMs: number;
+  readonly peer: Pick<Endpoint, 'address'>;
+  readonly sizes: DatagramSizes;
 }
 
 /** The rules that decide about frames, as plain data for other threads. They are replaced as a whole, so that no frame is decided by half of a change. */
@@ -98,6 +106,8 @@ export interface FenceContext {
   /** Milliseconds since the Unix epoch that never run backwards, comparable across threads. */
   now(): number;
   onRejection(rejection: Rejection): void;
+  /** Only the transparent path knows MTUs. It leaves out most repeats. */
+  onLabelOverMtu?(datagram: LabelOverMtu): void;
   /** Reports that something on our side went wrong (app unreachable, socket error) or is right again. `message` is one line, escaped. */
   onFault(fault: Fault): void;
 }

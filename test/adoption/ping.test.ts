@@ -75,10 +75,12 @@ t.test('encrypted gossip', async (t) => {
   for (const [name, [more, aad]] of Object.entries(forms)) {
     const keyring = twoKeys();
     const opened: unknown[] = [];
+    let lastBytes = 0;
     const body = (frame: Uint8Array) => frame.subarray(OWN_HEADER.length);
     const port = await udp(t, (frame, { port, address }, socket) => {
       const probe = openSealedPacket(keyring, body(frame), aad);
       if (!probe.ok) return;
+      lastBytes = frame.length;
       opened.push([probe.value.form, probe.value.key]);
       const sealed = sealPacket(keyring, ack(pingIn(probe.value.plain).SeqNo), OWN, 0, 1);
       socket.send(addPacketLabel(sealed, OWN_HEADER), port, address);
@@ -97,6 +99,8 @@ t.test('encrypted gossip', async (t) => {
     t.strictSame(opened[1], [form, 1], 'from then on under the key that a member sealed its answer with');
     await packet(target(port));
     t.strictSame(opened[2], [form, 0], 'the last one that did');
+    t.strictSame(await packet({ ...target(port), paddedBytes: 1_454 }), answered('own'), 'padded inside the seal');
+    t.equal(lastBytes, 1_454);
   }
   const bare = twoKeys();
   const old = await tcp(t, (frame, socket) => {

@@ -20,6 +20,8 @@ export interface ProbeReport {
   /** Undefined where the transport has no datagrams (dskit, TLS). */
   readonly packet: ProbeLeg | undefined;
   readonly stream: ProbeLeg;
+  /** A datagram that is padded beyond the MTU. It is sent only where the label would push the app's datagrams beyond it. */
+  readonly padded?: ProbeLeg;
 }
 
 /** Why nothing is known of a fence although its admin API was asked. A closed list. */

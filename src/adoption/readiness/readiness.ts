@@ -10,7 +10,7 @@ import { type AppLabel, appLabelMismatch } from '../../ring/app-label.ts';
 import { endpointKey } from '../../ring/gossip.ts';
 import { isLiving } from '../../ring/members.ts';
 import { type Evidence, type FenceProblem, hasForeignFence, isForeigner, type ProbeLeg } from './evidence.ts';
-import { type RejectedTraffic, rejectedText } from './rejected-traffic.ts';
+import { lossAt, type RejectedTraffic, rejectedText } from './rejected-traffic.ts';
 
 /** `unknown`: evidence is missing. It never counts as safe. */
 export type Readiness = 'safe' | 'unsafe' | 'unknown';
@@ -51,7 +51,7 @@ export const OBJECTION_CODES = [
   'dns_unknown',
   /** The app's own frames do not carry the label that the settings say. */
   'app_label',
-  /** The stage would have rejected some of its traffic within the window. */
+  /** The stage would have rejected some of its traffic within the window, or sent it in fragments that may not arrive. */
   'would_reject',
 ] as const;
 export type ObjectionCode = (typeof OBJECTION_CODES)[number];
@@ -137,7 +137,7 @@ export function readiness(to: Stage, situation: Situation): Step {
   const rows = up
     ? [
         ...ringAgainst(steps, situation),
-        ...trafficAgainst(situation),
+        ...trafficAgainst(to, situation),
         ...steps.flatMap((step) => upAgainst(step, ours, situation)),
       ]
     : to === stage
@@ -207,12 +207,14 @@ function ringAgainst(steps: readonly Stage[], situation: Situation): Objection[]
   return rows;
 }
 
-/** What `accept` would reject, every stage above it would reject too. */
-function trafficAgainst({ rejected, nowMs }: Situation): Objection[] {
-  return rejected.map((traffic) => {
+/** What one stage would reject, every stage above it would reject too. */
+function trafficAgainst(to: Stage, { rejected, nowMs }: Situation): Objection[] {
+  return rejected.flatMap((traffic): Objection[] => {
+    const loss = lossAt(to, traffic);
+    if (loss === 'none') return [];
     const { name, address, port } = traffic.member;
     const text = rejectedText(traffic, spanText(nowMs - traffic.frames.lastMs));
-    return { code: 'would_reject', cuts: true, name, address, port, text };
+    return [{ code: 'would_reject', cuts: loss === 'lost', name, address, port, text }];
   });
 }
 

@@ -1,5 +1,6 @@
 /**
- * The members' traffic that the stages from `accept` on would have rejected lately. It stands against those stages, whatever the reason. Pure.
+ * The members' traffic that the stages from `accept` on would have rejected lately. It stands against those stages, whatever the reason. A datagram
+ * that the label would push over the MTU counts as rejected by `label`, until its fragments are known to arrive. Pure.
  *
  * RejectionMemory keeps what the data path reports. `rejectedTraffic` picks what was a member's and would be rejected again by the present rules.
  */
@@ -13,31 +14,37 @@ import {
 } from '../../policy/decide.ts';
 import { type RejectReason, SHIELD_REASONS } from '../../policy/reason.ts';
 import type { StreamShieldLimits } from '../../policy/shield.ts';
+import { STAGE_INDEX, type Stage } from '../../policy/stage.ts';
+import type { DatagramSizes } from '../../protocol/label.ts';
 import { MALFORMED_REASONS } from '../../protocol/reason.ts';
 import { BoundedTable } from '../../ring/bounded.ts';
 import { isLiving, type MemberView } from '../../ring/members.ts';
 import type { SecondAddress } from '../../ring/second-addresses.ts';
 import { type Evidence, isForeigner, type PeerShown } from './evidence.ts';
 
+/** `label_over_mtu`: the fence would pass the datagram, in fragments, which many networks drop. */
+type Reason = RejectReason | 'label_over_mtu';
+
 const NO_SHIELD = 'set shield: false';
 const FIX_SENDER = 'no setting lets such a frame pass, so correct its sender';
 const raise = (limit: string): string => `raise limits.${limit}, or ${NO_SHIELD}`;
 
 /** The limits behind the shield's reasons, as far as a reload can change them. */
-const LIVE_LIMITS: Partial<Record<RejectReason, keyof StreamShieldLimits>> = {
+const LIVE_LIMITS: Partial<Record<Reason, keyof StreamShieldLimits>> = {
   shield_bad_length: 'userStateBytes',
   shield_bomb: 'decompressedBytes',
   shield_push_pull_size: 'pushPullNodes',
 };
 
 /** The value of that limit; 0 where the reason has none. */
-function limitOf(reason: RejectReason, limits: StreamShieldLimits | undefined): number {
+function limitOf(reason: Reason, limits: StreamShieldLimits | undefined): number {
   const name = LIVE_LIMITS[reason];
   return name === undefined || limits === undefined ? 0 : limits[name];
 }
 
 /** What mends each reason. Undefined where a rejection says nothing about what a later stage does to a member. */
-const REMEDIES: Readonly<Record<RejectReason, string | undefined>> = {
+const REMEDIES: Readonly<Record<Reason, string | undefined>> = {
+  label_over_mtu: "shorten the cluster label, lower the app's packet size, raise the MTU, or force the step",
   peer_not_admitted: 'add that address to admit.cidrs',
   peer_foreign: 'another cluster sends from the same address, so give each an address of its own',
   tls_unterminated: 'set app.transport and the certificates under tls, or tls.unterminated: pass',
@@ -79,21 +86,25 @@ const REMEDIES: Readonly<Record<RejectReason, string | undefined>> = {
 };
 
 /** What is read of the data path's report of one frame. */
-interface Rejection {
+export interface NotedFrame {
   readonly peer: { readonly address: string };
   readonly direction: Direction;
   readonly labelState: LabelState;
-  readonly reason: RejectReason;
+  readonly reason: Reason;
   readonly atMs: number;
+  /** Given with `label_over_mtu`. */
+  readonly sizes?: DatagramSizes | undefined;
 }
 
 /** The frames of one peer address that were, or would have been, rejected for one reason. Times in ms. */
-export interface RejectedFrames extends Pick<Rejection, 'direction' | 'labelState' | 'reason'> {
+export interface RejectedFrames extends Pick<NotedFrame, 'direction' | 'labelState' | 'reason'> {
   readonly address: string;
   readonly count: number;
   readonly lastMs: number;
   /** The limit that the last of them exceeded (`limitOf`). */
   readonly limit: number;
+  /** Of the largest of them, with `label_over_mtu`. */
+  readonly sizes?: DatagramSizes;
 }
 
 /** Rows that are remembered: as many as the ring's table has members. */
@@ -104,16 +115,28 @@ export class RejectionMemory {
   readonly #table = new BoundedTable<RejectedFrames>(REJECTED_ROWS_MAX);
 
   note(
-    { peer: { address }, direction, labelState, reason, atMs }: Rejection,
+    { peer: { address }, direction, labelState, reason, atMs, sizes }: NotedFrame,
     isMember: boolean,
     limits?: StreamShieldLimits,
   ): void {
     if (REMEDIES[reason] === undefined) return;
     const key = keyOf({ address, direction, reason });
-    const count = (this.#table.get(key)?.count ?? 0) + 1;
+    const before = this.#table.get(key);
+    const count = (before?.count ?? 0) + 1;
+    const largest =
+      sizes && before?.sizes?.mtu === sizes.mtu && before.sizes.bytes > sizes.bytes ? before.sizes : sizes;
     this.#table.put(
       key,
-      { address, direction, labelState, reason, count, lastMs: atMs, limit: limitOf(reason, limits) },
+      {
+        address,
+        direction,
+        labelState,
+        reason,
+        count,
+        lastMs: atMs,
+        limit: limitOf(reason, limits),
+        ...(largest && { sizes: largest }),
+      },
       isMember,
     );
   }
@@ -134,7 +157,8 @@ function keyOf({ address, direction, reason }: Pick<RejectedFrames, 'address' | 
 /** Rejected frames, and the member whose traffic they are. */
 export interface RejectedTraffic {
   /** Without a name where no frame gave one; then the address is the one that the frames came from. */
-  readonly member: Pick<Evidence, 'name' | 'address'> & { readonly port: number | undefined };
+  readonly member: Pick<Evidence, 'name' | 'address'> &
+    Partial<Pick<Evidence, 'probe'>> & { readonly port: number | undefined };
   readonly frames: RejectedFrames;
 }
 
@@ -170,6 +194,7 @@ export function rejectedTraffic(sources: TrafficSources): RejectedTraffic[] {
 /** Judges the frames again by the present rules, so that a reload which mends the setting ends the objection. `ownMs`: when their address last showed the own label. */
 function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, policy, nowMs }: TrafficSources): boolean {
   const { address, direction, labelState, reason, lastMs } = frames;
+  if (reason === 'label_over_mtu') return STAGE_INDEX[policy.stage] < STAGE_INDEX.label;
   const labelsNow = ownMs > lastMs;
   const state: FrameState =
     MALFORMED_REASONS.find((malformed) => malformed === reason) ??
@@ -216,9 +241,36 @@ function createOwnerLookup(sources: TrafficSources): (frames: RejectedFrames) =>
   };
 }
 
+/** The size of the ping that shows whether fragments arrive, by the member's address: the largest that the label can make of a datagram that fits. */
+export function paddedPingBytes(rejected: readonly RejectedTraffic[]): ReadonlyMap<string, number> {
+  return new Map(
+    rejected.flatMap(({ member, frames: { sizes } }) =>
+      sizes === undefined ? [] : [[member.address, sizes.roomBytes + sizes.labelBytes] as const],
+    ),
+  );
+}
+
+/** Whether the traffic would be lost at the stage `to`. For fragments that is `unknown` until a padded ping has shown it. */
+export function lossAt(to: Stage, { member, frames }: RejectedTraffic): 'lost' | 'unknown' | 'none' {
+  if (frames.reason !== 'label_over_mtu') return 'lost';
+  if (STAGE_INDEX[to] < STAGE_INDEX.label) return 'none';
+  const { answeredMs = 0, silentSinceMs = 0 } = member.probe?.padded ?? {};
+  return silentSinceMs > 0 ? 'lost' : answeredMs > 0 ? 'none' : 'unknown';
+}
+
 /** One line without the member's name: what would be rejected, and what mends it. `ago` is the age of the last such frame, as text. */
-export function rejectedText({ member, frames }: RejectedTraffic, ago: string): string {
-  const { address, direction, reason, count } = frames;
+export function rejectedText(traffic: RejectedTraffic, ago: string): string {
+  const { member, frames } = traffic;
+  const { address, direction, reason, count, sizes } = frames;
+  if (sizes !== undefined) {
+    const { bytes, labelBytes, mtu, roomBytes } = sizes;
+    const over = `the label's ${labelBytes} bytes would push datagrams of ${bytes} bytes to it over the ${roomBytes} that the MTU of ${mtu} holds`;
+    const fate =
+      lossAt('label', traffic) === 'lost'
+        ? 'fragments do not reach it'
+        : 'no ping has shown yet that fragments reach it';
+    return `${over} (the last ${ago} ago), and ${fate}: ${REMEDIES[reason]}`;
+  }
   const what = `${count} ${count === 1 ? 'frame' : 'frames'} ${direction === 'inbound' ? 'from' : 'to'}`;
   const whose =
     member.address !== address

@@ -206,6 +206,7 @@ export function engineEvents(
 ): EngineFenceEvents {
   return {
     onRejection: context.onRejection,
+    onLabelOverMtu: (datagram) => context.onLabelOverMtu?.(datagram),
     onFault: context.onFault,
     onUnclearPeer: worker.ask,
     onInspect: worker.inspect,

@@ -1,6 +1,8 @@
 import t from 'tap';
+import type { ProbeLeg } from '../../../src/adoption/readiness/evidence.ts';
 import { objectionText, readiness } from '../../../src/adoption/readiness/readiness.ts';
 import {
+  paddedPingBytes,
   REJECTED_ROWS_MAX,
   type RejectedFrames,
   RejectionMemory,
@@ -10,7 +12,7 @@ import {
 import { type Cidr, createAdmission, NO_ADMISSION_RULES, parseCidr } from '../../../src/policy/admission.ts';
 import type { RejectReason } from '../../../src/policy/reason.ts';
 import type { Rejection } from '../../../src/proxy/engine.ts';
-import { dnsRow, NOW_MS, row, situation, WINDOW_MS } from './evidence-rows.ts';
+import { dnsRow, LEG, NOW_MS, probe, row, situation, WINDOW_MS } from './evidence-rows.ts';
 
 const MEMBER = { name: 'm-1', address: '10.0.0.1', port: 7946 };
 const SECOND = '10.0.1.1';
@@ -39,9 +41,8 @@ function frames(address: string, reason: RejectReason, change: Partial<RejectedF
   };
 }
 
-/** The objections to accept, as lines. */
-function against(rejected: RejectedFrames, change: Partial<TrafficSources> = {}): string[] {
-  const traffic = rejectedTraffic({
+function trafficOf(rejected: RejectedFrames, change: Partial<TrafficSources> = {}) {
+  return rejectedTraffic({
     nowMs: NOW_MS,
     windowMs: WINDOW_MS,
     rejected: [rejected],
@@ -53,6 +54,11 @@ function against(rejected: RejectedFrames, change: Partial<TrafficSources> = {})
     secondAddress: (address) => (address === SECOND ? { member: MEMBER, atMs: NOW_MS } : undefined),
     ...change,
   });
+}
+
+/** The objections to accept, as lines. */
+function against(rejected: RejectedFrames, change: Partial<TrafficSources> = {}): string[] {
+  const traffic = trafficOf(rejected, change);
   return readiness('accept', situation([], { stage: 'observe', rejected: traffic })).against.map(objectionText);
 }
 
@@ -70,6 +76,37 @@ t.test("a member's second address stands against the stage until the rules admit
   t.strictSame(against(second, { evidence: [FOREIGNER] }), [], 'it is a foreigner');
   t.strictSame(against(second, { secondAddress: () => ({ member: MEMBER, atMs: 1 }) }), [], 'it was named long ago');
   t.strictSame(against(frames('10.0.1.2', 'peer_not_admitted')), [], 'a stranger knocks');
+});
+
+t.test('a datagram that the label would push over the MTU stands against label until fragments arrive', async (t) => {
+  const memory = new RejectionMemory();
+  const note = (bytes: number, mtu = 1_450) => {
+    const sizes = { bytes, labelBytes: 32, mtu, roomBytes: mtu - 28 };
+    memory.note(
+      { peer: MEMBER, direction: 'outbound', labelState: 'none', reason: 'label_over_mtu', atMs: NOW_MS, sizes },
+      true,
+    );
+    return memory.since(0, () => true)[0] as RejectedFrames;
+  };
+  note(1_470, 1_500);
+  note(1_400);
+  const large = note(1_395);
+  const step = (padded: ProbeLeg) => {
+    const evidence = [row({ probe: { ...probe(LEG.answered), padded } })];
+    return readiness('label', situation(evidence, { stage: 'accept', rejected: trafficOf(large, { evidence }) }));
+  };
+  t.strictSame(step(LEG.silent).against.map(objectionText), [
+    "m-1 10.0.0.1: the label's 32 bytes would push datagrams of 1400 bytes to it over the 1422 that the MTU of 1450 holds (the last 1 s ago), and fragments do not reach it: shorten the cluster label, lower the app's packet size, raise the MTU, or force the step",
+  ]);
+  t.strictSame(
+    [LEG.silent, LEG.never, LEG.answered].map((leg) => step(leg).readiness),
+    ['unsafe', 'unknown', 'safe'],
+  );
+  t.strictSame(against(large), [], 'accept adds no label');
+  t.strictSame(trafficOf(large, { policy: { ...POLICY, stage: 'label' } }), [], 'enforce changes nothing about it');
+  t.strictSame(trafficOf({ ...large, address: '10.0.0.9' }), [], 'it went to no member');
+  const traffic = [...trafficOf(large), ...trafficOf(frames(SECOND, 'peer_not_admitted'))];
+  t.strictSame([...paddedPingBytes(traffic)], [[MEMBER.address, 1_454]]);
 });
 
 t.test('an address that sends the member table without a name counts, unless the ring is merged', async (t) => {

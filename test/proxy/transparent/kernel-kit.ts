@@ -167,6 +167,7 @@ export function createPacketPathKit(
       else path.onFailed(flow, bytes, outcome.reason, outcome.errno ?? '');
     },
     flush: () => undefined,
+    exceededMtu: () => undefined,
   };
   return {
     sent,

@@ -74,7 +74,7 @@ export function createLinuxEngine(): LinuxEngine {
 }
 
 /** What a fence of the thread tells the main thread. */
-export interface EngineFenceEvents extends Pick<FenceContext, 'onRejection' | 'onFault'> {
+export interface EngineFenceEvents extends Pick<FenceContext, 'onRejection' | 'onLabelOverMtu' | 'onFault'> {
   /** The members were seen to seal with this gossip key. */
   onRingKey(key: Uint8Array): void;
   /** Frames wait that should be inspected soon. */
@@ -203,6 +203,9 @@ export class EngineFence {
         break;
       case 'rejection':
         this.#events.onRejection(message.rejection);
+        break;
+      case 'label_over_mtu':
+        this.#events.onLabelOverMtu?.(message.datagram);
         break;
       case 'fault':
         this.#events.onFault(message.fault);

@@ -8,6 +8,7 @@ import type {
   Cut,
   Fault,
   FenceRules,
+  LabelOverMtu,
   PayloadRules,
   Rejection,
   StreamSettings,
@@ -64,6 +65,7 @@ export type FromFence =
   /** A frame waits for an answer about this peer. Questions are numbered from 1. */
   | { readonly type: 'unclear_peer'; readonly peer: UnclearPeer; readonly question: number }
   | { readonly type: 'rejection'; readonly rejection: Rejection }
+  | { readonly type: 'label_over_mtu'; readonly datagram: LabelOverMtu }
   | { readonly type: 'fault'; readonly fault: Fault }
   /** Frames of this fence or of another wait to be inspected soon. */
   | { readonly type: 'inspect' }

@@ -100,6 +100,7 @@ export function createWorkerFence(
       flood.rejected(rejection);
       if (isReported(rejection)) post({ type: 'rejection', rejection });
     },
+    onLabelOverMtu: (datagram) => post({ type: 'label_over_mtu', datagram }),
     onFault: (fault) => post({ type: 'fault', fault }),
   };
   shareAppSeals(context, status.flag(STATUS.appSeals));

@@ -3,6 +3,8 @@ import { networkInterfaces } from 'node:os';
 import type { Direction } from '../../../policy/decide.ts';
 import type { DropReason } from '../../../policy/tally.ts';
 import { UDP_PAYLOAD_MAX_BYTES } from '../../../protocol/limits.ts';
+import { MESSAGE_TYPE } from '../../../protocol/message-type.ts';
+import { BoundedTable } from '../../../ring/bounded.ts';
 import { createLocalAddresses, type LocalAddresses } from '../../addresses.ts';
 import { createTokenBucket } from '../../collections.ts';
 import type { FenceContext } from '../../engine.ts';
@@ -14,7 +16,7 @@ import { EPOLLIN, type Family, IP_RECVORIGDSTADDR, IPV6_RECVORIGDSTADDR, SOL_IP,
 import type { WorkerFence } from '../thread/worker-fence.ts';
 import { BATCH_SIZE, CONTROL_BYTES, type ReceiveBatch } from './batch.ts';
 import { type Flow, Flows, isIpAddress, SocketAddress } from './flows.ts';
-import { swapped } from './headers.ts';
+import { packetBytes, swapped } from './headers.ts';
 import { PacketSender, type SenderEvents } from './sender.ts';
 
 export interface OpenPackets {
@@ -94,6 +96,11 @@ const BATCHES_PER_TURN = 8;
 const FAULT_BURST = 5;
 const FAULTS_PER_SECOND = 0.1;
 
+/** How often a peer is reported whose datagrams the label would push over the MTU, ms, unless a larger one comes. */
+const OVER_MTU_REPEAT_MS = 1_000;
+/** Peers whose last such report is remembered. */
+const OVER_MTU_PEERS_MAX = 4_096;
+
 interface PacketPathOptions {
   readonly proxyPort: number;
   readonly received: ReceiveBatch;
@@ -102,7 +109,7 @@ interface PacketPathOptions {
   onTestDatagram(family: Family, payload: Uint8Array): boolean;
 }
 
-type Sender = Pick<PacketSender, 'send' | 'flush'>;
+type Sender = Pick<PacketSender, 'send' | 'flush' | 'exceededMtu'>;
 
 /** Carries the datagrams of one fence. Its senders report to it what became of each. */
 export class PacketPath implements SenderEvents {
@@ -113,6 +120,7 @@ export class PacketPath implements SenderEvents {
   readonly #flows: Flows;
   readonly #gates: Readonly<Record<Direction, PacketGate>>;
   readonly #faults = createTokenBucket(FAULT_BURST, FAULTS_PER_SECOND);
+  readonly #overMtu = new BoundedTable<{ readonly atMs: number; readonly bytes: number }>(OVER_MTU_PEERS_MAX);
   /** Datagrams sent since the last report to the counters. */
   #inbound = 0;
   #outbound = 0;
@@ -213,7 +221,22 @@ export class PacketPath implements SenderEvents {
       at -= header.length;
       for (let k = 0; k < header.length; k++) memory[at + k] = header[k] as number;
     }
+    if (!flow.inbound && memory[at] !== MESSAGE_TYPE.hasLabel) this.#foreseeLabel(flow, length, sender, nowMs);
     sender.send(flow, at, length, nowMs);
+  }
+
+  /** Reports an unlabelled datagram of the app if the label would push it over the MTU. One that leaves in fragments anyway loses nothing by the label. */
+  #foreseeLabel(flow: Flow, bytes: number, sender: Sender, atMs: number): void {
+    const labelBytes = this.#gates.outbound.header.length;
+    const mtu = sender.exceededMtu(flow, bytes + labelBytes, atMs);
+    if (mtu === undefined) return;
+    const roomBytes = mtu - packetBytes(flow.headers.family, 0);
+    const { address } = flow.peer;
+    const last = this.#overMtu.get(address);
+    if (bytes > roomBytes || (last !== undefined && bytes <= last.bytes && atMs - last.atMs < OVER_MTU_REPEAT_MS))
+      return;
+    this.#overMtu.put(address, { atMs, bytes }, false);
+    this.#context.onLabelOverMtu?.({ atMs, peer: { address }, sizes: { bytes, labelBytes, mtu, roomBytes } });
   }
 
   #isTest({ to: { address } }: Flow, payload: Uint8Array): boolean {

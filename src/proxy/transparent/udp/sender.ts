@@ -71,9 +71,8 @@ export class PacketSender implements SendFailures {
       return;
     }
     const whole = packetBytes(this.#family, bytes);
-    // Every route carries small packets.
-    const mtu = whole <= MTU_EVERYWHERE ? undefined : this.#mtus.find(flow, nowMs);
-    if (mtu !== undefined && whole > mtu) {
+    const mtu = this.exceededMtu(flow, bytes, nowMs);
+    if (mtu !== undefined) {
       this.#fragment(flow, at, bytes, mtu);
       return;
     }
@@ -82,6 +81,14 @@ export class PacketSender implements SendFailures {
     this.#flows[sends.count] = flow;
     this.#bytes[sends.count] = bytes;
     sends.add(writeHeaders(received.view, at, bytes, flow.headers), whole, flow.sendTo);
+  }
+
+  /** The MTU of the flow's route, if a datagram with `bytes` of payload is larger than that. */
+  exceededMtu(flow: Flow, bytes: number, nowMs: number): number | undefined {
+    const whole = packetBytes(this.#family, bytes);
+    // Every route carries small packets.
+    const mtu = whole <= MTU_EVERYWHERE ? undefined : this.#mtus.find(flow, nowMs);
+    return mtu !== undefined && whole > mtu ? mtu : undefined;
   }
 
   flush(): void {
