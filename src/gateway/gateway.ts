@@ -29,8 +29,8 @@ const TRY_AGAIN_MAX_MS = 30_000;
 const CHECK_AGAIN_MS = 1_000;
 /** Pods that are opened at a time: each starts children that lay its rules. */
 const OPENED_AT_ONCE = 4;
-/** Codes of a StartError that say: the pod has somebody else's rules. No gateway could guard it, so an update must not wait for it. */
-const TAKEN = ['other_fence', 'mesh_proxy', 'routing_clash'];
+/** Codes of a StartError that say: the pod has somebody else's rules, or ours do not work in it. No gateway could guard it, so an update must not wait for it. */
+const TAKEN = ['other_fence', 'mesh_proxy', 'routing_clash', 'rules_harm'];
 
 export interface GatewayOptions {
   readonly settings: GatewayFile;
@@ -45,9 +45,16 @@ export interface GatewayOptions {
   readonly census?: Pick<Census, 'take'>;
   readonly clock: Clock;
   readonly log: Log;
-  /** Guards the pod whose network namespace `file` stands for. `foundRunning`: its app gossips already. */
-  guard(file: string, fences: readonly FenceConfig[], lookup: Lookup, foundRunning: boolean): Promise<Guard>;
+  /** Guards the pod whose network namespace `file` stands for. */
+  guard(file: string, fences: readonly FenceConfig[], lookup: Lookup, past: PodPast): Promise<Guard>;
   readonly lookup: Lookup;
+}
+
+export interface PodPast {
+  /** Its app gossips already. */
+  readonly foundRunning: boolean;
+  /** Its last rules were removed because they did harm. */
+  readonly needsTrial: boolean;
 }
 
 /** A pod of this node, as the status shows it. */
@@ -113,6 +120,8 @@ interface Local {
   problem: string | undefined;
   /** Whether the problem is one of TAKEN. */
   isTaken: boolean;
+  /** As in PodPast. */
+  needsTrial: boolean;
   failures: number;
   notBeforeMs: number;
 }
@@ -144,6 +153,17 @@ export function createGateway(options: GatewayOptions): Gateway {
     return owners.some((owner) => owner !== uid && (!owners.includes(uid) || isListedThere(owner)));
   };
 
+  /** Says why a pod has no fence, and puts off the next try. */
+  const noteFailure = (local: Local, pod: Pod, error: unknown) => {
+    const name = `${pod.namespace}/${pod.name}`;
+    local.failures++;
+    local.notBeforeMs = clock.now() + Math.min(TRY_AGAIN_MAX_MS, TICK_MS * 2 ** local.failures);
+    const why = oneLine(error instanceof Error ? error.message : String(error));
+    if (why !== local.problem) log.warn({ pod: name }, `cannot guard ${name}: ${why}`);
+    local.problem = why;
+    local.isTaken = error instanceof StartError && TAKEN.includes(error.code);
+  };
+
   const open = async (local: Local, { pod, plan }: Wanted, file: string) => {
     const name = `${pod.namespace}/${pod.name}`;
     const startMs = clock.now();
@@ -153,7 +173,8 @@ export function createGateway(options: GatewayOptions): Gateway {
       if (await isMisplaced(pod))
         throw new Error(`is listed at ${pod.addresses.join(' and ')}, which the node has given to another pod`);
       const configs = startSettings(configsOf(plan), local.former, plan.isStageAnnotated === true);
-      const guard = await options.guard(file, configs, lookupIn(rings, options.lookup), pod.running);
+      const past = { foundRunning: pod.running, needsTrial: local.needsTrial };
+      const guard = await options.guard(file, configs, lookupIn(rings, options.lookup), past);
       if (isStopped) return await (isRetired ? guard.remove() : guard.leave());
       local.guard = { ...guard, file, addresses: pod.addresses.join(), fixedSettings: plan.fixedSettings };
       local.checkAgainMs = clock.now() + CHECK_AGAIN_MS;
@@ -162,15 +183,11 @@ export function createGateway(options: GatewayOptions): Gateway {
       fences.push(...guard.fences);
       local.problem = undefined;
       local.isTaken = false;
+      local.needsTrial = false;
       local.failures = 0;
       log.info({ pod: name }, `guards ${name}, ${Math.round(clock.now() - startMs)} ms after it was found`);
     } catch (error) {
-      local.failures++;
-      local.notBeforeMs = clock.now() + Math.min(TRY_AGAIN_MAX_MS, TICK_MS * 2 ** local.failures);
-      const why = oneLine(error instanceof Error ? error.message : String(error));
-      if (why !== local.problem) log.warn({ pod: name }, `cannot guard ${name}: ${why}`);
-      local.problem = why;
-      local.isTaken = error instanceof StartError && TAKEN.includes(error.code);
+      noteFailure(local, pod, error);
     } finally {
       opening--;
       local.holds = local.guard?.file;
@@ -230,6 +247,13 @@ export function createGateway(options: GatewayOptions): Gateway {
     if (guard !== undefined && clock.now() >= local.checkAgainMs) {
       local.checkAgainMs = Number.POSITIVE_INFINITY;
       if (await isMisplaced(wanted.pod)) await close(local, false);
+      return true;
+    }
+    const harm = guard?.harm();
+    if (harm !== undefined) {
+      local.needsTrial = true;
+      noteFailure(local, wanted.pod, harm);
+      await close(local, false);
       return true;
     }
     const { fences: planned, alone } = wanted.plan;
@@ -371,6 +395,7 @@ function newLocal(): Local {
     isBusy: false,
     problem: undefined,
     isTaken: false,
+    needsTrial: false,
     failures: 0,
     notBeforeMs: 0,
   };

@@ -13,6 +13,7 @@ import type { Syscalls } from '../proxy/transparent/syscalls.ts';
 import type { Log } from '../telemetry/log/log.ts';
 import { withRight } from './node/rights.ts';
 import { openToolShell } from './node/tool-shell.ts';
+import { isObserving, proveFences, type RulesWatch, watchRules } from './rules-watch.ts';
 
 /** The name that the rules of every gateway carry: a later one may replace them, and a sidecar may not. */
 const OWNER = { fence: 'ringfence-gateway' };
@@ -22,12 +23,16 @@ export interface GuardEnv extends Omit<FenceEnv, 'network'> {
   readonly writeToken: string;
   readonly log: Log;
   readonly calls: Syscalls;
+  /** The pod lost its rules because gossip did not get through them. At `observe` it gets them back only after a trial. */
+  readonly needsTrial?: boolean;
 }
 
 export interface Guard {
   readonly fences: readonly Fence[];
   /** Lets gossip pass, or drops it, while this process is down: as the fences' stages say now. Does nothing while an earlier call is at work. Rejects with a StartError. */
   renewRules(): Promise<void>;
+  /** Why the rules do harm at `observe`, so that they must be removed; undefined while they do not. */
+  harm(): StartError | undefined;
   /** Closes the fences and lets go of the namespace. The rules stay. */
   leave(): Promise<void>;
   /** Removes the rules before that, so that the app gossips on without a fence. */
@@ -39,10 +44,12 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
   const network = openPodNetwork(env.calls, file);
   const fences: Fence[] = [];
   let answers: AdminServer | undefined;
+  let watch: RulesWatch | undefined;
   /** The change of the rules that is under way. It must end before the rules are removed, or the namespace's descriptor is closed. */
   let changing: Promise<void> | undefined;
   const changed = () => changing?.catch(() => {});
   const leave = async () => {
+    watch?.stop();
     await changed();
     await answers?.stop();
     await Promise.all(fences.map((fence) => fence.stop()));
@@ -70,6 +77,7 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
       fences.push(fence);
       await startFence(fence, env.log);
     }
+    if (env.needsTrial && isObserving(fences)) await tryRules(network, fences);
     // After the sockets: gossip that the rules bring finds them open.
     await renewRules();
     answers = await answerFences(network, fences, env);
@@ -79,9 +87,14 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
   }
   // Changes of the ring reach these fences only from now on.
   for (const { adoption } of fences) adoption.admission.refresh();
+  watch = watchRules(fences, env.clock, env.log);
   return {
     fences,
     renewRules,
+    harm() {
+      const why = watch.whyBroken();
+      return why === undefined ? undefined : harmError(why);
+    },
     leave,
     async remove() {
       await changed();
@@ -89,6 +102,23 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
       await changeRules(network, (place) => removeRules([OWNER], place)).finally(leave);
     },
   };
+}
+
+/** Proves the rules without sending any gossip through them. Where that fails, it removes them and rejects with a StartError. */
+async function tryRules(network: PodNetwork, fences: readonly Fence[]): Promise<void> {
+  await changeRules(network, (place) => installRules({ ...rulesFor(fences), isTrial: true }, place));
+  const why = await proveFences(fences).catch((error: Error) => `they cannot be tested again now: ${error.message}`);
+  if (why === undefined) return;
+  await changeRules(network, (place) => removeRules([OWNER], place));
+  throw harmError(why);
+}
+
+function harmError(why: string): StartError {
+  const advice = "look for a firewall or routing rules of the pod's own";
+  return new StartError(
+    'rules_harm',
+    `gossips without a fence, because its gossip did not get through the kernel rules (${why}): ${advice}`,
+  );
 }
 
 /** The cause is the same for every pod, so each log gets the warning once. */

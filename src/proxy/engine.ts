@@ -217,6 +217,8 @@ export interface DataPath {
   /** Whether the kernel drops foreign packets now, because of a flood; undefined where it cannot. */
   floodGuard(): boolean | undefined;
   notReady(): Promise<NotReady>;
+  /** Resolves to what does not get through a gateway's kernel rules, if anything. Rejects where that cannot be told now. May never settle after `stop`. */
+  proveRules?(): Promise<string | undefined>;
   /** Gives workers the present rules. Resolves once all decide by them. After a second without an answer it reports a fault, and resolves too. */
   rulesChanged(): Promise<void>;
   /**

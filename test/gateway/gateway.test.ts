@@ -75,6 +75,7 @@ function fakeGuard(file: string, configs: readonly FenceConfig[], done: string[]
   return {
     fences,
     renewRules: async () => {},
+    harm: () => undefined,
     leave: async () => void done.push(`leave ${file}`),
     remove: async () => void done.push(`remove ${file}`),
   };

@@ -60,7 +60,13 @@ t.test('fences leave their counts behind, however they go', async (t) => {
   const done: string[] = [];
   const step = (name: string) => async () => void done.push(name);
   const fence = { name: 'a' } as never;
-  const guard = { fences: [fence], renewRules: step('renew'), leave: step('leave'), remove: step('remove') };
+  const guard = {
+    fences: [fence],
+    harm: () => undefined,
+    renewRules: step('renew'),
+    leave: step('leave'),
+    remove: step('remove'),
+  };
   const totals = { keep: (fences: readonly unknown[]) => done.push(`keep ${fences.length}`), of: () => [] };
   const kept = keepCounts(guard, totals as never);
   await kept.leave();

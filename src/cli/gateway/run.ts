@@ -117,9 +117,9 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
         pods: cluster.former.filter((pod) => pod.node === node),
         removeRules: (path) => removeGatewayRules(calls, path),
       },
-      guard: async (path, fences, podLookup, foundRunning) => {
-        const stateFile = foundRunning ? env.stateFile : withoutStages(env.stateFile);
-        return keepCounts(await guardPod(path, fences, { ...env, stateFile, lookup: podLookup, foundRunning }), totals);
+      guard: async (path, fences, podLookup, past) => {
+        const stateFile = past.foundRunning ? env.stateFile : withoutStages(env.stateFile);
+        return keepCounts(await guardPod(path, fences, { ...env, ...past, stateFile, lookup: podLookup }), totals);
       },
     });
     configOf = (name) => gateway.fences.find((fence) => fence.config.name === name)?.config;

@@ -20,22 +20,30 @@ const REQUEST_BYTES = HEADER_BYTES + 56;
 const IPPROTO_TCP = 6;
 const LISTENING = 1 << 10;
 /** Of a whole message. */
+const QUEUED_AT = HEADER_BYTES + 56;
+const BACKLOG_AT = HEADER_BYTES + 60;
 const UID_AT = HEADER_BYTES + 64;
 /** A port has a listener or two; this holds dozens. */
 const answer = Buffer.alloc(16 * 1024);
 
-/** The user ids of those who listen on `port`, in the network namespace of `calls`. Undefined where the kernel does not tell. */
-export function listenersOn(calls: Syscalls, port: number): readonly number[] | undefined {
-  const uids: number[] = [];
+export interface Listener {
+  readonly uid: number;
+  /** Whether so many connections wait to be accepted that the kernel ignores new ones. */
+  readonly isFull: boolean;
+}
+
+/** The sockets that listen on `port`, in the network namespace of `calls`. Undefined where the kernel does not tell. */
+export function listenersOn(calls: Syscalls, port: number): readonly Listener[] | undefined {
+  const listeners: Listener[] = [];
   for (const family of [AF_INET, AF_INET6]) {
     const found = ask(calls, family, port);
     if (found === undefined) return undefined;
-    uids.push(...found);
+    listeners.push(...found);
   }
-  return uids;
+  return listeners;
 }
 
-function ask(calls: Syscalls, family: number, port: number): readonly number[] | undefined {
+function ask(calls: Syscalls, family: number, port: number): readonly Listener[] | undefined {
   const request = Buffer.alloc(REQUEST_BYTES);
   request.writeUInt32LE(REQUEST_BYTES, 0);
   request.writeUInt16LE(SOCK_DIAG_BY_FAMILY, 4);
@@ -57,17 +65,20 @@ function ask(calls: Syscalls, family: number, port: number): readonly number[] |
 }
 
 /** The kernel has made the next part of the answer when `recv` is called, so nothing waits. */
-function readAnswer(calls: Syscalls, fd: number): readonly number[] | undefined {
-  const uids: number[] = [];
+function readAnswer(calls: Syscalls, fd: number): readonly Listener[] | undefined {
+  const listeners: Listener[] = [];
   for (;;) {
     const size = calls.recv(fd, calls.address(answer), answer.length);
     if (size <= 0) return undefined;
     for (let at = 0; at + HEADER_BYTES <= size; ) {
       const length = answer.readUInt32LE(at);
       const type = answer.readUInt16LE(at + 4);
-      if (type === NLMSG_DONE) return uids;
+      if (type === NLMSG_DONE) return listeners;
       if (type === NLMSG_ERROR || length < HEADER_BYTES) return undefined;
-      if (type === SOCK_DIAG_BY_FAMILY) uids.push(answer.readUInt32LE(at + UID_AT));
+      if (type === SOCK_DIAG_BY_FAMILY) {
+        const isFull = answer.readUInt32LE(at + QUEUED_AT) > answer.readUInt32LE(at + BACKLOG_AT);
+        listeners.push({ uid: answer.readUInt32LE(at + UID_AT), isFull });
+      }
       at += (length + 3) & ~3;
     }
   }

@@ -311,9 +311,10 @@ let home: number | undefined;
 
 /**
  * The same calls for another network namespace, which the descriptor `fd` stands for: a socket belongs to the one that its thread is in when it is
- * opened. It takes microseconds, SYS_ADMIN, and moves this thread alone.
+ * opened. It takes microseconds, SYS_ADMIN, and moves this thread alone. Without `fd`, the namespace is the thread's own.
  */
-export function inNamespace(calls: Syscalls, fd: number): Syscalls {
+export function inNamespace(calls: Syscalls, fd: number | undefined): Syscalls {
+  if (fd === undefined) return calls;
   home ??= openSync('/proc/thread-self/ns/net', 'r');
   const back = home;
   // Marking a socket needs NET_RAW in this thread, and the image only permits it. Where it is missing, `socket` fails with EPERM.

@@ -18,6 +18,7 @@ import {
 } from '../engine.ts';
 import { type Network, OWN_NETWORK } from '../network.ts';
 import { type BypassWatch, watchBypass } from './kernel/bypass.ts';
+import { proveRules } from './kernel/proof.ts';
 import { listenersOn } from './listeners.ts';
 import { type Family, inNamespace, loadSyscalls } from './syscalls.ts';
 import type { OpenStreams } from './tcp/streams.ts';
@@ -141,6 +142,13 @@ export function createTransparentPath(
       const noApp = health.up() === true ? undefined : await checkApp();
       return { path: why, app: noApp === undefined ? [] : [noApp] };
     },
+    async proveRules() {
+      const own = await loadSyscalls();
+      const open = fence;
+      if (open === undefined) throw new Error('the sockets are not open');
+      const calls = inNamespace(own, network.namespace);
+      return proveRules({ ...options, calls, families, selfTest: () => open.selfTest(families) });
+    },
     rulesChanged: () => fence?.takeRules(worker.rules()) ?? Promise.resolve(),
     answered(address) {
       context.pendingFrames.answered(address);
@@ -246,8 +254,8 @@ const LISTEN = '0A';
  */
 async function listenerUids(network: Network, port: number): Promise<readonly number[]> {
   const own = await loadSyscalls();
-  const uids = listenersOn(network.namespace === undefined ? own : inNamespace(own, network.namespace), port);
-  if (uids !== undefined) return uids;
+  const listeners = listenersOn(inNamespace(own, network.namespace), port);
+  if (listeners !== undefined) return listeners.map(({ uid }) => uid);
   const tables = await Promise.all(TABLES.map((file) => readThere(network, file).catch(() => '')));
   return tables.flatMap((table) => listenersIn(table, port));
 }

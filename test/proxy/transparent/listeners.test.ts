@@ -12,7 +12,7 @@ t.test('the kernel tells who listens', { skip }, async (t) => {
     const server = createServer();
     await new Promise<void>((resolve) => server.listen(0, host, resolve));
     const { port } = server.address() as AddressInfo;
-    t.strictSame(listenersOn(calls, port), [process.getuid?.()], host);
+    t.strictSame(listenersOn(calls, port), [{ uid: process.getuid?.(), isFull: false }], host);
     await new Promise((resolve) => server.close(resolve));
     t.strictSame(listenersOn(calls, port), []);
   }

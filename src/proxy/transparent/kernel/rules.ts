@@ -33,6 +33,8 @@ export interface InterceptOptions {
   readonly marksSockets?: boolean;
   /** Let traffic pass unfenced while the process does not run. */
   readonly failOpen: boolean;
+  /** Apply only to traffic that stays in the namespace. Such rules can be tested (proof.ts), while gossip passes as if they were not there. */
+  readonly isTrial?: boolean;
 }
 
 /** A setting of a fence whose port another fence of the namespace has, which would leave open whose traffic it is. */
@@ -129,11 +131,19 @@ function counterOf(fences: readonly FencePorts[], { port }: FencePorts, directio
   return fences.length === 1 ? `bypass_${direction}` : `bypass_${direction}_${port}`;
 }
 
+type Hook = 'prerouting' | 'output';
+
+/** The first rule of a chain at `hook` during a trial. */
+function trialLimit({ isTrial }: InterceptOptions, hook: Hook): string {
+  return isTrial ? `\n    ${hook === 'output' ? 'oif' : 'iif'} != "lo" return` : '';
+}
+
 /** Turns connection tracking off for datagrams: only streams need it, and it would take a tenth of a datagram's time and an entry for each peer. */
-function untrackedChains({ fences }: InterceptOptions): string {
-  const chain = (name: string, hook: string, ports: string) => `
+function untrackedChains(options: InterceptOptions): string {
+  const { fences } = options;
+  const chain = (name: string, hook: Hook, ports: string) => `
   chain ${name} {
-    type filter hook ${hook} priority raw; policy accept;
+    type filter hook ${hook} priority raw; policy accept;${trialLimit(options, hook)}
     udp sport ${ownPorts(fences)} notrack
     udp dport ${ports} notrack
   }`;
@@ -142,7 +152,8 @@ ${chain('untracked_out', 'output', gossipPorts(fences))}`;
 }
 
 /** Segments and datagrams that leave a socket of this namespace. */
-function outputChains({ fences, uid, marksSockets, failOpen }: InterceptOptions): string {
+function outputChains(options: InterceptOptions): string {
+  const { fences, uid, marksSockets, failOpen } = options;
   const own = ownPorts(fences);
   const ports = gossipPorts(fences);
   const ofFence = (isFence: string) => `
@@ -151,7 +162,7 @@ function outputChains({ fences, uid, marksSockets, failOpen }: InterceptOptions)
     ${isFence} return`;
   return `
   chain out {
-    type route hook output priority mangle; policy accept;${failOpen ? '\n    meta mark 0x5 return' : ''}
+    type route hook output priority mangle; policy accept;${trialLimit(options, 'output')}${failOpen ? '\n    meta mark 0x5 return' : ''}
     meta l4proto tcp goto out_tcp
     meta l4proto udp goto out_udp
   }
@@ -179,13 +190,19 @@ function outputChains({ fences, uid, marksSockets, failOpen }: InterceptOptions)
 }
 
 /** Packets that arrive from the network, and those that the output chains sent to lo. */
-function inputChains({ fences, failOpen }: InterceptOptions): string {
+function inputChains(options: InterceptOptions): string {
+  const { fences, failOpen, marksSockets } = options;
+  // Only a gateway's proof (proof.ts) dials the app from the proxy port. An answer that the rules failed to mark must not reach it.
+  const proxyPorts = portSet(fences.map(({ proxyPort }) => proxyPort));
+  const unmarkedAnswers = marksSockets
+    ? `\n    iif "lo" tcp sport ${ownPorts(fences)} tcp dport ${proxyPorts} drop`
+    : '';
   const each = (rule: (fence: FencePorts, count: string) => string) =>
     fences.map((fence) => `    ${rule(fence, `counter name ${counterOf(fences, fence, 'in')}`)}`).join('\n');
   return `
   chain pre {
-    type filter hook prerouting priority mangle; policy accept;
-    iif "lo" meta mark 0x1 goto from_app
+    type filter hook prerouting priority mangle; policy accept;${trialLimit(options, 'prerouting')}
+    iif "lo" meta mark 0x1 goto from_app${unmarkedAnswers}
     iif "lo" return
     fib daddr type { broadcast, anycast, multicast } goto to_many
     fib daddr type != local return

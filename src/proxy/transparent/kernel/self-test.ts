@@ -13,7 +13,7 @@ import { MARK_TO_FENCE } from './rules.ts';
 /** RFC 5737 and RFC 3849: nobody's addresses. */
 export const TEST_ADDRESSES = { 4: '192.0.2.1', 6: '2001:db8::1' } as const;
 
-const LOOPBACK = { 4: '127.0.0.1', 6: '::1' } as const;
+export const LOOPBACK = { 4: '127.0.0.1', 6: '::1' } as const;
 
 /** The length of a nonce: long enough that no gossip frame is taken for one. */
 export const NONCE_BYTES = 24;
@@ -87,9 +87,9 @@ export function sendSelfTest(calls: Syscalls, family: 4 | 6, port: number, nonce
   const to = sockaddr(address, port);
   let fd = -1;
   try {
-    const reference = mtuOf(calls, family, sockaddr(parseAddress(LOOPBACK[family]) as Uint8Array, port), false);
+    const reference = mtuOf(calls, family, sockaddr(parseAddress(LOOPBACK[family]) as Uint8Array, port), 0);
     // No other link has the MTU of lo, so it shows that marked traffic is routed there. The test datagram cannot show it: its socket is bound to lo.
-    if (mtuOf(calls, family, to, true) !== reference)
+    if (mtuOf(calls, family, to, MARK_TO_FENCE) !== reference)
       return `the routing rule for fwmark 0x${MARK_TO_FENCE} is missing`;
     fd = calls.socket(family, SOCK_DGRAM);
     calls.setBytes(fd, SOL_SOCKET, SO_BINDTODEVICE, Buffer.from('lo\0'));
@@ -104,13 +104,13 @@ export function sendSelfTest(calls: Syscalls, family: 4 | 6, port: number, nonce
   }
 }
 
-/** The MTU of the route to `to`, as a connected UDP socket tells it; undefined without a route. Sends nothing. */
-function mtuOf(calls: Syscalls, family: 4 | 6, to: Uint8Array, marked: boolean): number | undefined {
+/** The MTU of the route to `to` for traffic with `mark`, as a connected UDP socket tells it; undefined without a route. Sends nothing. */
+export function mtuOf(calls: Syscalls, family: 4 | 6, to: Uint8Array, mark: number): number | undefined {
   const fd = calls.socket(family, SOCK_DGRAM);
   try {
     // On a local route the destination, which is not ours, becomes the source too. IPv4 refuses that without IP_TRANSPARENT.
     setTransparent(calls, fd, family);
-    if (marked) calls.setInt(fd, SOL_SOCKET, SO_MARK, MARK_TO_FENCE);
+    calls.setInt(fd, SOL_SOCKET, SO_MARK, mark);
     return calls.connect(fd, to) < 0 ? undefined : routeMtu(calls, fd, family);
   } finally {
     calls.close(fd);

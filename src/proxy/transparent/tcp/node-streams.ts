@@ -27,7 +27,7 @@ export async function openNodeStreams(
   const { network } = options;
   const own = await loadSyscalls();
   takeNetRaw(own);
-  const calls = network.namespace === undefined ? own : inNamespace(own, network.namespace);
+  const calls = inNamespace(own, network.namespace);
   const streams = createNodeStreams(context, options.streams, health);
   const diallers = nodeDiallers(network, createPeerBinder(calls));
   const local = createLocalAddresses(context.now, () => network.inside(networkInterfaces));

@@ -144,7 +144,7 @@ class EngineWorker {
     try {
       const { namespace } = start;
       const { calls } = this.#thread;
-      const thread = { ...this.#thread, calls: namespace === undefined ? calls : inNamespace(calls, namespace) };
+      const thread = { ...this.#thread, calls: inNamespace(calls, namespace) };
       const fence = createWorkerFence(thread, start, post, () => this.#waiting.set(number, fence));
       this.#fences.set(number, { fence, sockets: openSockets(fence) });
       post({ type: 'ready' });

@@ -1,0 +1,153 @@
+/**
+ * Tests each leg that gossip takes through a gateway's rules in a pod. The self-test (self-test.ts) covers only the datagrams that go to the fence.
+ *
+ * Every probe goes from the pod's address to the pod's address, so neither it nor its answer can leave the pod. Routes to other hosts are only looked up.
+ * The kernel answers all probes by itself, so it does not matter how busy the fence or the app is.
+ */
+import { networkInterfaces } from 'node:os';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parseAddress } from '../../../protocol/address.ts';
+import type { TransparentOptions } from '../../engine.ts';
+import { listenersOn } from '../listeners.ts';
+import { readSockaddr, SOCKADDR_MAX_BYTES, sockaddr } from '../sockaddr.ts';
+import {
+  type Family,
+  SO_MARK,
+  SOCK_DGRAM,
+  SOCK_RAW,
+  SOCK_STREAM,
+  SOL_SOCKET,
+  type Syscalls,
+  SystemError,
+} from '../syscalls.ts';
+import { IPPROTO_TCP, knock } from './knock.ts';
+import { MARK_AS_PEER, MARK_FENCE, MARK_TO_FENCE } from './rules.ts';
+import { LOOPBACK, mtuOf, TEST_ADDRESSES } from './self-test.ts';
+
+/** Answers are there at once, unless the kernel defers its work. The wait is counted in polls, so that time without a CPU does not count. */
+const POLLS_MAX = 15;
+const POLL_MS = 20;
+
+export interface ProofOptions extends Pick<TransparentOptions, 'port' | 'proxyPort' | 'tcpSource'> {
+  /** The calls of the pod's network namespace. They open sockets only before `proveRules` returns its promise. */
+  readonly calls: Syscalls;
+  /** The families that the fence listens on. */
+  readonly families: readonly Family[];
+  /** Runs the fence's self-test, and gives the problem of each family that has one. */
+  selfTest(): Promise<ReadonlyMap<Family, string>>;
+}
+
+interface PodAddress {
+  readonly family: Family;
+  readonly bytes: Uint8Array;
+}
+
+interface Probe {
+  /** What it means when the probe is lost. */
+  readonly problem: string;
+  hasArrived(): boolean;
+}
+
+/** Resolves to what does not get through, or to undefined when everything does. Rejects where the test cannot be made, or would prove nothing. */
+export async function proveRules(options: ProofOptions): Promise<string | undefined> {
+  const { calls, families } = options;
+  refuseUnclearTest(options);
+  const addresses = podAddresses(calls, families);
+  const inFamily = (family: Family, problem: string | undefined) => (problem ? [`IPv${family}: ${problem}`] : []);
+  const [misrouted] = addresses.flatMap((address) => inFamily(address.family, routeProblem(calls, address)));
+  if (misrouted !== undefined) return misrouted;
+  const lost = await findLostProbe(options, addresses);
+  if (lost !== undefined) return lost;
+  const problems = await options.selfTest();
+  return addresses.flatMap(({ family }) => inFamily(family, problems.get(family)))[0];
+}
+
+/** Throws where a probe could be lost although the rules work. */
+function refuseUnclearTest({ calls, families, port, proxyPort }: ProofOptions): void {
+  const [ofApp = [], ofFences = []] = [port, proxyPort].map((one) => listenersOn(calls, one));
+  if (ofFences.length > families.length) throw new Error('another gateway has the same ports open');
+  if ([...ofApp, ...ofFences].some(({ isFull }) => isFull)) throw new Error('a queue of new connections is full');
+}
+
+/** One address of each family that the pod can gossip in. A firewall often closes a family that is not used. */
+function podAddresses(calls: Syscalls, families: readonly Family[]): readonly PodAddress[] {
+  const all = Object.values(calls.inside(networkInterfaces)).flatMap((rows = []) => rows);
+  const usable = all.filter(({ internal, address }) => !internal && !address.startsWith('fe80:'));
+  return families.flatMap((family) => {
+    const bytes = parseAddress(usable.find((row) => row.family === `IPv${family}`)?.address ?? '');
+    return bytes === undefined ? [] : [{ family, bytes }];
+  });
+}
+
+/** Looks up the routes to a neighbour and to a distant host. The app's marked traffic must go to lo, and the fence's must go where unmarked traffic goes. */
+function routeProblem(calls: Syscalls, { family, bytes }: PodAddress): string | undefined {
+  const mtuTo = (address: Uint8Array, mark: number) => mtuOf(calls, family, sockaddr(address, 1), mark);
+  const ofLoopback = mtuTo(parseAddress(LOOPBACK[family]) as Uint8Array, 0);
+  const neighbour = bytes.map((byte, i) => (i === bytes.length - 1 ? byte ^ 1 : byte));
+  for (const peer of [neighbour, parseAddress(TEST_ADDRESSES[family]) as Uint8Array]) {
+    const unmarked = mtuTo(peer, 0);
+    if (unmarked === undefined) continue;
+    if (mtuTo(peer, MARK_TO_FENCE) !== ofLoopback)
+      return `what the app sends (fwmark 0x${MARK_TO_FENCE}) is not routed to the fence`;
+    if (mtuTo(peer, MARK_FENCE) !== unmarked)
+      return `what the fence sends (fwmark 0x${MARK_FENCE}) is not routed to the peers`;
+  }
+  return undefined;
+}
+
+/** Sends all probes at once. Resolves to the problem of the first one that does not arrive. */
+async function findLostProbe(options: ProofOptions, addresses: readonly PodAddress[]): Promise<string | undefined> {
+  const sockets: number[] = [];
+  try {
+    let waiting = addresses.flatMap((address) => sendProbes(options, address, sockets));
+    for (let polls = 0; ; polls++) {
+      waiting = waiting.filter((probe) => !probe.hasArrived());
+      if (waiting.length === 0 || polls === POLLS_MAX) return waiting[0]?.problem;
+      await sleep(POLL_MS);
+    }
+  } finally {
+    for (const fd of sockets) options.calls.close(fd);
+  }
+}
+
+/** Adds each socket that it opens to `sockets`. Throws a SystemError. */
+function sendProbes(
+  { calls, port, proxyPort, tcpSource }: ProofOptions,
+  { family, bytes }: PodAddress,
+  sockets: number[],
+): readonly Probe[] {
+  const open = (type: number, mark: number): number => {
+    const fd = calls.socket(family, type, type === SOCK_RAW ? IPPROTO_TCP : 0);
+    sockets.push(fd);
+    calls.setInt(fd, SOL_SOCKET, SO_MARK, mark);
+    calls.bind(fd, sockaddr(bytes, 0));
+    return fd;
+  };
+  const portOf = (fd: number): number => {
+    const name = Buffer.alloc(SOCKADDR_MAX_BYTES);
+    const bound = calls.getsockname(fd, name) < 0 ? undefined : readSockaddr(name);
+    if (bound === undefined) throw new SystemError('getsockname', calls.errno());
+    return bound.port;
+  };
+  /** The stream socket only keeps a free port from others. */
+  const sendSyn = (mark: number, sourcePort = portOf(open(SOCK_STREAM, 0))): Probe['hasArrived'] => {
+    // Where the app does not listen yet, the kernel's reset comes back the same way as the app's answer would.
+    const mayBeRefused = mark !== MARK_TO_FENCE;
+    return knock(calls, open(SOCK_RAW, mark), { family, address: bytes, sourcePort, port, mayBeRefused });
+  };
+  const sendDatagram = (): Probe['hasArrived'] => {
+    const receiver = open(SOCK_DGRAM, 0);
+    calls.sendto(open(SOCK_DGRAM, MARK_FENCE), Buffer.of(0), 1, sockaddr(bytes, portOf(receiver)));
+    return () => calls.peek(receiver) > 0;
+  };
+  const probes: [string, Probe['hasArrived']][] = [
+    ['streams do not reach the fence', sendSyn(MARK_TO_FENCE)],
+    ["the fence's datagrams do not get through", sendDatagram()],
+    ["the fence's streams do not get through", sendSyn(MARK_FENCE)],
+  ];
+  if (tcpSource !== 'pod') {
+    // The rules drop an answer to the proxy port unless they have marked it for the fence, as they must when it goes to a peer's address.
+    probes.push(["the app's answers to streams do not come back to the fence", sendSyn(MARK_AS_PEER, proxyPort)]);
+  }
+  return probes.map(([problem, hasArrived]) => ({ problem: `IPv${family}: ${problem}`, hasArrived }));
+}
