@@ -17,6 +17,7 @@ import { startSettings, takeLiveSettings } from './live-settings.ts';
 import { type FormerPods, removeLeftovers } from './node/leftovers.ts';
 import type { Namespaces } from './node/namespaces.ts';
 import type { NodeAddresses } from './node/node-addresses.ts';
+import { fileOf, isMisplaced, type Placement } from './placement.ts';
 import { type PodPlan, planPod } from './plan.ts';
 import type { KnownCluster } from './pod-file.ts';
 import { findRingServices } from './services.ts';
@@ -103,7 +104,7 @@ interface Wanted extends Pick<Known, 'pod' | 'plan'> {
 interface Local {
   /** Undefined: the pod is gone, or the selector no longer fits it. */
   wanted: Wanted | undefined;
-  guard: (Guard & { readonly file: string; readonly addresses: string; readonly fixedSettings: string }) | undefined;
+  guard: (Guard & Placement & { readonly fixedSettings: string }) | undefined;
   /** The namespace in which its guard is opening, running or closing. No other pod's guard may open there meanwhile. */
   holds: string | undefined;
   /** When it is checked once more that the namespace is this pod's. */
@@ -138,20 +139,7 @@ export function createGateway(options: GatewayOptions): Gateway {
   let isPlanned = false;
   let cancel = () => {};
 
-  /**
-   * Whether the node has given one of the pod's addresses to another pod. After a power cut the API server names a pod's old addresses for a while, and the
-   * namespace that has one of them may be another ring's by now.
-   */
-  const isMisplaced = async (pod: Pod): Promise<boolean> => {
-    const { uid, addresses } = pod;
-    const owners = await options.addresses.ownersOf(pod);
-    // The network plugin may have left an old result. Beside this pod's own, it counts only while the API server lists that pod at the address too.
-    const isListedThere = (owner: string) => {
-      const other = locals.get(owner)?.wanted?.pod;
-      return other?.finished === false && other.addresses.some((address) => addresses.includes(address));
-    };
-    return owners.some((owner) => owner !== uid && (!owners.includes(uid) || isListedThere(owner)));
-  };
+  const listedPod = (uid: string): Pod | undefined => locals.get(uid)?.wanted?.pod;
 
   /** Says why a pod has no fence, and puts off the next try. */
   const noteFailure = (local: Local, pod: Pod, error: unknown) => {
@@ -170,7 +158,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     opening++;
     local.holds = file;
     try {
-      if (await isMisplaced(pod))
+      if (await isMisplaced(pod, options.addresses, listedPod))
         throw new Error(`is listed at ${pod.addresses.join(' and ')}, which the node has given to another pod`);
       const configs = startSettings(configsOf(plan), local.former, plan.isStageAnnotated === true);
       const past = { foundRunning: pod.running, needsTrial: local.needsTrial };
@@ -246,7 +234,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     if (wanted === undefined || file === undefined) return false;
     if (guard !== undefined && clock.now() >= local.checkAgainMs) {
       local.checkAgainMs = Number.POSITIVE_INFINITY;
-      if (await isMisplaced(wanted.pod)) await close(local, false);
+      if (await isMisplaced(wanted.pod, options.addresses, listedPod)) await close(local, false);
       return true;
     }
     const harm = guard?.harm();
@@ -288,15 +276,6 @@ export function createGateway(options: GatewayOptions): Gateway {
     if (!isStopped) for (const [uid, local] of locals) void work(uid, local);
   };
 
-  /** A pod keeps its namespace until that is gone, or the pod gets other addresses that are found in another one. */
-  const fileOf = ({ addresses, finished, leaving }: Pod, { guard }: Local): string | undefined => {
-    if (finished) return undefined;
-    const kept = guard !== undefined && namespaces.has(guard.file) ? guard.file : undefined;
-    // The address of a pod that is being deleted may be a newer pod's already.
-    const isSettled = kept !== undefined && (leaving || addresses.join() === guard?.addresses);
-    return isSettled ? kept : (namespaces.find(addresses) ?? kept);
-  };
-
   /** Reads what the options tell, and begins what follows from it. */
   const look = () => {
     isPlanned = false;
@@ -316,7 +295,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     for (const [uid, one] of here) {
       const local = locals.get(uid) ?? newLocal();
       locals.set(uid, local);
-      const file = fileOf(one.pod, local);
+      const file = fileOf(one.pod, local.guard, namespaces);
       // What failed in another namespace says nothing about this one.
       if (file !== local.wanted?.file) local.notBeforeMs = 0;
       const settings = local.wanted?.plan === one.plan ? local.wanted.settings : JSON.stringify(configsOf(one.plan));
