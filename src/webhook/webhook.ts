@@ -47,8 +47,9 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
     address: options.listen,
     certificates: certificates.value,
     routes: {
-      'POST /inject': (body) => review(body, namespaces, state, options),
-      'POST /await-gateway': (body) => reviewForGateway(body, namespaces, options),
+      'POST /inject': (body) =>
+        review(body, (pod, isDryRun) => decideSidecar(pod, isDryRun, namespaces, state, options)),
+      'POST /await-gateway': (body) => review(body, (pod, isDryRun) => decideWait(pod, isDryRun, namespaces, options)),
     },
     onFailure(why) {
       state.failures++;
@@ -94,14 +95,21 @@ function adminRoutes(metrics: MetricsPage, whyNotReady: () => string | undefined
 /** An error in place of a decision leaves the pod to the failurePolicy. */
 async function review(
   body: string,
-  namespaces: Namespaces,
-  { reviews }: WebhookState,
-  { policy, log }: WebhookOptions,
+  decidePod: (pod: NewPod, isDryRun: boolean) => Promise<Decision>,
 ): Promise<AdminResponse> {
   const request = readReview(body);
   if (typeof request === 'string') throw new HttpError(400, request);
   const { uid, pod, isDryRun } = request;
-  if (pod === undefined) return json(200, answerReview(uid, { outcome: 'ignored' }));
+  return json(200, answerReview(uid, pod === undefined ? { outcome: 'ignored' } : await decidePod(pod, isDryRun)));
+}
+
+async function decideSidecar(
+  pod: NewPod,
+  isDryRun: boolean,
+  namespaces: Namespaces,
+  { reviews }: WebhookState,
+  { policy, log }: WebhookOptions,
+): Promise<Decision> {
   // The API server sends only selected pods, so a namespace that does not select this one is out of date.
   const namespace = await namespaces.find(pod.summary.namespace, (known) => isSelected(pod, known));
   const decision = decide(pod, namespace, policy);
@@ -109,24 +117,21 @@ async function review(
     reviews.set(decision.outcome, (reviews.get(decision.outcome) ?? 0) + 1);
     logDecision(log, pod, decision);
   }
-  return json(200, answerReview(uid, decision));
+  return decision;
 }
 
 /** Never denies a pod: the init container only saves it some seconds without a fence. */
-async function reviewForGateway(
-  body: string,
+async function decideWait(
+  pod: NewPod,
+  isDryRun: boolean,
   namespaces: Namespaces,
   { policy, log }: WebhookOptions,
-): Promise<AdminResponse> {
-  const request = readReview(body);
-  if (typeof request === 'string') throw new HttpError(400, request);
-  const { uid, pod, isDryRun } = request;
-  if (pod === undefined) return json(200, answerReview(uid, { outcome: 'ignored' }));
+): Promise<Decision> {
   const { namespace, name } = pod.summary;
   const patch = awaitGatewayPatch(pod, await namespaces.find(namespace, () => true), policy);
   const who = oneLine(`${namespace}/${name}`);
   if (patch.length > 0 && !isDryRun) log.info({ pod: who }, `the app of ${who} will wait for its fence`);
-  return json(200, answerReview(uid, { outcome: patch.length > 0 ? 'injected' : 'ignored', patch }));
+  return { outcome: patch.length > 0 ? 'injected' : 'ignored', patch };
 }
 
 const LEVELS = { injected: 'info', present: 'debug', ignored: 'debug', skipped: 'warn', denied: 'warn' } as const;
