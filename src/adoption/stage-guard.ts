@@ -84,7 +84,7 @@ export function nearestPossible(stage: Stage, bounds: StageBounds): Stage {
  */
 export function refusalOf(
   from: Stage,
-  { stage: to, force }: Pick<StageRequest, 'stage' | 'force'>,
+  { stage: to, force, origin }: Pick<StageRequest, 'stage' | 'force' | 'origin'>,
   step: Step,
   bounds: StageBounds,
 ): Refusal | undefined {
@@ -93,7 +93,9 @@ export function refusalOf(
   if (force) return undefined;
   const steps = STAGE_INDEX[to] - STAGE_INDEX[from];
   if (Math.abs(steps) > 1) {
-    const why = `from ${from} to ${to} is ${Math.abs(steps)} steps at once: fenced members may be one stage apart at most, so go step by step, or force it${asLine('; ', step)}`;
+    // A configuration cannot force a step, and auto only climbs.
+    const otherWay = origin !== 'config' ? ', or force it' : steps > 0 ? ', or write auto as the stage' : '';
+    const why = `from ${from} to ${to} is ${Math.abs(steps)} steps at once: fenced members may be one stage apart at most, so go step by step${otherWay}${asLine('; ', step)}`;
     return { why, final: false };
   }
   const refused = steps > 0 ? step.readiness !== 'safe' : steps < 0 && step.readiness === 'unsafe';

@@ -23,8 +23,7 @@ export async function takeLiveSettings(
       by: 'the configuration',
     });
   }
-  const why = await reconfigureAll(changes);
-  return why?.replace(', or force it', ', or write auto as the stage');
+  return reconfigureAll(changes);
 }
 
 /**
