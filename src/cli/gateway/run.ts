@@ -24,6 +24,7 @@ import { VERSION } from '../../process/version.ts';
 import { formatAddress, formatEndpoint, parseAddress } from '../../protocol/address.ts';
 import { StartError } from '../../proxy/engine.ts';
 import { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
+import { CAP_NET_RAW } from '../../proxy/transparent/kernel/host-checks.ts';
 import { openPodNetwork } from '../../proxy/transparent/pod-network.ts';
 import { loadSyscalls, type Syscalls } from '../../proxy/transparent/syscalls.ts';
 import type { ProcessState } from '../../telemetry/fence-state.ts';
@@ -154,12 +155,12 @@ function withoutStages(stateFile: StateFile | undefined): StateFile | undefined 
   return stateFile === undefined ? undefined : { ...stateFile, stageOf: () => undefined };
 }
 
-/** The system calls, with the right to enter network namespaces where this process may have it. */
+/** The system calls, with the rights to enter network namespaces and to mark sockets, where this process may have them. */
 export async function loadCalls(): Promise<Syscalls> {
   try {
     const calls = await loadSyscalls();
-    // A file capability may permit it alone. The threads that are started later inherit it.
-    calls.raiseCapability(CAP_SYS_ADMIN);
+    // A file capability may only permit them. The threads that are started later inherit them.
+    for (const capability of [CAP_SYS_ADMIN, CAP_NET_RAW]) calls.raiseCapability(capability);
     return calls;
   } catch (error) {
     if (!(error instanceof StartError)) throw error;

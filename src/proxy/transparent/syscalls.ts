@@ -6,7 +6,6 @@ import { openSync } from 'node:fs';
 import { constants, endianness } from 'node:os';
 import { StartError } from '../engine.ts';
 import type { Md5 } from '../tcp/scan.ts';
-import { CAP_NET_RAW } from './kernel/host-checks.ts';
 import { MARK_FENCE } from './kernel/rules.ts';
 
 /** An IP version. */
@@ -311,14 +310,13 @@ let home: number | undefined;
 
 /**
  * The same calls for another network namespace, which the descriptor `fd` stands for: a socket belongs to the one that its thread is in when it is
- * opened. It takes microseconds, SYS_ADMIN, and moves this thread alone. Without `fd`, the namespace is the thread's own.
+ * opened. It takes microseconds, and moves this thread alone. SYS_ADMIN and, for the mark, NET_RAW must be effective in this thread.
+ * Without `fd`, the namespace is the thread's own.
  */
 export function inNamespace(calls: Syscalls, fd: number | undefined): Syscalls {
   if (fd === undefined) return calls;
   home ??= openSync('/proc/thread-self/ns/net', 'r');
   const back = home;
-  // Marking a socket needs NET_RAW in this thread, and the image only permits it. Where it is missing, `socket` fails with EPERM.
-  calls.raiseCapability(CAP_NET_RAW);
   const inside = <T>(work: () => T): T => {
     calls.enterNamespace(fd);
     try {
