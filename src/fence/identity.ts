@@ -4,6 +4,7 @@
  */
 import { spokenTransport } from '../adoption/ping.ts';
 import type { ProbeTarget } from '../adoption/prober.ts';
+import { createPacedShare } from '../adoption/shared-answers.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
 import type { FenceAdmission } from '../dns/admission.ts';
 import { createAddressOwners, createStrangerWatch } from '../identity/address-owners.ts';
@@ -50,19 +51,22 @@ export function composeIdentity(options: AdoptionOptions, parts: IdentityParts):
     const now = stage();
     return now === 'observe' ? wire : wireDialect(now, wire);
   };
-  const round = () => probes.pinger.round(dialect());
+  let isStopped = false;
+  // A question may come up after a pause, when the pod's network is closed already.
+  const round = () => (isStopped ? undefined : probes.pinger.round(dialect()));
   const isFenced = async (address: string) => {
-    if (adminPort === 0) return false;
+    if (adminPort === 0 || isStopped) return false;
     const answer = await probes.askAdmin(address);
     return answer.outcome === 'fences' && answer.fences.some(({ label }) => label === hexLabel);
   };
   const showsLabel = createLabelWitness({
-    round: () => (dialect() === 'own' ? probes.pinger.round() : undefined),
+    round: () => (dialect() === 'own' ? round() : undefined),
     port: own.port,
     ownLabelMs: (address) => known.ownLabelMs(address),
     now: context.now,
   });
-  const call = createRollCall({ clock, round, witnesses: [showsLabel, isFenced] });
+  const share = options.sharedAnswers?.paced(hexLabel) ?? createPacedShare(clock);
+  const call = createRollCall({ clock, round, witnesses: [showsLabel, isFenced], share });
   const known = composeKnownMembers(options, parts, call);
   const owners = createAddressOwners({
     clock,
@@ -106,6 +110,7 @@ export function composeIdentity(options: AdoptionOptions, parts: IdentityParts):
       lateJoins.start();
     },
     stop() {
+      isStopped = true;
       lateJoins.stop();
       known.stop();
     },

@@ -3,10 +3,11 @@
  */
 import type { Fleet } from '../adoption/fleet.ts';
 import type { ProbeTarget } from '../adoption/prober.ts';
+import { shareAnswers } from '../adoption/shared-answers.ts';
 import { mayHaveNewOwner } from '../policy/admission.ts';
 import type { Clock } from '../process/clock.ts';
 import type { Ring } from '../ring/ring.ts';
-import { type Outcome, type RollCall, shareAnswers } from './roll-call.ts';
+import type { Outcome, RollCall } from './roll-call.ts';
 
 /** Addresses with a silent member that are kept; a ring of thousands has hundreds after a rolling restart. */
 const CHANGED_MAX = 4_096;
@@ -71,9 +72,8 @@ export function createAddressOwners(options: AddressOwnersOptions): AddressOwner
   const look = async (address: string): Promise<void> => {
     const askedMs = clock.now();
     const members = options.at(address);
-    const take = (found: Outcome) => judge(address, found, members.length > 0, askedMs);
-    // While a slow member is waited for, datagrams leave without their news and streams wait. Its answer ends both at once.
-    take(members.length === 0 ? 'silent' : await options.call(address, members, () => take('late')));
+    const found = members.length === 0 ? 'silent' : await options.call(address, members, true);
+    judge(address, found, members.length > 0, askedMs);
   };
 
   return { ask: (address) => share(address, () => look(address)) };

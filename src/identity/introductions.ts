@@ -4,11 +4,12 @@
  */
 import type { PingRound } from '../adoption/prober.ts';
 import type { Remembered } from '../adoption/readiness/remembered.ts';
+import { shareAnswers } from '../adoption/shared-answers.ts';
 import { DNS_AGE_MS } from '../policy/admission.ts';
 import type { Clock } from '../process/clock.ts';
 import type { UnclearPeer } from '../proxy/engine.ts';
 import type { Remembering } from './remembering.ts';
-import { type RollCall, shareAnswers } from './roll-call.ts';
+import type { RollCall } from './roll-call.ts';
 
 /** How long an address is admitted that we could not ask, ms. A moment later we may be able to. */
 const UNASKED_MS = 5_000;

@@ -3,16 +3,19 @@
  */
 import { answerTimeout } from '../adoption/ping.ts';
 import type { PingResult, PingRound, ProbeTarget } from '../adoption/prober.ts';
+import { askAlone, type Share, shareAnswers } from '../adoption/shared-answers.ts';
 import type { Clock } from '../process/clock.ts';
 
 /** How long an answer may take, ms: a little less than frames wait for it by default. */
 const ANSWER_WAIT_MS = 1_800;
 /** How long a member may take to answer, ms. By then it is also known whether anybody takes connections there. */
 const MEMBER_WAIT_MS = 1_700;
-/** How much longer a member may take that has accepted the connection, ms. With MEMBER_WAIT_MS it is less than a stream waits for the answer. */
+/** How much longer a member may take that has accepted the connection, ms. With MEMBER_WAIT_MS it is less than tables and news wait for the answer. */
 const SLOW_WAIT_MS = 7_000;
 /** When the next way of asking is tried beside one that has not answered yet, ms. An answer takes a few. */
 const STEP_MS = 250;
+/** The same where a slow member is waited for, ms. It is often slow because the machine is busy, and then more questions make it slower. */
+const PATIENT_STEP_MS = 1_500;
 /** Members of one address that are asked. */
 const NAMES_MAX = 4;
 
@@ -28,21 +31,20 @@ export interface RollCallOptions {
   round(): PingRound | undefined;
   /** Others who may know that a member of ours is there, the cheapest first. They never reject. */
   readonly witnesses: readonly ((address: string) => Promise<boolean>)[];
+  /** For patient calls, which come often: shares them with the other fences of the ring in this process. */
+  readonly share?: Share | undefined;
 }
 
-/**
- * Whether one of `members` answers at `address`, or a witness speaks for it. Never rejects. With `onSlow`, a member that is late is waited for,
- * and `onSlow` is called when the usual time is over.
- */
-export type RollCall = (address: string, members: readonly ProbeTarget[], onSlow?: () => void) => Promise<Outcome>;
+/** Whether one of `members` answers at `address`, or a witness speaks for it. Never rejects. `isPatient`: a slow member is waited for. */
+export type RollCall = (address: string, members: readonly ProbeTarget[], isPatient?: boolean) => Promise<Outcome>;
 
-export function createRollCall({ clock, round: open, witnesses }: RollCallOptions): RollCall {
-  const callNow = (address: string, named: readonly ProbeTarget[], onSlow?: () => void): Promise<Outcome> => {
+export function createRollCall({ clock, round: open, witnesses, share = askAlone }: RollCallOptions): RollCall {
+  const callNow = (address: string, named: readonly ProbeTarget[], isPatient: boolean): Promise<Outcome> => {
     const callAll = async (): Promise<Outcome> => {
       // By connections alone: memberlist puts news of the ring into its answer to a datagram, and counts it as told.
       const round = open();
       if (round === undefined) return 'unable';
-      const slowMs = onSlow === undefined ? 0 : SLOW_WAIT_MS;
+      const slowMs = isPatient ? SLOW_WAIT_MS : 0;
       const results = await Promise.all(named.map((member) => round.stream(member, MEMBER_WAIT_MS, slowMs)));
       round.close();
       return outcomeOf(results.map(outcomeOfPing)) ?? 'unable';
@@ -51,25 +53,31 @@ export function createRollCall({ clock, round: open, witnesses }: RollCallOption
       return (await knows(address)) ? 'answered' : undefined;
     });
     if (named.length === 0) return firstAnswer(clock, others, 'silent');
-    return firstAnswer(clock, [callAll, ...others], 'late', onSlow);
+    return firstAnswer(clock, [callAll, ...others], 'late', isPatient);
   };
-  const share = shareAnswers<Outcome>();
-  return (address, members, onSlow) => {
+  const once = shareAnswers<Outcome>();
+  return (address, members, isPatient = false) => {
     const named = members.slice(0, NAMES_MAX);
-    const key = JSON.stringify([address, named.map(({ name, port }) => [name, port]), onSlow === undefined]);
-    return share(key, () => callNow(address, named, onSlow));
+    const key = JSON.stringify([address, named.map(({ name, port }) => [name, port]), isPatient]);
+    if (!isPatient) return once(key, () => callNow(address, named, false));
+    return once(key, async () => {
+      let own: Promise<Outcome> | undefined;
+      const ask = () => (own ??= callNow(address, named, true));
+      // Another fence's silence proves nothing, because its pod may have lost its network.
+      return (await share(key, ask)) === 'answered' ? 'answered' : ask();
+    });
   };
 }
 
 /**
- * Tries `steps` in order, each once the one before has no answer or took STEP_MS. The first answer counts; `otherwise`: there was none in time. With
- * `onSlow`, the first step is waited for beyond that time.
+ * Tries `steps` in order, each once the one before has no answer or took STEP_MS. The first answer counts; `otherwise`: there was none in time. If
+ * `isPatient`, the first step is waited for beyond that time.
  */
 function firstAnswer(
   clock: Clock,
   steps: readonly (() => Promise<Outcome | undefined>)[],
   otherwise: Outcome,
-  onSlow?: () => void,
+  isPatient = false,
 ): Promise<Outcome> {
   return new Promise((resolve) => {
     const outcomes: (Outcome | undefined)[] = [];
@@ -85,14 +93,13 @@ function firstAnswer(
     };
     const cancelWait = answerTimeout(clock, ANSWER_WAIT_MS, (heard) => {
       isOverdue = true;
-      if (onSlow !== undefined && isFirstOpen) onSlow();
-      else settle(heard);
+      if (!isPatient || !isFirstOpen) settle(heard);
     });
     const step = () => {
       cancelStep();
       const ask = steps[taken++];
       if (ask === undefined) return;
-      cancelStep = clock.after(STEP_MS, step);
+      cancelStep = clock.after(isPatient && taken === 1 ? PATIENT_STEP_MS : STEP_MS, step);
       void ask().then((outcome) => {
         outcomes.push(outcome);
         if (ask === steps[0]) isFirstOpen = false;
@@ -114,16 +121,4 @@ function outcomeOfPing({ outcome, because }: PingResult & { readonly because?: s
 /** One answer decides. Without any, one that could not be asked makes the silence of the others worthless. */
 function outcomeOf(outcomes: readonly (Outcome | undefined)[]): Outcome | undefined {
   return (['answered', 'unable', 'late', 'nobody', 'silent'] as const).find((outcome) => outcomes.includes(outcome));
-}
-
-/** Asks each question once at a time: whoever asks it again meanwhile gets the same answer. `key` names the question. */
-export function shareAnswers<Answer>(): (key: string, ask: () => Promise<Answer>) => Promise<Answer> {
-  const open = new Map<string, Promise<Answer>>();
-  return (key, ask) => {
-    const known = open.get(key);
-    if (known !== undefined) return known;
-    const answer = ask().finally(() => open.delete(key));
-    open.set(key, answer);
-    return answer;
-  };
 }

@@ -65,6 +65,8 @@ export interface UnclearPeer {
   readonly mayHaveLeft?: boolean;
   /** An earlier answer does not count. */
   readonly needsNewAnswer?: boolean;
+  /** The frame holds a probe or a probe's answer, so it waits only for a moment. */
+  readonly isUrgent?: boolean;
 }
 
 /** Frames that wait for an answer about their peer (pending-frames.ts). */
@@ -78,6 +80,8 @@ export interface PendingFrames {
   ask(peer: UnclearPeer): void;
   /** There is an answer about `address`, or without it about everyone. The frames that waited for it are decided by the present rules. */
   answered(address?: string, upTo?: number): void;
+  /** Whether the last question if the member still lives at `address` has had no answer. Until it has, no news of the ring may leave for the address. */
+  isUnanswered(address: string): boolean;
   /** How many frames wait. */
   waiting(): number;
 }
@@ -86,6 +90,7 @@ export const NO_PENDING_FRAMES: PendingFrames = {
   wait: () => false,
   ask: () => undefined,
   answered: () => undefined,
+  isUnanswered: () => false,
   waiting: () => 0,
 };
 

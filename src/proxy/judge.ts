@@ -176,8 +176,15 @@ export function isAboutPeer(reason: RejectReason | undefined): boolean {
 }
 
 /** The frame's peer, to ask about it. `isReal`: more than this frame shows that somebody has its address. */
-export function unclearPeerOf(peer: Endpoint, direction: Direction, isReal: boolean, mayHaveLeft = false): UnclearPeer {
+export function unclearPeerOf(
+  peer: Endpoint,
+  direction: Direction,
+  isReal: boolean,
+  mayHaveLeft = false,
+  isUrgent = false,
+): UnclearPeer {
   const unclear = { address: peer.address, reached: isReal || direction === 'outbound' };
+  if (isUrgent) return { ...unclear, mayHaveLeft, isUrgent };
   return mayHaveLeft ? { ...unclear, mayHaveLeft } : unclear;
 }
 

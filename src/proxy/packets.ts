@@ -119,8 +119,7 @@ class Gate implements PacketGate, SeenFrame {
     const rejected = decision.verdict === 'reject';
     const asksFirst = !rejected && this.direction === 'outbound' && this.#asksFirst(ruling, nowMs);
     if (keep !== undefined && (asksFirst || isAboutPeer(decision.reason)) && this.#waits(keep, asksFirst)) return false;
-    // It was answered, or nobody may be asked now.
-    if (asksFirst) peer.checked(nowMs);
+    if (asksFirst && !this.#leavesWithoutWaiting(nowMs)) return false;
     recordRuling(context, this, peer, view, ruling, nowMs, length);
     if (this.#isNews(ruling, nowMs) && context.payload.room(rejected, at + length - this.#bodyAt)) {
       this.#inspect(rejected, nowMs);
@@ -177,11 +176,23 @@ class Gate implements PacketGate, SeenFrame {
     );
   }
 
+  /** Whether a packet with news leaves that cannot wait any longer. While its member has not answered, only a probe does, without the news. */
+  #leavesWithoutWaiting(nowMs: number): boolean {
+    const { pendingFrames, tally } = this.#context;
+    if (!pendingFrames.isUnanswered(this.peer.address)) this.peer.checked(nowMs);
+    else if (this.#payload.isUrgent()) this.#payload.stripNews();
+    else {
+      tally.dropped('backlog_full');
+      return false;
+    }
+    return true;
+  }
+
   /** Whether the packet waits for an answer about its peer. `mayHaveLeft`: UnclearPeer.mayHaveLeft. */
   #waits(keep: Keep, mayHaveLeft = false): boolean {
     let again: (() => void) | undefined;
     const isReal = this.handshake || this.peer.known(this.#context).sentTo(this.#context.now());
-    const peer = unclearPeerOf(this.peer, this.direction, isReal, mayHaveLeft);
+    const peer = unclearPeerOf(this.peer, this.direction, isReal, mayHaveLeft, mayHaveLeft && this.#payload.isUrgent());
     if (!this.#context.pendingFrames.wait(peer, this.bytes, () => again?.())) return false;
     again = keep();
     return true;
@@ -241,11 +252,18 @@ class Gate implements PacketGate, SeenFrame {
 }
 
 const NOBODY = new CachedPeer('', 0);
-/** What memberlist's life hangs on: probes, their answers and accusations. */
-const VITAL: ReadonlySet<Message['type']> = new Set(['ping', 'indirectPing', 'ackResp', 'nackResp', 'suspect', 'dead']);
+/** Probes and their answers. */
+const PROBES: ReadonlySet<Message['type']> = new Set(['ping', 'indirectPing', 'ackResp', 'nackResp']);
+/** What memberlist's life hangs on: those, and accusations. */
+const VITAL: ReadonlySet<Message['type']> = new Set([...PROBES, 'suspect', 'dead']);
 /** What it hangs onto them, and can be taken off again. */
 const NEWS: ReadonlySet<Message['type']> = new Set(['alive', 'user']);
 const NOBODY_FOREIGN = createQuarantine(NO_QUARANTINE_RULES);
+
+/** A member's own farewell must not overtake what it said before: serf would take the member for failed. */
+function mayOvertakeNews(message: Message): boolean {
+  return VITAL.has(message.type) && !(message.type === 'dead' && message.From === message.Node);
+}
 
 /** What all packets of one direction have in common. */
 interface PacketChannel {
@@ -322,10 +340,14 @@ export class PacketPayload {
   hasNews(): boolean {
     if (this.#withoutNews) return false;
     const { messages, failures } = this.#walk();
-    // A member's own farewell must not overtake what it said before: serf would take it for failed.
-    const isVital = (message: Message) =>
-      VITAL.has(message.type) && !(message.type === 'dead' && message.From === message.Node);
-    return failures.length > 0 || !messages.every(isVital);
+    return failures.length > 0 || !messages.every(mayOvertakeNews);
+  }
+
+  /** Whether it holds a probe or a probe's answer that can leave without the news. */
+  isUrgent(): boolean {
+    const { messages, failures } = this.#walk();
+    if (failures.length > 0 || !messages.some(({ type }) => PROBES.has(type))) return false;
+    return messages.every((message) => mayOvertakeNews(message) || NEWS.has(message.type));
   }
 
   /**

@@ -28,11 +28,13 @@ export const ASK_AGAIN_MS = 1_000;
  * busy ring makes some 15 such questions a second.
  */
 export const PRESENCE_VALID_MS = 200;
-/**
- * How long a stream waits at least for the answer whether a member still has its address, ms. A stream holds the whole table of members: better late than
- * at another cluster's member. Datagrams wait no longer than usual, because answers to pings travel in them.
- */
+/** How long tables and news wait at least for the answer whether a member still has its address, ms: better late than at another cluster's member. */
 const PRESENCE_WAIT_MS = 10_000;
+/**
+ * How long after that question a probe stops waiting and leaves without the news that it carries, ms. A late probe makes members suspect each other, and
+ * each suspicion is more news to ask about.
+ */
+export const PROBE_WAIT_MS = 50;
 /** Peers whose last question is remembered; the oldest is forgotten, and may be asked about again. */
 const REMEMBERED_MAX = 4_096;
 
@@ -68,12 +70,13 @@ interface Waiting {
 /** The last question about a peer. */
 interface Asked {
   readonly question: number;
+  readonly about: About;
+  readonly atMs: number;
+  isAnswered: boolean;
   /** Until then frames wait for the answer. */
   openUntilMs: number;
   /** Until then the peer is not asked about again. */
   restsUntilMs: number;
-  /** How long the answer counts that a member still has its address. The time runs from the question on, because a busy process reads the answer late. */
-  readonly countsUntilMs: number | undefined;
 }
 
 /**
@@ -100,6 +103,8 @@ export class PendingFramesQueue implements PendingFrames {
   };
   /** In the order of arrival. */
   #waiting: Waiting[] = [];
+  /** When the first of their waits ends. It is kept, because the engine asks for it in every turn. */
+  #nextEndMs = Number.POSITIVE_INFINITY;
   readonly #ofPeer = new Map<string, number>();
   readonly #used = { frames: 0, bytes: 0, unreachedFrames: 0, unreachedBytes: 0 };
   /** In the order of their questions. */
@@ -117,8 +122,9 @@ export class PendingFramesQueue implements PendingFrames {
     const nowMs = this.#options.now();
     const before = this.#questions;
     const question = this.#questionAbout(peer, aboutOf(peer), nowMs);
-    const waits = waitMs > 0 && (atStart || question > 0) && this.#hasRoom(peer, bytes);
-    if (waits) this.#add({ peer, bytes, question, untilMs: nowMs + this.#waitMs(peer, bytes), again });
+    const untilMs = this.#endOfWait(peer, nowMs);
+    const waits = waitMs > 0 && untilMs > nowMs && (atStart || question > 0) && this.#hasRoom(peer, bytes);
+    if (waits) this.#add({ peer, bytes, question, untilMs, again });
     if (question > before) this.#options.ask(peer, question);
     return waits;
   }
@@ -136,9 +142,12 @@ export class PendingFramesQueue implements PendingFrames {
     const nowMs = this.#options.now();
     for (const key of address === undefined ? this.#asked.keys() : ABOUT.map((about) => keyOf(address, about))) {
       const asked = this.#asked.get(key);
-      if (asked === undefined || asked.question > upTo || asked.openUntilMs <= nowMs) continue;
+      if (asked === undefined || asked.question > upTo) continue;
+      asked.isAnswered = true;
+      if (asked.openUntilMs <= nowMs) continue;
       asked.openUntilMs = nowMs;
-      asked.restsUntilMs = asked.countsUntilMs ?? nowMs + ASK_AGAIN_MS;
+      // That a member is there counts from the question on, because a busy process reads the answer late.
+      asked.restsUntilMs = asked.about === 'presence' ? asked.atMs + PRESENCE_VALID_MS : nowMs + ASK_AGAIN_MS;
     }
     // Frames without a question only waited for the stage.
     const ends = ({ question, peer }: Waiting) =>
@@ -148,15 +157,23 @@ export class PendingFramesQueue implements PendingFrames {
 
   /** Ends the waits whose time is up at `nowMs`. Returns when the next one ends, by the same clock; undefined when nothing waits. */
   expire(nowMs: number): number | undefined {
-    if (this.#waiting.length === 0) return undefined;
-    this.#release(({ untilMs }) => untilMs <= nowMs);
-    const nextMs = this.#waiting.reduce((least, { untilMs }) => Math.min(least, untilMs), Number.POSITIVE_INFINITY);
-    return nextMs === Number.POSITIVE_INFINITY ? undefined : nextMs;
+    if (this.#nextEndMs <= nowMs) this.#release(({ untilMs }) => untilMs <= nowMs);
+    return this.#waiting.length === 0 ? undefined : this.#nextEndMs;
   }
 
-  #waitMs({ mayHaveLeft = false }: UnclearPeer, bytes: number): number {
+  isUnanswered(address: string): boolean {
+    // Where frames may not wait at all, a question is always open when news leaves.
+    return this.#options.waitMs > 0 && this.#asked.get(keyOf(address, 'presence'))?.isAnswered === false;
+  }
+
+  #endOfWait(peer: UnclearPeer, nowMs: number): number {
+    if (peer.isUrgent !== true) return nowMs + this.#waitMs(aboutOf(peer));
+    return (this.#asked.get(keyOf(peer.address, 'presence'))?.atMs ?? nowMs) + PROBE_WAIT_MS;
+  }
+
+  #waitMs(about: About): number {
     const { waitMs } = this.#options;
-    return mayHaveLeft && bytes === 0 ? Math.max(waitMs, PRESENCE_WAIT_MS) : waitMs;
+    return about === 'presence' && waitMs > 0 ? Math.max(waitMs, PRESENCE_WAIT_MS) : waitMs;
   }
 
   waiting(): number {
@@ -174,11 +191,11 @@ export class PendingFramesQueue implements PendingFrames {
       if (asked !== undefined && asked.restsUntilMs > nowMs && !needsNewAnswer) return 0;
     }
     if (!this.#buckets[reached ? 'reached' : 'unreached'].take(nowMs)) return 0;
-    const openUntilMs = nowMs + this.#options.waitMs;
+    const openUntilMs = nowMs + this.#waitMs(about);
     const question = ++this.#questions;
     this.#asked.delete(key);
-    const countsUntilMs = about === 'presence' ? nowMs + PRESENCE_VALID_MS : undefined;
-    this.#asked.set(key, { question, openUntilMs, restsUntilMs: openUntilMs + restMs, countsUntilMs });
+    const restsUntilMs = openUntilMs + restMs;
+    this.#asked.set(key, { question, about, atMs: nowMs, isAnswered: false, openUntilMs, restsUntilMs });
     if (this.#asked.size > REMEMBERED_MAX) this.#forgetOldest();
     return question;
   }
@@ -201,6 +218,7 @@ export class PendingFramesQueue implements PendingFrames {
 
   #add(waiting: Waiting): void {
     this.#waiting.push(waiting);
+    this.#nextEndMs = Math.min(this.#nextEndMs, waiting.untilMs);
     this.#count(waiting, 1);
   }
 
@@ -222,6 +240,7 @@ export class PendingFramesQueue implements PendingFrames {
     const ended = this.#waiting.filter(ends);
     if (ended.length === 0) return;
     this.#waiting = this.#waiting.filter((waiting) => !ends(waiting));
+    this.#nextEndMs = this.#waiting.reduce((least, { untilMs }) => Math.min(least, untilMs), Number.POSITIVE_INFINITY);
     for (const waiting of ended) this.#count(waiting, -1);
     for (const { again } of ended) again();
   }
@@ -253,12 +272,14 @@ export function createTimedPendingFrames(options: PendingFramesOptions): TimedPe
   return {
     wait(peer, bytes, again) {
       const waits = !stopped && queue.wait(peer, bytes, again);
-      // No wait is shorter than this. `onTime` finds out which are longer.
-      if (waits && options.now() + options.waitMs < dueMs) schedule(options.waitMs);
+      // `onTime` finds out which waits are longer than this.
+      const delayMs = peer.isUrgent === true ? PROBE_WAIT_MS : options.waitMs;
+      if (waits && options.now() + delayMs < dueMs) schedule(delayMs);
       return waits;
     },
     ask: (peer) => queue.ask(peer),
     answered: (address, upTo) => queue.answered(address, upTo),
+    isUnanswered: (address) => queue.isUnanswered(address),
     waiting: () => queue.waiting(),
     stop() {
       stopped = true;

@@ -1,5 +1,6 @@
 import t from 'tap';
 import type { PingResult, ProbeTarget } from '../../src/adoption/prober.ts';
+import { createPacedShare } from '../../src/adoption/shared-answers.ts';
 import { createRollCall, type RollCallOptions } from '../../src/identity/roll-call.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
 
@@ -117,11 +118,63 @@ t.test('a slow member is waited for, and its late answer counts at once', async 
     witnesses: [async () => false],
   });
   const seen: string[] = [];
-  const over = call(ADDRESS, [MEMBER], () => seen.push('slow')).then((outcome) => seen.push(outcome));
+  const over = call(ADDRESS, [MEMBER], true).then((outcome) => seen.push(outcome));
   await clock.pass(5_000);
   await new Promise(setImmediate);
-  t.strictSame(seen, ['slow']);
+  t.strictSame(seen, []);
   answer(ANSWERED);
   await over;
-  t.strictSame(seen, ['slow', 'answered']);
+  t.strictSame(seen, ['answered']);
+});
+
+/** Fences of one process. Each ping stays open until the test ends it. */
+function fencesOfOneProcess() {
+  const { clock } = stand({});
+  const share = createPacedShare(clock);
+  const pings: { readonly by: string; end(result: PingResult): void }[] = [];
+  const witnessed: string[] = [];
+  const fence = (by: string) => {
+    const stream = () => new Promise<PingResult>((end) => pings.push({ by, end }));
+    const witness = async () => witnessed.push(by) < 0;
+    const round = () => ({ packet: undefined, stream, close() {} });
+    const call = createRollCall({ clock, share, round, witnesses: [witness] });
+    return () => call(ADDRESS, [MEMBER], true);
+  };
+  return { clock, pings, witnessed, one: fence('one'), two: fence('two') };
+}
+
+t.test("the fences of one process share a member's answer, but not its silence", async (t) => {
+  const { pings, one, two } = fencesOfOneProcess();
+  const answered = Promise.all([one(), two()]);
+  pings[0]?.end(ANSWERED);
+  t.strictSame([await answered, pings.length], [['answered', 'answered'], 1]);
+  const [cutOff, connected] = [one(), two()];
+  pings[1]?.end(SILENT);
+  t.equal(await cutOff, 'silent');
+  await new Promise(setImmediate);
+  t.strictSame(
+    pings.map(({ by }) => by),
+    ['one', 'one', 'two'],
+  );
+  pings[2]?.end(ANSWERED);
+  t.equal(await connected, 'answered');
+});
+
+t.test('slow answers make fewer questions, and not more', async (t) => {
+  for (const [tookMs, pauseMs] of [
+    [100, 400],
+    [1_400, 1_000],
+  ] as const) {
+    const { clock, pings, witnessed, one } = fencesOfOneProcess();
+    const slow = one();
+    await clock.pass(tookMs);
+    pings[0]?.end(ANSWERED);
+    await slow;
+    t.strictSame(witnessed, [], 'no witness is asked meanwhile');
+    void one();
+    await clock.pass(pauseMs - 1);
+    t.equal(pings.length, 1, `after an answer that took ${tookMs} ms, the next question pauses`);
+    await clock.pass(1);
+    t.equal(pings.length, 2, `for ${pauseMs} ms`);
+  }
 });

@@ -1,5 +1,5 @@
 /** Three serf rings behind a gateway that is held to a fifth of a core. After a burst of gossip they settle, and no member is taken for a new owner. */
-import { existsSync, mkdirSync, rmdirSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import type { Status } from '../../src/admin/status.ts';
@@ -13,10 +13,28 @@ import { until } from '../netns/transparent-kit.ts';
 const CPU = '/sys/fs/cgroup/cpu';
 const skip =
   requireTools([...LAB_TOOLS, 'setcap', 'serf']) || (!existsSync(`${CPU}/cpu.cfs_quota_us`) && 'needs cgroup v1');
-const SIZE = 5;
+/** Three rings of this size take 7% of a core when they are quiet, and more than the fifth in a burst. */
+const SIZE = 7;
+/** Until the news of the joins has been told, ms. */
+const WARM_UP_MS = 15_000;
 const BURST_S = 20;
 const SETTLE_MS = 20_000;
 const QUIET_MS = 20_000;
+
+/** What the hosts of `agents` have sent so far, on average. `packets` includes those of TCP, and so the questions of the fences. */
+function sentBy(agents: readonly Agent[]): { readonly datagrams: number; readonly packets: number } {
+  const mean = (protocol: string, counter: string): number => {
+    const counts = agents.map((agent) => {
+      const [names = [], values = []] = readFileSync(`/proc/${agent.process().pid}/net/snmp`, 'utf8')
+        .split('\n')
+        .filter((line) => line.startsWith(`${protocol}:`))
+        .map((line) => line.split(' '));
+      return Number(values[names.indexOf(counter)]);
+    });
+    return counts.reduce((sum, count) => sum + count, 0) / agents.length;
+  };
+  return { datagrams: mean('Udp', 'OutDatagrams'), packets: mean('Ip', 'OutRequests') };
+}
 
 t.test('a starved gateway', { skip }, async (t) => {
   const lab = createLab({ name: 'gw-starved' });
@@ -43,6 +61,7 @@ t.test('a starved gateway', { skip }, async (t) => {
   await until('all fences', async () => (await fences()).length === fenced.length);
   // A fence asks members by name once it has seen their table.
   for (const ring of rings) for (const agent of ring) await agent.join(ring.find((one) => one !== agent) as Agent);
+  await sleep(WARM_UP_MS);
 
   writeFileSync(`${cgroup}/cpu.cfs_quota_us`, '20000');
   writeFileSync(`${cgroup}/cgroup.procs`, `${gateway.process().pid}`);
@@ -58,9 +77,16 @@ t.test('a starved gateway', { skip }, async (t) => {
   }
   await sleep(SETTLE_MS);
   const unsettled = suspicions(fenced);
+  const before = { fenced: sentBy(fenced), control: sentBy(control) };
   await sleep(QUIET_MS);
+  const timesControl = (what: 'datagrams' | 'packets') =>
+    (sentBy(fenced)[what] - before.fenced[what]) / (sentBy(control)[what] - before.control[what]);
+  const [datagrams, packets] = [timesControl('datagrams'), timesControl('packets')];
   t.comment(`NOTE: suspicions: ${suspicions(fenced)} in the fenced rings, ${suspicions(control)} in the control ring`);
-  t.equal(suspicions(fenced), unsettled, 'the rings have settled');
+  t.equal(suspicions(fenced), unsettled, 'nobody is suspected any more');
+  t.ok(datagrams < 1.5, `a fenced member sends ${datagrams.toFixed(1)} times the datagrams of an unfenced one`);
+  // Fences ping every member now and then, and each of their connections takes ten packets.
+  t.ok(packets < 5, `and ${packets.toFixed(1)} times the packets`);
   t.equal(count(fenced, /EventMemberFailed/), 0, 'nobody is given up');
   t.strictSame(
     gateway

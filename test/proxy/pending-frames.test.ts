@@ -16,6 +16,7 @@ import {
   type PendingFramesOptions,
   PendingFramesQueue,
   PRESENCE_VALID_MS,
+  PROBE_WAIT_MS,
   WAITING_MAX,
   WAITING_PER_PEER_MAX,
 } from '../../src/proxy/pending-frames.ts';
@@ -141,16 +142,16 @@ t.test('without an answer a frame is decided when its time is over, and its peer
   t.strictSame(decided, ['first', 'second', '10.0.0.1']);
 });
 
-t.test('a stream that tells of the ring waits longer than what only a stranger sent, and than datagrams', async (t) => {
+t.test('what tells of the ring waits longer than what only a stranger sent', async (t) => {
   const { pendingFrames, decided, wait, state } = setting();
   const began = state.now;
   pendingFrames.wait({ address: '10.0.0.9', reached: true, mayHaveLeft: true }, 0, () => decided.push('table'));
   pendingFrames.wait({ address: '10.0.0.8', reached: true, mayHaveLeft: true }, 10, () => decided.push('datagram'));
   wait('10.0.0.1', 'stranger');
   t.equal(pendingFrames.expire(began + WAIT_MS), began + 10_000);
-  t.strictSame(decided, ['datagram', 'stranger']);
+  t.strictSame(decided, ['stranger']);
   pendingFrames.expire(began + 10_000);
-  t.strictSame(decided, ['datagram', 'stranger', 'table']);
+  t.strictSame(decided, ['stranger', 'table', 'datagram']);
 });
 
 t.test('nothing waits where asking cannot help', async (t) => {
@@ -702,6 +703,10 @@ function tenantScene(stage: Stage = 'enforce') {
       admission = rules(changed);
       pendingFrames.answered();
     },
+    pass(ms: number) {
+      time.aheadMs += ms;
+      pendingFrames.expire(now());
+    },
     /** As a path gives it to the gate: it may wait. */
     leave(packet: Buffer) {
       const pass = (keep?: () => () => void) => {
@@ -745,6 +750,55 @@ t.test('what memberlist needs to know who lives never waits, whoever lives there
   one.answer(PEER.address);
   t.equal(one.sent.length, 5);
   t.strictSame(rejected(one.reading()), { 'outbound native packet peer_changed': 1 });
+});
+
+t.test('a probe does not wait for a slow answer: it leaves without its news', async (t) => {
+  const one = tenantScene();
+  const withNews = Buffer.from(encodeCompound([PING, GOSSIP]));
+  const hasNews = () => one.sent.map((sent) => sent.includes(GOSSIP));
+  one.leave(withNews);
+  one.leave(GOSSIP);
+  t.strictSame(one.sent, []);
+  one.pass(PROBE_WAIT_MS);
+  t.strictSame(hasNews(), [false]);
+  one.leave(withNews);
+  t.strictSame(hasNews(), [false, false], 'the next one leaves at once');
+  one.pass(5_000);
+  t.strictSame([one.sent.length, one.asked.length], [2, 1], 'other news waits on, for the same question');
+  one.answer();
+  t.strictSame([hasNews(), rejected(one.reading())], [[false, false, true], {}]);
+});
+
+t.test('news that cannot wait any longer does not leave without an answer', async (t) => {
+  const one = tenantScene();
+  const dropped = () => one.reading().dropped.find(({ reason }) => reason === 'backlog_full')?.value;
+  for (let i = 0; i <= WAITING_PER_PEER_MAX; i++) one.leave(GOSSIP);
+  t.strictSame([one.sent, dropped()], [[], 1], 'there is no room');
+  one.pass(60_000);
+  t.strictSame([one.sent, dropped()], [[], WAITING_PER_PEER_MAX + 1], 'the time is over');
+});
+
+t.test('a table does not leave without an answer either', async (t) => {
+  const one = tenantScene();
+  const { target, fence } = await fenceTo(t, one, startRecorder(), { direction: 'outbound' });
+  const app = await dial(fence.port);
+  await sendAll(app, [pushPull(['one', 'two'])]);
+  await until('a question', () => one.asked.length === 1);
+  await until('the rejection', () => {
+    one.pass(60_000);
+    return rejected(one.reading())['outbound native stream peer_changed'] === 1;
+  });
+  t.strictSame(target.connections.map((each) => each.received().length).filter(Boolean), []);
+});
+
+t.test('a dskit probe does not wait for a slow answer', async (t) => {
+  const one = tenantScene();
+  const { target, fence } = await fenceTo(t, one, startRecorder(), { direction: 'outbound', transport: 'dskit' });
+  await sendAll(await dial(fence.port), [framed('dskit-packet', Buffer.from(encodeCompound([PING, GOSSIP])))]);
+  await until('a question', () => one.asked.length === 1);
+  one.pass(PROBE_WAIT_MS);
+  await until('the ping', () => target.connections[0]?.received().includes('them') === true);
+  t.notOk(target.connections[0]?.received().includes(GOSSIP), 'without the news');
 });
 
 t.test("a member's farewell does not overtake its news", async (t) => {

@@ -62,8 +62,8 @@ export class ExchangeRecord {
   }
 
   /** The peer, to ask about it. */
-  unclearPeer(mayHaveLeft: boolean): UnclearPeer {
-    return unclearPeerOf(this.#stream.peer, this.#stream.direction, true, mayHaveLeft);
+  unclearPeer(mayHaveLeft: boolean, isUrgent = false): UnclearPeer {
+    return unclearPeerOf(this.#stream.peer, this.#stream.direction, true, mayHaveLeft, isUrgent);
   }
 
   /** Judges, counts and reports the stream; once. `isProbe`: SeenFrame.isProbe. */

@@ -180,9 +180,9 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
    * Waits, with the socket paused, until it is known who the peer is or at which stage the fence is; calls `again` then. An exchange waits once
    * at most, or once for each pod that stands in for a ClusterIP. Returns whether it waits.
    */
-  #wait(again: () => void, mayHaveLeft = false): boolean {
+  #wait(again: () => void, mayHaveLeft = false, isUrgent = false): boolean {
     if (this.#waited) return false;
-    this.#waited = this.#parts.context.pendingFrames.wait(this.#record.unclearPeer(mayHaveLeft), 0, () => {
+    this.#waited = this.#parts.context.pendingFrames.wait(this.#record.unclearPeer(mayHaveLeft, isUrgent), 0, () => {
       if (!this.#isDisplaced) again();
     });
     return this.#waited;
@@ -266,7 +266,16 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     if (holding === undefined) return;
     const { header, head, scan } = holding;
     const decide = () => this.#decide(header, head, scan, scan.harm(), ended);
-    if (header.kind !== 'packet' || !this.#needsMember(header, scan) || !this.#wait(decide, true)) decide();
+    if (header.kind !== 'packet' || !this.#needsMember(header, scan)) {
+      decide();
+      return;
+    }
+    const isUrgent = scan.isUrgent();
+    const afterWait = (): void => {
+      if (isUrgent && this.#parts.context.pendingFrames.isUnanswered(this.#stream.peer.address)) scan.stripNews();
+      decide();
+    };
+    if (!this.#wait(afterWait, true, isUrgent)) afterWait();
   }
 
   requestGone(): void {
@@ -445,7 +454,8 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     const needsNewAnswer = context.now() - this.#dialledMs > PROMPT_CONNECT_MS;
     const peer = { ...this.#record.unclearPeer(true), needsNewAnswer };
     const go = (): void => {
-      const isChanged = context.admission().hasNewOwner(peer.address);
+      const isChanged =
+        context.admission().hasNewOwner(peer.address) || context.pendingFrames.isUnanswered(peer.address);
       if (isChanged) this.#record.cut('peer_changed');
       if (!isChanged && !this.#socket.destroyed && this.#upstream?.destroyed === false) start();
       else this.cut();

@@ -109,6 +109,11 @@ export abstract class StreamScan {
     return false;
   }
 
+  /** Whether it is a packet with a probe that can leave without the news (PacketPayload.isUrgent). */
+  isUrgent(): boolean {
+    return false;
+  }
+
   /** Takes the news out of what is released (PacketPayload.stripNews). Returns false for streams, and where nothing would be left. */
   stripNews(): boolean {
     return false;
@@ -480,6 +485,10 @@ export class PacketScan extends StreamScan {
 
   override hasNews(): boolean {
     return this.#payload?.hasNews() ?? true;
+  }
+
+  override isUrgent(): boolean {
+    return this.#payload?.isUrgent() ?? false;
   }
 
   override stripNews(): boolean {

@@ -90,6 +90,7 @@ export function createWorkerFence(
       },
       ask: (peer) => queue.ask(peer),
       answered: (address, upTo) => queue.answered(address, upTo),
+      isUnanswered: (address) => queue.isUnanswered(address),
       waiting: () => queue.waiting(),
     },
     peers: createPeerTable(start.peersBuffer, start.peers),
