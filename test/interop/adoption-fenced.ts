@@ -135,6 +135,9 @@ async function recycleAddress(t: Test, run: Fenced): Promise<void> {
       await sleep(ring.pace.goneMs);
       const before = await rejections.about(seat.address, 'outbound');
       await hammer.join('f4', seat.address);
+      // serf redials a failed member only at random, so one member is told to.
+      const { ok } = await (others[0] as Seat).agent.join(seat.agent);
+      t.equal(ok, false, 'a join of ours at the recycled address fails');
       await sleep(FOREIGN_MS);
       const kept = (await rejections.about(seat.address, 'outbound')) - before;
       t.ok(kept > 0, `${kept} frames of ours to the foreigner at the recycled address were kept in`);
