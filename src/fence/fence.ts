@@ -16,7 +16,7 @@ import type { ListenPath } from '../proxy/listen/listen.ts';
 import type { Network } from '../proxy/network.ts';
 import { canAsk, createTimedPendingFrames, type TimedPendingFrames } from '../proxy/pending-frames.ts';
 import { BoundedTable } from '../ring/bounded.ts';
-import { createAdmittedFilter, NO_OTHER_PODS, type OtherPods } from '../ring/merge/other-pods.ts';
+import { NO_PODS_LISTED, type OtherPod, trackOtherPods } from '../ring/merge/other-pods.ts';
 import { createPeerTable, MEMORY, type PeerHandle, type PeerTable, peerTableBytes } from '../ring/peers.ts';
 import type { Ring } from '../ring/ring.ts';
 import { type FenceState, otherPortsNote } from '../telemetry/fence-state.ts';
@@ -70,8 +70,8 @@ export interface FenceEnv {
   readonly lookup: Lookup;
   /** Whether the address is that of a member of some ring, by the API server: its fence is asked whose it is, admitted or not. */
   readonly isPod?: ((address: string) => boolean) | undefined;
-  /** The pods of other rings than `cluster`, by the API server. The same object until they change. */
-  readonly podsOfOtherRings?: (cluster: string) => OtherPods;
+  /** The pods of other rings than `cluster`, by the API server. The same array until they change. */
+  readonly podsOfOtherRings?: (cluster: string) => readonly OtherPod[];
   /** What fences of one ring in this process may ask once for all of them. */
   readonly sharedAnswers?: SharedAnswers;
   /** Whether the app gossiped before the fence came; without it, it is taken for a new one. */
@@ -254,7 +254,16 @@ export async function createCore(
   const rules = createRulesKeeper(config, first);
   const peers = createPeerTable(peersBuffer, config.memory);
   const onFault = (fault: Fault) => sink.fault(config.name, fault);
-  const withoutAdmitted = createAdmittedFilter();
+  const isObserving = () => rules.rules().policy.stage === 'observe';
+  const otherPods = trackOtherPods({
+    listed: () => (keeper.config().stripsOtherRings && podsOfOtherRings?.(config.cluster)) || NO_PODS_LISTED,
+    isObserving,
+    admission: rules.admission,
+    ownLabelMs(address) {
+      const bytes = parseAddress(address);
+      return bytes === undefined ? 0 : peers.ownLabelMs(bytes);
+    },
+  });
   const inspection = await composeInspection({
     config,
     scheduler,
@@ -262,13 +271,10 @@ export async function createCore(
     now: monotonicNow,
     proven: provenBy(peers),
     // At observe quarantine changes nothing, and a reload that turns it on together with accept must be judged with it.
-    quarantine: () => (rules.rules().policy.stage === 'observe' ? keeper.incoming() : keeper.config()).quarantine,
-    otherPods: () =>
-      keeper.config().stripsOtherRings
-        ? withoutAdmitted(podsOfOtherRings?.(config.cluster), rules.admission())
-        : NO_OTHER_PODS,
+    quarantine: () => (isObserving() ? keeper.incoming() : keeper.config()).quarantine,
+    otherPods: () => otherPods(monotonicNow()),
     graceMs: () => keeper.config().graceMs,
-    mayChange: () => rules.rules().policy.stage !== 'observe',
+    mayChange: () => !isObserving(),
     onExcerpt: (source, text) => rejections.excerpt(source, text),
     onFault,
   });

@@ -16,8 +16,8 @@ import { parseAddress } from '../protocol/address.ts';
 import type { UnclearPeer } from '../proxy/engine.ts';
 import type { AdoptionOptions, Probes } from './adoption.ts';
 import type { FenceEvidence } from './evidence.ts';
-import { composeLateJoins } from './late-joins.ts';
 import type { OwnAddresses } from './own-addresses.ts';
+import { composeRepairs } from './repairs.ts';
 
 interface IdentityParts {
   /** What the state file remembers of the ring. */
@@ -90,7 +90,7 @@ export function composeIdentity(options: AdoptionOptions, parts: IdentityParts):
           // Without witnesses: they only know members of this cluster.
           call: createRollCall({ clock, round, witnesses: [] }),
         });
-  const lateJoins = composeLateJoins(options, {
+  const repairs = composeRepairs(options, {
     port: own.port,
     dialect,
     // At observe this fence has cost no join, and changes nothing.
@@ -104,14 +104,14 @@ export function composeIdentity(options: AdoptionOptions, parts: IdentityParts):
       await Promise.all([known.ask(peer), owners.ask(peer.address)]);
     },
     findStrangers,
-    joinsWithoutKeys: lateJoins.withoutKeys,
+    joinsWithoutKeys: repairs.withoutKeys,
     start() {
       known.start();
-      lateJoins.start();
+      repairs.start();
     },
     stop() {
       isStopped = true;
-      lateJoins.stop();
+      repairs.stop();
       known.stop();
     },
   };

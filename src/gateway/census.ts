@@ -1,12 +1,14 @@
 /** Whose an address is by what the API server told of all pods, and which rings may be several: words for the log and the status. */
+import type { EndpointSlice } from '../kubernetes/endpoint-watch.ts';
 import type { Pod } from '../kubernetes/pod.ts';
 import { canonicalAddress } from '../policy/admission.ts';
 import { escapeText } from '../protocol/codec/text.ts';
-import type { OtherPods } from '../ring/merge/other-pods.ts';
 import type { GatewayState } from '../telemetry/gateway-state.ts';
 import type { Log } from '../telemetry/log/log.ts';
 import type { PeerText } from '../telemetry/peer-text.ts';
+import { groupBy } from './group-by.ts';
 import type { Membership } from './membership.ts';
+import { createOtherRings, type OtherRings } from './other-rings.ts';
 import { doubtOf, nameOf } from './survey.ts';
 
 interface CensusMember {
@@ -16,15 +18,15 @@ interface CensusMember {
 }
 
 export interface Census {
-  /** Takes all pods of now. */
-  take(members: readonly CensusMember[]): void;
+  /** Takes all selected pods of now, and the slices of the Services that have a gossip port. */
+  take(members: readonly CensusMember[], slices?: readonly EndpointSlice[]): void;
   /** "10.0.0.3 is default/loki-0 of the ring loki.default", escaped. */
   readonly peerText: PeerText;
   readonly podAt: GatewayState['podAt'];
   /** Whether a pod of a ring has the address. */
   isPod(address: string): boolean;
-  /** The pods that are members of rings, but not of the one called `cluster`. The same object until they change. */
-  podsOfOtherRings(cluster: string): OtherPods;
+  readonly podsOfOtherRings: OtherRings['podsOf'];
+  readonly remember: OtherRings['remember'];
   /** Whether `take` was called. */
   isKnown(): boolean;
   /** What makes it doubtful that a ring is one, in one line, by its name. */
@@ -35,22 +37,17 @@ export function createCensus(log: Pick<Log, 'warn'>): Census {
   let owners: ReadonlyMap<string, readonly CensusMember[]> = new Map();
   let doubts: ReadonlyMap<string, string> = new Map();
   let isKnown = false;
-  /** The living members, and what was made of them for each ring that asked. */
-  let ringPods: {
-    readonly text: string;
-    readonly all: readonly CensusMember[];
-    readonly others: Map<string, OtherPods>;
-  } = { text: '', all: [], others: new Map() };
+  const otherRings = createOtherRings();
   return {
-    take(members) {
+    take(members, slices = []) {
       isKnown = true;
       // The addresses of a finished pod may be another's by now.
       const living = members.filter(({ pod }) => !pod.finished);
       owners = groupBy(living, ({ pod }) => pod.addresses);
-      const text = JSON.stringify(
-        living.map(({ pod, rings }) => [pod.name, pod.addresses, rings?.map(({ cluster }) => cluster)]),
+      otherRings.take(
+        living.map(({ pod, rings = [] }) => ({ ...pod, rings: rings.map(({ cluster }) => cluster) })),
+        slices,
       );
-      if (text !== ringPods.text) ringPods = { text, all: living, others: new Map() };
       const before = doubts;
       const rings = groupBy(living, (member) => (member.rings ?? []).map(({ cluster }) => cluster));
       doubts = new Map(
@@ -74,11 +71,8 @@ export function createCensus(log: Pick<Log, 'warn'>): Census {
       if (only === undefined || others.length > 0) return undefined;
       return { name: escapeText(only.pod.name), rings: (only.rings ?? []).map(({ cluster }) => escapeText(cluster)) };
     },
-    podsOfOtherRings(cluster) {
-      const known = ringPods.others.get(cluster) ?? otherPodsOf(cluster, ringPods.all);
-      ringPods.others.set(cluster, known);
-      return known;
-    },
+    podsOfOtherRings: otherRings.podsOf,
+    remember: otherRings.remember,
     isKnown: () => isKnown,
     isPod: (address) => owners.has(address),
     doubts: () => doubts,
@@ -87,26 +81,8 @@ export function createCensus(log: Pick<Log, 'warn'>): Census {
 
 const DOUBT_BYTES = 500;
 
-function otherPodsOf(cluster: string, all: readonly CensusMember[]): OtherPods {
-  const others = all.filter(({ rings = [] }) => rings.length > 0 && rings.every((ring) => ring.cluster !== cluster));
-  const byName = groupBy(others, ({ pod }) => [pod.name]);
-  return new Map([...byName].map(([name, pods]) => [name, pods.flatMap(({ pod }) => pod.addresses)]));
-}
-
 function ringText(rings: CensusMember['rings']): string {
   const names = (rings ?? []).map(({ cluster }) => escapeText(cluster));
   if (names.length === 0) return ', whose ring is not known';
   return ` of the ring${names.length === 1 ? '' : 's'} ${names.join(' and ')}`;
-}
-
-function groupBy<T>(all: readonly T[], keysOf: (one: T) => readonly string[]): ReadonlyMap<string, readonly T[]> {
-  const groups = new Map<string, T[]>();
-  for (const one of all) {
-    for (const key of keysOf(one)) {
-      const group = groups.get(key);
-      if (group === undefined) groups.set(key, [one]);
-      else group.push(one);
-    }
-  }
-  return groups;
 }

@@ -1,11 +1,14 @@
 /** The members of the whole cluster: as the API server tells them, or as it told the last gateway, while it is away. */
 import type { GatewayFile } from '../config/gateway-schema.ts';
 import type { KubernetesApi } from '../kubernetes/api.ts';
+import { createEndpointWatch, type EndpointSlice } from '../kubernetes/endpoint-watch.ts';
 import { createNamespaceWatch, type NamespaceWatch } from '../kubernetes/namespace-watch.ts';
 import { createPodWatch, type PodWatch } from '../kubernetes/pod-watch.ts';
 import { createServiceWatch, type Service } from '../kubernetes/service-watch.ts';
+import type { Watch } from '../kubernetes/watch.ts';
 import type { Clock } from '../process/clock.ts';
 import type { Log } from '../telemetry/log/log.ts';
+import { isGossipPort } from './membership.ts';
 import { type KnownCluster, openPodFile, type PodFile } from './pod-file.ts';
 
 /** How long the API server may take before what the last gateway knew counts, ms. */
@@ -13,7 +16,7 @@ const API_WAIT_MS = 5_000;
 
 interface ClusterOptions {
   readonly api: KubernetesApi;
-  readonly settings: Pick<GatewayFile, 'selector' | 'namespaces'>;
+  readonly settings: Pick<GatewayFile, 'selector' | 'namespaces' | 'ports'>;
   readonly clock: Clock;
   readonly log: Pick<Log, 'info' | 'warn'>;
   /** Keeps what is known over a restart; undefined: nothing does. */
@@ -29,6 +32,7 @@ export interface Cluster {
   known(): KnownCluster | undefined;
   /** The pods that the last gateway knew. */
   readonly former: KnownCluster['pods'];
+  readonly formerSlices: readonly EndpointSlice[];
   readonly watches: readonly [PodWatch, NamespaceWatch];
   start(): void;
   stop(): Promise<void>;
@@ -58,13 +62,20 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
   const services = createServiceWatch({ ...watched, onProblem: sayServicesProblem(log) });
   /** Until the API server has listed or refused them, those of the last gateway count. */
   const knownServices = (): readonly Service[] =>
-    services.synced() || services.problem() !== undefined
+    hasAnswered(services)
       ? services.objects().filter(({ ports }) => ports.length > 0)
       : (memory?.atStart?.services ?? []);
+  // Nothing waits for this watch: without it, only the pods that the selector fits are known as other rings'.
+  const endpoints = createEndpointWatch({
+    ...watched,
+    isGossipPort: (port) => isGossipPort(port, settings.ports),
+    onProblem: sayProblem(log, 'the EndpointSlices of the API server, which tell of rings outside of the selector'),
+  });
   const told = (): KnownCluster | undefined => {
     if (!pods.synced() || !namespaces.synced()) return undefined;
     const annotations = new Map(namespaces.namespaces().map((one) => [one.name, one.annotations]));
-    return { pods: pods.pods(), annotations, services: knownServices() };
+    const slices = hasAnswered(endpoints) ? endpoints.objects() : (memory?.atStart?.slices ?? []);
+    return { pods: pods.pods(), annotations, services: knownServices(), slices };
   };
   const memory: PodFile | undefined =
     options.file === undefined
@@ -88,11 +99,13 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
   return {
     known: () => told() ?? remembered,
     former: memory?.atStart?.pods ?? [],
+    formerSlices: memory?.atStart?.slices ?? [],
     watches: [pods, namespaces],
     start() {
       pods.start();
       namespaces.start();
       services.start();
+      endpoints.start();
       cancel = clock.after(API_WAIT_MS, remember);
     },
     async stop() {
@@ -100,6 +113,7 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
       pods.stop();
       namespaces.stop();
       services.stop();
+      endpoints.stop();
       await memory?.stop();
     },
   };
@@ -113,6 +127,11 @@ function sayServicesProblem(log: Pick<Log, 'info' | 'warn'>): (why: string | und
     first = why === undefined ? undefined : (first ?? why);
     say(first && `${first}. From accept on, a join through a ClusterIP that the gateway does not know is rejected`);
   };
+}
+
+/** Whether the API server has listed the objects, or refused to. */
+function hasAnswered(watch: Watch<unknown>): boolean {
+  return watch.synced() || watch.problem() !== undefined;
 }
 
 /** Logs when something `about` goes wrong, and when it is right again. */

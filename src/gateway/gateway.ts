@@ -287,7 +287,7 @@ export function createGateway(options: GatewayOptions): Gateway {
       pods.map((pod) => [pod.uid, know(pod, annotations.get(pod.namespace) ?? NONE, options, known.get(pod.uid))]),
     );
     const changed = new Set(rings.take(known.values(), findRingServices(cluster.services ?? [], known.values())));
-    options.census?.take([...known.values()]);
+    options.census?.take([...known.values()], cluster.slices);
     for (const { config, adoption } of fences) if (changed.has(config.cluster)) adoption.admission.refresh();
     const here = new Map([...known].filter(([, { pod }]) => pod.node === node));
     options.addresses.find([...here.values()].flatMap(({ pod }) => (isMissingAddress(pod) ? pod.uid : [])));

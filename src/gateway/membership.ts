@@ -2,7 +2,7 @@
 import { isAbout } from '../config/gateway.ts';
 import type { GatewayFile } from '../config/gateway-schema.ts';
 import { fenceSchema } from '../config/schema.ts';
-import { ANNOTATION_PREFIX, type Pod } from '../kubernetes/pod.ts';
+import { ANNOTATION_PREFIX, type ContainerPort, type Pod } from '../kubernetes/pod.ts';
 import { matchesName } from '../policy/admission.ts';
 import type { PodAnnotations } from './annotations.ts';
 
@@ -65,10 +65,15 @@ function gossipPorts(pod: Pod, wanted: GatewayFile['ports']): readonly number[] 
 
 /** The container ports that `wanted` names. */
 export function listedPorts(pod: Pod, wanted: GatewayFile['ports']): readonly number[] {
-  const fits = ({ name, port }: { readonly name: string; readonly port: number }) =>
-    wanted.some((one) => (typeof one === 'number' ? one === port : matchesName(one, name)));
-  const listed = pod.containers.flatMap(({ ports }) => ports.filter(fits).map(({ port }) => port));
+  const listed = pod.containers.flatMap(({ ports }) =>
+    ports.filter((one) => isGossipPort(one, wanted)).map(({ port }) => port),
+  );
   return [...new Set(listed)];
+}
+
+/** Whether `wanted` names the port of a container or a Service. */
+export function isGossipPort({ name, port }: ContainerPort, wanted: GatewayFile['ports']): boolean {
+  return wanted.some((one) => (typeof one === 'number' ? one === port : matchesName(one, name)));
 }
 
 /** A template with the pod's values. */

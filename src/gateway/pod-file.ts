@@ -4,6 +4,7 @@
  */
 import { replaceFile } from '../adoption/state-file.ts';
 import { readSmallFile } from '../config/secrets/watched-files.ts';
+import type { EndpointSlice } from '../kubernetes/endpoint-watch.ts';
 import { fieldsOf, type Pod } from '../kubernetes/pod.ts';
 import type { Service } from '../kubernetes/service-watch.ts';
 import type { Clock } from '../process/clock.ts';
@@ -24,6 +25,8 @@ export interface KnownCluster {
   readonly annotations: ReadonlyMap<string, Readonly<Record<string, string>>>;
   /** Undefined where they are not known. Earlier releases neither write nor read them. */
   readonly services?: readonly Service[];
+  /** Of the Services that have a gossip port. Older releases do not write them. */
+  readonly slices?: readonly EndpointSlice[];
 }
 
 export interface PodFile {
@@ -53,14 +56,8 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
   const write = async () => {
     const cluster = known();
     if (cluster === undefined) return;
-    const { pods, annotations, services } = cluster;
-    const state = {
-      version: VERSION,
-      atMs: options.wallNow(),
-      pods,
-      annotations: Object.fromEntries(annotations),
-      services,
-    };
+    const annotations = Object.fromEntries(cluster.annotations);
+    const state = { version: VERSION, atMs: options.wallNow(), ...cluster, annotations };
     try {
       await replaceFile(file, `${JSON.stringify(state)}\n`);
       onProblem(undefined);
@@ -94,13 +91,14 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
 async function load({ file, wallNow, onProblem }: PodFileOptions): Promise<KnownCluster | undefined> {
   try {
     const text = new TextDecoder().decode(await readSmallFile(file, FILE_MAX_BYTES));
-    const { version, atMs, pods, annotations, services } = JSON.parse(text) as Record<string, unknown>;
+    const { version, atMs, pods, annotations, services, slices } = JSON.parse(text) as Record<string, unknown>;
     if (version !== VERSION || !Array.isArray(pods) || !pods.every(isPod)) throw new Error('it is of another release');
     if (wallNow() - Number(atMs) > AGE_MAX_MS) return undefined;
     return {
       pods,
       annotations: new Map(Object.entries(annotations as KnownCluster['annotations'])),
       ...(Array.isArray(services) && { services: services.filter(isService) }),
+      ...(Array.isArray(slices) && { slices: slices.filter(isSlice) }),
     };
   } catch (error) {
     const { cause, message } = error as Error;
@@ -121,4 +119,9 @@ function isPod(value: unknown): value is Pod {
   const { uid, namespace, name, addresses, containers, labels } = (value ?? {}) as Partial<Pod>;
   const hasNames = [uid, namespace, name].every((text) => typeof text === 'string');
   return hasNames && Array.isArray(addresses) && Array.isArray(containers) && typeof labels === 'object';
+}
+
+function isSlice(value: unknown): value is EndpointSlice {
+  const { service, pods } = (value ?? {}) as Partial<EndpointSlice>;
+  return typeof service === 'string' && Array.isArray(pods) && pods.every((pod) => Array.isArray(pod?.addresses));
 }

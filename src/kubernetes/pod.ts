@@ -51,7 +51,7 @@ export function readPod(object: unknown): Pod | undefined {
     const { restartPolicy } = fieldsOf(one);
     return restartPolicy === 'Always';
   });
-  const addresses = [{ ip: podIP }, ...listOf(podIPs)].flatMap(readAddress);
+  const addresses = [podIP, ...listOf(podIPs).map((entry) => fieldsOf(entry)['ip'])].flatMap(readAddress);
   return {
     uid,
     namespace,
@@ -91,8 +91,8 @@ function readContainer(container: unknown): Container {
   };
 }
 
-function readAddress(entry: unknown): readonly string[] {
-  const { ip } = fieldsOf(entry);
+/** The address as formatAddress writes it; none for anything else. */
+export function readAddress(ip: unknown): readonly string[] {
   const bytes = typeof ip === 'string' ? parseAddress(ip) : undefined;
   return bytes === undefined ? [] : [formatAddress(bytes)];
 }

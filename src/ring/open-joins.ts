@@ -5,12 +5,20 @@
 import { BoundedTable } from './bounded.ts';
 import { type FrameSource, isOwnGossip } from './gossip.ts';
 
-export interface OpenJoin {
+/** What the fence must know of a frame to speak to its peer, or to the app, in the same way. */
+export interface Contact {
+  /** The peer's. */
   readonly address: string;
-  /** The transport that the join was tried with. */
   readonly transport: 'native' | 'dskit' | 'alertmanager';
-  /** When it was last tried, ms. */
   readonly atMs: number;
+}
+
+/** The last try of a join. */
+export type OpenJoin = Contact;
+
+/** Undefined where the frame does not show its transport. */
+export function contactOf({ peer: { address }, transport, atMs }: FrameSource): Contact | undefined {
+  return transport === 'tls' || transport === 'unknown' ? undefined : { address, transport, atMs };
 }
 
 /** How long a join is remembered, ms. The gateway of the peer's node may take minutes to come. */
@@ -47,7 +55,8 @@ export class OpenJoins {
     return this.#joins.values();
   }
 
-  #open({ peer: { address }, transport, atMs }: FrameSource): void {
-    if (transport !== 'tls' && transport !== 'unknown') this.#joins.put(address, { address, transport, atMs }, false);
+  #open(source: FrameSource): void {
+    const contact = contactOf(source);
+    if (contact !== undefined) this.#joins.put(contact.address, contact, false);
   }
 }

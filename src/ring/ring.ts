@@ -41,6 +41,7 @@ import {
   createQuarantine,
   fateOfMessage,
   fateOfRow,
+  isOtherPod,
   NO_QUARANTINE_RULES,
   type QuarantineRules,
   type QuarantineScope,
@@ -48,7 +49,7 @@ import {
   stripsInstance,
   trackQuarantineRules,
 } from './merge/quarantine.ts';
-import { OpenJoins } from './open-joins.ts';
+import { type Contact, contactOf, OpenJoins } from './open-joins.ts';
 import { type IsUnfenced, OtherPorts } from './other-ports.ts';
 import { SecondAddresses } from './second-addresses.ts';
 import { ANY_PORT, SenderTable } from './senders.ts';
@@ -141,6 +142,7 @@ export class Ring {
   #prunedMs = 0;
   #tableMs = 0;
   #appLabel: AppLabel | undefined;
+  #otherPodSighting: Contact | undefined;
   /** Who in our own gossip may be, or is proven to be, another cluster's member. */
   readonly foreigners: Foreigners;
   /** Peers with whom a join did not come about. */
@@ -151,6 +153,8 @@ export class Ring {
   readonly app = () => this.#members.app.name;
   /** The label on our own app's last frame. */
   readonly appLabel = () => this.#appLabel;
+  /** The app's last frame that showed that it takes another ring's pod for a living member. */
+  readonly otherPodSighting = () => this.#otherPodSighting;
   /** How many members gossip names, living or gone. */
   readonly size = () => this.#members.size;
   /** The member that sends from an address which it does not advertise. */
@@ -202,8 +206,10 @@ export class Ring {
   }
 
   message(source: FrameSource, message: Message): void {
-    if (message.type === 'ping' && source.direction === 'outbound' && !source.answer)
+    if (message.type === 'ping' && source.direction === 'outbound' && !source.answer) {
       this.#otherPorts.pinged(source, message.Node);
+      this.#noteOtherPod(source, { name: message.Node, ...source.peer });
+    }
     if (message.type === 'ping' || message.type === 'indirectPing') this.#secondAddresses.ping(source, message);
     const isOwn = isOwnGossip(source);
     if (!isOwn && !isForeignGossip(source)) return;
@@ -227,6 +233,7 @@ export class Ring {
 
   /** A row of a push/pull. */
   node(source: FrameSource, node: PushPullNode): void {
+    if (node.State === NODE_STATE.alive && !isFromPeer(source)) this.#noteOtherPod(source, tupleOf(node.Name, node));
     const isOwn = isOwnGossip(source);
     if (!isOwn && !isForeignGossip(source)) return;
     if (node.State === NODE_STATE.alive) this.foreigners.alive(source, tupleOf(node.Name, node), 'pushPull');
@@ -335,6 +342,12 @@ export class Ring {
     return this.#quarantineRules(nowMs);
   }
 
+  /** Whether the member is stripped as another ring's pod. */
+  isOtherPod({ name, address }: Tuple, nowMs: number): boolean {
+    const pods = this.#quarantineSet(nowMs) && this.#quarantine.rules.pods;
+    return pods !== undefined && isOtherPod(pods, name, address);
+  }
+
   /** What gossip says of addresses, for admission. At most about a second old, and the same object until something changes. */
   addressRules(nowMs: number): AddressRules {
     return this.#addressRules(nowMs);
@@ -366,6 +379,10 @@ export class Ring {
    */
   #tellsOfLeave({ Name, Addr, State }: PushPullNode): boolean {
     return State === NODE_STATE.left && this.#members.get(Name)?.address === addressText(Addr);
+  }
+
+  #noteOtherPod(source: FrameSource, member: Tuple): void {
+    if (this.isOtherPod(member, source.atMs)) this.#otherPodSighting = contactOf(source);
   }
 
   /** What is stripped at a time; undefined while quarantine is off. */

@@ -67,6 +67,16 @@ t.test('Services are kept in a file of version 1, and one that cannot be read co
   t.strictSame((await open()).atStart, world.known);
 });
 
+t.test('the pods behind Services are kept too', async (t) => {
+  const { world, open } = setUp(t);
+  const pods = [{ namespace: 'logs', name: 'loki-0', addresses: ['10.0.0.3'] }];
+  world.known = { ...cluster, slices: [{ uid: 's', service: 'logs/loki', pods }] };
+  const first = await open();
+  first.changed();
+  await first.stop();
+  t.strictSame((await open()).atStart, world.known);
+});
+
 t.test('a file that is not ours says so and stops nothing', async (t) => {
   for (const text of ['', '{', '[]', '{"version":2,"pods":[]}', '{"version":1,"pods":[{"uid":1}]}', '{"version":1}']) {
     const { problems, open } = setUp(t, text);

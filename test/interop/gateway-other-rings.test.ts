@@ -10,7 +10,7 @@ import { instances, RING_KEY, startKv } from './kv-peers.ts';
 import { eventually, type Peer } from './peers.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap', 'go']);
-const CLEAN_MS = 120_000;
+const CLEAN_MS = 60_000;
 
 for (const quarantine of [undefined, false]) {
   t.test(`quarantine: ${quarantine ?? 'not set'}`, { skip }, async (t) => {

@@ -60,5 +60,15 @@ async function reboot(t: Test, cluster: Cluster, turn: number): Promise<void> {
     const former = ringOf(before.find((pod) => pod.address === address)?.name);
     return former !== undefined && former !== ringOf(name);
   });
-  t.comment(`NOTE: ${t.name}: ${moved.length} pods got an address that another ring had`);
+  const repairs = await repairsOn(cluster, node);
+  t.comment(`NOTE: ${t.name}: ${moved.length} pods got an address that another ring had; ${repairs}`);
+}
+
+/** What the new gateway of a rebooted node has logged, which shows whether the reboot put it to the test. */
+async function repairsOn(cluster: Cluster, node: NodeNumber): Promise<string> {
+  const pods = await cluster.pods('ringfence', 'app.kubernetes.io/name=ringfence');
+  const name = pods.find((pod) => pod.node === node)?.name ?? '';
+  const log = await cluster.run('kubectl', 'logs', '-n', 'ringfence', name);
+  const count = (words: string) => log.split(words).length - 1;
+  return `${count('had members of another ring')} apps had met one, and ${count('made up for a join')} joins were made up`;
 }

@@ -16,6 +16,10 @@ rules:
   - apiGroups: [""]
     resources: [pods, namespaces, services]
     verbs: [get, list, watch]
+  # The pods of rings that the selector does not fit, so that gossip about them can be taken out.
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

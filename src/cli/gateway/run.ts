@@ -97,6 +97,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       onChange: refresh,
       onProblem: rings.setProblem,
     });
+    census.remember([...cluster.former, ...cluster.formerSlices.flatMap(({ pods }) => pods)]);
     const namespaces = createNamespaces({
       directory: flags.netns,
       clock,

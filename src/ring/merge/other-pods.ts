@@ -4,26 +4,69 @@
  */
 import type { Admission } from '../../policy/admission.ts';
 
+/** One address of a pod of another ring: its present or its previous one. */
+export interface OtherPod {
+  readonly name: string;
+  readonly address: string;
+  /** Whether the gateway's selector fits the pod. Otherwise only its Services say that it is not of this ring. */
+  readonly isSelected: boolean;
+  /** Whether a pod of this ring, with another name, is listed at the address. That explains why the address is admitted and shows our label. */
+  readonly isOwnAddress: boolean;
+}
+
 /** The addresses of the pods by their name, which pods of several namespaces may share. */
 export type OtherPods = ReadonlyMap<string, readonly string[]>;
 
 export const NO_OTHER_PODS: OtherPods = new Map();
+export const NO_PODS_LISTED: readonly OtherPod[] = [];
 
-type Rules = Pick<Admission, 'admits' | 'revision'>;
+/** What a fence knows besides the word of the API server. */
+export interface OtherPodsEvidence {
+  /** The same array until they change. */
+  listed(): readonly OtherPod[];
+  /** Whether the stage is `observe`. A pod that the selector misses may be a member then, which must hold its ring back. */
+  isObserving(): boolean;
+  admission(): Pick<Admission, 'admits' | 'revision'>;
+  /** When the address last showed the own label; 0: never. */
+  ownLabelMs(address: string): number;
+}
 
-/** Returns a function that leaves out the addresses which the admission rules name. It gives the same object until its result changes. */
-export function createAdmittedFilter(): (pods: OtherPods | undefined, admission: Rules) => OtherPods {
-  let last: { readonly pods: OtherPods; readonly revision: number } | undefined;
+/** How often the labels that addresses have shown are looked at, ms. */
+const ANSWER_AGE_MS = 5_000;
+/** After a change the answer lasts a millisecond for each pod, up to this, ms: every fence of a gateway walks all pods, and a rollout changes them often. */
+const CHANGED_AGE_MAX_MS = 1_000;
+
+/**
+ * Returns a function that gives the pods which are surely foreign, as the same object until they change. It leaves out an address that the admission
+ * rules name, and one that has shown the own label since it was first listed for that pod. A label from before that was a former owner's.
+ */
+export function trackOtherPods(evidence: OtherPodsEvidence): (nowMs: number) => OtherPods {
+  let listedSinceMs: ReadonlyMap<string, number> = new Map();
   let result = NO_OTHER_PODS;
-  return (pods = NO_OTHER_PODS, admission) => {
-    if (pods === last?.pods && admission.revision === last.revision) return result;
-    last = { pods, revision: admission.revision };
+  let made = { atMs: Number.NEGATIVE_INFINITY, listed: NO_PODS_LISTED, revision: 0, isObserving: true };
+  return (nowMs) => {
+    const [listed, admission, isObserving] = [evidence.listed(), evidence.admission(), evidence.isObserving()];
+    const isChanged =
+      listed !== made.listed || admission.revision !== made.revision || isObserving !== made.isObserving;
+    const ageMs = isChanged ? Math.min(made.listed.length, CHANGED_AGE_MAX_MS) : ANSWER_AGE_MS;
+    if (nowMs - made.atMs < ageMs) return result;
+    made = { atMs: nowMs, listed, revision: admission.revision, isObserving };
+    const since = new Map<string, number>();
     const next = new Map<string, readonly string[]>();
-    for (const [name, addresses] of pods) {
-      const foreign = addresses.filter((address) => !admission.admits(address));
-      if (foreign.length > 0) next.set(name, foreign);
+    for (const { name, address, isSelected, isOwnAddress } of listed) {
+      const key = `${address} ${name}`;
+      const sinceMs = listedSinceMs.get(key) ?? nowMs;
+      since.set(key, sinceMs);
+      if (isObserving && !isSelected) continue;
+      if (!isOwnAddress && (admission.admits(address) || evidence.ownLabelMs(address) > sinceMs)) continue;
+      next.set(name, [...(next.get(name) ?? []), address]);
     }
-    if (JSON.stringify([...next]) !== JSON.stringify([...result])) result = next;
+    listedSinceMs = since;
+    if (!isSame(next, result)) result = next;
     return result;
   };
+}
+
+function isSame(some: OtherPods, others: OtherPods): boolean {
+  return some.size === others.size && [...some].every(([name, all]) => all.join() === others.get(name)?.join());
 }

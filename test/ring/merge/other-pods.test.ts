@@ -1,22 +1,75 @@
 import t from 'tap';
 import { NO_IDENTITY_RULES } from '../../../src/policy/admission.ts';
-import { createAdmittedFilter, NO_OTHER_PODS } from '../../../src/ring/merge/other-pods.ts';
+import { NO_OTHER_PODS, type OtherPod, trackOtherPods } from '../../../src/ring/merge/other-pods.ts';
 import { createQuarantine } from '../../../src/ring/merge/quarantine.ts';
 import { createRing } from '../../../src/ring/ring.ts';
+import { appFrame, frame, ping, row, START_MS } from '../frames.ts';
 
 const PODS = new Map([
   ['loki-0', ['10.0.0.1', '10.0.0.2']],
   ['loki-1', ['10.0.0.3']],
 ]);
 
-t.test('an address that the admission rules name is left out', async (t) => {
-  const filter = createAdmittedFilter();
-  const rules = (revision: number, ...named: string[]) => ({ revision, admits: (one: string) => named.includes(one) });
-  t.equal(filter(undefined, rules(1)), NO_OTHER_PODS);
-  const first = filter(PODS, rules(1, '10.0.0.2', '10.0.0.3'));
-  t.strictSame([...first], [['loki-0', ['10.0.0.1']]]);
-  t.equal(filter(PODS, rules(1)), first, 'the same rules are not asked again');
-  t.equal(filter(PODS, rules(2, '10.0.0.2', '10.0.0.3')), first, 'the same result is the same object');
+function setUp(...pods: (Partial<OtherPod> & { address: string })[]) {
+  const world = {
+    listed: pods.map((pod) => ({ name: 'loki-0', isSelected: true, isOwnAddress: false, ...pod })),
+    isObserving: false,
+    admitted: [] as string[],
+    ownLabelMs: 0,
+  };
+  const foreign = trackOtherPods({
+    listed: () => world.listed,
+    isObserving: () => world.isObserving,
+    admission: () => ({ revision: world.admitted.length, admits: (address) => world.admitted.includes(address) }),
+    ownLabelMs: () => world.ownLabelMs,
+  });
+  return { world, foreign, addresses: (nowMs: number) => [...foreign(nowMs).values()].flat() };
+}
+
+t.test('an address that the admission rules name is left out, unless a pod of ours explains that', async (t) => {
+  const { world, foreign, addresses } = setUp({ address: 'a' }, { address: 'b' }, { address: 'c', isOwnAddress: true });
+  t.strictSame([...foreign(1_000)], [['loki-0', ['a', 'b', 'c']]]);
+  world.admitted = ['b', 'c'];
+  t.strictSame(addresses(1_010), ['a', 'c']);
+  t.equal(foreign(1_010), foreign(60_000), 'the same result is the same object');
+  t.equal(setUp().foreign(1_000), NO_OTHER_PODS);
+});
+
+t.test('our label counts for an address only since the pod was listed there', async (t) => {
+  const { world, addresses } = setUp({ address: 'a' }, { address: 'c', isOwnAddress: true });
+  world.ownLabelMs = 900;
+  t.strictSame(addresses(1_000), ['a', 'c'], 'the former owner showed it');
+  world.ownLabelMs = 1_100;
+  t.strictSame(addresses(6_000), ['c']);
+  t.strictSame(addresses(60_000), ['c']);
+});
+
+t.test('at observe a pod that the selector misses may be a member', async (t) => {
+  const { world, addresses } = setUp({ address: 'a' }, { address: 'b', isSelected: false });
+  world.isObserving = true;
+  t.strictSame(addresses(1_000), ['a']);
+  world.isObserving = false;
+  t.strictSame(addresses(1_010), ['a', 'b']);
+});
+
+t.test("the app's pings and tables show that it holds another ring's pod", async (t) => {
+  let isQuarantining = true;
+  const ring = createRing({
+    ...{ startedMs: 0, identity: NO_IDENTITY_RULES, graceMs: 0, proven: () => false },
+    quarantining: () => isQuarantining,
+    quarantineScope: () => ({ byGossip: false, pods: PODS }),
+  });
+  const peer = { address: '10.0.0.3', port: 7946 };
+  ring.message(appFrame({ peer }), ping('tempo-0'));
+  ring.node(frame({ kind: 'stream' }), row('loki-1', 'alive', '10.0.0.3'));
+  ring.node(appFrame({ kind: 'stream' }), row('loki-1', 'left', '10.0.0.3'));
+  t.equal(ring.otherPodSighting(), undefined, "another name, a peer's table and a member that left show nothing");
+  ring.message(appFrame({ peer, rejected: true }), ping('loki-1'));
+  t.strictSame(ring.otherPodSighting(), { address: '10.0.0.3', transport: 'native', atMs: START_MS });
+  ring.node(appFrame({ kind: 'stream', transport: 'dskit' }), row('loki-1', 'alive', '10.0.0.3'));
+  t.equal(ring.otherPodSighting()?.transport, 'dskit');
+  isQuarantining = false;
+  t.equal(ring.isOtherPod({ name: 'loki-1', ...peer }, START_MS), false, 'nobody is stripped at observe');
 });
 
 t.test('without quarantine: true, both name and address must be those of a pod of another ring', async (t) => {

@@ -1,0 +1,91 @@
+/**
+ * Repairs what happened to an app in the seconds before its fence: a failed join (identity/late-joins.ts), and another ring's members in its table
+ * (identity/burials.ts). This file gives both their connections to the app and its peers.
+ */
+import { networkInterfaces } from 'node:os';
+import { sealOf } from '../adoption/ping.ts';
+import { pushPull } from '../adoption/push-pull.ts';
+import { createBurials } from '../identity/burials.ts';
+import { createLateJoins, type LateJoins, type LateJoinsOptions } from '../identity/late-joins.ts';
+import { appSealForm } from '../policy/decide.ts';
+import type { Dialect } from '../policy/stage.ts';
+import { escapeText } from '../protocol/codec/text.ts';
+import { appSeals } from '../proxy/app.ts';
+import type { AdoptionOptions } from './adoption.ts';
+
+interface RepairsParts extends Pick<LateJoinsOptions, 'listed' | 'isProven' | 'mayBeOurs' | 'isLocal' | 'port'> {
+  /** The dialect of the app's frames when they leave the fence. */
+  dialect(): Dialect;
+}
+
+const NAMES_LOGGED = 10;
+
+const NO_REPAIRS: LateJoins = { withoutKeys: () => [], start() {}, stop() {} };
+
+/** Does nothing in listen mode, where the app has no seconds without its fence, and while inspection is off. */
+export function composeRepairs(options: AdoptionOptions, parts: RepairsParts): LateJoins {
+  const { clock, context, ring, network, streams, keeper, say } = options;
+  if (ring === undefined || keeper.config().mode.kind !== 'transparent') return NO_REPAIRS;
+  const { port } = parts;
+  const { label } = context;
+  const common = { clock, network, label, tls: streams.tls, limits: streams.limits, localAddress: undefined };
+  const keyring = () => (appSeals(context) === false ? undefined : context.payload.keyring());
+  const toApp: LateJoinsOptions['toApp'] = async ({ address: peer, transport }, rows) => {
+    const { dialects } = keeper.config();
+    const dialect = dialects.takes === 'own' ? 'own' : 'none';
+    const keys = keyring();
+    const aad = appSealForm(dialects, dialect === 'own') === 'label' ? label : new Uint8Array(0);
+    const seal = keys && { keyring: keys, aad };
+    // The app may listen on one address of its namespace alone.
+    for (const address of addressesLike(peer, network.inside(networkInterfaces))) {
+      const answer = await pushPull({ ...common, transport, dialect, seal }, { address, port }, rows);
+      if (answer.outcome !== 'failed') return answer;
+    }
+    return { outcome: 'failed' };
+  };
+  const lateJoins = createLateJoins({
+    ...parts,
+    clock,
+    joins: ring.openJoins,
+    toPeer({ address, transport }, rows) {
+      const [dialect, keys] = [parts.dialect(), keyring()];
+      const seal = keys && sealOf({ config: keeper.config(), context }, keys, dialect);
+      return pushPull({ ...common, transport, dialect, seal }, { address, port }, rows);
+    },
+    toApp,
+    onJoined(name, address) {
+      const who = `${escapeText(name)} ${address}`;
+      say('info', `made up for a join with ${who}, which had failed before both had their fences`, { peer: address });
+    },
+  });
+  const burials = createBurials({
+    clock,
+    toApp,
+    sighting: ring.otherPodSighting,
+    isOtherPod: (member) => ring.isOtherPod(member, context.now()),
+    onBuried(members) {
+      const names = members.slice(0, NAMES_LOGGED).map(({ name }) => escapeText(name));
+      const more = members.length > names.length ? ` and ${members.length - names.length} more` : '';
+      say('warn', `the app had members of another ring, and was told that they left: ${names.join(', ')}${more}`, {});
+    },
+  });
+  return {
+    withoutKeys: lateJoins.withoutKeys,
+    start() {
+      lateJoins.start();
+      burials.start();
+    },
+    stop() {
+      lateJoins.stop();
+      burials.stop();
+    },
+  };
+}
+
+/** The addresses of the interfaces that are of the same family as `peer`, without loopback and link-local ones. */
+function addressesLike(peer: string, interfaces: ReturnType<typeof networkInterfaces>): readonly string[] {
+  const family = peer.includes(':') ? 'IPv6' : 'IPv4';
+  return Object.values(interfaces).flatMap((rows = []) =>
+    rows.filter((row) => row.family === family && !row.internal && !row.scopeid).map(({ address }) => address),
+  );
+}

@@ -1,0 +1,111 @@
+/** Which pods belong to other rings than a given one: those that the selector fits and that are of another ring, and those that it misses. No I/O. */
+import type { EndpointSlice, PodAddresses } from '../kubernetes/endpoint-watch.ts';
+import type { OtherPod } from '../ring/merge/other-pods.ts';
+import { groupBy } from './group-by.ts';
+
+/** A living pod that the selector fits. */
+export interface SelectedPod extends PodAddresses {
+  /** The labels of its rings; empty where they are not known. */
+  readonly rings: readonly string[];
+}
+
+export interface OtherRings {
+  /** Takes the pods that the last gateway of this node knew, for their previous addresses. To be called before `take`. */
+  remember(pods: readonly PodAddresses[]): void;
+  /** Takes all pods and slices of now. */
+  take(selected: readonly SelectedPod[], slices: readonly EndpointSlice[]): void;
+  /** The pods of other rings than `cluster`. The same array until the next `take`. */
+  podsOf(cluster: string): readonly OtherPod[];
+}
+
+/**
+ * A pod's present and previous addresses. After a reboot its ring still tells of the member and the instance at the previous one, which is often
+ * a pod's of ours by then.
+ */
+interface History {
+  readonly now: readonly string[];
+  readonly before: readonly string[];
+}
+
+export function createOtherRings(): OtherRings {
+  let histories: ReadonlyMap<string, History> = new Map();
+  let known: Known = { selected: [], slices: [] };
+  const answers = new Map<string, readonly OtherPod[]>();
+  return {
+    remember(pods) {
+      histories = historiesAfter(histories, pods);
+    },
+    take(selected, slices) {
+      const ids = new Set(selected.map(idOf));
+      const unselected = slices.flatMap(({ pods }) => pods.filter((pod) => !ids.has(idOf(pod))));
+      histories = historiesAfter(histories, [...selected, ...unselected]);
+      known = { selected, slices };
+      answers.clear();
+    },
+    podsOf(cluster) {
+      const answer = answers.get(cluster) ?? otherPodsOf(cluster, known, histories);
+      answers.set(cluster, answer);
+      return answer;
+    },
+  };
+}
+
+interface Known {
+  readonly selected: readonly SelectedPod[];
+  readonly slices: readonly EndpointSlice[];
+}
+
+/** Pods that are no longer listed and still remembered. A pod leaves its Service for a while when its node boots. */
+const UNLISTED_MAX = 2_000;
+
+function historiesAfter(before: ReadonlyMap<string, History>, pods: readonly PodAddresses[]): Map<string, History> {
+  const listed = groupBy(pods, (pod) => (pod.addresses.length === 0 ? [] : [idOf(pod)]));
+  const histories = new Map([...before].filter(([id]) => !listed.has(id)).slice(-UNLISTED_MAX));
+  for (const [id, entries] of listed) {
+    const now = [...new Set(entries.flatMap(({ addresses }) => addresses))];
+    const last = before.get(id);
+    const left = last?.now.filter((address) => !now.includes(address)) ?? [];
+    // The two families of a pod change in two slices, one after the other.
+    const kept = last?.before.filter((old) => !left.some((address) => isIPv6(address) === isIPv6(old))) ?? [];
+    histories.set(id, { now, before: [...left, ...kept] });
+  }
+  return histories;
+}
+
+function otherPodsOf(cluster: string, known: Known, histories: ReadonlyMap<string, History>): readonly OtherPod[] {
+  const own = known.selected.filter(({ rings }) => rings.includes(cluster));
+  const ownAt = groupBy(own, ({ addresses }) => addresses);
+  const entriesOf = (pod: PodAddresses, isSelected: boolean): readonly OtherPod[] => {
+    const { now = [], before = [] } = histories.get(idOf(pod)) ?? {};
+    return [...new Set([...now, ...before])].flatMap((address) => {
+      const there = ownAt.get(address) ?? [];
+      if (there.some(({ name }) => name === pod.name)) return [];
+      return { name: pod.name, address, isSelected, isOwnAddress: there.length > 0 };
+    });
+  };
+  const others = known.selected.filter(({ rings }) => rings.length > 0 && !rings.includes(cluster));
+  return [
+    ...others.flatMap((pod) => entriesOf(pod, true)),
+    ...unselectedOthers(own, known).flatMap((pod) => entriesOf(pod, false)),
+  ];
+}
+
+/** A pod that shares a Service with one of `own` may be a member that only lacks the label of the selector. */
+function unselectedOthers(own: readonly SelectedPod[], { selected, slices }: Known): readonly PodAddresses[] {
+  const ownIds = new Set(own.map(idOf));
+  const shared = new Set(
+    slices.flatMap(({ service, pods }) => (pods.some((pod) => ownIds.has(idOf(pod))) ? service : [])),
+  );
+  const doubted = slices.flatMap(({ service, pods }) => (shared.has(service) ? pods : []));
+  const skipped = new Set([...selected, ...doubted].map(idOf));
+  const others = slices.flatMap(({ pods }) => pods.filter((pod) => !skipped.has(idOf(pod))));
+  return [...new Map(others.map((pod) => [idOf(pod), pod])).values()];
+}
+
+function idOf({ namespace, name }: PodAddresses): string {
+  return `${namespace}/${name}`;
+}
+
+function isIPv6(address: string): boolean {
+  return address.includes(':');
+}

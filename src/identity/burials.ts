@@ -1,0 +1,69 @@
+/**
+ * Tells the app that other rings' pods have left, where it took them in before it had its fence. The fence cuts them off, but dskit would go on listing
+ * them for up to two minutes.
+ */
+import type { PushPullAnswer } from '../adoption/push-pull.ts';
+import type { Clock } from '../process/clock.ts';
+import { NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
+import { type Tuple, tupleKey, tupleOf } from '../ring/gossip.ts';
+import type { Contact } from '../ring/open-joins.ts';
+
+const LOOK_EVERY_MS = 1_000;
+/**
+ * A member must count as foreign in two of the app's tables that are this far apart, ms. A pod of ours that got the address of another ring's pod of the
+ * same name looks foreign until the API server lists it anew.
+ */
+export const CERTAIN_AFTER_MS = 10_000;
+
+export interface BurialsOptions {
+  readonly clock: Clock;
+  /** The app's last frame that named another ring's pod as a living member. */
+  sighting(): Contact | undefined;
+  isOtherPod(member: Tuple): boolean;
+  toApp(contact: Contact, rows: readonly PushPullNode[]): Promise<PushPullAnswer>;
+  onBuried(members: readonly Tuple[]): void;
+}
+
+export interface Burials {
+  start(): void;
+  stop(): void;
+}
+
+export function createBurials(options: BurialsOptions): Burials {
+  const { clock } = options;
+  /** The keys of the foreigners in the app's last table. */
+  let seen: ReadonlySet<string> = new Set();
+  let handled: Contact | undefined;
+  let isStopped = false;
+  let cancel = () => {};
+
+  const isForeigner = (row: PushPullNode) =>
+    (row.State === NODE_STATE.alive || row.State === NODE_STATE.suspect) && options.isOtherPod(tupleOf(row.Name, row));
+  const keyOf = (row: PushPullNode) => tupleKey(tupleOf(row.Name, row));
+  const bury = async (contact: Contact) => {
+    const table = await options.toApp(contact, []);
+    const foreigners = table.outcome === 'table' ? table.rows.filter(isForeigner) : [];
+    const certain = foreigners.filter((row) => seen.has(keyOf(row)));
+    seen = new Set(foreigners.map(keyOf));
+    if (certain.length === 0 || isStopped) return;
+    // The incarnation stays the member's own, so that it could refute this.
+    const left = certain.map((row) => ({ ...row, State: NODE_STATE.left }));
+    const answer = await options.toApp(contact, left);
+    if (answer.outcome === 'table') options.onBuried(certain.map((row) => tupleOf(row.Name, row)));
+  };
+  const look = async () => {
+    const contact = options.sighting();
+    const isDue = contact !== undefined && (contact !== handled || seen.size > 0);
+    handled = contact;
+    // The pod's network namespace may go while its addresses are read.
+    if (isDue) await bury(contact).catch(() => {});
+    if (!isStopped) cancel = clock.after(isDue ? CERTAIN_AFTER_MS : LOOK_EVERY_MS, () => void look());
+  };
+  return {
+    start: () => void look(),
+    stop() {
+      isStopped = true;
+      cancel();
+    },
+  };
+}

@@ -1,0 +1,52 @@
+import t from 'tap';
+import { createOtherRings, type OtherRings } from '../../src/gateway/other-rings.ts';
+
+const pod = (name: string, ...addresses: string[]) => ({ namespace: 'a', name, addresses });
+const member = (ring: string, name: string, ...addresses: string[]) => ({ ...pod(name, ...addresses), rings: [ring] });
+const slice = (service: string, ...pods: ReturnType<typeof pod>[]) => ({ uid: service, service, pods });
+const foreign = (rings: OtherRings) => rings.podsOf('tempo').map(({ name, address }) => `${name} ${address}`);
+const TEMPO = member('tempo', 'tempo-0', '10.0.0.1');
+
+t.test('selected pods of other rings, and pods behind Services that have none of ours', async (t) => {
+  const rings = createOtherRings();
+  const [loki, querier] = [member('loki', 'loki-0', '10.0.0.2'), pod('querier-0', '10.0.0.4')];
+  rings.take(
+    [TEMPO, loki, { ...pod('unknown-0', '10.0.0.3'), rings: [] }],
+    [
+      slice('gossip', TEMPO),
+      slice('gossip', querier),
+      slice('queriers', querier),
+      slice('others', loki, pod('unknown-0', '10.0.0.3'), pod('serf-0', '10.0.0.5')),
+      slice('others', pod('serf-0', 'fd00::5')),
+    ],
+  );
+  t.strictSame(rings.podsOf('tempo'), [
+    { name: 'loki-0', address: '10.0.0.2', isSelected: true, isOwnAddress: false },
+    { name: 'serf-0', address: '10.0.0.5', isSelected: false, isOwnAddress: false },
+    { name: 'serf-0', address: 'fd00::5', isSelected: false, isOwnAddress: false },
+  ]);
+  t.equal(rings.podsOf('tempo'), rings.podsOf('tempo'));
+});
+
+t.test("a pod's previous address counts too, also over a restart of the gateway", async (t) => {
+  const rings = createOtherRings();
+  const serfAt = (...addresses: string[]) => rings.take([TEMPO], [slice('serf', pod('serf-0', ...addresses))]);
+  rings.remember([pod('serf-0', '10.0.0.1', 'fd00::1')]);
+  rings.take([TEMPO], []);
+  t.strictSame(foreign(rings), [], 'while it is not listed');
+  serfAt('10.0.0.5', 'fd00::1');
+  serfAt('10.0.0.5', 'fd00::5');
+  t.strictSame(foreign(rings), ['serf-0 10.0.0.5', 'serf-0 fd00::5', 'serf-0 fd00::1', 'serf-0 10.0.0.1']);
+  t.strictSame(
+    rings.podsOf('tempo').map(({ isOwnAddress }) => isOwnAddress),
+    [false, false, false, true],
+  );
+  serfAt('10.0.0.6');
+  t.strictSame(foreign(rings), ['serf-0 10.0.0.6', 'serf-0 10.0.0.5', 'serf-0 fd00::5'], 'older ones are forgotten');
+});
+
+t.test('a pod of ours outweighs one of the same name at its address', async (t) => {
+  const rings = createOtherRings();
+  rings.take([TEMPO, { ...member('loki', 'tempo-0', '10.0.0.1', 'fd00::9'), namespace: 'b' }], []);
+  t.strictSame(foreign(rings), ['tempo-0 fd00::9']);
+});

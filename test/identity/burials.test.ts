@@ -1,0 +1,59 @@
+import t from 'tap';
+import { CERTAIN_AFTER_MS, createBurials } from '../../src/identity/burials.ts';
+import type { PushPullNode } from '../../src/protocol/messages.ts';
+import type { Contact } from '../../src/ring/open-joins.ts';
+import { createFakeClock } from '../process/fake-clock.ts';
+import { row } from '../ring/frames.ts';
+
+const SIGHTING: Contact = { address: '10.0.0.3', transport: 'dskit', atMs: 1 };
+
+function setUp() {
+  const clock = createFakeClock();
+  const world = {
+    sighting: undefined as Contact | undefined,
+    table: [row('tempo-0'), row('loki-0', 'suspect', '10.0.0.3', { Incarnation: 7 }), row('loki-1', 'dead')],
+    foreign: /^loki/,
+    sent: [] as (readonly PushPullNode[])[],
+    buried: [] as string[],
+  };
+  const burials = createBurials({
+    clock,
+    sighting: () => world.sighting,
+    isOtherPod: ({ name }) => world.foreign.test(name),
+    async toApp(_, rows) {
+      world.sent.push(rows);
+      const before = world.table;
+      world.table = before.map((one) => rows.find(({ Name }) => Name === one.Name) ?? one);
+      return { outcome: 'table', rows: before };
+    },
+    onBuried: (members) => world.buried.push(...members.map(({ name }) => name)),
+  });
+  burials.start();
+  return { clock, world, burials };
+}
+
+t.test(
+  'a foreigner that stays in the table leaves under its own incarnation, and the app is then left alone',
+  async (t) => {
+    const { clock, world, burials } = setUp();
+    await clock.pass(60_000);
+    t.strictSame(world.sent, [], 'nothing without a sighting');
+    world.sighting = SIGHTING;
+    await clock.pass(CERTAIN_AFTER_MS);
+    t.strictSame(world.sent, [[]]);
+    await clock.pass(600_000);
+    t.strictSame(world.sent, [[], [], [row('loki-0', 'left', '10.0.0.3', { Incarnation: 7 })], []]);
+    t.strictSame(world.buried, ['loki-0']);
+    burials.stop();
+    t.equal(clock.planned(), 0);
+  },
+);
+
+t.test('a member that only looked foreign for a moment stays', async (t) => {
+  const { clock, world } = setUp();
+  world.sighting = SIGHTING;
+  await clock.pass(5_000);
+  world.foreign = /^mimir/;
+  await clock.pass(600_000);
+  t.strictSame(world.sent, [[], []]);
+});
