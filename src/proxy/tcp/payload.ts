@@ -218,7 +218,8 @@ export class StreamPayload {
     const quarantine = changes ? payload.quarantine() : undefined;
     const opens = toApp ? shields || changes : payload.reseal() || quarantine !== undefined;
     return {
-      shield: shields ? shieldLimits : undefined,
+      shield: shields,
+      limits: shieldLimits,
       quarantine,
       keyring: opens ? payload.keyring() : undefined,
       label,
@@ -284,7 +285,7 @@ export class StreamPayload {
   /** Makes the shield that only counts, for an observed stream. */
   #lateScan(header: StreamHeader, answer: boolean): LateScan | undefined {
     const rules = this.#rulesOf(header, answer, false);
-    if (rules.shield === undefined) return undefined;
+    if (!rules.shield) return undefined;
     const { announcedBytes } = this.#parts.settings.limits;
     return new LateScan(this.holdSettings(createStreamScan(rules)), announcedBytes, (reason) =>
       this.#record.judgeLate(reason),

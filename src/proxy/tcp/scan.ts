@@ -145,9 +145,11 @@ export function sizeOf(chunks: readonly Uint8Array[]): number {
   return chunks.reduce((sum, { length }) => sum + length, 0);
 }
 
-/** What a stream's message is scanned for; a rule that is undefined does not apply. */
+/** What a stream's message is scanned for; a rule that is false or undefined does not apply. */
 export interface StreamRules {
-  readonly shield: StreamShieldLimits | undefined;
+  readonly shield: boolean;
+  /** How large a message may be, for the shield and for quarantine. */
+  readonly limits: StreamShieldLimits;
   readonly quarantine: QuarantineSet | undefined;
   readonly keyring: Keyring | undefined;
   /** The own label: an encrypted message may have it as associated data. */
@@ -161,7 +163,7 @@ export interface StreamRules {
 export function needsScan({ shield, quarantine, keyring }: StreamRules, messageType: number | undefined): boolean {
   if (messageType === undefined) return false;
   if (messageType === MESSAGE_TYPE.encrypt) return keyring !== undefined;
-  return shield !== undefined || quarantine !== undefined;
+  return shield || quarantine !== undefined;
 }
 
 /** Makes a scan for the message of a native stream. */
@@ -178,7 +180,7 @@ class MessageScan extends StreamScan {
   constructor(rules: StreamRules) {
     super();
     this.#rules = rules;
-    this.#of = new PlainScan({ ...rules, shield: undefined, quarantine: undefined });
+    this.#of = new PlainScan({ ...rules, shield: false, quarantine: undefined });
   }
 
   push(chunk: Uint8Array): boolean {
@@ -246,7 +248,7 @@ class PlainScan extends StreamScan {
   constructor(rules: StreamRules) {
     super();
     this.#rules = rules;
-    this.#shield = rules.shield === undefined ? undefined : createStreamShield(rules.shield);
+    this.#shield = rules.shield ? createStreamShield(rules.limits) : undefined;
     this.#clear = this.#shield === undefined;
     this.#reader = rules.quarantine === undefined ? undefined : this.#createReader();
     this.#wanted = this.#reader !== undefined;
@@ -282,23 +284,28 @@ class PlainScan extends StreamScan {
   }
 
   release(): Released {
-    const { quarantine, source } = this.#rules;
+    const { quarantine, source, limits } = this.#rules;
     const chunks = this.#chunks;
     this.#chunks = [];
     this.#shield = undefined;
     this.#reader = undefined;
     if (quarantine === undefined || this.#isUser || !this.#whole) return unchanged(chunks);
-    const { message, stripped, dropped } = quarantinePushPull(joined(chunks), quarantine, source);
+    const { message, stripped, dropped } = quarantinePushPull(
+      joined(chunks),
+      quarantine,
+      source,
+      limits.decompressedBytes,
+    );
     if (stripped + dropped === 0) return unchanged(chunks);
     return { bytes: message === undefined ? undefined : [message], resealed: false, stripped, dropped };
   }
 
   #createReader(): StreamReader {
-    return createStreamReader({
-      userMessage: () => {
-        this.#isUser = true;
-      },
-    });
+    const { userStateBytes, decompressedBytes } = this.#rules.limits;
+    const userMessage = () => {
+      this.#isUser = true;
+    };
+    return createStreamReader({ userMessage }, { userBytes: userStateBytes, expandedBytes: decompressedBytes });
   }
 
   #note({ state, reason }: ReturnType<StreamShield['push']>): void {
@@ -399,7 +406,7 @@ class SealedScan extends StreamScan {
       this.#inner = new PlainScan(this.#rules);
       this.#inner.push(plain);
       this.#inner.end();
-    } else if (shield !== undefined && (opened.reason === 'plaintext_empty' || opened.reason === 'padding')) {
+    } else if (shield && (opened.reason === 'plaintext_empty' || opened.reason === 'padding')) {
       this.#harm = 'shield_empty_plaintext';
     } else if (opened.reason === 'no_key') this.#sealed = 'no_key';
     // Keep one buffer, so that a release need not join the chunks again.

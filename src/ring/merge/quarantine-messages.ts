@@ -129,9 +129,14 @@ interface QuarantinedStream {
  * For a stream's whole message: a push/pull, or a ping, which memberlist sends over TCP when datagrams get no answer. Total. Bytes after the
  * message, which memberlist does not read, stay.
  */
-export function quarantinePushPull(message: Uint8Array, set: QuarantineSet, source: FrameSource): QuarantinedStream {
+export function quarantinePushPull(
+  message: Uint8Array,
+  set: QuarantineSet,
+  source: FrameSource,
+  decompressedMax?: number,
+): QuarantinedStream {
   const untouched = { message, stripped: 0, dropped: 0 };
-  const opened = decompressStream(message);
+  const opened = decompressStream(message, decompressedMax);
   if (!opened.ok) return untouched;
   const plain = opened.value.message;
   if (plain[0] === MESSAGE_TYPE.ping) return quarantinePing(message, plain, set);

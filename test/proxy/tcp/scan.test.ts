@@ -7,6 +7,7 @@ import fc from 'fast-check';
 import t from 'tap';
 import { createKeyring } from '../../../src/protocol/encryption.ts';
 import { encodeLabelHeader } from '../../../src/protocol/label.ts';
+import { encodePushPull } from '../../../src/protocol/messages.ts';
 import type { PacketPayload } from '../../../src/proxy/packets.ts';
 import {
   createStreamScan,
@@ -20,6 +21,7 @@ import type { FrameSource } from '../../../src/ring/gossip.ts';
 import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/ring/merge/quarantine.ts';
 import { matches } from '../../matches.ts';
 import { chunked, PROPERTY } from '../../property.ts';
+import { row } from '../../ring/frames.ts';
 
 const VECTORS = path.resolve(import.meta.dirname, '../../fixtures/vectors');
 const NOBODY = createQuarantine(NO_QUARANTINE_RULES);
@@ -62,7 +64,8 @@ function rulesOf({ labelHex, seal }: Golden): StreamRules {
     answer: false,
   };
   return {
-    shield: { pushPullNodes: 65_536, userStateBytes: 20_971_520, decompressedBytes: 41_943_040 },
+    shield: true,
+    limits: { pushPullNodes: 65_536, userStateBytes: 20_971_520, decompressedBytes: 41_943_040 },
     quarantine: NOBODY,
     keyring: seal === undefined ? undefined : createKeyring(seal.keysHex.map((key) => Buffer.from(key, 'hex'))),
     label: Buffer.from(seal?.labelHex ?? labelHex, 'hex'),
@@ -145,7 +148,7 @@ t.test('garbage is taken without a word, and goes on as it came', async (t) => {
 t.test('which messages have to be looked into', async (t) => {
   const golden = GOLDEN.find(({ seal }) => seal !== undefined) as Golden;
   const all = rulesOf(golden);
-  const none = { ...all, shield: undefined, quarantine: undefined };
+  const none = { ...all, shield: false, quarantine: undefined };
   t.equal(needsScan(all, undefined), false, 'nothing came');
   t.equal(needsScan(all, 6), true);
   t.equal(needsScan(none, 6), false, 'keys alone need no plaintext');
@@ -201,4 +204,17 @@ t.test('digests fit what goes on, wherever in memory the label and the pieces of
     return sent.length === packet.length && sent.subarray(0, body.length).equals(body) && fits === isRight;
   };
   t.doesNotThrow(() => fc.assert(fc.property(SHAPES, check), PROPERTY));
+});
+
+t.test("quarantine reads a push/pull as far as the limits allow, also beyond memberlist's own", async (t) => {
+  const userState = new Uint8Array(21 * 1024 * 1024);
+  const [own, foreign] = [row('tempo-0'), row('loki-0', 'alive', '10.0.0.3')];
+  const usual = rulesOf(GOLDEN[0] as Golden);
+  const scan = createStreamScan({
+    ...usual,
+    limits: { ...usual.limits, userStateBytes: userState.length },
+    quarantine: createQuarantine({ ...NO_QUARANTINE_RULES, pods: new Map([['loki-0', ['10.0.0.3']]]) }),
+  });
+  const passed = feed(scan, [encodePushPull({ join: false, nodes: [own, foreign], userState })]);
+  t.ok(passed.equals(encodePushPull({ join: false, nodes: [own], userState })));
 });
