@@ -12,8 +12,14 @@ import { eventually, type Peer } from './peers.ts';
 const skip = requireTools([...LAB_TOOLS, 'setcap', 'go']);
 const CLEAN_MS = 60_000;
 
-for (const quarantine of [undefined, false]) {
-  t.test(`quarantine: ${quarantine ?? 'not set'}`, { skip }, async (t) => {
+const SCENES = [
+  { name: 'the selector fits the other ring', isSelected: true, quarantine: undefined },
+  { name: 'only its Service tells of the other ring', isSelected: false, quarantine: undefined },
+  { name: 'quarantine: false', isSelected: true, quarantine: false },
+];
+
+for (const { name, isSelected, quarantine } of SCENES) {
+  t.test(name, { skip }, async (t) => {
     const lab = createLab({ name: 'gw-others' });
     const dist = copyDist();
     t.teardown(() => lab.close().then(dist.remove));
@@ -26,10 +32,14 @@ for (const quarantine of [undefined, false]) {
         release: host.name.slice(0, -2),
         node: i < count ? 'node' : 'elsewhere',
       });
-      await gateway.setPods(hosts.map(podOf));
+      await gateway.setPods(hosts.slice(0, isSelected ? 3 : 2).map(podOf));
       const fences = async () => ((await gateway.get('/api/v1/status')) as Status).fences;
       await until(`${count} fences`, async () => (await fences()).length === count);
     };
+    if (!isSelected) {
+      await gateway.setEndpointSlices([sliceOf(hosts[2] as Host)]);
+      await gateway.process().waitFor(/EndpointSlices.*all is well again/, 40_000);
+    }
     await giveFences(1);
     const peers = await Promise.all(
       hosts.map((host) => startKv(lab, host, { family: 'ipv4', label: '', skipCheck: false })),
@@ -53,5 +63,14 @@ for (const quarantine of [undefined, false]) {
     const isClean = async () => ((await view(early)) === OWN ? undefined : view(early));
     await t.resolves(eventually('the pod that ran without a fence is clean', CLEAN_MS, isClean));
     t.equal(await view(fenced), OWN);
+    await t.resolves(gateway.process().waitFor(/members of another ring, and was told that they left: blue-0/));
   });
+}
+
+function sliceOf({ name, ipv4 }: Host): object {
+  return {
+    metadata: { uid: 'slice', namespace: 'other', labels: { 'kubernetes.io/service-name': 'blue' } },
+    ports: [{ port: 7946 }],
+    endpoints: [{ addresses: [ipv4], targetRef: { kind: 'Pod', name } }],
+  };
 }

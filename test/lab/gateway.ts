@@ -52,6 +52,8 @@ export interface Gateway extends InstalledGateway {
   setPods(pods: readonly LabPod[]): Promise<void>;
   /** Tells the API server which Services there are. Until then it refuses to list them, as it does without the right. */
   setServices(services: readonly object[]): Promise<void>;
+  /** The same for EndpointSlices. */
+  setEndpointSlices(slices: readonly object[]): Promise<void>;
   /** The API server goes for good. */
   endApi(): Promise<void>;
 }
@@ -66,17 +68,21 @@ export async function startGateway(node: Host, dist: Dist, settings: object, lau
   const gateway = installGateway(node, dist, { api: { server: API_URL } }, launchOther);
   gateway.start(settings);
   await gateway.process().waitFor(/admin API on/);
+  const put = async (kind: string, objects: readonly object[]) => {
+    await fetchIn(node, `${API_URL}/${kind}`, '-X', 'PUT', '--data-binary', JSON.stringify(objects));
+  };
   return {
     ...gateway,
     async setPods(pods) {
       const here = pods.filter((pod) => (pod.node ?? node.name) === node.name);
       gateway.setSandboxes(here.map((pod) => ({ host: pod.host, uid: uidOf(pod) })));
-      const objects = JSON.stringify(pods.map((pod) => podObject(pod, node.name)));
-      await fetchIn(node, `${API_URL}/pods`, '-X', 'PUT', '--data-binary', objects);
+      await put(
+        'pods',
+        pods.map((pod) => podObject(pod, node.name)),
+      );
     },
-    async setServices(services) {
-      await fetchIn(node, `${API_URL}/services`, '-X', 'PUT', '--data-binary', JSON.stringify(services));
-    },
+    setServices: (services) => put('services', services),
+    setEndpointSlices: (slices) => put('endpointslices', slices),
     endApi: () => server.kill('SIGKILL'),
   };
 }

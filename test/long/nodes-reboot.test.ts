@@ -1,6 +1,7 @@
 /** Pods that start before their fence: after a power cut of their node, and many at once. REBOOTS sets how many there are at each stage, and COMMIT tests another commit than the checkout. */
 import t, { type Test } from 'tap';
-import { type Cluster, type NodeNumber, startCluster } from '../kubernetes/rig/nodes/cluster.ts';
+import type { Stage } from '../../src/policy/stage.ts';
+import { type Cluster, type NodeNumber, sleep, startCluster } from '../kubernetes/rig/nodes/cluster.ts';
 import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
 import { isOfRing, memberPods, prepareRings, RINGS, untilPods } from '../kubernetes/rig/nodes/rings.ts';
 import { resizeRings, scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
@@ -27,7 +28,7 @@ t.test('pods that start before their fence', { skip }, async (t) => {
       await gateways.reachStage(cluster, stage);
       // A ring that a failure has left split or merged would fail every later scene.
       for (let i = 1; i <= REBOOTS && t.passing(); i++)
-        await t.test(`reboot ${i} at ${stage}`, (t) => reboot(t, cluster, i));
+        await t.test(`reboot ${i} at ${stage}`, (t) => reboot(t, cluster, i, stage));
     });
     if (!t.passing()) return;
   }
@@ -47,14 +48,17 @@ async function grow(t: Test, cluster: Cluster): Promise<void> {
 }
 
 /** The nodes take turns. A node hands out its addresses anew after a boot, in the order in which its pods happen to start. */
-async function reboot(t: Test, cluster: Cluster, turn: number): Promise<void> {
+async function reboot(t: Test, cluster: Cluster, turn: number, stage: Stage): Promise<void> {
   const node = turn % 2 === 1 ? 1 : 2;
   rebooted.add(node);
   const before = await memberPods(cluster);
-  await scene(t, cluster, { size: SIZE, withinMs: WHOLE_WITHIN_MS, rebooted }, async () => {
+  // The rings are judged at the end of the minute: right after the boot they can look whole while foreigners are still on their way.
+  await scene(t, cluster, { size: SIZE, withinMs: 0, rebooted }, async () => {
     await cluster.cutPower(node);
     await cluster.boot(node);
+    await sleep(WHOLE_WITHIN_MS);
   });
+  await gateways.reachStage(cluster, stage);
   const ringOf = (pod: string | undefined) => RINGS.find((ring) => isOfRing(ring, pod ?? ''));
   const moved = (await memberPods(cluster)).filter(({ name, address }) => {
     const former = ringOf(before.find((pod) => pod.address === address)?.name);

@@ -27,7 +27,9 @@ t.test('two fenced rings and two control rings on real nodes', { skip }, async (
       install: (t) => install(t, cluster, today),
       'climb to enforce': (t) => climb(t, cluster, today),
       'recycled addresses': (t) => recycleAddresses(t, cluster),
+      'joins through a ClusterIP': (t) => joinThroughClusterIps(t, cluster),
       uninstall: (t) => uninstall(t, cluster),
+      'a new installation starts at observe': (t) => installAgain(t, cluster, today),
     }),
   );
   if (!t.passing()) return;
@@ -86,7 +88,7 @@ async function recycleAddresses(t: Test, cluster: Cluster): Promise<void> {
       const { address, node } = before.find(({ name }) => name === `${ring.name}-${SMALLER}`) as Pod;
       const heir = `${heirOf(ring).name}-0`;
       await cluster.chooseNextAddress(address);
-      await rings.applyRing(cluster, heirOf(ring), 1, { joins: ring, node });
+      await rings.applyRing(cluster, heirOf(ring), 1, { joins: ring.name, node });
       await waitUntil(`${heir} runs`, async () => ((await podOf(heir)) === undefined ? ['it is not ready'] : []));
       t.equal((await podOf(heir))?.address, address, `${heir} has the address of the crashed pod`);
     }
@@ -103,14 +105,41 @@ async function recycleAddresses(t: Test, cluster: Cluster): Promise<void> {
   await rings.untilPods(cluster, SMALLER * rings.RINGS.length);
 }
 
+/** A new pod mostly dials before it has its fence, so a member of serf that has one dials too. */
+async function joinThroughClusterIps(t: Test, cluster: Cluster): Promise<void> {
+  await scene(t, cluster, { size: SIZE }, async () => {
+    const services = await Promise.all(rings.RINGS.map((ring) => rings.applyClusterIp(cluster, ring)));
+    const [ofSerf, , ofControl] = services.map(({ address }) => address) as [string, string, string];
+    const pod = (await rings.memberPods(cluster)).find(({ name }) => name === 'serf-1') as Pod;
+    const join = (address: string) => rings.serf(cluster, pod, 'join', address);
+    await waitUntil("serf-1 joins through its ring's ClusterIP", () => join(ofSerf).then(() => []));
+    const toControl = await join(ofControl).then(
+      () => 'joined',
+      () => 'refused',
+    );
+    t.equal(toControl, 'refused', 'but not through that of another ring of serf');
+    await Promise.all(rings.RINGS.map((ring, i) => rings.applyRing(cluster, ring, SIZE, { joins: services[i]?.name })));
+    await rings.untilPods(cluster, SIZE * rings.RINGS.length);
+    await gateways.reachStage(cluster, 'enforce');
+  });
+}
+
+function installAgain(t: Test, cluster: Cluster, version: gateways.Version): Promise<unknown> {
+  return scene(t, cluster, { size: SIZE }, async () => {
+    await gateways.install(cluster, version);
+    await gateways.reachStage(cluster, 'observe');
+    await gateways.helm(cluster, 'uninstall');
+  });
+}
+
 async function uninstall(t: Test, cluster: Cluster): Promise<void> {
   const podsWithRules = async () => {
     const list = 'for pod in /run/netns/*; do nsenter --net=$pod nft list tables; done';
     const tables = await Promise.all(NODES.map((node) => cluster.onNode(node, 'sh', '-ec', list)));
     return tables.join('').match(/ringfence/g)?.length ?? 0;
   };
-  t.ok((await podsWithRules()) >= SMALLER * rings.FENCED.length, 'the fenced pods have kernel rules');
-  await scene(t, cluster, { size: SMALLER }, async () => {
+  t.ok((await podsWithRules()) >= SIZE * rings.FENCED.length, 'the fenced pods have kernel rules');
+  await scene(t, cluster, { size: SIZE }, async () => {
     await gateways.helm(cluster, 'uninstall');
     await sleep(WATCH_MS);
   });

@@ -60,22 +60,22 @@ function librariesOf(programs: readonly string[]): ReadonlySet<string> {
 }
 
 interface Placement {
-  /** The ring whose Service its members dial: by default their own. */
-  readonly joins?: Ring;
+  /** The Service that new members dial: by default the headless one of their own ring, which has the ring's name. */
+  readonly joins?: string | undefined;
   /** By default the pods are spread evenly. */
   readonly node?: NodeNumber;
 }
 
 /** Creates a ring or changes its size. All new pods start at once, and a pod that is one too many ends without a goodbye. */
 export function applyRing(cluster: Cluster, ring: Ring, replicas: number, placement: Placement = {}): Promise<void> {
-  const { joins = ring, node } = placement;
+  const { joins = ring.name, node } = placement;
   const metadata = { name: ring.name, namespace: NAMESPACE };
   const own = { 'app.kubernetes.io/instance': ring.name };
   const labels = ring.isFenced ? { ...own, 'app.kubernetes.io/part-of': 'memberlist' } : own;
   const container = {
     name: 'member',
     image: IMAGE,
-    command: ['/bin/member.sh', ring.app, `${joins.name}.${NAMESPACE}.svc.cluster.local`],
+    command: ['/bin/member.sh', ring.app, `${joins}.${NAMESPACE}.svc.cluster.local`],
     env: [{ name: 'POD_IP', valueFrom: { fieldRef: { fieldPath: 'status.podIP' } } }],
     ports: [{ name: 'gossip', containerPort: 7946 }],
     // Without a request a pod gets next to no CPU on a busy machine.
@@ -110,11 +110,29 @@ export function applyRing(cluster: Cluster, ring: Ring, replicas: number, placem
         replicas,
         serviceName: ring.name,
         podManagementPolicy: 'Parallel',
+        updateStrategy: { type: 'OnDelete' },
         selector: { matchLabels: own },
         template: { metadata: { labels }, spec },
       },
     },
   ]);
+}
+
+/** Gives the ring a Service with a ClusterIP that leads to its first pod, so that no new member can dial itself. Resolves with its name and address. */
+export async function applyClusterIp(cluster: Cluster, ring: Ring): Promise<{ name: string; address: string }> {
+  const name = `join-${ring.name}`;
+  const spec = { selector: { 'statefulset.kubernetes.io/pod-name': `${ring.name}-0` }, ports: [{ port: 7946 }] };
+  await cluster.apply([{ apiVersion: 'v1', kind: 'Service', metadata: { name, namespace: NAMESPACE }, spec }]);
+  const address = await cluster.run(
+    'kubectl',
+    'get',
+    'service',
+    '-n',
+    NAMESPACE,
+    name,
+    '-o=jsonpath={.spec.clusterIP}',
+  );
+  return { name, address };
 }
 
 export const isOfRing = (ring: Ring, name: string): boolean => RegExp(`^${ring.name}-\\d`).test(name);

@@ -136,7 +136,11 @@ export async function createNamespace(server: ApiServer, namespace: string): Pro
   await server.call('POST', '/api/v1/namespaces', { metadata });
   // A controller makes it, and no pod is admitted before.
   await until('the default account', () => server.call('GET', `${accounts}/default`).then(Boolean, () => false));
-  const rules = [{ apiGroups: [''], resources: ['pods', 'namespaces', 'services'], verbs: ['get', 'list', 'watch'] }];
+  const verbs = ['get', 'list', 'watch'];
+  const rules = [
+    { apiGroups: [''], resources: ['pods', 'namespaces', 'services'], verbs },
+    { apiGroups: ['discovery.k8s.io'], resources: ['endpointslices'], verbs },
+  ];
   await server.call('POST', `/apis/${apiGroup}/v1/clusterroles`, { metadata, rules });
   await server.call('POST', `/apis/${apiGroup}/v1/clusterrolebindings`, {
     metadata,
