@@ -330,7 +330,8 @@ export function createDnsLeavers(windowMs: number): DnsLeavers {
     sentTo(records, evidence, nowMs) {
       const sent = new Map<string, number>();
       for (const { address, lastSentMs } of records) {
-        const goesOn = nowMs - lastSentMs <= GOES_ON_MS && lastSentMs > (left.get(address) ?? nowMs);
+        // The engine's thread may have sent a frame after `nowMs`.
+        const goesOn = nowMs - lastSentMs <= GOES_ON_MS && lastSentMs > (left.get(address) ?? Number.POSITIVE_INFINITY);
         if (goesOn) sent.set(address, Math.max(lastSentMs, sent.get(address) ?? 0));
       }
       if (sent.size === 0) return [];

@@ -294,6 +294,7 @@ t.test('who left DNS and is sent to since, for as long as that goes on', async (
     { name: 'a', address: '10.0.0.1', leftMs: 2_000, lastMs: 2_500 },
   ]);
   t.strictSame(leavers.sentTo([sent('10.0.0.1', 1_999)], names, 3_000), [], 'nothing since it left');
+  t.strictSame(leavers.sentTo([sent('10.0.0.3', 3_001)], names, 3_000), [], 'a listed one, whenever it is sent to');
   t.strictSame(leavers.sentTo(records, names, 40_000), [], 'it has ended');
   leavers.note(['10.0.0.1', '10.0.0.3'], 4_000);
   matches(t, leavers.sentTo(records, names, 4_000), [{ name: 'b' }], 'who is listed again did not leave');
