@@ -88,6 +88,7 @@ export class FenceAdmission {
   #listed: ReadonlySet<string> = new Set();
   #rules = NO_ADMISSION_RULES;
   #identity: IdentityRules | undefined;
+  #answeredMs: number | undefined;
   /** Called after each answer of DNS, for the questions that are open. Their number is bounded by who asks (proxy/pending-frames.ts). */
   readonly #waiting = new Set<() => void>();
   #onChange: (rules: AdmissionRules) => void = () => {};
@@ -186,6 +187,11 @@ export class FenceAdmission {
     return this.#resolver.answered();
   }
 
+  /** Since when that is so; undefined: it never was. */
+  answeredMs(): number | undefined {
+    return this.#answeredMs;
+  }
+
   names(): readonly DnsName[] {
     return this.#resolver.names();
   }
@@ -232,6 +238,7 @@ export class FenceAdmission {
 
   #takeAnswer(newlyListed: readonly string[]): void {
     this.#listed = new Set(this.#resolver.listed());
+    if (this.answered()) this.#answeredMs ??= this.#options.clock.now();
     this.#updateIdentity();
     this.#updateRules();
     // After the rules, so that an address is admitted by the time that its evidence ends.

@@ -172,6 +172,7 @@ function assemble<Path extends DataPath>(
   });
   core.adoption.ask = adoption.ask;
   core.adoption.readGossip = () => adoption.admission.readGossip();
+  core.adoption.isLeaving = (address) => adoption.admission.isLeaving(address);
   core.adoption.noteRejection = adoption.evidence.noteRejection;
   rules.change({ admission: adoption.admission.rules() });
   const logOtherPorts = watchOtherPorts(core, (note) => sink.say(name, 'warn', note, { finding: 'port_not_fenced' }));
@@ -238,7 +239,12 @@ interface Core {
   readonly first: FirstStage;
   readonly pendingFrames: TimedPendingFrames;
   /** What the data path calls of adoption. Adoption is created after the data path, so these do nothing until `assemble` sets them. */
-  readonly adoption: { ask(peer: UnclearPeer): void; readGossip(): void; noteRejection(rejection: NotedFrame): void };
+  readonly adoption: {
+    ask(peer: UnclearPeer): void;
+    readGossip(): void;
+    isLeaving(address: string): boolean;
+    noteRejection(rejection: NotedFrame): void;
+  };
 }
 
 /** Rejects with a FileError when a file of the fence cannot be read. */
@@ -254,11 +260,18 @@ export async function createCore(
   const rules = createRulesKeeper(config, first);
   const peers = createPeerTable(peersBuffer, config.memory);
   const onFault = (fault: Fault) => sink.fault(config.name, fault);
+  const adoption = {
+    ask: (_peer: UnclearPeer) => {},
+    readGossip: () => {},
+    isLeaving: (_address: string) => false,
+    noteRejection: (_rejection: NotedFrame) => {},
+  };
   const isObserving = () => rules.rules().policy.stage === 'observe';
   const otherPods = trackOtherPods({
     listed: () => (keeper.config().stripsOtherRings && podsOfOtherRings?.(config.cluster)) || NO_PODS_LISTED,
     isObserving,
     admission: rules.admission,
+    isLeaving: (address) => adoption.isLeaving(address),
     ownLabelMs(address) {
       const bytes = parseAddress(address);
       return bytes === undefined ? 0 : peers.ownLabelMs(bytes);
@@ -279,11 +292,6 @@ export async function createCore(
     onFault,
   });
   const tls = await openCertificates(config, monotonicNow, onFault);
-  const adoption = {
-    ask: (_peer: UnclearPeer) => {},
-    readGossip: () => {},
-    noteRejection: (_rejection: NotedFrame) => {},
-  };
   const pendingFrames = createTimedPendingFrames({
     canAsk: () => canAsk(rules.rules().admission),
     starting: () => rules.rules().starting,

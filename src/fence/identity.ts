@@ -66,7 +66,16 @@ export function composeIdentity(options: AdoptionOptions, parts: IdentityParts):
     now: context.now,
   });
   const share = options.sharedAnswers?.paced(hexLabel) ?? createPacedShare(clock);
-  const call = createRollCall({ clock, round, witnesses: [showsLabel, isFenced], share });
+  const callAnybody = createRollCall({ clock, round, witnesses: [showsLabel, isFenced], share });
+  // Gossip may have named another ring's pod before the API server did. That it answers to its name does not make it a member.
+  const isOtherPod = ({ name = '', address, port }: ProbeTarget) =>
+    ring?.isOtherPod({ name, address, port }, context.now());
+  const call: RollCall = (address, members, isPatient) =>
+    callAnybody(
+      address,
+      members.filter((member) => !isOtherPod(member)),
+      isPatient,
+    );
   const known = composeKnownMembers(options, parts, call);
   const owners = createAddressOwners({
     clock,
@@ -167,7 +176,7 @@ function composeKnownMembers(
     remembering,
     isNamed: (address) => stage() === 'observe' || context.admission().admits(address),
     byDns: () => options.keeper.config().dns.length > 0,
-    answered: () => admission.answered(),
+    answeredMs: () => admission.answeredMs(),
     call,
     onChange: (introduced) => admission.learn({ introduced }),
   });

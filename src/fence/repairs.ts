@@ -63,6 +63,7 @@ export function composeRepairs(options: AdoptionOptions, parts: RepairsParts): L
     toApp,
     sighting: ring.otherPodSighting,
     isOtherPod: (member) => ring.isOtherPod(member, context.now()),
+    onFound: (members) => ring.setBuried(members),
     onBuried(members) {
       const names = members.slice(0, NAMES_LOGGED).map(({ name }) => escapeText(name));
       const more = members.length > names.length ? ` and ${members.length - names.length} more` : '';

@@ -21,6 +21,8 @@ export interface BurialsOptions {
   sighting(): Contact | undefined;
   isOtherPod(member: Tuple): boolean;
   toApp(contact: Contact, rows: readonly PushPullNode[]): Promise<PushPullAnswer>;
+  /** Gets the foreigners of each of the app's tables, at least CERTAIN_AFTER_MS before it is told that they left. */
+  onFound(members: readonly Tuple[]): void;
   onBuried(members: readonly Tuple[]): void;
 }
 
@@ -45,6 +47,7 @@ export function createBurials(options: BurialsOptions): Burials {
     const foreigners = table.outcome === 'table' ? table.rows.filter(isForeigner) : [];
     const certain = foreigners.filter((row) => seen.has(keyOf(row)));
     seen = new Set(foreigners.map(keyOf));
+    options.onFound(foreigners.map((row) => tupleOf(row.Name, row)));
     if (certain.length === 0 || isStopped) return;
     // The incarnation stays the member's own, so that it could refute this.
     const left = certain.map((row) => ({ ...row, State: NODE_STATE.left }));

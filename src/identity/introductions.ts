@@ -26,8 +26,8 @@ interface IntroductionsOptions {
   isNamed(address: string): boolean;
   /** Whether DNS decides who is admitted. */
   byDns(): boolean;
-  /** Whether every name of DNS has answered since the start. */
-  answered(): boolean;
+  /** When every name of DNS had answered for the first time; undefined: not yet. */
+  answeredMs(): number | undefined;
   readonly call: RollCall;
   /** Gets all addresses that are admitted now. */
   onChange(addresses: readonly string[]): void;
@@ -48,12 +48,11 @@ export function createIntroductions(options: IntroductionsOptions): Introduction
   const { clock, windowMs, remembering } = options;
   const letIn = new Map<string, LetIn>();
   const share = shareAnswers<boolean>();
-  /** When every name of DNS had answered for the first time. DNS decides alone once that answer cannot be an old one any more. */
-  let answeredMs: number | undefined;
   let cancel: (() => void) | undefined;
 
+  /** DNS decides alone once its answer cannot be an old one any more. */
   const hasDns = (sinceMs: number): boolean => {
-    if (answeredMs === undefined && options.answered()) answeredMs = clock.now();
+    const answeredMs = options.answeredMs();
     return answeredMs !== undefined && clock.now() - Math.max(sinceMs, answeredMs) >= DNS_AGE_MS;
   };
   const publish = () => options.onChange([...letIn.keys()]);

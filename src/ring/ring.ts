@@ -143,6 +143,7 @@ export class Ring {
   #tableMs = 0;
   #appLabel: AppLabel | undefined;
   #otherPodSighting: Contact | undefined;
+  #buried: QuarantineScope['buried'];
   /** Who in our own gossip may be, or is proven to be, another cluster's member. */
   readonly foreigners: Foreigners;
   /** Peers with whom a join did not come about. */
@@ -191,7 +192,8 @@ export class Ring {
     this.#secondAddresses = new SecondAddresses(members, limits.members);
     this.#addressRules = trackAddressRules(members, foreign, merge, () => this.#identity);
     const { quarantineScope = () => ({ byGossip: true, pods: NO_OTHER_PODS }) } = options;
-    this.#quarantineRules = trackQuarantineRules(() => this.#identity, quarantineScope, tables, proven);
+    const scope = () => ({ ...quarantineScope(), buried: this.#buried });
+    this.#quarantineRules = trackQuarantineRules(() => this.#identity, scope, tables, proven);
     this.#quarantine = { rules: NO_QUARANTINE_RULES, set: createQuarantine(NO_QUARANTINE_RULES) };
     this.foreigners = new Foreigners({ ...tables, senders, addressRules: this.#addressRules });
   }
@@ -346,6 +348,11 @@ export class Ring {
   isOtherPod({ name, address }: Tuple, nowMs: number): boolean {
     const pods = this.#quarantineSet(nowMs) && this.#quarantine.rules.pods;
     return pods !== undefined && isOtherPod(pods, name, address);
+  }
+
+  /** Takes the members whose leaving the fence is about to make up for its app, so that the app cannot pass it on. */
+  setBuried(members: readonly Tuple[]): void {
+    this.#buried = members.length === 0 ? undefined : members.map(({ name }) => name);
   }
 
   /** What gossip says of addresses, for admission. At most about a second old, and the same object until something changes. */

@@ -14,6 +14,7 @@ function setUp() {
     table: [row('tempo-0'), row('loki-0', 'suspect', '10.0.0.3', { Incarnation: 7 }), row('loki-1', 'dead')],
     foreign: /^loki/,
     sent: [] as (readonly PushPullNode[])[],
+    found: [] as number[],
     buried: [] as string[],
   };
   const burials = createBurials({
@@ -26,6 +27,7 @@ function setUp() {
       world.table = before.map((one) => rows.find(({ Name }) => Name === one.Name) ?? one);
       return { outcome: 'table', rows: before };
     },
+    onFound: (members) => world.found.push(members.length),
     onBuried: (members) => world.buried.push(...members.map(({ name }) => name)),
   });
   burials.start();
@@ -43,6 +45,7 @@ t.test(
     t.strictSame(world.sent, [[]]);
     await clock.pass(600_000);
     t.strictSame(world.sent, [[], [], [row('loki-0', 'left', '10.0.0.3', { Incarnation: 7 })], []]);
+    t.strictSame(world.found, [1, 1, 0]);
     t.strictSame(world.buried, ['loki-0']);
     burials.stop();
     t.equal(clock.planned(), 0);

@@ -22,7 +22,7 @@ function stand() {
     known: known as Remembered | undefined,
     named: false,
     byDns: true,
-    dns: false,
+    dnsMs: undefined as number | undefined,
     outcome: 'silent' as PingResult['outcome'],
     fenced: false,
   };
@@ -35,7 +35,7 @@ function stand() {
     remembering: { of: () => now.known, confirm: (address) => confirmed.push(address) },
     isNamed: () => now.named,
     byDns: () => now.byDns,
-    answered: () => now.dns,
+    answeredMs: () => now.dnsMs,
     async call(address, members) {
       asked.push(`call ${address}`, ...members.map(({ name, port }) => `${name} ${port}`));
       if (now.fenced) return 'answered';
@@ -72,7 +72,7 @@ t.test('DNS has the word once its answer cannot be an old one', async (t) => {
   const it = stand();
   it.now.outcome = 'answered';
   await it.ask(CALLED);
-  it.now.dns = true;
+  it.now.dnsMs = it.clock.now();
   await it.clock.pass(DNS_AGE_MS - 1_000);
   t.strictSame([it.letIn(), await it.ask(CALLED)], [[ADDRESS], true]);
   await it.clock.pass(DNS_AGE_MS + 2_000);

@@ -27,6 +27,8 @@ export interface OtherPodsEvidence {
   /** Whether the stage is `observe`. A pod that the selector misses may be a member then, which must hold its ring back. */
   isObserving(): boolean;
   admission(): Pick<Admission, 'admits' | 'revision'>;
+  /** Whether the address is admitted for a while only, because a member was there lately. */
+  isLeaving(address: string): boolean;
   /** When the address last showed the own label; 0: never. */
   ownLabelMs(address: string): number;
 }
@@ -58,7 +60,8 @@ export function trackOtherPods(evidence: OtherPodsEvidence): (nowMs: number) => 
       const sinceMs = listedSinceMs.get(key) ?? nowMs;
       since.set(key, sinceMs);
       if (isObserving && !isSelected) continue;
-      if (!isOwnAddress && (admission.admits(address) || evidence.ownLabelMs(address) > sinceMs)) continue;
+      const isNamed = admission.admits(address) && !evidence.isLeaving(address);
+      if (!isOwnAddress && (isNamed || evidence.ownLabelMs(address) > sinceMs)) continue;
       next.set(name, [...(next.get(name) ?? []), address]);
     }
     listedSinceMs = since;

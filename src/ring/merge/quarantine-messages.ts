@@ -77,7 +77,9 @@ function visit(command: Uint8Array, depth: number, work: Work): Uint8Array | und
   if (work.withoutNews && (type === MESSAGE_TYPE.user || type === MESSAGE_TYPE.alive)) return undefined;
   if (type === MESSAGE_TYPE.user) return visitUser(command, work);
   const message = decodeMessage(command);
-  const fate = message.ok ? fateOfMessage(message.value, work.set) : 'pass';
+  if (!message.ok) return command;
+  const isBurial = message.value.type === 'dead' && work.set.isBuried(message.value.Node);
+  const fate = isBurial ? 'drop' : fateOfMessage(message.value, work.set);
   if (fate === 'pass') return command;
   if (fate === 'strip') work.stripped++;
   else work.dropped++;
@@ -175,7 +177,7 @@ function strippedTable(plain: Uint8Array, set: QuarantineSet, source: FrameSourc
     if (!row.ok) return undefined;
     const { fields, end } = row.value;
     writer.read(fields);
-    const fate = fateOfRow(fields, set, false);
+    const fate = set.isBuriedRow(fields) ? 'strip' : fateOfRow(fields, set, false);
     if (fate !== 'pass') doubted.push({ at, end, isAccusation: fate === 'drop' });
     at = end;
   }

@@ -45,6 +45,8 @@ export interface QuarantineScope {
   readonly byGossip: boolean;
   /** These are stripped in any case. The same object until they change. */
   readonly pods: OtherPods;
+  /** The names of those among them whose leaving the fence makes up for its app (identity/burials.ts). The same array until they change. */
+  readonly buried?: readonly string[] | undefined;
 }
 
 /** Structured-clone safe, for the threads that apply them. */
@@ -57,6 +59,8 @@ export interface QuarantineRules {
   readonly identity: IdentityRules;
   /** Whoever has both the name and an address of one of these is a foreigner as well. Left out when there are none. */
   readonly pods?: OtherPods;
+  /** As in QuarantineScope. */
+  readonly buried?: readonly string[];
   /** Left out when there are none. */
   readonly instances?: readonly HeldInstance[];
 }
@@ -73,6 +77,10 @@ export interface QuarantineSet {
   foreignAddress(address: string): boolean;
   /** Whether a foreigner has the address and port: tells members apart that share an address. */
   foreignEndpoint(address: string, port: number): boolean;
+  /** Whether only the fence has said that the member left. That must not leave the app: if it reached the member's own ring, it would split it. */
+  isBuried(name: string): boolean;
+  /** The same for a row of a member table, which the app goes on writing for a while. */
+  isBuriedRow(row: PushPullNode): boolean;
   readonly instances: ForeignInstances;
   /** The foreigners' instances that our app has in the ring of a KV key. */
   held(key: string): readonly HeldInstance[];
@@ -97,6 +105,7 @@ export function createQuarantine({
   own,
   identity,
   pods = NO_OTHER_PODS,
+  buried = [],
   instances = [],
 }: QuarantineRules): QuarantineSet {
   const { outside, outsideAddress, outsideName, hasRules } = createIdentity(identity);
@@ -108,6 +117,7 @@ export function createQuarantine({
   const ownNames = new Set(own.map(({ name }) => name));
   const ownAddresses = new Set(own.map(({ address }) => address));
   const ownEndpoints = new Set(own.map(({ address, port }) => endpointKey(address, port)));
+  const buriedNames = new Set(buried);
   const held = new Map<string, HeldInstance[]>();
   for (const instance of instances) {
     const ring = held.get(instance.key);
@@ -130,6 +140,8 @@ export function createQuarantine({
       const key = endpointKey(address, port);
       return endpoints.has(key) && !ownEndpoints.has(key);
     },
+    isBuried: (name) => buriedNames.has(name),
+    isBuriedRow: ({ Name, Addr, State }) => State === NODE_STATE.left && isOtherPod(pods, Name, addressText(Addr)),
     instances: foreignInstances({ foreign, own, pods }),
     held: (key) => held.get(key) ?? [],
   };
@@ -295,12 +307,12 @@ export function trackQuarantineRules(
 
   return (nowMs) => {
     const latest = identityRules();
-    const { byGossip, pods } = scopeNow();
+    const { byGossip, pods, buried } = scopeNow();
     // Without quarantine by gossip, rules that change with every answer of DNS change nothing here.
-    const isOtherScope = byGossip !== scope.byGossip || pods !== scope.pods;
+    const isOtherScope = byGossip !== scope.byGossip || pods !== scope.pods || buried !== scope.buried;
     if (isOtherScope || (byGossip && latest !== known)) {
       known = latest;
-      scope = { byGossip, pods };
+      scope = { byGossip, pods, buried };
       rules = { ...rules, identity: byGossip ? strippingRules(latest) : NO_IDENTITY_RULES };
       outsideName = createIdentity(rules.identity).outsideName;
       madeMs = Number.NEGATIVE_INFINITY;
@@ -321,6 +333,7 @@ export function trackQuarantineRules(
       own: plain(made[1]),
       identity,
       ...(pods.size > 0 && { pods }),
+      ...(buried && { buried }),
       ...(held.length > 0 && { instances: held }),
     };
     return rules;

@@ -1,9 +1,11 @@
 import t from 'tap';
 import { NO_IDENTITY_RULES } from '../../../src/policy/admission.ts';
+import { encodeMessage, encodePushPull, type PushPullNode } from '../../../src/protocol/messages.ts';
 import { NO_OTHER_PODS, type OtherPod, trackOtherPods } from '../../../src/ring/merge/other-pods.ts';
 import { createQuarantine } from '../../../src/ring/merge/quarantine.ts';
+import { quarantinePacket, quarantinePushPull } from '../../../src/ring/merge/quarantine-messages.ts';
 import { createRing } from '../../../src/ring/ring.ts';
-import { appFrame, frame, ping, row, START_MS } from '../frames.ts';
+import { appFrame, dead, frame, ping, row, START_MS } from '../frames.ts';
 
 const PODS = new Map([
   ['loki-0', ['10.0.0.1', '10.0.0.2']],
@@ -21,6 +23,7 @@ function setUp(...pods: (Partial<OtherPod> & { address: string })[]) {
     listed: () => world.listed,
     isObserving: () => world.isObserving,
     admission: () => ({ revision: world.admitted.length, admits: (address) => world.admitted.includes(address) }),
+    isLeaving: (address) => address === 'a',
     ownLabelMs: () => world.ownLabelMs,
   });
   return { world, foreign, addresses: (nowMs: number) => [...foreign(nowMs).values()].flat() };
@@ -29,8 +32,8 @@ function setUp(...pods: (Partial<OtherPod> & { address: string })[]) {
 t.test('an address that the admission rules name is left out, unless a pod of ours explains that', async (t) => {
   const { world, foreign, addresses } = setUp({ address: 'a' }, { address: 'b' }, { address: 'c', isOwnAddress: true });
   t.strictSame([...foreign(1_000)], [['loki-0', ['a', 'b', 'c']]]);
-  world.admitted = ['b', 'c'];
-  t.strictSame(addresses(1_010), ['a', 'c']);
+  world.admitted = ['a', 'b', 'c'];
+  t.strictSame(addresses(1_010), ['a', 'c'], 'nor is one that is admitted only because a member was there');
   t.equal(foreign(1_010), foreign(60_000), 'the same result is the same object');
   t.equal(setUp().foreign(1_000), NO_OTHER_PODS);
 });
@@ -68,6 +71,14 @@ t.test("the app's pings and tables show that it holds another ring's pod", async
   t.strictSame(ring.otherPodSighting(), { address: '10.0.0.3', transport: 'native', atMs: START_MS });
   ring.node(appFrame({ kind: 'stream', transport: 'dskit' }), row('loki-1', 'alive', '10.0.0.3'));
   t.equal(ring.otherPodSighting()?.transport, 'dskit');
+  ring.setBuried([{ name: 'loki-1', ...peer }]);
+  const set = createQuarantine(ring.quarantineRules(START_MS));
+  const passes = (name: string) =>
+    quarantinePacket(encodeMessage(dead(name, 1, name)), set, appFrame()).packet !== undefined;
+  t.strictSame([passes('loki-1'), passes('tempo-0')], [false, true], 'the app cannot pass on that a foreigner left');
+  const table = (...nodes: PushPullNode[]) => encodePushPull({ join: false, nodes, userState: new Uint8Array(0) });
+  const rows = [row('tempo-0', 'left'), row('loki-1', 'left', '10.0.0.3')] as const;
+  t.strictSame(quarantinePushPull(table(...rows), set, appFrame()).message, table(rows[0]), 'nor in its table');
   isQuarantining = false;
   t.equal(ring.isOtherPod({ name: 'loki-1', ...peer }, START_MS), false, 'nobody is stripped at observe');
 });
