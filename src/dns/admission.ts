@@ -182,6 +182,12 @@ export class FenceAdmission {
     return this.#config.dns.length > 0 && !this.#listed.has(address) && !this.#byCidr.admits(address);
   }
 
+  /** Which rule names `address` now, without any grace. */
+  namedBy(address: string): 'cidr' | 'listing' | undefined {
+    if (this.#byCidr.admits(address)) return 'cidr';
+    return this.#listed.has(address) ? 'listing' : undefined;
+  }
+
   /** Whether every name of DNS answered at least once. */
   answered(): boolean {
     return this.#resolver.answered();

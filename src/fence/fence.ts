@@ -16,7 +16,7 @@ import type { ListenPath } from '../proxy/listen/listen.ts';
 import type { Network } from '../proxy/network.ts';
 import { canAsk, createTimedPendingFrames, type TimedPendingFrames } from '../proxy/pending-frames.ts';
 import { BoundedTable } from '../ring/bounded.ts';
-import { NO_PODS_LISTED, type OtherPod, trackOtherPods } from '../ring/merge/other-pods.ts';
+import { NO_PODS_LISTED, type OtherPod, type OtherPodsEvidence, trackOtherPods } from '../ring/merge/other-pods.ts';
 import { createPeerTable, MEMORY, type PeerHandle, type PeerTable, peerTableBytes } from '../ring/peers.ts';
 import type { Ring } from '../ring/ring.ts';
 import { type FenceState, otherPortsNote } from '../telemetry/fence-state.ts';
@@ -172,7 +172,7 @@ function assemble<Path extends DataPath>(
   });
   core.adoption.ask = adoption.ask;
   core.adoption.readGossip = () => adoption.admission.readGossip();
-  core.adoption.isLeaving = (address) => adoption.admission.isLeaving(address);
+  core.adoption.namedBy = (address) => adoption.admission.namedBy(address);
   core.adoption.noteRejection = adoption.evidence.noteRejection;
   rules.change({ admission: adoption.admission.rules() });
   const logOtherPorts = watchOtherPorts(core, (note) => sink.say(name, 'warn', note, { finding: 'port_not_fenced' }));
@@ -238,11 +238,11 @@ interface Core {
   readonly rules: RulesKeeper;
   readonly first: FirstStage;
   readonly pendingFrames: TimedPendingFrames;
-  /** What the data path calls of adoption. Adoption is created after the data path, so these do nothing until `assemble` sets them. */
+  /** What the data path calls of adoption. Adoption is created after the data path, so these do next to nothing until `assemble` sets them. */
   readonly adoption: {
     ask(peer: UnclearPeer): void;
     readGossip(): void;
-    isLeaving(address: string): boolean;
+    namedBy: OtherPodsEvidence['namedBy'];
     noteRejection(rejection: NotedFrame): void;
   };
 }
@@ -260,18 +260,19 @@ export async function createCore(
   const rules = createRulesKeeper(config, first);
   const peers = createPeerTable(peersBuffer, config.memory);
   const onFault = (fault: Fault) => sink.fault(config.name, fault);
-  const adoption = {
+  const adoption: Core['adoption'] = {
     ask: (_peer: UnclearPeer) => {},
     readGossip: () => {},
-    isLeaving: (_address: string) => false,
+    // The first admission rules have the configured CIDRs alone.
+    namedBy: (address) => (rules.admission().hasRules && rules.admission().admits(address) ? 'cidr' : undefined),
     noteRejection: (_rejection: NotedFrame) => {},
   };
   const isObserving = () => rules.rules().policy.stage === 'observe';
   const otherPods = trackOtherPods({
     listed: () => (keeper.config().stripsOtherRings && podsOfOtherRings?.(config.cluster)) || NO_PODS_LISTED,
     isObserving,
-    admission: rules.admission,
-    isLeaving: (address) => adoption.isLeaving(address),
+    revision: () => rules.admission().revision,
+    namedBy: (address) => adoption.namedBy(address),
     ownLabelMs(address) {
       const bytes = parseAddress(address);
       return bytes === undefined ? 0 : peers.ownLabelMs(bytes);

@@ -74,7 +74,9 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
   const told = (): KnownCluster | undefined => {
     if (!pods.synced() || !namespaces.synced()) return undefined;
     const annotations = new Map(namespaces.namespaces().map((one) => [one.name, one.annotations]));
-    const slices = hasAnswered(endpoints) ? endpoints.objects() : (memory?.atStart?.slices ?? []);
+    const slices = hasAnswered(endpoints)
+      ? endpoints.objects().filter(({ pods }) => pods.length > 0)
+      : (memory?.atStart?.slices ?? []);
     return { pods: pods.pods(), annotations, services: knownServices(), slices };
   };
   const memory: PodFile | undefined =
@@ -129,9 +131,9 @@ function sayServicesProblem(log: Pick<Log, 'info' | 'warn'>): (why: string | und
   };
 }
 
-/** Whether the API server has listed the objects, or refused to. */
+/** Whether the API server has listed the objects, or forbids that. While it is only away, what the last gateway knew still counts. */
 function hasAnswered(watch: Watch<unknown>): boolean {
-  return watch.synced() || watch.problem() !== undefined;
+  return watch.synced() || watch.isForbidden();
 }
 
 /** Logs when something `about` goes wrong, and when it is right again. */

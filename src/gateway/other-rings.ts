@@ -25,6 +25,9 @@ export interface OtherRings {
 interface History {
   readonly now: readonly string[];
   readonly before: readonly string[];
+  readonly name: string;
+  /** As in SelectedPod, when the pod was last listed. */
+  readonly rings: readonly string[];
 }
 
 export function createOtherRings(): OtherRings {
@@ -58,7 +61,10 @@ interface Known {
 /** Pods that are no longer listed and still remembered. A pod leaves its Service for a while when its node boots. */
 const UNLISTED_MAX = 2_000;
 
-function historiesAfter(before: ReadonlyMap<string, History>, pods: readonly PodAddresses[]): Map<string, History> {
+function historiesAfter(
+  before: ReadonlyMap<string, History>,
+  pods: readonly (PodAddresses | SelectedPod)[],
+): Map<string, History> {
   const listed = groupBy(pods, (pod) => (pod.addresses.length === 0 ? [] : [idOf(pod)]));
   const histories = new Map([...before].filter(([id]) => !listed.has(id)).slice(-UNLISTED_MAX));
   for (const [id, entries] of listed) {
@@ -67,21 +73,23 @@ function historiesAfter(before: ReadonlyMap<string, History>, pods: readonly Pod
     const left = last?.now.filter((address) => !now.includes(address)) ?? [];
     // The two families of a pod change in two slices, one after the other.
     const kept = last?.before.filter((old) => !left.some((address) => isIPv6(address) === isIPv6(old))) ?? [];
-    histories.set(id, { now, before: [...left, ...kept] });
+    const [pod] = entries as [PodAddresses | SelectedPod];
+    histories.set(id, { now, before: [...left, ...kept], name: pod.name, rings: 'rings' in pod ? pod.rings : [] });
   }
   return histories;
 }
 
 function otherPodsOf(cluster: string, known: Known, histories: ReadonlyMap<string, History>): readonly OtherPod[] {
   const own = known.selected.filter(({ rings }) => rings.includes(cluster));
-  const ownAt = groupBy(own, ({ addresses }) => addresses);
+  const ownAddresses = new Set(own.flatMap(({ addresses }) => addresses));
+  // Two releases of one chart have pods of the same names. Our ring may still have the instance of its own pod at an address that the other has by now.
+  const namesakes = groupBy([...histories.values()], ({ name, rings }) => (rings.includes(cluster) ? [name] : []));
   const entriesOf = (pod: PodAddresses, isSelected: boolean): readonly OtherPod[] => {
-    const { now = [], before = [] } = histories.get(idOf(pod)) ?? {};
-    return [...new Set([...now, ...before])].flatMap((address) => {
-      const there = ownAt.get(address) ?? [];
-      if (there.some(({ name }) => name === pod.name)) return [];
-      return { name: pod.name, address, isSelected, isOwnAddress: there.length > 0 };
-    });
+    const ours = namesakes.get(pod.name);
+    const doubted = ours?.flatMap(addressesOf) ?? [];
+    return addressesOf(histories.get(idOf(pod)))
+      .filter((address) => !doubted.includes(address))
+      .map((address) => ({ name: pod.name, address, isSelected, isOwnAddress: !ours && ownAddresses.has(address) }));
   };
   const others = known.selected.filter(({ rings }) => rings.length > 0 && !rings.includes(cluster));
   return [
@@ -100,6 +108,10 @@ function unselectedOthers(own: readonly SelectedPod[], { selected, slices }: Kno
   const skipped = new Set([...selected, ...doubted].map(idOf));
   const others = slices.flatMap(({ pods }) => pods.filter((pod) => !skipped.has(idOf(pod))));
   return [...new Map(others.map((pod) => [idOf(pod), pod])).values()];
+}
+
+function addressesOf(history: History | undefined): readonly string[] {
+  return [...new Set([...(history?.now ?? []), ...(history?.before ?? [])])];
 }
 
 function idOf({ namespace, name }: PodAddresses): string {

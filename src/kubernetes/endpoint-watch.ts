@@ -42,18 +42,16 @@ export function createEndpointWatch({
   return createWatch(collections, options);
 }
 
-/** Undefined for what is no slice of a Service with a gossip port. */
+/** Undefined for what is no slice of a Service. One without a gossip port has no pods, so that it replaces what was known while it had one. */
 export function readEndpointSlice(object: unknown, isGossipPort: IsGossipPort): EndpointSlice | undefined {
   const { metadata, ports, endpoints } = fieldsOf(object);
   const { uid, namespace, labels } = fieldsOf(metadata);
   const service = textsOf(labels)['kubernetes.io/service-name'];
   if (typeof uid !== 'string' || typeof namespace !== 'string' || service === undefined) return undefined;
-  // A slice that loses its last pod loses its ports too, and must replace what was known of it.
   const listed = listOf(ports).map(fieldsOf);
   const isGossip = ({ name, port }: Readonly<Record<string, unknown>>) =>
     isGossipPort({ name: textOf(name), port: Number(port) });
-  if (listed.length > 0 && !listed.some(isGossip)) return undefined;
-  const pods = listed.length === 0 ? [] : listOf(endpoints).flatMap((one) => readEndpoint(one, namespace));
+  const pods = listed.some(isGossip) ? listOf(endpoints).flatMap((one) => readEndpoint(one, namespace)) : [];
   return { uid, service: `${namespace}/${service}`, pods };
 }
 

@@ -55,6 +55,8 @@ export interface Watch<T> {
   lastAnswerMs(): number;
   /** What onProblem was last called with. */
   problem(): string | undefined;
+  /** Whether the last request failed for lack of the right. */
+  isForbidden(): boolean;
 }
 
 interface Page<T> {
@@ -109,6 +111,7 @@ function createSingleWatch<T extends { readonly uid: string }>(
   let isSynced = false;
   let lastAnswerMs = 0;
   let problem: string | undefined;
+  let isForbidden = false;
   let failures = 0;
   let isRunning = false;
   /** Ends the round under way, or the pause before the next one. */
@@ -151,6 +154,7 @@ function createSingleWatch<T extends { readonly uid: string }>(
     const events = await api.watch(collection.path, { ...collection.query, resourceVersion: from }, signal);
     signal.throwIfAborted();
     lastAnswerMs = clock.now();
+    isForbidden = false;
     setProblem(undefined);
     for await (const { type, object } of events) {
       signal.throwIfAborted();
@@ -178,6 +182,7 @@ function createSingleWatch<T extends { readonly uid: string }>(
       if (signal.aborted) return;
       const { status, retryAfterMs } = error instanceof ApiError ? error : { status: undefined, retryAfterMs: 0 };
       waitMs = retryAfterMs;
+      isForbidden = status === 403;
       // The server has forgotten the changes since then: a list tells what they led to.
       if (status === 410 && version !== undefined) version = undefined;
       else setProblem(error instanceof Error ? error.message : String(error));
@@ -204,6 +209,7 @@ function createSingleWatch<T extends { readonly uid: string }>(
     objects: () => [...known.values()],
     synced: () => isSynced,
     lastAnswerMs: () => lastAnswerMs,
+    isForbidden: () => isForbidden,
     problem: () => problem,
   };
 }
@@ -237,6 +243,7 @@ export function createWatch<T extends { readonly uid: string }>(
     },
     objects: () => withoutDoubles(watches.flatMap((watch) => watch.objects())),
     synced: () => watches.every((watch) => watch.synced()),
+    isForbidden: () => watches.some((watch) => watch.isForbidden()),
     lastAnswerMs: () => Math.min(...watches.map((watch) => watch.lastAnswerMs())),
     problem: () => problem,
   };

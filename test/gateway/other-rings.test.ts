@@ -50,3 +50,15 @@ t.test('a pod of ours outweighs one of the same name at its address', async (t) 
   rings.take([TEMPO, { ...member('loki', 'tempo-0', '10.0.0.1', 'fd00::9'), namespace: 'b' }], []);
   t.strictSame(foreign(rings), ['tempo-0 fd00::9']);
 });
+
+t.test('a namesake that gets the address which our pod has left is not surely foreign', async (t) => {
+  const rings = createOtherRings();
+  const namesake = (address: string) => ({ ...member('staging', 'tempo-0', address), namespace: 'b' });
+  const second = member('tempo', 'tempo-1', '10.0.0.9');
+  rings.take([TEMPO, namesake('10.0.0.9')], []);
+  rings.take([second, namesake('10.0.0.1')], []);
+  const left = [{ name: 'tempo-0', address: '10.0.0.9', isSelected: true, isOwnAddress: false }];
+  t.strictSame(rings.podsOf('tempo'), left, 'while our pod is away');
+  rings.take([second, member('tempo', 'tempo-0', '10.0.0.2'), namesake('10.0.0.1')], []);
+  t.strictSame(rings.podsOf('tempo'), left, 'and when it is back at another address');
+});

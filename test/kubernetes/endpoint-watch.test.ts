@@ -14,7 +14,7 @@ t.test('the pods of a slice with a gossip port, ready or not', async (t) => {
   const pods = [{ namespace: 'logs', name: 'loki-0', addresses: ['fd00::3'] }];
   t.strictSame(read({}), { uid: 'u', service: 'logs/loki', pods });
   t.strictSame(read({ ports: null, endpoints: null }), { uid: 'u', service: 'logs/loki', pods: [] }, 'an emptied one');
-  t.equal(read({ ports: [{ port: 80 }] }), undefined);
+  t.strictSame(read({ ports: [{ port: 80 }] })?.pods, []);
   t.equal(read({ metadata: { ...metadata, labels: {} } }), undefined);
   t.equal(read({ metadata: null }), undefined);
 });

@@ -2,7 +2,6 @@
  * The pods that a gateway knows as members of other rings. Whoever has both the name and an address of one is surely foreign. An address alone proves
  * nothing, because the API server names old addresses for a while after a power cut.
  */
-import type { Admission } from '../../policy/admission.ts';
 
 /** One address of a pod of another ring: its present or its previous one. */
 export interface OtherPod {
@@ -10,7 +9,7 @@ export interface OtherPod {
   readonly address: string;
   /** Whether the gateway's selector fits the pod. Otherwise only its Services say that it is not of this ring. */
   readonly isSelected: boolean;
-  /** Whether a pod of this ring, with another name, is listed at the address. That explains why the address is admitted and shows our label. */
+  /** Whether a pod of this ring is listed at the address, and none of its pods has the name. That explains why the address is admitted and shows our label. */
   readonly isOwnAddress: boolean;
 }
 
@@ -26,9 +25,10 @@ export interface OtherPodsEvidence {
   listed(): readonly OtherPod[];
   /** Whether the stage is `observe`. A pod that the selector misses may be a member then, which must hold its ring back. */
   isObserving(): boolean;
-  admission(): Pick<Admission, 'admits' | 'revision'>;
-  /** Whether the address is admitted for a while only, because a member was there lately. */
-  isLeaving(address: string): boolean;
+  /** Admission.revision. */
+  revision(): number;
+  /** By what the address is admitted: a configured CIDR, a listing of DNS or pods, or neither. A member that was there lately does not count. */
+  namedBy(address: string): 'cidr' | 'listing' | undefined;
   /** When the address last showed the own label; 0: never. */
   ownLabelMs(address: string): number;
 }
@@ -47,12 +47,11 @@ export function trackOtherPods(evidence: OtherPodsEvidence): (nowMs: number) => 
   let result = NO_OTHER_PODS;
   let made = { atMs: Number.NEGATIVE_INFINITY, listed: NO_PODS_LISTED, revision: 0, isObserving: true };
   return (nowMs) => {
-    const [listed, admission, isObserving] = [evidence.listed(), evidence.admission(), evidence.isObserving()];
-    const isChanged =
-      listed !== made.listed || admission.revision !== made.revision || isObserving !== made.isObserving;
+    const [listed, revision, isObserving] = [evidence.listed(), evidence.revision(), evidence.isObserving()];
+    const isChanged = listed !== made.listed || revision !== made.revision || isObserving !== made.isObserving;
     const ageMs = isChanged ? Math.min(made.listed.length, CHANGED_AGE_MAX_MS) : ANSWER_AGE_MS;
     if (nowMs - made.atMs < ageMs) return result;
-    made = { atMs: nowMs, listed, revision: admission.revision, isObserving };
+    made = { atMs: nowMs, listed, revision, isObserving };
     const since = new Map<string, number>();
     const next = new Map<string, readonly string[]>();
     for (const { name, address, isSelected, isOwnAddress } of listed) {
@@ -60,8 +59,9 @@ export function trackOtherPods(evidence: OtherPodsEvidence): (nowMs: number) => 
       const sinceMs = listedSinceMs.get(key) ?? nowMs;
       since.set(key, sinceMs);
       if (isObserving && !isSelected) continue;
-      const isNamed = admission.admits(address) && !evidence.isLeaving(address);
-      if (!isOwnAddress && (isNamed || evidence.ownLabelMs(address) > sinceMs)) continue;
+      const namedBy = evidence.namedBy(address);
+      const mayBeOurs = namedBy === 'listing' || evidence.ownLabelMs(address) > sinceMs;
+      if (namedBy === 'cidr' || (mayBeOurs && !isOwnAddress)) continue;
       next.set(name, [...(next.get(name) ?? []), address]);
     }
     listedSinceMs = since;

@@ -16,14 +16,14 @@ function setUp(...pods: (Partial<OtherPod> & { address: string })[]) {
   const world = {
     listed: pods.map((pod) => ({ name: 'loki-0', isSelected: true, isOwnAddress: false, ...pod })),
     isObserving: false,
-    admitted: [] as string[],
+    namedBy: {} as Record<string, 'cidr' | 'listing'>,
     ownLabelMs: 0,
   };
   const foreign = trackOtherPods({
     listed: () => world.listed,
     isObserving: () => world.isObserving,
-    admission: () => ({ revision: world.admitted.length, admits: (address) => world.admitted.includes(address) }),
-    isLeaving: (address) => address === 'a',
+    revision: () => Object.keys(world.namedBy).length,
+    namedBy: (address) => world.namedBy[address],
     ownLabelMs: () => world.ownLabelMs,
   });
   return { world, foreign, addresses: (nowMs: number) => [...foreign(nowMs).values()].flat() };
@@ -32,9 +32,11 @@ function setUp(...pods: (Partial<OtherPod> & { address: string })[]) {
 t.test('an address that the admission rules name is left out, unless a pod of ours explains that', async (t) => {
   const { world, foreign, addresses } = setUp({ address: 'a' }, { address: 'b' }, { address: 'c', isOwnAddress: true });
   t.strictSame([...foreign(1_000)], [['loki-0', ['a', 'b', 'c']]]);
-  world.admitted = ['a', 'b', 'c'];
-  t.strictSame(addresses(1_010), ['a', 'c'], 'nor is one that is admitted only because a member was there');
+  world.namedBy = { b: 'listing', c: 'listing' };
+  t.strictSame(addresses(1_010), ['a', 'c']);
   t.equal(foreign(1_010), foreign(60_000), 'the same result is the same object');
+  world.namedBy = { c: 'cidr' };
+  t.strictSame(addresses(61_000), ['a', 'b'], 'a CIDR counts in any case');
   t.equal(setUp().foreign(1_000), NO_OTHER_PODS);
 });
 
