@@ -4,8 +4,8 @@
  */
 import type { Clock } from '../process/clock.ts';
 
-/** Gives the answer to the question `key`: a recent one, or what `ask` gets. */
-export type Share = <T>(key: string, ask: () => Promise<T>) => Promise<T>;
+/** Gives the answer to the question `key`: a recent one, or what `ask` gets. `isReply` tells a member's reply from a failure; by default all are replies. */
+export type Share = <T>(key: string, ask: () => Promise<T>, isReply?: (answer: T) => boolean) => Promise<T>;
 
 /** For a fence that has nobody to share with. */
 export const askAlone: Share = (_key, ask) => ask();
@@ -24,21 +24,25 @@ export function createSharedAnswers(clock: Clock): SharedAnswers {
   const kept = new Map<string, { readonly atMs: number; readonly answer: Promise<unknown> }>();
   const paced = createPacedShare(clock);
   return {
-    paced: (scope) => (key, ask) => paced(`${scope} ${key}`, ask),
+    paced: (scope) => (key, ask, isReply) => paced(`${scope} ${key}`, ask, isReply),
     of: (scope, ageMs) => (key, ask) => {
       const whole = `${scope} ${key}`;
       const known = kept.get(whole);
       // The key says which type the answer has.
       if (known !== undefined && clock.now() - known.atMs < ageMs()) return known.answer as ReturnType<typeof ask>;
       const answer = ask();
-      // The newest is last, so that the oldest goes first.
-      kept.delete(whole);
-      kept.set(whole, { atMs: clock.now(), answer });
-      const [oldest] = kept.keys();
-      if (kept.size > KEPT_MAX && oldest !== undefined) kept.delete(oldest);
+      keep(kept, whole, { atMs: clock.now(), answer });
       return answer;
     },
   };
+}
+
+/** Sets an entry. Beyond KEPT_MAX entries, the one that was set longest ago is dropped. */
+function keep<Value>(kept: Map<string, Value>, key: string, value: Value): void {
+  kept.delete(key);
+  kept.set(key, value);
+  const [oldest] = kept.keys();
+  if (kept.size > KEPT_MAX && oldest !== undefined) kept.delete(oldest);
 }
 
 /** Asks each question once at a time: whoever asks it again meanwhile gets the same answer. `key` names the question. */
@@ -53,20 +57,23 @@ export function shareAnswers<Answer>(): (key: string, ask: () => Promise<Answer>
   };
 }
 
-/** An answer that takes longer than this is slow, ms. */
+/** An answer is slow if it takes this much longer than the fastest reply to the same question, ms. */
 const SLOW_ANSWER_MS = 50;
-/** The pause after a slow answer is this many times as long as the answer took. */
+/** Distance explains at most this much of an answer's time, ms: two round trips between continents. So a member that was never fast counts as slow too. */
+const DISTANCE_MAX_MS = 400;
+/** The pause after a slow answer is this many times as long as its delay. */
 const PAUSE_FACTOR = 4;
 /** The longest pause, ms. A refutation waits that long too, and must arrive within memberlist's suspicion timeout of four seconds or more. */
 const PAUSE_MAX_MS = 1_000;
 
 /**
  * Shares open questions, and pauses before a question whose last answer was slow. Answers are slow where CPU is short, and questions without a pause would
- * take all of it.
+ * take all of it. A distant member always takes long, so only the time above its fastest reply counts.
  */
 export function createPacedShare(clock: Clock): Share {
   const once = shareAnswers<unknown>();
   const pauses = new Map<string, Promise<unknown>>();
+  const fastest = new Map<string, number>();
   const pause = (key: string, ms: number): void => {
     const over = new Promise<void>((resolve) => clock.after(ms, resolve));
     pauses.set(
@@ -74,14 +81,18 @@ export function createPacedShare(clock: Clock): Share {
       over.then(() => pauses.delete(key)),
     );
   };
-  return (key, ask) =>
+  return (key, ask, isReply) =>
     // The key says which type the answer has.
     once(key, async () => {
       if (pauses.has(key)) await pauses.get(key);
       const askedMs = clock.now();
       const answer = await ask();
       const tookMs = clock.now() - askedMs;
-      if (tookMs > SLOW_ANSWER_MS) pause(key, Math.min(PAUSE_FACTOR * tookMs, PAUSE_MAX_MS));
+      const fastestMs = Math.min(tookMs, fastest.get(key) ?? DISTANCE_MAX_MS);
+      // A question can fail at once, however distant the member is.
+      if (isReply?.(answer) ?? true) keep(fastest, key, fastestMs);
+      const delayMs = tookMs - fastestMs;
+      if (delayMs > SLOW_ANSWER_MS) pause(key, Math.min(PAUSE_FACTOR * delayMs, PAUSE_MAX_MS));
       return answer;
     }) as ReturnType<typeof ask>;
 }

@@ -64,7 +64,7 @@ export function createRollCall({ clock, round: open, witnesses, share = askAlone
       let own: Promise<Outcome> | undefined;
       const ask = () => (own ??= callNow(address, named, true));
       // Another fence's silence proves nothing, because its pod may have lost its network.
-      return (await share(key, ask)) === 'answered' ? 'answered' : ask();
+      return (await share(key, ask, (outcome) => outcome === 'answered')) === 'answered' ? 'answered' : ask();
     });
   };
 }

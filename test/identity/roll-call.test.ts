@@ -162,7 +162,7 @@ t.test("the fences of one process share a member's answer, but not its silence",
 
 t.test('slow answers make fewer questions, and not more', async (t) => {
   for (const [tookMs, pauseMs] of [
-    [100, 400],
+    [500, 400],
     [1_400, 1_000],
   ] as const) {
     const { clock, pings, witnessed, one } = fencesOfOneProcess();
@@ -177,4 +177,25 @@ t.test('slow answers make fewer questions, and not more', async (t) => {
     await clock.pass(1);
     t.equal(pings.length, 2, `for ${pauseMs} ms`);
   }
+});
+
+t.test('a distant member is asked without a pause, until it answers more slowly than before', async (t) => {
+  const { clock, pings, one } = fencesOfOneProcess();
+  const answerAfter = async (tookMs: number, result: PingResult) => {
+    const before = pings.length;
+    const over = one();
+    await clock.pass(tookMs);
+    t.equal(pings.length, before + 1, 'the member is asked');
+    pings.at(-1)?.end(result);
+    await over;
+  };
+  await answerAfter(200, ANSWERED);
+  await answerAfter(0, SILENT);
+  await answerAfter(240, ANSWERED);
+  await answerAfter(300, ANSWERED);
+  void one();
+  await clock.pass(399);
+  t.equal(pings.length, 4, 'only the 100 ms above the fastest reply count');
+  await clock.pass(1);
+  t.equal(pings.length, 5);
 });
