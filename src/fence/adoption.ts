@@ -68,6 +68,8 @@ export interface FenceAdoption {
    * the same evidence, so they come together. Resolves when all have answered or time is over.
    */
   watchPeers(): Promise<void>;
+  /** Asks the fences of a few listed peers for their stages. Ends within a bound and never rejects. */
+  peerStages(): Promise<readonly Stage[]>;
   /** Addresses of members whose failed join cannot be made up without the gossip keys. */
   joinsWithoutKeys(): readonly string[];
   start(): void;
@@ -151,6 +153,7 @@ export function composeAdoption(options: AdoptionOptions): FenceAdoption {
         }
       });
     },
+    peerStages: () => probes.fleet.first(admission.listed().filter((address) => !own.has(address))),
     joinsWithoutKeys: identity.joinsWithoutKeys,
     watchPeers() {
       logFallbacks();

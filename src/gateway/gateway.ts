@@ -10,6 +10,7 @@ import { isPodsName, podsOf } from '../policy/ring-pods.ts';
 import type { Clock } from '../process/clock.ts';
 import { oneLine } from '../process/exit.ts';
 import { StartError } from '../proxy/engine.ts';
+import type { Family } from '../proxy/transparent/syscalls.ts';
 import type { Log } from '../telemetry/log/log.ts';
 import type { Census } from './census.ts';
 import type { Guard } from './guard.ts';
@@ -20,6 +21,7 @@ import type { NodeAddresses } from './node/node-addresses.ts';
 import { fileOf, isMisplaced, type Placement } from './placement.ts';
 import { type PodPlan, planPod } from './plan.ts';
 import type { KnownCluster } from './pod-file.ts';
+import { familyOf, gossipFamilies } from './rules-watch.ts';
 import { findRingServices } from './services.ts';
 
 /** How often stages are compared with the kernel rules, and pods that could not be guarded are tried again, ms. */
@@ -56,6 +58,8 @@ export interface PodPast {
   readonly foundRunning: boolean;
   /** Its last rules were removed because they did harm. */
   readonly needsTrial: boolean;
+  /** The address families that its app is presumed to gossip in. */
+  readonly families: readonly Family[];
 }
 
 /** A pod of this node, as the status shows it. */
@@ -123,6 +127,8 @@ interface Local {
   isTaken: boolean;
   /** As in PodPast. */
   needsTrial: boolean;
+  /** The address families that its app gossiped in when its rules were removed. A trial sees no gossip to tell them by. */
+  families: readonly Family[];
   failures: number;
   notBeforeMs: number;
 }
@@ -161,7 +167,9 @@ export function createGateway(options: GatewayOptions): Gateway {
       if (await isMisplaced(pod, options.addresses, listedPod))
         throw new Error(`is listed at ${pod.addresses.join(' and ')}, which the node has given to another pod`);
       const configs = startSettings(configsOf(plan), local.former, plan.isStageAnnotated === true);
-      const past = { foundRunning: pod.running, needsTrial: local.needsTrial };
+      // An app advertises its pod's first address unless it is told otherwise.
+      const families = local.families.length > 0 ? local.families : pod.addresses.slice(0, 1).map(familyOf);
+      const past = { foundRunning: pod.running, needsTrial: local.needsTrial, families };
       const guard = await options.guard(file, configs, lookupIn(rings, options.lookup), past);
       if (isStopped) return await (isRetired ? guard.remove() : guard.leave());
       local.guard = { ...guard, file, addresses: pod.addresses.join(), fixedSettings: plan.fixedSettings };
@@ -240,6 +248,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     const harm = guard?.harm();
     if (harm !== undefined) {
       local.needsTrial = true;
+      local.families = gossipFamilies(guard?.fences ?? [], local.families);
       noteFailure(local, wanted.pod, harm);
       await close(local, false);
       return true;
@@ -375,6 +384,7 @@ function newLocal(): Local {
     problem: undefined,
     isTaken: false,
     needsTrial: false,
+    families: [],
     failures: 0,
     notBeforeMs: 0,
   };

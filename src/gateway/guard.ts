@@ -9,11 +9,11 @@ import { StartError } from '../proxy/engine.ts';
 import { installRules, type RulesPlace, removeRules } from '../proxy/transparent/kernel/intercept.ts';
 import type { InterceptOptions } from '../proxy/transparent/kernel/rules.ts';
 import { openPodNetwork, type PodNetwork } from '../proxy/transparent/pod-network.ts';
-import type { Syscalls } from '../proxy/transparent/syscalls.ts';
+import type { Family, Syscalls } from '../proxy/transparent/syscalls.ts';
 import type { Log } from '../telemetry/log/log.ts';
 import { withRight } from './node/rights.ts';
 import { openToolShell } from './node/tool-shell.ts';
-import { isObserving, proveFences, type RulesWatch, watchRules } from './rules-watch.ts';
+import { hasRingReached, isObserving, proveFences, type RulesWatch, watchRules } from './rules-watch.ts';
 
 /** The name that the rules of every gateway carry: a later one may replace them, and a sidecar may not. */
 const OWNER = { fence: 'ringfence-gateway' };
@@ -25,6 +25,8 @@ export interface GuardEnv extends Omit<FenceEnv, 'network'> {
   readonly calls: Syscalls;
   /** The pod lost its rules because gossip did not get through them. At `observe` it gets them back only after a trial. */
   readonly needsTrial?: boolean;
+  /** The address families in which the rules are tested until the fences have seen gossip. Default: both. */
+  readonly families?: readonly Family[];
 }
 
 export interface Guard {
@@ -42,6 +44,7 @@ export interface Guard {
 /** `file` stands for the pod's network namespace. Rejects with an Error that says why the pod cannot be guarded; then nothing is left in it. */
 export async function guardPod(file: string, configs: readonly FenceConfig[], env: GuardEnv): Promise<Guard> {
   const network = openPodNetwork(env.calls, file);
+  const { families = [4, 6] } = env;
   const fences: Fence[] = [];
   let answers: AdminServer | undefined;
   let watch: RulesWatch | undefined;
@@ -77,7 +80,7 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
       fences.push(fence);
       await startFence(fence, env.log);
     }
-    if (env.needsTrial && isObserving(fences)) await tryRules(network, fences);
+    if (env.needsTrial && isObserving(fences)) await tryRules(network, fences, families);
     // After the sockets: gossip that the rules bring finds them open.
     await renewRules();
     answers = await answerFences(network, fences, env);
@@ -87,7 +90,7 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
   }
   // Changes of the ring reach these fences only from now on.
   for (const { adoption } of fences) adoption.admission.refresh();
-  watch = watchRules(fences, env.clock, env.log);
+  watch = watchRules(fences, families, env.clock, env.log);
   return {
     fences,
     renewRules,
@@ -104,13 +107,23 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
   };
 }
 
-/** Proves the rules without sending any gossip through them. Where that fails, it removes them and rejects with a StartError. */
-async function tryRules(network: PodNetwork, fences: readonly Fence[]): Promise<void> {
+/** Proves the rules without sending any gossip through them. Resolves when the pod is to get its full rules. Otherwise it leaves none of its own, and rejects with a StartError. */
+async function tryRules(network: PodNetwork, fences: readonly Fence[], families: readonly Family[]): Promise<void> {
+  // From `label` on, a pod without a fence is cut off, so the rules can only help it.
+  if (await hasRingReached('label', fences)) return;
+  const hasSecondGateway = async () =>
+    (await Promise.all(fences.map(({ path }) => path.hasSecondGateway?.()))).includes(true);
+  // All gateways write the same table, and the other one would not notice that its rules are gone.
+  if (await hasSecondGateway())
+    throw new StartError('other_fence', 'is left to another gateway, which has the same ports open');
   await changeRules(network, (place) => installRules({ ...rulesFor(fences), isTrial: true }, place));
-  const why = await proveFences(fences).catch((error: Error) => `they cannot be tested again now: ${error.message}`);
+  const why = await proveFences(fences, families).catch(
+    (error: Error) => `they cannot be tested again now: ${error.message}`,
+  );
   if (why === undefined) return;
   await changeRules(network, (place) => removeRules([OWNER], place));
-  throw harmError(why);
+  // A gateway that came during the trial may have lost its rules to it. The full rules replace them.
+  if (!(await hasSecondGateway())) throw harmError(why);
 }
 
 function harmError(why: string): StartError {

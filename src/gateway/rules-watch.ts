@@ -1,7 +1,9 @@
 /** Proves again and again that gossip gets through the rules of a pod at `observe`, because another program may change the pod's network at any time. */
 import type { Fence } from '../fence/fence.ts';
+import { STAGE_INDEX, type Stage } from '../policy/stage.ts';
 import type { Clock } from '../process/clock.ts';
 import { oneLine } from '../process/exit.ts';
+import type { Family } from '../proxy/transparent/syscalls.ts';
 import type { Log } from '../telemetry/log/log.ts';
 
 /** The time between two proofs, ms. */
@@ -17,19 +19,50 @@ export interface RulesWatch {
   stop(): void;
 }
 
-/** A fence that does not know its ring's stage yet counts by its default stage: behind broken rules it may never see a peer that it could ask. */
+/** Whether the fences themselves are at `observe`. A new fence is there until its first frame, whatever the stage of its ring is (`hasRingReached`). */
 export function isObserving(fences: readonly Fence[]): boolean {
   return fences.every(({ adoption }) => adoption.machine.stage() === 'observe');
 }
 
-/** Resolves to the first problem of any fence. Rejects where the proof cannot be made now. */
-export async function proveFences(fences: readonly Fence[]): Promise<string | undefined> {
-  const problems = await Promise.all(fences.map(({ path }) => path.proveRules?.()));
+/**
+ * Whether a peer's fence in any of the pod's rings is at `stage` or later. A configured stage needs no question. A peer that does not answer counts as one
+ * without a fence, because broken rules may stop the question too.
+ */
+export async function hasRingReached(stage: Stage, fences: readonly Fence[]): Promise<boolean> {
+  const unsure = fences.filter(({ adoption }) => adoption.machine.origin() !== 'config');
+  const stages = await Promise.all(unsure.map(({ adoption }) => adoption.peerStages()));
+  return stages.flat().some((one) => STAGE_INDEX[one] >= STAGE_INDEX[stage]);
+}
+
+/** The family of an address as `formatAddress` writes it. */
+export function familyOf(address: string): Family {
+  return address.includes(':') ? 6 : 4;
+}
+
+/** The address families in which the app has sent gossip, or got it from an admitted peer. `presumed` while the fences have seen none. */
+export function gossipFamilies(fences: readonly Fence[], presumed: readonly Family[]): readonly Family[] {
+  const peers = fences.flatMap(({ context }) =>
+    context.peers
+      .records(context.now())
+      .filter(({ address, lastSentMs }) => lastSentMs > 0 || context.admission().admits(address)),
+  );
+  return peers.length === 0 ? presumed : [...new Set(peers.map(({ address }) => familyOf(address)))];
+}
+
+/** Resolves to the first problem of any fence. Rejects where the proof cannot be made now. `presumed`: as in `gossipFamilies`. */
+export async function proveFences(fences: readonly Fence[], presumed: readonly Family[]): Promise<string | undefined> {
+  const families = gossipFamilies(fences, presumed);
+  const problems = await Promise.all(fences.map(({ path }) => path.proveRules?.(families)));
   return problems.find((problem) => problem !== undefined);
 }
 
-/** Begins the first proof at once. */
-export function watchRules(fences: readonly Fence[], clock: Clock, log: Pick<Log, 'info'>): RulesWatch {
+/** Begins the first proof at once. `presumed`: as in `gossipFamilies`. */
+export function watchRules(
+  fences: readonly Fence[],
+  presumed: readonly Family[],
+  clock: Clock,
+  log: Pick<Log, 'info'>,
+): RulesWatch {
   let failures = 0;
   let problem: string | undefined;
   let lastObstacle: string | undefined;
@@ -37,7 +70,9 @@ export function watchRules(fences: readonly Fence[], clock: Clock, log: Pick<Log
   let cancel = () => {};
   const prove = async (): Promise<void> => {
     try {
-      problem = isObserving(fences) ? await proveFences(fences) : undefined;
+      const found = isObserving(fences) ? await proveFences(fences, presumed) : undefined;
+      const wouldRemove = found !== undefined && failures + 1 >= PROOF_FAILURES_MAX && !isStopped;
+      problem = wouldRemove && (await hasRingReached('accept', fences)) ? undefined : found;
     } catch (error) {
       // A gateway that is out of descriptors, for example, has learnt nothing about the rules.
       problem = undefined;

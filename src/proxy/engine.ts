@@ -222,8 +222,13 @@ export interface DataPath {
   /** Whether the kernel drops foreign packets now, because of a flood; undefined where it cannot. */
   floodGuard(): boolean | undefined;
   notReady(): Promise<NotReady>;
-  /** Resolves to what does not get through a gateway's kernel rules, if anything. Rejects where that cannot be told now. May never settle after `stop`. */
-  proveRules?(): Promise<string | undefined>;
+  /**
+   * Resolves to what does not get through a gateway's kernel rules in these address families, if anything. Rejects where that cannot be told now. May never
+   * settle after `stop`.
+   */
+  proveRules?(gossipFamilies: readonly (4 | 6)[]): Promise<string | undefined>;
+  /** Whether another gateway has the same ports open, as during an update. */
+  hasSecondGateway?(): Promise<boolean>;
   /** Gives workers the present rules. Resolves once all decide by them. After a second without an answer it reports a fault, and resolves too. */
   rulesChanged(): Promise<void>;
   /**

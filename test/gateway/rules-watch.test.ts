@@ -6,15 +6,18 @@ import { createFakeClock } from '../process/fake-clock.ts';
 /** Watches a fence whose proofs have these results, and pass afterwards. */
 function setUp(...results: (string | Error | undefined)[]) {
   const clock = createFakeClock();
-  const world = { stage: 'observe', proofs: 0 };
+  const world = { stage: 'observe', origin: 'default', peerStages: [] as string[], proofs: 0 };
   const lines: string[] = [];
   const proveRules = async () => {
     const result = results[world.proofs++];
     if (result instanceof Error) throw result;
     return result;
   };
-  const fence = { config: { name: 'a' }, path: { proveRules }, adoption: { machine: { stage: () => world.stage } } };
-  const watch = watchRules([fence as unknown as Fence], clock, { info: (_, line) => void lines.push(line) });
+  const machine = { stage: () => world.stage, origin: () => world.origin };
+  const adoption = { machine, peerStages: async () => world.peerStages };
+  const context = { now: clock.now, peers: { records: () => [] } };
+  const fence = { config: { name: 'a' }, path: { proveRules }, adoption, context };
+  const watch = watchRules([fence as unknown as Fence], [4], clock, { info: (_, line) => void lines.push(line) });
   return { clock, world, lines, watch };
 }
 
@@ -43,4 +46,18 @@ t.test('a proof that passes, or cannot be made, ends the row', async (t) => {
     if (watch.whyBroken() !== undefined) t.fail(`broken after ${world.proofs} proofs`);
   }
   t.strictSame(lines, ['the kernel rules cannot be tested now: socket: EMFILE']);
+});
+
+t.test("the stage of the peers' fences counts, unless observe is configured", async (t) => {
+  for (const [origin, peerStages, why] of [
+    ['default', ['observe', 'accept'], undefined],
+    ['state_file', ['enforce'], undefined],
+    ['default', ['observe'], 'lost'],
+    ['config', ['accept'], 'lost'],
+  ] as const) {
+    const { clock, world, watch } = setUp('lost', 'lost', 'lost');
+    Object.assign(world, { origin, peerStages });
+    await clock.pass(2 * PROOF_RETRY_MS);
+    t.equal(watch.whyBroken(), why, `${origin}, peers at ${peerStages}`);
+  }
 });

@@ -38,7 +38,7 @@ export interface InstalledGateway {
   /** Does what the container runtime does for the pods of this node: it keeps their network namespaces, and the results of the network plugin. */
   setSandboxes(pods: readonly { readonly host: Host; readonly uid: string }[]): void;
   get(path: string): Promise<unknown>;
-  post(path: string): Promise<unknown>;
+  post(path: string, content?: object): Promise<unknown>;
   /** Whether the kubelet's readiness probe would pass. */
   isReady(): Promise<boolean>;
   /** Starts the next one, beside the one that runs. `settings`, of `gateway` in its configuration, replace those of before. */
@@ -161,9 +161,9 @@ export function installGateway(node: Host, dist: Dist, common: object, launchOth
         () => true,
         () => false,
       ),
-    async post(path) {
+    async post(path, content = {}) {
       const url = `http://${admin()}${path}`;
-      const body = ['-X', 'POST', '-H', 'content-type: application/json', '-d', '{}'];
+      const body = ['-X', 'POST', '-H', 'content-type: application/json', '-d', JSON.stringify(content)];
       return JSON.parse(await fetchIn(node, url, ...body)) as unknown;
     },
     get: async (path) => JSON.parse(await fetchIn(node, `http://${admin()}${path}`)) as unknown,

@@ -45,7 +45,7 @@ const FAULTS: Readonly<Record<string, { readonly cause: string; apply(host: Host
   'ct-mark': { apply: firewall('output', 'ct mark set 0'), cause: "IPv4: the app's answers to streams" },
 };
 
-async function setUp(t: Test, name: string) {
+async function setUp(t: Test, name: string, settings: object = { stage: 'observe' }) {
   const lab = createLab({ name });
   const dist = copyDist();
   t.teardown(() => lab.close().then(dist.remove));
@@ -54,7 +54,7 @@ async function setUp(t: Test, name: string) {
   const binary = join(dist.root, 'node');
   cpSync(dist.node, binary, { dereference: true });
   node.exec('setcap', ['cap_net_raw,cap_sys_admin+p', binary]);
-  const gateway = await startGateway(node, { ...dist, node: binary }, { stage: 'observe' });
+  const gateway = await startGateway(node, { ...dist, node: binary }, settings);
   const pod = (host: Host, annotations = {}) => ({ host, name: host.name, release: host.name, annotations });
   const whyUnfenced = async ({ name }: Host) => {
     const status = (await gateway.get('/api/v1/status')) as Status;
@@ -120,6 +120,7 @@ t.test('a pod that breaks later is tried again without harm, until it is mended'
   await gateway.setPods([pod(host), pod(swallowed.host)]);
   for (const name of ['pod', 'swallowed']) await gateway.process().waitFor(new RegExp(`guards default/${name},`));
   await assertGossip(t, member, peer);
+  await assertGossip(t, swallowed, peer, 'ipv6');
   routing('-6 rule add pref 50 fwmark 0x4 blackhole')(swallowed.host);
   // The two counters see all gossip that the gateway's rules take, in either direction.
   firewall('input', `ip saddr ${peer.host.ipv4} socket transparent 1 counter drop`)(host);
@@ -144,6 +145,7 @@ t.test('a pod that breaks later is tried again without harm, until it is mended'
   await until('the pod has its fence again', async () => (await whyUnfenced(host)) === '');
   lacks(t, host.exec('nft', ['list', 'ruleset']), /oif != "lo" return/, 'the trial is over');
   await assertGossip(t, member, peer);
+  lacks(t, log(), /guards default\/swallowed,.*guards default\/swallowed,/s, 'trials test the family that failed');
 });
 
 t.test('healthy pods keep their rules, and notice nothing', { skip }, async (t) => {
@@ -197,4 +199,40 @@ t.test('healthy pods keep their rules, and notice nothing', { skip }, async (t) 
     [],
     'the fences counted nothing',
   );
+});
+
+t.test("during an update, the old gateway's trial leaves the new gateway's rules alone", { skip }, async (t) => {
+  const { lab, gateway, pod } = await setUp(t, 'gw-second');
+  const host = lab.addHost('pod');
+  FAULTS['ct-mark']?.apply(host);
+  await gateway.setPods([pod(host)]);
+  const old = gateway.process();
+  await old.waitFor(/cannot guard default\/pod/);
+  gateway.start({ stage: 'accept' });
+  await gateway.process().waitFor(/guards default\/pod,/);
+  await old.waitFor(/another gateway|guards default\/pod,/, undefined, old.mark());
+  t.equal(hasRules(host), true);
+  lacks(t, host.exec('nft', ['list', 'ruleset']), /oif != "lo" return/, 'they are the full rules');
+});
+
+t.test('a pod keeps its rules in a ring that enforces, and for a family that it does not use', { skip }, async (t) => {
+  const { lab, gateway, pod, whyUnfenced, log } = await setUp(t, 'gw-ring', {});
+  const [peer, fresh, early, closed] = [
+    lab.addHost('peer'),
+    lab.addHost('fresh'),
+    lab.addHost('early'),
+    lab.addHost('closed'),
+  ];
+  for (const host of [fresh, early]) FAULTS['udp-in']?.apply(host);
+  firewall('input', 'meta nfproto ipv6 drop')(closed);
+  const inRing = (host: Host) => ({ ...pod(host), release: 'ring' });
+  await gateway.setPods([inRing(early), inRing(peer), pod(closed)]);
+  await gateway.process().waitFor(/cannot guard default\/early/);
+  await gateway.post('/api/v1/stage', { fence: 'default/peer', stage: 'enforce', force: true });
+  await gateway.setPods([inRing(early), inRing(peer), pod(closed), inRing(fresh)]);
+  await until('the pod without rules has them again', async () => (await whyUnfenced(early)) === '');
+  await sleep(VERDICT_MS);
+  lacks(t, log(), /cannot guard default\/fresh/);
+  lacks(t, log(), /cannot guard default\/closed/);
+  for (const host of [fresh, early, closed]) t.equal(hasRules(host), true, host.name);
 });

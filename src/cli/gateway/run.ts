@@ -120,7 +120,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
         removeRules: (path) => removeGatewayRules(calls, path),
       },
       guard: async (path, fences, podLookup, past) => {
-        const stateFile = past.foundRunning ? env.stateFile : withoutStages(env.stateFile);
+        const stateFile = past.foundRunning && !past.needsTrial ? env.stateFile : withoutStages(env.stateFile);
         return keepCounts(await guardPod(path, fences, { ...env, ...past, stateFile, lookup: podLookup }), totals);
       },
     });
@@ -151,7 +151,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
   }
 }
 
-/** For a new pod: its ring may have climbed since a pod of that name was last here, and its peers know. */
+/** For a new pod, or one that has run without rules: its ring may have climbed since its stage was stored, and its peers know. */
 function withoutStages(stateFile: StateFile | undefined): StateFile | undefined {
   return stateFile === undefined ? undefined : { ...stateFile, stageOf: () => undefined };
 }

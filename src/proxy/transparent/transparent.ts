@@ -18,7 +18,7 @@ import {
 } from '../engine.ts';
 import { type Network, OWN_NETWORK } from '../network.ts';
 import { type BypassWatch, watchBypass } from './kernel/bypass.ts';
-import { proveRules } from './kernel/proof.ts';
+import { hasSecondGateway, proveRules } from './kernel/proof.ts';
 import { listenersOn } from './listeners.ts';
 import { type Family, inNamespace, loadSyscalls } from './syscalls.ts';
 import type { OpenStreams } from './tcp/streams.ts';
@@ -142,12 +142,15 @@ export function createTransparentPath(
       const noApp = health.up() === true ? undefined : await checkApp();
       return { path: why, app: noApp === undefined ? [] : [noApp] };
     },
-    async proveRules() {
+    async proveRules(gossipFamilies) {
       const own = await loadSyscalls();
       const open = fence;
       if (open === undefined) throw new Error('the sockets are not open');
       const calls = inNamespace(own, network.namespace);
-      return proveRules({ ...options, calls, families, selfTest: () => open.selfTest(families) });
+      return proveRules({ ...options, calls, families, gossipFamilies, selfTest: () => open.selfTest(families) });
+    },
+    async hasSecondGateway() {
+      return hasSecondGateway({ ...options, calls: inNamespace(await loadSyscalls(), network.namespace), families });
     },
     rulesChanged: () => fence?.takeRules(worker.rules()) ?? Promise.resolve(),
     answered(address) {

@@ -33,6 +33,8 @@ export interface ProofOptions extends Pick<TransparentOptions, 'port' | 'proxyPo
   readonly calls: Syscalls;
   /** The families that the fence listens on. */
   readonly families: readonly Family[];
+  /** The families that are tested. A firewall often closes a family that the app does not gossip in. */
+  readonly gossipFamilies: readonly Family[];
   /** Runs the fence's self-test, and gives the problem of each family that has one. */
   selfTest(): Promise<ReadonlyMap<Family, string>>;
 }
@@ -50,9 +52,12 @@ interface Probe {
 
 /** Resolves to what does not get through, or to undefined when everything does. Rejects where the test cannot be made, or would prove nothing. */
 export async function proveRules(options: ProofOptions): Promise<string | undefined> {
-  const { calls, families } = options;
+  const { calls, families, gossipFamilies } = options;
   refuseUnclearTest(options);
-  const addresses = podAddresses(calls, families);
+  const addresses = podAddresses(
+    calls,
+    families.filter((family) => gossipFamilies.includes(family)),
+  );
   const inFamily = (family: Family, problem: string | undefined) => (problem ? [`IPv${family}: ${problem}`] : []);
   const [misrouted] = addresses.flatMap((address) => inFamily(address.family, routeProblem(calls, address)));
   if (misrouted !== undefined) return misrouted;
@@ -62,14 +67,23 @@ export async function proveRules(options: ProofOptions): Promise<string | undefi
   return addresses.flatMap(({ family }) => inFamily(family, problems.get(family)))[0];
 }
 
-/** Throws where a probe could be lost although the rules work. */
-function refuseUnclearTest({ calls, families, port, proxyPort }: ProofOptions): void {
-  const [ofApp = [], ofFences = []] = [port, proxyPort].map((one) => listenersOn(calls, one));
-  if (ofFences.length > families.length) throw new Error('another gateway has the same ports open');
-  if ([...ofApp, ...ofFences].some(({ isFull }) => isFull)) throw new Error('a queue of new connections is full');
+/** Whether the proxy port has more listeners than this fence has opened. */
+export function hasSecondGateway({
+  calls,
+  families,
+  proxyPort,
+}: Pick<ProofOptions, 'calls' | 'families' | 'proxyPort'>): boolean {
+  return (listenersOn(calls, proxyPort) ?? []).length > families.length;
 }
 
-/** One address of each family that the pod can gossip in. A firewall often closes a family that is not used. */
+/** Throws where a probe could be lost although the rules work. */
+function refuseUnclearTest(options: ProofOptions): void {
+  if (hasSecondGateway(options)) throw new Error('another gateway has the same ports open');
+  const listeners = [options.port, options.proxyPort].flatMap((port) => listenersOn(options.calls, port) ?? []);
+  if (listeners.some(({ isFull }) => isFull)) throw new Error('a queue of new connections is full');
+}
+
+/** One address of the pod for each of `families` in which it has one. */
 function podAddresses(calls: Syscalls, families: readonly Family[]): readonly PodAddress[] {
   const all = Object.values(calls.inside(networkInterfaces)).flatMap((rows = []) => rows);
   const usable = all.filter(({ internal, address }) => !internal && !address.startsWith('fe80:'));
