@@ -124,6 +124,15 @@ export const ALERTS: readonly Alert[] = [
       'If the process is down, its apps are cut off from their rings, or gossip unfenced. Read its log, and start it again.',
   },
   {
+    name: 'RingfenceWasAway',
+    severity: 'warning',
+    expr: `${aggregate('max', RING, withRing(EVERYWHERE, 'ringfence_away_seconds'))} > 10`,
+    for: '1m',
+    summary: `A fence of ring ${THE_RING} was down, frozen or short of CPU.`,
+    description:
+      "The kernel passed its members' gossip unread meanwhile. Run `ringfence status` to see which it was and for how long, and look for restarts and a CPU limit.",
+  },
+  {
     name: 'RingfencePodsWaiting',
     severity: 'warning',
     expr: 'ringfence_gateway_pods{state="waiting"} > 0',

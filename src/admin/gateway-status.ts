@@ -16,7 +16,7 @@ import type { PeerText } from '../telemetry/peer-text.ts';
 import type { RejectionRow } from '../telemetry/recent-rejections.ts';
 import { nextStage } from './adoption.ts';
 import { time, timeOrNull } from './http.ts';
-import { appLabelNote, failedJoinsNote } from './notes.ts';
+import { appLabelNote, failedJoinsNote, holdNotes } from './notes.ts';
 
 /** Findings, objections and rejected peers that are listed for a ring. */
 const ROWS_MAX = 5;
@@ -70,6 +70,7 @@ export function problemsOf(fence: FenceState, notReady: ProcessState['notReady']
     ...appLabelNote(fence),
     ...otherPortsNote(fence),
     ...failedJoinsNote(fence),
+    ...holdNotes(fence),
   ];
 }
 

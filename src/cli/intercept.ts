@@ -35,7 +35,7 @@ export async function intercept(file: string, flags: InterceptFlags): Promise<nu
     ]);
   }
   const failOpen = flags.failOpen === true || shared.whenDown === 'open';
-  return carryOut({ fences, uid: shared.uid, failOpen }, flags);
+  return carryOut({ fences, uid: shared.uid, failOpen, holds: shared.whenDown === 'hold' }, flags);
 }
 
 async function carryOut(options: InterceptOptions, flags: InterceptFlags): Promise<number> {

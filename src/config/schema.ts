@@ -258,9 +258,11 @@ const transparent = z
       .default('peer')
       .describe("Which source address the app sees on TCP: the peer's own, or the pod's."),
     whenDown: z
-      .enum(['closed', 'open'])
+      .enum(['closed', 'open', 'hold'])
       .default('closed')
-      .describe('What becomes of gossip while the fence is down: dropped and counted, or let through unfenced.'),
+      .describe(
+        'What becomes of gossip while the fence is down. `closed`: it is dropped and counted. `open`: it passes unfenced. `hold`: the kernel passes that of the members which the fence knew, also while the fence is frozen or starved.',
+      ),
   })
   .describe('Guard an untouched app in its own network namespace (Linux). Either this or `listen`.');
 

@@ -1,4 +1,5 @@
 /** Builds one fence from its configuration: the rules for frames, the data path that carries them, inspection and adoption. */
+import { isDeepStrictEqual } from 'node:util';
 import type { NotedFrame } from '../adoption/readiness/rejected-traffic.ts';
 import type { SharedAnswers } from '../adoption/shared-answers.ts';
 import { type FirstStage, firstStage } from '../adoption/starter.ts';
@@ -24,6 +25,7 @@ import { createRecentRejections, type RecentRejections } from '../telemetry/rece
 import { composeAdoption, type FenceAdoption } from './adoption.ts';
 import type { Engines } from './engines.ts';
 import { composeInspection, type FenceInspection } from './inspection.ts';
+import { knownAddresses } from './known-addresses.ts';
 import { type ConfigKeeper, createConfigKeeper, createReconfigure, type Reconfigure } from './reconfigure.ts';
 import { createRulesKeeper, type RulesChange, type RulesKeeper } from './rules.ts';
 
@@ -99,7 +101,7 @@ export async function composeFence(config: FenceConfig, env: FenceEnv): Promise<
   }
   if (linux === undefined) throw new TypeError('a transparent fence needs the Linux engine');
   const { createTransparentPath } = await import('../proxy/transparent/transparent.ts');
-  const { kind: _kind, whenDown: _whenDown, ...ports } = mode;
+  const { kind: _kind, whenDown, ...ports } = mode;
   const worker = {
     label: config.label,
     peersBuffer: core.peersBuffer,
@@ -115,7 +117,11 @@ export async function composeFence(config: FenceConfig, env: FenceEnv): Promise<
   return assemble(
     config,
     core,
-    createTransparentPath(core.context, { ...ports, network: env.network, streams, worker }, linux),
+    createTransparentPath(
+      core.context,
+      { ...ports, holds: whenDown === 'hold', network: env.network, streams, worker },
+      linux,
+    ),
     why,
     env,
   );
@@ -178,6 +184,10 @@ function assemble<Path extends DataPath>(
   const logOtherPorts = watchOtherPorts(core, (note) => sink.say(name, 'warn', note, { finding: 'port_not_fenced' }));
   const tellFindings = async () => {
     logOtherPorts();
+    if (path.absences?.() !== undefined) {
+      const addresses = knownAddresses(adoption.evidence.evidence());
+      if (!isDeepStrictEqual(addresses, rules.rules().addresses)) void setRules({ addresses });
+    }
     await adoption.watchPeers();
     if (ring !== undefined) sink.findings(name, ring, monotonicNow());
   };

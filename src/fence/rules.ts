@@ -3,13 +3,14 @@ import type { FenceConfig } from '../config/resolve.ts';
 import { type Admission, type AdmissionRules, createAdmission, NO_ADMISSION_RULES } from '../policy/admission.ts';
 import { createSnapshot, type PolicySettings, type Snapshot } from '../policy/decide.ts';
 import type { Stage } from '../policy/stage.ts';
-import type { FenceRules } from '../proxy/engine.ts';
+import type { FenceRules, KnownAddresses } from '../proxy/engine.ts';
 
 /** A change of the rules while the fence runs. What it leaves out stays as it is. */
 export interface RulesChange {
   readonly stage?: Stage;
   readonly starting?: boolean;
   readonly admission?: AdmissionRules;
+  readonly addresses?: KnownAddresses;
   readonly policy?: Partial<Omit<PolicySettings, 'stage'>>;
 }
 
@@ -39,11 +40,12 @@ export function createRulesKeeper(config: FenceConfig, first: { stage: Stage; st
     rules: () => rules,
     snapshot: () => snapshot,
     admission: () => admission,
-    change({ stage, policy, admission: admissionRules, starting }) {
+    change({ stage, policy, admission: admissionRules, starting, addresses = rules.addresses }) {
       rules = {
         policy: { ...rules.policy, ...policy, ...(stage === undefined ? {} : { stage }) },
         admission: admissionRules ?? rules.admission,
         starting: starting ?? rules.starting,
+        ...(addresses && { addresses }),
       };
       if (stage !== undefined || policy !== undefined) snapshot = createSnapshot(rules.policy);
       if (admissionRules !== undefined) admission = createAdmission(admissionRules);

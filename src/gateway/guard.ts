@@ -194,6 +194,7 @@ function rulesFor(fences: readonly Fence[]): InterceptOptions {
     fences: modes.map(({ port, peerPorts, proxyPort }) => ({ ...OWNER, port, peerPorts, proxyPort })),
     uid: modes[0]?.uid ?? 0,
     marksSockets: true,
+    holds: modes.some(({ whenDown }) => whenDown === 'hold'),
     // One table serves all fences of the pod. A fence at `observe` must never cut its ring.
     failOpen:
       modes.some(({ whenDown }) => whenDown === 'open') ||

@@ -53,6 +53,27 @@ export interface FenceRules {
   readonly admission: AdmissionRules;
   /** The stage is not known yet (starter.ts): every frame may wait for it. */
   readonly starting: boolean;
+  /** For the hold: whom gossip and the other evidence show as members or as foreigners, beyond what the admission rules list. */
+  readonly addresses?: KnownAddresses | undefined;
+}
+
+export interface KnownAddresses {
+  readonly members: readonly string[];
+  readonly foreigners: readonly string[];
+}
+
+/** A time in which the fence was dead, frozen or starved, and the kernel held its ring. */
+export interface Absence {
+  readonly endMs: number;
+  readonly ms: number;
+  /** Datagrams and connections. */
+  readonly passed: number;
+  readonly dropped: number;
+}
+
+/** The absences that ended within the last hour, added up. `endMs` is that of the last. */
+export interface Absences extends Absence {
+  readonly count: number;
 }
 
 /** A peer to ask about: it is unclear who it is, or whether it is still there. */
@@ -219,6 +240,10 @@ export interface DataPath {
   appUp(): boolean | undefined;
   /** The kernel's fail-closed drops; undefined where this path has none or the process may not read them. */
   bypassDropped?(): BypassDropped | undefined;
+  /** Undefined where the kernel does not hold the ring. */
+  absences?(): Absences | undefined;
+  /** The addresses known to the hold from which none of its marks have come. */
+  unmarked?(): readonly string[];
   /** Whether the kernel drops foreign packets now, because of a flood; undefined where it cannot. */
   floodGuard(): boolean | undefined;
   notReady(): Promise<NotReady>;
@@ -312,6 +337,8 @@ export interface TransparentOptions {
   /** The user id that the fence runs under: the rules let its own traffic through. */
   readonly uid: number;
   readonly tcpSource: TcpSource;
+  /** Whether the kernel holds the ring while the fence is away. */
+  readonly holds?: boolean;
   /** Where the app is. */
   readonly network: Network;
   readonly streams: StreamSettings;

@@ -146,6 +146,11 @@ const CASES: Readonly<Record<string, Case>> = {
     fires: { KeysOpenNothing: TEMPO },
     shows: { [OWN]: 'Cannot tell' },
   },
+  'the fences were away': {
+    minutes: 2,
+    all: { path: { absences: () => ({ count: 1, endMs: 0, ms: 30_000, passed: 9, dropped: 1 }) } },
+    fires: { WasAway: TEMPO },
+  },
   'a pod waits': {
     minutes: 6,
     only: 'gateway',

@@ -24,9 +24,23 @@ for (const socket of Object.values(sockets)) {
   socket.bind(PORT);
 }
 
+/** With ANSWERS_PINGS it answers a fence's question whether the member is still there, as memberlist does, and prints nothing of that. */
+function answerPing(socket, chunk) {
+  const at = chunk.indexOf('\xa5SeqNo', 'latin1');
+  if (process.env.ANSWERS_PINGS !== 'true' || at < 0) return;
+  socket
+    .removeAllListeners('end')
+    .removeAllListeners('error')
+    .on('error', () => {});
+  if (chunk[0] !== 0) return socket.destroy();
+  const field = chunk.subarray(at, at + 7 + ({ 204: 1, 205: 2, 206: 4 }[chunk[at + 6]] ?? 0));
+  socket.end(Buffer.concat([Buffer.from('0281', 'hex'), field]));
+}
+
 const server = net.createServer({ allowHalfOpen: true }, (socket) => {
   const chunks = [];
   socket.on('data', (chunk) => chunks.push(chunk));
+  socket.once('data', (chunk) => answerPing(socket, chunk));
   socket.on('error', (error) => say(`tcp-error ${error.code}`));
   socket.on('end', () => {
     const bytes = Buffer.concat(chunks);

@@ -161,6 +161,21 @@ groups:
           summary: Ringfence does not answer at {{ or $labels.pod $labels.instance }}{{ with $labels.node }} on {{ . }}{{ end }}.
           description: If the process is down, its apps are cut off from their rings, or gossip unfenced. Read its log, and start it again.
           runbook_url: docs/monitoring.md#ringfencedown
+      - alert: RingfenceWasAway
+        expr: |-
+          max by (cluster, ring) (
+            ringfence_away_seconds{fence=""}
+            or ringfence_away_seconds
+              * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
+              group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
+          ) > 10
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: A fence of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} was down, frozen or short of CPU.
+          description: The kernel passed its members' gossip unread meanwhile. Run `ringfence status` to see which it was and for how long, and look for restarts and a CPU limit.
+          runbook_url: docs/monitoring.md#ringfencewasaway
       - alert: RingfencePodsWaiting
         expr: ringfence_gateway_pods{state="waiting"} > 0
         for: 5m

@@ -6,9 +6,11 @@ import { closeSync, openSync, readFile } from 'node:fs';
 import { promisify } from 'node:util';
 import { every, SYSTEM_CLOCK } from '../../process/clock.ts';
 import { sameBytes } from '../../protocol/label.ts';
+import { absenceText, createAbsenceLog } from '../absences.ts';
 import { hasIpv6 } from '../addresses.ts';
 import { createAppHealth, noteSealOfMember, shareAppSeals } from '../app.ts';
 import {
+  type Absence,
   type Cut,
   type DataPath,
   type FenceContext,
@@ -61,6 +63,16 @@ export function createTransparentPath(
   let stopAppChecks = () => {};
   let bypass: BypassWatch | undefined;
 
+  const absences = createAbsenceLog();
+  let unmarked: readonly string[] = [];
+  const onUnmarked = (addresses: readonly string[]) => {
+    unmarked = addresses;
+  };
+  const onAbsence = (absence: Absence) => {
+    absences.add(absence);
+    context.onFault({ code: 'fence_was_away', message: absenceText(absence) });
+  };
+
   let checking: Promise<string | undefined> | undefined;
   /** Resolves to why the app is not there; undefined: it is. */
   const checkApp = (): Promise<string | undefined> => {
@@ -110,10 +122,7 @@ export function createTransparentPath(
       try {
         const start = fenceStart(context, options, memory, families);
         // UDP before TCP, so the thread first: an app that joins over TCP announces itself over UDP for half a second, and that would be lost.
-        fence = engine.open(
-          engineEvents(context, options, () => void close()),
-          start,
-        );
+        fence = engine.open({ ...engineEvents(context, options, () => void close()), onAbsence, onUnmarked }, start);
         await fence.ready();
         if (start.streams === undefined) {
           const { openNodeStreams } = await import('./tcp/node-streams.ts');
@@ -131,6 +140,8 @@ export function createTransparentPath(
     counts,
     appUp: () => health.up(),
     bypassDropped: () => bypass?.dropped(),
+    absences: () => (options.holds ? absences.recent(context.now()) : undefined),
+    unmarked: () => unmarked,
     floodGuard: () => status.get(STATUS.floodGuard) === 1,
     async notReady() {
       if (fence === undefined) return { path: ['the sockets are not open'], app: [] };
@@ -191,7 +202,7 @@ function refuseStart(uid: number): void {
 /** What the engine's thread is told of a fence. */
 export function fenceStart(
   context: FenceContext,
-  { worker, network, streams, proxyPort, port, tcpSource }: TransparentOptions,
+  { worker, network, streams, proxyPort, port, tcpSource, holds = false }: TransparentOptions,
   memory: SharedMemory,
   families: readonly Family[],
 ): FenceStart {
@@ -200,6 +211,7 @@ export function fenceStart(
   return {
     ...memory,
     ...{ label, rings, peersBuffer, peers, waits, floodPacketsPerSecond, proxyPort, port, tcpSource, families },
+    holds,
     name: context.name,
     namespace: network.namespace,
     rules: worker.rules(),

@@ -18,6 +18,7 @@ import { type FenceState, foreignAddresses, peerRecords, readyToAdvance } from '
 import { countKnocks, ForeignLabelCounters } from '../foreign-counts.ts';
 import { ringName } from '../gateway-state.ts';
 import { belongingCounts } from '../ring-members.ts';
+import { absenceMetrics } from './absence-metrics.ts';
 import { canEnter, classOccurs, reasonOccurs, stateOccurs, wouldRejectOccurs } from './expected-series.ts';
 import {
   addProcessMetrics,
@@ -277,6 +278,7 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
     help: 'Packets that the kernel dropped because no fence took them; absent where the process may not read it (NET_ADMIN).',
     read: ({ fence }) => oneEach('direction', fence.path.bypassDropped?.()),
   },
+  ...absenceMetrics(({ fence }: Scrape) => [fence]),
   {
     name: 'ringfence_flood_guard_active',
     type: 'gauge',

@@ -9,6 +9,7 @@ import { type FenceState, foreignAddresses, peerRecords, readyToAdvance } from '
 import { countKnocks, ForeignLabelCounters } from '../foreign-counts.ts';
 import { findingsOf, type GatewayState, type LocalRing, POD_STATES, ringsOf } from '../gateway-state.ts';
 import { belongingCounts } from '../ring-members.ts';
+import { absenceMetrics } from './absence-metrics.ts';
 import { canEnter, wouldRejectOccurs } from './expected-series.ts';
 import {
   addProcessMetrics,
@@ -205,6 +206,7 @@ export const RING_METRICS: readonly MetricSpec<Scrape>[] = [
     help: 'Frames that passed and could not be delivered.',
     read: ({ tally }) => summed(tally.dropped, ({ reason }) => ({ reason })),
   },
+  ...absenceMetrics(({ fences }: Scrape) => fences),
   {
     name: 'ringfence_quarantined_total',
     type: 'counter',

@@ -51,6 +51,8 @@ const DESIGN: Readonly<Record<string, readonly string[]>> = {
   oversize_packets_total: ['fence'],
   overload_dropped_total: ['fence', 'reason'],
   bypass_dropped_total: ['fence', 'direction'],
+  away_seconds: ['fence'],
+  away_frames: ['fence', 'outcome'],
   flood_guard_active: ['fence'],
   table_evictions_total: ['fence', 'table'],
   app_up: ['fence'],
@@ -95,7 +97,11 @@ t.test('names and labels are those of the design', async (t) => {
   const ring = mergedRing();
   const skipped = () => ({ queue_full: 1, frame_too_large: 2, streams_limit: 3, stream_cut_short: 4 });
   const { fence } = fenceState({
-    path: { bypassDropped: () => ({ inbound: 4, outbound: 2 }), floodGuard: () => true },
+    path: {
+      bypassDropped: () => ({ inbound: 4, outbound: 2 }),
+      floodGuard: () => true,
+      absences: () => ({ count: 1, endMs: 0, ms: 2_500, passed: 9, dropped: 1 }),
+    },
     rejections: { foreignLabels: () => [{ label: 'green', count: 1, lastMs: 1_000_000 }] },
     inspection: { ring, skipped },
     adoption: { admission: { names: () => [RING_NAME] } },

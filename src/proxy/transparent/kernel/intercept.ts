@@ -29,6 +29,7 @@ import {
   routeDelete,
   routingCommands,
   ruleDelete,
+  signatureOf,
   TABLE,
 } from './rules.ts';
 import { type RunTool, runTool, type ToolResult } from './tools.ts';
@@ -66,7 +67,7 @@ export async function installRules(options: InterceptOptions, place = HERE): Pro
   for (const { family } of routed)
     done.push(`installed the routing rule and route of table ${ROUTE_TABLE} (ip ${family})`);
   try {
-    await run(place, 'nft', ['-f', '-'], renderTables(options));
+    done.push(...(await layTables(options, state, place)));
   } catch (error) {
     // The routes stay where a table may need them: an earlier one, or one that a slow nft did install.
     if ((error as StartError).code === 'kernel_lacks' && !hasOwnTable(state)) await removeRules(options.fences, place);
@@ -77,6 +78,7 @@ export async function installRules(options: InterceptOptions, place = HERE): Pro
   if (state.routing.length < FAMILY_FLAGS.length)
     done.push('IPv6 is off in this network namespace: no IPv6 routes made');
   if (options.failOpen) done.push('fail open: while no fence runs, traffic passes unfenced');
+  if (options.holds) done.push("hold: while the fence is away, the kernel passes its members' gossip");
   return { done, unchecked: state.unreadLegacy };
 }
 
@@ -108,6 +110,23 @@ export async function removeRules(
   });
   await Promise.all(removals);
   return { done: done.length > 0 ? done : ['nothing to remove'] };
+}
+
+/** Resolves to what the operator should know, in one line each. */
+async function layTables(options: InterceptOptions, state: HostState, place: RulesPlace): Promise<readonly string[]> {
+  const lay = (rules: InterceptOptions) => run(place, 'nft', ['-f', '-'], renderTables(rules));
+  const unmarked = { ...options, sendsMarks: false };
+  const isLaid = (rules: InterceptOptions) => state.ruleset.includes(`chain ${signatureOf(rules)} {`);
+  if (options.holds && (isLaid(options) || isLaid(unmarked))) return [];
+  try {
+    await lay(options);
+    return [];
+  } catch (error) {
+    if (!options.holds || (error as StartError).code !== 'no_net_admin') throw error;
+    // Newer kernels let no rule change a packet in a pod with a user namespace of its own.
+    await lay(unmarked);
+    return ['the kernel lets no rule change packets in this namespace, so the hold sends no marks'];
+  }
 }
 
 function hasOwnTable({ ruleset }: HostState): boolean {

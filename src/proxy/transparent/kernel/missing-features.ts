@@ -8,6 +8,8 @@ const MODULES: readonly (readonly [RegExp, string])[] = [
   [/\btproxy /, 'nft_tproxy'],
   [/\bsocket /, 'nft_socket'],
   [/\bct |\bnotrack\b/, 'nft_ct'],
+  [/\bnumgen /, 'nft_numgen'],
+  [/\breject /, 'nft_reject_inet'],
   [/\bdup to ip /, 'nft_dup_ipv4'],
   [/\bdup to ip6 /, 'nft_dup_ipv6'],
 ];

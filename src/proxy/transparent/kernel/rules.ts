@@ -7,7 +7,10 @@
  * connections: 0x3 and 0x4 as on packets, because segments of TIME_WAIT and LAST-ACK have no owner whose uid could be tested.
  * UDP never gets a connection mark: the app's datagrams and the fence's copies of them have the same addresses and ports, so the
  * kernel keeps them as one connection, and a mark set by the fence would let the app's next datagram out unfenced.
+ * The hold (hold/rules.ts) adds marks of its own.
  */
+import { hash } from 'node:crypto';
+import { type HoldRules, holdRules, NO_HOLD_RULES } from '../hold/rules.ts';
 
 /** What the rules need to know of one fence. */
 export interface FencePorts {
@@ -33,6 +36,10 @@ export interface InterceptOptions {
   readonly marksSockets?: boolean;
   /** Let traffic pass unfenced while the process does not run. */
   readonly failOpen: boolean;
+  /** Let the members' gossip pass while the process is dead, frozen or starved. */
+  readonly holds?: boolean;
+  /** False: the hold sends no DSCP marks. */
+  readonly sendsMarks?: boolean;
   /** Apply only to traffic that stays in the namespace. Such rules can be tested (proof.ts), while gossip passes as if they were not there. */
   readonly isTrial?: boolean;
 }
@@ -105,7 +112,13 @@ export function renderRules(options: InterceptOptions): string {
 export function renderTables(options: InterceptOptions): string {
   const tables = [mainTable(options)];
   if (options.failOpen) tables.push(openTable('ip'), openTable('ip6'));
+  if (options.holds) tables.push(`add chain inet ${TABLE} ${signatureOf(options)}`);
   return [renderRemoval(), ...tables].join('\n');
+}
+
+/** The name of an empty chain by which exactly these rules are recognised. Rules with a hold are not laid again, because that would empty their sets. */
+export function signatureOf(options: InterceptOptions): string {
+  return `rules_${hash('sha256', mainTable(options)).slice(0, 16)}`;
 }
 
 /** An nftables file that removes all our tables. It declares each one first, because deleting a table that does not exist fails. */
@@ -118,12 +131,19 @@ export function renderRemoval(): string {
 function mainTable(options: InterceptOptions): string {
   const { fences, failOpen } = options;
   const counters = fences.flatMap((fence) => [counterOf(fences, fence, 'in'), counterOf(fences, fence, 'out')]);
+  const hold = holdOf(options);
   return `table inet ${TABLE} {
-${counters.map((name) => `  counter ${name} { }`).join('\n')}
+${counters.map((name) => `  counter ${name} { }`).join('\n')}${hold.definitions}
 ${untrackedChains(options)}
-${outputChains(options)}
-${inputChains(options)}${failOpen ? '' : leakGuard(fences)}
+${outputChains(options, hold)}
+${inputChains(options, hold)}${failOpen ? '' : leakGuard(fences)}
 }`;
+}
+
+function holdOf({ fences, uid, marksSockets = false, holds, sendsMarks = true, isTrial }: InterceptOptions): HoldRules {
+  if (!holds || isTrial) return NO_HOLD_RULES;
+  const held = fences.map((fence) => ({ port: fence.port, gossipPorts: gossipPorts([fence]) }));
+  return holdRules({ fences: held, uid, marksSockets, sendsMarks });
 }
 
 /** The counter of what the kernel dropped, or with --fail-open let by, because the fence did not take it. */
@@ -152,7 +172,7 @@ ${chain('untracked_out', 'output', gossipPorts(fences))}`;
 }
 
 /** Segments and datagrams that leave a socket of this namespace. */
-function outputChains(options: InterceptOptions): string {
+function outputChains(options: InterceptOptions, hold: HoldRules): string {
   const { fences, uid, marksSockets, failOpen } = options;
   const own = ownPorts(fences);
   const ports = gossipPorts(fences);
@@ -162,7 +182,7 @@ function outputChains(options: InterceptOptions): string {
     ${isFence} return`;
   return `
   chain out {
-    type route hook output priority mangle; policy accept;${trialLimit(options, 'output')}${failOpen ? '\n    meta mark 0x5 return' : ''}
+    type route hook output priority mangle; policy accept;${trialLimit(options, 'output')}${hold.firstOutput}${failOpen ? '\n    meta mark 0x5 return' : ''}
     meta l4proto tcp goto out_tcp
     meta l4proto udp goto out_udp
   }
@@ -175,7 +195,7 @@ function outputChains(options: InterceptOptions): string {
     ct mark 0x3 ct direction reply meta mark set 0x1 return
     tcp flags & (syn | ack) == syn ct mark { 0x3, 0x4 } ct mark set 0x0
     ct mark 0x4 ct direction original return
-    fib daddr type local return
+    fib daddr type local return${hold.outputTcp}
     tcp dport ${ports} meta mark set 0x1${failOpen ? '' : `\n    tcp sport ${own} meta skuid != ${uid} meta mark set 0x1`}
   }
 
@@ -183,14 +203,14 @@ function outputChains(options: InterceptOptions): string {
   chain out_udp {
     meta mark 0x4 return
     meta skuid ${uid} return
-    fib daddr type local return
+    fib daddr type local return${hold.outputUdp}
     udp sport ${own} meta mark set 0x1
     udp dport ${ports} meta mark set 0x1
   }`;
 }
 
 /** Packets that arrive from the network, and those that the output chains sent to lo. */
-function inputChains(options: InterceptOptions): string {
+function inputChains(options: InterceptOptions, hold: HoldRules): string {
   const { fences, failOpen, marksSockets } = options;
   // Only a gateway's proof (proof.ts) dials the app from the proxy port. An answer that the rules failed to mark must not reach it.
   const proxyPorts = portSet(fences.map(({ proxyPort }) => proxyPort));
@@ -206,7 +226,7 @@ function inputChains(options: InterceptOptions): string {
     iif "lo" return
     fib daddr type { broadcast, anycast, multicast } goto to_many
     fib daddr type != local return
-${each(({ proxyPort }, count) => `meta l4proto { tcp, udp } th dport ${proxyPort} ${count} drop`)}
+${each(({ proxyPort }, count) => `meta l4proto { tcp, udp } th dport ${proxyPort} ${count} drop`)}${hold.input}
 ${each(({ port }) => `tcp dport ${port} goto fence_${port}`)}
 ${each(({ port }) => `udp dport ${port} goto fence_${port}`)}
 ${each(({ port }) => `udp sport ${port} goto fence_${port}`)}
@@ -222,17 +242,17 @@ ${each(({ port }, count) => `udp sport ${port} ${count} drop`)}
     tcp sport ${ownPorts(fences)} socket transparent 1 accept
 ${byFence(fences, ({ port }) => `goto fence_${port}`)}
   }
-${fences.map((fence) => fenceChain(fences, fence, failOpen)).join('\n')}`;
+${fences.map((fence) => fenceChain(fences, fence, failOpen, hold)).join('\n')}`;
 }
 
 /** Hands traffic of either direction to a fence. What follows tproxy is for when nothing listens on the proxy port. */
-function fenceChain(fences: readonly FencePorts[], fence: FencePorts, failOpen: boolean): string {
+function fenceChain(fences: readonly FencePorts[], fence: FencePorts, failOpen: boolean, hold: HoldRules): string {
   const [inbound, outbound] = [counterOf(fences, fence, 'in'), counterOf(fences, fence, 'out')];
   const name = `comment "${COMMENT_PREFIX}${fence.fence}"`;
   return `
   chain fence_${fence.port} {
     meta nfproto ipv4 meta l4proto { tcp, udp } tproxy ip to 127.0.0.1:${fence.proxyPort} accept ${name}
-    meta nfproto ipv6 meta l4proto { tcp, udp } tproxy ip6 to [::1]:${fence.proxyPort} accept
+    meta nfproto ipv6 meta l4proto { tcp, udp } tproxy ip6 to [::1]:${fence.proxyPort} accept${hold.noSocket(fence.port)}
     iif "lo" counter name ${outbound} ${failOpen ? 'meta mark set 0x5 return' : 'drop'}
     counter name ${inbound}${failOpen ? '' : ' drop'}
   }`;

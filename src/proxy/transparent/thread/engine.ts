@@ -6,6 +6,7 @@ import { closeSync, existsSync, writeSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';
 import { sameBytes } from '../../../protocol/label.ts';
 import {
+  type Absence,
   type Cut,
   type FenceContext,
   type FenceRules,
@@ -75,6 +76,8 @@ export function createLinuxEngine(): LinuxEngine {
 
 /** What a fence of the thread tells the main thread. */
 export interface EngineFenceEvents extends Pick<FenceContext, 'onRejection' | 'onLabelOverMtu' | 'onFault'> {
+  onAbsence?(absence: Absence): void;
+  onUnmarked?(addresses: readonly string[]): void;
   /** The members were seen to seal with this gossip key. */
   onRingKey(key: Uint8Array): void;
   /** Frames wait that should be inspected soon. */
@@ -203,6 +206,12 @@ export class EngineFence {
         break;
       case 'rejection':
         this.#events.onRejection(message.rejection);
+        break;
+      case 'absence':
+        this.#events.onAbsence?.(message.absence);
+        break;
+      case 'unmarked':
+        this.#events.onUnmarked?.(message.addresses);
         break;
       case 'label_over_mtu':
         this.#events.onLabelOverMtu?.(message.datagram);

@@ -5,6 +5,7 @@
 import { TALLY_BYTES } from '../../../policy/tally.ts';
 import type { SharedFlag } from '../../app.ts';
 import type {
+  Absence,
   Cut,
   Fault,
   FenceRules,
@@ -23,7 +24,7 @@ import type { Family } from '../syscalls.ts';
 export interface FenceStart
   extends SharedMemory,
     Pick<WorkerOptions, 'label' | 'rings' | 'peersBuffer' | 'peers' | 'waits' | 'floodPacketsPerSecond'>,
-    Pick<TransparentOptions, 'proxyPort' | 'port' | 'tcpSource'> {
+    Pick<TransparentOptions, 'proxyPort' | 'port' | 'tcpSource' | 'holds'> {
   readonly name: string;
   /** The descriptor that stands for the app's network namespace; undefined: this process's own. */
   readonly namespace?: number | undefined;
@@ -66,6 +67,8 @@ export type FromFence =
   | { readonly type: 'unclear_peer'; readonly peer: UnclearPeer; readonly question: number }
   | { readonly type: 'rejection'; readonly rejection: Rejection }
   | { readonly type: 'label_over_mtu'; readonly datagram: LabelOverMtu }
+  | { readonly type: 'absence'; readonly absence: Absence }
+  | { readonly type: 'unmarked'; readonly addresses: readonly string[] }
   | { readonly type: 'fault'; readonly fault: Fault }
   /** Frames of this fence or of another wait to be inspected soon. */
   | { readonly type: 'inspect' }

@@ -20,6 +20,8 @@ import { FloodGuard } from '../../flood/guard.ts';
 import { createInspectionWriter } from '../../inspection/inspection.ts';
 import { canAsk, PendingFramesQueue } from '../../pending-frames.ts';
 import { createRejectionSampler } from '../../rejection-sampler.ts';
+import { openHoldChannel } from '../hold/channel.ts';
+import { keepLease, type Renewals } from '../hold/lease.ts';
 import type { Syscalls } from '../syscalls.ts';
 import type { RawIo } from '../tcp/raw-socket.ts';
 import { type OpenStreams, openRawStreams } from '../tcp/streams.ts';
@@ -34,6 +36,7 @@ export interface WorkerThread {
   readonly loop: Loop;
   readonly batches: DatagramBatches;
   readonly io: RawIo;
+  readonly renewals: Renewals;
 }
 
 export interface WorkerFence {
@@ -44,6 +47,7 @@ export interface WorkerFence {
   /** Filters the fence's UDP sockets. Stop it before they are closed. */
   readonly flood: FloodGuard;
   post(message: FromFence): void;
+  rules(): FenceRules;
   takeRules(rules: FenceRules): void;
   takePayloadRules(rules: PayloadRules): void;
   answered(address: string | undefined, upTo: number): void;
@@ -64,7 +68,8 @@ export function createWorkerFence(
   const status = new FenceStatus(start);
   const isReported = createRejectionSampler((address) => rules.admission.admits(address));
   const payload = createWorkerPayload(start.payload, start.rings, now, (key) => post({ type: 'ring_key', key }));
-  let rules = prepareRules(start.rules);
+  let given = start.rules;
+  let rules = prepareRules(given);
   const queue = new PendingFramesQueue({
     ...start.waits,
     canAsk: () => rules.canAsk,
@@ -125,7 +130,9 @@ export function createWorkerFence(
     status,
     flood,
     post,
+    rules: () => given,
     takeRules(next) {
+      given = next;
       rules = prepareRules(next);
       flood.takeRules(next);
     },
@@ -174,9 +181,12 @@ export function openSockets(fence: WorkerFence): FenceSockets {
   // UDP before TCP: an app that joins over TCP announces itself over UDP for half a second, and that gossip would be lost.
   const packets = openPackets(fence);
   let streams: OpenStreams | undefined;
+  let endHold = () => {};
   try {
     if (start.streams !== undefined) streams = openRawStreams(fence, start.streams);
+    if (start.holds) endHold = openHold(fence);
   } catch (error) {
+    streams?.stop();
     packets.stop();
     throw error;
   }
@@ -190,9 +200,24 @@ export function openSockets(fence: WorkerFence): FenceSockets {
       status.set(STATUS.streamsOutbound, outbound);
     },
     stop() {
+      endHold();
       packets.stop();
       return { streams: streams?.stop() ?? 0, sessions: 0 };
     },
+  };
+}
+
+/** Returns the function that ends it. Throws a SystemError. */
+function openHold({ thread, start, context, rules, post }: WorkerFence): () => void {
+  const channel = openHoldChannel(thread.calls, start.port, start.families);
+  const endLease = keepLease({
+    ...{ channel, rules, renewals: thread.renewals, now: context.now },
+    onAbsence: (absence) => post({ type: 'absence', absence }),
+    onUnmarked: (addresses) => post({ type: 'unmarked', addresses }),
+  });
+  return () => {
+    endLease();
+    channel.close();
   };
 }
 

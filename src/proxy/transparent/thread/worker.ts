@@ -4,6 +4,7 @@
  */
 import { type MessagePort, parentPort, receiveMessageOnPort } from 'node:worker_threads';
 import { StartError } from '../../engine.ts';
+import { createRenewals } from '../hold/lease.ts';
 import { EPOLLIN, inNamespace, loadSyscalls, SystemError } from '../syscalls.ts';
 import { RawIo } from '../tcp/raw-socket.ts';
 import { createDatagramBatches } from '../udp/batch.ts';
@@ -160,7 +161,13 @@ async function main(port: MessagePort): Promise<void> {
     const calls = await loadSyscalls();
     const loop = new Loop(calls);
     const batches = createDatagramBatches(calls);
-    new EngineWorker(port, { calls, loop, batches, io: new RawIo(loop, calls) }).run();
+    new EngineWorker(port, {
+      calls,
+      loop,
+      batches,
+      io: new RawIo(loop, calls),
+      renewals: createRenewals(loop.timers),
+    }).run();
   } catch (error) {
     if (!(error instanceof StartError || error instanceof SystemError)) throw error;
     port.postMessage({ type: 'unavailable', code: error.code, message: error.message } satisfies FromWorker);

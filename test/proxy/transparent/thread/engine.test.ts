@@ -103,7 +103,7 @@ async function open(
     else if (message.type === 'ring_key') events.onRingKey(structuredClone(message.key));
   };
   const start = fenceStart(made.context, options, memory, [4]);
-  const state = createWorkerFence(thread, start, post, () => undefined);
+  const state = createWorkerFence({ ...thread, renewals: () => () => {} }, start, post, () => undefined);
   const { streams, port, close } = await rawEngine(turned).open({ ...made, context: state.context }, settings, {
     ...{ targetPort: app.port, timers: undefined },
     direction: () => 'inbound',

@@ -1,0 +1,65 @@
+/** The sockets by which one fence gives orders to the hold's kernel rules (messages.ts). */
+import { parseAddress } from '../../../protocol/address.ts';
+import { MARK_TO_FENCE } from '../kernel/rules.ts';
+import { LOOPBACK } from '../kernel/self-test.ts';
+import { sockaddr } from '../sockaddr.ts';
+import { type Family, SO_BINDTODEVICE, SO_MARK, SOCK_DGRAM, SOL_SOCKET, type Syscalls } from '../syscalls.ts';
+import { encodeOrder, MARK_TO_RULES, MESSAGE_BYTES, type Note, NUMBER_BITS, ORDER, testOrder } from './messages.ts';
+
+/** Orders go to the discard port, on lo. */
+const DISCARD_PORT = 9;
+const TO_RULES = sockaddr(parseAddress(LOOPBACK[4]) as Uint8Array, DISCARD_PORT);
+
+export interface HoldChannel {
+  /** Whether the rules took the order. */
+  give(order: number, number?: number): boolean;
+  /** Only for rules that have just taken an order: others would hand this datagram to the fence, as gossip for the member. */
+  giveAbout(order: number, address: string): boolean;
+  /** 0 where the note was never written. */
+  read(note: Note): number;
+  close(): void;
+}
+
+/** Throws a SystemError; then nothing stays open. */
+export function openHoldChannel(calls: Syscalls, port: number, families: readonly Family[]): HoldChannel {
+  const opened: number[] = [];
+  const close = () => {
+    for (const fd of opened.splice(0)) calls.close(fd);
+  };
+  const open = (family: Family, mark: number): number => {
+    const fd = calls.socket(family, SOCK_DGRAM);
+    opened.push(fd);
+    calls.setBytes(fd, SOL_SOCKET, SO_BINDTODEVICE, Buffer.from('lo\0'));
+    calls.setInt(fd, SOL_SOCKET, SO_MARK, mark);
+    return fd;
+  };
+  try {
+    const toRules = open(4, MARK_TO_RULES);
+    // Only with this mark has a member's address a route on lo.
+    const aboutMembers = new Map(families.map((family) => [family, open(family, MARK_TO_FENCE)]));
+    const renewal = encodeOrder(port, ORDER.renew);
+    const isTaken = (fd: number, message: Buffer, to: Uint8Array): boolean =>
+      calls.sendto(fd, message, MESSAGE_BYTES, to) < 0 && calls.errno() === 'EPERM';
+    const give = (order: number, number?: number): boolean => {
+      const message = order === ORDER.renew ? renewal : encodeOrder(port, order, number);
+      return isTaken(toRules, message, TO_RULES);
+    };
+    return {
+      give,
+      giveAbout(order, address) {
+        const [fd, bytes] = [aboutMembers.get(address.includes(':') ? 6 : 4), parseAddress(address)];
+        if (fd === undefined || bytes === undefined) return false;
+        return isTaken(fd, encodeOrder(port, order), sockaddr(bytes, DISCARD_PORT));
+      },
+      read(note) {
+        let number = 0;
+        for (let bit = 0; bit < NUMBER_BITS; bit++) if (give(testOrder(note), 2 ** bit)) number += 2 ** bit;
+        return number;
+      },
+      close,
+    };
+  } catch (error) {
+    close();
+    throw error;
+  }
+}

@@ -1,0 +1,61 @@
+/**
+ * How a fence talks to the hold's kernel rules (rules.ts) without the right to change or read them: by datagrams on lo, which the rules act on. They
+ * count only with the fence's uid and a mark, so neither the app nor a peer can send one. The rules drop an order that they have taken, which the sender sees as
+ * EPERM. That one bit is their only way to answer.
+ *
+ * A datagram has MAGIC, the gossip port of its fence, the order, a spare byte, and a number. The number has a byte for each of its 32 bits, the lowest
+ * first, because nft copies no field between a packet and its mark in a byte order that holds for all of its versions.
+ */
+
+/** "hold" in ASCII. */
+export const MAGIC = 0x686f6c64;
+export const PORT_AT = 4;
+export const ORDER_AT = 6;
+export const NUMBER_AT = 8;
+export const NUMBER_BITS = 32;
+export const MESSAGE_BYTES = NUMBER_AT + NUMBER_BITS;
+
+/** The mark of orders that are about no member. Rules without a hold do not hand these to the fence. */
+export const MARK_TO_RULES = 0x7;
+
+/** Shorter than the 500 ms after which serf tries a failed ping again by other ways. */
+export const LEASE_MS = 400;
+
+export const ORDER = {
+  /** Renews the lease. The rules take it only once they were greeted, so the fence learns when they were laid anew. */
+  renew: 1,
+  greet: 2,
+  /** Says that the stage is `observe`, or that it is not. */
+  observing: 3,
+  guarding: 4,
+  /** Says that the fence puts a label on the wire which the app cannot speak, or that it does not. */
+  translating: 5,
+  notTranslating: 6,
+  /** These three are sent to the address that they are about. */
+  addMember: 7,
+  removeMember: 8,
+  /** The member does not answer to its name. It stays only if its marks would show a new owner of its address. */
+  doubtMember: 9,
+  /** Writes to the note `count` how many frames the rules have passed or dropped while the fence was away. */
+  countPassed: 10,
+  countDropped: 11,
+  /** Sent to a member's address, and taken only where marks have come from there. */
+  testMarks: 12,
+} as const;
+
+/** Numbers that a fence leaves in the kernel, for itself and for the next process. */
+export const NOTES = ['lastRenewal', 'count', 'passedBefore', 'droppedBefore'] as const;
+export type Note = (typeof NOTES)[number];
+
+export const writeOrder = (note: Note): number => 20 + NOTES.indexOf(note);
+/** Taken only where the note has one of the bits of the order's number. */
+export const testOrder = (note: Note): number => 30 + NOTES.indexOf(note);
+
+export function encodeOrder(port: number, order: number, number = 0): Buffer {
+  const message = Buffer.alloc(MESSAGE_BYTES);
+  message.writeUInt32BE(MAGIC);
+  message.writeUInt16BE(port, PORT_AT);
+  message[ORDER_AT] = order;
+  for (let bit = 0; bit < NUMBER_BITS; bit++) message[NUMBER_AT + bit] = (number >>> bit) & 1;
+  return message;
+}

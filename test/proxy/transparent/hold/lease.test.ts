@@ -1,0 +1,124 @@
+/** The lease against a model of the kernel's rules. test/netns/hold.test.ts has the real ones. */
+import t from 'tap';
+import { NO_ADMISSION_RULES } from '../../../../src/policy/admission.ts';
+import type { PolicySettings } from '../../../../src/policy/decide.ts';
+import type { Absence, FenceRules } from '../../../../src/proxy/engine.ts';
+import { keepLease, RENEW_EVERY_MS, STEADY_MS } from '../../../../src/proxy/transparent/hold/lease.ts';
+import { NOTES, type Note, ORDER, writeOrder } from '../../../../src/proxy/transparent/hold/messages.ts';
+
+const POLICY = { stage: 'enforce', sends: 'none', takes: 'none', wire: 'none' } as PolicySettings;
+const nameOf = (order: number) => Object.entries(ORDER).find(([, value]) => value === order)?.[0];
+
+function setUp() {
+  const kernel = { hasHold: true, isGreeted: false, renewals: 0, passed: 0, notes: {} as Record<string, number> };
+  const world = {
+    nowMs: 1_800_000_000_000,
+    rules: { policy: POLICY, admission: { ...NO_ADMISSION_RULES, dns: ['a', 'b'] }, starting: false } as FenceRules,
+    absences: [] as Absence[],
+    marking: [] as string[],
+    unmarked: [] as (readonly string[])[],
+  };
+  const told: string[] = [];
+  const give = (order: number, number = 0) => {
+    if (!kernel.hasHold || (order === ORDER.renew && !kernel.isGreeted)) return false;
+    const note = NOTES.find((one) => writeOrder(one) === order);
+    if (note !== undefined) kernel.notes[note] = number;
+    else if (order === ORDER.renew) kernel.renewals++;
+    else if (order === ORDER.greet) kernel.isGreeted = true;
+    else if (order === ORDER.countPassed) kernel.notes['count'] = kernel.passed++;
+    else if (order === ORDER.countDropped) kernel.notes['count'] = kernel.notes['droppedBefore'] ?? 0;
+    else told.push(`${nameOf(order)}`);
+    return true;
+  };
+  let tick = () => {};
+  const start = () =>
+    keepLease({
+      channel: {
+        give,
+        giveAbout: (order, address) =>
+          order === ORDER.testMarks ? world.marking.includes(address) : told.push(`${nameOf(order)} ${address}`) > 0,
+        read: (note: Note) => kernel.notes[note] ?? 0,
+        close() {},
+      },
+      renewals(next) {
+        tick = next;
+        return () => {};
+      },
+      now: () => world.nowMs,
+      rules: () => world.rules,
+      onUnmarked: (addresses) => world.unmarked.push(addresses),
+      onAbsence: (absence) => world.absences.push(absence),
+    });
+  /** Runs on time for `ms`, and gives what the kernel was told since the last call. */
+  const run = (ms = RENEW_EVERY_MS) => {
+    for (let left = ms; left > 0; left -= RENEW_EVERY_MS) {
+      world.nowMs += RENEW_EVERY_MS;
+      tick();
+    }
+    return told.splice(0);
+  };
+  return { kernel, world, start, run };
+}
+
+const ALL = ['guarding', 'translating', 'addMember a', 'addMember b'];
+
+t.test('the kernel is told what changes, and everything each minute and after new rules', async (t) => {
+  const { kernel, world, start, run } = setUp();
+  start();
+  t.strictSame(run(), ALL);
+  t.strictSame(run(59_000), []);
+  t.strictSame(run(1_000), ALL);
+  kernel.isGreeted = false;
+  t.strictSame(run(), ALL);
+  const admission = { ...world.rules.admission, dns: ['a', 'b', 'c', 'd'], newOwners: ['c', 'x'] };
+  const addresses = { members: ['e'], foreigners: ['b'] };
+  world.rules = { ...world.rules, policy: { ...POLICY, stage: 'observe' }, admission, addresses };
+  t.strictSame(run(), ['observing', 'notTranslating', 'removeMember b', 'doubtMember c', 'addMember d', 'addMember e']);
+  t.strictSame(world.absences, []);
+});
+
+t.test('rules without a hold are told nothing, and a fence that is starting takes no lease', async (t) => {
+  const { kernel, world, start, run } = setUp();
+  kernel.hasHold = false;
+  start();
+  t.strictSame(run(), []);
+  kernel.hasHold = true;
+  world.rules = { ...world.rules, starting: true };
+  t.strictSame([run(), kernel.renewals], [[], 0]);
+});
+
+t.test('a fence that was late waits until it has been on time, and reports once', async (t) => {
+  const { kernel, world, start, run } = setUp();
+  start();
+  for (let i = 0; i < 10; i++) {
+    world.nowMs += 900;
+    run();
+  }
+  run(STEADY_MS - RENEW_EVERY_MS);
+  t.equal(kernel.renewals, 1);
+  kernel.passed += 7;
+  run(1_000);
+  t.strictSame(world.absences, [{ endMs: world.nowMs - 900, ms: 13_000, passed: 7, dropped: 0 }]);
+});
+
+t.test('the next process reports the gap, unless it took over at once', async (t) => {
+  const { kernel, world, start, run } = setUp();
+  start();
+  run(5_500);
+  start();
+  t.strictSame(world.absences, []);
+  world.nowMs += 60_000;
+  kernel.passed += 3;
+  start();
+  t.strictSame(world.absences, [{ endMs: world.nowMs, ms: 60_500, passed: 3, dropped: 0 }]);
+});
+
+t.test('a member is reported once two checks have found no marks from it', async (t) => {
+  const { world, start, run } = setUp();
+  start();
+  world.marking = ['a'];
+  run(60_000);
+  world.marking = ['a', 'b'];
+  run(20_000);
+  t.strictSame(world.unmarked, [['b'], []]);
+});
