@@ -45,6 +45,11 @@ export function findFenceProblems(fence: FenceFile): Problem[] {
     const why = 'needs inspection, which limits.inspectBytesPerSecond: 0 turns off: no foreigner would be known';
     report(why, 'quarantine');
   }
+  if (fence.transparent?.whenDown === 'hold' && fence.app.transport === 'alertmanager-tls') {
+    const why =
+      'cannot be hold with app.transport alertmanager-tls: a connection that began past the fence would never return to it';
+    report(why, 'transparent', 'whenDown');
+  }
   checkEncryption(fence, report);
   checkTls(fence, report);
   if (fence.local.cidrs.length > 0) report(LOCAL_WHY, 'local', 'cidrs');

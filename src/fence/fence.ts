@@ -185,7 +185,11 @@ function assemble<Path extends DataPath>(
   const tellFindings = async () => {
     logOtherPorts();
     if (path.absences?.() !== undefined) {
-      const addresses = knownAddresses(adoption.evidence.evidence());
+      const addresses = knownAddresses(
+        adoption.evidence.evidence(),
+        context.peers.records(context.now(), 'addresses'),
+        adoption.machine.stage(),
+      );
       if (!isDeepStrictEqual(addresses, rules.rules().addresses)) void setRules({ addresses });
     }
     await adoption.watchPeers();

@@ -1,18 +1,27 @@
 /** Whom the kernel lets through while a fence is away, beyond the addresses that DNS or the API server list, and whom it must not although they do. */
-import { type Evidence, isForeigner } from '../adoption/readiness/evidence.ts';
+import { type Evidence, hasForeignFence, isForeigner } from '../adoption/readiness/evidence.ts';
+import type { Stage } from '../policy/stage.ts';
 import type { KnownAddresses } from '../proxy/engine.ts';
+import type { PeerRecord } from '../ring/peers.ts';
 
-export function knownAddresses(evidence: readonly Evidence[]): KnownAddresses {
-  const isLiving = ({ state }: Evidence) => state === 'alive' || state === 'suspect';
-  const members = addressesOf(
-    evidence.filter((row) => isLiving(row) && !isForeigner(row) && (row.admitted || row.ownMs > 0)),
-  );
-  // A foreigner that gossip still has at a member's address may be a former owner of it.
-  const foreigners = addressesOf(evidence.filter((row) => isLiving(row) && isForeigner(row)));
-  const own = new Set(members);
-  return { members, foreigners: foreigners.filter((address) => !own.has(address)) };
+type Shown = Pick<PeerRecord, 'address' | 'lastOwnMs' | 'lastForeignMs'>;
+
+export function knownAddresses(evidence: readonly Evidence[], records: readonly Shown[], stage: Stage): KnownAddresses {
+  const isMember = (row: Evidence) =>
+    (row.state === 'alive' || row.state === 'suspect') && !isForeigner(row) && (row.admitted || row.ownMs > 0);
+  const isKeptOut = (row: Evidence) =>
+    isForeigner(row) ||
+    hasForeignFence(row) ||
+    (stage === 'enforce' && row.unlabelled !== undefined && row.ownMs === 0);
+  const members = addressesOf(evidence.filter(isMember));
+  const showedForeignLabel = records.filter(({ lastOwnMs, lastForeignMs }) => lastForeignMs > lastOwnMs);
+  const listed = new Set(evidence.filter(({ admitted }) => admitted).map(({ address }) => address));
+  // What is known against a living member's address may be about a former owner.
+  for (const address of members) listed.delete(address);
+  const foreigners = addressesOf([...evidence.filter(isKeptOut), ...showedForeignLabel]);
+  return { members, foreigners: foreigners.filter((address) => listed.has(address)) };
 }
 
-function addressesOf(rows: readonly Evidence[]): readonly string[] {
+function addressesOf(rows: readonly { readonly address: string }[]): readonly string[] {
   return [...new Set(rows.map(({ address }) => address))].sort();
 }

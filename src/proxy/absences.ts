@@ -1,7 +1,7 @@
 /** Adds up and words the times in which a fence was away and the kernel held its ring. */
 import type { Absence, Absences } from './engine.ts';
 
-/** How long an absence counts, ms. At most one ends every three seconds (lease.ts), which bounds how many are kept. */
+/** How long an absence counts, ms. At most one is reported every three seconds (lease.ts), which bounds how many are kept. */
 const RECENT_MS = 60 * 60_000;
 
 export interface AbsenceLog {

@@ -325,6 +325,13 @@ t.test('the TLS transports, and what connections speak inside', async (t) => {
   t.equal(read('dskit', {})?.tls, undefined);
 });
 
+t.test("Alertmanager's lasting connections cannot have the hold", async (t) => {
+  const settings =
+    'transparent: { whenDown: hold }, app: { transport: alertmanager-tls }, tls: { certFile: c, keyFile: k, caFile: a }';
+  const load = () => parseConfig(`fences: [{ name: a, cluster: blue, ${settings} }]`, 'f.yaml', {});
+  t.throws(load, /transparent\.whenDown: cannot be hold with app\.transport alertmanager-tls/);
+});
+
 t.test('names in DNS, and what goes with them', async (t) => {
   const names = [
     'ring',

@@ -224,6 +224,7 @@ t.test('behind rules without a hold the fence works, and its orders reach nobody
   matches(t, peer.host.exec('nft', ['list', 'table', 'inet', 'spy']), /counter packets 0 /);
   fence.cli('intercept', '-c', fence.configFile);
   await t.resolves(until('new rules are told of the member', () => lists(ours.host, 'members', peer.host.ipv4)));
+  matches(t, fence.cli('intercept', '-c', fence.configFile), /were there already/);
 });
 
 // In a user namespace newer kernels let the rules send no marks, which an app without the label needs from `label` on.

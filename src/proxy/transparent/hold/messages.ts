@@ -41,6 +41,11 @@ export const ORDER = {
   countDropped: 11,
   /** Sent to a member's address, and taken only where marks have come from there. */
   testMarks: 12,
+  /** Taken as `renew` is, and renews nothing. */
+  testGreeted: 13,
+  /** Says that the fence guards an app which sends no label, or that it does not. */
+  appLacksLabel: 14,
+  appSpeaksLabel: 15,
 } as const;
 
 /** Numbers that a fence leaves in the kernel, for itself and for the next process. */

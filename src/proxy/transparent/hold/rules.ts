@@ -3,8 +3,8 @@
  * lease has lapsed, the kernel passes the gossip of the members that the fence told it of, and of nobody else.
  *
  * Datagrams, SYNs and SYN-ACKs for members carry a DSCP mark. An address that has sent marks must go on sending them, which shows a new owner without
- * anybody being asked. The marks also tell the peers' kernels that a fence which translates the label is away: they then let their apps talk to that
- * member directly, without the label.
+ * anybody being asked. The marks also tell the peers' kernels that the fence of an app without the label is away. Where their own fences would add
+ * the label, they then let their apps talk to that member directly.
  */
 import {
   LEASE_MS,
@@ -21,14 +21,16 @@ import {
   writeOrder,
 } from './messages.ts';
 
-/** DSCP values for local use (RFC 2474, pool 2). Each says what the one before it says, and more. */
+/** DSCP values for local use (RFC 2474, pool 2). All say that the sender knows the receiver as a member. */
 const DSCP = {
-  /** The sender knows the receiver as a member. */
+  /** Nothing more. */
   member: '0x03',
   /** The packet has passed no fence, so it has no label. */
   direct: '0x07',
-  /** The sender's fence is away. */
+  /** The packet has passed no fence, because the sender's is away. */
   away: '0x0b',
+  /** The packet comes from a fence that runs without its lease. It must not make the receiver think that the fence is back. */
+  late: '0x0f',
 } as const;
 const ANY_DSCP = `{ ${Object.values(DSCP).join(', ')} }`;
 
@@ -131,7 +133,7 @@ function fenceDefinitions({ port }: HeldFence): readonly string[] {
     );
   return [
     set(`lease_${port}`, 'mark', `timeout ${LEASE_MS}ms; gc-interval 1m; size ${MEMBERS_MAX};`),
-    ...['greeted', 'observing', 'translating'].map((fact) => set(`${fact}_${port}`, 'mark', LASTING)),
+    ...['greeted', 'observing', 'unlabelled', 'translating'].map((fact) => set(`${fact}_${port}`, 'mark', LASTING)),
     ...NOTES.map(
       (note) => `\n  map ${note}_${port} { type mark : mark; flags dynamic, timeout; timeout 365d; size 1024; }`,
     ),
@@ -175,9 +177,12 @@ function orderChains(port: number): readonly string[] {
     chain(`orders_${port}`, [
       on(ORDER.renew, `${FACT} @greeted_${port} ${fact('update', 'lease')} drop`),
       on(ORDER.renew, 'accept'),
+      on(ORDER.testGreeted, `${FACT} != @greeted_${port} accept`),
       on(ORDER.greet, fact('update', 'greeted')),
       on(ORDER.observing, fact('update', 'observing')),
       on(ORDER.guarding, fact('delete', 'observing')),
+      on(ORDER.appLacksLabel, fact('update', 'unlabelled')),
+      on(ORDER.appSpeaksLabel, fact('delete', 'unlabelled')),
       on(ORDER.translating, fact('update', 'translating')),
       on(ORDER.notTranslating, fact('delete', 'translating')),
       ...FAMILIES.flatMap(aboutMembers),
@@ -212,7 +217,7 @@ function passingChains(port: number): readonly string[] {
         `update @members${v}_${port} { ${ip} saddr }`,
       ]),
       // The app would drop a labelled datagram. The error carries the mark that tells the sender's kernel to leave the label out.
-      `${is('translating')} meta l4proto udp ${field(0, 1)} ${LABEL_TYPE} reject with icmpx admin-prohibited`,
+      `${is('unlabelled')} meta l4proto udp ${field(0, 1)} ${LABEL_TYPE} reject with icmpx admin-prohibited`,
       `goto held_${port}`,
     ]),
     chain(
@@ -244,8 +249,8 @@ function markReadingChains(port: number): readonly string[] {
     return [
       chain(`marked${v}_${port}`, [
         note('update', 'marking'),
-        `${ip} dscp ${DSCP.away} ${note('update', 'away')} ${note('update', 'members')} return`,
-        note('delete', 'away'),
+        `${ip} dscp ${DSCP.away} ${note('update', 'away')} return`,
+        `${ip} dscp != ${DSCP.late} ${note('delete', 'away')}`,
       ]),
     ];
   };
@@ -292,11 +297,12 @@ function markingChains({ fences, uid, sendsMarks }: HoldOptions): readonly strin
         `${is('observing')} return`,
         `${ip} daddr != @members${v}_${port} return`,
         `${ip} dscp set ${DSCP.member}`,
+        `${FACT} != @lease_${port} ${ip} dscp set ${DSCP.late}`,
         `meta skuid ${uid} return`,
         'meta mark 0x3-0x4 return',
         // The kernel's SYN-ACK for the fence's own listener has no owner.
         `meta l4proto tcp ct mark != ${HELD} return`,
-        `${is('translating')} ${ip} dscp set ${DSCP.direct} ${FACT} != @lease_${port} ${ip} dscp set ${DSCP.away}`,
+        `${is('unlabelled')} ${ip} dscp set ${DSCP.direct} ${FACT} != @lease_${port} ${ip} dscp set ${DSCP.away}`,
       ]),
     );
   };
@@ -305,7 +311,7 @@ function markingChains({ fences, uid, sendsMarks }: HoldOptions): readonly strin
     return [`meta l4proto { tcp, udp } th sport ${port} ${toMarks}`, `tcp dport ${gossipPorts} ${toMarks}`];
   };
   const errorRules = ({ port }: HeldFence) => {
-    const isAway = `${FACT} @translating_${port} ${FACT} != @lease_${port}`;
+    const isAway = `${FACT} @unlabelled_${port} ${FACT} != @lease_${port}`;
     return [
       `icmp type destination-unreachable icmp code admin-prohibited ${isAway} ip dscp set ${DSCP.away}`,
       `icmpv6 type destination-unreachable icmpv6 code admin-prohibited ${isAway} ip6 dscp set ${DSCP.away}`,

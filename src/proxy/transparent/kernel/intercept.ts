@@ -116,8 +116,9 @@ export async function removeRules(
 async function layTables(options: InterceptOptions, state: HostState, place: RulesPlace): Promise<readonly string[]> {
   const lay = (rules: InterceptOptions) => run(place, 'nft', ['-f', '-'], renderTables(rules));
   const unmarked = { ...options, sendsMarks: false };
-  const isLaid = (rules: InterceptOptions) => state.ruleset.includes(`chain ${signatureOf(rules)} {`);
-  if (options.holds && (isLaid(options) || isLaid(unmarked))) return [];
+  const isLaid = (rules: InterceptOptions) => state.ruleset.includes(signatureOf(rules));
+  if (options.holds && (isLaid(options) || isLaid(unmarked)))
+    return ['these rules were there already, and keep what the hold knows'];
   try {
     await lay(options);
     return [];

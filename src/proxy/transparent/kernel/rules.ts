@@ -112,13 +112,13 @@ export function renderRules(options: InterceptOptions): string {
 export function renderTables(options: InterceptOptions): string {
   const tables = [mainTable(options)];
   if (options.failOpen) tables.push(openTable('ip'), openTable('ip6'));
-  if (options.holds) tables.push(`add chain inet ${TABLE} ${signatureOf(options)}`);
+  if (options.holds) tables.push(`table inet ${TABLE} {\n  chain signature {\n    ${signatureOf(options)}\n  }\n}`);
   return [renderRemoval(), ...tables].join('\n');
 }
 
-/** The name of an empty chain by which exactly these rules are recognised. Rules with a hold are not laid again, because that would empty their sets. */
+/** A rule without effect by which exactly these rules are recognised. Rules with a hold are not laid again, because that would empty their sets. */
 export function signatureOf(options: InterceptOptions): string {
-  return `rules_${hash('sha256', mainTable(options)).slice(0, 16)}`;
+  return `return comment "rules ${hash('sha256', mainTable(options)).slice(0, 16)}"`;
 }
 
 /** An nftables file that removes all our tables. It declares each one first, because deleting a table that does not exist fails. */

@@ -5,6 +5,7 @@ import type { PolicySettings } from '../../../../src/policy/decide.ts';
 import type { Absence, FenceRules } from '../../../../src/proxy/engine.ts';
 import { keepLease, RENEW_EVERY_MS, STEADY_MS } from '../../../../src/proxy/transparent/hold/lease.ts';
 import { NOTES, type Note, ORDER, writeOrder } from '../../../../src/proxy/transparent/hold/messages.ts';
+import { CHANGES_PER_STEP, STEPS_PER_ROUND } from '../../../../src/proxy/transparent/hold/teller.ts';
 
 const POLICY = { stage: 'enforce', sends: 'none', takes: 'none', wire: 'none' } as PolicySettings;
 const nameOf = (order: number) => Object.entries(ORDER).find(([, value]) => value === order)?.[0];
@@ -20,14 +21,14 @@ function setUp() {
   };
   const told: string[] = [];
   const give = (order: number, number = 0) => {
-    if (!kernel.hasHold || (order === ORDER.renew && !kernel.isGreeted)) return false;
+    if (!kernel.hasHold || ((order === ORDER.renew || order === ORDER.testGreeted) && !kernel.isGreeted)) return false;
     const note = NOTES.find((one) => writeOrder(one) === order);
     if (note !== undefined) kernel.notes[note] = number;
     else if (order === ORDER.renew) kernel.renewals++;
     else if (order === ORDER.greet) kernel.isGreeted = true;
     else if (order === ORDER.countPassed) kernel.notes['count'] = kernel.passed++;
     else if (order === ORDER.countDropped) kernel.notes['count'] = kernel.notes['droppedBefore'] ?? 0;
-    else told.push(`${nameOf(order)}`);
+    else if (order !== ORDER.testGreeted) told.push(`${nameOf(order)}`);
     return true;
   };
   let tick = () => {};
@@ -60,45 +61,63 @@ function setUp() {
   return { kernel, world, start, run };
 }
 
-const ALL = ['guarding', 'translating', 'addMember a', 'addMember b'];
+const ALL = ['guarding', 'appLacksLabel', 'translating', 'addMember a', 'addMember b'];
 
-t.test('the kernel is told what changes, and everything each minute and after new rules', async (t) => {
-  const { kernel, world, start, run } = setUp();
-  start();
-  t.strictSame(run(), ALL);
-  t.strictSame(run(59_000), []);
-  t.strictSame(run(1_000), ALL);
-  kernel.isGreeted = false;
-  t.strictSame(run(), ALL);
-  const admission = { ...world.rules.admission, dns: ['a', 'b', 'c', 'd'], newOwners: ['c', 'x'] };
-  const addresses = { members: ['e'], foreigners: ['b'] };
-  world.rules = { ...world.rules, policy: { ...POLICY, stage: 'observe' }, admission, addresses };
-  t.strictSame(run(), ['observing', 'notTranslating', 'removeMember b', 'doubtMember c', 'addMember d', 'addMember e']);
-  t.strictSame(world.absences, []);
-});
+t.test(
+  'the kernel is told what changes, and each member again in every round, and everything after new rules',
+  async (t) => {
+    const { kernel, world, start, run } = setUp();
+    start();
+    t.strictSame(run(0), ALL);
+    t.strictSame(run(STEPS_PER_ROUND * RENEW_EVERY_MS), ['addMember a', 'addMember b']);
+    kernel.isGreeted = false;
+    t.strictSame(run(), ALL);
+    const admission = { ...world.rules.admission, dns: ['a', 'b', 'c', 'd'], newOwners: ['c', 'x'] };
+    const addresses = { members: ['e'], foreigners: ['b'] };
+    world.rules = { ...world.rules, policy: { ...POLICY, stage: 'observe' }, admission, addresses };
+    const changes = ['removeMember b', 'doubtMember c', 'addMember d', 'addMember e'];
+    t.strictSame(run(), ['observing', 'appSpeaksLabel', 'notTranslating', ...changes, 'addMember a']);
+    t.strictSame(world.absences, []);
+  },
+);
 
-t.test('rules without a hold are told nothing, and a fence that is starting takes no lease', async (t) => {
+t.test('rules without a hold are told nothing, nor is anybody by a fence that is starting', async (t) => {
   const { kernel, world, start, run } = setUp();
   kernel.hasHold = false;
   start();
   t.strictSame(run(), []);
   kernel.hasHold = true;
   world.rules = { ...world.rules, starting: true };
-  t.strictSame([run(), kernel.renewals], [[], 0]);
+  t.strictSame([run(), kernel.renewals], [[], 1], 'it takes the lease, because only frames end its start');
 });
 
-t.test('a fence that was late waits until it has been on time, and reports once', async (t) => {
+t.test('a fence that stays late takes no lease, but tells the kernel of changes and reports the lapse', async (t) => {
   const { kernel, world, start, run } = setUp();
   start();
-  for (let i = 0; i < 10; i++) {
+  run(0);
+  world.rules = { ...world.rules, admission: { ...world.rules.admission, dns: ['a'] } };
+  const told = Array.from({ length: 10 }, () => {
     world.nowMs += 900;
-    run();
-  }
+    return run();
+  });
+  t.ok(told[0]?.includes('removeMember b'));
+  t.strictSame(world.absences, [{ endMs: world.nowMs, ms: 10_000, passed: 0, dropped: 0 }]);
   run(STEADY_MS - RENEW_EVERY_MS);
   t.equal(kernel.renewals, 1);
   kernel.passed += 7;
   run(1_000);
-  t.strictSame(world.absences, [{ endMs: world.nowMs - 900, ms: 13_000, passed: 7, dropped: 0 }]);
+  t.strictSame(world.absences.slice(1), [{ endMs: world.nowMs - 900, ms: STEADY_MS, passed: 7, dropped: 0 }]);
+});
+
+t.test('a large ring is told in steps', async (t) => {
+  const { world, start, run } = setUp();
+  const dns = Array.from({ length: 1_000 }, (_, i) => `m${i}`);
+  world.rules = { ...world.rules, admission: { ...world.rules.admission, dns } };
+  start();
+  const members = (told: string[]) => told.filter((one) => one.startsWith('addMember'));
+  const first = members(run(0));
+  t.equal(first.length, CHANGES_PER_STEP);
+  t.equal(new Set([...first, ...members(run(2_000))]).size, dns.length);
 });
 
 t.test('the next process reports the gap, unless it took over at once', async (t) => {

@@ -1,0 +1,88 @@
+/** Keeps the kernel's knowledge of a fence's stage and members current, and finds the members whose marks do not arrive. It works in small steps. */
+import { wireDialect } from '../../../policy/stage.ts';
+import type { FenceRules } from '../../engine.ts';
+import type { HoldChannel } from './channel.ts';
+import { ORDER } from './messages.ts';
+
+/** Changes that one step tells. A gateway's fences share a thread, and all of their steps together must take far less time than a lease lasts. */
+export const CHANGES_PER_STEP = 64;
+/** Steps of a round, in which every member is told again and its marks are tested: some 20 s. The kernel forgets members after 15 minutes. */
+export const STEPS_PER_ROUND = 200;
+
+export interface Teller {
+  step(rules: FenceRules): void;
+  /** The kernel knows nothing any more. */
+  forget(): void;
+}
+
+/** The order that applies to each member's address. */
+type Orders = ReadonlyMap<string, number>;
+
+/** `onUnmarked` gets the addresses without marks whenever they change. One counts after two rounds, because a new member has sent nothing yet. */
+export function createTeller(channel: HoldChannel, onUnmarked: (addresses: readonly string[]) => void): Teller {
+  let told: FenceRules | undefined;
+  let orders: Orders = new Map();
+  const changes = new Map<string, number>();
+  let round = { steps: 0, addresses: [] as readonly string[], unmarked: [] as string[] };
+  let unmarkedBefore: ReadonlySet<string> = new Set();
+  let reported = '';
+
+  const take = (rules: FenceRules) => {
+    told = rules;
+    tellStage(channel, rules);
+    const before = orders;
+    orders = memberOrders(rules);
+    for (const address of before.keys()) if (!orders.has(address)) changes.set(address, ORDER.removeMember);
+    for (const [address, order] of orders) if (before.get(address) !== order) changes.set(address, order);
+  };
+  const beginRound = () => {
+    const twice = round.unmarked.filter((address) => unmarkedBefore.has(address));
+    unmarkedBefore = new Set(round.unmarked);
+    if (twice.join() !== reported) onUnmarked(twice);
+    reported = twice.join();
+    round = { steps: 0, addresses: [...orders.keys()], unmarked: [] };
+  };
+  const goOnWithRound = () => {
+    const size = Math.ceil(round.addresses.length / STEPS_PER_ROUND);
+    for (const address of round.addresses.slice(round.steps * size, (round.steps + 1) * size)) {
+      const order = orders.get(address);
+      if (order === undefined) continue;
+      channel.giveAbout(order, address);
+      if (!channel.giveAbout(ORDER.testMarks, address)) round.unmarked.push(address);
+    }
+    if (++round.steps === STEPS_PER_ROUND) beginRound();
+  };
+  return {
+    step(rules) {
+      const isFirst = told === undefined;
+      if (rules !== told) take(rules);
+      let left = CHANGES_PER_STEP;
+      for (const [address, order] of changes) {
+        if (left-- === 0) break;
+        changes.delete(address);
+        channel.giveAbout(order, address);
+      }
+      if (isFirst) beginRound();
+      else goOnWithRound();
+    },
+    forget() {
+      told = undefined;
+      orders = new Map();
+    },
+  };
+}
+
+function tellStage(channel: HoldChannel, { policy: { stage, sends, wire } }: FenceRules): void {
+  const lacksLabel = stage !== 'observe' && sends === 'none';
+  channel.give(stage === 'observe' ? ORDER.observing : ORDER.guarding);
+  channel.give(lacksLabel ? ORDER.appLacksLabel : ORDER.appSpeaksLabel);
+  channel.give(lacksLabel && wireDialect(stage, wire) === 'own' ? ORDER.translating : ORDER.notTranslating);
+}
+
+function memberOrders({ admission, addresses }: FenceRules): Orders {
+  const orders = new Map<string, number>();
+  for (const address of [...admission.dns, ...(addresses?.members ?? [])]) orders.set(address, ORDER.addMember);
+  for (const address of admission.newOwners) if (orders.has(address)) orders.set(address, ORDER.doubtMember);
+  for (const address of [...admission.misnamed, ...(addresses?.foreigners ?? [])]) orders.delete(address);
+  return orders;
+}
