@@ -70,7 +70,7 @@ t.test('joins through a ClusterIP', { skip }, async (t) => {
       gateway
         .process()
         .lines()
-        .filter((line) => line.includes('answers 403')).length,
+        .filter((line) => /the Services of .* answers 403/.test(line)).length,
       1,
     );
   });
