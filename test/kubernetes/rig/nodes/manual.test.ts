@@ -79,18 +79,15 @@ function climb(t: Test, cluster: Cluster, { chart }: gateways.Version): Promise<
 /** A pod of each ring crashes. A foreign member of the same app gets its address, which the ring still dials, and dials the ring too. */
 async function recycleAddresses(t: Test, cluster: Cluster): Promise<void> {
   const podOf = async (name: string) => (await rings.memberPods(cluster)).find((pod) => pod.name === name);
-  const heirOf = ({ name, app }: rings.Ring): rings.Ring => ({ name: `heir-of-${name}`, app, isFenced: false });
+  const { heirOf } = rings;
   await scene(t, cluster, { size: SMALLER }, async () => {
     const before = await rings.memberPods(cluster);
     await resizeRings(cluster, SMALLER);
     await rings.untilPods(cluster, SMALLER * rings.RINGS.length);
     for (const ring of rings.RINGS) {
-      const { address, node } = before.find(({ name }) => name === `${ring.name}-${SMALLER}`) as Pod;
-      const heir = `${heirOf(ring).name}-0`;
-      await cluster.chooseNextAddress(address);
-      await rings.applyRing(cluster, heirOf(ring), 1, { joins: ring.name, node });
-      await waitUntil(`${heir} runs`, async () => ((await podOf(heir)) === undefined ? ['it is not ready'] : []));
-      t.equal((await podOf(heir))?.address, address, `${heir} has the address of the crashed pod`);
+      const crashed = before.find(({ name }) => name === `${ring.name}-${SMALLER}`) as Pod;
+      const heir = await rings.startHeir(cluster, ring, crashed);
+      t.equal(heir.address, crashed.address, `${heir.name} has the address of the crashed pod`);
     }
     await sleep(WATCH_MS);
     for (const ring of rings.RINGS) {

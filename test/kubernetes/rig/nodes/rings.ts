@@ -59,16 +59,18 @@ function librariesOf(programs: readonly string[]): ReadonlySet<string> {
   return new Set(text.match(/\/\S+(?= \(0x)/g));
 }
 
-interface Placement {
+export interface Placement {
   /** The Service that new members dial: by default the headless one of their own ring, which has the ring's name. */
   readonly joins?: string | undefined;
   /** By default the pods are spread evenly. */
   readonly node?: NodeNumber;
+  /** Whether the kubelet restarts a member whose gossip port takes no connection. */
+  readonly isProbed?: boolean;
 }
 
 /** Creates a ring or changes its size. All new pods start at once, and a pod that is one too many ends without a goodbye. */
 export function applyRing(cluster: Cluster, ring: Ring, replicas: number, placement: Placement = {}): Promise<void> {
-  const { joins = ring.name, node } = placement;
+  const { joins = ring.name, node, isProbed } = placement;
   const metadata = { name: ring.name, namespace: NAMESPACE };
   const own = { 'app.kubernetes.io/instance': ring.name };
   const labels = ring.isFenced ? { ...own, 'app.kubernetes.io/part-of': 'memberlist' } : own;
@@ -78,6 +80,7 @@ export function applyRing(cluster: Cluster, ring: Ring, replicas: number, placem
     command: ['/bin/member.sh', ring.app, `${joins}.${NAMESPACE}.svc.cluster.local`],
     env: [{ name: 'POD_IP', valueFrom: { fieldRef: { fieldPath: 'status.podIP' } } }],
     ports: [{ name: 'gossip', containerPort: 7946 }],
+    ...(isProbed && { livenessProbe: { tcpSocket: { port: 7946 }, initialDelaySeconds: 20, periodSeconds: 5 } }),
     // Without a request a pod gets next to no CPU on a busy machine.
     resources: { requests: { cpu: '60m' } },
     volumeMounts: [{ name: 'logs', mountPath: '/logs' }],
@@ -133,6 +136,19 @@ export async function applyClusterIp(cluster: Cluster, ring: Ring): Promise<{ na
     '-o=jsonpath={.spec.clusterIP}',
   );
   return { name, address };
+}
+
+/** A ring that no gateway guards, whose one pod gets the address of a crashed pod of `ring`. */
+export const heirOf = ({ name, app }: Ring): Ring => ({ name: `heir-of-${name}`, app, isFenced: false });
+
+/** Starts the heir of `ring` at the address of `crashed`. It dials the ring too. Resolves with its pod. */
+export async function startHeir(cluster: Cluster, ring: Ring, crashed: Pod): Promise<Pod> {
+  const name = `${heirOf(ring).name}-0`;
+  const find = async () => (await memberPods(cluster)).find((pod) => pod.name === name);
+  await cluster.chooseNextAddress(crashed.address);
+  await applyRing(cluster, heirOf(ring), 1, { joins: ring.name, node: crashed.node });
+  await waitUntil(`${name} runs`, async () => ((await find()) === undefined ? ['it is not ready'] : []));
+  return (await find()) as Pod;
 }
 
 export const isOfRing = (ring: Ring, name: string): boolean => RegExp(`^${ring.name}-\\d`).test(name);

@@ -1,7 +1,17 @@
 /** What must hold in every scene on real nodes, by the words of the members themselves. */
 import type { Test } from 'tap';
 import { type Cluster, type NodeNumber, PATIENCE_MS, problemsAfterWaiting, waitUntil } from './cluster.ts';
-import { applyRing, isOfRing, memberLogs, memberPods, RINGS, type Ring, type View, viewOf } from './rings.ts';
+import {
+  applyRing,
+  isOfRing,
+  memberLogs,
+  memberPods,
+  type Placement,
+  RINGS,
+  type Ring,
+  type View,
+  viewOf,
+} from './rings.ts';
 
 /** A dskit member writes its heartbeat every 2 s. One that is older than this does not arrive any more. */
 const HEARTBEAT_MAX_AGE_S = 30;
@@ -16,16 +26,16 @@ export interface Expected {
 }
 
 /** Starts all rings without any fence, and waits until they are whole. */
-export async function startRings(cluster: Cluster, size: number): Promise<void> {
+export async function startRings(cluster: Cluster, size: number, placement?: Placement): Promise<void> {
   // One pod comes first, because pods that start together may each find only themselves.
   for (const replicas of [1, size]) {
-    await resizeRings(cluster, replicas);
+    await resizeRings(cluster, replicas, placement);
     await waitUntil('the rings are whole', async () => (await survey(cluster, replicas)).problems);
   }
 }
 
-export async function resizeRings(cluster: Cluster, size: number): Promise<void> {
-  await Promise.all(RINGS.map((ring) => applyRing(cluster, ring, size)));
+export async function resizeRings(cluster: Cluster, size: number, placement?: Placement): Promise<void> {
+  await Promise.all(RINGS.map((ring) => applyRing(cluster, ring, size, placement)));
 }
 
 /**
