@@ -168,13 +168,13 @@ groups:
             or ringfence_away_seconds
               * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
               group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
-          ) > 10
+          ) > 30
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: A fence of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} was down, frozen or short of CPU.
-          description: The kernel passed its members' gossip unread meanwhile. Run `ringfence status` to see which it was and for how long, and look for restarts and a CPU limit.
+          summary: A fence of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} was down, frozen or short of CPU for more than 30 s within an hour.
+          description: Run `ringfence status` to see for how long, and what the kernel passed unread and dropped meanwhile. Look for restarts, and for limits on memory and CPU.
           runbook_url: docs/monitoring.md#ringfencewasaway
       - alert: RingfencePodsWaiting
         expr: ringfence_gateway_pods{state="waiting"} > 0

@@ -1,4 +1,5 @@
 /** The rules for Prometheus. Each alert has a heading of its name in docs/monitoring.md. */
+import { LONG_AWAY_MS } from '../../src/telemetry/away.ts';
 import {
   aggregate,
   block,
@@ -126,11 +127,11 @@ export const ALERTS: readonly Alert[] = [
   {
     name: 'RingfenceWasAway',
     severity: 'warning',
-    expr: `${aggregate('max', RING, withRing(EVERYWHERE, 'ringfence_away_seconds'))} > 10`,
+    expr: `${aggregate('max', RING, withRing(EVERYWHERE, 'ringfence_away_seconds'))} > ${LONG_AWAY_MS / 1_000}`,
     for: '1m',
-    summary: `A fence of ring ${THE_RING} was down, frozen or short of CPU.`,
+    summary: `A fence of ring ${THE_RING} was down, frozen or short of CPU for more than ${LONG_AWAY_MS / 1_000} s within an hour.`,
     description:
-      "The kernel passed its members' gossip unread meanwhile. Run `ringfence status` to see which it was and for how long, and look for restarts and a CPU limit.",
+      'Run `ringfence status` to see for how long, and what the kernel passed unread and dropped meanwhile. Look for restarts, and for limits on memory and CPU.',
   },
   {
     name: 'RingfencePodsWaiting',

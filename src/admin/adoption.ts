@@ -2,6 +2,7 @@
 
 import type { Belonging } from '../adoption/readiness/belonging.ts';
 import type { Evidence, ProbeLeg } from '../adoption/readiness/evidence.ts';
+import { marksOf } from '../adoption/readiness/marks.ts';
 import type { Step } from '../adoption/readiness/readiness.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../policy/stage.ts';
 import { escapeBytes, escapeText } from '../protocol/codec/text.ts';
@@ -49,13 +50,20 @@ function fullOf(fence: FenceState) {
   const { evidence } = fence.adoption;
   const rows = [...evidence.evidence()].sort(livingFirst);
   const judged = new Map<string | undefined, Belonging>(judgedMembers(fence).map((one) => [one.member.name, one]));
+  const { arriving = [], missing = [] } = marksOf(evidence.situation()) ?? {};
+  const marks = new Map([
+    ...arriving.map((row) => [row.address, 'arrive'] as const),
+    ...missing.map((row) => [row.address, 'missing'] as const),
+  ]);
   return {
     at: time(fence.context.now()),
     next: nextStage(fence) ?? null,
     readyToAdvance: readyToAdvance(fence),
     steps: possibleSteps(fence).map((to) => showStep(evidence.step(to))),
     membersTotal: rows.length,
-    members: rows.slice(0, ADOPTION_ROWS_MAX).map((row) => showMember(row, judged.get(row.name))),
+    members: rows
+      .slice(0, ADOPTION_ROWS_MAX)
+      .map((row) => ({ ...showMember(row, judged.get(row.name)), marks: marks.get(row.address) ?? null })),
     fallbacks: showFallbacks(fence, ADOPTION_ROWS_MAX),
     removable: evidence.removable(),
     dns: showDns(fence),

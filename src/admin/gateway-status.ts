@@ -1,6 +1,13 @@
 /** What `/api/v1/status` of a gateway says besides its fences: rings first, then pods by name, then the API server. Keys are part of the API. */
 
-import { type Objection, objectionText, type Readiness, type Step } from '../adoption/readiness/readiness.ts';
+import { onceEach } from '../adoption/readiness/marks.ts';
+import {
+  type Objection,
+  objectionText,
+  type Readiness,
+  type Step,
+  unmarkedNote,
+} from '../adoption/readiness/readiness.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../policy/stage.ts';
 import { KEYS_MISMATCH_TEXT } from '../ring/key-fit.ts';
 import { alarmText, warningText } from '../ring/merge/merged-rings.ts';
@@ -15,8 +22,9 @@ import {
 import type { PeerText } from '../telemetry/peer-text.ts';
 import type { RejectionRow } from '../telemetry/recent-rejections.ts';
 import { nextStage } from './adoption.ts';
+import { awayStatus, marksStatus } from './hold.ts';
 import { time, timeOrNull } from './http.ts';
-import { appLabelNote, failedJoinsNote, holdNotes } from './notes.ts';
+import { appLabelNote, failedJoinsNote } from './notes.ts';
 
 /** Findings, objections and rejected peers that are listed for a ring. */
 const ROWS_MAX = 5;
@@ -32,6 +40,7 @@ export function gatewayStatus(gateway: GatewayState, state: ProcessState) {
     rings: withPods(ringsOf(state.fences), pods).map((ring) => ringStatus(ring, pods, gateway)),
     pods: podsStatus(pods, state),
     apiServer: { isKnown, lastAnswer: timeOrNull(lastAnswerMs), problem: problem ?? null },
+    away: awayStatus(state.fences),
   };
 }
 
@@ -70,7 +79,6 @@ export function problemsOf(fence: FenceState, notReady: ProcessState['notReady']
     ...appLabelNote(fence),
     ...otherPortsNote(fence),
     ...failedJoinsNote(fence),
-    ...holdNotes(fence),
   ];
 }
 
@@ -94,6 +102,7 @@ function ringStatus(ring: LocalRing, pods: readonly LocalPodState[], gateway: Ga
     doubt: gateway.doubts().get(cluster) ?? null,
     next: nextStep(fences, gateway),
     rejected: rejectedPeers(fences, nowMs, gateway),
+    marks: marksStatus(fences),
   };
 }
 
@@ -107,7 +116,7 @@ function nextStep(fences: readonly FenceState[], { peerText }: GatewayState) {
   });
   const [first] = steps;
   if (first === undefined) return null;
-  const { readiness, against } = joinSteps(steps);
+  const { readiness, against, marksNotes } = joinSteps(steps);
   const machines = behind.map(({ adoption }) => adoption.machine);
   return {
     to: first.to,
@@ -121,10 +130,12 @@ function nextStep(fences: readonly FenceState[], { peerText }: GatewayState) {
       .map(({ objection, fences }) => ({ text: sayObjection(objection, peerText), cuts: objection.cuts, fences })),
     auto: machines.every((machine) => machine.auto()),
     waitsFor: machines.map((machine) => machine.waitsFor()).find((text) => text !== undefined) ?? null,
+    /** What the step would cost where marks do not arrive. It does not stand against the step. */
+    marksNote: marksNotes[0] ?? null,
   };
 }
 
-/** The same step of several fences as one: the worst readiness, and each objection once, with the fences that have it. */
+/** The same step of several fences as one: the worst readiness, each objection once with the fences that have it, and one note on marks. */
 export function joinSteps(steps: readonly (Step & { readonly fence: string })[]) {
   // Most fences say the same of the same member; figures in their texts differ.
   const objections = new Map<string, { objection: Objection; readonly fences: string[] }>();
@@ -142,7 +153,8 @@ export function joinSteps(steps: readonly (Step & { readonly fence: string })[])
   );
   const verdicts = new Set(steps.map((step) => step.readiness));
   const readiness: Readiness = verdicts.has('unsafe') ? 'unsafe' : verdicts.has('unknown') ? 'unknown' : 'safe';
-  return { readiness, against } as const;
+  const marksNotes = unmarkedNote(onceEach(steps.flatMap(({ unmarked = [] }) => unmarked)));
+  return { readiness, against, marksNotes } as const;
 }
 
 /** Whom gossip does not name, or the rules do not, may be known as a pod. */

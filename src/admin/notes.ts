@@ -7,7 +7,6 @@ import { NOT_LISTED_YET } from '../policy/reason.ts';
 import { isPodsName, listingOf } from '../policy/ring-pods.ts';
 import type { Stage } from '../policy/stage.ts';
 import { escapeText } from '../protocol/codec/text.ts';
-import { absenceText } from '../proxy/absences.ts';
 import { appLabelMismatch } from '../ring/app-label.ts';
 import { KEYS_MISMATCH_TEXT } from '../ring/key-fit.ts';
 import { PARTING_TEXT } from '../ring/merge/merged-rings.ts';
@@ -30,7 +29,7 @@ export function notesOf(
   const stage = adoption.machine.stage();
   const notes = stage === 'enforce' ? keptOutNotes(fence) : [NOT_PROTECTED[stage], ...halfLabelledNote(fence)];
   if (config.labelWarning !== undefined) notes.unshift(config.labelWarning);
-  notes.unshift(...appLabelNote(fence), ...otherPortsNote(fence), ...failedJoinsNote(fence), ...holdNotes(fence));
+  notes.unshift(...appLabelNote(fence), ...otherPortsNote(fence), ...failedJoinsNote(fence));
   if (!context.admission().hasRules && stage !== 'observe') notes.push(NO_RULES[stage]);
   if (!guardsOutbound(config)) {
     notes.push('A listen fence guards inbound gossip only: what the app itself dials does not pass it.');
@@ -68,34 +67,6 @@ export function appLabelNote({ adoption, inspection, config }: FenceState): stri
   if (adoption.machine.stage() === 'observe') return [];
   const mismatch = appLabelMismatch(inspection.ring?.appLabel(), config.dialects.sends);
   return mismatch === undefined ? [] : [`WRONG SETTINGS: ${mismatch}.`];
-}
-
-/** What an operator should know of the hold. */
-export function holdNotes(fence: FenceState): string[] {
-  return [...absenceNote(fence), ...unmarkedNote(fence)];
-}
-
-/** Names the living members whose marks do not arrive, and what the ring would lose for that. At `observe` nobody sends marks. */
-function unmarkedNote({ path, adoption, config }: FenceState): string[] {
-  const addresses = new Set(path.unmarked?.());
-  if (addresses.size === 0 || adoption.machine.stage() === 'observe') return [];
-  const rows = ownMembers(adoption).filter(({ state, address }) => state === 'alive' && addresses.has(address));
-  if (rows.length === 0) return [];
-  const more = rows.length > LINES_MAX ? ` and ${rows.length - LINES_MAX} more` : '';
-  const who = `${rows.slice(0, LINES_MAX).map(whoText).join(', ')}${more}`;
-  const lost =
-    config.dialects.sends === 'none' ? ', and from label on such a member is lost while its own fence is away' : '';
-  const causes = 'They lack whenDown: hold or are at observe, or the network resets DSCP';
-  return [`NO MARKS from ${who}: while this fence is away a new owner of such an address gets in${lost}. ${causes}.`];
-}
-
-/** Tells of the last hour's absences of the fence, in which the kernel held its ring. */
-function absenceNote({ path, context }: FenceState): string[] {
-  const absences = path.absences?.();
-  if (absences === undefined || absences.count === 0) return [];
-  const ago = `until ${spanText(context.now() - absences.endMs)} ago`;
-  const when = absences.count === 1 ? ago : `${absences.count} times within the last hour and ${ago}`;
-  return [`WAS AWAY: ${when}, ${absenceText(absences)}.`];
 }
 
 /** Names the members whose join a fence has cost and cannot make up for, and the ways out. Empty when there are none. */

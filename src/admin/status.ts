@@ -9,6 +9,7 @@ import { type FenceState, foreignAddresses, type ProcessState } from '../telemet
 import { peerTextOf } from '../telemetry/peer-text.ts';
 import { nextStage, readyToAdvance, showDns, showFallbacks } from './adoption.ts';
 import { gatewayStatus } from './gateway-status.ts';
+import { awayStatus, marksStatus } from './hold.ts';
 import { time } from './http.ts';
 import { notesOf } from './notes.ts';
 
@@ -33,6 +34,8 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
   const open = path.counts();
   const notReady = state.notReady(config.name);
   const encryption = encryptionStatus(fence);
+  const [away, marks] = [awayStatus([fence]), marksStatus([fence])];
+  const peerText = state.gateway?.peerText ?? peerTextOf(config.dns);
   return {
     name: config.name,
     cluster: escapeBytes(config.label, config.label.length),
@@ -64,7 +67,9 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
     encryption,
     tls: tlsStatus(fence),
     adoption: adoptionStatus(fence),
-    notes: notesOf(fence, encryption, state.fileProblems(), state.gateway?.peerText ?? peerTextOf(fence.config.dns)),
+    notes: [away?.note ?? [], marks?.note ?? [], notesOf(fence, encryption, state.fileProblems(), peerText)].flat(),
+    away,
+    marks,
   };
 }
 

@@ -50,6 +50,7 @@ export async function openDemoFences(
     rejection: tellFirst(pods, narrator),
     fault: () => undefined,
     findings: () => undefined,
+    absence: () => undefined,
     say: (fence, _level, message) => {
       if (!isQuiet) narrator.say('fence', `${fence} fence`, message);
     },

@@ -1,13 +1,17 @@
 /** Builds the adoption of one fence: its admission rules, the questions to other members, and the stage machine, which judges steps by their answers. */
+
+import { isDeepStrictEqual } from 'node:util';
 import { createAdminAsker, createFleet, type Fleet } from '../adoption/fleet.ts';
 import { createPinger } from '../adoption/ping.ts';
 import { createProber } from '../adoption/prober.ts';
 import { namesOthers } from '../adoption/readiness/alone.ts';
+import type { MarksReport } from '../adoption/readiness/marks.ts';
 import { askAlone, type SharedAnswers } from '../adoption/shared-answers.ts';
 import { impossible, type StageBounds, type StageOrigin, stageAbove } from '../adoption/stage-guard.ts';
 import { changeText, createStageMachine, type OwnedStageMachine } from '../adoption/stages.ts';
 import { createStarter, type FirstStage, type Starter } from '../adoption/starter.ts';
 import { NO_RING, type RingMemory, type StateFile } from '../adoption/state-file.ts';
+import type { FenceConfig } from '../config/resolve.ts';
 import { FenceAdmission } from '../dns/admission.ts';
 import type { Lookup } from '../dns/lookup.ts';
 import { listingOf } from '../policy/ring-pods.ts';
@@ -15,7 +19,7 @@ import type { Stage } from '../policy/stage.ts';
 import type { Clock } from '../process/clock.ts';
 import { parseAddress } from '../protocol/address.ts';
 import { appSeals } from '../proxy/app.ts';
-import type { FenceContext, StreamSettings, UnclearPeer } from '../proxy/engine.ts';
+import type { FenceContext, KnownAddresses, StreamSettings, UnclearPeer } from '../proxy/engine.ts';
 import type { Network } from '../proxy/network.ts';
 import type { Ring } from '../ring/ring.ts';
 import { createPeerLog, FELL_BACK, LEFT } from '../telemetry/log/ring-log.ts';
@@ -55,6 +59,8 @@ export interface AdoptionOptions {
   setRules(change: RulesChange): Promise<void>;
   /** Called when every question about the peer at `address` is answered, so that its waiting frames can be judged. */
   answered(address: string): void;
+  /** As in DataPath. */
+  unmarked(): readonly string[] | undefined;
 }
 
 export interface FenceAdoption {
@@ -64,8 +70,8 @@ export interface FenceAdoption {
   /** Finds out who an unknown peer is, while its frames wait. Calls `answered` at the end. */
   ask(peer: UnclearPeer): void;
   /**
-   * Called every few seconds: logs peers that fell back, and checks members that may belong to another cluster, by pings and through their fences. Both use
-   * the same evidence, so they come together. Resolves when all have answered or time is over.
+   * Called every few seconds: logs peers that fell back, tells the hold its members, and checks members that may belong to another cluster, by pings and
+   * through their fences. All use the same evidence, so they come together. Resolves when all have answered or time is over.
    */
   watchPeers(): Promise<void>;
   /** Asks the fences of a few listed peers for their stages. Ends within a bound and never rejects. */
@@ -120,6 +126,7 @@ export function composeAdoption(options: AdoptionOptions): FenceAdoption {
     fence: ({ address, name }) => probes.fleet.report(address, name),
     fenceAsked: (address) => options.adminPort === 0 || probes.fleet.asked(address),
     local: own,
+    marks: () => marksReport(config().mode, options.unmarked(), own),
     sealedWithoutKeys: () => appSeals(context) === true && context.payload.keyring() === undefined,
   });
   const identity = composeIdentity(options, {
@@ -131,6 +138,7 @@ export function composeAdoption(options: AdoptionOptions): FenceAdoption {
     stage: () => machine.stage(),
   });
   const logFallbacks = watchFallbacks(config().name, evidence, options);
+  const tellHold = keepHoldCurrent(evidence, options);
   const machine = createMachine(options, evidence, probes.fleet);
   const starter = options.first.starting ? startFromPeers(options, machine, admission, probes.fleet, own) : undefined;
   /** Open questions about each address. `answered` ends the wait of all its frames, so it is called after the last answer. */
@@ -157,6 +165,7 @@ export function composeAdoption(options: AdoptionOptions): FenceAdoption {
     joinsWithoutKeys: identity.joinsWithoutKeys,
     watchPeers() {
       logFallbacks();
+      tellHold();
       void ready.look(stageAbove(machine.stage()) !== undefined && !namesOthers(evidence.evidence()));
       if (machine.climbedAlone()) {
         // The app may only have been slow to join a ring that is at another stage. So the fences of its first peers are still asked.
@@ -187,6 +196,28 @@ export function composeAdoption(options: AdoptionOptions): FenceAdoption {
       probes.fleet.stop();
       admission.stop();
     },
+  };
+}
+
+/** Members at the app's own address are reached over lo, where nothing is marked or held. */
+function marksReport(
+  mode: FenceConfig['mode'],
+  unmarked: readonly string[] | undefined,
+  own: OwnAddresses,
+): MarksReport | undefined {
+  if (mode.kind !== 'transparent' || unmarked === undefined) return undefined;
+  return { whenDown: mode.whenDown, unmarked: new Set(unmarked.filter((address) => !own.has(address))) };
+}
+
+/** Makes a function that puts the known addresses into the rules whenever they have changed, if the kernel passes members while the fence is away. */
+function keepHoldCurrent(evidence: FenceEvidence, { keeper, setRules }: AdoptionOptions): () => void {
+  let told: KnownAddresses | undefined;
+  return () => {
+    const { mode } = keeper.config();
+    if (mode.kind !== 'transparent' || mode.whenDown === 'closed') return;
+    const addresses = evidence.knownAddresses();
+    if (!isDeepStrictEqual(addresses, told)) void setRules({ addresses });
+    told = addresses;
   };
 }
 

@@ -35,10 +35,12 @@ import type { PolicySettings } from '../policy/decide.ts';
 import { listingOf } from '../policy/ring-pods.ts';
 import type { Stage } from '../policy/stage.ts';
 import { escapeText } from '../protocol/codec/text.ts';
+import type { KnownAddresses } from '../proxy/engine.ts';
 import { isOtherPod, NO_QUARANTINE_RULES } from '../ring/merge/quarantine.ts';
 import type { PeerRecord, PeerTable } from '../ring/peers.ts';
 import type { Ring } from '../ring/ring.ts';
 import type { AdoptionEvidence } from '../telemetry/fence-state.ts';
+import { knownAddresses } from './known-addresses.ts';
 
 /** How long gathered evidence is used again, ms. To gather it anew means walking every table: some 20 ms for 10,000 members. */
 const FRESH_MS = 1_000;
@@ -79,6 +81,7 @@ export interface EvidenceParts {
   readonly local: { has(address: string): boolean; readonly port: number };
   /** Whether gossip was seen to be encrypted, and there are no keys. */
   sealedWithoutKeys(): boolean;
+  marks?(): Situation['marks'];
 }
 
 export interface FenceEvidence extends AdoptionEvidence {
@@ -93,6 +96,8 @@ export interface FenceEvidence extends AdoptionEvidence {
    * that gossip does not call dead or gone, each once its fence was asked, and unless that fence is known to drop the ping.
    */
   pingTargets(): readonly ProbeTarget[];
+  /** Whom the kernel lets through while the fence is away, and whom it must not. */
+  knownAddresses(): KnownAddresses;
 }
 
 /** The time for which the fence has watched its ring counts from this call. Uses no timers. */
@@ -151,6 +156,10 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       const seen = look();
       seen.removable ??= removable(seen.situation);
       return seen.removable;
+    },
+    knownAddresses() {
+      const { situation, records } = look();
+      return knownAddresses(situation.evidence, records, situation.stage);
     },
     targets: () => members(look().situation).map(targetOf),
     pingTargets() {
@@ -291,6 +300,7 @@ function takeSnapshot(
     peersEvictedMs: peers.lastLossMs(),
     membersEvictedMs,
     sealedWithoutKeys: parts.sealedWithoutKeys(),
+    marks: parts.marks?.(),
     listing: listingOf(dns.names().map(({ name }) => name)),
     dnsUnknown: dns
       .names()

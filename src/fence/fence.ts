@@ -1,5 +1,4 @@
 /** Builds one fence from its configuration: the rules for frames, the data path that carries them, inspection and adoption. */
-import { isDeepStrictEqual } from 'node:util';
 import type { NotedFrame } from '../adoption/readiness/rejected-traffic.ts';
 import type { SharedAnswers } from '../adoption/shared-answers.ts';
 import { type FirstStage, firstStage } from '../adoption/starter.ts';
@@ -10,7 +9,16 @@ import type { Lookup } from '../dns/lookup.ts';
 import { createTally, TALLY_BYTES } from '../policy/tally.ts';
 import { type Clock, monotonicNow } from '../process/clock.ts';
 import { parseAddress } from '../protocol/address.ts';
-import type { Cut, DataPath, Fault, FenceContext, FenceRules, Rejection, UnclearPeer } from '../proxy/engine.ts';
+import type {
+  Absence,
+  Cut,
+  DataPath,
+  Fault,
+  FenceContext,
+  FenceRules,
+  Rejection,
+  UnclearPeer,
+} from '../proxy/engine.ts';
 import type { InspectionScheduler } from '../proxy/inspection/scheduler.ts';
 import { isAboutPeer } from '../proxy/judge.ts';
 import type { ListenPath } from '../proxy/listen/listen.ts';
@@ -25,7 +33,6 @@ import { createRecentRejections, type RecentRejections } from '../telemetry/rece
 import { composeAdoption, type FenceAdoption } from './adoption.ts';
 import type { Engines } from './engines.ts';
 import { composeInspection, type FenceInspection } from './inspection.ts';
-import { knownAddresses } from './known-addresses.ts';
 import { type ConfigKeeper, createConfigKeeper, createReconfigure, type Reconfigure } from './reconfigure.ts';
 import { createRulesKeeper, type RulesChange, type RulesKeeper } from './rules.ts';
 
@@ -50,6 +57,7 @@ export interface Fence<Path extends DataPath = DataPath> extends FenceState {
 export interface FenceSink {
   rejection(fence: string, rejection: Rejection): void;
   fault(fence: string, fault: Fault): void;
+  absence(fence: string, absence: Absence): void;
   /** What a fence does by itself: changes of its stage and of who is admitted. */
   say(fence: string, level: 'info' | 'warn', message: string, fields?: object): void;
   /** Called every few seconds while inspection is on. `ring` has the present merge findings. */
@@ -175,6 +183,7 @@ function assemble<Path extends DataPath>(
     },
     setRules,
     answered: (address) => path.answered(address),
+    unmarked: () => path.unmarked?.(),
   });
   core.adoption.ask = adoption.ask;
   core.adoption.readGossip = () => adoption.admission.readGossip();
@@ -184,14 +193,6 @@ function assemble<Path extends DataPath>(
   const logOtherPorts = watchOtherPorts(core, (note) => sink.say(name, 'warn', note, { finding: 'port_not_fenced' }));
   const tellFindings = async () => {
     logOtherPorts();
-    if (path.absences?.() !== undefined) {
-      const addresses = knownAddresses(
-        adoption.evidence.evidence(),
-        context.peers.records(context.now(), 'addresses'),
-        adoption.machine.stage(),
-      );
-      if (!isDeepStrictEqual(addresses, rules.rules().addresses)) void setRules({ addresses });
-    }
     await adoption.watchPeers();
     if (ring !== undefined) sink.findings(name, ring, monotonicNow());
   };
@@ -336,6 +337,7 @@ export async function createCore(
     },
     onLabelOverMtu: (datagram) =>
       adoption.noteRejection({ ...datagram, direction: 'outbound', labelState: 'none', reason: 'label_over_mtu' }),
+    onAbsence: (absence) => sink.absence(config.name, absence),
     onFault,
   };
   return {

@@ -2,12 +2,14 @@
 import { type AdminServer, startAdmin } from '../admin/server.ts';
 import type { LastReload } from '../config/reload.ts';
 import type { Config } from '../config/resolve.ts';
+import { SYSTEM_CLOCK } from '../process/clock.ts';
 import { VERSION } from '../process/version.ts';
 import { formatEndpoint } from '../protocol/address.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import type { Cut } from '../proxy/engine.ts';
 import type { ProcessState } from '../telemetry/fence-state.ts';
 import type { GatewayState } from '../telemetry/gateway-state.ts';
+import { createAwayLog } from '../telemetry/log/away-log.ts';
 import type { Log } from '../telemetry/log/log.ts';
 import { createMergeLog } from '../telemetry/log/ring-log.ts';
 import { createMetrics } from '../telemetry/metrics/metrics.ts';
@@ -112,6 +114,7 @@ export function processState(
 export function logSink(log: Log, ringOf?: (fence: string) => string): FenceSink {
   return {
     findings: createMergeLog(log, ringOf).look,
+    absence: createAwayLog(log, SYSTEM_CLOCK),
     say: (fence, level, message, fields = {}) => log[level]({ fence, ...fields }, message),
     rejection: (fence, rejection) => log.rejection(fence, rejection),
     fault(fence, fault) {

@@ -1,6 +1,7 @@
 /** The whole page. It draws the server's overview and judges nothing itself. */
 import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
+import { WasAway } from './away.tsx';
 import { Banner } from './banner.tsx';
 import { Header } from './header.tsx';
 import { useLive } from './live.ts';
@@ -21,6 +22,7 @@ export function App(): VNode {
       overview && (
         <div class={isLive ? undefined : 'stale'}>
           {overview.story && <DemoStory story={overview.story} />}
+          {overview.away && <WasAway away={overview.away} />}
           {overview.gateway && <Problems problems={overview.gateway.problems} />}
           <Rings overview={overview} isLive={isLive} />
           {overview.gateway && <Pods gateway={overview.gateway} />}

@@ -134,6 +134,8 @@ export interface FenceContext {
   onRejection(rejection: Rejection): void;
   /** Only the transparent path knows MTUs. It leaves out most repeats. */
   onLabelOverMtu?(datagram: LabelOverMtu): void;
+  /** The fence is back, or runs and stays late. Only the transparent path can be away. */
+  onAbsence?(absence: Absence): void;
   /** Reports that something on our side went wrong (app unreachable, socket error) or is right again. `message` is one line, escaped. */
   onFault(fault: Fault): void;
 }
@@ -242,8 +244,8 @@ export interface DataPath {
   bypassDropped?(): BypassDropped | undefined;
   /** Undefined where the kernel does not hold the ring. */
   absences?(): Absences | undefined;
-  /** The addresses known to the hold from which none of its marks have come. */
-  unmarked?(): readonly string[];
+  /** The addresses known to the hold from which none of its marks have come; undefined until that is known. */
+  unmarked?(): readonly string[] | undefined;
   /** Whether the kernel drops foreign packets now, because of a flood; undefined where it cannot. */
   floodGuard(): boolean | undefined;
   notReady(): Promise<NotReady>;

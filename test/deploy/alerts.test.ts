@@ -148,8 +148,13 @@ const CASES: Readonly<Record<string, Case>> = {
   },
   'the fences were away': {
     minutes: 2,
-    all: { path: { absences: () => ({ count: 1, endMs: 0, ms: 30_000, passed: 9, dropped: 1 }) } },
+    all: { path: { absences: () => ({ count: 1, endMs: 0, ms: 31_000, passed: 9, dropped: 1 }) } },
     fires: { WasAway: TEMPO },
+  },
+  'the fences were late a few times': {
+    minutes: 2,
+    all: { path: { absences: () => ({ count: 5, endMs: 0, ms: 18_000, passed: 9, dropped: 0 }) } },
+    fires: {},
   },
   'a pod waits': {
     minutes: 6,

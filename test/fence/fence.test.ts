@@ -21,7 +21,13 @@ import { rejection } from '../telemetry/helpers.ts';
 import { configOf } from './config-kit.ts';
 
 async function coreOf(t: Test, change: object, stateFile?: StateFile, told: Rejection[] = []) {
-  const sink = { rejection: (_: string, row: Rejection) => void told.push(row), fault() {}, say() {}, findings() {} };
+  const sink = {
+    rejection: (_: string, row: Rejection) => void told.push(row),
+    fault() {},
+    say() {},
+    findings() {},
+    absence() {},
+  };
   const env = {
     sink,
     scheduler: new InspectionScheduler(),

@@ -47,7 +47,7 @@ function fenceAt(stage: Stage, first: FenceConfig, readiness: Readiness = 'safe'
 /** A fence with all of its parts, whose data path is not started. */
 async function wholeFence(t: Test, config: FenceConfig): Promise<Fence> {
   const fence = await composeFence(config, {
-    sink: { rejection() {}, fault() {}, say() {}, findings() {} },
+    sink: { rejection() {}, fault() {}, say() {}, findings() {}, absence() {} },
     scheduler: new InspectionScheduler(),
     clock: SYSTEM_CLOCK,
     engines: createEngines(),

@@ -174,7 +174,7 @@ t.test('the status names a member whose marks the network wipes', { skip }, asyn
   const note = async () =>
     ((await fence.status()) as Status).fences[0]?.notes.find((one) => one.startsWith('NO MARKS'));
   await until('the note', async () => (await note()) !== undefined);
-  matches(t, await note(), /^NO MARKS from peer-ipv4 [\d.]+: while this fence is away a new owner/);
+  matches(t, await note(), /^NO MARKS from peer-ipv4 [\d.]+: a new owner of that member's address would get in/);
   await fence.kill9();
   await talks(t, ours, peer);
 });

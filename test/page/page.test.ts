@@ -7,6 +7,7 @@ import t, { type Test } from 'tap';
 import { startAdmin } from '../../src/admin/server.ts';
 import { FENCE_RADIUS, seatingOf } from '../../src/page/ring/geometry.ts';
 import { fenceOf, gatewayState, podState } from '../admin/gateway-state.ts';
+import { heldGateway, heldSidecar, serve } from '../admin/held.ts';
 import { processOf } from '../admin/helpers.ts';
 import { eventually, freePort, start } from '../cli/fence-process.ts';
 import { requireTools } from '../lab/tools.ts';
@@ -214,6 +215,24 @@ t.test('a gateway shows its pods, also before it has a ring', { skip }, async (t
   await page.keyboard.press('Enter');
   await sees('.stage-form', /Refused by 1 of 2:\sdefault\/c/);
   await audit('gateway');
+});
+
+t.test('that fences were away is said once, and missing marks stand beside the step', { skip }, async (t) => {
+  for (const [name, state, head] of [
+    ['away-sidecar', heldSidecar({ ms: 11_000, count: 3 }), 'The fence was away 3 times, for 11 s in all'],
+    ['away-gateway', heldGateway({ ms: 125_000 }), '60 fences were away for 125 s'],
+  ] as const) {
+    const { page, sees, audit } = await open(t, await serve(t, state));
+    await sees('#away h2', head);
+    await sees(
+      '#away p',
+      /^That ended \d+ (s|min) ago\..* passed [\d,]+ datagrams and connections unread, and dropped \d/,
+    );
+    await sees('.ladder li:has(b:text-is("label"))', 'No DSCP marks arrive from prod-1');
+    const text = await page.innerText('main');
+    t.strictSame([text.split('short of CPU').length, text.split('NO MARKS').length], [2, 2], `${name}: each once`);
+    await audit(name);
+  }
 });
 
 t.test('programs get the list of paths, and browsers a small page', async (t) => {

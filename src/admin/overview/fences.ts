@@ -1,15 +1,20 @@
 /** What the overview says of the fences themselves, and of a gateway's pods: problems, notes and facts. */
+
+import type { Marks } from '../../adoption/readiness/marks.ts';
 import { isPodsName } from '../../policy/ring-pods.ts';
 import { escapeText } from '../../protocol/codec/text.ts';
 import { PARTING_TEXT } from '../../ring/merge/merged-rings.ts';
+import { awayOf, awayToTell, isLong, kernelText, lengthText, whoWasText } from '../../telemetry/away.ts';
 import type { FenceState, ProcessState } from '../../telemetry/fence-state.ts';
 import type { GatewayState } from '../../telemetry/gateway-state.ts';
 import type { PeerText } from '../../telemetry/peer-text.ts';
 import { podsStatus, problemsOf } from '../gateway-status.ts';
+import { marksAt, marksNote } from '../hold.ts';
+import { time } from '../http.ts';
 import { notesOf } from '../notes.ts';
 import { encryptionStatus } from '../status.ts';
-import type { GatewayOverview, PodRow, RingOverview } from './model.ts';
-import { bounded, compareText, groups, nameList, some, withFullStop } from './words.ts';
+import type { AwayOverview, GatewayOverview, PodRow, RingOverview } from './model.ts';
+import { bounded, capitalised, compareText, figure, groups, nameList, sentences, some, withFullStop } from './words.ts';
 
 /** Problems, and notes, of one ring. */
 const LINES_MAX = 20;
@@ -38,10 +43,11 @@ export function aboutFences(
       notesOf(fence, encryptionStatus(fence), [], peerText).filter((note) => !isToldElsewhere(note, fence)),
     )
     .filter((note) => !found.some(({ text }) => note.includes(text)));
+  const marks = marksAt(fences);
   return {
     problems: lines([...(state.gateway === undefined ? state.fileProblems() : []), ...problems]),
-    notes: lines(notes),
-    facts: factsOf(fences),
+    notes: lines([...notes, ...marksNote(marks, fences.length)]),
+    facts: [...factsOf(fences), ...holdFacts(fences, marks)],
   };
 }
 
@@ -71,6 +77,34 @@ function factsOf(fences: readonly FenceState[]): RingOverview['facts'] {
     ),
     fact('Quarantine', ({ config }) => [config.quarantine ? 'on' : 'off']),
   ];
+}
+
+/** The figures of the hold, which stay when they are not worth a sentence. */
+function holdFacts(fences: readonly FenceState[], marks: Marks | undefined): RingOverview['facts'] {
+  const away = awayOf(fences);
+  const arriving = marks?.arriving.length ?? 0;
+  const members = arriving + (marks?.missing.length ?? 0);
+  return [
+    ...(away === undefined ? [] : [{ name: 'Away in the last hour', value: lengthText(away) }]),
+    ...(members === 0
+      ? []
+      : [{ name: 'DSCP marks', value: `arrive from ${figure(arriving)} of ${some(members, 'member')}` }]),
+  ];
+}
+
+/** Of all fences of the process. */
+export function aboutAbsences(fences: readonly FenceState[]): AwayOverview | null {
+  const away = awayToTell(fences);
+  if (away === undefined) return null;
+  return {
+    isLong: isLong(away),
+    head: capitalised(`${whoWasText(away, fences.length)} away ${lengthText(away)}`),
+    text: sentences(
+      `The process was down, frozen or short of CPU. Meanwhile ${kernelText(away, figure)}.`,
+      isLong(away) && 'Look for restarts, and for limits on memory and CPU.',
+    ),
+    until: time(away.endMs),
+  };
 }
 
 function appFact(up: readonly (boolean | undefined)[]): RingOverview['facts'][number] {

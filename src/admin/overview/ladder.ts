@@ -1,5 +1,5 @@
 /** The stages of a ring: where its fences are, whether the next step is safe, and the command that takes it. */
-import type { Objection } from '../../adoption/readiness/readiness.ts';
+import { type Objection, unmarkedNote } from '../../adoption/readiness/readiness.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../../policy/stage.ts';
 import { formatEndpoint } from '../../protocol/address.ts';
 import { escapeText, shellWord } from '../../protocol/codec/text.ts';
@@ -36,13 +36,14 @@ export function ringStep({ fences, lowest }: RingReading) {
   if (lowest.step === undefined) return undefined;
   const behind = fences.filter(({ stage }) => stage === lowest.stage);
   const steps = behind.flatMap(({ step, config }) => (step === undefined ? [] : { ...step, fence: config.name }));
-  const { readiness, against } = joinSteps(steps);
+  const { readiness, against, marksNotes } = joinSteps(steps);
+  const [ownMarksNote] = unmarkedNote(lowest.step.unmarked ?? []);
   return {
     to: lowest.step.to,
     readiness,
     against: against.map(({ objection }) => objection),
     againstTotal: Math.max(against.length, ...steps.map(({ againstTotal }) => againstTotal)),
-    notes: lowest.step.notes,
+    notes: [...marksNotes, ...lowest.step.notes.filter((note) => note !== ownMarksNote)],
     auto: behind.every(({ auto }) => auto),
   };
 }

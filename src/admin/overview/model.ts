@@ -25,10 +25,24 @@ export interface Overview {
   readonly worst: string | null;
   /** Null unless this is `ringfence gateway`. */
   readonly gateway: GatewayOverview | null;
+  /** Null unless fences of this process were away lately. */
+  readonly away: AwayOverview | null;
   /** Whether admin.writeToken is set. Without it every token is refused. */
   readonly takesToken: boolean;
   /** Of the demo alone, which passes `story` to startAdmin. */
   readonly story?: Story;
+}
+
+/** The times within the last hour in which fences were down, frozen or short of CPU, and the kernel held their rings. */
+export interface AwayOverview {
+  /** It was long enough to need an operator. Otherwise it is told for a few minutes only. */
+  readonly isLong: boolean;
+  /** A heading, without a full stop: "The fence was away for 125 s". */
+  readonly head: string;
+  /** What the kernel did meanwhile, and where to look for the cause. */
+  readonly text: string;
+  /** When the last absence ended. */
+  readonly until: Time;
 }
 
 /** The server's clock, to tell how long ago a Time was. */

@@ -5,7 +5,7 @@ import type { ProcessState } from '../../telemetry/fence-state.ts';
 import { type LocalRing, ringsOf } from '../../telemetry/gateway-state.ts';
 import { countLiving } from '../../telemetry/ring-members.ts';
 import { time } from '../http.ts';
-import { aboutFences, aboutGateway } from './fences.ts';
+import { aboutAbsences, aboutFences, aboutGateway } from './fences.ts';
 import { knocksOf } from './knocks.ts';
 import { type CommandTarget, ladderOf, ringStep } from './ladder.ts';
 import { mergeOf } from './merge.ts';
@@ -42,6 +42,7 @@ export async function overviewOf(
     rings,
     worst: worstRing(rings)?.id ?? null,
     gateway,
+    away: aboutAbsences(state.fences),
     takesToken,
     ...(story === undefined ? {} : { story }),
   };

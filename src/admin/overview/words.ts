@@ -44,7 +44,11 @@ export function withFullStop(text: string): string {
 
 /** Of words that do not begin with a name. */
 export function asSentence(text: string): string {
-  return withFullStop(text.charAt(0).toUpperCase() + text.slice(1));
+  return withFullStop(capitalised(text));
+}
+
+export function capitalised(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
 /** A key by which ingester-2 sorts before ingester-10. */

@@ -10,6 +10,7 @@ import { type AppLabel, appLabelMismatch } from '../../ring/app-label.ts';
 import { endpointKey } from '../../ring/gossip.ts';
 import { isLiving } from '../../ring/members.ts';
 import { type Evidence, type FenceProblem, hasForeignFence, isForeigner, type ProbeLeg } from './evidence.ts';
+import { exposedByStep, type MarksReport } from './marks.ts';
 import { lossAt, type RejectedTraffic, rejectedText } from './rejected-traffic.ts';
 
 /** `unknown`: evidence is missing. It never counts as safe. */
@@ -78,6 +79,8 @@ export interface Step {
   readonly againstTotal: number;
   /** What does not stand against the step, but should be said: no admission rules, a half-labelled ring, foreigners that it cuts. */
   readonly notes: readonly string[];
+  /** The members that `unmarkedNote` is about, if the step has that note. */
+  readonly unmarked?: readonly Evidence[];
 }
 
 /** Objections of one step that are kept; the rest is counted. */
@@ -112,6 +115,8 @@ export interface Situation {
   readonly listing?: Listing;
   /** Escaped names of DNS that never answered. */
   readonly dnsUnknown: readonly string[];
+  /** Undefined without the hold, and until it has found out whose marks arrive. */
+  readonly marks?: MarksReport | undefined;
 }
 
 /** Foreigners, and dead members, that the notes spell out; the rest is counted. */
@@ -144,12 +149,14 @@ export function readiness(to: Stage, situation: Situation): Step {
       ? []
       : [...downRingAgainst(to, situation), ...downAgainst(to, ours, situation)];
   const against = distinct(rows).sort(mostCertainFirst);
+  const unmarked = exposedByStep(to, situation);
   return {
     to,
     readiness: verdictOf(against),
     against: against.slice(0, OBJECTIONS_MAX),
     againstTotal: against.length,
-    notes: up ? upNotes(to, situation, ours, superseded) : [],
+    notes: up ? [...unmarkedNote(unmarked), ...upNotes(to, situation, ours, superseded)] : [],
+    ...(unmarked.length > 0 && { unmarked }),
   };
 }
 
@@ -291,6 +298,15 @@ function upNotes(
   if (silent > 0)
     notes.push(`${silent} members answer at no admin API: they are bare, or their fences cannot be asked.`);
   return notes;
+}
+
+/** For the step that puts the label on the wire of an app that cannot speak it. Empty without members. */
+export function unmarkedNote(members: readonly Evidence[]): string[] {
+  if (members.length === 0) return [];
+  const them = members.length === 1 ? 'that member' : 'those members';
+  return [
+    `No DSCP marks arrive from ${membersText(members)}. From label on, gossip with ${them} would stop while the fence at either end is away, because the app cannot speak the label. That does not block the step.`,
+  ];
 }
 
 function few(lines: readonly string[]): string[] {
@@ -559,6 +575,16 @@ export function spanText(ms: number): string {
 /** "tempo-ingester-3 10.0.3.7", or the address alone. Escaped. */
 export function whoText({ name, address }: Pick<Evidence, 'name' | 'address'>): string {
   return name === undefined ? address : `${escapeText(name)} ${address}`;
+}
+
+/** Members that one sentence names. */
+const NAMED_MAX = 3;
+
+/** "a 10.0.0.1, b 10.0.0.2, c 10.0.0.3 and 4 more". Escaped. */
+export function membersText(members: readonly Evidence[]): string {
+  const more = members.length - NAMED_MAX;
+  const parts = [...members.slice(0, NAMED_MAX).map(whoText), ...(more > 0 ? [`${more} more`] : [])];
+  return [parts.slice(0, -1).join(', '), ...parts.slice(-1)].filter(Boolean).join(' and ');
 }
 
 /** The whole line: "tempo-ingester-3 10.0.3.7: drops labelled pings". Escaped. */

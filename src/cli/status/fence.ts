@@ -3,14 +3,11 @@ import type { RingOverview, Verdict } from '../../admin/overview/model.ts';
 import type { FenceStatus } from '../../admin/status.ts';
 import { ringOfPods } from '../../policy/ring-pods.ts';
 import { type Block, field } from '../../terminal/layout.ts';
-import { type Text, type Tone, toned } from '../../terminal/text.ts';
+import { count, type Text, type Tone, toned } from '../../terminal/text.ts';
 import { fieldsOf, listOf, textOf } from '../client/admin.ts';
-import { belongingLines, readinessTone, stepLines } from './findings.ts';
+import { belongingLines, NOTE_TITLE, noteText, readinessTone, stepLines } from './findings.ts';
 
 const NAME_WIDTH = 14;
-
-/** A note that needs an operator starts with a title in capitals: "WRONG GOSSIP KEYS: ...". */
-const NOTE_TITLE = /^[A-Z][A-Z -]+(?=:)/;
 
 /** What other routes tell of a fence, as far as they answered. */
 interface Context {
@@ -35,6 +32,7 @@ export function fenceLines(fence: FenceStatus, { step, ring, verdict }: Context)
     ...fence.foreignLabels.map((one) => row(toned('warn', 'foreign label'), `${one?.label} (${one?.count} frames)`)),
     ...adoptionLines(fence.adoption, step, ring),
     ...figureLines(fence),
+    ...holdLines(fence),
     ...mergeLines(fence, false),
     ...settingLines(fence),
     ...notes.filter((note) => !NOTE_TITLE.test(note)).map(noteLine),
@@ -46,8 +44,7 @@ function row(name: Text, value: Text): Block {
 }
 
 function noteLine(note: string): Block {
-  const [title = ''] = NOTE_TITLE.exec(note) ?? [];
-  return row('note', [toned('warn', title), note.slice(title.length)]);
+  return row('note', noteText(note));
 }
 
 function counts(record: object): string {
@@ -83,6 +80,20 @@ function figureLines(fence: FenceStatus): Block[] {
   if (ring === null) return lines;
   const seen = `foreign sightings ${ring.foreignSightings}, KV keys ${ring.kvKeys}, ring instances ${ring.instances}`;
   return [...lines, row('members', `${counts(ring.members)}; ${seen}`)];
+}
+
+/** An absence has a row once it has no note any more. An earlier release tells none of this. */
+function holdLines({ away, marks }: FenceStatus): Block[] {
+  const { seconds, passed, dropped, note } = fieldsOf(away);
+  const { arriving, missing } = fieldsOf(marks);
+  const members = Number(arriving) + Number(fieldsOf(missing)['total']);
+  const frames = `the kernel passed ${textOf(passed)}, dropped ${textOf(dropped)}`;
+  return [
+    ...(typeof seconds === 'number' && note === null
+      ? [row('away', `${Math.round(seconds)} s in the last hour; ${frames}`)]
+      : []),
+    ...(members > 0 ? [row('DSCP marks', `arrive from ${textOf(arriving)} of ${count(members, 'member')}`)] : []),
+  ];
 }
 
 function settingLines({ app, quarantine, encryption, ...fence }: FenceStatus): Block[] {

@@ -18,6 +18,14 @@ export function printReport(verdict: Verdict | undefined, parts: readonly (reado
   out.write(`${withReminder(text, verdict === undefined ? '' : headOf(verdict), out)}\n`);
 }
 
+/** A note that needs an operator starts with a title in capitals: "WRONG GOSSIP KEYS: ...". */
+export const NOTE_TITLE = /^[A-Z][A-Z -]+(?=:)/;
+
+export function noteText(note: string): Text {
+  const [title = ''] = NOTE_TITLE.exec(note) ?? [];
+  return [toned('warn', title), note.slice(title.length)];
+}
+
 /** Foreign members that are named; `--fleet` has all. */
 const FOREIGNERS_MAX = 5;
 

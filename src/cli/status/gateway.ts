@@ -7,7 +7,7 @@ import { type Block, field, paragraph } from '../../terminal/layout.ts';
 import { count, type Text, toned } from '../../terminal/text.ts';
 import { type Fields, fieldsOf, listOf, noSuchRing, textOf } from '../client/admin.ts';
 import { type Choice, chosenRings, chosenVerdict } from '../client/overview.ts';
-import { belongingLines, readinessTone } from './findings.ts';
+import { belongingLines, noteText, readinessTone } from './findings.ts';
 
 /** Pods that one line names, and lines of one part; the rest is counted. --json has all. */
 const NAMES_MAX = 3;
@@ -42,12 +42,14 @@ export function gatewayParts(
   const troubled = fenced.flatMap((pod) => listOf(pod['problems']).map((what) => [pod['name'], what] as const));
   const without = pods.filter(({ state }) => state !== 'fenced').map(({ name, why }) => [name, why] as const);
   const { isKnown } = fieldsOf(gateway['apiServer']);
+  const away = textOf(fieldsOf(gateway['away'])['note']);
   const figures = `${fenced.length} of ${count(pods.length, 'pod')} fenced, in ${count(rings.length, 'ring')}`;
   const judged = ({ name }: Fields) => chosenRings(overview, { ring: String(name) })[0];
   return [
     [
       toned('strong', `node ${textOf(gateway['node'])}: ${figures}`),
       apiServerLine(fieldsOf(gateway['apiServer']), nowMs),
+      ...(away === undefined ? [] : [paragraph('', noteText(away), 2)]),
     ],
     ...(pods.length === 0 && isKnown === true ? [[NO_PODS]] : []),
     ...part('Fenced, and something is off:', troubled),
@@ -85,9 +87,16 @@ function ringLines(ring: Fields, judged: RingOverview | undefined, said: Verdict
     ...(hasAlarms(ring) ? [line('to do', PARTING)] : []),
     ...(doubt === undefined ? [] : [line(toned('warn', 'DOUBTFUL'), doubt)]),
     ...nextLines(ring, judged),
+    ...noteLines('', fieldsOf(ring['next'])['marksNote']),
     ...peers.map((row) => rejectedLine(fieldsOf(row))),
     ...moreLine({ total: rejected['total'], shown: peers }),
+    ...noteLines('note', fieldsOf(ring['marks'])['note']),
   ];
+}
+
+function noteLines(head: string, note: unknown): readonly Block[] {
+  const text = textOf(note);
+  return text === undefined ? [] : [line(head, text)];
 }
 
 /** The gateway knows who belongs. */

@@ -1,11 +1,11 @@
 /** `ringfence watch` without a terminal: a line for everything that is known, and from then on a line for each change. */
-import type { Bounded, Overview, RingOverview } from '../../admin/overview/model.ts';
+import type { AwayOverview, Bounded, Overview, RingOverview } from '../../admin/overview/model.ts';
 import { formatEndpoint } from '../../protocol/address.ts';
 import { styleOf, type Terminal } from '../../terminal/style.ts';
 import { draw, type Text, toned } from '../../terminal/text.ts';
 import type { News } from '../client/events.ts';
 import { belongsText, headOf, livingText, sentenceOf } from '../client/overview.ts';
-import { podText, rejectionText, whoText } from './lists.ts';
+import { awayText, podText, rejectionText, whoText } from './lists.ts';
 
 export async function printChanges(source: AsyncIterable<News>, out: Terminal & NodeJS.WritableStream): Promise<void> {
   const { hasColour } = styleOf(out);
@@ -50,7 +50,7 @@ function versionOf(fact: Fact | undefined): string | undefined {
   return fact === undefined ? undefined : (fact.version ?? draw(fact.text));
 }
 
-function factsOf({ verdict, rings, gateway }: Overview): Fact[] {
+function factsOf({ verdict, rings, gateway, away }: Overview): Fact[] {
   const ofRings = rings.flatMap((ring) =>
     ringFacts(ring).map(({ key, text, end, ...rest }) => ({
       ...rest,
@@ -59,7 +59,11 @@ function factsOf({ verdict, rings, gateway }: Overview): Fact[] {
       end: end === undefined ? end : `${ring.id}: ${end}`,
     })),
   );
-  const facts = rings.length === 1 ? ofRings : [{ key: 'verdict', text: headOf(verdict) }, ...ofRings];
+  const facts = [
+    ...(rings.length === 1 ? [] : [{ key: 'verdict', text: headOf(verdict) }]),
+    ...ofRings,
+    ...(away ? [awayFact(away)] : []),
+  ];
   if (gateway === null) return facts;
   const pods = rowFacts(gateway.pods, (pod) => ({ key: `pod ${pod.name}`, text: ['pod ', podText(pod)] }));
   return [...facts, ...gateway.problems.map(problemFact), ...pods];
@@ -95,6 +99,11 @@ function rowFacts<Row>({ total, rows }: Bounded<Row>, factOf: (row: Row) => Fact
   return rows
     .map(factOf)
     .map((fact) => (total > rows.length ? fact : { ...fact, end: `${fact.key}: no longer listed` }));
+}
+
+/** It is said again after each new absence, and not when an old one leaves the sum. */
+function awayFact(away: AwayOverview): Fact {
+  return { key: 'away', text: [away.isLong ? toned('bad', 'PROBLEM: ') : '', awayText(away)], version: away.until };
 }
 
 function problemFact(problem: string): Fact {

@@ -82,7 +82,7 @@ function bodyLines(overview: Overview, ring: RingOverview | undefined, view: Pla
 
 function viewLines(overview: Overview, ring: RingOverview | undefined, view: Place['view'], columns: number): Text[] {
   if (ring === undefined || view === 'all') return linesOf(allView(overview, ring), columns);
-  if (view === 'ring') return linesOf(ringView(ring, overview.gateway), columns);
+  if (view === 'ring') return linesOf(ringView(ring, overview), columns);
   return linesOf(view === 'members' ? membersView(ring) : rejectionsView(ring), columns);
 }
 

@@ -1,6 +1,7 @@
 /** The views of `ringfence watch` that are lists: members, rejections, and all rings with the pods of a gateway. */
 
 import type {
+  AwayOverview,
   Bounded,
   MemberRow,
   Obstacle,
@@ -20,6 +21,18 @@ export function whoText({ name, address }: Pick<Obstacle, 'name' | 'address'>): 
 
 export function problemLine(problem: string): Block {
   return paragraph(toned('bad', '! '), problem);
+}
+
+/** An earlier release does not tell of absences. */
+export function awayLines(away: AwayOverview | null | undefined): Block[] {
+  if (!away) return [];
+  return [
+    away.isLong ? paragraph(toned('bad', '! '), awayText(away)) : paragraph(toned('dim', 'note: '), awayText(away)),
+  ];
+}
+
+export function awayText({ head, until, text }: AwayOverview): string {
+  return `${head}. That ended at ${timeOfDay(until)} UTC. ${text}`;
 }
 
 /** A block for each of the first rows, and how many more there are. */
@@ -71,13 +84,16 @@ export function rejectionText(row: RejectionRow): Text {
   ];
 }
 
-export function allView({ rings, gateway }: Overview, shown: RingOverview | undefined): Block[] {
+export function allView({ rings, gateway, away }: Overview, shown: RingOverview | undefined): Block[] {
   const heads = ['RING', 'VERDICT', 'STAGE', 'KNOCKS', 'PROBLEMS'];
   const rows = rings.map(({ id, verdict, knocks, ladder, problems }) => [
     ...[toned(id === shown?.id ? 'chosen' : undefined, id), shortOf(verdict), shortOf(ladder.advice)],
     ...[shortOf(knocks), toned('bad', problems.join(' '))],
   ]);
-  const lines = rows.length === 0 ? [] : [table({ heads, keys: heads.slice(0, 3), rows }), ''];
+  const lines = [
+    ...awayLines(away),
+    ...(rows.length === 0 ? [] : [table({ heads, keys: heads.slice(0, 3), rows }), '']),
+  ];
   if (gateway === null) return lines;
   const { fenced, waiting, alone } = gateway.counts;
   return [

@@ -1,10 +1,17 @@
 /** The first view of `ringfence watch`: problems, the ring with who knocks outside, a merge with its remedy, and the next stage. */
-import type { GatewayOverview, Ladder, Merge, OutsideCluster, RingOverview } from '../../admin/overview/model.ts';
+import type {
+  GatewayOverview,
+  Ladder,
+  Merge,
+  OutsideCluster,
+  Overview,
+  RingOverview,
+} from '../../admin/overview/model.ts';
 import { type Block, linesOf, paragraph } from '../../terminal/layout.ts';
 import { clipped, count, joined, padded, type Text, toned } from '../../terminal/text.ts';
 import { headOf, sentenceOf } from '../client/overview.ts';
 import { DRAWING_WIDTH, drawRing, MARKS } from './drawing.ts';
-import { listed, membersView, problemLine, whoText } from './lists.ts';
+import { awayLines, listed, membersView, problemLine, whoText } from './lists.ts';
 
 /** Rows of a list that this view shows; the other views have more. */
 const CLUSTERS_MAX = 3;
@@ -12,9 +19,9 @@ const ROWS_MAX = 10;
 /** Columns that the text beside the drawing needs. */
 const BESIDE_MIN = 30;
 
-export function ringView(ring: RingOverview, gateway: GatewayOverview | null): Block[] {
+export function ringView(ring: RingOverview, { gateway, away }: Overview): Block[] {
   const parts = [
-    [...gatewayLines(gateway), ...ring.problems.map(problemLine)],
+    [...awayLines(away), ...gatewayLines(gateway), ...ring.problems.map(problemLine)],
     [picture(ring)],
     ring.merge === null ? [] : mergeLines(ring.merge),
     ladderLines(ring.ladder),

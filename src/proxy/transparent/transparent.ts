@@ -6,7 +6,7 @@ import { closeSync, openSync, readFile } from 'node:fs';
 import { promisify } from 'node:util';
 import { every, SYSTEM_CLOCK } from '../../process/clock.ts';
 import { sameBytes } from '../../protocol/label.ts';
-import { absenceText, createAbsenceLog } from '../absences.ts';
+import { createRecentAbsences } from '../absences.ts';
 import { hasIpv6 } from '../addresses.ts';
 import { createAppHealth, noteSealOfMember, shareAppSeals } from '../app.ts';
 import {
@@ -63,14 +63,14 @@ export function createTransparentPath(
   let stopAppChecks = () => {};
   let bypass: BypassWatch | undefined;
 
-  const absences = createAbsenceLog();
-  let unmarked: readonly string[] = [];
+  const absences = createRecentAbsences();
+  let unmarked: readonly string[] | undefined;
   const onUnmarked = (addresses: readonly string[]) => {
     unmarked = addresses;
   };
   const onAbsence = (absence: Absence) => {
     absences.add(absence);
-    context.onFault({ code: 'fence_was_away', message: absenceText(absence) });
+    context.onAbsence?.(absence);
   };
 
   let checking: Promise<string | undefined> | undefined;

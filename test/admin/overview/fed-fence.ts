@@ -3,8 +3,10 @@ import type { FenceReport } from '../../../src/adoption/readiness/evidence.ts';
 import { composeEvidence } from '../../../src/fence/evidence.ts';
 import { createAdmission, NO_ADMISSION_RULES } from '../../../src/policy/admission.ts';
 import type { Stage } from '../../../src/policy/stage.ts';
+import type { PeerRecord } from '../../../src/ring/peers.ts';
 import { createRing } from '../../../src/ring/ring.ts';
 import { createRecentRejections } from '../../../src/telemetry/recent-rejections.ts';
+import { LEG, probe } from '../../adoption/readiness/evidence-rows.ts';
 import { configOf } from '../../fence/config-kit.ts';
 import { alive, appFrame, foreignFrame, frame, ping, START_MS } from '../../ring/frames.ts';
 import { fenceState } from '../../telemetry/fence-state.ts';
@@ -18,11 +20,15 @@ interface FedOptions {
   readonly members?: number;
   /** The number of its app among them. */
   readonly app?: number;
+  /** The numbers of the members whose marks do not arrive. With it, every member answers labelled pings. */
+  readonly unmarked?: readonly number[];
 }
 
 const WARM_UP_MS = 10_000;
 
-export function fedFence({ stage = 'enforce', settings, members = 3, app = 0 }: FedOptions = {}) {
+const addressOf = (member: number) => `10.0.${member >> 8}.${member & 255}`;
+
+export function fedFence({ stage = 'enforce', settings, members = 3, app = 0, unmarked }: FedOptions = {}) {
   const config = configOf({ cluster: 'tempo.prod', admit: { cidrs: ['10.0.0.0/16'] }, ...settings });
   const admission = createAdmission({ ...NO_ADMISSION_RULES, cidrs: config.cidrs });
   const identity = { cidrs: config.cidrs, names: config.names };
@@ -38,6 +44,10 @@ export function fedFence({ stage = 'enforce', settings, members = 3, app = 0 }: 
   const reports = new Map<string | undefined, FenceReport>();
   let atMs = START_MS;
   const now = () => atMs;
+  const labelled = (i: number): PeerRecord => ({
+    ...{ address: addressOf(i), port: 0, proven: true, foreign: false, ambiguous: false },
+    ...{ lastOwnMs: atMs, lastNoneMs: 0, lastForeignMs: 0, lastSentMs: 0, unlabelled: undefined },
+  });
   const evidence = composeEvidence({
     settings: () => ({ shield: true, unterminatedTls: 'reject', quarantine: false }),
     readySinceMs: () => 0,
@@ -48,9 +58,13 @@ export function fedFence({ stage = 'enforce', settings, members = 3, app = 0 }: 
     admission: () => admission,
     now,
     ring,
-    peers: { records: () => [], lastLossMs: () => 0 },
+    peers: {
+      records: () => (unmarked === undefined ? [] : Array.from({ length: members }, (_, i) => labelled(i))),
+      lastLossMs: () => 0,
+    },
+    marks: () => unmarked && { whenDown: undefined, unmarked: new Set(unmarked.map(addressOf)) },
     dns: { listed: () => [], hosts: () => [], isLeaving: () => false, names: () => [] },
-    probe: () => undefined,
+    probe: () => unmarked && probe({ ...LEG.answered, answeredMs: atMs }),
     fence: ({ name }) => reports.get(name),
     fenceAsked: () => true,
     local: { has: () => false, port: 7946 },
@@ -63,7 +77,7 @@ export function fedFence({ stage = 'enforce', settings, members = 3, app = 0 }: 
   /** Time passes, and then a push/pull names the members. */
   const pass = (ms: number) => {
     atMs += ms;
-    for (let i = 0; i < members; i++) hear(alive(`prod-${i}`, `10.0.${i >> 8}.${i & 255}`));
+    for (let i = 0; i < members; i++) hear(alive(`prod-${i}`, addressOf(i)));
     if (members > 0) ring.tableRead(frame({ atMs }), { header: { join: false }, names: [] });
   };
   for (let i = 0; i < members; i++) reports.set(`prod-${i}`, { outcome: 'fence', stage, starting: false, atMs });

@@ -25,7 +25,7 @@ const NET = '127.0.69';
 const TOKEN = 'a-token-for-the-page';
 const TIMING = { ...LAN_TIMING, pushPullIntervalMs: 1_000 };
 const ENV = {
-  sink: { rejection() {}, fault() {}, findings() {}, say() {} },
+  sink: { rejection() {}, fault() {}, findings() {}, absence() {}, say() {} },
   scheduler: new InspectionScheduler(),
   clock: SYSTEM_CLOCK,
   engines: createEngines(),

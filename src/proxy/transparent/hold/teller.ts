@@ -18,14 +18,14 @@ export interface Teller {
 /** The order that applies to each member's address. */
 type Orders = ReadonlyMap<string, number>;
 
-/** `onUnmarked` gets the addresses without marks whenever they change. One counts after two rounds, because a new member has sent nothing yet. */
+/** `onUnmarked` gets the addresses without marks once they are known, and whenever they change. One counts after two rounds, because a new member has sent nothing yet. */
 export function createTeller(channel: HoldChannel, onUnmarked: (addresses: readonly string[]) => void): Teller {
   let told: FenceRules | undefined;
   let orders: Orders = new Map();
   const changes = new Map<string, number>();
   let round = { steps: 0, addresses: [] as readonly string[], unmarked: [] as string[] };
-  let unmarkedBefore: ReadonlySet<string> = new Set();
-  let reported = '';
+  let unmarkedBefore: ReadonlySet<string> | undefined;
+  let reported: string | undefined;
 
   const take = (rules: FenceRules) => {
     told = rules;
@@ -36,10 +36,11 @@ export function createTeller(channel: HoldChannel, onUnmarked: (addresses: reado
     for (const [address, order] of orders) if (before.get(address) !== order) changes.set(address, order);
   };
   const beginRound = () => {
-    const twice = round.unmarked.filter((address) => unmarkedBefore.has(address));
-    unmarkedBefore = new Set(round.unmarked);
-    if (twice.join() !== reported) onUnmarked(twice);
-    reported = twice.join();
+    const twice = unmarkedBefore && round.unmarked.filter((address) => unmarkedBefore?.has(address));
+    // A ring at `observe` sends no marks, so a round there shows nothing.
+    unmarkedBefore = round.steps > 0 && told?.policy.stage !== 'observe' ? new Set(round.unmarked) : undefined;
+    if (twice !== undefined && twice.join() !== reported) onUnmarked(twice);
+    reported = twice?.join();
     round = { steps: 0, addresses: [...orders.keys()], unmarked: [] };
   };
   const goOnWithRound = () => {

@@ -132,6 +132,20 @@ t.test('the next process reports the gap, unless it took over at once', async (t
   t.strictSame(world.absences, [{ endMs: world.nowMs, ms: 60_500, passed: 3, dropped: 0 }]);
 });
 
+t.test('nothing is reported of marks before two checks above observe', async (t) => {
+  const { world, start, run } = setUp();
+  const guarding = world.rules;
+  world.rules = { ...guarding, policy: { ...POLICY, stage: 'observe' } };
+  start();
+  run(60_000);
+  world.rules = guarding;
+  world.marking = ['a', 'b'];
+  run(30_000);
+  t.strictSame(world.unmarked, []);
+  run(10_000);
+  t.strictSame(world.unmarked, [[]]);
+});
+
 t.test('a member is reported once two checks have found no marks from it', async (t) => {
   const { world, start, run } = setUp();
   start();
