@@ -59,7 +59,7 @@ export function lengthText({ ms, count }: Pick<Away, 'ms' | 'count'>): string {
 /** `total`: how many fences there are, if that is known. */
 export function whoWasText({ fences }: Away, total = fences): string {
   if (total === 1) return 'the fence was';
-  if (fences === total) return total === 2 ? 'both fences were' : `${total} fences were`;
+  if (fences === total) return `${total} fences were`;
   return `${fences} of ${total} fences ${fences === 1 ? 'was' : 'were'}`;
 }
 

@@ -251,6 +251,7 @@ for (const [stage, hasOwnUsers] of [
     await until('the status says that it was away', async () =>
       /WAS AWAY/.test(JSON.stringify(await gateway.get('/api/v1/status'))),
     );
+    await gateway.process().waitFor(/2 fences were down, frozen or short of CPU/);
     await talks(t, ours, peer);
   });
 }
