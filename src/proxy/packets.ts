@@ -21,7 +21,7 @@ import { isFencePing, type Message } from '../protocol/messages.ts';
 import { decodePacket } from '../protocol/packet.ts';
 import type { Transport } from '../protocol/stream-header.ts';
 import { createQuarantine, NO_QUARANTINE_RULES } from '../ring/merge/quarantine.ts';
-import { quarantinePacket } from '../ring/merge/quarantine-messages.ts';
+import { FOR_MEMBERS_ONLY, quarantinePacket } from '../ring/merge/quarantine-messages.ts';
 import { isSkipped } from '../ring/read-gossip.ts';
 import { mayBeSealed, notePacketOfApp } from './app.ts';
 import type { FenceContext } from './engine.ts';
@@ -253,12 +253,14 @@ class Gate implements PacketGate, SeenFrame {
 
 const NOBODY = new CachedPeer('', 0);
 /** Probes and their answers. */
-const PROBES: ReadonlySet<Message['type']> = new Set(['ping', 'indirectPing', 'ackResp', 'nackResp']);
+const PROBES: ReadonlySet<Message['type']> = new Set(['ping', 'ackResp', 'nackResp']);
 /** What memberlist's life hangs on: those, and accusations. */
 const VITAL: ReadonlySet<Message['type']> = new Set([...PROBES, 'suspect', 'dead']);
-/** What it hangs onto them, and can be taken off again. */
-const NEWS: ReadonlySet<Message['type']> = new Set(['alive', 'user']);
 const NOBODY_FOREIGN = createQuarantine(NO_QUARANTINE_RULES);
+
+function isNews({ type }: Message): boolean {
+  return FOR_MEMBERS_ONLY.has(MESSAGE_TYPE[type]);
+}
 
 /** A member's own farewell must not overtake what it said before: serf would take the member for failed. */
 function mayOvertakeNews(message: Message): boolean {
@@ -347,7 +349,7 @@ export class PacketPayload {
   isUrgent(): boolean {
     const { messages, failures } = this.#walk();
     if (failures.length > 0 || !messages.some(({ type }) => PROBES.has(type))) return false;
-    return messages.every((message) => mayOvertakeNews(message) || NEWS.has(message.type));
+    return messages.every((message) => mayOvertakeNews(message) || isNews(message));
   }
 
   /**
@@ -356,8 +358,8 @@ export class PacketPayload {
    */
   stripNews(): boolean {
     const { messages, failures } = this.#walk();
-    if (failures.length > 0 || !messages.every(({ type }) => VITAL.has(type) || NEWS.has(type))) return false;
-    this.#withoutNews = messages.some(({ type }) => NEWS.has(type));
+    if (failures.length > 0 || !messages.every((message) => VITAL.has(message.type) || isNews(message))) return false;
+    this.#withoutNews = messages.some(isNews);
     return messages.some(({ type }) => VITAL.has(type));
   }
 

@@ -41,7 +41,7 @@ interface QuarantinedPacket {
 }
 
 interface Work extends KvWork {
-  /** Whether alive and user messages go, whoever they are about. */
+  /** Whether the messages of FOR_MEMBERS_ONLY go, whoever they are about. */
   readonly withoutNews: boolean;
   dropped: number;
   visitsLeft: number;
@@ -49,6 +49,16 @@ interface Work extends KvWork {
 
 /** Message types that no rule is about, so that they need no decoding. */
 const UNTOUCHED: ReadonlySet<number | undefined> = new Set([MESSAGE_TYPE.ackResp, MESSAGE_TYPE.nackResp]);
+
+/**
+ * Message types that must not reach a new owner of a member's address. Two tell it of the ring. An indirect ping names no receiver, so anybody obeys it: the
+ * new owner would ping one of our members and answer the sender, with the news of its own ring on both packets.
+ */
+export const FOR_MEMBERS_ONLY: ReadonlySet<number | undefined> = new Set([
+  MESSAGE_TYPE.alive,
+  MESSAGE_TYPE.user,
+  MESSAGE_TYPE.indirectPing,
+]);
 
 /** `withoutNews`: also takes out what tells of the ring, and leaves only probes, their answers and accusations. Total. */
 export function quarantinePacket(
@@ -74,7 +84,7 @@ function visit(command: Uint8Array, depth: number, work: Work): Uint8Array | und
   if (type === MESSAGE_TYPE.compound) return depth < PACKET_DEPTH_MAX ? visitCompound(command, depth, work) : command;
   if (type === MESSAGE_TYPE.compress) return depth < PACKET_DEPTH_MAX ? visitCompress(command, depth, work) : command;
   if (UNTOUCHED.has(type)) return command;
-  if (work.withoutNews && (type === MESSAGE_TYPE.user || type === MESSAGE_TYPE.alive)) return undefined;
+  if (work.withoutNews && FOR_MEMBERS_ONLY.has(type)) return undefined;
   if (type === MESSAGE_TYPE.user) return visitUser(command, work);
   const message = decodeMessage(command);
   if (!message.ok) return command;
