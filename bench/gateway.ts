@@ -6,8 +6,8 @@ import { gossipPacket } from './payloads.ts';
 import { CORES, costOver, native, type Program, pinToProxyCore, proxyCpuMs, sleep, start } from './processes.ts';
 import { ADMIT, APP_UID, GOSSIP_PORT, guard, openArm, openGateway, SENDER, SENDERS } from './stand.ts';
 
-const RINGS = 6;
-const PODS = 60;
+export const RINGS = 6;
+export const PODS = 60;
 const NEW_PODS = 7;
 const SETTLE_MS = 60_000;
 const QUIET_MS = 60_000;
@@ -17,7 +17,7 @@ const BUSY_RATE = 10_000;
 const LOAD_MS = 5_000;
 
 /** Pods have addresses in a row. */
-function addPod(lab: Lab, number: number, ring: number): LabPod {
+export function addPod(lab: Lab, number: number, ring: number): LabPod {
   const host = lab.addHost(`pod-${number}`, { ipv4: `10.77.0.${number + 1}` });
   return { host, name: host.name, release: `ring-${ring}` };
 }

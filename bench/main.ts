@@ -10,6 +10,7 @@ import { parseArgs } from 'node:util';
 import { createLab, type Host, type Lab } from '../test/lab/lab.ts';
 import { floodCpu, quietRing, startMs } from './fence.ts';
 import { bareForwarding, datagramCost, nodeOfPods } from './gateway.ts';
+import { holdCost, idleGateway, idleSidecar } from './hold.ts';
 import { dskitConnections, MEASURES, type Measure, type Round, roundTrip } from './measures.ts';
 import { addSender, type ProxyName } from './stand.ts';
 
@@ -101,6 +102,17 @@ if ('gateway of 60 pods'.includes(options.only)) {
   );
   add(ownRow('the same: resident MB', [mb], 120));
   add(ownRow("the same: from a further pod's namespace to its rules and sockets, ms", newPodMs, 100));
+}
+if ('hold'.includes(options.only)) {
+  add(
+    ownRow(
+      'what the hold adds to an idle sidecar: part of a core',
+      [await holdCost(idleSidecar, inLab)],
+      0.001,
+      percent,
+    ),
+  );
+  add(ownRow('the same for an idle gateway of 60 pods', [await holdCost(idleGateway, inLab)], 0.01, percent));
 }
 if ('gateway delay'.includes(options.only)) {
   const all = await roundsOf(roundTrip(['gateway', 'none'], 50));

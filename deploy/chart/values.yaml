@@ -4,7 +4,7 @@
 #     selector: app.kubernetes.io/part-of=memberlist
 #     cluster: "{app.kubernetes.io/instance}.{namespace}"
 #     namespaces: []                                  # all
-#     transparent: { whenDown: closed }               # while a gateway is down, open passes all gossip, and hold that of members
+#     transparent: { whenDown: hold }                 # while a gateway is away, also pass members whose DSCP marks do not arrive
 #     rings: [{ ring: loki.logs, stage: observe }]
 # `enabled: false` installs no gateway, for clusters that allow only the webhook.
 gateway: { enabled: true }

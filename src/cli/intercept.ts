@@ -1,6 +1,9 @@
 /** `ringfence intercept`: installs, prints or removes the kernel rules of a configuration's transparent fences. */
 
-import type { TransparentMode } from '../config/resolve.ts';
+import { firstStage } from '../adoption/starter.ts';
+import { openStateFile, type StateFile } from '../adoption/state-file.ts';
+import type { Config } from '../config/resolve.ts';
+import { SYSTEM_CLOCK } from '../process/clock.ts';
 import { CliError, EXIT, oneLine } from '../process/exit.ts';
 import { StartError } from '../proxy/engine.ts';
 import { installRules, removeRules } from '../proxy/transparent/kernel/intercept.ts';
@@ -20,31 +23,41 @@ export async function intercept(file: string, flags: InterceptFlags): Promise<nu
   }
   const config = readConfigFile(file);
   expectFences(file, config);
+  const state = await readState(config);
   const fences: FencePorts[] = [];
-  let shared: Pick<TransparentMode, 'uid' | 'whenDown'> | undefined;
-  for (const { name, mode } of config.fences) {
+  let uid: number | undefined;
+  for (const fence of config.fences) {
+    const { name, mode } = fence;
     if (mode.kind !== 'transparent') continue;
     const { port, peerPorts, proxyPort } = mode;
-    fences.push({ fence: name, port, peerPorts, proxyPort });
+    const whenDown = flags.failOpen === true ? 'open' : mode.whenDown;
+    const isObserving = whenDown !== 'closed' && firstStage(fence, state).stage === 'observe';
+    fences.push({ fence: name, port, peerPorts, proxyPort, whenDown, isObserving });
     // The same for all (config/rules.ts).
-    shared = mode;
+    ({ uid } = mode);
   }
-  if (shared === undefined) {
+  if (uid === undefined) {
     throw new CliError(EXIT.config, [
       `${file}:1: fences: none of them is transparent, so there is nothing to intercept`,
     ]);
   }
-  const failOpen = flags.failOpen === true || shared.whenDown === 'open';
-  return carryOut({ fences, uid: shared.uid, failOpen, holds: shared.whenDown === 'hold' }, flags);
+  return carryOut({ fences, uid }, flags);
+}
+
+/** The fence itself reports what is wrong with its state file. */
+async function readState({ stateFile: file }: Config): Promise<StateFile | undefined> {
+  if (file === undefined) return undefined;
+  return openStateFile({ file, clock: SYSTEM_CLOCK, wallNow: Date.now, onProblem() {} });
 }
 
 async function carryOut(options: InterceptOptions, flags: InterceptFlags): Promise<number> {
   try {
     if (flags.print === true) process.stdout.write(renderRules(options));
     else {
-      const { done, unchecked } =
+      const { done, unchecked, limit } =
         flags.remove === true ? await removeRules(options.fences) : await installRules(options);
       process.stdout.write(done.map((line) => `${line}\n`).join(''));
+      if (limit !== undefined) process.stdout.write(`WARNING: ${oneLine(limit)}\n`);
       if (unchecked !== undefined) {
         const what = 'WARNING: could not read the legacy iptables rules, so a mesh proxy there would go unseen';
         process.stdout.write(

@@ -45,11 +45,6 @@ export function findFenceProblems(fence: FenceFile): Problem[] {
     const why = 'needs inspection, which limits.inspectBytesPerSecond: 0 turns off: no foreigner would be known';
     report(why, 'quarantine');
   }
-  if (fence.transparent?.whenDown === 'hold' && fence.app.transport === 'alertmanager-tls') {
-    const why =
-      'cannot be hold with app.transport alertmanager-tls: a connection that began past the fence would never return to it';
-    report(why, 'transparent', 'whenDown');
-  }
   checkEncryption(fence, report);
   checkTls(fence, report);
   if (fence.local.cidrs.length > 0) report(LOCAL_WHY, 'local', 'cidrs');
@@ -159,9 +154,8 @@ export function findNamespaceProblems({ transparent: own }: FenceFile, others: r
   const report: Report = (message, ...path) => problems.push({ path: ['transparent', ...path], message });
   const clash = findClash(own, taken);
   if (clash !== undefined) report(clash.why, clash.setting);
-  for (const key of ['uid', 'whenDown'] as const) {
-    if (own[key] === first[key]) continue;
-    report(`must be ${first[key]}, as for the fence ${first.fence}: one process and one rule table serve both`, key);
+  if (own.uid !== first.uid) {
+    report(`must be ${first.uid}, as for the fence ${first.fence}: one process and one rule table serve both`, 'uid');
   }
   return problems;
 }

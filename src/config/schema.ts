@@ -259,9 +259,15 @@ const transparent = z
       .describe("Which source address the app sees on TCP: the peer's own, or the pod's."),
     whenDown: z
       .enum(['closed', 'open', 'hold'])
-      .default('closed')
+      .optional()
       .describe(
-        'What becomes of gossip while the fence is down. `closed`: it is dropped and counted. `open`: it passes unfenced. `hold`: the kernel passes that of the members which the fence knew, also while the fence is frozen or starved.',
+        'What becomes of gossip while the fence is dead, frozen or starved. Left out: the kernel passes as much as lets no foreigner in. `hold`: it passes all members that the fence knew. `open`: it passes everybody. `closed`: gossip is dropped and counted.',
+      ),
+    dscpMarks: z
+      .boolean()
+      .default(true)
+      .describe(
+        'Whether gossip carries DSCP marks from `accept` on. While a fence is away, the kernel tells members from new owners of their addresses by them.',
       ),
   })
   .describe('Guard an untouched app in its own network namespace (Linux). Either this or `listen`.');

@@ -22,7 +22,7 @@ import type {
 import type { InspectionScheduler } from '../proxy/inspection/scheduler.ts';
 import { isAboutPeer } from '../proxy/judge.ts';
 import type { ListenPath } from '../proxy/listen/listen.ts';
-import type { Network } from '../proxy/network.ts';
+import { type Network, OWN_NETWORK } from '../proxy/network.ts';
 import { canAsk, createTimedPendingFrames, type TimedPendingFrames } from '../proxy/pending-frames.ts';
 import { BoundedTable } from '../ring/bounded.ts';
 import { NO_PODS_LISTED, type OtherPod, type OtherPodsEvidence, trackOtherPods } from '../ring/merge/other-pods.ts';
@@ -109,7 +109,9 @@ export async function composeFence(config: FenceConfig, env: FenceEnv): Promise<
   }
   if (linux === undefined) throw new TypeError('a transparent fence needs the Linux engine');
   const { createTransparentPath } = await import('../proxy/transparent/transparent.ts');
-  const { kind: _kind, whenDown, ...ports } = mode;
+  const { kind: _kind, whenDown, dscpMarks, ...ports } = mode;
+  // Nobody has asked a gateway to come into a pod, so at `observe` it never cuts one off.
+  const hold = { whenDown, dscpMarks, opensAtObserve: whenDown !== 'closed' || env.network !== OWN_NETWORK };
   const worker = {
     label: config.label,
     peersBuffer: core.peersBuffer,
@@ -125,11 +127,7 @@ export async function composeFence(config: FenceConfig, env: FenceEnv): Promise<
   return assemble(
     config,
     core,
-    createTransparentPath(
-      core.context,
-      { ...ports, holds: whenDown === 'hold', network: env.network, streams, worker },
-      linux,
-    ),
+    createTransparentPath(core.context, { ...ports, hold, network: env.network, streams, worker }, linux),
     why,
     env,
   );

@@ -83,6 +83,7 @@ export const ANNOTATIONS = {
   shield: onOrOff.describe(`As \`gateway.shield\`, which is ${shield.def.defaultValue ? 'on' : 'off'} by default.`),
   quarantine: onOrOff.describe('As `gateway.quarantine`.'),
   'when-down': whenDown.unwrap().describe('As `gateway.transparent.whenDown`.'),
+  'dscp-marks': onOrOff.describe('As `gateway.transparent.dscpMarks`, which is on by default.'),
   ...SIDECAR_ANNOTATIONS,
 } as const satisfies Readonly<Record<string, z.ZodType>>;
 
@@ -139,6 +140,6 @@ export function essentialFault({ faults }: PodAnnotations): string | undefined {
 /** What they say of the pod's fence. */
 export function settingsOf({ values }: PodAnnotations): RingSettings {
   const { stage, wire, shield, quarantine, sends, takes, transport } = values;
-  const transparent = { whenDown: values['when-down'] };
+  const transparent = { whenDown: values['when-down'], dscpMarks: values['dscp-marks'] };
   return { stage, wire, shield, quarantine, app: { sends, takes, transport }, transparent };
 }

@@ -7,7 +7,7 @@ import { oneLine } from '../process/exit.ts';
 import { VERSION } from '../process/version.ts';
 import { StartError } from '../proxy/engine.ts';
 import { installRules, type RulesPlace, removeRules } from '../proxy/transparent/kernel/intercept.ts';
-import type { InterceptOptions } from '../proxy/transparent/kernel/rules.ts';
+import type { FencePorts, InterceptOptions } from '../proxy/transparent/kernel/rules.ts';
 import { openPodNetwork, type PodNetwork } from '../proxy/transparent/pod-network.ts';
 import type { Family, Syscalls } from '../proxy/transparent/syscalls.ts';
 import type { Log } from '../telemetry/log/log.ts';
@@ -17,6 +17,9 @@ import { hasRingReached, isObserving, proveFences, type RulesWatch, watchRules }
 
 /** The name that the rules of every gateway carry: a later one may replace them, and a sidecar may not. */
 const OWNER = { fence: 'ringfence-gateway' };
+
+/** The least time between two layings of a pod's rules, ms. On a kernel that cannot have the hold they go on for ever. */
+const RENEW_GAP_MS = 30_000;
 
 export interface GuardEnv extends Omit<FenceEnv, 'network'> {
   /** Lets `--fleet` change stages; empty: it may not. */
@@ -31,7 +34,10 @@ export interface GuardEnv extends Omit<FenceEnv, 'network'> {
 
 export interface Guard {
   readonly fences: readonly Fence[];
-  /** Lets gossip pass, or drops it, while this process is down: as the fences' stages say now. Does nothing while an earlier call is at work. Rejects with a StartError. */
+  /**
+   * Lays the rules again if they have lost the hold: during an update, the gateway of an earlier release may have laid its own over them. Does nothing while
+   * an earlier call is at work. Rejects with a StartError.
+   */
   renewRules(): Promise<void>;
   /** Why the rules do harm at `observe`, so that they must be removed; undefined while they do not. */
   harm(): StartError | undefined;
@@ -50,29 +56,33 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
   let watch: RulesWatch | undefined;
   /** The change of the rules that is under way. It must end before the rules are removed, or the namespace's descriptor is closed. */
   let changing: Promise<void> | undefined;
-  const changed = () => changing?.catch(() => {});
+  let isLeft = false;
+  const endChanges = async () => {
+    isLeft = true;
+    await changing?.catch(() => {});
+  };
   const leave = async () => {
     watch?.stop();
-    await changed();
+    await endChanges();
     await answers?.stop();
     await Promise.all(fences.map((fence) => fence.stop()));
     network.close();
   };
-  let laid: string | undefined;
+  let renewAtMs = 0;
   const install = async () => {
-    const rules = rulesFor(fences);
-    const text = JSON.stringify(rules);
-    if (text === laid) return;
-    const { unchecked } = await changeRules(network, (place) => installRules(rules, place));
-    if (unchecked !== undefined) warnUnchecked(env.log, unchecked);
-    laid = text;
+    renewAtMs = env.clock.now() + RENEW_GAP_MS;
+    const { unchecked, limit } = await changeRules(network, (place) => installRules(rulesFor(fences), place));
+    if (unchecked !== undefined) warnOnce(env.log, uncheckedText(unchecked));
+    if (limit !== undefined) warnOnce(env.log, `in some pods ${oneLine(limit)}`);
   };
   const renewRules = async () => {
-    if (changing !== undefined) return;
-    changing = install().finally(() => {
+    const hasHold = fences.every(({ path }) => path.hasHold?.());
+    if (hasHold || isLeft || changing !== undefined || env.clock.now() < renewAtMs) return;
+    // In a rollback the other gateway is the one that stays.
+    changing = hasSecondGateway(fences).then((isShared) => (isShared ? undefined : install()));
+    await changing.finally(() => {
       changing = undefined;
     });
-    await changing;
   };
   try {
     for (const config of configs) {
@@ -82,7 +92,7 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
     }
     if (env.needsTrial && isObserving(fences)) await tryRules(network, fences, families);
     // After the sockets: gossip that the rules bring finds them open.
-    await renewRules();
+    await install();
     answers = await answerFences(network, fences, env);
   } catch (error) {
     await leave();
@@ -100,7 +110,7 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
     },
     leave,
     async remove() {
-      await changed();
+      await endChanges();
       // Nobody keeps this guard afterwards, so it must let go of the namespace in any case.
       await changeRules(network, (place) => removeRules([OWNER], place)).finally(leave);
     },
@@ -111,10 +121,8 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
 async function tryRules(network: PodNetwork, fences: readonly Fence[], families: readonly Family[]): Promise<void> {
   // From `label` on, a pod without a fence is cut off, so the rules can only help it.
   if (await hasRingReached('label', fences)) return;
-  const hasSecondGateway = async () =>
-    (await Promise.all(fences.map(({ path }) => path.hasSecondGateway?.()))).includes(true);
   // All gateways write the same table, and the other one would not notice that its rules are gone.
-  if (await hasSecondGateway())
+  if (await hasSecondGateway(fences))
     throw new StartError('other_fence', 'is left to another gateway, which has the same ports open');
   await changeRules(network, (place) => installRules({ ...rulesFor(fences), isTrial: true }, place));
   const why = await proveFences(fences, families).catch(
@@ -123,7 +131,11 @@ async function tryRules(network: PodNetwork, fences: readonly Fence[], families:
   if (why === undefined) return;
   await changeRules(network, (place) => removeRules([OWNER], place));
   // A gateway that came during the trial may have lost its rules to it. The full rules replace them.
-  if (!(await hasSecondGateway())) throw harmError(why);
+  if (!(await hasSecondGateway(fences))) throw harmError(why);
+}
+
+async function hasSecondGateway(fences: readonly Fence[]): Promise<boolean> {
+  return (await Promise.all(fences.map(({ path }) => path.hasSecondGateway?.()))).includes(true);
 }
 
 function harmError(why: string): StartError {
@@ -134,14 +146,18 @@ function harmError(why: string): StartError {
   );
 }
 
-/** The cause is the same for every pod, so each log gets the warning once. */
-const warnedLogs = new WeakSet<Log>();
+/** The causes are the same for many pods, so each log gets each warning once. */
+const warnings = new WeakMap<Log, Set<string>>();
 
-function warnUnchecked(log: Log, why: string): void {
-  if (warnedLogs.has(log)) return;
-  warnedLogs.add(log);
+function warnOnce(log: Log, text: string): void {
+  const given = warnings.get(log) ?? new Set();
+  if (!given.has(text)) log.warn({}, text);
+  warnings.set(log, given.add(text));
+}
+
+function uncheckedText(why: string): string {
   const effect = 'a mesh that uses them is recognised only by the name of its proxy container';
-  log.warn({}, `could not read the legacy iptables rules of pods (${oneLine(why)}): ${effect}`);
+  return `could not read the legacy iptables rules of pods (${oneLine(why)}): ${effect}`;
 }
 
 /** Gives `change` a shell with NET_ADMIN in the pod's namespace, for as long as it takes. */
@@ -189,15 +205,11 @@ async function answerFences(
 const noMetrics = async () => ({ contentType: 'text/plain', body: '' });
 
 function rulesFor(fences: readonly Fence[]): InterceptOptions {
-  const modes = fences.map(({ config }) => config.mode as TransparentMode);
-  return {
-    fences: modes.map(({ port, peerPorts, proxyPort }) => ({ ...OWNER, port, peerPorts, proxyPort })),
-    uid: modes[0]?.uid ?? 0,
-    marksSockets: true,
-    holds: modes.some(({ whenDown }) => whenDown === 'hold'),
-    // One table serves all fences of the pod. A fence at `observe` must never cut its ring.
-    failOpen:
-      modes.some(({ whenDown }) => whenDown === 'open') ||
-      fences.some(({ adoption }) => adoption.machine.stage() === 'observe'),
+  const portsOf = ({ config, adoption }: Fence): FencePorts => {
+    const { port, peerPorts, proxyPort, whenDown } = config.mode as TransparentMode;
+    const isObserving = adoption.machine.stage() === 'observe';
+    return { ...OWNER, port, peerPorts, proxyPort, whenDown, isObserving };
   };
+  const uid = (fences[0]?.config.mode as TransparentMode | undefined)?.uid ?? 0;
+  return { fences: fences.map(portsOf), uid, marksSockets: true };
 }

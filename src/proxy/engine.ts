@@ -242,6 +242,8 @@ export interface DataPath {
   appUp(): boolean | undefined;
   /** The kernel's fail-closed drops; undefined where this path has none or the process may not read them. */
   bypassDropped?(): BypassDropped | undefined;
+  /** Whether the kernel's rules have the hold. Those of an earlier release have none. */
+  hasHold?(): boolean;
   /** Undefined where the kernel does not hold the ring. */
   absences?(): Absences | undefined;
   /** The addresses known to the hold from which none of its marks have come; undefined until that is known. */
@@ -331,6 +333,15 @@ export interface WorkerOptions {
 /** Which source address the app sees on TCP: the peer's own, or the pod's. */
 export type TcpSource = 'peer' | 'pod';
 
+/** What the kernel passes while a fence is away. */
+export interface HoldSettings {
+  /** Undefined: as much as can let no foreigner in. */
+  readonly whenDown: 'closed' | 'open' | 'hold' | undefined;
+  readonly dscpMarks: boolean;
+  /** Whether everybody passes while the stage is `observe`. */
+  readonly opensAtObserve: boolean;
+}
+
 /** The transparent path: traffic of the gossip port reaches `proxyPort` by the rules of `ringfence intercept`. */
 export interface TransparentOptions {
   /** The gossip port, on either side. */
@@ -339,8 +350,8 @@ export interface TransparentOptions {
   /** The user id that the fence runs under: the rules let its own traffic through. */
   readonly uid: number;
   readonly tcpSource: TcpSource;
-  /** Whether the kernel holds the ring while the fence is away. */
-  readonly holds?: boolean;
+  /** Undefined: the fence keeps no lease, and tells the kernel nothing. */
+  readonly hold?: HoldSettings | undefined;
   /** Where the app is. */
   readonly network: Network;
   readonly streams: StreamSettings;

@@ -36,6 +36,7 @@ const FILE_ANNOTATIONS = [
   'shield',
   'quarantine',
   'when-down',
+  'dscp-marks',
   'admit-dns',
   'admit-cidrs',
 ];
@@ -127,10 +128,11 @@ function admissionOf(target: Target, ring: Membership, options: SidecarOptions):
 
 function fileOf(target: Target, rings: readonly FencedRing[]): Fields {
   const { stage, wire, shield, quarantine, sends, takes, transport, 'app-port': appPorts } = target.values;
+  const { 'when-down': whenDown, 'dscp-marks': dscpMarks } = target.values;
   const proxyPorts = freePorts(target, rings);
   const fences = rings.map(({ port, cluster, admit }, i) => {
     const app = { address: appPorts && podEndpoint(appPorts[i]), sends, takes, transport };
-    const transparent = { port, proxyPort: proxyPorts[i], uid: uidOf(target), whenDown: whenDown(target) };
+    const transparent = { port, proxyPort: proxyPorts[i], uid: uidOf(target), whenDown, dscpMarks };
     return {
       name: rings.length === 1 ? 'gossip' : `gossip-${port}`,
       ...{ cluster, stage, wire, shield, quarantine },
@@ -153,11 +155,6 @@ function podEndpoint(port: number | undefined): string {
 
 function certificateFiles(folder: string): Fields {
   return { certFile: `${folder}/tls.crt`, keyFile: `${folder}/tls.key`, caFile: `${folder}/ca.crt` };
-}
-
-/** The rules are installed once. Until somebody asks for protection, a fence that is down must not cut its member off. */
-function whenDown({ values }: Target): string {
-  return values['when-down'] ?? ((values.stage ?? 'observe') === 'observe' ? 'open' : 'closed');
 }
 
 function drainSeconds({ spec: { terminationGracePeriodSeconds: grace } }: Target): number {

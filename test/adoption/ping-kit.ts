@@ -20,7 +20,7 @@ export const LISTEN: FenceConfig['mode'] = {
   app: { address: '127.0.0.1', port: 7947 },
 };
 export const TRANSPARENT = (port: number): FenceConfig['mode'] => ({
-  ...{ kind: 'transparent', port, peerPorts: [], proxyPort: 17946, uid: 7946, tcpSource: 'peer', whenDown: 'closed' },
+  ...{ kind: 'transparent', port, peerPorts: [], proxyPort: 17946, uid: 7946, tcpSource: 'peer', dscpMarks: true },
 });
 export const DIALECTS = { sends: 'none', takes: 'none', wire: 'none' } as const;
 

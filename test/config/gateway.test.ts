@@ -102,7 +102,7 @@ const BAD: readonly (readonly [text: string, ...lines: string[]])[] = [
   ],
   [
     'gateway:\n  transparent: { port: 7946 }',
-    'g.yaml:2: gateway.transparent.port: unknown key; the keys here are peerPorts, uid, tcpSource, whenDown',
+    'g.yaml:2: gateway.transparent.port: unknown key; the keys here are peerPorts, uid, tcpSource, whenDown, dscpMarks',
   ],
   [
     'gateway:\n  transparent: { uid: 1337 }',

@@ -52,7 +52,7 @@ t.test('config/sidecar.yaml', async (t) => {
     proxyPort: 17946,
     uid: 7946,
     tcpSource: 'peer',
-    whenDown: 'closed',
+    dscpMarks: true,
   });
   t.equal(admin.writeToken, 'a-token-of-sixteen');
   t.strictSame(notes, []);
@@ -323,13 +323,6 @@ t.test('the TLS transports, and what connections speak inside', async (t) => {
   });
   t.equal(read('alertmanager-tls', { tls })?.streams.transport, 'alertmanager');
   t.equal(read('dskit', {})?.tls, undefined);
-});
-
-t.test("Alertmanager's lasting connections cannot have the hold", async (t) => {
-  const settings =
-    'transparent: { whenDown: hold }, app: { transport: alertmanager-tls }, tls: { certFile: c, keyFile: k, caFile: a }';
-  const load = () => parseConfig(`fences: [{ name: a, cluster: blue, ${settings} }]`, 'f.yaml', {});
-  t.throws(load, /transparent\.whenDown: cannot be hold with app\.transport alertmanager-tls/);
 });
 
 t.test('names in DNS, and what goes with them', async (t) => {
@@ -696,11 +689,10 @@ const RULES: readonly Case[] = [
     'f.yaml:7: fences[1].transparent.peerPorts: 7946 is taken: the fence traces has it as port',
   ),
   {
-    name: 'of two users, and with two minds',
+    name: 'of two users',
     text: beside('{ port: 8302, uid: 7947, whenDown: open }'),
     lines: [
       'f.yaml:7: fences[1].transparent.uid: must be 7946, as for the fence traces: one process and one rule table serve both',
-      'f.yaml:7: fences[1].transparent.whenDown: must be closed, as for the fence traces: one process and one rule table serve both',
     ],
   },
   one(

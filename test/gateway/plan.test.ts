@@ -135,9 +135,9 @@ t.test('settings that exclude each other are named', async (t) => {
     why: /^has settings that exclude each other: stage observe cannot be: the app \(sends own/,
     isMistake: true,
   });
-  const rings = 'rings: [{ ring: "*:8302", transparent: { whenDown: open } }]';
+  const rings = 'rings: [{ ring: "*:8302", transparent: { peerPorts: [8301] } }]';
   matches(t, plan(consulServerPod(), `${CONSUL}, ${rings}`).alone, {
-    why: /transparent\.whenDown must be closed, as for the fence default\/consul-server-0:8301/,
+    why: /transparent\.peerPorts 8301 is taken: the fence default\/consul-server-0:8301/,
   });
 });
 

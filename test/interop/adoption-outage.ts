@@ -15,7 +15,7 @@ export const CUT = `table inet cut {
   chain out { type filter hook output priority 0; oif eth0 drop; }
 }`;
 
-/** Kills the fence of `seat` (SIGKILL: what it knew is gone, its rules stay and let nothing through), starts it again at once, and gives how long it was away, ms. */
+/** Kills the fence of `seat` (SIGKILL: what it knew is gone, its rules stay), starts it again at once, and gives how long it was away, ms. */
 async function restartFence(seat: Seat): Promise<number> {
   const fence = fenceOf(seat);
   const fromMs = Date.now();

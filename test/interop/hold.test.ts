@@ -34,7 +34,7 @@ for (const stage of ['accept', 'enforce']) {
       cluster: LABEL,
       stage,
       admit: { dns: [`${NAME}.`] },
-      transparent: { whenDown: 'hold' },
+      transparent: {},
     };
     const [fence] = (await Promise.all(hosts.map((host) => host.fence({ fences: [settings] })))) as [Fence];
     const start = (...names: string[]) => Promise.all(names.map((name) => startMember(lab, lab.addHost(name), OLD)));

@@ -24,7 +24,7 @@ export async function buildStand(t: Test, family: Family): Promise<Stand> {
   t.teardown(() => lab.close());
   const hosts = ['a1', 'a2', 'a3', 'b1', 'b2', 'b3', 'stray'].map((name) => lab.addHost(name));
   const addresses = (cluster: string) => hosts.filter(({ name }) => name.startsWith(cluster)).map((h) => h[family]);
-  const a = transparentConfig({ cluster: 'a', stage: 'enforce', cidrs: addresses('a') });
+  const a = transparentConfig({ cluster: 'a', stage: 'enforce', cidrs: addresses('a'), whenDown: 'closed' });
   const b = transparentConfig({ cluster: 'b', stage: 'accept', cidrs: addresses('b') });
   const c = transparentConfig({ cluster: 'c', stage: 'enforce', cidrs: [] });
   const fence = (name: string, config: object) => lab.host(name).fence(config);

@@ -1,6 +1,6 @@
 /** A copy of the built fence that the fence's own user can read: the checkout may lie under a directory that it cannot. */
-import { spawnSync } from 'node:child_process';
-import { chmodSync, cpSync, existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { chmodSync, cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -18,7 +18,11 @@ export interface Dist {
   remove(): void;
 }
 
-const BUILT = join(import.meta.dirname, '..', '..', 'dist');
+const ROOT = join(import.meta.dirname, '..', '..');
+const BUILT = join(ROOT, 'dist');
+
+/** The commit of the last release. */
+export const RELEASED = '7a4247a';
 
 /** Copies `source` (dist/, or RINGFENCE_DIST) and koffi; throws when there is no build. */
 export function copyDist(source: string = process.env['RINGFENCE_DIST'] ?? BUILT): Dist {
@@ -34,6 +38,26 @@ export function copyDist(source: string = process.env['RINGFENCE_DIST'] ?? BUILT
   cpSync(join(BUILT, '..', 'package.json'), join(dir, 'package.json'));
   if (spawnSync('chmod', ['-R', 'a+rX', dir]).status !== 0) throw new Error(`cannot make ${dir} readable`);
   return { root: dir, node: readableNode(dir), entry: join(dir, 'dist', 'ringfence.js'), remove: () => remove(dir) };
+}
+
+/** Why a test of `commit` is skipped; false where this clone has it. */
+export function requireRelease(commit: string): string | false {
+  const isThere = spawnSync('git', ['-C', ROOT, 'cat-file', '-e', `${commit}^{commit}`]).status === 0;
+  return !isThere && `this clone does not go back to ${commit}`;
+}
+
+/** Builds an earlier commit beside this one, with the packages of this one. */
+export function buildRelease(commit: string): Dist {
+  const dir = mkdtempSync(join(tmpdir(), 'ringfence-older-'));
+  try {
+    const source = execFileSync('git', ['-C', ROOT, 'archive', commit], { maxBuffer: 256 * 1024 * 1024 });
+    execFileSync('tar', ['-x', '-C', dir], { input: source });
+    symlinkSync(join(ROOT, 'node_modules'), join(dir, 'node_modules'));
+    execFileSync(process.execPath, ['scripts/build.mjs'], { cwd: dir });
+    return copyDist(join(dir, 'dist'));
+  } finally {
+    remove(dir);
+  }
 }
 
 function remove(dir: string): void {

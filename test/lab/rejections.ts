@@ -9,6 +9,7 @@ export interface TransparentConfig {
   readonly port?: number;
   /** Which address the app sees on TCP. */
   readonly tcpSource?: 'peer' | 'pod';
+  readonly whenDown?: 'closed';
 }
 
 /** One transparent fence for an app that predates labels, on a ring whose bare members send none. */
@@ -18,10 +19,11 @@ export function transparentConfig({
   cidrs,
   port = 7946,
   tcpSource = 'peer',
+  whenDown,
 }: TransparentConfig): object {
   // However long a busy machine takes between two tries of a foreigner, it is known for one.
   const limits = { foreignEvidence: '10m' };
-  const where = { transparent: { port, tcpSource }, admit: { cidrs } };
+  const where = { transparent: { port, tcpSource, whenDown }, admit: { cidrs } };
   return { fences: [{ name: cluster, cluster, stage, wire: 'none', ...where, limits }] };
 }
 

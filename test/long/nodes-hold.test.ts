@@ -25,7 +25,7 @@ t.test('a gateway that keeps running out of memory', { skip }, async (t) => {
   const version = await gateways.loadVersion(t, cluster);
   await startRings(cluster, SIZE, PROBED);
   await gateways.createNamespace(cluster);
-  await gateways.install(cluster, version, 'gateway.transparent.whenDown=hold', ...gateways.QUICK_CLIMB);
+  await gateways.install(cluster, version, ...gateways.QUICK_CLIMB);
   for (const stage of ['accept', 'enforce'] as const) {
     if (!t.passing()) return;
     await t.test(`at ${stage}`, async (t) => {

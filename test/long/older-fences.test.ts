@@ -1,15 +1,10 @@
 /** A ring with fences of an older build in it, as in every upgrade: each stage without a loss, and the way out. */
-
-import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import t from 'tap';
 import { advance, type Guarded } from '../interop/adoption-kit.ts';
 import { buildMember } from '../interop/build.ts';
 import { startMember } from '../interop/members.ts';
 import { eventually, GOSSIP_PORT, type Peer } from '../interop/peers.ts';
-import { copyDist, type Dist } from '../lab/dist.ts';
+import { buildRelease, requireRelease } from '../lab/dist.ts';
 import { startFence } from '../lab/fence.ts';
 import { createLab } from '../lab/lab.ts';
 import { rejections } from '../lab/rejections.ts';
@@ -18,35 +13,19 @@ import { matches } from '../matches.ts';
 
 /** The last commit whose fences know nothing of introductions, signatures and questions by name. */
 const OLDER = 'af20820';
-const ROOT = join(import.meta.dirname, '..', '..');
 const PATIENCE_MS = 180_000;
 const NAMES = ['a1', 'a2', 'a3'] as const;
 const TOKEN = 'a-token-of-sixteen-characters';
 
-const isThere = spawnSync('git', ['-C', ROOT, 'cat-file', '-e', `${OLDER}^{commit}`]).status === 0;
-const skip = isThere ? requireTools([...LAB_TOOLS, 'go']) : `this clone does not go back to ${OLDER}`;
+const skip = requireRelease(OLDER) || requireTools([...LAB_TOOLS, 'go']);
 
 t.setTimeout(8 * PATIENCE_MS);
-
-/** Builds the older commit beside this one, with the packages of this one. */
-function olderDist(): Dist {
-  const dir = mkdtempSync(join(tmpdir(), 'ringfence-older-'));
-  try {
-    const source = execFileSync('git', ['-C', ROOT, 'archive', OLDER], { maxBuffer: 256 * 1024 * 1024 });
-    execFileSync('tar', ['-x', '-C', dir], { input: source });
-    symlinkSync(join(ROOT, 'node_modules'), join(dir, 'node_modules'));
-    execFileSync(process.execPath, ['scripts/build.mjs'], { cwd: dir });
-    return copyDist(join(dir, 'dist'));
-  } finally {
-    rmSync(dir, { recursive: true, force: true });
-  }
-}
 
 t.test('one older fence among new ones', { skip }, async (t) => {
   await buildMember('v0.6.0');
   const lab = createLab({ name: 'older' });
   t.teardown(() => lab.close());
-  const dist = olderDist();
+  const dist = buildRelease(OLDER);
   t.teardown(() => dist.remove());
   const hosts = NAMES.map((name) => lab.addHost(name));
   const config = {

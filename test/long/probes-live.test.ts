@@ -53,7 +53,16 @@ t.test('two fences', { skip }, async (t) => {
   const limits = { probeInterval: '500ms' };
   const config = {
     admin: { address: '[::]:9746' },
-    fences: [{ name: 'gossip', cluster: LABEL, stage: 'observe', transparent: { port: GOSSIP_PORT }, admit, limits }],
+    fences: [
+      {
+        name: 'gossip',
+        cluster: LABEL,
+        stage: 'observe',
+        transparent: { port: GOSSIP_PORT, whenDown: 'closed' },
+        admit,
+        limits,
+      },
+    ],
   };
   const fences = (await Promise.all(hosts.map((host) => host.fence(config)))) as [Fence, Fence];
   const peers = (await Promise.all(

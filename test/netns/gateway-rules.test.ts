@@ -1,16 +1,11 @@
-/** The rules that a gateway keeps in a pod follow its stage and `whenDown`. */
-import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import type { Status } from '../../src/admin/status.ts';
-import { askStage } from '../interop/adoption-kit.ts';
 import { copyDist } from '../lab/dist.ts';
-import { fetchIn } from '../lab/fence.ts';
-import { API_URL, startGateway } from '../lab/gateway.ts';
+import { startGateway } from '../lab/gateway.ts';
 import { createLab } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 import { containing, matches } from '../matches.ts';
-import { sleep, startMember, until } from './transparent-kit.ts';
+import { setOf } from './hold-kit.ts';
+import { startMember, until } from './transparent-kit.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap']);
 
@@ -40,26 +35,19 @@ for (const whenDown of ['open', 'closed']) {
   });
 }
 
-t.test('while nft hangs, no further changes pile up before the removal', { skip }, async (t) => {
-  const { pod, node, gateway } = await guardedPod(t, { stage: 'observe' });
-  const nft = join(gateway.tools, 'nft');
-  writeFileSync(`${nft}.tries`, '');
-  node.exec('chmod', ['a+w', `${nft}.tries`]);
-  const hangs = `#!/bin/sh
-rules=$(cat)
-case $rules in *tproxy*) echo try >>"$0.tries"; until [ -e "$0.go" ]; do sleep 0.1; done; exit 1; esac
-printf '%s\\n' "$rules" | ${node.exec('which', ['nft']).trim()} "$@"
-`;
-  writeFileSync(nft, hangs, { mode: 0o755 });
-  const tries = () => readFileSync(`${nft}.tries`, 'utf8');
-  matches(t, await askStage(node, 'accept', true), { ok: true });
-  await until('the gateway changes the rules', async () => tries() !== '');
-  // It compares stage and rules every second.
-  await sleep(3_000);
-  await fetchIn(node, `${API_URL}/pods`, '-X', 'PUT', '--data-binary', '[]');
-  await until('the pod is let go', async () => ((await gateway.get('/api/v1/status')) as Status).fences.length === 0);
-  const before = tries();
-  writeFileSync(`${nft}.go`, '');
-  await until('the rules are gone', async () => pod.exec('nft', ['list', 'tables']) === '');
-  t.equal(tries(), before);
+t.test('a step from observe leaves the rules as they are, and ends their openness', { skip }, async (t) => {
+  const { lab, pod, gateway } = await guardedPod(t, { stage: 'observe', transparent: { whenDown: 'closed' } });
+  const [member, stranger] = await Promise.all([startMember(pod), startMember(lab.addHost('stranger'))]);
+  const knock = () => stranger.udp(pod.ipv4, 100);
+  const handle = () => pod.exec('nft', ['--handle', 'list', 'table', 'inet', 'ringfence']).split('\n', 1)[0];
+  const before = handle();
+  await gateway.process().kill('SIGKILL');
+  matches(t, await member.gets(/^udp /, knock), containing(stranger.host.ipv4));
+  gateway.start();
+  await gateway.process().waitFor(/guards default\/pod/);
+  await gateway.post('/api/v1/stage', { stage: 'accept', force: true });
+  await until('the kernel is told', () => !setOf(pod, 'observing').includes('elements'));
+  await gateway.process().kill('SIGKILL');
+  t.strictSame(await member.during(knock), []);
+  t.equal(handle(), before);
 });

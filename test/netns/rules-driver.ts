@@ -72,6 +72,5 @@ async function flip(): Promise<void> {
   say(`frames ${frames.reduce((sum, { value }) => sum + value, 0)}`);
 }
 
-if (what === 'intercept')
-  await installRules({ fences: [{ fence: 'one', ...PORTS, peerPorts: [] }], uid: PORTS.uid, failOpen: false });
+if (what === 'intercept') await installRules({ fences: [{ fence: 'one', ...PORTS, peerPorts: [] }], uid: PORTS.uid });
 else await flip();

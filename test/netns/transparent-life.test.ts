@@ -128,7 +128,7 @@ t.test('a packet worker that dies ends the fence, closed', { skip }, async (t) =
   writeFileSync(join(dir, 'sabotage.cjs'), SABOTAGE);
   chmodSync(dir, 0o755);
   const signal = join(dir, 'die');
-  const { ours, bare, fence } = await pair(t, 'dies', config('observe'));
+  const { ours, bare, fence } = await pair(t, 'dies', config('observe', { whenDown: 'closed' }));
   const [node, entry] = commandOf(fence.process().pid);
   await fence.kill9();
   // `env` because tap adds hooks of its own to NODE_OPTIONS, and the fence's user may not write what they write at the end.
@@ -141,7 +141,7 @@ t.test('a packet worker that dies ends the fence, closed', { skip }, async (t) =
   writeFileSync(signal, '');
   t.equal(await running.exited(), 1);
   const line = running.lines().find((text) => text.includes('worker_died')) ?? '';
-  matches(t, line, /the engine's thread died \(told to die\): nothing passes any more/);
+  matches(t, line, /the engine's thread died \(told to die\): the process ends/);
   t.strictSame(await bare.during(() => ours.udp(bare.host.ipv4, 10)), []);
   matches(t, await bare.tcp(ours.host.ipv4, 10, { timeout: '300' }), { error: 'TIMEOUT' });
 });
@@ -174,7 +174,7 @@ const TABLE = '/proc/net/nf_conntrack';
 const noConntrack = existsSync(TABLE) ? false : `${TABLE} is not there`;
 
 t.test("a mark that outlived the fence's connection lets nobody through", { skip: skip || noConntrack }, async (t) => {
-  const { ours, bare, fence } = await pair(t, 'stale', config('observe'));
+  const { ours, bare, fence } = await pair(t, 'stale', config('observe', { whenDown: 'closed' }));
   const dial = (from: number, timeoutMs: number, then: string) => {
     const to = `{ port: 7946, host: '${bare.host.ipv4}', localPort: ${from} }`;
     const code = `const s = require('node:net').connect(${to}, () => { s.write('\\x08'); ${then} });

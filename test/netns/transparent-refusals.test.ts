@@ -68,7 +68,7 @@ t.test('interception', { skip }, async (t) => {
   const host = lab.addHost('ours');
   const fence = await host.fence(config('observe'), { intercept: false });
   const cli = (...flags: string[]) => fence.cli('intercept', '-c', fence.configFile, ...flags);
-  const ruleset = () => host.exec('nft', ['list', 'ruleset']);
+  const ruleset = () => host.exec('nft', ['--terse', 'list', 'ruleset']);
   const routing = () =>
     ['-4', '-6'].map((family) => [
       host.exec('ip', [family, 'rule']),
@@ -85,7 +85,7 @@ t.test('interception', { skip }, async (t) => {
   cli();
   t.strictSame([ruleset(), routing()], once, 'installing twice is installing once');
   cli('--fail-open');
-  matches(t, ruleset(), /table ip6 ringfence_open/);
+  t.not(ruleset(), once[0]);
   cli();
   t.strictSame([ruleset(), routing()], once, 'closing again leaves nothing open');
   cli('--remove');
@@ -175,8 +175,8 @@ t.test('a machine that lacks something', { skip: skip || requireTools(['busybox'
     withTool('nft', `sed -E '/^ *#/!s/^(.* )(${words}) /counter name absent &/' | /usr/sbin/nft "$@"`);
   matches(t, without('fib'), /\(1\).*lacks the module nft_fib_inet: run .*CONFIG_NFT_FIB_INET.*a listen fence/s);
   matches(t, without('tproxy|socket'), /`modprobe -a nft_tproxy nft_socket` on the host/);
-  matches(t, without('ct|dup'), /modules nft_ct, nft_dup_ipv4, nft_dup_ipv6: /);
-  matches(t, without('meta l4proto udp'), /nft does not say which/);
+  matches(t, without('notrack|reject'), /modules nft_ct, nft_reject_inet: /);
+  matches(t, without('oif'), /nft does not say which/);
   lacks(t, host.exec('ip', ['rule']), /fwmark/, 'no routing rule is left');
   const fails = (tool: string, line: string) => withTool(tool, `echo '${line}' >&2; exit 1`);
   matches(t, fails('nft', 'Unable to initialize Netlink socket: Protocol not supported'), /the module nf_tables: /);
@@ -188,8 +188,13 @@ t.test('a machine that lacks something', { skip: skip || requireTools(['busybox'
   matches(t, withRights('+net_raw'), /\(1\).*mesh proxy's rules \(ISTIO_OUTPUT\)/s);
   matches(t, withRights('-net_raw'), /WARNING: could not read the legacy iptables rules.*needs root with NET_RAW/);
   host.exec(LEGACY, ['-t', 'nat', '-X', 'ISTIO_OUTPUT']);
-  matches(t, without('dup'), /nft_dup_ipv4/);
+  host.exec('nft', ['flush chain inet ringfence signature']);
+  matches(t, without('numgen'), /\(1\).*nft_numgen/s, 'rules that are to fail open need the hold');
   matches(t, host.exec('ip', ['rule']), /fwmark/, 'an earlier installation stays');
+  writeFileSync(join(dir, 'ringfence.yaml'), JSON.stringify(config('accept')));
+  command.splice(command.indexOf('--fail-open'), 1);
+  matches(t, without('numgen'), /WARNING: gossip is dropped while the fence is away, because .* nft_numgen/);
+  matches(t, host.exec('nft', ['list', 'ruleset']), /^(?!.*lease).*tproxy/s, 'other rules do without it');
 });
 
 t.test('the packet worker', { skip }, async (t) => {

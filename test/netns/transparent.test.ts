@@ -202,8 +202,8 @@ t.test('a stage reaches the worker at once', { skip }, async (t) => {
   matches(t, await bare.gets(/^udp/, () => ours.udp(bare.host.ipv4, 10)), containing(OWN.slice(0, 8)));
 });
 
-t.test('a killed fence fails closed, and comes back', { skip }, async (t) => {
-  const { ours, bare, fence } = await pair(t, 'closed', config('observe'));
+t.test('with whenDown: closed a killed fence lets nothing pass, and comes back', { skip }, async (t) => {
+  const { ours, bare, fence } = await pair(t, 'closed', config('observe', { whenDown: 'closed' }));
   await fence.kill9();
   for (const family of FAMILIES) {
     const us = ours.host[family];
@@ -237,6 +237,8 @@ t.test('--fail-open lets traffic pass unfenced while the fence is down', { skip 
   const { ours, bare, fence } = await pair(t, 'open', config('label', { whenDown: 'open' }));
   matches(t, await bare.gets(/^udp/, () => ours.udp(bare.host.ipv4, 10)), containing(OWN.slice(0, 8)), 'up, it fences');
   await fence.kill9();
+  // The first packet that finds the fence dead may be lost.
+  await ours.udp(bare.host.ipv4, 10);
   for (const family of FAMILIES) {
     const us = ours.host[family];
     const them = bare.host[family];

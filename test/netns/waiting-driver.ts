@@ -76,6 +76,5 @@ async function wait(): Promise<void> {
   await fence.stop();
 }
 
-if (what === 'intercept')
-  await installRules({ fences: [{ fence: 'one', ...PORTS, peerPorts: [] }], uid: PORTS.uid, failOpen: false });
+if (what === 'intercept') await installRules({ fences: [{ fence: 'one', ...PORTS, peerPorts: [] }], uid: PORTS.uid });
 else await wait();

@@ -752,21 +752,24 @@ t.test('what memberlist needs to know who lives never waits, whoever lives there
   t.strictSame(rejected(one.reading()), { 'outbound native packet peer_changed': 1 });
 });
 
-t.test('a request to ping another member is not sent to a new owner, who would put its news on that ping', async (t) => {
-  const one = tenantScene();
-  const target = { Target: Uint8Array.of(10, 0, 0, 3), Port: 7946, Node: 'third', Nack: true };
-  const source = { SourceAddr: new Uint8Array(0), SourcePort: 0, SourceNode: '' };
-  const request = Buffer.from(encodeMessage({ type: 'indirectPing', SeqNo: 1, ...target, ...source }));
-  one.leave(request);
-  one.pass(5_000);
-  t.strictSame(one.sent, [], 'it waits for the answer');
-  one.answer();
-  t.ok(one.sent[0]?.includes(request), 'the member gets it');
-  one.answer(PEER.address);
-  one.leave(Buffer.from(encodeCompound([request, SUSPECT])));
-  const left = Buffer.from(encodeCompound([SUSPECT]));
-  t.strictSame(one.sent[1]?.subarray(-left.length), left, 'a new owner gets only the rest');
-});
+t.test(
+  'a request to ping another member is not sent to a new owner, who would put its news on that ping',
+  async (t) => {
+    const one = tenantScene();
+    const target = { Target: Uint8Array.of(10, 0, 0, 3), Port: 7946, Node: 'third', Nack: true };
+    const source = { SourceAddr: new Uint8Array(0), SourcePort: 0, SourceNode: '' };
+    const request = Buffer.from(encodeMessage({ type: 'indirectPing', SeqNo: 1, ...target, ...source }));
+    one.leave(request);
+    one.pass(5_000);
+    t.strictSame(one.sent, [], 'it waits for the answer');
+    one.answer();
+    t.ok(one.sent[0]?.includes(request), 'the member gets it');
+    one.answer(PEER.address);
+    one.leave(Buffer.from(encodeCompound([request, SUSPECT])));
+    const left = Buffer.from(encodeCompound([SUSPECT]));
+    t.strictSame(one.sent[1]?.subarray(-left.length), left, 'a new owner gets only the rest');
+  },
+);
 
 t.test('a probe does not wait for a slow answer: it leaves without its news', async (t) => {
   const one = tenantScene();

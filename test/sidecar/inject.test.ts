@@ -79,13 +79,17 @@ t.test('a plain container comes first and holds the app back; kubectl still take
   matches(t, job, { kind: 'unfit', why: /would never end/ });
 });
 
-t.test('by default the fence has no stage, keeps the one it gets, and lets gossip pass while it is down', async (t) => {
+t.test('by default the fence has no stage, keeps the one it gets, and leaves whenDown out', async (t) => {
   const pod = injected(member(), {}, { namespace: 'elsewhere' });
   const { fences, stateFile, admin } = configOf(pod);
-  matches(t, fences[0], { cluster: 'tempo.traces', stage: undefined, transparent: { port: 7946, whenDown: 'open' } });
+  matches(t, fences[0], {
+    cluster: 'tempo.traces',
+    stage: undefined,
+    transparent: { port: 7946, whenDown: undefined },
+  });
   t.equal(stateFile, `${pod.spec.initContainers[1].volumeMounts[1].mountPath}/state.json`);
   t.equal(admin.address, '[::]:9746');
-  t.equal(fenceOf({ stage: 'auto' })?.transparent?.whenDown, 'closed');
+  t.equal(fenceOf({ 'dscp-marks': 'off' })?.transparent?.dscpMarks, false);
   t.equal(fenceOf({ stage: 'auto', 'when-down': 'open' })?.transparent?.whenDown, 'open');
 });
 

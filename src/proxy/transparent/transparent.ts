@@ -140,7 +140,8 @@ export function createTransparentPath(
     counts,
     appUp: () => health.up(),
     bypassDropped: () => bypass?.dropped(),
-    absences: () => (options.holds ? absences.recent(context.now()) : undefined),
+    hasHold: () => status.get(STATUS.hasHold) === 1,
+    absences: () => absences.recent(context.now()),
     unmarked: () => unmarked,
     floodGuard: () => status.get(STATUS.floodGuard) === 1,
     async notReady() {
@@ -202,7 +203,7 @@ function refuseStart(uid: number): void {
 /** What the engine's thread is told of a fence. */
 export function fenceStart(
   context: FenceContext,
-  { worker, network, streams, proxyPort, port, tcpSource, holds = false }: TransparentOptions,
+  { worker, network, streams, proxyPort, port, tcpSource, hold }: TransparentOptions,
   memory: SharedMemory,
   families: readonly Family[],
 ): FenceStart {
@@ -211,7 +212,7 @@ export function fenceStart(
   return {
     ...memory,
     ...{ label, rings, peersBuffer, peers, waits, floodPacketsPerSecond, proxyPort, port, tcpSource, families },
-    holds,
+    hold,
     name: context.name,
     namespace: network.namespace,
     rules: worker.rules(),
@@ -240,10 +241,10 @@ export function engineEvents(
       if (key >= 0 && keyring !== undefined) noteSealOfMember({ keyring, key });
     },
     onDeath(why) {
-      const message = `the engine's thread died (${why}): nothing passes any more`;
+      const message = `the engine's thread died (${why}): the process ends`;
       close();
       context.onFault({ code: 'worker_died', message });
-      // The process must end, so that it is restarted; until then the kernel rules let nothing through. Throw this uncaught on purpose: the ringfence
+      // The process must end, so that it is restarted; until then the kernel holds the ring. Throw this uncaught on purpose: the ringfence
       // command flushes its log and exits with 1, and any other process ends as well.
       setImmediate(() => {
         throw new Error(message);

@@ -2,10 +2,10 @@
  * Renews a fence's lease in the kernel, and reports when the fence was away. It runs in the engine's thread, so the lease
  * lapses exactly when gossip would stand still.
  */
-import type { Absence, FenceRules } from '../../engine.ts';
+import type { Absence, FenceRules, HoldSettings } from '../../engine.ts';
 import type { Timers } from '../../timers.ts';
 import type { HoldChannel } from './channel.ts';
-import { LEASE_MS, type Note, ORDER, writeOrder } from './messages.ts';
+import { factOrder, LEASE_MS, type Note, ORDER, writeOrder } from './messages.ts';
 import { createTeller } from './teller.ts';
 
 export const RENEW_EVERY_MS = 100;
@@ -38,18 +38,22 @@ export function createRenewals(timers: Timers): Renewals {
 
 export interface LeaseOptions {
   readonly channel: HoldChannel;
+  readonly settings: HoldSettings;
   readonly renewals: Renewals;
   /** Milliseconds since the epoch. */
   now(): number;
   rules(): FenceRules;
+  /** Is told at each renewal whether the kernel's rules have the hold. */
+  onRules(haveHold: boolean): void;
   onAbsence(absence: Absence): void;
   /** Gets the members' addresses from which no marks have come, whenever they change. */
   onUnmarked(addresses: readonly string[]): void;
 }
 
 /** Returns the function that ends it. The lease then lapses by itself. */
-export function keepLease({ channel, renewals, now, rules, onAbsence, onUnmarked }: LeaseOptions): () => void {
-  const teller = createTeller(channel, onUnmarked);
+export function keepLease(options: LeaseOptions): () => void {
+  const { channel, renewals, now, rules, onAbsence } = options;
+  const teller = createTeller(channel, options.settings, options.onUnmarked);
   let tickMs = now();
   let lateMs = Number.NEGATIVE_INFINITY;
   /** When this process last renewed the lease, or reported that it has lapsed. */
@@ -59,8 +63,8 @@ export function keepLease({ channel, renewals, now, rules, onAbsence, onUnmarked
   /** Gives an order that only greeted rules take. False where the rules have no hold. */
   const giveGreeted = (order: number): boolean => {
     if (channel.give(order)) return true;
-    if (!channel.give(ORDER.greet)) return false;
-    // The rules were laid anew, and their sets are empty.
+    if (!channel.give(factOrder('greeted', true))) return false;
+    // The rules are new to this process, and may know nothing.
     teller.forget();
     return channel.give(order);
   };
@@ -68,10 +72,12 @@ export function keepLease({ channel, renewals, now, rules, onAbsence, onUnmarked
     const nowMs = now();
     if (nowMs - tickMs > LEASE_MS) lateMs = nowMs;
     tickMs = nowMs;
-    const isSteady = nowMs - lateMs >= STEADY_MS;
-    hasLapsed ||= !isSteady;
-    if (!giveGreeted(isSteady ? ORDER.renew : ORDER.testGreeted)) return;
     // A fence that is starting learns its stage from the frames that its lease brings. Until then the kernel keeps what the last process told it.
+    const isSteady = nowMs - lateMs >= STEADY_MS || rules().starting;
+    hasLapsed ||= !isSteady || lateMs === nowMs;
+    const isTaken = giveGreeted(isSteady ? ORDER.renew : ORDER.testGreeted);
+    options.onRules(isTaken);
+    if (!isTaken) return;
     if (!rules().starting) teller.step(rules());
     if (!isSteady && nowMs - (accountedMs ?? nowMs) < REPORT_EVERY_MS) return;
     const absence = hasLapsed ? readAbsence(channel, accountedMs, nowMs) : undefined;

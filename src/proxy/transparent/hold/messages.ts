@@ -15,6 +15,10 @@ export const NUMBER_AT = 8;
 export const NUMBER_BITS = 32;
 export const MESSAGE_BYTES = NUMBER_AT + NUMBER_BITS;
 
+/** A self-test (kernel/self-test.ts) begins with "selftest" in ASCII, and has MAGIC after that. Without MAGIC it is from an older fence, which keeps no lease. */
+export const SELF_TEST_START = '0x73656c6674657374';
+export const SELF_TEST_MAGIC_AT = 8;
+
 /** The mark of orders that are about no member. Rules without a hold do not hand these to the fence. */
 export const MARK_TO_RULES = 0x7;
 
@@ -22,31 +26,42 @@ export const MARK_TO_RULES = 0x7;
 export const LEASE_MS = 400;
 
 export const ORDER = {
-  /** Renews the lease. The rules take it only once they were greeted, so the fence learns when they were laid anew. */
+  /** Renews the lease. The rules take it only once they were greeted, so the fence learns when they were laid anew or have served an older fence. */
   renew: 1,
-  greet: 2,
-  /** Says that the stage is `observe`, or that it is not. */
-  observing: 3,
-  guarding: 4,
-  /** Says that the fence puts a label on the wire which the app cannot speak, or that it does not. */
-  translating: 5,
-  notTranslating: 6,
   /** These three are sent to the address that they are about. */
-  addMember: 7,
-  removeMember: 8,
+  addMember: 2,
+  removeMember: 3,
   /** The member does not answer to its name. It stays only if its marks would show a new owner of its address. */
-  doubtMember: 9,
+  doubtMember: 4,
   /** Writes to the note `count` how many frames the rules have passed or dropped while the fence was away. */
-  countPassed: 10,
-  countDropped: 11,
+  countPassed: 5,
+  countDropped: 6,
   /** Sent to a member's address, and taken only where marks have come from there. */
-  testMarks: 12,
+  testMarks: 7,
   /** Taken as `renew` is, and renews nothing. */
-  testGreeted: 13,
-  /** Says that the fence guards an app which sends no label, or that it does not. */
-  appLacksLabel: 14,
-  appSpeaksLabel: 15,
+  testGreeted: 8,
 } as const;
+
+/** What a fence tells the rules about itself. In new rules none of it holds, except `observing` where the fence begins at `observe`. */
+export const FACTS = [
+  /** A fence that keeps a lease has spoken. */
+  'greeted',
+  /** Everybody passes while the fence is away, because the stage is `observe`. */
+  'observing',
+  /** Members pass while the fence is away. */
+  'holding',
+  /** So do members that have never sent marks. */
+  'trusting',
+  /** Marks are sent. */
+  'sendingMarks',
+  /** Marks are sent, and the app sends no label. */
+  'unlabelled',
+  /** Besides that, the fence puts the label on the wire. */
+  'translating',
+] as const;
+export type Fact = (typeof FACTS)[number];
+
+export const factOrder = (fact: Fact, holds: boolean): number => (holds ? 40 : 60) + FACTS.indexOf(fact);
 
 /** Numbers that a fence leaves in the kernel, for itself and for the next process. */
 export const NOTES = ['lastRenewal', 'count', 'passedBefore', 'droppedBefore'] as const;

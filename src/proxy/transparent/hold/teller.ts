@@ -1,12 +1,12 @@
 /** Keeps the kernel's knowledge of a fence's stage and members current, and finds the members whose marks do not arrive. It works in small steps. */
 import { wireDialect } from '../../../policy/stage.ts';
-import type { FenceRules } from '../../engine.ts';
+import type { FenceRules, HoldSettings } from '../../engine.ts';
 import type { HoldChannel } from './channel.ts';
-import { ORDER } from './messages.ts';
+import { type Fact, factOrder, ORDER } from './messages.ts';
 
 /** Changes that one step tells. A gateway's fences share a thread, and all of their steps together must take far less time than a lease lasts. */
 export const CHANGES_PER_STEP = 64;
-/** Steps of a round, in which every member is told again and its marks are tested: some 20 s. The kernel forgets members after 15 minutes. */
+/** Steps of a round, in which everything is told again and the members' marks are tested: some 20 s. The kernel forgets members after 15 minutes. */
 export const STEPS_PER_ROUND = 200;
 
 export interface Teller {
@@ -19,7 +19,11 @@ export interface Teller {
 type Orders = ReadonlyMap<string, number>;
 
 /** `onUnmarked` gets the addresses without marks once they are known, and whenever they change. One counts after two rounds, because a new member has sent nothing yet. */
-export function createTeller(channel: HoldChannel, onUnmarked: (addresses: readonly string[]) => void): Teller {
+export function createTeller(
+  channel: HoldChannel,
+  settings: HoldSettings,
+  onUnmarked: (addresses: readonly string[]) => void,
+): Teller {
   let told: FenceRules | undefined;
   let orders: Orders = new Map();
   const changes = new Map<string, number>();
@@ -27,11 +31,14 @@ export function createTeller(channel: HoldChannel, onUnmarked: (addresses: reado
   let unmarkedBefore: ReadonlySet<string> | undefined;
   let reported: string | undefined;
 
+  const tellFacts = (rules: FenceRules) => {
+    for (const [fact, holds] of factsOf(rules, settings)) channel.give(factOrder(fact, holds));
+  };
   const take = (rules: FenceRules) => {
     told = rules;
-    tellStage(channel, rules);
+    tellFacts(rules);
     const before = orders;
-    orders = memberOrders(rules);
+    orders = settings.whenDown === 'closed' ? new Map() : memberOrders(rules);
     for (const address of before.keys()) if (!orders.has(address)) changes.set(address, ORDER.removeMember);
     for (const [address, order] of orders) if (before.get(address) !== order) changes.set(address, order);
   };
@@ -43,7 +50,7 @@ export function createTeller(channel: HoldChannel, onUnmarked: (addresses: reado
     reported = twice?.join();
     round = { steps: 0, addresses: [...orders.keys()], unmarked: [] };
   };
-  const goOnWithRound = () => {
+  const goOnWithRound = (rules: FenceRules) => {
     const size = Math.ceil(round.addresses.length / STEPS_PER_ROUND);
     for (const address of round.addresses.slice(round.steps * size, (round.steps + 1) * size)) {
       const order = orders.get(address);
@@ -51,7 +58,10 @@ export function createTeller(channel: HoldChannel, onUnmarked: (addresses: reado
       channel.giveAbout(order, address);
       if (!channel.giveAbout(ORDER.testMarks, address)) round.unmarked.push(address);
     }
-    if (++round.steps === STEPS_PER_ROUND) beginRound();
+    if (++round.steps < STEPS_PER_ROUND) return;
+    // While a gateway is updated, the one that leaves may have told the kernel something else.
+    tellFacts(rules);
+    beginRound();
   };
   return {
     step(rules) {
@@ -64,7 +74,7 @@ export function createTeller(channel: HoldChannel, onUnmarked: (addresses: reado
         channel.giveAbout(order, address);
       }
       if (isFirst) beginRound();
-      else goOnWithRound();
+      else goOnWithRound(rules);
     },
     forget() {
       told = undefined;
@@ -73,11 +83,25 @@ export function createTeller(channel: HoldChannel, onUnmarked: (addresses: reado
   };
 }
 
-function tellStage(channel: HoldChannel, { policy: { stage, sends, wire } }: FenceRules): void {
-  const lacksLabel = stage !== 'observe' && sends === 'none';
-  channel.give(stage === 'observe' ? ORDER.observing : ORDER.guarding);
-  channel.give(lacksLabel ? ORDER.appLacksLabel : ORDER.appSpeaksLabel);
-  channel.give(lacksLabel && wireDialect(stage, wire) === 'own' ? ORDER.translating : ORDER.notTranslating);
+/** `observing` comes last, so that a fence which leaves `observe` holds its members before the kernel stops passing everybody. */
+function factsOf({ policy }: FenceRules, settings: HoldSettings): readonly (readonly [Fact, boolean])[] {
+  const { stage, sends, takes, wire } = policy;
+  const { whenDown, dscpMarks, opensAtObserve } = settings;
+  const translates = stage !== 'observe' && wireDialect(stage, wire) !== sends;
+  // Past a fence that translates, frames would come in the wrong dialect and be lost. They had better wait for it, unless marks can tell the peers.
+  const canPass = !translates || (sends === 'none' && dscpMarks);
+  const holds = stage !== 'observe' && whenDown !== 'closed' && canPass;
+  const sendsMarks = holds && dscpMarks;
+  const lacksLabel = sendsMarks && sends === 'none';
+  return [
+    // An app that verifies the label refuses by itself what a new owner of a member's address sends.
+    ['trusting', whenDown !== 'closed' && (whenDown !== undefined || takes === 'own')],
+    ['holding', holds],
+    ['sendingMarks', sendsMarks],
+    ['unlabelled', lacksLabel],
+    ['translating', lacksLabel && translates],
+    ['observing', stage === 'observe' && opensAtObserve],
+  ];
 }
 
 function memberOrders({ admission, addresses }: FenceRules): Orders {

@@ -25,6 +25,7 @@ import {
   OPEN_TABLE,
   ROUTE_TABLE,
   renderRemoval,
+  renderStages,
   renderTables,
   routeDelete,
   routingCommands,
@@ -39,6 +40,8 @@ export interface InterceptResult {
   readonly done: readonly string[];
   /** Why legacy iptables could not be searched for the rules of a mesh proxy. */
   readonly unchecked?: string | undefined;
+  /** What the hold cannot do in this namespace, and why. */
+  readonly limit?: string | undefined;
 }
 
 /** The network namespace that is meant. */
@@ -66,20 +69,25 @@ export async function installRules(options: InterceptOptions, place = HERE): Pro
   await Promise.all(routed.map(({ family }) => addRouting(place, family)));
   for (const { family } of routed)
     done.push(`installed the routing rule and route of table ${ROUTE_TABLE} (ip ${family})`);
+  const wasLaid = isLaid(options, state);
+  let limit: string | undefined;
   try {
-    done.push(...(await layTables(options, state, place)));
+    if (wasLaid) await run(place, 'nft', ['-f', '-'], renderStages(options));
+    else limit = await layTables(options, place);
   } catch (error) {
     // The routes stay where a table may need them: an earlier one, or one that a slow nft did install.
     if ((error as StartError).code === 'kernel_lacks' && !hasOwnTable(state)) await removeRules(options.fences, place);
     throw error;
   }
   const names = options.fences.map(({ fence }) => fence);
-  done.push(`installed table inet ${TABLE} for the fence${names.length === 1 ? '' : 's'} ${names.join(', ')}`);
+  done.push(
+    `${wasLaid ? 'kept' : 'installed'} table inet ${TABLE} for the fence${names.length === 1 ? '' : 's'} ${names.join(', ')}`,
+  );
   if (state.routing.length < FAMILY_FLAGS.length)
     done.push('IPv6 is off in this network namespace: no IPv6 routes made');
-  if (options.failOpen) done.push('fail open: while no fence runs, traffic passes unfenced');
-  if (options.holds) done.push("hold: while the fence is away, the kernel passes its members' gossip");
-  return { done, unchecked: state.unreadLegacy };
+  if (options.fences.some(({ whenDown }) => whenDown === 'open'))
+    done.push('fail open: while the fence is away, traffic passes unfenced');
+  return { done, unchecked: state.unreadLegacy, limit };
 }
 
 /**
@@ -112,21 +120,28 @@ export async function removeRules(
   return { done: done.length > 0 ? done : ['nothing to remove'] };
 }
 
-/** Resolves to what the operator should know, in one line each. */
-async function layTables(options: InterceptOptions, state: HostState, place: RulesPlace): Promise<readonly string[]> {
-  const lay = (rules: InterceptOptions) => run(place, 'nft', ['-f', '-'], renderTables(rules));
-  const unmarked = { ...options, sendsMarks: false };
-  const isLaid = (rules: InterceptOptions) => state.ruleset.includes(signatureOf(rules));
-  if (options.holds && (isLaid(options) || isLaid(unmarked)))
-    return ['these rules were there already, and keep what the hold knows'];
+function isLaid(options: InterceptOptions, { ruleset }: HostState): boolean {
+  return [options, { ...options, without: 'marks' } as const].some((rules) => ruleset.includes(signatureOf(rules)));
+}
+
+/** Lays as much of the hold as the kernel can do. Resolves to InterceptResult.limit. */
+async function layTables(options: InterceptOptions, place: RulesPlace): Promise<string | undefined> {
   try {
-    await lay(options);
-    return [];
+    await run(place, 'nft', ['-f', '-'], renderTables(options));
+    return undefined;
   } catch (error) {
-    if (!options.holds || (error as StartError).code !== 'no_net_admin') throw error;
-    // Newer kernels let no rule change a packet in a pod with a user namespace of its own.
-    await lay(unmarked);
-    return ['the kernel lets no rule change packets in this namespace, so the hold sends no marks'];
+    const { code, message } = error as StartError;
+    if (code === 'no_net_admin' && options.without === undefined) {
+      // Newer kernels let no rule change a packet in a pod with a user namespace of its own.
+      const limit = await layTables({ ...options, without: 'marks' }, place);
+      return (
+        limit ?? 'the hold sends no DSCP marks, because the kernel lets no rule change packets in a user namespace'
+      );
+    }
+    const needsHold = options.fences.some(({ whenDown, isObserving }) => whenDown === 'open' || isObserving);
+    if (code !== 'kernel_lacks' || options.without === 'hold' || needsHold) throw error;
+    await layTables({ ...options, without: 'hold' }, place);
+    return `gossip is dropped while the fence is away, because ${message}`;
   }
 }
 

@@ -10,8 +10,6 @@ const MODULES: readonly (readonly [RegExp, string])[] = [
   [/\bct |\bnotrack\b/, 'nft_ct'],
   [/\bnumgen /, 'nft_numgen'],
   [/\breject /, 'nft_reject_inet'],
-  [/\bdup to ip /, 'nft_dup_ipv4'],
-  [/\bdup to ip6 /, 'nft_dup_ipv6'],
 ];
 
 const OTHERWISE = 'use another kernel or node image, or a listen fence, which needs no kernel rules';

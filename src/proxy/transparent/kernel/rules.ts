@@ -3,14 +3,15 @@
  * for each family. intercept.ts installs them.
  *
  * Marks. On packets: 0x1 "this belongs to the fence" (routed to lo, where tproxy takes it), 0x3 the fence's own connection to the
- * app under the peer's address, 0x4 the fence's own datagrams, and all else that a gateway sends, 0x5 let out although the fence is down (--fail-open). On TCP
+ * app under the peer's address, 0x4 the fence's own datagrams, and all else that a gateway sends. On TCP
  * connections: 0x3 and 0x4 as on packets, because segments of TIME_WAIT and LAST-ACK have no owner whose uid could be tested.
  * UDP never gets a connection mark: the app's datagrams and the fence's copies of them have the same addresses and ports, so the
  * kernel keeps them as one connection, and a mark set by the fence would let the app's next datagram out unfenced.
  * The hold (hold/rules.ts) adds marks of its own.
  */
 import { hash } from 'node:crypto';
-import { type HoldRules, holdRules, NO_HOLD_RULES } from '../hold/rules.ts';
+import type { HoldSettings } from '../../engine.ts';
+import { endObserving, firstFacts, type HoldRules, holdRules, NO_HOLD_RULES } from '../hold/rules.ts';
 
 /** What the rules need to know of one fence. */
 export interface FencePorts {
@@ -21,6 +22,10 @@ export interface FencePorts {
   /** Further gossip ports of peers, TCP and UDP, outbound. */
   readonly peerPorts: readonly number[];
   readonly proxyPort: number;
+  /** With `open` everybody passes while the fence is away, whatever the fence tells the hold. The other values act through what the fence tells. */
+  readonly whenDown?: HoldSettings['whenDown'];
+  /** Lets everybody pass while the fence is away, until it tells the hold that it has left `observe`. */
+  readonly isObserving?: boolean;
 }
 
 /** The rules of one network namespace: all its fences run in one process. */
@@ -34,12 +39,8 @@ export interface InterceptOptions {
    * every uid through the pod's user namespace, which has none for the gateway.
    */
   readonly marksSockets?: boolean;
-  /** Let traffic pass unfenced while the process does not run. */
-  readonly failOpen: boolean;
-  /** Let the members' gossip pass while the process is dead, frozen or starved. */
-  readonly holds?: boolean;
-  /** False: the hold sends no DSCP marks. */
-  readonly sendsMarks?: boolean;
+  /** For a kernel that cannot do the whole hold: the part that is left out. */
+  readonly without?: 'marks' | 'hold';
   /** Apply only to traffic that stays in the namespace. Such rules can be tested (proof.ts), while gossip passes as if they were not there. */
   readonly isTrial?: boolean;
 }
@@ -67,6 +68,7 @@ export function findClash(fence: Omit<FencePorts, 'fence'>, others: readonly Fen
 }
 
 export const TABLE = 'ringfence';
+/** Earlier releases made these tables for --fail-open. */
 export const OPEN_TABLE = 'ringfence_open';
 /** Begins the comment of a fence's rules; its name follows. */
 export const COMMENT_PREFIX = 'ringfence fence=';
@@ -110,15 +112,21 @@ export function renderRules(options: InterceptOptions): string {
 
 /** The nftables file. It replaces an earlier installation in one transaction, so that nothing gets through meanwhile. */
 export function renderTables(options: InterceptOptions): string {
-  const tables = [mainTable(options)];
-  if (options.failOpen) tables.push(openTable('ip'), openTable('ip6'));
-  if (options.holds) tables.push(`table inet ${TABLE} {\n  chain signature {\n    ${signatureOf(options)}\n  }\n}`);
-  return [renderRemoval(), ...tables].join('\n');
+  const table = `inet ${TABLE}`;
+  const signature = `table ${table} {\n  chain signature {\n    ${signatureOf(options)}\n  }\n}`;
+  const facts = options.fences.flatMap(({ port, isObserving = false }) => firstFacts(table, port, isObserving));
+  return [renderRemoval(), mainTable(options), ...(hasHold(options) ? [signature, ...facts] : [])].join('\n');
 }
 
 /** A rule without effect by which exactly these rules are recognised. Rules with a hold are not laid again, because that would empty their sets. */
 export function signatureOf(options: InterceptOptions): string {
-  return `return comment "rules ${hash('sha256', mainTable(options)).slice(0, 16)}"`;
+  const settings = options.fences.map(({ whenDown }) => whenDown);
+  return `return comment "rules ${hash('sha256', `${mainTable(options)}${settings}`).slice(0, 16)}"`;
+}
+
+/** An nftables file for rules that are laid already: a fence that does not begin at `observe` no longer lets everybody pass. */
+export function renderStages({ fences }: InterceptOptions): string {
+  return fences.flatMap(({ port, isObserving }) => (isObserving ? [] : endObserving(`inet ${TABLE}`, port))).join('\n');
 }
 
 /** An nftables file that removes all our tables. It declares each one first, because deleting a table that does not exist fails. */
@@ -129,24 +137,33 @@ export function renderRemoval(): string {
 }
 
 function mainTable(options: InterceptOptions): string {
-  const { fences, failOpen } = options;
+  const { fences } = options;
   const counters = fences.flatMap((fence) => [counterOf(fences, fence, 'in'), counterOf(fences, fence, 'out')]);
   const hold = holdOf(options);
   return `table inet ${TABLE} {
 ${counters.map((name) => `  counter ${name} { }`).join('\n')}${hold.definitions}
 ${untrackedChains(options)}
 ${outputChains(options, hold)}
-${inputChains(options, hold)}${failOpen ? '' : leakGuard(fences)}
+${inputChains(options, hold)}${options.isTrial ? '' : leakGuard(fences, hold)}
 }`;
 }
 
-function holdOf({ fences, uid, marksSockets = false, holds, sendsMarks = true, isTrial }: InterceptOptions): HoldRules {
-  if (!holds || isTrial) return NO_HOLD_RULES;
-  const held = fences.map((fence) => ({ port: fence.port, gossipPorts: gossipPorts([fence]) }));
-  return holdRules({ fences: held, uid, marksSockets, sendsMarks });
+function hasHold({ without, isTrial }: InterceptOptions): boolean {
+  return without !== 'hold' && !isTrial;
 }
 
-/** The counter of what the kernel dropped, or with --fail-open let by, because the fence did not take it. */
+function holdOf(options: InterceptOptions): HoldRules {
+  if (!hasHold(options)) return NO_HOLD_RULES;
+  const { fences, uid, marksSockets = false, without } = options;
+  const held = fences.map((fence) => ({
+    port: fence.port,
+    gossipPorts: gossipPorts([fence]),
+    failOpen: fence.whenDown === 'open',
+  }));
+  return holdRules({ fences: held, uid, marksSockets, sendsDscp: without !== 'marks' });
+}
+
+/** The counter of what the kernel dropped because the fence did not take it. */
 function counterOf(fences: readonly FencePorts[], { port }: FencePorts, direction: 'in' | 'out'): string {
   return fences.length === 1 ? `bypass_${direction}` : `bypass_${direction}_${port}`;
 }
@@ -173,8 +190,10 @@ ${chain('untracked_out', 'output', gossipPorts(fences))}`;
 
 /** Segments and datagrams that leave a socket of this namespace. */
 function outputChains(options: InterceptOptions, hold: HoldRules): string {
-  const { fences, uid, marksSockets, failOpen } = options;
+  const { fences, uid, marksSockets } = options;
   const own = ownPorts(fences);
+  const older = ({ port }: FencePorts) =>
+    `\n    tcp sport ${port} meta skuid != ${uid} ${hold.unlessObserving(port)}meta mark set 0x1`;
   const ports = gossipPorts(fences);
   const ofFence = (isFence: string) => `
     ${isFence} meta mark 0x3 ct mark set 0x3 return
@@ -182,7 +201,7 @@ function outputChains(options: InterceptOptions, hold: HoldRules): string {
     ${isFence} return`;
   return `
   chain out {
-    type route hook output priority mangle; policy accept;${trialLimit(options, 'output')}${hold.firstOutput}${failOpen ? '\n    meta mark 0x5 return' : ''}
+    type route hook output priority mangle; policy accept;${trialLimit(options, 'output')}${hold.firstOutput}
     meta l4proto tcp goto out_tcp
     meta l4proto udp goto out_udp
   }
@@ -196,7 +215,7 @@ function outputChains(options: InterceptOptions, hold: HoldRules): string {
     tcp flags & (syn | ack) == syn ct mark { 0x3, 0x4 } ct mark set 0x0
     ct mark 0x4 ct direction original return
     fib daddr type local return${hold.outputTcp}
-    tcp dport ${ports} meta mark set 0x1${failOpen ? '' : `\n    tcp sport ${own} meta skuid != ${uid} meta mark set 0x1`}
+    tcp dport ${ports} meta mark set 0x1${fences.map(older).join('')}
   }
 
   # 0x4: a reassembled datagram of the fence's raw socket has no owner on kernels before 6.9.
@@ -211,7 +230,7 @@ function outputChains(options: InterceptOptions, hold: HoldRules): string {
 
 /** Packets that arrive from the network, and those that the output chains sent to lo. */
 function inputChains(options: InterceptOptions, hold: HoldRules): string {
-  const { fences, failOpen, marksSockets } = options;
+  const { fences, marksSockets } = options;
   // Only a gateway's proof (proof.ts) dials the app from the proxy port. An answer that the rules failed to mark must not reach it.
   const proxyPorts = portSet(fences.map(({ proxyPort }) => proxyPort));
   const unmarkedAnswers = marksSockets
@@ -241,25 +260,28 @@ ${each(({ port }, count) => `udp sport ${port} ${count} drop`)}
   chain from_app {
     tcp sport ${ownPorts(fences)} socket transparent 1 accept
 ${byFence(fences, ({ port }) => `goto fence_${port}`)}
+    drop
   }
-${fences.map((fence) => fenceChain(fences, fence, failOpen, hold)).join('\n')}`;
+${fences.map((fence) => fenceChain(fences, fence, hold)).join('\n')}`;
 }
 
 /** Hands traffic of either direction to a fence. What follows tproxy is for when nothing listens on the proxy port. */
-function fenceChain(fences: readonly FencePorts[], fence: FencePorts, failOpen: boolean, hold: HoldRules): string {
+function fenceChain(fences: readonly FencePorts[], fence: FencePorts, hold: HoldRules): string {
   const [inbound, outbound] = [counterOf(fences, fence, 'in'), counterOf(fences, fence, 'out')];
   const name = `comment "${COMMENT_PREFIX}${fence.fence}"`;
   return `
   chain fence_${fence.port} {
     meta nfproto ipv4 meta l4proto { tcp, udp } tproxy ip to 127.0.0.1:${fence.proxyPort} accept ${name}
     meta nfproto ipv6 meta l4proto { tcp, udp } tproxy ip6 to [::1]:${fence.proxyPort} accept${hold.noSocket(fence.port)}
-    iif "lo" counter name ${outbound} ${failOpen ? 'meta mark set 0x5 return' : 'drop'}
-    counter name ${inbound}${failOpen ? '' : ' drop'}
+    iif "lo" counter name ${outbound} drop
+    counter name ${inbound} drop
   }`;
 }
 
 /** Drops marked packets that are about to leave: the routing rule that should send them to lo is gone. */
-function leakGuard(fences: readonly FencePorts[]): string {
+function leakGuard(fences: readonly FencePorts[], hold: HoldRules): string {
+  const drop = (fence: FencePorts) =>
+    `${hold.unlessObserving(fence.port)}counter name ${counterOf(fences, fence, 'out')} drop`;
   return `
 
   chain post {
@@ -268,7 +290,7 @@ function leakGuard(fences: readonly FencePorts[]): string {
   }
 
   chain leaked {
-${byFence(fences, (fence) => `counter name ${counterOf(fences, fence, 'out')} drop`)}
+${byFence(fences, (fence) => (fence.whenDown === 'open' ? 'return' : drop(fence)))}
   }`;
 }
 
@@ -279,23 +301,8 @@ function byFence(fences: readonly FencePorts[], act: (fence: FencePorts) => stri
   const rules = [
     ...fences.map((fence) => rule('sport', `${fence.port}`, fence)),
     ...fences.map((fence) => rule('dport', gossipPorts([fence]), fence)),
-    '    drop',
   ];
   return fences.length === 1 ? `    ${act(fences[0] as FencePorts)}` : rules.join('\n');
-}
-
-/**
- * With --fail-open, what the app sends while no fence runs is on lo already, addressed to the peer: `dup` (which exists in the ip families
- * only) sends it on by the ordinary routes, in fragments where it is over the MTU.
- */
-function openTable(family: 'ip' | 'ip6'): string {
-  return `table ${family} ${OPEN_TABLE} {
-  chain pre {
-    type filter hook prerouting priority mangle + 1; policy accept;
-    iif "lo" meta mark 0x5 dup to ${family} daddr
-    iif "lo" meta mark 0x5 drop
-  }
-}`;
 }
 
 /** The ports that the apps gossip on. */

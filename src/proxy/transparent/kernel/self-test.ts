@@ -5,6 +5,7 @@
 import { randomFillSync } from 'node:crypto';
 import { parseAddress } from '../../../protocol/address.ts';
 import { sameBytes } from '../../../protocol/label.ts';
+import { MAGIC, SELF_TEST_MAGIC_AT } from '../hold/messages.ts';
 import { sockaddr } from '../sockaddr.ts';
 import { routeMtu, setTransparent } from '../sockets.ts';
 import { SO_BINDTODEVICE, SO_MARK, SOCK_DGRAM, SOL_SOCKET, type Syscalls } from '../syscalls.ts';
@@ -26,8 +27,9 @@ export const RESENDS_MAX = 64;
 
 /** Makes the nonces of one fence's tests: a new one at each call. */
 export function createNonces(): () => Uint8Array {
-  const fence = randomFillSync(new Uint8Array(FENCE_BYTES));
+  const fence = randomFillSync(Buffer.alloc(FENCE_BYTES));
   fence.set(MARK);
+  fence.writeUInt32BE(MAGIC, SELF_TEST_MAGIC_AT);
   return () => {
     const nonce = randomFillSync(new Uint8Array(NONCE_BYTES));
     nonce.set(fence);

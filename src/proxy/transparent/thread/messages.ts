@@ -24,7 +24,7 @@ import type { Family } from '../syscalls.ts';
 export interface FenceStart
   extends SharedMemory,
     Pick<WorkerOptions, 'label' | 'rings' | 'peersBuffer' | 'peers' | 'waits' | 'floodPacketsPerSecond'>,
-    Pick<TransparentOptions, 'proxyPort' | 'port' | 'tcpSource' | 'holds'> {
+    Pick<TransparentOptions, 'proxyPort' | 'port' | 'tcpSource' | 'hold'> {
   readonly name: string;
   /** The descriptor that stands for the app's network namespace; undefined: this process's own. */
   readonly namespace?: number | undefined;
@@ -125,11 +125,13 @@ export const STATUS = {
   appSeals: 4,
   /** 1 while the kernel drops foreign packets (guard.ts). */
   floodGuard: 5,
+  /** 1 while the kernel's rules take the fence's lease. */
+  hasHold: 6,
 } as const;
 
 type StatusKey = (typeof STATUS)[keyof typeof STATUS];
 
-const STATUS_COUNT = 6;
+const STATUS_COUNT = 7;
 const STATUS_BYTES = STATUS_COUNT * Int32Array.BYTES_PER_ELEMENT;
 
 /** The values of a flag. */

@@ -11,6 +11,7 @@ import {
   type Cut,
   type FenceContext,
   type FenceRules,
+  type HoldSettings,
   type InspectionRings,
   NO_PAYLOAD_ACCESS,
   type PayloadAccess,
@@ -184,7 +185,7 @@ export function openSockets(fence: WorkerFence): FenceSockets {
   let endHold = () => {};
   try {
     if (start.streams !== undefined) streams = openRawStreams(fence, start.streams);
-    if (start.holds) endHold = openHold(fence);
+    if (start.hold !== undefined) endHold = openHold(fence, start.hold);
   } catch (error) {
     streams?.stop();
     packets.stop();
@@ -208,10 +209,11 @@ export function openSockets(fence: WorkerFence): FenceSockets {
 }
 
 /** Returns the function that ends it. Throws a SystemError. */
-function openHold({ thread, start, context, rules, post }: WorkerFence): () => void {
+function openHold({ thread, start, context, rules, post, status }: WorkerFence, settings: HoldSettings): () => void {
   const channel = openHoldChannel(thread.calls, start.port, start.families);
   const endLease = keepLease({
-    ...{ channel, rules, renewals: thread.renewals, now: context.now },
+    ...{ channel, settings, rules, renewals: thread.renewals, now: context.now },
+    onRules: (haveHold) => status.set(STATUS.hasHold, haveHold ? 1 : 0),
     onAbsence: (absence) => post({ type: 'absence', absence }),
     onUnmarked: (addresses) => post({ type: 'unmarked', addresses }),
   });

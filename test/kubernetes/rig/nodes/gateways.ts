@@ -11,8 +11,6 @@ import { type Cluster, NODES, PATIENCE_MS, waitUntil } from './cluster.ts';
 import { FENCED, isOfRing, memberPods } from './rings.ts';
 
 const ROOT = join(import.meta.dirname, '..', '..', '..', '..');
-/** The commit of the release from which users upgrade. */
-export const RELEASED = '7a4247a';
 const WAIT = ['--wait', `--timeout=${PATIENCE_MS / 1_000}s`];
 
 /** Lets a ring climb in a minute. */

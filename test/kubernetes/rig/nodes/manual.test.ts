@@ -2,6 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { RELEASED } from '../../../lab/dist.ts';
 import { requireNodes } from '../../../lab/tools.ts';
 import { type Cluster, NODES, type Pod, sleep, startCluster, waitUntil } from './cluster.ts';
 import * as gateways from './gateways.ts';
@@ -34,7 +35,7 @@ t.test('two fenced rings and two control rings on real nodes', { skip }, async (
   );
   if (!t.passing()) return;
   await t.test('the last release', async (t) => {
-    const released = await gateways.loadVersion(t, cluster, gateways.RELEASED);
+    const released = await gateways.loadVersion(t, cluster, RELEASED);
     await inTurn(t, {
       'the last release climbs to enforce': (t) => installReleased(t, cluster, released),
       'upgrade from the last release': (t) => changeVersion(t, cluster, today),

@@ -19,7 +19,6 @@ const SCENES: Readonly<Record<string, (t: Test, cluster: Cluster) => Promise<voi
   'the API server is lost': scenes.loseApiServer,
   'auto reaches enforce': (t, cluster) => scenes.setStage(t, cluster, 'auto'),
   'recycled addresses at enforce': scenes.swapAddresses,
-  // Suspicions from this outage run out seconds after it. The restart replaces every member that they are about.
   'a gateway is killed at enforce': scenes.killAtEnforce,
   'every pod is restarted': scenes.restartPods,
   'a gateway is updated under load': (t, cluster) => scenes.updateUnderLoad(t, cluster, UPDATES),

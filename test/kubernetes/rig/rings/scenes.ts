@@ -117,19 +117,16 @@ export function killAtObserve(t: Test, cluster: Cluster): Promise<void> {
   });
 }
 
-/** The node's gossip is dropped meanwhile, so members may be given up. They must come back by themselves. */
-export async function killAtEnforce(t: Test, cluster: Cluster): Promise<void> {
+export function killAtEnforce(t: Test, cluster: Cluster): Promise<void> {
   const [node] = cluster.nodes;
   const [red, blue] = oneOfEachRing(cluster, node);
-  await node.gateway.process().kill();
-  const [joined] = await Promise.all([red.app.join(blue.app), sleep(WATCH_MS).then(() => startGateway(node))]);
-  t.notOk(joined, 'the rings of the node stay apart');
-  t.strictSame(
-    new Set((await statusOf(node)).fences.map(({ stage }) => stage)),
-    new Set(['enforce']),
-    'the stage is kept',
-  );
-  await assertWholeAndApart(t, cluster);
+  return losingNobody(t, cluster, async () => {
+    await node.gateway.process().kill();
+    const [joined] = await Promise.all([red.app.join(blue.app), sleep(WATCH_MS).then(() => startGateway(node))]);
+    t.notOk(joined, 'the rings of the node stay apart');
+    const stages = new Set((await statusOf(node)).fences.map(({ stage }) => stage));
+    t.strictSame(stages, new Set(['enforce']), 'the stage is kept');
+  });
 }
 
 export function restartPods(t: Test, cluster: Cluster): Promise<void> {

@@ -2,15 +2,24 @@
 import t from 'tap';
 import { NO_ADMISSION_RULES } from '../../../../src/policy/admission.ts';
 import type { PolicySettings } from '../../../../src/policy/decide.ts';
-import type { Absence, FenceRules } from '../../../../src/proxy/engine.ts';
+import type { Absence, FenceRules, HoldSettings } from '../../../../src/proxy/engine.ts';
 import { keepLease, RENEW_EVERY_MS, STEADY_MS } from '../../../../src/proxy/transparent/hold/lease.ts';
-import { NOTES, type Note, ORDER, writeOrder } from '../../../../src/proxy/transparent/hold/messages.ts';
+import {
+  FACTS,
+  factOrder,
+  NOTES,
+  type Note,
+  ORDER,
+  writeOrder,
+} from '../../../../src/proxy/transparent/hold/messages.ts';
 import { CHANGES_PER_STEP, STEPS_PER_ROUND } from '../../../../src/proxy/transparent/hold/teller.ts';
 
 const POLICY = { stage: 'enforce', sends: 'none', takes: 'none', wire: 'none' } as PolicySettings;
 const nameOf = (order: number) => Object.entries(ORDER).find(([, value]) => value === order)?.[0];
+const HOLD: HoldSettings = { whenDown: 'hold', dscpMarks: true, opensAtObserve: true };
 
-function setUp() {
+/** Of the facts, `run` gives only those that hold. */
+function setUp(settings = HOLD) {
   const kernel = { hasHold: true, isGreeted: false, renewals: 0, passed: 0, notes: {} as Record<string, number> };
   const world = {
     nowMs: 1_800_000_000_000,
@@ -25,15 +34,17 @@ function setUp() {
     const note = NOTES.find((one) => writeOrder(one) === order);
     if (note !== undefined) kernel.notes[note] = number;
     else if (order === ORDER.renew) kernel.renewals++;
-    else if (order === ORDER.greet) kernel.isGreeted = true;
+    else if (order === factOrder('greeted', true)) kernel.isGreeted = true;
     else if (order === ORDER.countPassed) kernel.notes['count'] = kernel.passed++;
     else if (order === ORDER.countDropped) kernel.notes['count'] = kernel.notes['droppedBefore'] ?? 0;
-    else if (order !== ORDER.testGreeted) told.push(`${nameOf(order)}`);
+    else told.push(...FACTS.filter((fact) => factOrder(fact, true) === order));
     return true;
   };
   let tick = () => {};
   const start = () =>
     keepLease({
+      settings,
+      onRules() {},
       channel: {
         give,
         giveAbout: (order, address) =>
@@ -61,25 +72,40 @@ function setUp() {
   return { kernel, world, start, run };
 }
 
-const ALL = ['guarding', 'appLacksLabel', 'translating', 'addMember a', 'addMember b'];
+const ALL = ['trusting', 'holding', 'sendingMarks', 'unlabelled', 'translating', 'addMember a', 'addMember b'];
 
-t.test(
-  'the kernel is told what changes, and each member again in every round, and everything after new rules',
-  async (t) => {
-    const { kernel, world, start, run } = setUp();
+t.test('the kernel is told what changes, and everything again in every round and after new rules', async (t) => {
+  const { kernel, world, start, run } = setUp();
+  start();
+  t.strictSame(run(0), ALL);
+  t.strictSame(run(STEPS_PER_ROUND * RENEW_EVERY_MS), ['addMember a', 'addMember b', ...ALL.slice(0, -2)]);
+  kernel.isGreeted = false;
+  t.strictSame(run(), ALL);
+  const admission = { ...world.rules.admission, dns: ['a', 'b', 'c', 'd'], newOwners: ['c', 'x'] };
+  const addresses = { members: ['e'], foreigners: ['b'] };
+  world.rules = { ...world.rules, policy: { ...POLICY, stage: 'observe' }, admission, addresses };
+  const changes = ['removeMember b', 'doubtMember c', 'addMember d', 'addMember e'];
+  t.strictSame(run(), ['trusting', 'observing', ...changes, 'addMember a']);
+  t.strictSame(world.absences, []);
+});
+
+t.test('what the kernel may pass follows the settings, the stage and the app', async (t) => {
+  const toldOf = (settings: Partial<HoldSettings>, policy: Partial<PolicySettings>) => {
+    const { world, start, run } = setUp({ ...HOLD, whenDown: undefined, ...settings });
+    world.rules = { ...world.rules, policy: { ...POLICY, ...policy } };
     start();
-    t.strictSame(run(0), ALL);
-    t.strictSame(run(STEPS_PER_ROUND * RENEW_EVERY_MS), ['addMember a', 'addMember b']);
-    kernel.isGreeted = false;
-    t.strictSame(run(), ALL);
-    const admission = { ...world.rules.admission, dns: ['a', 'b', 'c', 'd'], newOwners: ['c', 'x'] };
-    const addresses = { members: ['e'], foreigners: ['b'] };
-    world.rules = { ...world.rules, policy: { ...POLICY, stage: 'observe' }, admission, addresses };
-    const changes = ['removeMember b', 'doubtMember c', 'addMember d', 'addMember e'];
-    t.strictSame(run(), ['observing', 'appSpeaksLabel', 'notTranslating', ...changes, 'addMember a']);
-    t.strictSame(world.absences, []);
-  },
-);
+    return run(0).join(' ').replace('addMember a addMember b', 'members');
+  };
+  t.equal(toldOf({}, { stage: 'accept' }), 'holding sendingMarks unlabelled members');
+  t.equal(toldOf({}, { sends: 'own', takes: 'any' }), 'holding sendingMarks members');
+  t.equal(toldOf({}, { sends: 'own', takes: 'own' }), 'trusting holding sendingMarks members');
+  t.equal(toldOf({ dscpMarks: false }, { stage: 'accept' }), 'holding members');
+  t.equal(toldOf({ dscpMarks: false }, {}), 'members', 'nobody would know that the label is missing');
+  t.equal(toldOf({}, { stage: 'accept', sends: 'own', takes: 'any' }), 'members', 'or that it is there');
+  t.equal(toldOf({ whenDown: 'closed' }, {}), '');
+  t.equal(toldOf({ whenDown: 'closed' }, { stage: 'observe' }), 'observing');
+  t.equal(toldOf({ whenDown: 'closed', opensAtObserve: false }, { stage: 'observe' }), '');
+});
 
 t.test('rules without a hold are told nothing, nor is anybody by a fence that is starting', async (t) => {
   const { kernel, world, start, run } = setUp();
@@ -89,6 +115,8 @@ t.test('rules without a hold are told nothing, nor is anybody by a fence that is
   kernel.hasHold = true;
   world.rules = { ...world.rules, starting: true };
   t.strictSame([run(), kernel.renewals], [[], 1], 'it takes the lease, because only frames end its start');
+  world.nowMs += 900;
+  t.strictSame([run(), kernel.renewals], [[], 2], 'also right after it was late');
 });
 
 t.test('a fence that stays late takes no lease, but tells the kernel of changes and reports the lapse', async (t) => {

@@ -21,7 +21,7 @@ import {
 import { containing, lacks, matches } from '../../../matches.ts';
 
 const TRACES: FencePorts = { fence: 'traces', port: 7946, peerPorts: [7950, 7946], proxyPort: 17_946 };
-const OPTIONS: InterceptOptions = { fences: [TRACES], uid: 7946, failOpen: false };
+const OPTIONS: InterceptOptions = { fences: [TRACES], uid: 7946 };
 /** A Consul server's. */
 const TWO: InterceptOptions = {
   ...OPTIONS,
@@ -32,9 +32,8 @@ const TWO: InterceptOptions = {
 };
 
 t.test('the whole text', async (t) => {
-  t.matchSnapshot(renderRules(OPTIONS), 'closed');
-  t.matchSnapshot(renderTables({ ...OPTIONS, fences: [{ ...TRACES, peerPorts: [] }], failOpen: true }), 'open');
-  t.matchSnapshot(renderTables(TWO), 'two fences');
+  t.matchSnapshot(renderRules(OPTIONS), 'one fence');
+  t.matchSnapshot(renderTables({ ...TWO, without: 'hold' }), 'two fences, without the hold');
 });
 
 const chainOf = (text: string, name: string) => text.split(`chain ${name} {`)[1]?.split('\n  }')[0] ?? '';
@@ -61,7 +60,7 @@ t.test('what the rules must never lose', async (t) => {
   matches(
     t,
     chain('out_tcp'),
-    /tcp sport 7946 meta skuid != 7946 meta mark set 0x1/,
+    /tcp sport 7946 meta skuid != 7946 .*@observing_7946 meta mark set 0x1/,
     'nor leaves a segment of the app itself',
   );
   const [cast = -1, others = -1] = ['multicast } goto to_many', 'type != local return'].map((rule) =>
@@ -70,21 +69,11 @@ t.test('what the rules must never lose', async (t) => {
   t.ok(cast > 0 && cast < others, 'what is for everyone is not let through as what is for others');
   matches(t, chain('post'), /oif != "lo" meta mark 0x1 goto leaked/);
   matches(t, chain('leaked'), /counter name bypass_out drop/);
-
-  const open = renderTables({ ...OPTIONS, failOpen: true });
-  lacks(
-    t,
-    open.replaceAll(/th dport 17946 counter name bypass_in drop|meta mark 0x5 drop|chain to_many {[^}]*}[^}]*}/g, ''),
-    /drop/,
-    'open: no drops, but of what is for everyone',
-  );
-  matches(t, open, /dup to ip daddr/);
-  matches(t, open, /dup to ip6 daddr/);
 });
 
 t.test('numbers stand where they belong', async (t) => {
   const fences = [{ fence: 'traces', port: 1111, peerPorts: [], proxyPort: 2222 }];
-  const text = renderTables({ fences, uid: 3333, failOpen: false });
+  const text = renderTables({ fences, uid: 3333 });
   lacks(t, text, /7946|7950/);
   matches(t, text, /tcp dport 1111 meta mark set 0x1/);
   matches(t, text, /tproxy ip6 to \[::1\]:2222/);
