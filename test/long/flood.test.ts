@@ -1,13 +1,25 @@
-/** A flood of 50,000 foreign packets a second at a fenced serf agent: nobody is suspected, and it costs next to nothing. */
+/** Floods of foreign packets at a fenced serf agent: nobody is suspected, no probe is late, and it costs next to nothing. */
 
 import { readFileSync } from 'node:fs';
 import { setPriority } from 'node:os';
 import type { Test } from 'tap';
 import t from 'tap';
-import { cpuSeconds, type FloodStand, flood, floodStand } from '../interop/flood-stand.ts';
-import { type Agent, assertQuiet, assertRing } from '../interop/serf-agents.ts';
+import { STEADY_MS } from '../../src/proxy/transparent/hold/lease.ts';
+import {
+  addFlooder,
+  CLUSTER,
+  cpuSeconds,
+  type FloodStand,
+  flood,
+  floodStand,
+  probeDuring,
+  routeScattered,
+} from '../interop/flood-stand.ts';
+import { type Agent, assertQuiet, assertRing, SERF_PORT, startAgent } from '../interop/serf-agents.ts';
 import { marksOf, sleep } from '../interop/serf-stand.ts';
+import { startDns } from '../lab/dns.ts';
 import type { Fence } from '../lab/fence.ts';
+import { createLab } from '../lab/lab.ts';
 import { rejections } from '../lab/rejections.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 
@@ -25,7 +37,11 @@ const CONTROL_S = 6;
 /** The guard ends this long after a flood, with room for a busy machine. */
 const QUIET_MS = 20_000;
 
-t.setTimeout(240_000);
+const ONSET_PER_SECOND = 60_000;
+const ONSET_S = 2;
+const TRIP_MAX_MS = 100;
+
+t.setTimeout(360_000);
 // The ring inherits it: what else this machine does is no part of the flood, and a starved agent suspects others without one.
 if (skip === false) setPriority(PRIORITY);
 
@@ -53,7 +69,7 @@ async function flooded(t: Test, stand: FloodStand, target: Agent, fence: Fence):
   const before = await counts(fence);
   const cpuBefore = cpuSeconds(fence);
   const sending = flood(stand, target, 'mixed', PER_SECOND, FLOOD_S);
-  await fence.process().waitFor(/flood guard on: \d+ packets a second/, 5_000, from);
+  await fence.process().waitFor(/flood guard on: \d+ packets/, 5_000, from);
   t.equal(await fence.metric('flood_guard_active'), 1, 'the guard is on');
   const sent = await sending;
   const share = (cpuSeconds(fence) - cpuBefore) / FLOOD_S;
@@ -114,6 +130,49 @@ async function observed(t: Test, stand: FloodStand, target: Agent, fence: Fence)
     'nothing more is dropped',
   );
   await sending;
+}
+
+// Each flood meets a new process, whose code is not compiled yet. DNS admits, because then strangers without a label cost the most.
+for (const stage of ['accept', 'enforce']) {
+  for (const kind of ['foreign', 'bare', 'mixed'] as const) {
+    for (const from of ['one', 'scattered'] as const) {
+      t.test(`from its first packet on: ${stage}, ${kind}, ${from}`, { skip }, async (t) => {
+        const lab = createLab({ name: 'onset' });
+        t.teardown(() => lab.close());
+        const [host, prober, flooder] = [lab.addHost('member'), lab.addHost('prober'), addFlooder(lab)];
+        routeScattered(flooder, host);
+        const dns = await startDns(lab);
+        t.teardown(() => dns.close());
+        dns.set('ring.test', [host.ipv4, prober.ipv4]);
+        dns.use(host);
+        const transparent = { port: SERF_PORT, whenDown: 'hold' };
+        const admit = { dns: ['ring.test.'] };
+        const fence = await host.fence({ fences: [{ name: 'a', cluster: CLUSTER, stage, transparent, admit }] });
+        const target = await startAgent(lab, host, 'ipv4');
+        await fence.waitUntil('ready');
+
+        let sent = 0;
+        const trips = await probeDuring(prober, target, ONSET_S + 1, async () => {
+          await sleep(500);
+          sent = await flood({ flooder }, target, kind, ONSET_PER_SECOND, ONSET_S, from);
+        });
+        t.ok(sent > ONSET_PER_SECOND * ONSET_S * 0.9, `${sent} packets were sent`);
+        const answered = trips.filter(Number.isFinite);
+        const longestMs = Math.max(...answered);
+        t.equal(trips.length - answered.length, 0, 'no probe was lost');
+        t.ok(longestMs <= TRIP_MAX_MS, `the longest round trip took ${longestMs} ms`);
+        // A fence reports a lapse only when it takes its lease again.
+        await sleep(STEADY_MS);
+        const filtered = await fence.metric('overload_dropped_total', { reason: 'kernel_filter' });
+        t.ok(filtered > sent * 0.9, `the filter dropped ${filtered}`);
+        t.strictSame(
+          fence.lines().filter((line) => line.includes('fence_was_away')),
+          [],
+          'the lease did not lapse',
+        );
+      });
+    }
+  }
 }
 
 t.test('control: without the guard the same flood costs many times as much', { skip }, async (t) => {

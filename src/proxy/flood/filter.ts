@@ -7,9 +7,10 @@ import { isV4Mapped } from '../../protocol/address.ts';
 import { encodeLabelHeader } from '../../protocol/label.ts';
 import { MESSAGE_TYPE } from '../../protocol/message-type.ts';
 import { BPF, BpfProgram, INTERFACE_INDEX, NETWORK_AT, RANDOM } from './bpf.ts';
+import { IPV4_SOURCE, IPV6_SOURCE, UDP_HEADER_BYTES } from './interpreter.ts';
 
 /**
- * Blocked addresses of each family. So many fit beside the longest label, even where net.core.optmem_max is 20 KiB.
+ * Single addresses of each family that a filter can name. So many fit beside the longest label, even where net.core.optmem_max is 20 KiB.
  */
 export const BLOCKED_MAX = { 4: 256, 6: 64 } as const;
 /** Networks that a filter can let in. */
@@ -17,12 +18,9 @@ export const NETWORKS_MAX = 64;
 /** A sample of all that could be dropped. */
 export const SAMPLE_MAX = 1_000;
 
-const UDP_HEADER_BYTES = 8;
 /** What a filter returns: how many bytes of the packet are kept. */
 const LET_IN = 0xffff_ffff;
 const DROP = 0;
-const IPV4_SOURCE = NETWORK_AT + 12;
-const IPV6_SOURCE = NETWORK_AT + 8;
 /** LOOPBACK_IFINDEX: the same in every network namespace. */
 const LOOPBACK = 1;
 /** So few addresses are compared one after the other at the end of a binary search. */
@@ -41,8 +39,14 @@ export type UnlabelledFilter =
   | { readonly kind: 'all' }
   /** Those from these addresses (16 bytes each). Addresses beyond BLOCKED_MAX are left out. */
   | { readonly kind: 'from'; readonly sources: readonly Uint8Array[] }
-  /** Those from outside of these networks, at most NETWORKS_MAX. */
-  | { readonly kind: 'outside'; readonly networks: readonly Network[] };
+  /** Those from outside of these networks, at most NETWORKS_MAX, and of these addresses, which must fit (`fitsFilter`). */
+  | { readonly kind: 'outside'; readonly networks: readonly Network[]; readonly addresses: readonly Uint8Array[] };
+
+/** Whether a filter can name all of these addresses. */
+export function fitsFilter(addresses: readonly Uint8Array[]): boolean {
+  const ipv4 = addresses.filter((address) => isV4Mapped(address)).length;
+  return ipv4 <= BLOCKED_MAX[4] && addresses.length - ipv4 <= BLOCKED_MAX[6];
+}
 
 export interface FloodFilter {
   /** The own label, 1 to 255 bytes. A packet is let in when it has this label and no second label header after it. */
@@ -123,7 +127,7 @@ function addUnlabelled(program: BpfProgram, unlabelled: UnlabelledFilter): void 
   else {
     addFamilies(program);
     if (unlabelled.kind === 'from') addSources(program, unlabelled.sources);
-    else addNetworks(program, unlabelled.networks);
+    else addAdmitted(program, unlabelled.networks, unlabelled.addresses);
   }
 }
 
@@ -161,34 +165,44 @@ function keysOf(sources: readonly Uint8Array[], family: 4 | 6): Key[] {
   return keys.sort((a, b) => a.last - b.last);
 }
 
+/** Where a filter finds the last word of the source address. */
+const LAST_WORD = { 4: IPV4_SOURCE, 6: IPV6_SOURCE + 12 } as const;
+
+/** What becomes of a packet whose address a search finds. One whose address it does not find meets the opposite. */
+type Verdict = 'drop' | 'let in';
+
+function addVerdict(program: BpfProgram, verdict: Verdict): void {
+  if (verdict === 'drop') program.goto('drop');
+  else program.add(BPF.ret, LET_IN);
+}
+
 function addSources(program: BpfProgram, sources: readonly Uint8Array[]): void {
-  program.place('ipv4');
-  program.add(BPF.loadWord, IPV4_SOURCE);
-  addSearch(program, keysOf(sources, 4));
-  program.place('ipv6');
-  program.add(BPF.loadWord, IPV6_SOURCE + 12);
-  addSearch(program, keysOf(sources, 6));
+  for (const family of [4, 6] as const) {
+    program.place(`ipv${family}`);
+    program.add(BPF.loadWord, LAST_WORD[family]);
+    addSearch(program, keysOf(sources, family), 'drop');
+  }
 }
 
 /** Searches `keys`, which are sorted, for the address whose last word was loaded. */
-function addSearch(program: BpfProgram, keys: readonly Key[]): void {
+function addSearch(program: BpfProgram, keys: readonly Key[], found: Verdict): void {
   let half = keys.length >> 1;
   // Keys with the same last word must stay together.
   while (half > 0 && keys[half - 1]?.last === keys[half]?.last) half--;
   if (keys.length <= LEAF || half === 0) {
-    addLeaf(program, keys);
+    addLeaf(program, keys, found);
     return;
   }
   const [left, right] = [program.newLabel(), program.newLabel()];
   program.branch(BPF.jumpGreaterOrEqual, keys[half]?.last ?? 0, undefined, left);
   program.goto(right);
   program.place(left);
-  addSearch(program, keys.slice(0, half));
+  addSearch(program, keys.slice(0, half), found);
   program.place(right);
-  addSearch(program, keys.slice(half));
+  addSearch(program, keys.slice(half), found);
 }
 
-function addLeaf(program: BpfProgram, keys: readonly Key[]): void {
+function addLeaf(program: BpfProgram, keys: readonly Key[], found: Verdict): void {
   for (const { last, words } of keys) {
     const next = program.newLabel();
     program.branch(BPF.jumpEqual, last, undefined, next);
@@ -201,22 +215,24 @@ function addLeaf(program: BpfProgram, keys: readonly Key[]): void {
       program.goto(next);
       program.place(other);
     });
-    program.goto('drop');
+    addVerdict(program, found);
     program.place(next);
   }
-  program.add(BPF.ret, LET_IN);
+  addVerdict(program, found === 'drop' ? 'let in' : 'drop');
 }
 
-/** Lets in what comes from one of the networks, and sends the rest to `drop`. */
-function addNetworks(program: BpfProgram, networks: readonly Network[]): void {
+/** Lets in what comes from one of the networks or addresses, and sends the rest to `drop`. */
+function addAdmitted(program: BpfProgram, networks: readonly Network[], addresses: readonly Uint8Array[]): void {
+  if (!fitsFilter(addresses)) throw new RangeError(`${addresses.length} addresses`);
   if (networks.length > NETWORKS_MAX) throw new RangeError(`${networks.length} networks`);
   const isV4 = ({ address, prefix }: Network) => prefix >= 96 && isV4Mapped(address);
-  program.place('ipv4');
-  for (const network of networks.filter(isV4)) addNetwork(program, network, 3);
-  program.goto('drop');
-  program.place('ipv6');
-  for (const network of networks.filter((network) => !isV4(network))) addNetwork(program, network, 0);
-  program.goto('drop');
+  for (const family of [4, 6] as const) {
+    program.place(`ipv${family}`);
+    const ofFamily = networks.filter((network) => isV4(network) === (family === 4));
+    for (const network of ofFamily) addNetwork(program, network, family === 4 ? 3 : 0);
+    program.add(BPF.loadWord, LAST_WORD[family]);
+    addSearch(program, keysOf(addresses, family), 'let in');
+  }
 }
 
 /** Compares the words that the prefix covers, from the word `first` on. */

@@ -10,18 +10,25 @@ import { isV4Mapped, parseAddress } from '../../protocol/address.ts';
 import type { Fault, FenceRules, Rejection } from '../engine.ts';
 import type { Timer, Timers } from '../timers.ts';
 import { attachFilter, detachFilter, dropsAt, type FilterCalls } from './bpf.ts';
-import { buildFloodFilter, NETWORKS_MAX, type Network, type UnlabelledFilter } from './filter.ts';
+import { buildFloodFilter, fitsFilter, NETWORKS_MAX, type Network, type UnlabelledFilter } from './filter.ts';
+import { wordsOf } from './interpreter.ts';
 import { udpOverflows } from './kernel-drops.ts';
 import { FloodMeter, FloodSources } from './meter.ts';
 
-/** Between looks at the rate while packets are rejected, ms: a flood has its full cost for so long. */
+/** Between looks at the rate while packets are rejected, ms. */
 export const LOOK_MS = 100;
+/**
+ * A burst is as many rejections as the limit allows in BURST_MS, and at least BURST_MIN. The guard meets it at once. Until the next look a flood would
+ * fill the receive buffer, and code that has hardly run yet would need a second to judge all that the own cluster's packets wait behind.
+ */
+export const BURST_MS = 20;
+export const BURST_MIN = 100;
 /**
  * Between looks while nothing is rejected, and between reads of the kernel's drop counts while no filter is attached (a
  * system call a socket), ms.
  */
 const CALM_LOOK_MS = 1_000;
-/** The list of addresses to block changes at most this often, ms. */
+/** The list of addresses to block changes at most this often, ms, unless a burst gets past the filter. */
 const REFRESH_MS = 1_000;
 /**
  * How many of 1,000 packets the filter lets in although it could drop them: of 60,000 a second, the fence still sees
@@ -31,6 +38,7 @@ const SAMPLE_PER_THOUSAND = 1;
 
 /** The frames that a filter sees. */
 const HERE = { direction: 'inbound', transport: 'native', kind: 'packet' } as const;
+const NEW_FILTER_REFUSED = 'the kernel does not take its new filter';
 /** The kernel counts drops modulo this. */
 const COUNT_MODULUS = 2 ** 32;
 
@@ -63,6 +71,14 @@ export class FloodGuard {
   #rules: FenceRules;
   /** Each with its drop count of the last look. */
   #sockets: { readonly fd: number; drops: number }[] = [];
+  /** By descriptor: the filter of a socket whose queue may still hold what arrived before it. */
+  readonly #backlogFilters = new Map<number, Uint32Array>();
+  readonly #burstPackets: number;
+  /**
+   * When the rejections began that may become a burst, and the count before them. A timer ends that, and no clock: timers fire between reads, so a
+   * thread that is short of CPU sees a burst too, however slowly it reads.
+   */
+  #burst: { readonly fromMs: number; readonly before: number; readonly timer: Timer } | undefined;
   #timer: Timer | undefined;
   /**
    * Nothing was rejected lately, so looks are rare until something is: a hundred fences at rest cost a tenth that way.
@@ -82,6 +98,7 @@ export class FloodGuard {
   constructor(options: FloodGuardOptions) {
     this.#options = options;
     this.#rules = options.rules;
+    this.#burstPackets = Math.max(BURST_MIN, Math.ceil((options.packetsPerSecond * BURST_MS) / 1_000));
     this.#rejected = createRejectedCount(options.tallyBuffer, HERE, DROPPABLE_REASONS);
     this.#meter = new FloodMeter(options.packetsPerSecond, options.now(), this.#foreignPackets());
   }
@@ -110,8 +127,26 @@ export class FloodGuard {
       this.#meter.rested(this.#options.now());
       this.#wait(false);
     }
-    if (labelState !== 'none') return;
-    this.#sources.note(peer.address, atMs);
+    const wasScattered = this.#sources.isScattered;
+    if (labelState === 'none') this.#sources.note(peer.address, atMs);
+    if (this.#meter.active && this.#sources.isScattered !== wasScattered) this.#renew(NEW_FILTER_REFUSED);
+    if (this.#sockets.length > 0 && this.#options.packetsPerSecond > 0) this.#watchBurst(atMs);
+  }
+
+  /**
+   * The filter that the datagrams which were just read from `fd` may have missed, because they were queued before it; undefined: they passed it, or
+   * there is none. The caller runs it (interpreter.ts), which costs far less than judging them. `wereLast`: they emptied the queue.
+   */
+  backlogFilter(fd: number, wereLast: boolean): Uint32Array | undefined {
+    const filter = this.#backlogFilters.get(fd);
+    if (filter !== undefined && wereLast) this.#backlogFilters.delete(fd);
+    return filter;
+  }
+
+  /** Counts a datagram that a backlog filter dropped. */
+  droppedFromBacklog(): void {
+    this.#options.tally.dropped('kernel_filter');
+    this.#dropped++;
   }
 
   /** Replaces the filter before it returns: from then on nothing is dropped that the new rules would pass. */
@@ -123,6 +158,7 @@ export class FloodGuard {
   /** Counts the last drops. To be called before the sockets are closed. */
   stop(): void {
     this.#timer?.clear();
+    this.#endBurst();
     this.#calm = false;
     this.#detach();
     if (this.#meter.end()) this.#options.onActive(false);
@@ -134,15 +170,43 @@ export class FloodGuard {
     this.#timer = this.#options.timers.set(calm ? CALM_LOOK_MS : LOOK_MS, () => this.#look());
   }
 
+  #watchBurst(atMs: number): void {
+    const rejected = this.#rejected();
+    // The rejection at hand is counted already.
+    this.#burst ??= {
+      fromMs: atMs,
+      before: rejected - 1,
+      timer: this.#options.timers.set(BURST_MS, () => this.#endBurst()),
+    };
+    const { fromMs, before } = this.#burst;
+    if (rejected - before < this.#burstPackets) return;
+    this.#endBurst();
+    const nowMs = this.#options.now();
+    if (this.#meter.active) {
+      this.#followSources(nowMs);
+      return;
+    }
+    this.#meter.beginNow(nowMs, this.#foreignPackets());
+    this.#begin(`${rejected - before} packets were rejected within ${Math.ceil(nowMs - fromMs)} ms`);
+  }
+
+  #endBurst(): void {
+    this.#burst?.timer.clear();
+    this.#burst = undefined;
+  }
+
+  #followSources(nowMs: number): void {
+    if (this.#sources.refresh(nowMs)) this.#renew(NEW_FILTER_REFUSED);
+  }
+
   #look(): void {
     const nowMs = this.#options.now();
     if (this.#attached || nowMs - this.#countedAtMs >= CALM_LOOK_MS) this.#countDrops();
     const changed = this.#meter.look(nowMs, this.#foreignPackets());
-    if (changed && this.#meter.active) this.#begin();
+    if (changed && this.#meter.active)
+      this.#begin(`${Math.round(this.#meter.perSecond)} packets a second were rejected`);
     else if (changed) this.#end();
-    else if (this.#meter.active && nowMs - this.#attachedAtMs >= REFRESH_MS && this.#sources.refresh(nowMs)) {
-      this.#renew('the kernel does not take its new filter');
-    }
+    else if (this.#meter.active && nowMs - this.#attachedAtMs >= REFRESH_MS) this.#followSources(nowMs);
     this.#wait(!this.#meter.active && this.#meter.perSecond === 0);
   }
 
@@ -153,13 +217,12 @@ export class FloodGuard {
     this.#say('flood_guard_off', `flood guard off: ${why}`);
   }
 
-  #begin(): void {
-    this.#sources.refresh(this.#options.now());
+  #begin(why: string): void {
+    this.#sources.begin(this.#options.now());
     if (!this.#attach()) {
       this.#meter.end();
       return;
     }
-    const why = `${Math.round(this.#meter.perSecond)} packets a second were rejected`;
     const what = `the kernel drops such packets now, all but ${SAMPLE_PER_THOUSAND} of 1000`;
     this.#say('flood_guard_on', `flood guard on: ${why}; ${what}`);
   }
@@ -175,7 +238,7 @@ export class FloodGuard {
    * then no socket has one.
    */
   #attach(): boolean {
-    const unlabelled = droppable(this.#rules, this.#sources.list());
+    const unlabelled = droppable(this.#rules, this.#sources.list(), this.#sources.isScattered);
     if (unlabelled === undefined) {
       this.#detach();
       return false;
@@ -191,6 +254,7 @@ export class FloodGuard {
     this.#attachedAtMs = this.#options.now();
     for (const { fd } of this.#sockets) {
       const refused = this.#put(fd, program, small);
+      this.#backlogFilters.set(fd, wordsOf(program));
       if (refused === undefined) continue;
       this.#detach();
       const message = `the kernel takes no filter: ${refused}`;
@@ -213,6 +277,7 @@ export class FloodGuard {
 
   #detach(): void {
     for (const { fd } of this.#sockets) detachFilter(this.#options.calls, fd);
+    this.#backlogFilters.clear();
     // Only now: what the filter dropped to the last must count as its own.
     this.#countDrops();
     this.#attached = false;
@@ -270,17 +335,25 @@ const DROPPABLE_REASONS = [
 
 /**
  * Which unlabelled packets the kernel may drop beside those with a foreign label; undefined: it may drop nothing. Never
- * more than `decide` rejects, whoever the peer turns out to be. `flooders`: the addresses that send most.
+ * more than `decide` rejects, whoever the peer turns out to be. `flooders`: the addresses that send most. `isScattered`:
+ * blocking those does not stop the flood.
  */
-export function droppable(rules: FenceRules, flooders: readonly string[]): UnlabelledFilter | undefined {
+export function droppable(
+  rules: FenceRules,
+  flooders: readonly string[],
+  isScattered: boolean,
+): UnlabelledFilter | undefined {
   const { policy, admission, starting } = rules;
   // `observe` rejects nothing, and until the stage is known packets wait for it.
   if (starting || policy.stage === 'observe') return undefined;
   if (policy.stage === 'enforce') return { kind: 'all' };
-  const { cidrs, byDns } = admission;
-  // DNS may still name a stranger, so strangers' packets wait for it. Then only those who flood are kept out.
-  if (!byDns && cidrs.length > 0 && cidrs.length <= NETWORKS_MAX) {
-    return { kind: 'outside', networks: cidrs.flatMap(({ address, prefix }) => networkOf(address, prefix) ?? []) };
+  const { cidrs, byDns, dns } = admission;
+  // DNS may still name a stranger, so strangers' packets wait for it, and only those who flood are kept out. But a scattered flood uses up the
+  // questions about strangers (pending-frames.ts), so their packets would be rejected without waiting.
+  if ((byDns ? isScattered : cidrs.length > 0) && cidrs.length <= NETWORKS_MAX) {
+    const networks = cidrs.flatMap(({ address, prefix }) => networkOf(address, prefix) ?? []);
+    const addresses = byDns ? dns.flatMap((address) => parseAddress(address) ?? []) : [];
+    if (fitsFilter(addresses)) return { kind: 'outside', networks, addresses };
   }
   const { admits } = createAdmission(admission);
   const sources = flooders.filter((address) => !admits(address)).flatMap((address) => parseAddress(address) ?? []);

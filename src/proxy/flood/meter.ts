@@ -39,13 +39,16 @@ export class FloodMeter {
     return this.#perSecond;
   }
 
+  /** Begins a flood without waiting for a look. `total`: foreign packets so far. */
+  beginNow(nowMs: number, total: number): void {
+    this.#measure(nowMs, total);
+    this.#begin(nowMs);
+  }
+
   /** `total`: foreign packets so far. True when a flood has begun or ended. */
   look(nowMs: number, total: number): boolean {
-    const elapsedMs = nowMs - this.#lookedAtMs;
-    if (elapsedMs < LOOK_MIN_MS || this.#onPerSecond <= 0) return false;
-    this.#perSecond = ((total - this.#total) / elapsedMs) * 1_000;
-    this.#total = total;
-    this.#lookedAtMs = nowMs;
+    if (nowMs - this.#lookedAtMs < LOOK_MIN_MS || this.#onPerSecond <= 0) return false;
+    this.#measure(nowMs, total);
     if (!this.#active) return this.#perSecond >= this.#onPerSecond && this.#begin(nowMs);
     if (this.#perSecond >= this.#onPerSecond / 2) this.#highAtMs = nowMs;
     if (nowMs - this.#highAtMs < this.#quietMs) return false;
@@ -66,6 +69,12 @@ export class FloodMeter {
     return was;
   }
 
+  #measure(nowMs: number, total: number): void {
+    this.#perSecond = ((total - this.#total) / Math.max(1, nowMs - this.#lookedAtMs)) * 1_000;
+    this.#total = total;
+    this.#lookedAtMs = nowMs;
+  }
+
   #begin(nowMs: number): boolean {
     const soon = nowMs - this.#endedAtMs < SOON_MS;
     this.#quietMs = soon ? Math.min(QUIET_MAX_MS, this.#quietMs * 2) : QUIET_MS;
@@ -82,6 +91,9 @@ const LISTED_MAX = 512;
 /** Rejections within a window that put an address on the list. */
 export const LISTED_REJECTIONS = 50;
 export const WINDOW_MS = 1_000;
+/** A list cannot stop a flood in which one window has so many addresses, or so many rejections of addresses that are not on the list. */
+export const SCATTERED_ADDRESSES = 25;
+export const SCATTERED_REJECTIONS = 200;
 /**
  * An address leaves the list when nothing of it was rejected for so long, ms. While there is a filter only a sample of
  * its packets is seen.
@@ -95,6 +107,9 @@ export class FloodSources {
   readonly #listed = new Map<string, number>();
   #windowFromMs = Number.NEGATIVE_INFINITY;
   #changed = false;
+  /** Rejections in this window of addresses that are not on the list. */
+  #unlisted = 0;
+  #isScattered = false;
 
   /** An unlabelled packet of `address`, written as formatAddress does, was rejected. */
   note(address: string, nowMs: number): void {
@@ -104,13 +119,17 @@ export class FloodSources {
     }
     if (nowMs - this.#windowFromMs >= WINDOW_MS) {
       this.#counts.clear();
+      this.#unlisted = 0;
       this.#windowFromMs = nowMs;
     }
+    this.#unlisted++;
     const count = this.#counts.get(address) ?? 0;
+    this.#isScattered ||= this.#areMany();
     if (count === 0 && this.#counts.size >= COUNTED_MAX) return;
     this.#counts.set(address, count + 1);
     if (count + 1 < LISTED_REJECTIONS || this.#listed.size >= LISTED_MAX) return;
     this.#listed.set(address, nowMs);
+    this.#unlisted -= count + 1;
     this.#changed = true;
   }
 
@@ -124,6 +143,21 @@ export class FloodSources {
     const changed = this.#changed;
     this.#changed = false;
     return changed;
+  }
+
+  /** Whether the flood comes from too many addresses to list them. A filter then hides its sources, so this holds until the next flood. */
+  get isScattered(): boolean {
+    return this.#isScattered;
+  }
+
+  /** A flood begins: what was known of the last one's spread does not count. */
+  begin(nowMs: number): void {
+    this.#isScattered = nowMs - this.#windowFromMs < WINDOW_MS && this.#areMany();
+    this.refresh(nowMs);
+  }
+
+  #areMany(): boolean {
+    return this.#counts.size >= SCATTERED_ADDRESSES || this.#unlisted >= SCATTERED_REJECTIONS;
   }
 
   list(): readonly string[] {

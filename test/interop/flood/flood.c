@@ -3,7 +3,8 @@
  *   flood KIND PACKETS_PER_SECOND SECONDS LABEL SOURCES TARGET:PORT...
  * KIND: foreign (labels of others), garbage (broken label headers of every sort, LABEL doubled among them), bare (what carries no label, bytes
  * of any value), or mixed. LABEL is the own cluster's, which is never sent as it should be. SOURCES: own addresses, with commas. Targets and
- * sources have one family and take turns. Ends by itself. Last line: the number of packets that the kernel took.
+ * sources have one family and take turns. A source ADDRESS+COUNT, for IPv4, stands for so many own addresses from ADDRESS on: each packet
+ * comes from the next. Ends by itself. Last line: the number of packets that the kernel took.
  */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
@@ -27,6 +28,8 @@ static uint8_t shapes[SHAPES][PACKET_MAX];
 static size_t sizes[SHAPES];
 static int sockets[SOCKETS_MAX];
 static int socket_count;
+/* For each socket: the first of its addresses, and how many take turns. 0: it has one address, and is bound to it. */
+static uint32_t first_address[SOCKETS_MAX], address_count[SOCKETS_MAX];
 
 static void fail(const char *what) {
   fprintf(stderr, "%s: %s\n", what, strerror(errno));
@@ -108,11 +111,28 @@ static void open_socket(const char *source, char *target) {
   char *colon = strrchr(target, ':');
   if (colon == NULL || socket_count == SOCKETS_MAX) { errno = EINVAL; fail(target); }
   *colon = 0;
-  struct addrinfo *from = resolve(source, "0"), *to = resolve(target, colon + 1);
+  const char *plus = strchr(source, '+');
+  if (plus != NULL) {
+    first_address[socket_count] = ntohl(inet_addr(strndupa(source, (size_t)(plus - source))));
+    address_count[socket_count] = (uint32_t)atoi(plus + 1);
+  }
+  struct addrinfo *from = resolve(plus == NULL ? source : "0.0.0.0", "0"), *to = resolve(target, colon + 1);
   *colon = ':';
   int fd = socket(to->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
   if (fd < 0 || bind(fd, from->ai_addr, from->ai_addrlen) < 0 || connect(fd, to->ai_addr, to->ai_addrlen) < 0) fail(source);
   sockets[socket_count++] = fd;
+}
+
+typedef union { struct cmsghdr header; uint8_t room[CMSG_SPACE(sizeof(struct in_pktinfo))]; } Control;
+
+/* Gives packet number `number` of the socket `turn` its source address, where that socket has several. */
+static void choose_source(struct msghdr *message, Control *control, int turn, int64_t number) {
+  message->msg_control = control;
+  message->msg_controllen = address_count[turn] == 0 ? 0 : sizeof *control;
+  if (address_count[turn] == 0) return;
+  struct in_pktinfo info = {.ipi_spec_dst = {htonl(first_address[turn] + (uint32_t)(number % address_count[turn]))}};
+  control->header = (struct cmsghdr){.cmsg_len = CMSG_LEN(sizeof info), .cmsg_level = IPPROTO_IP, .cmsg_type = IP_PKTINFO};
+  memcpy(CMSG_DATA(&control->header), &info, sizeof info);
 }
 
 int main(int argc, char **argv) {
@@ -124,19 +144,22 @@ int main(int argc, char **argv) {
     for (int i = 6; i < argc; i++) open_socket(source, argv[i]);
   struct mmsghdr batch[BATCH] = {0};
   struct iovec parts[BATCH];
+  Control controls[BATCH];
   int64_t start = now_us(), end = start + (int64_t)(seconds * 1e6), sent = 0, tried = 0;
   int shape = 0;
   for (int64_t now = start; now < end; now = now_us()) {
     int64_t due = (int64_t)((double)(now - start) / 1e6 * rate) - tried;
     if (due < BATCH) { usleep(500); continue; }
+    const int turn = (int)((tried / BATCH) % socket_count);
     for (int i = 0; i < BATCH; i++) {
+      choose_source(&batch[i].msg_hdr, &controls[i], turn, tried + i);
       parts[i] = (struct iovec){shapes[shape], sizes[shape]};
       batch[i].msg_hdr.msg_iov = &parts[i];
       batch[i].msg_hdr.msg_iovlen = 1;
       shape = (shape + 1) % SHAPES;
     }
     /* An ICMP error of the other side, or a full queue: the flood goes on. */
-    int took = sendmmsg(sockets[(tried / BATCH) % socket_count], batch, BATCH, MSG_DONTWAIT);
+    int took = sendmmsg(sockets[turn], batch, BATCH, MSG_DONTWAIT);
     if (took > 0) sent += took;
     tried += BATCH;
   }

@@ -108,6 +108,7 @@ const scene = labels.chain((label) =>
     admission,
     starting: fc.boolean(),
     flooders: fc.array(address, { maxLength: 20 }),
+    isScattered: fc.boolean(),
     proven: fc.boolean(),
     foreign: fc.boolean(),
     transparent: fc.boolean(),
@@ -119,7 +120,11 @@ t.test('never drops what the fence would pass, and always what carries a foreign
   t.doesNotThrow(() =>
     fc.assert(
       fc.property(scene, (s) => {
-        const unlabelled = droppable({ policy: s.policy, admission: s.admission, starting: s.starting }, s.flooders);
+        const unlabelled = droppable(
+          { policy: s.policy, admission: s.admission, starting: s.starting },
+          s.flooders,
+          s.isScattered,
+        );
         if (unlabelled === undefined) return s.starting || s.policy.stage === 'observe';
         const outbound = s.transparent && s.fromApp;
         const filter = { label: s.label, unlabelled, samplePerThousand: 0, loopbackPasses: s.transparent };
@@ -136,8 +141,9 @@ t.test('never drops what the fence would pass, and always what carries a foreign
         if (passes) return outbound || state === 'own' || state === 'none';
         drops++;
         const { reason } = decide(facts, view, createSnapshot(s.policy));
-        // Who DNS may name in a moment waits for it; a listed flooder does not.
-        const mayWait = reason === 'peer_not_admitted' && s.admission.byDns && !s.flooders.includes(s.source);
+        // Who DNS may name in a moment waits for it; a listed flooder does not, nor anybody in a scattered flood.
+        const mayWait =
+          reason === 'peer_not_admitted' && s.admission.byDns && !s.isScattered && !s.flooders.includes(s.source);
         return !outbound && reason !== undefined && !mayWait;
       }),
       PROPERTY,
@@ -159,19 +165,25 @@ t.test('a listed source is dropped, whichever others are listed; one that is not
   );
 });
 
-t.test('networks: whoever is outside of all of them is dropped', async (t) => {
+t.test('networks and addresses: whoever is outside of all of them is dropped', async (t) => {
   t.doesNotThrow(() =>
     fc.assert(
-      fc.property(fc.array(cidr, { minLength: 1, maxLength: 6 }), address, (cidrs, source) => {
-        const rules = { ...NO_ADMISSION_RULES, cidrs };
-        const unlabelled = droppable(
-          { policy: { ...SETTINGS, stage: 'accept' }, admission: rules, starting: false },
-          [],
-        );
-        if (unlabelled?.kind !== 'outside') return false;
-        const program = buildFloodFilter({ label: OWN, unlabelled, samplePerThousand: 0, loopbackPasses: false });
-        return letsIn(program, seen(Buffer.from('?'), source)) === createAdmission(rules).admits(source);
-      }),
+      fc.property(
+        fc.array(cidr, { maxLength: 6 }),
+        fc.array(address, { maxLength: 30 }),
+        address,
+        (cidrs, dns, source) => {
+          const rules = { ...NO_ADMISSION_RULES, cidrs, dns, byDns: cidrs.length === 0 || dns.length > 0 };
+          const unlabelled = droppable(
+            { policy: { ...SETTINGS, stage: 'accept' }, admission: rules, starting: false },
+            [],
+            rules.byDns,
+          );
+          if (unlabelled?.kind !== 'outside') return false;
+          const program = buildFloodFilter({ label: OWN, unlabelled, samplePerThousand: 0, loopbackPasses: false });
+          return letsIn(program, seen(Buffer.from('?'), source)) === createAdmission(rules).admits(source);
+        },
+      ),
       PROPERTY,
     ),
   );
@@ -190,7 +202,7 @@ t.test('the largest filter is one that a kernel takes, and a larger one is refus
   t.throws(() => buildFloodFilter({ ...fromSources([]), samplePerThousand: 1_001 }), RangeError);
   t.throws(() => buildFloodFilter({ ...fromSources([]), label: Buffer.alloc(0) }), RangeError);
   const network = { address: bytes('10.0.0.0'), prefix: 104 };
-  const unlabelled = { kind: 'outside', networks: Array(65).fill(network) } as const;
+  const unlabelled = { kind: 'outside', networks: Array(65).fill(network), addresses: [] } as const;
   t.throws(() => buildFloodFilter({ ...fromSources([]), unlabelled }), RangeError);
 });
 
@@ -214,15 +226,22 @@ t.test('a sample of what could be dropped is let in', async (t) => {
 t.test('who cannot be told by networks is told by address, and never who is admitted', async (t) => {
   const cidrs = [parseCidr('10.0.0.0/8') as NonNullable<ReturnType<typeof parseCidr>>];
   const accept = { ...SETTINGS, stage: 'accept' } as const;
-  const by = (rules: Partial<AdmissionRules>) =>
-    droppable({ policy: accept, admission: { ...NO_ADMISSION_RULES, ...rules }, starting: false }, [
-      '10.1.1.1',
-      'fd00::1',
-      '192.0.2.1',
-    ]);
+  const by = (rules: Partial<AdmissionRules>, isScattered = false) =>
+    droppable(
+      { policy: accept, admission: { ...NO_ADMISSION_RULES, ...rules }, starting: false },
+      ['10.1.1.1', 'fd00::1', '192.0.2.1'],
+      isScattered,
+    );
   t.strictSame(by({}), { kind: 'none' }, 'everyone is admitted');
   t.strictSame(by({ cidrs, byDns: true, dns: ['fd00::1'] }), { kind: 'from', sources: [bytes('192.0.2.1')] });
   matches(t, by({ cidrs: Array(65).fill(cidrs[0]) }), { kind: 'from' }, 'more networks than the filter holds');
+  t.strictSame(by({}, true), { kind: 'none' }, 'everyone is admitted in a scattered flood too');
+  const ring = (size: number) => ({
+    byDns: true,
+    dns: Array.from({ length: size }, (_, i) => `10.2.${i >> 8}.${i & 255}`),
+  });
+  matches(t, by(ring(BLOCKED_MAX[4]), true), { kind: 'outside' });
+  matches(t, by(ring(BLOCKED_MAX[4] + 1), true), { kind: 'from' }, 'no member is left out of a filter');
 });
 
 const SETTINGS: PolicySettings = {
@@ -268,13 +287,19 @@ const UNLABELLED: readonly UnlabelledFilter[] = [
     sources: ['127.0.0.2', '10.0.0.1', '10.0.0.2', '10.0.0.3', '10.0.0.4', '::1', 'fd00::1', 'fd01::1'].map(bytes),
   },
   { kind: 'from', sources: ['127.0.0.1', 'fd00::1'].map(bytes) },
-  { kind: 'outside', networks: [{ address: bytes('127.0.0.0'), prefix: 96 + 17 }] },
+  { kind: 'outside', networks: [{ address: bytes('127.0.0.0'), prefix: 96 + 17 }], addresses: [] },
+  {
+    kind: 'outside',
+    networks: [],
+    addresses: ['127.0.0.2', '10.0.0.1', '10.0.0.2', '10.0.0.3', '10.0.0.4', '::1', 'fd00::1'].map(bytes),
+  },
   {
     kind: 'outside',
     networks: [
       { address: bytes('::'), prefix: 100 },
       { address: bytes('127.9.0.0'), prefix: 112 },
     ],
+    addresses: [],
   },
 ];
 

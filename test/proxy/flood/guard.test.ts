@@ -7,8 +7,8 @@ import type { Stage } from '../../../src/policy/stage.ts';
 import { createTally, readTallies, TALLY_BYTES } from '../../../src/policy/tally.ts';
 import type { FenceRules, Rejection } from '../../../src/proxy/engine.ts';
 import { INSTRUCTION_BYTES } from '../../../src/proxy/flood/bpf.ts';
-import { FloodGuard, LOOK_MS } from '../../../src/proxy/flood/guard.ts';
-import { LISTED_REJECTIONS, QUIET_MS } from '../../../src/proxy/flood/meter.ts';
+import { BURST_MIN, BURST_MS, FloodGuard, LOOK_MS } from '../../../src/proxy/flood/guard.ts';
+import { LISTED_REJECTIONS, QUIET_MS, SCATTERED_ADDRESSES } from '../../../src/proxy/flood/meter.ts';
 import { createTimerQueue } from '../../../src/proxy/timers.ts';
 import { SO_ATTACH_FILTER, SO_DETACH_FILTER, SystemError } from '../../../src/proxy/transparent/syscalls.ts';
 import { matches } from '../../matches.ts';
@@ -17,6 +17,8 @@ import { letsIn } from './bpf-kit.ts';
 const SOCKETS = [5, 6];
 const LIMIT = 1_000;
 const FLOOD = 10 * LIMIT;
+/** What the filter takes of a flood's first LOOK_MS. */
+const AFTER_BURST = (FLOOD * LOOK_MS) / 1_000 - BURST_MIN;
 const OWN = Buffer.from('own');
 const WHERE = { direction: 'inbound', transport: 'native', kind: 'packet' } as const;
 
@@ -103,6 +105,23 @@ function harness({ first = rules('enforce'), limit = LIMIT, largest = Number.POS
         timers.run(nowMs);
       }
     },
+    /** Rejections that take `readMs` each, in one turn of the loop. */
+    reject(count: number, readMs = 0) {
+      for (let i = 0; i < count; i++) {
+        nowMs += readMs;
+        tally.cut(WHERE, 'label_foreign');
+        guard.rejected({
+          ...WHERE,
+          labelState: 'foreign',
+          peer: { address: '10.9.9.9', port: 1 },
+          atMs: nowMs,
+        } as Rejection);
+      }
+    },
+    wait(ms: number) {
+      nowMs += ms;
+      timers.run(nowMs);
+    },
     refuseAll() {
       bound = 0;
     },
@@ -140,7 +159,66 @@ t.test('on by the rate, off once it is quiet, and every drop counted', async (t)
   t.equal(filters.size, 0);
   t.notOk(active());
   t.strictSame(log, ['flood_guard_on', 'flood_guard_off']);
-  matches(t, dropped(), { kernel_filter: FLOOD * 60, socket_overflow: 0 }, "across the wrap of the kernel's count");
+  matches(
+    t,
+    dropped(),
+    { kernel_filter: FLOOD * 60 + AFTER_BURST, socket_overflow: 0 },
+    "across the wrap of the kernel's count",
+  );
+});
+
+t.test('a burst is met at once, however slowly it is read', async (t) => {
+  for (const readMs of [0, 10]) {
+    const { reject, filters, log } = harness();
+    reject(BURST_MIN - 1, readMs);
+    t.equal(filters.size, 0);
+    reject(1, readMs);
+    t.strictSame([...filters.keys()], SOCKETS, `at ${readMs} ms a packet`);
+    t.strictSame(log, ['flood_guard_on']);
+  }
+});
+
+t.test('what is no burst', async (t) => {
+  const { reject, wait, active } = harness({ limit: 100 * BURST_MIN });
+  reject(2 * BURST_MIN - 1);
+  t.equal(active(), false, 'a higher limit allows more at once');
+  wait(BURST_MS);
+  reject(2 * BURST_MIN - 1);
+  t.equal(active(), false, 'rejections with a pause between them do not add up');
+  reject(1);
+  t.equal(active(), true);
+});
+
+t.test('what was queued before the filter gets it too, until the queue was empty', async (t) => {
+  const { guard, reject, run, dropped, active } = harness();
+  const has = (fd: number, wereLast = false) => guard.backlogFilter(fd, wereLast) !== undefined;
+  t.equal(has(5), false);
+  reject(BURST_MIN);
+  t.strictSame([has(5), has(5, true), has(5), has(6)], [true, true, false, true]);
+  guard.droppedFromBacklog();
+  matches(t, dropped(), { kernel_filter: 1 });
+  run(LOOK_MS, FLOOD);
+  guard.takeRules(rules('observe'));
+  t.strictSame([active(), has(5), has(6)], [false, false, false], 'not at observe');
+});
+
+t.test('in a scattered flood only admitted addresses may send without a label', async (t) => {
+  const listed = (...dns: string[]) => rules('accept', { byDns: true, dns });
+  const { run, guard, bare, letsIn, active } = harness({ first: listed('10.0.0.1') });
+  run(LOOK_MS, FLOOD);
+  t.ok(letsIn('bare', '10.0.0.2'));
+  for (let i = 0; i <= SCATTERED_ADDRESSES; i++) bare(`10.1.0.${i}`, 1);
+  t.notOk(letsIn('bare', '10.0.0.2'), 'at once');
+  t.ok(letsIn('bare', '10.0.0.1'));
+  t.ok(letsIn('\xf4\x03ownbody', '10.0.0.2'));
+  run(10_000, FLOOD);
+  guard.takeRules(listed('10.0.0.1', '10.0.0.2'));
+  t.ok(letsIn('bare', '10.0.0.2'), 'a new member may, once it is listed');
+  t.notOk(letsIn('bare', '10.0.0.3'));
+  run(QUIET_MS + LOOK_MS, 0);
+  t.notOk(active());
+  run(LOOK_MS, FLOOD);
+  t.ok(active() && letsIn('bare', '10.0.0.3'), 'the next flood is judged anew');
 });
 
 t.test('what a full buffer lost is told apart', async (t) => {
@@ -151,7 +229,7 @@ t.test('what a full buffer lost is told apart', async (t) => {
   run(LOOK_MS, FLOOD);
   overflow(30);
   run(1_000, FLOOD);
-  matches(t, dropped(), { kernel_filter: FLOOD, socket_overflow: 130 });
+  matches(t, dropped(), { kernel_filter: FLOOD + AFTER_BURST, socket_overflow: 130 });
 });
 
 t.test('a flood goes on, whatever overflows elsewhere in the namespace', async (t) => {
@@ -202,7 +280,8 @@ t.test('where DNS may name anybody, who floods is dropped by address, until it i
 });
 
 t.test('what the kernel refuses', async (t) => {
-  const small = harness({ first: rules('accept', { byDns: true }), largest: 60 });
+  const dns = Array.from({ length: 200 }, (_, i) => `10.0.2.${i}`);
+  const small = harness({ first: rules('accept', { byDns: true, dns }), largest: 60 });
   for (let i = 0; i < 200; i++) small.bare(`10.0.1.${i}`, LISTED_REJECTIONS);
   small.run(LOOK_MS, FLOOD);
   t.notOk(small.letsIn('\xf4\x05otherbody', '10.0.0.1'), 'a smaller filter is better than none');
@@ -269,7 +348,7 @@ t.test('turned off, and stopped', async (t) => {
   t.equal(filters.size, 0);
   t.notOk(active());
   t.equal(timers.nextMs(), undefined, 'no timer stays');
-  matches(t, dropped(), { kernel_filter: (FLOOD * LOOK_MS) / 1_000, socket_overflow: 3 });
+  matches(t, dropped(), { kernel_filter: (FLOOD * LOOK_MS) / 1_000 + AFTER_BURST, socket_overflow: 3 });
   guard.stop();
 });
 

@@ -7,6 +7,8 @@ import {
   LISTED_REJECTIONS,
   QUIET_MAX_MS,
   QUIET_MS,
+  SCATTERED_ADDRESSES,
+  SCATTERED_REJECTIONS,
   WINDOW_MS,
 } from '../../../src/proxy/flood/meter.ts';
 import { matches } from '../../matches.ts';
@@ -114,6 +116,21 @@ t.test('a slow one is never listed', async (t) => {
   const sources = new FloodSources();
   for (let atMs = 0; atMs < 100 * WINDOW_MS; atMs += WINDOW_MS / 40) sources.note('10.0.0.1', atMs);
   t.strictSame(sources.list(), []);
+});
+
+t.test('scattered by many addresses, or by many rejections that no list would stop', async (t) => {
+  const isScattered = (addresses: number, each: number) => {
+    const sources = new FloodSources();
+    times(each, () => {
+      for (let i = 0; i < addresses; i++) sources.note(`10.0.0.${i}`, 0);
+    });
+    sources.begin(0);
+    return sources.isScattered;
+  };
+  t.equal(isScattered(SCATTERED_ADDRESSES - 1, 1), false);
+  t.equal(isScattered(SCATTERED_ADDRESSES, 1), true);
+  t.equal(isScattered(10, SCATTERED_REJECTIONS / 10), true);
+  t.equal(isScattered(10, LISTED_REJECTIONS), false, 'these are all listed');
 });
 
 t.test('bounded, whoever comes', async (t) => {

@@ -142,19 +142,23 @@ export interface SendOutcome {
   readonly oversize?: boolean;
 }
 
+export type Flood = ConstructorParameters<typeof PacketPath>[1]['flood'];
+const NO_FLOOD: Flood = { backlogFilter: () => undefined, droppedFromBacklog: () => undefined };
+
 /** The transparent path over a stand-in kernel and sender. */
 export function createPacketPathKit(
   context: FenceContext,
   local: Pick<LocalAddresses, 'has' | 'inbound'>,
-  options: { onTestDatagram?: (family: 4 | 6) => boolean; outcome?: SendOutcome } = {},
+  options: { onTestDatagram?: (family: 4 | 6) => boolean; outcome?: SendOutcome; flood?: Flood | undefined } = {},
 ): PacketPathKit {
   const kernel = createKernelKit();
   const batches = createDatagramBatches(kernel.calls);
-  const { onTestDatagram = () => false, outcome = {} } = options;
+  const { onTestDatagram = () => false, outcome = {}, flood = NO_FLOOD } = options;
   const path = new PacketPath(context, {
     proxyPort: 17_946,
     received: batches.received,
     local: { ...local, several: () => false, revision: () => 1 },
+    flood,
     onTestDatagram,
   });
   const sent: SentPacket[] = [];

@@ -21,6 +21,7 @@ export class Flows {
   readonly #inbound = new FlowTable();
   readonly #outbound = new FlowTable();
   #revision = UNCLEAR;
+  #lastInbound: Flow | undefined;
 
   constructor(local: LocalAddresses) {
     this.#local = local;
@@ -31,6 +32,12 @@ export class Flows {
     this.#revision = this.#local.revision();
   }
 
+  /** Whether datagrams to the sockaddr at word `at` are known to be inbound, whoever sends them. It needs no flow, and may miss some. */
+  isInboundTo(words: Int32Array, at: number): boolean {
+    const flow = this.#lastInbound;
+    return flow?.revision === this.#revision && isSameAddress(words, at, flow.own);
+  }
+
   /** The flow of a datagram from the sockaddr at `sourceAt` of `memory` to the one at `destinationAt`. `words` is the same memory; both are IP. */
   find(memory: Buffer, words: Int32Array, sourceAt: number, destinationAt: number): Flow {
     const source = sourceAt >> 2;
@@ -38,6 +45,7 @@ export class Flows {
     const inbound = this.#inbound.find(words, source);
     if (inbound?.revision === this.#revision && isSameAddress(words, destination, inbound.own)) {
       this.#inbound.touch(inbound);
+      this.#lastInbound = inbound;
       return inbound;
     }
     const outbound = this.#outbound.find(words, destination);
@@ -55,6 +63,7 @@ export class Flows {
     const clear = local.has(source.address) !== local.has(destination.address);
     const flow = new Flow(source, destination, inbound, clear ? this.#revision : UNCLEAR);
     if (clear) (inbound ? this.#inbound : this.#outbound).add(flow);
+    if (clear && inbound) this.#lastInbound = flow;
     return flow;
   }
 }

@@ -8,12 +8,14 @@ import { BoundedTable } from '../../../ring/bounded.ts';
 import { createLocalAddresses, type LocalAddresses } from '../../addresses.ts';
 import { createTokenBucket } from '../../collections.ts';
 import type { FenceContext } from '../../engine.ts';
+import type { FloodGuard } from '../../flood/guard.ts';
 import { refuseUnread } from '../../judge.ts';
 import { createPacketGate, type PacketGate } from '../../packets.ts';
 import { NONCE_BYTES, SelfTests, sendSelfTest, TEST_ADDRESSES } from '../kernel/self-test.ts';
 import { openPacketSocket, takeNetRaw } from '../sockets.ts';
 import { EPOLLIN, type Family, IP_RECVORIGDSTADDR, IPV6_RECVORIGDSTADDR, SOL_IP, SOL_IPV6 } from '../syscalls.ts';
 import type { WorkerFence } from '../thread/worker-fence.ts';
+import { QueuedDatagram } from './backlog.ts';
 import { BATCH_SIZE, CONTROL_BYTES, type ReceiveBatch } from './batch.ts';
 import { type Flow, Flows, isIpAddress, SocketAddress } from './flows.ts';
 import { packetBytes, swapped } from './headers.ts';
@@ -54,6 +56,7 @@ export function openPackets(fence: WorkerFence): OpenPackets {
     const path = new PacketPath(context, {
       proxyPort: start.proxyPort,
       received: batches.received,
+      flood: fence.flood,
       local: createLocalAddresses(context.now, () => calls.inside(networkInterfaces)),
       onTestDatagram: (family, payload) => tests.take(family, payload),
     });
@@ -105,6 +108,7 @@ interface PacketPathOptions {
   readonly proxyPort: number;
   readonly received: ReceiveBatch;
   readonly local: LocalAddresses;
+  readonly flood: Pick<FloodGuard, 'backlogFilter' | 'droppedFromBacklog'>;
   /** Called for a datagram of NONCE_BYTES to a test address. Returns true when it belongs to the self-test. */
   onTestDatagram(family: Family, payload: Uint8Array): boolean;
 }
@@ -118,6 +122,7 @@ export class PacketPath implements SenderEvents {
   /** In network byte order, as a sockaddr has it. */
   readonly #proxyPort: number;
   readonly #flows: Flows;
+  readonly #queued: QueuedDatagram;
   readonly #gates: Readonly<Record<Direction, PacketGate>>;
   readonly #faults = createTokenBucket(FAULT_BURST, FAULTS_PER_SECOND);
   readonly #overMtu = new BoundedTable<{ readonly atMs: number; readonly bytes: number }>(OVER_MTU_PEERS_MAX);
@@ -135,6 +140,7 @@ export class PacketPath implements SenderEvents {
     this.#options = options;
     this.#proxyPort = swapped(options.proxyPort);
     this.#flows = new Flows(options.local);
+    this.#queued = new QueuedDatagram(options.received);
     this.#gates = {
       inbound: createPacketGate(context, 'inbound', 'native'),
       outbound: createPacketGate(context, 'outbound', 'native'),
@@ -146,15 +152,16 @@ export class PacketPath implements SenderEvents {
    * Returns whether there was a backlog: at least one full batch.
    */
   receive(fd: number, sender: Sender): boolean {
-    const { received } = this.#options;
+    const { received, flood } = this.#options;
     for (let round = 0; round < BATCHES_PER_TURN; round++) {
       const arrivedMs = this.#context.now();
       this.#arrivedMs = arrivedMs;
       // A failure means that nothing waits, or is an ICMP error that the socket reports once: epoll reports again what waits.
       const count = received.receive(fd);
+      const filter = flood.backlogFilter(fd, count < BATCH_SIZE);
       if (count > 0) {
         this.#flows.refresh();
-        for (let i = 0; i < count; i++) this.#take(i, sender, arrivedMs);
+        this.#takeBatch(fd, count, filter, sender);
         sender.flush();
         this.#countForwarded(arrivedMs);
       }
@@ -178,6 +185,28 @@ export class PacketPath implements SenderEvents {
 
   onOversize(): void {
     this.#context.tally.oversize();
+  }
+
+  #takeBatch(fd: number, count: number, firstFilter: Uint32Array | undefined, sender: Sender): void {
+    const { flood } = this.#options;
+    let filter = firstFilter;
+    for (let i = 0; i < count; i++) {
+      if (filter !== undefined && this.#isDroppedBy(filter, i)) {
+        flood.droppedFromBacklog();
+        continue;
+      }
+      this.#take(i, sender, this.#arrivedMs);
+      // A rejection may have set off the guard.
+      filter = flood.backlogFilter(fd, false) ?? filter;
+    }
+  }
+
+  /** The filter is for what comes from the network. What may be the app's own is judged as usual. */
+  #isDroppedBy(filter: Uint32Array, i: number): boolean {
+    const { received } = this.#options;
+    const destinationAt = destinationOf(received, i);
+    const isInbound = destinationAt !== NOWHERE && this.#flows.isInboundTo(received.words, destinationAt >> 2);
+    return isInbound && !this.#queued.passes(filter, i);
   }
 
   #take(i: number, sender: Sender, arrivedMs: number): void {

@@ -4,6 +4,7 @@ import { createAdmission, NO_ADMISSION_RULES } from '../../../../src/policy/admi
 import { createSnapshot } from '../../../../src/policy/decide.ts';
 import { STAGES, type Stage } from '../../../../src/policy/stage.ts';
 import { createTally, readTallies, TALLY_BYTES } from '../../../../src/policy/tally.ts';
+import { parseAddress } from '../../../../src/protocol/address.ts';
 import { encodeLabelHeader } from '../../../../src/protocol/label.ts';
 import {
   type Fault,
@@ -12,13 +13,15 @@ import {
   NO_PENDING_FRAMES,
   type Rejection,
 } from '../../../../src/proxy/engine.ts';
+import { buildFloodFilter } from '../../../../src/proxy/flood/filter.ts';
+import { wordsOf } from '../../../../src/proxy/flood/interpreter.ts';
 import { NONCE_BYTES, TEST_ADDRESSES } from '../../../../src/proxy/transparent/kernel/self-test.ts';
 import { createPeerTable, peerTableBytes } from '../../../../src/ring/peers.ts';
 import { matches } from '../../../matches.ts';
 import { PROPERTY } from '../../../property.ts';
 import { pathCases } from '../../cases.ts';
 import { makeContext, rejected } from '../../harness.ts';
-import { createPacketPathKit, endsOf, type SendOutcome } from '../kernel-kit.ts';
+import { createPacketPathKit, endsOf, type Flood, type SendOutcome } from '../kernel-kit.ts';
 
 const LABEL = Buffer.from('one');
 const HEADER = Buffer.from(encodeLabelHeader(LABEL));
@@ -33,7 +36,7 @@ interface Sent {
   readonly bytes: Buffer;
 }
 
-function harness(stage: Stage, outcome: SendOutcome = {}) {
+function harness(stage: Stage, outcome: SendOutcome = {}, flood?: Flood) {
   const buffer = new ArrayBuffer(TALLY_BYTES);
   const rejections: Rejection[] = [];
   const faults: Fault[] = [];
@@ -54,7 +57,11 @@ function harness(stage: Stage, outcome: SendOutcome = {}) {
     onFault: (fault) => faults.push(fault),
   };
   const local = { has, inbound: (_source: string, destination: string) => has(destination) };
-  const path = createPacketPathKit(context, local, { outcome, onTestDatagram: (family) => tests.push(family) > 0 });
+  const path = createPacketPathKit(context, local, {
+    outcome,
+    flood,
+    onTestDatagram: (family) => tests.push(family) > 0,
+  });
   const sent = (): Sent[] =>
     path.sent.map(({ flow, bytes }) => ({
       family: flow.headers.family,
@@ -90,6 +97,40 @@ t.test('the destination tells the direction, the stage what becomes of the label
   t.equal(bytes('outbound'), 2 * body.length);
   t.equal(bytes('inbound'), 2 * labelled.length);
 });
+
+for (const [app, member, stranger] of [
+  ['10.0.0.1', '10.0.0.2', '10.0.0.9'],
+  ['fd00::1', 'fd00::2', 'fd00::9'],
+] as const) {
+  t.test(`the flood filter thins out the backlog of ${app}, but not what the app sends`, async (t) => {
+    const unlabelled = { kind: 'outside', networks: [], addresses: [parseAddress(member) as Uint8Array] } as const;
+    const filter = wordsOf(buildFloodFilter({ label: LABEL, unlabelled, samplePerThousand: 0, loopbackPasses: true }));
+    const foreign = Buffer.concat([encodeLabelHeader(Buffer.from('two')), body]);
+    let dropped = 0;
+    const { path, sent, rejections } = harness(
+      'accept',
+      {},
+      {
+        // The first rejection sets off the guard.
+        backlogFilter: (): Uint32Array | undefined => (rejections.length > 0 ? filter : undefined),
+        droppedFromBacklog: () => void dropped++,
+      },
+    );
+    path.handle(
+      datagram(stranger, app, foreign),
+      datagram(stranger, app, foreign),
+      datagram(stranger, app, body),
+      datagram(member, app, body),
+      datagram(stranger, app, labelled),
+      datagram(app, member, body),
+    );
+    t.strictSame(
+      sent().map(({ from }) => from),
+      [member, stranger, app].map((address) => `${address} 7946`),
+    );
+    t.strictSame({ dropped, rejected: rejections.length }, { dropped: 2, rejected: 1 });
+  });
+}
 
 t.test('what is sent to the proxy port itself', async (t) => {
   const { path, sent, rejections, reading } = harness('observe');

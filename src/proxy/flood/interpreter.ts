@@ -1,0 +1,66 @@
+/** Runs a socket filter (bpf.ts) as net/core/filter.c does, for datagrams that were queued before the socket had it. */
+import { BPF, INTERFACE_INDEX, NETWORK_AT, RANDOM } from './bpf.ts';
+
+/** A datagram that has been received. */
+export interface ReceivedDatagram {
+  /** Holds the payload and the source address. */
+  readonly memory: Uint8Array;
+  readonly payloadAt: number;
+  readonly payloadBytes: number;
+  /** The source address has 4 or 16 bytes, as in the IP header. */
+  readonly sourceAt: number;
+  readonly isIpv4: boolean;
+  readonly interfaceIndex: number;
+  /** 32 random bits. */
+  random(): number;
+}
+
+export const UDP_HEADER_BYTES = 8;
+/** Where a filter finds the source address. */
+export const IPV4_SOURCE = NETWORK_AT + 12;
+export const IPV6_SOURCE = NETWORK_AT + 8;
+
+/** What a load beyond the packet gives. It ends the program, and the packet is dropped. */
+const BEYOND = -1;
+
+/** A program as two words for each instruction: code and jumps, then the operand. They are faster to read than its bytes. */
+export function wordsOf(program: Buffer): Uint32Array {
+  return new Uint32Array(program.buffer, program.byteOffset, program.length / Uint32Array.BYTES_PER_ELEMENT);
+}
+
+/** Whether the program (`wordsOf`) lets the datagram in. Of the headers it may read only the IP version and the source address. */
+export function letsIn(program: Uint32Array, datagram: ReceivedDatagram): boolean {
+  let value = 0;
+  for (let at = 0; value !== BEYOND; at += 2) {
+    const first = program[at] as number;
+    const k = program[at + 1] as number;
+    const code = first & 0xffff;
+    const onTrue = 2 * ((first >>> 16) & 0xff);
+    const onFalse = 2 * (first >>> 24);
+    if (code === BPF.jumpEqual) at += value === k ? onTrue : onFalse;
+    else if (code === BPF.jumpGreater) at += value > k ? onTrue : onFalse;
+    else if (code === BPF.jumpGreaterOrEqual) at += value >= k ? onTrue : onFalse;
+    else if (code === BPF.jump) at += 2 * k;
+    else if (code === BPF.ret) return k > 0;
+    else if (code === BPF.loadLength) value = UDP_HEADER_BYTES + datagram.payloadBytes;
+    else if (code === BPF.loadWord) value = load(k, 4, datagram);
+    else if (code === BPF.loadHalf) value = load(k, 2, datagram);
+    else if (code === BPF.loadByte) value = load(k, 1, datagram);
+    else if (code === BPF.and) value = (value & k) >>> 0;
+    else if (code === BPF.shiftRight) value >>>= k;
+    else throw new RangeError(`a filter has the unknown instruction ${code}`);
+  }
+  return false;
+}
+
+function load(k: number, bytes: number, datagram: ReceivedDatagram): number {
+  if (k === INTERFACE_INDEX) return datagram.interfaceIndex;
+  if (k === RANDOM) return datagram.random();
+  if (k === NETWORK_AT) return datagram.isIpv4 ? 0x45 : 0x60;
+  let at = datagram.payloadAt + k - UDP_HEADER_BYTES;
+  if (k > NETWORK_AT) at = datagram.sourceAt + k - (datagram.isIpv4 ? IPV4_SOURCE : IPV6_SOURCE);
+  else if (k + bytes > UDP_HEADER_BYTES + datagram.payloadBytes) return BEYOND;
+  let value = 0;
+  for (let i = 0; i < bytes; i++) value = value * 256 + (datagram.memory[at + i] as number);
+  return value;
+}

@@ -1,0 +1,40 @@
+/** Shows the flood filter the datagrams that were queued before their socket had it. */
+import { letsIn, type ReceivedDatagram } from '../../flood/interpreter.ts';
+import { AF_INET } from '../syscalls.ts';
+import type { ReceiveBatch } from './batch.ts';
+
+/** Where the address is in a sockaddr (sockaddr.ts). */
+const IPV4_ADDRESS_AT = 4;
+const IPV6_ADDRESS_AT = 8;
+
+/** One object stands for each datagram of a batch in turn, so that none allocates. */
+export class QueuedDatagram implements ReceivedDatagram {
+  readonly memory: Buffer;
+  payloadAt = 0;
+  payloadBytes = 0;
+  sourceAt = 0;
+  isIpv4 = true;
+  /** No interface has this index, so the filter does not take the datagram for the app's. */
+  readonly interfaceIndex = 0;
+  readonly #received: ReceiveBatch;
+
+  constructor(received: ReceiveBatch) {
+    this.#received = received;
+    this.memory = received.memory;
+  }
+
+  random(): number {
+    return Math.floor(Math.random() * 2 ** 32);
+  }
+
+  /** Whether `filter` lets datagram `i` of the batch in, which came from the network. */
+  passes(filter: Uint32Array, i: number): boolean {
+    const received = this.#received;
+    const sockaddrAt = received.sourceAt(i);
+    this.isIpv4 = this.memory[sockaddrAt] === AF_INET;
+    this.sourceAt = sockaddrAt + (this.isIpv4 ? IPV4_ADDRESS_AT : IPV6_ADDRESS_AT);
+    this.payloadAt = received.payloadAt(i);
+    this.payloadBytes = received.lengthOf(i);
+    return letsIn(filter, this);
+  }
+}
