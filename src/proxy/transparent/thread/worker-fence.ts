@@ -16,6 +16,7 @@ import {
   NO_PAYLOAD_ACCESS,
   type PayloadAccess,
   type PayloadRules,
+  type Rejection,
 } from '../../engine.ts';
 import { FloodGuard } from '../../flood/guard.ts';
 import { createInspectionWriter } from '../../inspection/inspection.ts';
@@ -30,6 +31,7 @@ import type { DatagramBatches } from '../udp/batch.ts';
 import { openPackets } from '../udp/packets.ts';
 import type { Loop } from './loop.ts';
 import { clockFrom, type FenceStart, FenceStatus, type FromFence, STATUS } from './messages.ts';
+import { type PacedReports, paceReports } from './paced-reports.ts';
 
 /** What the fences of the thread share. */
 export interface WorkerThread {
@@ -47,6 +49,8 @@ export interface WorkerFence {
   readonly status: FenceStatus;
   /** Filters the fence's UDP sockets. Stop it before they are closed. */
   readonly flood: FloodGuard;
+  /** The rejections that the main thread is told of. */
+  readonly reports: PacedReports<Rejection>;
   post(message: FromFence): void;
   rules(): FenceRules;
   takeRules(rules: FenceRules): void;
@@ -68,6 +72,7 @@ export function createWorkerFence(
   const now = clockFrom(start.clockOffsetMs);
   const status = new FenceStatus(start);
   const isReported = createRejectionSampler((address) => rules.admission.admits(address));
+  const reports = paceReports<Rejection>(thread.loop.timers, (rejection) => post({ type: 'rejection', rejection }));
   const payload = createWorkerPayload(start.payload, start.rings, now, (key) => post({ type: 'ring_key', key }));
   let given = start.rules;
   let rules = prepareRules(given);
@@ -105,7 +110,7 @@ export function createWorkerFence(
     now,
     onRejection(rejection) {
       flood.rejected(rejection);
-      if (isReported(rejection)) post({ type: 'rejection', rejection });
+      if (isReported(rejection)) reports.add(rejection);
     },
     onLabelOverMtu: (datagram) => post({ type: 'label_over_mtu', datagram }),
     onFault: (fault) => post({ type: 'fault', fault }),
@@ -130,6 +135,7 @@ export function createWorkerFence(
     context,
     status,
     flood,
+    reports,
     post,
     rules: () => given,
     takeRules(next) {
@@ -203,7 +209,9 @@ export function openSockets(fence: WorkerFence): FenceSockets {
     stop() {
       endHold();
       packets.stop();
-      return { streams: streams?.stop() ?? 0, sessions: 0 };
+      const cut = { streams: streams?.stop() ?? 0, sessions: 0 };
+      fence.reports.flush();
+      return cut;
     },
   };
 }
