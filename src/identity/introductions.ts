@@ -11,7 +11,7 @@ import type { UnclearPeer } from '../proxy/engine.ts';
 import type { Remembering } from './remembering.ts';
 import type { RollCall } from './roll-call.ts';
 
-/** How long an address is admitted that we could not ask, ms. A moment later we may be able to. */
+/** How long a remembered member is admitted that we could not ask, ms. A moment later we may be able to. */
 const UNASKED_MS = 5_000;
 /** How often it is checked whose time is over, ms. */
 const LOOK_EVERY_MS = 1_000;
@@ -42,6 +42,8 @@ interface Introductions {
 interface LetIn {
   readonly sinceMs: number;
   readonly untilMs: number;
+  /** Nobody could be asked for, so the address may have a new owner. That risk is taken only while DNS has never answered. */
+  readonly isUnnamed: boolean;
 }
 
 export function createIntroductions(options: IntroductionsOptions): Introductions {
@@ -55,19 +57,20 @@ export function createIntroductions(options: IntroductionsOptions): Introduction
     const answeredMs = options.answeredMs();
     return answeredMs !== undefined && clock.now() - Math.max(sinceMs, answeredMs) >= DNS_AGE_MS;
   };
+  const hasAnswered = () => options.answeredMs() !== undefined;
   const publish = () => options.onChange([...letIn.keys()]);
   const look = () => {
     cancel = undefined;
     const before = letIn.size;
-    for (const [address, { sinceMs, untilMs }] of letIn) {
-      if (clock.now() >= untilMs || hasDns(sinceMs)) letIn.delete(address);
+    for (const [address, { sinceMs, untilMs, isUnnamed }] of letIn) {
+      if (clock.now() >= untilMs || (isUnnamed ? hasAnswered() : hasDns(sinceMs))) letIn.delete(address);
     }
     if (letIn.size < before) publish();
     if (letIn.size > 0) cancel = clock.after(LOOK_EVERY_MS, look);
   };
-  const admit = (address: string, forMs: number) => {
+  const admit = (address: string, forMs: number, isUnnamed = false) => {
     const isNew = !letIn.delete(address);
-    letIn.set(address, { sinceMs: clock.now(), untilMs: clock.now() + forMs });
+    letIn.set(address, { sinceMs: clock.now(), untilMs: clock.now() + forMs, isUnnamed });
     const [oldest] = letIn.keys();
     if (letIn.size > LET_IN_MAX && oldest !== undefined) letIn.delete(oldest);
     if (isNew) publish();
@@ -84,18 +87,19 @@ export function createIntroductions(options: IntroductionsOptions): Introduction
       remembering.confirm(address);
       // It is asked again before what is remembered of it gets too old.
       admit(address, windowMs / 2);
-    } else if (outcome === 'unable' || outcome === 'late') admit(address, UNASKED_MS);
+    } else if (members.length > 0 && (outcome === 'unable' || outcome === 'late')) admit(address, UNASKED_MS);
     else return false;
     return true;
   };
   const inquire = async ({ address, reached }: UnclearPeer): Promise<boolean> => {
     const known = hasDns(Number.NEGATIVE_INFINITY) ? undefined : remembering.of(address);
-    if (known?.members.length === 0) {
-      admit(address, known.atMs + windowMs - clock.now());
+    const members = known?.members ?? [];
+    if (known !== undefined && members.length === 0 && !hasAnswered()) {
+      admit(address, known.atMs + windowMs - clock.now(), true);
       return true;
     }
     // One forged datagram must not make us connect to an address.
-    return reached || known !== undefined ? askFor(address, known?.members ?? []) : false;
+    return reached || members.length > 0 ? askFor(address, members) : false;
   };
   return {
     async ask(peer) {

@@ -25,6 +25,7 @@ function stand() {
     dnsMs: undefined as number | undefined,
     outcome: 'silent' as PingResult['outcome'],
     fenced: false,
+    isLate: false,
   };
   const asked: string[] = [];
   const confirmed: string[] = [];
@@ -39,6 +40,7 @@ function stand() {
     async call(address, members) {
       asked.push(`call ${address}`, ...members.map(({ name, port }) => `${name} ${port}`));
       if (now.fenced) return 'answered';
+      if (now.isLate) return 'late';
       return members.length > 0 ? now.outcome : 'silent';
     },
     onChange: (addresses) => {
@@ -115,6 +117,24 @@ t.test('who cannot be asked for is let in while it is remembered', async (t) => 
   t.strictSame(nameless.letIn(), [ADDRESS]);
   await nameless.clock.pass(1_001);
   t.strictSame(nameless.letIn(), []);
+});
+
+t.test('an address that is remembered without a name gets in only until DNS has answered', async (t) => {
+  const it = stand();
+  it.now.known = { ...it.known, members: [] };
+  t.equal(await it.ask(MADE_UP), true);
+  it.now.dnsMs = it.clock.now();
+  await it.clock.pass(1_000);
+  t.strictSame([it.letIn(), await it.ask(MADE_UP), await it.ask(CALLED)], [[], false, false]);
+  it.now.fenced = true;
+  t.equal(await it.ask(CALLED), true, 'or if a fence speaks for it');
+});
+
+t.test('a stranger does not get in because the fence was too busy to hear an answer', async (t) => {
+  const it = stand();
+  it.now.known = undefined;
+  it.now.isLate = true;
+  t.strictSame([await it.ask(CALLED), it.letIn()], [false, []]);
 });
 
 t.test('nobody is asked about whom the rules name, and nobody twice at once', async (t) => {

@@ -43,17 +43,27 @@ export function setStage(t: Test, cluster: Cluster, stage: Stage | 'auto'): Prom
   });
 }
 
-/** A pod of each ring crashes, and its successor gets the address of the other one, which that ring still dials. */
+/**
+ * A pod of each ring crashes, and its successor gets the address of the other one, which that ring still dials. Each app starts before its fence, but one after
+ * the other: two apps without a fence meet directly, and a gateway parts them afterwards only if they are named as their pods are (../../../long/nodes-reboot.test.ts).
+ */
 export function swapAddresses(t: Test, cluster: Cluster): Promise<void> {
   return losingNobody(t, cluster, async () => {
     const [red, blue] = oneOfEachRing(cluster, cluster.nodes[0]);
     await Promise.all([red, blue].map(cluster.deletePod));
-    const heirs = await Promise.all(
-      [
-        { ...red, slot: blue.slot },
-        { ...blue, slot: red.slot },
-      ].map(cluster.startPod),
-    );
+    const heirs: Pod[] = [];
+    for (const place of [
+      { ...red, slot: blue.slot },
+      { ...blue, slot: red.slot },
+    ]) {
+      const heir = await cluster.startPod(place);
+      heirs.push(heir);
+      await untilStatus(place.node, 'a fence for the new pod', ({ fences }) =>
+        fences.some(({ name }) => name.endsWith(`/${place.name}`)),
+      );
+      // What the app sent to the free address before its fence came would wait in these queues for the next owner.
+      for (const { host } of [heir, place.node]) host.exec('ip', ['-6', 'neigh', 'flush', 'nud', 'all']);
+    }
     await sleep(WATCH_MS);
     for (const heir of heirs) {
       for (const node of cluster.nodes) {
