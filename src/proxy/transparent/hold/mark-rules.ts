@@ -1,0 +1,112 @@
+/**
+ * The kernel rules that write and read the hold's DSCP marks.
+ *
+ * Datagrams, SYNs and SYN-ACKs for members carry a DSCP mark. An address that has sent marks must go on sending them, which shows a new owner without
+ * anybody being asked. The marks also tell the peers' kernels that the fence of an app without the label is away. Where their own fences would add
+ * the label, they then let their apps talk to that member directly.
+ */
+import { chain, FACT, FAMILIES, type Family, type HeldFence, type HoldOptions, heldMark } from './rule-parts.ts';
+
+/**
+ * DSCP values for local use (RFC 2474, pool 2). All say that the sender knows the receiver as a member. Linux takes a packet's queue from the second and third
+ * lowest bits of its DSCP, and with both set that is the ordinary queue.
+ */
+export const DSCP = {
+  /** Neither the sender's app nor its fence puts a label on the packet. */
+  plain: '0x07',
+  /** The sender's fence puts the label on it, which the app cannot speak. */
+  translated: '0x17',
+  /** The sender's app speaks the label itself. */
+  labelled: '0x1f',
+  /** The packet has passed no fence, so it has no label. */
+  direct: '0x27',
+  /** The sender's fence is away, and its app cannot speak the label. */
+  away: '0x2f',
+  /** The packet comes from a fence that runs without its lease. It must not make the receiver think that the fence is back. */
+  late: '0x0f',
+} as const;
+export const ANY_DSCP = `{ ${Object.values(DSCP).join(', ')} }`;
+
+export function markReadingChains({ port, failOpen }: HeldFence): readonly string[] {
+  const is = (fact: string) => `${FACT} @${fact}_${port}`;
+  const ofFamily = ({ ip, v }: Family) => {
+    const note = (verb: string, name: string) => `${verb} @${name}${v}_${port} { ${ip} saddr }`;
+    const newOwner = `ct mark ${heldMark(port)} ${is('holding')} ${ip} saddr @marking${v}_${port} drop`;
+    return [
+      chain(`marked${v}_${port}`, [
+        // An app without the label cannot talk to this member directly, so their frames had better wait for the fence.
+        `${is('translating')} ${ip} dscp ${DSCP.labelled} ${note('delete', 'marking')} ${note('delete', 'away_peers')} return`,
+        note('update', 'marking'),
+        `${ip} dscp ${DSCP.away} ${note('update', 'away_peers')} return`,
+        `${ip} dscp != ${DSCP.late} ${note('delete', 'away_peers')}`,
+      ]),
+      // The address has a new owner, or a fence that sends no marks any more. Only a fence that runs can tell which.
+      chain(`unmarked${v}_${port}`, [
+        note('delete', 'away_peers'),
+        ...(failOpen ? [] : [`meta l4proto tcp ${newOwner}`]),
+        `${is('lease')} ${note('delete', 'marking')}`,
+      ]),
+    ];
+  };
+  const fromMembers = ({ ip, v }: Family, dscp: string) =>
+    `${ip} dscp ${dscp} ${ip} saddr @members${v}_${port} goto marked${v}_${port}`;
+  return [
+    ...FAMILIES.flatMap(ofFamily),
+    chain(`read_marks_${port}`, [
+      'tcp flags ! syn return',
+      ...FAMILIES.map((family) => fromMembers(family, ANY_DSCP)),
+      ...FAMILIES.map(({ ip, v }) => `${ip} saddr @members${v}_${port} goto unmarked${v}_${port}`),
+    ]),
+    chain(`read_icmp_${port}`, [
+      `icmp type destination-unreachable icmp code admin-prohibited ${fromMembers(FAMILIES[0], DSCP.away)}`,
+      `icmpv6 type destination-unreachable icmpv6 code admin-prohibited ${fromMembers(FAMILIES[1], DSCP.away)}`,
+    ]),
+  ];
+}
+
+/** Puts the DSCP marks on what leaves. */
+export function markingChains({ fences, uid, sendsDscp }: HoldOptions): readonly string[] {
+  if (!sendsDscp) return [];
+  const ofFence = ({ port }: HeldFence) => {
+    return FAMILIES.map(({ ip, v }) =>
+      chain(`mark${v}_${port}`, [
+        `${FACT} != @sendingMarks_${port} return`,
+        `${ip} daddr != @members${v}_${port} return`,
+        `${FACT} != @unlabelled_${port} ${ip} dscp set ${DSCP.labelled} return`,
+        `${ip} dscp set ${DSCP.plain}`,
+        `${FACT} @translating_${port} ${ip} dscp set ${DSCP.translated}`,
+        `${FACT} != @lease_${port} ${ip} dscp set ${DSCP.late}`,
+        `${FACT} != @lease_${port} tcp flags ack ${ip} dscp set ${DSCP.away} return`,
+        `meta skuid ${uid} return`,
+        'meta mark 0x3-0x4 return',
+        // The kernel's SYN-ACK for the fence's own listener has no owner.
+        `meta l4proto tcp ct mark != ${heldMark(port)} return`,
+        `${ip} dscp set ${DSCP.direct} ${FACT} != @lease_${port} ${ip} dscp set ${DSCP.away}`,
+      ]),
+    );
+  };
+  const markRules = ({ port, gossipPorts }: HeldFence) => {
+    const toMarks = `meta nfproto vmap { ipv4: goto mark4_${port}, ipv6: goto mark6_${port} }`;
+    return [
+      `meta l4proto { tcp, udp } th sport ${port} ${toMarks}`,
+      `meta l4proto { tcp, udp } th dport ${gossipPorts} ${toMarks}`,
+    ];
+  };
+  const errorRules = ({ port }: HeldFence) => {
+    const isAway = `${FACT} @unlabelled_${port} ${FACT} != @lease_${port}`;
+    return [
+      `icmp type destination-unreachable icmp code admin-prohibited ${isAway} ip dscp set ${DSCP.away}`,
+      `icmpv6 type destination-unreachable icmpv6 code admin-prohibited ${isAway} ip6 dscp set ${DSCP.away}`,
+    ];
+  };
+  return [
+    ...fences.flatMap(ofFence),
+    chain('marks', [
+      'type filter hook postrouting priority mangle + 1; policy accept;',
+      'oif "lo" return',
+      ...fences.flatMap(errorRules),
+      'tcp flags ! syn return',
+      ...fences.flatMap(markRules),
+    ]),
+  ];
+}

@@ -1,0 +1,74 @@
+/** The kernel rules that take a fence's orders (messages.ts). */
+import {
+  FACTS,
+  factOrder,
+  NOTES,
+  type Note,
+  NUMBER_AT,
+  NUMBER_BITS,
+  ORDER,
+  ORDER_AT,
+  PORT_AT,
+  testOrder,
+  writeOrder,
+} from './messages.ts';
+import { chain, FACT, FAMILIES, type Family, field, type HoldOptions, LASTING } from './rule-parts.ts';
+
+/** A fence may not read nft's counters. A number generator counts too, and hands its value to the packet that passes it. */
+export function counterChains(port: number): readonly string[] {
+  return ['passed', 'dropped'].map((name) => chain(`${name}_${port}`, ['meta mark set numgen inc mod 4294967295']));
+}
+
+export function orderChains(port: number): readonly string[] {
+  const on = (order: number, action: string) => `${field(ORDER_AT, 1)} ${order} ${action}`;
+  const fact = (verb: string, name: string) => `${verb} @${name}_${port} { ${FACT} }`;
+  const aboutMembers = ({ ip, v }: Family) => {
+    const change = (verb: string, name: string) => `${verb} @${name}${v}_${port} { ${ip} daddr }`;
+    return [
+      on(ORDER.testMarks, `${ip} daddr != @marking${v}_${port} meta mark set 0x0 accept`),
+      on(ORDER.addMember, change('update', 'members')),
+      ...['members', 'marking', 'away_peers'].map((name) => on(ORDER.removeMember, change('delete', name))),
+      on(ORDER.doubtMember, `${ip} daddr != @marking${v}_${port} ${change('delete', 'members')}`),
+    ];
+  };
+  const write = (note: Note) => ['delete', 'add'].map((verb) => `${verb} @${note}_${port} { ${FACT} : meta mark }`);
+  const notes = NOTES.flatMap((note) => [
+    ...['jump number_to_mark', ...write(note)].map((action) => on(writeOrder(note), action)),
+    on(testOrder(note), `meta mark set ${FACT} map @${note}_${port} goto test_bits`),
+    on(testOrder(note), 'accept'),
+  ]);
+  return [
+    chain(`orders_${port}`, [
+      on(ORDER.renew, `${FACT} @greeted_${port} ${fact('update', 'lease')} drop`),
+      on(ORDER.renew, 'accept'),
+      on(ORDER.testGreeted, `${FACT} != @greeted_${port} accept`),
+      ...FACTS.map((name) => on(factOrder(name, true), fact('update', name))),
+      ...FACTS.map((name) => on(factOrder(name, false), fact('delete', name))),
+      ...FAMILIES.flatMap(aboutMembers),
+      ...[`jump passed_${port}`, ...write('count')].map((action) => on(ORDER.countPassed, action)),
+      ...[`jump dropped_${port}`, ...write('count')].map((action) => on(ORDER.countDropped, action)),
+      ...notes,
+      'drop',
+    ]),
+    // A fence of an earlier release gets all gossip until it dies, and what a newer one has told does not hold for it.
+    chain(`older_fence_${port}`, [
+      `update @lease_${port} { ${FACT} timeout ${LASTING} }`,
+      ...FACTS.map((name) => fact('delete', name)),
+    ]),
+  ];
+}
+
+export function sharedOrderChains({ fences }: HoldOptions): readonly string[] {
+  const bits = Array.from({ length: NUMBER_BITS }, (_, bit) => ({ byte: field(NUMBER_AT + bit, 1), value: 2 ** bit }));
+  return [
+    chain('orders', [...fences.map(({ port }) => `${field(PORT_AT, 2)} ${port} goto orders_${port}`), 'accept']),
+    chain('number_to_mark', [
+      'meta mark set 0x0',
+      ...bits.map(({ byte, value }) => `${byte} 1 meta mark set meta mark | ${value}`),
+    ]),
+    chain('test_bits', [
+      ...bits.map(({ byte, value }) => `${byte} 1 meta mark & ${value} != 0 drop`),
+      'meta mark set 0x0 accept',
+    ]),
+  ];
+}
