@@ -37,7 +37,7 @@ t.test('by default a member that sends no marks does not pass', { skip }, async 
   await isKeptApart(t, ours, peer);
 });
 
-t.test('it does where the app verifies the label itself', { skip }, async (t) => {
+t.test('a member that sends no marks passes where the app verifies the label itself', { skip }, async (t) => {
   const lab = openLab(t);
   const [ours, peer, stranger] = (await Promise.all(
     ['ours', 'peer', 'stranger'].map((name) => startAnswering(lab.addHost(name))),

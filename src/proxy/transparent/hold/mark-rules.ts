@@ -31,7 +31,8 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
   const is = (fact: string) => `${FACT} @${fact}_${port}`;
   const ofFamily = ({ ip, v }: Family) => {
     const note = (verb: string, name: string) => `${verb} @${name}${v}_${port} { ${ip} saddr }`;
-    const newOwner = `ct mark ${heldMark(port)} ${is('holding')} ${ip} saddr @marking${v}_${port} drop`;
+    // The connection loses its mark, so that no later SYN-ACK can complete it.
+    const newOwner = `ct mark ${heldMark(port)} ${is('holding')} ${ip} saddr @marking${v}_${port} ct mark set 0x0 drop`;
     return [
       chain(`marked${v}_${port}`, [
         // An app without the label cannot talk to this member directly, so their frames had better wait for the fence.
@@ -67,8 +68,8 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
 /** Puts the DSCP marks on what leaves. */
 export function markingChains({ fences, uid, sendsDscp }: HoldOptions): readonly string[] {
   if (!sendsDscp) return [];
-  const ofFence = ({ port }: HeldFence) => {
-    return FAMILIES.map(({ ip, v }) =>
+  const ofFence = ({ port }: HeldFence) =>
+    FAMILIES.map(({ ip, v }) =>
       chain(`mark${v}_${port}`, [
         `${FACT} != @sendingMarks_${port} return`,
         `${ip} daddr != @members${v}_${port} return`,
@@ -84,7 +85,6 @@ export function markingChains({ fences, uid, sendsDscp }: HoldOptions): readonly
         `${ip} dscp set ${DSCP.direct} ${FACT} != @lease_${port} ${ip} dscp set ${DSCP.away}`,
       ]),
     );
-  };
   const markRules = ({ port, gossipPorts }: HeldFence) => {
     const toMarks = `meta nfproto vmap { ipv4: goto mark4_${port}, ipv6: goto mark6_${port} }`;
     return [

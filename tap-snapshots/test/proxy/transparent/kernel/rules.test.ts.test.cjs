@@ -198,7 +198,7 @@ table inet ringfence {
 
   chain unmarked4_7946 {
     delete @away_peers4_7946 { ip saddr }
-    meta l4proto tcp ct mark 0x72661f0a meta mark & 0 @holding_7946 ip saddr @marking4_7946 drop
+    meta l4proto tcp ct mark 0x72661f0a meta mark & 0 @holding_7946 ip saddr @marking4_7946 ct mark set 0x0 drop
     meta mark & 0 @lease_7946 delete @marking4_7946 { ip saddr }
   }
 
@@ -211,7 +211,7 @@ table inet ringfence {
 
   chain unmarked6_7946 {
     delete @away_peers6_7946 { ip6 saddr }
-    meta l4proto tcp ct mark 0x72661f0a meta mark & 0 @holding_7946 ip6 saddr @marking6_7946 drop
+    meta l4proto tcp ct mark 0x72661f0a meta mark & 0 @holding_7946 ip6 saddr @marking6_7946 ct mark set 0x0 drop
     meta mark & 0 @lease_7946 delete @marking6_7946 { ip6 saddr }
   }
 
@@ -446,7 +446,7 @@ table inet ringfence {
 }
 table inet ringfence {
   chain signature {
-    return comment "rules 8007340939520820"
+    return comment "rules fe070db02c77d9e3"
   }
 }
 add element inet ringfence lease_7946 { 0 }
