@@ -1,5 +1,5 @@
-/** What the hold costs: the part of a core that a fence without any gossip takes, less that of the last release, which keeps no lease. */
-import { buildRelease, copyDist, type Dist, RELEASED } from '../test/lab/dist.ts';
+/** What the hold costs: the part of a core that a fence without any gossip takes, less that of the last build without the hold. */
+import { buildRelease, copyDist, type Dist } from '../test/lab/dist.ts';
 import { startFence } from '../test/lab/fence.ts';
 import { startGateway } from '../test/lab/gateway.ts';
 import type { Lab } from '../test/lab/lab.ts';
@@ -7,7 +7,9 @@ import { addPod, PODS, RINGS } from './gateway.ts';
 import { costOver, pinToProxyCore, sleep } from './processes.ts';
 import { fenceConfig, guard, IMAGE_ENV } from './stand.ts';
 
-const SETTLE_MS = 30_000;
+const BEFORE_THE_HOLD = '1499b81';
+/** Until then V8 compiles, which costs more than the hold. */
+const SETTLE_MS = 60_000;
 const IDLE_MS = 30_000;
 
 /** Starts a process, and resolves to its id. */
@@ -36,5 +38,5 @@ export async function holdCost(
       await sleep(SETTLE_MS);
       return (await costOver(pid, IDLE_MS)).cpu;
     }).finally(dist.remove);
-  return (await costOf(copyDist())) - (await costOf(buildRelease(RELEASED)));
+  return (await costOf(copyDist())) - (await costOf(buildRelease(BEFORE_THE_HOLD)));
 }

@@ -8,7 +8,8 @@ import type { HoldChannel } from './channel.ts';
 import { factOrder, LEASE_MS, type Note, ORDER, writeOrder } from './messages.ts';
 import { createTeller } from './teller.ts';
 
-export const RENEW_EVERY_MS = 100;
+/** Waking the thread is most of what the hold costs, so it renews as seldom as leaves room to be late. */
+export const RENEW_EVERY_MS = 200;
 /** A fence that has lost its lease takes it again once it has been on time for so long, ms, because each lapse swallows packets. */
 export const STEADY_MS = 3_000;
 /** How often a fence that runs but stays late reports that, ms. */

@@ -23,7 +23,7 @@ export const SELF_TEST_MAGIC_AT = 8;
 export const MARK_TO_RULES = 0x7;
 
 /** Shorter than the 500 ms after which serf tries a failed ping again by other ways. */
-export const LEASE_MS = 400;
+export const LEASE_MS = 450;
 
 export const ORDER = {
   /** Renews the lease. The rules take it only once they were greeted, so the fence learns when they were laid anew or have served an older fence. */

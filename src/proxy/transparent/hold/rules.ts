@@ -39,6 +39,8 @@ const OVERFLOW_UID = 65_534;
 /** The hold's own sets and chains, and the rules that lead to them, by the place of each in the main table. */
 export interface HoldRules {
   readonly definitions: string;
+  /** Comes before connections are tracked. */
+  readonly untrackedOutput: string;
   readonly firstOutput: string;
   /** These two come before the app's segments and datagrams are marked for the fence. */
   readonly outputTcp: string;
@@ -53,6 +55,7 @@ export interface HoldRules {
 
 export const NO_HOLD_RULES: HoldRules = {
   definitions: '',
+  untrackedOutput: '',
   firstOutput: '',
   outputTcp: '',
   outputUdp: '',
@@ -70,6 +73,7 @@ export function holdRules(options: HoldOptions): HoldRules {
   const connectionMarks = `ct mark { ${[PROBED, ...each(({ port }) => heldMark(port))].join(', ')} }`;
   const drain = each(({ port }) => `ct mark ${heldMark(port)} jump drain_${port}`);
   const ofFence = `meta l4proto udp meta skuid ${uids}`;
+  const isOrder = `meta mark { 0x1, ${MARK_TO_RULES} } ${ofFence} ${field(0, 4)} ${MAGIC}`;
   const isOlderTest = `${field(0, 8)} ${SELF_TEST_START} ${field(SELF_TEST_MAGIC_AT, 4)} != ${MAGIC}`;
   return {
     definitions: [
@@ -77,8 +81,9 @@ export function holdRules(options: HoldOptions): HoldRules {
       ...sharedOrderChains(options),
       ...markingChains(options),
     ].join(''),
+    untrackedOutput: lines([`${isOrder} notrack`]),
     firstOutput: lines([
-      `meta mark { 0x1, ${MARK_TO_RULES} } ${ofFence} ${field(0, 4)} ${MAGIC} goto orders`,
+      `${isOrder} goto orders`,
       ...each(({ port }) => `meta mark 0x1 ${ofFence} udp dport ${port} ${isOlderTest} jump older_fence_${port}`),
     ]),
     outputTcp: lines([

@@ -5,9 +5,9 @@ import type { HoldChannel } from './channel.ts';
 import { type Fact, factOrder, ORDER } from './messages.ts';
 
 /** Changes that one step tells. A gateway's fences share a thread, and all of their steps together must take far less time than a lease lasts. */
-export const CHANGES_PER_STEP = 64;
+export const CHANGES_PER_STEP = 128;
 /** Steps of a round, in which everything is told again and the members' marks are tested: some 20 s. The kernel forgets members after 15 minutes. */
-export const STEPS_PER_ROUND = 200;
+export const STEPS_PER_ROUND = 100;
 
 export interface Teller {
   step(rules: FenceRules): void;

@@ -142,7 +142,7 @@ function mainTable(options: InterceptOptions): string {
   const hold = holdOf(options);
   return `table inet ${TABLE} {
 ${counters.map((name) => `  counter ${name} { }`).join('\n')}${hold.definitions}
-${untrackedChains(options)}
+${untrackedChains(options, hold)}
 ${outputChains(options, hold)}
 ${inputChains(options, hold)}${options.isTrial ? '' : leakGuard(fences, hold)}
 }`;
@@ -176,16 +176,16 @@ function trialLimit({ isTrial }: InterceptOptions, hook: Hook): string {
 }
 
 /** Turns connection tracking off for datagrams: only streams need it, and it would take a tenth of a datagram's time and an entry for each peer. */
-function untrackedChains(options: InterceptOptions): string {
+function untrackedChains(options: InterceptOptions, hold: HoldRules): string {
   const { fences } = options;
-  const chain = (name: string, hook: Hook, ports: string) => `
+  const chain = (name: string, hook: Hook, ports: string, more = '') => `
   chain ${name} {
     type filter hook ${hook} priority raw; policy accept;${trialLimit(options, hook)}
     udp sport ${ownPorts(fences)} notrack
-    udp dport ${ports} notrack
+    udp dport ${ports} notrack${more}
   }`;
   return `${chain('untracked_in', 'prerouting', ownPorts(fences))}
-${chain('untracked_out', 'output', gossipPorts(fences))}`;
+${chain('untracked_out', 'output', gossipPorts(fences), hold.untrackedOutput)}`;
 }
 
 /** Segments and datagrams that leave a socket of this namespace. */

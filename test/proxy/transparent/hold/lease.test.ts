@@ -125,7 +125,7 @@ t.test('a fence that stays late takes no lease, but tells the kernel of changes 
   run(0);
   world.rules = { ...world.rules, admission: { ...world.rules.admission, dns: ['a'] } };
   const told = Array.from({ length: 10 }, () => {
-    world.nowMs += 900;
+    world.nowMs += 1_000 - RENEW_EVERY_MS;
     return run();
   });
   t.ok(told[0]?.includes('removeMember b'));
@@ -134,7 +134,9 @@ t.test('a fence that stays late takes no lease, but tells the kernel of changes 
   t.equal(kernel.renewals, 1);
   kernel.passed += 7;
   run(1_000);
-  t.strictSame(world.absences.slice(1), [{ endMs: world.nowMs - 900, ms: STEADY_MS, passed: 7, dropped: 0 }]);
+  t.strictSame(world.absences.slice(1), [
+    { endMs: world.nowMs - 1_000 + RENEW_EVERY_MS, ms: STEADY_MS, passed: 7, dropped: 0 },
+  ]);
 });
 
 t.test('a large ring is told in steps', async (t) => {
@@ -151,13 +153,13 @@ t.test('a large ring is told in steps', async (t) => {
 t.test('the next process reports the gap, unless it took over at once', async (t) => {
   const { kernel, world, start, run } = setUp();
   start();
-  run(5_500);
+  run(5_600);
   start();
   t.strictSame(world.absences, []);
   world.nowMs += 60_000;
   kernel.passed += 3;
   start();
-  t.strictSame(world.absences, [{ endMs: world.nowMs, ms: 60_500, passed: 3, dropped: 0 }]);
+  t.strictSame(world.absences, [{ endMs: world.nowMs, ms: 60_600, passed: 3, dropped: 0 }]);
 });
 
 t.test('nothing is reported of marks before two checks above observe', async (t) => {

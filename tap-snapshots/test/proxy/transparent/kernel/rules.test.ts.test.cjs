@@ -16,7 +16,7 @@ delete table ip6 ringfence_open
 table inet ringfence {
   counter bypass_in { }
   counter bypass_out { }
-  set lease_7946 { type mark; flags dynamic, timeout; timeout 400ms; gc-interval 1m; size 65535; }
+  set lease_7946 { type mark; flags dynamic, timeout; timeout 450ms; gc-interval 1m; size 65535; }
   set greeted_7946 { type mark; flags dynamic, timeout; timeout 3650d; gc-interval 1m; size 65535; }
   set observing_7946 { type mark; flags dynamic, timeout; timeout 3650d; gc-interval 1m; size 65535; }
   set holding_7946 { type mark; flags dynamic, timeout; timeout 3650d; gc-interval 1m; size 65535; }
@@ -353,6 +353,7 @@ table inet ringfence {
     type filter hook output priority raw; policy accept;
     udp sport 7946 notrack
     udp dport { 7946, 7950 } notrack
+    meta mark { 0x1, 7 } meta l4proto udp meta skuid 7946 @th,64,32 1752132708 notrack
   }
 
   chain out {
@@ -446,7 +447,7 @@ table inet ringfence {
 }
 table inet ringfence {
   chain signature {
-    return comment "rules fe070db02c77d9e3"
+    return comment "rules a17efd9d9032352d"
   }
 }
 add element inet ringfence lease_7946 { 0 }
