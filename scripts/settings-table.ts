@@ -43,7 +43,7 @@ export function withSettings(page: string): string {
 function settingsTables(): string {
   const { fences, gateway, ...others } = (configJsonSchema() as Field).properties ?? {};
   return [
-    ...tablesOf('Each entry of `fences`', fences?.items ?? {}, { name: '', path: 'fences.*.' }),
+    ...tablesOf('Each entry of `fences`', withEffect(fences?.items), { name: '', path: 'fences.*.' }),
     ...tablesOf('For all fences', { properties: others }, { name: '', path: '' }),
     ...tablesOf('`gateway`', without(gateway, fences?.items), { name: 'gateway.', path: 'gateway.' }),
     ...tablesOf('Each entry of `gateway.rings`', without(gateway?.properties?.['rings']?.items, fences?.items), {
@@ -52,6 +52,12 @@ function settingsTables(): string {
     }),
     annotationsTable(),
   ].join('\n\n');
+}
+
+/** `fence` without the settings that remain only so that older files load. The page names those under "Compatibility". */
+function withEffect(fence: Field = {}): Field {
+  const settings = Object.entries(fence.properties ?? {}).filter(([key]) => key !== 'engine' && key !== 'local');
+  return { ...fence, properties: Object.fromEntries(settings) };
 }
 
 /** `parent` without the settings that a fence has too, which stand in the tables of a fence. */
