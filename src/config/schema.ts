@@ -341,9 +341,9 @@ export const fenceSchema = z
       .enum([...STAGES, 'auto'])
       .optional()
       .describe(
-        'The step of adoption; auto climbs by itself, one step at a time, when the next one is safe. Without one: the state file, then what the fences of the first peers report, then observe, or accept where the app and the wire speak different dialects.',
+        'The step of adoption; auto advances by itself, one step at a time, when the next one is safe. Without one: the state file, then what the fences of the first peers report, then observe, or accept where the app and the wire have different label modes.',
       ),
-    wire: z.enum(DIALECTS).default('none').describe("What the ring's unfenced members put on the wire today."),
+    wire: z.enum(DIALECTS).default('none').describe("Whether members without a fence send the ring's label."),
     transparent: transparent.optional(),
     listen: endpoint(1)
       .optional()
@@ -391,7 +391,7 @@ export const fenceSchema = z
           .enum(['off', 'on'])
           .default('off')
           .describe(
-            'Seal outbound frames as a native member would, with the label in the associated data, so that members that predate labels and native ones share an encrypted ring. Turn it on once every fence has the keys.',
+            'Encrypt outbound frames again as a native member would, with the label in the associated data, so that members that predate labels and native ones share an encrypted ring. Turn it on once every fence has the keys.',
           ),
       })
       .prefault({})
