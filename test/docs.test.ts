@@ -78,9 +78,15 @@ t.test('the figures in the README are those of the last benchmark, but for its s
   const measured = (row: RegExp): number => Number((row.exec(results)?.[1] ?? '').replaceAll(',', ''));
   const said = (row: RegExp): number => Number((row.exec(read('README.md'))?.[1] ?? '').replaceAll(',', ''));
   for (const [name, figure, result] of [
-    ['datagrams', /^\| datagrams .* \| ([\d,]+) \|$/m, /^\| UDP, gossip of 200 B from one peer[^|]*\| ([\d,]+) \|/m],
-    ['connections', /^\| TCP connections .* \| ([\d,]+) \|$/m, /^\| TCP, dskit packets[^|]*\| ([\d,]+) \|/m],
-    ['flood', /^\| a flood .* \| ([\d.]+)% of a core \|$/m, /^\| a flood [^|]*\| \**([\d.]+)%/m],
+    [
+      'datagrams',
+      /^\| UDP datagrams [^|]*\| ([\d,]+) \|/m,
+      /^\| UDP, gossip of 200 B from one peer[^|]*\| ([\d,]+) \|/m,
+    ],
+    ['connections', /^\| TCP connections [^|]*\| ([\d,]+) \|/m, /^\| TCP, dskit packets[^|]*\| ([\d,]+) \|/m],
+    ['flood', /^\| one fence under a flood [^|]*\| ([\d.]+)%/m, /^\| a flood [^|]*\| \**([\d.]+)%/m],
+    ['quiet fence', /^\| one fence in a quiet [^|]*\| ([\d.]+)%/m, /^\| a quiet serf ring [^|]*\| \**([\d.]+)%/m],
+    ['quiet gateway', /^\| a gateway with 60 [^|]*\| ([\d.]+)%/m, /^\| a gateway of 60 [^|]*\| \**([\d.]+)%/m],
   ] as const) {
     t.ok(
       Math.abs(said(figure) / measured(result) - 1) < 0.15,
