@@ -90,7 +90,7 @@ async function reachesOldPod(t: Test, ring: Ring, pod: Pod): Promise<void> {
 /** A kubelet runs an init container again when the record of its first run is gone. */
 export async function laysRulesAgain(t: Test, ring: Ring): Promise<void> {
   const [pod] = ring.injected;
-  const rules = () => pod.sandbox.host.exec('sh', ['-c', 'nft --stateless list ruleset; ip rule; ip -6 rule']);
+  const rules = () => pod.sandbox.host.exec('sh', ['-c', 'nft --stateless --terse list ruleset; ip rule; ip -6 rule']);
   const before = rules();
   await pod.restart('ringfence-rules');
   t.equal(rules(), before);
