@@ -33,7 +33,9 @@ function sentBy(agents: readonly Agent[]): { readonly datagrams: number; readonl
     });
     return counts.reduce((sum, count) => sum + count, 0) / agents.length;
   };
-  return { datagrams: mean('Udp', 'OutDatagrams'), packets: mean('Ip', 'OutRequests') };
+  // Where a kernel has OutTransmits, OutRequests also counts what its rules drop, such as the orders of the hold.
+  const packets = mean('Ip', 'OutTransmits') || mean('Ip', 'OutRequests');
+  return { datagrams: mean('Udp', 'OutDatagrams'), packets };
 }
 
 t.test('a starved gateway', { skip }, async (t) => {
