@@ -78,6 +78,11 @@ function harness({ first = rules('enforce'), limit = LIMIT, largest = Number.POS
     overflows: () => overflows,
   });
   guard.watch(SOCKETS);
+  const rejectForeign = () => {
+    tally.cut(WHERE, 'label_foreign');
+    const peer = { address: '10.9.9.9', port: 1 };
+    guard.rejected({ ...WHERE, labelState: 'foreign', peer, atMs: nowMs } as Rejection);
+  };
   return {
     guard,
     filters,
@@ -91,15 +96,7 @@ function harness({ first = rules('enforce'), limit = LIMIT, largest = Number.POS
         for (let i = 0; i < (perSecond * LOOK_MS) / 1_000; i++) {
           const fd = SOCKETS[i % 2] as number;
           if (filters.has(fd)) drops.set(fd, ((drops.get(fd) as number) + 1) % 2 ** 32);
-          else {
-            tally.cut(WHERE, 'label_foreign');
-            guard.rejected({
-              ...WHERE,
-              labelState: 'foreign',
-              peer: { address: '10.9.9.9', port: 1 },
-              atMs: nowMs,
-            } as Rejection);
-          }
+          else rejectForeign();
         }
         nowMs += LOOK_MS;
         timers.run(nowMs);
@@ -109,13 +106,7 @@ function harness({ first = rules('enforce'), limit = LIMIT, largest = Number.POS
     reject(count: number, readMs = 0) {
       for (let i = 0; i < count; i++) {
         nowMs += readMs;
-        tally.cut(WHERE, 'label_foreign');
-        guard.rejected({
-          ...WHERE,
-          labelState: 'foreign',
-          peer: { address: '10.9.9.9', port: 1 },
-          atMs: nowMs,
-        } as Rejection);
+        rejectForeign();
       }
     },
     wait(ms: number) {
