@@ -16,6 +16,8 @@ const SMALLER = SIZE - 1;
 /** Longer than serf needs to give up a silent member, and than dskit needs to suspect one. */
 const WATCH_MS = 10_000;
 const EVENT_PAUSE_MS = 1_000;
+/** The last byte of an address that no pod has had by the end of the recycled addresses. */
+const FIRST_UNUSED_HOST = 100;
 
 t.test('two fenced rings and two control rings on real nodes', { skip }, async (t) => {
   const cluster = await startCluster(t);
@@ -101,6 +103,8 @@ async function recycleAddresses(t: Test, cluster: Cluster): Promise<void> {
   });
   for (const ring of rings.RINGS) await rings.applyRing(cluster, heirOf(ring), 0);
   await rings.untilPods(cluster, SMALLER * rings.RINGS.length);
+  // Serf dials a crashed member for a day. Later scenes run without fences, so another ring's pod at such an address would merge with it.
+  for (const node of NODES) await cluster.chooseNextAddress(`10.77.${node}.${FIRST_UNUSED_HOST}`);
 }
 
 /** A new pod mostly dials before it has its fence, so a member of serf that has one dials too. */
