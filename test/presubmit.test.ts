@@ -11,11 +11,11 @@ const SRC = path.join(ROOT, 'src');
 
 /** The rooms of src: each may import from those before it. */
 const ROOMS = [
-  ...['process', 'terminal', 'protocol', 'policy', 'ring', 'proxy', 'kubernetes', 'config', 'dns', 'adoption'],
+  ...['process', 'terminal', 'protocol', 'policy', 'gossip', 'proxy', 'kubernetes', 'config', 'discovery', 'adoption'],
   ...['identity', 'telemetry', 'admin', 'fence', 'gateway', 'sidecar', 'webhook', 'inspect', 'demo', 'cli', 'page'],
 ];
 /** Folders without I/O and clock: `now` is an argument. All that they hold is tested by its own tests (scripts/test.mjs). */
-const PURE = ['protocol/', 'policy/', 'ring/', 'inspect/capture/', 'adoption/readiness/'];
+const PURE = ['protocol/', 'policy/', 'gossip/', 'inspect/capture/', 'adoption/readiness/'];
 /** What they may import of node: values and functions only. */
 const PURE_MODULES: Record<string, readonly string[] | 'all'> = {
   'node:crypto': 'all',
@@ -130,13 +130,13 @@ t.test('the rules can be broken', async (t) => {
   const bad: [string, string][] = [
     ['protocol/x.ts', "import { decide } from '../policy/decide.ts';"],
     ['protocol/x.ts', "import type { Decision } from '../policy/decide.ts';"],
-    ['ring/x.ts', "export { StartError } from '../proxy/engine.ts';"],
+    ['gossip/x.ts', "export { StartError } from '../proxy/engine.ts';"],
     ['proxy/x.ts', "const x = await import('../admin/server.ts');"],
     ['config/x.ts', 'const x = await import(name);'],
     ['config/x.ts', "new Worker(new URL('../fence/fence.ts', import.meta.url));"],
     ['policy/x.ts', "import { createServer } from 'node:net';"],
     ['policy/x.ts', "import net from 'node:net';"],
-    ['ring/x.ts', "import 'node:net';\nimport fs from 'node:fs';"],
+    ['gossip/x.ts', "import 'node:net';\nimport fs from 'node:fs';"],
     ['inspect/capture/x.ts', "import { Socket } from 'node:dgram';"],
     ['inspect/capture/x.ts', "import { VERSION } from '../../process/version.ts';"],
     ['protocol/x.ts', "import left from 'left-pad';"],
@@ -153,7 +153,7 @@ t.test('the rules can be broken', async (t) => {
     ['admin/x.ts', "import type { Fault } from '../proxy/engine.ts';"],
     ['proxy/x.ts', "import koffi from 'koffi';\nconst now = Date.now();"],
     ['cli/x.ts', "const { runDemo } = await import('../demo/demo.ts');"],
-    ['ring/x.ts', 'const row = { process: 1 };\nrow.process;'],
+    ['gossip/x.ts', 'const row = { process: 1 };\nrow.process;'],
   ];
   for (const [file, text] of good) t.equal(broken(file, text), 0, `${file}: ${text.trim()}`);
 });

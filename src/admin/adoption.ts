@@ -36,7 +36,7 @@ function briefOf({ config, adoption, inspection }: FenceState) {
     name: config.name,
     cluster: escapeBytes(config.label, config.label.length),
     label: Buffer.from(config.label).toString('hex'),
-    member: inspection.ring?.app() ?? null,
+    member: inspection.gossip?.app() ?? null,
     stage: machine.stage(),
     origin: machine.origin(),
     since: time(machine.sinceMs()),

@@ -8,9 +8,9 @@ import {
   type Step,
   unmarkedNote,
 } from '../adoption/readiness/readiness.ts';
+import { KEYS_MISMATCH_TEXT } from '../gossip/key-fit.ts';
+import { alarmText, warningText } from '../gossip/merge/merged-rings.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../policy/stage.ts';
-import { KEYS_MISMATCH_TEXT } from '../ring/key-fit.ts';
-import { alarmText, warningText } from '../ring/merge/merged-rings.ts';
 import { type FenceState, otherPortsNote, type ProcessState } from '../telemetry/fence-state.ts';
 import {
   findingsOf,

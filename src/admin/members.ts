@@ -1,10 +1,7 @@
 /** `/api/v1/members` as a value: the ring as gossip tells it. What others chose is escaped. */
-import { formatEndpoint } from '../protocol/address.ts';
-import { escapeBytes, escapeText } from '../protocol/codec/text.ts';
-import { decodeNodeMeta } from '../protocol/dskit.ts';
-import { NODE_META_MAX_BYTES } from '../protocol/limits.ts';
-import type { KvInstance, KvKey } from '../ring/instances.ts';
-import type { MemberView } from '../ring/members.ts';
+
+import type { KvInstance, KvKey } from '../gossip/instances.ts';
+import type { MemberView } from '../gossip/members.ts';
 import {
   alarmText,
   type ForeignSighting,
@@ -13,7 +10,11 @@ import {
   type MergeWarning,
   mentionText,
   warningText,
-} from '../ring/merge/merged-rings.ts';
+} from '../gossip/merge/merged-rings.ts';
+import { formatEndpoint } from '../protocol/address.ts';
+import { escapeBytes, escapeText } from '../protocol/codec/text.ts';
+import { decodeNodeMeta } from '../protocol/dskit.ts';
+import { NODE_META_MAX_BYTES } from '../protocol/limits.ts';
 import type { FenceState } from '../telemetry/fence-state.ts';
 import { type JudgedMember, judgedMembers } from '../telemetry/ring-members.ts';
 import { time, timeOrNull } from './http.ts';
@@ -27,26 +28,26 @@ export function membersOf(fences: readonly FenceState[], limit: number): unknown
 }
 
 function ringOf(fence: FenceState, limit: number): unknown {
-  const { ring } = fence.inspection;
-  if (ring === undefined) return null;
+  const { gossip } = fence.inspection;
+  if (gossip === undefined) return null;
   const nowMs = fence.context.now();
   const list = <Row>(rows: readonly Row[], show: (row: Row) => unknown) => ({
     total: rows.length,
     rows: rows.slice(0, limit).map(show),
   });
-  const { keys, instances } = ring.instances(nowMs);
+  const { keys, instances } = gossip.instances(nowMs);
   return {
-    canTellMerges: ring.canTellMerges(),
-    warmingUp: ring.warmingUp(nowMs),
+    canTellMerges: gossip.canTellMerges(),
+    warmingUp: gossip.warmingUp(nowMs),
     members: list(judgedMembers(fence).sort(liveFirst), showMember),
     foreign: list(
-      ring.foreignTuples(nowMs).sort((a, b) => b.lastMs - a.lastMs),
+      gossip.foreignTuples(nowMs).sort((a, b) => b.lastMs - a.lastMs),
       showForeign,
     ),
     kvKeys: list(keys, showKey),
     instances: list(instances, showInstance),
-    alarms: list(ring.alarms(nowMs), showAlarm),
-    warnings: list(ring.warnings(nowMs), showWarning),
+    alarms: list(gossip.alarms(nowMs), showAlarm),
+    warnings: list(gossip.warnings(nowMs), showWarning),
   };
 }
 

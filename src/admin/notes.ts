@@ -2,15 +2,15 @@
 
 import type { Evidence } from '../adoption/readiness/evidence.ts';
 import { spanText, whoText } from '../adoption/readiness/readiness.ts';
-import type { DnsName } from '../dns/resolver.ts';
+import type { DnsName } from '../discovery/resolver.ts';
+import { appLabelMismatch } from '../gossip/app-label.ts';
+import { KEYS_MISMATCH_TEXT } from '../gossip/key-fit.ts';
+import { PARTING_TEXT } from '../gossip/merge/merged-rings.ts';
+import { whyText } from '../gossip/seals.ts';
 import { NOT_LISTED_YET } from '../policy/reason.ts';
 import { isPodsName, listingOf } from '../policy/ring-pods.ts';
 import type { Stage } from '../policy/stage.ts';
 import { escapeText } from '../protocol/codec/text.ts';
-import { appLabelMismatch } from '../ring/app-label.ts';
-import { KEYS_MISMATCH_TEXT } from '../ring/key-fit.ts';
-import { PARTING_TEXT } from '../ring/merge/merged-rings.ts';
-import { whyText } from '../ring/seals.ts';
 import { type FenceState, guardsOutbound, otherPortsNote } from '../telemetry/fence-state.ts';
 import { dnsText, type PeerText } from '../telemetry/peer-text.ts';
 import { time } from './http.ts';
@@ -65,7 +65,7 @@ function ownMembers({ evidence }: FenceState['adoption']): readonly Evidence[] {
 /** At `observe` the next step says the same. */
 export function appLabelNote({ adoption, inspection, config }: FenceState): string[] {
   if (adoption.machine.stage() === 'observe') return [];
-  const mismatch = appLabelMismatch(inspection.ring?.appLabel(), config.dialects.sends);
+  const mismatch = appLabelMismatch(inspection.gossip?.appLabel(), config.dialects.sends);
   return mismatch === undefined ? [] : [`WRONG SETTINGS: ${mismatch}.`];
 }
 
@@ -93,7 +93,7 @@ function halfLabelledNote({ adoption }: FenceState): string[] {
 function keptOutNotes({ adoption, inspection, config: { mode } }: FenceState): string[] {
   const { nowMs } = adoption.evidence.situation();
   // Whom the app dials past the fence is not kept out.
-  const unfenced = new Set(inspection.ring?.onOtherPorts(nowMs).map(({ address }) => address));
+  const unfenced = new Set(inspection.gossip?.onOtherPorts(nowMs).map(({ address }) => address));
   const rows = ownMembers(adoption).filter(
     ({ unlabelled, address }) => unlabelled !== undefined && !unfenced.has(address),
   );
@@ -188,19 +188,19 @@ function unlistedNote({ adoption, rejections, context }: FenceState, peerText: P
 }
 
 /** What inspection has found, or cannot tell. */
-function ringNotes({ inspection: { ring }, context }: FenceState): string[] {
-  if (ring === undefined) {
+function ringNotes({ inspection: { gossip }, context }: FenceState): string[] {
+  if (gossip === undefined) {
     return ['Inspection is off (limits.inspectBytesPerSecond: 0): members and merges are unknown.'];
   }
   const nowMs = context.now();
   return [
-    ...(ring.alarms(nowMs).length > 0 ? [PARTING_TEXT] : []),
-    ...(ring.canTellMerges()
+    ...(gossip.alarms(nowMs).length > 0 ? [PARTING_TEXT] : []),
+    ...(gossip.canTellMerges()
       ? []
       : [
           'Merges cannot be told here: gossip carries no cluster identity, there are no identity rules (admit.cidrs, admit.dns, admit.pods, admit.names) in force, and no frame with a foreign label was seen yet.',
         ]),
-    ...(ring.warmingUp(nowMs)
+    ...(gossip.warmingUp(nowMs)
       ? [
           'Warming up: strangers who came before this fence started are alarmed only once they, or their fences, say whose they are.',
         ]

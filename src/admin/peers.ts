@@ -1,8 +1,9 @@
 /** `/api/v1/peers` and `/api/v1/rejections` as values: what a fence remembers of peers, and whom it rejected lately. */
+
+import type { PeerRecord } from '../gossip/peers.ts';
+import type { SealedPeer } from '../gossip/seals.ts';
 import { REASON_SENTENCES, REJECT_REASONS } from '../policy/reason.ts';
 import { formatEndpoint } from '../protocol/address.ts';
-import type { PeerRecord } from '../ring/peers.ts';
-import type { SealedPeer } from '../ring/seals.ts';
 import { type FenceState, peerRecords } from '../telemetry/fence-state.ts';
 import { type PeerText, peerTextOf } from '../telemetry/peer-text.ts';
 import { time, timeOrNull } from './http.ts';

@@ -66,7 +66,7 @@ function changeRing(fences: readonly FenceState[], label: string, wanted: StageR
       const stage = wanted.stage === 'observe' ? config.floor : wanted.stage;
       const answer = refusal ?? (await adoption.machine.request({ ...wanted, stage }));
       const cluster = escapeBytes(config.label, config.label.length);
-      const who = { fence: config.name, cluster, member: inspection.ring?.app() ?? null, from: answer.from };
+      const who = { fence: config.name, cluster, member: inspection.gossip?.app() ?? null, from: answer.from };
       const said = showStep(answer);
       return answer.ok
         ? { ...who, stage: answer.to, ...said }

@@ -1,10 +1,10 @@
 /** `/api/v1/status` as a value: each fence in figures, its next step, and notes (notes.ts). Keys and their order are part of the API. */
 import { objectionText } from '../adoption/readiness/readiness.ts';
+import { alarmText, warningText } from '../gossip/merge/merged-rings.ts';
+import { apartText } from '../gossip/seals.ts';
+import { type CounterReading, readCounters } from '../policy/counters.ts';
 import { LABEL_STATES, type LabelState } from '../policy/decide.ts';
-import { readTallies, type TallyReading } from '../policy/tally.ts';
 import { escapeBytes } from '../protocol/codec/text.ts';
-import { alarmText, warningText } from '../ring/merge/merged-rings.ts';
-import { apartText } from '../ring/seals.ts';
 import { type FenceState, foreignAddresses, type ProcessState } from '../telemetry/fence-state.ts';
 import { peerTextOf } from '../telemetry/peer-text.ts';
 import { nextStage, readyToAdvance, showDns, showFallbacks } from './adoption.ts';
@@ -30,7 +30,7 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
   const { config, context, path, rejections, inspection } = fence;
   const { dialects } = config;
   const nowMs = context.now();
-  const tally = readTallies(fence.tallies());
+  const counters = readCounters(fence.counterBuffers());
   const open = path.counts();
   const notReady = state.notReady(config.name);
   const encryption = encryptionStatus(fence);
@@ -49,12 +49,12 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
     admissionRules: context.admission().hasRules,
     ready: notReady.length === 0,
     notReady,
-    frames: frameTotals(tally),
-    rejected: sumBy(tally.rejected, ({ reason }) => reason),
-    wouldReject: sumBy(tally.wouldReject, ({ stage }) => stage),
-    wouldStrand: sumBy(tally.wouldStrand, ({ stage }) => stage),
-    fallbacks: tally.fallbacks,
-    dropped: sumBy(tally.dropped, ({ reason }) => reason),
+    frames: frameTotals(counters),
+    rejected: sumBy(counters.rejected, ({ reason }) => reason),
+    wouldReject: sumBy(counters.wouldReject, ({ stage }) => stage),
+    wouldStrand: sumBy(counters.wouldStrand, ({ stage }) => stage),
+    fallbacks: counters.fallbacks,
+    dropped: sumBy(counters.dropped, ({ reason }) => reason),
     sessions: open.sessions,
     streams: { inbound: open.streamsInbound, outbound: open.streamsOutbound },
     foreignPeers: foreignAddresses(fence, nowMs, context.peers.records(nowMs, 'addresses')).size,
@@ -63,7 +63,7 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
       .map(({ label, count, lastMs }) => ({ label, count, lastSeen: time(lastMs) })),
     ring: ringStatus(fence, nowMs),
     inspectionSkipped: Object.fromEntries(Object.entries(inspection.skipped() ?? {}).filter(([, count]) => count > 0)),
-    quarantine: { on: config.quarantine, foreigners: quarantinedMembers(fence, nowMs), ...tally.quarantined },
+    quarantine: { on: config.quarantine, foreigners: quarantinedMembers(fence, nowMs), ...counters.quarantined },
     encryption,
     tls: tlsStatus(fence),
     adoption: adoptionStatus(fence),
@@ -74,7 +74,7 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
 }
 
 /** Passing and rejected frames by what their label said, both directions together. */
-function frameTotals({ frames }: TallyReading) {
+function frameTotals({ frames }: CounterReading) {
   const total = (state: LabelState, verdict: 'pass' | 'reject') =>
     frames
       .filter((row) => row.labelState === state && row.verdict === verdict)
@@ -95,9 +95,9 @@ function sumBy<Row extends { readonly value: number }, Key extends string>(
 }
 
 /** Null while inspection is off. */
-function ringStatus({ inspection: { ring } }: FenceState, nowMs: number) {
-  if (ring === undefined) return null;
-  const { keys, instances } = ring.instances(nowMs);
+function ringStatus({ inspection: { gossip } }: FenceState, nowMs: number) {
+  if (gossip === undefined) return null;
+  const { keys, instances } = gossip.instances(nowMs);
   const findings = <Row>(
     rows: readonly Row[],
     show: (row: Row) => { readonly since: string; readonly text: string },
@@ -106,25 +106,25 @@ function ringStatus({ inspection: { ring } }: FenceState, nowMs: number) {
     shown: rows.slice(0, ROWS_MAX).map(show),
   });
   return {
-    members: ring.memberCounts(nowMs),
-    foreignSightings: ring.foreignTuples(nowMs).length,
+    members: gossip.memberCounts(nowMs),
+    foreignSightings: gossip.foreignTuples(nowMs).length,
     kvKeys: keys.length,
     instances: instances.length,
     // The newest first.
-    mergeAlarms: findings(ring.alarms(nowMs), (alarm) => ({ since: time(alarm.atMs), text: alarmText(alarm) })),
+    mergeAlarms: findings(gossip.alarms(nowMs), (alarm) => ({ since: time(alarm.atMs), text: alarmText(alarm) })),
     // Those that last longest first.
-    mergeWarnings: findings(ring.warnings(nowMs), (warning) => ({
+    mergeWarnings: findings(gossip.warnings(nowMs), (warning) => ({
       since: time(warning.sinceMs),
       text: warningText(warning),
     })),
-    canTellMerges: ring.canTellMerges(),
-    warmingUp: ring.warmingUp(nowMs),
+    canTellMerges: gossip.canTellMerges(),
+    warmingUp: gossip.warmingUp(nowMs),
   };
 }
 
 /** How many members quarantine strips because they were seen under a foreign label; it also strips members outside the identity rules. */
-function quarantinedMembers({ config, inspection: { ring } }: FenceState, nowMs: number): number {
-  const foreign = config.quarantine && ring !== undefined ? ring.quarantineRules(nowMs).foreign : [];
+function quarantinedMembers({ config, inspection: { gossip } }: FenceState, nowMs: number): number {
+  const foreign = config.quarantine && gossip !== undefined ? gossip.quarantineRules(nowMs).foreign : [];
   // One that is outside the rules as well stands there twice.
   return new Set(foreign.map(({ name, address, port }) => JSON.stringify([name, address, port]))).size;
 }

@@ -3,9 +3,9 @@ import { randomInt } from 'node:crypto';
 import type { Socket as DatagramSocket, RemoteInfo } from 'node:dgram';
 import { isIPv6 } from 'node:net';
 import type { FenceConfig } from '../config/resolve.ts';
+import { readFrames } from '../policy/counters.ts';
 import { appSealForm, wireSealForm } from '../policy/decide.ts';
 import type { Dialect } from '../policy/stage.ts';
-import { readFrames } from '../policy/tally.ts';
 import type { Clock } from '../process/clock.ts';
 import { parseAddress } from '../protocol/address.ts';
 import { type Keyring, openSealedPacket, openSealedStream, sealPacket } from '../protocol/encryption.ts';
@@ -41,7 +41,7 @@ export interface PingerOptions {
   readonly clock: Clock;
   readonly network: Network;
   /** The fence's counters. They tell what the ring speaks, where the configuration does not. */
-  tallies(): readonly ArrayBufferLike[];
+  counterBuffers(): readonly ArrayBufferLike[];
   /** The transport before a restart. */
   readonly transportBefore?: RingMemory['transport'];
 }
@@ -57,7 +57,7 @@ export function createPinger(options: PingerOptions): Pinger {
   const transportNow = (): MemberTransport | undefined => {
     if (streams.transport !== 'auto') return streams.transport;
     if (spoken?.transport === undefined || clock.now() - spoken.atMs > SPOKEN_MS)
-      spoken = { transport: spokenTransport(options.tallies()), atMs: clock.now() };
+      spoken = { transport: spokenTransport(options.counterBuffers()), atMs: clock.now() };
     return spoken.transport ?? options.transportBefore;
   };
   return {
@@ -137,9 +137,9 @@ export function sealOf(
 }
 
 /** The transport of most frames that the app sent or took; undefined while there are none. */
-export function spokenTransport(tallies: readonly ArrayBufferLike[]): RingMemory['transport'] {
+export function spokenTransport(counterBuffers: readonly ArrayBufferLike[]): RingMemory['transport'] {
   const seen = { native: 0, dskit: 0 };
-  for (const { direction, transport, verdict, value } of readFrames(tallies)) {
+  for (const { direction, transport, verdict, value } of readFrames(counterBuffers)) {
     const isOurs = verdict === 'pass' || direction === 'outbound';
     if (isOurs && (transport === 'native' || transport === 'dskit')) seen[transport] += value;
   }

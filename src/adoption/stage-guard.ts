@@ -1,6 +1,7 @@
 /** Judges requests for another stage, and words the refusals. Pure: what is known of the ring comes as a `Step` of readiness. */
+
+import { isLiving } from '../gossip/members.ts';
 import { type Dialects, needsTranslation, STAGE_INDEX, STAGES, type Stage, whyNotObserve } from '../policy/stage.ts';
-import { isLiving } from '../ring/members.ts';
 import { isForeigner } from './readiness/evidence.ts';
 import { objectionText, type Situation, type Step } from './readiness/readiness.ts';
 

@@ -6,10 +6,10 @@ import { randomUUID } from 'node:crypto';
 import { lstat, open, rename, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { readSmallFile } from '../config/secrets/watched-files.ts';
+import { NAME_MAX_CHARS } from '../gossip/gossip.ts';
 import { canonicalAddress } from '../policy/admission.ts';
 import { STAGES, type Stage } from '../policy/stage.ts';
 import type { Clock } from '../process/clock.ts';
-import { NAME_MAX_CHARS } from '../ring/gossip.ts';
 import type { Remembered } from './readiness/remembered.ts';
 
 /** How long after a failed write the next one is tried, ms. */

@@ -3,7 +3,7 @@ import { AdminStartError } from '../admin/server.ts';
 import { openStateFile, type StateFile } from '../adoption/state-file.ts';
 import type { Config } from '../config/resolve.ts';
 import { FileError } from '../config/secrets/watched-files.ts';
-import { createLookup } from '../dns/lookup.ts';
+import { createLookup } from '../discovery/lookup.ts';
 import { createEngines, type Engines } from '../fence/engines.ts';
 import { composeFence, type Fence } from '../fence/fence.ts';
 import { openFilesWarning } from '../fence/open-files.ts';

@@ -1,11 +1,12 @@
 /** The configuration as the values that fences are composed of, and how a checked file becomes them. */
+
+import type { PeerTableOptions } from '../gossip/peers.ts';
 import { type PodSelection, selectionText } from '../kubernetes/pod-selection.ts';
 import { type Cidr, parseCidr } from '../policy/admission.ts';
 import { podsOf } from '../policy/ring-pods.ts';
 import { type Dialects, needsTranslation, type Stage } from '../policy/stage.ts';
 import type { TransportSetting } from '../protocol/stream-header.ts';
 import type { Endpoint, StreamSettings } from '../proxy/engine.ts';
-import type { PeerTableOptions } from '../ring/peers.ts';
 import type { GatewayFile } from './gateway-schema.ts';
 import { LISTEN_CEILING_WHY } from './rules.ts';
 import type { ConfigFile, FenceFile } from './schema.ts';

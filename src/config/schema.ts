@@ -3,10 +3,10 @@
  * several settings is in rules.ts.
  */
 import * as z from 'zod';
+import { PEER_PORTS_MAX } from '../gossip/other-ports.ts';
 import { NAME_PATTERN_MAX_CHARS, parseCidr } from '../policy/admission.ts';
 import { DIALECTS, STAGES, TAKES } from '../policy/stage.ts';
 import { DECOMPRESSED_MAX_BYTES, LABEL_MAX_BYTES, USER_STATE_MAX_BYTES } from '../protocol/limits.ts';
-import { PEER_PORTS_MAX } from '../ring/other-ports.ts';
 import { gatewaySchema } from './gateway-schema.ts';
 import { admitPods } from './pods-schema.ts';
 import {

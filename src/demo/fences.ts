@@ -6,13 +6,13 @@ import type { Story } from '../admin/overview/model.ts';
 import { startAdmin } from '../admin/server.ts';
 import { type FenceConfig, type ListenMode, resolveFence } from '../config/resolve.ts';
 import { configSchema } from '../config/schema.ts';
-import { createLookup } from '../dns/lookup.ts';
+import { createLookup } from '../discovery/lookup.ts';
 import { createEngines } from '../fence/engines.ts';
 import { composeInsideFence, type Fence, type FenceSink } from '../fence/fence.ts';
 import { processState } from '../fence/process.ts';
 import { createReadyChecks } from '../fence/ready-checks.ts';
+import { readCounters } from '../policy/counters.ts';
 import { REASON_SENTENCES } from '../policy/reason.ts';
-import { readTallies } from '../policy/tally.ts';
 import { SYSTEM_CLOCK } from '../process/clock.ts';
 import { formatEndpoint } from '../protocol/address.ts';
 import { escapeBytes } from '../protocol/codec/text.ts';
@@ -142,7 +142,7 @@ function tellFirst(pods: readonly PodSpec[], narrator: Narrator): (fence: string
 }
 
 function sumRejected(fences: readonly ListenFence[]): Rejected {
-  const { rejected } = readTallies(fences.flatMap((fence) => [...fence.tallies()]));
+  const { rejected } = readCounters(fences.flatMap((fence) => [...fence.counterBuffers()]));
   const sum = (wanted: 'packet' | 'stream') =>
     rejected.filter(({ kind }) => kind === wanted).reduce((total, { value }) => total + value, 0);
   return { packets: sum('packet'), streams: sum('stream') };

@@ -12,8 +12,9 @@ import { changeText, createStageMachine, type OwnedStageMachine } from '../adopt
 import { createStarter, type FirstStage, type Starter } from '../adoption/starter.ts';
 import { NO_RING, type RingMemory, type StateFile } from '../adoption/state-file.ts';
 import type { FenceConfig } from '../config/resolve.ts';
-import { FenceAdmission } from '../dns/admission.ts';
-import type { Lookup } from '../dns/lookup.ts';
+import { FenceAdmission } from '../discovery/admission.ts';
+import type { Lookup } from '../discovery/lookup.ts';
+import type { GossipView } from '../gossip/view.ts';
 import { listingOf } from '../policy/ring-pods.ts';
 import type { Stage } from '../policy/stage.ts';
 import type { Clock } from '../process/clock.ts';
@@ -21,7 +22,6 @@ import { parseAddress } from '../protocol/address.ts';
 import { appSeals } from '../proxy/app.ts';
 import type { FenceContext, KnownAddresses, StreamSettings, UnclearPeer } from '../proxy/engine.ts';
 import type { Network } from '../proxy/network.ts';
-import type { Ring } from '../ring/ring.ts';
 import { createPeerLog, FELL_BACK, LEFT } from '../telemetry/log/ring-log.ts';
 import { composeEvidence, type FenceEvidence } from './evidence.ts';
 import { composeIdentity } from './identity.ts';
@@ -41,7 +41,7 @@ export interface AdoptionOptions {
   /** The port of the admin API, here and at every other member; 0: no fence is asked. */
   readonly adminPort: number;
   readonly context: FenceContext;
-  readonly ring: Ring | undefined;
+  readonly gossip: GossipView | undefined;
   readonly streams: StreamSettings;
   readonly network: Network;
   readonly lookup: Lookup;
@@ -52,7 +52,7 @@ export interface AdoptionOptions {
   /** The app gossiped before the fence came. */
   readonly foundRunning: boolean;
   readonly say: Say;
-  tallies(): readonly ArrayBufferLike[];
+  counterBuffers(): readonly ArrayBufferLike[];
   /** Whether the app listens and the data path works. */
   isReady(): Promise<boolean>;
   /** Resolves when every thread uses the changed rules. */
@@ -92,14 +92,14 @@ const ORIGIN_TEXT: Readonly<Record<StageOrigin, string>> = {
 };
 
 export function composeAdoption(options: AdoptionOptions): FenceAdoption {
-  const { clock, context, ring } = options;
+  const { clock, context, gossip } = options;
   const { config } = options.keeper;
   const { memory, adoption, name, label } = config();
   const before = options.stateFile?.ringOf(name, label) ?? NO_RING;
   const own = createOwnAddresses(config().mode, options.network, clock.now);
   const admission = admissionOf(options);
   const intervalMs = () =>
-    askIntervalMs(adoption.probeIntervalMs, machine.stage(), options.keeper.incoming(), ring?.size());
+    askIntervalMs(adoption.probeIntervalMs, machine.stage(), options.keeper.incoming(), gossip?.size());
   const probes = createProbes(
     { ...options, spoke: before.transport },
     {
@@ -119,7 +119,7 @@ export function composeAdoption(options: AdoptionOptions): FenceAdoption {
     readySinceMs: ready.sinceMs,
     admission: context.admission,
     now: clock.now,
-    ring,
+    gossip,
     peers: context.peers,
     dns: admission,
     probe: probes.prober.report,
@@ -221,14 +221,14 @@ function keepHoldCurrent(evidence: FenceEvidence, { keeper, setRules }: Adoption
   };
 }
 
-function admissionOf({ keeper, clock, ring, context, lookup }: AdoptionOptions): FenceAdmission {
+function admissionOf({ keeper, clock, gossip, context, lookup }: AdoptionOptions): FenceAdmission {
   const config = keeper.config();
   return new FenceAdmission({
     config,
     refreshMs: config.adoption.dnsRefreshMs,
     // Members are asked before the app's frames leave for them, which only a transparent fence sees, and by the names that only inspection knows.
-    asksMembers: config.mode.kind === 'transparent' && ring !== undefined,
-    ring,
+    asksMembers: config.mode.kind === 'transparent' && gossip !== undefined,
+    gossip,
     lookup,
     clock,
     absolve(address) {
@@ -324,7 +324,7 @@ const SHARED_PART = 0.8;
 interface ProbesOptions
   extends Pick<
     AdoptionOptions,
-    'keeper' | 'clock' | 'context' | 'streams' | 'network' | 'ring' | 'isPod' | 'adminPort' | 'tallies'
+    'keeper' | 'clock' | 'context' | 'streams' | 'network' | 'gossip' | 'isPod' | 'adminPort' | 'counterBuffers'
   > {
   readonly sharedAnswers?: SharedAnswers | undefined;
   /** As in PingerOptions. */
@@ -338,7 +338,7 @@ export function createProbes(
   options: ProbesOptions,
   { intervalMs, targets, pingTargets }: Pick<FenceEvidence, 'targets' | 'pingTargets'> & { intervalMs(): number },
 ) {
-  const { keeper, clock, context, ring, streams, network, tallies, adminPort } = options;
+  const { keeper, clock, context, gossip, streams, network, counterBuffers, adminPort } = options;
   const { mode, encryption } = keeper.config();
   const admits = (address: string) => context.admission().admits(address);
   const pinger = createPinger({
@@ -353,7 +353,7 @@ export function createProbes(
     streams,
     clock,
     network,
-    tallies,
+    counterBuffers,
     transportBefore: options.spoke,
   });
   const askAdmin = createAdminAsker({ network, port: adminPort });
@@ -365,7 +365,7 @@ export function createProbes(
     intervalMs,
     targets: pingTargets,
     isGone({ name }) {
-      const state = name === undefined ? undefined : ring?.stateOf(name);
+      const state = name === undefined ? undefined : gossip?.stateOf(name);
       return state === 'dead' || state === 'left';
     },
     pinger,

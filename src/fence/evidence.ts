@@ -30,15 +30,15 @@ import {
   rejectedTraffic,
 } from '../adoption/readiness/rejected-traffic.ts';
 import type { FenceConfig } from '../config/resolve.ts';
+import { isOtherPod, NO_QUARANTINE_RULES } from '../gossip/merge/quarantine.ts';
+import type { PeerRecord, PeerTable } from '../gossip/peers.ts';
+import type { GossipView } from '../gossip/view.ts';
 import type { Admission } from '../policy/admission.ts';
 import type { PolicySettings } from '../policy/decide.ts';
 import { listingOf } from '../policy/ring-pods.ts';
 import type { Stage } from '../policy/stage.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import type { KnownAddresses } from '../proxy/engine.ts';
-import { isOtherPod, NO_QUARANTINE_RULES } from '../ring/merge/quarantine.ts';
-import type { PeerRecord, PeerTable } from '../ring/peers.ts';
-import type { Ring } from '../ring/ring.ts';
 import type { AdoptionEvidence } from '../telemetry/fence-state.ts';
 import { knownAddresses } from './known-addresses.ts';
 
@@ -62,11 +62,11 @@ export interface EvidenceParts {
   readySinceMs(): number;
   now(): number;
   /** Undefined while inspection is off. */
-  readonly ring:
-    | Pick<Ring, 'members' | 'tableMs' | 'appLabel' | 'evictions' | 'secondAddress' | 'quarantineRules'>
+  readonly gossip:
+    | Pick<GossipView, 'members' | 'tableMs' | 'appLabel' | 'evictions' | 'secondAddress' | 'quarantineRules'>
     | undefined;
   readonly peers: Pick<PeerTable, 'records' | 'lastLossMs'>;
-  /** What DNS says (dns/admission.ts): addresses that should be members, and each configured name. */
+  /** What DNS says (discovery/admission.ts): addresses that should be members, and each configured name. */
   readonly dns: {
     listed(): readonly string[];
     hosts(): readonly (readonly string[])[];
@@ -103,7 +103,7 @@ export interface FenceEvidence extends AdoptionEvidence {
 /** The time for which the fence has watched its ring counts from this call. Uses no timers. */
 export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   const watchedSinceMs = parts.now();
-  const membersEvictedMs = watchGrowth(() => parts.ring?.evictions().members ?? 0, parts.now);
+  const membersEvictedMs = watchGrowth(() => parts.gossip?.evictions().members ?? 0, parts.now);
   const leavers = createDnsLeavers(parts.memory.windowMs);
   const rejections = new MemberRejections(parts);
   let last: EvidenceSnapshot | undefined;
@@ -207,7 +207,7 @@ class MemberRejections {
   readonly #memory = new RejectionMemory();
   #addresses: ReadonlySet<string> = new Set();
   readonly #isMember = (address: string): boolean =>
-    this.#addresses.has(address) || this.#parts.ring?.secondAddress(address) !== undefined;
+    this.#addresses.has(address) || this.#parts.gossip?.secondAddress(address) !== undefined;
 
   constructor(parts: EvidenceParts) {
     this.#parts = parts;
@@ -243,18 +243,18 @@ function takeSnapshot(
   membersEvictedMs: number,
   rejections: MemberRejections,
 ): EvidenceSnapshot {
-  const { ring, peers, dns, local, probe, fence } = parts;
+  const { gossip, peers, dns, local, probe, fence } = parts;
   const { windowMs } = parts.memory;
   const records = peers.records(nowMs, 'addresses');
-  const tableMs = ring?.tableMs() ?? 0;
+  const tableMs = gossip?.tableMs() ?? 0;
   const { quarantine, ...settings } = parts.settings();
   const known = {
     nowMs,
     windowMs,
-    members: ring?.members(nowMs) ?? [],
+    members: gossip?.members(nowMs) ?? [],
     records,
     admission,
-    secondAddress: (address: string) => ring?.secondAddress(address),
+    secondAddress: (address: string) => gossip?.secondAddress(address),
   };
   const gathered = gatherEvidence({
     ...known,
@@ -266,7 +266,7 @@ function takeSnapshot(
     probe,
     fence,
   });
-  const { foreign, pods } = ring?.quarantineRules(nowMs) ?? NO_QUARANTINE_RULES;
+  const { foreign, pods } = gossip?.quarantineRules(nowMs) ?? NO_QUARANTINE_RULES;
   const otherPods =
     pods === undefined ? [] : known.members.filter(({ name, address }) => isOtherPod(pods, name, address));
   const stripped = [...(quarantine ? foreign : []), ...otherPods];
@@ -281,14 +281,14 @@ function takeSnapshot(
     nowMs,
     stage,
     dialects,
-    appLabel: ring?.appLabel(),
+    appLabel: gossip?.appLabel(),
     hasRules: admission.hasRules,
     windowMs,
     answerLifeMs: answerLifeMs(parts.probeIntervalMs()),
     evidence,
     rejected,
     watchedSinceMs,
-    inspects: ring !== undefined,
+    inspects: gossip !== undefined,
     tableMs,
     alone: isAlone({
       ...known,

@@ -5,8 +5,12 @@ import { type FirstStage, firstStage } from '../adoption/starter.ts';
 import type { StateFile } from '../adoption/state-file.ts';
 import type { FenceConfig, ListenMode } from '../config/resolve.ts';
 import { type FenceTls, openCertificates } from '../config/secrets/certificates.ts';
-import type { Lookup } from '../dns/lookup.ts';
-import { createTally, TALLY_BYTES } from '../policy/tally.ts';
+import type { Lookup } from '../discovery/lookup.ts';
+import { BoundedTable } from '../gossip/bounded.ts';
+import { NO_PODS_LISTED, type OtherPod, type OtherPodsEvidence, trackOtherPods } from '../gossip/merge/other-pods.ts';
+import { createPeerTable, MEMORY, type PeerHandle, type PeerTable, peerTableBytes } from '../gossip/peers.ts';
+import type { GossipView } from '../gossip/view.ts';
+import { COUNTER_BYTES, createCounters } from '../policy/counters.ts';
 import { type Clock, monotonicNow } from '../process/clock.ts';
 import { parseAddress } from '../protocol/address.ts';
 import type {
@@ -24,10 +28,6 @@ import { isAboutPeer } from '../proxy/judge.ts';
 import type { ListenPath } from '../proxy/listen/listen.ts';
 import { type Network, OWN_NETWORK } from '../proxy/network.ts';
 import { canAsk, createTimedPendingFrames, type TimedPendingFrames } from '../proxy/pending-frames.ts';
-import { BoundedTable } from '../ring/bounded.ts';
-import { NO_PODS_LISTED, type OtherPod, type OtherPodsEvidence, trackOtherPods } from '../ring/merge/other-pods.ts';
-import { createPeerTable, MEMORY, type PeerHandle, type PeerTable, peerTableBytes } from '../ring/peers.ts';
-import type { Ring } from '../ring/ring.ts';
 import { type FenceState, otherPortsNote } from '../telemetry/fence-state.ts';
 import { createRecentRejections, type RecentRejections } from '../telemetry/recent-rejections.ts';
 import { composeAdoption, type FenceAdoption } from './adoption.ts';
@@ -61,7 +61,7 @@ export interface FenceSink {
   /** What a fence does by itself: changes of its stage and of who is admitted. */
   say(fence: string, level: 'info' | 'warn', message: string, fields?: object): void;
   /** Called every few seconds while inspection is on. `ring` has the present merge findings. */
-  findings(fence: string, ring: Ring, nowMs: number): void;
+  findings(fence: string, gossip: GossipView, nowMs: number): void;
 }
 
 /** What the fences of one process share. */
@@ -103,7 +103,7 @@ export async function composeFence(config: FenceConfig, env: FenceEnv): Promise<
     const flood = {
       packetsPerSecond: floodPacketsPerSecond,
       rules: core.rules.rules,
-      tallyBuffer: core.tallyBuffer,
+      counterBuffer: core.counterBuffer,
     };
     return assemble(config, core, new ListenPath(core.context, { listen, app, streams, flood }), why, env);
   }
@@ -121,7 +121,7 @@ export async function composeFence(config: FenceConfig, env: FenceEnv): Promise<
     waits: waitLimitsOf(config),
     floodPacketsPerSecond,
     payload: core.inspection.rules,
-    rings: core.inspection.rings,
+    queues: core.inspection.queues,
     inspect: core.inspection.inspect,
   };
   return assemble(
@@ -153,8 +153,8 @@ function assemble<Path extends DataPath>(
   { sink, clock, stateFile, adminPort, network, lookup, isPod, sharedAnswers, foundRunning = false }: FenceEnv,
 ): Fence<Path> {
   const { keeper, context, inspection, tls, rules, rejections } = core;
-  const { ring } = inspection;
-  const tallies = () => [core.tallyBuffer, ...path.tallies()];
+  const { gossip } = inspection;
+  const counterBuffers = () => [core.counterBuffer, ...path.counterBuffers()];
   const setRules = (change: RulesChange) => {
     rules.change(change);
     return path.rulesChanged();
@@ -166,7 +166,7 @@ function assemble<Path extends DataPath>(
     stateFile,
     adminPort,
     context,
-    ring,
+    gossip,
     streams: tls.streams,
     network,
     lookup,
@@ -174,7 +174,7 @@ function assemble<Path extends DataPath>(
     sharedAnswers,
     foundRunning,
     say: (level, message, fields) => sink.say(name, level, message, fields),
-    tallies,
+    counterBuffers,
     async isReady() {
       const why = await path.notReady();
       return why.path.length + why.app.length === 0;
@@ -192,7 +192,7 @@ function assemble<Path extends DataPath>(
   const tellFindings = async () => {
     logOtherPorts();
     await adoption.watchPeers();
-    if (ring !== undefined) sink.findings(name, ring, monotonicNow());
+    if (gossip !== undefined) sink.findings(name, gossip, monotonicNow());
   };
   inspection.start(
     () => path.payloadRulesChanged(),
@@ -213,7 +213,7 @@ function assemble<Path extends DataPath>(
     reconfigure: createReconfigure({ keeper, ...adoption, setRules }),
     rules: rules.rules,
     setRules,
-    tallies,
+    counterBuffers,
     async stop() {
       adoption.stop();
       inspection.stop();
@@ -245,7 +245,7 @@ interface Core {
   readonly rejections: RecentRejections;
   readonly inspection: FenceInspection;
   readonly tls: FenceTls;
-  readonly tallyBuffer: SharedArrayBuffer;
+  readonly counterBuffer: SharedArrayBuffer;
   readonly peersBuffer: SharedArrayBuffer;
   readonly keeper: ConfigKeeper;
   readonly rules: RulesKeeper;
@@ -266,7 +266,7 @@ export async function createCore(
   { sink, scheduler, stateFile, network, podsOfOtherRings }: FenceEnv,
 ): Promise<Core> {
   const peersBuffer = new SharedArrayBuffer(peerTableBytes(config.memory.peers));
-  const tallyBuffer = new SharedArrayBuffer(TALLY_BYTES);
+  const counterBuffer = new SharedArrayBuffer(COUNTER_BYTES);
   const rejections = createRecentRejections({ windowMs: config.memory.windowMs });
   const keeper = createConfigKeeper(config);
   const first = firstStage(config, stateFile);
@@ -321,7 +321,7 @@ export async function createCore(
     starting: () => rules.rules().starting,
     pendingFrames,
     peers,
-    tally: createTally(tallyBuffer),
+    counters: createCounters(counterBuffer),
     payload: inspection.payload,
     now: monotonicNow,
     onRejection(rejection) {
@@ -343,7 +343,7 @@ export async function createCore(
     rejections,
     inspection,
     tls,
-    tallyBuffer,
+    counterBuffer,
     peersBuffer,
     keeper,
     rules,

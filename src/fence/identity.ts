@@ -6,11 +6,11 @@ import { spokenTransport } from '../adoption/ping.ts';
 import type { ProbeTarget } from '../adoption/prober.ts';
 import { createPacedShare } from '../adoption/shared-answers.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
-import type { FenceAdmission } from '../dns/admission.ts';
+import type { FenceAdmission } from '../discovery/admission.ts';
 import { createAddressOwners, createStrangerWatch } from '../identity/address-owners.ts';
+import { createIdentityProbe, type IdentityProbe } from '../identity/identity-probe.ts';
 import { createIntroductions, createLabelWitness } from '../identity/introductions.ts';
 import { createRemembering, type Remembering } from '../identity/remembering.ts';
-import { createRollCall, type RollCall } from '../identity/roll-call.ts';
 import { type Stage, wireDialect } from '../policy/stage.ts';
 import { parseAddress } from '../protocol/address.ts';
 import type { UnclearPeer } from '../proxy/engine.ts';
@@ -42,7 +42,7 @@ interface FenceIdentity {
 }
 
 export function composeIdentity(options: AdoptionOptions, parts: IdentityParts): FenceIdentity {
-  const { clock, context, ring, adminPort } = options;
+  const { clock, context, gossip, adminPort } = options;
   const { admission, evidence, probes, own, stage } = parts;
   const hexLabel = Buffer.from(context.label).toString('hex');
   /** The dialect of the app's frames when they leave the fence. */
@@ -66,11 +66,11 @@ export function composeIdentity(options: AdoptionOptions, parts: IdentityParts):
     now: context.now,
   });
   const share = options.sharedAnswers?.paced(hexLabel) ?? createPacedShare(clock);
-  const callAnybody = createRollCall({ clock, round, witnesses: [showsLabel, isFenced], share });
+  const callAnybody = createIdentityProbe({ clock, round, witnesses: [showsLabel, isFenced], share });
   // Gossip may have named another ring's pod before the API server did. That it answers to its name does not make it a member.
   const isOtherPod = ({ name = '', address, port }: ProbeTarget) =>
-    ring?.isOtherPod({ name, address, port }, context.now());
-  const call: RollCall = (address, members, isPatient) =>
+    gossip?.isOtherPod({ name, address, port }, context.now());
+  const call: IdentityProbe = (address, members, isPatient) =>
     callAnybody(
       address,
       members.filter((member) => !isOtherPod(member)),
@@ -89,15 +89,15 @@ export function composeIdentity(options: AdoptionOptions, parts: IdentityParts):
     onChange: (changed) => admission.learn({ changed }),
   });
   const findStrangers =
-    ring === undefined
+    gossip === undefined
       ? async () => {}
       : createStrangerWatch({
-          ring,
+          gossip,
           fleet: probes.fleet,
           members: evidence.targets,
           now: context.now,
           // Without witnesses: they only know members of this cluster.
-          call: createRollCall({ clock, round, witnesses: [] }),
+          call: createIdentityProbe({ clock, round, witnesses: [] }),
         });
   const repairs = composeRepairs(options, {
     port: own.port,
@@ -141,9 +141,9 @@ interface KnownMembers {
 function composeKnownMembers(
   options: AdoptionOptions,
   { before, admission, evidence, stage }: IdentityParts,
-  call: RollCall,
+  call: IdentityProbe,
 ): KnownMembers {
-  const { clock, context, ring, stateFile } = options;
+  const { clock, context, gossip, stateFile } = options;
   const { name, label, memory } = options.keeper.config();
   const { windowMs } = memory;
   const remembering: Remembering = createRemembering({
@@ -152,14 +152,14 @@ function composeKnownMembers(
     before,
     answered: () => admission.answered(),
     now() {
-      const shared = new Set(ring?.addressRules(context.now()).shared);
+      const shared = new Set(gossip?.addressRules(context.now()).shared);
       return {
         evidence: evidence.evidence(),
         isShared: (address) => shared.has(address) || recall(address)?.ambiguous === true,
         ownMs: (address) => (recall(address)?.proven === true ? ownLabelMs(address) : 0),
       };
     },
-    transport: () => spokenTransport(options.tallies()),
+    transport: () => spokenTransport(options.counterBuffers()),
     save: (known) => void stateFile?.remember(name, label, known),
   });
   const recall = (address: string) => {
@@ -191,7 +191,7 @@ function composeKnownMembers(
       if (!context.admission().admits(peer.address)) await byOthers;
     },
     at(address) {
-      const members = ring?.at(address, context.now()) ?? [];
+      const members = gossip?.at(address, context.now()) ?? [];
       if (members.length > 0) return members;
       return remembering.of(address)?.members.map((member) => ({ ...member, address })) ?? [];
     },

@@ -2,28 +2,28 @@
 
 import type { FenceConfig } from '../config/resolve.ts';
 import { type GossipKeys, openGossipKeys } from '../config/secrets/keys.ts';
+import { type FrameSource, isFromPeer } from '../gossip/gossip.ts';
+import { createKeyFit, KEYS_MISMATCH_TEXT, type KeyFit } from '../gossip/key-fit.ts';
+import { NO_OTHER_PODS, type OtherPods } from '../gossip/merge/other-pods.ts';
+import { createQuarantine, type QuarantineRules, type QuarantineSet } from '../gossip/merge/quarantine.ts';
+import { createStreamInspection, inspectPacket, type OpenFrame, STREAM_BUDGET } from '../gossip/read-gossip.ts';
+import { apartText, createSeals, type Seals } from '../gossip/seals.ts';
+import { createGossipView, type GossipView } from '../gossip/view.ts';
 import { every, SYSTEM_CLOCK } from '../process/clock.ts';
 import { openSealedPacket, openSealedStream } from '../protocol/encryption.ts';
 import { describeNotGossip } from '../protocol/not-gossip.ts';
 import { noteSealOfMember } from '../proxy/app.ts';
 import {
   type Fault,
-  type InspectionRings,
+  type InspectionQueues,
   NO_PAYLOAD_ACCESS,
   type PayloadAccess,
   type PayloadRules,
 } from '../proxy/engine.ts';
-import { createInspection, createInspectionRings } from '../proxy/inspection/inspection.ts';
-import type { InspectionSkipped, Inspector } from '../proxy/inspection/ring.ts';
+import { createInspection, createInspectionQueues } from '../proxy/inspection/inspection.ts';
+import type { InspectionSkipped, Inspector } from '../proxy/inspection/queue.ts';
 import type { InspectionScheduler } from '../proxy/inspection/scheduler.ts';
 import type { Network } from '../proxy/network.ts';
-import { type FrameSource, isFromPeer } from '../ring/gossip.ts';
-import { createKeyFit, KEYS_MISMATCH_TEXT, type KeyFit } from '../ring/key-fit.ts';
-import { NO_OTHER_PODS, type OtherPods } from '../ring/merge/other-pods.ts';
-import { createQuarantine, type QuarantineRules, type QuarantineSet } from '../ring/merge/quarantine.ts';
-import { createStreamInspection, inspectPacket, type OpenFrame, STREAM_BUDGET } from '../ring/read-gossip.ts';
-import { createRing, type Ring } from '../ring/ring.ts';
-import { apartText, createSeals, type Seals } from '../ring/seals.ts';
 import { createOwnAddresses } from './own-addresses.ts';
 
 /** How often quarantine rules are checked for changes, ms. The engine's thread learns of a change this much later at most. */
@@ -35,14 +35,14 @@ export interface FenceInspection {
   /** What the data path calls (FenceContext). */
   readonly payload: PayloadAccess;
   /** Memory in which the engine's thread leaves frames to inspect; undefined while inspection is off. */
-  readonly rings: InspectionRings | undefined;
-  /** Called when frames wait in `rings`: they are inspected soon. */
+  readonly queues: InspectionQueues | undefined;
+  /** Called when frames wait in `queues`: they are inspected soon. */
   inspect(): void;
   rules(): PayloadRules;
   /** Frames that were forwarded without being read; undefined while inspection is off. */
   skipped(): InspectionSkipped | undefined;
   /** What gossip says of the ring; undefined while inspection is off. */
-  readonly ring: Ring | undefined;
+  readonly gossip: GossipView | undefined;
   /** Who opens whose encrypted gossip; undefined while inspection is off. */
   readonly seals: Seals | undefined;
   readonly keys: Pick<GossipKeys, 'count' | 'problem'>;
@@ -78,7 +78,7 @@ export async function composeInspection(options: InspectionOptions): Promise<Fen
   const { config, now } = options;
   const keys = await openGossipKeys(config.encryption.keyFiles, options.onFault);
   const inspected = config.inspectBytesPerSecond > 0 ? openInspection(options, keys) : undefined;
-  const quarantine = keepQuarantineCurrent(inspected?.ring, () => isQuarantining(options), now);
+  const quarantine = keepQuarantineCurrent(inspected?.gossip, () => isQuarantining(options), now);
   const { reseal } = config.encryption;
   let stopLooking: (() => void) | undefined;
   return {
@@ -90,11 +90,11 @@ export async function composeInspection(options: InspectionOptions): Promise<Fen
       packet: inspected?.inspection.packet ?? NO_PAYLOAD_ACCESS.packet,
       stream: inspected?.inspection.stream ?? NO_PAYLOAD_ACCESS.stream,
     },
-    rings: inspected?.rings,
+    queues: inspected?.queues,
     inspect: () => options.scheduler.wake(),
     rules: () => ({ keys: keys.bytes(), reseal, quarantine: quarantine.rules() }),
     skipped: () => inspected?.inspection.skipped(),
-    ring: inspected?.ring,
+    gossip: inspected?.gossip,
     seals: inspected?.seals,
     keys,
     keysMismatch: () => (keys.keyring() === undefined ? undefined : inspected?.fit.mismatch(now())),
@@ -125,7 +125,7 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
   const { config, scheduler, network, now, proven, mayChange, onExcerpt, onFault } = options;
   const own = createOwnAddresses(config.mode, network, now);
   const { mode } = config;
-  const ring = createRing({
+  const gossip = createGossipView({
     startedMs: now(),
     warmUpMs: config.warmUpMs,
     windowMs: config.memory.windowMs,
@@ -151,15 +151,15 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
   });
   const fit = createKeyFit((mismatch) => onFault(mismatch ? KEYS_MISMATCH : KEYS_MATCH));
   // In listen mode no thread writes to them, and they cost no memory but their first pages.
-  const rings = createInspectionRings();
+  const queues = createInspectionQueues();
   const inspection = createInspection({
     bytesPerSecond: config.inspectBytesPerSecond,
     scheduler,
     now,
-    inspector: createInspector(ring, seals, openerOf(keys, fit, config.label), onExcerpt),
-    threadRings: rings,
+    inspector: createInspector(gossip, seals, openerOf(keys, fit, config.label), onExcerpt),
+    threadQueues: queues,
   });
-  return { ring, rings, seals, fit, inspection };
+  return { gossip, queues, seals, fit, inspection };
 }
 
 const KEYS_MISMATCH: Fault = { code: 'gossip_keys_mismatch', message: KEYS_MISMATCH_TEXT };
@@ -184,12 +184,12 @@ function openerOf(keys: GossipKeys, fit: KeyFit, ownLabel: Uint8Array): OpenFram
 }
 
 /** Keeps the quarantine set as the ring's rules are. There is none without a ring, or while `on` is false. */
-function keepQuarantineCurrent(ring: Ring | undefined, on: () => boolean, now: () => number) {
+function keepQuarantineCurrent(gossip: GossipView | undefined, on: () => boolean, now: () => number) {
   let rules: QuarantineRules | undefined;
   let set: QuarantineSet | undefined;
   /** Reads the ring's rules. Returns whether they changed. */
   const look = (): boolean => {
-    const latest = on() ? ring?.quarantineRules(now()) : undefined;
+    const latest = on() ? gossip?.quarantineRules(now()) : undefined;
     if (latest === rules) return false;
     rules = latest;
     set = latest === undefined ? undefined : createQuarantine(latest);
@@ -204,7 +204,7 @@ const SEALED_HELD_BYTES = 4 * 1024 * 1024;
 
 /** Tells `ring` what frames say, and `seals` who can open whose encrypted ones. `onExcerpt` gets a function that returns what the frame held, escaped. */
 function createInspector(
-  ring: Ring,
+  gossip: GossipView,
   seals: Seals,
   open: OpenFrame | undefined,
   onExcerpt: (source: FrameSource, text: () => string) => void,
@@ -213,7 +213,7 @@ function createInspector(
   return {
     packet(source, bytes) {
       seals.packet(source, bytes);
-      onExcerpt(source, inspectPacket(ring, source, bytes, open).excerpt);
+      onExcerpt(source, inspectPacket(gossip, source, bytes, open).excerpt);
     },
     stream(source) {
       if (source.labelState === 'malformed' || source.labelState === 'opaque') {
@@ -223,7 +223,7 @@ function createInspector(
         };
         return { push, end() {} };
       }
-      const inspection = createStreamInspection(ring, source, open, budget);
+      const inspection = createStreamInspection(gossip, source, open, budget);
       const seal = seals.stream(source);
       let wanted = { ring: true, seal: true };
       return {

@@ -1,8 +1,8 @@
 /** Whom the kernel lets through while a fence is away, beyond the addresses that DNS or the API server list, and whom it must not although they do. */
 import { type Evidence, hasForeignFence, isForeigner } from '../adoption/readiness/evidence.ts';
+import type { PeerRecord } from '../gossip/peers.ts';
 import type { Stage } from '../policy/stage.ts';
 import type { KnownAddresses } from '../proxy/engine.ts';
-import type { PeerRecord } from '../ring/peers.ts';
 
 type Shown = Pick<PeerRecord, 'address' | 'lastOwnMs' | 'lastForeignMs'>;
 

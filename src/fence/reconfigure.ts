@@ -2,7 +2,7 @@
 import { nearestPossible, type StageRequest } from '../adoption/stage-guard.ts';
 import type { OwnedStageMachine } from '../adoption/stages.ts';
 import type { FenceConfig } from '../config/resolve.ts';
-import type { FenceAdmission } from '../dns/admission.ts';
+import type { FenceAdmission } from '../discovery/admission.ts';
 import type { Stage } from '../policy/stage.ts';
 import { policyOf, type RulesChange } from './rules.ts';
 

@@ -24,8 +24,8 @@ const NO_REPAIRS: LateJoins = { withoutKeys: () => [], start() {}, stop() {} };
 
 /** Does nothing in listen mode, where the app has no seconds without its fence, and while inspection is off. */
 export function composeRepairs(options: AdoptionOptions, parts: RepairsParts): LateJoins {
-  const { clock, context, ring, network, streams, keeper, say } = options;
-  if (ring === undefined || keeper.config().mode.kind !== 'transparent') return NO_REPAIRS;
+  const { clock, context, gossip, network, streams, keeper, say } = options;
+  if (gossip === undefined || keeper.config().mode.kind !== 'transparent') return NO_REPAIRS;
   const { port } = parts;
   const { label } = context;
   const common = { clock, network, label, tls: streams.tls, limits: streams.limits, localAddress: undefined };
@@ -46,7 +46,7 @@ export function composeRepairs(options: AdoptionOptions, parts: RepairsParts): L
   const lateJoins = createLateJoins({
     ...parts,
     clock,
-    joins: ring.openJoins,
+    joins: gossip.openJoins,
     toPeer({ address, transport }, rows) {
       const [dialect, keys] = [parts.dialect(), keyring()];
       const seal = keys && sealOf({ config: keeper.config(), context }, keys, dialect);
@@ -61,9 +61,9 @@ export function composeRepairs(options: AdoptionOptions, parts: RepairsParts): L
   const burials = createBurials({
     clock,
     toApp,
-    sighting: ring.otherPodSighting,
-    isOtherPod: (member) => ring.isOtherPod(member, context.now()),
-    onFound: (members) => ring.setBuried(members),
+    sighting: gossip.otherPodSighting,
+    isOtherPod: (member) => gossip.isOtherPod(member, context.now()),
+    onFound: (members) => gossip.setBuried(members),
     onBuried(members) {
       const names = members.slice(0, NAMES_LOGGED).map(({ name }) => escapeText(name));
       const more = members.length > names.length ? ` and ${members.length - names.length} more` : '';

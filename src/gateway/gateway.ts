@@ -2,8 +2,8 @@
 import type { GatewayFile } from '../config/gateway-schema.ts';
 import { TRY_AGAIN_MS } from '../config/reload.ts';
 import type { FenceConfig } from '../config/resolve.ts';
-import type { Lookup } from '../dns/lookup.ts';
-import type { Rings } from '../dns/rings.ts';
+import type { Lookup } from '../discovery/lookup.ts';
+import type { Rings } from '../discovery/rings.ts';
 import type { Fence } from '../fence/fence.ts';
 import type { Pod } from '../kubernetes/pod.ts';
 import { isPodsName, podsOf } from '../policy/ring-pods.ts';
@@ -12,7 +12,6 @@ import { oneLine } from '../process/exit.ts';
 import { StartError } from '../proxy/engine.ts';
 import type { Family } from '../proxy/transparent/syscalls.ts';
 import type { Log } from '../telemetry/log/log.ts';
-import type { Census } from './census.ts';
 import type { Guard } from './guard.ts';
 import { startSettings, takeLiveSettings } from './live-settings.ts';
 import { type FormerPods, removeLeftovers } from './node/leftovers.ts';
@@ -21,6 +20,7 @@ import type { NodeAddresses } from './node/node-addresses.ts';
 import { fileOf, isMisplaced, type Placement } from './placement.ts';
 import { type PodPlan, planPod } from './plan.ts';
 import type { KnownCluster } from './pod-file.ts';
+import type { PodIndex } from './pod-index.ts';
 import { familyOf, gossipFamilies } from './rules-watch.ts';
 import { findRingServices } from './services.ts';
 
@@ -45,7 +45,7 @@ export interface GatewayOptions {
   readonly namespaces: Pick<Namespaces, 'find' | 'has'>;
   readonly addresses: Pick<NodeAddresses, 'of' | 'find' | 'ownersOf'>;
   readonly rings: Rings;
-  readonly census?: Pick<Census, 'take'>;
+  readonly podIndex?: Pick<PodIndex, 'take'>;
   readonly clock: Clock;
   readonly log: Log;
   /** Guards the pod whose network namespace `file` stands for. */
@@ -296,7 +296,7 @@ export function createGateway(options: GatewayOptions): Gateway {
       pods.map((pod) => [pod.uid, know(pod, annotations.get(pod.namespace) ?? NONE, options, known.get(pod.uid))]),
     );
     const changed = new Set(rings.take(known.values(), findRingServices(cluster.services ?? [], known.values())));
-    options.census?.take([...known.values()], cluster.slices);
+    options.podIndex?.take([...known.values()], cluster.slices);
     for (const { config, adoption } of fences) if (changed.has(config.cluster)) adoption.admission.refresh();
     const here = new Map([...known].filter(([, { pod }]) => pod.node === node));
     options.addresses.find([...here.values()].flatMap(({ pod }) => (isMissingAddress(pod) ? pod.uid : [])));

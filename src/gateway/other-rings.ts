@@ -1,6 +1,7 @@
 /** Which pods belong to other rings than a given one: those that the selector fits and that are of another ring, and those that it misses. No I/O. */
+
+import type { OtherPod } from '../gossip/merge/other-pods.ts';
 import type { EndpointSlice, PodAddresses } from '../kubernetes/endpoint-watch.ts';
-import type { OtherPod } from '../ring/merge/other-pods.ts';
 import { groupBy } from './group-by.ts';
 
 /** A living pod that the selector fits. */

@@ -3,35 +3,35 @@ import type { Watch } from '../kubernetes/watch.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import type { GatewayState, LocalPodState } from '../telemetry/gateway-state.ts';
 import type { RingTotals } from '../telemetry/metrics/ring-totals.ts';
-import type { Census } from './census.ts';
 import type { Gateway, LocalPod } from './gateway.ts';
 import type { Guard } from './guard.ts';
+import type { PodIndex } from './pod-index.ts';
 import { nameOf } from './survey.ts';
 
 interface ViewOptions {
   readonly node: string;
   readonly gateway: Pick<Gateway, 'pods'>;
-  readonly census: Pick<Census, 'isKnown' | 'doubts' | 'peerText' | 'podAt'>;
+  readonly podIndex: Pick<PodIndex, 'isKnown' | 'doubts' | 'peerText' | 'podAt'>;
   /** All that the API server is asked for. */
   readonly watches: readonly Pick<Watch<unknown>, 'lastAnswerMs' | 'problem'>[];
   readonly totals: RingTotals;
 }
 
-export function createGatewayView({ node, gateway, census, watches, totals }: ViewOptions): GatewayState {
+export function createGatewayView({ node, gateway, podIndex, watches, totals }: ViewOptions): GatewayState {
   return {
     node: escapeText(node),
     pods: () => gateway.pods().map(podState),
     apiServer() {
       const problem = watches.map((watch) => watch.problem()).find((why) => why !== undefined);
       return {
-        isKnown: census.isKnown(),
+        isKnown: podIndex.isKnown(),
         lastAnswerMs: Math.min(...watches.map((watch) => watch.lastAnswerMs())),
         problem: problem === undefined ? undefined : escapeText(problem, WORDS_BYTES),
       };
     },
-    doubts: () => new Map([...census.doubts()].map(([cluster, doubt]) => [showCluster(cluster), doubt])),
-    peerText: census.peerText,
-    podAt: census.podAt,
+    doubts: () => new Map([...podIndex.doubts()].map(([cluster, doubt]) => [showCluster(cluster), doubt])),
+    peerText: podIndex.peerText,
+    podAt: podIndex.podAt,
     totals,
   };
 }

@@ -4,10 +4,10 @@
 import type { Fleet } from '../adoption/fleet.ts';
 import type { ProbeTarget } from '../adoption/prober.ts';
 import { shareAnswers } from '../adoption/shared-answers.ts';
+import type { GossipView } from '../gossip/view.ts';
 import { mayHaveNewOwner } from '../policy/admission.ts';
 import type { Clock } from '../process/clock.ts';
-import type { Ring } from '../ring/ring.ts';
-import type { Outcome, RollCall } from './roll-call.ts';
+import type { IdentityProbe, Outcome } from './identity-probe.ts';
 
 /** Addresses with a silent member that are kept; a ring of thousands has hundreds after a rolling restart. */
 const CHANGED_MAX = 4_096;
@@ -18,7 +18,7 @@ export interface AddressOwnersOptions {
   readonly clock: Clock;
   /** The members that gossip has at the address, living or gone. */
   at(address: string): readonly ProbeTarget[];
-  readonly call: RollCall;
+  readonly call: IdentityProbe;
   /** When the address last showed the own label; 0: never. */
   ownLabelMs(address: string): number;
   /** Whether the admission rules name the address without any grace, and DNS has answered since `sinceMs`. */
@@ -83,20 +83,20 @@ export function createAddressOwners(options: AddressOwnersOptions): AddressOwner
 const ASKED_MAX = 16;
 
 interface StrangersOptions {
-  readonly ring: Pick<Ring, 'foreigners'>;
+  readonly gossip: Pick<GossipView, 'foreigners'>;
   readonly fleet: Pick<Fleet, 'meet' | 'guarded'>;
   members(): readonly { readonly address: string }[];
   /** Asks members alone, without witnesses: a fence of ours at the address would speak for our member. */
-  readonly call: RollCall;
+  readonly call: IdentityProbe;
   now(): number;
 }
 
 /**
- * Asks suspects of gossip (ring/merge/foreigners.ts) by name, and the fences of new members whom they guard. The answers raise the merge alarm. Each call of the
+ * Asks suspects of gossip (gossip/merge/foreigners.ts) by name, and the fences of new members whom they guard. The answers raise the merge alarm. Each call of the
  * function asks once, never twice at a time, and never rejects.
  */
-export function createStrangerWatch({ ring, fleet, members, call, now }: StrangersOptions): () => Promise<void> {
-  const { foreigners } = ring;
+export function createStrangerWatch({ gossip, fleet, members, call, now }: StrangersOptions): () => Promise<void> {
+  const { foreigners } = gossip;
   /** Where to go on: suspects that did not answer are asked again after the others. */
   let from = 0;
   const askByName = async (): Promise<void> => {

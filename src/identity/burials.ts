@@ -3,10 +3,10 @@
  * them for up to two minutes.
  */
 import type { PushPullAnswer } from '../adoption/push-pull.ts';
+import { type Tuple, tupleKey, tupleOf } from '../gossip/gossip.ts';
+import type { Contact } from '../gossip/open-joins.ts';
 import type { Clock } from '../process/clock.ts';
 import { NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
-import { type Tuple, tupleKey, tupleOf } from '../ring/gossip.ts';
-import type { Contact } from '../ring/open-joins.ts';
 
 const LOOK_EVERY_MS = 1_000;
 /**

@@ -8,8 +8,8 @@ import { shareAnswers } from '../adoption/shared-answers.ts';
 import { DNS_AGE_MS } from '../policy/admission.ts';
 import type { Clock } from '../process/clock.ts';
 import type { UnclearPeer } from '../proxy/engine.ts';
+import type { IdentityProbe } from './identity-probe.ts';
 import type { Remembering } from './remembering.ts';
-import type { RollCall } from './roll-call.ts';
 
 /** How long a remembered member is admitted that we could not ask, ms. A moment later we may be able to. */
 const UNASKED_MS = 5_000;
@@ -28,7 +28,7 @@ interface IntroductionsOptions {
   byDns(): boolean;
   /** When every name of DNS had answered for the first time; undefined: not yet. */
   answeredMs(): number | undefined;
-  readonly call: RollCall;
+  readonly call: IdentityProbe;
   /** Gets all addresses that are admitted now. */
   onChange(addresses: readonly string[]): void;
 }

@@ -1,13 +1,13 @@
 /**
- * Makes up for a join that failed because one of the two members had no fence yet (ring/open-joins.ts). Once the peer proves to be of this ring, the fence
+ * Makes up for a join that failed because one of the two members had no fence yet (gossip/open-joins.ts). Once the peer proves to be of this ring, the fence
  * introduces the app and the peer to each other by push/pulls. Each gets the other's own row and nothing else of its table or state, so nothing foreign
  * can come with it. They learn the rest by their own gossip, which passes their fences.
  */
 import type { PushPullAnswer } from '../adoption/push-pull.ts';
+import { addressText } from '../gossip/gossip.ts';
+import type { OpenJoin, OpenJoins } from '../gossip/open-joins.ts';
 import type { Clock } from '../process/clock.ts';
 import { NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
-import { addressText } from '../ring/gossip.ts';
-import type { OpenJoin, OpenJoins } from '../ring/open-joins.ts';
 
 /** How often open joins are looked at, ms. An ordinary join has its answer by then. */
 const LOOK_EVERY_MS = 1_000;

@@ -1,9 +1,9 @@
 /** Findings: what the frames of a capture prove about rings that touch. */
 
+import type { Tuple } from '../gossip/gossip.ts';
+import { tupleKey } from '../gossip/gossip.ts';
 import { formatEndpoint } from '../protocol/address.ts';
 import { escapeText } from '../protocol/codec/text.ts';
-import type { Tuple } from '../ring/gossip.ts';
-import { tupleKey } from '../ring/gossip.ts';
 import type { Evidence, Finding, LabelText, Observation } from './report.ts';
 
 /** Senders whose labels are remembered, and labels of one sender. */

@@ -1,5 +1,7 @@
 /** What the gossip of a capture says of its rings: their members, keys and instances, a ring for each label. */
 
+import { type FrameSource, type Tuple, tupleOf } from '../gossip/gossip.ts';
+import { createGossipView, type GossipView } from '../gossip/view.ts';
 import { NO_IDENTITY_RULES } from '../policy/admission.ts';
 import { formatEndpoint } from '../protocol/address.ts';
 import { escapeBytes, escapeText } from '../protocol/codec/text.ts';
@@ -8,8 +10,6 @@ import type { KvPair } from '../protocol/dskit-ring.ts';
 import { sameBytes } from '../protocol/label.ts';
 import { type Message, NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
 import type { Transport } from '../protocol/stream-header.ts';
-import { type FrameSource, type Tuple, tupleOf } from '../ring/gossip.ts';
-import { createRing, type Ring } from '../ring/ring.ts';
 import type { Endpoint, Moment } from './capture/tcp.ts';
 import type { Findings } from './findings.ts';
 import type { Merges } from './merges.ts';
@@ -88,7 +88,7 @@ function knownLabel(label: Uint8Array): KnownLabel {
 }
 
 interface LabelRing {
-  readonly ring: Ring;
+  readonly ring: GossipView;
   readonly label: LabelText;
   lastMs: number;
 }
@@ -101,7 +101,7 @@ export class Rings {
   /** By the bytes of the label: two labels may have the same text. */
   readonly #rings = new Map<string, LabelRing>();
   /** Of the frame that is read now, which may hold many messages. */
-  #current: { readonly sender: Sender; readonly ring: Ring | undefined } | undefined;
+  #current: { readonly sender: Sender; readonly ring: GossipView | undefined } | undefined;
 
   constructor(findings: Findings, merges: Merges) {
     this.#merges = merges;
@@ -187,12 +187,12 @@ export class Rings {
     return [...this.#rings.values()].filter((one) => label === undefined || one.label === label);
   }
 
-  #ringOf(sender: Sender): Ring | undefined {
+  #ringOf(sender: Sender): GossipView | undefined {
     if (this.#current?.sender !== sender) this.#current = { sender, ring: this.#findRing(sender) };
     return this.#current.ring;
   }
 
-  #findRing({ source, label }: Sender): Ring | undefined {
+  #findRing({ source, label }: Sender): GossipView | undefined {
     const key = Buffer.from(source.label).toString('latin1');
     let known = this.#rings.get(key);
     if (known === undefined) {
@@ -200,7 +200,7 @@ export class Rings {
         this.leftOut++;
         return undefined;
       }
-      const ring = createRing({
+      const ring = createGossipView({
         startedMs: source.atMs,
         // A capture has all frames in their order.
         warmUpMs: 0,

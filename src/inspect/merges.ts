@@ -3,9 +3,9 @@
  * Two groups also meet when a partition heals, or when members start together. It is a merge when an address passed from one to the other.
  */
 
+import type { Tuple } from '../gossip/gossip.ts';
 import { formatEndpoint } from '../protocol/address.ts';
 import { escapeText } from '../protocol/codec/text.ts';
-import type { Tuple } from '../ring/gossip.ts';
 import { type Findings, labelName } from './findings.ts';
 import type { Evidence } from './report.ts';
 

@@ -1,5 +1,6 @@
 /** One gossip packet of a capture: what a member would read in it, and a line about it for people. */
 
+import { addressText } from '../gossip/gossip.ts';
 import type { ShieldReason } from '../policy/reason.ts';
 import { harmOfPacket } from '../policy/shield.ts';
 import { formatEndpoint } from '../protocol/address.ts';
@@ -9,7 +10,6 @@ import { peekPacketLabel } from '../protocol/label.ts';
 import type { Message } from '../protocol/messages.ts';
 import { decodePacket } from '../protocol/packet.ts';
 import type { CodecFailure, MalformedReason } from '../protocol/reason.ts';
-import { addressText } from '../ring/gossip.ts';
 import { startsLikeGossip } from './capture/gossip-start.ts';
 import type { Encryption } from './report.ts';
 

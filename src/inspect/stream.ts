@@ -1,6 +1,7 @@
 /** One TCP connection of a capture: its transport and label, and what both sides said. */
 
 import { createHash } from 'node:crypto';
+import { tupleOf } from '../gossip/gossip.ts';
 import type { ShieldReason } from '../policy/reason.ts';
 import { createStreamShield, type StreamShield } from '../policy/shield.ts';
 import { createKvReader, type KvReader } from '../protocol/dskit-ring.ts';
@@ -22,7 +23,6 @@ import {
   type StreamHeader,
 } from '../protocol/stream-header.ts';
 import { createStreamReader, type StreamReader } from '../protocol/stream-message.ts';
-import { tupleOf } from '../ring/gossip.ts';
 import type { Connection, ConnectionEnd, ConnectionSink, Endpoint, Moment, Side } from './capture/tcp.ts';
 import { createSender, type Rings, type Sender } from './gossip.ts';
 import type { Table, TableRow } from './merges.ts';

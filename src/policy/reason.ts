@@ -1,6 +1,6 @@
 /**
  * Why a frame is rejected: a closed list, with the same words in code, metrics, logs and docs. Faults of the fence or the app are no
- * rejections; they are counted by DROP_REASONS (tally.ts).
+ * rejections; they are counted by DROP_REASONS (counters.ts).
  */
 import { MALFORMED_REASONS } from '../protocol/reason.ts';
 

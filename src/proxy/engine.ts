@@ -1,15 +1,16 @@
 /** The interfaces between a fence and its data paths: what every path implements (DataPath), and what it gets: context, rules, options, inspection. */
+
+import type { FrameSource } from '../gossip/gossip.ts';
+import type { QuarantineRules, QuarantineSet } from '../gossip/merge/quarantine.ts';
+import type { PeerTable, PeerTableOptions } from '../gossip/peers.ts';
 import type { Admission, AdmissionRules } from '../policy/admission.ts';
+import type { Counters } from '../policy/counters.ts';
 import type { Direction, Kind, LabelState, PolicySettings, Snapshot } from '../policy/decide.ts';
 import type { RejectReason } from '../policy/reason.ts';
 import type { Stage } from '../policy/stage.ts';
-import type { Tally } from '../policy/tally.ts';
 import type { Keyring } from '../protocol/encryption.ts';
 import type { DatagramSizes } from '../protocol/label.ts';
 import type { Transport, TransportSetting } from '../protocol/stream-header.ts';
-import type { FrameSource } from '../ring/gossip.ts';
-import type { QuarantineRules, QuarantineSet } from '../ring/merge/quarantine.ts';
-import type { PeerTable, PeerTableOptions } from '../ring/peers.ts';
 import type { Network } from './network.ts';
 import type { Resettable, StreamSocket } from './tcp/socket.ts';
 import type { TlsTerms } from './tls/tls-socket.ts';
@@ -126,7 +127,7 @@ export interface FenceContext {
   starting(): boolean;
   readonly pendingFrames: PendingFrames;
   readonly peers: PeerTable;
-  readonly tally: Tally;
+  readonly counters: Counters;
   /** Access to what is below the label. */
   readonly payload: PayloadAccess;
   /** Milliseconds since the Unix epoch that never run backwards, comparable across threads. */
@@ -267,8 +268,8 @@ export interface DataPath {
   answered(address?: string): void;
   /** Tells workers that keys or quarantine rules changed. */
   payloadRulesChanged(): void;
-  /** The buffers that this path's own worker threads count in (tally.ts); the context's tally is not among them. */
-  tallies(): readonly ArrayBufferLike[];
+  /** The buffers that this path's own worker threads count in (counters.ts); the context's buffer is not among them. */
+  counterBuffers(): readonly ArrayBufferLike[];
   /** Keeps forwarding, new frames too, until the app has gone and its last frames are out, or `graceMs` have passed. */
   drain(graceMs: number): Promise<void>;
   /** Closes everything now and says what that cut. */
@@ -290,8 +291,8 @@ export interface FloodOptions {
   /** Rejected packets a second that make a flood; 0: the kernel never drops them. */
   readonly packetsPerSecond: number;
   rules(): FenceRules;
-  /** The buffer that the fence's tally counts in. */
-  readonly tallyBuffer: ArrayBufferLike;
+  /** The buffer of the fence's counters. */
+  readonly counterBuffer: ArrayBufferLike;
 }
 
 /** The listen path: the fence binds `listen`, the app binds `app` and advertises `listen`. */
@@ -303,8 +304,8 @@ export interface ListenOptions {
   readonly flood?: FloodOptions;
 }
 
-/** Where one thread puts what is to be inspected (inspection/ring.ts): packets and streams, passed and rejected. */
-export interface InspectionRings {
+/** Where one thread puts what is to be inspected (inspection/queue.ts): packets and streams, passed and rejected. */
+export interface InspectionQueues {
   readonly own: SharedArrayBuffer;
   readonly rejected: SharedArrayBuffer;
   readonly ownStreams: SharedArrayBuffer;
@@ -325,8 +326,8 @@ export interface WorkerOptions {
   readonly floodPacketsPerSecond: number;
   payload(): PayloadRules;
   /** Where the thread puts what is to be inspected; undefined while inspection is off. */
-  readonly rings: InspectionRings | undefined;
-  /** Frames wait in the rings that should be inspected soon. */
+  readonly queues: InspectionQueues | undefined;
+  /** Frames wait in the queues that should be inspected soon. */
   inspect(): void;
 }
 

@@ -1,4 +1,8 @@
 /** The way of a frame through the core, the same on every path: look up, decide, record. */
+
+import { MEMORY, type PeerHandle } from '../gossip/peers.ts';
+import { SENDER_FRESH_MS } from '../gossip/read-gossip.ts';
+import { type FrameCells, frameCells, type TrafficClass } from '../policy/counters.ts';
 import {
   type Decision,
   type Direction,
@@ -15,12 +19,9 @@ import {
   VIEW,
 } from '../policy/decide.ts';
 import type { LimitedReason, RejectReason, ShieldReason } from '../policy/reason.ts';
-import { type FrameCells, frameCells, type TrafficClass } from '../policy/tally.ts';
 import { ADDRESS_BYTES, parseAddress } from '../protocol/address.ts';
 import { sameBytes } from '../protocol/label.ts';
 import type { Transport } from '../protocol/stream-header.ts';
-import { MEMORY, type PeerHandle } from '../ring/peers.ts';
-import { SENDER_FRESH_MS } from '../ring/read-gossip.ts';
 import type { Endpoint, FenceContext, UnclearPeer } from './engine.ts';
 import { PRESENCE_VALID_MS } from './pending-frames.ts';
 
@@ -140,7 +141,7 @@ export function recordRuling(
   passedBytes = 0,
 ): void {
   const passes = decision.verdict === 'pass';
-  context.tally.counted(cells, passes ? passedBytes : 0);
+  context.counters.counted(cells, passes ? passedBytes : 0);
   if (frame.direction === 'inbound') learn(context, frame, peer, view, nowMs);
   else if (passes) peer.known(context).sent(nowMs);
   if (isReported) report(context, frame, decision, nowMs);
@@ -210,7 +211,7 @@ export function judgeLate(context: FenceContext, frame: SeenFrame, first: Decisi
   const wouldReject = decision.wouldReject
     .filter(({ stage }) => !first.wouldReject.some((known) => known.stage === stage))
     .map((later) => (later.reason === harm ? { ...later, reason } : later));
-  context.tally.wouldReject(frame, wouldReject);
+  context.counters.wouldReject(frame, wouldReject);
   report(context, frame, { ...decision, reason: undefined, wouldReject }, nowMs);
 }
 
@@ -250,7 +251,7 @@ interface UnreadFrame extends TrafficClass {
 
 /** Counts and reports a frame that is refused without having been read. */
 export function refuseUnread(context: FenceContext, frame: UnreadFrame, reason: LimitedReason): void {
-  context.tally.limited(frame, frame.labelState, reason);
+  context.counters.limited(frame, frame.labelState, reason);
   context.onRejection({ ...frame, atMs: context.now(), reason, label: NO_LABEL });
 }
 

@@ -2,6 +2,10 @@
  * One packet through the core, the same on every path: label, verdict, shield, and what is sent of it. Works on bytes where they are;
  * for a packet that passes unchanged nothing is copied.
  */
+
+import { createQuarantine, NO_QUARANTINE_RULES } from '../gossip/merge/quarantine.ts';
+import { FOR_MEMBERS_ONLY, quarantinePacket } from '../gossip/merge/quarantine-messages.ts';
+import { isSkipped } from '../gossip/read-gossip.ts';
 import { appSealForm, type Direction, type FrameState, labelStateOf, wireSealForm } from '../policy/decide.ts';
 import type { ShieldReason } from '../policy/reason.ts';
 import { harmOfPacket, type MayReach } from '../policy/shield.ts';
@@ -20,9 +24,6 @@ import { MESSAGE_TYPE } from '../protocol/message-type.ts';
 import { isFencePing, type Message } from '../protocol/messages.ts';
 import { decodePacket } from '../protocol/packet.ts';
 import type { Transport } from '../protocol/stream-header.ts';
-import { createQuarantine, NO_QUARANTINE_RULES } from '../ring/merge/quarantine.ts';
-import { FOR_MEMBERS_ONLY, quarantinePacket } from '../ring/merge/quarantine-messages.ts';
-import { isSkipped } from '../ring/read-gossip.ts';
 import { mayBeSealed, notePacketOfApp } from './app.ts';
 import type { FenceContext } from './engine.ts';
 import {
@@ -178,11 +179,11 @@ class Gate implements PacketGate, SeenFrame {
 
   /** Whether a packet with news leaves that cannot wait any longer. While its member has not answered, only a probe does, without the news. */
   #leavesWithoutWaiting(nowMs: number): boolean {
-    const { pendingFrames, tally } = this.#context;
+    const { pendingFrames, counters } = this.#context;
     if (!pendingFrames.isUnanswered(this.peer.address)) this.peer.checked(nowMs);
     else if (this.#payload.isUrgent()) this.#payload.stripNews();
     else {
-      tally.dropped('backlog_full');
+      counters.dropped('backlog_full');
       return false;
     }
     return true;
@@ -395,7 +396,7 @@ export class PacketPayload {
     if (quarantine !== undefined) {
       const way = { ...this.#way, answer: false };
       const { packet, stripped, dropped } = quarantinePacket(plain, quarantine, way, this.#withoutNews);
-      this.#context.tally.quarantined(stripped, dropped);
+      this.#context.counters.quarantined(stripped, dropped);
       if (packet === undefined) return undefined;
       kept = packet;
     }
@@ -403,7 +404,7 @@ export class PacketPayload {
     const wanted = direction === 'inbound' ? appSealForm(snapshot().settings, labelled) : wireSealForm(labelled);
     const form = reforms ? wanted : opened.form;
     if (kept === plain && form === opened.form) return this.body();
-    this.#context.tally.resealed(direction, 'packet');
+    this.#context.counters.resealed(direction, 'packet');
     const aad = form === 'label' ? this.#context.label : NO_BYTES;
     return sealPacket(this.#keyring, kept, aad, opened.version, opened.key);
   }
@@ -416,12 +417,12 @@ export class PacketPayload {
     if (this.#keyring === undefined) return undefined;
     // Also where it carries no header: a fence without keys may have taken it off a native member's packet.
     const opened = openSealedPacket(this.#keyring, this.body(), this.#context.label);
-    const { tally } = this.#context;
+    const { counters } = this.#context;
     if (opened.ok) {
       this.#opened = opened.value;
-      tally.sealed(this.#way.direction, 'packet', opened.value.form);
+      counters.sealed(this.#way.direction, 'packet', opened.value.form);
     } else if (opened.reason === 'padding' || opened.reason === 'plaintext_empty') return 'harm';
-    else if (looksEncrypted(this.body())) tally.sealed(this.#way.direction, 'packet', 'no_key');
+    else if (looksEncrypted(this.body())) counters.sealed(this.#way.direction, 'packet', 'no_key');
     return undefined;
   }
 

@@ -1,5 +1,5 @@
 /** Chooses the rejections that the engine's thread reports to the main thread. The counters have them all. */
-import { BoundedTable } from '../ring/bounded.ts';
+import { BoundedTable } from '../gossip/bounded.ts';
 import { createTokenBucket } from './collections.ts';
 import type { Rejection } from './engine.ts';
 

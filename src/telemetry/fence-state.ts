@@ -5,15 +5,15 @@ import type { StageMachine } from '../adoption/stage-guard.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import type { FenceTls } from '../config/secrets/certificates.ts';
 import type { GossipKeys } from '../config/secrets/keys.ts';
-import type { FenceAdmission } from '../dns/admission.ts';
+import type { FenceAdmission } from '../discovery/admission.ts';
+import { otherPortsText } from '../gossip/other-ports.ts';
+import type { PeerRecord, PeerTable } from '../gossip/peers.ts';
+import type { Seals } from '../gossip/seals.ts';
+import type { GossipView } from '../gossip/view.ts';
 import { unfencedServicesNote } from '../policy/ring-services.ts';
 import { STAGE_INDEX, type Stage } from '../policy/stage.ts';
 import type { DataPath, FenceContext } from '../proxy/engine.ts';
-import type { InspectionSkipped } from '../proxy/inspection/ring.ts';
-import { otherPortsText } from '../ring/other-ports.ts';
-import type { PeerRecord, PeerTable } from '../ring/peers.ts';
-import type { Ring } from '../ring/ring.ts';
-import type { Seals } from '../ring/seals.ts';
+import type { InspectionSkipped } from '../proxy/inspection/queue.ts';
 import type { GatewayState } from './gateway-state.ts';
 import type { RecentRejections } from './recent-rejections.ts';
 
@@ -29,7 +29,7 @@ export interface FenceState {
   readonly rejections: Omit<RecentRejections, 'note' | 'excerpt'>;
   readonly inspection: {
     /** What gossip says of the ring; undefined while inspection is off. */
-    readonly ring: Ring | undefined;
+    readonly gossip: GossipView | undefined;
     /** Who can open whose encrypted gossip; undefined while inspection is off. */
     readonly seals: Pick<Seals, 'peers' | 'evictions'> | undefined;
     readonly keys: Pick<GossipKeys, 'count' | 'problem'>;
@@ -46,8 +46,8 @@ export interface FenceState {
     /** Addresses of members whose failed join cannot be made up without the gossip keys. */
     joinsWithoutKeys(): readonly string[];
   };
-  /** Every buffer that this fence counts in; readTallies sums them. */
-  tallies(): readonly ArrayBufferLike[];
+  /** Every buffer that this fence counts in; readCounters sums them. */
+  counterBuffers(): readonly ArrayBufferLike[];
 }
 
 /** What is known of the other members of the ring, and what that means for each stage. It is about a second old at most. */
@@ -95,7 +95,7 @@ export function otherPortsNote({
   inspection,
 }: Pick<FenceState, 'config' | 'context' | 'inspection'>): string[] {
   if (mode.kind !== 'transparent') return [];
-  const members = inspection.ring?.onOtherPorts(context.now()) ?? [];
+  const members = inspection.gossip?.onOtherPorts(context.now()) ?? [];
   const services = unfencedServicesNote(context.admission().services, mode.port, mode.peerPorts);
   return members.length > 0 ? [otherPortsText(members, mode.peerPorts), ...services] : services;
 }

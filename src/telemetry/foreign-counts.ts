@@ -1,13 +1,13 @@
 /** Counts foreign frames for the metrics. It works at a scrape, from what the fences have recorded anyway. */
 
-import type { TallyReading } from '../policy/tally.ts';
+import type { CounterReading } from '../policy/counters.ts';
 import type { FenceState } from './fence-state.ts';
 import { isKnock } from './knock-counts.ts';
 import { type MetricValue, one } from './metrics/metrics-page.ts';
 import { FOREIGN_LABELS_MAX, type ForeignLabel } from './recent-rejections.ts';
 
 /** Inbound frames that were rejected for their label or sender, or that passed only because the stage was `observe`. */
-export function countKnocks({ rejected, wouldReject }: TallyReading): number {
+export function countKnocks({ rejected, wouldReject }: CounterReading): number {
   return [...rejected, ...wouldReject.filter(({ stage }) => stage === 'accept')]
     .filter(isKnock)
     .reduce((sum, { value }) => sum + value, 0);

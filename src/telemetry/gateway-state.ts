@@ -1,6 +1,7 @@
 /** What a gateway knows besides its fences, as the metrics and the admin API read it; and its fences by ring. */
+
+import type { MergeAlarm, MergeWarning } from '../gossip/merge/merged-rings.ts';
 import { escapeBytes } from '../protocol/codec/text.ts';
-import type { MergeAlarm, MergeWarning } from '../ring/merge/merged-rings.ts';
 import type { FenceState } from './fence-state.ts';
 import { alarmKey, warningKey } from './log/ring-log.ts';
 import type { RingTotals } from './metrics/ring-totals.ts';
@@ -78,7 +79,7 @@ export function findingsOf(
   { fences }: Pick<LocalRing, 'fences'>,
   nowMs: number,
 ): { readonly alarms: readonly MergeAlarm[]; readonly warnings: readonly MergeWarning[] } | undefined {
-  const rings = fences.flatMap(({ inspection }) => inspection.ring ?? []);
+  const rings = fences.flatMap(({ inspection }) => inspection.gossip ?? []);
   if (rings.length === 0) return undefined;
   const once = <Finding>(found: readonly Finding[], keyOf: (finding: Finding) => string) => [
     ...new Map(found.map((finding) => [keyOf(finding), finding])).values(),
@@ -86,11 +87,11 @@ export function findingsOf(
   return {
     // Whoever met a foreigner first knows who brought it.
     alarms: once(
-      rings.flatMap((ring) => ring.alarms(nowMs)).sort((a, b) => b.broughtBy.atMs - a.broughtBy.atMs),
+      rings.flatMap((gossip) => gossip.alarms(nowMs)).sort((a, b) => b.broughtBy.atMs - a.broughtBy.atMs),
       alarmKey,
     ),
     warnings: once(
-      rings.flatMap((ring) => ring.warnings(nowMs)),
+      rings.flatMap((gossip) => gossip.warnings(nowMs)),
       warningKey,
     ),
   };

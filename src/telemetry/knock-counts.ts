@@ -1,7 +1,8 @@
 /** Counts who knocked in the last hour, minute by minute. */
+
+import { BoundedTable } from '../gossip/bounded.ts';
 import type { RejectReason } from '../policy/reason.ts';
 import type { Rejection } from '../proxy/engine.ts';
-import { BoundedTable } from '../ring/bounded.ts';
 
 const MINUTE_MS = 60_000;
 export const KNOCKS_WINDOW_MS = 60 * MINUTE_MS;

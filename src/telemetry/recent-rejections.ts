@@ -1,7 +1,8 @@
-/** Keeps the recent rejections and foreign labels for people to read, in bounded tables. The exact counts are in the tally (policy/tally.ts). */
+/** Keeps the recent rejections and foreign labels for people to read, in bounded tables. The exact counts are in the counters (policy/counters.ts). */
+
+import type { FrameSource } from '../gossip/gossip.ts';
 import { escapeBytes } from '../protocol/codec/text.ts';
 import type { Endpoint, Rejection } from '../proxy/engine.ts';
-import type { FrameSource } from '../ring/gossip.ts';
 import { KnockCounts, type KnockReading } from './knock-counts.ts';
 
 /** Rows of rejections; the one seen longest ago goes first. */
@@ -13,7 +14,7 @@ export const FOREIGN_LABELS_MAX = 1_000;
 /** Peers with a foreign label that are told apart. */
 export const FOREIGN_PEERS_MAX = 10_000;
 
-/** Rejections that are recorded in one second. In a flood the others are left out here; the tally still counts them. */
+/** Rejections that are recorded in one second. In a flood the others are left out here; the counters still count them. */
 export const REJECTIONS_PER_SECOND_MAX = 1_000;
 
 /** The rejections of one peer address for one reason, direction, transport and kind. */

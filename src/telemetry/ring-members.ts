@@ -2,8 +2,8 @@
 import { type Belonging, belongingOf } from '../adoption/readiness/belonging.ts';
 import type { Evidence } from '../adoption/readiness/evidence.ts';
 import { hasForeignFence } from '../adoption/readiness/evidence.ts';
-import { tupleKey } from '../ring/gossip.ts';
-import { isLiving, type MemberView } from '../ring/members.ts';
+import { tupleKey } from '../gossip/gossip.ts';
+import { isLiving, type MemberView } from '../gossip/members.ts';
 import type { FenceState } from './fence-state.ts';
 
 export interface JudgedMember extends Belonging {
@@ -13,11 +13,11 @@ export interface JudgedMember extends Belonging {
 }
 
 /** Every member that one fence knows; none while inspection is off. */
-export function judgedMembers({ inspection: { ring }, adoption, context }: FenceState): JudgedMember[] {
-  if (ring === undefined) return [];
+export function judgedMembers({ inspection: { gossip }, adoption, context }: FenceState): JudgedMember[] {
+  if (gossip === undefined) return [];
   const situation = adoption.evidence.situation();
   const rows = new Map(situation.evidence.map((row) => [row.name, row]));
-  return ring.members(context.now()).map((member) => {
+  return gossip.members(context.now()).map((member) => {
     const row = rows.get(member.name);
     // The evidence may be a second older, and the member may have moved.
     const shown = row?.address === member.address ? row : undefined;
@@ -31,18 +31,18 @@ export const INFORMED_FENCES_MAX = 3;
 
 /** The fences that know most: those with foreigners first, so that no merge is missed. Without an app a fence only knows the past. */
 export function informedFences(fences: readonly FenceState[]): FenceState[] {
-  const inspecting = fences.filter(({ inspection }) => inspection.ring !== undefined);
+  const inspecting = fences.filter(({ inspection }) => inspection.gossip !== undefined);
   const up = inspecting.filter(({ path }) => path.appUp() !== false);
   return (up.length > 0 ? up : inspecting)
-    .map((fence) => ({ fence, foreigners: livingForeigners(fence), size: fence.inspection.ring?.size() ?? 0 }))
+    .map((fence) => ({ fence, foreigners: livingForeigners(fence), size: fence.inspection.gossip?.size() ?? 0 }))
     .sort((a, b) => b.foreigners - a.foreigners || b.size - a.size)
     .slice(0, INFORMED_FENCES_MAX)
     .map(({ fence }) => fence);
 }
 
-function livingForeigners({ inspection: { ring }, context }: FenceState): number {
-  if (ring === undefined || ring.alarmsRaised() === 0) return 0;
-  return ring.alarms(context.now()).filter(({ name }) => isLiving({ state: ring.stateOf(name) })).length;
+function livingForeigners({ inspection: { gossip }, context }: FenceState): number {
+  if (gossip === undefined || gossip.alarmsRaised() === 0) return 0;
+  return gossip.alarms(context.now()).filter(({ name }) => isLiving({ state: gossip.stateOf(name) })).length;
 }
 
 /** Each member once. Where fences differ, what speaks against a member counts most, and then what speaks for it. */

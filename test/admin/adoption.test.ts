@@ -15,9 +15,9 @@ import {
   SECOND_MS,
   situation,
 } from '../adoption/readiness/evidence-rows.ts';
+import { START_MS } from '../gossip/frames.ts';
+import { mergedRing } from '../gossip/merged-ring.ts';
 import { matches } from '../matches.ts';
-import { START_MS } from '../ring/frames.ts';
-import { mergedRing } from '../ring/merged-ring.ts';
 import type { StateChange } from '../telemetry/fence-state.ts';
 import { adminFence, type MachineChange, processOf, request } from './helpers.ts';
 
@@ -211,7 +211,7 @@ t.test('members whose fence answers are fenced', async (t) => {
   const [first] = ring.members(nowMs);
   const given = situation([row({ name: first?.name ?? '' })]);
   const { body } = await route(
-    processOf(knownFence({ inspection: { ring }, context: { now: () => nowMs } }, { situation: given })),
+    processOf(knownFence({ inspection: { gossip: ring }, context: { now: () => nowMs } }, { situation: given })),
     request('/api/v1/members'),
     '',
   );

@@ -3,10 +3,10 @@
 import type { AdminRequest } from '../../src/admin/http.ts';
 import { removable, type Situation, type Step } from '../../src/adoption/readiness/readiness.ts';
 import { createStageMachine, type StageChange } from '../../src/adoption/stages.ts';
+import type { GossipView } from '../../src/gossip/view.ts';
+import { frameCells } from '../../src/policy/counters.ts';
 import { createSnapshot, decide } from '../../src/policy/decide.ts';
 import type { Stage } from '../../src/policy/stage.ts';
-import { frameCells } from '../../src/policy/tally.ts';
-import type { Ring } from '../../src/ring/ring.ts';
 import type { FenceState, ProcessState } from '../../src/telemetry/fence-state.ts';
 import type { RejectionRow } from '../../src/telemetry/recent-rejections.ts';
 import { situation } from '../adoption/readiness/evidence-rows.ts';
@@ -33,7 +33,7 @@ const safe = (to: Stage): Step => ({ to, readiness: 'safe', against: [], against
 /** A fence at accept that rejected one foreign stream and passed one unlabelled packet, changed by `change`. */
 export function adminFence(change: StateChange = {}, more: MachineChange = {}): RecordedFence {
   const { stage = 'accept', step = safe, member } = more;
-  const { fence, tally } = fenceState({ context: { now: () => 5_000 } });
+  const { fence, counters } = fenceState({ context: { now: () => 5_000 } });
   const { dialects, ceiling } = { ...fence.config, ...change.config };
   const changes: StageChange[] = [];
   const machine = createStageMachine({
@@ -55,8 +55,8 @@ export function adminFence(change: StateChange = {}, more: MachineChange = {}): 
   const peer = { admitted: true, proven: false, foreign: false };
   const snapshot = createSnapshot({ stage, ...settings });
   const stream = { direction: 'inbound', transport: 'native', kind: 'stream' } as const;
-  tally.counted(frameCells(stream, 'foreign', decide({ ...stream, state: 'foreign' }, peer, snapshot)), 0);
-  tally.counted(
+  counters.counted(frameCells(stream, 'foreign', decide({ ...stream, state: 'foreign' }, peer, snapshot)), 0);
+  counters.counted(
     frameCells({ ...stream, kind: 'packet' }, 'none', decide({ ...stream, state: 'none' }, peer, snapshot)),
     0,
   );
@@ -74,7 +74,7 @@ export function adminFence(change: StateChange = {}, more: MachineChange = {}): 
     },
     ...(member === undefined
       ? {}
-      : { inspection: { ring: { app: () => member, members: () => [] } as unknown as Ring } }),
+      : { inspection: { gossip: { app: () => member, members: () => [] } as unknown as GossipView } }),
     adoption: {
       machine,
       evidence: { situation: () => known, evidence: () => known.evidence, step, removable: () => removable(known) },

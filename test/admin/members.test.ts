@@ -2,16 +2,16 @@
 import t from 'tap';
 import { route } from '../../src/admin/routes.ts';
 import type { Status } from '../../src/admin/status.ts';
-import { createRing } from '../../src/ring/ring.ts';
+import { createGossipView } from '../../src/gossip/view.ts';
 import type { FenceState } from '../../src/telemetry/fence-state.ts';
+import { START_MS } from '../gossip/frames.ts';
+import { alive, mergedRing } from '../gossip/merged-ring.ts';
 import { lacks, matches } from '../matches.ts';
-import { START_MS } from '../ring/frames.ts';
-import { alive, mergedRing } from '../ring/merged-ring.ts';
 import type { StateChange } from '../telemetry/fence-state.ts';
 import { adminFence, processOf, request } from './helpers.ts';
 
 const merged = (ring = mergedRing(), nowMs = START_MS + 60_000, change: StateChange = {}) =>
-  adminFence({ ...change, context: { now: () => nowMs }, inspection: { ...change.inspection, ring } });
+  adminFence({ ...change, context: { now: () => nowMs }, inspection: { ...change.inspection, gossip: ring } });
 const get = async (path: string, ...fences: FenceState[]) => {
   const { status, body } = await route(processOf(...fences), request(path), '');
   return { status, value: JSON.parse(body) };
@@ -86,7 +86,7 @@ t.test('members, foreigners, keys, instances, findings', async (t) => {
 });
 
 t.test('the answer is bounded', async (t) => {
-  const ring = createRing({
+  const ring = createGossipView({
     startedMs: START_MS,
     identity: { cidrs: [], names: [] },
     graceMs: 0,
@@ -157,7 +157,12 @@ t.test('the status counts and spells out', async (t) => {
 });
 
 t.test('what cannot be told is said', async (t) => {
-  const ring = createRing({ startedMs: START_MS, identity: { cidrs: [], names: [] }, graceMs: 0, proven: () => false });
+  const ring = createGossipView({
+    startedMs: START_MS,
+    identity: { cidrs: [], names: [] },
+    graceMs: 0,
+    proven: () => false,
+  });
   const notes = async (nowMs: number) =>
     ((await get('/api/v1/status', merged(ring, nowMs))).value as Status).fences[0]?.notes ?? [];
   matches(t, (await notes(START_MS)).slice(-2), [/^Merges cannot be told here/, /^Warming up/]);

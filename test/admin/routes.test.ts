@@ -3,9 +3,9 @@ import t from 'tap';
 import { route } from '../../src/admin/routes.ts';
 import type { Status } from '../../src/admin/status.ts';
 import { createAdmission, NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
+import { START_MS } from '../gossip/frames.ts';
+import { mergedRing } from '../gossip/merged-ring.ts';
 import { matches } from '../matches.ts';
-import { START_MS } from '../ring/frames.ts';
-import { mergedRing } from '../ring/merged-ring.ts';
 import { adminFence, processOf, REJECTION, request } from './helpers.ts';
 
 const get = (path: string, view = processOf()) => route(view, request(path), '');
@@ -96,7 +96,7 @@ t.test('the status says what a fence does not protect', async (t) => {
     (JSON.parse((await get('/api/v1/status', processOf(adminFence(change)))).body) as Status).fences[0]?.tls;
   t.strictSame(await status({ tls }), { notAfter: '1970-01-01T00:00:01.000Z', problem: why });
   t.equal(await status({}), null);
-  const merged = { inspection: { ring: mergedRing() }, context: { now: () => START_MS + 60_000 } };
+  const merged = { inspection: { gossip: mergedRing() }, context: { now: () => START_MS + 60_000 } };
   matches(t, await notes({ ...merged, adoption: { machine: { stage: () => 'observe' } } }), [
     'NOT PROTECTED YET: at observe every frame passes, those with a foreign label too.',
     /^To part the rings: /,

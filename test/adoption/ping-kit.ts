@@ -35,7 +35,7 @@ export function pingerOf(more: Partial<PingerOptions> & { mode?: FenceConfig['mo
   const { context } = makeContext();
   const config = { mode: more.mode ?? LISTEN, dialects: DIALECTS, encryption: { keyFiles: [], reseal: false } };
   const streams = { transport: 'native' } as const;
-  const options = { config, context, streams, network: OWN_NETWORK, clock: PATIENT, tallies: () => [], ...more };
+  const options = { config, context, streams, network: OWN_NETWORK, clock: PATIENT, counterBuffers: () => [], ...more };
   return { context: options.context, pinger: createPinger(options) };
 }
 

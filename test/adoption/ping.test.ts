@@ -3,8 +3,8 @@ import type { Socket } from 'node:net';
 import t from 'tap';
 import { answerTimeout, PACKET_WAIT_MS, type PingerOptions } from '../../src/adoption/ping.ts';
 import type { FenceConfig } from '../../src/config/resolve.ts';
+import { COUNTER_BYTES, createCounters, frameCells } from '../../src/policy/counters.ts';
 import { decide } from '../../src/policy/decide.ts';
-import { createTally, frameCells, TALLY_BYTES } from '../../src/policy/tally.ts';
 import { SYSTEM_CLOCK } from '../../src/process/clock.ts';
 import { parseAddress } from '../../src/protocol/address.ts';
 import { compressMessage } from '../../src/protocol/codec/compression.ts';
@@ -139,12 +139,12 @@ t.test('who cannot be asked', async (t) => {
 });
 
 t.test('what the ring speaks, where the configuration leaves it open', async (t) => {
-  const buffer = new ArrayBuffer(TALLY_BYTES);
-  const tally = createTally(buffer);
+  const buffer = new ArrayBuffer(COUNTER_BYTES);
+  const counters = createCounters(buffer);
   const { context } = makeContext({ stage: 'accept' });
   let nowMs = 0;
   const clock = { ...SYSTEM_CLOCK, now: () => nowMs };
-  const { pinger } = pingerOf({ clock, context, streams: { transport: 'auto' }, tallies: () => [buffer] });
+  const { pinger } = pingerOf({ clock, context, streams: { transport: 'auto' }, counterBuffers: () => [buffer] });
   const spoken = () => {
     nowMs += 10_001;
     const round = pinger.round();
@@ -155,7 +155,7 @@ t.test('what the ring speaks, where the configuration leaves it open', async (t)
     const where = { direction: 'inbound', transport, kind: 'stream' } as const;
     const view = { admitted: true, proven: false, foreign: false };
     for (let i = 0; i < times; i++)
-      tally.counted(frameCells(where, state, decide({ ...where, state }, view, context.snapshot())), 0);
+      counters.counted(frameCells(where, state, decide({ ...where, state }, view, context.snapshot())), 0);
   };
   t.equal(spoken(), undefined, 'nothing was seen');
   see('dskit', 'foreign', 9);

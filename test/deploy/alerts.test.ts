@@ -6,8 +6,8 @@ import t, { type Test } from 'tap';
 import { ALERTS } from '../../scripts/monitoring/alerts.ts';
 import { podsOf } from '../../src/policy/ring-pods.ts';
 import { podState } from '../admin/gateway-state.ts';
+import { mergedRing } from '../gossip/merged-ring.ts';
 import { requireTools } from '../lab/tools.ts';
-import { mergedRing } from '../ring/merged-ring.ts';
 import type { StateChange } from '../telemetry/fence-state.ts';
 import { rejection } from '../telemetry/helpers.ts';
 import { interpolate, panelOf } from './dashboard.ts';
@@ -45,9 +45,9 @@ const listed = (name: string, lastSuccessMs: number, addresses: number): StateCh
 
 const knocks =
   (when: (minute: number) => boolean): NonNullable<Scene['count']> =>
-  (minute, tally, rejections) => {
+  (minute, counters, rejections) => {
     if (!when(minute)) return;
-    tally.limited(INBOUND, 'foreign', 'label_foreign');
+    counters.limited(INBOUND, 'foreign', 'label_foreign');
     rejections.note(rejection({ atMs: NOW_MS }));
   };
 
@@ -60,24 +60,24 @@ const CASES: Readonly<Record<string, Case>> = {
   },
   'every fence sees a merge': {
     minutes: 6,
-    all: { inspection: { ring: mergedRing() } },
+    all: { inspection: { gossip: mergedRing() } },
     fires: { RingsMerged: TEMPO },
     shows: { 'Merge alarms and warnings': 1 },
   },
   'one fence sees a merge': {
     minutes: 16,
-    all: { inspection: { ring: gossipOf([1, 2, 3, 9]) } },
-    third: { inspection: { ring: mergedRing() } },
+    all: { inspection: { gossip: gossipOf([1, 2, 3, 9]) } },
+    third: { inspection: { gossip: mergedRing() } },
     fires: { RingsMerged: TEMPO },
     shows: { [OWN]: 'No: merged' },
   },
   'a member is outside of the rules': {
     minutes: 6,
-    third: { inspection: { ring: gossipOf([1, 2, 9]) } },
+    third: { inspection: { gossip: gossipOf([1, 2, 9]) } },
     fires: { MergeSuspected: TEMPO },
     shows: { [OWN]: 'In doubt' },
   },
-  'inspection is off': { minutes: 1, all: { inspection: { ring: undefined } }, shows: { [OWN]: 'Cannot tell' } },
+  'inspection is off': { minutes: 1, all: { inspection: { gossip: undefined } }, shows: { [OWN]: 'Cannot tell' } },
   'a knock every third minute': {
     minutes: 16,
     count: knocks((minute) => minute % 3 === 1),
@@ -131,12 +131,12 @@ const CASES: Readonly<Record<string, Case>> = {
   'a target that never was a fence is down': { minutes: 3, isDown: () => true },
   'an app is down, and its fence remembers a merge': {
     minutes: 11,
-    third: { path: { appUp: () => false }, inspection: { ring: mergedRing() } },
+    third: { path: { appUp: () => false }, inspection: { gossip: mergedRing() } },
     fires: { FenceWithoutApp: TEMPO },
   },
   'a member has no fence': {
     minutes: 16,
-    all: { inspection: { ring: gossipOf([1, 2, 3, 4]) } },
+    all: { inspection: { gossip: gossipOf([1, 2, 3, 4]) } },
     fires: { AppWithoutFence: TEMPO },
     shows: { [OWN]: 'No merge seen' },
   },

@@ -1,7 +1,8 @@
 /** Input for `promtool test rules` that no test writes: the program's own metrics pages, scraped once a minute while a scene plays. */
+
+import { createGossipView, type GossipView } from '../../src/gossip/view.ts';
+import type { Counters } from '../../src/policy/counters.ts';
 import type { Stage } from '../../src/policy/stage.ts';
-import type { Tally } from '../../src/policy/tally.ts';
-import { createRing, type Ring } from '../../src/ring/ring.ts';
 import type { GatewayState } from '../../src/telemetry/gateway-state.ts';
 import { createMetrics } from '../../src/telemetry/metrics/metrics.ts';
 import type { MetricsPage } from '../../src/telemetry/metrics/metrics-page.ts';
@@ -9,9 +10,9 @@ import { createRingMetrics } from '../../src/telemetry/metrics/ring-metrics.ts';
 import { createRecentRejections, type RecentRejections } from '../../src/telemetry/recent-rejections.ts';
 import { gatewayState } from '../admin/gateway-state.ts';
 import { row, situation } from '../adoption/readiness/evidence-rows.ts';
+import { START_MS } from '../gossip/frames.ts';
+import { alive, BASE } from '../gossip/merged-ring.ts';
 import { parseMetrics } from '../lab/metrics.ts';
-import { START_MS } from '../ring/frames.ts';
-import { alive, BASE } from '../ring/merged-ring.ts';
 import { changed, fenceState, type StateChange } from '../telemetry/fence-state.ts';
 
 type Labels = Readonly<Record<string, string>>;
@@ -22,7 +23,7 @@ export interface Scene {
   readonly stages?: readonly [Stage, Stage, Stage];
   readonly all?: StateChange;
   /** What each fence counts before the scrape of that minute. */
-  readonly count?: (minute: number, tally: Tally, rejections: RecentRejections) => void;
+  readonly count?: (minute: number, counters: Counters, rejections: RecentRejections) => void;
   readonly third?: StateChange;
   readonly gateway?: Partial<GatewayState>;
   readonly reloadFails?: boolean;
@@ -39,9 +40,9 @@ export interface Setup {
 export const NOW_MS = START_MS + 60_000;
 
 /** Gossip that names a member at each 10.0.0.HOST. Hosts below 8 are admitted. */
-export function gossipOf(hosts: readonly number[]): Ring {
+export function gossipOf(hosts: readonly number[]): GossipView {
   const identity = { cidrs: [{ address: '10.0.0.0', prefix: 29, family: 'ipv4' }], names: [] } as const;
-  const ring = createRing({ startedMs: START_MS, warmUpMs: 0, identity, graceMs: 10_000, proven: () => false });
+  const ring = createGossipView({ startedMs: START_MS, warmUpMs: 0, identity, graceMs: 10_000, proven: () => false });
   ring.frame(BASE, undefined);
   for (const host of hosts) ring.message(BASE, alive(`a-${host}`, host));
   return ring;
@@ -50,17 +51,17 @@ export function gossipOf(hosts: readonly number[]): Ring {
 /** The members whose fences have answered. */
 const FENCED = [1, 2, 3].map((host) => row({ name: `a-${host}`, address: `10.0.0.${host}` }));
 
-function member(name: string, cluster: string, stage: Stage, ring: Ring, ...changes: readonly StateChange[]) {
+function member(name: string, cluster: string, stage: Stage, ring: GossipView, ...changes: readonly StateChange[]) {
   const rejections = createRecentRejections({ windowMs: 600_000 });
-  const { fence, tally } = fenceState({
+  const { fence, counters } = fenceState({
     config: { name, cluster, label: Buffer.from(cluster) },
     context: { now: () => NOW_MS },
     adoption: { machine: { stage: () => stage }, evidence: { situation: () => situation(FENCED) } },
-    inspection: { ring, keysMismatch: () => false },
+    inspection: { gossip: ring, keysMismatch: () => false },
     tls: { notAfterMs: () => NOW_MS, problem: () => undefined },
     rejections,
   });
-  return { fence: changes.reduce(changed, fence), tally, rejections };
+  return { fence: changes.reduce(changed, fence), counters, rejections };
 }
 
 function pageOf(kind: Kind, members: readonly ReturnType<typeof member>[], scene: Scene): MetricsPage {
@@ -100,7 +101,7 @@ async function play(
   let scraped = await Promise.all(pages.map(scrape));
   for (let minute = 0; minute <= minutes; minute++) {
     if (scene.count !== undefined) {
-      for (const { tally, rejections } of tempo) scene.count(minute, tally, rejections);
+      for (const { counters, rejections } of tempo) scene.count(minute, counters, rejections);
       scraped = await Promise.all(pages.map(scrape));
     }
     for (const [i, samples] of scraped.entries()) {

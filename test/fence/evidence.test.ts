@@ -1,14 +1,14 @@
 import t from 'tap';
 import { composeEvidence, type EvidenceParts } from '../../src/fence/evidence.ts';
+import { NO_QUARANTINE_RULES } from '../../src/gossip/merge/quarantine.ts';
+import { createPeerTable, peerTableBytes } from '../../src/gossip/peers.ts';
+import { createGossipView } from '../../src/gossip/view.ts';
 import { type Cidr, createAdmission, NO_ADMISSION_RULES, parseCidr } from '../../src/policy/admission.ts';
 import type { Stage } from '../../src/policy/stage.ts';
 import { parseAddress } from '../../src/protocol/address.ts';
-import { NO_QUARANTINE_RULES } from '../../src/ring/merge/quarantine.ts';
-import { createPeerTable, peerTableBytes } from '../../src/ring/peers.ts';
-import { createRing } from '../../src/ring/ring.ts';
 import { fenceAt, LEG, probe } from '../adoption/readiness/evidence-rows.ts';
+import { alive, appFrame, frame, START_MS } from '../gossip/frames.ts';
 import { matches } from '../matches.ts';
-import { alive, appFrame, frame, START_MS } from '../ring/frames.ts';
 
 const WINDOW_MS = 10_000;
 const memory = { peers: 100, windowMs: WINDOW_MS, foreignMs: 1_000 };
@@ -22,7 +22,7 @@ function compose(change: Partial<EvidenceParts> = {}) {
   const peers = createPeerTable(new SharedArrayBuffer(peerTableBytes(100)), memory);
   const isLocal = (address: string) => address === '10.0.0.100';
   const identity = { cidrs: [], names: [] };
-  const ring = createRing({ startedMs: START_MS, identity, graceMs: 0, proven: () => false, isLocal });
+  const ring = createGossipView({ startedMs: START_MS, identity, graceMs: 0, proven: () => false, isLocal });
   const asked: number[] = [];
   const evidence = composeEvidence({
     memory,
@@ -33,7 +33,7 @@ function compose(change: Partial<EvidenceParts> = {}) {
     readySinceMs: () => 0,
     admission: () => EVERYONE,
     now: () => nowMs,
-    ring,
+    gossip: ring,
     peers,
     dns: {
       listed: () => ['10.0.0.9'],
@@ -176,7 +176,7 @@ t.test('what memory lost is known, and what inspection never saw', async (t) => 
     quarantineRules: () => NO_QUARANTINE_RULES,
     evictions: () => ({ members: lost, own_tuples: 0, foreign_tuples: 0, addresses: 0, kv_keys: 0, instances: 0 }),
   };
-  const { evidence, at } = compose({ ring });
+  const { evidence, at } = compose({ gossip: ring });
   t.equal(evidence.situation().membersEvictedMs, 0);
   lost = 1;
   at(2_000);
@@ -192,7 +192,7 @@ t.test('what memory lost is known, and what inspection never saw', async (t) => 
   );
   matches(
     t,
-    compose({ ring: undefined })
+    compose({ gossip: undefined })
       .evidence.step('label')
       .against.map(({ code }) => code),
     ['members_unknown', 'dns_unknown', 'never_seen'],
@@ -244,11 +244,11 @@ t.test('the pod of another ring, which a gateway strips by itself, stands agains
   const pods = new Map([['other', ['10.9.0.1']]]);
   const identity = { cidrs: [], names: [] };
   const quarantineScope = () => ({ byGossip: false, pods });
-  const ring = createRing({ startedMs: START_MS, identity, graceMs: 0, proven: () => false, quarantineScope });
+  const ring = createGossipView({ startedMs: START_MS, identity, graceMs: 0, proven: () => false, quarantineScope });
   ring.message(frame(), alive('other', '10.9.0.1'));
   ring.message(frame(), alive('ours', '10.9.0.2'));
   const admission = createAdmission({ ...NO_ADMISSION_RULES, cidrs: [parseCidr('10.0.0.0/24') as Cidr] });
-  const { evidence } = compose({ ring, stage: () => 'observe', admission: () => admission });
+  const { evidence } = compose({ gossip: ring, stage: () => 'observe', admission: () => admission });
   const named = evidence.step('accept').against.flatMap(({ name }) => name ?? []);
   t.strictSame(named, ['ours']);
 });

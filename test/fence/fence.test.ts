@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net';
 import type { Test } from 'tap';
 import t from 'tap';
 import { NO_RING, type StateFile } from '../../src/adoption/state-file.ts';
-import { createLookup } from '../../src/dns/lookup.ts';
+import { createLookup } from '../../src/discovery/lookup.ts';
 import { createProbes } from '../../src/fence/adoption.ts';
 import { createEngines } from '../../src/fence/engines.ts';
 import { createCore } from '../../src/fence/fence.ts';
@@ -99,8 +99,8 @@ t.test('the admin API of whom the rules do not name is not asked', async (t) => 
         clock: createFakeClock(),
         network: OWN_NETWORK,
         adminPort,
-        ring: undefined,
-        tallies: nobody,
+        gossip: undefined,
+        counterBuffers: nobody,
       },
       { intervalMs: () => 1_000, targets: nobody, pingTargets: nobody },
     );

@@ -10,9 +10,9 @@ import { createKeyring, sealPacket } from '../../src/protocol/encryption.ts';
 import { addPacketLabel, encodeLabelHeader } from '../../src/protocol/label.ts';
 import { encodeMessage, encodePushPull } from '../../src/protocol/messages.ts';
 import { echoApp, eventually, freePort, opened, ringfence, start } from '../cli/fence-process.ts';
+import { alive } from '../gossip/merged-ring.ts';
 import { lacks, matches } from '../matches.ts';
 import { PATIENCE_MS } from '../proxy/sockets.ts';
-import { alive } from '../ring/merged-ring.ts';
 
 t.jobs = 4;
 

@@ -3,7 +3,7 @@
 import t, { type Test } from 'tap';
 import type { Readiness } from '../../src/adoption/readiness/readiness.ts';
 import type { FenceConfig } from '../../src/config/resolve.ts';
-import { createLookup } from '../../src/dns/lookup.ts';
+import { createLookup } from '../../src/discovery/lookup.ts';
 import { askIntervalMs } from '../../src/fence/adoption.ts';
 import { createEngines } from '../../src/fence/engines.ts';
 import { composeFence, type Fence } from '../../src/fence/fence.ts';
@@ -17,8 +17,8 @@ import { InspectionScheduler } from '../../src/proxy/inspection/scheduler.ts';
 import { judge } from '../../src/proxy/judge.ts';
 import { OWN_NETWORK } from '../../src/proxy/network.ts';
 import { machineAt, NONE, stepTo } from '../adoption/stages.ts';
+import { alive, foreignFrame, frame } from '../gossip/frames.ts';
 import { matches } from '../matches.ts';
-import { alive, foreignFrame, frame } from '../ring/frames.ts';
 import { configOf } from './config-kit.ts';
 
 /** A fence at `stage`, for which every step is `readiness`. */
@@ -137,7 +137,7 @@ t.test('a stage is judged by the dialects that come with it', async (t) => {
   const before = configOf({ ...app('any'), stage: 'accept' });
   const fence = await wholeFence(t, before);
   const source = { ...frame(), atMs: fence.context.now() };
-  fence.inspection.ring?.message(source, alive('m-1', '10.0.0.3'));
+  fence.inspection.gossip?.message(source, alive('m-1', '10.0.0.3'));
   fence.context.peers.unlabelled(parseAddress('10.0.0.3') as Uint8Array, fence.context.now());
   const down = (takes: string) => fence.reconfigure.refusal(configOf({ ...app(takes), stage: 'observe' }), before);
   t.equal(await down('any'), undefined, 'the app takes what is not labelled');
@@ -150,8 +150,8 @@ t.test('a peer that is rejected for a foreigner at its address is found to share
   const { context } = fence;
   const peer = { address: '10.0.0.3', port: 7946 };
   const [foreigner, atMs] = [{ ...peer, port: 7947 }, context.now()];
-  fence.inspection.ring?.message(frame({ atMs }), alive('ours', peer.address));
-  fence.inspection.ring?.message(
+  fence.inspection.gossip?.message(frame({ atMs }), alive('ours', peer.address));
+  fence.inspection.gossip?.message(
     foreignFrame('green', { atMs, peer: foreigner }),
     alive('theirs', peer.address, { Port: 7947 }),
   );

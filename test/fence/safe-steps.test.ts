@@ -5,9 +5,9 @@ import t from 'tap';
 import { compressMessage } from '../../src/protocol/codec/compression.ts';
 import { encodePushPull, type PushPullNode } from '../../src/protocol/messages.ts';
 import { echoApp, eventually, freePort } from '../cli/fence-process.ts';
+import { row } from '../gossip/frames.ts';
 import { containing, matches } from '../matches.ts';
 import { pause } from '../proxy/sockets.ts';
-import { row } from '../ring/frames.ts';
 import {
   adoption,
   ask,

@@ -1,7 +1,7 @@
 import t, { type Test } from 'tap';
 import { parseConfig } from '../../src/config/load.ts';
 import type { FenceConfig } from '../../src/config/resolve.ts';
-import { createRings } from '../../src/dns/rings.ts';
+import { createRings } from '../../src/discovery/rings.ts';
 import type { Fence } from '../../src/fence/fence.ts';
 import { createGateway } from '../../src/gateway/gateway.ts';
 import type { Guard } from '../../src/gateway/guard.ts';

@@ -19,7 +19,7 @@ const viewOf = (pods: readonly LocalPod[], problem?: string) =>
   createGatewayView({
     node: 'node-1',
     gateway: { pods: () => pods },
-    census: {
+    podIndex: {
       isKnown: () => problem === undefined,
       doubts: () => new Map([['a"', 'why']]),
       podAt: () => undefined,

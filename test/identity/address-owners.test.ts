@@ -1,16 +1,16 @@
 import t from 'tap';
 import type { Guarded } from '../../src/adoption/fleet.ts';
 import type { ProbeTarget } from '../../src/adoption/prober.ts';
+import { createGossipView } from '../../src/gossip/view.ts';
 import {
   type AddressOwnersOptions,
   createAddressOwners,
   createStrangerWatch,
 } from '../../src/identity/address-owners.ts';
-import type { Outcome } from '../../src/identity/roll-call.ts';
+import type { Outcome } from '../../src/identity/identity-probe.ts';
 import { DNS_AGE_MS } from '../../src/policy/admission.ts';
-import { createRing } from '../../src/ring/ring.ts';
+import { alive, foreignFrame, frame, START_MS } from '../gossip/frames.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
-import { alive, foreignFrame, frame, START_MS } from '../ring/frames.ts';
 
 const ADDRESS = '10.0.0.3';
 const MEMBER: ProbeTarget = { name: 'blue-3', address: ADDRESS, port: 7946 };
@@ -158,7 +158,7 @@ const NOW_MS = START_MS + 10;
 /** A ring that names `members`, each where a foreign label is spoken since. */
 function strangersStand(members: readonly string[], answers: (name: string | undefined) => Outcome) {
   const identity = { cidrs: [], names: [] };
-  const ring = createRing({ startedMs: START_MS, identity, graceMs: 0, proven: () => false });
+  const ring = createGossipView({ startedMs: START_MS, identity, graceMs: 0, proven: () => false });
   for (const [i, name] of members.entries()) {
     ring.message(frame(), alive(name, `10.0.0.${i}`));
     ring.frame(foreignFrame('blue', { atMs: NOW_MS, peer: { address: `10.0.0.${i}`, port: 50_000 } }), undefined);
@@ -167,7 +167,7 @@ function strangersStand(members: readonly string[], answers: (name: string | und
   const met: string[][] = [];
   const guarded: Guarded[] = [];
   const look = createStrangerWatch({
-    ring,
+    gossip: ring,
     fleet: { meet: async (addresses) => void met.push([...addresses]), guarded: () => guarded },
     members: () => ring.members(NOW_MS),
     async call(_, [member]) {

@@ -1,9 +1,9 @@
 import t from 'tap';
+import type { Contact } from '../../src/gossip/open-joins.ts';
 import { CERTAIN_AFTER_MS, createBurials } from '../../src/identity/burials.ts';
 import type { PushPullNode } from '../../src/protocol/messages.ts';
-import type { Contact } from '../../src/ring/open-joins.ts';
+import { row } from '../gossip/frames.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
-import { row } from '../ring/frames.ts';
 
 const SIGHTING: Contact = { address: '10.0.0.3', transport: 'dskit', atMs: 1 };
 

@@ -5,14 +5,14 @@ import { createSecureContext } from 'node:tls';
 import { createPinger } from '../../src/adoption/ping.ts';
 import type { PingResult } from '../../src/adoption/prober.ts';
 import type { FenceConfig } from '../../src/config/resolve.ts';
+import { createPeerTable, peerTableBytes } from '../../src/gossip/peers.ts';
 import { createAdmission, NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
+import { COUNTER_BYTES, createCounters } from '../../src/policy/counters.ts';
 import { createSnapshot } from '../../src/policy/decide.ts';
-import { createTally, TALLY_BYTES } from '../../src/policy/tally.ts';
 import { createKeyring } from '../../src/protocol/encryption.ts';
 import { type FenceContext, NO_PAYLOAD_ACCESS, NO_PENDING_FRAMES } from '../../src/proxy/engine.ts';
 import { OWN_NETWORK } from '../../src/proxy/network.ts';
 import type { TlsTerms } from '../../src/proxy/tls/tls-socket.ts';
-import { createPeerTable, peerTableBytes } from '../../src/ring/peers.ts';
 import type { PingOrder } from './pings.ts';
 
 const order = JSON.parse(process.argv[2] ?? '') as PingOrder;
@@ -30,7 +30,7 @@ const context: FenceContext = {
   starting: () => false,
   pendingFrames: NO_PENDING_FRAMES,
   peers: createPeerTable(new SharedArrayBuffer(peerTableBytes(memory.peers)), memory),
-  tally: createTally(new ArrayBuffer(TALLY_BYTES)),
+  counters: createCounters(new ArrayBuffer(COUNTER_BYTES)),
   payload: { ...NO_PAYLOAD_ACCESS, keyring: () => keyring },
   now,
   onRejection: () => undefined,
@@ -62,7 +62,7 @@ const round = createPinger({
       return () => clearTimeout(timer);
     },
   },
-  tallies: () => [],
+  counterBuffers: () => [],
 }).round();
 if (round === undefined) throw new Error('nobody can be asked');
 const said = ({ outcome, ...rest }: PingResult) => ('label' in rest ? `${outcome} ${rest.label}` : outcome);

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
 import { parseConfig } from '../../src/config/load.ts';
-import { createLookup } from '../../src/dns/lookup.ts';
+import { createLookup } from '../../src/discovery/lookup.ts';
 import { createEngines } from '../../src/fence/engines.ts';
 import { logSink } from '../../src/fence/process.ts';
 import { type Guard, guardPod } from '../../src/gateway/guard.ts';

@@ -4,13 +4,13 @@
  * ms). Even: stage accept, the app takes own labels, ONE is admitted. Odd: stage label, it takes none, TWO is admitted.
  */
 
+import { peerTableBytes } from '../../src/gossip/peers.ts';
 import { NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
-import { readTallies } from '../../src/policy/tally.ts';
+import { readCounters } from '../../src/policy/counters.ts';
 import type { FenceRules } from '../../src/proxy/engine.ts';
 import { installRules } from '../../src/proxy/transparent/kernel/intercept.ts';
 import { createLinuxEngine } from '../../src/proxy/transparent/thread/engine.ts';
 import { createSharedMemory, monotonicMs } from '../../src/proxy/transparent/thread/messages.ts';
-import { peerTableBytes } from '../../src/ring/peers.ts';
 
 const PORTS = { port: 7946, proxyPort: 17_946, uid: 7_946 };
 const say = (line: string) => process.stdout.write(`${line}\n`);
@@ -48,7 +48,7 @@ async function flip(): Promise<void> {
       label: Buffer.from('one.test'),
       rules: rulesOf(true),
       payload: { keys: [], reseal: false, quarantine: undefined },
-      rings: undefined,
+      queues: undefined,
       peersBuffer: new SharedArrayBuffer(peerTableBytes(peers.peers)),
       peers,
       waits: { waitMs: 0, bytesMax: 1 },
@@ -68,7 +68,7 @@ async function flip(): Promise<void> {
     say(`flip ${i % 2} ${begunMs} ${monotonicMs()}`);
   }
   await fence.stop();
-  const frames = readTallies([memory.tallyBuffer]).frames.filter(({ value }) => value > 0);
+  const frames = readCounters([memory.counterBuffer]).frames.filter(({ value }) => value > 0);
   say(`frames ${frames.reduce((sum, { value }) => sum + value, 0)}`);
 }
 

@@ -4,13 +4,13 @@
  * answered after ANSWER_MS with MEMBER named, one about anybody else with nothing new, one about 10.77.0.x with x above 3 never.
  */
 
+import { peerTableBytes } from '../../src/gossip/peers.ts';
 import { NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
-import { readTallies } from '../../src/policy/tally.ts';
+import { readCounters } from '../../src/policy/counters.ts';
 import type { FenceRules } from '../../src/proxy/engine.ts';
 import { installRules } from '../../src/proxy/transparent/kernel/intercept.ts';
 import { createLinuxEngine } from '../../src/proxy/transparent/thread/engine.ts';
 import { createSharedMemory, FenceStatus, monotonicMs, STATUS } from '../../src/proxy/transparent/thread/messages.ts';
-import { peerTableBytes } from '../../src/ring/peers.ts';
 
 const PORTS = { port: 7946, proxyPort: 17_946, uid: 7_946 };
 const NEVER_ANSWERED = /^10\.77\.0\.([4-9]|\d\d)/;
@@ -51,7 +51,7 @@ async function wait(): Promise<void> {
       onDeath: (why) => say(`died: ${why}`),
     },
     {
-      ...{ name: 'one', label: Buffer.from('one.test'), rules: rulesWith([]), rings: undefined, peers, ...memory },
+      ...{ name: 'one', label: Buffer.from('one.test'), rules: rulesWith([]), queues: undefined, peers, ...memory },
       payload: { keys: [], reseal: false, quarantine: undefined },
       peersBuffer: new SharedArrayBuffer(peerTableBytes(peers.peers)),
       waits: { waitMs: Number(waitMs), bytesMax: 100_000 },
@@ -69,7 +69,7 @@ async function wait(): Promise<void> {
   await fence.ready();
   say('ready');
   await new Promise((resolve) => process.once('SIGTERM', resolve));
-  const { frames } = readTallies([memory.tallyBuffer]);
+  const { frames } = readCounters([memory.counterBuffer]);
   for (const { direction, verdict, value } of frames.filter(({ value }) => value > 0)) {
     say(`frames ${direction} ${verdict} ${value}`);
   }

@@ -1,11 +1,11 @@
 /** Opens a fence in the engine's thread, breaks it, and prints what the main thread is told: bundled and run in a namespace by a test. */
 
+import { peerTableBytes } from '../../src/gossip/peers.ts';
 import { NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
 import type { PolicySettings } from '../../src/policy/decide.ts';
 import type { FenceRules } from '../../src/proxy/engine.ts';
 import { createLinuxEngine } from '../../src/proxy/transparent/thread/engine.ts';
 import { createSharedMemory, monotonicMs } from '../../src/proxy/transparent/thread/messages.ts';
-import { peerTableBytes } from '../../src/ring/peers.ts';
 
 const say = (line: string) => process.stdout.write(`${line}\n`);
 const policy: PolicySettings = {
@@ -32,7 +32,7 @@ const fence = createLinuxEngine().open(
     label: Buffer.from('one'),
     rules: { policy, admission: NO_ADMISSION_RULES, starting: false },
     payload: { keys: [], reseal: false, quarantine: undefined },
-    rings: undefined,
+    queues: undefined,
     peersBuffer: new SharedArrayBuffer(peerTableBytes(peers.peers)),
     peers,
     waits: { waitMs: 0, bytesMax: 1 },

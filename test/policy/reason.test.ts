@@ -1,4 +1,5 @@
 import t from 'tap';
+import { DROP_REASONS } from '../../src/policy/counters.ts';
 import { FRAME_STATES, isMalformed, LABEL_STATES, labelStateOf } from '../../src/policy/decide.ts';
 import {
   LIMITED_REASONS,
@@ -9,7 +10,6 @@ import {
   SHIELD_REASONS,
 } from '../../src/policy/reason.ts';
 import { needsTranslation, STAGE_INDEX, STAGES, whyNotObserve, wireDialect } from '../../src/policy/stage.ts';
-import { DROP_REASONS } from '../../src/policy/tally.ts';
 import { MALFORMED_REASONS } from '../../src/protocol/reason.ts';
 import { matches } from '../matches.ts';
 

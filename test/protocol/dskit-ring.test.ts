@@ -17,9 +17,9 @@ import {
   RING_CODEC,
 } from '../../src/protocol/dskit-ring.ts';
 import { RING_ENTRIES_MAX } from '../../src/protocol/limits.ts';
+import { type DescInstance, ringDesc } from '../gossip/ring-desc-fixture.ts';
 import { matches } from '../matches.ts';
 import { chunked, PROPERTY } from '../property.ts';
-import { type DescInstance, ringDesc } from '../ring/ring-desc-fixture.ts';
 
 const hex = (text: string) => Uint8Array.from(Buffer.from(text.replaceAll(' ', ''), 'hex'));
 const bytesOf = (text: string) => Uint8Array.from(Buffer.from(text, 'latin1'));

@@ -2,10 +2,17 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import type { Test } from 'tap';
+import { createPeerTable, peerTableBytes } from '../../src/gossip/peers.ts';
 import { type Cidr, createAdmission, NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
+import {
+  COUNTER_BYTES,
+  type CounterReading,
+  createCounters,
+  type DropReason,
+  readCounters,
+} from '../../src/policy/counters.ts';
 import { createSnapshot, type Direction, type PolicySettings } from '../../src/policy/decide.ts';
 import type { Stage } from '../../src/policy/stage.ts';
-import { createTally, type DropReason, readTallies, TALLY_BYTES, type TallyReading } from '../../src/policy/tally.ts';
 import {
   type Endpoint,
   type Fault,
@@ -23,7 +30,6 @@ import { createPacketGate, passedPacket } from '../../src/proxy/packets.ts';
 import { createNodeStreams, NodeSocket } from '../../src/proxy/tcp/node-sockets.ts';
 import { createStreams, type Streams } from '../../src/proxy/tcp/streams.ts';
 import { createTimerQueue, type Timer, type Timers } from '../../src/proxy/timers.ts';
-import { createPeerTable, peerTableBytes } from '../../src/ring/peers.ts';
 import { LIMITS } from './limits.ts';
 import { answerAtEnd, dial, type Ending, sendAll, startRecorder, until } from './sockets.ts';
 
@@ -37,10 +43,10 @@ export interface TestContext {
   readonly context: FenceContext;
   readonly rejections: Rejection[];
   readonly faults: Fault[];
-  /** What its tally counts in. */
-  readonly tallyBuffer: ArrayBuffer;
+  /** The buffer of its counters. */
+  readonly counterBuffer: ArrayBuffer;
   /** What was counted here, and in the memory that `more` shares with another thread. */
-  reading(more?: readonly ArrayBufferLike[]): TallyReading;
+  reading(more?: readonly ArrayBufferLike[]): CounterReading;
   setStage(stage: Stage): void;
   /** Its rules as they are told to another thread. */
   rules(): FenceRules;
@@ -63,14 +69,14 @@ export function makeContext(policy: Partial<PolicySettings> = {}, cidrs: readonl
   let snapshot = createSnapshot(settings);
   const rules = { ...NO_ADMISSION_RULES, cidrs };
   const admission = createAdmission(rules);
-  const tallyBuffer = new ArrayBuffer(TALLY_BYTES);
+  const counterBuffer = new ArrayBuffer(COUNTER_BYTES);
   const rejections: Rejection[] = [];
   const faults: Fault[] = [];
   return {
     rejections,
     faults,
-    tallyBuffer,
-    reading: (more = []) => readTallies([tallyBuffer, ...more]),
+    counterBuffer,
+    reading: (more = []) => readCounters([counterBuffer, ...more]),
     setStage: (stage) => {
       policyNow = { ...settings, stage };
       snapshot = createSnapshot(policyNow);
@@ -88,7 +94,7 @@ export function makeContext(policy: Partial<PolicySettings> = {}, cidrs: readonl
         windowMs: 600_000,
         foreignMs: 10_000,
       }),
-      tally: createTally(tallyBuffer),
+      counters: createCounters(counterBuffer),
       now: () => performance.timeOrigin + performance.now(),
       onRejection: (rejection) => rejections.push(rejection),
       payload: NO_PAYLOAD_ACCESS,
@@ -111,7 +117,7 @@ export function throughGate(
 }
 
 /** Non-zero rejections as `direction transport kind reason`, with their counts. */
-export function rejected(reading: TallyReading): Record<string, number> {
+export function rejected(reading: CounterReading): Record<string, number> {
   const out: Record<string, number> = {};
   for (const { direction, transport, kind, reason, value } of reading.rejected) {
     if (value > 0) out[`${direction} ${transport} ${kind} ${reason}`] = value;
@@ -120,7 +126,7 @@ export function rejected(reading: TallyReading): Record<string, number> {
 }
 
 /** Non-zero frames as `direction transport kind label_state verdict`, with their counts. */
-export function frames(reading: TallyReading): Record<string, number> {
+export function frames(reading: CounterReading): Record<string, number> {
   const out: Record<string, number> = {};
   for (const { direction, transport, kind, labelState, verdict, value } of reading.frames) {
     if (value > 0) out[`${direction} ${transport} ${kind} ${labelState} ${verdict}`] = value;
@@ -128,7 +134,7 @@ export function frames(reading: TallyReading): Record<string, number> {
   return out;
 }
 
-export function dropped(reading: TallyReading): Partial<Record<DropReason, number>> {
+export function dropped(reading: CounterReading): Partial<Record<DropReason, number>> {
   return Object.fromEntries(
     reading.dropped.filter(({ value }) => value > 0).map(({ reason, value }) => [reason, value]),
   );

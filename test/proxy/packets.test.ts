@@ -5,7 +5,12 @@ import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import fc from 'fast-check';
 import t from 'tap';
+import type { FrameSource } from '../../src/gossip/gossip.ts';
+import { createQuarantine, NO_QUARANTINE_RULES } from '../../src/gossip/merge/quarantine.ts';
+import { createPeerTable, type Evidence, type PeerTable, peerTableBytes } from '../../src/gossip/peers.ts';
+import { SENDER_FRESH_MS } from '../../src/gossip/read-gossip.ts';
 import { createAdmission, NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
+import { COUNTER_BYTES, createCounters } from '../../src/policy/counters.ts';
 import {
   createSnapshot,
   DIRECTIONS,
@@ -15,20 +20,15 @@ import {
 } from '../../src/policy/decide.ts';
 import { harmOfPacket } from '../../src/policy/shield.ts';
 import { DIALECTS, STAGES, type Stage, TAKES } from '../../src/policy/stage.ts';
-import { createTally, TALLY_BYTES } from '../../src/policy/tally.ts';
 import { formatAddress, parseAddress } from '../../src/protocol/address.ts';
 import { createKeyring, openSealedPacket, type SealForm, sealPacket } from '../../src/protocol/encryption.ts';
 import { addPacketLabel, encodeLabelHeader, peekPacketLabel } from '../../src/protocol/label.ts';
 import { encodeFencePing, encodeMessage, isFencePing } from '../../src/protocol/messages.ts';
 import { encodeCompound } from '../../src/protocol/packet.ts';
 import { type FenceContext, NO_PAYLOAD_ACCESS, type PayloadAccess, type Rejection } from '../../src/proxy/engine.ts';
-import { createInspectionRings, createInspectionWriter } from '../../src/proxy/inspection/inspection.ts';
+import { createInspectionQueues, createInspectionWriter } from '../../src/proxy/inspection/inspection.ts';
 import { CachedPeer, judge, stateOfLabel } from '../../src/proxy/judge.ts';
 import { createPacketGate, passedPacket } from '../../src/proxy/packets.ts';
-import type { FrameSource } from '../../src/ring/gossip.ts';
-import { createQuarantine, NO_QUARANTINE_RULES } from '../../src/ring/merge/quarantine.ts';
-import { createPeerTable, type Evidence, type PeerTable, peerTableBytes } from '../../src/ring/peers.ts';
-import { SENDER_FRESH_MS } from '../../src/ring/read-gossip.ts';
 import { matches } from '../matches.ts';
 import { PROPERTY } from '../property.ts';
 import { FOREIGN, makeContext, OWN, rejected, type TestContext, throughGate } from './harness.ts';
@@ -477,7 +477,7 @@ class World {
   readonly context: FenceContext;
   readonly other: PeerTable;
   readonly rejections: Rejection[] = [];
-  readonly #tally = new ArrayBuffer(TALLY_BYTES);
+  readonly #counters = new ArrayBuffer(COUNTER_BYTES);
   nowMs = 1_000_000;
   snapshot = snapshotOf(START);
   admission = createAdmission(NO_ADMISSION_RULES);
@@ -490,7 +490,7 @@ class World {
       snapshot: () => this.snapshot,
       admission: () => this.admission,
       peers: createPeerTable(buffer, TABLE),
-      tally: createTally(this.#tally),
+      counters: createCounters(this.#counters),
       now: () => this.nowMs,
       onRejection: (rejection) => this.rejections.push(rejection),
     };
@@ -498,7 +498,7 @@ class World {
 
   seen() {
     const records = this.context.peers.records(this.nowMs);
-    return { records, evictions: this.context.peers.evictions(), tally: new Float64Array(this.#tally) };
+    return { records, evictions: this.context.peers.evictions(), counters: new Float64Array(this.#counters) };
   }
 }
 
@@ -523,7 +523,7 @@ function reference({ context }: World, packet: Uint8Array, direction: Direction,
     isProbe: () => isFencePing(body),
   });
   if (verdict === 'reject') return undefined;
-  context.tally.bytes(where, packet.length);
+  context.counters.bytes(where, packet.length);
   if (rewrite === 'keep' || context.snapshot().settings.stage === 'observe') return Buffer.from(packet);
   return Buffer.from(rewrite === 'add' ? addPacketLabel(body, HEADER) : body);
 }
@@ -707,7 +707,7 @@ t.test('a passing packet allocates nothing', async (t) => {
       cidrs: [{ address: '10.0.0.0', prefix: 8, family: 'ipv4' }],
     });
     // Inspection is on, and full: that is how it is under load.
-    const inspection = createInspectionWriter(createInspectionRings(), () => world.nowMs);
+    const inspection = createInspectionWriter(createInspectionQueues(), () => world.nowMs);
     let offered = 0;
     const payload: PayloadAccess = {
       ...NO_PAYLOAD_ACCESS,

@@ -1,6 +1,6 @@
 /** A fence as the metrics and the admin API read it, for the tests of both. */
 import { createAdmission, NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
-import { createTally, TALLY_BYTES, type Tally } from '../../src/policy/tally.ts';
+import { COUNTER_BYTES, type Counters, createCounters } from '../../src/policy/counters.ts';
 import type { AdoptionEvidence, FenceState } from '../../src/telemetry/fence-state.ts';
 import { createRecentRejections } from '../../src/telemetry/recent-rejections.ts';
 import { situation } from '../adoption/readiness/evidence-rows.ts';
@@ -44,9 +44,9 @@ export function changed(fence: FenceState, change: StateChange): FenceState {
   };
 }
 
-/** A transparent fence at accept that admits 10.0.0.0/8 and has seen nothing, with the change; and the tally that it counts in. */
-export function fenceState(change: StateChange = {}): { readonly fence: FenceState; readonly tally: Tally } {
-  const buffer = new SharedArrayBuffer(TALLY_BYTES);
+/** A transparent fence at accept that admits 10.0.0.0/8 and has seen nothing, with the change; and the counters that it counts in. */
+export function fenceState(change: StateChange = {}): { readonly fence: FenceState; readonly counters: Counters } {
+  const buffer = new SharedArrayBuffer(COUNTER_BYTES);
   const config = configOf({ admit: { cidrs: ['10.0.0.0/8'] } });
   const admission = createAdmission({ ...NO_ADMISSION_RULES, cidrs: config.cidrs });
   const unknown = () => {
@@ -68,7 +68,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
     engineReason: 'a transparent fence has no other',
     rejections: createRecentRejections({ windowMs: config.memory.windowMs }),
     inspection: {
-      ring: undefined,
+      gossip: undefined,
       seals: undefined,
       keysMismatch: () => undefined,
       keys: { count: () => 0, problem: () => undefined },
@@ -98,7 +98,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
         removable: unknown,
       },
     },
-    tallies: () => [buffer],
+    counterBuffers: () => [buffer],
   };
-  return { fence: changed(fence, change), tally: createTally(buffer) };
+  return { fence: changed(fence, change), counters: createCounters(buffer) };
 }

@@ -1,7 +1,7 @@
 /** Bounded tables of what was rejected. */
 import fc from 'fast-check';
 import t from 'tap';
-import type { FrameSource } from '../../src/ring/gossip.ts';
+import type { FrameSource } from '../../src/gossip/gossip.ts';
 import { ForeignLabelCounters } from '../../src/telemetry/foreign-counts.ts';
 import { createMetrics } from '../../src/telemetry/metrics/metrics.ts';
 import {

@@ -1,9 +1,9 @@
 /** What the overview says of the fences themselves, and of a gateway's pods: problems, notes and facts. */
 
 import type { Marks } from '../../adoption/readiness/marks.ts';
+import { PARTING_TEXT } from '../../gossip/merge/merged-rings.ts';
 import { isPodsName } from '../../policy/ring-pods.ts';
 import { escapeText } from '../../protocol/codec/text.ts';
-import { PARTING_TEXT } from '../../ring/merge/merged-rings.ts';
 import { awayOf, awayToTell, isLong, kernelText, lengthText, whoWasText } from '../../telemetry/away.ts';
 import type { FenceState, ProcessState } from '../../telemetry/fence-state.ts';
 import type { GatewayState } from '../../telemetry/gateway-state.ts';
@@ -34,7 +34,7 @@ export function aboutFences(
     (rows) => `${nameList(rows.map(({ fence }) => fence))}: ${rows[0].text}`,
   );
   // Fences of one ring at one stage have the same notes, but for their figures. One that can tell merges speaks for all.
-  const canTell = ({ inspection }: FenceState) => Number(inspection.ring?.canTellMerges() ?? false);
+  const canTell = ({ inspection }: FenceState) => Number(inspection.gossip?.canTellMerges() ?? false);
   const notes = groups(
     fences.toSorted((a, b) => canTell(b) - canTell(a)),
     ({ adoption }) => adoption.machine.stage(),

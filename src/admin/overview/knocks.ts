@@ -1,6 +1,7 @@
 /** Who knocked at a ring in the last hour: the outsiders, and the sentences about them. */
+
+import { isLiving } from '../../gossip/members.ts';
 import { escapeBytes } from '../../protocol/codec/text.ts';
-import { isLiving } from '../../ring/members.ts';
 import { isKnock, KNOCKS_WINDOW_MS, type Knocker } from '../../telemetry/knock-counts.ts';
 import { time } from '../http.ts';
 import { foreignersIn } from './merge.ts';

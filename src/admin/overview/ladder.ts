@@ -1,10 +1,10 @@
 /** The stages of a ring: where its fences are, whether the next step is safe, and the command that takes it. */
 import { type Objection, unmarkedNote } from '../../adoption/readiness/readiness.ts';
+import { isLiving } from '../../gossip/members.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../../policy/stage.ts';
 import { formatEndpoint } from '../../protocol/address.ts';
 import { escapeText, shellWord } from '../../protocol/codec/text.ts';
 import type { Endpoint } from '../../proxy/engine.ts';
-import { isLiving } from '../../ring/members.ts';
 import { joinSteps } from '../gateway-status.ts';
 import { DEFAULT_ADMIN, time } from '../http.ts';
 import { isLoopback } from '../stage-change.ts';

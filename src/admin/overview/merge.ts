@@ -1,9 +1,10 @@
 /** A merge as the overview tells it: who came in, who brought them, and the steps of docs/merged-rings.md that part the rings. */
+
+import { tupleKey } from '../../gossip/gossip.ts';
+import { isLiving } from '../../gossip/members.ts';
+import { type MergeAlarm, mentionText, warningText } from '../../gossip/merge/merged-rings.ts';
 import { ANNOTATION_PREFIX } from '../../kubernetes/pod.ts';
 import { escapeBytes, escapeText } from '../../protocol/codec/text.ts';
-import { tupleKey } from '../../ring/gossip.ts';
-import { isLiving } from '../../ring/members.ts';
-import { type MergeAlarm, mentionText, warningText } from '../../ring/merge/merged-rings.ts';
 import type { JudgedMember } from '../../telemetry/ring-members.ts';
 import { time } from '../http.ts';
 import type { Arrival, Merge, NextStep, RemedyStep } from './model.ts';

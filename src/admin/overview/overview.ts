@@ -79,6 +79,6 @@ function titleOf({ gateway, fences }: ProcessState, [ring, ...others]: readonly 
   const count = some(fences.length, 'fence');
   if (ring === undefined) return count;
   if (others.length > 0) return `${count} in ${others.length + 1} rings`;
-  const app = fences.length === 1 ? fences[0]?.inspection.ring?.app() : undefined;
+  const app = fences.length === 1 ? fences[0]?.inspection.gossip?.app() : undefined;
   return `${ring.cluster}, ${app === undefined ? count : `fence of ${shortName(escapeText(app))}`}`;
 }

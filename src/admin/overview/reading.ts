@@ -2,13 +2,13 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { lately, type Step } from '../../adoption/readiness/readiness.ts';
 import type { FenceConfig } from '../../config/resolve.ts';
+import { tupleKey } from '../../gossip/gossip.ts';
+import { isLiving } from '../../gossip/members.ts';
+import type { ForeignTuple } from '../../gossip/merge/foreigners.ts';
+import type { MergeAlarm, MergeWarning } from '../../gossip/merge/merged-rings.ts';
+import type { PeerRecord } from '../../gossip/peers.ts';
 import { STAGE_INDEX, type Stage } from '../../policy/stage.ts';
 import { escapeBytes, escapeText } from '../../protocol/codec/text.ts';
-import { tupleKey } from '../../ring/gossip.ts';
-import { isLiving } from '../../ring/members.ts';
-import type { ForeignTuple } from '../../ring/merge/foreigners.ts';
-import type { MergeAlarm, MergeWarning } from '../../ring/merge/merged-rings.ts';
-import type { PeerRecord } from '../../ring/peers.ts';
 import { type FenceState, type ProcessState, peerRecords } from '../../telemetry/fence-state.ts';
 import type { LocalRing } from '../../telemetry/gateway-state.ts';
 import type { KnockReading } from '../../telemetry/knock-counts.ts';
@@ -86,7 +86,7 @@ export async function readRing(ring: LocalRing, { gateway }: ProcessState): Prom
     fences.push(reading);
     if (informed.includes(fence)) members[informed.indexOf(fence)] = judgedMembers(fence);
     addPeers(peers, fence, nowMs);
-    const sighted = fence.inspection.ring?.foreignTuples(nowMs) ?? [];
+    const sighted = fence.inspection.gossip?.foreignTuples(nowMs) ?? [];
     addForeignNames(names, sighted, reading);
     for (const tuple of sighted) if (tuple.own) claims.set(tupleKey(tuple), tuple.label);
     await nextTurn();
@@ -95,7 +95,7 @@ export async function readRing(ring: LocalRing, { gateway }: ProcessState): Prom
   if (lowest === undefined) throw new TypeError('a ring has at least one fence');
   const alarms = fences.flatMap((fence) => fence.alarms).sort((a, b) => a.broughtBy.atMs - b.broughtBy.atMs);
   const warnings = fences.flatMap((fence) => fence.warnings);
-  const instances = informed[0]?.inspection.ring?.instances(nowMs).instances ?? [];
+  const instances = informed[0]?.inspection.gossip?.instances(nowMs).instances ?? [];
   const joined = joinMembers(members);
   return {
     id: ring.cluster,
@@ -138,24 +138,24 @@ function disputedAmong(
 }
 
 function readFence(fence: FenceState, nowMs: number): FenceReading {
-  const { ring } = fence.inspection;
+  const { gossip } = fence.inspection;
   const { machine, evidence } = fence.adoption;
   const situation = evidence.situation();
   const next = nextStage(fence);
   return {
     config: fence.config,
-    app: ring?.app(),
+    app: gossip?.app(),
     stage: machine.stage(),
     stageSinceMs: machine.sinceMs(),
     startedMs: situation.watchedSinceMs,
     auto: machine.auto(),
     step: next === undefined ? undefined : evidence.step(next),
-    inspects: ring !== undefined,
+    inspects: gossip !== undefined,
     knowsMembers: lately(situation.tableMs, situation),
-    hasIdentityRules: ring?.hasIdentityRules() ?? false,
-    warmingUp: ring?.warmingUp(nowMs) ?? true,
-    alarms: ring?.alarms(nowMs) ?? [],
-    warnings: ring?.warnings(nowMs) ?? [],
+    hasIdentityRules: gossip?.hasIdentityRules() ?? false,
+    warmingUp: gossip?.warmingUp(nowMs) ?? true,
+    alarms: gossip?.alarms(nowMs) ?? [],
+    warnings: gossip?.warnings(nowMs) ?? [],
     knocks: fence.rejections.knocks(nowMs),
     rejections: fence.rejections.rejections(REJECTION_ROWS_MAX),
     admits: fence.context.admission().admits,

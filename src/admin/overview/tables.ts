@@ -1,11 +1,11 @@
 /** The tables of a ring: members, peers and rejections. */
 import { hasForeignFence } from '../../adoption/readiness/evidence.ts';
 import type { Objection } from '../../adoption/readiness/readiness.ts';
+import { isLiving } from '../../gossip/members.ts';
+import type { PeerRecord } from '../../gossip/peers.ts';
 import { REASON_SENTENCES } from '../../policy/reason.ts';
 import { escapeBytes, escapeText } from '../../protocol/codec/text.ts';
 import { decodeNodeMeta } from '../../protocol/dskit.ts';
-import { isLiving } from '../../ring/members.ts';
-import type { PeerRecord } from '../../ring/peers.ts';
 import type { RejectionRow as Rejected } from '../../telemetry/recent-rejections.ts';
 import type { JudgedMember } from '../../telemetry/ring-members.ts';
 import { time } from '../http.ts';

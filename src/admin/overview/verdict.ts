@@ -1,7 +1,7 @@
 /** The sentence on top: is the ring its own? For one ring, and for all rings of the process. */
 import { hasForeignFence } from '../../adoption/readiness/evidence.ts';
+import { isLiving } from '../../gossip/members.ts';
 import { escapeText } from '../../protocol/codec/text.ts';
-import { isLiving } from '../../ring/members.ts';
 import type { JudgedMember } from '../../telemetry/ring-members.ts';
 import { clustersOf, foreignersIn } from './merge.ts';
 import type { GatewayOverview, Knocks, RingOverview, Verdict } from './model.ts';

@@ -3,9 +3,9 @@
  *
  * Silence proves this only while the app runs and its traffic passes the fence. An app with peers probes one of them every few seconds.
  */
-import { endpointKey } from '../../ring/gossip.ts';
-import { isLiving, type MemberView } from '../../ring/members.ts';
-import type { PeerRecord } from '../../ring/peers.ts';
+import { endpointKey } from '../../gossip/gossip.ts';
+import { isLiving, type MemberView } from '../../gossip/members.ts';
+import type { PeerRecord } from '../../gossip/peers.ts';
 import { type Evidence, type EvidenceSources, isForeigner } from './evidence.ts';
 
 /** How long the app must be silent, ms, unless memory.window is shorter: four times the probe interval of memberlist's WAN profile and of dskit. */

@@ -1,6 +1,7 @@
 /** Whether a member belongs to this ring. The API, the overview and the metrics all ask this one function. */
+
+import type { MemberView } from '../../gossip/members.ts';
 import { escapeBytes } from '../../protocol/codec/text.ts';
-import type { MemberView } from '../../ring/members.ts';
 import { type Evidence, hasForeignFence } from './evidence.ts';
 import { lately, type Situation } from './readiness.ts';
 

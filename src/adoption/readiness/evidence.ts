@@ -1,9 +1,10 @@
 /** What is known of the other members, gathered as plain values from gossip, DNS, the memory of peers, labelled pings and other fences. Pure. */
+
+import { endpointKey } from '../../gossip/gossip.ts';
+import type { MemberState, MemberView } from '../../gossip/members.ts';
+import type { PeerRecord } from '../../gossip/peers.ts';
 import type { Admission } from '../../policy/admission.ts';
 import type { Stage } from '../../policy/stage.ts';
-import { endpointKey } from '../../ring/gossip.ts';
-import type { MemberState, MemberView } from '../../ring/members.ts';
-import type { PeerRecord } from '../../ring/peers.ts';
 
 /** How a member answered labelled pings, by datagram or by connection. Times in ms, 0 = never. */
 export interface ProbeLeg {

@@ -1,7 +1,7 @@
 /** The members that quarantine is meant to remove. A step that cuts them off does what the operator asked for. Pure. */
-import { type Tuple, tupleKey } from '../../ring/gossip.ts';
-import { isLiving, type MemberView } from '../../ring/members.ts';
-import type { SecondAddress } from '../../ring/second-addresses.ts';
+import { type Tuple, tupleKey } from '../../gossip/gossip.ts';
+import { isLiving, type MemberView } from '../../gossip/members.ts';
+import type { SecondAddress } from '../../gossip/second-addresses.ts';
 import type { Evidence, EvidenceSources } from './evidence.ts';
 
 export interface QuarantineSources extends Pick<EvidenceSources, 'admission'> {

@@ -3,12 +3,12 @@
  * a step is judged by and the verdict, the ring as a whole, each member, the texts.
  */
 
+import { type AppLabel, appLabelMismatch } from '../../gossip/app-label.ts';
+import { endpointKey } from '../../gossip/gossip.ts';
+import { isLiving } from '../../gossip/members.ts';
 import { isPodsName, type Listing } from '../../policy/ring-pods.ts';
 import { type Dialects, STAGE_INDEX, type Stage, wireDialect } from '../../policy/stage.ts';
 import { escapeBytes, escapeText } from '../../protocol/codec/text.ts';
-import { type AppLabel, appLabelMismatch } from '../../ring/app-label.ts';
-import { endpointKey } from '../../ring/gossip.ts';
-import { isLiving } from '../../ring/members.ts';
 import { type Evidence, type FenceProblem, hasForeignFence, isForeigner, type ProbeLeg } from './evidence.ts';
 import { exposedByStep, type MarksReport } from './marks.ts';
 import { lossAt, type RejectedTraffic, rejectedText } from './rejected-traffic.ts';

@@ -4,6 +4,10 @@
  *
  * RejectionMemory keeps what the data path reports. `rejectedTraffic` picks what was a member's and would be rejected again by the present rules.
  */
+
+import { BoundedTable } from '../../gossip/bounded.ts';
+import { isLiving, type MemberView } from '../../gossip/members.ts';
+import type { SecondAddress } from '../../gossip/second-addresses.ts';
 import type { Admission } from '../../policy/admission.ts';
 import {
   type Direction,
@@ -17,9 +21,6 @@ import type { StreamShieldLimits } from '../../policy/shield.ts';
 import { STAGE_INDEX, type Stage } from '../../policy/stage.ts';
 import type { DatagramSizes } from '../../protocol/label.ts';
 import { MALFORMED_REASONS } from '../../protocol/reason.ts';
-import { BoundedTable } from '../../ring/bounded.ts';
-import { isLiving, type MemberView } from '../../ring/members.ts';
-import type { SecondAddress } from '../../ring/second-addresses.ts';
 import { type Evidence, isForeigner, type PeerShown } from './evidence.ts';
 
 /** `label_over_mtu`: the fence would pass the datagram, in fragments, which many networks drop. */

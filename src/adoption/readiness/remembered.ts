@@ -2,8 +2,9 @@
  * What outlives a restart of the fence: at which addresses members were, by name, and when that was last certain. By it the fence lets them in while
  * DNS is silent, and finds out whether somebody else got an address meanwhile.
  */
+
+import { isLiving } from '../../gossip/members.ts';
 import { canonicalAddress } from '../../policy/admission.ts';
-import { isLiving } from '../../ring/members.ts';
 import type { Evidence } from './evidence.ts';
 
 /** Names that are kept of one address. */

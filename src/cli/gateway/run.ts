@@ -4,17 +4,17 @@ import { type AdminServer, AdminStartError, startAdmin } from '../../admin/serve
 import { createSharedAnswers } from '../../adoption/shared-answers.ts';
 import type { StateFile } from '../../adoption/state-file.ts';
 import type { Config, FenceConfig } from '../../config/resolve.ts';
-import { createLookup } from '../../dns/lookup.ts';
-import { createRings } from '../../dns/rings.ts';
+import { createLookup } from '../../discovery/lookup.ts';
+import { createRings } from '../../discovery/rings.ts';
 import { createEngines } from '../../fence/engines.ts';
 import { logSink, processState } from '../../fence/process.ts';
 import { createReadyChecks } from '../../fence/ready-checks.ts';
-import { createCensus } from '../../gateway/census.ts';
 import { createCluster, sayProblem } from '../../gateway/cluster.ts';
 import { createGateway } from '../../gateway/gateway.ts';
 import { type GuardEnv, guardPod, removeGatewayRules } from '../../gateway/guard.ts';
 import { createNamespaces } from '../../gateway/node/namespaces.ts';
 import { createNodeAddresses, readResults } from '../../gateway/node/node-addresses.ts';
+import { createPodIndex } from '../../gateway/pod-index.ts';
 import { createGatewayView, keepCounts } from '../../gateway/view.ts';
 import { SYSTEM_CLOCK } from '../../process/clock.ts';
 import { CliError, EXIT, oneLine } from '../../process/exit.ts';
@@ -62,9 +62,9 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
     ...config.log,
     nodeName: node,
     ownLabel: (name) => configOf(name)?.label,
-    peerText: () => census.peerText,
+    peerText: () => podIndex.peerText,
   });
-  const census = createCensus(log);
+  const podIndex = createPodIndex(log);
   process.once('exit', () => log.close());
   const crashed = watchCrashes(log);
   const signals = takeSignals();
@@ -82,8 +82,8 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       clock,
       engines: createEngines(),
       stateFile: await openState(config, log),
-      isPod: census.isPod,
-      podsOfOtherRings: census.podsOfOtherRings,
+      isPod: podIndex.isPod,
+      podsOfOtherRings: podIndex.podsOfOtherRings,
       adminPort: config.admin.address.port,
       writeToken: config.admin.writeToken,
       sharedAnswers: createSharedAnswers(clock),
@@ -97,7 +97,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       onChange: refresh,
       onProblem: rings.setProblem,
     });
-    census.remember([...cluster.former, ...cluster.formerSlices.flatMap(({ pods }) => pods)]);
+    podIndex.remember([...cluster.former, ...cluster.formerSlices.flatMap(({ pods }) => pods)]);
     const namespaces = createNamespaces({
       directory: flags.netns,
       clock,
@@ -113,7 +113,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
     });
     const totals = createRingTotals();
     const gateway = createGateway({
-      ...{ settings, node, namespaces, addresses, rings, census, clock, log, lookup },
+      ...{ settings, node, namespaces, addresses, rings, podIndex, clock, log, lookup },
       cluster: cluster.known,
       former: {
         pods: cluster.former.filter((pod) => pod.node === node),
@@ -126,7 +126,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
     });
     configOf = (name) => gateway.fences.find((fence) => fence.config.name === name)?.config;
     const readiness = createReadyChecks(gateway.fences, log, READY_INTERVAL_MS);
-    const view = createGatewayView({ node, gateway, census, watches: cluster.watches, totals });
+    const view = createGatewayView({ node, gateway, podIndex, watches: cluster.watches, totals });
     const state = processState(gateway.fences, readiness.of, { stateFile: env.stateFile?.problem }, view);
     const retire = async () => {
       const left = await gateway.retire();

@@ -1,8 +1,8 @@
 /** What the forms of `ringfence status` share: the verdict on top, who belongs, and what stands against a step. */
 
 import type { RingOverview, Verdict } from '../../admin/overview/model.ts';
+import { isLiving } from '../../gossip/members.ts';
 import { formatEndpoint } from '../../protocol/address.ts';
-import { isLiving } from '../../ring/members.ts';
 import { type Block, field, paragraph, render } from '../../terminal/layout.ts';
 import { withReminder } from '../../terminal/print.ts';
 import { styleOf } from '../../terminal/style.ts';

@@ -4,8 +4,8 @@
  * guard also counts what the kernel dropped there. It runs in the thread that has the sockets.
  */
 import { createAdmission } from '../../policy/admission.ts';
+import { type Counters, createRejectedCount } from '../../policy/counters.ts';
 import type { RejectReason } from '../../policy/reason.ts';
-import { createRejectedCount, type Tally } from '../../policy/tally.ts';
 import { isV4Mapped, parseAddress } from '../../protocol/address.ts';
 import type { Fault, FenceRules, Rejection } from '../engine.ts';
 import type { Timer, Timers } from '../timers.ts';
@@ -54,8 +54,8 @@ interface FloodGuardOptions {
   /** Whether what comes in by the loopback interface is from the app itself, as in transparent mode. */
   readonly loopbackPasses: boolean;
   /** The buffer in which this thread alone counts the fence's packets. */
-  readonly tallyBuffer: ArrayBufferLike;
-  readonly tally: Pick<Tally, 'dropped'>;
+  readonly counterBuffer: ArrayBufferLike;
+  readonly counters: Pick<Counters, 'dropped'>;
   /** Called when a flood begins and when it ends. */
   onActive(active: boolean): void;
   onFault(fault: Fault): void;
@@ -99,7 +99,7 @@ export class FloodGuard {
     this.#options = options;
     this.#rules = options.rules;
     this.#burstPackets = Math.max(BURST_MIN, Math.ceil((options.packetsPerSecond * BURST_MS) / 1_000));
-    this.#rejected = createRejectedCount(options.tallyBuffer, HERE, DROPPABLE_REASONS);
+    this.#rejected = createRejectedCount(options.counterBuffer, HERE, DROPPABLE_REASONS);
     this.#meter = new FloodMeter(options.packetsPerSecond, options.now(), this.#foreignPackets());
   }
 
@@ -145,7 +145,7 @@ export class FloodGuard {
 
   /** Counts a datagram that a backlog filter dropped. */
   droppedFromBacklog(): void {
-    this.#options.tally.dropped('kernel_filter');
+    this.#options.counters.dropped('kernel_filter');
     this.#dropped++;
   }
 
@@ -287,7 +287,7 @@ export class FloodGuard {
    * Counts what the sockets lost. While they have a filter, it dropped whatever was not lost to a full receive buffer.
    */
   #countDrops(): void {
-    const { calls, tally } = this.#options;
+    const { calls, counters } = this.#options;
     this.#countedAtMs = this.#options.now();
     let dropped = 0;
     for (const socket of this.#sockets) {
@@ -301,8 +301,8 @@ export class FloodGuard {
       filtered = Math.max(0, dropped - Math.max(0, overflows - this.#overflows));
       this.#overflows = overflows;
     }
-    if (filtered > 0) tally.dropped('kernel_filter', filtered);
-    if (dropped > filtered) tally.dropped('socket_overflow', dropped - filtered);
+    if (filtered > 0) counters.dropped('kernel_filter', filtered);
+    if (dropped > filtered) counters.dropped('socket_overflow', dropped - filtered);
     // Both count for the rate of the flood: overflows of other sockets in the namespace must not make it look over.
     if (this.#attached) this.#dropped += dropped;
   }

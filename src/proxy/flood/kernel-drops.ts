@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
-import type { Tally } from '../../policy/tally.ts';
+import type { Counters } from '../../policy/counters.ts';
 import { parseAddress } from '../../protocol/address.ts';
 import type { Endpoint } from '../engine.ts';
 
@@ -44,7 +44,7 @@ export function dropsOf(table: string, key: string): number {
 }
 
 interface Watched extends TableKey {
-  readonly tally: Pick<Tally, 'dropped'>;
+  readonly counters: Pick<Counters, 'dropped'>;
   counted: number;
 }
 
@@ -57,10 +57,10 @@ let reading = false;
  * Counts the drops of the unconnected socket that is bound to `at`, every few seconds; the result ends that. The socket
  * is new and has lost nothing.
  */
-export function watchKernelDrops(at: Endpoint, tally: Pick<Tally, 'dropped'>): () => void {
+export function watchKernelDrops(at: Endpoint, counters: Pick<Counters, 'dropped'>): () => void {
   const key = tableKey(at);
   if (key === undefined) return () => undefined;
-  const watched: Watched = { ...key, tally, counted: 0 };
+  const watched: Watched = { ...key, counters, counted: 0 };
   watches.add(watched);
   timer ??= setInterval(() => void readTables(), INTERVAL_MS).unref();
   return () => {
@@ -83,7 +83,7 @@ async function readTables(): Promise<void> {
     if (!watches.has(watched)) continue;
     const drops = dropsOf(tables.get(watched.family) ?? '', watched.key);
     if (drops > watched.counted) {
-      watched.tally.dropped('socket_overflow', drops - watched.counted);
+      watched.counters.dropped('socket_overflow', drops - watched.counted);
       watched.counted = drops;
     }
   }

@@ -52,8 +52,8 @@ function filteringGuard(context: FenceContext, flood: FloodOptions, calls: Sysca
     rules: flood.rules(),
     packetsPerSecond: flood.packetsPerSecond,
     loopbackPasses: false,
-    tallyBuffer: flood.tallyBuffer,
-    tally: context.tally,
+    counterBuffer: flood.counterBuffer,
+    counters: context.counters,
     onActive: (on) => {
       active = on;
     },
@@ -74,10 +74,10 @@ function filteringGuard(context: FenceContext, flood: FloodOptions, calls: Sysca
   };
 }
 
-function countingGuard({ tally }: FenceContext): ListenGuard {
+function countingGuard({ counters }: FenceContext): ListenGuard {
   const stops: (() => void)[] = [];
   return {
-    watch: (socket) => void stops.push(watchKernelDrops(socket.address(), tally)),
+    watch: (socket) => void stops.push(watchKernelDrops(socket.address(), counters)),
     rejected: () => undefined,
     takeRules: () => undefined,
     active: () => undefined,

@@ -1,12 +1,13 @@
 /**
- * A FrameSource as bytes, for inspection rings (ring.ts): f64 atMs, u8 direction, transport, kind, label state, flags
+ * A FrameSource as bytes, for inspection queues (queue.ts): f64 atMs, u8 direction, transport, kind, label state, flags
  * (1 rejected, 2 answer), address length, label length, unused, u16 port, 6 unused; then the address as text, then the
  * label. It begins at a multiple of 8.
  */
+
+import type { FrameSource } from '../../gossip/gossip.ts';
 import { DIRECTIONS, KINDS, LABEL_STATES } from '../../policy/decide.ts';
 import { LABEL_MAX_BYTES } from '../../protocol/limits.ts';
 import { TRANSPORTS } from '../../protocol/stream-header.ts';
-import type { FrameSource } from '../../ring/gossip.ts';
 
 const HEAD_BYTES = 24;
 /** An IPv6 address has at most 45 characters. */

@@ -23,7 +23,7 @@ export const RUN_MS = 4;
 /** Between runs while something waits, ms. */
 const BUSY_INTERVAL_MS = 10;
 /**
- * Between runs while nothing does, ms. Another thread calls only for what is urgent, so its rings are looked at. Each
+ * Between runs while nothing does, ms. Another thread calls only for what is urgent, so its queues are looked at. Each
  * look costs the datagrams that pass next on this core their warm caches, so few long runs are better than many short
  * ones.
  */
@@ -35,7 +35,7 @@ const TURN_BYTES = 16 * 1024;
 /** Counted for each frame beside its bytes: the smallest take time too. */
 const FRAME_BYTES = 64;
 
-/** What waits to be inspected (ring.ts). */
+/** What waits to be inspected (queue.ts). */
 interface InspectionQueue {
   waiting(): boolean;
   /**
@@ -119,7 +119,7 @@ export class InspectionScheduler {
     };
   }
 
-  /** Runs soon: something was queued in this thread, or is urgent in another's rings. */
+  /** Runs soon: something was queued in this thread, or is urgent in another's queues. */
   wake(): void {
     if (this.#budgets.size > 0) this.#schedule(BUSY_INTERVAL_MS);
   }

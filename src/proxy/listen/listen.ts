@@ -82,7 +82,7 @@ export class ListenPath implements DataPath {
     };
     this.#health = createAppHealth(context);
     this.#streams = createNodeStreams(context, options.streams, this.#health);
-    this.#sentCounter = new SentCounter(context.tally, 'outbound', () => context.now());
+    this.#sentCounter = new SentCounter(context.counters, 'outbound', () => context.now());
   }
 
   async start(): Promise<void> {
@@ -126,11 +126,11 @@ export class ListenPath implements DataPath {
    * asked.
    */
   #servePackets(udp: UdpSocket): BoundedSender {
-    const { tally } = this.#context;
+    const { counters } = this.#context;
     const onFailure = ({ code }: NodeJS.ErrnoException) => {
-      tally.dropped(UNREACHABLE.has(code ?? '') ? 'peer_unreachable' : 'send_failed');
+      counters.dropped(UNREACHABLE.has(code ?? '') ? 'peer_unreachable' : 'send_failed');
     };
-    const sender = new BoundedSender(udp, { tally, sentCounter: this.#sentCounter, onFailure });
+    const sender = new BoundedSender(udp, { counters, sentCounter: this.#sentCounter, onFailure });
     udp.on('message', (packet, { address, port }) => {
       this.#forward(packet, 'inbound', this.#remotes.of(address, port), sender);
     });
@@ -215,7 +215,7 @@ export class ListenPath implements DataPath {
   /** Nobody has to be told: keys and quarantine rules are asked for at every frame. */
   payloadRulesChanged(): void {}
 
-  tallies(): readonly ArrayBufferLike[] {
+  counterBuffers(): readonly ArrayBufferLike[] {
     return [];
   }
 
@@ -256,7 +256,7 @@ export class ListenPath implements DataPath {
     if (asked !== undefined) remote.asked = asked;
     const out = passedPacket(gate);
     if (this.#bound === undefined || this.#stopped || out.length > UDP_PAYLOAD_MAX_BYTES) {
-      this.#context.tally.dropped('send_failed');
+      this.#context.counters.dropped('send_failed');
       return;
     }
     if (direction === 'inbound') this.#sessions?.send(out, remote, nowMs, atMs);

@@ -1,7 +1,7 @@
 /** Sending on node's UDP sockets: bounded, and counted once node reports what became of a datagram. */
 import type { Socket } from 'node:dgram';
+import type { Counters } from '../../policy/counters.ts';
 import type { Direction } from '../../policy/decide.ts';
-import type { Tally } from '../../policy/tally.ts';
 
 /**
  * Datagrams that node may hold for a socket while the kernel takes no more. Further ones are dropped as `backlog_full`.
@@ -10,19 +10,19 @@ export const SEND_QUEUE_MAX = 1_024;
 
 /** Counts the datagrams of one direction that the kernel took, once for each turn of the event loop. */
 export class SentCounter {
-  readonly #tally: Pick<Tally, 'forwarded'>;
+  readonly #counters: Pick<Counters, 'forwarded'>;
   readonly #direction: Direction;
   readonly #now: () => number;
   #arrivedMs = 0;
   #count = 0;
   readonly #report = (): void => {
     const seconds = Math.max(0, this.#now() - this.#arrivedMs) / 1_000;
-    this.#tally.forwarded(this.#direction, 'packet', seconds, this.#count);
+    this.#counters.forwarded(this.#direction, 'packet', seconds, this.#count);
     this.#count = 0;
   };
 
-  constructor(tally: Pick<Tally, 'forwarded'>, direction: Direction, now: () => number) {
-    this.#tally = tally;
+  constructor(counters: Pick<Counters, 'forwarded'>, direction: Direction, now: () => number) {
+    this.#counters = counters;
     this.#direction = direction;
     this.#now = now;
   }
@@ -43,7 +43,7 @@ export class SentCounter {
 }
 
 interface SenderOptions {
-  readonly tally: Pick<Tally, 'dropped'>;
+  readonly counters: Pick<Counters, 'dropped'>;
   readonly sentCounter: SentCounter;
   /** The kernel refused a datagram. */
   onFailure(error: NodeJS.ErrnoException): void;
@@ -52,7 +52,7 @@ interface SenderOptions {
 /** Sends on one socket. Never throws: a datagram that cannot be handed to the kernel is counted as dropped. */
 export class BoundedSender {
   readonly #socket: Socket;
-  readonly #tally: Pick<Tally, 'dropped'>;
+  readonly #counters: Pick<Counters, 'dropped'>;
   /**
    * Sends that node has not reported on yet. It reports even those that the kernel took at once a little later, so the
    * queue may be shorter.
@@ -60,9 +60,9 @@ export class BoundedSender {
   #unreported = 0;
   readonly #done: (error: NodeJS.ErrnoException | null) => void;
 
-  constructor(socket: Socket, { tally, sentCounter, onFailure }: SenderOptions) {
+  constructor(socket: Socket, { counters, sentCounter, onFailure }: SenderOptions) {
     this.#socket = socket;
-    this.#tally = tally;
+    this.#counters = counters;
     this.#done = (error) => {
       this.#unreported--;
       if (error) onFailure(error);
@@ -93,7 +93,7 @@ export class BoundedSender {
 
   #isFull(): boolean {
     if (this.#unreported < SEND_QUEUE_MAX || this.#queued() < SEND_QUEUE_MAX) return false;
-    this.#tally.dropped('backlog_full');
+    this.#counters.dropped('backlog_full');
     return true;
   }
 
@@ -109,6 +109,6 @@ export class BoundedSender {
   /** The socket has closed meanwhile, or node refuses the address. */
   #refused(): void {
     this.#unreported--;
-    this.#tally.dropped('send_failed');
+    this.#counters.dropped('send_failed');
   }
 }

@@ -15,7 +15,7 @@ import { BoundedSender, SentCounter } from './sender.ts';
 const PENDING_PACKETS_MAX = 64;
 
 interface SessionsOptions {
-  readonly context: Pick<FenceContext, 'tally' | 'now' | 'onFault'>;
+  readonly context: Pick<FenceContext, 'counters' | 'now' | 'onFault'>;
   readonly app: Endpoint;
   readonly limits: Pick<PathLimits, 'sessions' | 'sessionIdleMs'>;
   /** The app answered on the session of `remote`. The receiver may keep the buffer. */
@@ -44,7 +44,7 @@ export class Sessions {
     const { context, limits } = options;
     this.#options = options;
     this.#ports = new PortSearch(context);
-    this.#sentCounter = new SentCounter(context.tally, 'inbound', context.now);
+    this.#sentCounter = new SentCounter(context.counters, 'inbound', context.now);
     this.#sweeps = setInterval(() => this.#sweep(), Math.max(10, Math.min(1_000, limits.sessionIdleMs / 2)));
   }
 
@@ -64,7 +64,7 @@ export class Sessions {
     } else this.#touch(session, nowMs);
     if (session.pending === undefined) session.out.send(packet);
     else if (session.pending.length < PENDING_PACKETS_MAX) session.pending.push(packet);
-    else this.#options.context.tally.dropped('backlog_full');
+    else this.#options.context.counters.dropped('backlog_full');
   }
 
   count(): number {
@@ -85,12 +85,12 @@ export class Sessions {
 
   #open(remote: Remote, nowMs: number): Session {
     const { app, context, onAnswer } = this.#options;
-    const { now, tally } = context;
+    const { now, counters } = context;
     const socket = createSocket({ type: isIPv6(app.address) ? 'udp6' : 'udp4', lookup: numericLookup });
     const countFailure = (error: NodeJS.ErrnoException): void => {
-      tally.dropped(error.code === 'ECONNREFUSED' ? 'app_unreachable' : 'send_failed');
+      counters.dropped(error.code === 'ECONNREFUSED' ? 'app_unreachable' : 'send_failed');
     };
-    const out = new BoundedSender(socket, { tally, sentCounter: this.#sentCounter, onFailure: countFailure });
+    const out = new BoundedSender(socket, { counters, sentCounter: this.#sentCounter, onFailure: countFailure });
     const links = { linked: false, before: undefined, after: undefined };
     const session: Session = { remote, socket, out, pending: [], lastMs: nowMs, ...links };
     /** The app's address as the kernel writes it, to compare with the source of a datagram. */
@@ -142,7 +142,7 @@ export class Sessions {
       session.remote.session = undefined;
     }
     const lost = session.pending?.length ?? 0;
-    if (lost > 0) this.#options.context.tally.dropped('send_failed', lost);
+    if (lost > 0) this.#options.context.counters.dropped('send_failed', lost);
     session.pending = undefined;
     try {
       session.socket.close();
@@ -185,17 +185,17 @@ const PORTLESS: ReadonlySet<string> = new Set(['EAGAIN', 'EADDRINUSE']);
  * It would do so for every datagram of a peer without a session, and hold up everybody else's.
  */
 class PortSearch {
-  readonly #context: Pick<FenceContext, 'tally' | 'onFault'>;
+  readonly #context: Pick<FenceContext, 'counters' | 'onFault'>;
   #untilMs = Number.NEGATIVE_INFINITY;
 
-  constructor(context: Pick<FenceContext, 'tally' | 'onFault'>) {
+  constructor(context: Pick<FenceContext, 'counters' | 'onFault'>) {
     this.#context = context;
   }
 
   /** False while a search would be in vain; the packet that needs the session is counted as dropped. */
   mayTry(nowMs: number): boolean {
     if (nowMs >= this.#untilMs) return true;
-    this.#context.tally.dropped('send_failed');
+    this.#context.counters.dropped('send_failed');
     return false;
   }
 

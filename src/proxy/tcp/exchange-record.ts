@@ -1,9 +1,10 @@
 /** Judges one exchange, and counts and reports what becomes of it. */
+
+import type { FrameSource } from '../../gossip/gossip.ts';
+import type { TrafficClass } from '../../policy/counters.ts';
 import { type Decision, type FrameState, type LabelState, labelStateOf } from '../../policy/decide.ts';
 import type { LimitedReason, RejectReason, ShieldReason } from '../../policy/reason.ts';
-import type { TrafficClass } from '../../policy/tally.ts';
 import type { StreamHeader, Transport } from '../../protocol/stream-header.ts';
-import type { FrameSource } from '../../ring/gossip.ts';
 import type { AcceptedStream, FenceContext, UnclearPeer } from '../engine.ts';
 import {
   type CachedPeer,
@@ -92,7 +93,7 @@ export class ExchangeRecord {
     this.#bytes = bytes;
     const { direction, transport, kind } = where;
     this.#judged = { direction, transport, kind, labelState, label };
-    this.#context.tally.limited(where, labelState, reason);
+    this.#context.counters.limited(where, labelState, reason);
     this.#report(this.#judged, reason);
   }
 
@@ -134,14 +135,14 @@ export class ExchangeRecord {
     this.#bytes += bytes;
     this.#uncounted += bytes;
     if (this.#judged === undefined) return;
-    this.#context.tally.bytes(this.#judged, this.#uncounted);
+    this.#context.counters.bytes(this.#judged, this.#uncounted);
     this.#uncounted = 0;
   }
 
   /** Counts and reports a stream that was cut while it flowed. One that was never judged had sent no byte: that was a probe of the port. */
   cut(reason: RejectReason): void {
     if (this.#judged === undefined) return;
-    this.#context.tally.cut(this.#judged, reason);
+    this.#context.counters.cut(this.#judged, reason);
     this.#report(this.#judged, reason);
   }
 
@@ -179,7 +180,7 @@ export class ExchangeRecord {
     if (this.#verdict === undefined || !this.#connected || this.#forwarded || this.#headerAtMs === undefined) return;
     this.#forwarded = true;
     const { direction, kind } = this.#verdict.frame;
-    this.#context.tally.forwarded(direction, kind, (this.#context.now() - this.#headerAtMs) / 1000);
+    this.#context.counters.forwarded(direction, kind, (this.#context.now() - this.#headerAtMs) / 1000);
   }
 
   #report(what: Judged, reason: RejectReason): void {

@@ -466,7 +466,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   /** The other side could not be dialled: counts the fault and resets the dialler. */
   #unreachable(why: string): void {
     const isInbound = this.#stream.direction === 'inbound';
-    this.#parts.context.tally.dropped(isInbound ? 'app_unreachable' : 'peer_unreachable');
+    this.#parts.context.counters.dropped(isInbound ? 'app_unreachable' : 'peer_unreachable');
     if (isInbound) this.#parts.health.failed(why);
     reset(this.#socket);
   }

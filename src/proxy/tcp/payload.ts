@@ -2,14 +2,15 @@
  * Everything that one exchange does below the label. Before bytes go on: what the rules must see of them, and how an encrypted message is sealed
  * again. After they have gone on: inspection reads along, and in `observe` the shield counts what it would have rejected.
  */
+
+import type { FrameSource } from '../../gossip/gossip.ts';
+import { createStreamInterest } from '../../gossip/read-gossip.ts';
 import { appSealForm, wireSealForm } from '../../policy/decide.ts';
 import { type SealForm, sealStream } from '../../protocol/encryption.ts';
 import { DSKIT_DIGEST_BYTES } from '../../protocol/limits.ts';
 import { MESSAGE_TYPE } from '../../protocol/message-type.ts';
 import { NOT_GOSSIP_HEAD_BYTES } from '../../protocol/not-gossip.ts';
 import type { StreamHeader } from '../../protocol/stream-header.ts';
-import type { FrameSource } from '../../ring/gossip.ts';
-import { createStreamInterest } from '../../ring/read-gossip.ts';
 import { keyOfRing, noteDialOfApp, noteSealOfMember, noteStreamOfApp } from '../app.ts';
 import type { AcceptedStream, PayloadAccess, StreamTap } from '../engine.ts';
 import type { CachedPeer, LateReason } from '../judge.ts';
@@ -252,13 +253,13 @@ export class StreamPayload {
   #release(scan: StreamScan, labelled: boolean, form: SealForm | undefined): readonly Uint8Array[] | undefined {
     // The stage has changed while it was held.
     if (this.observes()) return scan.taken();
-    const { tally } = this.#parts.context;
+    const { counters } = this.#parts.context;
     const { direction } = this.#stream;
     const outcome = scan.sealed();
-    if (outcome !== undefined) tally.sealed(direction, 'stream', outcome);
+    if (outcome !== undefined) counters.sealed(direction, 'stream', outcome);
     const { bytes, resealed, stripped, dropped } = scan.release({ labelled, form });
-    if (resealed) tally.resealed(direction, 'stream');
-    if (stripped + dropped > 0) tally.quarantined(stripped, dropped);
+    if (resealed) counters.resealed(direction, 'stream');
+    if (stripped + dropped > 0) counters.quarantined(stripped, dropped);
     return bytes;
   }
 

@@ -3,9 +3,12 @@
  * returns what goes on in its place. It neither waits nor writes: a hold (hold.ts) feeds it.
  */
 import { createHash, hash } from 'node:crypto';
+import type { FrameSource } from '../../gossip/gossip.ts';
+import type { QuarantineSet } from '../../gossip/merge/quarantine.ts';
+import { quarantinePushPull } from '../../gossip/merge/quarantine-messages.ts';
+import type { SealOutcome } from '../../policy/counters.ts';
 import type { ShieldReason } from '../../policy/reason.ts';
 import { createStreamShield, type StreamShield, type StreamShieldLimits } from '../../policy/shield.ts';
-import type { SealOutcome } from '../../policy/tally.ts';
 import { rewriteDigest } from '../../protocol/dskit.ts';
 import {
   type EncryptionVersion,
@@ -22,9 +25,6 @@ import { MESSAGE_TYPE } from '../../protocol/message-type.ts';
 import { isFencePing } from '../../protocol/messages.ts';
 import type { MalformedReason } from '../../protocol/reason.ts';
 import { createStreamReader, type StreamReader } from '../../protocol/stream-message.ts';
-import type { FrameSource } from '../../ring/gossip.ts';
-import type { QuarantineSet } from '../../ring/merge/quarantine.ts';
-import { quarantinePushPull } from '../../ring/merge/quarantine-messages.ts';
 import type { PacketPayload } from '../packets.ts';
 
 const NO_BYTES = new Uint8Array(0);

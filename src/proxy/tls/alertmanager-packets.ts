@@ -180,7 +180,7 @@ export class AlertmanagerPackets implements Connection {
     const { idleTimeoutMs } = settings.limits;
     this.#stallTimer ??= setTimeout(() => {
       const side = direction === 'inbound' ? 'the app' : `the peer ${formatEndpoint(peer)}`;
-      context.tally.cut({ ...WHERE, direction }, 'idle_timeout');
+      context.counters.cut({ ...WHERE, direction }, 'idle_timeout');
       context.onFault({
         code: `packets_stalled_${direction}`,
         message: `${side} took no packet for ${idleTimeoutMs} ms; the connection was cut`,
@@ -206,12 +206,12 @@ export class AlertmanagerPackets implements Connection {
     const grownBytes = (gate.prefixed ? gate.header.length : 0) + gate.length - msg.length;
     if (isUnchanged) this.#write(whole);
     else if (frame.end + grownBytes + LENGTH_FIELDS_MAX_BYTES > ALERTMANAGER_FRAME_MAX_BYTES) {
-      context.tally.dropped('send_failed');
+      context.counters.dropped('send_failed');
     } else {
       this.#write(encodeAlertmanagerFrame({ kind: 'packet', from: frame.from, msg: passedPacket(gate) }));
     }
     this.#take(frame.end);
-    context.tally.forwarded(this.#stream.direction, 'packet', (context.now() - atMs) / 1000);
+    context.counters.forwarded(this.#stream.direction, 'packet', (context.now() - atMs) / 1000);
   }
 
   readonly #keep: Keep = () => {
@@ -279,7 +279,7 @@ export class AlertmanagerPackets implements Connection {
     const { context, settings, health } = this.#parts;
     const inbound = this.#stream.direction === 'inbound';
     const unreachable = (why: string): void => {
-      context.tally.dropped(inbound ? 'app_unreachable' : 'peer_unreachable');
+      context.counters.dropped(inbound ? 'app_unreachable' : 'peer_unreachable');
       if (inbound) health.failed(why);
     };
     let upstream: Socket;

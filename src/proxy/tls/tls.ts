@@ -10,9 +10,9 @@
  * must not decide whether the app counts as reachable.
  */
 import type { Socket } from 'node:net';
+import type { TrafficClass } from '../../policy/counters.ts';
 import type { Direction } from '../../policy/decide.ts';
 import type { LimitedReason } from '../../policy/reason.ts';
-import type { TrafficClass } from '../../policy/tally.ts';
 import { formatEndpoint } from '../../protocol/address.ts';
 import type { MalformedReason } from '../../protocol/reason.ts';
 import type { AcceptedStream, FenceContext, StreamSettings } from '../engine.ts';
@@ -179,7 +179,7 @@ export class TlsConnection implements Connection {
     const where: TrafficClass = { direction, transport: 'unknown', kind: 'stream' };
     const decision = judge(context, { ...where, state, peer, label: NO_BYTES, bytes: head.length, handshake: true });
     // Only `observe` lets it pass.
-    if (decision.verdict === 'pass') context.tally.cut(where, state);
+    if (decision.verdict === 'pass') context.counters.cut(where, state);
     const source = { ...where, atMs: context.now(), peer, label: NO_BYTES, answer: false };
     inspectHead(context.payload, { ...source, labelState: 'malformed', rejected: decision.verdict === 'reject' }, head);
     reset(this.#raw);

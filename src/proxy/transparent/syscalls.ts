@@ -126,7 +126,7 @@ const MMAP_FROM_BYTES = 128 * 1024;
 const ARENAS_MAX = 2;
 
 /**
- * A fence's tables and rings are large and mostly empty, which costs nothing while each is mapped by itself. Left alone, glibc raises its threshold for that,
+ * A fence's tables and queues are large and mostly empty, which costs nothing while each is mapped by itself. Left alone, glibc raises its threshold for that,
  * and then zeroes them in its heap. It also keeps a heap for each thread. The environment cannot set these for a node with file capabilities.
  */
 function tuneMalloc(koffi: typeof import('koffi')): void {

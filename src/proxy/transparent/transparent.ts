@@ -170,7 +170,7 @@ export function createTransparentPath(
       fence?.answered(address);
     },
     payloadRulesChanged: () => fence?.takePayloadRules(worker.payload()),
-    tallies: () => [memory.tallyBuffer],
+    counterBuffers: () => [memory.counterBuffer],
     async drain(graceMs) {
       const endMs = performance.now() + graceMs;
       await waitWhile(async () => fence !== undefined && (await whyNoApp(options)) === undefined, endMs);
@@ -207,11 +207,11 @@ export function fenceStart(
   memory: SharedMemory,
   families: readonly Family[],
 ): FenceStart {
-  const { label, rings, peersBuffer, peers, waits, floodPacketsPerSecond } = worker;
+  const { label, queues, peersBuffer, peers, waits, floodPacketsPerSecond } = worker;
   const needsNode = streams.tls !== undefined || streams.transport === 'alertmanager';
   return {
     ...memory,
-    ...{ label, rings, peersBuffer, peers, waits, floodPacketsPerSecond, proxyPort, port, tcpSource, families },
+    ...{ label, queues, peersBuffer, peers, waits, floodPacketsPerSecond, proxyPort, port, tcpSource, families },
     hold,
     name: context.name,
     namespace: network.namespace,

@@ -3,14 +3,14 @@
  * bounded, and what is beyond is counted in one line. The whole lists are at /api/v1/members and /api/v1/adoption.
  */
 import { whoText } from '../../adoption/readiness/readiness.ts';
-import type { Listing } from '../../policy/ring-pods.ts';
 import {
   alarmText,
   type MergeAlarm,
   type MergeWarning,
   PARTING_TEXT,
   warningText,
-} from '../../ring/merge/merged-rings.ts';
+} from '../../gossip/merge/merged-rings.ts';
+import type { Listing } from '../../policy/ring-pods.ts';
 import type { Log } from './log.ts';
 
 /** New findings of one kind that are logged at a time. If a whole cluster merges at once, its first members show who brought it. */

@@ -2,10 +2,11 @@
  * Tells which series a fence can have. These are shown from the start, at zero; the others would only make the page longer. A series that is
  * missing here is still shown once it has counted anything (metrics.ts).
  */
+
+import type { TrafficClass } from '../../policy/counters.ts';
 import type { LabelState } from '../../policy/decide.ts';
 import { REFUSED_REASONS, type RejectReason, SHIELD_REASONS } from '../../policy/reason.ts';
 import { STAGE_INDEX, type Stage } from '../../policy/stage.ts';
-import type { TrafficClass } from '../../policy/tally.ts';
 import { type FenceState, guardsOutbound } from '../fence-state.ts';
 
 /** Whether the fence can see frames of that class. UDP is always native, dskit has packets of its own, and a listen fence sees no outbound streams. */

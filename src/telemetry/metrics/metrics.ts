@@ -2,18 +2,18 @@
 
 import type { StageOrigin } from '../../adoption/stage-guard.ts';
 import type { LastReload } from '../../config/reload.ts';
-import type { DnsName } from '../../dns/resolver.ts';
-import { isPodsName } from '../../policy/ring-pods.ts';
-import { STAGES, type Stage } from '../../policy/stage.ts';
+import type { DnsName } from '../../discovery/resolver.ts';
+import type { PeerRecord } from '../../gossip/peers.ts';
 import {
+  type CounterReading,
   type Counts,
   FORWARD_BUCKETS_SECONDS,
-  readTallies,
-  type TallyReading,
+  readCounters,
   type TrafficClass,
-} from '../../policy/tally.ts';
+} from '../../policy/counters.ts';
+import { isPodsName } from '../../policy/ring-pods.ts';
+import { STAGES, type Stage } from '../../policy/stage.ts';
 import type { OpenCounts } from '../../proxy/engine.ts';
-import type { PeerRecord } from '../../ring/peers.ts';
 import { type FenceState, foreignAddresses, peerRecords, readyToAdvance } from '../fence-state.ts';
 import { countKnocks, ForeignLabelCounters } from '../foreign-counts.ts';
 import { ringName } from '../gateway-state.ts';
@@ -73,12 +73,12 @@ export function createMetrics(
     render() {
       scrapes = fences.map((fence) => {
         const nowMs = fence.context.now();
-        const tally = readTallies(fence.tallies());
+        const counters = readCounters(fence.counterBuffers());
         const records = peerRecords(fence, nowMs, 'addresses');
         const last = scrapes.find((scrape) => scrape.fence === fence);
         const foreign = last?.foreign ?? new ForeignLabelCounters(FOREIGN_LABEL_SERIES_MAX);
         const foreignFrames = foreign.read([fence], nowMs);
-        return { fence, nowMs, tally, foreign, foreignFrames, records, counts: fence.path.counts() };
+        return { fence, nowMs, counters, foreign, foreignFrames, records, counts: fence.path.counts() };
       });
       return page.render();
     },
@@ -89,7 +89,7 @@ export function createMetrics(
 interface Scrape {
   readonly fence: FenceState;
   readonly nowMs: number;
-  readonly tally: TallyReading;
+  readonly counters: CounterReading;
   /** Handed on from scrape to scrape. */
   readonly foreign: ForeignLabelCounters;
   readonly foreignFrames: readonly MetricValue[];
@@ -115,9 +115,9 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_frames_total',
     type: 'counter',
     help: 'Frames (gossip packets and streams) by label state and verdict.',
-    read: ({ fence, tally }) =>
+    read: ({ fence, counters }) =>
       series(
-        tally.all.frames,
+        counters.all.frames,
         (row) => classOccurs(fence, row) && stateOccurs(row, row.labelState),
         (row) => ({ ...classLabels(row), label_state: row.labelState, verdict: row.verdict }),
       ),
@@ -126,8 +126,8 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_frame_bytes_total',
     type: 'counter',
     help: 'Bytes of passing frames, as read from their sender.',
-    read: ({ fence, tally }) =>
-      tally.bytes
+    read: ({ fence, counters }) =>
+      counters.bytes
         .filter((row) => row.value > 0 || classOccurs(fence, row))
         .map(({ value, ...where }) => one(value, classLabels(where))),
   },
@@ -135,9 +135,9 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_rejected_total',
     type: 'counter',
     help: 'Rejected frames by reason.',
-    read: ({ fence, tally }) =>
+    read: ({ fence, counters }) =>
       series(
-        tally.all.rejected,
+        counters.all.rejected,
         (row) => classOccurs(fence, row) && reasonOccurs(fence, row, row.reason),
         (row) => ({ ...classLabels(row), reason: row.reason }),
       ),
@@ -146,9 +146,9 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_would_reject_total',
     type: 'counter',
     help: 'Frames that a later stage would have rejected, an upper bound on what it would cut.',
-    read: ({ fence, tally }) =>
+    read: ({ fence, counters }) =>
       series(
-        tally.all.wouldReject,
+        counters.all.wouldReject,
         (row) =>
           wouldRejectOccurs(row.reason, row.stage) && classOccurs(fence, row) && reasonOccurs(fence, row, row.reason),
         (row) => ({ ...classLabels(row), reason: row.reason, stage: row.stage }),
@@ -158,8 +158,8 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_would_strand_total',
     type: 'counter',
     help: 'Passing outbound frames that a later stage would send with a label to a peer that has not proved to take one.',
-    read: ({ fence, tally }) =>
-      tally.wouldStrand
+    read: ({ fence, counters }) =>
+      counters.wouldStrand
         .filter(({ stage }) => stage !== 'observe' && canEnter(fence, stage))
         .map(({ stage, value }) => one(value, { stage })),
   },
@@ -167,13 +167,13 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_fallbacks_total',
     type: 'counter',
     help: 'Unlabelled frames of peers that lately showed the own label: restarted or rolled back.',
-    read: ({ tally }) => [one(tally.fallbacks)],
+    read: ({ counters }) => [one(counters.fallbacks)],
   },
   {
     name: 'ringfence_knocks_total',
     type: 'counter',
     help: 'Inbound frames that were rejected for their label or sender, or passed only because the stage was observe.',
-    read: ({ fence, tally }) => [one(countKnocks(tally), { ring: ringName(fence) })],
+    read: ({ fence, counters }) => [one(countKnocks(counters), { ring: ringName(fence) })],
   },
   {
     name: 'ringfence_foreign_frames_total',
@@ -264,13 +264,13 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_oversize_packets_total',
     type: 'counter',
     help: 'Passing datagrams that are larger than the MTU once their label is added.',
-    read: ({ tally }) => [one(tally.oversize)],
+    read: ({ counters }) => [one(counters.oversize)],
   },
   {
     name: 'ringfence_overload_dropped_total',
     type: 'counter',
     help: 'Frames that passed and could not be delivered.',
-    read: ({ tally }) => tally.dropped.map(({ reason, value }) => one(value, { reason })),
+    read: ({ counters }) => counters.dropped.map(({ reason, value }) => one(value, { reason })),
   },
   {
     name: 'ringfence_bypass_dropped_total',
@@ -297,7 +297,7 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
         rejections,
         foreign_labels: foreignLabels,
         foreign_peers: foreignPeers,
-        ...fence.inspection.ring?.evictions(),
+        ...fence.inspection.gossip?.evictions(),
         sealed_peers: fence.inspection.seals?.evictions() ?? 0,
       };
       return oneEach('table', tables);
@@ -313,8 +313,8 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_forward_seconds',
     type: 'histogram',
     help: "Time from a passing frame's arrival (a stream: its header's) to its hand-over to the other side.",
-    read: ({ tally }) =>
-      tally.forward.flatMap(({ direction, kind, buckets, sumSeconds }) =>
+    read: ({ counters }) =>
+      counters.forward.flatMap(({ direction, kind, buckets, sumSeconds }) =>
         histogram('ringfence_forward_seconds', { direction, kind }, FORWARD_BUCKETS_SECONDS, buckets, sumSeconds),
       ),
   },
@@ -360,25 +360,25 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_members',
     type: 'gauge',
     help: 'Members that the gossip passing the fence names, by state; the dead and the left until they are forgotten.',
-    read: ({ fence, nowMs }) => oneEach('state', fence.inspection.ring?.memberCounts(nowMs)),
+    read: ({ fence, nowMs }) => oneEach('state', fence.inspection.gossip?.memberCounts(nowMs)),
   },
   {
     name: 'ringfence_merge_alarms',
     type: 'gauge',
     help: "Members of this ring that were seen under another cluster's label first, at present; certain.",
-    read: ({ fence: { inspection }, nowMs }) => maybeOne(inspection.ring?.alarms(nowMs).length),
+    read: ({ fence: { inspection }, nowMs }) => maybeOne(inspection.gossip?.alarms(nowMs).length),
   },
   {
     name: 'ringfence_merge_warnings',
     type: 'gauge',
     help: 'Members and ring instances that do not look like our own for longer than the grace, at present.',
-    read: ({ fence: { inspection }, nowMs }) => maybeOne(inspection.ring?.warnings(nowMs).length),
+    read: ({ fence: { inspection }, nowMs }) => maybeOne(inspection.gossip?.warnings(nowMs).length),
   },
   {
     name: 'ringfence_quarantined_total',
     type: 'counter',
     help: 'Entries of gossip that quarantine took out: alive entries of foreigners and their instances in dskit rings, and what foreigners say of own members.',
-    read: ({ tally }) => oneEach('action', tally.quarantined),
+    read: ({ counters }) => oneEach('action', counters.quarantined),
   },
   {
     name: 'ringfence_inspection_skipped_total',
@@ -391,8 +391,8 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_sealed_frames_total',
     type: 'counter',
     help: 'Encrypted frames that the keys were tried on, by what opened them: the label as associated data, none, or no key. Only with keys.',
-    read: ({ fence, tally }) =>
-      tally.sealed
+    read: ({ fence, counters }) =>
+      counters.sealed
         .filter(({ value }) => value > 0 || fence.config.encryption.keyFiles.length > 0)
         .map(({ value, ...labels }) => one(value, labels)),
   },
@@ -400,8 +400,8 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_resealed_frames_total',
     type: 'counter',
     help: "Encrypted frames that were sealed anew: in their reader's form, or because quarantine changed them. Only with keys.",
-    read: ({ fence, tally }) =>
-      tally.resealed
+    read: ({ fence, counters }) =>
+      counters.resealed
         .filter(({ value }) => value > 0 || fence.config.encryption.keyFiles.length > 0)
         .map(({ value, ...labels }) => one(value, labels)),
   },

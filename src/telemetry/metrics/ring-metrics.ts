@@ -3,8 +3,9 @@
  * metrics.ts, with fewer labels and `ring` in place of `fence`. It is not called `cluster`, because that is how most Prometheus servers name the
  * Kubernetes cluster.
  */
+
+import { type CounterReading, FORWARD_BUCKETS_SECONDS, readCounters } from '../../policy/counters.ts';
 import { STAGES } from '../../policy/stage.ts';
-import { FORWARD_BUCKETS_SECONDS, readTallies, type TallyReading } from '../../policy/tally.ts';
 import { type FenceState, foreignAddresses, peerRecords, readyToAdvance } from '../fence-state.ts';
 import { countKnocks, ForeignLabelCounters } from '../foreign-counts.ts';
 import { findingsOf, type GatewayState, type LocalRing, POD_STATES, ringsOf } from '../gateway-state.ts';
@@ -50,10 +51,10 @@ export function createRingMetrics(fences: readonly FenceState[], gateway: Gatewa
       scrapes = ringsOf(fences).map((ring) => {
         const [first] = ring.fences;
         const gone = first === undefined ? [] : gateway.totals.of(first.config.label);
-        const tally = readTallies([...gone, ...ring.fences.flatMap((fence) => fence.tallies())]);
+        const counters = readCounters([...gone, ...ring.fences.flatMap((fence) => fence.counterBuffers())]);
         const last = scrapes.find(({ cluster }) => cluster === ring.cluster);
         const foreign = last?.foreign ?? new ForeignLabelCounters(FOREIGN_LABEL_SERIES_MAX);
-        return { ...ring, tally, foreign, nowMs: first?.context.now() ?? 0 };
+        return { ...ring, counters, foreign, nowMs: first?.context.now() ?? 0 };
       });
       return page.render();
     },
@@ -63,7 +64,7 @@ export function createRingMetrics(fences: readonly FenceState[], gateway: Gatewa
 /** One ring at one scrape. */
 interface Scrape extends LocalRing {
   readonly nowMs: number;
-  readonly tally: TallyReading;
+  readonly counters: CounterReading;
   /** Handed on from scrape to scrape. */
   readonly foreign: ForeignLabelCounters;
 }
@@ -125,7 +126,7 @@ export const RING_METRICS: readonly MetricSpec<Scrape>[] = [
     type: 'gauge',
     help: 'Members of the ring on all nodes, by state, as the fence says that knows most alive.',
     read: ({ fences, nowMs }) => {
-      const counts = fences.flatMap(({ inspection }) => inspection.ring?.memberCounts(nowMs) ?? []);
+      const counts = fences.flatMap(({ inspection }) => inspection.gossip?.memberCounts(nowMs) ?? []);
       return oneEach('state', counts.sort((a, b) => b.alive - a.alive)[0]);
     },
   },
@@ -133,7 +134,7 @@ export const RING_METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_knocks_total',
     type: 'counter',
     help: 'Inbound frames that were rejected for their label or sender, or passed only because the stage was observe.',
-    read: ({ tally }) => [one(countKnocks(tally))],
+    read: ({ counters }) => [one(countKnocks(counters))],
   },
   {
     name: 'ringfence_foreign_frames_total',
@@ -160,27 +161,28 @@ export const RING_METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_frames_total',
     type: 'counter',
     help: 'Frames (gossip packets and streams) by label state and verdict.',
-    read: ({ tally }) => summed(tally.frames, ({ labelState, verdict }) => ({ label_state: labelState, verdict })),
+    read: ({ counters }) =>
+      summed(counters.frames, ({ labelState, verdict }) => ({ label_state: labelState, verdict })),
   },
   {
     name: 'ringfence_frame_bytes_total',
     type: 'counter',
     help: 'Bytes of passing frames, as read from their sender.',
-    read: ({ tally }) => [one(tally.bytes.reduce((sum, { value }) => sum + value, 0))],
+    read: ({ counters }) => [one(counters.bytes.reduce((sum, { value }) => sum + value, 0))],
   },
   {
     name: 'ringfence_rejected_total',
     type: 'counter',
     help: 'Rejected frames by reason.',
-    read: ({ tally }) => summed(tally.rejected, ({ reason }) => ({ reason })),
+    read: ({ counters }) => summed(counters.rejected, ({ reason }) => ({ reason })),
   },
   {
     name: 'ringfence_would_reject_total',
     type: 'counter',
     help: 'Frames that a later stage would have rejected, an upper bound on what it would cut.',
-    read: ({ tally }) =>
+    read: ({ counters }) =>
       summed(
-        tally.wouldReject.filter(({ reason, stage }) => wouldRejectOccurs(reason, stage)),
+        counters.wouldReject.filter(({ reason, stage }) => wouldRejectOccurs(reason, stage)),
         ({ reason, stage }) => ({ reason, stage }),
       ),
   },
@@ -188,9 +190,9 @@ export const RING_METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_would_strand_total',
     type: 'counter',
     help: 'Passing outbound frames that a later stage would send with a label to a peer that has not proved to take one.',
-    read: ({ tally }) =>
+    read: ({ counters }) =>
       summed(
-        tally.wouldStrand.filter(({ stage }) => stage !== 'observe'),
+        counters.wouldStrand.filter(({ stage }) => stage !== 'observe'),
         ({ stage }) => ({ stage }),
       ),
   },
@@ -198,26 +200,26 @@ export const RING_METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_fallbacks_total',
     type: 'counter',
     help: 'Unlabelled frames of peers that lately showed the own label: restarted or rolled back.',
-    read: ({ tally }) => [one(tally.fallbacks)],
+    read: ({ counters }) => [one(counters.fallbacks)],
   },
   {
     name: 'ringfence_overload_dropped_total',
     type: 'counter',
     help: 'Frames that passed and could not be delivered.',
-    read: ({ tally }) => summed(tally.dropped, ({ reason }) => ({ reason })),
+    read: ({ counters }) => summed(counters.dropped, ({ reason }) => ({ reason })),
   },
   ...absenceMetrics(({ fences }: Scrape) => fences),
   {
     name: 'ringfence_quarantined_total',
     type: 'counter',
     help: 'Entries of gossip that quarantine took out: alive entries of foreigners and their instances in dskit rings, and what foreigners say of own members.',
-    read: ({ tally }) => oneEach('action', tally.quarantined).filter(({ value }) => value > 0),
+    read: ({ counters }) => oneEach('action', counters.quarantined).filter(({ value }) => value > 0),
   },
   {
     name: 'ringfence_forward_seconds',
     type: 'histogram',
     help: "Time from a passing frame's arrival (a stream: its header's) to its hand-over to the other side.",
-    read({ tally: { forward } }) {
+    read({ counters: { forward } }) {
       const counts = [...FORWARD_BUCKETS_SECONDS, undefined].map((_, i) =>
         forward.reduce((sum, { buckets }) => sum + (buckets[i] ?? 0), 0),
       );

@@ -1,14 +1,14 @@
 /** A fence without sockets: a test feeds its ring and its rejections, and sets its time. */
 import type { FenceReport } from '../../../src/adoption/readiness/evidence.ts';
 import { composeEvidence } from '../../../src/fence/evidence.ts';
+import type { PeerRecord } from '../../../src/gossip/peers.ts';
+import { createGossipView } from '../../../src/gossip/view.ts';
 import { createAdmission, NO_ADMISSION_RULES } from '../../../src/policy/admission.ts';
 import type { Stage } from '../../../src/policy/stage.ts';
-import type { PeerRecord } from '../../../src/ring/peers.ts';
-import { createRing } from '../../../src/ring/ring.ts';
 import { createRecentRejections } from '../../../src/telemetry/recent-rejections.ts';
 import { LEG, probe } from '../../adoption/readiness/evidence-rows.ts';
 import { configOf } from '../../fence/config-kit.ts';
-import { alive, appFrame, foreignFrame, frame, ping, START_MS } from '../../ring/frames.ts';
+import { alive, appFrame, foreignFrame, frame, ping, START_MS } from '../../gossip/frames.ts';
 import { fenceState } from '../../telemetry/fence-state.ts';
 import { rejection } from '../../telemetry/helpers.ts';
 
@@ -32,7 +32,7 @@ export function fedFence({ stage = 'enforce', settings, members = 3, app = 0, un
   const config = configOf({ cluster: 'tempo.prod', admit: { cidrs: ['10.0.0.0/16'] }, ...settings });
   const admission = createAdmission({ ...NO_ADMISSION_RULES, cidrs: config.cidrs });
   const identity = { cidrs: config.cidrs, names: config.names };
-  const ring = createRing({
+  const ring = createGossipView({
     startedMs: START_MS,
     warmUpMs: WARM_UP_MS,
     identity,
@@ -57,7 +57,7 @@ export function fedFence({ stage = 'enforce', settings, members = 3, app = 0, un
     dialects: () => config.dialects,
     admission: () => admission,
     now,
-    ring,
+    gossip: ring,
     peers: {
       records: () => (unmarked === undefined ? [] : Array.from({ length: members }, (_, i) => labelled(i))),
       lastLossMs: () => 0,
@@ -87,7 +87,7 @@ export function fedFence({ stage = 'enforce', settings, members = 3, app = 0, un
     config,
     context: { now, admission: () => admission },
     rejections,
-    inspection: { ring },
+    inspection: { gossip: ring },
     adoption: { evidence, machine: { stage: () => stage } },
   });
   /** Gossip of tempo.dev names a member. */

@@ -6,9 +6,9 @@ import { overviewOf, ROWS_MAX } from '../../../src/admin/overview/overview.ts';
 import type { FenceState } from '../../../src/telemetry/fence-state.ts';
 import { FLOOD_PER_SECOND, KNOCKERS_MAX } from '../../../src/telemetry/knock-counts.ts';
 import { belongingCounts } from '../../../src/telemetry/ring-members.ts';
+import { alive, dead, START_MS } from '../../gossip/frames.ts';
+import { mergedRing } from '../../gossip/merged-ring.ts';
 import { containing, lacks, matches, startingWith } from '../../matches.ts';
-import { alive, dead, START_MS } from '../../ring/frames.ts';
-import { mergedRing } from '../../ring/merged-ring.ts';
 import { changed } from '../../telemetry/fence-state.ts';
 import { gatewayState, podState } from '../gateway-state.ts';
 import { adminFence, processOf } from '../helpers.ts';
@@ -195,7 +195,7 @@ t.test('a name pattern is as wide as it can be, or there is none', async (t) => 
 });
 
 t.test("zones come from a member's metadata, or from its instance", async (t) => {
-  const { members } = await ringOf(adminFence({ inspection: { ring: mergedRing() } }));
+  const { members } = await ringOf(adminFence({ inspection: { gossip: mergedRing() } }));
   t.strictSame(
     members.rows.map(({ zone }) => zone),
     [null, 'east', 'east', null],

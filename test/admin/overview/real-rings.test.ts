@@ -6,7 +6,7 @@ import { appOf, createFencedTransport } from '../../../src/demo/fences.ts';
 import { startMember, type TransportMaker } from '../../../src/demo/member.ts';
 import { LAN_TIMING } from '../../../src/demo/settings.ts';
 import { createBareTransport } from '../../../src/demo/transport.ts';
-import { createLookup } from '../../../src/dns/lookup.ts';
+import { createLookup } from '../../../src/discovery/lookup.ts';
 import { createEngines } from '../../../src/fence/engines.ts';
 import { composeInsideFence } from '../../../src/fence/fence.ts';
 import { processState, startFence } from '../../../src/fence/process.ts';

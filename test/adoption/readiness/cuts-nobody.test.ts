@@ -4,9 +4,9 @@ import { type AloneSources, isAlone, SILENCE_MS } from '../../../src/adoption/re
 import { gatherEvidence } from '../../../src/adoption/readiness/evidence.ts';
 import { markQuarantined, type QuarantineSources } from '../../../src/adoption/readiness/quarantined.ts';
 import { readiness } from '../../../src/adoption/readiness/readiness.ts';
+import { createGossipView } from '../../../src/gossip/view.ts';
 import { type Cidr, createAdmission, NO_ADMISSION_RULES, parseCidr } from '../../../src/policy/admission.ts';
-import { createRing } from '../../../src/ring/ring.ts';
-import { alive, dead, frame } from '../../ring/frames.ts';
+import { alive, dead, frame } from '../../gossip/frames.ts';
 import { dnsRow, NOW_MS, row, situation, WINDOW_MS } from './evidence-rows.ts';
 
 const admission = createAdmission({ ...NO_ADMISSION_RULES, cidrs: [parseCidr('10.0.0.0/24') as Cidr] });
@@ -42,7 +42,7 @@ t.test('a ring of one is an app that runs and has been silent', async (t) => {
 });
 
 t.test('members that died at addresses which are no longer listed are no evidence', async (t) => {
-  const ring = createRing({ startedMs: 0, identity: { cidrs: [], names: [] }, graceMs: 0, proven: () => false });
+  const ring = createGossipView({ startedMs: 0, identity: { cidrs: [], names: [] }, graceMs: 0, proven: () => false });
   const [now, before] = [frame({ atMs: NOW_MS }), frame({ atMs: NOW_MS - 120_000 })];
   ring.message(now, alive('living', '10.9.0.1'));
   ring.message(before, alive('forgotten', '10.9.0.2'));

@@ -6,9 +6,9 @@ import {
   gatherEvidence,
   type PeerShown,
 } from '../../../src/adoption/readiness/evidence.ts';
+import type { MemberView } from '../../../src/gossip/members.ts';
+import type { PeerRecord } from '../../../src/gossip/peers.ts';
 import { type Cidr, createAdmission, NO_ADMISSION_RULES, parseCidr } from '../../../src/policy/admission.ts';
-import type { MemberView } from '../../../src/ring/members.ts';
-import type { PeerRecord } from '../../../src/ring/peers.ts';
 import { matches } from '../../matches.ts';
 import { fenceAt, LEG, NO_FENCE, NOW_MS, row, SECOND_MS, WINDOW_MS } from './evidence-rows.ts';
 

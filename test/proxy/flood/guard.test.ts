@@ -3,8 +3,8 @@
  */
 import t from 'tap';
 import { NO_ADMISSION_RULES, parseCidr } from '../../../src/policy/admission.ts';
+import { COUNTER_BYTES, createCounters, readCounters } from '../../../src/policy/counters.ts';
 import type { Stage } from '../../../src/policy/stage.ts';
-import { createTally, readTallies, TALLY_BYTES } from '../../../src/policy/tally.ts';
 import type { FenceRules, Rejection } from '../../../src/proxy/engine.ts';
 import { INSTRUCTION_BYTES } from '../../../src/proxy/flood/bpf.ts';
 import { BURST_MIN, BURST_MS, FloodGuard, LOOK_MS } from '../../../src/proxy/flood/guard.ts';
@@ -58,8 +58,8 @@ function harness({ first = rules('enforce'), limit = LIMIT, largest = Number.POS
       return counts ? 36 : undefined;
     },
   };
-  const tallyBuffer = new ArrayBuffer(TALLY_BYTES);
-  const tally = createTally(tallyBuffer);
+  const counterBuffer = new ArrayBuffer(COUNTER_BYTES);
+  const counters = createCounters(counterBuffer);
   const timers = createTimerQueue(() => nowMs);
   const guard = new FloodGuard({
     calls,
@@ -69,8 +69,8 @@ function harness({ first = rules('enforce'), limit = LIMIT, largest = Number.POS
     rules: first,
     packetsPerSecond: limit,
     loopbackPasses: true,
-    tallyBuffer,
-    tally,
+    counterBuffer,
+    counters,
     onActive: (on) => {
       active = on;
     },
@@ -79,7 +79,7 @@ function harness({ first = rules('enforce'), limit = LIMIT, largest = Number.POS
   });
   guard.watch(SOCKETS);
   const rejectForeign = () => {
-    tally.cut(WHERE, 'label_foreign');
+    counters.cut(WHERE, 'label_foreign');
     const peer = { address: '10.9.9.9', port: 1 };
     guard.rejected({ ...WHERE, labelState: 'foreign', peer, atMs: nowMs } as Rejection);
   };
@@ -127,7 +127,8 @@ function harness({ first = rules('enforce'), limit = LIMIT, largest = Number.POS
       const rejection = { ...WHERE, labelState: 'none', peer: { address, port: 1 }, atMs: nowMs } as Rejection;
       for (let i = 0; i < count; i++) guard.rejected(rejection);
     },
-    dropped: () => Object.fromEntries(readTallies([tallyBuffer]).dropped.map(({ reason, value }) => [reason, value])),
+    dropped: () =>
+      Object.fromEntries(readCounters([counterBuffer]).dropped.map(({ reason, value }) => [reason, value])),
     letsIn: (payload: string, source: string) =>
       SOCKETS.every((fd) => {
         const filter = filters.get(fd);

@@ -4,7 +4,7 @@
  */
 import t from 'tap';
 import { parseCidr } from '../../../src/policy/admission.ts';
-import type { DropReason } from '../../../src/policy/tally.ts';
+import type { DropReason } from '../../../src/policy/counters.ts';
 import { MESSAGE, marked } from '../cases.ts';
 import { dropped, makeContext, rejected } from '../harness.ts';
 import { type Datagrams, startPath, startUdp } from '../listen/kit.ts';
@@ -23,7 +23,7 @@ async function guarded(host: string) {
   const cidrs = [parseCidr(ADMITTED) as NonNullable<ReturnType<typeof parseCidr>>];
   const made = makeContext({ stage: 'accept' }, cidrs);
   const app = await startUdp();
-  const flood = { packetsPerSecond: PER_SECOND, rules: made.rules, tallyBuffer: made.tallyBuffer };
+  const flood = { packetsPerSecond: PER_SECOND, rules: made.rules, counterBuffer: made.counterBuffer };
   const { path, port } = await startPath(made, { host, app: { address: '127.0.0.1', port: app.port }, flood });
   const send = (from: Datagrams, bytes: Buffer) =>
     new Promise<void>((resolve) => from.socket.send(bytes, port, '127.0.0.1', () => resolve()));
@@ -75,7 +75,7 @@ for (const host of ['127.0.0.1', '0.0.0.0', '::']) {
 
 t.test('without a limit there is no guard', async (t) => {
   const made = makeContext({ stage: 'accept' });
-  const flood = { packetsPerSecond: 0, rules: made.rules, tallyBuffer: made.tallyBuffer };
+  const flood = { packetsPerSecond: 0, rules: made.rules, counterBuffer: made.counterBuffer };
   const { path } = await startPath(made, { app: { address: '127.0.0.1', port: 9 }, flood });
   t.equal(path.floodGuard(), undefined);
   await path.rulesChanged();

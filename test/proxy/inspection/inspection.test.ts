@@ -1,25 +1,25 @@
 /** The inspection of a fence in the main thread: what is read of frames, and what is left out and counted. */
 import t from 'tap';
+import type { FrameSource } from '../../../src/gossip/gossip.ts';
 import {
   createInspection,
-  createInspectionRings,
+  createInspectionQueues,
   createInspectionWriter,
   INSPECTED_REJECTED_MAX,
 } from '../../../src/proxy/inspection/inspection.ts';
-import { INSPECTED_STREAMS_MAX } from '../../../src/proxy/inspection/ring.ts';
+import { INSPECTED_STREAMS_MAX } from '../../../src/proxy/inspection/queue.ts';
 import { InspectionScheduler } from '../../../src/proxy/inspection/scheduler.ts';
-import type { FrameSource } from '../../../src/ring/gossip.ts';
 import { createRecorder, manualHost, source } from './kit.ts';
 
 function setup({ bytesPerSecond = 1e9, wants = Number.POSITIVE_INFINITY } = {}) {
   const host = manualHost();
   const { packets, streams, inspector } = createRecorder(wants);
-  const threadRings = createInspectionRings();
+  const threadQueues = createInspectionQueues();
   const scheduler = new InspectionScheduler(host);
-  const inspection = createInspection({ bytesPerSecond, scheduler, now: host.now, inspector, threadRings });
+  const inspection = createInspection({ bytesPerSecond, scheduler, now: host.now, inspector, threadQueues });
   return {
     ...{ host, inspection, packets, streams },
-    thread: createInspectionWriter(threadRings, host.now),
+    thread: createInspectionWriter(threadQueues, host.now),
     offer: (from: FrameSource, bytes: Uint8Array) => inspection.packet(from, bytes, 0, bytes.length),
   };
 }

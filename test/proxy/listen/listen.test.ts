@@ -522,10 +522,10 @@ t.test('answers are counted as they leave, from when they came', async (t) => {
   socket.bind(0, '127.0.0.1');
   await once(socket, 'listening');
   const nowMs = 5_000;
-  const { tally } = made.context;
-  const sentCounter = new SentCounter(tally, 'outbound', () => nowMs);
+  const { counters } = made.context;
+  const sentCounter = new SentCounter(counters, 'outbound', () => nowMs);
   const failures: (string | undefined)[] = [];
-  const sender = new BoundedSender(socket, { tally, sentCounter, onFailure: ({ code }) => failures.push(code) });
+  const sender = new BoundedSender(socket, { counters, sentCounter, onFailure: ({ code }) => failures.push(code) });
   sentCounter.arrived(4_980);
   for (let i = 0; i < 3; i++) sender.sendTo(Buffer.of(i), socket.address().port, '127.0.0.1');
   sender.sendTo(Buffer.alloc(65_508), socket.address().port, '127.0.0.1');

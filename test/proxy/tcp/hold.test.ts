@@ -2,11 +2,11 @@
 
 import { createHash } from 'node:crypto';
 import t from 'tap';
+import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/gossip/merge/quarantine.ts';
 import type { Direction } from '../../../src/policy/decide.ts';
 import { createKeyring, openSealedPacket, sealPacket } from '../../../src/protocol/encryption.ts';
 import { encodeMessage } from '../../../src/protocol/messages.ts';
 import { createStreams } from '../../../src/proxy/tcp/streams.ts';
-import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/ring/merge/quarantine.ts';
 import { matches } from '../../matches.ts';
 import { framed, marked } from '../cases.ts';
 import {

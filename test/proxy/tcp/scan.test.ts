@@ -5,6 +5,8 @@ import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import fc from 'fast-check';
 import t from 'tap';
+import type { FrameSource } from '../../../src/gossip/gossip.ts';
+import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/gossip/merge/quarantine.ts';
 import { createKeyring } from '../../../src/protocol/encryption.ts';
 import { encodeLabelHeader } from '../../../src/protocol/label.ts';
 import { encodePushPull } from '../../../src/protocol/messages.ts';
@@ -17,11 +19,9 @@ import {
   type StreamRules,
   type StreamScan,
 } from '../../../src/proxy/tcp/scan.ts';
-import type { FrameSource } from '../../../src/ring/gossip.ts';
-import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/ring/merge/quarantine.ts';
+import { row } from '../../gossip/frames.ts';
 import { matches } from '../../matches.ts';
 import { chunked, PROPERTY } from '../../property.ts';
-import { row } from '../../ring/frames.ts';
 
 const VECTORS = path.resolve(import.meta.dirname, '../../fixtures/vectors');
 const NOBODY = createQuarantine(NO_QUARANTINE_RULES);

@@ -1,6 +1,6 @@
 /** A stand-in for the kernel's side of datagram batches: it follows the addresses in them as the kernel would, so layouts are tested too. */
 
-import type { DropReason } from '../../../src/policy/tally.ts';
+import type { DropReason } from '../../../src/policy/counters.ts';
 import { parseAddress } from '../../../src/protocol/address.ts';
 import type { LocalAddresses } from '../../../src/proxy/addresses.ts';
 import type { FenceContext } from '../../../src/proxy/engine.ts';

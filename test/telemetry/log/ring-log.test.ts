@@ -1,6 +1,6 @@
 /** A line when a merge is found and one when it is over, and never a flood of them. */
 import t from 'tap';
-import type { MergeAlarm, MergeWarning } from '../../../src/ring/merge/merged-rings.ts';
+import type { MergeAlarm, MergeWarning } from '../../../src/gossip/merge/merged-rings.ts';
 import {
   createMergeLog,
   createPeerLog,
@@ -11,9 +11,9 @@ import {
   PEER_LINE_EVERY_MS,
   PEER_LINES_MAX,
 } from '../../../src/telemetry/log/ring-log.ts';
+import { START_MS } from '../../gossip/frames.ts';
+import { mergedRing } from '../../gossip/merged-ring.ts';
 import { matches } from '../../matches.ts';
-import { START_MS } from '../../ring/frames.ts';
-import { mergedRing } from '../../ring/merged-ring.ts';
 
 function recorder() {
   const lines: string[] = [];

@@ -1,18 +1,18 @@
 /** The metrics page against the names of the design, and its numbers against what was counted. */
 import t from 'tap';
 import type { FenceConfig } from '../../../src/config/resolve.ts';
+import type { PeerRecord } from '../../../src/gossip/peers.ts';
+import type { SealedPeer } from '../../../src/gossip/seals.ts';
 import { createAdmission, NO_ADMISSION_RULES } from '../../../src/policy/admission.ts';
+import { DROP_REASONS, frameCells, type TrafficClass } from '../../../src/policy/counters.ts';
 import { createSnapshot, decide, type Facts } from '../../../src/policy/decide.ts';
 import { REJECT_REASONS } from '../../../src/policy/reason.ts';
-import { DROP_REASONS, frameCells, type TrafficClass } from '../../../src/policy/tally.ts';
-import type { PeerRecord } from '../../../src/ring/peers.ts';
-import type { SealedPeer } from '../../../src/ring/seals.ts';
 import type { FenceState } from '../../../src/telemetry/fence-state.ts';
 import { createMetrics, METRICS } from '../../../src/telemetry/metrics/metrics.ts';
 import { configOf } from '../../fence/config-kit.ts';
+import { START_MS } from '../../gossip/frames.ts';
+import { mergedRing } from '../../gossip/merged-ring.ts';
 import { containing, lacks, matches } from '../../matches.ts';
-import { START_MS } from '../../ring/frames.ts';
-import { mergedRing } from '../../ring/merged-ring.ts';
 import { changed, fenceState } from '../fence-state.ts';
 import { parsePage } from '../helpers.ts';
 
@@ -103,7 +103,7 @@ t.test('names and labels are those of the design', async (t) => {
       absences: () => ({ count: 1, endMs: 0, ms: 2_500, passed: 9, dropped: 1 }),
     },
     rejections: { foreignLabels: () => [{ label: 'green', count: 1, lastMs: 1_000_000 }] },
-    inspection: { ring, skipped },
+    inspection: { gossip: ring, skipped },
     adoption: { admission: { names: () => [RING_NAME] } },
   });
   const page = await createMetrics([fence], '1.2.3').render();
@@ -158,14 +158,14 @@ t.test('a listen fence shows less: no outbound streams, nothing past its ceiling
     app: { address: '127.0.0.1:7947', transport: 'native' },
   });
   const admission = createAdmission(NO_ADMISSION_RULES);
-  const { fence, tally } = fenceState({ config, context: { admission: () => admission } });
+  const { fence, counters } = fenceState({ config, context: { admission: () => admission } });
   // What a stage would do that the fence cannot enter is counted like any other, and no series.
   const settings = { sends: 'none', takes: 'none', wire: 'none', unterminatedTls: 'reject', shield: true } as const;
   const peer = { admitted: true, proven: false, foreign: false };
   for (const direction of ['inbound', 'outbound'] as const) {
     const decision = decide({ direction, state: 'none' }, peer, createSnapshot({ stage: 'accept', ...settings }));
     t.ok(decision.wouldReject.length + decision.wouldStrand.length > 0);
-    tally.counted(frameCells({ direction, transport: 'native', kind: 'packet' }, 'none', decision), 0);
+    counters.counted(frameCells({ direction, transport: 'native', kind: 'packet' }, 'none', decision), 0);
   }
   const names = [...parsePage(await createMetrics([fence], '0').render()).keys()];
   t.notOk(names.some((name) => /direction="outbound".*kind="stream".*verdict/.test(name)));
@@ -180,7 +180,7 @@ t.test('a listen fence shows less: no outbound streams, nothing past its ceiling
 });
 
 t.test('what counted is shown, expected or not', async (t) => {
-  const { fence, tally } = fenceState();
+  const { fence, counters } = fenceState();
   const snapshot = createSnapshot({
     stage: 'accept',
     sends: 'none',
@@ -191,7 +191,7 @@ t.test('what counted is shown, expected or not', async (t) => {
   });
   const where: TrafficClass = { direction: 'inbound', transport: 'native', kind: 'packet' };
   const frame = (facts: Facts, admitted: boolean) =>
-    tally.counted(
+    counters.counted(
       frameCells(
         { ...where, ...facts },
         facts.state,
@@ -202,12 +202,12 @@ t.test('what counted is shown, expected or not', async (t) => {
   frame({ direction: 'inbound', state: 'foreign' }, true);
   frame({ direction: 'inbound', state: 'none' }, true);
   frame({ direction: 'outbound', state: 'none' }, true);
-  tally.bytes(where, 120);
-  tally.dropped('backlog_full');
-  tally.oversize();
-  tally.limited({ direction: 'outbound', transport: 'tls', kind: 'packet' }, 'own', 'streams_limit');
-  tally.forwarded('inbound', 'packet', 0.0002);
-  tally.forwarded('inbound', 'packet', 3);
+  counters.bytes(where, 120);
+  counters.dropped('backlog_full');
+  counters.oversize();
+  counters.limited({ direction: 'outbound', transport: 'tls', kind: 'packet' }, 'own', 'streams_limit');
+  counters.forwarded('inbound', 'packet', 0.0002);
+  counters.forwarded('inbound', 'packet', 3);
   const series = parsePage(await createMetrics([fence], '0').render());
   const at = (name: string, labels: string) => series.get(`ringfence_${name}{fence="traces",${labels}}`);
   const native = 'direction="inbound",transport="native",kind="packet"';
@@ -292,11 +292,11 @@ t.test('gauges', async (t) => {
 
 t.test('what the ring says, and what was not looked at', async (t) => {
   const skipped = () => ({ queue_full: 7, frame_too_large: 0, streams_limit: 1, stream_cut_short: 2 });
-  const { fence, tally } = fenceState({
+  const { fence, counters } = fenceState({
     context: { now: () => START_MS + 60_000 },
-    inspection: { ring: mergedRing(), skipped },
+    inspection: { gossip: mergedRing(), skipped },
   });
-  tally.quarantined(3, 2);
+  counters.quarantined(3, 2);
   const series = parsePage(await createMetrics([fence], '0').render());
   const at = (name: string, labels = '') => series.get(`ringfence_${name}{fence="traces"${labels}}`);
   t.equal(at('members', ',state="alive"'), 3);
@@ -337,17 +337,17 @@ const peer = (state: SealedPeer['state']): SealedPeer => ({
 });
 
 t.test('encrypted gossip in figures', async (t) => {
-  const { fence, tally } = fenceState({
+  const { fence, counters } = fenceState({
     config: WITH_KEYS,
     inspection: {
       seals: { peers: () => [peer('apart'), peer('apart'), peer('unknown')], evictions: () => 4 },
       keys: { count: () => 2, problem: () => undefined },
     },
   });
-  tally.sealed('inbound', 'packet', 'label');
-  tally.sealed('inbound', 'packet', 'label');
-  tally.sealed('outbound', 'stream', 'no_key');
-  tally.resealed('outbound', 'packet');
+  counters.sealed('inbound', 'packet', 'label');
+  counters.sealed('inbound', 'packet', 'label');
+  counters.sealed('outbound', 'stream', 'no_key');
+  counters.resealed('outbound', 'packet');
   const page = parsePage(await createMetrics([fence], '1.2.3').render());
   const at = (name: string, labels: string) => page.get(`ringfence_${name}{fence="traces"${labels}}`);
   t.equal(at('gossip_keys', ''), 2);

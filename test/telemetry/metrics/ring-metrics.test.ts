@@ -1,13 +1,13 @@
 /** The metrics page of a gateway: few series for each ring, whatever was counted, and counters that never run backwards. */
 import t from 'tap';
-import { createTally, TALLY_BYTES } from '../../../src/policy/tally.ts';
+import { COUNTER_BYTES, createCounters } from '../../../src/policy/counters.ts';
 import type { FenceState } from '../../../src/telemetry/fence-state.ts';
 import { createRingMetrics, RING_SERIES_MAX } from '../../../src/telemetry/metrics/ring-metrics.ts';
 import { createRingTotals, TOTALS_MAX } from '../../../src/telemetry/metrics/ring-totals.ts';
 import { createRecentRejections } from '../../../src/telemetry/recent-rejections.ts';
 import { gatewayState, podState } from '../../admin/gateway-state.ts';
-import { START_MS } from '../../ring/frames.ts';
-import { mergedRing } from '../../ring/merged-ring.ts';
+import { START_MS } from '../../gossip/frames.ts';
+import { mergedRing } from '../../gossip/merged-ring.ts';
 import { fenceState, type StateChange } from '../fence-state.ts';
 import { parsePage, rejection } from '../helpers.ts';
 
@@ -36,11 +36,11 @@ t.test('the fences of a ring are counted together, and each ring for itself', as
   });
   const c = member('default/c', 'loki');
   const where = { direction: 'inbound', transport: 'native', kind: 'packet' } as const;
-  for (const { tally } of [a, b, b]) tally.limited(where, 'none', 'idle_timeout');
-  c.tally.limited({ ...where, transport: 'dskit', kind: 'stream' }, 'none', 'idle_timeout');
-  c.tally.limited(where, 'none', 'idle_timeout');
-  a.tally.forwarded('inbound', 'packet', 0.0002);
-  b.tally.forwarded('outbound', 'stream', 3);
+  for (const { counters } of [a, b, b]) counters.limited(where, 'none', 'idle_timeout');
+  c.counters.limited({ ...where, transport: 'dskit', kind: 'stream' }, 'none', 'idle_timeout');
+  c.counters.limited(where, 'none', 'idle_timeout');
+  a.counters.forwarded('inbound', 'packet', 0.0002);
+  b.counters.forwarded('outbound', 'stream', 3);
   const page = await render([a.fence, b.fence, c.fence]);
   const at = (name: string, labels = '', cluster = 'tempo') =>
     page.get(`ringfence_${name}{ring="${cluster}"${labels}}`);
@@ -63,7 +63,7 @@ t.test('the fences of a ring are counted together, and each ring for itself', as
 });
 
 t.test('what several fences found of one ring counts once', async (t) => {
-  const looks = { inspection: { ring: mergedRing() }, context: { now: () => START_MS + 60_000 } };
+  const looks = { inspection: { gossip: mergedRing() }, context: { now: () => START_MS + 60_000 } };
   const page = await render([member('a', 'tempo', looks).fence, member('b', 'tempo', looks).fence]);
   t.equal(page.get('ringfence_merge_alarms{ring="tempo"}'), 1);
   t.equal(page.get('ringfence_merge_warnings{ring="tempo"}'), 1);
@@ -72,12 +72,12 @@ t.test('what several fences found of one ring counts once', async (t) => {
 });
 
 t.test('a ring has few series even when every counter has counted', async (t) => {
-  const full = new SharedArrayBuffer(TALLY_BYTES);
+  const full = new SharedArrayBuffer(COUNTER_BYTES);
   new Float64Array(full).fill(1);
-  const { fence } = member('a', 'tempo', { inspection: { ring: mergedRing() } });
+  const { fence } = member('a', 'tempo', { inspection: { gossip: mergedRing() } });
   const other = knockedAt(fence.context.now);
   other.knock(...'abcdefghijklmnopqrstuvwxyz');
-  const page = await render([{ ...fence, tallies: () => [full] }, other.fence]);
+  const page = await render([{ ...fence, counterBuffers: () => [full] }, other.fence]);
   const series = [...page.keys()].filter((name) => name.includes('ring="tempo"'));
   t.ok(series.length <= RING_SERIES_MAX, `${series.length} series`);
   t.ok(series.length > 100, 'they did count');
@@ -89,12 +89,12 @@ t.test('counters keep what gone fences counted', async (t) => {
   const [a, b] = [member('a', 'tempo'), member('b', 'tempo')];
   const dropped = async (...fences: FenceState[]) =>
     (await render(fences, gateway)).get('ringfence_overload_dropped_total{ring="tempo",reason="backlog_full"}');
-  a.tally.dropped('backlog_full', 3);
-  b.tally.dropped('backlog_full', 4);
+  a.counters.dropped('backlog_full', 3);
+  b.counters.dropped('backlog_full', 4);
   t.equal(await dropped(a.fence, b.fence), 7);
   totals.keep([a.fence]);
   t.equal(await dropped(b.fence), 7);
-  b.tally.dropped('backlog_full');
+  b.counters.dropped('backlog_full');
   totals.keep([b.fence]);
   t.equal(await dropped(member('a', 'tempo').fence), 8, 'the next pod of the ring');
 });
@@ -123,23 +123,23 @@ t.test('frames by foreign label', async (t) => {
 });
 
 t.test('a knock is inbound, and is about the sender', async (t) => {
-  const { fence, tally } = member('a', 'tempo');
+  const { fence, counters } = member('a', 'tempo');
   const knocks = async () => (await render([fence])).get('ringfence_knocks_total{ring="tempo"}');
   const where = { direction: 'inbound', transport: 'native', kind: 'packet' } as const;
   const stranger = (['accept', 'label'] as const).map((stage) => ({ stage, reason: 'peer_not_admitted' as const }));
-  tally.limited(where, 'none', 'idle_timeout');
-  tally.wouldReject({ ...where, direction: 'outbound' }, stranger);
-  tally.wouldReject(where, [{ stage: 'enforce', reason: 'label_missing' }]);
+  counters.limited(where, 'none', 'idle_timeout');
+  counters.wouldReject({ ...where, direction: 'outbound' }, stranger);
+  counters.wouldReject(where, [{ stage: 'enforce', reason: 'label_missing' }]);
   t.equal(await knocks(), 0);
-  tally.wouldReject(where, stranger);
+  counters.wouldReject(where, stranger);
   t.equal(await knocks(), 1, 'once, however many stages would reject it');
 });
 
 t.test('totals of rings that are long gone make room', async (t) => {
   const totals = createRingTotals();
-  const buffer = new SharedArrayBuffer(TALLY_BYTES);
-  createTally(buffer).oversize();
-  const keep = (name: string) => totals.keep([{ ...member('x', name).fence, tallies: () => [buffer] }]);
+  const buffer = new SharedArrayBuffer(COUNTER_BYTES);
+  createCounters(buffer).oversize();
+  const keep = (name: string) => totals.keep([{ ...member('x', name).fence, counterBuffers: () => [buffer] }]);
   keep('first');
   keep('second');
   for (let i = 2; i < TOTALS_MAX; i++) keep(`ring-${i}`);

@@ -2,7 +2,7 @@
  * What the main thread and the engine's thread tell each other: messages, which are plain values because they are cloned, and the status of
  * each fence in shared memory. Messages name a fence by its number.
  */
-import { TALLY_BYTES } from '../../../policy/tally.ts';
+import { COUNTER_BYTES } from '../../../policy/counters.ts';
 import type { SharedFlag } from '../../app.ts';
 import type {
   Absence,
@@ -23,7 +23,7 @@ import type { Family } from '../syscalls.ts';
 /** What the thread is told of a fence that it opens. */
 export interface FenceStart
   extends SharedMemory,
-    Pick<WorkerOptions, 'label' | 'rings' | 'peersBuffer' | 'peers' | 'waits' | 'floodPacketsPerSecond'>,
+    Pick<WorkerOptions, 'label' | 'queues' | 'peersBuffer' | 'peers' | 'waits' | 'floodPacketsPerSecond'>,
     Pick<TransparentOptions, 'proxyPort' | 'port' | 'tcpSource' | 'hold'> {
   readonly name: string;
   /** The descriptor that stands for the app's network namespace; undefined: this process's own. */
@@ -101,15 +101,15 @@ export function clockFrom(offsetMs: number): () => number {
   return () => startMs + performance.now();
 }
 
-/** Memory of one fence that both threads use, beside its peer table and its inspection rings. */
+/** Memory of one fence that both threads use, beside its peer table and its inspection queues. */
 export interface SharedMemory {
-  /** The counters of the engine's thread (tally.ts). */
-  readonly tallyBuffer: SharedArrayBuffer;
+  /** The counters of the engine's thread (counters.ts). */
+  readonly counterBuffer: SharedArrayBuffer;
   readonly statusBuffer: SharedArrayBuffer;
 }
 
 export function createSharedMemory(): SharedMemory {
-  return { tallyBuffer: new SharedArrayBuffer(TALLY_BYTES), statusBuffer: new SharedArrayBuffer(STATUS_BYTES) };
+  return { counterBuffer: new SharedArrayBuffer(COUNTER_BYTES), statusBuffer: new SharedArrayBuffer(STATUS_BYTES) };
 }
 
 /** The place of each number of a fence's status. */

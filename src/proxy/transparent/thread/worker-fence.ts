@@ -1,18 +1,19 @@
 /** A fence in the engine's thread: its rules, memory, counters and sockets, made from the main thread's messages. */
+
+import { createQuarantine, type QuarantineSet } from '../../../gossip/merge/quarantine.ts';
+import { createPeerTable } from '../../../gossip/peers.ts';
 import { type Admission, createAdmission } from '../../../policy/admission.ts';
+import { createCounters } from '../../../policy/counters.ts';
 import { createSnapshot, type Snapshot } from '../../../policy/decide.ts';
-import { createTally } from '../../../policy/tally.ts';
 import { createKeyring, type Keyring } from '../../../protocol/encryption.ts';
 import { sameBytes } from '../../../protocol/label.ts';
-import { createQuarantine, type QuarantineSet } from '../../../ring/merge/quarantine.ts';
-import { createPeerTable } from '../../../ring/peers.ts';
 import { shareAppSeals, watchKeyOfRing } from '../../app.ts';
 import {
   type Cut,
   type FenceContext,
   type FenceRules,
   type HoldSettings,
-  type InspectionRings,
+  type InspectionQueues,
   NO_PAYLOAD_ACCESS,
   type PayloadAccess,
   type PayloadRules,
@@ -73,7 +74,7 @@ export function createWorkerFence(
   const status = new FenceStatus(start);
   const isReported = createRejectionSampler((address) => rules.admission.admits(address));
   const reports = paceReports<Rejection>(thread.loop.timers, (rejection) => post({ type: 'rejection', rejection }));
-  const payload = createWorkerPayload(start.payload, start.rings, now, (key) => post({ type: 'ring_key', key }));
+  const payload = createWorkerPayload(start.payload, start.queues, now, (key) => post({ type: 'ring_key', key }));
   let given = start.rules;
   let rules = prepareRules(given);
   const queue = new PendingFramesQueue({
@@ -105,7 +106,7 @@ export function createWorkerFence(
       waiting: () => queue.waiting(),
     },
     peers: createPeerTable(start.peersBuffer, start.peers),
-    tally: createTally(start.tallyBuffer),
+    counters: createCounters(start.counterBuffer),
     payload,
     now,
     onRejection(rejection) {
@@ -124,8 +125,8 @@ export function createWorkerFence(
     rules: start.rules,
     packetsPerSecond: start.floodPacketsPerSecond,
     loopbackPasses: true,
-    tallyBuffer: start.tallyBuffer,
-    tally: context.tally,
+    counterBuffer: start.counterBuffer,
+    counters: context.counters,
     onActive: (active) => status.set(STATUS.floodGuard, active ? 1 : 0),
     onFault: context.onFault,
   });
@@ -231,7 +232,7 @@ function openHold({ thread, start, context, rules, post, status }: WorkerFence, 
   };
 }
 
-/** How a fence in the engine's thread reads payloads: by rules that come as messages, and rings that carry frames to the main thread. */
+/** How a fence in the engine's thread reads payloads: by rules that come as messages, and queues that carry frames to the main thread. */
 interface WorkerPayload extends PayloadAccess {
   /** Takes effect with the next packet. */
   change(rules: PayloadRules): void;
@@ -239,10 +240,10 @@ interface WorkerPayload extends PayloadAccess {
   isUrgent(): boolean;
 }
 
-/** Without `rings` nothing is inspected. `now`: the clock of the sources. `onRingKey`: the members were seen to seal with this key. */
+/** Without `queues` nothing is inspected. `now`: the clock of the sources. `onRingKey`: the members were seen to seal with this key. */
 export function createWorkerPayload(
   rules: PayloadRules,
-  rings: InspectionRings | undefined,
+  queues: InspectionQueues | undefined,
   now: () => number,
   onRingKey: (key: Uint8Array) => void = () => undefined,
 ): WorkerPayload {
@@ -261,7 +262,7 @@ export function createWorkerPayload(
     ({ reseal } = next);
   };
   change(rules);
-  const inspection = rings === undefined ? undefined : createInspectionWriter(rings, now);
+  const inspection = queues === undefined ? undefined : createInspectionWriter(queues, now);
   return {
     keyring: () => keyring,
     reseal: () => reseal,

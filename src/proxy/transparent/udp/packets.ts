@@ -1,10 +1,10 @@
 /** Carries the datagrams that the kernel rules bring to the proxy port: reads, judges and sends each one. */
 import { networkInterfaces } from 'node:os';
+import { BoundedTable } from '../../../gossip/bounded.ts';
+import type { DropReason } from '../../../policy/counters.ts';
 import type { Direction } from '../../../policy/decide.ts';
-import type { DropReason } from '../../../policy/tally.ts';
 import { UDP_PAYLOAD_MAX_BYTES } from '../../../protocol/limits.ts';
 import { MESSAGE_TYPE } from '../../../protocol/message-type.ts';
-import { BoundedTable } from '../../../ring/bounded.ts';
 import { createLocalAddresses, type LocalAddresses } from '../../addresses.ts';
 import { createTokenBucket } from '../../collections.ts';
 import type { FenceContext } from '../../engine.ts';
@@ -177,14 +177,14 @@ export class PacketPath implements SenderEvents {
 
   onFailed({ inbound, to }: Flow, bytes: number, reason: DropReason, errno: string): void {
     const context = this.#context;
-    context.tally.dropped(reason === 'peer_unreachable' && inbound ? 'app_unreachable' : reason);
+    context.counters.dropped(reason === 'peer_unreachable' && inbound ? 'app_unreachable' : reason);
     if (!this.#faults.take(context.now())) return;
     const message = `a datagram of ${bytes} bytes to ${to.address} was not sent: ${errno}`;
     context.onFault({ code: 'packet_send_failed', message });
   }
 
   onOversize(): void {
-    this.#context.tally.oversize();
+    this.#context.counters.oversize();
   }
 
   #takeBatch(fd: number, count: number, firstFilter: Uint32Array | undefined, sender: Sender): void {
@@ -282,10 +282,10 @@ export class PacketPath implements SenderEvents {
   }
 
   #countForwarded(arrivedMs: number): void {
-    const { tally, now } = this.#context;
+    const { counters, now } = this.#context;
     const seconds = Math.max(0, now() - arrivedMs) / 1_000;
-    if (this.#inbound > 0) tally.forwarded('inbound', 'packet', seconds, this.#inbound);
-    if (this.#outbound > 0) tally.forwarded('outbound', 'packet', seconds, this.#outbound);
+    if (this.#inbound > 0) counters.forwarded('inbound', 'packet', seconds, this.#inbound);
+    if (this.#outbound > 0) counters.forwarded('outbound', 'packet', seconds, this.#outbound);
     this.#inbound = 0;
     this.#outbound = 0;
   }

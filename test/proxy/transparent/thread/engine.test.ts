@@ -10,13 +10,14 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { Test } from 'tap';
 import t from 'tap';
+import { peerTableBytes } from '../../../../src/gossip/peers.ts';
 import { NO_ADMISSION_RULES } from '../../../../src/policy/admission.ts';
-import { readTallies } from '../../../../src/policy/tally.ts';
+import { readCounters } from '../../../../src/policy/counters.ts';
 import { createKeyring, sealStream } from '../../../../src/protocol/encryption.ts';
 import { appSeals, keyOfRing, shareAppSeals } from '../../../../src/proxy/app.ts';
 import type { Rejection, WorkerOptions } from '../../../../src/proxy/engine.ts';
-import { createInspectionRings } from '../../../../src/proxy/inspection/inspection.ts';
-import { createRingReader } from '../../../../src/proxy/inspection/ring.ts';
+import { createInspectionQueues } from '../../../../src/proxy/inspection/inspection.ts';
+import { createQueueReader } from '../../../../src/proxy/inspection/queue.ts';
 import { OWN_NETWORK } from '../../../../src/proxy/network.ts';
 import { EPOLLIN, loadSyscalls } from '../../../../src/proxy/transparent/syscalls.ts';
 import { startThread } from '../../../../src/proxy/transparent/thread/engine.ts';
@@ -32,7 +33,6 @@ import {
 import { createWorkerFence } from '../../../../src/proxy/transparent/thread/worker-fence.ts';
 import { engineEvents, fenceStart } from '../../../../src/proxy/transparent/transparent.ts';
 import { createDatagramBatches } from '../../../../src/proxy/transparent/udp/batch.ts';
-import { peerTableBytes } from '../../../../src/ring/peers.ts';
 import { matches } from '../../../matches.ts';
 import { marked } from '../../cases.ts';
 import { makeContext, OWN, rejected, withInside } from '../../harness.ts';
@@ -69,7 +69,7 @@ async function open(
   const made = withInside(makeContext({ stage }), { keyring: () => keyring, reseal: () => true });
   const app = await startRecorder(onConnection);
   t.teardown(() => app.close());
-  const rings = createInspectionRings();
+  const rings = createInspectionQueues();
   const peers = { peers: 64, windowMs: 600_000, foreignMs: 10_000 };
   let rules = { policy: made.context.snapshot().settings, admission: ADMITTED, starting };
   const worker: WorkerOptions = {
@@ -82,7 +82,7 @@ async function open(
     waits: { waitMs: 5_000, bytesMax: 1_000_000 },
     floodPacketsPerSecond: 0,
     payload: () => ({ keys, reseal: true, quarantine: undefined }),
-    rings,
+    queues: rings,
   };
   const memory = createSharedMemory();
   const status = new FenceStatus(memory);
@@ -114,7 +114,7 @@ async function open(
     ...{ made, streams, port, app, keyring },
     own: inspect(rings.ownStreams),
     rejectedOnes: inspect(rings.rejectedStreams),
-    reading: () => readTallies([memory.tallyBuffer]),
+    reading: () => readCounters([memory.counterBuffer]),
     isUrgent: state.isUrgent,
     waiting: () => status.get(STATUS.waitingFrames),
     /** What the app got of the connection that brought bytes. */
@@ -130,7 +130,7 @@ async function open(
 /** Reads a ring of streams as inspection does. */
 function inspect(ring: ArrayBufferLike) {
   const { streams, inspector } = createRecorder();
-  const { inspectNext, skipped } = createRingReader(ring, inspector);
+  const { inspectNext, skipped } = createQueueReader(ring, inspector);
   return {
     skipped,
     read(): readonly RecordedStream[] {

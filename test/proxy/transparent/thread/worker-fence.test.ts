@@ -2,8 +2,8 @@
 import t from 'tap';
 import { keyOfRing, noteSealOfMember } from '../../../../src/proxy/app.ts';
 import type { PayloadAccess } from '../../../../src/proxy/engine.ts';
-import { createInspectionRings } from '../../../../src/proxy/inspection/inspection.ts';
-import { createRingReader } from '../../../../src/proxy/inspection/ring.ts';
+import { createInspectionQueues } from '../../../../src/proxy/inspection/inspection.ts';
+import { createQueueReader } from '../../../../src/proxy/inspection/queue.ts';
 import { createWorkerPayload } from '../../../../src/proxy/transparent/thread/worker-fence.ts';
 import { createRecorder, source } from '../../inspection/kit.ts';
 
@@ -11,7 +11,7 @@ const offer = ({ packet }: PayloadAccess, bytes: Uint8Array, of = source()) => p
 /** Reads what waits in a ring. */
 function read(ring: ArrayBufferLike) {
   const { packets, streams, inspector } = createRecorder();
-  const reader = createRingReader(ring, inspector);
+  const reader = createQueueReader(ring, inspector);
   while (reader.inspectNext() !== undefined);
   return [...packets, ...streams].map(({ source: { kind, rejected }, bytes }) => [kind, rejected, bytes.toString()]);
 }
@@ -56,7 +56,7 @@ t.test('which key the members seal with is told once for each change, and lives 
 });
 
 t.test('streams and rejected frames are urgent, what passed only when its ring fills', async (t) => {
-  const rings = createInspectionRings();
+  const rings = createInspectionQueues();
   const inside = createWorkerPayload(NONE, rings, now);
   const isUrgentWithout = (ring: ArrayBufferLike) => {
     read(ring);
@@ -79,7 +79,7 @@ t.test('streams and rejected frames are urgent, what passed only when its ring f
 });
 
 t.test('packets and streams go to the ring of their kind; without rings nowhere', async (t) => {
-  const rings = createInspectionRings();
+  const rings = createInspectionQueues();
   const inside = createWorkerPayload(NONE, rings, now);
   offer(inside, Buffer.from('passed'), source());
   offer(inside, Buffer.from('rejected'), source({ rejected: true }));

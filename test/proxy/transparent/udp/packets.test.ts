@@ -1,9 +1,10 @@
 import fc from 'fast-check';
 import t from 'tap';
+import { createPeerTable, peerTableBytes } from '../../../../src/gossip/peers.ts';
 import { createAdmission, NO_ADMISSION_RULES } from '../../../../src/policy/admission.ts';
+import { COUNTER_BYTES, createCounters, readCounters } from '../../../../src/policy/counters.ts';
 import { createSnapshot } from '../../../../src/policy/decide.ts';
 import { STAGES, type Stage } from '../../../../src/policy/stage.ts';
-import { createTally, readTallies, TALLY_BYTES } from '../../../../src/policy/tally.ts';
 import { parseAddress } from '../../../../src/protocol/address.ts';
 import { encodeLabelHeader } from '../../../../src/protocol/label.ts';
 import {
@@ -16,7 +17,6 @@ import {
 import { buildFloodFilter } from '../../../../src/proxy/flood/filter.ts';
 import { wordsOf } from '../../../../src/proxy/flood/interpreter.ts';
 import { NONCE_BYTES, TEST_ADDRESSES } from '../../../../src/proxy/transparent/kernel/self-test.ts';
-import { createPeerTable, peerTableBytes } from '../../../../src/ring/peers.ts';
 import { matches } from '../../../matches.ts';
 import { PROPERTY } from '../../../property.ts';
 import { pathCases } from '../../cases.ts';
@@ -37,7 +37,7 @@ interface Sent {
 }
 
 function harness(stage: Stage, outcome: SendOutcome = {}, flood?: Flood) {
-  const buffer = new ArrayBuffer(TALLY_BYTES);
+  const buffer = new ArrayBuffer(COUNTER_BYTES);
   const rejections: Rejection[] = [];
   const faults: Fault[] = [];
   const tests: number[] = [];
@@ -50,7 +50,7 @@ function harness(stage: Stage, outcome: SendOutcome = {}, flood?: Flood) {
     starting: () => false,
     pendingFrames: NO_PENDING_FRAMES,
     peers: createPeerTable(new ArrayBuffer(peerTableBytes(PEERS.peers)), PEERS),
-    tally: createTally(buffer),
+    counters: createCounters(buffer),
     now: () => 1e12,
     onRejection: (rejection) => rejections.push(rejection),
     payload: NO_PAYLOAD_ACCESS,
@@ -68,7 +68,7 @@ function harness(stage: Stage, outcome: SendOutcome = {}, flood?: Flood) {
       ...endsOf(flow),
       bytes,
     }));
-  return { path, sent, rejections, faults, tests, reading: () => readTallies([buffer]) };
+  return { path, sent, rejections, faults, tests, reading: () => readCounters([buffer]) };
 }
 
 const datagram = (source: string, destination: string, payload: Buffer, port = 7946) => ({

@@ -1,0 +1,88 @@
+/** Whose an address is by what the API server told of all pods, and which rings may be several: words for the log and the status. */
+import type { EndpointSlice } from '../kubernetes/endpoint-watch.ts';
+import type { Pod } from '../kubernetes/pod.ts';
+import { canonicalAddress } from '../policy/admission.ts';
+import { escapeText } from '../protocol/codec/text.ts';
+import type { GatewayState } from '../telemetry/gateway-state.ts';
+import type { Log } from '../telemetry/log/log.ts';
+import type { PeerText } from '../telemetry/peer-text.ts';
+import { groupBy } from './group-by.ts';
+import type { Membership } from './membership.ts';
+import { createOtherRings, type OtherRings } from './other-rings.ts';
+import { doubtOf, nameOf } from './survey.ts';
+
+interface CensusMember {
+  readonly pod: Pick<Pod, 'namespace' | 'name' | 'addresses' | 'labels' | 'finished'>;
+  /** As in PodPlan. */
+  readonly rings: readonly Pick<Membership, 'cluster'>[] | undefined;
+}
+
+export interface PodIndex {
+  /** Takes all selected pods of now, and the slices of the Services that have a gossip port. */
+  take(members: readonly CensusMember[], slices?: readonly EndpointSlice[]): void;
+  /** "10.0.0.3 is default/loki-0 of the ring loki.default", escaped. */
+  readonly peerText: PeerText;
+  readonly podAt: GatewayState['podAt'];
+  /** Whether a pod of a ring has the address. */
+  isPod(address: string): boolean;
+  readonly podsOfOtherRings: OtherRings['podsOf'];
+  readonly remember: OtherRings['remember'];
+  /** Whether `take` was called. */
+  isKnown(): boolean;
+  /** What makes it doubtful that a ring is one, in one line, by its name. */
+  doubts(): ReadonlyMap<string, string>;
+}
+
+export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
+  let owners: ReadonlyMap<string, readonly CensusMember[]> = new Map();
+  let doubts: ReadonlyMap<string, string> = new Map();
+  let isKnown = false;
+  const otherRings = createOtherRings();
+  return {
+    take(members, slices = []) {
+      isKnown = true;
+      // The addresses of a finished pod may be another's by now.
+      const living = members.filter(({ pod }) => !pod.finished);
+      owners = groupBy(living, ({ pod }) => pod.addresses);
+      otherRings.take(
+        living.map(({ pod, rings = [] }) => ({ ...pod, rings: rings.map(({ cluster }) => cluster) })),
+        slices,
+      );
+      const before = doubts;
+      const rings = groupBy(living, (member) => (member.rings ?? []).map(({ cluster }) => cluster));
+      doubts = new Map(
+        [...rings].flatMap(([cluster, ours]) => {
+          const doubt = doubtOf(ours.map(({ pod }) => pod));
+          return doubt === undefined ? [] : [[cluster, escapeText(doubt, DOUBT_BYTES)] as const];
+        }),
+      );
+      for (const [cluster, doubt] of doubts) {
+        if (before.get(cluster) !== doubt) log.warn({}, `the ring ${escapeText(cluster)} may be several: ${doubt}`);
+      }
+    },
+    peerText({ peer, unlisted }) {
+      const [first, ...others] = owners.get(canonicalAddress(peer.address) ?? '') ?? [];
+      if (first === undefined) return unlisted === true ? `${peer.address} is no pod that is known yet` : undefined;
+      const more = others.length === 0 ? '' : `, or one of ${others.length} more pods with this address`;
+      return `${peer.address} is ${escapeText(nameOf(first.pod))}${ringText(first.rings)}${more}`;
+    },
+    podAt(address) {
+      const [only, ...others] = owners.get(address) ?? [];
+      if (only === undefined || others.length > 0) return undefined;
+      return { name: escapeText(only.pod.name), rings: (only.rings ?? []).map(({ cluster }) => escapeText(cluster)) };
+    },
+    podsOfOtherRings: otherRings.podsOf,
+    remember: otherRings.remember,
+    isKnown: () => isKnown,
+    isPod: (address) => owners.has(address),
+    doubts: () => doubts,
+  };
+}
+
+const DOUBT_BYTES = 500;
+
+function ringText(rings: CensusMember['rings']): string {
+  const names = (rings ?? []).map(({ cluster }) => escapeText(cluster));
+  if (names.length === 0) return ', whose ring is not known';
+  return ` of the ring${names.length === 1 ? '' : 's'} ${names.join(' and ')}`;
+}

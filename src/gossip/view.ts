@@ -1,0 +1,413 @@
+/** What gossip tells about the ring. Inspection feeds it with what it reads in frames, and everybody else asks it. */
+
+import { createIdentity, type IdentityRules } from '../policy/admission.ts';
+import type { KvPair } from '../protocol/dskit-ring.ts';
+import type { SealForm } from '../protocol/encryption.ts';
+import { type Message, NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
+import { type AppLabel, appLabelAfter } from './app-label.ts';
+import {
+  addressText,
+  type FrameSource,
+  isForeignGossip,
+  isFromPeer,
+  isOwnGossip,
+  type Tuple,
+  tupleOf,
+} from './gossip.ts';
+import { Instances, type KvInstance, type KvKey } from './instances.ts';
+import {
+  type AddressRules,
+  type IsLocal,
+  isLiving,
+  type MemberState,
+  Members,
+  type MemberView,
+  memberViews,
+  SILENT_MS,
+  trackAddressRules,
+} from './members.ts';
+import { Foreigners, type ForeignTuple } from './merge/foreigners.ts';
+import {
+  ForeignTable,
+  type MergeAlarm,
+  type MergeWarning,
+  MergeWatch,
+  mergeWarnings,
+  WARM_UP_MS,
+} from './merge/merged-rings.ts';
+import { NO_OTHER_PODS } from './merge/other-pods.ts';
+import { strangersIn } from './merge/other-rings-table.ts';
+import {
+  createQuarantine,
+  fateOfMessage,
+  fateOfRow,
+  isOtherPod,
+  NO_QUARANTINE_RULES,
+  type QuarantineRules,
+  type QuarantineScope,
+  type QuarantineSet,
+  stripsInstance,
+  trackQuarantineRules,
+} from './merge/quarantine.ts';
+import { type Contact, contactOf, OpenJoins } from './open-joins.ts';
+import { type IsUnfenced, OtherPorts } from './other-ports.ts';
+import { SecondAddresses } from './second-addresses.ts';
+import { ANY_PORT, SenderTable } from './senders.ts';
+
+export interface GossipViewOptions {
+  /** When the fence started: the warm-up (MergeWatch) counts from here. */
+  readonly startedMs: number;
+  /** Default WARM_UP_MS; 0 where the order of all frames is known, as in a capture. */
+  readonly warmUpMs?: number;
+  /** How long dead members are remembered, so that readiness waits for them: the window of the peer table. */
+  readonly windowMs?: number;
+  readonly identity: IdentityRules;
+  /** How long something may look foreign before a warning, ms. */
+  readonly graceMs: number;
+  readonly limits?: Partial<RingLimits>;
+  /** Whether the address lately showed the own label (peers.ts). */
+  proven(address: string, nowMs: number): boolean;
+  /** Default: our own app is nowhere. */
+  isLocal?: IsLocal;
+  /** Default: never. */
+  isUnfenced?: IsUnfenced;
+  /** Whether quarantine is in force: then our app does not see what it strips. Default: never. */
+  quarantining?(): boolean;
+  /** Whom quarantine strips. Default: whoever gossip or the identity rules show as foreign. */
+  quarantineScope?(): QuarantineScope;
+}
+
+/** Bounds of the tables, in entries. */
+interface RingLimits {
+  readonly members: number;
+  readonly foreignTuples: number;
+  readonly foreignTuplesPerSender: number;
+  readonly kvKeys: number;
+  readonly instances: number;
+  readonly alarms: number;
+  readonly warnings: number;
+}
+
+/** The largest rings known have some thousands of members. A foreign ring is no larger, and a merge names it whole. */
+const RING_LIMITS: RingLimits = {
+  members: 10_000,
+  foreignTuples: 16_384,
+  foreignTuplesPerSender: 10_000,
+  kvKeys: 1_000,
+  instances: 10_000,
+  alarms: 1_000,
+  warnings: 1_000,
+};
+
+/** A restarted member has a new tuple, and the old one is kept for OWN_TUPLE_MS. */
+const OWN_TUPLES_PER_MEMBER = 2;
+
+const PRUNE_EVERY_MS = 30_000;
+
+/** The header of a push/pull. */
+export interface PushPullHeader {
+  readonly nodes: number;
+  readonly userStateBytes: number;
+  readonly join: boolean;
+}
+
+/** A member table that was read whole. */
+export interface ReadTable {
+  readonly header: Pick<PushPullHeader, 'join'>;
+  /** The first TABLE_NAMES_MAX of them (read-gossip.ts). */
+  readonly names: readonly string[];
+  /** Whether a row has the address of the stream's peer. */
+  readonly listsPeer?: boolean;
+}
+
+export function createGossipView(options: GossipViewOptions): GossipView {
+  return new GossipView(options);
+}
+
+/** Its tables are bounded, and evictions are counted. It has no clock: frames carry their time, and questions take it. */
+export class GossipView {
+  readonly #options: GossipViewOptions;
+  readonly #limits: RingLimits;
+  readonly #senders: SenderTable;
+  readonly #members: Members;
+  readonly #foreign: ForeignTable;
+  readonly #merge: MergeWatch;
+  readonly #instances: Instances;
+  readonly #otherPorts: OtherPorts;
+  readonly #secondAddresses: SecondAddresses;
+  readonly #quarantineRules: (nowMs: number) => QuarantineRules;
+  readonly #addressRules: (nowMs: number) => AddressRules;
+  #identity: IdentityRules;
+  #quarantine: { readonly rules: QuarantineRules; readonly set: QuarantineSet };
+  #prunedMs = 0;
+  #tableMs = 0;
+  #appLabel: AppLabel | undefined;
+  #otherPodSighting: Contact | undefined;
+  #buried: QuarantineScope['buried'];
+  /** Who in our own gossip may be, or is proven to be, another cluster's member. */
+  readonly foreigners: Foreigners;
+  /** Peers with whom a join did not come about. */
+  readonly openJoins = new OpenJoins();
+  /** When a whole member table was last read from somebody who was not just joining; 0: never. */
+  readonly tableMs = () => this.#tableMs;
+  /** Our own app's name; undefined until it is known. */
+  readonly app = () => this.#members.app.name;
+  /** The label on our own app's last frame. */
+  readonly appLabel = () => this.#appLabel;
+  /** The app's last frame that showed that it takes another ring's pod for a living member. */
+  readonly otherPodSighting = () => this.#otherPodSighting;
+  /** How many members gossip names, living or gone. */
+  readonly size = () => this.#members.size;
+  /** The member that sends from an address which it does not advertise. */
+  readonly secondAddress = (address: string) => this.#secondAddresses.of(address);
+  /** The state of a member; undefined for an unknown name. */
+  readonly stateOf = (name: string) => this.#members.get(name)?.state;
+
+  constructor(options: GossipViewOptions) {
+    const limits = { ...RING_LIMITS, ...options.limits };
+    const identity = createIdentity(options.identity);
+    const { startedMs, warmUpMs = WARM_UP_MS, proven, isLocal = () => false, windowMs = 0 } = options;
+    const senders = new SenderTable(limits.members * 2);
+    const provenSince = (address: string, sinceMs: number, nowMs: number) =>
+      proven(address, nowMs) && (senders.of(address, ANY_PORT)?.ownLabelMs ?? 0) >= sinceMs;
+    const isConfirmed = (address: string, nowMs: number) => senders.isConfirmed(address) || proven(address, nowMs);
+    const members = new Members({ limit: limits.members, identity, isLocal, isConfirmed, keptMs: windowMs });
+    const foreign = new ForeignTable(limits);
+    const ownTuples = limits.members * OWN_TUPLES_PER_MEMBER;
+    const merge = new MergeWatch(
+      { startedMs, warmUpMs, ownTuples, alarms: limits.alarms, provenSince, isConfirmed },
+      foreign,
+    );
+    const instances = new Instances(limits, identity);
+    const tables = { members, foreign, merge, instances };
+    this.#options = options;
+    this.#limits = limits;
+    this.#identity = options.identity;
+    this.#senders = senders;
+    this.#members = members;
+    this.#foreign = foreign;
+    this.#merge = merge;
+    this.#instances = instances;
+    this.#otherPorts = new OtherPorts(members, options.isUnfenced ?? (() => false));
+    this.#secondAddresses = new SecondAddresses(members, limits.members);
+    this.#addressRules = trackAddressRules(members, foreign, merge, () => this.#identity);
+    const { quarantineScope = () => ({ byGossip: true, pods: NO_OTHER_PODS }) } = options;
+    const scope = () => ({ ...quarantineScope(), buried: this.#buried });
+    this.#quarantineRules = trackQuarantineRules(() => this.#identity, scope, tables, proven);
+    this.#quarantine = { rules: NO_QUARANTINE_RULES, set: createQuarantine(NO_QUARANTINE_RULES) };
+    this.foreigners = new Foreigners({ ...tables, senders, addressRules: this.#addressRules });
+  }
+
+  /** A frame arrived or left. To be called before what is inside it. `form`: how it was encrypted, where a key opened it. */
+  frame(source: FrameSource, form: SealForm | undefined): void {
+    this.#senders.frame(source, form);
+    this.foreigners.frame(source);
+    this.openJoins.frame(source);
+    this.#appLabel = appLabelAfter(this.#appLabel, source);
+    if (source.atMs - this.#prunedMs >= PRUNE_EVERY_MS) this.#prune(source.atMs);
+  }
+
+  message(source: FrameSource, message: Message): void {
+    if (message.type === 'ping' && source.direction === 'outbound' && !source.answer) {
+      this.#otherPorts.pinged(source, message.Node);
+      this.#noteOtherPod(source, { name: message.Node, ...source.peer });
+    }
+    if (message.type === 'ping' || message.type === 'indirectPing') this.#secondAddresses.ping(source, message);
+    const isOwn = isOwnGossip(source);
+    if (!isOwn && !isForeignGossip(source)) return;
+    if (message.type === 'alive') this.foreigners.alive(source, tupleOf(message.Node, message), 'alive');
+    if (!isOwn) return;
+    const byApp = !isFromPeer(source);
+    if (message.type === 'ping' && byApp) this.#members.app.show(message.SourceNode);
+    const set = this.#quarantineSet(source.atMs);
+    if (set !== undefined && fateOfMessage(message, set) !== 'pass') return;
+    const said = { atMs: source.atMs, byApp };
+    if (message.type === 'alive') this.#members.alive(said, message);
+    else if (message.type === 'suspect') this.#members.suspect(said, message);
+    else if (message.type === 'dead') this.#members.dead(said, message);
+  }
+
+  /** A push/pull begins; its rows follow. */
+  pushPull(source: FrameSource, { join }: PushPullHeader): void {
+    if (join) this.openJoins.join(source);
+    if (isOwnGossip(source)) this.#merge.ownTable(source.atMs);
+  }
+
+  /** A row of a push/pull. */
+  node(source: FrameSource, node: PushPullNode): void {
+    if (node.State === NODE_STATE.alive && !isFromPeer(source)) this.#noteOtherPod(source, tupleOf(node.Name, node));
+    const isOwn = isOwnGossip(source);
+    if (!isOwn && !isForeignGossip(source)) return;
+    if (node.State === NODE_STATE.alive) this.foreigners.alive(source, tupleOf(node.Name, node), 'pushPull');
+    if (!isOwn) return;
+    const set = this.#quarantineSet(source.atMs);
+    const byApp = !isFromPeer(source);
+    if (set !== undefined && fateOfRow(node, set, byApp || this.#tellsOfLeave(node)) !== 'pass') return;
+    this.#members.row({ atMs: source.atMs, byApp }, node);
+  }
+
+  /** Every row that the header announced was read. */
+  tableRead(source: FrameSource, { header: { join }, names, listsPeer = false }: ReadTable): void {
+    this.openJoins.tableRead(source);
+    if (isOwnGossip(source) && isFromPeer(source)) this.#secondAddresses.table(source, names, listsPeer);
+    // Who joins lists little more than itself.
+    if (!isOwnGossip(source) || (join && !source.answer)) return;
+    this.#tableMs = source.atMs;
+    if (!isFromPeer(source) || !source.answer) return;
+    const { peer, atMs } = source;
+    const strangers = strangersIn({ peer, atMs, names }, this.#members.others());
+    for (const { name } of strangers) this.#members.noteBringer(name, peer);
+  }
+
+  kv(source: FrameSource, pair: KvPair): void {
+    if (!isOwnGossip(source)) return;
+    const byPeer = isFromPeer(source);
+    const set = byPeer ? this.#quarantineSet(source.atMs) : undefined;
+    this.#instances.note(pair, source.atMs, this.#merge.warmingUp(source.atMs), {
+      // Our app does not see what is stripped from a peer's frame.
+      strips: (instance) => set !== undefined && stripsInstance(instance, set, true),
+      whole: !byPeer && source.kind === 'stream',
+    });
+  }
+
+  members(nowMs: number): MemberView[] {
+    this.#prune(nowMs);
+    return memberViews(this.#members, this.#senders, (member) => this.foreigners.labelOf(member, nowMs));
+  }
+
+  /** Our other members at an address, living or gone: living ones first, and of those the one named last. */
+  at(address: string, nowMs: number): readonly Tuple[] {
+    return this.#members
+      .all()
+      .filter((member) => member.address === address && !this.#members.isApp(member.name))
+      .filter((member) => this.foreigners.labelOf(member, nowMs) === undefined)
+      .sort((a, b) => Number(isLiving(b)) - Number(isLiving(a)) || b.lastSeenMs - a.lastSeenMs)
+      .map(({ name, port }) => ({ name, address, port }));
+  }
+
+  /** Living members whom the app dials past the fence, because of their port. */
+  onOtherPorts(nowMs: number): readonly Tuple[] {
+    return this.#otherPorts.all(nowMs);
+  }
+
+  memberCounts(nowMs: number): Readonly<Record<MemberState, number>> {
+    this.#prune(nowMs);
+    const counts = { alive: 0, suspect: 0, dead: 0, left: 0 };
+    for (const { state } of this.#members.all()) counts[state]++;
+    return counts;
+  }
+
+  foreignTuples(nowMs: number): ForeignTuple[] {
+    this.#prune(nowMs);
+    return this.foreigners.tuples(nowMs);
+  }
+
+  instances(nowMs: number): { readonly keys: KvKey[]; readonly instances: KvInstance[] } {
+    this.#prune(nowMs);
+    return { keys: [...this.#instances.keys()], instances: [...this.#instances.all()] };
+  }
+
+  /** Standing alarms, the newest first. */
+  alarms(nowMs: number): MergeAlarm[] {
+    this.#prune(nowMs);
+    return this.#merge.alarms();
+  }
+
+  /** How many alarms were ever raised. */
+  alarmsRaised(): number {
+    return this.#merge.raised;
+  }
+
+  warnings(nowMs: number): MergeWarning[] {
+    this.#prune(nowMs);
+    const { graceMs } = this.#options;
+    const removed = this.#quarantineSet(nowMs)?.instances;
+    const options = { identity: this.#identity, graceMs, limit: this.#limits.warnings, removed };
+    return mergeWarnings(this.#members.all(), this.#instances.all(), nowMs, options);
+  }
+
+  /** False while an unlabelled merge looks like growth, because there are no identity rules and nobody showed a foreign label. */
+  canTellMerges(): boolean {
+    return this.hasIdentityRules() || this.#foreign.size > 0;
+  }
+
+  hasIdentityRules(): boolean {
+    return createIdentity(this.#identity).hasRules;
+  }
+
+  warmingUp(nowMs: number): boolean {
+    return this.#merge.warmingUp(nowMs);
+  }
+
+  /** At most about a second old, and the same object until something changes. */
+  quarantineRules(nowMs: number): QuarantineRules {
+    return this.#quarantineRules(nowMs);
+  }
+
+  /** Whether the member is stripped as another ring's pod. */
+  isOtherPod({ name, address }: Tuple, nowMs: number): boolean {
+    const pods = this.#quarantineSet(nowMs) && this.#quarantine.rules.pods;
+    return pods !== undefined && isOtherPod(pods, name, address);
+  }
+
+  /** Takes the members whose leaving the fence is about to make up for its app, so that the app cannot pass it on. */
+  setBuried(members: readonly Tuple[]): void {
+    this.#buried = members.length === 0 ? undefined : members.map(({ name }) => name);
+  }
+
+  /** What gossip says of addresses, for admission. At most about a second old, and the same object until something changes. */
+  addressRules(nowMs: number): AddressRules {
+    return this.#addressRules(nowMs);
+  }
+
+  /** Applies other identity rules to all that is known; walks every member. */
+  setIdentity(rules: IdentityRules): void {
+    const identity = createIdentity(rules);
+    this.#identity = rules;
+    this.#members.setIdentity(identity);
+    this.#instances.setIdentity(identity);
+  }
+
+  /** Entries that were evicted or found no room, by table. */
+  evictions() {
+    return {
+      members: this.#members.evictions,
+      own_tuples: this.#merge.ownEvictions,
+      foreign_tuples: this.#foreign.evictions,
+      addresses: this.#senders.evictions,
+      kv_keys: this.#instances.keyEvictions,
+      instances: this.#instances.instanceEvictions,
+    };
+  }
+
+  /**
+   * Under quarantine only a whole table tells whether a peer's accusations reach our app, so they count once the app repeats them. A leave counts at
+   * once: it is the member's own word, and an app that has restarted since does not repeat it.
+   */
+  #tellsOfLeave({ Name, Addr, State }: PushPullNode): boolean {
+    return State === NODE_STATE.left && this.#members.get(Name)?.address === addressText(Addr);
+  }
+
+  #noteOtherPod(source: FrameSource, member: Tuple): void {
+    if (this.isOtherPod(member, source.atMs)) this.#otherPodSighting = contactOf(source);
+  }
+
+  /** What is stripped at a time; undefined while quarantine is off. */
+  #quarantineSet(atMs: number): QuarantineSet | undefined {
+    if (this.#options.quarantining?.() !== true) return undefined;
+    const rules = this.#quarantineRules(atMs);
+    if (rules !== this.#quarantine.rules) this.#quarantine = { rules, set: createQuarantine(rules) };
+    return this.#quarantine.set;
+  }
+
+  #prune(nowMs: number): void {
+    this.#prunedMs = nowMs;
+    this.#members.prune(nowMs);
+    this.#merge.prune(nowMs);
+    this.#instances.prune(nowMs);
+    this.#instances.match(new Set(Array.from(this.#members.living(), ({ address }) => address)), nowMs);
+    this.#senders.prune(nowMs - SILENT_MS);
+    this.#secondAddresses.prune(nowMs - SILENT_MS);
+    this.foreigners.prune(nowMs - SILENT_MS);
+  }
+}

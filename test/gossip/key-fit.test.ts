@@ -1,0 +1,51 @@
+import t from 'tap';
+import type { FrameSource } from '../../src/gossip/gossip.ts';
+import { createKeyFit, MISS_VALID_MS, MISSES_MIN } from '../../src/gossip/key-fit.ts';
+import { foreignFrame, frame, START_MS } from './frames.ts';
+
+const PEER = frame({ direction: 'inbound', atMs: START_MS });
+const APP = frame({ direction: 'outbound', atMs: START_MS });
+
+function scene() {
+  const told: boolean[] = [];
+  const fit = createKeyFit((mismatch) => told.push(mismatch));
+  const miss = (source: FrameSource, times = MISSES_MIN) => {
+    for (let i = 0; i < times; i++) fit.note(source, false);
+  };
+  return { fit, told, miss };
+}
+
+t.test('keys that open nothing are reported once, until they open a frame', async (t) => {
+  const { fit, told, miss } = scene();
+  miss(PEER, MISSES_MIN - 1);
+  t.notOk(fit.mismatch(START_MS));
+  miss(PEER);
+  t.ok(fit.mismatch(START_MS));
+  t.notOk(fit.mismatch(START_MS + MISS_VALID_MS + 1), 'or nothing encrypted comes any more');
+  fit.note(PEER, true);
+  t.strictSame(told, [true, false]);
+});
+
+t.test('strangers cannot make good keys look wrong', async (t) => {
+  const { fit, told, miss } = scene();
+  miss(foreignFrame());
+  miss({ ...PEER, rejected: true });
+  fit.note(APP, true);
+  miss(PEER, 100);
+  t.strictSame(told, []);
+  fit.keysChanged();
+  miss(PEER);
+  t.strictSame(told, [true], 'other keys have proved nothing yet');
+});
+
+t.test('the app changes to a key that the fence lacks, while peers still use the old one', async (t) => {
+  const { fit, told, miss } = scene();
+  fit.note(APP, true);
+  for (let i = 0; i < 2 * MISSES_MIN; i++) {
+    miss(APP, 1);
+    fit.note(PEER, true);
+  }
+  t.strictSame(told, [true]);
+  fit.note({ ...PEER, answer: true }, true);
+  t.strictSame(told, [true, false]);
+});

@@ -1,0 +1,32 @@
+import t from 'tap';
+import type { FrameSource } from '../../src/gossip/gossip.ts';
+import { OPEN_JOIN_MS, OpenJoins } from '../../src/gossip/open-joins.ts';
+
+const stream = (change: Partial<FrameSource>): FrameSource => ({
+  ...{ atMs: 1_000, direction: 'inbound', transport: 'dskit', kind: 'stream', labelState: 'none' },
+  ...{ peer: { address: '10.0.0.2', port: 40_000 }, label: new Uint8Array(0), rejected: false, answer: false },
+  ...change,
+});
+const OPEN = [{ address: '10.0.0.2', transport: 'dskit', atMs: 1_000 }];
+
+t.test('a refused stream is an open join, until its time is over', async (t) => {
+  const joins = new OpenJoins();
+  const others = [{ rejected: false }, { kind: 'packet' }, { labelState: 'foreign' }, { transport: 'tls' }] as const;
+  for (const change of others) joins.frame(stream({ rejected: true, ...change }));
+  t.strictSame(joins.all(1_000), []);
+  joins.frame(stream({ rejected: true }));
+  t.strictSame(joins.all(1_000 + OPEN_JOIN_MS), OPEN);
+  t.strictSame(joins.all(1_001 + OPEN_JOIN_MS), []);
+});
+
+t.test("the app's join is open until its answer is read", async (t) => {
+  const joins = new OpenJoins();
+  joins.join(stream({}));
+  t.strictSame(joins.all(1_000), [], "a peer's join that passed needs nothing");
+  joins.join(stream({ direction: 'outbound' }));
+  joins.tableRead(stream({ direction: 'outbound' }));
+  joins.tableRead(stream({ answer: true }));
+  t.strictSame(joins.all(1_000), OPEN);
+  joins.tableRead(stream({ direction: 'outbound', answer: true }));
+  t.strictSame(joins.all(1_000), []);
+});
