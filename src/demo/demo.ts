@@ -4,13 +4,11 @@ import { AdminStartError } from '../admin/server.ts';
 import { CliError, EXIT, oneLine } from '../process/exit.ts';
 import { parseAddress } from '../protocol/address.ts';
 import { StartError } from '../proxy/engine.ts';
-import { paragraph } from '../terminal/layout.ts';
-import { print } from '../terminal/print.ts';
 import type { Terminal } from '../terminal/style.ts';
-import { clipped, timeOfDay, toned } from '../terminal/text.ts';
 import { openBrowser } from './browser.ts';
 import { createChapters } from './chapters.ts';
 import { openDemoFences } from './fences.ts';
+import { createNarrator } from './narrator.ts';
 import { demoCommandLine, expectFree, type Place, partCommandLine } from './place.ts';
 import {
   type ConnectPod,
@@ -158,28 +156,4 @@ function explain(error: unknown): unknown {
   const isTaken = (error as NodeJS.ErrnoException | undefined)?.code === 'EADDRINUSE';
   if (!(isTaken || error instanceof StartError || error instanceof AdminStartError)) return error;
   return new CliError(EXIT.failure, [`ringfence demo: ${(error as Error).message}`]);
-}
-
-const TONES = { blue: 'blue', green: 'good', fence: 'warn', alarm: 'bad', dim: 'dim', plain: undefined } as const;
-export type Tone = keyof typeof TONES;
-
-/** Members choose what they say of each other, so a line is cut. */
-const LINE_CHARS_MAX = 200;
-
-export interface Narrator {
-  /** A line without a time: headings and hints. */
-  print(line: string): void;
-  /** An event: the time, who, what. */
-  say(tone: Tone, who: string, what: string): void;
-}
-
-function createNarrator(out: Terminal): Narrator {
-  return {
-    print: (line) => void out.write(`${line}\n`),
-    say(tone, who, what) {
-      const time = timeOfDay(Date.now());
-      const head = [toned('dim', time), '  ', toned(TONES[tone], who.padEnd(12)), '  '];
-      print([paragraph(head, clipped(what, LINE_CHARS_MAX))], out);
-    },
-  };
 }

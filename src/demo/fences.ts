@@ -20,7 +20,7 @@ import type { Endpoint, Rejection } from '../proxy/engine.ts';
 import { InspectionScheduler } from '../proxy/inspection/scheduler.ts';
 import type { ListenPath } from '../proxy/listen/listen.ts';
 import { OWN_NETWORK } from '../proxy/network.ts';
-import type { Narrator } from './demo.ts';
+import type { Narrator } from './narrator.ts';
 import { STREAMS_MAX } from './settings.ts';
 import type { ConnectPod, PodSpec, Rejected, StoryFences } from './story.ts';
 import { type Arrivals, createBareTransport, type Transport } from './transport.ts';

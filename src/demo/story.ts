@@ -7,8 +7,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { formatEndpoint } from '../protocol/address.ts';
 import type { Endpoint } from '../proxy/engine.ts';
 import type { Chapters } from './chapters.ts';
-import type { Narrator, Tone } from './demo.ts';
 import { type EmbeddedMember, startMember, type TransportMaker } from './member.ts';
+import type { Narrator, Tone } from './narrator.ts';
 import { LAN_TIMING } from './settings.ts';
 
 /** Between two events, so that people can follow. */
