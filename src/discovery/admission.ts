@@ -1,7 +1,7 @@
 /** Whom one fence admits by address, kept current while it runs: by its CIDRs, by what DNS and the API server answer, and by what gossip says of addresses. */
 
 import { isDeepStrictEqual } from 'node:util';
-import { type AddressRules, NO_ADDRESS_RULES } from '../gossip/members.ts';
+import { type AddressRules, NO_ADDRESS_RULES } from '../gossip/address-rules.ts';
 import type { GossipView } from '../gossip/view.ts';
 import type { PodSelection } from '../kubernetes/pod-selection.ts';
 import {

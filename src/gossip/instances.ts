@@ -166,3 +166,11 @@ export class Instances {
 function wasElsewhere({ registered }: RingInstance, nowMs: number): boolean {
   return registered > 0 && nowMs - registered * 1_000 > REGISTERED_BEFORE_MS;
 }
+
+/** Tells foreigners' instances in dskit's rings: they have a foreigner's name and address, and no own member has both. */
+export interface ForeignInstances {
+  /** The ids that they may have. */
+  readonly ids: ReadonlySet<string>;
+  /** `address`: `host:port`. */
+  has(id: string, address: string): boolean;
+}

@@ -6,15 +6,14 @@
  * - A member that has been gone for REAPED_MS may come back under any incarnation, as after state.go `resetNodes`.
  * - A suspect stays one until gossip clears it or declares it dead.
  */
-import { createIdentity, type Identity, type IdentityRules, type Outside } from '../policy/admission.ts';
+import type { Identity, Outside } from '../policy/admission.ts';
 import type { LabelState } from '../policy/decide.ts';
 import type { SealForm } from '../protocol/encryption.ts';
 import { sameBytes } from '../protocol/label.ts';
 import { NODE_META_MAX_BYTES } from '../protocol/limits.ts';
 import { type MessageOf, NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
 import { BoundedTable } from './bounded.ts';
-import { addressText, type FrameSource, NAME_MAX_CHARS, tupleKey } from './gossip.ts';
-import type { ForeignTable, MergeWatch } from './merge/merged-rings.ts';
+import { addressText, type FrameSource, NAME_MAX_CHARS } from './gossip.ts';
 import { ANY_PORT, type SenderTable } from './senders.ts';
 
 /** After this long members forget a dead one, ms: memberlist config.go `DefaultLANConfig` GossipToTheDeadTime. WAN has 60 s. */
@@ -385,85 +384,4 @@ export function memberViews(
       foreignLabel: foreignLabelOf(member),
     };
   });
-}
-
-/** What gossip says of addresses, for admission. Sorted. */
-export interface AddressRules {
-  /** Addresses with living members, none of which matches a name pattern. */
-  readonly misnamed: readonly string[];
-  /** Addresses with several members: two living ones of ours, or one of ours and a foreigner that speaks from another port. */
-  readonly shared: readonly string[];
-}
-
-export const NO_ADDRESS_RULES: AddressRules = { misnamed: [], shared: [] };
-
-/** How old the address rules may be when members changed, ms: making them walks every member. */
-const CHANGED_AGE_MS = 1_000;
-
-/** How old they may be when no member changed, ms: whether a member is foreign also depends on what its address showed. */
-const AGE_MS = 10_000;
-
-/** Gives the address rules at a time, as the same object until they change. */
-export function trackAddressRules(
-  members: Members,
-  foreign: ForeignTable,
-  merge: MergeWatch,
-  identity: () => IdentityRules,
-): (nowMs: number) => AddressRules {
-  let rules = NO_ADDRESS_RULES;
-  let madeMs = Number.NEGATIVE_INFINITY;
-  let madeAt = '';
-  return (nowMs) => {
-    if (nowMs - madeMs < CHANGED_AGE_MS) return rules;
-    const at = `${members.changes} ${merge.changes}`;
-    if (at === madeAt && nowMs - madeMs < AGE_MS) return rules;
-    madeAt = at;
-    madeMs = nowMs;
-    const isForeign = (key: string): boolean => merge.foreignLabel(key, nowMs) !== undefined;
-    const { outsideName } = createIdentity({ cidrs: [], names: identity().names });
-    const made = {
-      misnamed: misnamed(members, outsideName),
-      shared: shared(members, foreign, isForeign),
-    };
-    if (!same(made.misnamed, rules.misnamed) || !same(made.shared, rules.shared)) rules = made;
-    return rules;
-  };
-}
-
-function misnamed(members: Members, outsideName: (name: string) => boolean): string[] {
-  const named = new Map<string, boolean>();
-  for (const { name, address } of members.living()) {
-    named.set(address, named.get(address) === true || !outsideName(name));
-  }
-  return [...named].flatMap(([address, right]) => (right ? [] : [address])).sort();
-}
-
-/** Two names at one address and port are no two members: one was renamed, or the address went from one of ours to another. */
-function shared(members: Members, foreign: ForeignTable, isForeign: (key: string) => boolean): string[] {
-  const own = new Map<string, Set<number>>();
-  const foreigners = new Map<string, Set<number>>();
-  for (const [key, sighting] of foreign.entries()) {
-    if (sighting.spokeMs > 0 && isForeign(key)) add(foreigners, sighting);
-  }
-  for (const member of members.living()) {
-    if (foreign.size === 0 || !isForeign(tupleKey(member))) add(own, member);
-  }
-  const isShared = ([address, ports]: [string, ReadonlySet<number>]): boolean => {
-    const others = foreigners.get(address);
-    return ports.size > 1 || (others !== undefined && ![...ports].some((port) => others.has(port)));
-  };
-  return [...own]
-    .filter(isShared)
-    .map(([address]) => address)
-    .sort();
-}
-
-function add(ports: Map<string, Set<number>>, { address, port }: { readonly address: string; readonly port: number }) {
-  const known = ports.get(address);
-  if (known === undefined) ports.set(address, new Set([port]));
-  else known.add(port);
-}
-
-function same(a: readonly string[], b: readonly string[]): boolean {
-  return a.length === b.length && a.every((address, i) => address === b[i]);
 }

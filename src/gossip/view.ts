@@ -4,6 +4,7 @@ import { createIdentity, type IdentityRules } from '../policy/admission.ts';
 import type { KvPair } from '../protocol/dskit-ring.ts';
 import type { SealForm } from '../protocol/encryption.ts';
 import { type Message, NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
+import { type AddressRules, trackAddressRules } from './address-rules.ts';
 import { type AppLabel, appLabelAfter } from './app-label.ts';
 import {
   addressText,
@@ -16,7 +17,6 @@ import {
 } from './gossip.ts';
 import { Instances, type KvInstance, type KvKey } from './instances.ts';
 import {
-  type AddressRules,
   type IsLocal,
   isLiving,
   type MemberState,
@@ -24,7 +24,6 @@ import {
   type MemberView,
   memberViews,
   SILENT_MS,
-  trackAddressRules,
 } from './members.ts';
 import { Foreigners, type ForeignTuple } from './merge/foreigners.ts';
 import {

@@ -9,7 +9,7 @@ import { decodeKvPair } from '../protocol/dskit-ring.ts';
 import type { Keyring } from '../protocol/encryption.ts';
 import type { CodecFailure } from '../protocol/reason.ts';
 import { createDissector, type Datagram, type Dissector } from './capture/dissect.ts';
-import type { CapturedFrame } from './capture/reader.ts';
+import type { CapturedFrame } from './capture/format.ts';
 import type { Connection, ConnectionEnd } from './capture/tcp.ts';
 import { Findings } from './findings.ts';
 import { createSender, NOBODY, Rings, type Sender } from './gossip.ts';

@@ -6,10 +6,12 @@ import { CliError, EXIT, oneLine } from '../process/exit.ts';
 import { takeSignals } from '../process/signals.ts';
 import type { Keyring } from '../protocol/encryption.ts';
 import { Analysis, type PortFilter } from './analysis.ts';
-import { CAPTURE_SENTENCES, type CaptureFailure, createCaptureReader, placeText } from './capture/reader.ts';
+import { buildReport } from './build-report.ts';
+import { CAPTURE_SENTENCES, type CaptureFailure, placeText } from './capture/format.ts';
+import { createCaptureReader } from './capture/reader.ts';
 import { labelText } from './gossip.ts';
 import { readInput } from './input.ts';
-import { buildReport, type Finding, type FrameLine, type LabelText, type Report } from './report.ts';
+import type { Finding, FrameLine, LabelText, Report } from './report.ts';
 import { Progress } from './terminal/progress.ts';
 import { findingText, frameText, reportText, summaryText } from './terminal/text.ts';
 

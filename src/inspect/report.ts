@@ -3,12 +3,11 @@
  * ISO 8601, and null where the capture has none.
  */
 
-import type { Analysis } from './analysis.ts';
 import type { DissectCounts } from './capture/dissect.ts';
-import { CAPTURE_SENTENCES, type CaptureFormat, type CaptureReader, placeText } from './capture/reader.ts';
+import type { CaptureFormat } from './capture/reader.ts';
 
 /** Goes up when a field changes its meaning or goes away. */
-const REPORT_VERSION = 1;
+export const REPORT_VERSION = 1;
 
 export interface Report {
   readonly version: number;
@@ -162,101 +161,4 @@ const TIME_MAX_MS = 8.64e15;
 
 export function timeText(atMs: number | undefined): string | null {
   return atMs === undefined || !(Math.abs(atMs) <= TIME_MAX_MS) ? null : new Date(atMs).toISOString();
-}
-
-interface ReportOptions {
-  /** As the user named it. */
-  readonly file: string;
-  readonly reader: CaptureReader;
-  readonly analysis: Analysis;
-  /** Leaves out what has another label; undefined for everything. */
-  readonly label: LabelText | undefined;
-  /** What only the caller knows to be missing. */
-  readonly notes?: readonly string[];
-}
-
-/** The report of what was read so far. */
-export function buildReport({ file, reader, analysis, label, notes = [] }: ReportOptions): Report {
-  const { dissector, rings, traffic, findings } = analysis;
-  const isWanted = (row: { readonly label: LabelText }) => label === undefined || row.label === label;
-  return {
-    version: REPORT_VERSION,
-    capture: {
-      file,
-      format: reader.format() ?? null,
-      firstAt: timeText(analysis.firstMs),
-      lastAt: timeText(analysis.lastMs),
-      counts: { ...dissector.counts() },
-      notes: [...notes, ...notesOf(reader, analysis)],
-    },
-    labels: traffic.labels((of) => rings.members(of).length).filter(isWanted),
-    flows: traffic.flows().filter(isWanted),
-    members: rings.members(label),
-    keys: rings.keys(label),
-    instances: rings.instances(label),
-    findings: findings.list().filter(({ evidence }) => evidence.some(isWanted)),
-    observations: findings.observations().filter(({ evidence }) => evidence.some(isWanted)),
-    problems: traffic.problems().filter(({ first }) => isWanted(first)),
-  };
-}
-
-const PORTS_SHOWN = 5;
-
-/** What the capture lacks, what the gossip hides, and what the bounds on memory left out. */
-function notesOf(reader: CaptureReader, { ports, dissector, traffic, rings, findings, ...analysis }: Analysis) {
-  const counts = dissector.counts();
-  const failure = reader.failure();
-  const cutBytes = reader.cutBytes();
-  const lost = dissector.lostDatagrams();
-  const flows = traffic.flows();
-  const framesOf = (rows: typeof flows) => rows.reduce((sum, { frames }) => sum + frames, 0);
-  const sealed = framesOf(flows.filter(({ encrypted }) => encrypted === 'sealed'));
-  const tls = framesOf(flows.filter(({ transport }) => transport === 'tls'));
-  const otherPorts = dissector.otherPorts(PORTS_SHOWN).map(({ port, frames }) => `${port} (${frames})`);
-  const elsewhere = otherPorts.length === 0 ? '' : `; most frames are on port ${otherPorts.join(', ')}`;
-  const evicted = dissector.evictedConnections();
-  const evictedEntries = rings.evictions();
-  const notes = [
-    failure !== undefined && `reading stopped at ${placeText(failure)}: ${CAPTURE_SENTENCES[failure.reason]}`,
-    ...reader
-      .skipped()
-      .map(
-        ({ first, count }) =>
-          `left out ${placeText(first)}${count > 1 ? ` and ${count - 1} more like it` : ''}, ${CAPTURE_SENTENCES[first.reason]}`,
-      ),
-    cutBytes > 0 && `the last record is cut short: ${cutBytes} bytes of it are there`,
-    counts.cut > 0 && `a snapshot length cut ${counts.cut} frames: capture with tcpdump -s 0`,
-    counts.linkUnknown > 0 &&
-      `${counts.linkUnknown} frames are of link types that are not read (${dissector.unknownLinks().join(', ')})`,
-    counts.malformed > 0 && `${counts.malformed} frames have broken or cut IP, UDP or TCP headers`,
-    lost > 0 && `${lost} datagrams lack fragments`,
-    analysis.gaps > 0 && `${analysis.gaps} TCP exchanges lack bytes that the capture missed; they are read up to there`,
-    analysis.midway > 0 && `${analysis.midway} TCP connections began before the capture and are not read`,
-
-    sealed > 0 && sealedNote(sealed, analysis.keyring !== undefined, flows),
-    counts.encryptedTunnel > 0 &&
-      `${counts.encryptedTunnel} frames are WireGuard or IPsec, which may hide gossip: capture in a pod, or on the tunnel's interface`,
-    tls > 0 && `${tls} connections are TLS: what is inside cannot be seen from outside`,
-    flows.length === 0 && counts.frames > 0 && `no gossip on ${ports.text}${elsewhere} (--port)`,
-
-    evicted > 0 && `${evicted} TCP connections were given up to bound memory`,
-    analysis.budget.refused > 0 &&
-      `${analysis.budget.refused} packets or encrypted streams were too large to be collected`,
-    traffic.leftOut.flows > 0 && `${traffic.leftOut.flows} frames are in no row of the flow table, which is full`,
-    traffic.leftOut.labels > 0 &&
-      `${traffic.leftOut.labels} frames have labels beyond the first ones, which are not told apart`,
-    traffic.leftOut.problems > 0 && `${traffic.leftOut.problems} problems are not listed`,
-    rings.leftOut > 0 && `${rings.leftOut} messages have labels beyond the first ones; their members are not listed`,
-    evictedEntries > 0 && `${evictedEntries} members, keys or instances made room for others`,
-    findings.leftOut > 0 && `${findings.leftOut} senders, members or findings were left out to bound memory`,
-  ];
-  return notes.filter((note) => note !== false);
-}
-
-function sealedNote(frames: number, hasKeys: boolean, flows: readonly FlowRow[]): string {
-  const start = `${frames} frames are encrypted and`;
-  if (!hasKeys) return `${start} no key opens them: give the gossip keys with --key-file`;
-  return flows.some(({ encrypted }) => encrypted === 'opened')
-    ? `${start} the given keys open only others: add the keys of the flows marked "sealed"`
-    : `${start} the given keys open nothing: check that they are this ring's, from the time of the capture`;
 }

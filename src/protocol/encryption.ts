@@ -291,3 +291,12 @@ export function readSealedAnswer(head: Uint8Array): 'refused' | 'opened' | 'unkn
   if (refusalBytes().has(bytes)) return 'refused';
   return bytes >= OPENED_MIN_BYTES ? 'opened' : 'unknown';
 }
+
+/** How an encrypted message was sealed, so that its answer can be sealed the same way. */
+export interface OpenedSeal {
+  readonly keyring: Keyring;
+  readonly form: SealForm;
+  readonly version: EncryptionVersion;
+  /** Position in `keyring`. */
+  readonly key: number;
+}

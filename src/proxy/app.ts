@@ -1,10 +1,10 @@
 /** Whether the app answers, told by what happens when it is dialled. One fault is reported for each change, not for each failure. */
 
+import type { OpenedSeal } from '../protocol/encryption.ts';
 import { type Keyring, looksEncrypted } from '../protocol/encryption.ts';
 import { MESSAGE_TYPE } from '../protocol/message-type.ts';
 import { decodeMessage } from '../protocol/messages.ts';
 import type { FenceContext } from './engine.ts';
-import type { OpenedSeal } from './tcp/scan.ts';
 
 export interface AppHealth {
   /** Undefined before the first try. */

@@ -11,7 +11,6 @@ import type { Stage } from '../policy/stage.ts';
 import type { Keyring } from '../protocol/encryption.ts';
 import type { DatagramSizes } from '../protocol/label.ts';
 import type { Transport, TransportSetting } from '../protocol/stream-header.ts';
-import type { Network } from './network.ts';
 import type { Resettable, StreamSocket } from './tcp/socket.ts';
 import type { TlsTerms } from './tls/tls-socket.ts';
 
@@ -341,22 +340,6 @@ export interface HoldSettings {
   readonly dscpMarks: boolean;
   /** Whether everybody passes while the stage is `observe`. */
   readonly opensAtObserve: boolean;
-}
-
-/** The transparent path: traffic of the gossip port reaches `proxyPort` by the rules of `ringfence intercept`. */
-export interface TransparentOptions {
-  /** The gossip port, on either side. */
-  readonly port: number;
-  readonly proxyPort: number;
-  /** The user id that the fence runs under: the rules let its own traffic through. */
-  readonly uid: number;
-  readonly tcpSource: TcpSource;
-  /** Undefined: the fence keeps no lease, and tells the kernel nothing. */
-  readonly hold?: HoldSettings | undefined;
-  /** Where the app is. */
-  readonly network: Network;
-  readonly streams: StreamSettings;
-  readonly worker: WorkerOptions;
 }
 
 /** Inspects one direction of a stream. Never throws; stops by itself when its budget is used up. */

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { FenceAdmission } from '../../src/discovery/admission.ts';
 import { createRings } from '../../src/discovery/rings.ts';
-import { type AddressRules, NO_ADDRESS_RULES } from '../../src/gossip/members.ts';
+import { type AddressRules, NO_ADDRESS_RULES } from '../../src/gossip/address-rules.ts';
 import { type AdmissionRules, createAdmission, type IdentityRules, parseCidr } from '../../src/policy/admission.ts';
 import { podsOf } from '../../src/policy/ring-pods.ts';
 import type { Fault } from '../../src/proxy/engine.ts';

@@ -1,14 +1,7 @@
 /** memberlist's own rules for what gossip says of members. */
 import t from 'tap';
-import {
-  AppName,
-  GONE_MS,
-  Members,
-  type MembersOptions,
-  NO_ADDRESS_RULES,
-  REAPED_MS,
-  SILENT_MS,
-} from '../../src/gossip/members.ts';
+import { NO_ADDRESS_RULES } from '../../src/gossip/address-rules.ts';
+import { AppName, GONE_MS, Members, type MembersOptions, REAPED_MS, SILENT_MS } from '../../src/gossip/members.ts';
 import { createGossipView, type GossipViewOptions } from '../../src/gossip/view.ts';
 import { createIdentity, parseCidr } from '../../src/policy/admission.ts';
 import { RING_CODEC } from '../../src/protocol/dskit-ring.ts';

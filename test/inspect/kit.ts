@@ -1,9 +1,10 @@
 /** Captures of gossip made byte by byte, and their reports without a process. */
 import { createHash } from 'node:crypto';
 import { Analysis } from '../../src/inspect/analysis.ts';
+import { buildReport } from '../../src/inspect/build-report.ts';
 import { createCaptureReader } from '../../src/inspect/capture/reader.ts';
 import { parsePorts } from '../../src/inspect/inspect.ts';
-import { buildReport, type Finding, type FrameLine, type Report } from '../../src/inspect/report.ts';
+import type { Finding, FrameLine, Report } from '../../src/inspect/report.ts';
 import type { Keyring } from '../../src/protocol/encryption.ts';
 import { addPacketLabel, encodeLabelHeader } from '../../src/protocol/label.ts';
 import { encodeMessage, encodePushPull } from '../../src/protocol/messages.ts';

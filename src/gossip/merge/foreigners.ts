@@ -3,9 +3,10 @@
  * alarms that follow are MergeWatch's.
  */
 import { sameBytes } from '../../protocol/label.ts';
+import type { AddressRules } from '../address-rules.ts';
 import { BoundedTable } from '../bounded.ts';
 import { endpointKey, type FrameSource, isForeignGossip, type Tuple, tupleKey } from '../gossip.ts';
-import { type AddressRules, isLiving, type Members } from '../members.ts';
+import { isLiving, type Members } from '../members.ts';
 import { ANY_PORT, type SenderTable } from '../senders.ts';
 import {
   type ForeignSighting,

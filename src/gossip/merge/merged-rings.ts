@@ -7,9 +7,8 @@ import { formatEndpoint } from '../../protocol/address.ts';
 import { escapeBytes, escapeText } from '../../protocol/codec/text.ts';
 import { BoundedTable, LruMap } from '../bounded.ts';
 import { type FrameSource, isFromPeer, NAME_MAX_CHARS, type Tuple, tupleKey } from '../gossip.ts';
-import type { KvInstance } from '../instances.ts';
+import type { ForeignInstances, KvInstance } from '../instances.ts';
 import type { Member } from '../members.ts';
-import type { QuarantineSet } from './quarantine.ts';
 
 /** How long a member counts as ours after our own gossip last named it alive, ms. */
 export const OWN_TUPLE_MS = 60 * 60_000;
@@ -527,7 +526,7 @@ interface WarningOptions {
   readonly graceMs: number;
   readonly limit: number;
   /** Instances that quarantine removes. */
-  readonly removed: QuarantineSet['instances'] | undefined;
+  readonly removed: ForeignInstances | undefined;
 }
 
 /**

@@ -23,7 +23,7 @@ import {
   type Tuple,
   tupleKey,
 } from '../gossip.ts';
-import type { Instances } from '../instances.ts';
+import type { ForeignInstances, Instances } from '../instances.ts';
 import type { Member, Members } from '../members.ts';
 import type { ForeignTable, MergeWatch } from './merged-rings.ts';
 import { NO_OTHER_PODS, type OtherPods } from './other-pods.ts';
@@ -84,14 +84,6 @@ export interface QuarantineSet {
   readonly instances: ForeignInstances;
   /** The foreigners' instances that our app has in the ring of a KV key. */
   held(key: string): readonly HeldInstance[];
-}
-
-/** Tells foreigners' instances in dskit's rings: they have a foreigner's name and address, and no own member has both. */
-interface ForeignInstances {
-  /** The ids that they may have. */
-  readonly ids: ReadonlySet<string>;
-  /** `address`: `host:port`. */
-  has(id: string, address: string): boolean;
 }
 
 /** Whether a member has both the name and an address of one of `pods`. */

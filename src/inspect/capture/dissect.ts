@@ -1,9 +1,9 @@
 /** Takes captured frames apart, from the link layer to UDP datagrams and TCP connections, and counts all that it leaves out. */
 
 import { u16be } from './bytes.ts';
+import type { CapturedFrame } from './format.ts';
 import { createReassembler, decodeIp, type IpPacket, PROTOCOL } from './ip.ts';
 import { findIp, LINK } from './link.ts';
-import type { CapturedFrame } from './reader.ts';
 import { type Connection, type ConnectionSink, createTcpTable, decodeTcp, type Endpoint, type Moment } from './tcp.ts';
 import { type InnerFrame, isEncryptedTunnel, openTunnel } from './tunnel.ts';
 

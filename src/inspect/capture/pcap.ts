@@ -4,7 +4,7 @@
  */
 
 import { BIG_ENDIAN, type ByteOrder, type ByteQueue, LITTLE_ENDIAN, u32be } from './bytes.ts';
-import type { CaptureFailure, CaptureReason, FormatReader, OnFrame } from './reader.ts';
+import type { CaptureFailure, CaptureReason, FormatReader, OnFrame } from './format.ts';
 
 // pcap: a header of 24 bytes, then records of 16 bytes and the captured frame.
 //

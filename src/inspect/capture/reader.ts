@@ -1,6 +1,7 @@
 /** Reads a capture of any known format, which its first bytes tell, in chunks of any size. */
 
 import { ByteQueue } from './bytes.ts';
+import type { CaptureFailure, CaptureReason, FormatReader, OnFrame, Skipped } from './format.ts';
 import { encodingOf } from './hex/lines.ts';
 import { HexReader } from './hex/reader.ts';
 import { createPcapngReader, createPcapReader, isPcap, isPcapng } from './pcap.ts';
@@ -18,88 +19,7 @@ export interface CaptureReader {
   skipped(): readonly Skipped[];
 }
 
-/** Pieces of hex text that are no packets, for one reason. */
-export interface Skipped {
-  readonly first: CaptureFailure;
-  readonly count: number;
-}
-
 export type CaptureFormat = 'pcap' | 'pcapng' | 'hex';
-
-export interface CapturedFrame {
-  /** Counted from 1, as in Wireshark and tcpdump. */
-  readonly number: number;
-  /** Milliseconds since the epoch, with a fraction; undefined where the capture has no times. */
-  readonly atMs: number | undefined;
-  /** What the bytes start with: see link.ts. */
-  readonly linkType: number;
-  /** What was captured: a view that is good until the callback returns. */
-  readonly bytes: Uint8Array;
-  /** The frame's length on the wire: more than `bytes.length` when a snapshot length cut it. */
-  readonly wireBytes: number;
-}
-
-export type OnFrame = (frame: CapturedFrame) => void;
-
-/** Why a capture cannot be read any further. */
-export interface CaptureFailure {
-  readonly reason: CaptureReason;
-  /** Offset in the file of the record, block or line. */
-  readonly at: number;
-  /** In text; counted from 1. */
-  readonly line?: number;
-}
-
-export type CaptureReason = keyof typeof CAPTURE_SENTENCES;
-
-export const CAPTURE_SENTENCES = {
-  empty: 'there is nothing in it',
-  not_a_capture:
-    'neither pcap, pcapng nor hex text: take a capture with tcpdump -w FILE, or pipe one raw packet in with xxd',
-  zip: 'a zip archive: unpack it, or pipe it in with unzip -p',
-  zstd: 'compressed with zstd: unpack it, or pipe it in with zstd -dc',
-  xz: 'compressed with xz: unpack it, or pipe it in with xz -dc',
-  bzip2: 'compressed with bzip2: unpack it, or pipe it in with bzip2 -dc',
-  lz4: 'compressed with lz4: unpack it, or pipe it in with lz4 -dc',
-  tar: 'a tar archive: unpack it, or pipe it in with tar -xOf',
-  other_format: 'a capture in another format: convert it with editcap -F pcapng',
-  pcap_as_text:
-    "a pcap file that was saved as text, as by PowerShell's >, which destroys it: capture with tcpdump -w FILE and copy the file",
-  log_in_pcap:
-    'a pcap file mixed with log lines: capture again without 2>&1, and without the -t of kubectl, docker or ssh',
-  version_unknown: 'a pcap file of an unknown version',
-  record_length:
-    'a pcap record claims more bytes than any capture holds: the file is damaged, as by the -t of kubectl, docker or ssh; copy it again without a terminal',
-  block_length: 'a pcapng block has an impossible length',
-  byte_order: 'a pcapng section has no byte-order mark',
-  interface_unknown: 'a pcapng packet names an interface that was not described',
-  interfaces_limit: 'a pcapng section has too many interfaces',
-  no_hex: 'text without a packet in hex: take a capture with tcpdump -w FILE, or print one with tcpdump -x',
-  summaries_only: 'summaries of packets without their bytes: run tcpdump or tshark with -w FILE, or with -x',
-  base64: 'base64, not hex: decode a capture with base64 -d, and one packet with base64 -d | xxd',
-  hex_line: 'hex with other characters among its digits: copy the line again',
-  hex_odd: 'a packet with an odd number of hex digits: copy it again',
-  hex_offset: 'a row whose offset does not follow from the rows before it: copy the whole dump of each packet',
-  hex_repeat: 'a * for repeated rows, and no offsets that tell how many: run od with -v',
-  hex_octal: 'a dump in octal or decimal: run od with -Ax -tx1',
-  hex_bits: 'a dump in bits: run xxd without -b',
-  hex_cut: 'a gossip packet that is cut short or changed: copy all of its bytes',
-  hex_of_file: 'hex of a whole capture file: give the file itself, which xxd -r restores (bare digits: xxd -r -p)',
-  hex_of_fields: "tshark's JSON with the hex of every field: give the capture file, or print it with tshark -x alone",
-  hex_of_stream: 'the payload of a connection without its frames: give the capture file, or print it with tshark -x',
-  hex_unknown:
-    'hex that is neither a network frame nor a gossip packet: copy a whole frame or a UDP payload, byte by byte',
-  hex_length: 'a line or a frame of hex text is too long',
-} as const;
-
-/** The reader of one format, which takes its bytes from a queue. */
-export interface FormatReader {
-  /** Reads one record: true when it did, false when the queue does not hold a whole one. */
-  step(): boolean | CaptureFailure;
-  /** Reads what only the end of the file completes. */
-  end?(): CaptureFailure | undefined;
-  skipped?(): readonly Skipped[];
-}
 
 const MAGIC_BYTES = 4;
 
@@ -116,11 +36,6 @@ const REFUSED: readonly (readonly [RegExp, CaptureReason])[] = [
   // The first byte of pcap in code pages 437, 850 and 1252, or replaced; then as UTF-16 or UTF-8.
   [/^(?:fffe(?:5825|c800|d400|fdff)|efbfbdc3|c394c383)/, 'pcap_as_text'],
 ];
-
-/** Where a failure is, for people. */
-export function placeText({ at, line }: CaptureFailure): string {
-  return line === undefined ? `byte ${at}` : `line ${line}`;
-}
 
 /** `onFrame` gets each frame as soon as it is complete. */
 export function createCaptureReader(onFrame: OnFrame): CaptureReader {

@@ -11,21 +11,19 @@ import { choosePod } from '../../policy/ring-services.ts';
 import { createDskitRewriter } from '../../protocol/dskit.ts';
 import { DSKIT_DIGEST_BYTES, DSKIT_PACKET_MAX_BYTES } from '../../protocol/limits.ts';
 import { detectTransport, type StreamHeader } from '../../protocol/stream-header.ts';
-import type { AppHealth } from '../app.ts';
-import type { AcceptedStream, Endpoint, FenceContext, StreamSettings } from '../engine.ts';
+import type { AcceptedStream, Endpoint } from '../engine.ts';
 import { isAboutPeer } from '../judge.ts';
-import type { Timer, Timers } from '../timers.ts';
-import type { StreamBudgets } from './budget.ts';
+import type { Timer } from '../timers.ts';
+import type { ExchangeParts } from './exchange-parts.ts';
 import { ExchangeRecord } from './exchange-record.ts';
 import { createHeaderTap, type HeaderHandler, HeaderReader, isPingStream } from './header.ts';
 import { type Held, HeldRequest, type HeldRequestHandler, type HoldRefusal } from './hold.ts';
 import { StreamPayload } from './payload.ts';
 import { rejectStream } from './reject.ts';
 import { type FlowOf, passing, startRelay, type Transform, transforming } from './relay.ts';
-import { type Md5, type StreamScan, sizeOf } from './scan.ts';
+import { type StreamScan, sizeOf } from './scan.ts';
 import type { Progress } from './slots.ts';
 import { IdleOwner, reset, type SocketOwner, type StreamSocket } from './socket.ts';
-import type { PeerCache } from './streams.ts';
 
 const NO_BYTES = Buffer.alloc(0);
 const NOBODY: SocketOwner = new IdleOwner();
@@ -35,19 +33,6 @@ const PROMPT_CONNECT_MS = 20;
 
 /** Pods that one stream to a ClusterIP may wait for, one after the other. Each may take two seconds, and memberlist gives a join ten. */
 const PODS_ASKED_MAX = 3;
-
-/** What an exchange needs. All exchanges of one fence and direction share it. */
-export interface ExchangeParts {
-  readonly context: FenceContext;
-  readonly settings: StreamSettings;
-  readonly health: AppHealth;
-  /** The own label, as encodeLabelHeader encodes it. */
-  readonly labelHeader: Uint8Array;
-  readonly budgets: StreamBudgets;
-  readonly peers: PeerCache;
-  readonly timers: Timers;
-  readonly md5: Md5;
-}
 
 /** What is relayed of a stream that passes. */
 interface Passing {

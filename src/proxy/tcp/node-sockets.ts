@@ -5,7 +5,8 @@ import type { AcceptedStream, FenceContext, StreamSettings } from '../engine.ts'
 import { NODE_TIMERS } from '../timers.ts';
 import { AlertmanagerConnection } from '../tls/alertmanager.ts';
 import { TlsConnection } from '../tls/tls.ts';
-import { Exchange, type ExchangeParts } from './exchange.ts';
+import { Exchange } from './exchange.ts';
+import type { ExchangeParts } from './exchange-parts.ts';
 import { nodeMd5 } from './scan.ts';
 import type { SocketOwner, StreamSocket } from './socket.ts';
 import { type Connection, createStreamsOf, type Streams } from './streams.ts';

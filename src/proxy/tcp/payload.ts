@@ -6,6 +6,7 @@
 import type { FrameSource } from '../../gossip/gossip.ts';
 import { createStreamInterest } from '../../gossip/read-gossip.ts';
 import { appSealForm, wireSealForm } from '../../policy/decide.ts';
+import type { OpenedSeal } from '../../protocol/encryption.ts';
 import { type SealForm, sealStream } from '../../protocol/encryption.ts';
 import { DSKIT_DIGEST_BYTES } from '../../protocol/limits.ts';
 import { MESSAGE_TYPE } from '../../protocol/message-type.ts';
@@ -16,20 +17,12 @@ import type { AcceptedStream, PayloadAccess, StreamTap } from '../engine.ts';
 import type { CachedPeer, LateReason } from '../judge.ts';
 import { PacketPayload } from '../packets.ts';
 import { type HoldClaim, type StreamBudgets, weightOf } from './budget.ts';
-import type { ExchangeParts } from './exchange.ts';
+import type { ExchangeParts } from './exchange-parts.ts';
 import type { ExchangeRecord } from './exchange-record.ts';
 import { hasMessage } from './header.ts';
 import { type Held, type HoldSettings, holding } from './hold.ts';
 import { type FlowOf, passing } from './relay.ts';
-import {
-  createStreamScan,
-  joined,
-  needsScan,
-  type OpenedSeal,
-  PacketScan,
-  type StreamRules,
-  type StreamScan,
-} from './scan.ts';
+import { createStreamScan, joined, needsScan, PacketScan, type StreamRules, type StreamScan } from './scan.ts';
 
 const NO_BYTES = new Uint8Array(0);
 /** What members of protocol version 2 and later seal with, and all open (memberlist net.go `encryptionVersion`). */

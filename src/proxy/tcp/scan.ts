@@ -10,8 +10,8 @@ import type { SealOutcome } from '../../policy/counters.ts';
 import type { ShieldReason } from '../../policy/reason.ts';
 import { createStreamShield, type StreamShield, type StreamShieldLimits } from '../../policy/shield.ts';
 import { rewriteDigest } from '../../protocol/dskit.ts';
+import type { OpenedSeal } from '../../protocol/encryption.ts';
 import {
-  type EncryptionVersion,
   type Keyring,
   openSealedStream,
   SEALED_STREAM_HEADER_BYTES,
@@ -28,15 +28,6 @@ import { createStreamReader, type StreamReader } from '../../protocol/stream-mes
 import type { PacketPayload } from '../packets.ts';
 
 const NO_BYTES = new Uint8Array(0);
-
-/** How an encrypted message was sealed, so that its answer can be sealed the same way. */
-export interface OpenedSeal {
-  readonly keyring: Keyring;
-  readonly form: SealForm;
-  readonly version: EncryptionVersion;
-  /** Position in `keyring`. */
-  readonly key: number;
-}
 
 /** The form in which a scanned message goes on. */
 export interface ReleaseAs {

@@ -3,11 +3,13 @@ import type { LimitedReason } from '../../policy/reason.ts';
 import { encodeLabelHeader } from '../../protocol/label.ts';
 import { type AppHealth, createAppHealth } from '../app.ts';
 import type { AcceptedStream, FenceContext, PathLimits, StreamSettings } from '../engine.ts';
-import { CachedPeer, refuseUnreadStream } from '../judge.ts';
+import { refuseUnreadStream } from '../judge.ts';
 import { NODE_TIMERS, type Timers } from '../timers.ts';
 import { AnnouncedBudget, HoldBudget, type StreamBudgets } from './budget.ts';
-import { Exchange, type ExchangeParts } from './exchange.ts';
+import { Exchange } from './exchange.ts';
+import type { ExchangeParts } from './exchange-parts.ts';
 import { INSPECTED_PACKET_MAX_BYTES } from './payload.ts';
+import { createPeerCache } from './peer-cache.ts';
 import { type Md5, nodeMd5 } from './scan.ts';
 import { type Progress, Slots } from './slots.ts';
 import { type Resettable, reset, type StreamSocket } from './socket.ts';
@@ -121,26 +123,5 @@ function createBudgets({ holdBytes, holdBytesTotal, announcedBytes }: PathLimits
     announced: new AnnouncedBudget(announcedBytes),
     watched: watched(),
     watchedRejected: watched(),
-  };
-}
-
-/** Peers that are cached for each direction; half a kilobyte each. */
-const PEERS_MAX = 1_024;
-
-/** Returns what is cached of a peer from one connection to the next. */
-export type PeerCache = (address: string, port: number) => CachedPeer;
-
-/** Makes a bounded cache. It is emptied when it is full, because its entries can be made again. */
-function createPeerCache(): PeerCache {
-  const peers = new Map<string, CachedPeer>();
-  return (address, port) => {
-    // Peers of inbound streams are cached without a port (Exchange).
-    const key = port === 0 ? address : `${address} ${port}`;
-    const known = peers.get(key);
-    if (known !== undefined) return known;
-    if (peers.size >= PEERS_MAX) peers.clear();
-    const peer = new CachedPeer(address, port);
-    peers.set(key, peer);
-    return peer;
   };
 }

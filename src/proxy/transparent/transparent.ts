@@ -9,19 +9,12 @@ import { sameBytes } from '../../protocol/label.ts';
 import { createRecentAbsences } from '../absences.ts';
 import { hasIpv6 } from '../addresses.ts';
 import { createAppHealth, noteSealOfMember, shareAppSeals } from '../app.ts';
-import {
-  type Absence,
-  type Cut,
-  type DataPath,
-  type FenceContext,
-  type OpenCounts,
-  StartError,
-  type TransparentOptions,
-} from '../engine.ts';
+import { type Absence, type Cut, type DataPath, type FenceContext, type OpenCounts, StartError } from '../engine.ts';
 import { type Network, OWN_NETWORK } from '../network.ts';
 import { type BypassWatch, watchBypass } from './kernel/bypass.ts';
 import { hasSecondGateway, proveRules } from './kernel/proof.ts';
 import { listenersOn } from './listeners.ts';
+import type { TransparentOptions } from './options.ts';
 import { type Family, inNamespace, loadSyscalls } from './syscalls.ts';
 import type { OpenStreams } from './tcp/streams.ts';
 import type { EngineFence, EngineFenceEvents, LinuxEngine } from './thread/engine.ts';

@@ -1,11 +1,7 @@
 /** Captures and packets made byte by byte, for the tests of this directory. */
 
-import {
-  type CapturedFrame,
-  type CaptureFailure,
-  createCaptureReader,
-  type Skipped,
-} from '../../../src/inspect/capture/reader.ts';
+import type { CapturedFrame, CaptureFailure, Skipped } from '../../../src/inspect/capture/format.ts';
+import { createCaptureReader } from '../../../src/inspect/capture/reader.ts';
 import { parseAddress } from '../../../src/protocol/address.ts';
 
 export const FLAGS = { fin: 1, syn: 2, rst: 4, psh: 8, ack: 16 } as const;

@@ -8,8 +8,8 @@ import {
   OTHER_PORTS_MAX,
   TUNNEL_DEPTH_MAX,
 } from '../../../src/inspect/capture/dissect.ts';
+import type { CapturedFrame } from '../../../src/inspect/capture/format.ts';
 import { findIp, LINK, VLAN_TAGS_MAX } from '../../../src/inspect/capture/link.ts';
-import type { CapturedFrame } from '../../../src/inspect/capture/reader.ts';
 import { matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 import { ethernet, FLAGS, ip4, ip6, tcp, udp } from './build.ts';

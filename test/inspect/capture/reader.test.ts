@@ -2,7 +2,8 @@
 
 import fc from 'fast-check';
 import t from 'tap';
-import { CAPTURE_SENTENCES, createCaptureReader } from '../../../src/inspect/capture/reader.ts';
+import { CAPTURE_SENTENCES } from '../../../src/inspect/capture/format.ts';
+import { createCaptureReader } from '../../../src/inspect/capture/reader.ts';
 import { matches } from '../../matches.ts';
 import { chunked, PROPERTY } from '../../property.ts';
 import { pcap, readAll } from './build.ts';

@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import t from 'tap';
-import type { TransparentOptions } from '../../../src/proxy/engine.ts';
 import { OWN_NETWORK } from '../../../src/proxy/network.ts';
+import type { TransparentOptions } from '../../../src/proxy/transparent/options.ts';
 import type { LinuxEngine } from '../../../src/proxy/transparent/thread/engine.ts';
 import { createTransparentPath, listenersIn } from '../../../src/proxy/transparent/transparent.ts';
 import { makeContext } from '../harness.ts';

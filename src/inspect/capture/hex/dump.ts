@@ -10,8 +10,8 @@
  * A row of `*` repeats the one before it up to the next offset. An offset alone gives the length.
  */
 
+import type { CaptureReason } from '../format.ts';
 import { RECORD_MAX_BYTES } from '../pcap.ts';
-import type { CaptureReason } from '../reader.ts';
 import { isWhole, recognise } from './recognise.ts';
 
 export interface Row {

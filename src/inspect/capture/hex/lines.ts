@@ -2,8 +2,8 @@
 
 import { decodeTextFile, type TextEncoding } from '../../../protocol/codec/text-file.ts';
 import type { ByteQueue } from '../bytes.ts';
+import type { CaptureFailure } from '../format.ts';
 import { isPcap } from '../pcap.ts';
-import type { CaptureFailure } from '../reader.ts';
 
 /** Two digits and a separator for each byte of the largest datagram, with room for an offset and the text beside it. */
 export const HEX_LINE_MAX_CHARS = 256 * 1024;

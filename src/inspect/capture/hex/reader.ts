@@ -5,8 +5,8 @@
 
 import type { TextEncoding } from '../../../protocol/codec/text-file.ts';
 import type { ByteQueue } from '../bytes.ts';
+import type { CaptureFailure, CaptureReason, FormatReader, OnFrame, Skipped } from '../format.ts';
 import { RECORD_MAX_BYTES } from '../pcap.ts';
-import type { CaptureFailure, CaptureReason, FormatReader, OnFrame, Skipped } from '../reader.ts';
 import { digitsOf, isMistyped, WrappedDigits } from './digits.ts';
 import { Dump, parseRow, type Row } from './dump.ts';
 import { type Line, Lines, type Position } from './lines.ts';

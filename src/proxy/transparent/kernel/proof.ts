@@ -7,8 +7,8 @@
 import { networkInterfaces } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseAddress } from '../../../protocol/address.ts';
-import type { TransparentOptions } from '../../engine.ts';
 import { listenersOn } from '../listeners.ts';
+import type { TransparentOptions } from '../options.ts';
 import { readSockaddr, SOCKADDR_MAX_BYTES, sockaddr } from '../sockaddr.ts';
 import {
   type Family,

@@ -13,11 +13,11 @@ import type {
   PayloadRules,
   Rejection,
   StreamSettings,
-  TransparentOptions,
   UnclearPeer,
   WorkerOptions,
 } from '../../engine.ts';
 import type { TestResult } from '../kernel/self-test.ts';
+import type { TransparentOptions } from '../options.ts';
 import type { Family } from '../syscalls.ts';
 
 /** What the thread is told of a fence that it opens. */

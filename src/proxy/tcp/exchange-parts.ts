@@ -1,0 +1,20 @@
+/** The dependencies of a TCP exchange: streams.ts creates them, and exchange.ts and its helpers use them. */
+import type { AppHealth } from '../app.ts';
+import type { FenceContext, StreamSettings } from '../engine.ts';
+import type { Timers } from '../timers.ts';
+import type { StreamBudgets } from './budget.ts';
+import type { PeerCache } from './peer-cache.ts';
+import type { Md5 } from './scan.ts';
+
+/** What an exchange needs. All exchanges of one fence and direction share it. */
+export interface ExchangeParts {
+  readonly context: FenceContext;
+  readonly settings: StreamSettings;
+  readonly health: AppHealth;
+  /** The own label, as encodeLabelHeader encodes it. */
+  readonly labelHeader: Uint8Array;
+  readonly budgets: StreamBudgets;
+  readonly peers: PeerCache;
+  readonly timers: Timers;
+  readonly md5: Md5;
+}

@@ -1,0 +1,20 @@
+/** What a transparent data path is created with. */
+
+import type { HoldSettings, StreamSettings, TcpSource, WorkerOptions } from '../engine.ts';
+import type { Network } from '../network.ts';
+
+/** The transparent path: traffic of the gossip port reaches `proxyPort` by the rules of `ringfence intercept`. */
+export interface TransparentOptions {
+  /** The gossip port, on either side. */
+  readonly port: number;
+  readonly proxyPort: number;
+  /** The user id that the fence runs under: the rules let its own traffic through. */
+  readonly uid: number;
+  readonly tcpSource: TcpSource;
+  /** Undefined: the fence keeps no lease, and tells the kernel nothing. */
+  readonly hold?: HoldSettings | undefined;
+  /** Where the app is. */
+  readonly network: Network;
+  readonly streams: StreamSettings;
+  readonly worker: WorkerOptions;
+}
