@@ -15,8 +15,9 @@ export function Rings({ overview, isLive }: { readonly overview: Overview; reado
     history.replaceState(null, '', `?${new URLSearchParams({ ring })}`);
     document.getElementById('ring')?.scrollIntoView({ block: 'nearest' });
   };
-  // The page shows the worst ring, but does not take a ring away from somebody who works in it.
+  // The page follows the worst ring until the user clicks or types in one.
   const keep = () => setChosen(shown.id);
+  const isInBanner = isLive && overview.verdict.head === shown.verdict.head;
   return (
     <>
       {rings.length > 1 && (
@@ -27,8 +28,8 @@ export function Rings({ overview, isLive }: { readonly overview: Overview; reado
             ))}
           </nav>
           <div class="ring-head wrap" id="ring">
-            <h2>{shown.verdict.head}</h2>
-            <p class="soft">{shown.verdict.text}</p>
+            <h2>{isInBanner ? shown.cluster : shown.verdict.head}</h2>
+            {!isInBanner && <p class="soft">{shown.verdict.text}</p>}
           </div>
         </>
       )}
@@ -46,7 +47,7 @@ interface RingRowProps {
 }
 
 function RingRow({ ring, isShown, onChoose }: RingRowProps): VNode {
-  const { id, cluster, verdict, knocks, ladder, problems } = ring;
+  const { id, cluster, verdict, knocks, ladder, merge, problems } = ring;
   return (
     <button type="button" aria-current={isShown} onClick={() => onChoose(id)}>
       <Icon {...VERDICT_ICONS[verdict.kind]} />
@@ -55,7 +56,9 @@ function RingRow({ ring, isShown, onChoose }: RingRowProps): VNode {
       </b>
       <span class={verdict.kind === 'merged' ? 'foreign' : undefined}>{verdict.short}</span>
       <span class={knocks.kind === 'none' ? 'answer quiet' : 'answer foreign'}>{knocks.short}</span>
-      <span class={ladder.advice.kind === 'top' ? 'answer quiet' : 'answer'}>{ladder.advice.short}</span>
+      <span class={merge === null && ladder.advice.kind === 'top' ? 'answer quiet' : 'answer'}>
+        {merge === null ? ladder.advice.short : merge.remedy.head}
+      </span>
     </button>
   );
 }

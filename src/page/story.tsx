@@ -4,19 +4,19 @@ import type { Story } from '../admin/overview/model.ts';
 import { Command } from './parts/command.tsx';
 
 export function DemoStory({ story }: { readonly story: Story }): VNode {
+  // Only the last step has a command. It stands below the steps, where it has room for one line.
+  const command = story.steps.at(-1)?.command;
   return (
     <section class="story" aria-label="The story of the demo">
       <details class="wrap" open>
         <summary>{story.title}</summary>
         <ol class="numbered" aria-live="polite">
-          {story.steps.map(({ text, command }) => (
-            <li key={text}>
-              {text}
-              {command && <Command text={command} />}
-            </li>
+          {story.steps.map(({ text }) => (
+            <li key={text}>{text}</li>
           ))}
           {!story.ended && <li class="pending" aria-hidden="true" />}
         </ol>
+        {command && <Command text={command} />}
       </details>
     </section>
   );

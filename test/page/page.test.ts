@@ -46,6 +46,11 @@ t.test('the demo tells its story, and a merge shows as it happens', { skip }, as
   await sees('figcaption', /[34] of another cluster, inside/);
   await eventually('the tab says so too', async () => /merged/.test(await page.title()));
   t.equal(await page.locator('form').count(), 0, 'without admin.writeToken there is nothing to change');
+  t.equal(await page.locator(':is(h1, h2)', { hasText: 'has merged with' }).count(), 1, 'the headline stands once');
+  await sees('.story .command', '--force');
+  const rowsOf = (selector: string) =>
+    page.evaluate(`new Set([...document.querySelectorAll('${selector}')].map((one) => one.offsetTop)).size`);
+  t.strictSame([await rowsOf('.story li'), await rowsOf('.story code span')], [1, 1], 'steps and command: a row each');
   await audit('merge');
 });
 

@@ -6,7 +6,7 @@ import { KNOCK_ICONS } from '../parts/icon.tsx';
 import { FirstRows, Name, Section, Who } from '../parts/text.tsx';
 import { Ago } from '../parts/time.tsx';
 
-const ROWS_PER_REASON = 4;
+const ROWS_PER_REASON = 2;
 /** A row counts on if its last frame is at most this much older than the newest of all. */
 const COUNTING_MS = 30_000;
 

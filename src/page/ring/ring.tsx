@@ -30,20 +30,20 @@ export function Ring({ ring, takesToken, isLive }: RingProps): VNode {
       <Shortcuts ring={ring} />
       <Problems problems={ring.problems} />
       <div class="ring wrap">
-        <Figure ring={ring} onPick={find} />
+        <div class="beside">
+          <Figure ring={ring} onPick={find} />
+          {merge && <Arrivals merge={merge} />}
+          {ring.notes.length > 0 && (
+            <section class="notes">
+              <h2>Notes</h2>
+              <Sentences sentences={ring.notes} />
+            </section>
+          )}
+        </div>
         <div>
           {merge && <Remedy merge={merge} />}
           <div class="answers">
-            <div>
-              {merge && <Arrivals merge={merge} />}
-              <Knocks ring={ring} />
-              {ring.notes.length > 0 && (
-                <section>
-                  <h3>Bear in mind</h3>
-                  <Sentences sentences={ring.notes} />
-                </section>
-              )}
-            </div>
+            <Knocks ring={ring} />
             <Stages ladder={ladder}>
               <StageForm next={ladder.next} takesToken={takesToken} isLive={isLive} />
             </Stages>
