@@ -197,9 +197,10 @@ function addOnline(program: Command, finish: Finish): void {
       finish((await import('./stage/stage.ts')).setStage(stage, withToken(flags))),
     );
   online('status')
-    .description('what a running fence says of itself')
+    .description('show the verdict on each ring, what needs attention, and what to do next')
+    .option('-v, --verbose', 'print every detail: counters, settings, and each alarm and note')
     .option('--json', 'as JSON')
-    .option('--fleet', 'every member: what it showed, and how far its fence is')
+    .option('--fleet', 'list the members and the stage of their fences; a gateway asks all nodes')
     .action(async (flags: StatusFlags) =>
       finish(
         flags.fleet === true

@@ -96,7 +96,7 @@ t.test('status, stage and inspect say their findings first, in colour and in 80 
   writeFileSync(file, capture(news('blue'), news('green')));
   const pane = openPane(t, 120);
   for (const [i, [command, words]] of Object.entries({
-    [`status --admin ${where.admin}`]: /^blue has merged with green\..*FOREIGN +b-\\x1b\[2J/s,
+    [`status --admin ${where.admin}`]: /^blue has merged with green\..*ALARM +b-\\x1b\[2J/s,
     [`status --fleet --admin ${where.admin}`]: /^blue has merged.*BELONGS.*b-\\x1b\[2J .* FOREIGN/s,
     [`stage enforce --admin ${where.admin}`]: /^ringfence: .*enforce cannot be/s,
     [`inspect '${file}'`]: /^Findings \(\d\)/,

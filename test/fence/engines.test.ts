@@ -65,7 +65,7 @@ async function look(t: Test, entry: string, engine: string) {
     socket.send(OWN, port, '127.0.0.1');
     return app.seen.includes('0801');
   });
-  const { stdout } = await start(['status', '--admin', admin], {}, entry).finished;
+  const { stdout } = await start(['status', '--verbose', '--admin', admin], {}, entry).finished;
   return { status, printed: stdout, log: fence.output() };
 }
 

@@ -104,7 +104,7 @@ t.test('members, a rejected table, and a merge', async (t) => {
     /belongs to cluster "green": brought by an alive message of 127\.0\.0\.1:/,
   );
   await eventually('and a line in the log', async () => running.output().includes('RINGS MERGE: b-'));
-  const { stdout } = await ringfence(['status', '--admin', admin]);
+  const { stdout } = await ringfence(['status', '--verbose', '--admin', admin]);
   matches(t, stdout, /members {8}alive 3, suspect 0, dead 0, left 0; foreign sightings 1/);
   matches(t, stdout, /merge alarms {3}1\n.*RINGS MERGE: b-/);
   lacks(t, stdout + running.output(), '\u001b[31m', 'nothing that others chose reaches the terminal');
@@ -117,7 +117,7 @@ t.test('inspection turned off', async (t) => {
   t.strictSame(fence, { name: 'traces', ring: null });
   const page = await (await fetch(`${admin}/metrics`)).text();
   lacks(t, page, /^ringfence_members\{/m);
-  const { stdout } = await ringfence(['status', '--admin', admin]);
+  const { stdout } = await ringfence(['status', '--verbose', '--admin', admin]);
   matches(t, stdout, /note {11}Inspection is off/);
 });
 
@@ -132,7 +132,7 @@ t.test('keys that open nothing are said in metric, status and log, until the rig
       return page.includes(`ringfence_gossip_keys_mismatch{fence="traces"} ${mismatch}`);
     });
   await gossipUntil(1);
-  const { stdout } = await ringfence(['status', '--admin', admin]);
+  const { stdout } = await ringfence(['status', '--verbose', '--admin', admin]);
   matches(t, stdout, /WRONG GOSSIP KEYS: no key of encryption\.keyFiles opens/);
   writeFileSync(keyFile, `${right.toString('hex')}\n`);
   await gossipUntil(0);

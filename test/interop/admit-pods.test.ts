@@ -47,7 +47,7 @@ t.test('members without labels, and a stranger at the address of a finished pod'
     let status = '';
     matches(t, await stranger.command(`join ${one.endpoint}`), { ok: false }, `${when}: the stranger stays out`);
     await eventually(`the status says ${words}`, 60_000, async () => {
-      status = (await fence.run('status')).output;
+      status = (await fence.run('status', '--verbose')).output;
       return words.test(status) ? undefined : status;
     });
     matches(t, await two.command(`join ${one.endpoint}`), { ok: true }, 'the member gets in');

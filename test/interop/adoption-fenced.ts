@@ -98,7 +98,7 @@ async function fleetShows(t: Test, { ring }: Fenced, stage: Round): Promise<void
   const [asked, ...others] = ring.running() as [Seat, ...Seat[]];
   await t.resolves(
     eventually(`ringfence status --fleet at ${asked.name}`, ring.pace.exactMs, () => {
-      const text = fenceOf(asked).cli('status', '--fleet', ...ADMIN);
+      const text = fenceOf(asked).cli('status', '--verbose', '--fleet', ...ADMIN);
       const row = ({ name, address }: Seat) => new RegExp(`^ *${name} +${address}:7946 +alive +\\S+ +${stage}\\b`, 'm');
       return others.every((seat) => row(seat).test(text)) ? undefined : text;
     }),

@@ -80,7 +80,7 @@ async function everythingSaid(fence: Fence): Promise<string> {
   const paths = ['status', 'members', 'peers', 'rejections'].map((name) => `/api/v1/${name}`);
   const answers = await Promise.all(paths.map(async (path) => JSON.stringify(await fence.get(path))));
   const metrics = JSON.stringify(await fence.metrics());
-  const cli = [fence.cli('check-config', fence.configFile), fence.cli('status')];
+  const cli = [fence.cli('check-config', fence.configFile), fence.cli('status', '--verbose')];
   return [...fence.lines(), ...answers, metrics, ...cli].join('\n');
 }
 

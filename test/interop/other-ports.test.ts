@@ -31,7 +31,7 @@ t.test('a foreigner on another port', { skip }, async (t) => {
   const named = new RegExp(`PORT NOT FENCED: .* foreigner ${endpoint} .*transparent.peerPorts: \\[7947\\]`);
   for (const { fence, app } of [admitting, narrow]) {
     await fence.process().waitFor(named);
-    const { output } = await fence.run('status');
+    const { output } = await fence.run('status', '--verbose');
     matches(t, output.replace(/\s+/g, ' '), named, app.name);
     lacks(t, output, new RegExp(`KEPT OUT.*${theirs.ipv4}`));
   }

@@ -83,7 +83,12 @@ async function named(t: Test, { ring }: AutoRing, name: string, bare: string): P
     only,
     `${name}: label is not safe because of ${bare}, and of nobody else: that is what auto waits for`,
   );
-  matches(t, fence.cli('status', '--admin', 'http://127.0.0.1:9746'), who, `${name}: ringfence status says it`);
+  matches(
+    t,
+    fence.cli('status', '--verbose', '--admin', 'http://127.0.0.1:9746'),
+    who,
+    `${name}: ringfence status says it`,
+  );
   t.ok(
     fence.lines().some((line) => who.test(line)),
     `${name}: the log says it`,

@@ -92,7 +92,11 @@ async function assertTold(t: Test, fence: Fence, bringer: string): Promise<void>
   const lines = fence.lines().filter((line) => line.includes('RINGS MERGE: b2 at'));
   t.equal(lines.length, 1, 'one line in the log');
   matches(t, lines[0], /"level":"error"/);
-  matches(t, fence.cli('status', '--admin', 'http://127.0.0.1:9746'), /merge alarms {3}[1-9][\s\S]*RINGS MERGE: b2/);
+  matches(
+    t,
+    fence.cli('status', '--verbose', '--admin', 'http://127.0.0.1:9746'),
+    /merge alarms {3}[1-9][\s\S]*RINGS MERGE: b2/,
+  );
 }
 
 /** A member more, one that restarts, and one that takes the address of another that is gone. */

@@ -107,7 +107,7 @@ t.test('pods whose own rules clash with those of the gateway', { skip }, async (
   t.equal(hasRules(strict), true, 'at accept the rules stay');
   t.equal(await whyUnfenced(strict), '');
   t.equal(await gateway.isReady(), true, 'an update does not wait for these pods');
-  const { output } = await node.run(dist.node, [dist.entry, 'status']);
+  const { output } = await node.run(dist.node, [dist.entry, 'status', '--verbose']);
   matches(t, output, /default\/udp-in: gossips without a fence/);
   t.equal(log().match(/cannot guard default\/ct-mark/g)?.length, 1, 'the log names a pod once');
 });

@@ -26,10 +26,12 @@ function isAnswer(value: unknown): boolean {
 }
 
 function isRing(value: unknown): boolean {
-  const { verdict, knocks, ladder, fences, living, members } = fieldsOf(value);
+  const { verdict, knocks, ladder, fences, living, members, outsiders, problems, notes } = fieldsOf(value);
   return (
     [verdict, knocks, fieldsOf(ladder)['advice']].every(isAnswer) &&
-    [fences, fieldsOf(members)['rows']].every(Array.isArray) &&
+    [fences, problems, notes, fieldsOf(ladder)['rungs'], fieldsOf(members)['rows'], fieldsOf(outsiders)['rows']].every(
+      Array.isArray,
+    ) &&
     typeof fieldsOf(living)['total'] === 'number'
   );
 }

@@ -1,9 +1,11 @@
 /** What `ringfence stage` says of the fences of a ring that were asked together: who went, and who refused for which reason. */
+
 import { EXIT } from '../../process/exit.ts';
 import { type Block, paragraph } from '../../terminal/layout.ts';
 import { print, Refusal } from '../../terminal/print.ts';
 import { toned } from '../../terminal/text.ts';
 import { againstLines, type Fields, fieldsOf, listOf, textOf } from '../client/admin.ts';
+import { groupBy } from '../group-by.ts';
 import { type RemarkKind, remark } from './remark.ts';
 
 /** Fences that one line names, and members that are listed; the rest is counted. */
@@ -57,10 +59,4 @@ function namesOf(rows: readonly Fields[]): string {
   const more = rows.length - NAMES_MAX;
   const names = rows.slice(0, NAMES_MAX).map(({ fence }) => textOf(fence) ?? '-');
   return `${names.join(', ')}${more > 0 ? ` and ${more} more` : ''}`;
-}
-
-function groupBy(rows: readonly Fields[], keyOf: (row: Fields) => string): ReadonlyMap<string, readonly Fields[]> {
-  const groups = new Map<string, Fields[]>();
-  for (const row of rows) groups.set(keyOf(row), [...(groups.get(keyOf(row)) ?? []), row]);
-  return groups;
 }

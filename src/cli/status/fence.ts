@@ -1,4 +1,4 @@
-/** `ringfence status` of one fence: what is wrong, the next step, then figures, settings and notes. */
+/** `ringfence status --verbose` of one fence: what is wrong, the next step, then figures, settings and notes. */
 import type { RingOverview, Verdict } from '../../admin/overview/model.ts';
 import type { FenceStatus } from '../../admin/status.ts';
 import { ringOfPods } from '../../policy/ring-pods.ts';
@@ -9,7 +9,7 @@ import { belongingLines, NOTE_TITLE, noteText, readinessTone, stepLines } from '
 
 const NAME_WIDTH = 14;
 
-/** What other routes tell of a fence, as far as they answered. */
+/** What the other routes say about a fence, if they answered. */
 interface Context {
   /** The next step with all that stands against it; the status has the first few. */
   readonly step: unknown;
@@ -82,7 +82,7 @@ function figureLines(fence: FenceStatus): Block[] {
   return [...lines, row('members', `${counts(ring.members)}; ${seen}`)];
 }
 
-/** An absence has a row once it has no note any more. An earlier release tells none of this. */
+/** An absence gets a row when its note has expired. An earlier release reports neither absences nor marks. */
 function holdLines({ away, marks }: FenceStatus): Block[] {
   const { seconds, passed, dropped, note } = fieldsOf(away);
   const { arriving, missing } = fieldsOf(marks);
@@ -117,7 +117,7 @@ function problemText(problem: unknown): Text {
 
 function adoptionLines(adoption: unknown, step: unknown, ring: RingOverview | undefined): Block[] {
   const { origin, since, starting, auto, waitsFor, next, fallbacks, ambiguous, removable, dns } = fieldsOf(adoption);
-  if (textOf(origin) === undefined) return [row('adoption', 'not told: the fence is of another version')];
+  if (textOf(origin) === undefined) return [row('adoption', 'not reported: the fence runs another version')];
   const { yes, why } = fieldsOf(removable);
   const unknown = starting === true ? ['; ', toned('warn', 'STARTING: the stage is not known yet')] : '';
   return [

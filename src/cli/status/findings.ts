@@ -14,8 +14,37 @@ import { headOf, livingText, sentenceOf } from '../client/overview.ts';
 export function printReport(verdict: Verdict | undefined, parts: readonly (readonly Block[])[]): void {
   const out = process.stdout;
   const all = verdict === undefined ? parts : [[sentenceOf(verdict)], ...parts];
-  const text = all.map((blocks) => render(blocks, styleOf(out))).join('\n\n');
+  const text = all
+    .filter((blocks) => blocks.length > 0)
+    .map((blocks) => render(blocks, styleOf(out)))
+    .join('\n\n');
   out.write(`${withReminder(text, verdict === undefined ? '' : headOf(verdict), out)}\n`);
+}
+
+/** The first `max` lines, and one more that counts the rest. `total` includes those that the server left out. */
+export function firstOf(
+  lines: readonly Block[],
+  max: number,
+  moreLine: (more: number) => Block,
+  total = lines.length,
+): Block[] {
+  const shown = lines.slice(0, max);
+  return total > shown.length ? [...shown, moreLine(total - shown.length)] : shown;
+}
+
+/** A member's name takes one line at most. A pod's name with the suffix that dskit adds is shorter. */
+export const NAME_MAX_CHARS = 78;
+const NAMES_MAX = 3;
+
+/** "a, b, c and 4 more". */
+export function namesText(names: readonly string[], total = names.length): string {
+  const shown = names.slice(0, NAMES_MAX);
+  return `${shown.join(', ')}${total > shown.length ? ` and ${total - shown.length} more` : ''}`;
+}
+
+/** Whether the verdict at the top of the output, `said`, already contains a ring's verdict. */
+export function isSaid(verdict: Verdict, said: Verdict | undefined): boolean {
+  return said?.head === verdict.head && said.text.startsWith(verdict.text);
 }
 
 /** A note that needs an operator starts with a title in capitals: "WRONG GOSSIP KEYS: ...". */
@@ -26,7 +55,7 @@ export function noteText(note: string): Text {
   return [toned('warn', title), note.slice(title.length)];
 }
 
-/** Foreign members that are named; `--fleet` has all. */
+/** Foreign members that are named; `--fleet --verbose` has all. */
 const FOREIGNERS_MAX = 5;
 
 /** The ring's verdict unless it is `said` on top, then who belongs. `width`: as for `field`. */
@@ -36,12 +65,11 @@ export function belongingLines(ring: RingOverview | undefined, said: Verdict | u
     .filter((member) => member.belongs === 'foreign' && isLiving(member))
     .slice(0, FOREIGNERS_MAX);
   const more = ring.living.foreign - named.length;
-  const isSaid = said?.head === ring.verdict.head && said.text.startsWith(ring.verdict.text);
   return [
-    ...(isSaid ? [] : [field('verdict', sentenceOf(ring.verdict), width)]),
+    ...(isSaid(ring.verdict, said) ? [] : [field('verdict', sentenceOf(ring.verdict), width)]),
     ...(ring.living.total === 0 ? [] : [field('belongs', livingText(ring), width)]),
     ...named.map((one) => field(toned('bad', 'FOREIGN'), `${one.name} ${formatEndpoint(one)}: ${one.evidence}`, width)),
-    ...(more > 0 ? [field('', `and ${more} more; --fleet has all`, width)] : []),
+    ...(more > 0 ? [field('', `and ${more} more; --fleet --verbose has all`, width)] : []),
   ];
 }
 
@@ -49,7 +77,7 @@ export function readinessTone(readiness: unknown): Tone {
   return readiness === 'safe' ? 'good' : readiness === 'unsafe' ? 'bad' : 'warn';
 }
 
-/** What a step is known to cut, then what is unknown, then what is said besides. */
+/** The members that a step would cut off, then those about which evidence is missing, then the notes on the step. */
 export function stepLines(step: unknown, indent: number): Block[] {
   const { against, againstTotal, notes } = fieldsOf(step);
   const line = (head: Text, text: string) => paragraph([' '.repeat(indent), head], text);

@@ -1,6 +1,6 @@
-/** `ringfence status --fleet`: every member that a fence knows, whether it belongs, what it showed, and how far its own fence is. */
+/** `ringfence status --fleet`: the members of each ring, whether they belong, and the stage of their fences. A gateway asks the other nodes too. */
 
-import type { Overview, Verdict } from '../../admin/overview/model.ts';
+import type { Overview, RingOverview, Verdict } from '../../admin/overview/model.ts';
 import { ADOPTION_PATH } from '../../adoption/fleet.ts';
 import { ringOfPods } from '../../policy/ring-pods.ts';
 import { CliError, EXIT, oneLine } from '../../process/exit.ts';
@@ -18,20 +18,22 @@ import {
   textOf,
 } from '../client/admin.ts';
 import { askOtherGateways, fencesOf, type GatewayFences } from '../client/other-gateways.ts';
-import { askOverview, belongsText, chosenVerdict, sentenceOf } from '../client/overview.ts';
-import { printReport, readinessTone, stepLines } from './findings.ts';
+import { askOverview, belongsText, chosenRings, chosenVerdict, sentenceOf } from '../client/overview.ts';
+import { firstOf, NAME_MAX_CHARS, printReport, readinessTone, stepLines } from './findings.ts';
 import type { StatusFlags } from './status.ts';
+import { awayLines, summaryParts } from './summary.ts';
 
-/** A name takes one line at most. That of a pod, with the suffix that dskit adds, is shorter. */
-const NAME_MAX_CHARS = 78;
+/** Bounds of the summary: rows in the table of members, and nodes that did not answer. */
+const MEMBERS_MAX = 12;
+const MISSING_MAX = 3;
 
-/** What a fence said is shown without its age for so long, ms. */
+/** A fence's answer is shown with its age once it is older than this, in ms. */
 const FENCE_FRESH_MS = 5_000;
 
 const HEADS = ['NAME', 'ADDRESS', 'STATE', 'BELONGS', 'FENCE', 'PINGS', 'SENT LABEL', 'SENT WITHOUT', 'WHY'];
 const KEYS = ['NAME', 'STATE', 'BELONGS', 'FENCE'];
 
-/** Rejects with a CliError when there is no answer, no fence of that name, or a version that does not tell. */
+/** Rejects with a CliError when there is no answer, no fence of that name, or the fence's version lacks the route. */
 export async function printFleet(flags: StatusFlags): Promise<number> {
   const { admin, token, fence: only, ring } = flags;
   if (flags.json !== true && only === undefined) {
@@ -46,17 +48,32 @@ export async function printFleet(flags: StatusFlags): Promise<number> {
       ring,
       all.map(({ cluster }) => cluster),
     );
-  if (flags.json === true) process.stdout.write(`${JSON.stringify({ ...answer, fences }, null, 2)}\n`);
-  else
-    printReport(
-      chosenVerdict(await askOverview(admin, token), flags),
-      fences.map((fence) => fleetLines(fence)),
-    );
+  if (flags.json === true) {
+    process.stdout.write(`${JSON.stringify({ ...answer, fences }, null, 2)}\n`);
+    return EXIT.ok;
+  }
+  const overview = await askOverview(admin, token);
+  const verdict = chosenVerdict(overview, flags);
+  printReport(
+    verdict,
+    flags.verbose === true || verdict === undefined
+      ? fences.map((fence) => fleetLines(fence))
+      : [awayLines(overview?.away, Date.now()), ...fleetSummary(chosenRings(overview, flags), verdict)],
+  );
   return EXIT.ok;
 }
 
-/** The same for the rings of all gateways, each ring once: its fences know the same members. */
-async function printRings({ ring, token }: StatusFlags, here: GatewayFences, node: unknown): Promise<number> {
+function fleetSummary(rings: readonly RingOverview[], verdict: Verdict | undefined): Block[][] {
+  const shown = rings.map((ring) => {
+    const stages = ring.ladder.rungs.flatMap(({ stage, fences }) => (fences === 0 ? [] : `${fences} at ${stage}`));
+    const subtitle = `${count(ring.living.total, 'living member')}; known fences: ${stages.join(', ')}`;
+    return { ring, fences: [], subtitle, detailFlags: '--verbose' };
+  });
+  return summaryParts(shown, { verdict, membersMax: MEMBERS_MAX });
+}
+
+/** Prints the rings of all gateways. Each ring stands once, because its fences know the same members. */
+async function printRings({ ring, token, verbose }: StatusFlags, here: GatewayFences, node: unknown): Promise<number> {
   const { answered, missing } = await askOtherGateways(here.admin, node);
   const all = fencesOf([here, ...answered]);
   const rings = [...new Set(all.map(({ fence }) => String(fence['cluster'])))].sort();
@@ -72,17 +89,26 @@ async function printRings({ ring, token }: StatusFlags, here: GatewayFences, nod
       }));
     asked.push(await askRing(name, ours, overviews));
   }
-  asked.sort((a, b) => Number(b.verdict?.kind === 'merged') - Number(a.verdict?.kind === 'merged'));
+  asked.sort((a, b) => Number(b.judged?.verdict.kind === 'merged') - Number(a.judged?.verdict.kind === 'merged'));
   const figures = `${count(all.length, 'fence')} in ${count(rings.length, 'ring')} on ${count(answered.length + 1, 'node')}`;
-  const head = [figures, ...missing.map((line) => toned('warn', line))];
-  printReport(undefined, [head, ...asked.map(({ told, verdict }) => fleetLines(ringOf(told), verdict))]);
+  const silent = missing.map((line) => toned('warn', line));
+  const judged = asked.flatMap((one) => one.judged ?? []);
+  // A gateway of an earlier release has no overview.
+  if (verbose === true || judged.length < asked.length) {
+    const parts = asked.map((one) => fleetLines(ringOf(one.told), one.judged?.verdict));
+    printReport(undefined, [[figures, ...silent], ...parts]);
+    return EXIT.ok;
+  }
+  const verdict = judged.length === 1 ? judged[0]?.verdict : undefined;
+  const head = [figures, ...firstOf(silent, MISSING_MAX, (more) => `and ${more} more; see --verbose`)];
+  printReport(verdict, [head, ...fleetSummary(judged, verdict)]);
   return EXIT.ok;
 }
 
 interface AskedRing {
   readonly told: readonly Fields[];
-  /** That of the first fence's gateway. */
-  readonly verdict: Verdict | undefined;
+  /** The ring in the overview of its first fence's gateway. */
+  readonly judged: RingOverview | undefined;
 }
 
 /** `calls`: one for each fence of the ring. `overviews`: by admin API, so that each is asked once. */
@@ -96,7 +122,7 @@ async function askRing(
   for (const call of calls.slice(0, 2)) told.push(...(await askAdoption(call)).fences);
   const { admin = '', token } = calls[0] ?? {};
   if (!overviews.has(admin)) overviews.set(admin, await askOverview(admin, token));
-  return { told, verdict: chosenVerdict(overviews.get(admin), { ring }) };
+  return { told, judged: chosenRings(overviews.get(admin), { ring })[0] };
 }
 
 /** What the first fence says, with the members that only the others name. */
@@ -129,7 +155,7 @@ function fleetLines(fence: Fields, verdict?: Verdict): Block[] {
   const { readiness } = fieldsOf(step);
   const next =
     step === undefined
-      ? 'no stage above'
+      ? 'no higher stage'
       : toned(readinessTone(readiness), `${textOf(fence['next'])} is ${textOf(readiness) ?? 'unknown'}`);
   return [
     [toned('strong', `${textOf(fence['name'])}: ${textOf(fence['stage'])}`), '; ', next],

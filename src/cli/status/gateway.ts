@@ -1,4 +1,4 @@
-/** `ringfence status` of a gateway: whatever is off by name, then its rings with what to do next, merged ones first. */
+/** `ringfence status --verbose` of a gateway: the pods that have a problem or no fence, then each ring with its next step, merged rings first. */
 
 import type { Overview, RingOverview, Verdict } from '../../admin/overview/model.ts';
 import { STAGES } from '../../policy/stage.ts';
@@ -7,12 +7,12 @@ import { type Block, field, paragraph } from '../../terminal/layout.ts';
 import { count, type Text, toned } from '../../terminal/text.ts';
 import { type Fields, fieldsOf, listOf, noSuchRing, textOf } from '../client/admin.ts';
 import { type Choice, chosenRings, chosenVerdict } from '../client/overview.ts';
-import { belongingLines, noteText, readinessTone } from './findings.ts';
+import { groupBy } from '../group-by.ts';
+import { belongingLines, firstOf, namesText, noteText, readinessTone } from './findings.ts';
 
-/** Pods that one line names, and lines of one part; the rest is counted. --json has all. */
-const NAMES_MAX = 3;
-const LINES_MAX = 12;
-/** Of those who stand against the next step, so many are named: `ringfence stage` names them all. */
+/** Lines in a list of pods. The rest is counted; --json has all. */
+const POD_LINES = { max: 12, flag: '--json' };
+/** Obstacles to the next step that are listed. `ringfence stage` lists all. */
 const AGAINST_MAX = 2;
 /** Rejected peers of a ring; /api/v1/rejections has all. */
 const PEERS_MAX = 3;
@@ -35,33 +35,58 @@ export function gatewayParts(
       all.map(({ name }) => name),
     );
   }
-  const pods = listOf(gateway['pods'])
-    .map(fieldsOf)
-    .filter((pod) => ring === undefined || listOf(pod['rings']).some(isMeant));
-  const fenced = pods.filter(({ state }) => state === 'fenced');
-  const troubled = fenced.flatMap((pod) => listOf(pod['problems']).map((what) => [pod['name'], what] as const));
-  const without = pods.filter(({ state }) => state !== 'fenced').map(({ name, why }) => [name, why] as const);
-  const { isKnown } = fieldsOf(gateway['apiServer']);
   const away = textOf(fieldsOf(gateway['away'])['note']);
-  const figures = `${fenced.length} of ${count(pods.length, 'pod')} fenced, in ${count(rings.length, 'ring')}`;
   const judged = ({ name }: Fields) => chosenRings(overview, { ring: String(name) })[0];
   return [
     [
-      toned('strong', `node ${textOf(gateway['node'])}: ${figures}`),
+      nodeHeading(gateway, ring),
       apiServerLine(fieldsOf(gateway['apiServer']), nowMs),
       ...(away === undefined ? [] : [paragraph('', noteText(away), 2)]),
     ],
-    ...(pods.length === 0 && isKnown === true ? [[NO_PODS]] : []),
-    ...part('Fenced, and something is off:', troubled),
-    ...part('Without a fence:', without),
+    ...podParts(gateway, ring, POD_LINES),
     ...rings.map((one) => ringLines(one, judged(one), chosenVerdict(overview, choice))),
+  ];
+}
+
+/** The pods of `ring`, or all. */
+function podsOf(gateway: Fields, ring: string | undefined): readonly Fields[] {
+  return listOf(gateway['pods'])
+    .map(fieldsOf)
+    .filter((pod) => ring === undefined || listOf(pod['rings']).includes(ring));
+}
+
+export function nodeHeading(gateway: Fields, ring: string | undefined): Text {
+  const pods = podsOf(gateway, ring);
+  const fenced = pods.filter(({ state }) => state === 'fenced').length;
+  const rings = ring === undefined ? listOf(gateway['rings']).length : 1;
+  const figures = `${fenced} of ${count(pods.length, 'pod')} fenced, in ${count(rings, 'ring')}`;
+  return toned('strong', `node ${textOf(gateway['node'])}: ${figures}`);
+}
+
+/** How long a list of pods may be, and the flag that shows more. */
+interface PodLines {
+  readonly max: number;
+  readonly flag: string;
+}
+
+/** The pods that have a problem, and those without a fence. */
+export function podParts(gateway: Fields, ring: string | undefined, bound: PodLines): (readonly Block[])[] {
+  const pods = podsOf(gateway, ring);
+  const troubled = pods
+    .filter(({ state }) => state === 'fenced')
+    .flatMap((pod) => listOf(pod['problems']).map((what) => [pod['name'], what] as const));
+  const without = pods.filter(({ state }) => state !== 'fenced').map(({ name, why }) => [name, why] as const);
+  return [
+    ...(pods.length === 0 && fieldsOf(gateway['apiServer'])['isKnown'] === true ? [[NO_PODS]] : []),
+    ...podList('Fenced, but with a problem:', troubled, bound),
+    ...podList('Without a fence:', without, bound),
   ];
 }
 
 const NO_PODS = [
   'No pod here has the labels of gateway.selector: ',
   toned('command', 'ringfence gateway --dry-run -c FILE'),
-  ' tells which pods of the cluster do.',
+  ' lists the pods in the cluster that do.',
 ];
 
 function hasAlarms({ mergeAlarms }: Fields): boolean {
@@ -84,7 +109,7 @@ function ringLines(ring: Fields, judged: RingOverview | undefined, said: Verdict
     ...belongingLines(judged, said, NAME_WIDTH),
     ...findings(toned('bad', 'ALARM'), alarms),
     ...findings(toned('warn', 'warning'), warnings),
-    ...(hasAlarms(ring) ? [line('to do', PARTING)] : []),
+    ...(hasAlarms(ring) ? [line('to do', SPLIT_ADVICE)] : []),
     ...(doubt === undefined ? [] : [line(toned('warn', 'DOUBTFUL'), doubt)]),
     ...nextLines(ring, judged),
     ...noteLines('', fieldsOf(ring['next'])['marksNote']),
@@ -99,8 +124,8 @@ function noteLines(head: string, note: unknown): readonly Block[] {
   return text === undefined ? [] : [line(head, text)];
 }
 
-/** The gateway knows who belongs. */
-const PARTING =
+/** A gateway needs no admission rules for this, because it knows the pods of each ring. */
+const SPLIT_ADVICE =
   'annotate the pods or their namespace with ringfence.dev/quarantine=on, and go to accept (docs/merged-rings.md)';
 
 function line(head: Text, text: Text): Block {
@@ -131,7 +156,8 @@ function nextLines(ring: Fields, judged: RingOverview | undefined): readonly Blo
   const to = textOf(next['to']);
   if (to === undefined) return [];
   const waitsFor = textOf(next['waitsFor']);
-  if (next['auto'] === true) return [line('next', `climbs by itself${waitsFor === undefined ? '' : `; ${waitsFor}`}`)];
+  if (next['auto'] === true)
+    return [line('next', `advances by itself${waitsFor === undefined ? '' : `; ${waitsFor}`}`)];
   if (next['readiness'] === 'safe') {
     const offered = judged?.ladder.next;
     const command =
@@ -154,7 +180,7 @@ function nextLines(ring: Fields, judged: RingOverview | undefined): readonly Blo
   ];
 }
 
-/** With the fences that say it, where few do. */
+/** Names the fences that object, if only one or two do. */
 function objectionLine({ text, fences }: Fields, total: unknown): string {
   const names = listOf(fences).map(textOf);
   const who = names.length <= 2 && names.length !== total ? ` (says the fence of ${names.join(' and ')})` : '';
@@ -173,22 +199,13 @@ function rejectedLine({ address, why, directions, reason, label, wouldRejectAt, 
   );
 }
 
-/** Who has the same trouble shares a line. */
-function part(title: string, rows: readonly (readonly [unknown, unknown])[]): readonly (readonly Block[])[] {
+/** Pods with the same problem share a line. */
+function podList(title: string, rows: readonly (readonly [unknown, unknown])[], { max, flag }: PodLines): Block[][] {
   if (rows.length === 0) return [];
-  const groups = new Map<string, string[]>();
-  for (const [name, what] of rows) {
-    const key = textOf(what) ?? '';
-    groups.set(key, [...(groups.get(key) ?? []), textOf(name) ?? '-']);
-  }
-  const lines = [...groups].map(([what, names]) => {
-    const more = names.length - NAMES_MAX;
-    return paragraph('  ', `${names.slice(0, NAMES_MAX).join(', ')}${more > 0 ? ` and ${more} more` : ''}: ${what}`, 4);
-  });
-  const more = lines.length - LINES_MAX;
-  return [
-    [toned('warn', title), ...lines.slice(0, LINES_MAX), ...(more > 0 ? [`  and ${more} more; --json has all`] : [])],
-  ];
+  const lines = [...groupBy(rows, ([, what]) => textOf(what) ?? '')].map(([what, pods]) =>
+    paragraph('  ', `${namesText(pods.map(([name]) => textOf(name) ?? '-'))}: ${what}`, 4),
+  );
+  return [[toned('warn', title), ...firstOf(lines, max, (more) => `  and ${more} more; see ${flag}`)]];
 }
 
 function apiServerLine({ isKnown, lastAnswer, problem }: Fields, nowMs: number): Text {
@@ -199,10 +216,10 @@ function apiServerLine({ isKnown, lastAnswer, problem }: Fields, nowMs: number):
       ? 'not heard yet'
       : `last heard ${Math.max(0, Math.round((nowMs - Date.parse(at)) / 1_000))} s ago`;
   if (isKnown !== true)
-    return toned('warn', `API server: has not told yet which pods there are${why === undefined ? '' : `: ${why}`}`);
-  if (why === undefined) return `API server: well, ${heard}`;
+    return toned('warn', `API server: has not listed the pods yet${why === undefined ? '' : `: ${why}`}`);
+  if (why === undefined) return `API server: ok, ${heard}`;
   return [
     toned('bad', 'API server: PROBLEM'),
-    `, ${heard}: ${why}. Whoever was admitted stays so; new pods of other nodes are not known`,
+    `, ${heard}: ${why}. Admitted pods stay admitted; new pods on other nodes are not known`,
   ];
 }

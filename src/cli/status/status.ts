@@ -1,15 +1,27 @@
-/** `ringfence status`: what a running process says of its fences. */
+/** `ringfence status`: asks a running process about its fences, and prints a summary, every detail, or JSON. */
+
+import type { Overview, RingOverview } from '../../admin/overview/model.ts';
 import type { FenceStatus, Status } from '../../admin/status.ts';
 import { CliError, EXIT } from '../../process/exit.ts';
+import { shellWord } from '../../protocol/codec/text.ts';
+import { type Block, paragraph } from '../../terminal/layout.ts';
+import { count, type Text, toned } from '../../terminal/text.ts';
 import { adoptionFences, adoptionPath, callAdmin, fieldsOf, listOf, noSuchFence, noSuchRing } from '../client/admin.ts';
 import { askOverview, chosenRings, chosenVerdict } from '../client/overview.ts';
+import { groupBy } from '../group-by.ts';
 import { fenceLines } from './fence.ts';
 import { printReport } from './findings.ts';
-import { gatewayParts } from './gateway.ts';
+import { gatewayParts, nodeHeading, podParts } from './gateway.ts';
+import { awayLines, summaryParts } from './summary.ts';
+
+/** Bounds of the summary: rows in the table of members, and lines in a list of pods. */
+const MEMBERS_MAX = 6;
+const POD_LINES = { max: 3, flag: '--verbose' };
 
 export interface StatusFlags {
   readonly admin: string;
   readonly json?: boolean;
+  readonly verbose?: boolean;
   readonly fleet?: boolean;
   readonly fence?: string;
   readonly ring?: string;
@@ -26,6 +38,11 @@ export async function printStatus(flags: StatusFlags): Promise<number> {
   }
   const overview = await askOverview(flags.admin, flags.token);
   const verdict = chosenVerdict(overview, flags);
+  // An earlier release has no overview, and a ring without a fence has no verdict. Then the details are all there is.
+  if (flags.verbose !== true && overview !== undefined && verdict !== undefined) {
+    printReport(verdict, summaryOf(answer, overview, flags));
+    return EXIT.ok;
+  }
   if (answer.gateway !== undefined && flags.fence === undefined) {
     printReport(verdict, gatewayParts(fieldsOf(answer.gateway), overview, flags, Date.now()));
     return EXIT.ok;
@@ -43,12 +60,49 @@ export async function printStatus(flags: StatusFlags): Promise<number> {
   return EXIT.ok;
 }
 
+function summaryOf(status: Status, overview: Overview, flags: StatusFlags): (readonly Block[])[] {
+  const chosen = pickFences(status.fences, flags);
+  const node = status.gateway === undefined || flags.fence !== undefined ? undefined : fieldsOf(status.gateway);
+  const rings = chosenRings(overview, flags).map((ring) => {
+    const fences = chosen.filter(({ name }) => ring.fences.includes(name));
+    // For a whole gateway, --verbose does not print the notes of each fence.
+    const detailFlags = node === undefined ? '--verbose' : `--verbose --fence ${shellWord(ring.fences[0] ?? '')}`;
+    return { ring, fences, subtitle: fencesText(ring, fences), detailFlags, areProblemsListed: node !== undefined };
+  });
+  return [
+    [
+      ...(node === undefined ? [] : [nodeHeading(node, flags.ring)]),
+      ...(overview.gateway?.problems ?? []).map((text) => paragraph('', [toned('bad', 'PROBLEM'), `: ${text}`], 2)),
+      ...awayLines(overview.away, Date.now()),
+    ],
+    ...(node === undefined ? [] : podParts(node, flags.ring, POD_LINES)),
+    ...summaryParts(rings, { verdict: chosenVerdict(overview, flags), membersMax: MEMBERS_MAX }),
+  ];
+}
+
+/** "fence traces, ready", or "3 fences (1 at accept), 2 NOT READY". The heading already has the lowest stage. */
+function fencesText({ ladder }: RingOverview, fences: readonly FenceStatus[]): Text {
+  const [only] = fences.length === 1 ? fences : [];
+  const some = (part: readonly FenceStatus[]) => (only === undefined ? `${part.length} ` : '');
+  const ahead = [...groupBy(fences, ({ stage }) => stage)]
+    .filter(([stage]) => stage !== ladder.stage)
+    .map(([stage, part]) => `${some(part)}at ${stage}`);
+  const notReady = fences.filter(({ ready }) => !ready);
+  const starting = fences.filter(({ adoption }) => fieldsOf(adoption)['starting'] === true);
+  return [
+    only === undefined ? count(fences.length, 'fence') : `fence ${only.name}`,
+    ahead.length === 0 ? ', ' : ` (${ahead.join(', ')}), `,
+    notReady.length === 0 ? 'ready' : toned('bad', `${some(notReady)}NOT READY`),
+    starting.length === 0 ? '' : [', ', toned('warn', `${some(starting)}STARTING (stage not known yet)`)],
+  ];
+}
+
 /** A merge comes first, then a fence that is not ready. */
 function urgencyOf({ ring, ready }: FenceStatus): number {
   return (ring?.mergeAlarms.total ?? 0) > 0 ? 2 : Number(!ready);
 }
 
-/** Those of the name and the ring that are asked for. A gateway may have none yet. Throws a CliError when nothing fits. */
+/** The fences that --fence and --ring select. A gateway may have none yet. Throws a CliError when nothing fits. */
 function pickFences(fences: readonly FenceStatus[], { fence, ring }: StatusFlags): readonly FenceStatus[] {
   const named = fences.filter(({ name }) => fence === undefined || name === fence);
   if (fence !== undefined && named.length === 0) {
@@ -67,7 +121,7 @@ function pickFences(fences: readonly FenceStatus[], { fence, ring }: StatusFlags
   return ours;
 }
 
-/** As much of the shape as fenceLines relies on: another version, or another program, may have answered. */
+/** Checks the fields that the output relies on, because another version, or another program, may have answered. */
 function isStatus(value: unknown): value is Status {
   if (value === null || typeof value !== 'object' || !Array.isArray((value as Status).fences)) return false;
   return (value as Status).fences.every((fence: FenceStatus | null) => {

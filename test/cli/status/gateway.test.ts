@@ -38,7 +38,7 @@ t.test('the verdict, what is off, then rings with what to do next', async (t) =>
     fenceOf('b', 'one', [A, C]),
     fenceOf('g', "it's", [C], false),
   );
-  const { code, stdout } = await call('status');
+  const { code, stdout } = await call('status', '--verbose');
   t.equal(code, 0);
   matches(t, stdout, /^2 of 2 rings are in doubt\..*\n {2}verdict {3}The members of one /s);
   const lines = stdout
@@ -49,9 +49,9 @@ t.test('the verdict, what is off, then rings with what to do next', async (t) =>
     .slice(2);
   t.strictSame(lines, [
     'node node-1: 3 of 4 pods fenced, in 2 rings',
-    'API server: well, last heard N s ago',
+    'API server: ok, last heard N s ago',
     '',
-    'Fenced, and something is off:',
+    'Fenced, but with a problem:',
     '  default/a, default/b, default/g: the app is down',
     '',
     'Without a fence:',
@@ -68,16 +68,16 @@ t.test('the verdict, what is off, then rings with what to do next', async (t) =>
   ]);
   matches(
     t,
-    (await call('status', '--ring', 'one')).stdout,
+    (await call('status', '--verbose', '--ring', 'one')).stdout,
     /^The members of one .*\nnode node-1: 2 of 2 pods fenced, in 1 ring\n.*\none: observe/s,
   );
-  matches(t, await call('status', '--ring', 'two'), {
+  matches(t, await call('status', '--verbose', '--ring', 'two'), {
     code: 1,
     stderr: "ringfence: no ring named two here; there are: it's, one\n",
   });
   matches(
     t,
-    (await call('status', '--fence', 'default/a')).stdout,
+    (await call('status', '--verbose', '--fence', 'default/a')).stdout,
     /^default\/a: observe, NOT READY\n {2}cluster {8}one\n/m,
   );
   matches(t, JSON.parse((await call('status', '--json', '--ring', 'one')).stdout), {
@@ -89,7 +89,7 @@ t.test('the verdict, what is off, then rings with what to do next', async (t) =>
 t.test('every member of each ring once', async (t) => {
   const call = await serve(t, fenceOf('a', 'one', [B, C]), fenceOf('b', 'one', [A, C]), fenceOf('g', 'two', [C]));
   const names = async (...args: string[]) => {
-    const { stdout } = await call('status', '--fleet', ...args);
+    const { stdout } = await call('status', '--verbose', '--fleet', ...args);
     return stdout
       .replace(/^3 fences in 2 rings on 1 node\nOther nodes were not asked: run this in a gateway's pod.*/, '')
       .split('\n')
@@ -100,7 +100,7 @@ t.test('every member of each ring once', async (t) => {
   t.strictSame(await names(), [...one, 'two, as default/g sees it: observe; accept is safe', 'c']);
   t.strictSame(await names('--ring', 'one'), one);
   t.strictSame((await names('--fence', 'default/b')).slice(1), ['default/b: observe; accept is safe', 'a', 'c']);
-  matches(t, await call('status', '--fleet', '--ring', 'x'), {
+  matches(t, await call('status', '--verbose', '--fleet', '--ring', 'x'), {
     code: 1,
     stderr: /no ring named x here; there are: one, two/,
   });
@@ -155,7 +155,7 @@ t.test('a node full of pods fits a screen, and what is odd is said at all', asyn
   t.ok(shown.split('\n').length <= 60, `${shown.split('\n').length} lines`);
   matches(t, shown, /^ring-0: observe to accept \(1 at observe, 9 at accept\); 10 of 10 pods fenced$/m);
   matches(t, shown, /^ {2}default\/pod-0, default\/pod-2, default\/pod-4 and 27 more: the app is down$/m);
-  matches(t, shown, /^ {2}and 19 more; --json has all$/m);
+  matches(t, shown, /^ {2}and 19 more; see --json$/m);
   matches(t, shown, /^API server: PROBLEM, last heard 60 s ago: connection refused\. /m);
   matches(t, formatGateway({ apiServer: { isKnown: true } }, 0), /^No pod here has the labels of gateway\.selector/m);
   const [ring = {}] = rings;
@@ -166,6 +166,6 @@ t.test('a node full of pods fits a screen, and what is odd is said at all', asyn
   };
   const odd = formatGateway({ rings: [{ ...ring, ...merged }, 7, null], pods: [null] }, 0);
   matches(t, odd, /^ {2}ALARM {5}RINGS MERGE: x\?\n {12}and 6 more\n {2}to do {5}annotate the pods/m);
-  matches(t, odd, /^ {2}DOUBTFUL {2}two apps\n {2}next {6}climbs by itself; w$/m);
-  matches(t, odd, /^API server: has not told yet which pods there are$/m);
+  matches(t, odd, /^ {2}DOUBTFUL {2}two apps\n {2}next {6}advances by itself; w$/m);
+  matches(t, odd, /^API server: has not listed the pods yet$/m);
 });

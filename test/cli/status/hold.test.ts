@@ -19,7 +19,7 @@ const overview = (state: ProcessState) =>
 const linesWith = (text: string, part: RegExp) => text.split('\n').filter((line) => part.test(line));
 
 async function status(t: Test, state: ProcessState): Promise<string> {
-  const { code, stdout } = await ringfence(['status', '--admin', await serve(t, state)]);
+  const { code, stdout } = await ringfence(['status', '--verbose', '--admin', await serve(t, state)]);
   t.equal(code, 0);
   return stdout;
 }
@@ -50,7 +50,7 @@ t.test('a gateway says each thing once for its 60 fences, and blames no pod', as
     /^ {2}note +NO MARKS from prod-1 .* and 2 more: gossip with those members would stop while a fence here is away\./,
   ]);
   matches(t, text, /label is safe: .*\n +No DSCP marks/);
-  lacks(t, text, 'something is off');
+  lacks(t, text, 'with a problem');
   matches(t, statusOf(state).gateway, {
     away: { fences: 60, seconds: 125 },
     rings: [{ marks: { arriving: 55, missing: { total: 5 } }, next: { readiness: 'safe', marksNote: /^No DSCP/ } }],

@@ -44,7 +44,7 @@ async function openAdmin(t: Test) {
 
 t.test('status: the next step and every line that stands against it', async (t) => {
   const admin = await openAdmin(t);
-  const { code, stdout } = await ringfence(['status', ...admin]);
+  const { code, stdout } = await ringfence(['status', '--verbose', ...admin]);
   t.equal(code, 0);
   matches(t, stdout, /^ {2}next {11}label is NOT SAFE$/m);
   matches(t, stdout, /^ {17}cuts {5}tempo-ingester-3 10\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m);
@@ -59,7 +59,7 @@ t.test('status: the next step and every line that stands against it', async (t) 
 
 t.test('status --fleet: a table of every member', async (t) => {
   const admin = await openAdmin(t);
-  const { code, stdout } = await ringfence(['status', '--fleet', ...admin]);
+  const { code, stdout } = await ringfence(['status', '--verbose', '--fleet', ...admin]);
   t.equal(code, 0);
   t.strictSame(
     stdout
@@ -87,7 +87,7 @@ t.test('status --fleet: a table of every member', async (t) => {
     version: '1.2.3',
     fences: [{ name: 'traces', membersTotal: 4 }],
   });
-  matches(t, await ringfence(['status', '--fleet', '--fence', 'other', ...admin]), {
+  matches(t, await ringfence(['status', '--verbose', '--fleet', '--fence', 'other', ...admin]), {
     code: 1,
     stderr: /no fence of that name/,
   });
@@ -139,9 +139,9 @@ t.test('answers of other versions and of other programs', async (t) => {
   await new Promise<void>((resolve) => server.listen(port, '127.0.0.1', resolve));
   t.teardown(() => server.close());
   const call = (...args: string[]) => ringfence([...args, '--admin', `http://127.0.0.1:${port}`]);
-  matches(t, await call('status'), { code: 0, stdout: /adoption {7}not told: the fence is of another version/ });
+  matches(t, await call('status'), { code: 0, stdout: /adoption {7}not reported: the fence runs another version/ });
   adoption = undefined;
-  matches(t, await call('status'), { code: 0, stdout: /not told/ });
+  matches(t, await call('status'), { code: 0, stdout: /not reported/ });
   matches(t, await call('status', '--fleet'), { code: 1, stderr: /answered 404/ });
   answer = odd;
   matches(t, await call('status'), { code: 0, stdout: /^ {2}next {11}undefined is unknown$/m });

@@ -55,7 +55,7 @@ t.test('a selector and a Role are enough', { skip }, async (t) => {
   const says = async (what: string, words: RegExp) => {
     let said = '';
     const look = async () => {
-      said = (await ringfence(['status', '--admin', `http://${admin.address}`])).stdout;
+      said = (await ringfence(['status', '--verbose', '--admin', `http://${admin.address}`])).stdout;
       return words.test(said);
     };
     await t.resolves(
@@ -94,7 +94,7 @@ t.test('a selector and a Role are enough', { skip }, async (t) => {
     await ringfence(['stage', 'accept', '--force', ...at(1)]);
     matches(
       t,
-      (await call('status', '--fleet')).stdout,
+      (await call('status', '--verbose', '--fleet')).stdout,
       /^1 fence in 1 ring on 2 nodes\nNO ANSWER from node-2 \(gateway-2\): connection refused.*\n\nfar, as default\/g sees it: accept/,
     );
     const open = (ring: string) => call('stage', 'observe', '--fleet', '--force', '--ring', ring);

@@ -45,7 +45,8 @@ export async function startsFirst(t: Test, ring: Ring): Promise<void> {
 }
 
 export function statusSays(words: RegExp): (t: Test, ring: Ring) => Promise<void> {
-  return async (t, { injected: [, pod] }) => void matches(t, await exec(pod, 'ringfence', 'status'), words);
+  return async (t, { injected: [, pod] }) =>
+    void matches(t, await exec(pod, 'ringfence', 'status', '--verbose'), words);
 }
 
 export async function keepsForeignRingOut(t: Test, ring: Ring): Promise<void> {
