@@ -104,15 +104,14 @@ if ('gateway of 60 pods'.includes(options.only)) {
   add(ownRow("the same: from a further pod's namespace to its rules and sockets, ms", newPodMs, 100));
 }
 if ('hold'.includes(options.only)) {
-  add(
-    ownRow(
-      'what the hold adds to an idle sidecar: part of a core',
-      [await holdCost(idleSidecar, inLab)],
-      0.001,
-      percent,
-    ),
-  );
-  add(ownRow('the same for an idle gateway of 60 pods', [await holdCost(idleGateway, inLab)], 0.01, percent));
+  for (const [whose, start, most] of [
+    ['sidecar', idleSidecar, 0.001],
+    ['gateway of 60 pods', idleGateway, 0.01],
+  ] as const) {
+    const { before, now } = await holdCost(start);
+    const name = `what the hold adds to the engine's thread of an idle ${whose} (${percent(before)} without): part of a core`;
+    add(ownRow(name, [now - before], most, percent));
+  }
 }
 if ('gateway delay'.includes(options.only)) {
   const all = await roundsOf(roundTrip(['gateway', 'none'], 50));

@@ -108,8 +108,22 @@ export function withChildren(pid: number): readonly number[] {
 }
 
 function processMs(pid: number): number {
-  const times = tasks(pid).map((task) => Number(readText(`/proc/${pid}/task/${task}/schedstat`).split(' ')[0]));
-  return times.reduce((sum, ns) => sum + ns, 0) / 1e6;
+  return tasks(pid).reduce((sum, task) => sum + threadMs(pid, task), 0);
+}
+
+/** Time that one thread of a process has run so far, ms. */
+export function threadMs(pid: number, task: string): number {
+  return Number(readText(`/proc/${pid}/task/${task}/schedstat`).split(' ')[0]) / 1e6;
+}
+
+/** The engine's thread of an idle fence. Node's threads have no names, but only this one waits in epoll_wait: libuv uses epoll_pwait. */
+export async function engineThread(pid: number): Promise<string> {
+  for (let tries = 0; tries < 100; tries++) {
+    const found = tasks(pid).find((task) => readText(`/proc/${pid}/task/${task}/stack`).includes('sys_epoll_wait'));
+    if (found !== undefined) return found;
+    await sleep(20);
+  }
+  throw new Error(`no thread of process ${pid} waits in epoll_wait`);
 }
 
 function tasks(pid: number): readonly string[] {

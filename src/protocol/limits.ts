@@ -6,6 +6,9 @@ export const LABEL_MAX_BYTES = 255;
 /** The label header in front of the label (net.go `hasLabelMsg`): type byte and length byte. */
 export const LABEL_HEADER_BYTES = 2;
 
+/** RFC 768. */
+export const UDP_HEADER_BYTES = 8;
+
 /** An IPv4 datagram's largest payload (65,535 - 20 - 8): nothing longer can arrive or be sent as one packet. */
 export const UDP_PAYLOAD_MAX_BYTES = 65_507;
 

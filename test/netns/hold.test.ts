@@ -7,7 +7,7 @@ import { copyDist, FENCE_UID } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { createLab, type Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
-import { including, matches } from '../matches.ts';
+import { including, lacks, matches } from '../matches.ts';
 import { BRIEFLY, freeze, hasLease, introduce, isKeptApart, lists, setUp, startAnswering, talks } from './hold-kit.ts';
 import { config, FAMILIES, type Member, startMember, until } from './transparent-kit.ts';
 
@@ -63,6 +63,8 @@ for (const stage of ['accept', 'enforce']) {
       const passed = async () => (await fence.metric('away_frames', { outcome: 'passed' })) - before;
       await until('the absence is counted', async () => (await passed()) >= 8);
     });
+
+    lacks(t, fence.lines().join('\n'), /hold_missing/);
   });
 }
 
@@ -82,6 +84,31 @@ t.test('a new owner of a known address sends no marks, and is kept out', { skip 
     t.strictSame(await ours.during(knock), [], `${family}: it sends nothing in`);
     t.strictSame(await heir.during(() => ours.tcp(heir.host[family], 9, BRIEFLY)), [], `${family}: it gets no stream`);
   }
+});
+
+t.test("a new owner's repeated SYN-ACK completes no connection past the fence", { skip }, async (t) => {
+  const { lab, ours, peer, fence } = await setUp(t, config('accept', HOLD));
+  await talks(t, ours, peer, ['ipv4']);
+  await fence.kill9();
+  const { ipv4, ipv6 } = peer.host;
+  await peer.host.remove();
+  const heir = await startMember(lab.addHost('heir', { ipv4, ipv6 }));
+  ours.host.exec('ip', ['neigh', 'flush', 'all']);
+  // Only the app's first SYN leaves, because the rules judge each further one anew.
+  const firstSyn =
+    'type filter hook output priority raw; tcp dport 7946 tcp flags == syn numgen inc mod 1000 != 0 drop';
+  const synAcks = 'type filter hook prerouting priority raw; tcp sport 7946 tcp flags == syn | ack counter';
+  ours.host.exec('nft', [`table inet spy { chain out { ${firstSyn}; }; chain in { ${synAcks}; }; }`]);
+  const answers = () => Number(/counter packets (\d+)/.exec(ours.host.exec('nft', ['list table inet spy']))?.[1]);
+  const lines = await heir.during(async () => {
+    const dialled = ours.tcp(ipv4, 9, { timeout: '4000' });
+    await until('the first SYN-ACK has come', () => answers() > 0);
+    // The rules forget an address's marks like this when the fence is back and the new owner sends a packet.
+    ours.host.exec('nft', ['flush set inet ringfence marking4_7946']);
+    await dialled;
+  });
+  t.ok(answers() > 1, 'the new owner has repeated its SYN-ACK');
+  t.strictSame(lines, []);
 });
 
 t.test('the status names a member whose marks the network wipes', { skip }, async (t) => {

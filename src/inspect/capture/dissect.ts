@@ -1,5 +1,6 @@
 /** Takes captured frames apart, from the link layer to UDP datagrams and TCP connections, and counts all that it leaves out. */
 
+import { UDP_HEADER_BYTES } from '../../protocol/limits.ts';
 import { u16be } from './bytes.ts';
 import type { CapturedFrame } from './format.ts';
 import { createReassembler, decodeIp, type IpPacket, PROTOCOL } from './ip.ts';
@@ -65,8 +66,6 @@ export interface Dissector {
 
 /** Other ports that are counted. They tell the reader of an empty report where the traffic was. */
 export const OTHER_PORTS_MAX = 1_024;
-
-const UDP_HEADER_BYTES = 8;
 
 /** Tunnels in tunnels: a mirrored port of a cloud network with an overlay has three. */
 export const TUNNEL_DEPTH_MAX = 4;

@@ -5,9 +5,10 @@
  */
 import { isV4Mapped } from '../../protocol/address.ts';
 import { encodeLabelHeader } from '../../protocol/label.ts';
+import { UDP_HEADER_BYTES } from '../../protocol/limits.ts';
 import { MESSAGE_TYPE } from '../../protocol/message-type.ts';
 import { BPF, BpfProgram, INTERFACE_INDEX, NETWORK_AT, RANDOM } from './bpf.ts';
-import { IPV4_SOURCE, IPV6_SOURCE, UDP_HEADER_BYTES } from './interpreter.ts';
+import { IPV4_SOURCE, IPV6_SOURCE } from './interpreter.ts';
 
 /**
  * Single addresses of each family that a filter can name. So many fit beside the longest label, even where net.core.optmem_max is 20 KiB.

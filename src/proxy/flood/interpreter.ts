@@ -1,4 +1,5 @@
 /** Runs a socket filter (bpf.ts) as net/core/filter.c does, for datagrams that were queued before the socket had it. */
+import { UDP_HEADER_BYTES } from '../../protocol/limits.ts';
 import { BPF, INTERFACE_INDEX, NETWORK_AT, RANDOM } from './bpf.ts';
 
 /** A datagram that has been received. */
@@ -15,7 +16,6 @@ export interface ReceivedDatagram {
   random(): number;
 }
 
-export const UDP_HEADER_BYTES = 8;
 /** Where a filter finds the source address. */
 export const IPV4_SOURCE = NETWORK_AT + 12;
 export const IPV6_SOURCE = NETWORK_AT + 8;

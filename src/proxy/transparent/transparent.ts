@@ -11,6 +11,7 @@ import { hasIpv6 } from '../addresses.ts';
 import { createAppHealth, noteSealOfMember, shareAppSeals } from '../app.ts';
 import { type Absence, type Cut, type DataPath, type FenceContext, type OpenCounts, StartError } from '../engine.ts';
 import { type Network, OWN_NETWORK } from '../network.ts';
+import { watchForMissingHold } from './hold/missing-hold.ts';
 import { type BypassWatch, watchBypass } from './kernel/bypass.ts';
 import { hasSecondGateway, proveRules } from './kernel/proof.ts';
 import { listenersOn } from './listeners.ts';
@@ -65,6 +66,12 @@ export function createTransparentPath(
     absences.add(absence);
     context.onAbsence?.(absence);
   };
+
+  const hasHold = () => status.get(STATUS.hasHold) === 1;
+  const onRulesWork =
+    network === OWN_NETWORK && options.hold !== undefined
+      ? watchForMissingHold(hasHold, context.now, context.onFault)
+      : undefined;
 
   let checking: Promise<string | undefined> | undefined;
   /** Resolves to why the app is not there; undefined: it is. */
@@ -133,13 +140,15 @@ export function createTransparentPath(
     counts,
     appUp: () => health.up(),
     bypassDropped: () => bypass?.dropped(),
-    hasHold: () => status.get(STATUS.hasHold) === 1,
+    hasHold,
     absences: () => absences.recent(context.now()),
     unmarked: () => unmarked,
     floodGuard: () => status.get(STATUS.floodGuard) === 1,
     async notReady() {
       if (fence === undefined) return { path: ['the sockets are not open'], app: [] };
+      const beganMs = context.now();
       const problems = await fence.selfTest(families);
+      if (problems.size === 0) onRulesWork?.(beganMs);
       const why = [...problems].map(
         ([family, problem]) =>
           `the kernel rules for IPv${family} are not in place: ${problem} (\`ringfence intercept\` installs them)`,

@@ -62,12 +62,12 @@ export function keepLease(options: LeaseOptions): () => void {
   let hasLapsed = true;
 
   /** Gives an order that only greeted rules take. False where the rules have no hold. */
-  const giveGreeted = (order: number): boolean => {
-    if (channel.give(order)) return true;
+  const giveGreeted = (order: number, number?: number): boolean => {
+    if (channel.give(order, number)) return true;
     if (!channel.give(factOrder('greeted', true))) return false;
     // The rules are new to this process, and may know nothing.
     teller.forget();
-    return channel.give(order);
+    return channel.give(order, number);
   };
   const tick = () => {
     const nowMs = now();
@@ -76,14 +76,21 @@ export function keepLease(options: LeaseOptions): () => void {
     // A fence that is starting learns its stage from the frames that its lease brings. Until then the kernel keeps what the last process told it.
     const isSteady = nowMs - lateMs >= STEADY_MS || rules().starting;
     hasLapsed ||= !isSteady || lateMs === nowMs;
-    const isTaken = giveGreeted(isSteady ? ORDER.renew : ORDER.testGreeted);
+    const seconds = secondsOf(nowMs);
+    // After a lapse the note must be read before it is overwritten.
+    const isTaken =
+      hasLapsed || seconds === secondsOf(accountedMs ?? 0)
+        ? giveGreeted(isSteady ? ORDER.renew : ORDER.testGreeted)
+        : giveGreeted(ORDER.renewAndNote, seconds);
     options.onRules(isTaken);
     if (!isTaken) return;
     if (!rules().starting) teller.step(rules());
     if (!isSteady && nowMs - (accountedMs ?? nowMs) < REPORT_EVERY_MS) return;
-    const absence = hasLapsed ? readAbsence(channel, accountedMs, nowMs) : undefined;
-    if (absence !== undefined) onAbsence(absence);
-    if (secondsOf(nowMs) !== secondsOf(accountedMs ?? 0)) channel.give(writeOrder('lastRenewal'), secondsOf(nowMs));
+    if (hasLapsed) {
+      const absence = readAbsence(channel, accountedMs, nowMs);
+      if (absence !== undefined) onAbsence(absence);
+      channel.give(writeOrder('lastRenewal'), seconds);
+    }
     accountedMs = nowMs;
     hasLapsed = !isSteady;
   };

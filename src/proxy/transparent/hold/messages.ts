@@ -26,19 +26,19 @@ export const MARK_TO_RULES = 0x7;
 export const LEASE_MS = 450;
 
 export const ORDER = {
-  /** Renews the lease. The rules take it only once they were greeted, so the fence learns when they were laid anew or have served an older fence. */
+  /** Renews the lease. The rules take it only after the fact `greeted`, so the fence notices rules that were reinstalled or have served an older fence. */
   renew: 1,
-  /** These three are sent to the address that they are about. */
+  /** The next three are sent to the member's address. The rules always obey this one, but answer "taken" only if marks have come from that address. */
   addMember: 2,
   removeMember: 3,
-  /** The member does not answer to its name. It stays only if its marks would show a new owner of its address. */
+  /** For a member that no longer answers to its name: it stays only if its marks would reveal a new owner of its address. Answered as `addMember` is. */
   doubtMember: 4,
-  /** Writes to the note `count` how many frames the rules have passed or dropped while the fence was away. */
+  /** These two write to the note `count` how many frames the rules have passed or dropped while the fence was away. */
   countPassed: 5,
   countDropped: 6,
-  /** Sent to a member's address, and taken only where marks have come from there. */
-  testMarks: 7,
-  /** Taken as `renew` is, and renews nothing. */
+  /** Acts as `renew`, and also writes its number to the note `lastRenewal`, which saves a datagram. */
+  renewAndNote: 7,
+  /** Answered as `renew` is, but renews nothing. */
   testGreeted: 8,
 } as const;
 

@@ -24,27 +24,35 @@ export function orderChains(port: number): readonly string[] {
   const fact = (verb: string, name: string) => `${verb} @${name}_${port} { ${FACT} }`;
   const aboutMembers = ({ ip, v }: Family) => {
     const change = (verb: string, name: string) => `${verb} @${name}${v}_${port} { ${ip} daddr }`;
+    const hasNoMarks = `${ip} daddr != @marking${v}_${port}`;
     return [
-      on(ORDER.testMarks, `${ip} daddr != @marking${v}_${port} meta mark set 0x0 accept`),
       on(ORDER.addMember, change('update', 'members')),
+      on(ORDER.doubtMember, `${hasNoMarks} ${change('delete', 'members')}`),
+      ...[ORDER.addMember, ORDER.doubtMember].map((order) => on(order, `${hasNoMarks} meta mark set 0x0 accept`)),
       ...['members', 'marking', 'away_peers'].map((name) => on(ORDER.removeMember, change('delete', name))),
-      on(ORDER.doubtMember, `${ip} daddr != @marking${v}_${port} ${change('delete', 'members')}`),
     ];
   };
   const write = (note: Note) => ['delete', 'add'].map((verb) => `${verb} @${note}_${port} { ${FACT} : meta mark }`);
+  const writeNumber = (note: Note) => ['jump number_to_mark', ...write(note)];
   const notes = NOTES.flatMap((note) => [
-    ...['jump number_to_mark', ...write(note)].map((action) => on(writeOrder(note), action)),
+    ...writeNumber(note).map((action) => on(writeOrder(note), action)),
     on(testOrder(note), `meta mark set ${FACT} map @${note}_${port} goto test_bits`),
     on(testOrder(note), 'accept'),
   ]);
   return [
+    // The most frequent orders come first.
     chain(`orders_${port}`, [
       on(ORDER.renew, `${FACT} @greeted_${port} ${fact('update', 'lease')} drop`),
-      on(ORDER.renew, 'accept'),
-      on(ORDER.testGreeted, `${FACT} != @greeted_${port} accept`),
+      ...[ORDER.renew, ORDER.renewAndNote, ORDER.testGreeted].map((order) =>
+        on(order, `${FACT} != @greeted_${port} accept`),
+      ),
+      ...[fact('update', 'lease'), ...writeNumber('lastRenewal'), 'drop'].map((action) =>
+        on(ORDER.renewAndNote, action),
+      ),
+      ...FAMILIES.flatMap(aboutMembers),
+      on(ORDER.addMember, 'drop'),
       ...FACTS.map((name) => on(factOrder(name, true), fact('update', name))),
       ...FACTS.map((name) => on(factOrder(name, false), fact('delete', name))),
-      ...FAMILIES.flatMap(aboutMembers),
       ...[`jump passed_${port}`, ...write('count')].map((action) => on(ORDER.countPassed, action)),
       ...[`jump dropped_${port}`, ...write('count')].map((action) => on(ORDER.countDropped, action)),
       ...notes,

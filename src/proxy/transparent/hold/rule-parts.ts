@@ -1,4 +1,5 @@
 /** What all of the hold's kernel rules share, and the pieces of nftables text that they are written with. */
+import { UDP_HEADER_BYTES } from '../../../protocol/limits.ts';
 
 export const FAMILIES = [
   { ip: 'ip', v: 4 },
@@ -35,8 +36,6 @@ export function expiring(timeout: string): string {
 
 /** For a fact without an end. It has a time-out because the kernel collects deleted entries only in sets that have one. */
 export const LASTING = '3650d';
-
-const UDP_HEADER_BYTES = 8;
 
 /** Bytes of a datagram's payload, as nft names them. */
 export function field(at: number, bytes: number): string {

@@ -54,9 +54,7 @@ export function createTeller(
     const size = Math.ceil(round.addresses.length / STEPS_PER_ROUND);
     for (const address of round.addresses.slice(round.steps * size, (round.steps + 1) * size)) {
       const order = orders.get(address);
-      if (order === undefined) continue;
-      channel.giveAbout(order, address);
-      if (!channel.giveAbout(ORDER.testMarks, address)) round.unmarked.push(address);
+      if (order !== undefined && !channel.giveAbout(order, address)) round.unmarked.push(address);
     }
     if (++round.steps < STEPS_PER_ROUND) return;
     // While a gateway is updated, the one that leaves may have told the kernel something else.

@@ -72,8 +72,9 @@ export async function installRules(options: InterceptOptions, place = HERE): Pro
   const wasLaid = isLaid(options, state);
   let limit: string | undefined;
   try {
-    if (wasLaid) await run(place, 'nft', ['-f', '-'], renderStages(options));
-    else limit = await layTables(options, place);
+    const stages = renderStages(options);
+    if (!wasLaid) limit = await layTables(options, place);
+    else if (stages !== '') await run(place, 'nft', ['-f', '-'], stages);
   } catch (error) {
     // The routes stay where a table may need them: an earlier one, or one that a slow nft did install.
     if ((error as StartError).code === 'kernel_lacks' && !hasOwnTable(state)) await removeRules(options.fences, place);

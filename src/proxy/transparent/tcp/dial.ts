@@ -1,11 +1,19 @@
 /** Dials peers and the app in the engine's loop. */
 import { parseAddress } from '../../../protocol/address.ts';
 import type { Endpoint } from '../../engine.ts';
+import type { Resettable } from '../../tcp/socket.ts';
 import { sockaddr } from '../sockaddr.ts';
 import type { PeerBinder } from '../sockets.ts';
 import { type Family, IP_BIND_ADDRESS_NO_PORT, SOCK_STREAM, SOL_IP, type Syscalls, SystemError } from '../syscalls.ts';
 import { type RawIo, RawSocket } from './raw-socket.ts';
-import type { Diallers } from './streams.ts';
+
+/** Both return a socket that is connecting. It reports every failure as an error event. */
+export interface Diallers<S extends Resettable> {
+  /** `from`: the local address to use; undefined: the kernel chooses. */
+  plain(to: Endpoint, from?: string): S;
+  /** Connects to the app from the address of `peer`. `busy` says whether the peer itself uses a source port now. */
+  asPeer(peer: string, app: Endpoint, busy: (port: number) => boolean): S;
+}
 
 /** `calls` open the sockets: those of the app's network namespace. */
 export function rawDiallers(io: RawIo, calls: Syscalls, bindPeer: PeerBinder): Diallers<RawSocket> {

@@ -10,13 +10,8 @@ import type { TransparentOptions } from '../options.ts';
 import { createPeerBinder, openStreamSocket, type PeerBinder, takeNetRaw } from '../sockets.ts';
 import { type Family, inNamespace, loadSyscalls } from '../syscalls.ts';
 import { BACKLOG } from './accept-loop.ts';
-import {
-  type ConnectionHandler,
-  createConnectionHandler,
-  type Diallers,
-  type OpenStreams,
-  withListeners,
-} from './streams.ts';
+import type { Diallers } from './dial.ts';
+import { type ConnectionHandler, createConnectionHandler, type OpenStreams, withListeners } from './streams.ts';
 
 /** Listens on the proxy port. Rejects with a StartError; then nothing stays open. */
 export async function openNodeStreams(

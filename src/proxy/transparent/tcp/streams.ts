@@ -11,7 +11,7 @@ import { createPeerBinder, openStreamSocket } from '../sockets.ts';
 import { STATUS } from '../thread/messages.ts';
 import type { WorkerFence } from '../thread/worker-fence.ts';
 import { type AcceptEvents, acceptStreams } from './accept-loop.ts';
-import { rawDiallers } from './dial.ts';
+import { type Diallers, rawDiallers } from './dial.ts';
 
 /** Failures to accept that are reported: one at once, then one a second. */
 const FAULT_BURST = 1;
@@ -57,14 +57,6 @@ export function openRawStreams({ thread, start, context, status }: WorkerFence, 
     throw error;
   }
   return open;
-}
-
-/** Both return a socket that is connecting. It reports every failure as an error event. */
-export interface Diallers<S extends Resettable> {
-  /** `from`: the local address to use; undefined: the kernel chooses. */
-  plain(to: Endpoint, from?: string): S;
-  /** Connects to the app from the address of `peer`. `busy` says whether the peer itself uses a source port now. */
-  asPeer(peer: string, app: Endpoint, busy: (port: number) => boolean): S;
 }
 
 /** Takes an accepted connection. `destination`: where it was dialled to before tproxy. */

@@ -1,4 +1,4 @@
-/** A fence in the engine's thread: its rules, memory, counters and sockets, made from the main thread's messages. */
+/** A fence in the engine's thread: its rules, peer memory and counters, made from the main thread's messages. */
 
 import { createQuarantine, type QuarantineSet } from '../../../gossip/merge/quarantine.ts';
 import { createPeerTable } from '../../../gossip/peers.ts';
@@ -9,10 +9,8 @@ import { createKeyring, type Keyring } from '../../../protocol/encryption.ts';
 import { sameBytes } from '../../../protocol/label.ts';
 import { shareAppSeals, watchKeyOfRing } from '../../app.ts';
 import {
-  type Cut,
   type FenceContext,
   type FenceRules,
-  type HoldSettings,
   type InspectionQueues,
   NO_PAYLOAD_ACCESS,
   type PayloadAccess,
@@ -23,13 +21,10 @@ import { FloodGuard } from '../../flood/guard.ts';
 import { createInspectionWriter } from '../../inspection/inspection.ts';
 import { canAsk, PendingFramesQueue } from '../../pending-frames.ts';
 import { createRejectionSampler } from '../../rejection-sampler.ts';
-import { openHoldChannel } from '../hold/channel.ts';
-import { keepLease, type Renewals } from '../hold/lease.ts';
+import type { Renewals } from '../hold/lease.ts';
 import type { Syscalls } from '../syscalls.ts';
 import type { RawIo } from '../tcp/raw-socket.ts';
-import { type OpenStreams, openRawStreams } from '../tcp/streams.ts';
 import type { DatagramBatches } from '../udp/batch.ts';
-import { openPackets } from '../udp/packets.ts';
 import type { Loop } from './loop.ts';
 import { clockFrom, type FenceStart, FenceStatus, type FromFence, STATUS } from './messages.ts';
 import { type PacedReports, paceReports } from './paced-reports.ts';
@@ -171,64 +166,6 @@ function prepareRules({ policy, admission, starting }: FenceRules): {
     admission: createAdmission(admission),
     starting,
     canAsk: canAsk(admission),
-  };
-}
-
-export interface FenceSockets {
-  selfTest(nonce: Uint8Array): void;
-  endSelfTest(nonce: Uint8Array): void;
-  /** Brings the open streams in the status up to date. */
-  publish(): void;
-  /** Closes all sockets, and says what that cut. */
-  stop(): Cut;
-}
-
-/** Opens the sockets of a fence. Throws a StartError or a SystemError; then nothing stays open. */
-export function openSockets(fence: WorkerFence): FenceSockets {
-  const { start, status } = fence;
-  // UDP before TCP: an app that joins over TCP announces itself over UDP for half a second, and that gossip would be lost.
-  const packets = openPackets(fence);
-  let streams: OpenStreams | undefined;
-  let endHold = () => {};
-  try {
-    if (start.streams !== undefined) streams = openRawStreams(fence, start.streams);
-    if (start.hold !== undefined) endHold = openHold(fence, start.hold);
-  } catch (error) {
-    streams?.stop();
-    packets.stop();
-    throw error;
-  }
-  return {
-    selfTest: packets.selfTest,
-    endSelfTest: packets.endSelfTest,
-    publish() {
-      if (streams === undefined) return;
-      const { inbound, outbound } = streams.counts();
-      status.set(STATUS.streamsInbound, inbound);
-      status.set(STATUS.streamsOutbound, outbound);
-    },
-    stop() {
-      endHold();
-      packets.stop();
-      const cut = { streams: streams?.stop() ?? 0, sessions: 0 };
-      fence.reports.flush();
-      return cut;
-    },
-  };
-}
-
-/** Returns the function that ends it. Throws a SystemError. */
-function openHold({ thread, start, context, rules, post, status }: WorkerFence, settings: HoldSettings): () => void {
-  const channel = openHoldChannel(thread.calls, start.port, start.families);
-  const endLease = keepLease({
-    ...{ channel, settings, rules, renewals: thread.renewals, now: context.now },
-    onRules: (haveHold) => status.set(STATUS.hasHold, haveHold ? 1 : 0),
-    onAbsence: (absence) => post({ type: 'absence', absence }),
-    onUnmarked: (addresses) => post({ type: 'unmarked', addresses }),
-  });
-  return () => {
-    endLease();
-    channel.close();
   };
 }
 

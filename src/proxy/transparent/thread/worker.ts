@@ -8,15 +8,10 @@ import { createRenewals } from '../hold/lease.ts';
 import { EPOLLIN, inNamespace, loadSyscalls, SystemError } from '../syscalls.ts';
 import { RawIo } from '../tcp/raw-socket.ts';
 import { createDatagramBatches } from '../udp/batch.ts';
+import { type FenceSockets, openSockets } from './fence-sockets.ts';
 import { Loop } from './loop.ts';
 import type { FenceStart, FromFence, FromWorker, ToWorker } from './messages.ts';
-import {
-  createWorkerFence,
-  type FenceSockets,
-  openSockets,
-  type WorkerFence,
-  type WorkerThread,
-} from './worker-fence.ts';
+import { createWorkerFence, type WorkerFence, type WorkerThread } from './worker-fence.ts';
 
 /** The longest wait, ms: it bounds how late a message is read if the eventfd were lost. */
 const WAIT_MAX_MS = 1_000;
@@ -85,8 +80,9 @@ class EngineWorker {
 
   /** Decides the frames that have waited too long. Returns how long the loop may wait. */
   #waitMs(): number {
-    let waitMs = this.#isBehind ? PUBLISH_MS : WAIT_MAX_MS;
     const nowMs = performance.now();
+    // Counted from the last publication. Counted from now, this wake-up would leave the next lease renewal unpublished in its turn, and so on for ever.
+    let waitMs = this.#isBehind ? Math.ceil(this.#publishedMs + PUBLISH_MS - nowMs) : WAIT_MAX_MS;
     for (const [number, fence] of this.#waiting) {
       const nextMs = fence.expire(nowMs);
       if (nextMs === undefined) this.#waiting.delete(number);

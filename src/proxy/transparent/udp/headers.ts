@@ -7,11 +7,11 @@
  * The headers are written in front of the payload, where it is. DF is clear: routers may fragment (RFC 791). Checksums are sums of 16-bit
  * words with the low byte first, which RFC 1071 allows.
  */
+import { UDP_HEADER_BYTES } from '../../../protocol/limits.ts';
 import type { Family } from '../syscalls.ts';
 
 const IPV4_HEADER_BYTES = 20;
 const IPV6_HEADER_BYTES = 40;
-const UDP_HEADER_BYTES = 8;
 const FRAGMENT_HEADER_BYTES = 8;
 
 const PROTOCOL_UDP = 17;

@@ -30,10 +30,12 @@ function setUp(settings = HOLD) {
   };
   const told: string[] = [];
   const give = (order: number, number = 0) => {
-    if (!kernel.hasHold || ((order === ORDER.renew || order === ORDER.testGreeted) && !kernel.isGreeted)) return false;
+    const renews = order === ORDER.renew || order === ORDER.renewAndNote;
+    if (!kernel.hasHold || ((renews || order === ORDER.testGreeted) && !kernel.isGreeted)) return false;
+    if (order === ORDER.renewAndNote) kernel.notes['lastRenewal'] = number;
     const note = NOTES.find((one) => writeOrder(one) === order);
     if (note !== undefined) kernel.notes[note] = number;
-    else if (order === ORDER.renew) kernel.renewals++;
+    else if (renews) kernel.renewals++;
     else if (order === factOrder('greeted', true)) kernel.isGreeted = true;
     else if (order === ORDER.countPassed) kernel.notes['count'] = kernel.passed++;
     else if (order === ORDER.countDropped) kernel.notes['count'] = kernel.notes['droppedBefore'] ?? 0;
@@ -47,8 +49,10 @@ function setUp(settings = HOLD) {
       onRules() {},
       channel: {
         give,
-        giveAbout: (order, address) =>
-          order === ORDER.testMarks ? world.marking.includes(address) : told.push(`${nameOf(order)} ${address}`) > 0,
+        giveAbout(order, address) {
+          told.push(`${nameOf(order)} ${address}`);
+          return world.marking.includes(address);
+        },
         read: (note: Note) => kernel.notes[note] ?? 0,
         close() {},
       },

@@ -45,8 +45,29 @@ table inet ringfence {
 
   chain orders_7946 {
     @th,112,8 1 meta mark & 0 @greeted_7946 update @lease_7946 { meta mark & 0 } drop
-    @th,112,8 1 accept
+    @th,112,8 1 meta mark & 0 != @greeted_7946 accept
+    @th,112,8 7 meta mark & 0 != @greeted_7946 accept
     @th,112,8 8 meta mark & 0 != @greeted_7946 accept
+    @th,112,8 7 update @lease_7946 { meta mark & 0 }
+    @th,112,8 7 jump number_to_mark
+    @th,112,8 7 delete @lastRenewal_7946 { meta mark & 0 : meta mark }
+    @th,112,8 7 add @lastRenewal_7946 { meta mark & 0 : meta mark }
+    @th,112,8 7 drop
+    @th,112,8 2 update @members4_7946 { ip daddr }
+    @th,112,8 4 ip daddr != @marking4_7946 delete @members4_7946 { ip daddr }
+    @th,112,8 2 ip daddr != @marking4_7946 meta mark set 0x0 accept
+    @th,112,8 4 ip daddr != @marking4_7946 meta mark set 0x0 accept
+    @th,112,8 3 delete @members4_7946 { ip daddr }
+    @th,112,8 3 delete @marking4_7946 { ip daddr }
+    @th,112,8 3 delete @away_peers4_7946 { ip daddr }
+    @th,112,8 2 update @members6_7946 { ip6 daddr }
+    @th,112,8 4 ip6 daddr != @marking6_7946 delete @members6_7946 { ip6 daddr }
+    @th,112,8 2 ip6 daddr != @marking6_7946 meta mark set 0x0 accept
+    @th,112,8 4 ip6 daddr != @marking6_7946 meta mark set 0x0 accept
+    @th,112,8 3 delete @members6_7946 { ip6 daddr }
+    @th,112,8 3 delete @marking6_7946 { ip6 daddr }
+    @th,112,8 3 delete @away_peers6_7946 { ip6 daddr }
+    @th,112,8 2 drop
     @th,112,8 40 update @greeted_7946 { meta mark & 0 }
     @th,112,8 41 update @observing_7946 { meta mark & 0 }
     @th,112,8 42 update @holding_7946 { meta mark & 0 }
@@ -61,18 +82,6 @@ table inet ringfence {
     @th,112,8 64 delete @sendingMarks_7946 { meta mark & 0 }
     @th,112,8 65 delete @unlabelled_7946 { meta mark & 0 }
     @th,112,8 66 delete @translating_7946 { meta mark & 0 }
-    @th,112,8 7 ip daddr != @marking4_7946 meta mark set 0x0 accept
-    @th,112,8 2 update @members4_7946 { ip daddr }
-    @th,112,8 3 delete @members4_7946 { ip daddr }
-    @th,112,8 3 delete @marking4_7946 { ip daddr }
-    @th,112,8 3 delete @away_peers4_7946 { ip daddr }
-    @th,112,8 4 ip daddr != @marking4_7946 delete @members4_7946 { ip daddr }
-    @th,112,8 7 ip6 daddr != @marking6_7946 meta mark set 0x0 accept
-    @th,112,8 2 update @members6_7946 { ip6 daddr }
-    @th,112,8 3 delete @members6_7946 { ip6 daddr }
-    @th,112,8 3 delete @marking6_7946 { ip6 daddr }
-    @th,112,8 3 delete @away_peers6_7946 { ip6 daddr }
-    @th,112,8 4 ip6 daddr != @marking6_7946 delete @members6_7946 { ip6 daddr }
     @th,112,8 5 jump passed_7946
     @th,112,8 5 delete @count_7946 { meta mark & 0 : meta mark }
     @th,112,8 5 add @count_7946 { meta mark & 0 : meta mark }
@@ -447,7 +456,7 @@ table inet ringfence {
 }
 table inet ringfence {
   chain signature {
-    return comment "rules a17efd9d9032352d"
+    return comment "rules d5ca70442d57d869"
   }
 }
 add element inet ringfence lease_7946 { 0 }

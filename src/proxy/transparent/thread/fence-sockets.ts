@@ -1,0 +1,66 @@
+/** Opens and closes the sockets of a fence in the engine's thread: for datagrams, for streams and for the hold. */
+import type { Cut, HoldSettings } from '../../engine.ts';
+import { openHoldChannel } from '../hold/channel.ts';
+import { keepLease } from '../hold/lease.ts';
+import { type OpenStreams, openRawStreams } from '../tcp/streams.ts';
+import { openPackets } from '../udp/packets.ts';
+import { STATUS } from './messages.ts';
+import type { WorkerFence } from './worker-fence.ts';
+
+export interface FenceSockets {
+  selfTest(nonce: Uint8Array): void;
+  endSelfTest(nonce: Uint8Array): void;
+  /** Brings the open streams in the status up to date. */
+  publish(): void;
+  /** Closes all sockets, and says what that cut. */
+  stop(): Cut;
+}
+
+/** Opens the sockets of a fence. Throws a StartError or a SystemError; then nothing stays open. */
+export function openSockets(fence: WorkerFence): FenceSockets {
+  const { start, status } = fence;
+  // UDP before TCP: an app that joins over TCP announces itself over UDP for half a second, and that gossip would be lost.
+  const packets = openPackets(fence);
+  let streams: OpenStreams | undefined;
+  let endHold = () => {};
+  try {
+    if (start.streams !== undefined) streams = openRawStreams(fence, start.streams);
+    if (start.hold !== undefined) endHold = openHold(fence, start.hold);
+  } catch (error) {
+    streams?.stop();
+    packets.stop();
+    throw error;
+  }
+  return {
+    selfTest: packets.selfTest,
+    endSelfTest: packets.endSelfTest,
+    publish() {
+      if (streams === undefined) return;
+      const { inbound, outbound } = streams.counts();
+      status.set(STATUS.streamsInbound, inbound);
+      status.set(STATUS.streamsOutbound, outbound);
+    },
+    stop() {
+      endHold();
+      packets.stop();
+      const cut = { streams: streams?.stop() ?? 0, sessions: 0 };
+      fence.reports.flush();
+      return cut;
+    },
+  };
+}
+
+/** Returns the function that ends it. Throws a SystemError. */
+function openHold({ thread, start, context, rules, post, status }: WorkerFence, settings: HoldSettings): () => void {
+  const channel = openHoldChannel(thread.calls, start.port, start.families);
+  const endLease = keepLease({
+    ...{ channel, settings, rules, renewals: thread.renewals, now: context.now },
+    onRules: (haveHold) => status.set(STATUS.hasHold, haveHold ? 1 : 0),
+    onAbsence: (absence) => post({ type: 'absence', absence }),
+    onUnmarked: (addresses) => post({ type: 'unmarked', addresses }),
+  });
+  return () => {
+    endLease();
+    channel.close();
+  };
+}
