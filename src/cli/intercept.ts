@@ -33,7 +33,7 @@ export async function intercept(file: string, flags: InterceptFlags): Promise<nu
     const whenDown = flags.failOpen === true ? 'open' : mode.whenDown;
     const isObserving = whenDown !== 'closed' && firstStage(fence, state).stage === 'observe';
     fences.push({ fence: name, port, peerPorts, proxyPort, whenDown, isObserving });
-    // The same for all (config/rules.ts).
+    // All fences have the same uid (config/rules.ts).
     ({ uid } = mode);
   }
   if (uid === undefined) {

@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import t from 'tap';
 import { parseAddress } from '../../src/protocol/address.ts';
-import { IPPROTO_TCP } from '../../src/proxy/transparent/kernel/knock.ts';
+import { IPPROTO_TCP } from '../../src/proxy/transparent/kernel/syn-probe.ts';
 import { openPodNetwork } from '../../src/proxy/transparent/pod-network.ts';
 import { sockaddr } from '../../src/proxy/transparent/sockaddr.ts';
 import { inNamespace, loadSyscalls, SOCK_RAW } from '../../src/proxy/transparent/syscalls.ts';

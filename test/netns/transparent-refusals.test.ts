@@ -110,7 +110,7 @@ t.test('interception', { skip }, async (t) => {
   refusal(
     ['nft', 'add', 'table', 'inet', 'ringfence'],
     ['nft', 'delete', 'table', 'inet', 'ringfence'],
-    /no fence made/,
+    /Ringfence did not create/,
   );
   const mesh = ['nft', 'add', 'table', 'ip', 'nat', '{ chain ISTIO_OUTPUT { } ; }'];
   refusal(mesh, ['nft', 'delete', 'table', 'ip', 'nat'], /mesh proxy's rules \(ISTIO_OUTPUT\)/);
@@ -121,7 +121,7 @@ t.test('interception', { skip }, async (t) => {
   const fwmark = ['rule', 'add', 'fwmark', '0x539', 'lookup', '133'];
   refusal(['ip', ...fwmark], ['ip', 'rule', 'del', ...fwmark.slice(2)], /matches fwmark 0x539/);
   const route = ['route', 'add', 'local', '192.0.2.0/24', 'dev', 'lo', 'table', '100'];
-  refusal(['ip', ...route], ['ip', 'route', 'del', ...route.slice(2)], /table 100 holds routes that are not ours/);
+  refusal(['ip', ...route], ['ip', 'route', 'del', ...route.slice(2)], /table 100 holds routes of another program/);
   cli();
   t.strictSame([ruleset(), routing()], once, 'and nothing of it stuck');
 

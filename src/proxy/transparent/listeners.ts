@@ -1,5 +1,5 @@
 /**
- * Asks the kernel who listens on a TCP port, as `ss` does (Linux include/uapi/linux/inet_diag.h). The tables under /proc/net tell it too, but to make them the
+ * Asks the kernel who listens on a TCP port, as `ss` does (Linux include/uapi/linux/inet_diag.h). The tables under /proc/net have the same facts, but to fill them the
  * kernel walks the connections of the whole machine, which takes milliseconds for each pod.
  *
  *   nlmsghdr            length u32 · type u16 · flags u16 · sequence u32 · port u32
@@ -19,7 +19,7 @@ const HEADER_BYTES = 16;
 const REQUEST_BYTES = HEADER_BYTES + 56;
 const IPPROTO_TCP = 6;
 const LISTENING = 1 << 10;
-/** Of a whole message. */
+/** Offsets from the start of a message. */
 const QUEUED_AT = HEADER_BYTES + 56;
 const BACKLOG_AT = HEADER_BYTES + 60;
 const UID_AT = HEADER_BYTES + 64;
@@ -32,7 +32,7 @@ export interface Listener {
   readonly isFull: boolean;
 }
 
-/** The sockets that listen on `port`, in the network namespace of `calls`. Undefined where the kernel does not tell. */
+/** The sockets that listen on `port`, in the network namespace of `calls`. Undefined if the kernel does not answer. */
 export function listenersOn(calls: Syscalls, port: number): readonly Listener[] | undefined {
   const listeners: Listener[] = [];
   for (const family of [AF_INET, AF_INET6]) {
@@ -64,7 +64,7 @@ function ask(calls: Syscalls, family: number, port: number): readonly Listener[]
   }
 }
 
-/** The kernel has made the next part of the answer when `recv` is called, so nothing waits. */
+/** The kernel has the next part of the answer ready whenever `recv` is called, so this never has to wait. */
 function readAnswer(calls: Syscalls, fd: number): readonly Listener[] | undefined {
   const listeners: Listener[] = [];
   for (;;) {

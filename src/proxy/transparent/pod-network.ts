@@ -21,13 +21,13 @@ export interface PodNetwork extends Network {
   readonly namespace: number;
   /** Opens a TCP socket on `port` of every address, for a server of node:net to take over. Throws a SystemError. */
   bindStream(port: number): number;
-  /** Lets go of the namespace, which otherwise outlives its pod. Its sockets must be closed already. */
+  /** Releases the namespace, which otherwise outlives its pod. Its sockets must be closed already. */
   close(): void;
 }
 
 const ANY = { 4: '0.0.0.0', 6: '::' } as const;
 
-/** `file` stands for the namespace, as those in /run/netns do. Throws when it cannot be opened or entered. */
+/** `file` is a namespace file, such as those in /run/netns. Throws when it cannot be opened or entered. */
 export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
   const namespace = openSync(file, 'r');
   const there = inNamespace(calls, namespace);
@@ -50,7 +50,7 @@ export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
     }
   };
   try {
-    // A file of /run/netns exists a moment before it stands for a namespace.
+    // A file of /run/netns exists a moment before a namespace is mounted on it.
     there.inside(() => undefined);
   } catch (error) {
     closeSync(namespace);

@@ -1,5 +1,5 @@
 /**
- * Sockets that bind addresses of others (IP_TRANSPARENT, which needs CAP_NET_RAW): those that tproxy hands intercepted traffic to, and
+ * Sockets that bind non-local addresses (IP_TRANSPARENT, which needs CAP_NET_RAW): those that tproxy hands intercepted traffic to, and
  * those that dial the app from a peer's address.
  */
 import { parseAddress } from '../../protocol/address.ts';
@@ -94,7 +94,7 @@ export function routeMtu(calls: Syscalls, fd: number, family: Family): number | 
 }
 
 /**
- * Source ports of connections to the app from a peer's address. They lie above the range that Linux gives to diallers (32768–60999),
+ * Source ports of connections to the app from a peer's address. They lie above the range of Linux's ephemeral ports (32768–60999),
  * because the peer's own connection to us has the same addresses and the same destination port: its source port must differ.
  */
 const PEER_PORT_FIRST = 61_000;

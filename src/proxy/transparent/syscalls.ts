@@ -126,7 +126,7 @@ const MMAP_FROM_BYTES = 128 * 1024;
 const ARENAS_MAX = 2;
 
 /**
- * A fence's tables and queues are large and mostly empty, which costs nothing while each is mapped by itself. Left alone, glibc raises its threshold for that,
+ * A fence's tables and queues are large and mostly empty, which costs nothing while each is mapped by itself. By default glibc raises its mmap threshold,
  * and then zeroes them in its heap. It also keeps a heap for each thread. The environment cannot set these for a node with file capabilities.
  */
 function tuneMalloc(koffi: typeof import('koffi')): void {
@@ -204,14 +204,14 @@ function bindCalls(koffi: typeof import('koffi')) {
     /** Non-blocking, close-on-exec. Throws a SystemError. */
     socket: (family: Family, type: number, protocol = 0): number =>
       must('socket', raw.socket(family === 4 ? AF_INET : AF_INET6, type | SOCK_NONBLOCK_CLOEXEC, protocol)),
-    /** A socket that asks the kernel. Throws a SystemError. */
+    /** Opens a netlink socket. Throws a SystemError. */
     netlink: (protocol: number): number =>
       must('socket', raw.socket(AF_NETLINK, SOCK_DGRAM | SOCK_NONBLOCK_CLOEXEC, protocol)),
     /** Whether a later process of the same user may open the same ports beside this one, to take over from it. */
     sharesPorts: false,
     /** Runs `work`, which must be synchronous, in the network namespace where `socket` opens sockets. */
     inside: <T>(work: () => T): T => work(),
-    /** Moves this thread, and no other, to the network namespace that the descriptor `fd` stands for. Throws a SystemError. */
+    /** Moves this thread, and no other, to the network namespace that the descriptor `fd` refers to. Throws a SystemError. */
     enterNamespace: (fd: number): void => void must('setns', raw.setns(fd, CLONE_NEWNET)),
     setInt(fd: number, level: number, option: number, value: number): void {
       int.writeInt32LE(value);
@@ -252,7 +252,7 @@ function bindCalls(koffi: typeof import('koffi')) {
     /** Makes the next close a RST. */
     lingerZero: (fd: number): void => void raw.setsockopt(fd, SOL_SOCKET, SO_LINGER, LINGER_ZERO, LINGER_ZERO.length),
     /**
-     * Spares a packet, and a wake-up with nothing to read. On a listener: accept returns a connection once its first bytes, or its FIN, are
+     * Sets TCP_DEFER_ACCEPT, which saves a packet and a wake-up with nothing to read. On a listener: accept returns a connection once its first bytes, or its FIN, are
      * there; a silent one a second later, with the answer to the next SYN-ACK (Linux net/ipv4/tcp_minisocks.c `tcp_check_req`). Before
      * `connect`: the ACK that ends the handshake goes with our first bytes, or alone 200 ms later (tcp_input.c
      * `tcp_rcv_synsent_state_process`). A kernel that refuses it goes without.
@@ -309,7 +309,7 @@ function bindCalls(koffi: typeof import('koffi')) {
 let home: number | undefined;
 
 /**
- * The same calls for another network namespace, which the descriptor `fd` stands for: a socket belongs to the one that its thread is in when it is
+ * The same calls for another network namespace, which the descriptor `fd` refers to: a socket belongs to the one that its thread is in when it is
  * opened. It takes microseconds, and moves this thread alone. SYS_ADMIN and, for the mark, NET_RAW must be effective in this thread.
  * Without `fd`, the namespace is the thread's own.
  */

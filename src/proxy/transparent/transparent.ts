@@ -29,14 +29,14 @@ import {
 } from './thread/messages.ts';
 
 /**
- * How often the kernel's socket tables are searched for the app, ms. Less often while it is there, because each time the kernel walks the connections of
+ * How often the fence checks that the app listens, ms. It checks less often while the app is up, because each time the kernel walks the connections of
  * the whole machine: some 4 ms.
  */
 const APP_CHECK_MS = 1_000;
 const APP_CHECKS_SKIPPED_WHILE_UP = 4;
-/** The same while draining, which shutting down waits for. */
+/** The same interval while the fence drains. It is short, because shutdown waits for it. */
 const DRAIN_CHECK_MS = 200;
-/** How long the last frames of an app that has gone get to leave, besides the time that they may wait for their verdict, ms. */
+/** How long the fence goes on forwarding the last frames of an app that has exited, ms, in addition to the time that they may wait for a lookup. */
 const FLUSH_MS = 1_000;
 
 /** Makes the path; nothing is opened before `start`. */
@@ -74,7 +74,7 @@ export function createTransparentPath(
       : undefined;
 
   let checking: Promise<string | undefined> | undefined;
-  /** Resolves to why the app is not there; undefined: it is. */
+  /** Resolves to the reason why the app counts as down, or to undefined if it is up. */
   const checkApp = (): Promise<string | undefined> => {
     checking ??= whyNoApp(options).then((why) => {
       checking = undefined;
@@ -133,7 +133,7 @@ export function createTransparentPath(
         throw error;
       }
       stopAppChecks = every(SYSTEM_CLOCK, APP_CHECK_MS, appTick);
-      // The counters cost a child each time: too much for all pods of a node.
+      // Each reading of the counters starts a child process, which is too expensive for all pods of a gateway.
       if (network === OWN_NETWORK) bypass = watchBypass(port);
       void checkApp();
     },
@@ -197,12 +197,12 @@ function refuseStart(uid: number): void {
   if (process.platform !== 'linux') throw new StartError('not_linux', 'the transparent path needs Linux');
   const own = process.getuid?.();
   if (own !== uid) {
-    const why = `the rules let the traffic of uid ${uid} through and this process has uid ${own}: it would be caught in its own rules`;
+    const why = `the kernel rules exempt only the traffic of that uid. This process has uid ${own}, so its own traffic would be redirected back to it`;
     throw new StartError('wrong_uid', `run as uid ${uid}: ${why}`);
   }
 }
 
-/** What the engine's thread is told of a fence. */
+/** What the engine's thread needs to open a fence. */
 export function fenceStart(
   context: FenceContext,
   { worker, network, streams, proxyPort, port, tcpSource, hold }: TransparentOptions,
@@ -224,7 +224,7 @@ export function fenceStart(
   };
 }
 
-/** Handles what the fence in the engine's thread tells. `close` closes what is open in this thread. */
+/** Handles the reports of the fence in the engine's thread. `close` closes what is open in this thread. */
 export function engineEvents(
   context: FenceContext,
   { worker }: Pick<TransparentOptions, 'worker'>,
@@ -237,7 +237,7 @@ export function engineEvents(
     onUnclearPeer: worker.ask,
     onInspect: worker.inspect,
     onRingKey(ringKey) {
-      // Found by the key itself: its place may be another one since the key files changed.
+      // Search by the key's bytes, because its index may have changed with the key files.
       const key = worker.payload().keys.findIndex((known) => sameBytes(known, ringKey));
       const keyring = context.payload.keyring();
       if (key >= 0 && keyring !== undefined) noteSealOfMember({ keyring, key });
@@ -255,20 +255,20 @@ export function engineEvents(
   };
 }
 
-/** Undefined when the app listens. It looks once, because the app may start between two looks. */
+/** Undefined when the app listens. It reads the listeners only once, because the app may start between two readings. */
 async function whyNoApp({ network, port, uid }: TransparentOptions): Promise<string | undefined> {
   const uids = await listenerUids(network, port);
   if (uids.some((one) => one !== uid)) return undefined;
   if (uids.length === 0) return `the app does not listen on TCP port ${port}`;
-  return `what listens on TCP port ${port} has the fence's own uid ${uid}, which the rules let through: run the app under another`;
+  return `the program that listens on TCP port ${port} has the fence's own uid ${uid}, whose traffic the kernel rules do not intercept: run the app under another uid`;
 }
 
 const TABLES = ['/proc/thread-self/net/tcp', '/proc/thread-self/net/tcp6'] as const;
 const LISTEN = '0A';
 
 /**
- * The user ids of the programs that listen on `port` in the app's network namespace. The kernel tells, so the app never sees a probe. Where
- * it does not answer, its socket tables do; one that cannot be read counts as empty.
+ * The user ids of the programs that listen on `port` in the app's network namespace. It asks the kernel by netlink, so the app never sees a probe.
+ * If that fails, it reads the socket tables in /proc; one that cannot be read counts as empty.
  */
 async function listenerUids(network: Network, port: number): Promise<readonly number[]> {
   const own = await loadSyscalls();
@@ -278,7 +278,7 @@ async function listenerUids(network: Network, port: number): Promise<readonly nu
   return tables.flatMap((table) => listenersIn(table, port));
 }
 
-/** Opened here, because the threads that read are in no other namespace than the process. */
+/** Opens the file synchronously, because the threads of node's pool stay in the process's own network namespace. */
 async function readThere(network: Network, file: string): Promise<string> {
   const fd = network.inside(() => openSync(file, 'r'));
   try {
@@ -288,7 +288,7 @@ async function readThere(network: Network, file: string): Promise<string> {
   }
 }
 
-/** The same from the text of one socket table. */
+/** The user ids of the listeners on `port` in the text of one socket table. */
 export function listenersIn(table: string, port: number): number[] {
   return table.split('\n').flatMap((line) => {
     // sl local_address rem_address st tx:rx tr:when retrnsmt uid …

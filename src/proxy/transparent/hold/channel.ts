@@ -1,4 +1,4 @@
-/** The sockets by which one fence gives orders to the hold's kernel rules (messages.ts). */
+/** The sockets through which one fence sends orders to the hold's kernel rules (messages.ts). */
 import { parseAddress } from '../../../protocol/address.ts';
 import { MARK_TO_FENCE } from '../kernel/rules.ts';
 import { LOOPBACK } from '../kernel/self-test.ts';
@@ -13,9 +13,9 @@ const TO_RULES = sockaddr(parseAddress(LOOPBACK[4]) as Uint8Array, DISCARD_PORT)
 export interface HoldChannel {
   /** Whether the rules took the order. */
   give(order: number, number?: number): boolean;
-  /** Only for rules that have just taken an order: others would hand this datagram to the fence, as gossip for the member. */
+  /** Sends an order about a member. Call it only after the rules have taken an order: rules without a hold would redirect it to the fence as gossip. */
   giveAbout(order: number, address: string): boolean;
-  /** 0 where the note was never written. */
+  /** Returns 0 if the note was never written. */
   read(note: Note): number;
   close(): void;
 }
@@ -35,7 +35,7 @@ export function openHoldChannel(calls: Syscalls, port: number, families: readonl
   };
   try {
     const toRules = open(4, MARK_TO_RULES);
-    // Only with this mark has a member's address a route on lo.
+    // A member's address is routed to lo only for packets with this mark.
     const aboutMembers = new Map(families.map((family) => [family, open(family, MARK_TO_FENCE)]));
     const renewal = encodeOrder(port, ORDER.renew);
     const isTaken = (fd: number, message: Buffer, to: Uint8Array): boolean =>

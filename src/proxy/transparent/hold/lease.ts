@@ -5,16 +5,16 @@
 import type { Absence, FenceRules, HoldSettings } from '../../engine.ts';
 import type { Timers } from '../../timers.ts';
 import type { HoldChannel } from './channel.ts';
+import { createKernelSync } from './kernel-sync.ts';
 import { factOrder, LEASE_MS, type Note, ORDER, writeOrder } from './messages.ts';
-import { createTeller } from './teller.ts';
 
-/** Waking the thread is most of what the hold costs, so it renews as seldom as leaves room to be late. */
+/** Waking the thread is most of what the hold costs, so the lease is renewed as seldom as possible. A renewal may still be 250 ms late. */
 export const RENEW_EVERY_MS = 200;
-/** A fence that has lost its lease takes it again once it has been on time for so long, ms, because each lapse swallows packets. */
+/** A fence that has lost its lease takes it again only after it has been on time for this long, ms, because each lapse loses packets. */
 export const STEADY_MS = 3_000;
 /** How often a fence that runs but stays late reports that, ms. */
 const REPORT_EVERY_MS = 10_000;
-/** The kernel keeps the time of the last renewal in whole seconds. So a shorter gap after another process says nothing, ms. */
+/** The kernel keeps the time of the last renewal in whole seconds. So a gap after another process that is shorter than this is no absence, ms. */
 const NOTED_GAP_MS = 2_000;
 
 /** Calls `tick` every RENEW_EVERY_MS, until the function that it returns is called. */
@@ -44,36 +44,36 @@ export interface LeaseOptions {
   /** Milliseconds since the epoch. */
   now(): number;
   rules(): FenceRules;
-  /** Is told at each renewal whether the kernel's rules have the hold. */
+  /** Called at each renewal with whether the kernel's rules have the hold. */
   onRules(haveHold: boolean): void;
   onAbsence(absence: Absence): void;
   /** Gets the members' addresses from which no marks have come, whenever they change. */
   onUnmarked(addresses: readonly string[]): void;
 }
 
-/** Returns the function that ends it. The lease then lapses by itself. */
+/** Returns a function that stops the renewals. The lease then lapses by itself. */
 export function keepLease(options: LeaseOptions): () => void {
   const { channel, renewals, now, rules, onAbsence } = options;
-  const teller = createTeller(channel, options.settings, options.onUnmarked);
+  const sync = createKernelSync(channel, options.settings, options.onUnmarked);
   let tickMs = now();
   let lateMs = Number.NEGATIVE_INFINITY;
   /** When this process last renewed the lease, or reported that it has lapsed. */
   let accountedMs: number | undefined;
   let hasLapsed = true;
 
-  /** Gives an order that only greeted rules take. False where the rules have no hold. */
+  /** Sends an order that needs the fact `greeted`, and sets that fact first if it is missing. Returns false if the rules have no hold. */
   const giveGreeted = (order: number, number?: number): boolean => {
     if (channel.give(order, number)) return true;
     if (!channel.give(factOrder('greeted', true))) return false;
-    // The rules are new to this process, and may know nothing.
-    teller.forget();
+    // The rules are new to this process, so their facts and members must be sent again.
+    sync.forget();
     return channel.give(order, number);
   };
   const tick = () => {
     const nowMs = now();
     if (nowMs - tickMs > LEASE_MS) lateMs = nowMs;
     tickMs = nowMs;
-    // A fence that is starting learns its stage from the frames that its lease brings. Until then the kernel keeps what the last process told it.
+    // A fence that is starting needs the lease, because it learns its stage from frames. Until then the kernel keeps the last process's facts and members.
     const isSteady = nowMs - lateMs >= STEADY_MS || rules().starting;
     hasLapsed ||= !isSteady || lateMs === nowMs;
     const seconds = secondsOf(nowMs);
@@ -84,7 +84,7 @@ export function keepLease(options: LeaseOptions): () => void {
         : giveGreeted(ORDER.renewAndNote, seconds);
     options.onRules(isTaken);
     if (!isTaken) return;
-    if (!rules().starting) teller.step(rules());
+    if (!rules().starting) sync.step(rules());
     if (!isSteady && nowMs - (accountedMs ?? nowMs) < REPORT_EVERY_MS) return;
     if (hasLapsed) {
       const absence = readAbsence(channel, accountedMs, nowMs);
@@ -111,7 +111,7 @@ function readAbsence(channel: HoldChannel, accountedMs: number | undefined, nowM
   return sinceMs === 0 || isHandover ? undefined : { endMs: nowMs, ms: Math.max(0, nowMs - sinceMs), passed, dropped };
 }
 
-/** What a counter has counted since it was last taken, by this process or an earlier one. */
+/** What a counter has counted since it was last read, by this process or an earlier one. */
 function takeCount(channel: HoldChannel, order: number, note: Note): number {
   channel.give(order);
   const [before, count] = [channel.read(note), channel.read('count')];

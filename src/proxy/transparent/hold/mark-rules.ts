@@ -1,9 +1,9 @@
 /**
  * The kernel rules that write and read the hold's DSCP marks.
  *
- * Datagrams, SYNs and SYN-ACKs for members carry a DSCP mark. An address that has sent marks must go on sending them, which shows a new owner without
- * anybody being asked. The marks also tell the peers' kernels that the fence of an app without the label is away. Where their own fences would add
- * the label, they then let their apps talk to that member directly.
+ * Datagrams, SYNs and SYN-ACKs for members carry a DSCP mark. An address that has sent marks must keep sending them, so the kernel can
+ * recognise a new owner of the address without any lookup. The marks also tell the peers' kernels when the fence of an app without the label is away.
+ * Those peers then bypass their own fences, which would add the label, and talk to that member directly.
  */
 import { chain, FACT, FAMILIES, type Family, type HeldFence, type HoldOptions, heldMark } from './rule-parts.ts';
 
@@ -14,13 +14,13 @@ import { chain, FACT, FAMILIES, type Family, type HeldFence, type HoldOptions, h
 export const DSCP = {
   /** Neither the sender's app nor its fence puts a label on the packet. */
   plain: '0x07',
-  /** The sender's fence puts the label on it, which the app cannot speak. */
+  /** The sender's fence puts the label on it, because the app cannot. */
   translated: '0x17',
-  /** The sender's app speaks the label itself. */
+  /** The sender's app sets the label itself. */
   labelled: '0x1f',
   /** The packet has passed no fence, so it has no label. */
   direct: '0x27',
-  /** The sender's fence is away, and its app cannot speak the label. */
+  /** The sender's fence is away, and its app cannot set the label. */
   away: '0x2f',
   /** The packet comes from a fence that runs without its lease. It must not make the receiver think that the fence is back. */
   late: '0x0f',
@@ -35,13 +35,13 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
     const newOwner = `ct mark ${heldMark(port)} ${is('holding')} ${ip} saddr @marking${v}_${port} ct mark set 0x0 drop`;
     return [
       chain(`marked${v}_${port}`, [
-        // An app without the label cannot talk to this member directly, so their frames had better wait for the fence.
+        // An app without the label cannot talk to this member directly, so their frames must wait for the fence.
         `${is('translating')} ${ip} dscp ${DSCP.labelled} ${note('delete', 'marking')} ${note('delete', 'away_peers')} return`,
         note('update', 'marking'),
         `${ip} dscp ${DSCP.away} ${note('update', 'away_peers')} return`,
         `${ip} dscp != ${DSCP.late} ${note('delete', 'away_peers')}`,
       ]),
-      // The address has a new owner, or a fence that sends no marks any more. Only a fence that runs can tell which.
+      // The address has a new owner, or a fence that sends no marks any more. Only a running fence can tell which.
       chain(`unmarked${v}_${port}`, [
         note('delete', 'away_peers'),
         ...(failOpen ? [] : [`meta l4proto tcp ${newOwner}`]),
@@ -65,7 +65,7 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
   ];
 }
 
-/** Puts the DSCP marks on what leaves. */
+/** Puts the DSCP marks on outbound packets. */
 export function markingChains({ fences, uid, sendsDscp }: HoldOptions): readonly string[] {
   if (!sendsDscp) return [];
   const ofFence = ({ port }: HeldFence) =>
@@ -80,7 +80,7 @@ export function markingChains({ fences, uid, sendsDscp }: HoldOptions): readonly
         `${FACT} != @lease_${port} tcp flags ack ${ip} dscp set ${DSCP.away} return`,
         `meta skuid ${uid} return`,
         'meta mark 0x3-0x4 return',
-        // The kernel's SYN-ACK for the fence's own listener has no owner.
+        // The kernel's SYN-ACK for the fence's own listener has no uid.
         `meta l4proto tcp ct mark != ${heldMark(port)} return`,
         `${ip} dscp set ${DSCP.direct} ${FACT} != @lease_${port} ${ip} dscp set ${DSCP.away}`,
       ]),

@@ -1,10 +1,10 @@
 /**
- * How a fence talks to the hold's kernel rules (rules.ts) without the right to change or read them: by datagrams on lo, which the rules act on. They
- * count only with the fence's uid and a mark, so neither the app nor a peer can send one. The rules drop an order that they have taken, which the sender sees as
- * EPERM. That one bit is their only way to answer.
+ * How a fence talks to the hold's kernel rules (rules.ts), although it lacks CAP_NET_ADMIN to change or read them. It sends commands, called orders, as
+ * datagrams on lo, and the rules act on them. An order counts only with the fence's uid and a packet mark, so neither the app nor a peer can send one.
+ * The rules have one bit to answer with: they drop the datagram, which the sender sees as EPERM. Such an order is "taken".
  *
- * A datagram has MAGIC, the gossip port of its fence, the order, a spare byte, and a number. The number has a byte for each of its 32 bits, the lowest
- * first, because nft copies no field between a packet and its mark in a byte order that holds for all of its versions.
+ * The datagram holds MAGIC, the gossip port of its fence, the order, a spare byte, and a number. The number has a byte for each of its 32 bits, the lowest
+ * first, because versions of nft disagree on the byte order when they copy a field between a packet and its mark.
  */
 
 /** "hold" in ASCII. */
@@ -19,10 +19,10 @@ export const MESSAGE_BYTES = NUMBER_AT + NUMBER_BITS;
 export const SELF_TEST_START = '0x73656c6674657374';
 export const SELF_TEST_MAGIC_AT = 8;
 
-/** The mark of orders that are about no member. Rules without a hold do not hand these to the fence. */
+/** The packet mark of orders that are not about a member. Rules without a hold do not redirect such datagrams to the fence. */
 export const MARK_TO_RULES = 0x7;
 
-/** Shorter than the 500 ms after which serf tries a failed ping again by other ways. */
+/** Shorter than the 500 ms after which serf retries a failed ping indirectly and over TCP. */
 export const LEASE_MS = 450;
 
 export const ORDER = {
@@ -42,33 +42,33 @@ export const ORDER = {
   testGreeted: 8,
 } as const;
 
-/** What a fence tells the rules about itself. In new rules none of it holds, except `observing` where the fence begins at `observe`. */
+/** Flags that a fence sets in the kernel to describe itself. In new rules all are off, except `observing` if the fence starts at `observe`. */
 export const FACTS = [
-  /** A fence that keeps a lease has spoken. */
+  /** A fence that renews a lease has contacted these rules. */
   'greeted',
   /** Everybody passes while the fence is away, because the stage is `observe`. */
   'observing',
   /** Members pass while the fence is away. */
   'holding',
-  /** So do members that have never sent marks. */
+  /** Members that have never sent DSCP marks pass too. */
   'trusting',
-  /** Marks are sent. */
+  /** DSCP marks are sent. */
   'sendingMarks',
-  /** Marks are sent, and the app sends no label. */
+  /** DSCP marks are sent, and the app sends no label. */
   'unlabelled',
-  /** Besides that, the fence puts the label on the wire. */
+  /** As `unlabelled`, and the fence adds the label on the wire. */
   'translating',
 ] as const;
 export type Fact = (typeof FACTS)[number];
 
 export const factOrder = (fact: Fact, holds: boolean): number => (holds ? 40 : 60) + FACTS.indexOf(fact);
 
-/** Numbers that a fence leaves in the kernel, for itself and for the next process. */
+/** Numbers that a fence stores in the kernel, for itself and for the next process. */
 export const NOTES = ['lastRenewal', 'count', 'passedBefore', 'droppedBefore'] as const;
 export type Note = (typeof NOTES)[number];
 
 export const writeOrder = (note: Note): number => 20 + NOTES.indexOf(note);
-/** Taken only where the note has one of the bits of the order's number. */
+/** Taken only if the note and the order's number have a bit in common. This is how a note is read, bit by bit. */
 export const testOrder = (note: Note): number => 30 + NOTES.indexOf(note);
 
 export function encodeOrder(port: number, order: number, number = 0): Buffer {

@@ -1,4 +1,4 @@
-/** The kernel rules that take a fence's orders (messages.ts). */
+/** The kernel rules that carry out a fence's orders (messages.ts). */
 import {
   FACTS,
   factOrder,
@@ -14,7 +14,7 @@ import {
 } from './messages.ts';
 import { chain, FACT, FAMILIES, type Family, field, type HoldOptions, LASTING } from './rule-parts.ts';
 
-/** A fence may not read nft's counters. A number generator counts too, and hands its value to the packet that passes it. */
+/** A fence lacks the capability to read nft's counters. So `numgen` counts instead: it writes its value into the mark of each packet that passes. */
 export function counterChains(port: number): readonly string[] {
   return ['passed', 'dropped'].map((name) => chain(`${name}_${port}`, ['meta mark set numgen inc mod 4294967295']));
 }
@@ -58,7 +58,7 @@ export function orderChains(port: number): readonly string[] {
       ...notes,
       'drop',
     ]),
-    // A fence of an earlier release gets all gossip until it dies, and what a newer one has told does not hold for it.
+    // A fence of an earlier release renews no lease. It gets one that lasts until it dies, and the facts that a newer fence has set are cleared.
     chain(`older_fence_${port}`, [
       `update @lease_${port} { ${FACT} timeout ${LASTING} }`,
       ...FACTS.map((name) => fact('delete', name)),

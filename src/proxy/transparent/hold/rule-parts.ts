@@ -9,9 +9,9 @@ export type Family = (typeof FAMILIES)[number];
 
 export interface HeldFence {
   readonly port: number;
-  /** Its own port and those of its peers, as nft writes them. */
+  /** The fence's gossip port and those of its peers, in nft syntax. */
   readonly gossipPorts: string;
-  /** Whether everybody passes while it is away. */
+  /** Whether everybody passes while the fence is away. */
   readonly failOpen: boolean;
 }
 
@@ -23,21 +23,21 @@ export interface HoldOptions {
   readonly sendsDscp: boolean;
 }
 
-/** The mark of a connection that began past the fence of `port`, and stays on that path for a while. No pod is likely to use such a value itself. */
+/** The conntrack mark of a connection that bypassed the fence of `port` when it began, and keeps doing so for a while. No pod is likely to use such a value itself. */
 export const heldMark = (port: number): string => `0x7266${port.toString(16).padStart(4, '0')}`;
-/** The key of a set that holds a single fact: the same for every packet. */
+/** A fact is a set with one element or none. This is the element's key, which is 0 for every packet. */
 export const FACT = 'meta mark & 0';
-/** Six times what an answer of DNS may list. Expired entries count until they are collected. */
+/** Six times the addresses that a DNS answer may list, because expired entries take room until the kernel collects them. */
 const MEMBERS_MAX = 65_535;
 
 export function expiring(timeout: string): string {
   return `timeout ${timeout}; gc-interval 1m; size ${MEMBERS_MAX};`;
 }
 
-/** For a fact without an end. It has a time-out because the kernel collects deleted entries only in sets that have one. */
+/** The timeout of a fact that should never expire. It needs one, because the kernel collects deleted entries only in sets with a timeout. */
 export const LASTING = '3650d';
 
-/** Bytes of a datagram's payload, as nft names them. */
+/** The nft expression for some bytes of a datagram's payload. */
 export function field(at: number, bytes: number): string {
   return `@th,${8 * (UDP_HEADER_BYTES + at)},${8 * bytes}`;
 }

@@ -1,7 +1,7 @@
 /**
  * The kernel rules of the hold, as text for the table of kernel/rules.ts. While a fence renews its lease (lease.ts), all gossip goes through it. Once the
- * lease has lapsed, the kernel passes the gossip of the members that the fence told it of, as far as the fence's facts (messages.ts) allow.
- * The fence's orders are taken in order-rules.ts, and the DSCP marks are written and read in mark-rules.ts.
+ * lease has lapsed, the kernel passes the gossip of the members that the fence has listed, as far as the fence's facts (messages.ts) allow.
+ * The fence's orders are carried out in order-rules.ts, and the DSCP marks are written and read in mark-rules.ts.
  */
 import { ANY_DSCP, DSCP, markingChains, markReadingChains } from './mark-rules.ts';
 import { FACTS, LEASE_MS, MAGIC, MARK_TO_RULES, NOTES, SELF_TEST_MAGIC_AT, SELF_TEST_START } from './messages.ts';
@@ -21,7 +21,7 @@ import {
   set,
 } from './rule-parts.ts';
 
-/** The mark of a stranger's connection, which gets no further than the app's SYN-ACK. */
+/** The conntrack mark of a connection from an unknown peer to a dead fence. The connection gets no further than the app's SYN-ACK. */
 const PROBED = heldMark(0);
 
 /** A member that the fence has not confirmed and that has sent nothing for this long is forgotten. */
@@ -29,14 +29,14 @@ const MEMBER_TIMEOUT = '15m';
 /** The same for a member whose fence is away. Meanwhile the app's frames to it pass no fence, even if it has died. */
 const AWAY_TIMEOUT = '1m';
 /**
- * How long connections that began past the fence go on once it is back. memberlist ends its own within 10 s. Alertmanager's TLS connections never end, so
+ * How long connections that bypass the fence may go on once it is back. memberlist ends its own within 10 s. Alertmanager's TLS connections never end, so
  * they are reset then, and the app dials again through the fence.
  */
 const DRAIN_TIMEOUT = '30s';
 /** How the kernel shows a uid that the pod's user namespace does not have. */
 const OVERFLOW_UID = 65_534;
 
-/** The hold's own sets and chains, and the rules that lead to them, by the place of each in the main table. */
+/** The hold's own sets and chains, and the rules that jump to them. Each field goes to a different place in the main table. */
 export interface HoldRules {
   readonly definitions: string;
   /** Comes before connections are tracked. */
@@ -115,8 +115,8 @@ export function holdRules(options: HoldOptions): HoldRules {
 }
 
 /**
- * What new rules know before a fence has told them anything, as lines of an nftables file. A fence that runs already has its lease from the start, so that
- * nothing goes past it.
+ * The initial facts of new rules, as lines of an nftables file. They include a lease, so that no gossip bypasses a fence that is already
+ * running.
  */
 export function firstFacts(table: string, port: number, isObserving: boolean): readonly string[] {
   return ['lease', ...(isObserving ? ['observing'] : [])].map((name) => `add element ${table} ${name}_${port} { 0 }`);
@@ -148,7 +148,7 @@ function fenceDefinitions(fence: HeldFence, { sendsDscp }: HoldOptions): readonl
   ];
 }
 
-/** Each of these chains accepts a packet that is to go past the fence, and returns the others. */
+/** Each of these chains accepts the packets that are to bypass the fence, and returns for the others. */
 function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): readonly string[] {
   const is = (fact: string) => `${FACT} @${fact}_${port}`;
   const both = (rules: (family: Family) => readonly string[]) => FAMILIES.flatMap(rules);
@@ -172,7 +172,7 @@ function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): reado
     ),
     chain(`hold_in_${port}`, [
       `${is('lease')} goto from_away_${port}`,
-      // The app would close a labelled connection, so it waits for the fence. The mark on its SYN-ACK makes the peer's next ones come directly.
+      // The app would close a labelled connection, so it waits for the fence. The mark on its SYN-ACK makes the peer's next connections bypass the peer's fence.
       ...both(({ ip, v }) => [
         `${is('unlabelled')} meta l4proto tcp ${ip} dscp { ${DSCP.translated}, ${DSCP.late} } ${ip} saddr @members${v}_${port} return`,
       ]),
@@ -228,7 +228,7 @@ function noSocketChains(port: number): readonly string[] {
       `iif != "lo" ct mark != ${PROBED} meta l4proto tcp ${FACT} @greeted_${port} reject with tcp reset`,
     ]),
     chain(`dead_${port}`, [
-      // A fence that has died need not be waited for until its lease lapses.
+      // The fence has died, so its lease ends at once.
       `delete @lease_${port} { ${FACT} }`,
       `iif != "lo" jump hold_in_${port}`,
       `jump dropped_${port}`,

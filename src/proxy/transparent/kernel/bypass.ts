@@ -38,7 +38,7 @@ export interface BypassWatch {
   stop(): void;
 }
 
-/** Reads the counters of the fence of gossip port `port` every INTERVAL_MS, unless nft says that it may not. */
+/** Reads the counters of the fence of gossip port `port` every INTERVAL_MS, until nft turns out to be missing or to lack the capability. */
 export function watchBypass(port: number): BypassWatch {
   let last: BypassDropped | undefined;
   const bounds = { timeout: COMMAND_TIMEOUT_MS, maxBuffer: OUTPUT_MAX_BYTES };

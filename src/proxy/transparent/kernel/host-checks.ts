@@ -12,7 +12,7 @@ import {
   TABLE,
 } from './rules.ts';
 
-/** Inode numbers of the initial network namespace: fixed since Linux 6.18, the usual ones of the boots before. */
+/** Inode numbers of the initial network namespace: the fixed one since Linux 6.18, and the usual ones of earlier kernels. */
 const INITIAL_NETNS_INODES: ReadonlySet<string> = new Set(['4026531833', '4026531840', '4026531956', '4026531992']);
 
 /** Istio's proxy runs under this uid, and its rules let it through. */
@@ -50,13 +50,13 @@ export function refuseOptions({ fences, uid }: InterceptOptions): string | undef
   if (fences.length === 0) return 'there is no fence to make rules for';
   if (uid === ISTIO_UID) return `uid ${ISTIO_UID} belongs to Istio's proxy: run the fence under another`;
   if (!Number.isInteger(uid) || uid < 1 || uid > 0xffff_fffe) {
-    return `uid ${uid} cannot be told from the app's: run the fence under an unprivileged uid of its own`;
+    return `uid ${uid} is root or invalid, and the rules tell the fence from the app by its uid: run the fence under an unprivileged uid of its own`;
   }
   for (const [i, one] of fences.entries()) {
     const { fence, port, peerPorts, proxyPort } = one;
     if (!FENCE_NAME.test(fence)) return 'the fence name must be 1 to 64 letters, digits, dots, dashes or underscores';
     const wrong = [port, proxyPort, ...peerPorts].find((n) => !Number.isInteger(n) || n < 1 || n > 65_535);
-    if (wrong !== undefined) return `${wrong} is no port`;
+    if (wrong !== undefined) return `${wrong} is not a valid port`;
     if ([port, ...peerPorts].includes(proxyPort)) return `proxyPort ${proxyPort} is a gossip port too: choose another`;
     const clash = findClash(one, fences.slice(0, i));
     if (clash !== undefined) return `${clash.setting} of the fence ${fence}: ${clash.why}`;
@@ -64,7 +64,7 @@ export function refuseOptions({ fences, uid }: InterceptOptions): string | undef
   return undefined;
 }
 
-export const NO_RIGHTS =
+export const NET_ADMIN_MISSING =
   'installing rules needs CAP_NET_ADMIN: run this as root with NET_ADMIN (an init container), not in the fence';
 
 /** Whether nft or ip says that it lacks CAP_NET_ADMIN. */
@@ -81,7 +81,7 @@ export interface NamespaceFacts {
    * undefined when it cannot be read.
    */
   readonly initialSysctls: boolean | undefined;
-  /** Interfaces that a physical or paravirtual device stands behind. */
+  /** Interfaces that are backed by a physical or paravirtual device. */
   readonly devices: readonly string[];
 }
 
@@ -95,7 +95,7 @@ export function refuseHostNetwork({ netns, initialSysctls, devices }: NamespaceF
         ? `interface ${devices[0]} is a device of the machine`
         : undefined;
   if (why === undefined) return undefined;
-  return `${why}: the rules would catch the gossip port of the whole host; a fence needs a network namespace of its own (hostNetwork: false)`;
+  return `${why}: the rules would intercept the gossip port for the whole host. A fence needs a network namespace of its own (hostNetwork: false)`;
 }
 
 /**
@@ -107,10 +107,11 @@ export function refuseOtherTable(ruleset: string, fences: readonly Pick<FencePor
   if (at < 0) return undefined;
   const end = ruleset.indexOf('\n}', at);
   const owners = Array.from(ruleset.slice(at, end < 0 ? undefined : end).matchAll(OWN_COMMENT), ([, name]) => name);
-  if (owners.length === 0) return `a table inet ${TABLE} exists that no fence made: delete or rename it first`;
+  if (owners.length === 0)
+    return `a table inet ${TABLE} exists that Ringfence did not create: delete or rename it first`;
   if (fences.some(({ fence }) => owners.includes(fence))) return undefined;
   const whose = `the fence ${owners.map((name) => JSON.stringify(name)).join(' and ')}`;
-  return `this network namespace has rules of ${whose}: its fences share one configuration (or remove those rules first)`;
+  return `this network namespace has rules of ${whose}: put all fences of a namespace into one configuration file, or remove those rules first`;
 }
 
 /** `rulesets`: every listing of nftables and of legacy iptables. */
@@ -118,7 +119,7 @@ export function refuseMesh(rulesets: readonly string[]): string | undefined {
   for (const text of rulesets) {
     const chain = MESH_CHAIN.exec(text.replaceAll(OWN_COMMENT, ''))?.[1];
     if (chain !== undefined) {
-      return `a mesh proxy's rules (${chain}) stand in this network namespace: exclude the pod from the mesh, or the gossip port's fence from the pod`;
+      return `a mesh proxy's rules (${chain}) are installed in this network namespace: take the pod out of the service mesh, or run it without a transparent fence`;
     }
   }
   return undefined;
@@ -150,10 +151,10 @@ export function refuseRouting(
   const rule = rules.find((one) => (one.fwmark !== undefined || one.table === `${ROUTE_TABLE}`) && !isOwnRule(one));
   if (rule !== undefined) {
     const what = rule.fwmark === undefined ? `looks up table ${ROUTE_TABLE}` : `matches fwmark ${rule.fwmark}`;
-    return `a routing rule that is not ours ${what} (\`${tool} rule\`, preference ${rule.priority}): the marks or tables would clash`;
+    return `a routing rule of another program ${what} (\`${tool} rule\`, preference ${rule.priority}): the marks or tables would clash`;
   }
   if (routes.some((one) => !isOwnRoute(one))) {
-    return `routing table ${ROUTE_TABLE} holds routes that are not ours (\`${tool} route show table ${ROUTE_TABLE}\`)`;
+    return `routing table ${ROUTE_TABLE} holds routes of another program (\`${tool} route show table ${ROUTE_TABLE}\`)`;
   }
   return undefined;
 }

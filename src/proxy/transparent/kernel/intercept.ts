@@ -9,7 +9,7 @@ import {
   isOwnRule,
   isRefused,
   type NamespaceFacts,
-  NO_RIGHTS,
+  NET_ADMIN_MISSING,
   refuseHostNetwork,
   refuseMesh,
   refuseOptions,
@@ -44,9 +44,9 @@ export interface InterceptResult {
   readonly limit?: string | undefined;
 }
 
-/** The network namespace that is meant. */
+/** The network namespace whose rules are changed. */
 export interface RulesPlace {
-  /** Runs `work` in the namespace, before it returns, and gives what `work` gave. Files are read from /proc/thread-self, because /proc/self is the main thread's. */
+  /** Runs `work` in the namespace, synchronously, and returns its result. Files are read from /proc/thread-self, because /proc/self is the main thread's. */
   inside<T>(work: () => T): T;
   /** Runs a tool there, with NET_ADMIN. */
   readonly run: RunTool;
@@ -64,16 +64,16 @@ export async function installRules(options: InterceptOptions, place = HERE): Pro
     refuse('routing_clash', refuseRouting(family, rules, routes));
   }
   const done: string[] = [];
-  // The table last: it is one transaction, and without it the routes concern nobody. So no gossip is lost between two steps, or where one fails.
+  // The nftables table comes last: it is one transaction, and without it the routes have no effect. So no gossip is lost between two steps, or where one fails.
   const routed = state.routing.filter(({ rules, routes }) => !rules.some(isOwnRule) || !routes.some(isOwnRoute));
   await Promise.all(routed.map(({ family }) => addRouting(place, family)));
   for (const { family } of routed)
     done.push(`installed the routing rule and route of table ${ROUTE_TABLE} (ip ${family})`);
-  const wasLaid = isLaid(options, state);
+  const wasInstalled = isInstalled(options, state);
   let limit: string | undefined;
   try {
     const stages = renderStages(options);
-    if (!wasLaid) limit = await layTables(options, place);
+    if (!wasInstalled) limit = await installTables(options, place);
     else if (stages !== '') await run(place, 'nft', ['-f', '-'], stages);
   } catch (error) {
     // The routes stay where a table may need them: an earlier one, or one that a slow nft did install.
@@ -82,18 +82,18 @@ export async function installRules(options: InterceptOptions, place = HERE): Pro
   }
   const names = options.fences.map(({ fence }) => fence);
   done.push(
-    `${wasLaid ? 'kept' : 'installed'} table inet ${TABLE} for the fence${names.length === 1 ? '' : 's'} ${names.join(', ')}`,
+    `${wasInstalled ? 'kept' : 'installed'} table inet ${TABLE} for the fence${names.length === 1 ? '' : 's'} ${names.join(', ')}`,
   );
   if (state.routing.length < FAMILY_FLAGS.length)
-    done.push('IPv6 is off in this network namespace: no IPv6 routes made');
+    done.push('IPv6 is off in this network namespace: no IPv6 routes were installed');
   if (options.fences.some(({ whenDown }) => whenDown === 'open'))
     done.push('fail open: while the fence is away, traffic passes unfenced');
   return { done, unchecked: state.unreadLegacy, limit };
 }
 
 /**
- * Removes all that installRules made for these fences, and only that; removing twice is no error. Rejects with a StartError. `needsTable`: routes
- * without a table stay. Only the table names an owner, so they may be those of another installation that is under way.
+ * Removes all that installRules made for these fences, and only that; removing twice is no error. Rejects with a StartError. With `needsTable`,
+ * nothing is removed unless the nftables table exists. Only the table names an owner, so routes without it may belong to an installation in progress.
  */
 export async function removeRules(
   fences: readonly Pick<FencePorts, 'fence'>[],
@@ -104,7 +104,7 @@ export async function removeRules(
   if (needsTable && !hasOwnTable(state)) return { done: [] };
   refuse('other_fence', refuseOtherTable(state.ruleset, fences));
   const done: string[] = [];
-  // The table first: what it marks would be lost without the routes.
+  // The table goes first, because the packets that it marks would be lost without the routes.
   if (hasOwnTable(state)) {
     await run(place, 'nft', ['-f', '-'], renderRemoval());
     done.push(`removed table inet ${TABLE}`);
@@ -121,12 +121,12 @@ export async function removeRules(
   return { done: done.length > 0 ? done : ['nothing to remove'] };
 }
 
-function isLaid(options: InterceptOptions, { ruleset }: HostState): boolean {
+function isInstalled(options: InterceptOptions, { ruleset }: HostState): boolean {
   return [options, { ...options, without: 'marks' } as const].some((rules) => ruleset.includes(signatureOf(rules)));
 }
 
-/** Lays as much of the hold as the kernel can do. Resolves to InterceptResult.limit. */
-async function layTables(options: InterceptOptions, place: RulesPlace): Promise<string | undefined> {
+/** Installs the table, with as much of the hold as the kernel supports. Resolves to InterceptResult.limit. */
+async function installTables(options: InterceptOptions, place: RulesPlace): Promise<string | undefined> {
   try {
     await run(place, 'nft', ['-f', '-'], renderTables(options));
     return undefined;
@@ -134,14 +134,14 @@ async function layTables(options: InterceptOptions, place: RulesPlace): Promise<
     const { code, message } = error as StartError;
     if (code === 'no_net_admin' && options.without === undefined) {
       // Newer kernels let no rule change a packet in a pod with a user namespace of its own.
-      const limit = await layTables({ ...options, without: 'marks' }, place);
+      const limit = await installTables({ ...options, without: 'marks' }, place);
       return (
         limit ?? 'the hold sends no DSCP marks, because the kernel lets no rule change packets in a user namespace'
       );
     }
     const needsHold = options.fences.some(({ whenDown, isObserving }) => whenDown === 'open' || isObserving);
     if (code !== 'kernel_lacks' || options.without === 'hold' || needsHold) throw error;
-    await layTables({ ...options, without: 'hold' }, place);
+    await installTables({ ...options, without: 'hold' }, place);
     return `gossip is dropped while the fence is away, because ${message}`;
   }
 }
@@ -217,7 +217,7 @@ function namespaceFacts(): NamespaceFacts {
   const sysctls = '/proc/sys/net/core';
   return {
     netns: readlinkSync('/proc/thread-self/ns/net'),
-    // Every namespace has the second one.
+    // Only the initial namespace has netdev_max_backlog. Every namespace has somaxconn.
     initialSysctls:
       existsSync(`${sysctls}/netdev_max_backlog`) || (existsSync(`${sysctls}/somaxconn`) ? false : undefined),
     devices: physicalInterfaces(),
@@ -230,7 +230,7 @@ function physicalInterfaces(): string[] {
   return readdirSync(root).filter((name) => existsSync(`${root}/${name}/device`));
 }
 
-/** Runs several commands of `ip` in one child; gives what they print, in a line each with `-j`. */
+/** Runs several commands of `ip` in one child process, and returns their output. With `-j` each prints one line. */
 async function runIp(
   place: RulesPlace,
   family: FamilyFlag,
@@ -272,14 +272,14 @@ function failure(
     return new StartError('tool_missing', `${tool} is not installed, and interception needs it`);
   }
   const { why } = result;
-  // The tools know best: they may have the right by a file capability that this process lacks.
-  if (isRefused(why)) return new StartError('no_net_admin', NO_RIGHTS);
+  // Go by the tool's own error, because a file capability may give it CAP_NET_ADMIN although this process lacks it.
+  if (isRefused(why)) return new StartError('no_net_admin', NET_ADMIN_MISSING);
   const missing = command === 'ip' ? missingForIp(why) : missingForNft(why, input);
   if (missing !== undefined) return new StartError('kernel_lacks', missing);
   return new StartError('command_failed', `\`${shown}\` failed: ${why.split('\n', 1)[0]?.slice(0, 300)}`);
 }
 
-/** Gives the rules, or why they cannot be read. */
+/** Returns the legacy iptables rules, or the reason why they cannot be read. */
 async function readLegacy(place: RulesPlace, save: string): Promise<{ rules?: string; why?: string }> {
   try {
     return { rules: await run(place, save, []) };

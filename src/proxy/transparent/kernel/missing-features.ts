@@ -14,7 +14,7 @@ const MODULES: readonly (readonly [RegExp, string])[] = [
 
 const OTHERWISE = 'use another kernel or node image, or a listen fence, which needs no kernel rules';
 
-/** One sentence with the way out, or undefined where `stderr` shows nothing missing. `input` is the file that nft was given. */
+/** Returns one sentence that names the module and the remedy, or undefined where `stderr` shows nothing missing. `input` is the file that nft was given. */
 export function missingForNft(stderr: string, input: string): string | undefined {
   const lines = input.split('\n');
   const refused = [...stderr.matchAll(/^\S+?:(\d+):[\d-]+: Error: (.*)/gm)]

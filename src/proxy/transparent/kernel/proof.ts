@@ -1,5 +1,5 @@
 /**
- * Tests each leg that gossip takes through a gateway's rules in a pod. The self-test (self-test.ts) covers only the datagrams that go to the fence.
+ * Tests each path that gossip takes through a gateway's rules in a pod. The self-test (self-test.ts) covers only the datagrams that go to the fence.
  *
  * Every probe goes from the pod's address to the pod's address, so neither it nor its answer can leave the pod. Routes to other hosts are only looked up.
  * The kernel answers all probes by itself, so it does not matter how busy the fence or the app is.
@@ -20,9 +20,9 @@ import {
   type Syscalls,
   SystemError,
 } from '../syscalls.ts';
-import { IPPROTO_TCP, knock } from './knock.ts';
 import { MARK_AS_PEER, MARK_FENCE, MARK_TO_FENCE } from './rules.ts';
 import { LOOPBACK, mtuOf, TEST_ADDRESSES } from './self-test.ts';
+import { IPPROTO_TCP, sendSynProbe } from './syn-probe.ts';
 
 /** Answers are there at once, unless the kernel defers its work. The wait is counted in polls, so that time without a CPU does not count. */
 const POLLS_MAX = 15;
@@ -143,11 +143,11 @@ function sendProbes(
     if (bound === undefined) throw new SystemError('getsockname', calls.errno());
     return bound.port;
   };
-  /** The stream socket only keeps a free port from others. */
+  /** The stream socket only reserves a free source port. */
   const sendSyn = (mark: number, sourcePort = portOf(open(SOCK_STREAM, 0))): Probe['hasArrived'] => {
     // Where the app does not listen yet, the kernel's reset comes back the same way as the app's answer would.
     const mayBeRefused = mark !== MARK_TO_FENCE;
-    return knock(calls, open(SOCK_RAW, mark), { family, address: bytes, sourcePort, port, mayBeRefused });
+    return sendSynProbe(calls, open(SOCK_RAW, mark), { family, address: bytes, sourcePort, port, mayBeRefused });
   };
   const sendDatagram = (): Probe['hasArrived'] => {
     const receiver = open(SOCK_DGRAM, 0);

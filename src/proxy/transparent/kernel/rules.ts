@@ -2,9 +2,11 @@
  * The kernel rules that bring the gossip port's traffic to the fence, as text: one nftables table, one routing rule and one route
  * for each family. intercept.ts installs them.
  *
- * Marks. On packets: 0x1 "this belongs to the fence" (routed to lo, where tproxy takes it), 0x3 the fence's own connection to the
- * app under the peer's address, 0x4 the fence's own datagrams, and all else that a gateway sends. On TCP
- * connections: 0x3 and 0x4 as on packets, because segments of TIME_WAIT and LAST-ACK have no owner whose uid could be tested.
+ * Packet marks (fwmark):
+ *   0x1  must go to the fence: it is routed to lo, where tproxy takes it
+ *   0x3  the fence's own connection to the app, from the peer's address
+ *   0x4  the fence's own datagrams, and everything else that a gateway sends
+ * TCP connections get 0x3 and 0x4 as conntrack marks too, because segments of TIME_WAIT and LAST-ACK have no socket whose uid could be tested.
  * UDP never gets a connection mark: the app's datagrams and the fence's copies of them have the same addresses and ports, so the
  * kernel keeps them as one connection, and a mark set by the fence would let the app's next datagram out unfenced.
  * The hold (hold/rules.ts) adds marks of its own.
@@ -22,7 +24,7 @@ export interface FencePorts {
   /** Further gossip ports of peers, TCP and UDP, outbound. */
   readonly peerPorts: readonly number[];
   readonly proxyPort: number;
-  /** With `open` everybody passes while the fence is away, whatever the fence tells the hold. The other values act through what the fence tells. */
+  /** With `open` everybody passes while the fence is away, whatever facts it has set (hold/messages.ts). The other values act through those facts. */
   readonly whenDown?: HoldSettings['whenDown'];
   /** Lets everybody pass while the fence is away, until it tells the hold that it has left `observe`. */
   readonly isObserving?: boolean;
@@ -39,13 +41,13 @@ export interface InterceptOptions {
    * every uid through the pod's user namespace, which has none for the gateway.
    */
   readonly marksSockets?: boolean;
-  /** For a kernel that cannot do the whole hold: the part that is left out. */
+  /** For a kernel that does not support the whole hold: the part that is left out. */
   readonly without?: 'marks' | 'hold';
   /** Apply only to traffic that stays in the namespace. Such rules can be tested (proof.ts), while gossip passes as if they were not there. */
   readonly isTrial?: boolean;
 }
 
-/** A setting of a fence whose port another fence of the namespace has, which would leave open whose traffic it is. */
+/** A port setting that another fence of the namespace uses too. The rules could not tell whose traffic it is. */
 export interface Clash {
   readonly setting: 'port' | 'peerPorts' | 'proxyPort';
   readonly why: string;
@@ -118,13 +120,13 @@ export function renderTables(options: InterceptOptions): string {
   return [renderRemoval(), mainTable(options), ...(hasHold(options) ? [signature, ...facts] : [])].join('\n');
 }
 
-/** A rule without effect by which exactly these rules are recognised. Rules with a hold are not laid again, because that would empty their sets. */
+/** A rule without effect by which exactly these rules are recognised. Rules with a hold are not reinstalled, because that would empty their sets. */
 export function signatureOf(options: InterceptOptions): string {
   const settings = options.fences.map(({ whenDown }) => whenDown);
   return `return comment "rules ${hash('sha256', `${mainTable(options)}${settings}`).slice(0, 16)}"`;
 }
 
-/** An nftables file for rules that are laid already: a fence that does not begin at `observe` no longer lets everybody pass. */
+/** An nftables file for rules that are installed already. It clears the fact `observing` of each fence that does not start at `observe`, and may be empty. */
 export function renderStages({ fences }: InterceptOptions): string {
   return fences.flatMap(({ port, isObserving }) => (isObserving ? [] : endObserving(`inet ${TABLE}`, port))).join('\n');
 }
@@ -294,7 +296,7 @@ ${byFence(fences, (fence) => (fence.whenDown === 'open' ? 'return' : drop(fence)
   }`;
 }
 
-/** Rules that do with a packet of the app what `act` says for its fence. The app's own port tells which that is, or else the peer's. */
+/** Rules that apply `act` of the right fence to a packet of the app. They find the fence by the source port, or else by the destination port. */
 function byFence(fences: readonly FencePorts[], act: (fence: FencePorts) => string): string {
   const rule = (end: string, ports: string, fence: FencePorts) =>
     `    meta l4proto { tcp, udp } th ${end} ${ports} ${act(fence)}`;

@@ -1,5 +1,5 @@
 /**
- * Tests whether the kernel rules are in place, because a fence has no right to read them. It sends a datagram over lo, with the mark of intercepted
+ * Tests whether the kernel rules are in place, because a fence lacks the capability to read them. It sends a datagram over lo, with the mark of intercepted
  * traffic, to a documentation address. The rules must bring it to the proxy socket, with that destination. It never leaves lo.
  */
 import { randomFillSync } from 'node:crypto';
@@ -11,7 +11,7 @@ import { routeMtu, setTransparent } from '../sockets.ts';
 import { SO_BINDTODEVICE, SO_MARK, SOCK_DGRAM, SOL_SOCKET, type Syscalls } from '../syscalls.ts';
 import { MARK_TO_FENCE } from './rules.ts';
 
-/** RFC 5737 and RFC 3849: nobody's addresses. */
+/** RFC 5737 and RFC 3849: addresses reserved for documentation. */
 export const TEST_ADDRESSES = { 4: '192.0.2.1', 6: '2001:db8::1' } as const;
 
 export const LOOPBACK = { 4: '127.0.0.1', 6: '::1' } as const;
@@ -22,7 +22,7 @@ export const NONCE_BYTES = 24;
 const MARK = new TextEncoder().encode('selftest');
 /** The first bytes of a nonce are the same in all tests of a fence. */
 const FENCE_BYTES = 16;
-/** How often datagrams of another process are sent again between two tests of this one: that process may have ended. */
+/** How many test datagrams of another process are sent again between two tests of this one. It is bounded, because that process may have ended. */
 export const RESENDS_MAX = 64;
 
 /** Makes the nonces of one fence's tests: a new one at each call. */
@@ -68,8 +68,8 @@ export class SelfTests {
 
   /**
    * Takes a datagram of NONCE_BYTES to a test address. Returns false when it is no test, but gossip to judge. On a starved machine a datagram may
-   * come back after the next test has begun. It is reported too, and its nonce tells it apart. While a gateway takes over from another, it may be the
-   * other's. That is sent again from another port, so that the kernel chooses between the two processes anew.
+   * come back after the next test has begun. It is reported too, and its nonce tells it apart. While a gateway takes over from another, the datagram may be the
+   * other process's. It is then sent again from another port, so that the kernel chooses between the two processes anew.
    */
   take(family: 4 | 6, payload: Uint8Array): boolean {
     if (!sameBytes(payload.subarray(0, MARK.length), MARK)) return false;

@@ -68,10 +68,10 @@ export function acceptStreams(io: RawIo, fd: number, events: AcceptEvents): { cl
   return { close };
 }
 
-/** IPv4 addresses that a listener remembers as text; a full memory is emptied. */
+/** IPv4 addresses that a listener remembers as text; the cache is emptied when it is full. */
 const TEXTS_MAX = 1_024;
 
-/** Reads sockaddrs. Peers come again, so each IPv4 address is one string. */
+/** Reads sockaddrs. Peers connect again and again, so the text of each IPv4 address is cached. */
 function createEndpointReader(): (name: Buffer) => Endpoint | undefined {
   const texts = new Map<number, string>();
   return (name) => {

@@ -15,7 +15,7 @@ export interface Diallers<S extends Resettable> {
   asPeer(peer: string, app: Endpoint, busy: (port: number) => boolean): S;
 }
 
-/** `calls` open the sockets: those of the app's network namespace. */
+/** `calls` must be those of the app's network namespace, where the sockets are opened. */
 export function rawDiallers(io: RawIo, calls: Syscalls, bindPeer: PeerBinder): Diallers<RawSocket> {
   /** `open` returns the socket to connect, or throws. */
   const dial = ({ address, port }: Endpoint, open: (family: Family) => number): RawSocket => {
@@ -50,7 +50,7 @@ export function rawDiallers(io: RawIo, calls: Syscalls, bindPeer: PeerBinder): D
   };
 }
 
-/** The bytes of an address. Throws what `call` would fail with when it is none. */
+/** The bytes of an address. If it is no IP address, throws the error that `call` would fail with. */
 function numeric(address: string, call: string): Uint8Array {
   const bytes = parseAddress(address);
   if (bytes === undefined) throw new SystemError(call, 'EADDRNOTAVAIL');

@@ -25,7 +25,7 @@ import type { Deferred, Loop, Watched } from '../thread/loop.ts';
 
 const ENDED = EPOLLRDHUP | EPOLLHUP | EPOLLERR;
 
-/** From this many unsent bytes on `write` says to wait. */
+/** With this many unsent bytes or more, `write` tells the caller to wait. */
 const HIGH_WATER_BYTES = 64 * 1024;
 
 type Written = (error?: Error | null) => void;
@@ -184,7 +184,7 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     if (this.#unsent.length === 0) this.#watch(EPOLLOUT);
     else this.#flush();
     if (this.connecting) return;
-    // Most answer, or end, before the next turn is over: read then, and register only if nothing came.
+    // Most peers answer, or close, before the next turn is over: read then, and register only if nothing came.
     this.#readable = true;
     this.#readLater(true);
   }
@@ -266,7 +266,7 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     this.destroy(this.#fault ?? new SystemError('read', code ?? 'ECONNRESET'));
   }
 
-  /** Gives the kernel what waits, as much as it takes, and then the FIN or `onDrain`. */
+  /** Writes as many of the queued bytes as the kernel takes, and then the FIN or `onDrain`. */
   #flush(): void {
     for (;;) {
       const [first] = this.#unsent;
@@ -337,7 +337,7 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     for (const { written } of unsent) written?.(error);
   }
 
-  /** The last events. */
+  /** Emits the socket's last events. */
   #close(): void {
     const { owner } = this;
     const error = this.#error;

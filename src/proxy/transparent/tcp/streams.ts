@@ -30,7 +30,7 @@ export function withListeners(streams: OpenStreams, listeners: readonly { close(
   };
 }
 
-/** Accepts and carries them in the engine's thread. Throws a StartError or a SystemError; then nothing stays open. */
+/** Accepts and forwards the connections in the engine's thread. Throws a StartError or a SystemError; then nothing stays open. */
 export function openRawStreams({ thread, start, context, status }: WorkerFence, settings: StreamSettings): OpenStreams {
   const { io, calls, loop } = thread;
   const health = createAppHealth(context, status.flag(STATUS.appUp));

@@ -20,7 +20,7 @@ import type { FenceStart, FromFence, FromWorker, ToFence, ToWorker } from './mes
 
 export interface LinuxEngine {
   /**
-   * Starts the thread if need be. Resolves once it is known whether this process can have the engine: to undefined, or to why not (platform,
+   * Starts the thread if need be. Resolves once it is known whether this process can have the engine: to undefined, or to the reason why it cannot (platform,
    * architecture, koffi). A thread without fences does not keep the process alive.
    */
   load(): Promise<StartError | undefined>;
@@ -55,9 +55,9 @@ export function createLinuxEngine(): LinuxEngine {
   return {
     async load() {
       const starting = running();
-      starting.hold(true);
+      starting.keepAlive(true);
       const problem = await starting.up;
-      if (fences.size === 0) starting.hold(false);
+      if (fences.size === 0) starting.keepAlive(false);
       // The next load tries again.
       if (problem !== undefined && thread === starting) thread = undefined;
       return problem;
@@ -65,7 +65,7 @@ export function createLinuxEngine(): LinuxEngine {
     open(events, start) {
       const number = ++numbers;
       const home = running();
-      home.hold(true);
+      home.keepAlive(true);
       const post = (message: ToFence) => home.post({ ...message, fence: number });
       const fence = new EngineFence({ thread: home, post, closed: () => closed(number) }, events, start);
       fences.set(number, fence);
@@ -74,15 +74,15 @@ export function createLinuxEngine(): LinuxEngine {
   };
 }
 
-/** What a fence of the thread tells the main thread. */
+/** What a fence in the engine's thread reports to the main thread. */
 export interface EngineFenceEvents extends Pick<FenceContext, 'onRejection' | 'onLabelOverMtu' | 'onFault'> {
   onAbsence?(absence: Absence): void;
   onUnmarked?(addresses: readonly string[]): void;
-  /** The members were seen to seal with this gossip key. */
+  /** The members were seen to encrypt with this gossip key. */
   onRingKey(key: Uint8Array): void;
-  /** Frames wait that should be inspected soon. */
+  /** Queued frames should be inspected soon. */
   onInspect(): void;
-  /** A frame waits for an answer about this peer. */
+  /** A frame waits until this unknown peer has been looked up. */
   onUnclearPeer(peer: UnclearPeer): void;
   /** The thread ended without having been told to. `why`: one line. Called once. */
   onDeath(why: string): void;
@@ -98,17 +98,17 @@ interface FenceHome {
 /** How long the sockets of a fence may take to open, ms. */
 const OPEN_TIMEOUT_MS = 15_000;
 const CLOSE_TIMEOUT_MS = 1_000;
-/** After so long the thread is asked what became of a test's datagrams, ms. */
+/** After this time the thread is asked whether a self-test's datagrams have arrived, ms. */
 const SELF_TEST_OVERDUE_MS = 1_000;
 /** How long new rules may take to be in force, ms; a healthy thread needs a few. */
 const RULES_TIMEOUT_MS = 1_000;
 
 const NOTHING_CUT: Cut = { streams: 0, sessions: 0 };
 
-/** What is wrong with the kernel rules of each family; nothing where it is absent. */
+/** What is wrong with the kernel rules of each IP family. A family whose rules work has no entry. */
 type RuleProblems = ReadonlyMap<Family, string>;
 
-/** A fence of the thread, for the main thread. */
+/** The main thread's handle on a fence in the engine's thread. */
 export class EngineFence {
   readonly #home: FenceHome;
   readonly #events: EngineFenceEvents;
@@ -118,7 +118,7 @@ export class EngineFence {
   #started = false;
   #stopping = false;
   #dead = false;
-  /** The last question that arrived here. An answer that is given now says nothing about later ones. */
+  /** The number of the last lookup request that has arrived. An answer given now does not cover later requests. */
   #asked = 0;
   #revision = 0;
   readonly #nonces = createNonces();
@@ -144,7 +144,7 @@ export class EngineFence {
     await this.#opened.finally(() => clearTimeout(timer));
   }
 
-  /** The questions about `address`, or about everyone, that have arrived are answered. */
+  /** Tells the thread that the lookups requested so far are done: those of `address`, or all of them. */
   answered(address?: string): void {
     this.#post({ type: 'answered', address, upTo: this.#asked });
   }
@@ -159,7 +159,7 @@ export class EngineFence {
     this.#post({ type: 'rules', revision, rules });
     // A fence that is still opening its sockets takes the rules right after that.
     if ((await inForce) || this.#stopping || this.#dead || !this.#started) return;
-    const message = `the engine's thread has not taken new rules within ${RULES_TIMEOUT_MS} ms`;
+    const message = `the engine's thread has not applied the new settings within ${RULES_TIMEOUT_MS} ms`;
     this.#events.onFault({ code: 'worker_slow', message });
   }
 
@@ -178,7 +178,7 @@ export class EngineFence {
     return this.#testing;
   }
 
-  /** Closes its sockets, and resolves to what that cut. */
+  /** Closes its sockets, and resolves to the number of streams and sessions that this cut off. */
   async stop(): Promise<Cut> {
     if (this.#stopping) return NOTHING_CUT;
     let cut = NOTHING_CUT;
@@ -193,7 +193,7 @@ export class EngineFence {
     return cut;
   }
 
-  /** Takes a message of the thread. */
+  /** Handles a message from the thread. */
   take(message: FromFence): void {
     switch (message.type) {
       case 'ready':
@@ -294,8 +294,8 @@ interface EngineThread {
   running(): boolean;
   /** Does nothing once the thread has ended, or was told to. */
   post(message: ToWorker): void;
-  /** Whether the thread keeps the process alive. Not, at first. */
-  hold(held: boolean): void;
+  /** Whether the thread keeps the process alive. At first it does not. */
+  keepAlive(isKept: boolean): void;
   /** Resolves when the thread has ended. */
   stop(): Promise<void>;
 }
@@ -308,7 +308,7 @@ interface ThreadEvents {
 
 /** How long the thread may take to come up, ms: a tenth of a second to load its code, longer on a starved machine. */
 const START_TIMEOUT_MS = 15_000;
-/** How long it may take to end after it was told, ms: a turn of its loop. */
+/** How long the thread may take to stop, ms. It needs one turn of its loop. */
 const STOP_TIMEOUT_MS = 1_000;
 
 /**
@@ -370,7 +370,7 @@ export function startThread(events: ThreadEvents): EngineThread {
     up,
     running: () => state === 'up',
     post,
-    hold: (held) => (held ? worker.ref() : worker.unref()),
+    keepAlive: (isKept) => (isKept ? worker.ref() : worker.unref()),
     async stop() {
       post({ type: 'stop' });
       state = 'ending';

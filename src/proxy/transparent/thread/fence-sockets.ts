@@ -10,9 +10,9 @@ import type { WorkerFence } from './worker-fence.ts';
 export interface FenceSockets {
   selfTest(nonce: Uint8Array): void;
   endSelfTest(nonce: Uint8Array): void;
-  /** Brings the open streams in the status up to date. */
+  /** Writes the number of open streams to the shared status. */
   publish(): void;
-  /** Closes all sockets, and says what that cut. */
+  /** Closes all sockets, and returns the number of streams that this cut off. */
   stop(): Cut;
 }
 
@@ -50,7 +50,7 @@ export function openSockets(fence: WorkerFence): FenceSockets {
   };
 }
 
-/** Returns the function that ends it. Throws a SystemError. */
+/** Starts to renew the lease, and returns a function that stops that. Throws a SystemError. */
 function openHold({ thread, start, context, rules, post, status }: WorkerFence, settings: HoldSettings): () => void {
   const channel = openHoldChannel(thread.calls, start.port, start.families);
   const endLease = keepLease({

@@ -5,7 +5,7 @@
 import { createTimerQueue } from '../../timers.ts';
 import { EPOLL_DATA_AT, EPOLL_EVENT_BYTES, type Syscalls } from '../syscalls.ts';
 
-/** Events that one wait takes. */
+/** The most events that one wait returns. */
 const EVENTS_MAX = 256;
 /** The size of an event, and where its data is, in 32-bit words. */
 const EVENT_WORDS = EPOLL_EVENT_BYTES / 4;

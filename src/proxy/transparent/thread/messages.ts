@@ -20,13 +20,13 @@ import type { TestResult } from '../kernel/self-test.ts';
 import type { TransparentOptions } from '../options.ts';
 import type { Family } from '../syscalls.ts';
 
-/** What the thread is told of a fence that it opens. */
+/** What the thread needs to open a fence. */
 export interface FenceStart
   extends SharedMemory,
     Pick<WorkerOptions, 'label' | 'queues' | 'peersBuffer' | 'peers' | 'waits' | 'floodPacketsPerSecond'>,
     Pick<TransparentOptions, 'proxyPort' | 'port' | 'tcpSource' | 'hold'> {
   readonly name: string;
-  /** The descriptor that stands for the app's network namespace; undefined: this process's own. */
+  /** The file descriptor of the app's network namespace; undefined: this process's own. */
   readonly namespace?: number | undefined;
   readonly rules: FenceRules;
   readonly payload: PayloadRules;
@@ -43,7 +43,7 @@ export type ToFence =
   | { readonly type: 'open'; readonly start: FenceStart }
   /** Answered by `rules` of the same revision once they are in force. */
   | { readonly type: 'rules'; readonly revision: number; readonly rules: FenceRules }
-  /** Questions about `address`, or about everyone where it is undefined, are answered, up to the question with this number. */
+  /** The lookups of `address`, or of all addresses if it is undefined, are done, up to the request with the number `upTo`. */
   | { readonly type: 'answered'; readonly address: string | undefined; readonly upTo: number }
   | { readonly type: 'payload'; readonly payload: PayloadRules }
   | { readonly type: 'self_test'; readonly nonce: Uint8Array }
@@ -63,7 +63,7 @@ export type FromFence =
   | { readonly type: 'ready' }
   | { readonly type: 'failed'; readonly code: string; readonly message: string }
   | { readonly type: 'rules'; readonly revision: number }
-  /** A frame waits for an answer about this peer. Questions are numbered from 1. */
+  /** A frame waits until this unknown peer has been looked up. `question` numbers these requests from 1. */
   | { readonly type: 'unclear_peer'; readonly peer: UnclearPeer; readonly question: number }
   | { readonly type: 'rejection'; readonly rejection: Rejection }
   | { readonly type: 'label_over_mtu'; readonly datagram: LabelOverMtu }
@@ -72,7 +72,7 @@ export type FromFence =
   | { readonly type: 'fault'; readonly fault: Fault }
   /** Frames of this fence or of another wait to be inspected soon. */
   | { readonly type: 'inspect' }
-  /** The members seal with this key of PayloadRules.keys from now on, as their streams show. */
+  /** The members encrypt with this key of PayloadRules.keys from now on, as their streams show. */
   | { readonly type: 'ring_key'; readonly key: Uint8Array }
   | ({ readonly type: 'self_test' } & TestResult)
   /** Its sockets are closed. */
@@ -81,7 +81,7 @@ export type FromFence =
 export type FromWorker =
   | (FromFence & { readonly fence: number })
   /**
-   * The system calls are at hand. `wakeFd`: an eventfd that ends the thread's wait. The main thread writes to it after each message, and
+   * The system calls are loaded. `wakeFd`: an eventfd that ends the thread's wait. The main thread writes to it after each message, and
    * closes it after the thread's end.
    */
   | { readonly type: 'up'; readonly wakeFd: number }
@@ -112,9 +112,9 @@ export function createSharedMemory(): SharedMemory {
   return { counterBuffer: new SharedArrayBuffer(COUNTER_BYTES), statusBuffer: new SharedArrayBuffer(STATUS_BYTES) };
 }
 
-/** The place of each number of a fence's status. */
+/** The index of each number in a fence's shared status. */
 export const STATUS = {
-  /** Frames that wait for an answer about their peer. */
+  /** Frames that wait until their peer has been looked up. */
   waitingFrames: 0,
   /** Open streams, by who dialled. */
   streamsInbound: 1,
@@ -125,7 +125,7 @@ export const STATUS = {
   appSeals: 4,
   /** 1 while the kernel drops foreign packets (guard.ts). */
   floodGuard: 5,
-  /** 1 while the kernel's rules take the fence's lease. */
+  /** 1 while the kernel's rules have the hold. */
   hasHold: 6,
 } as const;
 
@@ -141,7 +141,7 @@ const YES = 2;
 
 const flagOf = (value: number): boolean | undefined => (value === UNKNOWN ? undefined : value === YES);
 
-/** The status of a fence, in memory that both threads read and write. Nobody has to ask for it, and each access is atomic. */
+/** The status of a fence, in memory that both threads read and write. Reading it needs no message, and each access is atomic. */
 export class FenceStatus {
   readonly #words: Int32Array;
 

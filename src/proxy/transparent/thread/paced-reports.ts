@@ -1,17 +1,17 @@
 /**
- * Keeps a crowd of reports from the main thread for a moment. At the start of a flood the main thread would spend as much CPU on them as the engine's
+ * Delays a burst of reports to the main thread for a moment. At the start of a flood the main thread would spend as much CPU on them as the engine's
  * thread needs to get through its backlog, and a fence often has one core for both.
  */
 import type { Timer, Timers } from '../../timers.ts';
 
-/** So many reports leave at once within PERIOD_MS. Further ones leave at its end. */
+/** This many reports are sent without delay in each PERIOD_MS. Further ones are sent at its end. */
 export const AT_ONCE = 5;
 export const PERIOD_MS = 100;
 
 export interface PacedReports<T> {
   /** The caller bounds how many it adds in a period. */
   add(report: T): void;
-  /** Sends what waits, and leaves no timer. */
+  /** Sends the delayed reports, and clears the timer. */
   flush(): void;
 }
 

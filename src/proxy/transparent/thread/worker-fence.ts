@@ -45,20 +45,20 @@ export interface WorkerFence {
   readonly status: FenceStatus;
   /** Filters the fence's UDP sockets. Stop it before they are closed. */
   readonly flood: FloodGuard;
-  /** The rejections that the main thread is told of. */
+  /** The rejections that are reported to the main thread. */
   readonly reports: PacedReports<Rejection>;
   post(message: FromFence): void;
   rules(): FenceRules;
   takeRules(rules: FenceRules): void;
   takePayloadRules(rules: PayloadRules): void;
   answered(address: string | undefined, upTo: number): void;
-  /** Whether frames wait that should be inspected soon (WorkerPayload). */
+  /** Whether queued frames should be inspected soon (WorkerPayload). */
   isUrgent(): boolean;
-  /** Decides the frames that have waited too long at `nowMs` of the loop. Returns when the next one has, by the same clock; undefined: none waits. */
+  /** Decides the frames that have waited too long at `nowMs` of the loop. Returns the next deadline on that clock, or undefined if no frame waits. */
   expire(nowMs: number): number | undefined;
 }
 
-/** `onWaiting`: a frame waits from now on, so `expire` must be called until none does. */
+/** `onWaiting` is called when a frame starts to wait for a lookup. From then on `expire` must be called until no frame waits. */
 export function createWorkerFence(
   thread: WorkerThread,
   start: FenceStart,
@@ -173,11 +173,11 @@ function prepareRules({ policy, admission, starting }: FenceRules): {
 interface WorkerPayload extends PayloadAccess {
   /** Takes effect with the next packet. */
   change(rules: PayloadRules): void;
-  /** Whether what waits to be inspected should be read soon (createInspectionWriter). */
+  /** Whether the frames in the inspection queues should be read soon (createInspectionWriter). */
   isUrgent(): boolean;
 }
 
-/** Without `queues` nothing is inspected. `now`: the clock of the sources. `onRingKey`: the members were seen to seal with this key. */
+/** Without `queues` nothing is inspected. `now` gives the frames their timestamps. `onRingKey` gets the key that the members were seen to encrypt with. */
 export function createWorkerPayload(
   rules: PayloadRules,
   queues: InspectionQueues | undefined,
@@ -189,7 +189,7 @@ export function createWorkerPayload(
   let quarantine: QuarantineSet | undefined;
   let reseal = false;
   const change = (next: PayloadRules): void => {
-    // The same keys stay one keyring, because what is known of them is kept by keyring.
+    // The same keys stay one keyring, because what the fence has learned about them is stored with that object.
     if (!sameKeys(keys, next.keys)) {
       keys = next.keys;
       keyring = keys.length > 0 ? createKeyring(keys) : undefined;

@@ -15,7 +15,7 @@ import { createWorkerFence, type WorkerFence, type WorkerThread } from './worker
 
 /** The longest wait, ms: it bounds how late a message is read if the eventfd were lost. */
 const WAIT_MAX_MS = 1_000;
-/** How late the status of a fence may be, ms. Not written at every turn, because there may be a hundred fences. */
+/** How late the status of a fence may be, ms. It is not written at every turn, because there may be a hundred fences. */
 const PUBLISH_MS = 100;
 
 interface OpenFence {
@@ -28,13 +28,13 @@ class EngineWorker {
   readonly #thread: WorkerThread;
   readonly #wakeFd: number;
   readonly #fences = new Map<number, OpenFence>();
-  /** Fences with frames that wait. */
+  /** Fences with frames that wait for a lookup. */
   readonly #waiting = new Map<number, WorkerFence>();
   #stopped = false;
   /** There may be a message. */
   #woken = false;
   #publishedMs = Number.NEGATIVE_INFINITY;
-  /** Whether the last turn changed what is not published yet. */
+  /** Whether the last turn may have changed a status that is not published yet. */
   #isBehind = true;
 
   constructor(port: MessagePort, thread: WorkerThread) {

@@ -1,4 +1,4 @@
-/** Shows the flood filter the datagrams that were queued before their socket had it. */
+/** Runs the flood filter on datagrams that were queued before the filter was attached to their socket. */
 import { letsIn, type ReceivedDatagram } from '../../flood/interpreter.ts';
 import { AF_INET } from '../syscalls.ts';
 import type { ReceiveBatch } from './batch.ts';

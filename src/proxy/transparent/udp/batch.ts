@@ -118,20 +118,20 @@ export class ReceiveBatch extends Batch {
   }
 }
 
-/** Is told of datagrams that the kernel did not take. */
+/** Is told about datagrams that the kernel did not take. */
 export interface SendFailures {
   /** `count` datagrams, from number `first` of the batch on, were not sent. */
   onFailure(errno: string, first: number, count: number): void;
 }
 
-/** Errors after which trying the next datagram is in vain. */
+/** Errors after which the next datagram would fail too. */
 const FULL: ReadonlySet<string> = new Set(['EAGAIN', 'ENOBUFS', 'ENOMEM']);
 
 /** Datagrams that are to leave one unconnected socket, in their order. Their bytes stay in the memory that they were received in. */
 export class SendBatch extends Batch {
   /** Datagrams added since the last flush. */
   count = 0;
-  /** Halves of the address of that memory: what is passed between functions stays a small integer, which costs no memory. */
+  /** Halves of the address of that memory: values passed between functions then stay small integers, which V8 does not allocate. */
   readonly #baseLow: number;
   readonly #baseHigh: number;
 

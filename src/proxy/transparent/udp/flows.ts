@@ -77,7 +77,7 @@ export class Flow implements Listed<Flow> {
   readonly peer: CachedPeer;
   /** Where the datagrams go. */
   readonly to: SocketAddress;
-  /** The same as a raw socket takes it: a sockaddr without a port. */
+  /** The destination as a raw socket takes it: a sockaddr without a port. */
   readonly sendTo: Int32Array;
   readonly headers: FlowHeaders;
   /** The revision of the local addresses by which the direction was decided. */

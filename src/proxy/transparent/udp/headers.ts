@@ -23,7 +23,7 @@ const VERSION_4 = 0x4500_0000;
 const VERSION_6 = 0x6000_0000;
 const HOPS_AND_UDP = (HOP_LIMIT << 8) | PROTOCOL_UDP;
 
-/** The largest datagram that the 16-bit lengths of either family can say. */
+/** The largest datagram that the 16-bit length fields of either family allow. */
 const LENGTH_MAX = 65_535;
 /** IPv6 and IPv4 minimum MTUs: a smaller figure from the kernel is not believed, or fragments would have no room. */
 const MTU_MIN = 576;

@@ -33,7 +33,7 @@ export interface OpenPackets {
 export function openPackets(fence: WorkerFence): OpenPackets {
   const { start, context } = fence;
   const { calls, loop, batches } = fence.thread;
-  // The thread may have started before the process had the right.
+  // The thread may have started before the process raised the capability.
   takeNetRaw(calls);
   const sockets: number[] = [];
   const senders: PacketSender[] = [];
@@ -201,7 +201,7 @@ export class PacketPath implements SenderEvents {
     }
   }
 
-  /** The filter is for what comes from the network. What may be the app's own is judged as usual. */
+  /** The filter applies only to datagrams from the network. One that may come from the app is judged as usual. */
   #isDroppedBy(filter: Uint32Array, i: number): boolean {
     const { received } = this.#options;
     const destinationAt = destinationOf(received, i);
@@ -231,7 +231,7 @@ export class PacketPath implements SenderEvents {
     this.#send(flow, gate, at, sender, arrivedMs);
   }
 
-  /** Sends what the gate says, from the memory of the datagram at `payloadAt`: the label header is written before the body. */
+  /** Sends the gate's output, from the memory of the datagram at `payloadAt`: the label header is written before the body. */
   #send(flow: Flow, gate: PacketGate, payloadAt: number, sender: Sender, nowMs: number): void {
     const { memory } = this.#options.received;
     const { header, prefixed } = gate;
@@ -290,7 +290,7 @@ export class PacketPath implements SenderEvents {
     this.#outbound = 0;
   }
 
-  /** Copies the datagram that is judged now, because the next batch overwrites its memory. Returns what judges it again. */
+  /** Copies the datagram that is judged now, because the next batch overwrites its memory. Returns a function that judges it again. */
   readonly #keep = (): (() => void) => {
     const { received } = this.#options;
     const at = received.payloadAt(this.#current);

@@ -162,7 +162,7 @@ function reasonOf(errno: string): DropReason {
   return 'send_failed';
 }
 
-/** How long an answer counts, ms: path MTU discovery and routes may change it. */
+/** How long a route's MTU is cached, ms: path MTU discovery and routes may change it. */
 const REMEMBER_MS = 5_000;
 /** Destinations that are remembered; the oldest goes first. */
 const DESTINATIONS_MAX = 1_024;

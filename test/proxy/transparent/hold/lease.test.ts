@@ -3,6 +3,7 @@ import t from 'tap';
 import { NO_ADMISSION_RULES } from '../../../../src/policy/admission.ts';
 import type { PolicySettings } from '../../../../src/policy/decide.ts';
 import type { Absence, FenceRules, HoldSettings } from '../../../../src/proxy/engine.ts';
+import { CHANGES_PER_STEP, STEPS_PER_ROUND } from '../../../../src/proxy/transparent/hold/kernel-sync.ts';
 import { keepLease, RENEW_EVERY_MS, STEADY_MS } from '../../../../src/proxy/transparent/hold/lease.ts';
 import {
   FACTS,
@@ -12,7 +13,6 @@ import {
   ORDER,
   writeOrder,
 } from '../../../../src/proxy/transparent/hold/messages.ts';
-import { CHANGES_PER_STEP, STEPS_PER_ROUND } from '../../../../src/proxy/transparent/hold/teller.ts';
 
 const POLICY = { stage: 'enforce', sends: 'none', takes: 'none', wire: 'none' } as PolicySettings;
 const nameOf = (order: number) => Object.entries(ORDER).find(([, value]) => value === order)?.[0];

@@ -133,7 +133,7 @@ t.test('options', async (t) => {
   matches(t, why({}, { uid: 1337 }), /Istio/);
   matches(t, why({}, { uid: 0 }), /uid 0 /);
   matches(t, why({ proxyPort: 7950 }), /7950 is a gossip port/);
-  matches(t, why({ port: 70_000 }), /70000 is no port/);
+  matches(t, why({ port: 70_000 }), /70000 is not a valid port/);
   matches(t, why({ fence: 'a"; flush ruleset' }), /fence name/, 'nothing gets into the rules by a name');
   matches(t, why({ port: 8301 }), /^port of the fence lan: 8301 is taken: the fence traces has it as port$/);
   matches(t, why({ peerPorts: [8301] }), /^port of the fence lan: 8301 is taken.* as peerPorts$/);
@@ -171,9 +171,9 @@ t.test('tables of others', async (t) => {
   matches(t, refuseOtherTable(table('logs', 'metrics'), traces), /rules of the fence "logs" and "metrics"/);
   t.equal(refuseOtherTable(table('logs', 'traces'), traces), undefined, 'a fence was taken out of the file');
   t.equal(refuseOtherTable(table('traces'), [{ fence: 'logs' }, ...traces]), undefined, 'or added to it');
-  matches(t, refuseOtherTable(table(), traces), /no fence made/);
+  matches(t, refuseOtherTable(table(), traces), /Ringfence did not create/);
   const elsewhere = `${table()}table ip z {\n\tcomment "ringfence fence=traces"\n}\n`;
-  matches(t, refuseOtherTable(elsewhere, traces), /no fence made/, "another table's comment is no proof");
+  matches(t, refuseOtherTable(elsewhere, traces), /Ringfence did not create/, "another table's comment is no proof");
 });
 
 t.test('mesh proxies', async (t) => {

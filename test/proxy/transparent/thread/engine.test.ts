@@ -295,7 +295,7 @@ t.test('it is woken through its own descriptor alone, however late the process i
   t.teardown(() => rmSync(dir, { recursive: true }));
   const before = eventfds();
   const thread = startThread({ onMessage: () => undefined, onDeath: (why) => t.fail(why) });
-  thread.hold(true);
+  thread.keepAlive(true);
   t.equal(await thread.up, undefined);
   // Every thread of node's pool is busy for a while, as it is with names that do not resolve.
   const busy = Promise.all(

@@ -1,5 +1,5 @@
 /**
- * Sends a TCP SYN from an address of this network namespace to the same address, and watches for the answer. It uses a raw socket, so no socket ends
+ * Sends a TCP SYN from an address of this network namespace to the same address, and watches for the answer. It uses a raw socket, so no socket completes
  * the handshake: the kernel resets it, and the listener never accepts a connection.
  */
 import { randomFillSync } from 'node:crypto';
@@ -21,9 +21,9 @@ const ACK = 0x10;
 const DISCARDS_MAX = 4_096;
 const scratch = Buffer.alloc(64);
 
-export interface Knock {
+export interface SynProbe {
   readonly family: Family;
-  /** 16 bytes, as everywhere. */
+  /** 16 bytes (protocol/address.ts). */
   readonly address: Uint8Array;
   readonly sourcePort: number;
   readonly port: number;
@@ -31,8 +31,8 @@ export interface Knock {
   readonly mayBeRefused: boolean;
 }
 
-/** `fd` is a raw socket of IPPROTO_TCP that is bound to the address. Returns what tells whether the answer has come. Throws a SystemError. */
-export function knock(calls: Syscalls, fd: number, options: Knock): () => boolean {
+/** `fd` is a raw socket of IPPROTO_TCP that is bound to the address. Returns a function that says whether the answer has come. Throws a SystemError. */
+export function sendSynProbe(calls: Syscalls, fd: number, options: SynProbe): () => boolean {
   const refusal = attachFilter(calls, fd, answerFilter(options));
   if (refusal !== undefined) throw new SystemError('socket filter', refusal);
   // Before the filter, the socket got a copy of every segment in the namespace.
@@ -41,7 +41,7 @@ export function knock(calls: Syscalls, fd: number, options: Knock): () => boolea
   return () => calls.peek(fd) > 0;
 }
 
-function synOf({ family, address, sourcePort, port }: Knock): Buffer {
+function synOf({ family, address, sourcePort, port }: SynProbe): Buffer {
   const syn = Buffer.alloc(TCP_HEADER_BYTES);
   syn.writeUInt16BE(sourcePort, AT.sourcePort);
   syn.writeUInt16BE(port, AT.port);
@@ -59,7 +59,7 @@ function synOf({ family, address, sourcePort, port }: Knock): Buffer {
 }
 
 /** Lets only the answer through. A raw socket sees the IP header of IPv4, but not that of IPv6. */
-function answerFilter({ family, sourcePort, port, mayBeRefused }: Knock): Buffer {
+function answerFilter({ family, sourcePort, port, mayBeRefused }: SynProbe): Buffer {
   const tcpAt = family === 4 ? IPV4_HEADER_BYTES : 0;
   const program = new BpfProgram();
   program.add(BPF.loadWord, tcpAt + AT.sourcePort);

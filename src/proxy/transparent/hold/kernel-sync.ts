@@ -1,42 +1,42 @@
-/** Keeps the kernel's knowledge of a fence's stage and members current, and finds the members whose marks do not arrive. It works in small steps. */
+/** Keeps the kernel's copy of a fence's facts and members up to date, and finds the members whose marks do not arrive. It works in small steps. */
 import { wireDialect } from '../../../policy/stage.ts';
 import type { FenceRules, HoldSettings } from '../../engine.ts';
 import type { HoldChannel } from './channel.ts';
 import { type Fact, factOrder, ORDER } from './messages.ts';
 
-/** Changes that one step tells. A gateway's fences share a thread, and all of their steps together must take far less time than a lease lasts. */
+/** The most changes that one step sends. A gateway's fences share a thread, and all of their steps together must take far less time than a lease lasts. */
 export const CHANGES_PER_STEP = 128;
-/** Steps of a round, in which everything is told again and the members' marks are tested: some 20 s. The kernel forgets members after 15 minutes. */
+/** Steps of a round, in which everything is sent again and the members' marks are tested: some 20 s. The kernel forgets members after 15 minutes. */
 export const STEPS_PER_ROUND = 100;
 
-export interface Teller {
+export interface KernelSync {
   step(rules: FenceRules): void;
-  /** The kernel knows nothing any more. */
+  /** Call it when the kernel has lost its state. The next steps send everything again. */
   forget(): void;
 }
 
 /** The order that applies to each member's address. */
 type Orders = ReadonlyMap<string, number>;
 
-/** `onUnmarked` gets the addresses without marks once they are known, and whenever they change. One counts after two rounds, because a new member has sent nothing yet. */
-export function createTeller(
+/** `onUnmarked` gets the addresses without marks once they are known, and whenever they change. An address counts only after two rounds, because a new member has sent nothing yet. */
+export function createKernelSync(
   channel: HoldChannel,
   settings: HoldSettings,
   onUnmarked: (addresses: readonly string[]) => void,
-): Teller {
-  let told: FenceRules | undefined;
+): KernelSync {
+  let sentRules: FenceRules | undefined;
   let orders: Orders = new Map();
   const changes = new Map<string, number>();
   let round = { steps: 0, addresses: [] as readonly string[], unmarked: [] as string[] };
   let unmarkedBefore: ReadonlySet<string> | undefined;
   let reported: string | undefined;
 
-  const tellFacts = (rules: FenceRules) => {
+  const sendFacts = (rules: FenceRules) => {
     for (const [fact, holds] of factsOf(rules, settings)) channel.give(factOrder(fact, holds));
   };
   const take = (rules: FenceRules) => {
-    told = rules;
-    tellFacts(rules);
+    sentRules = rules;
+    sendFacts(rules);
     const before = orders;
     orders = settings.whenDown === 'closed' ? new Map() : memberOrders(rules);
     for (const address of before.keys()) if (!orders.has(address)) changes.set(address, ORDER.removeMember);
@@ -45,26 +45,26 @@ export function createTeller(
   const beginRound = () => {
     const twice = unmarkedBefore && round.unmarked.filter((address) => unmarkedBefore?.has(address));
     // A ring at `observe` sends no marks, so a round there shows nothing.
-    unmarkedBefore = round.steps > 0 && told?.policy.stage !== 'observe' ? new Set(round.unmarked) : undefined;
+    unmarkedBefore = round.steps > 0 && sentRules?.policy.stage !== 'observe' ? new Set(round.unmarked) : undefined;
     if (twice !== undefined && twice.join() !== reported) onUnmarked(twice);
     reported = twice?.join();
     round = { steps: 0, addresses: [...orders.keys()], unmarked: [] };
   };
-  const goOnWithRound = (rules: FenceRules) => {
+  const continueRound = (rules: FenceRules) => {
     const size = Math.ceil(round.addresses.length / STEPS_PER_ROUND);
     for (const address of round.addresses.slice(round.steps * size, (round.steps + 1) * size)) {
       const order = orders.get(address);
       if (order !== undefined && !channel.giveAbout(order, address)) round.unmarked.push(address);
     }
     if (++round.steps < STEPS_PER_ROUND) return;
-    // While a gateway is updated, the one that leaves may have told the kernel something else.
-    tellFacts(rules);
+    // While a gateway is updated, the old process may have set other facts.
+    sendFacts(rules);
     beginRound();
   };
   return {
     step(rules) {
-      const isFirst = told === undefined;
-      if (rules !== told) take(rules);
+      const isFirst = sentRules === undefined;
+      if (rules !== sentRules) take(rules);
       let left = CHANGES_PER_STEP;
       for (const [address, order] of changes) {
         if (left-- === 0) break;
@@ -72,10 +72,10 @@ export function createTeller(
         channel.giveAbout(order, address);
       }
       if (isFirst) beginRound();
-      else goOnWithRound(rules);
+      else continueRound(rules);
     },
     forget() {
-      told = undefined;
+      sentRules = undefined;
       orders = new Map();
     },
   };
@@ -86,7 +86,8 @@ function factsOf({ policy }: FenceRules, settings: HoldSettings): readonly (read
   const { stage, sends, takes, wire } = policy;
   const { whenDown, dscpMarks, opensAtObserve } = settings;
   const translates = stage !== 'observe' && wireDialect(stage, wire) !== sends;
-  // Past a fence that translates, frames would come in the wrong dialect and be lost. They had better wait for it, unless marks can tell the peers.
+  // Frames that bypass a fence which adds or strips the label would arrive in the wrong label mode and be lost. So they wait for the fence, unless
+  // marks can tell the peers to leave the label out.
   const canPass = !translates || (sends === 'none' && dscpMarks);
   const holds = stage !== 'observe' && whenDown !== 'closed' && canPass;
   const sendsMarks = holds && dscpMarks;
