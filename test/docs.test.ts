@@ -6,11 +6,11 @@ import t from 'tap';
 import { parse } from 'yaml';
 import { withSettings } from '../scripts/settings-table.ts';
 import { parseConfig } from '../src/config/load.ts';
+import { METRICS } from '../src/metrics/fence-metrics.ts';
+import { GATEWAY_METRICS, RING_METRICS } from '../src/metrics/ring-metrics.ts';
 import { DROP_REASONS } from '../src/policy/counters.ts';
 import { REASON_SENTENCES, REJECT_REASONS } from '../src/policy/reason.ts';
 import { INSPECTION_SKIP_REASONS } from '../src/proxy/inspection/queue.ts';
-import { METRICS } from '../src/telemetry/metrics/metrics.ts';
-import { GATEWAY_METRICS, RING_METRICS } from '../src/telemetry/metrics/ring-metrics.ts';
 import { WEBHOOK_METRICS } from '../src/webhook/metrics.ts';
 import { containing, matches } from './matches.ts';
 

@@ -12,7 +12,23 @@ const SRC = path.join(ROOT, 'src');
 /** The rooms of src: each may import from those before it. */
 const ROOMS = [
   ...['process', 'terminal', 'protocol', 'policy', 'gossip', 'proxy', 'kubernetes', 'config', 'discovery', 'adoption'],
-  ...['identity', 'telemetry', 'admin', 'fence', 'gateway', 'sidecar', 'webhook', 'inspect', 'demo', 'cli', 'page'],
+  ...[
+    'probe',
+    'identity',
+    'telemetry',
+    'fence',
+    'ring',
+    'metrics',
+    'admin',
+    'run',
+    'gateway',
+    'sidecar',
+    'webhook',
+    'inspect',
+    'demo',
+    'cli',
+    'page',
+  ],
 ];
 /** Folders without I/O and clock: `now` is an argument. All that they hold is tested by its own tests (scripts/test.mjs). */
 const PURE = ['protocol/', 'policy/', 'gossip/', 'inspect/capture/', 'adoption/readiness/'];

@@ -4,13 +4,16 @@ import type { Belonging } from '../adoption/readiness/belonging.ts';
 import type { Evidence, ProbeLeg } from '../adoption/readiness/evidence.ts';
 import { marksOf } from '../adoption/readiness/marks.ts';
 import type { Step } from '../adoption/readiness/readiness.ts';
+import type { FenceState } from '../fence/state.ts';
+import { nextStage, readyToAdvance } from '../fence/state.ts';
+import { sourceText } from '../policy/source.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../policy/stage.ts';
 import { escapeBytes, escapeText } from '../protocol/codec/text.ts';
-import type { FenceState, ProcessState } from '../telemetry/fence-state.ts';
-import { judgedMembers } from '../telemetry/ring-members.ts';
+import { judgedMembers } from '../ring/members.ts';
 import { time, timeOrNull } from './http.ts';
 import { showUnlabelled } from './peers.ts';
 import { showAgainst } from './stage-change.ts';
+import type { ProcessState } from './state.ts';
 
 /** Rows of members and of fall-backs that one answer holds. */
 export const ADOPTION_ROWS_MAX = 1_000;
@@ -70,17 +73,6 @@ function fullOf(fence: FenceState) {
   };
 }
 
-/** The stage above the present one; undefined where the fence cannot be higher. */
-export function nextStage({ config, adoption }: FenceState): Stage | undefined {
-  const next = STAGES[STAGE_INDEX[adoption.machine.stage()] + 1];
-  return next !== undefined && STAGE_INDEX[next] <= STAGE_INDEX[config.ceiling?.stage ?? 'enforce'] ? next : undefined;
-}
-
-export function readyToAdvance(fence: FenceState): boolean {
-  const next = nextStage(fence);
-  return next !== undefined && fence.adoption.evidence.step(next).readiness === 'safe';
-}
-
 /** Every other stage that the fence can be at, in order. */
 function possibleSteps({ config, adoption }: FenceState): readonly Stage[] {
   const top = STAGE_INDEX[config.ceiling?.stage ?? 'enforce'];
@@ -107,8 +99,8 @@ export function showFallbacks({ adoption }: FenceState, limit: number) {
 
 /** Each name of `admit.dns`, the ring's pods, and what they last answered. */
 export function showDns({ adoption }: FenceState) {
-  return adoption.admission.names().map(({ name, lastSuccessMs, problem, addresses }) => ({
-    name: escapeText(name),
+  return adoption.admission.sources().map(({ lastSuccessMs, problem, addresses, ...source }) => ({
+    name: escapeText(sourceText(source)),
     lastSuccess: timeOrNull(lastSuccessMs),
     problem: problem ?? null,
     addresses,

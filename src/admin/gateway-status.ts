@@ -1,43 +1,35 @@
 /** What `/api/v1/status` of a gateway says besides its fences: rings first, then pods by name, then the API server. Keys are part of the API. */
 
-import { onceEach } from '../adoption/readiness/marks.ts';
-import {
-  type Objection,
-  objectionText,
-  type Readiness,
-  type Step,
-  unmarkedNote,
-} from '../adoption/readiness/readiness.ts';
+import { type Objection, objectionText } from '../adoption/readiness/readiness.ts';
+import { type FenceState, otherPortsNote } from '../fence/state.ts';
 import { KEYS_MISMATCH_TEXT } from '../gossip/key-fit.ts';
 import { alarmText, warningText } from '../gossip/merge/merged-rings.ts';
-import { STAGE_INDEX, STAGES, type Stage } from '../policy/stage.ts';
-import { type FenceState, otherPortsNote, type ProcessState } from '../telemetry/fence-state.ts';
-import {
-  findingsOf,
-  type GatewayState,
-  type LocalPodState,
-  type LocalRing,
-  ringsOf,
-} from '../telemetry/gateway-state.ts';
+import { STAGES, type Stage } from '../policy/stage.ts';
+import type { FenceReading } from '../ring/fence-reading.ts';
+import type { RingStep } from '../ring/next-step.ts';
+import type { RingReport } from '../ring/report.ts';
+import type { GatewayState, LocalPodState } from '../telemetry/gateway-state.ts';
 import type { PeerText } from '../telemetry/peer-text.ts';
 import type { RejectionRow } from '../telemetry/recent-rejections.ts';
-import { nextStage } from './adoption.ts';
 import { awayStatus, marksStatus } from './hold.ts';
 import { time, timeOrNull } from './http.ts';
 import { appLabelNote, failedJoinsNote } from './notes.ts';
+import type { ProcessState } from './state.ts';
 
 /** Findings, objections and rejected peers that are listed for a ring. */
 const ROWS_MAX = 5;
-/** Rejections of a fence that are looked through, and how old they may be, ms. */
-const REJECTIONS_MAX = 100;
+/** How old a listed rejection may be, ms. */
 const LATELY_MS = 600_000;
 
-export function gatewayStatus(gateway: GatewayState, state: ProcessState) {
+export async function gatewayStatus(gateway: GatewayState, state: ProcessState) {
+  const reports = new Map((await state.rings.reports()).map((report) => [report.id, report]));
   const pods = gateway.pods();
   const { isKnown, lastAnswerMs, problem } = gateway.apiServer();
+  // A ring whose pods on this node have no fence is shown too.
+  const names = [...new Set([...reports.keys(), ...pods.flatMap(({ rings }) => rings)])].sort();
   return {
     node: gateway.node,
-    rings: withPods(ringsOf(state.fences), pods).map((ring) => ringStatus(ring, pods, gateway)),
+    rings: names.map((name) => ringStatus(name, reports.get(name), pods, gateway)),
     pods: podsStatus(pods, state),
     apiServer: { isKnown, lastAnswer: timeOrNull(lastAnswerMs), problem: problem ?? null },
     away: awayStatus(state.fences),
@@ -52,14 +44,6 @@ export function podsStatus(pods: readonly LocalPodState[], { fences, notReady }:
     why: why ?? null,
     problems: [...faults, ...fencesOf(name, fences).flatMap((fence) => problemsOf(fence, notReady))],
   }));
-}
-
-/** Rings of which no member here has a fence are shown too. */
-function withPods(rings: readonly LocalRing[], pods: readonly LocalPodState[]): readonly LocalRing[] {
-  const known = new Set(rings.map(({ cluster }) => cluster));
-  const others = new Set(pods.flatMap((pod) => pod.rings).filter((cluster) => !known.has(cluster)));
-  const all = [...rings, ...[...others].map((cluster) => ({ cluster, fences: [] }))];
-  return all.sort((a, b) => (a.cluster < b.cluster ? -1 : 1));
 }
 
 function fencesOf(pod: string, fences: readonly FenceState[]): readonly FenceState[] {
@@ -82,79 +66,45 @@ export function problemsOf(fence: FenceState, notReady: ProcessState['notReady']
   ];
 }
 
-function ringStatus(ring: LocalRing, pods: readonly LocalPodState[], gateway: GatewayState) {
-  const { cluster, fences } = ring;
-  const nowMs = fences[0]?.context.now() ?? 0;
+function ringStatus(
+  cluster: string,
+  report: RingReport | undefined,
+  pods: readonly LocalPodState[],
+  gateway: GatewayState,
+) {
+  const { fences = [], alarms = [], warnings = [], nowMs = 0, next, marks } = report ?? {};
   const ours = pods.filter(({ rings }) => rings.includes(cluster));
-  const { alarms, warnings } = findingsOf(ring, nowMs) ?? { alarms: [], warnings: [] };
-  const stages = fences.map(({ adoption }) => adoption.machine.stage());
   return {
     name: cluster,
     pods: { total: ours.length, fenced: ours.filter(({ state }) => state === 'fenced').length },
     stages: Object.fromEntries(
       STAGES.flatMap((stage) => {
-        const count = stages.filter((one) => one === stage).length;
+        const count = fences.filter((fence) => fence.stage === stage).length;
         return count === 0 ? [] : [[stage, count]];
       }),
     ) as Partial<Record<Stage, number>>,
-    mergeAlarms: { total: alarms.length, shown: alarms.slice(0, ROWS_MAX).map(alarmText) },
+    mergeAlarms: { total: alarms.length, shown: alarms.slice(-ROWS_MAX).reverse().map(alarmText) },
     mergeWarnings: { total: warnings.length, shown: warnings.slice(0, ROWS_MAX).map(warningText) },
     doubt: gateway.doubts().get(cluster) ?? null,
-    next: nextStep(fences, gateway),
+    next: next === undefined ? null : nextStatus(next, gateway),
     rejected: rejectedPeers(fences, nowMs, gateway),
-    marks: marksStatus(fences),
+    marks: marksStatus(marks, fences.length),
   };
 }
 
-/** The next step of the fences that are furthest behind; null where there is none. */
-function nextStep(fences: readonly FenceState[], { peerText }: GatewayState) {
-  const lowest = Math.min(...fences.map(({ adoption }) => STAGE_INDEX[adoption.machine.stage()]));
-  const behind = fences.filter(({ adoption }) => STAGE_INDEX[adoption.machine.stage()] === lowest);
-  const steps = behind.flatMap((fence) => {
-    const to = nextStage(fence);
-    return to === undefined ? [] : { ...fence.adoption.evidence.step(to), fence: fence.config.name };
-  });
-  const [first] = steps;
-  if (first === undefined) return null;
-  const { readiness, against, marksNotes } = joinSteps(steps);
-  const machines = behind.map(({ adoption }) => adoption.machine);
+function nextStatus(
+  { to, readiness, fences, safe, againstTotal, against, auto, waitsFor, marksNote }: RingStep,
+  { peerText }: GatewayState,
+) {
   return {
-    to: first.to,
-    readiness,
-    /** How many fences the step is ahead of, and for how many of them it is safe. */
-    fences: steps.length,
-    safe: steps.filter(({ readiness }) => readiness === 'safe').length,
-    againstTotal: against.length,
+    ...{ to, readiness, fences, safe, againstTotal },
     against: against
       .slice(0, ROWS_MAX)
       .map(({ objection, fences }) => ({ text: sayObjection(objection, peerText), cuts: objection.cuts, fences })),
-    auto: machines.every((machine) => machine.auto()),
-    waitsFor: machines.map((machine) => machine.waitsFor()).find((text) => text !== undefined) ?? null,
-    /** What the step would cost where marks do not arrive. It does not stand against the step. */
-    marksNote: marksNotes[0] ?? null,
+    auto,
+    waitsFor: waitsFor ?? null,
+    marksNote: marksNote ?? null,
   };
-}
-
-/** The same step of several fences as one: the worst readiness, each objection once with the fences that have it, and one note on marks. */
-export function joinSteps(steps: readonly (Step & { readonly fence: string })[]) {
-  // Most fences say the same of the same member; figures in their texts differ.
-  const objections = new Map<string, { objection: Objection; readonly fences: string[] }>();
-  for (const { fence, against } of steps) {
-    for (const objection of against) {
-      const key = JSON.stringify([objection.code, objection.name, objection.address, objection.port]);
-      const known = objections.get(key) ?? { objection, fences: [] };
-      if (objection.cuts && !known.objection.cuts) known.objection = objection;
-      if (!known.fences.includes(fence)) known.fences.push(fence);
-      objections.set(key, known);
-    }
-  }
-  const against = [...objections.values()].sort(
-    (a, b) => Number(b.objection.cuts) - Number(a.objection.cuts) || b.fences.length - a.fences.length,
-  );
-  const verdicts = new Set(steps.map((step) => step.readiness));
-  const readiness: Readiness = verdicts.has('unsafe') ? 'unsafe' : verdicts.has('unknown') ? 'unknown' : 'safe';
-  const marksNotes = unmarkedNote(onceEach(steps.flatMap(({ unmarked = [] }) => unmarked)));
-  return { readiness, against, marksNotes } as const;
 }
 
 /** Whom gossip does not name, or the rules do not, may be known as a pod. */
@@ -166,9 +116,9 @@ function sayObjection(row: Objection, peerText: PeerText): string {
 }
 
 /** Whom the fences of a ring rejected lately, or would at the next stage: each peer once for a reason. */
-function rejectedPeers(fences: readonly FenceState[], nowMs: number, { peerText }: GatewayState) {
+function rejectedPeers(fences: readonly FenceReading[], nowMs: number, { peerText }: GatewayState) {
   const peers = new Map<string, RejectionRow[]>();
-  for (const row of fences.flatMap(({ rejections }) => rejections.rejections(REJECTIONS_MAX))) {
+  for (const row of fences.flatMap(({ rejections }) => rejections)) {
     if (nowMs - row.lastMs > LATELY_MS) continue;
     const key = `${row.peer.address} ${row.reason} ${row.wouldRejectAt ?? ''}`;
     peers.set(key, [...(peers.get(key) ?? []), row]);

@@ -1,8 +1,8 @@
 /** What the status says of the hold, for one fence or for several: that they were away, and whose marks arrive. Keys are part of the API. */
-import { joinMarks, type Marks, marksOf } from '../adoption/readiness/marks.ts';
+import type { Marks } from '../adoption/readiness/marks.ts';
 import { membersText, spanText, whoText } from '../adoption/readiness/readiness.ts';
+import type { FenceState } from '../fence/state.ts';
 import { agoMs, awayOf, awayText, awayToTell } from '../telemetry/away.ts';
-import type { FenceState } from '../telemetry/fence-state.ts';
 import { time } from './http.ts';
 
 /** Members without marks that are listed; /api/v1/adoption has all. */
@@ -23,17 +23,11 @@ export function awayNote(fences: readonly FenceState[]): string[] {
   return [`WAS AWAY: until ${spanText(agoMs(away, fences))} ago, ${awayText(away, fences.length)}.`];
 }
 
-/** Of the fences of one ring. */
-export function marksAt(fences: readonly FenceState[]): Marks | undefined {
-  return joinMarks(fences.flatMap(({ adoption }) => marksOf(adoption.evidence.situation()) ?? []));
-}
-
 /** Null where marks play no part, and while nothing is known of them. `note` is null where nothing would be lost. */
-export function marksStatus(fences: readonly FenceState[]) {
-  const marks = marksAt(fences);
+export function marksStatus(marks: Marks | undefined, fences: number) {
   if (marks === undefined) return null;
   const { arriving, missing, losses } = marks;
-  const [note = null] = marksNote(marks, fences.length);
+  const [note = null] = marksNote(marks, fences);
   return {
     arriving: arriving.length,
     missing: { total: missing.length, shown: missing.slice(0, MISSING_MAX).map(whoText) },

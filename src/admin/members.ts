@@ -1,5 +1,6 @@
 /** `/api/v1/members` as a value: the ring as gossip tells it. What others chose is escaped. */
 
+import type { FenceState } from '../fence/state.ts';
 import type { KvInstance, KvKey } from '../gossip/instances.ts';
 import type { MemberView } from '../gossip/members.ts';
 import {
@@ -15,8 +16,7 @@ import { formatEndpoint } from '../protocol/address.ts';
 import { escapeBytes, escapeText } from '../protocol/codec/text.ts';
 import { decodeNodeMeta } from '../protocol/dskit.ts';
 import { NODE_META_MAX_BYTES } from '../protocol/limits.ts';
-import type { FenceState } from '../telemetry/fence-state.ts';
-import { type JudgedMember, judgedMembers } from '../telemetry/ring-members.ts';
+import { type JudgedMember, judgedMembers } from '../ring/members.ts';
 import { time, timeOrNull } from './http.ts';
 
 /** Rows that one answer holds of each list of a fence. */

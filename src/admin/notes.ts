@@ -2,19 +2,18 @@
 
 import type { Evidence } from '../adoption/readiness/evidence.ts';
 import { spanText, whoText } from '../adoption/readiness/readiness.ts';
-import type { DnsName } from '../discovery/resolver.ts';
+import type { SourceStatus } from '../discovery/resolver.ts';
+import { type FenceState, guardsOutbound, otherPortsNote } from '../fence/state.ts';
 import { appLabelMismatch } from '../gossip/app-label.ts';
-import { KEYS_MISMATCH_TEXT } from '../gossip/key-fit.ts';
 import { PARTING_TEXT } from '../gossip/merge/merged-rings.ts';
-import { whyText } from '../gossip/seals.ts';
 import { NOT_LISTED_YET } from '../policy/reason.ts';
-import { isPodsName, listingOf } from '../policy/ring-pods.ts';
+import { listingOf } from '../policy/source.ts';
 import type { Stage } from '../policy/stage.ts';
 import { escapeText } from '../protocol/codec/text.ts';
-import { type FenceState, guardsOutbound, otherPortsNote } from '../telemetry/fence-state.ts';
 import { dnsText, type PeerText } from '../telemetry/peer-text.ts';
+import type { EncryptionStatus } from './encryption.ts';
+import { encryptionNotes } from './encryption.ts';
 import { time } from './http.ts';
-import type { EncryptionStatus } from './status.ts';
 
 /** Members or addresses that have a note of their own; the others are counted in one more. */
 const LINES_MAX = 5;
@@ -119,7 +118,7 @@ function leftDnsNotes({ config, adoption, context }: FenceState): string[] {
     dns: ['TO WHO LEFT DNS', 'left it'],
     pods: ['TO AN OLD ADDRESS OF A POD', 'was last listed'],
     both: ['TO WHO IS NO LONGER LISTED', 'went'],
-  }[listingOf(config.dns)];
+  }[listingOf(config.sources)];
   return bounded(
     adoption.evidence.leftDns(),
     (row) =>
@@ -139,12 +138,12 @@ const PROBLEM_BYTES = 300;
 /** Names in DNS that admit nobody or whose answers are old, and peers that only DNS keeps out. */
 export function dnsNotes(fence: FenceState, peerText: PeerText): string[] {
   return [
-    ...fence.adoption.admission.names().flatMap((one) => (isPodsName(one.name) ? podsNote(one) : nameNote(one))),
+    ...fence.adoption.admission.sources().flatMap((one) => (one.kind === 'pods' ? podsNote(one) : nameNote(one))),
     ...unlistedNote(fence, peerText),
   ];
 }
 
-function nameNote({ name, lastSuccessMs, problem, addresses }: DnsName): string[] {
+function nameNote({ name, lastSuccessMs, problem, addresses }: SourceStatus): string[] {
   const what = `DNS name ${escapeText(name)}`;
   const why = problem === undefined ? '' : ` (${escapeText(problem, PROBLEM_BYTES)})`;
   if (lastSuccessMs === 0) return [`${what} has not answered yet${why}: nobody is admitted by it.`];
@@ -156,12 +155,12 @@ function nameNote({ name, lastSuccessMs, problem, addresses }: DnsName): string[
   ];
 }
 
-function podsNote({ name, lastSuccessMs, problem, addresses }: DnsName): string[] {
+function podsNote({ name, lastSuccessMs, problem, addresses }: SourceStatus): string[] {
   const why = problem === undefined ? '' : ` (${escapeText(problem, PROBLEM_BYTES)})`;
-  if (addresses === 0) return [`No ${escapeText(name)} are known${why}: nobody is admitted as one.`];
+  if (addresses === 0) return [`No pods of ${escapeText(name)} are known${why}: nobody is admitted as one.`];
   if (why === '') return [];
   return [
-    `The ${escapeText(name)} cannot be watched${why}: the ${addresses} addresses of ${time(lastSuccessMs)} stay admitted.`,
+    `The pods of ${escapeText(name)} cannot be watched${why}: the ${addresses} addresses of ${time(lastSuccessMs)} stay admitted.`,
   ];
 }
 
@@ -206,20 +205,4 @@ function ringNotes({ inspection: { gossip }, context }: FenceState): string[] {
         ]
       : []),
   ];
-}
-
-export function encryptionNotes({ keys, reseal, problem, keysMismatch, peers }: EncryptionStatus): string[] {
-  const notes: string[] = [];
-  if (keysMismatch === true) notes.push(`WRONG GOSSIP KEYS: ${KEYS_MISMATCH_TEXT}.`);
-  if (problem !== null) notes.push(`The gossip keys that were read before stay in use: ${problem}.`);
-  if (peers.apart > 0) {
-    const [count, who] = peers.apart === 1 ? ['1 peer is', 'it'] : [`${peers.apart} peers are`, 'each of them'];
-    notes.push(`${count} apart from the app in encrypted gossip, ${who} for one reason: ${whyText({ keys, reseal })}.`);
-  }
-  if (keys === 0 && peers.unknown > 0) {
-    notes.push(
-      `Whether the app and ${peers.unknown} peers can open each other's encrypted gossip is unknown: no telling answer was seen.`,
-    );
-  }
-  return notes;
 }

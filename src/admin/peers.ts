@@ -1,10 +1,10 @@
 /** `/api/v1/peers` and `/api/v1/rejections` as values: what a fence remembers of peers, and whom it rejected lately. */
 
+import { type FenceState, peerRecords } from '../fence/state.ts';
 import type { PeerRecord } from '../gossip/peers.ts';
 import type { SealedPeer } from '../gossip/seals.ts';
 import { REASON_SENTENCES, REJECT_REASONS } from '../policy/reason.ts';
 import { formatEndpoint } from '../protocol/address.ts';
-import { type FenceState, peerRecords } from '../telemetry/fence-state.ts';
 import { type PeerText, peerTextOf } from '../telemetry/peer-text.ts';
 import { time, timeOrNull } from './http.ts';
 
@@ -66,7 +66,7 @@ export function rejectionsOf(fences: readonly FenceState[], limit: number, peerT
     rejections: rejections.rejections(limit).map(({ peer, firstMs, lastMs, unlisted, ...row }) => ({
       ...row,
       peer: formatEndpoint(peer),
-      why: (peerText ?? peerTextOf(config.dns))({ peer, unlisted }) ?? null,
+      why: (peerText ?? peerTextOf(config.sources))({ peer, unlisted }) ?? null,
       firstSeen: time(firstMs),
       lastSeen: time(lastMs),
     })),

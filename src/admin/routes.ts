@@ -1,5 +1,5 @@
 /** The routes of the admin API, each from a request to a response, without a socket. */
-import type { FenceState, ProcessState } from '../telemetry/fence-state.ts';
+import type { FenceState } from '../fence/state.ts';
 import type { GatewayState } from '../telemetry/gateway-state.ts';
 import { adoptionOf } from './adoption.ts';
 import { type AdminRequest, type AdminResponse, failure, JSON_TYPE, json, text } from './http.ts';
@@ -8,6 +8,7 @@ import { LISTENERS_MAX, LISTENERS_PER_CLIENT_MAX, type OverviewFeed } from './ov
 import { pageFile, wantsPage } from './page.ts';
 import { peersOf, rejectionsOf } from './peers.ts';
 import { changeStage, denyWrite } from './stage-change.ts';
+import type { ProcessState } from './state.ts';
 import { statusOf } from './status.ts';
 
 /** Rows of rejections that one answer holds for a fence. */
@@ -40,7 +41,7 @@ const ROUTES: Readonly<Record<string, Route>> = {
     answer: ready,
   },
   '/metrics': { method: 'GET', what: 'Prometheus metrics', answer: metrics },
-  '/api/v1/status': { method: 'GET', what: 'every fence', answer: (view) => json(200, statusOf(view)) },
+  '/api/v1/status': { method: 'GET', what: 'every fence', answer: async (view) => json(200, await statusOf(view)) },
   '/api/v1/overview': { method: 'GET', what: 'every ring, judged and in words', answer: fromFeed(overview) },
   '/api/v1/events': {
     method: 'GET',

@@ -3,12 +3,12 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { SYSTEM_CLOCK } from '../process/clock.ts';
 import { formatEndpoint } from '../protocol/address.ts';
 import type { Endpoint } from '../proxy/engine.ts';
-import type { ProcessState } from '../telemetry/fence-state.ts';
 import { type AdminResponse, failure } from './http.ts';
 import { OverviewFeed } from './overview/feed.ts';
 import type { Story } from './overview/model.ts';
 import { overviewOf } from './overview/overview.ts';
 import { PEER_PATHS, route } from './routes.ts';
+import type { ProcessState } from './state.ts';
 
 /** A request for a stage is far below it. */
 export const BODY_MAX_BYTES = 4 * 1024;

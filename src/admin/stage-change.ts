@@ -2,12 +2,12 @@
 import { createHash, createHmac, timingSafeEqual } from 'node:crypto';
 import { isIP } from 'node:net';
 import type { Objection } from '../adoption/readiness/readiness.ts';
-import { refusalOfMergedRing, type StageAnswer, type StageRequest } from '../adoption/stage-guard.ts';
+import type { StageAnswer, StageRequest } from '../adoption/stage-guard.ts';
+import type { FenceState } from '../fence/state.ts';
 import { STAGES, type Stage } from '../policy/stage.ts';
-import { escapeBytes, escapeText } from '../protocol/codec/text.ts';
-import type { FenceState, ProcessState } from '../telemetry/fence-state.ts';
-import { ringsOf } from '../telemetry/gateway-state.ts';
+import { escapeText } from '../protocol/codec/text.ts';
 import { type AdminRequest, type AdminResponse, failure, json } from './http.ts';
+import type { ProcessState } from './state.ts';
 
 /** Answers the request once the change is in force in every thread; `writeToken` empty: only loopback may. */
 export async function changeStage(
@@ -23,7 +23,7 @@ export async function changeStage(
   const asked = { stage, force, origin: 'api', by: request.remoteAddress } as const;
   const label = wanted.label ?? (view.gateway !== undefined && wanted.fence === undefined ? onlyRing(view) : undefined);
   if (typeof label === 'object') return failure(400, label.why);
-  if (label !== undefined) return json(200, { fences: await changeRing(view.fences, label, asked) });
+  if (label !== undefined) return json(200, { fences: await changeRing(view, label, asked) });
   const fence = pickFence(view.fences, wanted.fence);
   if (typeof fence === 'string') return failure(wanted.fence === undefined ? 400 : 404, fence);
   const answer = await fence.adoption.machine.request(asked);
@@ -45,34 +45,28 @@ function showStep({ step }: StageAnswer) {
 }
 
 /** The label (hex) of the ring that all fences of a gateway guard. */
-function onlyRing({ fences }: ProcessState): string | { readonly why: string } {
-  const [only, ...more] = ringsOf(fences);
+function onlyRing({ rings }: ProcessState): string | { readonly why: string } {
+  const [only, ...more] = rings.list();
   if (only === undefined) return { why: 'no pod of this node has a fence yet' };
-  if (more.length > 0)
-    return { why: `say which ring (--ring): ${[only, ...more].map(({ cluster }) => cluster).join(', ')}` };
-  return Buffer.from(only.fences[0]?.config.label ?? []).toString('hex');
+  if (more.length > 0) return { why: `say which ring (--ring): ${[only, ...more].map(({ id }) => id).join(', ')}` };
+  return Buffer.from(only.label).toString('hex');
 }
 
-/** Asks every fence of the cluster with `label` (hex): whoever asks many processes knows neither their fences' names nor how many they are. None: not their cluster. */
-function changeRing(fences: readonly FenceState[], label: string, wanted: StageRequest): Promise<readonly unknown[]> {
-  const ours = fences.filter(({ config }) => Buffer.from(config.label).toString('hex') === label);
-  const refusal = refusalOfMergedRing(
-    wanted,
-    ours.map(({ adoption }) => adoption.evidence),
-  );
-  return Promise.all(
-    ours.map(async ({ config, adoption, inspection }) => {
-      // A fence that translates labels cannot be at observe: it goes as far down as it can.
-      const stage = wanted.stage === 'observe' ? config.floor : wanted.stage;
-      const answer = refusal ?? (await adoption.machine.request({ ...wanted, stage }));
-      const cluster = escapeBytes(config.label, config.label.length);
-      const who = { fence: config.name, cluster, member: inspection.gossip?.app() ?? null, from: answer.from };
-      const said = showStep(answer);
-      return answer.ok
-        ? { ...who, stage: answer.to, ...said }
-        : { ...who, stage: answer.from, error: answer.why, final: answer.final, ...said };
-    }),
-  );
+/** Asks the ring with `label` (hex). A caller that asks many processes does not know their fences' names. The list is empty if the ring is not here. */
+async function changeRing(
+  { rings, fences }: ProcessState,
+  label: string,
+  wanted: StageRequest,
+): Promise<readonly unknown[]> {
+  const ring = rings.list().find((one) => Buffer.from(one.label).toString('hex') === label);
+  if (ring === undefined) return [];
+  return (await ring.requestStage(wanted, fences)).map(({ fence: { config, inspection }, answer }) => {
+    const who = { fence: config.name, cluster: ring.id, member: inspection.gossip?.app() ?? null, from: answer.from };
+    const said = showStep(answer);
+    return answer.ok
+      ? { ...who, stage: answer.to, ...said }
+      : { ...who, stage: answer.from, error: answer.why, final: answer.final, ...said };
+  });
 }
 
 /** One row of what stands against a step, as every answer of the API shows it. */

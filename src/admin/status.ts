@@ -1,28 +1,31 @@
 /** `/api/v1/status` as a value: each fence in figures, its next step, and notes (notes.ts). Keys and their order are part of the API. */
+
+import { marksOf } from '../adoption/readiness/marks.ts';
 import { objectionText } from '../adoption/readiness/readiness.ts';
+import { type FenceState, foreignAddresses, nextStage, readyToAdvance } from '../fence/state.ts';
 import { alarmText, warningText } from '../gossip/merge/merged-rings.ts';
-import { apartText } from '../gossip/seals.ts';
 import { type CounterReading, readCounters } from '../policy/counters.ts';
 import { LABEL_STATES, type LabelState } from '../policy/decide.ts';
 import { escapeBytes } from '../protocol/codec/text.ts';
-import { type FenceState, foreignAddresses, type ProcessState } from '../telemetry/fence-state.ts';
 import { peerTextOf } from '../telemetry/peer-text.ts';
-import { nextStage, readyToAdvance, showDns, showFallbacks } from './adoption.ts';
+import { showDns, showFallbacks } from './adoption.ts';
+import { encryptionStatus } from './encryption.ts';
 import { gatewayStatus } from './gateway-status.ts';
 import { awayStatus, marksStatus } from './hold.ts';
 import { time } from './http.ts';
 import { notesOf } from './notes.ts';
+import type { ProcessState } from './state.ts';
 
-/** Foreign labels, merge alarms, merge warnings, sealed peers and fall-backs that are listed; other routes, the metrics and the log have more. */
+/** Foreign labels, merge alarms, merge warnings, and fall-backs that are listed; other routes, the metrics and the log have more. */
 const ROWS_MAX = 20;
 /** Lines on who stands against the next step; all are at /api/v1/adoption. */
 const AGAINST_MAX = 5;
 
 export type FenceStatus = ReturnType<typeof fenceStatus>;
-export type Status = ReturnType<typeof statusOf>;
+export type Status = Awaited<ReturnType<typeof statusOf>>;
 
-export function statusOf(state: ProcessState) {
-  const gateway = state.gateway === undefined ? {} : { gateway: gatewayStatus(state.gateway, state) };
+export async function statusOf(state: ProcessState) {
+  const gateway = state.gateway === undefined ? {} : { gateway: await gatewayStatus(state.gateway, state) };
   return { version: state.version, ...gateway, fences: state.fences.map((fence) => fenceStatus(fence, state)) };
 }
 
@@ -34,8 +37,8 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
   const open = path.counts();
   const notReady = state.notReady(config.name);
   const encryption = encryptionStatus(fence);
-  const [away, marks] = [awayStatus([fence]), marksStatus([fence])];
-  const peerText = state.gateway?.peerText ?? peerTextOf(config.dns);
+  const [away, marks] = [awayStatus([fence]), marksStatus(marksOf(fence.adoption.evidence.situation()), 1)];
+  const peerText = state.gateway?.peerText ?? peerTextOf(config.sources);
   return {
     name: config.name,
     cluster: escapeBytes(config.label, config.label.length),
@@ -127,26 +130,6 @@ function quarantinedMembers({ config, inspection: { gossip } }: FenceState, nowM
   const foreign = config.quarantine && gossip !== undefined ? gossip.quarantineRules(nowMs).foreign : [];
   // One that is outside the rules as well stands there twice.
   return new Set(foreign.map(({ name, address, port }) => JSON.stringify([name, address, port]))).size;
-}
-
-export type EncryptionStatus = ReturnType<typeof encryptionStatus>;
-
-/** Of the keys only how many there are; of peers with encrypted gossip, whether one could open what the other sealed. */
-export function encryptionStatus({ config, context, inspection }: FenceState) {
-  const { reseal } = config.encryption;
-  const keys = inspection.keys.count();
-  const peers = { together: 0, apart: 0, unknown: 0 };
-  const found = inspection.seals?.peers(context.now()) ?? [];
-  for (const { state } of found) peers[state]++;
-  const apart = found.filter(({ state }) => state === 'apart').slice(0, ROWS_MAX);
-  return {
-    keys,
-    reseal,
-    problem: inspection.keys.problem() ?? null,
-    keysMismatch: inspection.keysMismatch() ?? null,
-    peers,
-    apart: apart.map((peer) => apartText(peer, { keys, reseal })),
-  };
 }
 
 /** Null where the fence opens no TLS. */

@@ -1,14 +1,11 @@
 /** `ringfence run`: the composition root. */
+
 import { AdminStartError } from '../admin/server.ts';
 import { openStateFile, type StateFile } from '../adoption/state-file.ts';
 import type { Config } from '../config/resolve.ts';
 import { FileError } from '../config/secrets/watched-files.ts';
-import { createLookup } from '../discovery/lookup.ts';
 import { createEngines, type Engines } from '../fence/engines.ts';
-import { composeFence, type Fence } from '../fence/fence.ts';
-import { openFilesWarning } from '../fence/open-files.ts';
-import { logSink, type RunningFences, startFences } from '../fence/process.ts';
-import { type ConfigWatch, type ConfigWatchOptions, watchConfig } from '../fence/reload.ts';
+import { Fence } from '../fence/fence.ts';
 import { openSelection } from '../kubernetes/pod-selection.ts';
 import { SYSTEM_CLOCK } from '../process/clock.ts';
 import { CliError, EXIT, oneLine } from '../process/exit.ts';
@@ -19,6 +16,10 @@ import { formatEndpoint } from '../protocol/address.ts';
 import { StartError } from '../proxy/engine.ts';
 import { InspectionScheduler } from '../proxy/inspection/scheduler.ts';
 import { OWN_NETWORK } from '../proxy/network.ts';
+import { Rings } from '../ring/rings.ts';
+import { openFilesWarning } from '../run/open-files.ts';
+import { logSink, type RunningFences, startFences } from '../run/process.ts';
+import { type ConfigWatch, type ConfigWatchOptions, watchConfig } from '../run/reload.ts';
 import { createLog, type Log } from '../telemetry/log/log.ts';
 import { peerTextOf } from '../telemetry/peer-text.ts';
 import { expectFences, readConfigWithText } from './config.ts';
@@ -28,12 +29,12 @@ export async function run(file: string, engines = createEngines()): Promise<numb
   const { config, text } = readConfigWithText(file);
   expectFences(file, config);
   expectPodsKnown(file, config);
-  const fences: Fence[] = [];
+  const rings = new Rings<Fence>();
   const labels = new Map(config.fences.map(({ name, label }) => [name, label]));
   const log = createLog({
     ...config.log,
     ownLabel: (fence) => labels.get(fence),
-    peerText: (name) => peerTextOf(fences.find((fence) => fence.config.name === name)?.config.dns ?? []),
+    peerText: (name) => peerTextOf(rings.fences.find((fence) => fence.config.name === name)?.config.sources ?? []),
   });
   // A data path whose worker died ends the process on the spot (transparent.ts); its last words must get out.
   process.once('exit', () => log.close());
@@ -44,7 +45,7 @@ export async function run(file: string, engines = createEngines()): Promise<numb
     for (const { level, text } of config.notes) log[level]({}, text);
     const tooFew = openFilesWarning(config.fences);
     if (tooFew !== undefined) log.warn({}, tooFew);
-    const running = await open({ file, config, text, log }, fences, engines);
+    const running = await open({ file, config, text, log }, rings, engines);
     const { address } = running.fences.admin;
     // Whoever reads the line may send SIGHUP.
     running.watch.start();
@@ -71,8 +72,12 @@ interface Running {
   readonly stateFile: StateFile | undefined;
 }
 
-/** Adds each fence to `fences` before it starts. */
-async function open(start: Omit<ConfigWatchOptions, 'fences'>, fences: Fence[], engines: Engines): Promise<Running> {
+/** Adds each fence to its ring before it starts. */
+async function open(
+  start: Omit<ConfigWatchOptions, 'fences'>,
+  rings: Rings<Fence>,
+  engines: Engines,
+): Promise<Running> {
   const { config, log } = start;
   const stateFile = await openState(config, log);
   const env = {
@@ -83,12 +88,11 @@ async function open(start: Omit<ConfigWatchOptions, 'fences'>, fences: Fence[], 
     stateFile,
     adminPort: config.admin.address.port,
     network: OWN_NETWORK,
-    lookup: createLookup(),
   };
   try {
-    for (const fence of config.fences) fences.push(await composeFence(fence, env));
-    const watch = await watchConfig({ ...start, fences });
-    const running = await startFences(fences, config.admin, log, { config: watch.last, stateFile: stateFile?.problem });
+    for (const fence of config.fences) rings.add(await Fence.create(fence, rings.of(fence), env));
+    const watch = await watchConfig({ ...start, fences: rings.fences });
+    const running = await startFences(rings, config.admin, log, { config: watch.last, stateFile: stateFile?.problem });
     return { fences: running, watch, stateFile };
   } catch (error) {
     if (error instanceof FileError) {

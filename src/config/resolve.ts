@@ -3,7 +3,7 @@
 import type { PeerTableOptions } from '../gossip/peers.ts';
 import { type PodSelection, selectionText } from '../kubernetes/pod-selection.ts';
 import { type Cidr, parseCidr } from '../policy/admission.ts';
-import { podsOf } from '../policy/ring-pods.ts';
+import type { Source } from '../policy/source.ts';
 import { type Dialects, needsTranslation, type Stage } from '../policy/stage.ts';
 import type { TransportSetting } from '../protocol/stream-header.ts';
 import type { Endpoint, StreamSettings } from '../proxy/engine.ts';
@@ -49,8 +49,8 @@ export interface FenceConfig {
   readonly engine: FenceFile['engine'];
   /** Networks whose addresses are admitted. */
   readonly cidrs: readonly Cidr[];
-  /** Names whose addresses are admitted: those of DNS, and one that stands for the ring's pods (`podsOf`). */
-  readonly dns: readonly string[];
+  /** The addresses that these list are admitted. */
+  readonly sources: readonly Source[];
   /** The pods that the fence watches by itself. */
   readonly pods?: PodSelection | undefined;
   /** Patterns of the names that members have; empty: any. */
@@ -114,7 +114,7 @@ const TRANSPORT_INSIDE = {
 /** Called on fences in which findProblems found nothing. */
 export function resolveFence(fence: FenceFile): FenceConfig {
   const { app, limits } = fence;
-  const { dns, pods } = fence.admit;
+  const { pods } = fence.admit;
   const { unterminated, ...tls } = fence.tls;
   const dialects = { sends: app.sends, takes: app.takes, wire: fence.wire };
   return {
@@ -134,7 +134,8 @@ export function resolveFence(fence: FenceFile): FenceConfig {
     shield: fence.shield,
     quarantine: fence.quarantine === true,
     stripsOtherRings: fence.quarantine !== false,
-    ...(pods === undefined ? { dns } : { dns: [...dns, podsOf(selectionText(pods))], pods }),
+    sources: sourcesOf(fence.admit),
+    ...(pods && { pods }),
     names: fence.admit.names,
     graceMs: fence.admit.grace,
     warmUpMs: limits.mergeWarmUp,
@@ -174,6 +175,11 @@ export function resolveFence(fence: FenceFile): FenceConfig {
       settleMs: limits.settle,
     },
   };
+}
+
+function sourcesOf({ dns, pods }: FenceFile['admit']): readonly Source[] {
+  const names = dns.map((name): Source => ({ kind: 'dns', name }));
+  return pods === undefined ? names : [...names, { kind: 'pods', name: selectionText(pods) }];
 }
 
 function modeOf(fence: FenceFile): ListenMode | TransparentMode {

@@ -31,12 +31,12 @@ export function summarizeConfig({ file: { fences }, gateway, admin, stateFile }:
 }
 
 function fenceLines(fence: FenceFile): string[] {
-  const { name, cluster, mode, cidrs, dns, names, ceiling } = resolveFence(fence);
+  const { name, cluster, mode, cidrs, sources, names, ceiling } = resolveFence(fence);
   const where =
     mode.kind === 'listen'
       ? `listen ${formatEndpoint(mode.listen)}, app ${formatEndpoint(mode.app)}`
       : `transparent, port ${mode.port}, uid ${mode.uid}`;
-  const rules = counted(cidrs.length + dns.length + names.length, 'admission rule');
+  const rules = counted(cidrs.length + sources.length + names.length, 'admission rule');
   return [
     `  ${name}: cluster ${show(cluster, LABEL_MAX_BYTES)}, ${stageText(fence)}, ${where}, ${rules}`,
     ...(ceiling === undefined ? [] : [`    guards inbound gossip only, and goes no higher than ${ceiling.stage}`]),

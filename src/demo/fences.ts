@@ -6,20 +6,23 @@ import type { Story } from '../admin/overview/model.ts';
 import { startAdmin } from '../admin/server.ts';
 import { type FenceConfig, type ListenMode, resolveFence } from '../config/resolve.ts';
 import { configSchema } from '../config/schema.ts';
-import { createLookup } from '../discovery/lookup.ts';
 import { createEngines } from '../fence/engines.ts';
-import { composeInsideFence, type Fence, type FenceSink } from '../fence/fence.ts';
-import { processState } from '../fence/process.ts';
-import { createReadyChecks } from '../fence/ready-checks.ts';
+import { Fence } from '../fence/fence.ts';
+import type { FenceSink } from '../fence/parts.ts';
+import { createMetrics } from '../metrics/fence-metrics.ts';
 import { readCounters } from '../policy/counters.ts';
 import { REASON_SENTENCES } from '../policy/reason.ts';
 import { SYSTEM_CLOCK } from '../process/clock.ts';
+import { VERSION } from '../process/version.ts';
 import { formatEndpoint } from '../protocol/address.ts';
 import { escapeBytes } from '../protocol/codec/text.ts';
 import type { Endpoint, Rejection } from '../proxy/engine.ts';
 import { InspectionScheduler } from '../proxy/inspection/scheduler.ts';
 import type { ListenPath } from '../proxy/listen/listen.ts';
 import { OWN_NETWORK } from '../proxy/network.ts';
+import { Rings } from '../ring/rings.ts';
+import { processState } from '../run/process.ts';
+import { createReadyChecks } from '../run/ready-checks.ts';
 import type { Narrator } from './narrator.ts';
 import { STREAMS_MAX } from './settings.ts';
 import type { ConnectPod, PodSpec, Rejected, StoryFences } from './story.ts';
@@ -56,14 +59,18 @@ export async function openDemoFences(
     },
   };
   const shared = { sink, scheduler: new InspectionScheduler(), clock: SYSTEM_CLOCK, engines: createEngines() };
-  const env = { ...shared, stateFile: undefined, adminPort: 0, network: OWN_NETWORK, lookup: createLookup() };
+  const env = { ...shared, stateFile: undefined, adminPort: 0, network: OWN_NETWORK };
+  const rings = new Rings<Fence>();
   const fences = new Map<string, ListenFence>();
-  for (const pod of pods) fences.set(pod.name, await composeInsideFence(configOf(pod), env));
+  for (const config of pods.map(configOf))
+    fences.set(config.name, await Fence.createInside(config, rings.of(config), env));
   const all = [...fences.values()];
   // Only metrics keep the others: the fence of a dead pod is not ready, and would list its last members for ever.
-  const running: ListenFence[] = [];
+  const running = rings.fences;
   const readiness = createReadyChecks(running, { info: () => undefined, warn: () => undefined });
-  const state = { ...processState(all, readiness.of), fences: running };
+  const page = createMetrics(all, VERSION);
+  const metrics = async () => ({ contentType: page.contentType, body: await page.render() });
+  const state = { ...processState(rings, readiness.of), metrics };
   const admin = await startAdmin(state, { address: { address: '127.0.0.1', port: adminPort }, writeToken: '', story });
   readiness.start();
   return {
@@ -79,11 +86,11 @@ export async function openDemoFences(
             await transport.stop();
             throw error;
           });
-          running.push(fence);
+          rings.add(fence);
           return transport;
         },
         async close() {
-          if (running.includes(fence)) running.splice(running.indexOf(fence), 1);
+          rings.remove(fence);
           await fence.path.stop();
         },
       };

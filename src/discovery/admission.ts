@@ -12,13 +12,12 @@ import {
   type IdentityRules,
   NO_ADMISSION_RULES,
 } from '../policy/admission.ts';
-import { isPodsName, listingOf } from '../policy/ring-pods.ts';
+import { listingOf, type Source } from '../policy/source.ts';
 import { type Clock, every } from '../process/clock.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import type { Fault, UnclearPeer } from '../proxy/engine.ts';
-import type { Lookup } from './lookup.ts';
-import { type DnsName, DnsResolver, merged } from './resolver.ts';
-import { type SelectedPods, watchSelectedPods } from './selected-pods.ts';
+import type { Discovery, Subscription } from './discovery.ts';
+import { merged, SourceResolver, type SourceStatus } from './resolver.ts';
 
 /** How often it is read what gossip says of addresses, ms. */
 const GOSSIP_INTERVAL_MS = 1_000;
@@ -43,9 +42,9 @@ const EVERYONE: readonly Cidr[] = [
 const CIDRS_MAX = 10_000;
 
 /** The admission part of a fence's configuration (config/resolve.ts). */
-interface AdmissionConfig {
+export interface AdmissionConfig {
   readonly cidrs: readonly Cidr[];
-  readonly dns: readonly string[];
+  readonly sources: readonly Source[];
   readonly pods?: PodSelection | undefined;
   readonly names: readonly string[];
   readonly graceMs: number;
@@ -58,7 +57,7 @@ interface FenceAdmissionOptions {
   readonly asksMembers: boolean;
   /** Undefined while inspection is off: then no names are known. */
   readonly gossip: Pick<GossipView, 'addressRules' | 'setIdentity'> | undefined;
-  readonly lookup: Lookup;
+  readonly discovery: Discovery;
   readonly clock: Clock;
   /** Ends the foreign evidence about an address, because DNS lists it anew. */
   absolve(address: string): void;
@@ -94,26 +93,27 @@ export class FenceAdmission {
   #onChange: (rules: AdmissionRules) => void = () => {};
   #cancel: (() => void) | undefined;
   #cancelRefresh: (() => void) | undefined;
-  /** The watch of `admit.pods`, while the fence runs. A gateway answers for pods through `lookup` instead. */
-  #pods: SelectedPods | undefined;
+  /** Undefined until the fence starts. */
+  #subscription: Subscription | undefined;
 
   /** The caller puts the rules in force. */
   constructor(options: FenceAdmissionOptions) {
-    const { config, refreshMs, lookup, clock, onFault } = options;
+    const { config, refreshMs, clock, onFault } = options;
     this.#options = options;
     this.#config = config;
     this.#cidrs = config.cidrs;
     this.#byCidr = byCidrAlone(config);
-    this.#resolver = new DnsResolver({
-      names: config.dns,
-      lookup: (name, ...how) => (isPodsName(name) ? (this.#pods?.lookup ?? lookup) : lookup)(name, ...how),
+    this.#resolver = new SourceResolver({
+      sources: config.sources,
+      // The resolver runs only after `start`.
+      lookup: (...question) => (this.#subscription as Subscription).lookup(...question),
       clock,
       refreshMs,
       graceMs: config.graceMs,
       onChange: (newlyListed) => this.#takeAnswer(newlyListed),
-      onProblem: (name, why) => {
-        // Whoever watches the pods reports their problems.
-        if (!isPodsName(name)) onFault(dnsFault(name, why, this.names()));
+      onProblem: ({ kind, name }, why) => {
+        // The watch of the pods reports its own problems.
+        if (kind === 'dns') onFault(dnsFault(name, why, this.sources()));
       },
     });
     this.#rules = this.#makeRules();
@@ -159,27 +159,19 @@ export class FenceAdmission {
     this.#waiting.delete(check);
   }
 
-  /** Looks the ring's pods up soon, because they have changed. */
-  refresh(): void {
-    this.#cancelRefresh ??= this.#options.clock.after(PODS_GAP_MS, () => {
-      this.#cancelRefresh = undefined;
-      for (const name of this.#config.dns.filter(isPodsName)) this.#resolver.renew(name);
-    });
-  }
-
   /** The addresses of the last good answers of DNS. */
   listed(): readonly string[] {
     return this.#resolver.listed();
   }
 
-  /** Addresses of one host each (DnsAnswer.hosts). */
+  /** Addresses of one host each (SourceAnswer.hosts). */
   hosts(): readonly (readonly string[])[] {
     return this.#resolver.hosts();
   }
 
   /** Whether `address` is admitted for a while at most: DNS is asked and does not list it, and no configured CIDR holds it. */
   isLeaving(address: string): boolean {
-    return this.#config.dns.length > 0 && !this.#listed.has(address) && !this.#byCidr.admits(address);
+    return this.#config.sources.length > 0 && !this.#listed.has(address) && !this.#byCidr.admits(address);
   }
 
   /** Which rule names `address` now, without any grace. */
@@ -198,8 +190,8 @@ export class FenceAdmission {
     return this.#answeredMs;
   }
 
-  names(): readonly DnsName[] {
-    return this.#resolver.names();
+  sources(): readonly SourceStatus[] {
+    return this.#resolver.sources();
   }
 
   /** Takes another configuration. `rules()` are new when it returns. */
@@ -208,11 +200,11 @@ export class FenceAdmission {
     const before = byDns || cidrs.length > 0 ? cidrs : EVERYONE;
     const hasOtherPods = !isDeepStrictEqual(config.pods, this.#config.pods);
     this.#config = config;
-    if (hasOtherPods && this.#cancel !== undefined) this.#watchPods();
+    if (hasOtherPods && this.#cancel !== undefined) this.#subscribe();
     this.#byCidr = byCidrAlone(config);
     const all = new Map([...config.cidrs, ...before].map((cidr) => [`${cidr.address}/${cidr.prefix}`, cidr]));
     this.#cidrs = [...all.values()].slice(0, CIDRS_MAX);
-    this.#resolver.change({ names: config.dns, graceMs: config.graceMs });
+    this.#resolver.change({ sources: config.sources, graceMs: config.graceMs });
     this.#updateIdentity();
     this.readGossip();
     this.#updateRules();
@@ -221,7 +213,7 @@ export class FenceAdmission {
   /** Keeps the rules current from now on. `onChange` is called with every change of them, by `change` as well. */
   start(onChange: (rules: AdmissionRules) => void): void {
     this.#onChange = onChange;
-    this.#watchPods();
+    this.#subscribe();
     this.#resolver.start();
     this.#cancel = every(this.#options.clock, GOSSIP_INTERVAL_MS, () => this.readGossip());
   }
@@ -229,17 +221,22 @@ export class FenceAdmission {
   stop(): void {
     this.#onChange = () => {};
     this.#resolver.stop();
-    this.#pods?.stop();
+    this.#subscription?.stop();
     this.#cancelRefresh?.();
     this.#cancel?.();
     this.#cancel = undefined;
   }
 
-  #watchPods(): void {
-    const { clock, onFault } = this.#options;
-    const { pods } = this.#config;
-    this.#pods?.stop();
-    this.#pods = pods && watchSelectedPods(pods, { clock, onFault, onChange: () => this.refresh() });
+  #subscribe(): void {
+    const { discovery, clock, onFault } = this.#options;
+    const onChange = () => {
+      this.#cancelRefresh ??= clock.after(PODS_GAP_MS, () => {
+        this.#cancelRefresh = undefined;
+        this.#resolver.renewPods();
+      });
+    };
+    this.#subscription?.stop();
+    this.#subscription = discovery.subscribe(this.#config.pods, { clock, onFault, onChange });
   }
 
   #takeAnswer(newlyListed: readonly string[]): void {
@@ -255,9 +252,9 @@ export class FenceAdmission {
 
   /** Tells the ring what members must fit. Until every name has answered, no address can be held against a member. */
   #updateIdentity(): void {
-    const { cidrs, dns, names } = this.#config;
-    const byDns = dns.length === 0 ? {} : { dns: this.#resolver.addresses(), ...LISTED_BY[listingOf(dns)] };
-    const isUnknown = dns.length > 0 && !this.#resolver.answered();
+    const { cidrs, sources, names } = this.#config;
+    const byDns = sources.length === 0 ? {} : { dns: this.#resolver.addresses(), ...LISTED_BY[listingOf(sources)] };
+    const isUnknown = sources.length > 0 && !this.#resolver.answered();
     const identity: IdentityRules = isUnknown ? { cidrs: [], names } : { cidrs, names, ...byDns };
     if (this.#identity !== undefined && isSame(identity, this.#identity)) return;
     this.#identity = identity;
@@ -277,7 +274,7 @@ export class FenceAdmission {
     const services = this.#resolver.services();
     return {
       cidrs: this.#cidrs,
-      byDns: this.#config.dns.length > 0,
+      byDns: this.#config.sources.length > 0,
       dns: merged([this.#resolver.addresses(), introduced], this.#rules.dns),
       byName: this.#config.names.length > 0,
       misnamed: this.#gossip.misnamed,
@@ -305,10 +302,10 @@ function isEmpty(list: unknown): boolean {
 }
 
 /** What the log says when a name begins to fail, lists nobody any more, or (without `why`) is well again. */
-function dnsFault(name: string, why: string | undefined, names: readonly DnsName[]): Fault {
+function dnsFault(name: string, why: string | undefined, sources: readonly SourceStatus[]): Fault {
   const about = escapeText(name);
   if (why === undefined) return { code: 'dns_answers', about, message: `DNS answers for ${about} again` };
-  const { lastSuccessMs = 0, addresses = 0 } = names.find((row) => row.name === name) ?? {};
+  const { lastSuccessMs = 0, addresses = 0 } = sources.find((row) => row.kind === 'dns' && row.name === name) ?? {};
   const message = `DNS name ${about}: ${why};`;
   if (lastSuccessMs > 0 && addresses === 0) {
     return { code: 'dns_empty', about, message: `${message} whom it listed stays for admit.grace alone` };

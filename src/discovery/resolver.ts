@@ -1,28 +1,29 @@
 /**
- * Looks up the names of `admit.dns`: on a fixed refresh, and at once for an unknown peer. A name that cannot be looked up keeps its last good
+ * Looks up the sources of a fence: at a fixed interval, and at once for an unknown peer. A source that cannot be looked up keeps its last good
  * answer, and an address that left the answers stays for the grace. An answer without addresses admits nobody, and never everyone.
  */
 import { canonicalAddress } from '../policy/admission.ts';
 import type { RingService } from '../policy/ring-services.ts';
+import { type Source, sourceText } from '../policy/source.ts';
 import type { Clock } from '../process/clock.ts';
 
 /** The least time between the starts of two rounds, ms: whoever sends us frames must not choose how often DNS is asked. */
 export const ROUND_GAP_MS = 1_000;
 
-/** How long one look-up may take, ms. Those of lookup.ts end earlier by themselves; this limit is for one that hangs. */
+/** How long one look-up may take, ms. DNS look-ups end earlier by themselves; this limit is for one that hangs. */
 export const LOOKUP_TIMEOUT_MS = 10_000;
 
 /** Addresses of one answer. A DNS message of 64 KiB holds some 6,000, so more is no honest answer. */
 export const ADDRESSES_MAX = 10_000;
 
-/** Names that are no longer configured while their addresses stay; beyond this the earliest to go are forgotten. */
+/** Sources that are no longer configured while their addresses stay; beyond this the earliest to go are forgotten. */
 export const GONE_MAX = 64;
 
-/** Addresses of one name that left its answers and are within the grace; beyond this the earliest to leave are forgotten. */
+/** Addresses of one source that left its answers and are within the grace; beyond this the earliest to leave are forgotten. */
 export const LEFT_MAX = 10_000;
 
 /** What one look-up gave. */
-export interface DnsAnswer {
+export interface SourceAnswer {
   /** IP addresses as text, in any order and notation. Where a part of the look-up failed, they include what that part gave before. */
   readonly addresses: readonly string[];
   /** What is wrong although there is an answer; one line. */
@@ -39,9 +40,8 @@ export interface DnsAnswer {
   readonly services?: readonly RingService[];
 }
 
-/** How one name stands. */
-export interface DnsName {
-  readonly name: string;
+/** The health of one source. */
+export interface SourceStatus extends Source {
   /** When it last answered, ms; 0: never. */
   readonly lastSuccessMs: number;
   /** Why it cannot be looked up now, or only in part; one line. */
@@ -51,24 +51,24 @@ export interface DnsName {
 }
 
 interface ResolverOptions {
-  readonly names: readonly string[];
-  /** Looks one name up. Rejects with an Error whose message says why in a few words. Should end soon after `signal`. `atOnce`: as in Lookup. */
-  lookup(name: string, signal: AbortSignal, atOnce: boolean): Promise<DnsAnswer>;
+  readonly sources: readonly Source[];
+  /** Looks one source up. Rejects with an Error whose message says why in a few words. Should end soon after `signal`. `atOnce` is as in `Subscription`. */
+  lookup(source: Source, signal: AbortSignal, atOnce: boolean): Promise<SourceAnswer>;
   readonly clock: Clock;
   /** Time between the starts of two rounds, ms. */
   readonly refreshMs: number;
   /** How long an address stays after it left the answers, ms. */
   readonly graceMs: number;
   /**
-   * `addresses()`, `listed()`, `services()` or `answered()` changed. `newlyListed`: addresses that no answer had before. Those of a name's first answer are left
+   * `addresses()`, `listed()`, `services()` or `answered()` changed. `newlyListed`: addresses that no answer had before. Those of a source's first answer are left
    * out.
    */
   onChange(newlyListed: readonly string[]): void;
-  /** A name began to fail, or its answer became empty; or, without `why`, all is well with it again. */
-  onProblem(name: string, why: string | undefined): void;
+  /** A source began to fail, or its answer became empty; or, without `why`, all is well with it again. */
+  onProblem(source: Source, why: string | undefined): void;
 }
 
-/** All names are looked up together, in rounds. This one waits for its time, or is under way. */
+/** All sources are looked up together, in rounds. This one waits for its time, or is under way. */
 interface Round {
   readonly over: Promise<void>;
   readonly end: () => void;
@@ -76,27 +76,27 @@ interface Round {
   cancel: () => void;
 }
 
-export class DnsResolver {
+export class SourceResolver {
   readonly #options: ResolverOptions;
   #graceMs: number;
-  #names: NameState[];
-  /** Names that are no longer configured, while their addresses stay. */
-  #gone: NameState[] = [];
+  #states: SourceState[];
+  /** Sources that are no longer configured, while their addresses stay. */
+  #gone: SourceState[] = [];
   #addresses: readonly string[] = [];
   #listed: readonly string[] = [];
   #isRunning = false;
-  /** There is one whenever the resolver runs and has names. */
+  /** There is one whenever the resolver runs and has sources. */
   #round: Round | undefined;
   #isUnderWay = false;
-  /** Names came while a round was under way, so the next round begins as soon as it may. */
-  #hasNewNames = false;
+  /** Sources came while a round was under way, so the next round begins as soon as it may. */
+  #hasNewSources = false;
   #roundStartedMs = Number.NEGATIVE_INFINITY;
   #cancelExpiry = () => {};
 
   constructor(options: ResolverOptions) {
     this.#options = options;
     this.#graceMs = options.graceMs;
-    this.#names = options.names.map((name) => new NameState(name));
+    this.#states = options.sources.map((source) => new SourceState(source));
   }
 
   /** The admitted addresses: the last good answers, and what left them within the grace. Sorted; the same array until it changes. */
@@ -109,53 +109,51 @@ export class DnsResolver {
     return this.#listed;
   }
 
-  /** DnsAnswer.hosts of all names. */
+  /** SourceAnswer.hosts of all sources. */
   hosts(): readonly (readonly string[])[] {
-    return this.#names.flatMap(({ hosts }) => hosts);
+    return this.#states.flatMap(({ hosts }) => hosts);
   }
 
-  /** DnsAnswer.services of the one name that has any. The same array until they change. */
+  /** SourceAnswer.services of the one source that has any. The same array until they change. */
   services(): readonly RingService[] | undefined {
-    return this.#names.find(({ services }) => services !== undefined)?.services;
+    return this.#states.find(({ services }) => services !== undefined)?.services;
   }
 
-  /** Whether every name answered at least once. */
+  /** Whether every source answered at least once. */
   answered(): boolean {
-    return this.#names.every(({ lastSuccessMs }) => lastSuccessMs > 0);
+    return this.#states.every(({ lastSuccessMs }) => lastSuccessMs > 0);
   }
 
   /** In the order of the configuration. */
-  names(): readonly DnsName[] {
-    return this.#names.map((name) => name.view());
+  sources(): readonly SourceStatus[] {
+    return this.#states.map((state) => state.view());
   }
 
   /**
-   * Looks all names up now, or once ROUND_GAP_MS passed since the last round; joins a round that is under way. Resolves when that round is over, or
+   * Looks all sources up now, or once ROUND_GAP_MS passed since the last round; joins a round that is under way. Resolves when that round is over, or
    * at once when the resolver is stopped. Never rejects.
    */
   ask(): Promise<void> {
     return this.#nextRound()?.over ?? Promise.resolve();
   }
 
-  /** Looks one name up now, outside of the rounds, so that a slow name does not hold it up. For a name whose source says when it has changed. */
-  renew(name: string): void {
-    const state = this.#names.find((one) => one.name === name);
+  /** Looks the pods up now, outside of the rounds, so that a slow DNS server does not delay a change of them. */
+  renewPods(): void {
+    const state = this.#states.find(({ source }) => source.kind === 'pods');
     if (state !== undefined && this.#isRunning) this.#lookUp(state, true, () => this.#isRunning);
   }
 
-  /** Takes other names, and looks them up soon. Addresses of a name that is gone stay for the grace, and until every other name has answered. */
-  change({ names, graceMs }: Pick<ResolverOptions, 'names' | 'graceMs'>): void {
+  /** Takes other sources, and looks them up soon. Addresses of a source that is gone stay for the grace, and until every other source has answered. */
+  change({ sources, graceMs }: Pick<ResolverOptions, 'sources' | 'graceMs'>): void {
     const nowMs = this.#options.clock.now();
-    const known = new Map([...this.#gone, ...this.#names].map((state) => [state.name, state]));
-    const configured = new Set(names);
-    for (const state of this.#names) if (!configured.has(state.name)) state.leave(nowMs);
-    this.#gone = [...known.values()]
-      .filter((state) => !configured.has(state.name) && !state.isEmpty())
-      .slice(-GONE_MAX);
-    this.#names = names.map((name) => known.get(name) ?? new NameState(name));
+    const known = new Map([...this.#gone, ...this.#states].map((state) => [state.key, state]));
+    const configured = new Set(sources.map(sourceText));
+    for (const state of this.#states) if (!configured.has(state.key)) state.leave(nowMs);
+    this.#gone = [...known.values()].filter((state) => !configured.has(state.key) && !state.isEmpty()).slice(-GONE_MAX);
+    this.#states = sources.map((source) => known.get(sourceText(source)) ?? new SourceState(source));
     this.#graceMs = graceMs;
-    this.#hasNewNames = this.#isUnderWay;
-    if (this.#names.length === 0) this.#dropRound();
+    this.#hasNewSources = this.#isUnderWay;
+    if (this.#states.length === 0) this.#dropRound();
     else this.#nextRound();
     this.#expire();
     this.#publish([], true);
@@ -183,9 +181,9 @@ export class DnsResolver {
     this.#isUnderWay = false;
   }
 
-  /** The round under way, or the next one, as early as the gap allows. Undefined while stopped, and without names. */
+  /** The round under way, or the next one, as early as the gap allows. Undefined while stopped, and without sources. */
   #nextRound(): Round | undefined {
-    if (!this.#isRunning || this.#names.length === 0) return undefined;
+    if (!this.#isRunning || this.#states.length === 0) return undefined;
     if (this.#isUnderWay) return this.#round;
     const atMs = Math.max(this.#options.clock.now(), this.#roundStartedMs + ROUND_GAP_MS);
     if (this.#round === undefined || this.#round.atMs > atMs) this.#planRound(atMs);
@@ -205,11 +203,11 @@ export class DnsResolver {
 
   #startRound(round: Round): void {
     this.#isUnderWay = true;
-    this.#hasNewNames = false;
+    this.#hasNewSources = false;
     this.#roundStartedMs = this.#options.clock.now();
-    // All frames wait for a name's first answer.
-    const lookUps = this.#names.map((name) =>
-      this.#lookUp(name, name.lastSuccessMs === 0, () => this.#round === round),
+    // All frames wait for a source's first answer.
+    const lookUps = this.#states.map((state) =>
+      this.#lookUp(state, state.lastSuccessMs === 0, () => this.#round === round),
     );
     round.cancel = () => {
       for (const { abort } of lookUps) abort();
@@ -222,21 +220,21 @@ export class DnsResolver {
   #endRound(round: Round): void {
     this.#isUnderWay = false;
     this.#round = undefined;
-    // Nothing expired during the round, because an address may move from one name to another.
+    // Nothing expired during the round, because an address may move from one source to another.
     this.#expire();
-    this.#planRound(this.#roundStartedMs + (this.#hasNewNames ? ROUND_GAP_MS : this.#options.refreshMs));
+    this.#planRound(this.#roundStartedMs + (this.#hasNewSources ? ROUND_GAP_MS : this.#options.refreshMs));
     round.end();
   }
 
   /** `done` never rejects; after `abort` the answer is dropped. */
   #lookUp(
-    name: NameState,
+    state: SourceState,
     atOnce: boolean,
     isCurrent: () => boolean,
   ): { readonly done: Promise<void>; readonly abort: () => void } {
     const { clock, lookup } = this.#options;
     const controller = new AbortController();
-    const settled = new Promise<DnsAnswer>((resolve, reject) => {
+    const settled = new Promise<SourceAnswer>((resolve, reject) => {
       const cancelTimeout = clock.after(LOOKUP_TIMEOUT_MS, () => {
         reject(new Error(`no answer within ${LOOKUP_TIMEOUT_MS / 1_000} s`));
         controller.abort();
@@ -245,50 +243,50 @@ export class DnsResolver {
         cancelTimeout();
         reject(new Error('stopped'));
       });
-      Promise.resolve(lookup(name.name, controller.signal, atOnce))
+      Promise.resolve(lookup(state.source, controller.signal, atOnce))
         .finally(cancelTimeout)
         .then(resolve, reject);
     });
-    // The resolver may have been stopped, or have lost the name meanwhile.
-    const isWanted = () => isCurrent() && this.#names.includes(name);
+    // The resolver may have been stopped, or have lost the source meanwhile.
+    const isWanted = () => isCurrent() && this.#states.includes(state);
     const done = settled.then(
       (answer) => {
-        if (isWanted()) this.#take(name, answer);
+        if (isWanted()) this.#take(state, answer);
       },
       (error: unknown) => {
-        if (isWanted()) this.#setProblem(name, error instanceof Error ? error.message : String(error));
+        if (isWanted()) this.#setProblem(state, error instanceof Error ? error.message : String(error));
       },
     );
     return { done, abort: () => controller.abort() };
   }
 
   #take(
-    name: NameState,
-    { addresses, problem, isAbsent = false, isExact = false, hosts = [], services, asOfMs }: DnsAnswer,
+    state: SourceState,
+    { addresses, problem, isAbsent = false, isExact = false, hosts = [], services, asOfMs }: SourceAnswer,
   ): void {
-    const isFirst = name.lastSuccessMs === 0;
-    // A name that never existed may be mistyped: that is no answer, so that it cuts nobody.
+    const isFirst = state.lastSuccessMs === 0;
+    // A source that never existed may be mistyped: that is no answer, so that it cuts nobody.
     if (isAbsent && isFirst) {
-      this.#setProblem(name, problem);
+      this.#setProblem(state, problem);
       return;
     }
     const found = new Set(addresses.flatMap((address) => canonicalAddress(address) ?? []));
     if (found.size > ADDRESSES_MAX) {
-      this.#setProblem(name, `the answer has more than ${ADDRESSES_MAX} addresses`);
+      this.#setProblem(state, `the answer has more than ${ADDRESSES_MAX} addresses`);
       return;
     }
-    name.hosts = hosts;
-    const hasOtherServices = name.services !== services;
-    name.services = services;
+    state.hosts = hosts;
+    const hasOtherServices = state.services !== services;
+    state.services = services;
     const before = new Set(this.#listed);
-    const isChanged = name.answer(found, asOfMs ?? this.#options.clock.now(), isExact);
-    this.#setProblem(name, name.hasOverflow ? OVERFLOW_PROBLEM : problem);
+    const isChanged = state.answer(found, asOfMs ?? this.#options.clock.now(), isExact);
+    this.#setProblem(state, state.hasOverflow ? OVERFLOW_PROBLEM : problem);
     if (isChanged || hasOtherServices)
       this.#publish(isFirst ? [] : [...found].filter((address) => !before.has(address)), true);
   }
 
-  #setProblem(name: NameState, why: string | undefined): void {
-    if (name.setProblem(why)) this.#options.onProblem(name.name, why);
+  #setProblem(state: SourceState, why: string | undefined): void {
+    if (state.setProblem(why)) this.#options.onProblem(state.source, why);
   }
 
   /** Forgets the addresses whose grace is over, but not during a round; plans the next time. */
@@ -298,11 +296,11 @@ export class DnsResolver {
     const { clock } = this.#options;
     const nowMs = clock.now();
     let nextMs = Number.POSITIVE_INFINITY;
-    // A name that is gone, or was gone and has not answered again, keeps its addresses until all names have answered: one of them may list them.
-    for (const name of [...this.#names, ...this.#gone].filter((at) => this.answered() || at.lastSuccessMs > 0)) {
-      nextMs = Math.min(nextMs, name.expire(nowMs - this.#graceMs) + this.#graceMs);
+    // A source that is gone, or was gone and has not answered again, keeps its addresses until all sources have answered: one of them may list them.
+    for (const state of [...this.#states, ...this.#gone].filter((at) => this.answered() || at.lastSuccessMs > 0)) {
+      nextMs = Math.min(nextMs, state.expire(nowMs - this.#graceMs) + this.#graceMs);
     }
-    this.#gone = this.#gone.filter((name) => !name.isEmpty());
+    this.#gone = this.#gone.filter((state) => !state.isEmpty());
     // A millisecond later: what left exactly a grace ago is still within it.
     if (this.#isRunning && nextMs < Number.POSITIVE_INFINITY) {
       this.#cancelExpiry = clock.after(nextMs - nowMs + 1, () => this.#expire());
@@ -314,11 +312,11 @@ export class DnsResolver {
   #publish(newlyListed: readonly string[], isChanged: boolean): void {
     const before = this.#addresses;
     this.#addresses = merged(
-      [...this.#names, ...this.#gone].map((name) => name.addresses()),
+      [...this.#states, ...this.#gone].map((state) => state.addresses()),
       before,
     );
     this.#listed = merged(
-      this.#names.map((name) => name.listed),
+      this.#states.map((state) => state.listed),
       this.#listed,
     );
     if (isChanged || this.#addresses !== before) this.#options.onChange(newlyListed);
@@ -342,14 +340,15 @@ export function merged(lists: readonly Iterable<string>[], before: readonly stri
 
 const OVERFLOW_PROBLEM = `more than ${LEFT_MAX} addresses left the answers within the grace: the first are out`;
 
-/** One name: its last good answer, and the addresses that left its answers within the grace. */
-class NameState {
-  readonly name: string;
+/** One source: its last good answer, and the addresses that left its answers within the grace. */
+class SourceState {
+  readonly source: Source;
+  readonly key: string;
   /** The last good answer. */
   listed: ReadonlySet<string> = new Set();
-  /** DnsAnswer.hosts of the last good answer. */
+  /** SourceAnswer.hosts of the last good answer. */
   hosts: readonly (readonly string[])[] = [];
-  /** DnsAnswer.services of the last good answer. */
+  /** SourceAnswer.services of the last good answer. */
   services: readonly RingService[] | undefined;
   /** 0: it has not answered yet. */
   lastSuccessMs = 0;
@@ -361,25 +360,27 @@ class NameState {
   /** The last answer is empty, and the one before it was not. */
   #isNewlyEmpty = false;
 
-  constructor(name: string) {
-    this.name = name;
+  constructor(source: Source) {
+    this.source = source;
+    this.key = sourceText(source);
   }
 
-  view(): DnsName {
+  view(): SourceStatus {
     return {
-      name: this.name,
+      ...this.source,
       lastSuccessMs: this.lastSuccessMs,
       problem: this.#problem,
       addresses: this.listed.size,
     };
   }
 
-  /** Whether that is news: a problem began or ended, or it comes with an answer that is newly empty. */
+  /** Whether that is worth a log line: a problem began or ended, or it comes with an answer that is newly empty. */
   setProblem(why: string | undefined): boolean {
-    const isNews = (this.#problem === undefined) !== (why === undefined) || (this.#isNewlyEmpty && why !== undefined);
+    const isChanged =
+      (this.#problem === undefined) !== (why === undefined) || (this.#isNewlyEmpty && why !== undefined);
     this.#problem = why;
     this.#isNewlyEmpty = false;
-    return isNews;
+    return isChanged;
   }
 
   addresses(): Iterable<string> {
@@ -390,7 +391,7 @@ class NameState {
     return this.listed.size === 0 && this.#left.size === 0;
   }
 
-  /** Takes a good answer. Whether it is the first, or differs from the last one. `isExact`: DnsAnswer.isExact. */
+  /** Takes a good answer. Whether it is the first, or differs from the last one. `isExact`: SourceAnswer.isExact. */
   answer(found: ReadonlySet<string>, nowMs: number, isExact = false): boolean {
     const isSame =
       this.lastSuccessMs > 0 &&
@@ -402,7 +403,7 @@ class NameState {
     return !isSame;
   }
 
-  /** The name is no longer configured: all of its addresses leave. */
+  /** The source is no longer configured: all of its addresses leave. */
   leave(nowMs: number): void {
     this.#list(new Set(), nowMs);
     this.lastSuccessMs = 0;

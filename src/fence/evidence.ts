@@ -1,5 +1,5 @@
 /** Gathers what is known of the other members of a fence's ring, about once a second, and judges each step to another stage by it. */
-import type { ProbeTarget } from '../adoption/prober.ts';
+
 import { isAlone } from '../adoption/readiness/alone.ts';
 import {
   createDnsLeavers,
@@ -35,12 +35,13 @@ import type { PeerRecord, PeerTable } from '../gossip/peers.ts';
 import type { GossipView } from '../gossip/view.ts';
 import type { Admission } from '../policy/admission.ts';
 import type { PolicySettings } from '../policy/decide.ts';
-import { listingOf } from '../policy/ring-pods.ts';
+import { listingOf, type Source } from '../policy/source.ts';
 import type { Stage } from '../policy/stage.ts';
+import type { ProbeTarget } from '../probe/prober.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import type { KnownAddresses } from '../proxy/engine.ts';
-import type { AdoptionEvidence } from '../telemetry/fence-state.ts';
 import { knownAddresses } from './known-addresses.ts';
+import type { AdoptionEvidence } from './state.ts';
 
 /** How long gathered evidence is used again, ms. To gather it anew means walking every table: some 20 ms for 10,000 members. */
 const FRESH_MS = 1_000;
@@ -71,7 +72,7 @@ export interface EvidenceParts {
     listed(): readonly string[];
     hosts(): readonly (readonly string[])[];
     isLeaving(address: string): boolean;
-    names(): readonly { readonly name: string; readonly lastSuccessMs: number }[];
+    sources(): readonly (Source & { readonly lastSuccessMs: number })[];
   };
   probe(target: Target): ProbeReport | undefined;
   fence(target: Target): FenceReport | undefined;
@@ -301,12 +302,12 @@ function takeSnapshot(
     membersEvictedMs,
     sealedWithoutKeys: parts.sealedWithoutKeys(),
     marks: parts.marks?.(),
-    listing: listingOf(dns.names().map(({ name }) => name)),
+    listing: listingOf(dns.sources()),
     dnsUnknown: dns
-      .names()
+      .sources()
       .filter(({ lastSuccessMs }) => lastSuccessMs === 0)
       .slice(0, DNS_UNKNOWN_MAX)
-      .map(({ name }) => escapeText(name)),
+      .map(({ kind, name }) => ({ kind, name: escapeText(name) })),
   };
   return { situation, admission, records, steps: new Map() };
 }

@@ -2,21 +2,23 @@
  * Finds out who lives at an address: whether the member that gossip names there still does, whether a member from before the fence's restart does, and
  * which members belong to another cluster. Each is asked by its name, because a member answers to no other.
  */
-import { spokenTransport } from '../adoption/ping.ts';
-import type { ProbeTarget } from '../adoption/prober.ts';
-import { createPacedShare } from '../adoption/shared-answers.ts';
+
 import type { RingMemory } from '../adoption/state-file.ts';
 import type { FenceAdmission } from '../discovery/admission.ts';
 import { createAddressOwners, createStrangerWatch } from '../identity/address-owners.ts';
-import { createIdentityProbe, type IdentityProbe } from '../identity/identity-probe.ts';
 import { createIntroductions, createLabelWitness } from '../identity/introductions.ts';
 import { createRemembering, type Remembering } from '../identity/remembering.ts';
 import { type Stage, wireDialect } from '../policy/stage.ts';
+import { createIdentityProbe, type IdentityProbe } from '../probe/identity-probe.ts';
+import { spokenTransport } from '../probe/ping.ts';
+import type { ProbeTarget } from '../probe/prober.ts';
 import { parseAddress } from '../protocol/address.ts';
 import type { UnclearPeer } from '../proxy/engine.ts';
-import type { AdoptionOptions, Probes } from './adoption.ts';
 import type { FenceEvidence } from './evidence.ts';
 import type { OwnAddresses } from './own-addresses.ts';
+import type { FenceParts } from './parts.ts';
+import { ownLabelMsAt } from './peer-memory.ts';
+import type { Probes } from './probes.ts';
 import { composeRepairs } from './repairs.ts';
 
 interface IdentityParts {
@@ -41,13 +43,15 @@ interface FenceIdentity {
   stop(): void;
 }
 
-export function composeIdentity(options: AdoptionOptions, parts: IdentityParts): FenceIdentity {
-  const { clock, context, gossip, adminPort } = options;
+export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceIdentity {
+  const { context } = fence;
+  const { clock, adminPort } = fence.env;
+  const { gossip } = fence.inspection;
   const { admission, evidence, probes, own, stage } = parts;
   const hexLabel = Buffer.from(context.label).toString('hex');
   /** The dialect of the app's frames when they leave the fence. */
   const dialect = () => {
-    const { wire } = options.keeper.config().dialects;
+    const { wire } = fence.config.dialects;
     const now = stage();
     return now === 'observe' ? wire : wireDialect(now, wire);
   };
@@ -65,7 +69,7 @@ export function composeIdentity(options: AdoptionOptions, parts: IdentityParts):
     ownLabelMs: (address) => known.ownLabelMs(address),
     now: context.now,
   });
-  const share = options.sharedAnswers?.paced(hexLabel) ?? createPacedShare(clock);
+  const share = fence.ring.answers.paced;
   const callAnybody = createIdentityProbe({ clock, round, witnesses: [showsLabel, isFenced], share });
   // Gossip may have named another ring's pod before the API server did. That it answers to its name does not make it a member.
   const isOtherPod = ({ name = '', address, port }: ProbeTarget) =>
@@ -76,7 +80,7 @@ export function composeIdentity(options: AdoptionOptions, parts: IdentityParts):
       members.filter((member) => !isOtherPod(member)),
       isPatient,
     );
-  const known = composeKnownMembers(options, parts, call);
+  const known = composeKnownMembers(fence, parts, call);
   const owners = createAddressOwners({
     clock,
     at: (address) => (stage() === 'observe' ? [] : known.at(address)),
@@ -85,7 +89,7 @@ export function composeIdentity(options: AdoptionOptions, parts: IdentityParts):
     isNamed: (address, sinceMs) =>
       !admission.isLeaving(address) &&
       context.admission().admits(address) &&
-      admission.names().every(({ lastSuccessMs }) => lastSuccessMs >= sinceMs),
+      admission.sources().every(({ lastSuccessMs }) => lastSuccessMs >= sinceMs),
     onChange: (changed) => admission.learn({ changed }),
   });
   const findStrangers =
@@ -99,7 +103,7 @@ export function composeIdentity(options: AdoptionOptions, parts: IdentityParts):
           // Without witnesses: they only know members of this cluster.
           call: createIdentityProbe({ clock, round, witnesses: [] }),
         });
-  const repairs = composeRepairs(options, {
+  const repairs = composeRepairs(fence, {
     port: own.port,
     dialect,
     // At observe this fence has cost no join, and changes nothing.
@@ -139,12 +143,14 @@ interface KnownMembers {
 
 /** Knows members that the admission rules do not name: those from before the restart, and those that another member or fence vouches for. */
 function composeKnownMembers(
-  options: AdoptionOptions,
+  fence: FenceParts,
   { before, admission, evidence, stage }: IdentityParts,
   call: IdentityProbe,
 ): KnownMembers {
-  const { clock, context, gossip, stateFile } = options;
-  const { name, label, memory } = options.keeper.config();
+  const { context } = fence;
+  const { clock, stateFile } = fence.env;
+  const { gossip } = fence.inspection;
+  const { name, label, memory } = fence.config;
   const { windowMs } = memory;
   const remembering: Remembering = createRemembering({
     clock,
@@ -159,23 +165,20 @@ function composeKnownMembers(
         ownMs: (address) => (recall(address)?.proven === true ? ownLabelMs(address) : 0),
       };
     },
-    transport: () => spokenTransport(options.counterBuffers()),
+    transport: () => spokenTransport(fence.counterBuffers()),
     save: (known) => void stateFile?.remember(name, label, known),
   });
   const recall = (address: string) => {
     const bytes = parseAddress(address);
     return bytes === undefined ? undefined : context.peers.recall(bytes, context.now());
   };
-  const ownLabelMs = (address: string) => {
-    const bytes = parseAddress(address);
-    return bytes === undefined ? 0 : context.peers.ownLabelMs(bytes);
-  };
+  const ownLabelMs = (address: string) => ownLabelMsAt(context.peers, address);
   const introductions = createIntroductions({
     clock,
     windowMs,
     remembering,
     isNamed: (address) => stage() === 'observe' || context.admission().admits(address),
-    byDns: () => options.keeper.config().dns.length > 0,
+    byDns: () => fence.config.sources.length > 0,
     answeredMs: () => admission.answeredMs(),
     call,
     onChange: (introduced) => admission.learn({ introduced }),

@@ -1,10 +1,10 @@
 /** Builds the parts of a fence that read gossip behind the label: the keys, inspection, which tells the ring what gossip says, and quarantine. */
 
 import type { FenceConfig } from '../config/resolve.ts';
-import { type GossipKeys, openGossipKeys } from '../config/secrets/keys.ts';
+import type { GossipKeys } from '../config/secrets/keys.ts';
 import { type FrameSource, isFromPeer } from '../gossip/gossip.ts';
 import { createKeyFit, KEYS_MISMATCH_TEXT, type KeyFit } from '../gossip/key-fit.ts';
-import { NO_OTHER_PODS, type OtherPods } from '../gossip/merge/other-pods.ts';
+import type { OtherPods } from '../gossip/merge/other-pods.ts';
 import { createQuarantine, type QuarantineRules, type QuarantineSet } from '../gossip/merge/quarantine.ts';
 import { createStreamInspection, inspectPacket, type OpenFrame, STREAM_BUDGET } from '../gossip/read-gossip.ts';
 import { apartText, createSeals, type Seals } from '../gossip/seals.ts';
@@ -55,6 +55,7 @@ export interface FenceInspection {
 
 interface InspectionOptions {
   readonly config: FenceConfig;
+  readonly keys: GossipKeys;
   readonly scheduler: InspectionScheduler;
   readonly network: Network;
   now(): number;
@@ -63,7 +64,7 @@ interface InspectionOptions {
   /** Whether foreign members are stripped; asked about once a second, because a reload changes it. */
   quarantine(): boolean;
   /** Pods of other rings, which are stripped with or without that. The same object until they change. */
-  otherPods?(): OtherPods;
+  otherPods(): OtherPods;
   /** How long something may look foreign before it is warned of, ms; a reload changes it too. */
   graceMs(): number;
   /** Whether the stage lets frames be changed. */
@@ -73,10 +74,8 @@ interface InspectionOptions {
   onFault(fault: Fault): void;
 }
 
-/** Reads the key files once. Rejects with a FileError when one cannot be used. */
-export async function composeInspection(options: InspectionOptions): Promise<FenceInspection> {
-  const { config, now } = options;
-  const keys = await openGossipKeys(config.encryption.keyFiles, options.onFault);
+export function composeInspection(options: InspectionOptions): FenceInspection {
+  const { config, keys, now } = options;
   const inspected = config.inspectBytesPerSecond > 0 ? openInspection(options, keys) : undefined;
   const quarantine = keepQuarantineCurrent(inspected?.gossip, () => isQuarantining(options), now);
   const { reseal } = config.encryption;
@@ -99,6 +98,7 @@ export async function composeInspection(options: InspectionOptions): Promise<Fen
     keys,
     keysMismatch: () => (keys.keyring() === undefined ? undefined : inspected?.fit.mismatch(now())),
     start(onChange, onFindings) {
+      quarantine.look();
       keys.start(() => {
         inspected?.fit.keysChanged();
         onChange();
@@ -118,7 +118,7 @@ export async function composeInspection(options: InspectionOptions): Promise<Fen
 }
 
 function isQuarantining({ quarantine, otherPods }: InspectionOptions): boolean {
-  return quarantine() || (otherPods?.().size ?? 0) > 0;
+  return quarantine() || otherPods().size > 0;
 }
 
 function openInspection(options: InspectionOptions, keys: GossipKeys) {
@@ -139,7 +139,7 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
     isUnfenced: (address, port) =>
       mode.kind === 'transparent' && port !== mode.port && !mode.peerPorts.includes(port) && !own.has(address),
     quarantining: () => isQuarantining(options) && mayChange(),
-    quarantineScope: () => ({ byGossip: options.quarantine(), pods: options.otherPods?.() ?? NO_OTHER_PODS }),
+    quarantineScope: () => ({ byGossip: options.quarantine(), pods: options.otherPods() }),
   });
   const seals = createSeals({
     peers: config.memory.peers,
@@ -195,7 +195,6 @@ function keepQuarantineCurrent(gossip: GossipView | undefined, on: () => boolean
     set = latest === undefined ? undefined : createQuarantine(latest);
     return true;
   };
-  look();
   return { set: () => set, rules: () => rules, look };
 }
 

@@ -1,4 +1,5 @@
 /** Finds out since when the app listens and its traffic passes the fence. Only then does the app's silence show that it is a ring of one. */
+import type { FenceParts } from './parts.ts';
 
 export interface ReadyWatch {
   /** 0 while that is not known. */
@@ -7,7 +8,11 @@ export interface ReadyWatch {
   look(matters: boolean): Promise<void>;
 }
 
-export function createReadyWatch(isReady: () => Promise<boolean>, now: () => number): ReadyWatch {
+export function createReadyWatch(fence: Pick<FenceParts, 'path'>, now: () => number): ReadyWatch {
+  const isReady = async () => {
+    const why = await fence.path.notReady();
+    return why.path.length + why.app.length === 0;
+  };
   let sinceMs = 0;
   return {
     sinceMs: () => sinceMs,

@@ -3,15 +3,15 @@
  * (identity/burials.ts). This file gives both their connections to the app and its peers.
  */
 import { networkInterfaces } from 'node:os';
-import { sealOf } from '../adoption/ping.ts';
-import { pushPull } from '../adoption/push-pull.ts';
 import { createBurials } from '../identity/burials.ts';
 import { createLateJoins, type LateJoins, type LateJoinsOptions } from '../identity/late-joins.ts';
 import { appSealForm } from '../policy/decide.ts';
 import type { Dialect } from '../policy/stage.ts';
+import { sealOf } from '../probe/ping.ts';
+import { pushPull } from '../probe/push-pull.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import { appSeals } from '../proxy/app.ts';
-import type { AdoptionOptions } from './adoption.ts';
+import type { FenceParts } from './parts.ts';
 
 interface RepairsParts extends Pick<LateJoinsOptions, 'listed' | 'isProven' | 'mayBeOurs' | 'isLocal' | 'port'> {
   /** The dialect of the app's frames when they leave the fence. */
@@ -23,15 +23,18 @@ const NAMES_LOGGED = 10;
 const NO_REPAIRS: LateJoins = { withoutKeys: () => [], start() {}, stop() {} };
 
 /** Does nothing in listen mode, where the app has no seconds without its fence, and while inspection is off. */
-export function composeRepairs(options: AdoptionOptions, parts: RepairsParts): LateJoins {
-  const { clock, context, gossip, network, streams, keeper, say } = options;
-  if (gossip === undefined || keeper.config().mode.kind !== 'transparent') return NO_REPAIRS;
+export function composeRepairs(fence: FenceParts, parts: RepairsParts): LateJoins {
+  const { context } = fence;
+  const { clock, network } = fence.env;
+  const { gossip } = fence.inspection;
+  const { streams } = fence.tls;
+  if (gossip === undefined || fence.config.mode.kind !== 'transparent') return NO_REPAIRS;
   const { port } = parts;
   const { label } = context;
   const common = { clock, network, label, tls: streams.tls, limits: streams.limits, localAddress: undefined };
   const keyring = () => (appSeals(context) === false ? undefined : context.payload.keyring());
   const toApp: LateJoinsOptions['toApp'] = async ({ address: peer, transport }, rows) => {
-    const { dialects } = keeper.config();
+    const { dialects } = fence.config;
     const dialect = dialects.takes === 'own' ? 'own' : 'none';
     const keys = keyring();
     const aad = appSealForm(dialects, dialect === 'own') === 'label' ? label : new Uint8Array(0);
@@ -49,13 +52,15 @@ export function composeRepairs(options: AdoptionOptions, parts: RepairsParts): L
     joins: gossip.openJoins,
     toPeer({ address, transport }, rows) {
       const [dialect, keys] = [parts.dialect(), keyring()];
-      const seal = keys && sealOf({ config: keeper.config(), context }, keys, dialect);
+      const seal = keys && sealOf({ config: fence.config, context }, keys, dialect);
       return pushPull({ ...common, transport, dialect, seal }, { address, port }, rows);
     },
     toApp,
     onJoined(name, address) {
       const who = `${escapeText(name)} ${address}`;
-      say('info', `made up for a join with ${who}, which had failed before both had their fences`, { peer: address });
+      fence.say('info', `made up for a join with ${who}, which had failed before both had their fences`, {
+        peer: address,
+      });
     },
   });
   const burials = createBurials({
@@ -67,7 +72,11 @@ export function composeRepairs(options: AdoptionOptions, parts: RepairsParts): L
     onBuried(members) {
       const names = members.slice(0, NAMES_LOGGED).map(({ name }) => escapeText(name));
       const more = members.length > names.length ? ` and ${members.length - names.length} more` : '';
-      say('warn', `the app had members of another ring, and was told that they left: ${names.join(', ')}${more}`, {});
+      fence.say(
+        'warn',
+        `the app had members of another ring, and was told that they left: ${names.join(', ')}${more}`,
+        {},
+      );
     },
   });
   return {

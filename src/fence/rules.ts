@@ -14,41 +14,50 @@ export interface RulesChange {
   readonly policy?: Partial<Omit<PolicySettings, 'stage'>>;
 }
 
-export interface RulesKeeper {
-  rules(): FenceRules;
-  snapshot(): Snapshot;
-  admission(): Admission;
-  /** Takes effect with the next frame of this thread. */
-  change(change: RulesChange): void;
-}
-
 /** The policy settings of a configuration, without the stage. */
 export function policyOf({ dialects, unterminatedTls, shield, streams }: FenceConfig): Omit<PolicySettings, 'stage'> {
   const { pushPullNodes, userStateBytes, decompressedBytes } = streams.limits;
   return { ...dialects, unterminatedTls, shield, shieldLimits: { pushPullNodes, userStateBytes, decompressedBytes } };
 }
 
-export function createRulesKeeper(config: FenceConfig, first: { stage: Stage; starting: boolean }): RulesKeeper {
-  let rules: FenceRules = {
-    policy: { stage: first.stage, ...policyOf(config) },
-    admission: { ...NO_ADMISSION_RULES, cidrs: config.cidrs },
-    starting: first.starting,
-  };
-  let snapshot = createSnapshot(rules.policy);
-  let admission = createAdmission(rules.admission);
-  return {
-    rules: () => rules,
-    snapshot: () => snapshot,
-    admission: () => admission,
-    change({ stage, policy, admission: admissionRules, starting, addresses = rules.addresses }) {
-      rules = {
-        policy: { ...rules.policy, ...policy, ...(stage === undefined ? {} : { stage }) },
-        admission: admissionRules ?? rules.admission,
-        starting: starting ?? rules.starting,
-        ...(addresses && { addresses }),
-      };
-      if (stage !== undefined || policy !== undefined) snapshot = createSnapshot(rules.policy);
-      if (admissionRules !== undefined) admission = createAdmission(admissionRules);
-    },
-  };
+/** Holds the present rules, and the look-up tables that the main thread makes of them. */
+export class FenceRuleSet {
+  #current: FenceRules;
+  #snapshot: Snapshot;
+  #admission: Admission;
+
+  constructor(config: FenceConfig, first: { readonly stage: Stage; readonly starting: boolean }) {
+    this.#current = {
+      policy: { stage: first.stage, ...policyOf(config) },
+      admission: { ...NO_ADMISSION_RULES, cidrs: config.cidrs },
+      starting: first.starting,
+    };
+    this.#snapshot = createSnapshot(this.#current.policy);
+    this.#admission = createAdmission(this.#current.admission);
+  }
+
+  get current(): FenceRules {
+    return this.#current;
+  }
+
+  get snapshot(): Snapshot {
+    return this.#snapshot;
+  }
+
+  get admission(): Admission {
+    return this.#admission;
+  }
+
+  /** Takes effect with the next frame of this thread. */
+  change({ stage, policy, admission, starting, addresses = this.#current.addresses }: RulesChange): void {
+    const before = this.#current;
+    this.#current = {
+      policy: { ...before.policy, ...policy, ...(stage === undefined ? {} : { stage }) },
+      admission: admission ?? before.admission,
+      starting: starting ?? before.starting,
+      ...(addresses && { addresses }),
+    };
+    if (stage !== undefined || policy !== undefined) this.#snapshot = createSnapshot(this.#current.policy);
+    if (admission !== undefined) this.#admission = createAdmission(admission);
+  }
 }

@@ -2,15 +2,14 @@
 import type { GatewayFile } from '../config/gateway-schema.ts';
 import { TRY_AGAIN_MS } from '../config/reload.ts';
 import type { FenceConfig } from '../config/resolve.ts';
-import type { Lookup } from '../discovery/lookup.ts';
-import type { Rings } from '../discovery/rings.ts';
+import type { PodLists } from '../discovery/pod-lists.ts';
 import type { Fence } from '../fence/fence.ts';
 import type { Pod } from '../kubernetes/pod.ts';
-import { isPodsName, podsOf } from '../policy/ring-pods.ts';
 import type { Clock } from '../process/clock.ts';
 import { oneLine } from '../process/exit.ts';
 import { StartError } from '../proxy/engine.ts';
 import type { Family } from '../proxy/transparent/syscalls.ts';
+import type { Rings } from '../ring/rings.ts';
 import type { Log } from '../telemetry/log/log.ts';
 import type { Guard } from './guard.ts';
 import { startSettings, takeLiveSettings } from './live-settings.ts';
@@ -44,13 +43,15 @@ export interface GatewayOptions {
   readonly former?: FormerPods;
   readonly namespaces: Pick<Namespaces, 'find' | 'has'>;
   readonly addresses: Pick<NodeAddresses, 'of' | 'find' | 'ownersOf'>;
-  readonly rings: Rings;
+  /** Gets the pods of all rings, on every node. */
+  readonly podLists: Pick<PodLists, 'take'>;
+  /** Gets the fences that run. */
+  readonly rings: Pick<Rings<Fence>, 'add' | 'remove'>;
   readonly podIndex?: Pick<PodIndex, 'take'>;
   readonly clock: Clock;
   readonly log: Log;
   /** Guards the pod whose network namespace `file` stands for. */
-  guard(file: string, fences: readonly FenceConfig[], lookup: Lookup, past: PodPast): Promise<Guard>;
-  readonly lookup: Lookup;
+  guard(file: string, fences: readonly FenceConfig[], past: PodPast): Promise<Guard>;
 }
 
 export interface PodPast {
@@ -73,8 +74,6 @@ export interface LocalPod {
 }
 
 export interface Gateway {
-  /** Those that run now; the same array always. */
-  readonly fences: readonly Fence[];
   pods(): readonly LocalPod[];
   /** Something that the options tell has changed. */
   refresh(): void;
@@ -135,7 +134,6 @@ interface Local {
 
 export function createGateway(options: GatewayOptions): Gateway {
   const { node, clock, log, rings, namespaces } = options;
-  const fences: Fence[] = [];
   const locals = new Map<string, Local>();
   let known: ReadonlyMap<string, Known> = new Map();
   let leftovers: ReturnType<typeof removeLeftovers> | undefined;
@@ -170,13 +168,13 @@ export function createGateway(options: GatewayOptions): Gateway {
       // An app advertises its pod's first address unless it is told otherwise.
       const families = local.families.length > 0 ? local.families : pod.addresses.slice(0, 1).map(familyOf);
       const past = { foundRunning: pod.running, needsTrial: local.needsTrial, families };
-      const guard = await options.guard(file, configs, lookupIn(rings, options.lookup), past);
+      const guard = await options.guard(file, configs, past);
       if (isStopped) return await (isRetired ? guard.remove() : guard.leave());
       local.guard = { ...guard, file, addresses: pod.addresses.join(), fixedSettings: plan.fixedSettings };
       local.checkAgainMs = clock.now() + CHECK_AGAIN_MS;
       local.settings = JSON.stringify(configs);
       local.former = [];
-      fences.push(...guard.fences);
+      for (const fence of guard.fences) rings.add(fence);
       local.problem = undefined;
       local.isTaken = false;
       local.needsTrial = false;
@@ -199,7 +197,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     local.guard = undefined;
     local.refused = undefined;
     local.former = guard.fences;
-    for (const fence of guard.fences) fences.splice(fences.indexOf(fence), 1);
+    for (const fence of guard.fences) rings.remove(fence);
     await (keepsRules ? guard.leave() : guard.remove()).finally(() => {
       local.holds = undefined;
     });
@@ -295,9 +293,8 @@ export function createGateway(options: GatewayOptions): Gateway {
     known = new Map(
       pods.map((pod) => [pod.uid, know(pod, annotations.get(pod.namespace) ?? NONE, options, known.get(pod.uid))]),
     );
-    const changed = new Set(rings.take(known.values(), findRingServices(cluster.services ?? [], known.values())));
+    options.podLists.take(known.values(), findRingServices(cluster.services ?? [], known.values()));
     options.podIndex?.take([...known.values()], cluster.slices);
-    for (const { config, adoption } of fences) if (changed.has(config.cluster)) adoption.admission.refresh();
     const here = new Map([...known].filter(([, { pod }]) => pod.node === node));
     options.addresses.find([...here.values()].flatMap(({ pod }) => (isMissingAddress(pod) ? pod.uid : [])));
     for (const [uid, local] of locals) if (!here.has(uid)) local.wanted = undefined;
@@ -325,7 +322,6 @@ export function createGateway(options: GatewayOptions): Gateway {
   };
 
   return {
-    fences,
     pods: () => [...locals.values()].flatMap((local) => statusOf(local) ?? []),
     refresh() {
       if (isPlanned || isStopped) return;
@@ -363,7 +359,7 @@ const NONE = {};
 
 /** A pod's fences admit the pods of their rings. */
 function configsOf({ fences }: PodPlan): readonly FenceConfig[] {
-  return fences.map((fence) => ({ ...fence, dns: [...fence.dns, podsOf(fence.cluster)] }));
+  return fences.map((fence) => ({ ...fence, sources: [...fence.sources, { kind: 'pods', name: fence.cluster }] }));
 }
 
 function fileToGuard({ wanted }: Local): string | undefined {
@@ -413,9 +409,4 @@ function know(from: Pod, ofNamespace: Pod['annotations'], options: GatewayOption
 
 function isMissingAddress({ addresses, finished, hostNetwork }: Pod): boolean {
   return addresses.length === 0 && !finished && !hostNetwork;
-}
-
-/** Pods are looked up here, everything else in DNS. */
-function lookupIn(rings: Rings, dns: Lookup): Lookup {
-  return (name, ...how) => (isPodsName(name) ? rings.lookup : dns)(name, ...how);
 }

@@ -1,8 +1,9 @@
 /** Guards one pod of this node from outside: its fences, with their sockets in the pod's network namespace, and the kernel rules there. */
+
 import { type AdminServer, startAdmin } from '../admin/server.ts';
 import type { FenceConfig, TransparentMode } from '../config/resolve.ts';
-import { composeFence, type Fence, type FenceEnv } from '../fence/fence.ts';
-import { startFence } from '../fence/process.ts';
+import { Fence } from '../fence/fence.ts';
+import type { FenceEnv } from '../fence/parts.ts';
 import { oneLine } from '../process/exit.ts';
 import { VERSION } from '../process/version.ts';
 import { StartError } from '../proxy/engine.ts';
@@ -10,6 +11,8 @@ import { installRules, type RulesPlace, removeRules } from '../proxy/transparent
 import type { FencePorts, InterceptOptions } from '../proxy/transparent/kernel/rules.ts';
 import { openPodNetwork, type PodNetwork } from '../proxy/transparent/pod-network.ts';
 import type { Family, Syscalls } from '../proxy/transparent/syscalls.ts';
+import type { Rings } from '../ring/rings.ts';
+import { startFence } from '../run/process.ts';
 import type { Log } from '../telemetry/log/log.ts';
 import { withRight } from './node/rights.ts';
 import { openToolShell } from './node/tool-shell.ts';
@@ -22,6 +25,7 @@ const OWNER = { fence: 'ringfence-gateway' };
 const RENEW_GAP_MS = 30_000;
 
 export interface GuardEnv extends Omit<FenceEnv, 'network'> {
+  readonly rings: Rings<Fence>;
   /** Lets `--fleet` change stages; empty: it may not. */
   readonly writeToken: string;
   readonly log: Log;
@@ -86,7 +90,7 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
   };
   try {
     for (const config of configs) {
-      const fence = await composeFence(config, { ...env, network });
+      const fence = await Fence.create(config, env.rings.of(config), { ...env, network });
       fences.push(fence);
       await startFence(fence, env.log);
     }
@@ -98,8 +102,6 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
     await leave();
     throw error;
   }
-  // Changes of the ring reach these fences only from now on.
-  for (const { adoption } of fences) adoption.admission.refresh();
   watch = watchRules(fences, families, env.clock, env.log);
   return {
     fences,
@@ -186,11 +188,11 @@ export async function removeGatewayRules(calls: Syscalls, file: string): Promise
 async function answerFences(
   network: PodNetwork,
   fences: readonly Fence[],
-  { adminPort: port, writeToken, log }: GuardEnv,
+  { adminPort: port, writeToken, log, rings }: GuardEnv,
 ): Promise<AdminServer | undefined> {
   if (port === 0) return undefined;
   const nothing = () => [];
-  const view = { version: VERSION, fences, notReady: nothing, fileProblems: nothing, metrics: noMetrics };
+  const view = { version: VERSION, rings, fences, notReady: nothing, fileProblems: nothing, metrics: noMetrics };
   try {
     const socket = network.bindStream(port);
     return await startAdmin(view, { address: { address: '::', port }, socket, writeToken, isForPeers: true });

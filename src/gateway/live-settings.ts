@@ -10,8 +10,9 @@ export async function takeLiveSettings(
   fences: readonly Fence[],
   planned: readonly FenceConfig[],
 ): Promise<string | undefined> {
-  const changes = fences.map((fence, i) => ({ fence, to: planned[i] as FenceConfig, from: fence.config }));
-  for (const { fence, to, from } of changes) {
+  const changes = fences.map((fence, i) => ({ fence, to: planned[i] as FenceConfig }));
+  for (const { fence, to } of changes) {
+    const from = fence.config;
     const { machine } = fence.adoption;
     // A step down applies at once, because it is how people open a ring whose gossip is cut.
     if (to.stage === undefined || to.stage === from.stage || STAGE_INDEX[to.stage] >= STAGE_INDEX[machine.stage()])

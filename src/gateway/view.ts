@@ -2,9 +2,7 @@
 import type { Watch } from '../kubernetes/watch.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import type { GatewayState, LocalPodState } from '../telemetry/gateway-state.ts';
-import type { RingTotals } from '../telemetry/metrics/ring-totals.ts';
 import type { Gateway, LocalPod } from './gateway.ts';
-import type { Guard } from './guard.ts';
 import type { PodIndex } from './pod-index.ts';
 import { nameOf } from './survey.ts';
 
@@ -14,10 +12,9 @@ interface ViewOptions {
   readonly podIndex: Pick<PodIndex, 'isKnown' | 'doubts' | 'peerText' | 'podAt'>;
   /** All that the API server is asked for. */
   readonly watches: readonly Pick<Watch<unknown>, 'lastAnswerMs' | 'problem'>[];
-  readonly totals: RingTotals;
 }
 
-export function createGatewayView({ node, gateway, podIndex, watches, totals }: ViewOptions): GatewayState {
+export function createGatewayView({ node, gateway, podIndex, watches }: ViewOptions): GatewayState {
   return {
     node: escapeText(node),
     pods: () => gateway.pods().map(podState),
@@ -32,7 +29,6 @@ export function createGatewayView({ node, gateway, podIndex, watches, totals }: 
     doubts: () => new Map([...podIndex.doubts()].map(([cluster, doubt]) => [showCluster(cluster), doubt])),
     peerText: podIndex.peerText,
     podAt: podIndex.podAt,
-    totals,
   };
 }
 
@@ -56,15 +52,4 @@ function podState({ pod, plan, why, waits }: LocalPod): LocalPodState {
       escapeText(fault, WORDS_BYTES),
     ),
   };
-}
-
-/** The same guard, whose fences leave their counts behind when they go. */
-export function keepCounts(guard: Guard, totals: RingTotals): Guard {
-  const first =
-    (end: () => Promise<void>): (() => Promise<void>) =>
-    () => {
-      totals.keep(guard.fences);
-      return end();
-    };
-  return { ...guard, leave: first(guard.leave), remove: first(guard.remove) };
 }

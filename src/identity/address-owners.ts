@@ -1,13 +1,14 @@
 /**
  * Finds out whether somebody else lives at a member's address: before the app's gossip leaves for it, and where gossip shows signs of another cluster.
  */
-import type { Fleet } from '../adoption/fleet.ts';
-import type { ProbeTarget } from '../adoption/prober.ts';
-import { shareAnswers } from '../adoption/shared-answers.ts';
+
 import type { GossipView } from '../gossip/view.ts';
 import { mayHaveNewOwner } from '../policy/admission.ts';
+import type { Fleet } from '../probe/fleet.ts';
+import type { IdentityProbe, Outcome } from '../probe/identity-probe.ts';
+import type { ProbeTarget } from '../probe/prober.ts';
+import { shareAnswers } from '../probe/shared-answers.ts';
 import type { Clock } from '../process/clock.ts';
-import type { IdentityProbe, Outcome } from './identity-probe.ts';
 
 /** Addresses with a silent member that are kept; a ring of thousands has hundreds after a rolling restart. */
 const CHANGED_MAX = 4_096;

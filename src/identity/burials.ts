@@ -2,9 +2,10 @@
  * Tells the app that other rings' pods have left, where it took them in before it had its fence. The fence cuts them off, but dskit would go on listing
  * them for up to two minutes.
  */
-import type { PushPullAnswer } from '../adoption/push-pull.ts';
+
 import { type Tuple, tupleKey, tupleOf } from '../gossip/gossip.ts';
 import type { Contact } from '../gossip/open-joins.ts';
+import type { PushPullAnswer } from '../probe/push-pull.ts';
 import type { Clock } from '../process/clock.ts';
 import { NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
 

@@ -2,13 +2,14 @@
  * Admits addresses that the admission rules do not name while DNS is silent or late: if a member that was there before the restart answers to its name, or
  * a fence of our cluster speaks for the address. Whoever got a member's address meanwhile does not answer to its name.
  */
-import type { PingRound } from '../adoption/prober.ts';
+
 import type { Remembered } from '../adoption/readiness/remembered.ts';
-import { shareAnswers } from '../adoption/shared-answers.ts';
 import { DNS_AGE_MS } from '../policy/admission.ts';
+import type { IdentityProbe } from '../probe/identity-probe.ts';
+import type { PingRound } from '../probe/prober.ts';
+import { shareAnswers } from '../probe/shared-answers.ts';
 import type { Clock } from '../process/clock.ts';
 import type { UnclearPeer } from '../proxy/engine.ts';
-import type { IdentityProbe } from './identity-probe.ts';
 import type { Remembering } from './remembering.ts';
 
 /** How long a remembered member is admitted that we could not ask, ms. A moment later we may be able to. */

@@ -3,9 +3,10 @@
  * introduces the app and the peer to each other by push/pulls. Each gets the other's own row and nothing else of its table or state, so nothing foreign
  * can come with it. They learn the rest by their own gossip, which passes their fences.
  */
-import type { PushPullAnswer } from '../adoption/push-pull.ts';
+
 import { addressText } from '../gossip/gossip.ts';
 import type { OpenJoin, OpenJoins } from '../gossip/open-joins.ts';
+import type { PushPullAnswer } from '../probe/push-pull.ts';
 import type { Clock } from '../process/clock.ts';
 import { NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
 

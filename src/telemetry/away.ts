@@ -1,7 +1,6 @@
 /** That fences were away, said once for all of them: the fences of a process share a thread, so they are away together. */
 import { spanText } from '../adoption/readiness/readiness.ts';
-import type { Absences } from '../proxy/engine.ts';
-import type { FenceState } from './fence-state.ts';
+import type { Absences, DataPath, FenceContext } from '../proxy/engine.ts';
 
 /**
  * So much absence within an hour needs an operator, ms. Less is what a restart or a busy node brings about: the kernel keeps a ring for three more
@@ -10,6 +9,11 @@ import type { FenceState } from './fence-state.ts';
 export const LONG_AWAY_MS = 30_000;
 /** For how long a shorter absence is told in words, ms. Its figures stay for the hour. */
 export const BRIEF_TOLD_MS = 5 * 60_000;
+
+interface HeldFence {
+  readonly path: Pick<DataPath, 'absences'>;
+  readonly context: Pick<FenceContext, 'now'>;
+}
 
 /** `count` and `ms` are those of the fence that was away longest. The frames are those of all. */
 export interface Away extends Absences {
@@ -28,7 +32,7 @@ export function joinAbsences(all: readonly Absences[]): Away | undefined {
 }
 
 /** Within the last hour. */
-export function awayOf(fences: readonly FenceState[]): Away | undefined {
+export function awayOf(fences: readonly HeldFence[]): Away | undefined {
   return joinAbsences(fences.flatMap(({ path }) => path.absences?.() ?? []));
 }
 
@@ -37,13 +41,13 @@ export function isLong({ ms }: Away): boolean {
 }
 
 /** The absences that are still worth a sentence. */
-export function awayToTell(fences: readonly FenceState[]): Away | undefined {
+export function awayToTell(fences: readonly HeldFence[]): Away | undefined {
   const away = awayOf(fences);
   if (away === undefined) return undefined;
   return isLong(away) || agoMs(away, fences) <= BRIEF_TOLD_MS ? away : undefined;
 }
 
-export function agoMs({ endMs }: Away, [fence]: readonly FenceState[]): number {
+export function agoMs({ endMs }: Away, [fence]: readonly HeldFence[]): number {
   return (fence?.context.now() ?? endMs) - endMs;
 }
 

@@ -1,6 +1,7 @@
 /** Counts who knocked in the last hour, minute by minute. */
 
 import { BoundedTable } from '../gossip/bounded.ts';
+import type { CounterReading } from '../policy/counters.ts';
 import type { RejectReason } from '../policy/reason.ts';
 import type { Rejection } from '../proxy/engine.ts';
 
@@ -111,4 +112,11 @@ function minuteOf(row: Row, atMs: number): Minute {
 
 function withinWindow(minutes: readonly Minute[], nowMs: number): Minute[] {
   return minutes.filter(({ startMs }) => nowMs - startMs <= KNOCKS_WINDOW_MS);
+}
+
+/** Inbound frames that were rejected for their label or sender, or that passed only because the stage was `observe`. */
+export function countKnocks({ rejected, wouldReject }: CounterReading): number {
+  return [...rejected, ...wouldReject.filter(({ stage }) => stage === 'accept')]
+    .filter(isKnock)
+    .reduce((sum, { value }) => sum + value, 0);
 }

@@ -1,7 +1,7 @@
 /** What is known of a rejected peer besides the reason. */
 
 import { NOT_LISTED_YET } from '../policy/reason.ts';
-import { listingOf } from '../policy/ring-pods.ts';
+import { listingOf, type Source } from '../policy/source.ts';
 import type { Rejection } from '../proxy/engine.ts';
 
 /** One line, escaped; undefined where there is nothing to say. */
@@ -19,7 +19,7 @@ const podsText: PeerText = ({ peer, unlisted }) =>
 const bothText: PeerText = ({ peer, unlisted }) =>
   unlisted === true ? `${peer.address} is neither in DNS nor a known pod of admit.pods` : undefined;
 
-/** For a fence outside of a gateway that looks up `names`. */
-export function peerTextOf(names: readonly string[]): PeerText {
-  return { dns: dnsText, pods: podsText, both: bothText }[listingOf(names)];
+/** For a fence outside of a gateway. */
+export function peerTextOf(sources: readonly Source[]): PeerText {
+  return { dns: dnsText, pods: podsText, both: bothText }[listingOf(sources)];
 }

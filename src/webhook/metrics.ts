@@ -1,12 +1,7 @@
 /** The webhook's metrics. */
+
+import { addProcessMetrics, createPage, type MetricSpec, type MetricsPage, one } from '../metrics/metrics-page.ts';
 import { VERSION } from '../process/version.ts';
-import {
-  addProcessMetrics,
-  createPage,
-  type MetricSpec,
-  type MetricsPage,
-  one,
-} from '../telemetry/metrics/metrics-page.ts';
 import { OUTCOMES, type Outcome } from './review.ts';
 
 export interface WebhookState {

@@ -2,9 +2,9 @@ import t from 'tap';
 import { ADOPTION_ROWS_MAX, type AdoptionFence } from '../../src/admin/adoption.ts';
 import { route } from '../../src/admin/routes.ts';
 import type { FenceStatus, Status } from '../../src/admin/status.ts';
-import { readAdminAnswer } from '../../src/adoption/fleet.ts';
 import { readiness } from '../../src/adoption/readiness/readiness.ts';
-import type { FenceState } from '../../src/telemetry/fence-state.ts';
+import type { FenceState } from '../../src/fence/state.ts';
+import { readAdminAnswer } from '../../src/probe/fleet.ts';
 import {
   dnsRow,
   LEG,
@@ -15,10 +15,10 @@ import {
   SECOND_MS,
   situation,
 } from '../adoption/readiness/evidence-rows.ts';
+import type { StateChange } from '../fence/state-kit.ts';
 import { START_MS } from '../gossip/frames.ts';
 import { mergedRing } from '../gossip/merged-ring.ts';
 import { matches } from '../matches.ts';
-import type { StateChange } from '../telemetry/fence-state.ts';
 import { adminFence, type MachineChange, processOf, request } from './helpers.ts';
 
 const known = situation([
@@ -72,9 +72,11 @@ t.test('brief: what fences ask each other for, read by the fleet client', async 
 });
 
 t.test('in full: every other stage with who stands against it, and what is known of every member', async (t) => {
-  const names = () => [{ name: 'ring.example\n', lastSuccessMs: 1_000, problem: undefined, addresses: 3 }];
+  const sources = () => [
+    { kind: 'dns', name: 'ring.example\n', lastSuccessMs: 1_000, problem: undefined, addresses: 3 } as const,
+  ];
   const fallbacks = () => [{ name: 'b\u0007', address: '10.0.0.2', lastMs: 2_000 }];
-  const asked = knownFence({ adoption: { admission: { names }, evidence: { fallbacks } } });
+  const asked = knownFence({ adoption: { admission: { sources }, evidence: { fallbacks } } });
   const fence = (await get('/api/v1/adoption', asked)).value.fences[0];
   matches(t, fence, {
     next: 'label',

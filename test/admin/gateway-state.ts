@@ -1,7 +1,6 @@
 /** A gateway on node-1 without pods, as the admin API reads it, and pods of it. */
 import { readiness } from '../../src/adoption/readiness/readiness.ts';
 import type { GatewayState, LocalPodState } from '../../src/telemetry/gateway-state.ts';
-import { createRingTotals } from '../../src/telemetry/metrics/ring-totals.ts';
 import { row, situation } from '../adoption/readiness/evidence-rows.ts';
 import { adminFence, REJECTION } from './helpers.ts';
 
@@ -12,7 +11,6 @@ export const gatewayState = (change: Partial<GatewayState> = {}): GatewayState =
   doubts: () => new Map(),
   podAt: () => undefined,
   peerText: () => undefined,
-  totals: createRingTotals(),
   ...change,
 });
 

@@ -1,12 +1,14 @@
 /** What the admin API of a gateway says of rings, pods and the API server. */
+
 import t from 'tap';
 import { route } from '../../src/admin/routes.ts';
 import type { Status } from '../../src/admin/status.ts';
 import type { Step } from '../../src/adoption/readiness/readiness.ts';
 import type { Stage } from '../../src/policy/stage.ts';
 import { matches, startingWith } from '../matches.ts';
+import { ringsOf } from '../ring/rings-kit.ts';
 import { gatewayState, podState } from './gateway-state.ts';
-import { adminFence, processOf, REJECTION, request } from './helpers.ts';
+import { adminFence, processOf, processWith, REJECTION, request } from './helpers.ts';
 
 const text = new TextEncoder();
 const fence = (name: string, cluster: string, stage: Stage = 'observe', step?: (to: Stage) => Step) =>
@@ -91,7 +93,7 @@ t.test('a stage for the only ring of the node, or for one that is named', async 
   const post = async (fences: ReturnType<typeof fence>[], body: object) => {
     const change = { method: 'POST', body: JSON.stringify(body) };
     const headers = { host: '127.0.0.1:9746', contentType: 'application/json' };
-    const state = { ...processOf(...fences), fences, gateway: gatewayState() };
+    const state = { ...processWith(ringsOf(fences)), gateway: gatewayState() };
     const answer = await route(state, request('/api/v1/stage', { ...change, headers }), '');
     return { status: answer.status, ...(JSON.parse(answer.body) as object) };
   };

@@ -1,9 +1,10 @@
 /** A sidecar and a gateway at `accept` that were away, and that miss the marks of the member prod-1. */
 import type { Test } from 'tap';
 import { startAdmin } from '../../src/admin/server.ts';
+import type { ProcessState } from '../../src/admin/state.ts';
+import type { FenceState } from '../../src/fence/state.ts';
 import type { Absences } from '../../src/proxy/engine.ts';
-import type { FenceState, ProcessState } from '../../src/telemetry/fence-state.ts';
-import { changed } from '../telemetry/fence-state.ts';
+import { changed } from '../fence/state-kit.ts';
 import { gatewayState, podState } from './gateway-state.ts';
 import { processOf } from './helpers.ts';
 import { fedFence } from './overview/fed-fence.ts';

@@ -1,16 +1,19 @@
 /** Fences with a stage machine of their own, the process that holds them, and requests, for tests of the admin API. */
 
 import type { AdminRequest } from '../../src/admin/http.ts';
+import type { ProcessState } from '../../src/admin/state.ts';
 import { removable, type Situation, type Step } from '../../src/adoption/readiness/readiness.ts';
 import { createStageMachine, type StageChange } from '../../src/adoption/stages.ts';
+import type { FenceState } from '../../src/fence/state.ts';
 import type { GossipView } from '../../src/gossip/view.ts';
 import { frameCells } from '../../src/policy/counters.ts';
 import { createSnapshot, decide } from '../../src/policy/decide.ts';
 import type { Stage } from '../../src/policy/stage.ts';
-import type { FenceState, ProcessState } from '../../src/telemetry/fence-state.ts';
+import type { Rings } from '../../src/ring/rings.ts';
 import type { RejectionRow } from '../../src/telemetry/recent-rejections.ts';
 import { situation } from '../adoption/readiness/evidence-rows.ts';
-import { changed, fenceState, type StateChange } from '../telemetry/fence-state.ts';
+import { changed, fenceState, type StateChange } from '../fence/state-kit.ts';
+import { ringsOf } from '../ring/rings-kit.ts';
 
 export interface MachineChange {
   readonly stage?: Stage;
@@ -114,9 +117,14 @@ export const REJECTION: RejectionRow = {
 
 /** The process of `fences`, all of them ready; of one `adminFence` unless told. */
 export function processOf(...fences: FenceState[]): ProcessState {
+  return processWith(ringsOf(fences.length > 0 ? fences : [adminFence()]));
+}
+
+export function processWith(rings: Rings): ProcessState {
   return {
     version: '1.2.3',
-    fences: fences.length > 0 ? fences : [adminFence()],
+    rings,
+    fences: rings.fences,
     notReady: () => [],
     fileProblems: () => [],
     metrics: async () => ({ contentType: 'text/plain', body: 'ringfence_x 1\n' }),

@@ -2,12 +2,12 @@
 import t from 'tap';
 import { route } from '../../src/admin/routes.ts';
 import type { Status } from '../../src/admin/status.ts';
+import type { FenceState } from '../../src/fence/state.ts';
 import { createGossipView } from '../../src/gossip/view.ts';
-import type { FenceState } from '../../src/telemetry/fence-state.ts';
+import type { StateChange } from '../fence/state-kit.ts';
 import { START_MS } from '../gossip/frames.ts';
 import { alive, mergedRing } from '../gossip/merged-ring.ts';
 import { lacks, matches } from '../matches.ts';
-import type { StateChange } from '../telemetry/fence-state.ts';
 import { adminFence, processOf, request } from './helpers.ts';
 
 const merged = (ring = mergedRing(), nowMs = START_MS + 60_000, change: StateChange = {}) =>

@@ -221,7 +221,7 @@ const NOBODY = { cuts: [], unknown: [], againstTotal: 0, notes: [] };
 
 t.test('all fences of a cluster at once, by its label', async (t) => {
   const member = 'a-1';
-  const other = adminFence({ config: { name: 'logs', label: Uint8Array.of(1) } });
+  const other = adminFence({ config: { name: 'logs', cluster: '\x01', label: Uint8Array.of(1) } });
   const ceiling = { stage: 'accept', why: 'egress is unseen' } as const;
   const stuck = adminFence({ config: { name: 'stuck', ceiling } }, { member });
   const view = processOf(adminFence({}, { member }), other, stuck);

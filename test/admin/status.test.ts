@@ -1,20 +1,21 @@
 import t from 'tap';
-import { dnsNotes, encryptionNotes } from '../../src/admin/notes.ts';
+import { encryptionNotes, encryptionStatus } from '../../src/admin/encryption.ts';
+import { dnsNotes } from '../../src/admin/notes.ts';
 import { showSealed } from '../../src/admin/peers.ts';
-import { encryptionStatus, statusOf } from '../../src/admin/status.ts';
-import type { DnsName } from '../../src/discovery/resolver.ts';
+import { statusOf } from '../../src/admin/status.ts';
+import type { SourceStatus } from '../../src/discovery/resolver.ts';
 import type { SealedPeer } from '../../src/gossip/seals.ts';
 import { dnsText, type PeerText } from '../../src/telemetry/peer-text.ts';
 import { row } from '../adoption/readiness/evidence-rows.ts';
+import { fenceState } from '../fence/state-kit.ts';
 import { matches } from '../matches.ts';
-import { fenceState } from '../telemetry/fence-state.ts';
 import { adminFence, processOf, REJECTION } from './helpers.ts';
 
-const NAME: DnsName = { name: 'ring.test', lastSuccessMs: 1_000, problem: undefined, addresses: 2 };
+const NAME: SourceStatus = { kind: 'dns', name: 'ring.test', lastSuccessMs: 1_000, problem: undefined, addresses: 2 };
 
-const withName = (change: Partial<DnsName>) =>
-  adminFence({ adoption: { admission: { names: () => [{ ...NAME, ...change }] } } });
-const notes = (change: Partial<DnsName>) => dnsNotes(withName(change), dnsText);
+const withName = (change: Partial<SourceStatus>) =>
+  adminFence({ adoption: { admission: { sources: () => [{ ...NAME, ...change }] } } });
+const notes = (change: Partial<SourceStatus>) => dnsNotes(withName(change), dnsText);
 
 t.test('who is kept out by DNS alone, until it is admitted', async (t) => {
   const notesAt = (nowMs: number, admitted: readonly string[], peerText: PeerText = dnsText) => {
@@ -63,26 +64,27 @@ t.test('a name that never answered, and one that fails', async (t) => {
 
 t.test('the status says whom the app sends to although they left', async (t) => {
   const row = (i: number) => ({ name: 'a\n', address: `10.0.0.${i}`, leftMs: 1_000, lastMs: 4_000 });
-  const of = (count: number) => {
+  const of = async (count: number) => {
     const leftDns = () => Array.from({ length: count }, (_, i) => row(i + 1));
-    const { notes: said } = statusOf(processOf(adminFence({ adoption: { evidence: { leftDns } } }))).fences[0] ?? {
+    const { notes: said } = (await statusOf(processOf(adminFence({ adoption: { evidence: { leftDns } } }))))
+      .fences[0] ?? {
       notes: [],
     };
     return said.filter((note) => note.includes('LEFT DNS'));
   };
-  t.strictSame(of(0), []);
-  t.strictSame(of(1), [
+  t.strictSame(await of(0), []);
+  t.strictSame(await of(1), [
     'OUR FRAMES GO TO WHO LEFT DNS: a\\x0a 10.0.0.1 left it 4 s ago; another may have the address by now.',
   ]);
-  matches(t, of(7), { length: 6, 5: 'OUR FRAMES GO TO WHO LEFT DNS: 2 more addresses.' });
+  matches(t, await of(7), { length: 6, 5: 'OUR FRAMES GO TO WHO LEFT DNS: 2 more addresses.' });
   const fence = adminFence({
-    config: { dns: ['pods of blue'] },
+    config: { sources: [{ kind: 'pods', name: 'blue' }] },
     adoption: {
       evidence: { leftDns: () => [row(1)] },
-      admission: { names: () => [{ ...NAME, name: 'pods of blue', addresses: 0 }] },
+      admission: { sources: () => [{ ...NAME, kind: 'pods', name: 'blue', addresses: 0 }] },
     },
   });
-  const [{ notes: said } = { notes: [] }] = statusOf(processOf(fence)).fences;
+  const [{ notes: said } = { notes: [] }] = (await statusOf(processOf(fence))).fences;
   matches(
     t,
     said.join('\n'),
@@ -92,7 +94,7 @@ t.test('the status says whom the app sends to although they left', async (t) => 
 });
 
 t.test('the status has the notes on DNS', async (t) => {
-  const status = statusOf(processOf(withName({ addresses: 0 })));
+  const status = await statusOf(processOf(withName({ addresses: 0 })));
   const note = 'DNS name ring.test has no addresses: nobody is admitted by it once admit.grace is over.';
   t.ok(status.fences[0]?.notes.includes(note));
 });

@@ -41,7 +41,7 @@ t.test('config/sidecar.yaml', async (t) => {
   const env = { ...SIDECAR_ENV, RINGFENCE_STAGE: 'enforce', RINGFENCE_TOKEN: 'a-token-of-sixteen' };
   const { fences, admin, notes } = loadConfig(join(root, 'config/sidecar.yaml'), env);
   matches(t, fences, [{ cluster: 'tempo.traces', stage: 'enforce', ceiling: undefined, drainGraceMs: 25_000 }]);
-  matches(t, fences, [{ dns: ['gossip-ring.traces.svc.cluster.local.'], cidrs: [] }]);
+  matches(t, fences, [{ sources: [{ kind: 'dns', name: 'gossip-ring.traces.svc.cluster.local.' }], cidrs: [] }]);
   matches(t, loadConfig(join(root, 'config/sidecar.yaml'), { ...SIDECAR_ENV, RINGFENCE_STAGE: 'auto' }).fences, [
     { auto: true },
   ]);
@@ -354,7 +354,7 @@ t.test('names in DNS, and what goes with them', async (t) => {
     adoption: { dnsRefreshMs: 5_000, strangerWaitMs: 0, strangerWaitBytes: 1, probeIntervalMs: 1_000, settleMs: 0 },
   });
   matches(t, plain, {
-    ...{ dns: [], names: [], graceMs: 60_000 },
+    ...{ sources: [], names: [], graceMs: 60_000 },
     adoption: {
       ...{ dnsRefreshMs: 30_000, strangerWaitMs: 2_000, strangerWaitBytes: 4 * 1024 * 1024 },
       ...{ probeIntervalMs: 10_000, settleMs: 30_000 },

@@ -4,11 +4,11 @@ import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import t, { type Test } from 'tap';
 import { ALERTS } from '../../scripts/monitoring/alerts.ts';
-import { podsOf } from '../../src/policy/ring-pods.ts';
+import type { Source } from '../../src/policy/source.ts';
 import { podState } from '../admin/gateway-state.ts';
+import type { StateChange } from '../fence/state-kit.ts';
 import { mergedRing } from '../gossip/merged-ring.ts';
 import { requireTools } from '../lab/tools.ts';
-import type { StateChange } from '../telemetry/fence-state.ts';
 import { rejection } from '../telemetry/helpers.ts';
 import { interpolate, panelOf } from './dashboard.ts';
 import { gossipOf, inputSeries, type Kind, NOW_MS, type Scene, type Setup, seriesName } from './scenes.ts';
@@ -39,8 +39,8 @@ const UNSURE: StateChange = {
   adoption: { evidence: { step: (to) => ({ to, readiness: 'unknown', against: [], againstTotal: 1, notes: [] }) } },
 };
 
-const listed = (name: string, lastSuccessMs: number, addresses: number): StateChange => ({
-  adoption: { admission: { names: () => [{ name, lastSuccessMs, addresses, problem: undefined }] } },
+const listed = (kind: Source['kind'], lastSuccessMs: number, addresses: number): StateChange => ({
+  adoption: { admission: { sources: () => [{ kind, name: 'tempo', lastSuccessMs, addresses, problem: undefined }] } },
 });
 
 const knocks =
@@ -54,7 +54,7 @@ const knocks =
 const CASES: Readonly<Record<string, Case>> = {
   'all is well': {
     minutes: 61,
-    all: listed('ring.test', LAST_MINUTE_MS, 3),
+    all: listed('dns', LAST_MINUTE_MS, 3),
     gateway: { pods: () => [podState()] },
     shows: { [OWN]: 'Yes', [SAFE]: 'Done: at enforce', 'Knocks in the last hour': 0 },
   },
@@ -171,14 +171,14 @@ const CASES: Readonly<Record<string, Case>> = {
   'the API server refuses a sidecar': {
     minutes: 11,
     only: 'sidecar',
-    all: listed(podsOf('tempo'), 0, 3),
+    all: listed('pods', 0, 3),
     fires: { AdmissionStale: TEMPO },
   },
-  'DNS fails': { minutes: 11, only: 'sidecar', all: listed('ring.test', 0, 3), fires: { AdmissionStale: TEMPO } },
+  'DNS fails': { minutes: 11, only: 'sidecar', all: listed('dns', 0, 3), fires: { AdmissionStale: TEMPO } },
   'DNS lists nobody': {
     minutes: 6,
     only: 'sidecar',
-    all: listed('ring.test', LAST_MINUTE_MS, 0),
+    all: listed('dns', LAST_MINUTE_MS, 0),
     fires: { AdmissionStale: TEMPO },
   },
   'a reload fails': { minutes: 6, only: 'sidecar', reloadFails: true, fires: { ReloadFailed: TEMPO } },

@@ -1,19 +1,20 @@
 /** Input for `promtool test rules` that no test writes: the program's own metrics pages, scraped once a minute while a scene plays. */
 
 import { createGossipView, type GossipView } from '../../src/gossip/view.ts';
+import { createMetrics } from '../../src/metrics/fence-metrics.ts';
+import type { MetricsPage } from '../../src/metrics/metrics-page.ts';
+import { createRingMetrics } from '../../src/metrics/ring-metrics.ts';
 import type { Counters } from '../../src/policy/counters.ts';
 import type { Stage } from '../../src/policy/stage.ts';
 import type { GatewayState } from '../../src/telemetry/gateway-state.ts';
-import { createMetrics } from '../../src/telemetry/metrics/metrics.ts';
-import type { MetricsPage } from '../../src/telemetry/metrics/metrics-page.ts';
-import { createRingMetrics } from '../../src/telemetry/metrics/ring-metrics.ts';
 import { createRecentRejections, type RecentRejections } from '../../src/telemetry/recent-rejections.ts';
 import { gatewayState } from '../admin/gateway-state.ts';
 import { row, situation } from '../adoption/readiness/evidence-rows.ts';
+import { changed, fenceState, type StateChange } from '../fence/state-kit.ts';
 import { START_MS } from '../gossip/frames.ts';
 import { alive, BASE } from '../gossip/merged-ring.ts';
 import { parseMetrics } from '../lab/metrics.ts';
-import { changed, fenceState, type StateChange } from '../telemetry/fence-state.ts';
+import { ringsOf } from '../ring/rings-kit.ts';
 
 type Labels = Readonly<Record<string, string>>;
 export type Kind = 'sidecar' | 'gateway';
@@ -66,7 +67,7 @@ function member(name: string, cluster: string, stage: Stage, ring: GossipView, .
 
 function pageOf(kind: Kind, members: readonly ReturnType<typeof member>[], scene: Scene): MetricsPage {
   const fences = members.map(({ fence }) => fence);
-  if (kind === 'gateway') return createRingMetrics(fences, gatewayState(scene.gateway), '0');
+  if (kind === 'gateway') return createRingMetrics(ringsOf(fences), gatewayState(scene.gateway), '0');
   return createMetrics(fences, '0', () => ({ successful: !scene.reloadFails, successMs: 0, problem: undefined }));
 }
 

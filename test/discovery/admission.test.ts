@@ -1,15 +1,16 @@
 import t from 'tap';
 import { FenceAdmission } from '../../src/discovery/admission.ts';
-import { createRings } from '../../src/discovery/rings.ts';
+import { Discovery } from '../../src/discovery/discovery.ts';
+import { createPodLists } from '../../src/discovery/pod-lists.ts';
 import { type AddressRules, NO_ADDRESS_RULES } from '../../src/gossip/address-rules.ts';
 import { type AdmissionRules, createAdmission, type IdentityRules, parseCidr } from '../../src/policy/admission.ts';
-import { podsOf } from '../../src/policy/ring-pods.ts';
 import type { Fault } from '../../src/proxy/engine.ts';
 import { matches } from '../matches.ts';
 import { createFakeClock, type FakeClock, settle } from '../process/fake-clock.ts';
+import { dnsSources } from './sources.ts';
 
 const CIDRS = [parseCidr('192.168.0.0/16')].filter((cidr) => cidr !== undefined);
-const CONFIG = { cidrs: CIDRS, dns: ['ring.test'], names: [], graceMs: 60_000 };
+const CONFIG = { cidrs: CIDRS, sources: dnsSources(['ring.test']), names: [], graceMs: 60_000 };
 const REFRESH_MS = 30_000;
 const stranger = (address: string) => ({ address, reached: true });
 
@@ -37,14 +38,14 @@ function stand(config: Parameters<FenceAdmission['change']>[0] = CONFIG): Stand 
     refreshMs: REFRESH_MS,
     asksMembers: false,
     gossip: { addressRules: () => gossip.says, setIdentity: (rules) => identities.push(rules) },
-    async lookup(name) {
+    discovery: new Discovery(async (name) => {
       asked.push(name);
       const answer = dns.get(name) ?? [];
       if (answer === 'hang') return new Promise(() => {});
       if (answer === 'absent') return { addresses: [], isAbsent: true, problem: 'NXDOMAIN' };
       if (answer instanceof Error) throw answer;
       return { addresses: answer };
-    },
+    }),
     absolve: (address) => absolved.push(address),
     onFault: (fault) => faults.push(fault),
   });
@@ -82,7 +83,7 @@ t.test('DNS and CIDRs admit, either; before an answer the CIDRs do, and not ever
 });
 
 t.test('a stranger has DNS asked at once; whoever is listed has not, and a hanging name holds nobody up', async (t) => {
-  const it = stand({ ...CONFIG, dns: ['ring.test', 'slow.test'] });
+  const it = stand({ ...CONFIG, sources: dnsSources(['ring.test', 'slow.test']) });
   it.dns.set('ring.test', ['10.0.0.1']);
   start(it);
   await it.clock.pass(5_000);
@@ -134,16 +135,16 @@ t.test('who is admitted for the grace alone, or until DNS answers after a reload
     [false, true, true, false],
   );
   it.dns.set('new.test', 'hang');
-  it.admission.change({ ...CONFIG, cidrs: [], dns: ['ring.test', 'new.test'] });
+  it.admission.change({ ...CONFIG, cidrs: [], sources: dnsSources(['ring.test', 'new.test']) });
   t.ok(createAdmission(it.admission.rules()).admits('192.168.0.1'), 'the CIDR stays until the new name answers');
   t.ok(it.admission.isLeaving('192.168.0.1'));
-  it.admission.change({ ...CONFIG, dns: [] });
+  it.admission.change({ ...CONFIG, sources: dnsSources([]) });
   t.notOk(it.admission.isLeaving('192.0.2.1'), 'without DNS nobody leaves it');
   it.admission.stop();
 });
 
 t.test('without names in DNS nobody is asked', async (t) => {
-  const it = stand({ ...CONFIG, dns: [] });
+  const it = stand({ ...CONFIG, sources: dnsSources([]) });
   start(it);
   await it.admission.ask(stranger('10.0.0.1'));
   t.strictSame([it.asked, it.admission.answered(), it.admission.rules().byDns], [[], true, false]);
@@ -172,7 +173,7 @@ t.test('what gossip says of addresses is looked at once a second', async (t) => 
 });
 
 t.test('members are held against DNS only once all names answered', async (t) => {
-  const it = stand({ ...CONFIG, dns: ['ring.test', 'late.test'], names: ['a*'] });
+  const it = stand({ ...CONFIG, sources: dnsSources(['ring.test', 'late.test']), names: ['a*'] });
   t.strictSame(it.identities, [{ cidrs: [], names: ['a*'] }]);
   it.dns.set('ring.test', ['10.0.0.1']);
   it.dns.set('late.test', new Error('SERVFAIL'));
@@ -196,7 +197,7 @@ t.test('foreign evidence ends when DNS lists an address anew, after it is admitt
 });
 
 t.test('a failure and its end are told once each, by name, with what stays', async (t) => {
-  const it = stand({ ...CONFIG, dns: ['ring.test', 'never.test'] });
+  const it = stand({ ...CONFIG, sources: dnsSources(['ring.test', 'never.test']) });
   it.dns.set('ring.test', ['10.0.0.1']);
   it.dns.set('never.test', new Error('no such name (NXDOMAIN)'));
   start(it);
@@ -221,7 +222,7 @@ t.test('a failure and its end are told once each, by name, with what stays', asy
     },
     { code: 'dns_answers', about: 'ring.test', message: 'DNS answers for ring.test again' },
   ]);
-  matches(t, it.admission.names(), [
+  matches(t, it.admission.sources(), [
     { name: 'ring.test', problem: undefined },
     { name: 'never.test', lastSuccessMs: 0 },
   ]);
@@ -235,13 +236,13 @@ t.test(
     it.dns.set('other.test', ['10.0.0.2']);
     start(it);
     await it.clock.pass(0);
-    it.admission.change({ cidrs: [], dns: ['other.test'], names: ['x*'], graceMs: 1_000 });
+    it.admission.change({ cidrs: [], sources: dnsSources(['other.test']), names: ['x*'], graceMs: 1_000 });
     matches(t, it.admission.rules(), { cidrs: CIDRS, byDns: true, byName: true, dns: ['10.0.0.1'] });
     t.equal(it.changes.at(-1), it.admission.rules());
     t.strictSame(it.identities.at(-1), { cidrs: [], names: ['x*'] });
     await it.clock.pass(1_001);
     matches(t, it.admission.rules(), { cidrs: [], dns: ['10.0.0.2'] });
-    it.admission.change({ cidrs: CIDRS, dns: [], names: [], graceMs: 0 });
+    it.admission.change({ cidrs: CIDRS, sources: dnsSources([]), names: [], graceMs: 0 });
     await it.clock.pass(1);
     matches(t, it.admission.rules(), { cidrs: CIDRS, byDns: false, byName: false, dns: [] });
     t.strictSame(it.identities.at(-1), { cidrs: CIDRS, names: [] });
@@ -249,7 +250,7 @@ t.test(
 );
 
 t.test('names that do not answer after a reload cut nobody who was admitted before it', async (t) => {
-  const it = stand({ ...CONFIG, dns: [] });
+  const it = stand({ ...CONFIG, sources: dnsSources([]) });
   start(it);
   await it.clock.pass(0);
   it.dns.set('ring.test', new Error('SERVFAIL'));
@@ -272,13 +273,13 @@ t.test('names that do not answer after a reload cut nobody who was admitted befo
   await it.clock.pass(REFRESH_MS * 10);
   t.strictSame(admitted(), [false, true, false]);
   t.equal(it.changes.at(-1), it.admission.rules());
-  it.admission.change({ ...CONFIG, cidrs: [], dns: [] });
+  it.admission.change({ ...CONFIG, cidrs: [], sources: dnsSources([]) });
   t.strictSame(admitted(), [true, true, true], 'no rules');
   it.dns.set('never.test', new Error('SERVFAIL'));
-  it.admission.change({ ...CONFIG, cidrs: [], dns: ['never.test'] });
+  it.admission.change({ ...CONFIG, cidrs: [], sources: dnsSources(['never.test']) });
   await it.clock.pass(REFRESH_MS * 10);
   t.strictSame(admitted(), [true, true, true], 'without rules everyone was');
-  it.admission.change({ ...CONFIG, dns: [] });
+  it.admission.change({ ...CONFIG, sources: dnsSources([]) });
   t.strictSame(admitted(), [true, false, false]);
 });
 
@@ -317,34 +318,36 @@ t.test('who is introduced is admitted beside what DNS lists, and may share an ad
   matches(t, it.changes.at(-1), { dns: ['10.0.0.1'], shared: [] });
 });
 
-t.test('news of pods waits neither for a pod without an address nor for DNS, in any fence of the ring', async (t) => {
-  const clock = createFakeClock();
-  const rings = createRings(clock);
-  const setPods = (...addresses: string[]) =>
-    rings.take([{ addresses }, { addresses: [] }].map((pod) => ({ pod, rings: [{ cluster: 'a' }] })));
-  const fences = [1, 2].map(
-    () =>
-      new FenceAdmission({
-        ...{ clock, refreshMs: REFRESH_MS, asksMembers: false, gossip: undefined, absolve() {}, onFault() {} },
-        config: { ...CONFIG, dns: ['hangs.test', podsOf('a')] },
-        lookup: (name, ...how) => (name === 'hangs.test' ? new Promise(() => {}) : rings.lookup(name, ...how)),
-      }),
-  );
-  const admitted = () => fences.map((fence) => fence.rules().dns.join());
-  setPods('10.0.0.1');
-  for (const fence of fences) fence.start(() => {});
-  await settle();
-  t.strictSame(admitted(), ['10.0.0.1', '10.0.0.1']);
-  setPods('10.0.0.2');
-  for (const fence of fences) fence.refresh();
-  await clock.pass(50);
-  t.strictSame(admitted(), ['10.0.0.2', '10.0.0.2']);
+t.test(
+  'a change of pods waits neither for a pod without an address nor for DNS, in any fence of the ring',
+  async (t) => {
+    const clock = createFakeClock();
+    const rings = createPodLists(clock);
+    const setPods = (...addresses: string[]) =>
+      rings.take([{ addresses }, { addresses: [] }].map((pod) => ({ pod, rings: [{ cluster: 'a' }] })));
+    const fences = [1, 2].map(
+      () =>
+        new FenceAdmission({
+          ...{ clock, refreshMs: REFRESH_MS, asksMembers: false, gossip: undefined, absolve() {}, onFault() {} },
+          config: { ...CONFIG, sources: [...dnsSources(['hangs.test']), { kind: 'pods', name: 'a' }] },
+          discovery: new Discovery(() => new Promise(() => {}), rings.of('a')),
+        }),
+    );
+    const admitted = () => fences.map((fence) => fence.rules().dns.join());
+    setPods('10.0.0.1');
+    for (const fence of fences) fence.start(() => {});
+    await settle();
+    t.strictSame(admitted(), ['10.0.0.1', '10.0.0.1']);
+    setPods('10.0.0.2');
+    await clock.pass(50);
+    t.strictSame(admitted(), ['10.0.0.2', '10.0.0.2']);
 
-  const lastSuccessMs = clock.now();
-  rings.setProblem('no connection');
-  await clock.pass(3_600_000);
-  t.strictSame(admitted(), ['10.0.0.2', '10.0.0.2'], 'an hour without the API server cuts nobody');
-  matches(t, fences[0]?.names()[1], { lastSuccessMs, problem: 'no connection' }, 'and shows as an hour');
-  for (const fence of fences) fence.stop();
-  t.equal(clock.planned(), 0);
-});
+    const lastSuccessMs = clock.now();
+    rings.setProblem('no connection');
+    await clock.pass(3_600_000);
+    t.strictSame(admitted(), ['10.0.0.2', '10.0.0.2'], 'an hour without the API server cuts nobody');
+    matches(t, fences[0]?.sources()[1], { lastSuccessMs, problem: 'no connection' }, 'and shows as an hour');
+    for (const fence of fences) fence.stop();
+    t.equal(clock.planned(), 0);
+  },
+);

@@ -2,26 +2,27 @@ import * as fc from 'fast-check';
 import t from 'tap';
 import {
   ADDRESSES_MAX,
-  type DnsAnswer,
-  DnsResolver,
   GONE_MAX,
   LEFT_MAX,
   LOOKUP_TIMEOUT_MS,
   ROUND_GAP_MS,
+  type SourceAnswer,
+  SourceResolver,
 } from '../../src/discovery/resolver.ts';
 import { matches } from '../matches.ts';
 import { createFakeClock, type FakeClock, settle } from '../process/fake-clock.ts';
 import { PROPERTY } from '../property.ts';
+import { dnsSources } from './sources.ts';
 
 const REFRESH_MS = 30_000;
 const GRACE_MS = 60_000;
 
 /** What a name answers: addresses, a failure, or nothing ever. */
-type Script = readonly string[] | Error | 'hang' | DnsAnswer;
+type Script = readonly string[] | Error | 'hang' | SourceAnswer;
 
 interface Stand {
   readonly clock: FakeClock;
-  readonly resolver: DnsResolver;
+  readonly resolver: SourceResolver;
   readonly dns: Map<string, Script>;
   /** Names in the order in which they were looked up. */
   readonly asked: string[];
@@ -35,14 +36,14 @@ function stand(names: readonly string[], scripts: Record<string, Script>, graceM
   const clock = createFakeClock();
   const dns = new Map(Object.entries(scripts));
   const [asked, told, anew, aborted]: [string[], string[], string[], string[]] = [[], [], [], []];
-  const resolver = new DnsResolver({
-    names,
+  const resolver = new SourceResolver({
+    sources: dnsSources(names),
     clock,
     refreshMs: REFRESH_MS,
     graceMs,
     onChange: (listed) => anew.push(...listed),
-    onProblem: (name, why) => told.push(`${name}: ${why ?? 'well again'}`),
-    async lookup(name, signal) {
+    onProblem: ({ name }, why) => told.push(`${name}: ${why ?? 'well again'}`),
+    async lookup({ name }, signal) {
       asked.push(name);
       signal.addEventListener('abort', () => aborted.push(name));
       const script = dns.get(name);
@@ -71,7 +72,7 @@ t.test('names are looked up at the start and on a fixed refresh, A and AAAA writ
   await clock.pass(1);
   t.equal(asked.length, 4);
   t.strictSame(resolver.listed(), ['10.0.0.1', '10.0.0.2', 'fd00::2']);
-  matches(t, resolver.names(), [
+  matches(t, resolver.sources(), [
     { name: 'a', problem: undefined, addresses: 2, lastSuccessMs: clock.now() },
     { name: 'b', addresses: 1 },
   ]);
@@ -118,11 +119,11 @@ t.test('a name that fails keeps its last good answer, however long; said once, a
   t.strictSame(resolver.listed(), ['10.0.0.1', '10.0.0.3']);
   t.strictSame(resolver.addresses(), ['10.0.0.1', '10.0.0.3']);
   t.strictSame(told, ['a: SERVFAIL']);
-  matches(t, resolver.names()[0], { problem: 'time-out', lastSuccessMs: goodMs, addresses: 1 });
+  matches(t, resolver.sources()[0], { problem: 'time-out', lastSuccessMs: goodMs, addresses: 1 });
   dns.set('a', ['10.0.0.1']);
   await clock.pass(2 * REFRESH_MS);
   t.strictSame(told, ['a: SERVFAIL', 'a: well again']);
-  t.equal(resolver.names()[0]?.problem, undefined);
+  t.equal(resolver.sources()[0]?.problem, undefined);
 });
 
 t.test('a name that is gone admits nobody after the grace; one that never answered has not', async (t) => {
@@ -130,7 +131,7 @@ t.test('a name that is gone admits nobody after the grace; one that never answer
   const { clock, resolver, dns, told } = stand(['a', 'typo'], { a: ['10.0.0.1'], typo: absent });
   resolver.start();
   await clock.pass(0);
-  matches(t, resolver.names()[1], { lastSuccessMs: 0, problem: 'NXDOMAIN' });
+  matches(t, resolver.sources()[1], { lastSuccessMs: 0, problem: 'NXDOMAIN' });
   t.notOk(resolver.answered());
   dns.set('typo', []);
   dns.set('a', new Error('SERVFAIL'));
@@ -138,7 +139,7 @@ t.test('a name that is gone admits nobody after the grace; one that never answer
   dns.set('a', absent);
   await clock.pass(REFRESH_MS);
   t.strictSame([resolver.listed(), resolver.addresses()], [[], ['10.0.0.1']]);
-  matches(t, resolver.names()[0], { lastSuccessMs: clock.now(), problem: 'NXDOMAIN', addresses: 0 });
+  matches(t, resolver.sources()[0], { lastSuccessMs: clock.now(), problem: 'NXDOMAIN', addresses: 0 });
   await clock.pass(GRACE_MS);
   t.strictSame(resolver.addresses(), ['10.0.0.1'], 'within the grace');
   await clock.pass(1);
@@ -168,7 +169,7 @@ t.test('a part that failed is said although there is an answer', async (t) => {
   resolver.start();
   await clock.pass(0);
   t.strictSame(told, ['a: AAAA: SERVFAIL']);
-  matches(t, resolver.names(), [{ problem: 'AAAA: SERVFAIL', addresses: 1, lastSuccessMs: clock.now() }]);
+  matches(t, resolver.sources(), [{ problem: 'AAAA: SERVFAIL', addresses: 1, lastSuccessMs: clock.now() }]);
 });
 
 t.test('asking at once is coalesced, and limited to a round a second', async (t) => {
@@ -239,16 +240,16 @@ t.test('nothing expires while a round is under way: an address may move from nam
 });
 
 t.test('what a look-up brings after a stop is dropped; a new start goes on with what was known', async (t) => {
-  let answer: (answer: DnsAnswer) => void = () => {};
+  let answer: (answer: SourceAnswer) => void = () => {};
   const clock = createFakeClock();
   const changes: string[] = [];
-  const resolver = new DnsResolver({
-    names: ['a'],
+  const resolver = new SourceResolver({
+    sources: dnsSources(['a']),
     clock,
     refreshMs: REFRESH_MS,
     graceMs: GRACE_MS,
     onChange: () => changes.push('change'),
-    onProblem: (name) => changes.push(name),
+    onProblem: ({ name }) => changes.push(name),
     lookup: () =>
       new Promise((resolve) => {
         answer = resolve;
@@ -277,7 +278,7 @@ t.test('other names: what the old ones listed stays for the grace, the new ones 
   const { clock, resolver, dns, asked } = stand(['a'], { a: ['10.0.0.1'], b: ['10.0.0.2'] });
   resolver.start();
   await clock.pass(0);
-  resolver.change({ names: ['b'], graceMs: GRACE_MS });
+  resolver.change({ sources: dnsSources(['b']), graceMs: GRACE_MS });
   t.strictSame([resolver.listed(), resolver.answered()], [[], false]);
   t.strictSame(resolver.addresses(), ['10.0.0.1']);
   await clock.pass(ROUND_GAP_MS);
@@ -286,12 +287,12 @@ t.test('other names: what the old ones listed stays for the grace, the new ones 
   await clock.pass(GRACE_MS);
   t.strictSame(resolver.addresses(), ['10.0.0.2']);
   dns.set('a', ['10.0.0.9']);
-  resolver.change({ names: ['a', 'b'], graceMs: 0 });
+  resolver.change({ sources: dnsSources(['a', 'b']), graceMs: 0 });
   await clock.pass(ROUND_GAP_MS);
   t.strictSame(resolver.addresses(), ['10.0.0.2', '10.0.0.9']);
-  resolver.change({ names: [], graceMs: 0 });
+  resolver.change({ sources: dnsSources([]), graceMs: 0 });
   await clock.pass(1);
-  t.strictSame([resolver.addresses(), resolver.answered(), resolver.names()], [[], true, []]);
+  t.strictSame([resolver.addresses(), resolver.answered(), resolver.sources()], [[], true, []]);
   t.equal(clock.planned(), 0);
 });
 
@@ -299,15 +300,15 @@ t.test('what names listed that are gone outlives the grace until those in their 
   const { clock, resolver, dns } = stand(['a'], { a: ['10.0.0.1'], b: new Error('SERVFAIL') });
   resolver.start();
   await clock.pass(0);
-  resolver.change({ names: ['b'], graceMs: GRACE_MS });
+  resolver.change({ sources: dnsSources(['b']), graceMs: GRACE_MS });
   await clock.pass(10 * GRACE_MS);
   t.strictSame(resolver.addresses(), ['10.0.0.1']);
   for (let i = 0; i < GONE_MAX; i++) {
     dns.set(`c${i}`, [`10.1.0.${i}`]);
-    resolver.change({ names: ['b', `c${i}`], graceMs: GRACE_MS });
+    resolver.change({ sources: dnsSources(['b', `c${i}`]), graceMs: GRACE_MS });
     await clock.pass(ROUND_GAP_MS);
   }
-  resolver.change({ names: ['b'], graceMs: GRACE_MS });
+  resolver.change({ sources: dnsSources(['b']), graceMs: GRACE_MS });
   t.equal(resolver.addresses().length, GONE_MAX, 'bounded: the first to go are out');
   t.notOk(resolver.addresses().includes('10.0.0.1'));
   dns.set('b', ['10.0.0.2']);
@@ -319,9 +320,9 @@ t.test('a name that is given back while DNS fails has what it had listed', async
   const { clock, resolver, dns } = stand(['a'], { a: ['10.0.0.1'], b: new Error('SERVFAIL') });
   resolver.start();
   await clock.pass(0);
-  resolver.change({ names: ['b'], graceMs: GRACE_MS });
+  resolver.change({ sources: dnsSources(['b']), graceMs: GRACE_MS });
   dns.set('a', new Error('SERVFAIL'));
-  resolver.change({ names: ['a'], graceMs: GRACE_MS });
+  resolver.change({ sources: dnsSources(['a']), graceMs: GRACE_MS });
   await clock.pass(10 * GRACE_MS);
   t.strictSame(resolver.addresses(), ['10.0.0.1']);
   dns.set('a', ['10.0.0.2']);
@@ -333,12 +334,14 @@ t.test('names that change while a round is under way', async (t) => {
   const { clock, resolver, dns, asked } = stand(['a', 'c'], { a: 'hang', b: ['10.0.0.2'], c: ['10.0.0.3'] });
   resolver.start();
   await clock.pass(0);
-  resolver.change({ names: ['b'], graceMs: GRACE_MS });
+  resolver.change({ sources: dnsSources(['b']), graceMs: GRACE_MS });
   dns.set('a', ['10.0.0.66']);
   await clock.pass(LOOKUP_TIMEOUT_MS);
   t.strictSame(asked, ['a', 'c', 'b'], 'as soon as the round is over');
   t.strictSame(resolver.addresses(), ['10.0.0.2', '10.0.0.3']);
-  t.strictSame(resolver.names(), [{ name: 'b', lastSuccessMs: clock.now(), problem: undefined, addresses: 1 }]);
+  t.strictSame(resolver.sources(), [
+    { kind: 'dns', name: 'b', lastSuccessMs: clock.now(), problem: undefined, addresses: 1 },
+  ]);
 });
 
 t.test('an answer with too many addresses is none; what leaves is bounded as well', async (t) => {
@@ -417,14 +420,14 @@ t.test('any flapping', async (t) => {
       const scripts = new Map<string, Answer>();
       /** Good answers that reached the resolver, by name. */
       const good = new Map<string, GoodAnswer[]>(NAMES.map((name) => [name, []]));
-      const resolver = new DnsResolver({
-        names: NAMES,
+      const resolver = new SourceResolver({
+        sources: dnsSources(NAMES),
         clock,
         refreshMs: 7_000,
         graceMs,
         onChange: () => {},
         onProblem: () => {},
-        lookup(name, signal) {
+        lookup({ name }, signal) {
           const now = scripts.get(name) ?? 'fails';
           if (now === 'fails') return Promise.reject(new Error('SERVFAIL'));
           if (now === 'hangs') return new Promise(() => {});

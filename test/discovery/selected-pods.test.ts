@@ -6,6 +6,7 @@ import t, { type Test } from 'tap';
 import { parseConfig } from '../../src/config/load.ts';
 import type { FenceConfig } from '../../src/config/resolve.ts';
 import { FenceAdmission } from '../../src/discovery/admission.ts';
+import { Discovery } from '../../src/discovery/discovery.ts';
 import { openSelection } from '../../src/kubernetes/pod-selection.ts';
 import { createAdmission } from '../../src/policy/admission.ts';
 import { matches } from '../matches.ts';
@@ -44,7 +45,7 @@ async function start(t: Test, more: object = {}) {
   const faults: string[] = [];
   const admission = new FenceAdmission({
     ...{ config: configOf('app=a'), clock, refreshMs: 30_000, asksMembers: false, gossip: undefined, absolve() {} },
-    lookup: async () => ({ addresses: ['10.0.2.1'] }),
+    discovery: new Discovery(async () => ({ addresses: ['10.0.2.1'] })),
     onFault: ({ message }) => faults.push(message),
   });
   t.teardown(() => {
@@ -92,11 +93,11 @@ t.test('a server that refuses cuts nobody', async (t) => {
   const { api, admission, admits, passUntil, faults } = await start(t);
   api.status = 403;
   for (const watch of api.watches) watch.end();
-  await passUntil('the refusal', () => admission.names()[0]?.problem !== undefined);
+  await passUntil('the refusal', () => admission.sources()[0]?.problem !== undefined);
   matches(t, faults, [/^admit\.pods \(app=a in traces\): .* 403: a Role .*; the known pods stay admitted$/]);
   t.ok(admits('10.0.0.1'));
   api.status = 200;
-  await passUntil('its end', () => admission.names()[0]?.problem === undefined);
+  await passUntil('its end', () => admission.sources()[0]?.problem === undefined);
   matches(t, faults.at(-1), /the API server answers again$/);
 });
 

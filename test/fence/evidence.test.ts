@@ -39,9 +39,9 @@ function compose(change: Partial<EvidenceParts> = {}) {
       listed: () => ['10.0.0.9'],
       hosts: () => [],
       isLeaving: () => false,
-      names: () => [
-        { name: 'a\n', lastSuccessMs: 0 },
-        { name: 'b', lastSuccessMs: 5 },
+      sources: () => [
+        { kind: 'dns', name: 'a\n', lastSuccessMs: 0 },
+        { kind: 'dns', name: 'b', lastSuccessMs: 5 },
       ],
     },
     probe: ({ address }) => {
@@ -76,7 +76,7 @@ t.test('every source is in it, at most a second old, and never of another stage'
     ['10.0.0.3', '10.0.0.9', 'a-1', 'b-1'],
   );
   matches(t, evidence.situation(), {
-    dnsUnknown: ['a\\x0a'],
+    dnsUnknown: [{ kind: 'dns', name: 'a\\x0a' }],
     hasRules: false,
     inspects: true,
     answerLifeMs: 30_000,
@@ -116,7 +116,7 @@ t.test('whom to ask: members of ours, pings only where a step waits for them', a
 
 t.test('a pod with two addresses is pinged once gossip has told which one its app uses', async (t) => {
   const pod = ['10.0.0.1', 'fd00::1'];
-  const dns = { listed: () => [...pod, '10.0.0.9'], hosts: () => [pod], isLeaving: () => false, names: () => [] };
+  const dns = { listed: () => [...pod, '10.0.0.9'], hosts: () => [pod], isLeaving: () => false, sources: () => [] };
   const { ring, evidence, at } = compose({ dns });
   const addresses = () => evidence.pingTargets().map(({ address }) => address);
   t.strictSame(addresses(), ['10.0.0.9']);
@@ -128,7 +128,7 @@ t.test('a pod with two addresses is pinged once gossip has told which one its ap
 t.test('pods are not said to be in DNS', async (t) => {
   const dns = {
     ...{ listed: () => ['10.0.0.2'], hosts: () => [], isLeaving: () => false },
-    names: () => [{ name: 'pods of a', lastSuccessMs: 0 }],
+    sources: () => [{ kind: 'pods', name: 'a', lastSuccessMs: 0 } as const],
   };
   const texts = compose({ dns })
     .evidence.step('label')
@@ -213,7 +213,7 @@ t.test('fall-backs, shared addresses and whether the fence could go', async (t) 
 
 t.test('whom the app sends to although DNS dropped them', async (t) => {
   let listed = ['10.0.0.1', '10.0.0.9'];
-  const dns = { listed: () => listed, hosts: () => [], isLeaving: () => false, names: () => [] };
+  const dns = { listed: () => listed, hosts: () => [], isLeaving: () => false, sources: () => [] };
   const { ring, peers, evidence, at } = compose({ dns });
   ring.message(frame(), alive('a-1'));
   t.strictSame(evidence.leftDns(), []);

@@ -3,48 +3,20 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import type { Test } from 'tap';
 import t from 'tap';
 import { NO_RING, type StateFile } from '../../src/adoption/state-file.ts';
-import { createLookup } from '../../src/discovery/lookup.ts';
-import { createProbes } from '../../src/fence/adoption.ts';
-import { createEngines } from '../../src/fence/engines.ts';
-import { createCore } from '../../src/fence/fence.ts';
+import { createProbes } from '../../src/fence/probes.ts';
 import { NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
 import type { Rejection } from '../../src/proxy/engine.ts';
-import { InspectionScheduler } from '../../src/proxy/inspection/scheduler.ts';
-import { OWN_NETWORK } from '../../src/proxy/network.ts';
 import { matches } from '../matches.ts';
-import { createFakeClock } from '../process/fake-clock.ts';
 import { until } from '../proxy/sockets.ts';
 import { rejection } from '../telemetry/helpers.ts';
 import { configOf } from './config-kit.ts';
-
-async function coreOf(t: Test, change: object, stateFile?: StateFile, told: Rejection[] = []) {
-  const sink = {
-    rejection: (_: string, row: Rejection) => void told.push(row),
-    fault() {},
-    say() {},
-    findings() {},
-    absence() {},
-  };
-  const env = {
-    sink,
-    scheduler: new InspectionScheduler(),
-    clock: createFakeClock(),
-    engines: createEngines(),
-    adminPort: 0,
-    network: OWN_NETWORK,
-    lookup: createLookup(),
-  };
-  const core = await createCore(configOf(change), { ...env, stateFile });
-  t.teardown(() => core.inspection.stop());
-  return core;
-}
+import { createFence, ENV } from './fence-kit.ts';
 
 t.test('nothing is stripped unless quarantine is on', async (t) => {
   for (const quarantine of [true, false]) {
-    const { inspection } = await coreOf(t, { quarantine });
+    const { inspection } = await createFence(t, configOf({ quarantine }));
     t.equal(inspection.payload.quarantine() !== undefined, quarantine);
     t.equal(inspection.rules().quarantine !== undefined, quarantine, 'in the engine’s thread neither');
   }
@@ -61,15 +33,16 @@ t.test('a kept stage that the fence cannot be any more means the nearest one', a
     stop: async () => {},
   };
   const listen = { transparent: undefined, listen: '127.0.0.1:7946', app: { address: '127.0.0.1:7947' } };
-  const { first, rules } = await coreOf(t, listen, stateFile);
-  t.strictSame(first, { stage: 'accept', wanted: 'enforce', origin: 'state_file', starting: false });
-  t.equal(rules.rules().policy.stage, 'accept');
-  matches(t, (await coreOf(t, {}, stateFile)).first, { stage: 'enforce', wanted: 'enforce' });
+  const { firstStage, rules } = await createFence(t, configOf(listen), { stateFile });
+  t.strictSame(firstStage, { stage: 'accept', wanted: 'enforce', origin: 'state_file', starting: false });
+  t.equal(rules.current.policy.stage, 'accept');
+  matches(t, (await createFence(t, configOf(), { stateFile })).firstStage, { stage: 'enforce', wanted: 'enforce' });
 });
 
 t.test('a peer that DNS alone keeps out is told apart', async (t) => {
   const told: Rejection[] = [];
-  const { context, rules, rejections } = await coreOf(t, {}, undefined, told);
+  const sink = { ...ENV.sink, rejection: (_: string, row: Rejection) => void told.push(row) };
+  const { context, rules, rejections } = await createFence(t, configOf(), { sink });
   rules.change({ admission: { ...NO_ADMISSION_RULES, byDns: true, dns: ['10.0.0.1'] } });
   context.onRejection(rejection({ reason: 'peer_not_admitted' }));
   context.onRejection(rejection({ reason: 'label_foreign' }));
@@ -89,21 +62,14 @@ t.test('the admin API of whom the rules do not name is not asked', async (t) => 
   t.teardown(() => server.close());
   const { port: adminPort } = server.address() as AddressInfo;
   const askFirst = async (cidr: string) => {
-    const { keeper, context, tls } = await coreOf(t, { admit: { cidrs: [cidr] } });
+    const fence = await createFence(t, configOf({ admit: { cidrs: [cidr] } }), { adminPort });
     const nobody = () => [];
-    const { fleet } = createProbes(
-      {
-        keeper,
-        context,
-        streams: tls.streams,
-        clock: createFakeClock(),
-        network: OWN_NETWORK,
-        adminPort,
-        gossip: undefined,
-        counterBuffers: nobody,
-      },
-      { intervalMs: () => 1_000, targets: nobody, pingTargets: nobody },
-    );
+    const { fleet } = createProbes(fence, {
+      intervalMs: () => 1_000,
+      targets: nobody,
+      pingTargets: nobody,
+      transportBefore: undefined,
+    });
     await fleet.first(['127.0.0.1']);
   };
   await askFirst('192.0.2.0/24');

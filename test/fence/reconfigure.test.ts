@@ -2,115 +2,92 @@
 
 import t, { type Test } from 'tap';
 import type { Readiness } from '../../src/adoption/readiness/readiness.ts';
-import type { FenceConfig } from '../../src/config/resolve.ts';
-import { createLookup } from '../../src/discovery/lookup.ts';
-import { askIntervalMs } from '../../src/fence/adoption.ts';
-import { createEngines } from '../../src/fence/engines.ts';
-import { composeFence, type Fence } from '../../src/fence/fence.ts';
-import { createConfigKeeper, createReconfigure } from '../../src/fence/reconfigure.ts';
+import { askIntervalMs } from '../../src/fence/probes.ts';
+import { reconfigureAll } from '../../src/fence/reconfigure.ts';
 import type { RulesChange } from '../../src/fence/rules.ts';
-import { NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
-import type { Stage } from '../../src/policy/stage.ts';
-import { SYSTEM_CLOCK } from '../../src/process/clock.ts';
 import { parseAddress } from '../../src/protocol/address.ts';
-import { InspectionScheduler } from '../../src/proxy/inspection/scheduler.ts';
 import { judge } from '../../src/proxy/judge.ts';
-import { OWN_NETWORK } from '../../src/proxy/network.ts';
-import { machineAt, NONE, stepTo } from '../adoption/stages.ts';
+import { NONE, stepTo } from '../adoption/stages.ts';
 import { alive, foreignFrame, frame } from '../gossip/frames.ts';
 import { matches } from '../matches.ts';
 import { configOf } from './config-kit.ts';
+import { createFence } from './fence-kit.ts';
 
-/** A fence at `stage`, for which every step is `readiness`. */
-function fenceAt(stage: Stage, first: FenceConfig, readiness: Readiness = 'safe', starting = false) {
-  const keeper = createConfigKeeper(first);
+const CHECK = { onlyCheck: true };
+
+/** A fence for which every step is `readiness`, and the changes of its rules from now on. */
+async function fenceOf(t: Test, settings: object, readiness: Readiness = 'safe') {
+  const fence = await createFence(t, configOf({ limits: { strangerWait: '0s' }, ...settings }));
   const changes: RulesChange[] = [];
-  const admitted: unknown[] = [];
-  const { machine } = machineAt(stage, {
-    starting,
-    step: (to) => stepTo(to, readiness),
-    bounds: keeper.incoming,
-    apply: async (to) => void changes.push({ stage: to, policy: keeper.incoming().dialects }),
-  });
-  const reconfigure = createReconfigure({
-    keeper,
-    machine,
-    admission: {
-      rules: () => NO_ADMISSION_RULES,
-      change: (config) => admitted.push(config.cidrs.length),
-    },
-    setRules: async (change) => void changes.push(change),
-  });
-  return { keeper, machine, reconfigure, changes, admitted };
+  const setRules = fence.setRules.bind(fence);
+  fence.setRules = (change) => {
+    changes.push(change);
+    return setRules(change);
+  };
+  fence.adoption.evidence.step = (to) => stepTo(to, readiness);
+  return { fence, machine: fence.adoption.machine, changes };
 }
 
-/** A fence with all of its parts, whose data path is not started. */
-async function wholeFence(t: Test, config: FenceConfig): Promise<Fence> {
-  const fence = await composeFence(config, {
-    sink: { rejection() {}, fault() {}, say() {}, findings() {}, absence() {} },
-    scheduler: new InspectionScheduler(),
-    clock: SYSTEM_CLOCK,
-    engines: createEngines(),
-    stateFile: undefined,
-    adminPort: 0,
-    network: OWN_NETWORK,
-    lookup: createLookup(),
-  });
-  t.teardown(() => fence.stop());
-  return fence;
-}
-
-t.test('a stage that changes takes its dialects along, in one change', async (t) => {
-  const before = configOf({ stage: 'observe' });
+t.test('a stage that changes takes its label modes along, in one change', async (t) => {
   const next = configOf({ stage: 'accept', app: { sends: 'own', takes: 'own' } });
-  const { reconfigure, changes, machine, keeper } = fenceAt('observe', before);
-  t.equal(await reconfigure.refusal(next, before), undefined);
-  t.equal(await reconfigure.take(next, before), undefined);
+  const { fence, changes, machine } = await fenceOf(t, { stage: 'observe' });
+  t.equal(await fence.reconfigure(next, CHECK), undefined);
+  t.strictSame([machine.stage(), changes], ['observe', []], 'a check changes neither');
+  t.equal(await fence.reconfigure(next), undefined);
   matches(t, changes[0], { stage: 'accept', policy: { sends: 'own', takes: 'own', wire: 'none' } });
   t.equal(machine.stage(), 'accept');
-  t.equal(keeper.config(), next);
+  t.equal(fence.config, next);
 });
 
 t.test('refused, nothing of it is in force but who is admitted', async (t) => {
-  const before = configOf({ stage: 'accept' });
   const next = configOf({ stage: 'label', shield: false, admit: { cidrs: ['10.0.0.0/8'] } });
-  const { reconfigure, changes, admitted, keeper, machine } = fenceAt('accept', before, 'unknown');
-  await reconfigure.admit(next);
-  await reconfigure.admit(next);
-  t.strictSame(admitted, [1], 'once');
-  matches(t, await reconfigure.refusal(next, before), /^label is not known to be safe/);
-  matches(t, await reconfigure.take(next, before), /^label is not known to be safe/);
-  matches(t, [keeper.config().shield, keeper.config().cidrs.length, machine.stage()], [true, 1, 'accept']);
-  t.strictSame(changes, [{ admission: NO_ADMISSION_RULES }]);
+  const { fence, changes, machine } = await fenceOf(t, { stage: 'accept' }, 'unknown');
+  matches(t, await fence.reconfigure(next, CHECK), /^label is not known to be safe/);
+  matches(t, await fence.reconfigure(next), /^label is not known to be safe/);
+  matches(t, [fence.config.shield, fence.config.cidrs.length, machine.stage()], [true, 1, 'accept']);
+  t.equal(fence.incoming, fence.config);
+  t.strictSame(changes, [{ admission: fence.adoption.admission.rules() }], 'once');
+  t.strictSame(['10.0.0.1', '11.0.0.1'].map(fence.context.admission().admits), [true, false]);
+});
+
+t.test('where one fence refuses its stage, the others change who is admitted and nothing else', async (t) => {
+  const all = [];
+  for (const readiness of ['safe', 'unsafe', 'safe'] as const)
+    all.push(await fenceOf(t, { stage: 'accept' }, readiness));
+  const to = configOf({ stage: 'label', admit: { cidrs: ['10.0.0.0/8'] } });
+  matches(t, await reconfigureAll(all.map(({ fence }) => ({ fence, to }))), /^traces: label is not safe/);
+  t.strictSame(
+    all.map(({ fence, machine }) => `${machine.stage()} ${fence.config.cidrs.length}`),
+    ['accept 1', 'accept 1', 'accept 1'],
+  );
 });
 
 t.test('a stage that the file does not change stays where others put it', async (t) => {
-  const before = configOf({ stage: 'accept' });
-  const { reconfigure, machine, changes } = fenceAt('label', before, 'unsafe');
-  t.equal(await reconfigure.take(configOf({ stage: 'accept', shield: false }), before), undefined);
+  const { fence, machine, changes } = await fenceOf(t, { stage: 'accept' }, 'unsafe');
+  await machine.request({ stage: 'label', force: true, origin: 'api', by: 'a test' });
+  changes.length = 0;
+  t.equal(await fence.reconfigure(configOf({ stage: 'accept', shield: false })), undefined);
   t.equal(machine.stage(), 'label');
   matches(t, changes, [{ policy: { shield: false } }]);
-  t.equal(await reconfigure.take(configOf({ stage: 'auto' }), before), undefined);
+  t.equal(await fence.reconfigure(configOf({ stage: 'auto' })), undefined);
   matches(t, [machine.stage(), machine.auto()], ['label', true]);
 });
 
-t.test('dialects in which the stage cannot be mean the nearest one, through the guard', async (t) => {
-  const before = configOf();
+t.test('label modes that rule the stage out mean the nearest one, through the guard', async (t) => {
   const next = configOf({ app: { sends: 'own', takes: 'own' } });
-  const safe = fenceAt('observe', before);
-  t.equal(await safe.reconfigure.take(next, before), undefined);
+  const safe = await fenceOf(t, {});
+  t.equal(await safe.fence.reconfigure(next), undefined);
   t.equal(safe.machine.stage(), 'accept', 'observe translates nothing');
-  const unsafe = fenceAt('observe', before, 'unsafe');
-  matches(t, await unsafe.reconfigure.refusal(next, before), /^accept is not safe/);
+  const unsafe = await fenceOf(t, {}, 'unsafe');
+  matches(t, await unsafe.fence.reconfigure(next), /^accept is not safe/);
   t.equal(unsafe.machine.stage(), 'observe');
 });
 
 t.test('while the stage is not known yet, a named one ends that, and nothing else does', async (t) => {
-  const before = configOf();
-  const { reconfigure, machine } = fenceAt('observe', before, 'unknown', true);
-  t.equal(await reconfigure.take(configOf({ shield: false }), before), undefined);
+  const { fence, machine } = await fenceOf(t, { limits: {} }, 'unknown');
+  t.equal(await fence.reconfigure(configOf({ shield: false })), undefined);
   t.ok(machine.starting());
-  t.equal(await reconfigure.take(configOf({ stage: 'enforce' }), before), undefined);
+  t.equal(await fence.reconfigure(configOf({ stage: 'enforce' })), undefined);
   matches(t, [machine.starting(), machine.stage(), machine.origin()], [false, 'enforce', 'config']);
 });
 
@@ -135,17 +112,17 @@ t.test('a stage is judged by the dialects that come with it', async (t) => {
   const listen = { transparent: undefined, listen: '127.0.0.1:7946', wire: 'own' };
   const app = (takes: string) => ({ ...listen, app: { address: '127.0.0.1:7947', sends: 'own', takes } });
   const before = configOf({ ...app('any'), stage: 'accept' });
-  const fence = await wholeFence(t, before);
+  const fence = await createFence(t, before);
   const source = { ...frame(), atMs: fence.context.now() };
   fence.inspection.gossip?.message(source, alive('m-1', '10.0.0.3'));
   fence.context.peers.unlabelled(parseAddress('10.0.0.3') as Uint8Array, fence.context.now());
-  const down = (takes: string) => fence.reconfigure.refusal(configOf({ ...app(takes), stage: 'observe' }), before);
+  const down = (takes: string) => fence.reconfigure(configOf({ ...app(takes), stage: 'observe' }), CHECK);
   t.equal(await down('any'), undefined, 'the app takes what is not labelled');
   matches(t, await down('own'), /^observe is not safe: m-1 10\.0\.0\.3: sent unlabelled packets/);
 });
 
 t.test('a peer that is rejected for a foreigner at its address is found to share it at once', async (t) => {
-  const fence = await wholeFence(t, configOf({ stage: 'accept', admit: { cidrs: ['10.0.0.0/8'] } }));
+  const fence = await createFence(t, configOf({ stage: 'accept', admit: { cidrs: ['10.0.0.0/8'] } }));
   fence.adoption.start();
   const { context } = fence;
   const peer = { address: '10.0.0.3', port: 7946 };

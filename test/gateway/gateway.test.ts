@@ -1,7 +1,7 @@
 import t, { type Test } from 'tap';
 import { parseConfig } from '../../src/config/load.ts';
 import type { FenceConfig } from '../../src/config/resolve.ts';
-import { createRings } from '../../src/discovery/rings.ts';
+import { createPodLists, type PodLists } from '../../src/discovery/pod-lists.ts';
 import type { Fence } from '../../src/fence/fence.ts';
 import { createGateway } from '../../src/gateway/gateway.ts';
 import type { Guard } from '../../src/gateway/guard.ts';
@@ -31,6 +31,8 @@ function setUp(t: Test) {
     code: 'tool_failed',
     fails: undefined as string | undefined,
   };
+  const podLists = createPodLists(clock);
+  const fences = new Set<Fence>();
   const gateway = createGateway({
     settings,
     node: 'node-1',
@@ -45,14 +47,14 @@ function setUp(t: Test) {
       ownersOf: async ({ addresses }) =>
         [...world.addresses].flatMap(([uid, given]) => (given.some((one) => addresses.includes(one)) ? uid : [])),
     },
-    rings: createRings(clock),
+    podLists,
+    rings: { add: (fence) => fences.add(fence), remove: (fence) => fences.delete(fence) },
     clock,
     log: { info: say, warn: say } as unknown as Log,
-    lookup: async () => ({ addresses: [] }),
     async guard(file, fences) {
       if (world.fails !== undefined) throw new StartError(world.code, world.fails);
       done.push(`open ${file} ${fences.map(({ cluster }) => cluster).join()}`);
-      return fakeGuard(file, fences, done);
+      return fakeGuard(file, fences, done, podLists);
     },
   });
   t.teardown(() => gateway.stop());
@@ -64,20 +66,21 @@ function setUp(t: Test) {
     await clock.pass(1);
     return [...done];
   };
-  return { clock, gateway, spaces, world, lines, after, done };
+  return { clock, gateway, fences, spaces, world, lines, after, done };
 }
 
-function fakeGuard(file: string, configs: readonly FenceConfig[], done: string[]): Guard {
-  const fences = configs.map((config) => {
-    const refresh = () => done.push(`refresh ${config.name}`);
-    return { config, adoption: { admission: { refresh } } } as unknown as Fence;
-  });
+function fakeGuard(file: string, configs: readonly FenceConfig[], done: string[], podLists: PodLists): Guard {
+  const watches = configs.map(({ name, cluster }) => podLists.of(cluster).watch(() => done.push(`refresh ${name}`)));
+  const end = (how: string) => async () => {
+    for (const watch of watches) watch.stop();
+    done.push(`${how} ${file}`);
+  };
   return {
-    fences,
+    fences: configs.map((config) => ({ config }) as Fence),
     renewRules: async () => {},
     harm: () => undefined,
-    leave: async () => void done.push(`leave ${file}`),
-    remove: async () => void done.push(`remove ${file}`),
+    leave: end('leave'),
+    remove: end('remove'),
   };
 }
 
@@ -91,7 +94,7 @@ const pod = (uid: string, address?: string, parts: Partial<Pod> = {}): Pod => ({
 });
 
 t.test('the life of a pod', async (t) => {
-  const { after, world, spaces, gateway } = setUp(t);
+  const { after, world, spaces, gateway, fences } = setUp(t);
   spaces.set('ns-a', '10.0.0.1').set('ns-b', '10.0.0.2').set('ns-other', '10.0.0.3');
   t.strictSame(await after(() => {}), [], 'nothing happens before all pods are known');
   t.strictSame(
@@ -101,7 +104,7 @@ t.test('the life of a pod', async (t) => {
     ['open ns-a tempo.default'],
     'a pod of another node is left to that one',
   );
-  matches(t, gateway.fences, [{ config: { name: 'default/a', dns: ['pods of tempo.default'] } }]);
+  matches(t, [...fences], [{ config: { name: 'default/a', sources: [{ kind: 'pods', name: 'tempo.default' }] } }]);
   matches(t, gateway.pods(), [
     { pod: { name: 'a' }, why: undefined },
     { pod: { name: 'b' }, why: 'has no address yet' },
@@ -133,7 +136,7 @@ t.test('the life of a pod', async (t) => {
     ['remove ns-b'],
     'a pod that goes on without a fence loses the rules too',
   );
-  t.strictSame(gateway.fences, []);
+  t.strictSame([...fences], []);
 });
 
 t.test('a new pod gets its fence before the API server has its address', async (t) => {

@@ -1,8 +1,7 @@
 import t from 'tap';
 import type { LocalPod } from '../../src/gateway/gateway.ts';
-import { createGatewayView, keepCounts } from '../../src/gateway/view.ts';
-import { createRingTotals } from '../../src/telemetry/metrics/ring-totals.ts';
-import { fenceState } from '../telemetry/fence-state.ts';
+import { createGatewayView } from '../../src/gateway/view.ts';
+import { fenceState } from '../fence/state-kit.ts';
 import { podOf, tempoPod } from './pods.ts';
 
 const pod = podOf(tempoPod());
@@ -29,7 +28,6 @@ const viewOf = (pods: readonly LocalPod[], problem?: string) =>
       { lastAnswerMs: () => 7_000, problem: () => undefined },
       { lastAnswerMs: () => 5_000, problem: () => problem },
     ],
-    totals: createRingTotals(),
   });
 
 t.test('pods that have a fence, are to get one, and are left alone', async (t) => {
@@ -54,22 +52,4 @@ t.test('pods that have a fence, are to get one, and are left alone', async (t) =
 t.test('the API server is as well as the worst of what it is asked for', async (t) => {
   t.strictSame(viewOf([]).apiServer(), { isKnown: true, lastAnswerMs: 5_000, problem: undefined });
   t.strictSame(viewOf([], 'refused\n').apiServer(), { isKnown: false, lastAnswerMs: 5_000, problem: 'refused\\x0a' });
-});
-
-t.test('fences leave their counts behind, however they go', async (t) => {
-  const done: string[] = [];
-  const step = (name: string) => async () => void done.push(name);
-  const fence = { name: 'a' } as never;
-  const guard = {
-    fences: [fence],
-    harm: () => undefined,
-    renewRules: step('renew'),
-    leave: step('leave'),
-    remove: step('remove'),
-  };
-  const totals = { keep: (fences: readonly unknown[]) => done.push(`keep ${fences.length}`), of: () => [] };
-  const kept = keepCounts(guard, totals as never);
-  await kept.leave();
-  await kept.remove();
-  t.strictSame(done, ['keep 1', 'leave', 'keep 1', 'remove']);
 });

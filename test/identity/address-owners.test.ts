@@ -1,14 +1,14 @@
 import t from 'tap';
-import type { Guarded } from '../../src/adoption/fleet.ts';
-import type { ProbeTarget } from '../../src/adoption/prober.ts';
 import { createGossipView } from '../../src/gossip/view.ts';
 import {
   type AddressOwnersOptions,
   createAddressOwners,
   createStrangerWatch,
 } from '../../src/identity/address-owners.ts';
-import type { Outcome } from '../../src/identity/identity-probe.ts';
 import { DNS_AGE_MS } from '../../src/policy/admission.ts';
+import type { Guarded } from '../../src/probe/fleet.ts';
+import type { Outcome } from '../../src/probe/identity-probe.ts';
+import type { ProbeTarget } from '../../src/probe/prober.ts';
 import { alive, foreignFrame, frame, START_MS } from '../gossip/frames.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
 

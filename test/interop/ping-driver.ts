@@ -2,13 +2,13 @@
 
 import { readFileSync } from 'node:fs';
 import { createSecureContext } from 'node:tls';
-import { createPinger } from '../../src/adoption/ping.ts';
-import type { PingResult } from '../../src/adoption/prober.ts';
 import type { FenceConfig } from '../../src/config/resolve.ts';
 import { createPeerTable, peerTableBytes } from '../../src/gossip/peers.ts';
 import { createAdmission, NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
 import { COUNTER_BYTES, createCounters } from '../../src/policy/counters.ts';
 import { createSnapshot } from '../../src/policy/decide.ts';
+import { createPinger } from '../../src/probe/ping.ts';
+import type { PingResult } from '../../src/probe/prober.ts';
 import { createKeyring } from '../../src/protocol/encryption.ts';
 import { type FenceContext, NO_PAYLOAD_ACCESS, NO_PENDING_FRAMES } from '../../src/proxy/engine.ts';
 import { OWN_NETWORK } from '../../src/proxy/network.ts';

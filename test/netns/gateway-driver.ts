@@ -1,14 +1,16 @@
 /** Guards pods as a gateway does, without an API server: each line of its configuration names a namespace and the settings of its fences. */
+
 import { readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
 import { parseConfig } from '../../src/config/load.ts';
-import { createLookup } from '../../src/discovery/lookup.ts';
 import { createEngines } from '../../src/fence/engines.ts';
-import { logSink } from '../../src/fence/process.ts';
+import type { Fence } from '../../src/fence/fence.ts';
 import { type Guard, guardPod } from '../../src/gateway/guard.ts';
 import { SYSTEM_CLOCK } from '../../src/process/clock.ts';
 import { InspectionScheduler } from '../../src/proxy/inspection/scheduler.ts';
 import { loadSyscalls } from '../../src/proxy/transparent/syscalls.ts';
+import { Rings } from '../../src/ring/rings.ts';
+import { logSink } from '../../src/run/process.ts';
 import { createLog } from '../../src/telemetry/log/log.ts';
 
 const pods = JSON.parse(readFileSync(process.argv[2] as string, 'utf8')) as { file: string; fences: object }[];
@@ -22,14 +24,16 @@ const env = {
   stateFile: undefined,
   adminPort: 9746,
   writeToken: 'secret',
-  lookup: createLookup(),
+  rings: new Rings<Fence>(),
   log,
   calls,
 };
 const guards: Guard[] = [];
 for (const { file, fences } of pods) {
   const startMs = performance.now();
-  guards.push(await guardPod(file, parseConfig(JSON.stringify({ fences }), 'test', {}).fences, env));
+  const guard = await guardPod(file, parseConfig(JSON.stringify({ fences }), 'test', {}).fences, env);
+  guards.push(guard);
+  for (const fence of guard.fences) env.rings.add(fence);
   process.stdout.write(`guarded ${file} in ${Math.round(performance.now() - startMs)} ms\n`);
 }
 process.stdout.write(`up ${Object.keys(networkInterfaces()).join()}\n`);

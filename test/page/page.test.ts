@@ -1,4 +1,5 @@
 /** The page in Chromium, against the built program. */
+
 import { get, type IncomingMessage } from 'node:http';
 import { buffer } from 'node:stream/consumers';
 import { gunzipSync } from 'node:zlib';
@@ -6,9 +7,10 @@ import type { Browser } from 'playwright-core';
 import t, { type Test } from 'tap';
 import { startAdmin } from '../../src/admin/server.ts';
 import { FENCE_RADIUS, seatingOf } from '../../src/page/ring/geometry.ts';
+import { Rings } from '../../src/ring/rings.ts';
 import { fenceOf, gatewayState, podState } from '../admin/gateway-state.ts';
 import { heldGateway, heldSidecar, serve } from '../admin/held.ts';
-import { processOf } from '../admin/helpers.ts';
+import { processOf, processWith } from '../admin/helpers.ts';
 import { eventually, freePort, start } from '../cli/fence-process.ts';
 import { requireTools } from '../lab/tools.ts';
 import { lacks, matches } from '../matches.ts';
@@ -208,14 +210,15 @@ t.test('of many rings the worst is open, and hostile names and labels stay text'
 });
 
 t.test('a gateway shows its pods, also before it has a ring', { skip }, async (t) => {
-  const fences: ReturnType<typeof fenceOf>[] = [];
+  const rings = new Rings();
   const pods = [podState({ name: 'default/b', state: 'alone', why: 'uses the network of its node' })];
-  const state = { ...processOf(), fences, gateway: gatewayState({ pods: () => pods }) };
+  const state = { ...processWith(rings), gateway: gatewayState({ pods: () => pods }) };
   const admin = await startAdmin(state, { address: { address: '127.0.0.1', port: 0 }, writeToken: TOKEN });
   t.teardown(admin.stop);
   const { page, sees, audit } = await open(t, `http://127.0.0.1:${admin.address.port}/`);
   await sees('#pods tr', /default\/b.*left alone.*network of its node/);
-  fences.push(fenceOf('a', 'tempo', []), fenceOf('c', 'tempo', [['d', '10.0.0.4']], false));
+  rings.add(fenceOf('a', 'tempo', []));
+  rings.add(fenceOf('c', 'tempo', [['d', '10.0.0.4']], false));
   await page.getByLabel('Write token').fill(TOKEN);
   await page.keyboard.press('Enter');
   await sees('.stage-form', /Refused by 1 of 2:\sdefault\/c/);

@@ -11,7 +11,7 @@ import {
   parseCidr,
   unmapCidr,
 } from '../../src/policy/admission.ts';
-import { listingOf, podsOf } from '../../src/policy/ring-pods.ts';
+import { isPodsText, listingOf, sourceText } from '../../src/policy/source.ts';
 import { PROPERTY } from '../property.ts';
 
 function cidrsOf(texts: readonly string[]) {
@@ -265,8 +265,13 @@ t.test('no pattern and name take long', async (t) => {
 });
 
 t.test('members are listed by DNS, by pods, or by both', async (t) => {
-  const names = [[], ['ring.test'], [podsOf('a')], ['ring.test', podsOf('a')]];
-  t.strictSame(names.map(listingOf), ['dns', 'dns', 'pods', 'both']);
+  const [dns, pods] = [
+    { kind: 'dns', name: 'ring.test' },
+    { kind: 'pods', name: 'a' },
+  ] as const;
+  t.strictSame([[], [dns], [pods], [dns, pods]].map(listingOf), ['dns', 'dns', 'pods', 'both']);
+  t.strictSame([dns, pods].map(sourceText), ['ring.test', 'pods of a']);
+  t.strictSame([dns, pods].map(sourceText).map(isPodsText), [false, true]);
 });
 
 t.test('an IPv4-mapped network is given as IPv4, and others as they are', async (t) => {

@@ -2,8 +2,8 @@
 import fc from 'fast-check';
 import t from 'tap';
 import type { FrameSource } from '../../src/gossip/gossip.ts';
-import { ForeignLabelCounters } from '../../src/telemetry/foreign-counts.ts';
-import { createMetrics } from '../../src/telemetry/metrics/metrics.ts';
+import { createMetrics } from '../../src/metrics/fence-metrics.ts';
+import { ForeignLabelCounters } from '../../src/telemetry/foreign-labels.ts';
 import {
   createRecentRejections,
   FOREIGN_LABELS_MAX,
@@ -11,8 +11,8 @@ import {
   REJECTION_ROWS_MAX,
   REJECTIONS_PER_SECOND_MAX,
 } from '../../src/telemetry/recent-rejections.ts';
+import { changed, fenceState } from '../fence/state-kit.ts';
 import { matches } from '../matches.ts';
-import { changed, fenceState } from './fence-state.ts';
 import { parsePage, rejection } from './helpers.ts';
 
 const WINDOW_MS = 60_000;
@@ -116,7 +116,7 @@ t.test('random labels make no new series with every scrape, and old ones make ro
   const { fence } = fenceState({ rejections: sightings });
   const fences = [changed(fence, { config: { memory: { ...fence.config.memory, windowMs: WINDOW_MS } } })];
   const counters = new ForeignLabelCounters(3);
-  const labelsAt = (nowMs: number) => counters.read(fences, nowMs).map(({ labels }) => labels['label'] ?? '');
+  const labelsAt = (nowMs: number) => counters.read(fences, nowMs).map(({ label }) => label);
   const before = labelsAt(100);
   t.equal(before.length, 3);
   t.ok(before.includes('often'), 'the most frequent one is among them');

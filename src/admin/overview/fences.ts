@@ -1,19 +1,19 @@
 /** What the overview says of the fences themselves, and of a gateway's pods: problems, notes and facts. */
 
 import type { Marks } from '../../adoption/readiness/marks.ts';
+import type { FenceState } from '../../fence/state.ts';
 import { PARTING_TEXT } from '../../gossip/merge/merged-rings.ts';
-import { isPodsName } from '../../policy/ring-pods.ts';
 import { escapeText } from '../../protocol/codec/text.ts';
 import { awayOf, awayToTell, isLong, kernelText, lengthText, whoWasText } from '../../telemetry/away.ts';
-import type { FenceState, ProcessState } from '../../telemetry/fence-state.ts';
 import type { GatewayState } from '../../telemetry/gateway-state.ts';
-import type { PeerText } from '../../telemetry/peer-text.ts';
+import { encryptionStatus } from '../encryption.ts';
 import { podsStatus, problemsOf } from '../gateway-status.ts';
-import { marksAt, marksNote } from '../hold.ts';
+import { marksNote } from '../hold.ts';
 import { time } from '../http.ts';
 import { notesOf } from '../notes.ts';
-import { encryptionStatus } from '../status.ts';
+import type { ProcessState } from '../state.ts';
 import type { AwayOverview, GatewayOverview, PodRow, RingOverview } from './model.ts';
+import type { RingReading } from './reading.ts';
 import { bounded, capitalised, compareText, figure, groups, nameList, sentences, some, withFullStop } from './words.ts';
 
 /** Problems, and notes, of one ring. */
@@ -25,7 +25,7 @@ const PODS_MAX = 256;
 export function aboutFences(
   fences: readonly FenceState[],
   state: ProcessState,
-  peerText: PeerText,
+  { peerText, marks }: RingReading,
 ): Pick<RingOverview, 'problems' | 'notes' | 'facts'> {
   const found = fences.flatMap((fence) =>
     problemsOf(fence, state.notReady).map((text) => ({ fence: fence.config.name, text })),
@@ -43,7 +43,6 @@ export function aboutFences(
       notesOf(fence, encryptionStatus(fence), [], peerText).filter((note) => !isToldElsewhere(note, fence)),
     )
     .filter((note) => !found.some(({ text }) => note.includes(text)));
-  const marks = marksAt(fences);
   return {
     problems: lines([...(state.gateway === undefined ? state.fileProblems() : []), ...problems]),
     notes: lines([...notes, ...marksNote(marks, fences.length)]),
@@ -114,10 +113,10 @@ function appFact(up: readonly (boolean | undefined)[]): RingOverview['facts'][nu
 
 function admittedAddresses({ config, adoption }: FenceState): string[] {
   const listed = adoption.admission
-    .names()
+    .sources()
     .map(
-      ({ name, addresses }) =>
-        `${some(addresses, 'address', 'addresses')} of ${isPodsName(name) ? "the ring's pods" : escapeText(name)}`,
+      ({ kind, name, addresses }) =>
+        `${some(addresses, 'address', 'addresses')} of ${kind === 'pods' ? "the ring's pods" : escapeText(name)}`,
     );
   const rules = [...listed, ...config.cidrs.map(({ address, prefix }) => `${address}/${prefix}`)];
   return rules.length === 0 ? ['any'] : rules;

@@ -1,11 +1,12 @@
 /** The stages of a ring: where its fences are, whether the next step is safe, and the command that takes it. */
-import { type Objection, unmarkedNote } from '../../adoption/readiness/readiness.ts';
+
+import type { Objection } from '../../adoption/readiness/readiness.ts';
 import { isLiving } from '../../gossip/members.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../../policy/stage.ts';
 import { formatEndpoint } from '../../protocol/address.ts';
 import { escapeText, shellWord } from '../../protocol/codec/text.ts';
 import type { Endpoint } from '../../proxy/engine.ts';
-import { joinSteps } from '../gateway-status.ts';
+import type { RingStep } from '../../ring/next-step.ts';
 import { DEFAULT_ADMIN, time } from '../http.ts';
 import { isLoopback } from '../stage-change.ts';
 import type { Advice, Ladder, NextStep, Obstacle, Rung } from './model.ts';
@@ -31,26 +32,8 @@ export interface CommandTarget {
   readonly fences: number;
 }
 
-/** The next step of the fences that are furthest behind; undefined where there is none. */
-export function ringStep({ fences, lowest }: RingReading) {
-  if (lowest.step === undefined) return undefined;
-  const behind = fences.filter(({ stage }) => stage === lowest.stage);
-  const steps = behind.flatMap(({ step, config }) => (step === undefined ? [] : { ...step, fence: config.name }));
-  const { readiness, against, marksNotes } = joinSteps(steps);
-  const [ownMarksNote] = unmarkedNote(lowest.step.unmarked ?? []);
-  return {
-    to: lowest.step.to,
-    readiness,
-    against: against.map(({ objection }) => objection),
-    againstTotal: Math.max(against.length, ...steps.map(({ againstTotal }) => againstTotal)),
-    notes: [...marksNotes, ...lowest.step.notes.filter((note) => note !== ownMarksNote)],
-    auto: behind.every(({ auto }) => auto),
-  };
-}
-
-type RingStep = NonNullable<ReturnType<typeof ringStep>>;
-
-export function ladderOf(ring: RingReading, step: RingStep | undefined, target: CommandTarget): Ladder {
+export function ladderOf(ring: RingReading, target: CommandTarget): Ladder {
+  const step = ring.next;
   return {
     stage: ring.lowest.stage,
     since: time(ring.lowest.stageSinceMs),
@@ -92,7 +75,7 @@ function stepAdvice(stage: Stage, { to, readiness: kind, against, againstTotal }
     const text = 'Evidence is missing, and that never counts as safe.';
     return { kind, head: `Not known yet whether ${to} is safe`, text, short: `${stage}, ${to} not known to be safe` };
   }
-  const cut = against.filter(({ cuts }) => cuts);
+  const cut = against.map(({ objection }) => objection).filter(({ cuts }) => cuts);
   const names = nameList(cut.map(({ name, address }) => escapeText(name ?? address ?? 'the app behind the fence')));
   // A step keeps only its first objections, and those that cut come first.
   const atLeast = cut.length === against.length && againstTotal > cut.length ? 'at least ' : '';
@@ -101,15 +84,18 @@ function stepAdvice(stage: Stage, { to, readiness: kind, against, againstTotal }
 }
 
 function nextOf(ring: RingReading, step: RingStep, target: CommandTarget): NextStep {
-  const { to, against, againstTotal, notes, auto } = step;
+  const { to, against, againstTotal, marksNote, notes, auto } = step;
   const { flags, ...whom } = whomToAsk(ring, to, target);
   const admin = localEndpoint(target.admin);
   const url = `http://${formatEndpoint(admin)}`;
   const words = ['ringfence', 'stage', to, ...flags, ...(url === DEFAULT_ADMIN ? [] : ['--admin', url])];
   return {
     to,
-    against: { total: againstTotal, rows: against.slice(0, ROWS_MAX).map((row) => showObstacle(row, ring)) },
-    notes: notes.slice(0, ROWS_MAX),
+    against: {
+      total: againstTotal,
+      rows: against.slice(0, ROWS_MAX).map(({ objection }) => showObstacle(objection, ring)),
+    },
+    notes: [marksNote ?? [], notes].flat().slice(0, ROWS_MAX),
     auto,
     lead: leadOf(step, target.isGateway, admin),
     command: words.map(shellWord).join(' '),
@@ -117,11 +103,11 @@ function nextOf(ring: RingReading, step: RingStep, target: CommandTarget): NextS
   };
 }
 
-function whomToAsk({ id, fences, lowest: { config } }: RingReading, to: Stage, target: CommandTarget) {
+function whomToAsk({ id, label, fences, lowest: { config } }: RingReading, to: Stage, target: CommandTarget) {
   // To ask the whole ring would take such a fence down.
   const isAnyAbove = fences.some(({ stage }) => STAGE_INDEX[stage] > STAGE_INDEX[to]);
   if (!isAnyAbove && (target.isGateway || fences.length > 1)) {
-    return { flags: ['--ring', id], label: Buffer.from(config.label).toString('hex') };
+    return { flags: ['--ring', id], label: Buffer.from(label).toString('hex') };
   }
   return { flags: target.fences > 1 ? ['--fence', config.name] : [], fence: config.name };
 }

@@ -5,7 +5,7 @@ import { isLiving } from '../../gossip/members.ts';
 import { type MergeAlarm, mentionText, warningText } from '../../gossip/merge/merged-rings.ts';
 import { ANNOTATION_PREFIX } from '../../kubernetes/pod.ts';
 import { escapeBytes, escapeText } from '../../protocol/codec/text.ts';
-import type { JudgedMember } from '../../telemetry/ring-members.ts';
+import type { JudgedMember } from '../../ring/members.ts';
 import { time } from '../http.ts';
 import type { Arrival, Merge, NextStep, RemedyStep } from './model.ts';
 import type { RingReading } from './reading.ts';

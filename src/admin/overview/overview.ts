@@ -1,16 +1,16 @@
 /** Puts the overview (model.ts) together from its parts. */
+import type { FenceState } from '../../fence/state.ts';
 import { escapeText } from '../../protocol/codec/text.ts';
 import type { Endpoint } from '../../proxy/engine.ts';
-import type { ProcessState } from '../../telemetry/fence-state.ts';
-import { type LocalRing, ringsOf } from '../../telemetry/gateway-state.ts';
-import { countLiving } from '../../telemetry/ring-members.ts';
+import { countLiving } from '../../ring/members.ts';
 import { time } from '../http.ts';
+import type { ProcessState } from '../state.ts';
 import { aboutAbsences, aboutFences, aboutGateway } from './fences.ts';
 import { knocksOf } from './knocks.ts';
-import { type CommandTarget, ladderOf, ringStep } from './ladder.ts';
+import { type CommandTarget, ladderOf } from './ladder.ts';
 import { mergeOf } from './merge.ts';
 import type { Overview, RingOverview, Story } from './model.ts';
-import { readRing } from './reading.ts';
+import { type RingReading, readingOf } from './reading.ts';
 import { tablesOf } from './tables.ts';
 import { overallVerdict, ringVerdict, worstRing } from './verdict.ts';
 import { shortName, some } from './words.ts';
@@ -30,10 +30,14 @@ export async function overviewOf(
   { admin, takesToken, story }: OverviewOptions,
 ): Promise<Overview> {
   const target = { admin, isGateway: state.gateway !== undefined, fences: state.fences.length };
-  const local = ringsOf(state.fences);
+  const local = state.rings.list();
   const rowsMax = Math.min(ROWS_MAX.ring, Math.floor(ROWS_MAX.all / local.length));
   const rings: RingOverview[] = [];
-  for (const ring of local) rings.push(await ringOverview(ring, state, target, rowsMax));
+  for (const ring of local) {
+    const report = await ring.report();
+    if (report !== undefined)
+      rings.push(ringOverview(readingOf(report, state.gateway), ring.fences, state, target, rowsMax));
+  }
   const gateway = state.gateway === undefined ? null : aboutGateway(state.gateway, state);
   return {
     version: state.version,
@@ -48,28 +52,27 @@ export async function overviewOf(
   };
 }
 
-async function ringOverview(
-  local: LocalRing,
+function ringOverview(
+  ring: RingReading,
+  fences: readonly FenceState[],
   state: ProcessState,
   target: CommandTarget,
   rowsMax: number,
-): Promise<RingOverview> {
-  const ring = await readRing(local, state);
-  const step = ringStep(ring);
-  const ladder = ladderOf(ring, step, target);
+): RingOverview {
+  const ladder = ladderOf(ring, target);
   const knocked = knocksOf(ring);
   const living = countLiving(ring.members);
   return {
     id: ring.id,
-    fences: local.fences.map(({ config }) => config.name),
+    fences: fences.map(({ config }) => config.name),
     cluster: ring.cluster,
     verdict: ringVerdict(ring, knocked.knocks),
     ...knocked,
     ladder,
     merge: mergeOf(ring, ladder.next, target.isGateway),
     living: { ...living, total: living.own + living.foreign + living.unknown },
-    ...tablesOf(ring, step?.against ?? [], rowsMax),
-    ...aboutFences(local.fences, state, ring.peerText),
+    ...tablesOf(ring, ring.next?.against.map(({ objection }) => objection) ?? [], rowsMax),
+    ...aboutFences(fences, state, ring),
     since: time(ring.startedMs),
   };
 }

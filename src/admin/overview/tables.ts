@@ -6,11 +6,12 @@ import type { PeerRecord } from '../../gossip/peers.ts';
 import { REASON_SENTENCES } from '../../policy/reason.ts';
 import { escapeBytes, escapeText } from '../../protocol/codec/text.ts';
 import { decodeNodeMeta } from '../../protocol/dskit.ts';
+import type { JudgedMember } from '../../ring/members.ts';
+import { heardMs } from '../../ring/report.ts';
 import type { RejectionRow as Rejected } from '../../telemetry/recent-rejections.ts';
-import type { JudgedMember } from '../../telemetry/ring-members.ts';
 import { time } from '../http.ts';
 import type { Bounded, LastTime, MemberRow, PeerRow, RejectionRow, RingOverview } from './model.ts';
-import { heardMs, type RingReading } from './reading.ts';
+import type { RingReading } from './reading.ts';
 import { bounded, compareText, groups, naturalKey, sum } from './words.ts';
 
 const REJECTIONS_MAX = 50;
@@ -117,7 +118,7 @@ function peersOf(ring: RingReading, nameAt: NameAt, rowsMax: number): Bounded<Pe
       address,
       name: labelState === 'foreign' ? ring.foreignName(address, labels.get(address) ?? '') : nameAt(address),
       labelState,
-      admitted: ring.lowest.admits(address),
+      admitted: ring.lowest.admission.admits(address),
       heard: lastTime(heardMs(record), ring.nowMs),
     };
   });

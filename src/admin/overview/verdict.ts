@@ -2,7 +2,7 @@
 import { hasForeignFence } from '../../adoption/readiness/evidence.ts';
 import { isLiving } from '../../gossip/members.ts';
 import { escapeText } from '../../protocol/codec/text.ts';
-import type { JudgedMember } from '../../telemetry/ring-members.ts';
+import type { JudgedMember } from '../../ring/members.ts';
 import { clustersOf, foreignersIn } from './merge.ts';
 import type { GatewayOverview, Knocks, RingOverview, Verdict } from './model.ts';
 import type { RingReading } from './reading.ts';

@@ -6,7 +6,7 @@
 import { type AppLabel, appLabelMismatch } from '../../gossip/app-label.ts';
 import { endpointKey } from '../../gossip/gossip.ts';
 import { isLiving } from '../../gossip/members.ts';
-import { isPodsName, type Listing } from '../../policy/ring-pods.ts';
+import type { Listing, Source } from '../../policy/source.ts';
 import { type Dialects, STAGE_INDEX, type Stage, wireDialect } from '../../policy/stage.ts';
 import { escapeBytes, escapeText } from '../../protocol/codec/text.ts';
 import { type Evidence, type FenceProblem, hasForeignFence, isForeigner, type ProbeLeg } from './evidence.ts';
@@ -114,7 +114,7 @@ export interface Situation {
   /** What lists the members; DNS unless given. */
   readonly listing?: Listing;
   /** Escaped names of DNS that never answered. */
-  readonly dnsUnknown: readonly string[];
+  readonly dnsUnknown: readonly Source[];
   /** Undefined without the hold, and until it has found out whose marks arrive. */
   readonly marks?: MarksReport | undefined;
 }
@@ -237,8 +237,9 @@ function memberTableAgainst(situation: Situation): Objection[] {
   if (lately(membersEvictedMs, situation)) {
     rows.push(unknown('memory_evicted', 'the table of members was full lately and forgot some before their time'));
   }
-  for (const name of dnsUnknown) {
-    const text = isPodsName(name) ? `the API server has listed no ${name} yet` : `DNS has not answered for ${name} yet`;
+  for (const { kind, name } of dnsUnknown) {
+    const text =
+      kind === 'pods' ? `the API server has listed no pods of ${name} yet` : `DNS has not answered for ${name} yet`;
     rows.push(unknown('dns_unknown', text));
   }
   return rows;

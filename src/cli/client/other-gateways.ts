@@ -1,8 +1,9 @@
 /** Finds the gateways of the other nodes, for `--fleet`: `kubectl exec` lands on any node, and a ring may have no pod there. */
-import { ADOPTION_PATH } from '../../adoption/fleet.ts';
+
 import { ApiError } from '../../kubernetes/api-error.ts';
 import { openSelection } from '../../kubernetes/pod-selection.ts';
 import { listPods } from '../../kubernetes/pod-watch.ts';
+import { ADOPTION_PATH } from '../../probe/fleet.ts';
 import { SYSTEM_CLOCK } from '../../process/clock.ts';
 import { oneLine } from '../../process/exit.ts';
 import { adminAt, adoptionFences, askEach, callAdmin, type Fields, informedFirst, whyUnanswered } from './admin.ts';

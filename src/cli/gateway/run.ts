@@ -1,21 +1,20 @@
 /** `ringfence gateway`: guards the memberlist pods of the node that it runs on, until a signal ends it. */
+
 import { networkInterfaces } from 'node:os';
 import { type AdminServer, AdminStartError, startAdmin } from '../../admin/server.ts';
-import { createSharedAnswers } from '../../adoption/shared-answers.ts';
+import type { ProcessState } from '../../admin/state.ts';
 import type { StateFile } from '../../adoption/state-file.ts';
-import type { Config, FenceConfig } from '../../config/resolve.ts';
-import { createLookup } from '../../discovery/lookup.ts';
-import { createRings } from '../../discovery/rings.ts';
+import type { Config } from '../../config/resolve.ts';
+import { createPodLists } from '../../discovery/pod-lists.ts';
 import { createEngines } from '../../fence/engines.ts';
-import { logSink, processState } from '../../fence/process.ts';
-import { createReadyChecks } from '../../fence/ready-checks.ts';
+import type { Fence } from '../../fence/fence.ts';
 import { createCluster, sayProblem } from '../../gateway/cluster.ts';
 import { createGateway } from '../../gateway/gateway.ts';
 import { type GuardEnv, guardPod, removeGatewayRules } from '../../gateway/guard.ts';
 import { createNamespaces } from '../../gateway/node/namespaces.ts';
 import { createNodeAddresses, readResults } from '../../gateway/node/node-addresses.ts';
 import { createPodIndex } from '../../gateway/pod-index.ts';
-import { createGatewayView, keepCounts } from '../../gateway/view.ts';
+import { createGatewayView } from '../../gateway/view.ts';
 import { SYSTEM_CLOCK } from '../../process/clock.ts';
 import { CliError, EXIT, oneLine } from '../../process/exit.ts';
 import { limitHeapGrowth } from '../../process/heap.ts';
@@ -27,9 +26,10 @@ import { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
 import { CAP_NET_RAW } from '../../proxy/transparent/kernel/host-checks.ts';
 import { openPodNetwork } from '../../proxy/transparent/pod-network.ts';
 import { loadSyscalls, type Syscalls } from '../../proxy/transparent/syscalls.ts';
-import type { ProcessState } from '../../telemetry/fence-state.ts';
+import { Rings } from '../../ring/rings.ts';
+import { logSink, processState } from '../../run/process.ts';
+import { createReadyChecks } from '../../run/ready-checks.ts';
 import { createLog } from '../../telemetry/log/log.ts';
-import { createRingTotals } from '../../telemetry/metrics/ring-totals.ts';
 import { expectGateway, readConfigFile } from '../config.ts';
 import { openState, watchCrashes } from '../run.ts';
 import { openApi } from './dry-run.ts';
@@ -58,6 +58,10 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       'ringfence: which node is this? --node NAME, or NODE_NAME in the environment, says it',
     ]);
   }
+  const clock = SYSTEM_CLOCK;
+  const podLists = createPodLists(clock);
+  const rings = new Rings<Fence>({ clock, pods: podLists });
+  const configOf = (name: string) => rings.fences.find((fence) => fence.config.name === name)?.config;
   const log = createLog({
     ...config.log,
     nodeName: node,
@@ -68,15 +72,12 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
   process.once('exit', () => log.close());
   const crashed = watchCrashes(log);
   const signals = takeSignals();
-  let configOf = (_fence: string): FenceConfig | undefined => undefined;
   try {
     log.info({ version: VERSION, node: process.versions.node, pid: process.pid }, `ringfence guards the node ${node}`);
     for (const { level, text } of config.notes) log[level]({}, text);
     const calls = await loadCalls();
-    const clock = SYSTEM_CLOCK;
-    const rings = createRings(clock);
-    const lookup = createLookup();
-    const env: Omit<GuardEnv, 'lookup'> = {
+    const env: GuardEnv = {
+      rings,
       sink: logSink(log, (name) => configOf(name)?.cluster ?? name),
       scheduler: new InspectionScheduler(),
       clock,
@@ -86,7 +87,6 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       podsOfOtherRings: podIndex.podsOfOtherRings,
       adminPort: config.admin.address.port,
       writeToken: config.admin.writeToken,
-      sharedAnswers: createSharedAnswers(clock),
       log,
       calls,
     };
@@ -95,7 +95,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       ...{ api, settings, clock, log },
       file: config.stateFile === undefined ? undefined : `${config.stateFile}.pods`,
       onChange: refresh,
-      onProblem: rings.setProblem,
+      onProblem: podLists.setProblem,
     });
     podIndex.remember([...cluster.former, ...cluster.formerSlices.flatMap(({ pods }) => pods)]);
     const namespaces = createNamespaces({
@@ -111,23 +111,21 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       onChange: refresh,
       onProblem: sayProblem(log, 'addresses of new pods, which come from the API server alone now'),
     });
-    const totals = createRingTotals();
     const gateway = createGateway({
-      ...{ settings, node, namespaces, addresses, rings, podIndex, clock, log, lookup },
+      ...{ settings, node, namespaces, addresses, rings, podLists, podIndex, clock, log },
       cluster: cluster.known,
       former: {
         pods: cluster.former.filter((pod) => pod.node === node),
         removeRules: (path) => removeGatewayRules(calls, path),
       },
-      guard: async (path, fences, podLookup, past) => {
+      guard: (path, fences, past) => {
         const stateFile = past.foundRunning && !past.needsTrial ? env.stateFile : withoutStages(env.stateFile);
-        return keepCounts(await guardPod(path, fences, { ...env, ...past, stateFile, lookup: podLookup }), totals);
+        return guardPod(path, fences, { ...env, ...past, stateFile });
       },
     });
-    configOf = (name) => gateway.fences.find((fence) => fence.config.name === name)?.config;
-    const readiness = createReadyChecks(gateway.fences, log, READY_INTERVAL_MS);
-    const view = createGatewayView({ node, gateway, podIndex, watches: cluster.watches, totals });
-    const state = processState(gateway.fences, readiness.of, { stateFile: env.stateFile?.problem }, view);
+    const readiness = createReadyChecks(rings.fences, log, READY_INTERVAL_MS);
+    const view = createGatewayView({ node, gateway, podIndex, watches: cluster.watches });
+    const state = processState(rings, readiness.of, { stateFile: env.stateFile?.problem }, view);
     const retire = async () => {
       const left = await gateway.retire();
       // The rings gossip without fences from now on, so a later installation must not go on at their stages.

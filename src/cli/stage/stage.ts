@@ -1,8 +1,8 @@
 /** `ringfence stage NAME`: moves a running fence to another step of adoption. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ADOPTION_PATH } from '../../adoption/fleet.ts';
 import { STAGES } from '../../policy/stage.ts';
+import { ADOPTION_PATH } from '../../probe/fleet.ts';
 import { CliError, EXIT, oneLine } from '../../process/exit.ts';
 import { escapeText } from '../../protocol/codec/text.ts';
 import { type Block, paragraph } from '../../terminal/layout.ts';

@@ -1,7 +1,7 @@
 /** `ringfence status --verbose` of one fence: what is wrong, the next step, then figures, settings and notes. */
 import type { RingOverview, Verdict } from '../../admin/overview/model.ts';
 import type { FenceStatus } from '../../admin/status.ts';
-import { ringOfPods } from '../../policy/ring-pods.ts';
+import { isPodsText } from '../../policy/source.ts';
 import { type Block, field } from '../../terminal/layout.ts';
 import { count, type Text, type Tone, toned } from '../../terminal/text.ts';
 import { fieldsOf, listOf, textOf } from '../client/admin.ts';
@@ -152,7 +152,7 @@ function fallbackLine(entry: unknown): Block {
 
 function dnsLine(entry: unknown): Block {
   const { name, lastSuccess, problem, addresses } = fieldsOf(entry);
-  const head = ringOfPods(String(name)) === undefined ? 'DNS' : 'API server';
+  const head = isPodsText(String(name)) ? 'API server' : 'DNS';
   const when = lastSuccess === null ? 'never answered' : `last answered ${textOf(lastSuccess)}`;
   return row(head, [`${textOf(name)}: ${textOf(addresses)} addresses, ${when}`, problemText(problem)]);
 }

@@ -1,8 +1,8 @@
 /** `ringfence status --fleet`: the members of each ring, whether they belong, and the stage of their fences. A gateway asks the other nodes too. */
 
 import type { Overview, RingOverview, Verdict } from '../../admin/overview/model.ts';
-import { ADOPTION_PATH } from '../../adoption/fleet.ts';
-import { ringOfPods } from '../../policy/ring-pods.ts';
+import { isPodsText } from '../../policy/source.ts';
+import { ADOPTION_PATH } from '../../probe/fleet.ts';
 import { CliError, EXIT, oneLine } from '../../process/exit.ts';
 import { type Block, paragraph } from '../../terminal/layout.ts';
 import { table } from '../../terminal/table.ts';
@@ -147,7 +147,7 @@ function fleetLines(fence: Fields, verdict?: Verdict): Block[] {
   const members = listOf(fence['members'])
     .map(fieldsOf)
     .sort((a, b) => Number(b['belongs'] === 'foreign') - Number(a['belongs'] === 'foreign'));
-  const knowsPods = listOf(fence['dns']).some((entry) => ringOfPods(String(fieldsOf(entry)['name'])) !== undefined);
+  const knowsPods = listOf(fence['dns']).some((entry) => isPodsText(String(fieldsOf(entry)['name'])));
   const listed = knowsPods ? 'not in gossip' : 'in DNS only';
   const total = fence['membersTotal'];
   const more = typeof total === 'number' ? total - members.length : 0;

@@ -1,4 +1,5 @@
 /** The log, on standard output. Rejections and faults that repeat are summed up, and text that others chose is escaped. */
+
 import { type DestinationStream, type Logger, pino } from 'pino';
 import { formatEndpoint } from '../../protocol/address.ts';
 import { escapeBytes } from '../../protocol/codec/text.ts';
@@ -6,6 +7,7 @@ import type { Fault, Rejection } from '../../proxy/engine.ts';
 import { styleOf, type Terminal } from '../../terminal/style.ts';
 import { dnsText, type PeerText } from '../peer-text.ts';
 import { otelLine } from './otel.ts';
+import type { LogLevel, LogRecord } from './record.ts';
 import { textLine } from './text.ts';
 
 /** How often rejections and faults that repeat are summed up, ms. */
@@ -15,16 +17,8 @@ const SUMMARY_INTERVAL_MS = 10_000;
 const LOG_BUFFER_MAX_BYTES = 1024 * 1024;
 
 interface LogSettings {
-  readonly level: 'debug' | 'info' | 'warn' | 'error';
+  readonly level: LogLevel;
   readonly format: 'auto' | 'json' | 'text' | 'otel';
-}
-
-/** A line in the format `json`, from which the other formats are made. */
-export interface LogRecord {
-  readonly time: string;
-  readonly level: LogSettings['level'];
-  readonly msg: string;
-  readonly [field: string]: unknown;
 }
 
 export interface Log {

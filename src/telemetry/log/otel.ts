@@ -3,7 +3,7 @@
  * names from the semantic conventions where those have one, and are under `ringfence.` otherwise.
  */
 import { VERSION } from '../../process/version.ts';
-import type { LogRecord } from './log.ts';
+import type { LogRecord } from './record.ts';
 
 type Attributes = Readonly<Record<string, unknown>>;
 

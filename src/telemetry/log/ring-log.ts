@@ -10,7 +10,7 @@ import {
   PARTING_TEXT,
   warningText,
 } from '../../gossip/merge/merged-rings.ts';
-import type { Listing } from '../../policy/ring-pods.ts';
+import type { Listing } from '../../policy/source.ts';
 import type { Log } from './log.ts';
 
 /** New findings of one kind that are logged at a time. If a whole cluster merges at once, its first members show who brought it. */

@@ -3,7 +3,7 @@
 import { paragraph, render } from '../../terminal/layout.ts';
 import type { Style } from '../../terminal/style.ts';
 import { type Tone, timeOfDay, toned } from '../../terminal/text.ts';
-import type { LogRecord } from './log.ts';
+import type { LogRecord } from './record.ts';
 
 const LEVEL_TONES: Readonly<Record<LogRecord['level'], Tone>> = {
   debug: 'dim',

@@ -8,8 +8,8 @@ import type { Stage } from '../../../src/policy/stage.ts';
 import { createRecentRejections } from '../../../src/telemetry/recent-rejections.ts';
 import { LEG, probe } from '../../adoption/readiness/evidence-rows.ts';
 import { configOf } from '../../fence/config-kit.ts';
+import { fenceState } from '../../fence/state-kit.ts';
 import { alive, appFrame, foreignFrame, frame, ping, START_MS } from '../../gossip/frames.ts';
-import { fenceState } from '../../telemetry/fence-state.ts';
 import { rejection } from '../../telemetry/helpers.ts';
 
 interface FedOptions {
@@ -63,7 +63,7 @@ export function fedFence({ stage = 'enforce', settings, members = 3, app = 0, un
       lastLossMs: () => 0,
     },
     marks: () => unmarked && { whenDown: undefined, unmarked: new Set(unmarked.map(addressOf)) },
-    dns: { listed: () => [], hosts: () => [], isLeaving: () => false, names: () => [] },
+    dns: { listed: () => [], hosts: () => [], isLeaving: () => false, sources: () => [] },
     probe: () => unmarked && probe({ ...LEG.answered, answeredMs: atMs }),
     fence: ({ name }) => reports.get(name),
     fenceAsked: () => true,

@@ -1,15 +1,17 @@
 /** What the overview judges and says, of fences that were fed their gossip. */
+
 import t from 'tap';
 import { namePattern } from '../../../src/admin/overview/merge.ts';
 import type { RingOverview } from '../../../src/admin/overview/model.ts';
 import { overviewOf, ROWS_MAX } from '../../../src/admin/overview/overview.ts';
-import type { FenceState } from '../../../src/telemetry/fence-state.ts';
+import type { FenceState } from '../../../src/fence/state.ts';
+import { countLiving } from '../../../src/ring/members.ts';
 import { FLOOD_PER_SECOND, KNOCKERS_MAX } from '../../../src/telemetry/knock-counts.ts';
-import { belongingCounts } from '../../../src/telemetry/ring-members.ts';
+import { changed } from '../../fence/state-kit.ts';
 import { alive, dead, START_MS } from '../../gossip/frames.ts';
 import { mergedRing } from '../../gossip/merged-ring.ts';
 import { containing, lacks, matches, startingWith } from '../../matches.ts';
-import { changed } from '../../telemetry/fence-state.ts';
+import { ringsOf } from '../../ring/rings-kit.ts';
 import { gatewayState, podState } from '../gateway-state.ts';
 import { adminFence, processOf } from '../helpers.ts';
 import { fedFence } from './fed-fence.ts';
@@ -249,9 +251,16 @@ t.test('a gateway has one entry for each ring, and misses no merge that one fenc
     },
   });
   t.equal(rings[1]?.members.rows.filter(({ local }) => local).length, 6);
-  t.strictSame(belongingCounts(tempo), { own: 8, foreign: 1, unknown: 0 }, 'the metric agrees');
+  t.strictSame(
+    countLiving((await ringsOf(tempo).reports())[0]?.members ?? []),
+    { own: 8, foreign: 1, unknown: 0 },
+    'the metric agrees',
+  );
   t.equal(gateway?.pods.rows[0]?.name, 'default/z');
-  matches(t, await overviewOf({ ...state, fences: [] }, OPTIONS), { verdict: { kind: 'unsure' }, worst: null });
+  matches(t, await overviewOf({ ...state, rings: ringsOf([]), fences: [] }, OPTIONS), {
+    verdict: { kind: 'unsure' },
+    worst: null,
+  });
 });
 
 t.test('what a fence without its app remembers does not count beside others', async (t) => {

@@ -1,4 +1,5 @@
 /** The overview of members that gossip on loopback, each behind a fence with an admin API of its own. */
+
 import t, { type Test } from 'tap';
 import type { Overview, RingOverview } from '../../../src/admin/overview/model.ts';
 import { startAdmin } from '../../../src/admin/server.ts';
@@ -6,34 +7,23 @@ import { appOf, createFencedTransport } from '../../../src/demo/fences.ts';
 import { startMember, type TransportMaker } from '../../../src/demo/member.ts';
 import { LAN_TIMING } from '../../../src/demo/settings.ts';
 import { createBareTransport } from '../../../src/demo/transport.ts';
-import { createLookup } from '../../../src/discovery/lookup.ts';
-import { createEngines } from '../../../src/fence/engines.ts';
-import { composeInsideFence } from '../../../src/fence/fence.ts';
-import { processState, startFence } from '../../../src/fence/process.ts';
+import { Fence } from '../../../src/fence/fence.ts';
 import type { Stage } from '../../../src/policy/stage.ts';
-import { SYSTEM_CLOCK } from '../../../src/process/clock.ts';
 import { formatEndpoint } from '../../../src/protocol/address.ts';
 import type { Endpoint } from '../../../src/proxy/engine.ts';
-import { InspectionScheduler } from '../../../src/proxy/inspection/scheduler.ts';
-import { OWN_NETWORK } from '../../../src/proxy/network.ts';
+import { Rings } from '../../../src/ring/rings.ts';
+import { processState, startFence } from '../../../src/run/process.ts';
 import { eventually } from '../../cli/fence-process.ts';
 import { configOf } from '../../fence/config-kit.ts';
+import { ENV } from '../../fence/fence-kit.ts';
 import { containing, lacks, matches } from '../../matches.ts';
+import { ringsOf } from '../../ring/rings-kit.ts';
 import { gatewayState } from '../gateway-state.ts';
 
 const NET = '127.0.69';
 const TOKEN = 'a-token-for-the-page';
+const ADMIN_PORT = 19_769;
 const TIMING = { ...LAN_TIMING, pushPullIntervalMs: 1_000 };
-const ENV = {
-  sink: { rejection() {}, fault() {}, findings() {}, absence() {}, say() {} },
-  scheduler: new InspectionScheduler(),
-  clock: SYSTEM_CLOCK,
-  engines: createEngines(),
-  stateFile: undefined,
-  adminPort: 19_769,
-  network: OWN_NETWORK,
-  lookup: createLookup(),
-};
 
 let hosts = 0;
 const nextEndpoint = (): Endpoint => ({ address: `${NET}.${++hosts}`, port: 17_969 });
@@ -57,11 +47,14 @@ async function startPod(t: Test, name: string, cluster: string, stage: Stage) {
     limits: { probeInterval: '500ms', mergeWarmUp: '1s' },
   });
   const mode = { kind: 'listen', listen, app, appInside: true } as const;
-  const fence = await composeInsideFence({ ...config, stage, ceiling: undefined, mode }, ENV);
-  t.teardown(fence.stop);
+  const fence = await Fence.createInside({ ...config, stage, ceiling: undefined, mode }, new Rings().of(config), {
+    ...ENV,
+    adminPort: ADMIN_PORT,
+  });
+  t.teardown(() => fence.stop());
   const api = await startApi(
     t,
-    processState([fence], () => []),
+    processState(ringsOf<Fence>([fence]), () => []),
     listen.address,
   );
   await startFence(fence, { info() {} });
@@ -70,7 +63,7 @@ async function startPod(t: Test, name: string, cluster: string, stage: Stage) {
 }
 
 async function startApi(t: Test, state: ReturnType<typeof processState>, address: string) {
-  const admin = await startAdmin(state, { address: { address, port: ENV.adminPort }, writeToken: TOKEN });
+  const admin = await startAdmin(state, { address: { address, port: ADMIN_PORT }, writeToken: TOKEN });
   t.teardown(admin.stop);
   const url = `http://${formatEndpoint(admin.address)}`;
   const get = async (path: string) => (await fetch(url + path)).text();
@@ -182,7 +175,7 @@ t.test("a gateway's fences of one ring climb together", async (t) => {
   const fences = (await startRing(t, 'prod', 'observe')).map(({ fence }) => fence);
   const gateway = await startApi(
     t,
-    processState(fences, () => [], {}, gatewayState()),
+    processState(ringsOf<Fence>(fences), () => [], {}, gatewayState()),
     nextEndpoint().address,
   );
   const ring = await gateway.ring(

@@ -37,7 +37,7 @@ t.test('a ring of one is an app that runs and has been silent', async (t) => {
   const accept = (change: object) => readiness('accept', situation([], { stage: 'observe', tableMs: 0, ...change }));
   t.equal(accept({}).readiness, 'unknown');
   t.equal(accept({ alone: true }).readiness, 'safe');
-  t.equal(accept({ alone: true, dnsUnknown: ['ring'] }).readiness, 'unknown');
+  t.equal(accept({ alone: true, dnsUnknown: [{ kind: 'dns', name: 'ring' }] }).readiness, 'unknown');
   t.equal(accept({ alone: true, inspects: false }).readiness, 'unknown');
 });
 

@@ -206,7 +206,7 @@ function drawFlags(dice: Dice, missing: number): Flags {
     peersEvictedMs: lost() ? NOW_MS - SECOND_MS : 0,
     membersEvictedMs: lost() ? NOW_MS - SECOND_MS : 0,
     sealedWithoutKeys: lost(),
-    dnsUnknown: lost() ? ['ring.example'] : [],
+    dnsUnknown: lost() ? [{ kind: 'dns', name: 'ring.example' }] : [],
   };
 }
 

@@ -210,7 +210,7 @@ t.test('what is not known of the ring as a whole', async (t) => {
     watchedSinceMs: NOW_MS - 9 * MINUTE_MS,
     peersEvictedMs: NOW_MS - 1,
     membersEvictedMs: NOW_MS - 1,
-    dnsUnknown: ['ring.example'],
+    dnsUnknown: [{ kind: 'dns', name: 'ring.example' } as const],
   };
   const table = (text: string) => ['members_unknown', false, text];
   const rest = [

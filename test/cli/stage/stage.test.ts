@@ -8,14 +8,14 @@ import { startAdmin } from '../../../src/admin/server.ts';
 import { readiness } from '../../../src/adoption/readiness/readiness.ts';
 import { openFleet } from '../../../src/cli/stage/stage.ts';
 import type { FenceConfig } from '../../../src/config/resolve.ts';
+import type { FenceState } from '../../../src/fence/state.ts';
 import type { Stage } from '../../../src/policy/stage.ts';
 import { CliError } from '../../../src/process/exit.ts';
-import type { FenceState } from '../../../src/telemetry/fence-state.ts';
 import { adminFence, processOf, type RecordedFence } from '../../admin/helpers.ts';
 import { row, situation } from '../../adoption/readiness/evidence-rows.ts';
+import { changed } from '../../fence/state-kit.ts';
 import { matches } from '../../matches.ts';
 import { PATIENCE_MS } from '../../proxy/sockets.ts';
-import { changed } from '../../telemetry/fence-state.ts';
 import { freePort, ringfence } from '../fence-process.ts';
 
 const TOKEN = 'a-token-of-sixteen-characters';
@@ -211,7 +211,7 @@ t.test('without the token nothing is changed: one open fence among closed ones i
 t.test('fences of one process: of one ring all, of several the one that is named', async (t) => {
   const port = await freePort();
   const [one, two] = [asked([['b-1', 2]]), fenceOf('b-1', { name: 'second' })];
-  const green = fenceOf('g-1', { name: 'green', label: Uint8Array.of(7) });
+  const green = fenceOf('g-1', { name: 'green', cluster: '\x07', label: Uint8Array.of(7) });
   const address = { address: '127.0.0.1', port };
   const server = await startAdmin(processOf(one, two, green), { address, writeToken: '' });
   t.teardown(() => server.stop());

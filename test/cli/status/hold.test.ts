@@ -3,15 +3,15 @@ import t, { type Test } from 'tap';
 import { adoptionOf } from '../../../src/admin/adoption.ts';
 import type { Overview } from '../../../src/admin/overview/model.ts';
 import { overviewOf } from '../../../src/admin/overview/overview.ts';
+import type { ProcessState } from '../../../src/admin/state.ts';
 import { statusOf } from '../../../src/admin/status.ts';
 import { createChanges } from '../../../src/cli/watch/changes.ts';
 import { frameOf, START } from '../../../src/cli/watch/frame.ts';
 import { BRIEF_TOLD_MS } from '../../../src/telemetry/away.ts';
-import type { ProcessState } from '../../../src/telemetry/fence-state.ts';
 import { draw } from '../../../src/terminal/text.ts';
 import { heldGateway, heldSidecar, serve } from '../../admin/held.ts';
+import { changed } from '../../fence/state-kit.ts';
 import { including, lacks, matches } from '../../matches.ts';
-import { changed } from '../../telemetry/fence-state.ts';
 import { ringfence } from '../fence-process.ts';
 
 const overview = (state: ProcessState) =>
@@ -33,7 +33,7 @@ t.test('a sidecar', async (t) => {
     /^ {2}note +NO MARKS from prod-1 10\.0\.0\.1: gossip with that member would stop while this fence is away\./,
   ]);
   matches(t, text, /label is safe\n +note +No DSCP marks.*DSCP marks +arrive from 3 of 4 members/s);
-  matches(t, statusOf(state).fences[0], {
+  matches(t, (await statusOf(state)).fences[0], {
     away: { fences: 1, count: 1, seconds: 125, passed: 1_204, dropped: 17 },
     marks: { arriving: 3, missing: { total: 1, shown: ['prod-1 10.0.0.1'] }, losses: ['gossip'] },
   });
@@ -51,7 +51,7 @@ t.test('a gateway says each thing once for its 60 fences, and blames no pod', as
   ]);
   matches(t, text, /label is safe: .*\n +No DSCP marks/);
   lacks(t, text, 'with a problem');
-  matches(t, statusOf(state).gateway, {
+  matches(t, (await statusOf(state)).gateway, {
     away: { fences: 60, seconds: 125 },
     rings: [{ marks: { arriving: 55, missing: { total: 5 } }, next: { readiness: 'safe', marksNote: /^No DSCP/ } }],
   });

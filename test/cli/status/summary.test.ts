@@ -1,6 +1,6 @@
 /** The default form of `ringfence status`: it fits a screen, and hides nothing that needs an operator. */
 import t, { type Test } from 'tap';
-import type { ProcessState } from '../../../src/telemetry/fence-state.ts';
+import type { ProcessState } from '../../../src/admin/state.ts';
 import { fenceOf, gatewayState, podState } from '../../admin/gateway-state.ts';
 import { heldGateway, heldSidecar, serve } from '../../admin/held.ts';
 import { processOf } from '../../admin/helpers.ts';

@@ -1,4 +1,5 @@
 /** The chart with real Helm on a real API server: installed, changed in every value, and removed; and the kustomize base that is made of it. */
+
 import { execFile, execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -7,6 +8,7 @@ import t from 'tap';
 import { parse, parseAllDocuments } from 'yaml';
 import { renderBase } from '../../../scripts/kustomize-base.ts';
 import { startAdmin } from '../../../src/admin/server.ts';
+import { Rings } from '../../../src/ring/rings.ts';
 import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
 import { lacks, matches } from '../../matches.ts';
 import { until } from '../../netns/transparent-kit.ts';
@@ -210,7 +212,7 @@ t.test('the chart on an API server', { skip }, async (t) => {
     const retired: string[] = [];
     const metrics = async () => ({ contentType: '', body: '' });
     for (const node of NODES) {
-      const view = { version: '', fences: [], notReady: () => [], fileProblems: () => [], metrics };
+      const view = { version: '', rings: new Rings(), fences: [], notReady: () => [], fileProblems: () => [], metrics };
       const retire = async () => {
         retired.push(node);
         return [];

@@ -1,4 +1,5 @@
 /** Commands with the files and variables of a pod, on a real API server: `run` with `admit.pods` and the Role of the documents, and `--fleet`. */
+
 import { execFile, spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { promisify } from 'node:util';
@@ -7,10 +8,11 @@ import { parseAllDocuments } from 'yaml';
 import { startAdmin } from '../../../src/admin/server.ts';
 import { ACCOUNT_FOLDER } from '../../../src/kubernetes/api.ts';
 import { fenceOf, gatewayState } from '../../admin/gateway-state.ts';
-import { processOf } from '../../admin/helpers.ts';
+import { processWith } from '../../admin/helpers.ts';
 import { DIST, eventually, freePort, ringfence } from '../../cli/fence-process.ts';
 import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
 import { matches } from '../../matches.ts';
+import { ringsOf } from '../../ring/rings-kit.ts';
 import { startApiServer } from './api-server.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'go', 'k8s.io modules']);
@@ -85,7 +87,7 @@ t.test('a selector and a Role are enough', { skip }, async (t) => {
       });
       await setStatus(`gateway-${i}`, { phase: 'Running', podIP: address });
       if (fences === undefined) continue;
-      const state = { ...processOf(), fences, gateway: gatewayState({ node }) };
+      const state = { ...processWith(ringsOf(fences)), gateway: gatewayState({ node }) };
       const gateway = await startAdmin(state, { address: { address, port: adminPort }, writeToken: 'secret' });
       t.teardown(() => gateway.stop());
     }

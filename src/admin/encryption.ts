@@ -1,0 +1,43 @@
+/** What the status says about encrypted gossip. It never shows a key. */
+import type { FenceState } from '../fence/state.ts';
+import { KEYS_MISMATCH_TEXT } from '../gossip/key-fit.ts';
+import { apartText, whyText } from '../gossip/seals.ts';
+
+/** Peers that are listed because they and the app cannot decrypt each other's gossip. */
+const ROWS_MAX = 20;
+
+export type EncryptionStatus = ReturnType<typeof encryptionStatus>;
+
+/** Of the keys only how many there are; of peers with encrypted gossip, whether one could open what the other sealed. */
+export function encryptionStatus({ config, context, inspection }: FenceState) {
+  const { reseal } = config.encryption;
+  const keys = inspection.keys.count();
+  const peers = { together: 0, apart: 0, unknown: 0 };
+  const found = inspection.seals?.peers(context.now()) ?? [];
+  for (const { state } of found) peers[state]++;
+  const apart = found.filter(({ state }) => state === 'apart').slice(0, ROWS_MAX);
+  return {
+    keys,
+    reseal,
+    problem: inspection.keys.problem() ?? null,
+    keysMismatch: inspection.keysMismatch() ?? null,
+    peers,
+    apart: apart.map((peer) => apartText(peer, { keys, reseal })),
+  };
+}
+
+export function encryptionNotes({ keys, reseal, problem, keysMismatch, peers }: EncryptionStatus): string[] {
+  const notes: string[] = [];
+  if (keysMismatch === true) notes.push(`WRONG GOSSIP KEYS: ${KEYS_MISMATCH_TEXT}.`);
+  if (problem !== null) notes.push(`The gossip keys that were read before stay in use: ${problem}.`);
+  if (peers.apart > 0) {
+    const [count, who] = peers.apart === 1 ? ['1 peer is', 'it'] : [`${peers.apart} peers are`, 'each of them'];
+    notes.push(`${count} apart from the app in encrypted gossip, ${who} for one reason: ${whyText({ keys, reseal })}.`);
+  }
+  if (keys === 0 && peers.unknown > 0) {
+    notes.push(
+      `Whether the app and ${peers.unknown} peers can open each other's encrypted gossip is unknown: no telling answer was seen.`,
+    );
+  }
+  return notes;
+}

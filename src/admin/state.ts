@@ -1,0 +1,22 @@
+/** What the admin API reads of the running process. */
+import type { FenceState } from '../fence/state.ts';
+import type { Rings } from '../ring/rings.ts';
+import type { GatewayState } from '../telemetry/gateway-state.ts';
+
+export interface ProcessState {
+  readonly version: string;
+  readonly rings: Pick<Rings, 'list' | 'reports'>;
+  /** The fences that this API answers for: all of the process, or at a pod's address those of that pod. */
+  readonly fences: readonly FenceState[];
+  /** Of `ringfence gateway`. */
+  readonly gateway?: GatewayState | undefined;
+  /** Why the fence of that name is not ready, as last checked; empty when it is. */
+  notReady(fence: string): readonly string[];
+  /** The same without what concerns the app. Of `ringfence run`, whose app may wait for it. */
+  readonly notForwarding?: (fence: string) => readonly string[];
+  /** What is wrong with the configuration file and the state file, escaped. */
+  fileProblems(): readonly string[];
+  metrics(): Promise<{ readonly contentType: string; readonly body: string }>;
+  /** Of a gateway: takes all of its rules away for good. Resolves with what could not be removed, in one line each. */
+  readonly retire?: () => Promise<readonly string[]>;
+}

@@ -1,0 +1,138 @@
+/** The addresses of each ring's pods, as the Kubernetes API server lists them. */
+
+import { isDeepStrictEqual } from 'node:util';
+import type { Pod } from '../kubernetes/pod.ts';
+import type { RingService } from '../policy/ring-services.ts';
+import type { Clock } from '../process/clock.ts';
+import type { SourceAnswer } from './resolver.ts';
+
+/** How long a look-up waits for the first list of pods, or for a pod's address, ms. It is less than the frames of an unknown peer wait. */
+const EXPECT_MS = 1_500;
+
+export interface RingMember {
+  readonly pod: Pick<Pod, 'addresses'>;
+  /** Undefined while the pod's rings are not known. */
+  readonly rings: readonly { readonly cluster: string }[] | undefined;
+}
+
+export interface PodLists {
+  /** Replaces all pods, and the Services of each ring. Tells the watchers of the rings whose addresses or Services changed. */
+  take(members: Iterable<RingMember>, services?: ReadonlyMap<string, readonly RingService[]>): void;
+  /** Sets why the API server cannot be watched, in one line. Undefined means that it can. */
+  setProblem(why: string | undefined): void;
+  of(ring: string): PodList;
+}
+
+/** The pods of one ring. */
+export interface PodList {
+  watch(onChange: () => void): WatchedPods;
+}
+
+export interface WatchedPods {
+  /** Rejects until the API server has listed the pods once. With `atOnce` it does not wait for a pod that has no address yet. */
+  lookup(signal: AbortSignal, atOnce: boolean): Promise<SourceAnswer>;
+  stop(): void;
+}
+
+interface RingPods {
+  readonly addresses: readonly string[];
+  /** The addresses of each pod that has several. */
+  readonly hosts: readonly (readonly string[])[];
+  /** Whether a pod has no address yet. */
+  readonly isExpecting: boolean;
+  /** The same array until the Services change. */
+  readonly services?: readonly RingService[] | undefined;
+}
+
+const NO_PODS: RingPods = { addresses: [], hosts: [], isExpecting: false };
+
+export function createPodLists(clock: Clock): PodLists {
+  /** Undefined until the first `take`. */
+  let rings: ReadonlyMap<string, RingPods> | undefined;
+  let failure: { readonly problem: string; readonly asOfMs: number } | undefined;
+  /** Called after each change, for the look-ups that wait. */
+  const waiting = new Set<() => void>();
+  const watchers = new Set<{ readonly ring: string; onChange(): void }>();
+  const podsOf = (ring: string, all = rings) => all?.get(ring) ?? NO_PODS;
+
+  const lookUp = async (ring: string, signal: AbortSignal, atOnce: boolean): Promise<SourceAnswer> => {
+    const canAnswer = () => failure !== undefined || (rings !== undefined && (atOnce || !podsOf(ring).isExpecting));
+    if (!canAnswer()) await waitUntil(canAnswer, waiting, clock, signal);
+    if (rings === undefined) throw new Error(failure?.problem ?? 'the API server has not listed the pods yet');
+    const { addresses, hosts, services } = podsOf(ring);
+    return { addresses, hosts, isExact: true, ...(services && { services }), ...failure };
+  };
+
+  return {
+    take(members, services) {
+      const before = rings ?? new Map<string, RingPods>();
+      const servicesOf = (ring: string): RingPods['services'] => {
+        const [old, now] = [podsOf(ring, before).services, services?.get(ring)];
+        return isDeepStrictEqual(old, now) ? old : now;
+      };
+      rings = new Map(
+        [...collect(members)].map(([ring, found]) => [ring, { ...listOf(found), services: servicesOf(ring) }]),
+      );
+      for (const check of waiting) check();
+      const watched = new Set([...watchers].map(({ ring }) => ring));
+      const changed = new Set([...watched].filter((ring) => differ(podsOf(ring), podsOf(ring, before))));
+      for (const { ring, onChange } of watchers) if (changed.has(ring)) onChange();
+    },
+    setProblem(problem) {
+      failure = problem === undefined ? undefined : { problem, asOfMs: failure?.asOfMs ?? clock.now() };
+      for (const check of waiting) check();
+    },
+    of: (ring) => ({
+      watch(onChange) {
+        const watcher = { ring, onChange };
+        watchers.add(watcher);
+        return { lookup: (signal, atOnce) => lookUp(ring, signal, atOnce), stop: () => void watchers.delete(watcher) };
+      },
+    }),
+  };
+}
+
+function differ(a: RingPods, b: RingPods): boolean {
+  return a.addresses.join() !== b.addresses.join() || a.services !== b.services;
+}
+
+function listOf({ hosts, isExpecting }: Found): RingPods {
+  return { addresses: [...new Set(hosts.flat())].sort(), hosts: hosts.filter(({ length }) => length > 1), isExpecting };
+}
+
+interface Found {
+  /** The addresses of each member. */
+  readonly hosts: (readonly string[])[];
+  isExpecting: boolean;
+}
+
+function collect(members: Iterable<RingMember>): ReadonlyMap<string, Found> {
+  const found = new Map<string, Found>();
+  for (const { pod, rings } of members) {
+    for (const { cluster } of rings ?? []) {
+      const ring = found.get(cluster) ?? { hosts: [], isExpecting: false };
+      found.set(cluster, ring);
+      if (pod.addresses.length > 0) ring.hosts.push(pod.addresses);
+      else ring.isExpecting = true;
+    }
+  }
+  return found;
+}
+
+/** Resolves once `isDone`, after EXPECT_MS, or with `signal`. */
+function waitUntil(isDone: () => boolean, waiting: Set<() => void>, clock: Clock, signal: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const check = () => {
+      if (isDone()) end();
+    };
+    const end = () => {
+      waiting.delete(check);
+      signal.removeEventListener('abort', end);
+      cancel();
+      resolve();
+    };
+    const cancel = clock.after(EXPECT_MS, end);
+    waiting.add(check);
+    signal.addEventListener('abort', end);
+  });
+}

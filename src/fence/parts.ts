@@ -1,0 +1,73 @@
+/** What a fence gets from its ring and its process, and what its parts get from the fence. */
+import type { FirstStage } from '../adoption/starter.ts';
+import type { StateFile } from '../adoption/state-file.ts';
+import type { FenceConfig } from '../config/resolve.ts';
+import type { FenceTls } from '../config/secrets/certificates.ts';
+import type { Discovery } from '../discovery/discovery.ts';
+import type { OtherPod } from '../gossip/merge/other-pods.ts';
+import type { GossipView } from '../gossip/view.ts';
+import type { SharedAnswers } from '../probe/shared-answers.ts';
+import type { Clock } from '../process/clock.ts';
+import type { Absence, DataPath, Fault, FenceContext, Rejection } from '../proxy/engine.ts';
+import type { InspectionScheduler } from '../proxy/inspection/scheduler.ts';
+import type { Network } from '../proxy/network.ts';
+import type { Engines } from './engines.ts';
+import type { FenceInspection } from './inspection.ts';
+import type { RulesChange } from './rules.ts';
+
+/** What the fences of one ring share. */
+export interface FenceRing {
+  readonly discovery: Discovery;
+  readonly answers: SharedAnswers;
+}
+
+/** Where a fence reports what happens, usually the log. Texts are one line, escaped. */
+export interface FenceSink {
+  rejection(fence: string, rejection: Rejection): void;
+  fault(fence: string, fault: Fault): void;
+  absence(fence: string, absence: Absence): void;
+  /** Reports what a fence does by itself, such as a change of its stage. */
+  say(fence: string, level: 'info' | 'warn', message: string, fields?: object): void;
+  /** Called every few seconds while inspection is on. `gossip` has the present merge findings. */
+  findings(fence: string, gossip: GossipView, nowMs: number): void;
+}
+
+/** What a fence gets from its process. */
+export interface FenceEnv {
+  readonly sink: FenceSink;
+  readonly scheduler: InspectionScheduler;
+  readonly clock: Clock;
+  readonly engines: Engines;
+  /** Keeps stages across restarts. */
+  readonly stateFile: StateFile | undefined;
+  /** The port of the admin API, here and at every other member. With 0 no other fence is asked. */
+  readonly adminPort: number;
+  /** The network namespace of the app. */
+  readonly network: Network;
+  /** Whether the API server lists the address for a member of any ring. The fence there is asked for its label, even if it is not admitted. */
+  readonly isPod?: (address: string) => boolean;
+  /** The pods of all rings but `cluster`, according to the API server. The same array until they change. */
+  readonly podsOfOtherRings?: (cluster: string) => readonly OtherPod[];
+  /** Whether the app was gossiping before the fence started. By default the app is taken to be new. */
+  readonly foundRunning?: boolean;
+}
+
+/** The fence as its parts see it. `path` does not exist yet while they are created. */
+export interface FenceParts {
+  readonly ring: FenceRing;
+  readonly env: FenceEnv;
+  /** The configuration in force. */
+  readonly config: FenceConfig;
+  /** The configuration that `reconfigure` is putting in force, and otherwise `config`. A new stage is judged by its label modes and its ceiling. */
+  readonly incoming: FenceConfig;
+  readonly firstStage: FirstStage;
+  readonly context: FenceContext;
+  readonly inspection: FenceInspection;
+  readonly tls: FenceTls;
+  readonly path: DataPath;
+  counterBuffers(): readonly ArrayBufferLike[];
+  /** Changes the rules from the next frame on. Resolves once the engine's thread uses them too. The caller judges whether the change is safe. */
+  setRules(change: RulesChange): Promise<void>;
+  /** Logs what the fence does by itself. `message` is one line, escaped. */
+  say(level: 'info' | 'warn', message: string, fields?: object): void;
+}

@@ -1,0 +1,94 @@
+/** The periodic questions of one fence to the other members: labelled pings, and requests to their fences' admin APIs. */
+import { impossible, type StageBounds, stageAbove } from '../adoption/stage-guard.ts';
+import type { RingMemory } from '../adoption/state-file.ts';
+import type { Stage } from '../policy/stage.ts';
+import { type AdminAnswer, createAdminAsker, createFleet, type Fleet } from '../probe/fleet.ts';
+import { createPinger } from '../probe/ping.ts';
+import { createProber, type Pinger, type Prober } from '../probe/prober.ts';
+import { parseAddress } from '../protocol/address.ts';
+import type { FenceEvidence } from './evidence.ts';
+import type { FenceParts } from './parts.ts';
+
+/** While no higher stage is possible, no step waits for the members' answers, and they are asked this many times less often. */
+const NO_STEP_FACTOR = 6;
+
+/** Members that are asked within one `probeInterval`. Every fence asks every member, so a larger ring takes longer instead of more CPU. */
+const MEMBERS_PER_INTERVAL = 1_000;
+
+/** How old a shared answer may be, as a part of the interval. It is less than the whole, so that the fence whose turn comes next asks again. */
+const SHARED_PART = 0.8;
+
+/** How often a fence at `stage` asks each of `members`, ms. `bounds` are the stages that it can be at. */
+export function askIntervalMs(probeIntervalMs: number, stage: Stage, bounds: StageBounds, members = 0): number {
+  const next = stageAbove(stage);
+  const hasStep = next !== undefined && impossible(next, bounds) === undefined;
+  return probeIntervalMs * Math.max(hasStep ? 1 : NO_STEP_FACTOR, members / MEMBERS_PER_INTERVAL);
+}
+
+export interface Probes {
+  /** Pings the members at each interval. */
+  readonly prober: Prober;
+  /** Asks their fences at each interval. */
+  readonly fleet: Fleet;
+  /** These two are for single questions. */
+  readonly pinger: Pinger;
+  askAdmin(address: string): Promise<AdminAnswer>;
+}
+
+interface ProbesOptions extends Pick<FenceEvidence, 'targets' | 'pingTargets'> {
+  intervalMs(): number;
+  /** The transport that the app used before the fence restarted. */
+  readonly transportBefore: RingMemory['transport'];
+}
+
+/** Starts nothing. */
+export function createProbes(
+  fence: FenceParts,
+  { intervalMs, targets, pingTargets, transportBefore }: ProbesOptions,
+): Probes {
+  const { context, ring } = fence;
+  const { clock, network, adminPort, isPod } = fence.env;
+  const { mode, encryption } = fence.config;
+  const pinger = createPinger({
+    config: {
+      mode,
+      encryption,
+      get dialects() {
+        return fence.config.dialects;
+      },
+    },
+    context,
+    streams: fence.tls.streams,
+    clock,
+    network,
+    counterBuffers: () => fence.counterBuffers(),
+    transportBefore,
+  });
+  const askAdmin = createAdminAsker({ network, port: adminPort });
+  const share = ring.answers.recent(() => SHARED_PART * intervalMs());
+  const prober = createProber({
+    clock,
+    intervalMs,
+    targets: pingTargets,
+    isGone({ name }) {
+      const state = name === undefined ? undefined : fence.inspection.gossip?.stateOf(name);
+      return state === 'dead' || state === 'left';
+    },
+    pinger,
+    share,
+    onOwn(address) {
+      const bytes = parseAddress(address);
+      if (bytes !== undefined) context.peers.learn(bytes, 'own', context.now());
+    },
+  });
+  const fleet = createFleet({
+    clock,
+    intervalMs,
+    ask: askAdmin,
+    share,
+    label: context.label,
+    targets: () => (adminPort === 0 ? [] : targets()),
+    admits: (address) => adminPort !== 0 && (context.admission().admits(address) || isPod?.(address) === true),
+  });
+  return { prober, fleet, pinger, askAdmin };
+}

@@ -1,0 +1,122 @@
+/** A fence as its ring, the metrics and the admin API read it: live values, and nothing that changes the fence but a request for a stage. */
+import type { Evidence, Fallback, LeftDns } from '../adoption/readiness/evidence.ts';
+import type { Removable, Situation, Step } from '../adoption/readiness/readiness.ts';
+import { type StageMachine, stageAbove } from '../adoption/stage-guard.ts';
+import type { FenceConfig } from '../config/resolve.ts';
+import type { FenceTls } from '../config/secrets/certificates.ts';
+import type { GossipKeys } from '../config/secrets/keys.ts';
+import type { FenceAdmission } from '../discovery/admission.ts';
+import { otherPortsText } from '../gossip/other-ports.ts';
+import type { PeerRecord, PeerTable } from '../gossip/peers.ts';
+import type { Seals } from '../gossip/seals.ts';
+import type { GossipView } from '../gossip/view.ts';
+import { unfencedServicesNote } from '../policy/ring-services.ts';
+import { STAGE_INDEX, type Stage } from '../policy/stage.ts';
+import type { DataPath, FenceContext } from '../proxy/engine.ts';
+import type { InspectionSkipped } from '../proxy/inspection/queue.ts';
+import type { RecentRejections } from '../telemetry/recent-rejections.ts';
+
+export interface FenceState {
+  /** The configuration in force. A reload replaces it, so do not keep it. */
+  readonly config: FenceConfig;
+  readonly context: Pick<FenceContext, 'now' | 'admission'> & {
+    readonly peers: Pick<PeerTable, 'records' | 'evictions'>;
+  };
+  readonly path: Pick<DataPath, 'engine' | 'counts' | 'appUp' | 'bypassDropped' | 'absences' | 'floodGuard'>;
+  /** Why the path's engine carries this fence, in one line. */
+  readonly engineReason: string;
+  readonly rejections: Omit<RecentRejections, 'note' | 'excerpt'>;
+  readonly inspection: {
+    /** What gossip says of the ring; undefined while inspection is off. */
+    readonly gossip: GossipView | undefined;
+    /** Who can open whose encrypted gossip; undefined while inspection is off. */
+    readonly seals: Pick<Seals, 'peers' | 'evictions'> | undefined;
+    readonly keys: Pick<GossipKeys, 'count' | 'problem'>;
+    /** Whether no key opens the ring's gossip; undefined without keys, and while inspection is off. */
+    keysMismatch(): boolean | undefined;
+    /** Frames that were forwarded without being read; undefined while inspection is off. */
+    skipped(): InspectionSkipped | undefined;
+  };
+  readonly tls: Pick<FenceTls, 'notAfterMs' | 'problem'>;
+  readonly adoption: {
+    readonly machine: StageMachine;
+    readonly admission: Pick<FenceAdmission, 'sources'>;
+    readonly evidence: AdoptionEvidence;
+    /** Addresses of members whose failed join cannot be made up without the gossip keys. */
+    joinsWithoutKeys(): readonly string[];
+  };
+  /** Every buffer that this fence counts in; readCounters sums them. */
+  counterBuffers(): readonly ArrayBufferLike[];
+}
+
+/** What is known of the other members of the ring, and what that means for each stage. It is about a second old at most. */
+export interface AdoptionEvidence {
+  situation(): Situation;
+  evidence(): readonly Evidence[];
+  /** What stands against going to `to` from the present stage. */
+  step(to: Stage): Step;
+  /** Peers that fell back from the own label to none, the latest first. */
+  fallbacks(): readonly Fallback[];
+  /** Addresses that left DNS while the app goes on sending to them, the latest first. */
+  leftDns(): readonly LeftDns[];
+  /** How many addresses are known to have several members behind them. */
+  ambiguous(): number;
+  /** Whether the fence could be taken away. */
+  removable(): Removable;
+}
+
+/** Whether what the app dials passes the fence. */
+export function guardsOutbound({ mode }: FenceConfig): boolean {
+  return mode.kind === 'transparent' || mode.appInside === true;
+}
+
+/** Names the members and Services that the app dials past the fence, and the setting that mends it. Empty when there are none. */
+export function otherPortsNote({
+  config: { mode },
+  context,
+  inspection,
+}: Pick<FenceState, 'config' | 'context' | 'inspection'>): string[] {
+  if (mode.kind !== 'transparent') return [];
+  const members = inspection.gossip?.onOtherPorts(context.now()) ?? [];
+  const services = unfencedServicesNote(context.admission().services, mode.port, mode.peerPorts);
+  return members.length > 0 ? [otherPortsText(members, mode.peerPorts), ...services] : services;
+}
+
+/** Whether the fence's mode can carry out `stage`. */
+export function canEnter({ config }: FenceState, stage: Stage): boolean {
+  return STAGE_INDEX[stage] <= STAGE_INDEX[config.ceiling?.stage ?? 'enforce'];
+}
+
+/** The stage above the present one. Undefined if the fence cannot go higher. */
+export function nextStage(fence: FenceState): Stage | undefined {
+  const next = stageAbove(fence.adoption.machine.stage());
+  return next !== undefined && canEnter(fence, next) ? next : undefined;
+}
+
+/** Whether `to` is above the present stage, and safe to enter. */
+export function readyToAdvance(fence: FenceState, to = nextStage(fence)): boolean {
+  const { machine, evidence } = fence.adoption;
+  if (to === undefined || STAGE_INDEX[to] <= STAGE_INDEX[machine.stage()] || !canEnter(fence, to)) return false;
+  return evidence.step(to).readiness === 'safe';
+}
+
+/** What is remembered of each peer. `ambiguous` is also set where only gossip says that several members share the address. */
+export function peerRecords({ context }: Pick<FenceState, 'context'>, nowMs: number, only?: 'addresses'): PeerRecord[] {
+  const admission = context.admission();
+  return context.peers
+    .records(nowMs, only)
+    .map((record) => (admission.shared(record.address) ? { ...record, ambiguous: true } : record));
+}
+
+/** Addresses that showed a foreign label within the memory window: on rejected frames, or in `records`, which are kept at every stage. */
+export function foreignAddresses(
+  { config, rejections }: Pick<FenceState, 'config' | 'rejections'>,
+  nowMs: number,
+  records: readonly PeerRecord[],
+): ReadonlySet<string> {
+  const seen = new Set(rejections.foreignPeers(nowMs));
+  for (const { address, lastForeignMs } of records) {
+    if (lastForeignMs > 0 && nowMs - lastForeignMs <= config.memory.windowMs) seen.add(address);
+  }
+  return seen;
+}

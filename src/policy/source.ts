@@ -1,0 +1,28 @@
+/** The sources that list the addresses of a ring's members. */
+
+export interface Source {
+  /** `dns`: a name of `admit.dns`. `pods`: pods that the Kubernetes API server lists. */
+  readonly kind: 'dns' | 'pods';
+  /** The DNS name. For pods it is the ring's name at a gateway, and the selector at a sidecar. */
+  readonly name: string;
+}
+
+const PODS_OF = 'pods of ';
+
+/** What messages and the admin API call a source. No two sources have the same text, because a DNS name has no space. */
+export function sourceText({ kind, name }: Source): string {
+  return kind === 'pods' ? `${PODS_OF}${name}` : name;
+}
+
+/** For clients of the admin API, which get a source as its text. */
+export function isPodsText(text: string): boolean {
+  return text.startsWith(PODS_OF);
+}
+
+/** The kinds of a fence's sources. Messages choose their words by it. */
+export type Listing = 'dns' | 'pods' | 'both';
+
+export function listingOf(sources: readonly Source[]): Listing {
+  if (!sources.some(({ kind }) => kind === 'pods')) return 'dns';
+  return sources.every(({ kind }) => kind === 'pods') ? 'pods' : 'both';
+}

@@ -1,0 +1,342 @@
+/** Asks the admin APIs at the members' addresses what their fences guard, and at which stage they are. */
+
+import { type IncomingMessage, request } from 'node:http';
+import type { FenceProblem, FenceReport } from '../adoption/readiness/evidence.ts';
+import { answerLifeMs } from '../adoption/readiness/readiness.ts';
+import { STAGES, type Stage } from '../policy/stage.ts';
+import type { Clock } from '../process/clock.ts';
+import type { Network } from '../proxy/network.ts';
+import { createRounds, ROUND_TARGETS_MAX } from './rounds.ts';
+import { askAlone, type Share } from './shared-answers.ts';
+
+/** Addresses that are asked at the same time. */
+export const FLEET_IN_FLIGHT_MAX = 16;
+
+/** Addresses that a starting fence asks at once. */
+export const FIRST_ASKED_MAX = 8;
+/** How long a starting fence waits for them, ms. */
+export const FIRST_WAIT_MS = 2_000;
+
+/** How long a change of stage waits for the fences to be asked anew, ms. */
+export const REFRESH_WAIT_MS = 2_000;
+
+interface FleetOptions {
+  readonly clock: Clock;
+  /** How often each address is asked. */
+  intervalMs(): number;
+  /** Asks the admin API at an address. Ends within a bound and never rejects. */
+  ask(address: string): Promise<AdminAnswer>;
+  /** Without it every member's fence is asked for this one alone. */
+  readonly share?: Share;
+  readonly label: Uint8Array;
+  /** The other members; asked for at the start of a round, once a second while there are none. */
+  targets(): readonly { readonly address: string }[];
+  /** Whether the address is admitted now. Nobody else is asked. */
+  admits(address: string): boolean;
+}
+
+export interface Fleet {
+  /** What the fence of `name` at `address` last said. Undefined where it was not asked, not lately (answerLifeMs), or is no target any more. */
+  report(address: string, name: string | undefined): FenceReport | undefined;
+  /** Whether `address` was asked and the question has ended, however long ago. False once it is no target any more. */
+  asked(address: string): boolean;
+  /**
+   * For a fence that starts: the stages of our cluster's fences at `addresses`, without those that are starting themselves, within FIRST_WAIT_MS. It
+   * asks the first FIRST_ASKED_MAX that are admitted, and does not check the members' names.
+   */
+  first(addresses: readonly string[]): Promise<readonly Stage[]>;
+  /** Asks those of `addresses` that were not asked yet, at most FLEET_IN_FLIGHT_MAX. Resolves when they have answered. Never rejects. */
+  meet(addresses: readonly string[]): Promise<void>;
+  /** The members that the fences guard, by their last answers. */
+  guarded(): readonly Guarded[];
+  /** Asks all addresses again where a fence answered. Resolves when that is done, or after REFRESH_WAIT_MS. Never rejects. */
+  refresh(): Promise<void>;
+  start(): void;
+  stop(): void;
+}
+
+/** A member behind a fence, as its fence says. */
+export interface Guarded {
+  readonly member: string;
+  readonly address: string;
+  /** The label of its cluster; undefined for our own. */
+  readonly label: Uint8Array | undefined;
+  readonly atMs: number;
+}
+
+interface Answered {
+  readonly answer: AdminAnswer;
+  readonly atMs: number;
+  /** The next question got no answer in time. */
+  readonly missed: boolean;
+}
+
+/** Keeps at most ROUND_TARGETS_MAX answers. */
+export function createFleet({ clock, intervalMs, ask, share = askAlone, label, targets, admits }: FleetOptions): Fleet {
+  const ourLabel = Buffer.from(label).toString('hex');
+  let answers = new Map<string, Answered>();
+
+  const visit = async (address: string, mayShare = false): Promise<void> => {
+    // The rules may have changed since the round began.
+    if (!admits(address)) return;
+    const answer = await (mayShare ? share(`fence ${address}`, () => ask(address)) : ask(address));
+    const before = answers.get(address);
+    const late = answer.outcome === 'unknown' && answer.problem === 'timeout';
+    // A busy machine may be late once. Until a second loss in a row, the last answer stays, with its age.
+    const keeps = late && before?.answer.outcome === 'fences' && !before.missed;
+    answers.set(address, keeps ? { ...before, missed: true } : { answer, atMs: clock.now(), missed: false });
+  };
+
+  const rounds = createRounds<string>({
+    clock,
+    intervalMs,
+    inFlightMax: FLEET_IN_FLIGHT_MAX,
+    begin() {
+      const addresses = [...new Set(targets().map(({ address }) => address))]
+        .filter(admits)
+        .slice(0, ROUND_TARGETS_MAX);
+      const kept = addresses.map((address) => [address, answers.get(address)] as const);
+      answers = new Map(kept.filter((entry): entry is readonly [string, Answered] => entry[1] !== undefined));
+      return addresses;
+    },
+    visit: (address) => visit(address, true),
+    end() {},
+  });
+
+  return {
+    report(address, name) {
+      const answered = answers.get(address);
+      // Where many addresses hang, a round takes minutes, and an old answer proves nothing of now.
+      if (answered === undefined || clock.now() - answered.atMs > answerLifeMs(intervalMs())) return undefined;
+      const { answer, atMs } = answered;
+      if (answer.outcome !== 'fences') return { atMs, ...answer };
+      const found = fenceOf(answer.fences, ourLabel, name);
+      if ('problem' in found) return { outcome: 'unknown', problem: found.problem, atMs };
+      const { stage, starting } = found.fence;
+      return { outcome: 'fence', stage, starting, atMs };
+    },
+    asked: (address) => answers.has(address),
+    first(addresses) {
+      const asked = [...new Set(addresses)].filter(admits).slice(0, FIRST_ASKED_MAX);
+      const stages: Stage[] = [];
+      return new Promise((resolve) => {
+        const cancel = clock.after(FIRST_WAIT_MS, () => resolve([...stages]));
+        const each = asked.map(async (address) => {
+          const answer = await ask(address);
+          if (answer.outcome !== 'fences') return;
+          const ours = answer.fences.filter((fence) => fence.label === ourLabel && !fence.starting);
+          stages.push(...ours.map(({ stage }) => stage));
+        });
+        void Promise.allSettled(each).then(() => {
+          cancel();
+          resolve([...stages]);
+        });
+      });
+    },
+    async meet(addresses) {
+      const fresh = [...new Set(addresses)].filter((address) => !answers.has(address) && admits(address));
+      await Promise.all(fresh.slice(0, FLEET_IN_FLIGHT_MAX).map((address) => visit(address)));
+    },
+    guarded() {
+      return [...answers].flatMap(([address, { answer, atMs }]) =>
+        answer.outcome === 'fences' ? guardedBy(answer.fences, ourLabel).map((row) => ({ address, atMs, ...row })) : [],
+      );
+    },
+    async refresh() {
+      const showed = [...answers].filter(([, { answer }]) => answer.outcome === 'fences').map(([address]) => address);
+      let next = 0;
+      const lane = async (): Promise<void> => {
+        for (let address = showed[next++]; address !== undefined; address = showed[next++]) await visit(address);
+      };
+      let cancel = () => {};
+      const late = new Promise<void>((resolve) => {
+        cancel = clock.after(REFRESH_WAIT_MS, () => {
+          // Whoever was not asked yet keeps the last answer.
+          next = showed.length;
+          resolve();
+        });
+      });
+      await Promise.race([late, Promise.allSettled(Array.from({ length: FLEET_IN_FLIGHT_MAX }, lane))]);
+      cancel();
+    },
+    start: () => rounds.start(),
+    stop: () => rounds.stop(),
+  };
+}
+
+/** The question to an admin API. The answer: `{version, fences: [{label (hex), member (string or null), stage, starting, …}]}`. */
+export const ADOPTION_PATH = '/api/v1/adoption?brief=true';
+
+/** Bytes of an answer: twice what 64 fences with the longest names need. */
+export const ADMIN_ANSWER_MAX_BYTES = 256 * 1024;
+
+/** Fences of one answer; a configuration holds fewer. */
+const FENCES_MAX = 1_024;
+
+/** memberlist has no limit for names; a longer one is refused to save memory. */
+const MEMBER_MAX_CHARS = 1_024;
+
+/** A fence by its own words. */
+export interface AnsweredFence {
+  /** The label's bytes in hex. */
+  readonly label: string;
+  /** The name of its app in gossip; null while it does not know it. */
+  readonly member: string | null;
+  readonly stage: Stage;
+  /** Whether its stage is not known yet. */
+  readonly starting: boolean;
+}
+
+/** What came of asking one address. */
+export type AdminAnswer =
+  | { readonly outcome: 'fences'; readonly fences: readonly AnsweredFence[] }
+  /** The connection was refused. */
+  | { readonly outcome: 'none' }
+  | { readonly outcome: 'unknown'; readonly problem: FenceProblem };
+
+/** Reads the body of a 200. It is checked field by field, because whoever holds the address wrote it. */
+export function readAdminAnswer(body: string): AdminAnswer {
+  let value: unknown;
+  try {
+    value = JSON.parse(body);
+  } catch {
+    return { outcome: 'unknown', problem: 'not_json' };
+  }
+  const { fences } = fieldsOf(value);
+  if (!Array.isArray(fences) || fences.length === 0 || fences.length > FENCES_MAX) return NOT_A_FENCE;
+  const read = fences.map(readFence).filter((fence) => fence !== undefined);
+  return read.length === fences.length ? { outcome: 'fences', fences: read } : NOT_A_FENCE;
+}
+
+const NOT_A_FENCE: AdminAnswer = { outcome: 'unknown', problem: 'not_a_fence' };
+
+function fieldsOf(value: unknown): Readonly<Record<string, unknown>> {
+  return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {};
+}
+
+function readFence(value: unknown): AnsweredFence | undefined {
+  const { label, member, stage: named, starting } = fieldsOf(value);
+  const stage = STAGES.find((known) => known === named);
+  if (typeof label !== 'string' || !/^(?:[0-9a-f]{2}){1,255}$/.test(label)) return undefined;
+  if (member !== null && (typeof member !== 'string' || member.length > MEMBER_MAX_CHARS)) return undefined;
+  if (stage === undefined || typeof starting !== 'boolean') return undefined;
+  return { label, member, stage, starting };
+}
+
+/** The fence of the member `name` among those of one answer, or why none is known to be its. `label`: our own, in hex. */
+function fenceOf(
+  fences: readonly AnsweredFence[],
+  label: string,
+  name: string | undefined,
+): { readonly fence: AnsweredFence } | { readonly problem: FenceProblem } {
+  const ours = fences.filter((fence) => fence.label === label);
+  if (ours.length === 0) return { problem: 'other_cluster' };
+  const [fence, ...more] = ours.filter(({ member }) => member !== null && member === name);
+  if (fence === undefined) {
+    const mayBe = name === undefined || ours.some(({ member }) => member === null);
+    return { problem: mayBe ? 'member_unknown' : 'other_member' };
+  }
+  // Two fences of one app that disagree are made up, or broken.
+  const agree = more.every(({ stage, starting }) => stage === fence.stage && starting === fence.starting);
+  return agree ? { fence } : { problem: 'not_a_fence' };
+}
+
+/** The members that one answer names, each with its cluster's label; undefined for ours, which counts if two fences name the same member. */
+function guardedBy(
+  fences: readonly AnsweredFence[],
+  ourLabel: string,
+): readonly { readonly member: string; readonly label: Uint8Array | undefined }[] {
+  const ours = new Set(fences.filter(({ label }) => label === ourLabel).map(({ member }) => member));
+  return fences.flatMap(({ member, label }) => {
+    if (member === null || (label !== ourLabel && ours.has(member))) return [];
+    return [{ member, label: label === ourLabel ? undefined : Buffer.from(label, 'hex') }];
+  });
+}
+
+/** From dialling to the last byte of the answer, ms. */
+const ASK_TIMEOUT_MS = 2_000;
+
+const HEADERS_MAX_BYTES = 8 * 1024;
+
+interface AskOptions {
+  readonly network: Network;
+  /** The admin port of the peers, which is our own. */
+  readonly port: number;
+  /** Shorter in tests. */
+  readonly timeoutMs?: number;
+}
+
+/**
+ * Makes a function that asks the admin API at one address (text, without a zone), and never rejects. Whoever holds the address answers: so time, bytes
+ * and headers are limited, no redirect is followed, and nothing secret is sent.
+ */
+export function createAdminAsker({
+  network,
+  port,
+  timeoutMs = ASK_TIMEOUT_MS,
+}: AskOptions): (address: string) => Promise<AdminAnswer> {
+  return (address) =>
+    new Promise((resolve) => {
+      const socket = network.connect({ address, port });
+      const settle = (answer: AdminAnswer) => {
+        clearTimeout(timer);
+        resolve(answer);
+        socket.destroy();
+      };
+      const unknown = (problem: FenceProblem) => settle({ outcome: 'unknown', problem });
+      const timer = setTimeout(unknown, timeoutMs, 'timeout');
+      const fail = (error: NodeJS.ErrnoException) => settle(answerOfError(error));
+      socket.on('error', fail);
+      // Most members have no fence yet, and to make a request costs more than to find nobody.
+      socket.once('connect', () => {
+        const asked = request({
+          host: address,
+          port,
+          path: ADOPTION_PATH,
+          headers: { accept: 'application/json', connection: 'close' },
+          maxHeaderSize: HEADERS_MAX_BYTES,
+          createConnection: () => socket,
+        });
+        asked.on('error', fail);
+        asked.on('response', (response) => readResponse(response, settle, unknown));
+        // After a switch of protocols we would hold the bare connection.
+        asked.on('upgrade', () => unknown('http_error'));
+        asked.end();
+      });
+    });
+}
+
+function readResponse(
+  response: IncomingMessage,
+  settle: (answer: AdminAnswer) => void,
+  unknown: (problem: FenceProblem) => void,
+): void {
+  const status = response.statusCode ?? 0;
+  if (status !== 200) {
+    unknown(status >= 300 && status < 400 ? 'redirected' : 'http_error');
+    return;
+  }
+  const chunks: Buffer[] = [];
+  let size = 0;
+  response.on('data', (chunk: Buffer) => {
+    size += chunk.length;
+    if (size > ADMIN_ANSWER_MAX_BYTES) unknown('too_large');
+    else chunks.push(chunk);
+  });
+  response.on('end', () => settle(readAdminAnswer(Buffer.concat(chunks).toString('utf8'))));
+  // The answer was cut off.
+  response.on('error', () => unknown('http_error'));
+}
+
+function answerOfError(error: NodeJS.ErrnoException): AdminAnswer {
+  const { code = '' } = error;
+  if (code === 'ECONNREFUSED') return { outcome: 'none' };
+  return { outcome: 'unknown', problem: problemOf(code) };
+}
+
+function problemOf(code: string): FenceProblem {
+  if (code === 'ETIMEDOUT') return 'timeout';
+  if (code === 'HPE_HEADER_OVERFLOW') return 'too_large';
+  // Something was reached that speaks another protocol, or hung up.
+  return code === 'ECONNRESET' || code === 'EPIPE' || code.startsWith('HPE_') ? 'http_error' : 'unreachable';
+}

@@ -1,0 +1,76 @@
+/** One fence at one moment, as plain values: its row in the ring's report. */
+import { type Marks, marksOf } from '../adoption/readiness/marks.ts';
+import { lately, type Step } from '../adoption/readiness/readiness.ts';
+import type { FenceConfig } from '../config/resolve.ts';
+import { type FenceState, nextStage, readyToAdvance } from '../fence/state.ts';
+import type { MergeAlarm, MergeWarning } from '../gossip/merge/merged-rings.ts';
+import type { Admission } from '../policy/admission.ts';
+import { STAGES, type Stage } from '../policy/stage.ts';
+import type { Absences } from '../proxy/engine.ts';
+import type { KnockReading } from '../telemetry/knock-counts.ts';
+import { REJECTION_ROWS_MAX, type RejectionRow } from '../telemetry/recent-rejections.ts';
+
+export interface FenceReading {
+  readonly config: FenceConfig;
+  /** The name of its app in gossip. */
+  readonly app: string | undefined;
+  /** Whether it reached its app the last time that it tried. */
+  readonly isAppUp: boolean;
+  readonly startedMs: number;
+  readonly stage: Stage;
+  readonly stageSinceMs: number;
+  readonly auto: boolean;
+  /** What `auto` waits for. */
+  readonly waitsFor: string | undefined;
+  /** The step to the next stage, if there is one. */
+  readonly step: Step | undefined;
+  /** The higher stages that it could safely enter. */
+  readonly safeStages: readonly Stage[];
+  readonly admission: Admission;
+  readonly inspects: boolean;
+  /** Whether it has gossip keys, and none of them decrypts the ring's gossip. */
+  readonly hasWrongKeys: boolean;
+  /** Whether it lately saw a full member table. */
+  readonly knowsMembers: boolean;
+  /** Whether rules say who belongs. Without them, only clusters whose label was seen can be recognised. */
+  readonly hasIdentityRules: boolean;
+  readonly warmingUp: boolean;
+  readonly alarms: readonly MergeAlarm[];
+  readonly warnings: readonly MergeWarning[];
+  readonly knocks: KnockReading;
+  readonly rejections: readonly RejectionRow[];
+  /** Undefined where the fence has no hold. */
+  readonly absences: Absences | undefined;
+  readonly marks: Marks | undefined;
+}
+
+export function readFence(fence: FenceState, nowMs: number): FenceReading {
+  const { gossip } = fence.inspection;
+  const { machine, evidence } = fence.adoption;
+  const situation = evidence.situation();
+  const next = nextStage(fence);
+  return {
+    config: fence.config,
+    app: gossip?.app(),
+    isAppUp: fence.path.appUp() === true,
+    startedMs: situation.watchedSinceMs,
+    stage: machine.stage(),
+    stageSinceMs: machine.sinceMs(),
+    auto: machine.auto(),
+    waitsFor: machine.waitsFor(),
+    step: next === undefined ? undefined : evidence.step(next),
+    safeStages: STAGES.filter((to) => readyToAdvance(fence, to)),
+    admission: fence.context.admission(),
+    inspects: gossip !== undefined,
+    hasWrongKeys: fence.inspection.keysMismatch() === true,
+    knowsMembers: lately(situation.tableMs, situation),
+    hasIdentityRules: gossip?.hasIdentityRules() ?? false,
+    warmingUp: gossip?.warmingUp(nowMs) ?? true,
+    alarms: gossip?.alarms(nowMs) ?? [],
+    warnings: gossip?.warnings(nowMs) ?? [],
+    knocks: fence.rejections.knocks(nowMs),
+    rejections: fence.rejections.rejections(REJECTION_ROWS_MAX),
+    absences: fence.path.absences?.(),
+    marks: marksOf(situation),
+  };
+}

@@ -1,0 +1,88 @@
+/**
+ * One ring, as far as this process guards it. A sidecar's ring has one fence, and a gateway's has one for each of the ring's pods on the node. Each fence
+ * keeps its own stage, gossip view and memory of peers, because two apps can disagree, and a peer is proven by its answers to one app.
+ */
+import { refusalOfMergedRing, type StageAnswer, type StageRequest } from '../adoption/stage-guard.ts';
+import type { FenceConfig } from '../config/resolve.ts';
+import type { Discovery } from '../discovery/discovery.ts';
+import type { FenceRing } from '../fence/parts.ts';
+import type { FenceState } from '../fence/state.ts';
+import { addCounters, COUNTER_BYTES, readCounters } from '../policy/counters.ts';
+import { createSharedAnswers, type SharedAnswers } from '../probe/shared-answers.ts';
+import type { Clock } from '../process/clock.ts';
+import { escapeBytes } from '../protocol/codec/text.ts';
+import { ForeignLabelCounters } from '../telemetry/foreign-labels.ts';
+import { joinFences, type RingReport } from './report.ts';
+
+/** Foreign labels that are counted by name at a time. A gateway's metrics have room for no more series. */
+export const RING_FOREIGN_LABELS_MAX = 3;
+
+export class Ring implements FenceRing {
+  /** What identifies the ring in this process. At a gateway it stands for the ring's pods. */
+  readonly name: string;
+  /** The cluster label of its gossip. */
+  readonly label: Uint8Array;
+  /** The name as people and the admin API see it, escaped. */
+  readonly id: string;
+  /** Who should be a member. */
+  readonly discovery: Discovery;
+  /** What members have answered, so that one fence's question serves the others. */
+  readonly answers: SharedAnswers;
+  #fences: readonly FenceState[] = [];
+  /** What the fences that are gone have counted, so that the ring's counters never run backwards. */
+  readonly #formerCounters = new ArrayBuffer(COUNTER_BYTES);
+  readonly #foreignLabels = new ForeignLabelCounters(RING_FOREIGN_LABELS_MAX);
+
+  constructor({ cluster, label }: Pick<FenceConfig, 'cluster' | 'label'>, discovery: Discovery, clock: Clock) {
+    this.name = cluster;
+    this.label = label;
+    this.id = escapeBytes(label, label.length);
+    this.discovery = discovery;
+    this.answers = createSharedAnswers(clock, () => this.#fences.length > 1);
+  }
+
+  /** The running fences. A change replaces the array. */
+  get fences(): readonly FenceState[] {
+    return this.#fences;
+  }
+
+  add(fence: FenceState): void {
+    this.#fences = [...this.#fences, fence];
+  }
+
+  /** Call it before the fence stops, while its counters can still be read. */
+  remove(fence: FenceState): void {
+    this.#fences = this.#fences.filter((other) => other !== fence);
+    addCounters(this.#formerCounters, fence.counterBuffers());
+    if (this.#fences.length <= 1) this.answers.clear();
+  }
+
+  /** Asks the ring's fences for a stage, or those of them that are `among` the given ones. The stage guard judges each step. */
+  requestStage(
+    request: StageRequest,
+    among = this.#fences,
+  ): Promise<readonly { readonly fence: FenceState; readonly answer: StageAnswer }[]> {
+    const fences = this.#fences.filter((fence) => among.includes(fence));
+    const refusal = refusalOfMergedRing(
+      request,
+      fences.map(({ adoption }) => adoption.evidence),
+    );
+    return Promise.all(
+      fences.map(async (fence) => {
+        // A fence that translates labels cannot be at observe, so it goes as far down as it can.
+        const stage = request.stage === 'observe' ? fence.config.floor : request.stage;
+        return { fence, answer: refusal ?? (await fence.adoption.machine.request({ ...request, stage })) };
+      }),
+    );
+  }
+
+  /** Undefined while the ring has no fence. */
+  async report(): Promise<RingReport | undefined> {
+    const joined = await joinFences(this);
+    if (joined === undefined) return undefined;
+    // The totals are read in one go, because a fence may have gone while the others were read.
+    const counters = readCounters([this.#formerCounters, ...this.#fences.flatMap((fence) => fence.counterBuffers())]);
+    const foreignLabels = this.#foreignLabels.read(this.#fences, joined.nowMs);
+    return { ...joined, id: this.id, label: this.label, counters, foreignLabels };
+  }
+}
