@@ -178,10 +178,10 @@ export class Analysis {
     });
   }
 
-  #takePacket(origin: Origin, { malformed, harm, messages, failures }: PacketContent): void {
+  #takePacket(origin: Origin, { malformed, exploit, messages, failures }: PacketContent): void {
     const { sender, kinds } = origin;
     if (malformed !== undefined) this.#addProblem(origin, malformed, REASON_SENTENCES[malformed]);
-    if (harm !== undefined) this.#addProblem(origin, harm, REASON_SENTENCES[harm]);
+    if (exploit !== undefined) this.#addProblem(origin, exploit, REASON_SENTENCES[exploit]);
     for (const message of messages) {
       kinds[message.type] = (kinds[message.type] ?? 0) + 1;
       this.rings.message(sender, message);
@@ -197,7 +197,7 @@ export class Analysis {
     if (side === undefined) return;
     const { kinds } = origin;
     for (const [kind, count] of Object.entries(side.kinds)) kinds[kind] = (kinds[kind] ?? 0) + count;
-    if (side.harm !== undefined) this.#addProblem(origin, side.harm, REASON_SENTENCES[side.harm]);
+    if (side.exploit !== undefined) this.#addProblem(origin, side.exploit, REASON_SENTENCES[side.exploit]);
     // A message is not broken because the capture or its peers cut it off.
     const { failure } = side;
     if (failure !== undefined && missing === 0 && failure.reason !== 'truncated') this.#addFailure(origin, failure);

@@ -2,7 +2,7 @@
 
 import { addressText } from '../gossip/gossip.ts';
 import type { ShieldReason } from '../policy/reason.ts';
-import { harmOfPacket } from '../policy/shield.ts';
+import { exploitInPacket } from '../policy/shield.ts';
 import { formatEndpoint } from '../protocol/address.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import { type Keyring, looksEncrypted, namesFields, openSealedPacket } from '../protocol/encryption.ts';
@@ -19,7 +19,7 @@ export interface PacketContent {
   /** What is wrong with the label header. */
   readonly malformed: MalformedReason | undefined;
   readonly encrypted: Encryption;
-  readonly harm: ShieldReason | undefined;
+  readonly exploit: ShieldReason | undefined;
   readonly messages: readonly Message[];
   readonly failures: readonly CodecFailure[];
 }
@@ -28,7 +28,7 @@ const UNREAD: PacketContent = {
   label: new Uint8Array(0),
   malformed: undefined,
   encrypted: 'no',
-  harm: undefined,
+  exploit: undefined,
   messages: [],
   failures: [],
 };
@@ -51,15 +51,15 @@ export function readPacket(
     if (opened?.ok !== true) {
       const isHarmful = opened !== undefined && HARMFUL_PLAINTEXT.has(opened.reason);
       if (!isHarmful) return { ...UNREAD, label, encrypted: 'sealed' };
-      return { ...UNREAD, label, encrypted: 'opened', harm: 'shield_empty_plaintext' };
+      return { ...UNREAD, label, encrypted: 'opened', exploit: 'shield_empty_plaintext' };
     }
     plain = opened.value.plain;
     encrypted = 'opened';
   }
   const { messages, failures } = decodePacket(plain);
   // Which addresses gossip may name depends on admission rules, which a capture does not have.
-  const harm = harmOfPacket(plain, () => true, isDatagram);
-  return { label, malformed: undefined, encrypted, harm, messages, failures };
+  const exploit = exploitInPacket(plain, () => true, isDatagram);
+  return { label, malformed: undefined, encrypted, exploit, messages, failures };
 }
 
 /** A key fits, and the plaintext ends the members that open it. */
@@ -76,10 +76,10 @@ export function mayBeGossip(bytes: Uint8Array, { encrypted, messages }: PacketCo
   return encrypted !== 'no' || messages.length > 0 || startsLikeGossip(bytes);
 }
 
-export function packetText({ messages, malformed, harm, encrypted, failures }: PacketContent): string {
+export function packetText({ messages, malformed, exploit, encrypted, failures }: PacketContent): string {
   const texts = messages.map(messageText);
   if (malformed !== undefined) texts.push(`malformed: ${malformed}`);
-  if (harm !== undefined) texts.push(`HARMFUL: ${harm}`);
+  if (exploit !== undefined) texts.push(`HARMFUL: ${exploit}`);
   if (encrypted === 'sealed') texts.push('encrypted, no key fits');
   for (const { reason } of failures) texts.push(`unreadable: ${reason}`);
   return joinTexts(texts);

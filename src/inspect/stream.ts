@@ -189,7 +189,7 @@ class StreamSide {
   /** What was said, a few words for each message. */
   readonly texts: string[] = [];
   encrypted: Encryption = 'no';
-  harm: ShieldReason | undefined;
+  exploit: ShieldReason | undefined;
   failure: CodecFailure | undefined;
   hasPushPull = false;
   readonly #options: StreamOptions;
@@ -253,7 +253,7 @@ class StreamSide {
   #read(bytes: Uint8Array): void {
     this.#shield ??= createStreamShield();
     const shield = this.#shield.push(bytes);
-    if (shield.state === 'harm') this.harm ??= shield.reason;
+    if (shield.state === 'exploit') this.exploit ??= shield.reason;
     this.#reader ??= this.#createReader();
     const { state, failure } = this.#reader.push(bytes);
     this.failure = failure;
@@ -282,7 +282,7 @@ class StreamSide {
       this.end(true);
     } else if (HARMFUL_PLAINTEXT.has(opened.reason)) {
       this.encrypted = 'opened';
-      this.harm = 'shield_empty_plaintext';
+      this.exploit = 'shield_empty_plaintext';
     }
   }
 

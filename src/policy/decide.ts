@@ -41,7 +41,7 @@ export interface Facts {
   readonly direction: Direction;
   readonly state: FrameState;
   /** What the shield found in the frame. It only looks into frames that their label lets pass. */
-  readonly harm?: ShieldReason | undefined;
+  readonly exploit?: ShieldReason | undefined;
 }
 
 /** What is known of a frame's remote peer. */
@@ -108,16 +108,16 @@ export function decide(facts: Facts, view: PeerView, snapshot: Snapshot): Decisi
   return snapshot.table[tableIndex(facts, view)] as Decision;
 }
 
-const HARMS = [undefined, ...SHIELD_REASONS] as const;
-const HARM_INDEX = new Map<ShieldReason | undefined, number>(HARMS.map((harm, i) => [harm, i]));
+const EXPLOITS = [undefined, ...SHIELD_REASONS] as const;
+const EXPLOIT_INDEX = new Map<ShieldReason | undefined, number>(EXPLOITS.map((exploit, i) => [exploit, i]));
 
-function tableIndex({ direction, state, harm }: Facts, { admitted, proven, foreign, newOwner }: PeerView): number {
+function tableIndex({ direction, state, exploit }: Facts, { admitted, proven, foreign, newOwner }: PeerView): number {
   const bits =
     (admitted ? VIEW.admitted : 0) |
     (proven ? VIEW.proven : 0) |
     (foreign ? VIEW.foreign : 0) |
     (newOwner ? VIEW.newOwner : 0);
-  const inside = harm === undefined ? 0 : (HARM_INDEX.get(harm) as number);
+  const inside = exploit === undefined ? 0 : (EXPLOIT_INDEX.get(exploit) as number);
   const place = (direction === 'inbound' ? 0 : FRAME_STATES.length) + STATE_INDEX[state];
   return (inside * DIRECTIONS.length * FRAME_STATES.length + place) * PEER_VIEWS.length + bits;
 }
@@ -131,20 +131,20 @@ export function createSnapshot(settings: PolicySettings): Snapshot {
   const key = `${stage} ${sends} ${takes} ${wire} ${unterminatedTls} ${shield} ${JSON.stringify(shieldLimits)}`;
   const known = snapshots.get(key);
   if (known !== undefined) return known;
-  const table = new Array<Decision>(HARMS.length * DIRECTIONS.length * FRAME_STATES.length * PEER_VIEWS.length);
+  const table = new Array<Decision>(EXPLOITS.length * DIRECTIONS.length * FRAME_STATES.length * PEER_VIEWS.length);
   const shared = new Map<string, Decision>();
   // What harm changes follows from the decision without it. Every start waits for this table, so that is worked out once for each such decision.
-  const byHarm = new Map<Decision, readonly Decision[]>();
+  const byExploit = new Map<Decision, readonly Decision[]>();
   for (const direction of DIRECTIONS) {
     for (const state of FRAME_STATES) {
       for (const view of PEER_VIEWS) {
-        const decided = (harm: Facts['harm']) =>
-          shareDecision(decideStages({ direction, state, harm }, view, settings), shared);
+        const decided = (exploit: Facts['exploit']) =>
+          shareDecision(decideStages({ direction, state, exploit }, view, settings), shared);
         const harmless = decided(undefined);
-        const decisions = byHarm.get(harmless) ?? HARMS.map(decided);
-        byHarm.set(harmless, decisions);
-        HARMS.forEach((harm, i) => {
-          table[tableIndex({ direction, state, harm }, view)] = decisions[i] as Decision;
+        const decisions = byExploit.get(harmless) ?? EXPLOITS.map(decided);
+        byExploit.set(harmless, decisions);
+        EXPLOITS.forEach((exploit, i) => {
+          table[tableIndex({ direction, state, exploit }, view)] = decisions[i] as Decision;
         });
       }
     }
@@ -192,8 +192,8 @@ type StageVerdict =
 export function verdictAt(stage: Stage, facts: Facts, view: PeerView, settings: PolicySettings): StageVerdict {
   if (stage === 'observe') return { verdict: 'pass', rewrite: 'keep' };
   const byLabel = labelVerdict(stage, facts, view, settings);
-  if (byLabel.verdict === 'reject' || facts.harm === undefined || !settings.shield) return byLabel;
-  return { verdict: 'reject', reason: facts.harm };
+  if (byLabel.verdict === 'reject' || facts.exploit === undefined || !settings.shield) return byLabel;
+  return { verdict: 'reject', reason: facts.exploit };
 }
 
 function labelVerdict(

@@ -47,7 +47,7 @@ interface Scan {
   datagram: boolean;
   expandedLeft: number;
   visitsLeft: number;
-  harm: ShieldReason | undefined;
+  exploit: ShieldReason | undefined;
   /** Body.watches of the message. */
   watches: Uint8Array;
   /** Whether an alive message has shown its versions. */
@@ -67,7 +67,7 @@ const SCANNING: Scan = {
   datagram: true,
   expandedLeft: 0,
   visitsLeft: 0,
-  harm: undefined,
+  exploit: undefined,
   watches: new Uint8Array(0),
   versions: false,
   targetAt: -1,
@@ -89,7 +89,7 @@ const ADDRESS_IPV4 = Uint8Array.from({ length: ADDRESS_BYTES }, (_, i) => (i ===
  * microseconds, a ping with an alive 0.3. `datagram`: the packet came over UDP. There every release ignores an empty packet, and releases
  * before v0.2.4 misread a compound of 128 parts and more.
  */
-export function harmOfPacket(
+export function exploitInPacket(
   bytes: Uint8Array,
   mayReach: MayReach,
   datagram: boolean,
@@ -103,9 +103,9 @@ export function harmOfPacket(
   scan.expandedLeft = datagram ? DATAGRAM_EXPANDED_MAX_BYTES : PACKET_EXPANDED_MAX_BYTES;
   scan.visitsLeft = PACKET_MESSAGES_MAX;
   const summed = bytes[at] === MESSAGE_TYPE.hasCrc && end - at >= CRC_HEADER_BYTES;
-  const harm = visit(bytes, summed ? at + CRC_HEADER_BYTES : at, end, 0, scan);
+  const exploit = visit(bytes, summed ? at + CRC_HEADER_BYTES : at, end, 0, scan);
   // Members drop a packet with a wrong checksum unread. The sum takes time, so check it only when there is harm.
-  return harm !== undefined && summed && !removeCrc(bytes.subarray(at, end)).ok ? undefined : harm;
+  return exploit !== undefined && summed && !removeCrc(bytes.subarray(at, end)).ok ? undefined : exploit;
 }
 
 function visit(bytes: Uint8Array, at: number, end: number, depth: number, scan: Scan): ShieldReason | undefined {
@@ -125,10 +125,11 @@ function visit(bytes: Uint8Array, at: number, end: number, depth: number, scan: 
   scan.port = 0;
   scan.watches = body.watches;
   const code = scanStruct(bytes, at + 1, end, body.plan, visitField, scan);
-  if (code === STOP) return scan.harm;
+  if (code === STOP) return scan.exploit;
   // The Target comes last, because its Port may stand after it.
-  if (code >= 0 && scan.targetAt >= 0 && visitAddress(bytes, scan.targetAt, scan.port, scan) === STOP) return scan.harm;
-  return code >= 0 && type === MESSAGE_TYPE.alive && !scan.versions ? 'shield_bad_version' : harmOfScan(code);
+  if (code >= 0 && scan.targetAt >= 0 && visitAddress(bytes, scan.targetAt, scan.port, scan) === STOP)
+    return scan.exploit;
+  return code >= 0 && type === MESSAGE_TYPE.alive && !scan.versions ? 'shield_bad_version' : exploitInScan(code);
 }
 
 /** util.go `decodeCompoundMessage`. */
@@ -146,8 +147,8 @@ function visitCompound(
   // Before v0.2.4 `count * 2` wraps at 256, both in the check of the table's length and in where the parts begin.
   const wrappedAt = table + ((2 * count) & 0xff);
   if (partsAt > end) return wrappedAt !== partsAt && wrappedAt <= end ? 'shield_empty_message' : undefined;
-  const harm = visitParts(bytes, table, count, partsAt, end, depth, scan);
-  if (harm !== undefined || wrappedAt === partsAt || !scan.datagram) return harm;
+  const exploit = visitParts(bytes, table, count, partsAt, end, depth, scan);
+  if (exploit !== undefined || wrappedAt === partsAt || !scan.datagram) return exploit;
   return visitParts(bytes, table, count, wrappedAt, end, depth, scan);
 }
 
@@ -164,8 +165,8 @@ function visitParts(
   for (let i = table; i < table + 2 * count; i += 2) {
     const next = at + (((bytes[i] as number) << 8) | (bytes[i + 1] as number));
     if (next > end) return undefined;
-    const harm = visit(bytes, at, next, depth + 1, scan);
-    if (harm !== undefined) return harm;
+    const exploit = visit(bytes, at, next, depth + 1, scan);
+    if (exploit !== undefined) return exploit;
     at = next;
   }
   return undefined;
@@ -183,7 +184,7 @@ function visitCompress(
   scan.bufEnd = 0;
   scan.algorithm = COMPRESS_ALGORITHM.lzw;
   const code = scanStruct(bytes, at, end, COMPRESS_PLAN, visitCompressField, scan);
-  if (code < 0) return code === STOP ? scan.harm : harmOfScan(code);
+  if (code < 0) return code === STOP ? scan.exploit : exploitInScan(code);
   const { algorithm, expandedLeft } = scan;
   if (algorithm !== COMPRESS_ALGORITHM.lzw && algorithm !== COMPRESS_ALGORITHM.snappy) return undefined;
   const buf = bytes.subarray(scan.bufAt, scan.bufEnd);
@@ -200,9 +201,9 @@ function visitCompress(
 /** What a field's visitor returns to end the scan with scan.harm. */
 const STOP = SCAN.lowest - 1;
 
-function stop(harm: ShieldReason | undefined, scan: Scan): number {
-  scan.harm = harm;
-  return harm === undefined ? 0 : STOP;
+function stop(exploit: ShieldReason | undefined, scan: Scan): number {
+  scan.exploit = exploit;
+  return exploit === undefined ? 0 : STOP;
 }
 
 const COMPRESS_PLAN = scanPlan({ fields: { Algo: 'u8', Buf: 'bytes' } });
@@ -229,12 +230,12 @@ function visitAddress(bytes: Uint8Array, at: number, port: number, scan: Scan): 
 function visitField(field: number, bytes: Uint8Array, at: number, end: number, scan: Scan): number {
   const watch = scan.watches[field];
   if (watch === WATCH.address) return visitAddress(bytes, at, 0, scan);
-  if (watch === WATCH.incarnation) return stop(harmOfIncarnation(integerAt(bytes, at)), scan);
+  if (watch === WATCH.incarnation) return stop(exploitInIncarnation(integerAt(bytes, at)), scan);
   if (watch === WATCH.target) scan.targetAt = at;
   else if (watch === WATCH.port) scan.port = integerAt(bytes, at);
   else {
     scan.versions = true;
-    return stop(harmOfVersions(bytes, at, end, true), scan);
+    return stop(exploitInVersions(bytes, at, end, true), scan);
   }
   return 0;
 }
@@ -285,19 +286,24 @@ export const INCARNATION_MAX = 0xffff_ffff - 2 ** 16;
  * (state.go `aliveNode`, `verifyProtocol`). An empty list harms only releases up to v0.1.3, in an alive message, where the app sets an
  * Alive delegate; `verifyProtocol` refuses a push/pull with such a row.
  */
-function harmOfVersions(bytes: Uint8Array, at: number, end: number, noneHarms: boolean): ShieldReason | undefined {
+function exploitInVersions(
+  bytes: Uint8Array,
+  at: number,
+  end: number,
+  emptyIsExploit: boolean,
+): ShieldReason | undefined {
   if (isList(bytes[at])) return 'shield_disguised';
   const start = rawStart(bytes, at);
   const size = start < 0 ? 0 : end - start;
-  return size >= VERSION_BYTES || (size === 0 && !noneHarms) ? undefined : 'shield_bad_version';
+  return size >= VERSION_BYTES || (size === 0 && !emptyIsExploit) ? undefined : 'shield_bad_version';
 }
 
-function harmOfIncarnation(incarnation: number): ShieldReason | undefined {
+function exploitInIncarnation(incarnation: number): ShieldReason | undefined {
   return incarnation > INCARNATION_MAX ? 'shield_bad_incarnation' : undefined;
 }
 
 /** The harm in a scan's result (msgpack-scan.ts); undefined for a struct that is fine, cut off or unreadable. */
-function harmOfScan(code: number): ShieldReason | undefined {
+function exploitInScan(code: number): ShieldReason | undefined {
   if (code === SCAN.claim || code === SCAN.entries) return 'shield_bad_length';
   if (code === SCAN.depth) return 'shield_bomb';
   return code === SCAN.disguised ? 'shield_disguised' : undefined;
@@ -321,7 +327,7 @@ export const DEFAULT_STREAM_SHIELD_LIMITS: StreamShieldLimits = {
 
 export interface StreamShieldState {
   /** `hold`: more has to be read. `clear` and `harm` are final. */
-  readonly state: 'hold' | 'clear' | 'harm';
+  readonly state: 'hold' | 'clear' | 'exploit';
   readonly reason?: ShieldReason;
 }
 
@@ -341,7 +347,7 @@ const HOLD: StreamShieldState = Object.freeze({ state: 'hold' });
 const CLEAR: StreamShieldState = Object.freeze({ state: 'clear' });
 
 /** Other failures harm nobody: memberlist cannot read such a message either, and logs it. */
-const HARM_OF_FAILURE: Partial<Record<CodecReason, ShieldReason>> = {
+const EXPLOIT_OF_FAILURE: Partial<Record<CodecReason, ShieldReason>> = {
   empty: 'shield_empty_message',
   length_claim: 'shield_bad_length',
   entries_limit: 'shield_bad_length',
@@ -356,18 +362,18 @@ const ROW = scanPlan(PUSH_PULL_NODE);
 const [INCARNATION, VSN] = ['Incarnation', 'Vsn'].map((name) => Object.keys(PUSH_PULL_NODE.fields).indexOf(name));
 
 interface RowScan {
-  harm: ShieldReason | undefined;
+  exploit: ShieldReason | undefined;
 }
 
 export function createStreamShield(limits: StreamShieldLimits = DEFAULT_STREAM_SHIELD_LIMITS): StreamShield {
-  let harm: ShieldReason | undefined;
+  let exploit: ShieldReason | undefined;
   let announced = 0;
   let copies = 1;
-  const row: RowScan = { harm: undefined };
+  const row: RowScan = { exploit: undefined };
   const visitor: StreamVisitor = {
     pushPull({ nodes, userStateBytes }) {
       announced += nodes * ROW_BYTES + userStateBytes * copies;
-      if (nodes > limits.pushPullNodes) harm ??= 'shield_push_pull_size';
+      if (nodes > limits.pushPullNodes) exploit ??= 'shield_push_pull_size';
     },
     userMessage(bytes) {
       announced += bytes * copies;
@@ -378,7 +384,7 @@ export function createStreamShield(limits: StreamShieldLimits = DEFAULT_STREAM_S
       copies = 2;
     },
     row(bytes, at, end) {
-      harm ??= harmOfRow(row, bytes, at, end);
+      exploit ??= exploitInRow(row, bytes, at, end);
     },
   };
   const reader = createStreamReader(visitor, {
@@ -387,8 +393,8 @@ export function createStreamShield(limits: StreamShieldLimits = DEFAULT_STREAM_S
   });
   let verdict = HOLD;
   const judge = ({ state, failure }: StreamProgress, isOver: boolean): StreamShieldState => {
-    const reason = harm ?? (failure === undefined ? undefined : HARM_OF_FAILURE[failure.reason]);
-    if (reason !== undefined) verdict = { state: 'harm', reason };
+    const reason = exploit ?? (failure === undefined ? undefined : EXPLOIT_OF_FAILURE[failure.reason]);
+    if (reason !== undefined) verdict = { state: 'exploit', reason };
     else if (state !== 'reading' || isOver) verdict = CLEAR;
     return verdict;
   };
@@ -399,14 +405,14 @@ export function createStreamShield(limits: StreamShieldLimits = DEFAULT_STREAM_S
   };
 }
 
-function harmOfRow(row: RowScan, bytes: Uint8Array, at: number, end: number): ShieldReason | undefined {
-  row.harm = undefined;
+function exploitInRow(row: RowScan, bytes: Uint8Array, at: number, end: number): ShieldReason | undefined {
+  row.exploit = undefined;
   scanStruct(bytes, at, end, ROW, visitRowField, row);
-  return row.harm;
+  return row.exploit;
 }
 
 function visitRowField(field: number, bytes: Uint8Array, at: number, end: number, row: RowScan): number {
-  if (field === VSN) row.harm = harmOfVersions(bytes, at, end, false);
-  else if (field === INCARNATION) row.harm = harmOfIncarnation(integerAt(bytes, at));
-  return row.harm === undefined ? 0 : SCAN.lowest - 1;
+  if (field === VSN) row.exploit = exploitInVersions(bytes, at, end, false);
+  else if (field === INCARNATION) row.exploit = exploitInIncarnation(integerAt(bytes, at));
+  return row.exploit === undefined ? 0 : SCAN.lowest - 1;
 }

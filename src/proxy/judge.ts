@@ -40,7 +40,7 @@ export interface SeenFrame {
   /** Whether the peer's address is beyond one spoofed datagram: it completed a TCP handshake. */
   readonly handshake: boolean;
   /** Looks inside for what would crash a receiver; asked at most once, and only when the label's verdict lets the frame pass. */
-  findHarm?(): ShieldReason | undefined;
+  findExploit?(): ShieldReason | undefined;
   /** Whether a label, or none, on it says nothing about the app behind its sender: fences' own pings, pings on streams. Asked after `look`. */
   isProbe?(): boolean;
   /**
@@ -99,9 +99,9 @@ export class RulingCache {
   }
 }
 
-function rulingOn(frame: SeenFrame, view: number, snapshot: Snapshot, harm?: ShieldReason): Ruling {
+function rulingOn(frame: SeenFrame, view: number, snapshot: Snapshot, exploit?: ShieldReason): Ruling {
   const { direction, state } = frame;
-  const decision = decide({ direction, state, harm }, PEER_VIEWS[view] as PeerView, snapshot);
+  const decision = decide({ direction, state, exploit }, PEER_VIEWS[view] as PeerView, snapshot);
   const isReported = decision.reason !== undefined || observedIn(snapshot, decision) !== undefined;
   const isObserved = snapshot.settings.stage === 'observe';
   return { decision, cells: frameCells(frame, state, decision), isReported, isObserved };
@@ -126,8 +126,8 @@ export function decideFrame(context: FenceContext, frame: SeenFrame, view: numbe
   const snapshot = context.snapshot();
   const ruling = frame.rulings?.get(frame, view, snapshot) ?? rulingOn(frame, view, snapshot);
   if (ruling.decision.verdict === 'reject' || !snapshot.settings.shield) return ruling;
-  const harm = frame.findHarm?.();
-  return harm === undefined ? ruling : rulingOn(frame, view, snapshot, harm);
+  const exploit = frame.findExploit?.();
+  return exploit === undefined ? ruling : rulingOn(frame, view, snapshot, exploit);
 }
 
 /** Counts a frame that was decided, learns from it, and reports it if it was rejected. `passedBytes`: what to count if it passes; a stream's bytes are counted later. */
@@ -204,13 +204,13 @@ export type LateReason = ShieldReason | 'hold_limit';
  */
 export function judgeLate(context: FenceContext, frame: SeenFrame, first: Decision, reason: LateReason): void {
   // The stages that reject harm are the ones that hold streams.
-  const harm = reason === 'hold_limit' ? 'shield_memory' : reason;
+  const exploit = reason === 'hold_limit' ? 'shield_memory' : reason;
   const nowMs = context.now();
   const view = peerOf(frame).view(context, nowMs);
-  const { decision } = decideFrame(context, { ...frame, findHarm: () => harm }, view);
+  const { decision } = decideFrame(context, { ...frame, findExploit: () => exploit }, view);
   const wouldReject = decision.wouldReject
     .filter(({ stage }) => !first.wouldReject.some((known) => known.stage === stage))
-    .map((later) => (later.reason === harm ? { ...later, reason } : later));
+    .map((later) => (later.reason === exploit ? { ...later, reason } : later));
   context.counters.wouldReject(frame, wouldReject);
   report(context, frame, { ...decision, reason: undefined, wouldReject }, nowMs);
 }

@@ -8,7 +8,7 @@ import { FOR_MEMBERS_ONLY, quarantinePacket } from '../gossip/merge/quarantine-m
 import { isSkipped } from '../gossip/read-gossip.ts';
 import { appSealForm, type Direction, type FrameState, labelStateOf, wireSealForm } from '../policy/decide.ts';
 import type { ShieldReason } from '../policy/reason.ts';
-import { harmOfPacket, type MayReach } from '../policy/shield.ts';
+import { exploitInPacket, type MayReach } from '../policy/shield.ts';
 import { formatAddress } from '../protocol/address.ts';
 import {
   type Keyring,
@@ -135,8 +135,8 @@ class Gate implements PacketGate, SeenFrame {
     return this.#packet.subarray(this.#packetAt + LABEL_HEADER_BYTES, this.#bodyAt);
   }
 
-  findHarm(): ShieldReason | undefined {
-    return this.#payload.findHarm();
+  findExploit(): ShieldReason | undefined {
+    return this.#payload.findExploit();
   }
 
   isProbe(): boolean {
@@ -317,15 +317,15 @@ export class PacketPayload {
   }
 
   /** What in it would crash or exhaust the app; undefined for what the app itself sends. */
-  findHarm(): ShieldReason | undefined {
+  findExploit(): ShieldReason | undefined {
     if (this.#way.direction === 'outbound') return undefined;
-    if (this.#open() === 'harm') return 'shield_empty_plaintext';
+    if (this.#open() === 'exploit') return 'shield_empty_plaintext';
     const datagram = this.#way.transport === 'native';
-    if (this.#opened !== undefined) return harmOfPacket(this.#opened.plain, this.#mayReach, datagram);
-    const harm = harmOfPacket(this.#memory, this.#mayReach, datagram, this.#at, this.#end);
-    if (harm === undefined || !this.#isCiphertext()) return harm;
+    if (this.#opened !== undefined) return exploitInPacket(this.#opened.plain, this.#mayReach, datagram);
+    const exploit = exploitInPacket(this.#memory, this.#mayReach, datagram, this.#at, this.#end);
+    if (exploit === undefined || !this.#isCiphertext()) return exploit;
     // Chance makes a list with an address in it, but it never spells the name of a field like Target.
-    return harm === 'shield_reflection' && namesFields(this.body()) ? harm : undefined;
+    return exploit === 'shield_reflection' && namesFields(this.body()) ? exploit : undefined;
   }
 
   /** Whether it is encrypted under a key that is not at hand. Its random bytes read like a ping now and then, which no rule may act on. */
@@ -410,7 +410,7 @@ export class PacketPayload {
   }
 
   /** Opens it once, if there are keys. `harm`: whoever sealed it has a key and means what ends the app when it opens it. */
-  #open(): 'harm' | undefined {
+  #open(): 'exploit' | undefined {
     if (this.#tried) return undefined;
     this.#tried = true;
     this.#keyring = this.#context.payload.keyring();
@@ -421,7 +421,7 @@ export class PacketPayload {
     if (opened.ok) {
       this.#opened = opened.value;
       counters.sealed(this.#way.direction, 'packet', opened.value.form);
-    } else if (opened.reason === 'padding' || opened.reason === 'plaintext_empty') return 'harm';
+    } else if (opened.reason === 'padding' || opened.reason === 'plaintext_empty') return 'exploit';
     else if (looksEncrypted(this.body())) counters.sealed(this.#way.direction, 'packet', 'no_key');
     return undefined;
   }

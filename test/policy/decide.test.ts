@@ -308,17 +308,17 @@ t.test('exhaustively: harm turns what would pass into a rejection from accept on
     const off = createSnapshot({ ...settings, shield: false });
     for (const { facts, view } of EVERY_FRAME) {
       const harmless = decide(facts, view, snapshot);
-      for (const harm of SHIELD_REASONS) {
-        const decision = decide({ ...facts, harm }, view, snapshot);
+      for (const exploit of SHIELD_REASONS) {
+        const decision = decide({ ...facts, exploit }, view, snapshot);
         const cut = settings.stage !== 'observe' && harmless.verdict === 'pass';
         if (cut) rejected++;
-        const expected = cut ? { verdict: 'reject', reason: harm, rewrite: 'keep' } : harmless;
+        const expected = cut ? { verdict: 'reject', reason: exploit, rewrite: 'keep' } : harmless;
         const { verdict, reason, rewrite } = decision;
         if (verdict !== expected.verdict || reason !== expected.reason || rewrite !== expected.rewrite)
-          t.strictSame(decision, expected, JSON.stringify({ facts, harm, settings }));
+          t.strictSame(decision, expected, JSON.stringify({ facts, exploit, settings }));
         const { fallback } = decision;
         if (fallback !== harmless.fallback) t.fail('harm says nothing of the dialect');
-        const without = decide({ ...facts, harm }, view, off);
+        const without = decide({ ...facts, exploit }, view, off);
         if (without.verdict !== harmless.verdict || without.reason !== harmless.reason) t.fail('the shield is off');
       }
     }
@@ -330,7 +330,7 @@ t.test('exhaustively: what a later stage would do about harm is counted in obser
   for (const settings of EVERY_POLICY.filter(({ stage, takes }) => stage === 'observe' && takes === 'none')) {
     const snapshot = createSnapshotOnce(settings);
     for (const { facts, view } of EVERY_FRAME) {
-      const harmful = { ...facts, harm: 'shield_bomb' } as const;
+      const harmful = { ...facts, exploit: 'shield_bomb' } as const;
       const expected = STAGES.slice(1).map((stage) => {
         const { reason } = decide(harmful, view, createSnapshotOnce(stageOf(settings, stage)));
         return { stage, reason };

@@ -5,7 +5,7 @@ import t from 'tap';
 import {
   createStreamShield,
   DEFAULT_STREAM_SHIELD_LIMITS,
-  harmOfPacket,
+  exploitInPacket,
   INCARNATION_MAX,
   type MayReach,
   type StreamShieldState,
@@ -76,8 +76,8 @@ for (const { origin, vectors } of DOCUMENTS) {
       for (const body of bodiesOf(vector)) {
         frames++;
         if (isPacket(vector) || vector.kind === 'alertmanager') {
-          const harm = harmOfPacket(body, everywhere, vector.kind === 'packet');
-          if (harm !== undefined) harmful.push([vector.name, harm]);
+          const exploit = exploitInPacket(body, everywhere, vector.kind === 'packet');
+          if (exploit !== undefined) harmful.push([vector.name, exploit]);
           continue;
         }
         for (const pieceBytes of [body.length, 1]) {
@@ -106,12 +106,12 @@ for (const attack of ATTACKS) {
   t.test(`row ${row}: ${name}`, async (t) => {
     const bytes = attack.bytes();
     if (kind === 'packet') {
-      t.equal(harmOfPacket(bytes, everywhere, true), reason, 'as a datagram');
-      t.equal(harmOfPacket(bytes, everywhere, false), reason, 'as a packet of a connection');
+      t.equal(exploitInPacket(bytes, everywhere, true), reason, 'as a datagram');
+      t.equal(exploitInPacket(bytes, everywhere, false), reason, 'as a packet of a connection');
       return;
     }
     for (const pieceBytes of [bytes.length, 4096, 7]) {
-      matches(t, shieldOf(bytes, pieceBytes), { state: 'harm', reason }, `in pieces of ${pieceBytes}`);
+      matches(t, shieldOf(bytes, pieceBytes), { state: 'exploit', reason }, `in pieces of ${pieceBytes}`);
     }
   });
 }
@@ -119,7 +119,7 @@ for (const attack of ATTACKS) {
 const fromHex = (text: string) => Uint8Array.from(Buffer.from(text.replaceAll(' ', ''), 'hex'));
 const join = (...parts: readonly Uint8Array[]) => Uint8Array.from(Buffer.concat(parts));
 const NOBODY: MayReach = () => false;
-const harmOf = (packet: Uint8Array, datagram = true) => harmOfPacket(packet, () => true, datagram);
+const harmOf = (packet: Uint8Array, datagram = true) => exploitInPacket(packet, () => true, datagram);
 
 const VSN = Uint8Array.of(1, 5, 2, 0, 0, 0);
 const GOOD = aliveMessage(VSN);
@@ -232,41 +232,45 @@ t.test('whom a ping and a probe may reach', async (t) => {
   const v6 = fromHex('20010db8000000000000000000000009');
   const none = new Uint8Array(0);
   for (const packet of [ping(v4), ping(v6), probe(v4, none), probe(none, v6)]) {
-    t.equal(harmOfPacket(packet, refuse, true), 'shield_reflection');
+    t.equal(exploitInPacket(packet, refuse, true), 'shield_reflection');
     t.equal(harmOf(packet), undefined, 'a known one');
   }
   t.strictSame(asked, ['192.0.2.9 0', '2001:db8::9 0', '192.0.2.9 53', '2001:db8::9 0'], 'a port of who is probed');
   for (const packet of [ping(none), ping(Uint8Array.of(1, 2, 3)), probe(none, none)]) {
     t.equal(
-      harmOfPacket(packet, NOBODY, true),
+      exploitInPacket(packet, NOBODY, true),
       undefined,
       'no address: the answer goes where it came from, or nowhere',
     );
   }
   t.equal(
-    harmOfPacket(fromHex('00 81 aa 536f7572636541646472 94 01020304'), () => true, true),
+    exploitInPacket(fromHex('00 81 aa 536f7572636541646472 94 01020304'), () => true, true),
     'shield_disguised',
     'as a list',
   );
-  t.equal(harmOfPacket(fromHex('00 81 aa 536f7572636541646472 92 0102'), NOBODY, true), undefined);
+  t.equal(exploitInPacket(fromHex('00 81 aa 536f7572636541646472 92 0102'), NOBODY, true), undefined);
 });
 
 t.test('what releases before v0.2.0 pass over in the fields that were added then', async (t) => {
   for (const type of ['00', '01']) {
-    const harm = (...entries: readonly (readonly [string, string])[]) =>
+    const exploit = (...entries: readonly (readonly [string, string])[]) =>
       harmOf(join(fromHex(type), map(...entries.map(([name, value]) => [name, fromHex(value)] as const))));
     const claim = ['Junk', 'ddffffffff'] as const;
     for (const name of ['SourceAddr', 'SourcePort', 'SourceNode']) {
-      t.equal(harm([name, 'c9 43018700 00']), 'shield_bad_length', `${name}: an extension of 1 GiB`);
-      t.equal(harm([name, 'df ffffffff']), 'shield_bad_length', `${name}: a map of 4 billion entries`);
+      t.equal(exploit([name, 'c9 43018700 00']), 'shield_bad_length', `${name}: an extension of 1 GiB`);
+      t.equal(exploit([name, 'df ffffffff']), 'shield_bad_length', `${name}: a map of 4 billion entries`);
       t.equal(
-        harm([name, 'ca 3f800000'], claim),
+        exploit([name, 'ca 3f800000'], claim),
         'shield_bad_length',
         `${name}: a float, and a list of 64 GiB behind it`,
       );
-      t.equal(harm([name, 'c9 00000001 00 00']), undefined, `${name}: of no harm`);
+      t.equal(exploit([name, 'c9 00000001 00 00']), undefined, `${name}: of no harm`);
     }
-    t.equal(harm(['SourceNode', 'e0'], claim), 'shield_disguised', 'a number, or a text that hides what is behind it');
+    t.equal(
+      exploit(['SourceNode', 'e0'], claim),
+      'shield_disguised',
+      'a number, or a text that hides what is behind it',
+    );
   }
 });
 
@@ -319,10 +323,10 @@ t.test('harm is for good, and comes before what follows', async (t) => {
     nodes: [rowOf(VSN), rowOf(VSN.subarray(0, 3)), rowOf(VSN)],
     userState: STATE,
   });
-  const harm = { state: 'harm', reason: 'shield_bad_version' };
-  t.strictSame(shield.push(bad.subarray(0, -STATE.length - 10)), harm, 'before the last row is there');
-  t.strictSame(shield.push(PUSH_PULL), harm);
-  t.strictSame(shield.end(), harm);
+  const exploit = { state: 'exploit', reason: 'shield_bad_version' };
+  t.strictSame(shield.push(bad.subarray(0, -STATE.length - 10)), exploit, 'before the last row is there');
+  t.strictSame(shield.push(PUSH_PULL), exploit);
+  t.strictSame(shield.end(), exploit);
 });
 
 t.test('a compress layer is held to its end', async (t) => {
@@ -356,7 +360,7 @@ t.test('what is cut off, or nothing that memberlist reads, passes', async (t) =>
 t.test('versions in rows: one to five bytes', async (t) => {
   for (let size = 0; size <= 7; size++) {
     const { state } = createStreamShield().push(pushPullOf(true, rowOf(new Uint8Array(size).fill(1))));
-    t.equal(state, size > 0 && size < 6 ? 'harm' : 'clear', `${size}`);
+    t.equal(state, size > 0 && size < 6 ? 'exploit' : 'clear', `${size}`);
   }
 });
 
@@ -365,11 +369,11 @@ t.test('the number of members', async (t) => {
   const { pushPullNodes } = DEFAULT_STREAM_SHIELD_LIMITS;
   t.equal(createStreamShield().push(header(pushPullNodes)).state, 'hold');
   t.strictSame(createStreamShield().push(header(pushPullNodes + 1)), {
-    state: 'harm',
+    state: 'exploit',
     reason: 'shield_push_pull_size',
   });
   t.strictSame(createStreamShield({ ...DEFAULT_STREAM_SHIELD_LIMITS, pushPullNodes: 2 }).push(PUSH_PULL), {
-    state: 'harm',
+    state: 'exploit',
     reason: 'shield_push_pull_size',
   });
 });

@@ -1,7 +1,7 @@
 import { deepStrictEqual } from 'node:assert';
 import fc from 'fast-check';
 import t from 'tap';
-import { harmOfPacket } from '../../src/policy/shield.ts';
+import { exploitInPacket } from '../../src/policy/shield.ts';
 import { encodeLzw } from '../../src/protocol/codec/lzw.ts';
 import { looksEncrypted } from '../../src/protocol/encryption.ts';
 import { PACKET_EXPANDED_MAX_BYTES, PACKET_MESSAGES_MAX } from '../../src/protocol/limits.ts';
@@ -407,8 +407,8 @@ t.test('any fence ping reads as a ping, and harms nobody', async (t) => {
         deepStrictEqual(decoded, { ok: true, value: message });
         if (!isFencePing(bytes)) throw new Error('not told');
         if (decodePacket(bytes).failures.length > 0) throw new Error('not walked');
-        const harm = harmOfPacket(bytes, () => false, true);
-        if (harm !== undefined) throw new Error(harm);
+        const exploit = exploitInPacket(bytes, () => false, true);
+        if (exploit !== undefined) throw new Error(exploit);
         if (seqNo > 0 && looksEncrypted(bytes)) throw new Error('looks encrypted');
       }),
       PROPERTY,

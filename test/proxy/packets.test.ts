@@ -18,7 +18,7 @@ import {
   type PolicySettings,
   type Snapshot,
 } from '../../src/policy/decide.ts';
-import { harmOfPacket } from '../../src/policy/shield.ts';
+import { exploitInPacket } from '../../src/policy/shield.ts';
 import { DIALECTS, STAGES, type Stage, TAKES } from '../../src/policy/stage.ts';
 import { formatAddress, parseAddress } from '../../src/protocol/address.ts';
 import { createKeyring, openSealedPacket, type SealForm, sealPacket } from '../../src/protocol/encryption.ts';
@@ -519,7 +519,7 @@ function reference({ context }: World, packet: Uint8Array, direction: Direction,
     label,
     bytes: packet.length,
     handshake: false,
-    findHarm: () => (direction === 'inbound' ? harmOfPacket(body, mayReach, true) : undefined),
+    findExploit: () => (direction === 'inbound' ? exploitInPacket(body, mayReach, true) : undefined),
     isProbe: () => isFencePing(body),
   });
   if (verdict === 'reject') return undefined;

@@ -72,10 +72,10 @@ export class ExchangeRecord {
     header: StreamHeader,
     bytes: number,
     isProbe: boolean,
-    { harm, mayReachNewOwner }: { readonly harm?: ShieldReason | undefined; mayReachNewOwner?(): boolean } = {},
+    { exploit, mayReachNewOwner }: { readonly exploit?: ShieldReason | undefined; mayReachNewOwner?(): boolean } = {},
   ): Decision {
     this.#headerAtMs ??= this.#context.now();
-    const frame = { ...this.#frame(header, bytes, isProbe, harm), mayReachNewOwner };
+    const frame = { ...this.#frame(header, bytes, isProbe, exploit), mayReachNewOwner };
     this.#judged = judgedOf(frame, header.label);
     const decision = judge(this.#context, frame, this.#peer);
     this.#verdict = { frame, decision };
@@ -158,7 +158,7 @@ export class ExchangeRecord {
     return malformed ?? (transport === 'tls' ? 'opaque' : stateOfLabel(label, this.#context.label));
   }
 
-  #frame(header: StreamHeader, bytes: number, isProbe: boolean, harm: ShieldReason | undefined): SeenFrame {
+  #frame(header: StreamHeader, bytes: number, isProbe: boolean, exploit: ShieldReason | undefined): SeenFrame {
     const { direction, peer } = this.#stream;
     const { transport, kind, label } = header;
     return {
@@ -170,7 +170,7 @@ export class ExchangeRecord {
       label,
       bytes,
       handshake: true,
-      findHarm: () => harm,
+      findExploit: () => exploit,
       isProbe: () => isProbe,
     };
   }

@@ -250,7 +250,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     this.#holding = undefined;
     if (holding === undefined) return;
     const { header, head, scan } = holding;
-    const decide = () => this.#decide(header, head, scan, scan.harm(), ended);
+    const decide = () => this.#decide(header, head, scan, scan.exploit(), ended);
     if (header.kind !== 'packet' || !this.#needsMember(header, scan)) {
       decide();
       return;
@@ -289,7 +289,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     known: StreamHeader,
     head: Buffer,
     scan: StreamScan | undefined,
-    harm: ShieldReason | undefined,
+    exploit: ShieldReason | undefined,
     ended = false,
   ): void {
     const malformed = scan?.malformed();
@@ -298,7 +298,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     const bytes = header.bodyAt + sizeOf(seen);
     const isProbe = scan?.isProbe() ?? isPingStream(header, head);
     const mayReachNewOwner = () => (header.kind === 'packet' ? scan?.stripNews() === true : isProbe);
-    const { reason, rewrite } = this.#record.judge(header, bytes, isProbe, { harm, mayReachNewOwner });
+    const { reason, rewrite } = this.#record.judge(header, bytes, isProbe, { exploit, mayReachNewOwner });
     this.#isForMember = this.#needsMember(header, scan, isProbe);
     if (reason !== undefined) {
       this.#reject(header, seen, reason, scan);

@@ -101,7 +101,7 @@ export abstract class Hold implements Held {
 
   #done(): void {
     const { scan, budgets, peer } = this.settings;
-    const bytes = scan.harm() === undefined ? scan.announcedBytes() : 0;
+    const bytes = scan.exploit() === undefined ? scan.announcedBytes() : 0;
     this.#state = 'room';
     if (bytes === 0) {
       this.#ready();

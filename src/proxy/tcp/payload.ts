@@ -74,9 +74,9 @@ export class StreamPayload {
     if (scan === undefined) return passing;
     return (sink) => {
       const release = (): readonly Uint8Array[] | undefined => {
-        const harm = this.observes() ? undefined : scan.harm();
-        const out = harm === undefined ? this.#releaseAnswer(scan) : undefined;
-        if (harm !== undefined) sink.cut(harm);
+        const exploit = this.observes() ? undefined : scan.exploit();
+        const out = exploit === undefined ? this.#releaseAnswer(scan) : undefined;
+        if (exploit !== undefined) sink.cut(exploit);
         else if (out === undefined) cut();
         return out;
       };
@@ -272,8 +272,8 @@ export class StreamPayload {
     const { context } = this.#parts;
     context.payload.packet(source, body, 0, body.length);
     if (!counts || !context.snapshot().settings.shield) return;
-    const harm = this.#packetInside(header, body).findHarm();
-    if (harm !== undefined) this.#record.judgeLate(harm);
+    const exploit = this.#packetInside(header, body).findExploit();
+    if (exploit !== undefined) this.#record.judgeLate(exploit);
   }
 
   /** Makes the shield that only counts, for an observed stream. */
@@ -391,7 +391,7 @@ class LateScan implements Watch {
 
   #finish(scan: StreamScan): void {
     this.#stop();
-    const reason = scan.harm() ?? (scan.announcedBytes() > this.#announcedMax ? 'shield_memory' : undefined);
+    const reason = scan.exploit() ?? (scan.announcedBytes() > this.#announcedMax ? 'shield_memory' : undefined);
     if (reason !== undefined) this.#onReason(reason);
   }
 

@@ -61,7 +61,7 @@ export abstract class StreamScan {
   end(): void {}
 
   /** What would harm the receiver; undefined when nothing was found. */
-  harm(): ShieldReason | undefined {
+  exploit(): ShieldReason | undefined {
     return undefined;
   }
 
@@ -196,8 +196,8 @@ class MessageScan extends StreamScan {
     this.#of.end();
   }
 
-  override harm(): ShieldReason | undefined {
-    return this.#of.harm();
+  override exploit(): ShieldReason | undefined {
+    return this.#of.exploit();
   }
 
   override announcedBytes(): number {
@@ -228,7 +228,7 @@ class PlainScan extends StreamScan {
   #shield: StreamShield | undefined;
   #announcedBytes = 0;
   #clear: boolean;
-  #harm: ShieldReason | undefined;
+  #exploit: ShieldReason | undefined;
   /** Finds the end of a message that quarantine must see whole: any but a user message. */
   #reader: StreamReader | undefined;
   #isUser = false;
@@ -250,11 +250,11 @@ class PlainScan extends StreamScan {
     if (this.#rules.releases) this.#chunks.push(chunk);
     if (this.#shield !== undefined && !this.#clear) this.#note(this.#shield.push(chunk));
     if (this.#reader !== undefined && this.#wanted) this.#follow(this.#reader.push(chunk));
-    return this.#harm !== undefined || (this.#clear && !this.#wanted);
+    return this.#exploit !== undefined || (this.#clear && !this.#wanted);
   }
 
   override end(): void {
-    if (this.#shield !== undefined && !this.#clear && this.#harm === undefined) this.#note(this.#shield.end());
+    if (this.#shield !== undefined && !this.#clear && this.#exploit === undefined) this.#note(this.#shield.end());
     if (this.#reader !== undefined && this.#wanted) this.#follow(this.#reader.end());
   }
 
@@ -262,8 +262,8 @@ class PlainScan extends StreamScan {
     return this.#chunks;
   }
 
-  override harm(): ShieldReason | undefined {
-    return this.#harm;
+  override exploit(): ShieldReason | undefined {
+    return this.#exploit;
   }
 
   override announcedBytes(): number {
@@ -302,7 +302,7 @@ class PlainScan extends StreamScan {
   #note({ state, reason }: ReturnType<StreamShield['push']>): void {
     this.#announcedBytes = this.#shield?.announcedBytes() ?? 0;
     if (state === 'clear') this.#clear = true;
-    else if (state === 'harm') this.#harm = reason;
+    else if (state === 'exploit') this.#exploit = reason;
   }
 
   #follow({ state }: ReturnType<StreamReader['push']>): void {
@@ -321,7 +321,7 @@ class SealedScan extends StreamScan {
   #inner: PlainScan | undefined;
   #opened: OpenedSeal | undefined;
   #sealed: SealOutcome | undefined;
-  #harm: ShieldReason | undefined;
+  #exploit: ShieldReason | undefined;
 
   constructor(rules: StreamRules, keyring: Keyring) {
     super();
@@ -345,8 +345,8 @@ class SealedScan extends StreamScan {
     return this.#chunks;
   }
 
-  override harm(): ShieldReason | undefined {
-    return this.#harm ?? this.#inner?.harm();
+  override exploit(): ShieldReason | undefined {
+    return this.#exploit ?? this.#inner?.exploit();
   }
 
   override announcedBytes(): number {
@@ -398,7 +398,7 @@ class SealedScan extends StreamScan {
       this.#inner.push(plain);
       this.#inner.end();
     } else if (shield && (opened.reason === 'plaintext_empty' || opened.reason === 'padding')) {
-      this.#harm = 'shield_empty_plaintext';
+      this.#exploit = 'shield_empty_plaintext';
     } else if (opened.reason === 'no_key') this.#sealed = 'no_key';
     // Keep one buffer, so that a release need not join the chunks again.
     this.#chunks = [frame];
@@ -432,7 +432,7 @@ export class PacketScan extends StreamScan {
   #payload: PacketPayload | undefined;
   #body: Uint8Array = NO_BYTES;
   #digest: Uint8Array = NO_BYTES;
-  #harm: ShieldReason | undefined;
+  #exploit: ShieldReason | undefined;
   /** The digest that the received packet should have. */
   #expectedDigest: Uint8Array = NO_BYTES;
 
@@ -450,7 +450,7 @@ export class PacketScan extends StreamScan {
   override end(): void {
     if (this.#digest === NO_BYTES) this.#split();
     this.#payload = this.#options.payload(this.#body);
-    this.#harm = this.#payload.findHarm();
+    this.#exploit = this.#payload.findExploit();
   }
 
   override isWhole(): boolean {
@@ -468,8 +468,8 @@ export class PacketScan extends StreamScan {
     return this.#chunks;
   }
 
-  override harm(): ShieldReason | undefined {
-    return this.#harm;
+  override exploit(): ShieldReason | undefined {
+    return this.#exploit;
   }
 
   override malformed(): MalformedReason | undefined {

@@ -98,7 +98,7 @@ t.test('every golden stream passes in any chunking, byte for byte', async (t) =>
       const message = messageOf(golden);
       const scan = createStreamScan(rulesOf(golden));
       const out = feed(scan, chunked(message, cuts));
-      return out.equals(message) && scan.harm() === undefined && scan.malformed() === undefined;
+      return out.equals(message) && scan.exploit() === undefined && scan.malformed() === undefined;
     },
   );
   t.doesNotThrow(() => fc.assert(property, PROPERTY));
@@ -106,7 +106,7 @@ t.test('every golden stream passes in any chunking, byte for byte', async (t) =>
     const message = messageOf(golden);
     const scan = createStreamScan(rulesOf(golden));
     if (!feed(scan, [message]).equals(message)) t.fail(golden.name);
-    if (scan.harm() !== undefined) t.fail(`${golden.name}: ${scan.harm()}`);
+    if (scan.exploit() !== undefined) t.fail(`${golden.name}: ${scan.exploit()}`);
     if (golden.seal !== undefined) matches(t, scan.opened(), { key: golden.seal.key, version: golden.seal.version });
   }
 });
@@ -178,7 +178,7 @@ const SHAPES: fc.Arbitrary<Shape> = fc.record({
 
 /** Changes nothing. */
 function insideOf(body: Uint8Array): PacketPayload {
-  const payload = { findHarm: () => undefined, rewrite: () => body, isProbe: () => false };
+  const payload = { findExploit: () => undefined, rewrite: () => body, isProbe: () => false };
   return payload as unknown as PacketPayload;
 }
 
