@@ -1,7 +1,7 @@
-/** Adds up the times in which a fence was away and the kernel held its ring. */
+/** Adds up the periods in which a fence was away and the hold, its fallback in the kernel, filtered the ring's gossip. */
 import type { Absence, Absences } from './engine.ts';
 
-/** How long an absence counts, ms. At most one is reported every three seconds (lease.ts), which bounds how many are kept. */
+/** How long an absence counts, in ms. At most one is reported every three seconds (lease.ts), which bounds how many are kept. */
 const RECENT_MS = 60 * 60_000;
 
 export interface RecentAbsences {
@@ -20,7 +20,10 @@ export function createRecentAbsences(): RecentAbsences {
   };
 }
 
-/** Adds up the reports of one fence, the oldest first. A fence that stays late reports one absence in parts, each beginning where the last ended. */
+/**
+ * Adds up the reports of one fence, given oldest first. A fence that keeps lagging reports one absence in parts, each beginning where the
+ * last ended.
+ */
 export function sumAbsences(reports: readonly Absence[]): Absences {
   const sum = (key: 'ms' | 'passed' | 'dropped') => reports.reduce((total, one) => total + one[key], 0);
   const beginnings = reports.filter(({ endMs, ms }, i) => endMs - ms - (reports[i - 1]?.endMs ?? 0) >= 1);

@@ -6,14 +6,14 @@ import type { Endpoint } from './engine.ts';
 
 const V4_MAPPED = /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i;
 
-/** The Endpoint of what a socket of node's reports: without a zone, IPv4-mapped IPv6 as IPv4. */
+/** Converts an address that a Node.js socket reports to an Endpoint: the zone is removed, and IPv4-mapped IPv6 becomes IPv4. */
 export function endpointOf(socketAddress: string, port: number): Endpoint {
   const zone = socketAddress.indexOf('%');
   const bare = zone < 0 ? socketAddress : socketAddress.slice(0, zone);
   return { address: V4_MAPPED.exec(bare)?.[1] ?? bare, port };
 }
 
-/** `address` as a socket bound to `local` takes it: an IPv6 socket needs IPv4 addresses IPv4-mapped. */
+/** Converts `address` to the form that a socket bound to `local` needs: an IPv6 socket needs IPv4 addresses IPv4-mapped. */
 export function socketAddressFor(address: string, local: string): string {
   return isIPv6(local) && !isIPv6(address) ? `::ffff:${address}` : address;
 }
@@ -27,17 +27,20 @@ export function numericLookup(
   callback(null, host, isIPv6(host) ? 6 : 4);
 }
 
-/** Whether a socket bound to `address` takes what is sent to any address of this machine. */
+/** Whether a socket bound to `address` receives what is sent to any address of this machine. */
 export function isWildcard(address: string): boolean {
   return address === '0.0.0.0' || address === '::';
 }
 
 /** The interfaces are read again after this long, ms, because a pod's addresses hardly ever change. */
 const REFRESH_MS = 1_000;
-/** The same once they have not changed for SETTLED_AFTER_MS: reading them costs more than a second of a quiet member's gossip. */
+/**
+ * The refresh interval once the addresses have not changed for SETTLED_AFTER_MS. Reading the interfaces costs more than handling a second
+ * of a quiet member's gossip.
+ */
 const REFRESH_SETTLED_MS = 15_000;
 const SETTLED_AFTER_MS = 30_000;
-/** The same when the known addresses do not tell the direction of a frame. */
+/** The refresh interval when the known addresses do not show the direction of a frame. */
 const REFRESH_UNCLEAR_MS = 10;
 
 /** The addresses of this network namespace. */
@@ -51,7 +54,7 @@ export interface LocalAddresses {
   inbound(source: string, destination: string): boolean;
   /** Grows whenever the addresses change. */
   revision(): number;
-  /** Whether other hosts may know this one by several addresses of the family. */
+  /** Whether this host has several addresses of the family by which other hosts may know it. */
   several(family: 'IPv4' | 'IPv6'): boolean;
 }
 
@@ -70,7 +73,7 @@ export function createLocalAddresses(
     if (nowMs - readAtMs < afterMs) return;
     readAtMs = nowMs;
     const lists = readOrNothing(read);
-    // Reading can fail for want of file descriptors: keep what was known.
+    // Reading can fail when file descriptors run out. Keep the known addresses then.
     if (lists === undefined) return;
     const before = known;
     known = new Set();
@@ -101,7 +104,7 @@ export function createLocalAddresses(
       return revision;
     },
     several(family) {
-      // No frame shows that an address was added, and peers would not know the app by that one.
+      // Refresh early: no frame shows that an address was added, and peers would not know the app by the new address.
       refresh(REFRESH_MS);
       return counts[family] > 1;
     },

@@ -1,4 +1,7 @@
-/** Whether the app answers, told by what happens when it is dialled. One fault is reported for each change, not for each failure. */
+/**
+ * What a data path observes about its app: whether it is reachable, whether it encrypts its gossip, and with which key. Reachability comes
+ * from the outcome of dials. One fault is reported for each change, not for each failure.
+ */
 
 import type { OpenedSeal } from '../protocol/encryption.ts';
 import { type Keyring, looksEncrypted } from '../protocol/encryption.ts';
@@ -10,19 +13,19 @@ export interface AppHealth {
   /** Undefined before the first try. */
   up(): boolean | undefined;
   connected(): void;
-  /** `why` is our own, the kernel's or OpenSSL's text, never a peer's; it may have lines. */
+  /** `why` is our own, the kernel's or OpenSSL's text, never a peer's; it may span several lines. */
   failed(why: string): void;
 }
 
-/** Where an answer is kept, undefined until there is one; shared between threads, so taken and changed in one step. */
+/** A boolean that is undefined until it is first set. Threads may share it, so it is read and replaced in one step. */
 export interface SharedFlag {
   get(): boolean | undefined;
-  /** Gives what it was before. */
+  /** Sets the flag and returns its previous value. */
   swap(answer: boolean): boolean | undefined;
 }
 
-/** A place of one thread. */
-function ownPlace(): SharedFlag {
+/** Creates a flag that only this thread uses. */
+function localFlag(): SharedFlag {
   let kept: boolean | undefined;
   return {
     get: () => kept,
@@ -34,16 +37,16 @@ function ownPlace(): SharedFlag {
   };
 }
 
-/** `place`: shared where several threads dial the app. */
-export function createAppHealth(context: Pick<FenceContext, 'onFault'>, place: SharedFlag = ownPlace()): AppHealth {
+/** Pass a shared `flag` when several threads dial the app. */
+export function createAppHealth(context: Pick<FenceContext, 'onFault'>, flag: SharedFlag = localFlag()): AppHealth {
   return {
-    up: () => place.get(),
+    up: () => flag.get(),
     connected() {
-      if (place.get() === true) return;
-      if (place.swap(true) === false) context.onFault({ code: 'app_reachable', message: 'the app is reachable again' });
+      if (flag.get() === true) return;
+      if (flag.swap(true) === false) context.onFault({ code: 'app_reachable', message: 'the app is reachable again' });
     },
     failed(why) {
-      if (place.swap(false) === false) return;
+      if (flag.swap(false) === false) return;
       context.onFault({ code: 'app_unreachable', message: `the app is not reachable: ${oneLine(why)}` });
     },
   };
@@ -53,105 +56,106 @@ function oneLine(text: string): string {
   return text.replace(/[^\x20-\x7e]+/g, ' ').trim();
 }
 
-// Whether the app of a fence writes sealed frames or plain ones, by the last bytes that it was seen to write: packets, dials, answers. It
-// is the only evidence of a fence without keys that its ring is encrypted.
+// The rest of this file tracks whether the app encrypts its frames, from the last bytes that it was seen to write in a
+// packet, a request or an answer. For a fence without keys, that is the only evidence that its ring is encrypted.
 
 const NO_BYTES = new Uint8Array(0);
 
-/** Where the answer is kept for each fence. */
+/** For each fence, the flag that says whether its app encrypts. */
 const seals = new WeakMap<FenceContext, SharedFlag>();
 
-/** The key that the ring last sealed with, by its place in the keyring that opened it. */
+/** For each keyring, the index of the key that the ring last encrypted with. */
 const keys = new WeakMap<Keyring, number>();
-/** Who is told when that changes. */
+/** For each keyring, the listener for changes of that index. */
 const keyWatches = new WeakMap<Keyring, (key: number) => void>();
 
-/** memberlist keyring.go: the first key is the one to seal with. */
+/** memberlist keyring.go: the first key is used to encrypt. */
 const PRIMARY_KEY = 0;
 
-/** The shortest sealed packet: version, nonce and tag (memberlist security.go `encryptOverhead`). */
+/** The shortest encrypted packet: version, nonce and tag (memberlist security.go `encryptOverhead`). */
 const SEALED_MIN_BYTES = 29;
 
-/** Keeps the answer for `context` in `place` from now on: memory that the threads of a fence share. */
-export function shareAppSeals(context: FenceContext, place: SharedFlag): void {
-  seals.set(context, place);
+/** Stores whether the app of `context` encrypts in `flag` from now on, which is memory that the threads of a fence share. */
+export function shareAppSeals(context: FenceContext, flag: SharedFlag): void {
+  seals.set(context, flag);
 }
 
-/** Keeps the answer for `other` where `context` has it. */
+/** Makes `other` use the same encryption flag as `context`. */
 export function joinAppSeals(context: FenceContext, other: FenceContext): void {
-  seals.set(other, placeOf(context));
+  seals.set(other, flagOf(context));
 }
 
-function placeOf(context: FenceContext): SharedFlag {
+function flagOf(context: FenceContext): SharedFlag {
   const known = seals.get(context);
   if (known !== undefined) return known;
-  const place = ownPlace();
-  seals.set(context, place);
-  return place;
+  const flag = localFlag();
+  seals.set(context, flag);
+  return flag;
 }
 
-/** Whether the app of `context` writes sealed frames; undefined while nothing that tells was seen. */
+/** Whether the app of `context` encrypts its frames; undefined until a frame has shown it. */
 export function appSeals(context: FenceContext): boolean | undefined {
-  return placeOf(context).get();
+  return flagOf(context).get();
 }
 
-/** A packet of the app after its label, or its first bytes, from `at` to `end`. */
+/** Records whether a packet of the app is encrypted. `at` to `end` is the packet after its label, or the first bytes of that. */
 export function notePacketOfApp(context: FenceContext, bytes: Uint8Array, at = 0, end = bytes.length): void {
   if (at >= end) return;
   const type = bytes[at] as number;
-  // A sealed packet begins with its version, 0 or 1; so does a ping, whose map of fields follows, as in one of sixteen sealed ones.
+  // An encrypted packet begins with its version, 0 or 1. A ping also begins with 0, followed by a msgpack map. One in
+  // sixteen encrypted packets has a second byte that looks like such a map.
   if (type > 1) note(context, false);
   else if (((bytes[at + 1] as number) & 0xf0) !== 0x80) {
     if (end - at >= SEALED_MIN_BYTES) note(context, true);
-  } else if (placeOf(context).get() !== false && isPing(bytes.subarray(at, end))) note(context, false);
+  } else if (flagOf(context).get() !== false && isPing(bytes.subarray(at, end))) note(context, false);
 }
 
-/** No chance makes up the name of a field. */
+/** Random ciphertext does not spell a field name, so a packet with a SeqNo is a real ping. */
 function isPing(bytes: Uint8Array): boolean {
   const message = decodeMessage(bytes);
   return message.ok && 'SeqNo' in message.value && message.value.SeqNo !== 0;
 }
 
-/** Written only where it changes: it is asked for every packet. */
+/** Writes the flag only when it changes, because this runs for every packet. */
 function note(context: FenceContext, sealed: boolean): void {
-  const place = placeOf(context);
-  if (place.get() !== sealed) place.swap(sealed);
+  const flag = flagOf(context);
+  if (flag.get() !== sealed) flag.swap(sealed);
 }
 
-/** `first`: the first bytes of a stream's message of the app after its label, a dial's or an answer's. */
+/** Records whether the app's request or answer on a stream is encrypted. `first` is the start of the message, after the label. */
 export function noteStreamOfApp(context: FenceContext, first: Uint8Array): void {
   if (first.length > 0) note(context, first[0] === MESSAGE_TYPE.encrypt);
 }
 
-/** `first`: the same of a connection that the app dialled, which may be dskit's for one packet; undefined when nothing came yet. */
+/** The same for a connection that the app dialled, which may carry a single dskit packet. `first` is undefined when no bytes have come yet. */
 export function noteDialOfApp(context: FenceContext, kind: 'packet' | 'stream', first: Uint8Array = NO_BYTES): void {
   if (kind === 'packet') notePacketOfApp(context, first);
   else noteStreamOfApp(context, first);
 }
 
 /**
- * Whether a packet towards the app may be sealed under a key that is not at hand: unless the app writes plain frames, anything that
- * looks so. A plaintext ring has no such packets, whatever they look like.
+ * Whether a packet to the app may be encrypted with a key that the fence does not have. That is any packet that looks encrypted, unless the
+ * app writes plaintext: a plaintext ring has no encrypted packets, whatever they look like.
  */
 export function mayBeSealed(context: FenceContext, packet: Uint8Array): boolean {
-  return placeOf(context).get() !== false && looksEncrypted(packet);
+  return flagOf(context).get() !== false && looksEncrypted(packet);
 }
 
-/** A frame that a member wrote, the app or one that answered a ping, was opened: with this key of this keyring. */
+/** Records the key that decrypted a frame of a member: of the app, or of a member that answered a ping. */
 export function noteSealOfMember(opened: Pick<OpenedSeal, 'keyring' | 'key'> | undefined): void {
   if (opened === undefined || keys.get(opened.keyring) === opened.key) return;
   keys.set(opened.keyring, opened.key);
   keyWatches.get(opened.keyring)?.(opened.key);
 }
 
-/** Calls `onChange` whenever `keyring`'s members are seen to seal with another of its keys, here: so that other threads learn of it. */
+/** Calls `onChange` whenever this thread sees the members switch to another key of `keyring`, so that other threads can be told. */
 export function watchKeyOfRing(keyring: Keyring, onChange: (key: number) => void): void {
   keyWatches.set(keyring, onChange);
 }
 
 /**
- * The key to seal with where no frame tells one: what the members were last seen to seal with in this thread, because a change of
- * keys reaches them and this fence's files at different times; the primary key of the files before that.
+ * The key to encrypt with when no received frame determines one. It is the key that this thread last saw the members use, because a key
+ * rotation reaches them and this fence's files at different times. Until one is seen, it is the primary key.
  */
 export function keyOfRing(keyring: Keyring): number {
   return keys.get(keyring) ?? PRIMARY_KEY;

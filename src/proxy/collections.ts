@@ -1,6 +1,6 @@
 /** A linked list and a token bucket: neither allocates anything after it was made. */
 
-/** What a LinkedList links. The fields belong to the list; one list at a time can have it. */
+/** An item of a LinkedList. The list owns these fields, and an item can be in only one list at a time. */
 export interface Listed<T> {
   linked: boolean;
   before: T | undefined;
@@ -8,8 +8,8 @@ export interface Listed<T> {
 }
 
 /**
- * Things in the order of their arrival or of their last use. A Set or a Map would do, but the tables that it leaves behind as it changes keep what was
- * in them alive until the whole heap is collected, and that may be all of an exchange.
+ * Keeps items in the order of their arrival or last use. A Set or a Map would work too, but the old hash tables that it leaves behind as it
+ * changes keep their items alive until a full garbage collection, and an item may hold a whole exchange.
  */
 export class LinkedList<T extends Listed<T>> {
   size = 0;
@@ -54,7 +54,7 @@ export class LinkedList<T extends Listed<T>> {
   }
 }
 
-/** A bound on events a second: `burst` at once, then `perSecond`. */
+/** A rate limit: allows `burst` events at once, then `perSecond`. */
 interface TokenBucket {
   take(nowMs: number): boolean;
 }

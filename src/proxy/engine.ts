@@ -53,7 +53,7 @@ export interface FenceRules {
   readonly admission: AdmissionRules;
   /** The stage is not known yet (starter.ts): every frame may wait for it. */
   readonly starting: boolean;
-  /** For the hold: whom gossip and the other evidence show as members or as foreigners, beyond what the admission rules list. */
+  /** For the hold: the addresses that gossip and other evidence show to be members or foreigners, beyond those that the admission rules list. */
   readonly addresses?: KnownAddresses | undefined;
 }
 
@@ -62,7 +62,7 @@ export interface KnownAddresses {
   readonly foreigners: readonly string[];
 }
 
-/** A time in which the fence was dead, frozen or starved, and the kernel held its ring. */
+/** A period in which the fence was dead, frozen or short of CPU, and the hold filtered its ring's gossip in the kernel. */
 export interface Absence {
   readonly endMs: number;
   readonly ms: number;
@@ -76,32 +76,39 @@ export interface Absences extends Absence {
   readonly count: number;
 }
 
-/** A peer to ask about: it is unclear who it is, or whether it is still there. */
+/** A peer to look up, because it is unclear who it is, or whether it still has its address. */
 export interface UnclearPeer {
   /** As formatAddress writes it. */
   readonly address: string;
-  /** Whether the address is real: it completed a TCP handshake, or our own app sends to it, or lately did. One datagram with a forged source could name any other. */
+  /**
+   * Whether the address is known to be real: it completed a TCP handshake, or our own app sends to it, or lately did. Any other address may
+   * be the forged source of a single datagram.
+   */
   readonly reached: boolean;
   /** It is known which member had the address, but not whether it still has it. */
   readonly mayHaveLeft?: boolean;
   /** An earlier answer does not count. */
   readonly needsNewAnswer?: boolean;
-  /** The frame holds a probe or a probe's answer, so it waits only for a moment. */
+  /** The frame contains a probe or the answer to one, so it may wait only briefly. */
   readonly isUrgent?: boolean;
 }
 
 /** Frames that wait for an answer about their peer (pending-frames.ts). */
 export interface PendingFrames {
   /**
-   * Asks about `peer`, and lets its frame of `bytes` wait for the answer. Returns true if it waits: then `again` is called once, with the answer or
-   * when time is up, and never before this returns. Returns false if asking cannot help, or too much waits already: decide by what is known.
+   * Asks about `peer`, and lets its frame of `bytes` wait for the answer. Returns true if it waits: then `again` is called once, with the
+   * answer or when time is up, and never before this returns. Returns false if asking cannot help, or too many frames wait already. The
+   * caller then decides by what is known.
    */
   wait(peer: UnclearPeer, bytes: number, again: () => void): boolean;
   /** Asks about a peer whose frame does not wait, because nothing waits in `observe`. */
   ask(peer: UnclearPeer): void;
-  /** There is an answer about `address`, or without it about everyone. The frames that waited for it are decided by the present rules. */
+  /** Signals an answer about `address`, or about all peers if it is omitted. The frames that waited for it are decided by the current rules. */
   answered(address?: string, upTo?: number): void;
-  /** Whether the last question if the member still lives at `address` has had no answer. Until it has, no news of the ring may leave for the address. */
+  /**
+   * Whether the last check that the member still has `address` is unanswered. Until it is answered, no broadcasts or ring state may be sent
+   * there.
+   */
   isUnanswered(address: string): boolean;
   /** How many frames wait. */
   waiting(): number;
@@ -127,23 +134,23 @@ export interface FenceContext {
   readonly pendingFrames: PendingFrames;
   readonly peers: PeerTable;
   readonly counters: Counters;
-  /** Access to what is below the label. */
+  /** Access to the payload, which is what follows the label. */
   readonly payload: PayloadAccess;
   /** Milliseconds since the Unix epoch that never run backwards, comparable across threads. */
   now(): number;
   onRejection(rejection: Rejection): void;
-  /** Only the transparent path knows MTUs. It leaves out most repeats. */
+  /** Only the transparent path calls this, because only it knows MTUs. It omits most repeats. */
   onLabelOverMtu?(datagram: LabelOverMtu): void;
-  /** The fence is back, or runs and stays late. Only the transparent path can be away. */
+  /** Called when the fence is back after an absence, or is running but keeps lagging. Only the transparent path can be away. */
   onAbsence?(absence: Absence): void;
-  /** Reports that something on our side went wrong (app unreachable, socket error) or is right again. `message` is one line, escaped. */
+  /** Reports that something on our side went wrong (app unreachable, socket error) or has recovered. `message` is one line, escaped. */
   onFault(fault: Fault): void;
 }
 
 export interface Fault {
   readonly code: string;
   readonly message: string;
-  /** The part of the configuration that it is about. It tells faults of one code apart. */
+  /** The part of the configuration that the fault concerns. It distinguishes faults with the same code. */
   readonly about?: string;
 }
 
@@ -163,9 +170,9 @@ export interface PathLimits {
   /** How long a rejected stream is drained after its explanation, and how much of it is read. */
   readonly rejectDrainMs: number;
   readonly rejectDrainBytes: number;
-  /** How long a stream may take to send what a rule must see before it is passed on. */
+  /** How long a stream may take to send the bytes that a rule needs to see before the stream is passed on. */
   readonly holdTimeoutMs: number;
-  /** Bytes held of one stream for that, and of all streams together, for each direction. */
+  /** The most bytes that are buffered meanwhile: of one stream, and of all streams in one direction together. */
   readonly holdBytes: number;
   readonly holdBytesTotal: number;
   /** Members that one push/pull towards the app may announce. */
@@ -173,13 +180,13 @@ export interface PathLimits {
   /** Bytes of the user state or user message of one stream towards the app, and of all that it decompresses to. */
   readonly userStateBytes: number;
   readonly decompressedBytes: number;
-  /** Bytes that all open streams towards the app may make it reserve, for each direction. */
+  /** The memory that all open streams may make the app reserve by the sizes that they announce, in bytes for each direction. */
   readonly announcedBytes: number;
 }
 
 export interface StreamSettings {
   readonly transport: TransportSetting;
-  /** Opens TLS on both sides of every connection, with `transport` inside. Without it TLS passes unopened. */
+  /** Terminates TLS on both sides of every connection, with `transport` inside. Without this, TLS passes through unread. */
   readonly tls?: TlsTerms;
   readonly rejectStreams: RejectStreams;
   readonly limits: PathLimits;
@@ -192,12 +199,12 @@ export interface AcceptedStream<S extends Resettable = StreamSocket> {
   /** The remote member, whichever side dialled. */
   readonly peer: Endpoint;
   /**
-   * Opens the connection to the other side: to the app for inbound, to the peer for outbound. The socket that it returns is
-   * connecting and lets a half-close leave the other half open. Called at most once, and never for a stream that is rejected.
-   * `to`: where a stream with `from` goes in place of `peer`.
+   * Opens the connection to the other side: to the app for inbound, to the peer for outbound. The socket that it returns is connecting and
+   * lets a half-close leave the other half open. Called at most once, and never for a stream that is rejected. `to` replaces `peer` as the
+   * destination of a stream that has `from`.
    */
   dial(to?: Endpoint): S;
-  /** The address that the app dialled from. Given for outbound streams that can be led elsewhere. */
+  /** The address that the app dialled from. Given for outbound streams that can be redirected. */
   readonly from?: string;
   /** Called once, when every socket of the stream has closed, or it was refused. */
   onClosed?(): void;
@@ -219,7 +226,7 @@ export interface BypassDropped {
   readonly outbound: number;
 }
 
-/** What a stop cut off. */
+/** How many streams and sessions were still open when the path stopped. */
 export interface Cut {
   readonly streams: number;
   readonly sessions: number;
@@ -227,7 +234,7 @@ export interface Cut {
 
 /** Why a data path is not ready, a sentence each. Both are empty when it is. */
 export interface NotReady {
-  /** What keeps it from forwarding: its sockets, the kernel rules. */
+  /** What keeps the path itself from forwarding: its sockets, or the kernel rules. */
   readonly path: readonly string[];
   readonly app: readonly string[];
 }
@@ -235,34 +242,37 @@ export interface NotReady {
 export interface DataPath {
   /** `portable` (node:dgram and node:net) or `linux` (koffi). */
   readonly engine: 'portable' | 'linux';
-  /** Opens the sockets. Rejects with a StartError that names the port, file or right at fault. */
+  /** Opens the sockets. Rejects with a StartError that names the port, file or capability at fault. */
   start(): Promise<void>;
   counts(): OpenCounts;
   /** Whether the app was reachable when it was last tried; undefined before the first try. */
   appUp(): boolean | undefined;
   /** The kernel's fail-closed drops; undefined where this path has none or the process may not read them. */
   bypassDropped?(): BypassDropped | undefined;
-  /** Whether the kernel's rules have the hold. Those of an earlier release have none. */
+  /** Whether the installed kernel rules include the hold. Rules from an earlier release do not. */
   hasHold?(): boolean;
-  /** Undefined where the kernel does not hold the ring. */
+  /** Undefined when the hold is not in use. */
   absences?(): Absences | undefined;
-  /** The addresses known to the hold from which none of its marks have come; undefined until that is known. */
+  /** The addresses that the hold knows, but from which no packet with its DSCP marks has come; undefined until that is known. */
   unmarked?(): readonly string[] | undefined;
   /** Whether the kernel drops foreign packets now, because of a flood; undefined where it cannot. */
   floodGuard(): boolean | undefined;
   notReady(): Promise<NotReady>;
   /**
-   * Resolves to what does not get through a gateway's kernel rules in these address families, if anything. Rejects where that cannot be told now. May never
-   * settle after `stop`.
+   * Tests a gateway's kernel rules in these address families, and resolves to a description of the traffic that does not get through, if
+   * any. Rejects if the test cannot be made now. May never settle after `stop`.
    */
   proveRules?(gossipFamilies: readonly (4 | 6)[]): Promise<string | undefined>;
   /** Whether another gateway has the same ports open, as during an update. */
   hasSecondGateway?(): Promise<boolean>;
-  /** Gives workers the present rules. Resolves once all decide by them. After a second without an answer it reports a fault, and resolves too. */
+  /**
+   * Sends the current rules to the worker threads, and resolves once all of them apply the rules. After a second without an answer it
+   * reports a fault, and resolves too.
+   */
   rulesChanged(): Promise<void>;
   /**
-   * There is an answer about the peer at `address`, or without it about everyone. The frames that waited for it, in this thread and in workers, are
-   * decided by the present rules. Call rulesChanged before.
+   * Signals an answer about the peer at `address`, or about all peers if it is omitted. The frames that waited for it, in this thread and
+   * in workers, are decided by the current rules. Call rulesChanged first.
    */
   answered(address?: string): void;
   /** Tells workers that keys or quarantine rules changed. */
@@ -271,11 +281,11 @@ export interface DataPath {
   counterBuffers(): readonly ArrayBufferLike[];
   /** Keeps forwarding, new frames too, until the app has gone and its last frames are out, or `graceMs` have passed. */
   drain(graceMs: number): Promise<void>;
-  /** Closes everything now and says what that cut. */
+  /** Closes everything now, and returns how many streams and sessions were still open. */
   stop(): Promise<Cut>;
 }
 
-/** Why a path could not start, for one line to the operator and the exit code. */
+/** Why a path could not start. It becomes one line for the operator, and the exit code. */
 export class StartError extends Error {
   override readonly name = 'StartError';
   readonly code: string;
@@ -285,7 +295,7 @@ export class StartError extends Error {
   }
 }
 
-/** When the kernel drops foreign packets at the fence's sockets (guard.ts). */
+/** The settings of the flood guard, which makes the kernel drop foreign packets at the fence's sockets (flood/guard.ts). */
 export interface FloodOptions {
   /** Rejected packets a second that make a flood; 0: the kernel never drops them. */
   readonly packetsPerSecond: number;
@@ -303,7 +313,7 @@ export interface ListenOptions {
   readonly flood?: FloodOptions;
 }
 
-/** Where one thread puts what is to be inspected (inspection/queue.ts): packets and streams, passed and rejected. */
+/** The queues into which one thread copies frames for inspection (inspection/queue.ts): packets and streams, passed and rejected. */
 export interface InspectionQueues {
   readonly own: SharedArrayBuffer;
   readonly rejected: SharedArrayBuffer;
@@ -319,14 +329,14 @@ export interface WorkerOptions {
   rules(): FenceRules;
   /** Asks about a peer whose frames wait in the thread. Always call the path's answered(address) afterwards, and never before this returns. */
   ask(peer: UnclearPeer): void;
-  /** How long frames wait for that, ms, and bytes of them at once. */
+  /** How long frames may wait for the answer, in ms, and how many bytes may wait at once. */
   readonly waits: { readonly waitMs: number; readonly bytesMax: number };
   /** Rejected packets a second from which the kernel drops such packets; 0: it never does. */
   readonly floodPacketsPerSecond: number;
   payload(): PayloadRules;
-  /** Where the thread puts what is to be inspected; undefined while inspection is off. */
+  /** The queues into which the thread copies frames for inspection; undefined while inspection is off. */
   readonly queues: InspectionQueues | undefined;
-  /** Frames wait in the queues that should be inspected soon. */
+  /** Signals that the queues have frames that should be inspected soon. */
   inspect(): void;
 }
 
@@ -335,10 +345,10 @@ export type TcpSource = 'peer' | 'pod';
 
 /** What the kernel passes while a fence is away. */
 export interface HoldSettings {
-  /** Undefined: as much as can let no foreigner in. */
+  /** Undefined: pass as much as is possible without letting a foreigner in. */
   readonly whenDown: 'closed' | 'open' | 'hold' | undefined;
   readonly dscpMarks: boolean;
-  /** Whether everybody passes while the stage is `observe`. */
+  /** Whether all traffic passes while the stage is `observe`. */
   readonly opensAtObserve: boolean;
 }
 
@@ -346,35 +356,35 @@ export interface HoldSettings {
 export interface StreamTap {
   /** Takes bytes after the label, in order, encrypted or not, and does not keep them. Returns false when it wants no more. */
   push(chunk: Uint8Array): boolean;
-  /** The side that wrote them has ended; `complete` is false when the stream was cut. */
+  /** The side that wrote the bytes has ended; `complete` is false when the stream was cut. */
   end(complete: boolean): void;
 }
 
-/** What a data path needs to read and change frames below the label: keys, quarantine, and where to offer frames for inspection. */
+/** What a data path needs to read and change the payload of frames: keys, quarantine, and where to offer frames for inspection. */
 export interface PayloadAccess {
   /** The gossip keys; undefined without. Key files are re-read, so this is asked for every frame. */
   keyring(): Keyring | undefined;
-  /** Whether outbound frames are sealed as a native member would seal them. */
+  /** Whether outbound frames are encrypted again, as a natively labelled member would encrypt them. */
   reseal(): boolean;
-  /** Whose alive entries are stripped; undefined while quarantine is off. */
+  /** The members whose alive entries are stripped; undefined while quarantine is off. */
   quarantine(): QuarantineSet | undefined;
   /**
-   * Whether inspection has room for a packet with `bytes` after its label; if not, the packet is counted as left out. Ask before `packet` is called:
-   * under load most are left out, and need no source.
+   * Whether inspection has room for a packet with `bytes` after its label. If not, the packet is counted as skipped. Call this before
+   * `packet`: under load most packets are skipped, and no FrameSource has to be built for them.
    */
   room(rejected: boolean, bytes: number): boolean;
   /**
    * Offers a packet after its verdict was carried out. The bytes of `memory` from `at` to `end` follow the label and may be encrypted; they
-   * are copied if they are kept. Under load some are left out, counted.
+   * are copied if they are kept. Under load some packets are skipped, which is counted.
    */
   packet(source: FrameSource, memory: Uint8Array, at: number, end: number): void;
-  /** Opens the inspection of one direction of a stream; undefined when the budget has no room, counted. */
+  /** Starts the inspection of one direction of a stream. Returns undefined, and counts that, when the budget has no room. */
   stream(source: FrameSource): StreamTap | undefined;
 }
 
 /** Plain data from which another thread makes its PayloadAccess. It holds keys: never log or show it. */
 export interface PayloadRules {
-  /** Gossip keys in the order of preference; empty without. */
+  /** Gossip keys in the order of preference; empty if there are none. */
   readonly keys: readonly Uint8Array[];
   readonly reseal: boolean;
   /** Undefined while quarantine is off. */

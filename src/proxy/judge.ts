@@ -1,4 +1,4 @@
-/** The way of a frame through the core, the same on every path: look up, decide, record. */
+/** Judges a frame, in the same way on every path: looks up its peer, decides, and records the decision. */
 
 import { MEMORY, type PeerHandle } from '../gossip/peers.ts';
 import { SENDER_FRESH_MS } from '../gossip/read-gossip.ts';
@@ -37,22 +37,25 @@ export interface SeenFrame {
   readonly label: Uint8Array;
   /** Bytes of the frame, as far as they are known when it is judged. */
   readonly bytes: number;
-  /** Whether the peer's address is beyond one spoofed datagram: it completed a TCP handshake. */
+  /** Whether the peer completed a TCP handshake, so that its address cannot be spoofed. */
   readonly handshake: boolean;
-  /** Looks inside for what would crash a receiver; asked at most once, and only when the label's verdict lets the frame pass. */
+  /** Scans the payload for an exploit that would crash a receiver. Called at most once, and only if the label's verdict lets the frame pass. */
   findExploit?(): ShieldReason | undefined;
-  /** Whether a label, or none, on it says nothing about the app behind its sender: fences' own pings, pings on streams. Asked after `look`. */
+  /**
+   * Whether the frame is a fence's own ping or a ping on a stream. The label of those, or its absence, says nothing about the app behind
+   * the sender.
+   */
   isProbe?(): boolean;
   /**
-   * Whether it may go to whoever lives at the address now: it holds nothing but what memberlist needs to know who lives, or is left without the rest.
-   * Asked only where that matters; by default pings on streams.
+   * Whether the frame may go to a new owner of the address. It may if it has only messages that memberlist's failure detection needs, or
+   * once the others are stripped. Called only when the address has a new owner. By default only pings on streams may.
    */
   readonly mayReachNewOwner?: (() => boolean) | undefined;
-  /** Given for datagrams. */
+  /** Set for datagrams only. */
   readonly rulings?: RulingCache;
 }
 
-/** Called when a frame is to wait: keeps what the frame needs (buffers are reused) and returns how it goes on. */
+/** Called when a frame has to wait. It copies what the frame needs, because buffers are reused, and returns the function that resumes the frame. */
 export type Keep = () => () => void;
 
 const NO_LABEL = new Uint8Array(0);
@@ -63,7 +66,7 @@ export function stateOfLabel(label: Uint8Array, own: Uint8Array): 'own' | 'none'
   return sameBytes(label, own) ? 'own' : 'foreign';
 }
 
-/** Judges a frame: decides, and records the decision. `peer`: what is cached of the frame's peer. */
+/** Judges a frame: decides, and records the decision. `peer` is the cached state of the frame's peer. */
 export function judge(context: FenceContext, frame: SeenFrame, peer: CachedPeer = peerOf(frame)): Decision {
   const nowMs = context.now();
   const view = viewOf(context, frame, peer, nowMs);
@@ -82,7 +85,10 @@ export interface Ruling {
   readonly isObserved: boolean;
 }
 
-/** Rulings on datagrams, which come too often to work them out for each: made when first needed, dropped with the policy. */
+/**
+ * Caches the rulings on datagrams, which come too often to compute one for each. A ruling is made when first needed, and discarded when the
+ * policy changes.
+ */
 export class RulingCache {
   #snapshot: Snapshot | undefined;
   #rulings: (Ruling | undefined)[] = [];
@@ -108,8 +114,8 @@ function rulingOn(frame: SeenFrame, view: number, snapshot: Snapshot, exploit?: 
 }
 
 /**
- * Who the frame's peer is, as the number of a PeerView. Members take one that gets no pings for dead, so what memberlist needs to know who lives may go to
- * whoever has the address now.
+ * Returns what is known of the frame's peer, as the number of a PeerView. Probes and the like may go to a new owner of the address, because
+ * a member that gets no pings is declared dead.
  */
 export function viewOf(context: FenceContext, frame: SeenFrame, peer: CachedPeer, nowMs: number): number {
   const view = peer.view(context, nowMs);
@@ -130,7 +136,10 @@ export function decideFrame(context: FenceContext, frame: SeenFrame, view: numbe
   return exploit === undefined ? ruling : rulingOn(frame, view, snapshot, exploit);
 }
 
-/** Counts a frame that was decided, learns from it, and reports it if it was rejected. `passedBytes`: what to count if it passes; a stream's bytes are counted later. */
+/**
+ * Counts a frame that was decided, learns from it, and reports it if it was rejected. `passedBytes` are counted if it passes; a stream's
+ * bytes are counted later.
+ */
 export function recordRuling(
   context: FenceContext,
   frame: SeenFrame,
@@ -148,8 +157,8 @@ export function recordRuling(
 }
 
 /**
- * Memory learns from bytes that arrive, never from verdicts: from inbound TCP, and from own-labelled datagrams that come from where
- * we lately sent. A foreign label on UDP teaches nothing, because one spoofed datagram could cut a member off.
+ * The peer memory learns from bytes that arrive, never from verdicts: from inbound TCP, and from own-labelled datagrams that come from an
+ * address that we lately sent to. A foreign label on UDP teaches nothing, because one spoofed datagram could cut a member off.
  */
 function learn(context: FenceContext, frame: SeenFrame, peer: CachedPeer, view: number, nowMs: number): void {
   const { state, handshake } = frame;
@@ -162,7 +171,8 @@ function learn(context: FenceContext, frame: SeenFrame, peer: CachedPeer, view: 
   }
   if (handshake) known.learn(state, nowMs);
   if (state === 'foreign' || (view & VIEW.admitted) === 0 || (view & VIEW.foreign) !== 0) return;
-  // Without admission rules everybody is admitted, made-up senders too: count only those that the label proved or that we sent to.
+  // Without admission rules everybody is admitted, spoofed senders too. Then count only peers that have shown the own
+  // label, or that we sent to.
   const isKnown = (view & VIEW.proven) !== 0 || context.admission().hasRules;
   if (handshake || isKnown || known.expectsAnswer(nowMs)) known.unlabelled(nowMs);
 }
@@ -176,7 +186,7 @@ export function isAboutPeer(reason: RejectReason | undefined): boolean {
   return reason === 'peer_not_admitted' || reason === 'peer_foreign' || reason === 'peer_changed';
 }
 
-/** The frame's peer, to ask about it. `isReal`: more than this frame shows that somebody has its address. */
+/** Describes the frame's peer for a look-up. `isReal` says that there is evidence beyond this frame that the address is not spoofed. */
 export function unclearPeerOf(
   peer: Endpoint,
   direction: Direction,
@@ -189,21 +199,21 @@ export function unclearPeerOf(
   return mayHaveLeft ? { ...unclear, mayHaveLeft } : unclear;
 }
 
-/** What `judge` would decide by the label alone, without recording it: for a stream that has to wait for the rest of itself. */
+/** Returns what `judge` would decide by the label alone, and records nothing. It is for a stream that has not fully arrived yet. */
 export function preview(context: FenceContext, frame: SeenFrame, peer: CachedPeer): Decision {
   const view = viewOf(context, frame, peer, context.now());
   return decide(frame, PEER_VIEWS[view] as PeerView, context.snapshot());
 }
 
-/** What shows only inside a frame: harm, or that it is too large for the shield to hold. */
+/** The reasons that only the payload reveals: an exploit, or a message that is too large for the shield to buffer. */
 export type LateReason = ShieldReason | 'hold_limit';
 
 /**
- * Records harm that was found in a frame after `first` was decided and carried out. In `observe` nothing waits to be looked into, so this
- * counts and reports which later stages would reject the frame for it, besides those that would by its label.
+ * Records an exploit that was found in a frame after the decision `first` was carried out. At `observe` no frame waits for the scan. So
+ * this counts and reports the later stages that would reject the frame for the exploit, and would not already for its label.
  */
 export function judgeLate(context: FenceContext, frame: SeenFrame, first: Decision, reason: LateReason): void {
-  // The stages that reject harm are the ones that hold streams.
+  // The stages that reject exploits are the ones that buffer streams.
   const exploit = reason === 'hold_limit' ? 'shield_memory' : reason;
   const nowMs = context.now();
   const view = peerOf(frame).view(context, nowMs);
@@ -215,7 +225,10 @@ export function judgeLate(context: FenceContext, frame: SeenFrame, first: Decisi
   report(context, frame, { ...decision, reason: undefined, wouldReject }, nowMs);
 }
 
-/** In `observe` nothing is rejected: what the next stage would reject is reported instead, so that the operator knows whom entering it would cut. */
+/**
+ * In `observe` nothing is rejected: what the next stage would reject is reported instead, so that the operator knows which peers that stage
+ * would cut off.
+ */
 function observedIn({ settings }: Snapshot, { wouldReject }: Decision): Decision['wouldReject'][number] | undefined {
   const [next] = wouldReject;
   return settings.stage === 'observe' && next?.stage === 'accept' ? next : undefined;
@@ -242,7 +255,7 @@ function report(context: FenceContext, frame: SeenFrame, decision: Decision, now
   });
 }
 
-/** What is known of a frame that a bound refuses before its label was read. */
+/** What is known of a frame that is refused because of a limit, before its label was read. */
 interface UnreadFrame extends TrafficClass {
   readonly labelState: LabelState;
   readonly peer: Endpoint;
@@ -265,28 +278,28 @@ export function refuseUnreadStream(
   refuseUnread(context, frame, reason);
 }
 
-// What a path keeps of a remote peer between its frames, so that nothing of it is worked out for each.
+// What a path caches about a remote peer, so that it need not be computed again for each frame.
 
 const UNKNOWN_ADDRESS = new Uint8Array(ADDRESS_BYTES);
 
 /**
- * One address and port, of one fence in one thread: it remembers what that fence's rules said, and where its table has it. Whoever makes
- * it bounds how many there are; about half a kilobyte each.
+ * One address and port, for one fence in one thread. It caches what the fence's admission rules say about the peer, and its place in the
+ * peer table. Each takes about half a kilobyte, and whoever creates them must bound their number.
  */
 export class CachedPeer implements Endpoint {
   readonly address: string;
   readonly port: number;
-  /** The address as 16 bytes; undefined when it is none. */
+  /** The address as 16 bytes; undefined if it is not a valid address. */
   readonly bytes: Uint8Array | undefined;
   #known: PeerHandle | undefined;
-  /** Of the rules that said the next two. */
+  /** The revision of the admission rules from which the next three fields were computed. */
   #revision = 0;
   #admitted = false;
   #shared = false;
   #changed = false;
-  /** When it was last made sure that the member that gossip has at the address is still there. */
+  /** When it was last checked that the member that gossip lists at the address is still there. */
   #askedMs = 0;
-  /** Under what label inspection was last told of it, and when. */
+  /** The label state of the peer's last frame that was given to inspection, and its time. */
   #toldState: FrameState | undefined;
   #toldMs = 0;
 
@@ -296,24 +309,24 @@ export class CachedPeer implements Endpoint {
     this.bytes = parseAddress(address);
   }
 
-  /** Its records in the fence's table. */
+  /** The peer's records in the fence's peer table. */
   known(context: FenceContext): PeerHandle {
     this.#known ??= context.peers.handle(this.bytes ?? UNKNOWN_ADDRESS, this.port);
     return this.#known;
   }
 
-  /** Inspection is told that it spoke in a frame of `state`; undefined: in one that was rejected. */
+  /** Records that a frame of the peer was given to inspection. `state` is undefined if the frame was rejected. */
   inspected(state: FrameState | undefined, nowMs: number): void {
     this.#toldState = state;
     this.#toldMs = nowMs;
   }
 
-  /** Whether that was just now, and of the same state. */
+  /** Whether inspection got a frame of the peer with the same label state within SENDER_FRESH_MS. */
   wasInspected(state: FrameState, nowMs: number): boolean {
     return this.#toldState === state && nowMs - this.#toldMs < SENDER_FRESH_MS;
   }
 
-  /** Whether the member at the address should be asked for before it gets news of the ring; not again within PRESENCE_VALID_MS. */
+  /** Whether to check that the member still has the address before broadcasts are sent there. A check is valid for PRESENCE_VALID_MS. */
   needsCheck(nowMs: number): boolean {
     return nowMs - this.#askedMs >= PRESENCE_VALID_MS;
   }
@@ -322,7 +335,7 @@ export class CachedPeer implements Endpoint {
     this.#askedMs = nowMs;
   }
 
-  /** Who it is by the rules and the memory of now, as the number of a PeerView (decide.ts VIEW). */
+  /** What the current rules and the peer memory say about the peer, as the number of a PeerView (decide.ts VIEW). */
   view(context: FenceContext, nowMs: number): number {
     const admission = context.admission();
     if (admission.revision !== this.#revision) {

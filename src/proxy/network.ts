@@ -1,6 +1,6 @@
 /**
- * The network namespace of a fence's app, where everything that the fence opens in the main thread must be: this process's own, or one
- * that is entered for it (transparent/pod-network.ts).
+ * The network namespace of a fence's app. Every socket that the fence opens in the main thread must be in it. It is this process's own
+ * namespace, or one that the process enters for the purpose (transparent/pod-network.ts).
  */
 import { createSocket, type Socket as DatagramSocket } from 'node:dgram';
 import { connect, type Socket } from 'node:net';
@@ -11,8 +11,8 @@ export interface Network {
   /** The descriptor that stands for the namespace, for the engine's thread; undefined: this process's own. */
   readonly namespace: number | undefined;
   /**
-   * Runs `work`, which must be synchronous, in the namespace. Sockets and files under /proc/thread-self/net that are opened in it, and children
-   * that are started in it, belong there for good.
+   * Runs `work`, which must be synchronous, in the namespace. Sockets and files under /proc/thread-self/net that are opened in it, and
+   * children that are started in it, stay in that namespace.
    */
   inside<T>(work: () => T): T;
   /** Dials a numeric address; the socket reports a failure, at once or later, as an error. `from`: the local address. */

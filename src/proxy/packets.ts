@@ -1,6 +1,6 @@
 /**
- * One packet through the core, the same on every path: label, verdict, shield, and what is sent of it. Works on bytes where they are;
- * for a packet that passes unchanged nothing is copied.
+ * Handles one packet, in the same way on every path: reads its label, has it judged and scanned by the shield, and works out what to send.
+ * It works on the bytes in place, so nothing is copied for a packet that passes unchanged.
  */
 
 import { createQuarantine, NO_QUARANTINE_RULES } from '../gossip/merge/quarantine.ts';
@@ -42,9 +42,9 @@ import {
 
 const NO_BYTES = new Uint8Array(0);
 
-/** The gate of one direction of one fence in one thread. What it says of a packet holds until the next one. */
+/** The gate for one direction of one fence in one thread. Its fields describe the last packet, and are valid until the next one. */
 export interface PacketGate {
-  /** The own label header, to be sent before the body where `prefixed` says so. Never changed. */
+  /** The own label header, to be sent before the body if `prefixed` is set. Never changed. */
   readonly header: Uint8Array;
   /** Where the body to send is: the packet's own memory, or a new buffer where something in it had to change. */
   readonly memory: Uint8Array;
@@ -53,27 +53,30 @@ export interface PacketGate {
   /** Whether `header` goes before the body. */
   readonly prefixed: boolean;
   /**
-   * Judges the packet of `length` bytes at `at` of `memory`, counts it and learns from it. True: what the fields above say is to be sent.
-   * False: nothing is, which is counted with its reason, unless it waits. Where `keep` is given the packet may have to wait: then it is
-   * called, nothing is counted or learned yet, and what it returned is called once, to judge a copy of the packet anew, without
-   * `keep`. `nowMs`: by the context's clock when its batch was there; for one that waited, when it is judged. An empty packet has no
-   * label (memberlist label.go); what it becomes follows from that.
+   * Judges the packet of `length` bytes at `at` of `memory`, counts it and learns from it. Returns true if the bytes that the fields above
+   * describe are to be sent. Returns false if the packet is dropped, which is counted with its reason, or if it waits.
+   *
+   * A packet can wait only if `keep` is given. Then `keep` is called, and nothing is counted or learned yet. The function that it returns
+   * is called once, and must pass a copy of the packet again, without `keep`.
+   *
+   * `nowMs` is the time on the context's clock at which the packet's batch arrived, or the current time for a packet that waited. An empty
+   * packet counts as unlabelled (memberlist label.go).
    */
   pass(memory: Uint8Array, at: number, length: number, peer: CachedPeer, nowMs: number, keep?: Keep): boolean;
 }
 
-/** `transport`: what the packets travel in; `native` is UDP, anything else a connection. */
+/** `transport` is what carries the packets: `native` is UDP, and anything else is a connection. */
 export function createPacketGate(context: FenceContext, direction: Direction, transport: Transport): PacketGate {
   return new Gate(context, direction, transport);
 }
 
-/** What a gate says is to be sent, in one piece: a view where nothing goes before the body, otherwise a new buffer. */
+/** Returns the bytes to send for a gate's last packet in one piece: a view if no header goes before the body, otherwise a new buffer. */
 export function passedPacket({ header, memory, at, length, prefixed }: PacketGate): Uint8Array {
   const body = length === memory.length ? memory : memory.subarray(at, at + length);
   return prefixed ? Buffer.concat([header, body]) : body;
 }
 
-/** The gate is also the frame that is judged: one object for all packets, so that none allocates. */
+/** The gate is also the frame that is judged: one object for all packets, so that judging a packet allocates nothing. */
 class Gate implements PacketGate, SeenFrame {
   readonly header: Uint8Array;
   memory: Uint8Array = NO_BYTES;
@@ -92,7 +95,7 @@ class Gate implements PacketGate, SeenFrame {
 
   readonly #context: FenceContext;
   readonly #payload: PacketPayload;
-  /** Where the packet at hand is, and where its body begins, after the label. */
+  /** Where the current packet is, and where its body begins, after the label. */
   #packet: Uint8Array = NO_BYTES;
   #packetAt = 0;
   #bodyAt = 0;
@@ -122,13 +125,13 @@ class Gate implements PacketGate, SeenFrame {
     if (keep !== undefined && (asksFirst || isAboutPeer(decision.reason)) && this.#waits(keep, asksFirst)) return false;
     if (asksFirst && !this.#leavesWithoutWaiting(nowMs)) return false;
     recordRuling(context, this, peer, view, ruling, nowMs, length);
-    if (this.#isNews(ruling, nowMs) && context.payload.room(rejected, at + length - this.#bodyAt)) {
+    if (this.#isWorthInspecting(ruling, nowMs) && context.payload.room(rejected, at + length - this.#bodyAt)) {
       this.#inspect(rejected, nowMs);
     }
     return !rejected && this.#send(ruling);
   }
 
-  /** The label that the packet at hand carries. */
+  /** The label that the current packet carries. */
   get label(): Uint8Array {
     if (this.#bodyAt === this.#packetAt) return NO_BYTES;
     if (this.state === 'own') return this.#context.label;
@@ -144,7 +147,7 @@ class Gate implements PacketGate, SeenFrame {
   }
 
   mayReachNewOwner(): boolean {
-    return this.direction === 'outbound' && this.#payload.stripNews();
+    return this.direction === 'outbound' && this.#payload.stripBroadcasts();
   }
 
   /** Finds the label, and sets `state` by it. */
@@ -170,18 +173,24 @@ class Gate implements PacketGate, SeenFrame {
     this.#bodyAt = peeked.ok ? at + peeked.value.bodyAt : at;
   }
 
-  /** Whether a passing packet tells of the ring while it is not certain that the member at its address is still there. */
+  /** Whether a packet that passes carries broadcasts, and it must first be checked that the member still has the destination address. */
   #asksFirst({ isObserved }: Ruling, nowMs: number): boolean {
     return (
-      !isObserved && this.#context.admission().asksMembers && this.peer.needsCheck(nowMs) && this.#payload.hasNews()
+      !isObserved &&
+      this.#context.admission().asksMembers &&
+      this.peer.needsCheck(nowMs) &&
+      this.#payload.hasBroadcasts()
     );
   }
 
-  /** Whether a packet with news leaves that cannot wait any longer. While its member has not answered, only a probe does, without the news. */
+  /**
+   * Whether to send a packet with broadcasts that cannot wait any longer. While the check of its member is unanswered, only a probe is
+   * sent, with the broadcasts stripped.
+   */
   #leavesWithoutWaiting(nowMs: number): boolean {
     const { pendingFrames, counters } = this.#context;
     if (!pendingFrames.isUnanswered(this.peer.address)) this.peer.checked(nowMs);
-    else if (this.#payload.isUrgent()) this.#payload.stripNews();
+    else if (this.#payload.isUrgent()) this.#payload.stripBroadcasts();
     else {
       counters.dropped('backlog_full');
       return false;
@@ -189,7 +198,7 @@ class Gate implements PacketGate, SeenFrame {
     return true;
   }
 
-  /** Whether the packet waits for an answer about its peer. `mayHaveLeft`: UnclearPeer.mayHaveLeft. */
+  /** Makes the packet wait for an answer about its peer, and returns whether it does. `mayHaveLeft` is as in UnclearPeer. */
   #waits(keep: Keep, mayHaveLeft = false): boolean {
     let again: (() => void) | undefined;
     const isReal = this.handshake || this.peer.known(this.#context).sentTo(this.#context.now());
@@ -200,10 +209,10 @@ class Gate implements PacketGate, SeenFrame {
   }
 
   /**
-   * Whether inspection learns from the packet at hand. From a message that it does not read it learns at most that the peer speaks so, and that only now
-   * and then. What is reported, as all that is rejected is, is always shown.
+   * Whether to give the current packet to inspection. A message that inspection does not read only shows its sender's label state, and one
+   * such packet now and then is enough for that. A reported packet, which includes every rejected one, is always given to it.
    */
-  #isNews({ isReported }: Ruling, nowMs: number): boolean {
+  #isWorthInspecting({ isReported }: Ruling, nowMs: number): boolean {
     const isRepeated = this.direction === 'inbound' && !isReported && this.peer.wasInspected(this.state, nowMs);
     return !isRepeated || !isSkipped(this, this.#packet, this.#bodyAt, this.#packetAt + this.bytes);
   }
@@ -228,7 +237,7 @@ class Gate implements PacketGate, SeenFrame {
     this.#context.payload.packet(source, this.#packet, this.#bodyAt, this.#packetAt + this.bytes);
   }
 
-  /** Says what is to be sent of a packet that passes; false when nothing is left of it. */
+  /** Sets the fields that describe what to send of a packet that passes. Returns false when nothing is left of it. */
   #send({ decision: { rewrite }, isObserved }: Ruling): boolean {
     const payload = this.#payload;
     const labelled = rewrite === 'add' || (rewrite === 'keep' && this.state === 'own');
@@ -255,16 +264,20 @@ class Gate implements PacketGate, SeenFrame {
 const NOBODY = new CachedPeer('', 0);
 /** Probes and their answers. */
 const PROBES: ReadonlySet<Message['type']> = new Set(['ping', 'ackResp', 'nackResp']);
-/** What memberlist's life hangs on: those, and accusations. */
+/** The messages that memberlist's failure detection needs: probes, their answers, and suspect and dead messages. */
 const VITAL: ReadonlySet<Message['type']> = new Set([...PROBES, 'suspect', 'dead']);
 const NOBODY_FOREIGN = createQuarantine(NO_QUARANTINE_RULES);
 
-function isNews({ type }: Message): boolean {
+/** Broadcasts, here, are alive and user messages. Indirect pings are treated like them (FOR_MEMBERS_ONLY). */
+function isBroadcast({ type }: Message): boolean {
   return FOR_MEMBERS_ONLY.has(MESSAGE_TYPE[type]);
 }
 
-/** A member's own farewell must not overtake what it said before: serf would take the member for failed. */
-function mayOvertakeNews(message: Message): boolean {
+/**
+ * Whether a message may be sent ahead of broadcasts that wait. A member's own leave message must not overtake its earlier broadcasts, or
+ * serf would consider the member failed.
+ */
+function mayOvertakeBroadcasts(message: Message): boolean {
   return VITAL.has(message.type) && !(message.type === 'dead' && message.From === message.Node);
 }
 
@@ -274,28 +287,28 @@ interface PacketChannel {
   readonly transport: Transport;
 }
 
-/** One packet at a time. */
+/** Decrypts, scans and rewrites the payload of one packet at a time. */
 export class PacketPayload {
   readonly #context: FenceContext;
-  readonly #way: PacketChannel;
+  readonly #channel: PacketChannel;
   #memory: Uint8Array = NO_BYTES;
   #at = 0;
   #end = 0;
   #peer: CachedPeer = NOBODY;
   #body: Uint8Array | undefined;
-  /** The ring that `#opened` was opened with: key files may change in between. */
+  /** The keyring that decrypted `#opened`. It is kept because the key files may change before the packet is encrypted again. */
   #keyring: Keyring | undefined;
   #opened: OpenedFrame | undefined;
   #tried = false;
   #walked: ReturnType<typeof decodePacket> | undefined;
-  #withoutNews = false;
+  #withoutBroadcasts = false;
 
-  constructor(context: FenceContext, way: PacketChannel) {
+  constructor(context: FenceContext, channel: PacketChannel) {
     this.#context = context;
-    this.#way = way;
+    this.#channel = channel;
   }
 
-  /** From now on it is about the packet of `peer` whose part after its label is from `at` to `end` of `memory`, which is not changed. */
+  /** Switches to the next packet, which is to or from `peer`. Its payload is from `at` to `end` of `memory`, and is never modified. */
   take(memory: Uint8Array, at: number, end: number, peer: CachedPeer): void {
     this.#memory = memory;
     this.#at = at;
@@ -306,8 +319,8 @@ export class PacketPayload {
     this.#opened = undefined;
     this.#tried = false;
     this.#walked = undefined;
-    this.#withoutNews = false;
-    if (this.#way.direction === 'outbound') notePacketOfApp(this.#context, memory, at, end);
+    this.#withoutBroadcasts = false;
+    if (this.#channel.direction === 'outbound') notePacketOfApp(this.#context, memory, at, end);
   }
 
   /** The packet after its label: a view. */
@@ -316,51 +329,55 @@ export class PacketPayload {
     return this.#body;
   }
 
-  /** What in it would crash or exhaust the app; undefined for what the app itself sends. */
+  /** Finds an exploit in the payload that would crash or exhaust the app. The app's own packets are not scanned. */
   findExploit(): ShieldReason | undefined {
-    if (this.#way.direction === 'outbound') return undefined;
+    if (this.#channel.direction === 'outbound') return undefined;
     if (this.#open() === 'exploit') return 'shield_empty_plaintext';
-    const datagram = this.#way.transport === 'native';
+    const datagram = this.#channel.transport === 'native';
     if (this.#opened !== undefined) return exploitInPacket(this.#opened.plain, this.#mayReach, datagram);
     const exploit = exploitInPacket(this.#memory, this.#mayReach, datagram, this.#at, this.#end);
     if (exploit === undefined || !this.#isCiphertext()) return exploit;
-    // Chance makes a list with an address in it, but it never spells the name of a field like Target.
+    // Random ciphertext can decode as a list with an address in it, but it never spells a field name such as Target.
     return exploit === 'shield_reflection' && namesFields(this.body()) ? exploit : undefined;
   }
 
-  /** Whether it is encrypted under a key that is not at hand. Its random bytes read like a ping now and then, which no rule may act on. */
+  /**
+   * Whether the payload is encrypted with a key that the fence does not have. Its random bytes sometimes decode as a ping, and no rule may
+   * act on that.
+   */
   #isCiphertext(): boolean {
     return this.#opened === undefined && mayBeSealed(this.#context, this.body());
   }
 
-  /** Whether it is a fence's own ping; a sealed one is known as such where it was opened to look at it. */
+  /** Whether the packet is a fence's own ping. An encrypted ping is recognised only if the packet was decrypted before. */
   isProbe(): boolean {
     const opened = this.#opened;
     return opened === undefined ? isFencePing(this.#memory, this.#at, this.#end) : isFencePing(opened.plain);
   }
 
-  /** Whether it tells something of the ring, or may. */
-  hasNews(): boolean {
-    if (this.#withoutNews) return false;
+  /** Whether the packet carries broadcasts, or may because it cannot be decoded. */
+  hasBroadcasts(): boolean {
+    if (this.#withoutBroadcasts) return false;
     const { messages, failures } = this.#walk();
-    return failures.length > 0 || !messages.every(mayOvertakeNews);
+    return failures.length > 0 || !messages.every(mayOvertakeBroadcasts);
   }
 
-  /** Whether it holds a probe or a probe's answer that can leave without the news. */
+  /** Whether the packet has a probe or the answer to one, which can be sent without the broadcasts. */
   isUrgent(): boolean {
     const { messages, failures } = this.#walk();
     if (failures.length > 0 || !messages.some(({ type }) => PROBES.has(type))) return false;
-    return messages.every((message) => mayOvertakeNews(message) || isNews(message));
+    return messages.every((message) => mayOvertakeBroadcasts(message) || isBroadcast(message));
   }
 
   /**
-   * Takes the news out of what is sent: whoever has the address now may get the rest, and a member of ours that is only slow must. False where nothing
-   * would be left, or what it holds cannot be told.
+   * Strips the broadcasts from what is sent. The rest is safe for a new owner of the address, and a member of ours that is merely slow
+   * needs it. Returns false if nothing would be left, or the packet has messages that cannot be decoded or classified.
    */
-  stripNews(): boolean {
+  stripBroadcasts(): boolean {
     const { messages, failures } = this.#walk();
-    if (failures.length > 0 || !messages.every((message) => VITAL.has(message.type) || isNews(message))) return false;
-    this.#withoutNews = messages.some(isNews);
+    if (failures.length > 0 || !messages.every((message) => VITAL.has(message.type) || isBroadcast(message)))
+      return false;
+    this.#withoutBroadcasts = messages.some(isBroadcast);
     return messages.some(({ type }) => VITAL.has(type));
   }
 
@@ -370,65 +387,66 @@ export class PacketPayload {
     return this.#walked;
   }
 
-  /** Whether `rewrite` may give anything but the body as it is: there are keys, or quarantine, or news that stays here. */
+  /** Whether `rewrite` may change the body: there are keys, quarantine is on, or broadcasts are to be stripped. */
   mayChange(): boolean {
     const { payload } = this.#context;
-    if (payload.quarantine() !== undefined || this.#withoutNews) return true;
-    return (this.#way.direction === 'inbound' || payload.reseal()) && payload.keyring() !== undefined;
+    if (payload.quarantine() !== undefined || this.#withoutBroadcasts) return true;
+    return (this.#channel.direction === 'inbound' || payload.reseal()) && payload.keyring() !== undefined;
   }
 
   /**
-   * What is sent after the label header in its place, when the verdict lets it pass from `accept` on: the same memory where nothing had
-   * to change, undefined when quarantine left nothing (and an empty packet must not be sent: it ends older members).
-   * `labelled`: whether it is sent with a label header.
+   * Returns the payload to send for a packet that passes, from `accept` on. It is the same memory if nothing had to change. It is undefined
+   * if quarantine left nothing: an empty packet must not be sent, because it crashes older members. `labelled` says whether a label header
+   * goes before it.
    */
   rewrite(labelled: boolean): Uint8Array | undefined {
     if (!this.mayChange()) return this.body();
     const { payload, snapshot } = this.#context;
-    const { direction } = this.#way;
-    const quarantine = payload.quarantine() ?? (this.#withoutNews ? NOBODY_FOREIGN : undefined);
-    const reforms = direction === 'inbound' || payload.reseal();
+    const { direction } = this.#channel;
+    const quarantine = payload.quarantine() ?? (this.#withoutBroadcasts ? NOBODY_FOREIGN : undefined);
+    const reseals = direction === 'inbound' || payload.reseal();
     this.#open();
     if (this.#isCiphertext()) return this.body();
     const opened = this.#opened;
     const plain = opened?.plain ?? this.body();
     let kept = plain;
     if (quarantine !== undefined) {
-      const way = { ...this.#way, answer: false };
-      const { packet, stripped, dropped } = quarantinePacket(plain, quarantine, way, this.#withoutNews);
+      const way = { ...this.#channel, answer: false };
+      const { packet, stripped, dropped } = quarantinePacket(plain, quarantine, way, this.#withoutBroadcasts);
       this.#context.counters.quarantined(stripped, dropped);
       if (packet === undefined) return undefined;
       kept = packet;
     }
     if (opened === undefined || this.#keyring === undefined) return kept;
     const wanted = direction === 'inbound' ? appSealForm(snapshot().settings, labelled) : wireSealForm(labelled);
-    const form = reforms ? wanted : opened.form;
+    const form = reseals ? wanted : opened.form;
     if (kept === plain && form === opened.form) return this.body();
     this.#context.counters.resealed(direction, 'packet');
     const aad = form === 'label' ? this.#context.label : NO_BYTES;
     return sealPacket(this.#keyring, kept, aad, opened.version, opened.key);
   }
 
-  /** Opens it once, if there are keys. `harm`: whoever sealed it has a key and means what ends the app when it opens it. */
+  /** Decrypts the payload once, if there are keys. Returns `exploit` if a holder of a key crafted it to crash the app on decryption. */
   #open(): 'exploit' | undefined {
     if (this.#tried) return undefined;
     this.#tried = true;
     this.#keyring = this.#context.payload.keyring();
     if (this.#keyring === undefined) return undefined;
-    // Also where it carries no header: a fence without keys may have taken it off a native member's packet.
+    // Try the label as associated data even without a header: a fence without keys may have stripped it from a native member's packet.
     const opened = openSealedPacket(this.#keyring, this.body(), this.#context.label);
     const { counters } = this.#context;
     if (opened.ok) {
       this.#opened = opened.value;
-      counters.sealed(this.#way.direction, 'packet', opened.value.form);
+      counters.sealed(this.#channel.direction, 'packet', opened.value.form);
     } else if (opened.reason === 'padding' || opened.reason === 'plaintext_empty') return 'exploit';
-    else if (looksEncrypted(this.body())) counters.sealed(this.#way.direction, 'packet', 'no_key');
+    else if (looksEncrypted(this.body())) counters.sealed(this.#channel.direction, 'packet', 'no_key');
     return undefined;
   }
 
   /**
-   * An answer or a probe may go where the packet came from, and to whom the app's own frames may go. A probe also to a member that the app itself
-   * spoke with lately: others ask about it because it died, and by then DNS may have dropped it.
+   * The addresses that a packet may make the app send an answer or a probe to: the packet's source, and every peer that the app's own
+   * frames may go to. A probe may also go to a member that the app lately sent to, because other members ask for indirect probes when it
+   * has died, and by then DNS may have dropped it.
    */
   readonly #mayReach: MayReach = (address, port) => {
     const from = this.#peer.bytes;

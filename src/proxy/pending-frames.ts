@@ -1,38 +1,41 @@
 /**
- * Frames that wait for an answer about their peer: who it is, or whether it is still there. Frames, bytes, questions a second and time are bounded;
- * a frame that finds no room is decided by what is known. PendingFramesQueue has no timer: the engine's loop calls `expire`, and in the main thread
- * createTimedPendingFrames does.
+ * Frames that wait for an answer about their peer: who it is, or whether it still has its address. A question goes to DNS, to the member,
+ * or to another fence. Frames, bytes, questions per second and time are bounded; a frame that finds no room is decided by what is known.
+ * PendingFramesQueue has no timer: the engine's loop calls `expire`, and in the main thread createTimedPendingFrames does.
  *
- * A flood with forged sources must neither overload those who are asked nor use up the questions about members. So peers with a real address
- * (UnclearPeer.reached) have questions and half of the room to themselves, and no peer may use much of it.
+ * A flood with forged sources must neither overload DNS and the members nor use up the questions about members. So peers with a real
+ * address (UnclearPeer.reached) have a rate limit and half of the room to themselves, and no peer may use much of it.
  */
 import type { AdmissionRules } from '../policy/admission.ts';
 import { createTokenBucket } from './collections.ts';
 import type { PendingFrames, UnclearPeer } from './engine.ts';
 
-/** Frames that wait at once: a few times what a member's ring of 1,000 sends a second. */
+/** The most frames that wait at once: a few times what a member of a ring of 1,000 receives in a second. */
 export const WAITING_MAX = 4_096;
 /** Frames of one peer that wait at once: what a neighbour gossips within the default wait, several times over. */
 export const WAITING_PER_PEER_MAX = 64;
-/** The part of the room that peers may use whose address may be forged. */
+/** The share of the room that peers with a possibly forged address may use. */
 const UNREACHED_SHARE = 0.5;
-/** Questions in a burst, and a second: about peers with a real address, and about the others. */
+/** The rate limits on questions, as a burst and a rate per second: about peers with a real address, and about the others. */
 const REACHED_BURST = 100;
 const REACHED_PER_SECOND = 50;
 const UNREACHED_BURST = 40;
 const UNREACHED_PER_SECOND = 20;
-/** How long after an answer, or after none came in time, a peer is not asked about again, ms. Meanwhile its frames are decided at once. */
+/** How long after an answer, or after none came in time, a peer is not asked about again, in ms. Meanwhile its frames are decided at once. */
 export const ASK_AGAIN_MS = 1_000;
 /**
- * How long the answer counts that a member still has its address, ms: within a second of its death the address may have another owner. The gossip of a
- * busy ring makes some 15 such questions a second.
+ * How long the answer that a member still has its address is valid, in ms. Within a second of its death the address may have another owner.
+ * The gossip of a busy ring causes some 15 such questions a second.
  */
 export const PRESENCE_VALID_MS = 200;
-/** How long tables and news wait at least for the answer whether a member still has its address, ms: better late than at another cluster's member. */
+/**
+ * The shortest timeout for push/pulls and broadcasts that wait for the check that a member still has its address, in ms. It is better that
+ * they arrive late than at another cluster's member.
+ */
 const PRESENCE_WAIT_MS = 10_000;
 /**
- * How long after that question a probe stops waiting and leaves without the news that it carries, ms. A late probe makes members suspect each other, and
- * each suspicion is more news to ask about.
+ * How long after that check began a probe stops waiting and is sent without its broadcasts, in ms. A late probe makes members suspect each
+ * other, and each suspicion causes more broadcasts that need a check.
  */
 export const PROBE_WAIT_MS = 50;
 /** Peers whose last question is remembered; the oldest is forgotten, and may be asked about again. */
@@ -46,13 +49,13 @@ export function canAsk({ byDns, asksMembers }: Pick<AdmissionRules, 'byDns' | 'a
 export interface PendingFramesOptions {
   /** Whether asking about a peer can help (canAsk). */
   canAsk(): boolean;
-  /** The stage is not known yet: every frame waits, and no answer ends that before the stage is there. */
+  /** Whether the stage is not known yet. Then every frame waits until it is, whatever answers come. */
   starting(): boolean;
   /** Asks about `peer`; its answer ends in `answered`, never before this returns. Questions count up from 1. */
   ask(peer: UnclearPeer, question: number): void;
   /** ms; never runs backwards. */
   now(): number;
-  /** How long a frame waits at most, ms. 0: frames do not wait, but their peers are asked about all the same. */
+  /** How long a frame waits at most, in ms. 0: frames do not wait, but their peers are asked about all the same. */
   readonly waitMs: number;
   /** Bytes that wait at once. */
   readonly bytesMax: number;
@@ -73,15 +76,16 @@ interface Asked {
   readonly about: About;
   readonly atMs: number;
   isAnswered: boolean;
-  /** Until then frames wait for the answer. */
+  /** Until this time, frames wait for the answer. */
   openUntilMs: number;
-  /** Until then the peer is not asked about again. */
+  /** Until this time, the peer is not asked about again. */
   restsUntilMs: number;
 }
 
 /**
- * The questions about one address that are remembered apart. `presence`: does its member still have it? The others: who is it? More is done to answer that
- * for a `reached` peer, and a forged datagram must not use up its question. Least is done at `observe`, so that answer does not count at the next stage.
+ * The kinds of question about one address, which are remembered separately. `presence` asks whether its member still has it. The others ask
+ * who the peer is. The look-up is more thorough for a `reached` peer, and a forged datagram must not use up that question. It is least
+ * thorough at `observe`, so that answer does not count at the next stage.
  */
 const ABOUT = ['presence', 'reached', 'unreached', 'observed'] as const;
 type About = (typeof ABOUT)[number];
@@ -103,7 +107,7 @@ export class PendingFramesQueue implements PendingFrames {
   };
   /** In the order of arrival. */
   #waiting: Waiting[] = [];
-  /** When the first of their waits ends. It is kept, because the engine asks for it in every turn. */
+  /** When the earliest wait ends. It is cached, because the engine reads it in every turn of its loop. */
   #nextEndMs = Number.POSITIVE_INFINITY;
   readonly #ofPeer = new Map<string, number>();
   readonly #used = { frames: 0, bytes: 0, unreachedFrames: 0, unreachedBytes: 0 };
@@ -146,7 +150,7 @@ export class PendingFramesQueue implements PendingFrames {
       asked.isAnswered = true;
       if (asked.openUntilMs <= nowMs) continue;
       asked.openUntilMs = nowMs;
-      // That a member is there counts from the question on, because a busy process reads the answer late.
+      // A member's presence is valid from the time of the question, because a busy process reads the answer late.
       asked.restsUntilMs = asked.about === 'presence' ? asked.atMs + PRESENCE_VALID_MS : nowMs + ASK_AGAIN_MS;
     }
     // Frames without a question only waited for the stage.
@@ -162,7 +166,7 @@ export class PendingFramesQueue implements PendingFrames {
   }
 
   isUnanswered(address: string): boolean {
-    // Where frames may not wait at all, a question is always open when news leaves.
+    // If frames may not wait at all, a question is always open when broadcasts are sent, so it must not block them.
     return this.#options.waitMs > 0 && this.#asked.get(keyOf(address, 'presence'))?.isAnswered === false;
   }
 

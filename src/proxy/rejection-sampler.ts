@@ -7,15 +7,16 @@ import type { Rejection } from './engine.ts';
 const BURST = 200;
 const PER_SECOND = 100;
 
-/** In a flood, one peer is reported for one reason this often, ms. */
+/** In a flood, one peer is reported for one reason this often, in ms. */
 const REPEAT_MS = 5_000;
 
 /** Pairs of peer and reason whose last report is remembered: more than the budgets allow within REPEAT_MS. */
 const REPORTED_MAX = 4_096;
 
 /**
- * Returns a function that says whether to report a rejection. Readiness needs to hear of members' frames also while strangers use up the common budget.
- * So a peer that was not reported lately draws on a reserve. Admitted peers and connections have reserves that forged datagrams from elsewhere cannot drain.
+ * Returns a function that says whether to report a rejection. The readiness check must see rejections of members' frames even while unknown
+ * peers use up the common budget. So a peer that was not reported lately draws on a reserve. Admitted peers and connections have reserves
+ * that forged datagrams from elsewhere cannot drain.
  */
 export function createRejectionSampler(admits: (address: string) => boolean): (rejection: Rejection) => boolean {
   const budget = () => createTokenBucket(BURST, PER_SECOND);

@@ -2,7 +2,7 @@
 import { LinkedList, type Listed } from './collections.ts';
 
 export interface Timer {
-  /** Starts its time anew; of a timer that was cleared or has fired it does nothing. */
+  /** Restarts the timer. Does nothing if it was cleared or has fired. */
   refresh(): void;
   /** May be called again, and after it has fired. */
   clear(): void;
@@ -14,7 +14,7 @@ export interface Timers {
 }
 
 export interface TimerQueue extends Timers {
-  /** When `run` must be called next; undefined: none waits. */
+  /** When `run` must be called next; undefined if no timer is set. */
   nextMs(): number | undefined;
   /** Fires what is due at `nowMs`. A timer that throws is not fired again; its error goes to the caller. */
   run(nowMs: number): void;
@@ -24,7 +24,7 @@ export interface TimerQueue extends Timers {
 const LONG_MS = 1_000;
 const SLACK_MS = 100;
 
-/** Timers of one length in the order of their ends: setting and refreshing put last, so nothing is sorted. */
+/** The timers of one duration, in the order in which they expire. Setting or refreshing a timer appends it, so nothing has to be sorted. */
 class Row extends LinkedList<QueuedTimer> {
   readonly ms: number;
 
@@ -36,7 +36,7 @@ class Row extends LinkedList<QueuedTimer> {
 
 class QueuedTimer implements Timer, Listed<QueuedTimer> {
   endMs: number;
-  /** While it waits. */
+  /** True while the timer is set. */
   linked = false;
   before: QueuedTimer | undefined;
   after: QueuedTimer | undefined;
@@ -65,7 +65,7 @@ class QueuedTimer implements Timer, Listed<QueuedTimer> {
   }
 }
 
-/** Timers over a clock in ms. Meant for a few different lengths: each has a row of its own, kept for good. */
+/** Timers over a clock in ms. Meant for a few different durations: each has a list of its own, which is never freed. */
 export function createTimerQueue(now: () => number): TimerQueue {
   const rows: Row[] = [];
   const rowOf = (ms: number): Row => {
@@ -87,7 +87,7 @@ export function createTimerQueue(now: () => number): TimerQueue {
     },
     run(nowMs) {
       for (const row of rows) {
-        // What is set while it runs waits for the next turn.
+        // A timer that is set during this run waits for the next one.
         const end = row.last;
         for (let timer = row.first; timer !== undefined && timer.endMs <= nowMs; timer = row.first) {
           row.remove(timer);
@@ -100,7 +100,8 @@ export function createTimerQueue(now: () => number): TimerQueue {
 }
 
 /**
- * Timers of node's, for which one of its own waits: many are set, and few ever fire. They keep no process alive: the sockets that they are for do.
+ * Timers for the main thread. They share one Node.js timer, because many are set and few ever fire. They do not keep the process alive: the
+ * sockets that they are for do.
  */
 export const NODE_TIMERS: Timers = nodeTimers();
 

@@ -267,7 +267,7 @@ export async function startFence(
     direction: typeof direction === 'function' ? direction : () => direction,
     onDial: () => void dials++,
   };
-  // TLS that the fence opens, and Alertmanager's connections, are node's in every mode.
+  // TLS that the fence terminates, and Alertmanager's connections, are node's in every mode.
   const nodesOwn = settings.tls !== undefined || transport === 'alertmanager';
   const open = await (nodesOwn ? PORTABLE : engine).open(made, settings, stand);
   return {

@@ -1,4 +1,4 @@
-// Packets below the label: what the keys open, what the shield sees then, and what is sealed anew for whom. The forms are written out
+// Packets below the label: what the keys decrypt, what the shield sees then, and what is encrypted again for whom. The forms are written out
 
 import { deepStrictEqual } from 'node:assert/strict';
 import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
@@ -69,7 +69,7 @@ function scene(policy: Partial<PolicySettings> = {}, payload: Partial<PayloadAcc
   };
 }
 
-/** The sums of the seal counters as short lines. */
+/** The sums of the encryption counters as short lines. */
 function seals({ reading }: TestContext): string[] {
   const { sealed, resealed } = reading();
   return [
@@ -159,7 +159,7 @@ const CASES: readonly Case[] = [
   ]),
   {
     ...{
-      name: 'an old app to the wire, sealed anew',
+      name: 'an old app to the wire, encrypted again',
       policy: { ...OLD, stage: 'label' },
       direction: 'outbound',
       reseal: true,
@@ -177,7 +177,7 @@ const CASES: readonly Case[] = [
   },
   {
     ...{
-      name: 'a native app to an old wire, sealed anew',
+      name: 'a native app to an old wire, encrypted again',
       policy: { ...NATIVE, wire: 'none', stage: 'accept' },
       direction: 'outbound',
       reseal: true,
@@ -195,7 +195,7 @@ const CASES: readonly Case[] = [
   },
 ];
 
-t.test('every reader gets the form that it opens', async (t) => {
+t.test('every reader gets the form that it decrypts', async (t) => {
   for (const { name, policy, direction, reseal, sent, wanted } of CASES) {
     for (const version of [0, 1] as const) {
       const made = scene(policy, { reseal: () => reseal });
@@ -234,7 +234,7 @@ t.test('what is counted', async (t) => {
   ]);
 });
 
-t.test('what no key opens passes as it is, and so does plaintext', async (t) => {
+t.test('what no key decrypts passes as it is, and so does plaintext', async (t) => {
   const made = scene({ stage: 'label' }, { reseal: () => true });
   const strange = seal('label', ACK, 1, 0, STRANGER);
   t.strictSame(made.pass(labelled(strange), 'inbound'), Buffer.from(strange));
@@ -271,7 +271,7 @@ t.test('without keys a passing packet is the same memory', async (t) => {
   t.strictSame(outbound.header, HEADER);
 });
 
-t.test('what opens to nothing, and what harms inside of a seal, is rejected in every stage but observe', async (t) => {
+t.test('what decrypts to nothing, and an encrypted exploit, is rejected in every stage but observe', async (t) => {
   const stages: Stage[] = ['accept', 'label', 'enforce'];
   for (const stage of stages) {
     const made = scene({ stage });
@@ -319,10 +319,10 @@ t.test('ciphertext that reads like a broken ping passes, unless the app last wro
   }
 });
 
-/** Ciphertext whose nonce reads as the list [7, 192.0.2.1, 1, "x"]: an indirect ping of "x" at a stranger's address. */
+/** Ciphertext whose nonce reads as the list [7, 192.0.2.1, 1, "x"]: an indirect ping of "x" at an unknown peer's address. */
 const LIKE_A_PROBE = Buffer.concat([Buffer.from('019407a4c000020101a178', 'hex'), Buffer.alloc(40, 0x5a)]);
 
-t.test('ciphertext that seems to name a stranger passes, but not to an app that writes plaintext', async (t) => {
+t.test('ciphertext that seems to name an unknown peer passes, but not to an app that writes plaintext', async (t) => {
   const byName = Buffer.concat([Buffer.from('0181a6546172676574a4c0000201', 'hex'), Buffer.alloc(40)]);
   for (const ring of [undefined, STRANGER]) {
     const { pass } = scene({ stage: 'accept' }, { keyring: () => ring });
@@ -379,7 +379,7 @@ t.test("a member's question about one that died and left DNS is no reflection", 
   t.strictSame(rejected(reading()), { 'inbound native packet shield_reflection': 2 });
 });
 
-t.test('quarantine takes foreigners out of both directions, sealed or not, and nothing in observe', async (t) => {
+t.test('quarantine takes foreigners out of both directions, encrypted or not, and nothing in observe', async (t) => {
   const foreign = [{ name: 'stranger', address: '10.9.9.9', port: 7946 }];
   const set = createQuarantine({ ...NO_QUARANTINE_RULES, foreign });
   const alive = (name: string, last: number) =>
@@ -400,7 +400,7 @@ t.test('quarantine takes foreigners out of both directions, sealed or not, and n
         t,
         openSealedPacket(KEYS, out, NONE),
         { ok: true, value: { plain: left, version: 0, key: 1 } },
-        `${title}: sealed`,
+        `${title}: encrypted`,
       );
       const whole = seal('empty', own);
       t.strictSame(made.pass(whole, direction), Buffer.from(whole), `${title}: nothing to take out`);
@@ -420,7 +420,7 @@ t.test('quarantine takes foreigners out of both directions, sealed or not, and n
   t.strictSame(observing.pass(both, 'inbound'), Buffer.from(both));
 });
 
-t.test('the keys are asked for anew with each packet', async (t) => {
+t.test('the keys are asked for again with each packet', async (t) => {
   let ring = STRANGER;
   const made = scene({ stage: 'label' }, { keyring: () => ring });
   const packet = labelled(seal('label'));

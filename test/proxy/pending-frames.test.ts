@@ -62,7 +62,7 @@ function setting(over: Partial<PendingFramesOptions> = {}) {
 
 const address = (i: number) => `10.${i >> 16}.${(i >> 8) & 255}.${i & 255}`;
 
-t.test('frames of one stranger wait for one question, and go on in their order', async (t) => {
+t.test('frames of one unknown peer wait for one question, and go on in their order', async (t) => {
   const { pendingFrames, asked, decided, wait } = setting();
   for (const name of ['one', 'two', 'three']) t.equal(wait('10.0.0.1', name), true);
   t.strictSame(asked, [{ address: '10.0.0.1', reached: true, question: 1 }]);
@@ -111,7 +111,7 @@ t.test('datagrams that anybody may have sent do not keep a peer that was reached
   t.strictSame([wait('10.0.0.1'), wait('10.0.0.1', 'datagram', false)], [false, false], 'both rest');
 });
 
-t.test('after an answer a stranger rests: decided at once, and then asked about again', async (t) => {
+t.test('after an answer an unknown peer rests: decided at once, and then asked about again', async (t) => {
   const { pendingFrames, asked, wait, state } = setting();
   wait('10.0.0.1');
   pendingFrames.answered('10.0.0.1');
@@ -142,7 +142,7 @@ t.test('without an answer a frame is decided when its time is over, and its peer
   t.strictSame(decided, ['first', 'second', '10.0.0.1']);
 });
 
-t.test('what tells of the ring waits longer than what only a stranger sent', async (t) => {
+t.test('what tells of the ring waits longer than what an unknown peer sent', async (t) => {
   const { pendingFrames, decided, wait, state } = setting();
   const began = state.now;
   pendingFrames.wait({ address: '10.0.0.9', reached: true, mayHaveLeft: true }, 0, () => decided.push('table'));
@@ -162,7 +162,7 @@ t.test('nothing waits where asking cannot help', async (t) => {
   t.strictSame(asked, []);
 });
 
-t.test('with no time to wait, strangers are asked about all the same', async (t) => {
+t.test('with no time to wait, unknown peers are asked about all the same', async (t) => {
   const { asked, wait } = setting({ waitMs: 0 });
   t.equal(wait('10.0.0.1'), false);
   t.equal(wait('10.0.0.1'), false);
@@ -326,7 +326,7 @@ t.test('on the main thread a timer ends the waits, and stopping ends the timer',
   t.equal(times.length, 3);
 });
 
-// Frames of strangers on the portable paths: they wait for what is asked about their peer, untouched and uncounted, and are then decided
+// Frames of unknown peers on the portable paths: they wait for what is asked about their peer, untouched and uncounted, and are then decided
 
 const HEADER = encodeLabelHeader(OWN);
 
@@ -395,7 +395,7 @@ function offer({ context }: Scene, packet: Uint8Array, direction: Direction, sen
   pass(() => () => pass());
 }
 
-t.test('a packet of a stranger waits, unseen and uncounted, and passes once DNS names its sender', async (t) => {
+t.test('a packet of an unknown peer waits, unseen and uncounted, and passes once DNS names its sender', async (t) => {
   for (const direction of ['inbound', 'outbound'] as const) {
     const one = scene('label');
     const sent: string[] = [];
@@ -468,7 +468,7 @@ t.test('what is no question of identity is decided at once', async (t) => {
   });
 });
 
-t.test('observe: nothing waits, and the stranger is asked about', async (t) => {
+t.test('observe: nothing waits, and the unknown peer is asked about', async (t) => {
   const one = scene('observe');
   const sent: string[] = [];
   for (let i = 0; i < 3; i++) offer(one, GOSSIP, 'inbound', sent);
@@ -544,7 +544,7 @@ const CARRIERS: Readonly<Record<string, (mark: Mark) => Buffer>> = {
   dskit: (mark) => Buffer.concat([Buffer.of(2), marked(mark, MESSAGE)]),
 };
 
-t.test('a stream of a stranger waits before anything is dialled, in both directions', async (t) => {
+t.test('a stream of an unknown peer waits before anything is dialled, in both directions', async (t) => {
   for (const [carrier, bytesOf] of Object.entries(CARRIERS)) {
     for (const direction of ['inbound', 'outbound'] as const) {
       for (const named of [true, false]) {
@@ -670,7 +670,7 @@ t.test("Alertmanager's packets: a whole frame that waits has arrived in time", a
   );
 });
 
-// What leaves for a member that may have lost its address: news of the ring waits until the member was asked, pings and their answers do not.
+// What leaves for a member that may have lost its address: broadcasts wait until the member was asked, pings and their answers do not.
 
 const PING = Buffer.from(encodeFencePing({ seqNo: 1, node: 'them' }));
 const SUSPECT = Buffer.from(encodeMessage({ type: 'suspect', Incarnation: 1, Node: 'them', From: 'us' }));
@@ -719,7 +719,7 @@ function tenantScene(stage: Stage = 'enforce') {
 }
 
 t.test(
-  'a datagram with news waits until the member was asked; the next ones follow at once, for a while',
+  'a datagram with broadcasts waits until the member was asked; the next ones follow at once, for a while',
   async (t) => {
     const one = tenantScene();
     one.leave(GOSSIP);
@@ -753,7 +753,7 @@ t.test('what memberlist needs to know who lives never waits, whoever lives there
 });
 
 t.test(
-  'a request to ping another member is not sent to a new owner, who would put its news on that ping',
+  'a request to ping another member is not sent to a new owner, who would put its broadcasts on that ping',
   async (t) => {
     const one = tenantScene();
     const target = { Target: Uint8Array.of(10, 0, 0, 3), Port: 7946, Node: 'third', Nack: true };
@@ -771,24 +771,24 @@ t.test(
   },
 );
 
-t.test('a probe does not wait for a slow answer: it leaves without its news', async (t) => {
+t.test('a probe does not wait for a slow answer: it leaves without its broadcasts', async (t) => {
   const one = tenantScene();
   const withNews = Buffer.from(encodeCompound([PING, GOSSIP]));
-  const hasNews = () => one.sent.map((sent) => sent.includes(GOSSIP));
+  const hasBroadcasts = () => one.sent.map((sent) => sent.includes(GOSSIP));
   one.leave(withNews);
   one.leave(GOSSIP);
   t.strictSame(one.sent, []);
   one.pass(PROBE_WAIT_MS);
-  t.strictSame(hasNews(), [false]);
+  t.strictSame(hasBroadcasts(), [false]);
   one.leave(withNews);
-  t.strictSame(hasNews(), [false, false], 'the next one leaves at once');
+  t.strictSame(hasBroadcasts(), [false, false], 'the next one leaves at once');
   one.pass(5_000);
   t.strictSame([one.sent.length, one.asked.length], [2, 1], 'other news waits on, for the same question');
   one.answer();
-  t.strictSame([hasNews(), rejected(one.reading())], [[false, false, true], {}]);
+  t.strictSame([hasBroadcasts(), rejected(one.reading())], [[false, false, true], {}]);
 });
 
-t.test('news that cannot wait any longer does not leave without an answer', async (t) => {
+t.test('broadcasts that cannot wait any longer do not leave without an answer', async (t) => {
   const one = tenantScene();
   const dropped = () => one.reading().dropped.find(({ reason }) => reason === 'backlog_full')?.value;
   for (let i = 0; i <= WAITING_PER_PEER_MAX; i++) one.leave(GOSSIP);
@@ -820,7 +820,7 @@ t.test('a dskit probe does not wait for a slow answer', async (t) => {
   t.notOk(target.connections[0]?.received().includes(GOSSIP), 'without the news');
 });
 
-t.test("a member's farewell does not overtake its news", async (t) => {
+t.test("a member's leave message does not overtake its broadcasts", async (t) => {
   const one = tenantScene();
   const bye = Buffer.from(encodeMessage({ type: 'dead', Incarnation: 1, Node: 'us', From: 'us' }));
   one.leave(GOSSIP);
@@ -896,22 +896,25 @@ t.test('a ping on a connection is for whoever lives there', async (t) => {
   t.strictSame(one.asked, []);
 });
 
-t.test('a dskit packet: pings never wait, news does, and whoever has the address now gets pings alone', async (t) => {
-  const one = tenantScene();
-  const { target, fence } = await fenceTo(t, one, startRecorder(), { direction: 'outbound', transport: 'dskit' });
-  const send = async (...messages: Buffer[]) =>
-    sendAll(await dial(fence.port), [framed('dskit-packet', Buffer.from(encodeCompound(messages)))]);
-  const got = () => target.connections.map((each) => each.received());
-  await send(PING, SUSPECT);
-  await until('the ping', () => got().some((bytes) => bytes.includes('them')));
-  t.strictSame(one.asked, []);
-  await send(PING, GOSSIP);
-  await until('a question', () => one.asked.length === 1);
-  t.equal(got().length, 1, 'nobody is dialled before');
-  one.answer('127.0.0.1');
-  await until('what is left of it', () => got()[1]?.includes('them') === true);
-  t.notOk(got()[1]?.includes(GOSSIP), 'without the news');
-  await send(GOSSIP);
-  await until('a rejection', () => rejected(one.reading())['outbound dskit packet peer_changed'] === 1);
-  t.equal(got().length, 2);
-});
+t.test(
+  'a dskit packet: pings never wait, broadcasts do, and whoever has the address now gets pings alone',
+  async (t) => {
+    const one = tenantScene();
+    const { target, fence } = await fenceTo(t, one, startRecorder(), { direction: 'outbound', transport: 'dskit' });
+    const send = async (...messages: Buffer[]) =>
+      sendAll(await dial(fence.port), [framed('dskit-packet', Buffer.from(encodeCompound(messages)))]);
+    const got = () => target.connections.map((each) => each.received());
+    await send(PING, SUSPECT);
+    await until('the ping', () => got().some((bytes) => bytes.includes('them')));
+    t.strictSame(one.asked, []);
+    await send(PING, GOSSIP);
+    await until('a question', () => one.asked.length === 1);
+    t.equal(got().length, 1, 'nobody is dialled before');
+    one.answer('127.0.0.1');
+    await until('what is left of it', () => got()[1]?.includes('them') === true);
+    t.notOk(got()[1]?.includes(GOSSIP), 'without the news');
+    await send(GOSSIP);
+    await until('a rejection', () => rejected(one.reading())['outbound dskit packet peer_changed'] === 1);
+    t.equal(got().length, 2);
+  },
+);

@@ -211,7 +211,7 @@ t.test('without the shield nothing looks into a stream, and the header says enou
   t.strictSame(await after(marked('own', TABLE), blind()), ['own']);
 });
 
-t.test('sealed ones, opened with the keys to look into them', async (t) => {
+t.test('encrypted ones, decrypted with the keys to look into them', async (t) => {
   const keyed = () => withInside(makeContext({ stage: 'accept' }), { keyring: () => ONE_KEY });
   const stream = (plain: Buffer) => marked('own', Buffer.from(sealStream(ONE_KEY, plain, OWN, 1, 0)));
   t.strictSame(await after(stream(PROBE), keyed()), []);

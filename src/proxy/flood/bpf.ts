@@ -57,7 +57,7 @@ export class BpfProgram {
   readonly #labels = new Map<string, number>();
   #labelsMade = 0;
 
-  /** Makes up a label that nobody else uses. */
+  /** Creates a unique label. */
   newLabel(): string {
     return `${this.#labelsMade++}`;
   }
@@ -81,7 +81,7 @@ export class BpfProgram {
     this.#labels.set(label, this.#instructions.length);
   }
 
-  /** The program as the kernel reads it; the caller owns the buffer. Throws a RangeError for what no kernel takes. */
+  /** The program as the kernel reads it; the caller owns the buffer. Throws a RangeError for a program that every kernel would refuse. */
   encode(): Buffer {
     if (this.#instructions.length > INSTRUCTIONS_MAX)
       throw new RangeError(`a filter of ${this.#instructions.length} instructions`);
@@ -102,7 +102,8 @@ export class BpfProgram {
 
   #distance(from: number, label: string | undefined): number {
     const to = label === undefined ? from + 1 : this.#labels.get(label);
-    if (to === undefined || to <= from || to >= this.#instructions.length) throw new RangeError(`no way to ${label}`);
+    if (to === undefined || to <= from || to >= this.#instructions.length)
+      throw new RangeError(`cannot jump to ${label}`);
     return to - from - 1;
   }
 
@@ -123,7 +124,7 @@ const DROPS_AT = 32;
 export type FilterCalls = Pick<Syscalls, 'setBytes' | 'getBytes' | 'address'>;
 
 /**
- * Gives the socket `program` for a filter, in place of another; needs no right. Returns the errno of a refusal (ENOMEM:
+ * Attaches `program` as the socket's filter, replacing any other. This needs no capability. Returns the errno of a refusal (ENOMEM:
  * net.core.optmem_max is too small).
  */
 export function attachFilter(calls: FilterCalls, fd: number, program: Buffer): string | undefined {
@@ -134,7 +135,7 @@ export function attachFilter(calls: FilterCalls, fd: number, program: Buffer): s
   return errnoOf(() => calls.setBytes(fd, SOL_SOCKET, SO_ATTACH_FILTER, place));
 }
 
-/** Takes the socket's filter away. Returns the errno of a refusal (ENOENT: there was none). */
+/** Detaches the socket's filter. Returns the errno of a refusal (ENOENT: there was none). */
 export function detachFilter(calls: FilterCalls, fd: number): string | undefined {
   return errnoOf(() => calls.setBytes(fd, SOL_SOCKET, SO_DETACH_FILTER, Buffer.alloc(4)));
 }

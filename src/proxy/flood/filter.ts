@@ -11,12 +11,13 @@ import { BPF, BpfProgram, INTERFACE_INDEX, NETWORK_AT, RANDOM } from './bpf.ts';
 import { IPV4_SOURCE, IPV6_SOURCE } from './interpreter.ts';
 
 /**
- * Single addresses of each family that a filter can name. So many fit beside the longest label, even where net.core.optmem_max is 20 KiB.
+ * The most single addresses of each family that a filter can list. This many fit beside the longest label, even where net.core.optmem_max
+ * is 20 KiB.
  */
 export const BLOCKED_MAX = { 4: 256, 6: 64 } as const;
 /** Networks that a filter can let in. */
 export const NETWORKS_MAX = 64;
-/** A sample of all that could be dropped. */
+/** The sample rate at which every packet that could be dropped is let in. */
 export const SAMPLE_MAX = 1_000;
 
 /** What a filter returns: how many bytes of the packet are kept. */
@@ -24,7 +25,7 @@ const LET_IN = 0xffff_ffff;
 const DROP = 0;
 /** LOOPBACK_IFINDEX: the same in every network namespace. */
 const LOOPBACK = 1;
-/** So few addresses are compared one after the other at the end of a binary search. */
+/** A binary search ends with a linear comparison once only this many addresses are left. */
 const LEAF = 4;
 
 /** `address` has 16 bytes and `prefix` counts of 128 bits, so an IPv4 network has at least 96. */
@@ -36,14 +37,14 @@ export interface Network {
 /** Which unlabelled packets may be dropped. */
 export type UnlabelledFilter =
   | { readonly kind: 'none' }
-  /** All: the stage takes none. */
+  /** All of them, because the stage accepts no unlabelled packet. */
   | { readonly kind: 'all' }
   /** Those from these addresses (16 bytes each). Addresses beyond BLOCKED_MAX are left out. */
   | { readonly kind: 'from'; readonly sources: readonly Uint8Array[] }
   /** Those from outside of these networks, at most NETWORKS_MAX, and of these addresses, which must fit (`fitsFilter`). */
   | { readonly kind: 'outside'; readonly networks: readonly Network[]; readonly addresses: readonly Uint8Array[] };
 
-/** Whether a filter can name all of these addresses. */
+/** Whether a filter can list all of these addresses. */
 export function fitsFilter(addresses: readonly Uint8Array[]): boolean {
   const ipv4 = addresses.filter((address) => isV4Mapped(address)).length;
   return ipv4 <= BLOCKED_MAX[4] && addresses.length - ipv4 <= BLOCKED_MAX[6];
@@ -169,7 +170,7 @@ function keysOf(sources: readonly Uint8Array[], family: 4 | 6): Key[] {
 /** Where a filter finds the last word of the source address. */
 const LAST_WORD = { 4: IPV4_SOURCE, 6: IPV6_SOURCE + 12 } as const;
 
-/** What becomes of a packet whose address a search finds. One whose address it does not find meets the opposite. */
+/** What happens to a packet whose address a search finds. A packet whose address is not found gets the opposite verdict. */
 type Verdict = 'drop' | 'let in';
 
 function addVerdict(program: BpfProgram, verdict: Verdict): void {

@@ -15,17 +15,18 @@ import { wordsOf } from './interpreter.ts';
 import { udpOverflows } from './kernel-drops.ts';
 import { FloodMeter, FloodSources } from './meter.ts';
 
-/** Between looks at the rate while packets are rejected, ms. */
+/** The interval between checks of the rate while packets are being rejected, in ms. */
 export const LOOK_MS = 100;
 /**
- * A burst is as many rejections as the limit allows in BURST_MS, and at least BURST_MIN. The guard meets it at once. Until the next look a flood would
- * fill the receive buffer, and code that has hardly run yet would need a second to judge all that the own cluster's packets wait behind.
+ * A burst is as many rejections as the limit allows in BURST_MS, and at least BURST_MIN. The guard reacts to a burst at once. By the next
+ * regular check a flood would have filled the receive buffer, and code that is not yet optimised would need a second to judge the backlog
+ * in front of the own cluster's packets.
  */
 export const BURST_MS = 20;
 export const BURST_MIN = 100;
 /**
- * Between looks while nothing is rejected, and between reads of the kernel's drop counts while no filter is attached (a
- * system call a socket), ms.
+ * The interval between checks while nothing is rejected, in ms. It is also the interval between reads of the kernel's drop counts while no
+ * filter is attached, which cost one system call per socket.
  */
 const CALM_LOOK_MS = 1_000;
 /** The list of addresses to block changes at most this often, ms, unless a burst gets past the filter. */
@@ -38,7 +39,7 @@ const SAMPLE_PER_THOUSAND = 1;
 
 /** The frames that a filter sees. */
 const HERE = { direction: 'inbound', transport: 'native', kind: 'packet' } as const;
-const NEW_FILTER_REFUSED = 'the kernel does not take its new filter';
+const NEW_FILTER_REFUSED = 'the kernel refused the updated socket filter';
 /** The kernel counts drops modulo this. */
 const COUNT_MODULUS = 2 ** 32;
 
@@ -49,7 +50,7 @@ interface FloodGuardOptions {
   now(): number;
   readonly label: Uint8Array;
   readonly rules: FenceRules;
-  /** Rejected packets a second that make a flood; 0: nothing does. */
+  /** The rate of rejected packets per second that counts as a flood; 0 disables the guard. */
   readonly packetsPerSecond: number;
   /** Whether what comes in by the loopback interface is from the app itself, as in transparent mode. */
   readonly loopbackPasses: boolean;
@@ -69,30 +70,28 @@ export class FloodGuard {
   readonly #sources = new FloodSources();
   readonly #meter: FloodMeter;
   #rules: FenceRules;
-  /** Each with its drop count of the last look. */
+  /** The watched sockets, each with its drop count at the last check. */
   #sockets: { readonly fd: number; drops: number }[] = [];
-  /** By descriptor: the filter of a socket whose queue may still hold what arrived before it. */
+  /** By descriptor: the filter of each socket whose queue may still hold datagrams that arrived before the filter was attached. */
   readonly #backlogFilters = new Map<number, Uint32Array>();
   readonly #burstPackets: number;
   /**
-   * When the rejections began that may become a burst, and the count before them. A timer ends that, and no clock: timers fire between reads, so a
+   * A possible burst: when its rejections began, and the count before them. A timer ends it, not the clock. Timers fire between reads, so a
    * thread that is short of CPU sees a burst too, however slowly it reads.
    */
   #burst: { readonly fromMs: number; readonly before: number; readonly timer: Timer } | undefined;
   #timer: Timer | undefined;
-  /**
-   * Nothing was rejected lately, so looks are rare until something is: a hundred fences at rest cost a tenth that way.
-   */
+  /** Nothing was rejected lately, so checks are rare until something is. That cuts the cost of a hundred idle fences to a tenth. */
   #calm = false;
   /** Whether the sockets have a filter. */
   #attached = false;
   #attachedAtMs = 0;
-  /** The namespace's count of overflows at the last look. */
+  /** The namespace's count of overflows at the last check. */
   #overflows = 0;
   /** Packets that the sockets lost while they had a filter. */
   #dropped = 0;
   #countedAtMs = 0;
-  /** Why the kernel refused the last filter. Under a flood it is asked at every look; a refusal is reported once. */
+  /** Why the kernel refused the last filter. Under a flood attaching is retried at every check, but a refusal is reported only once. */
   #refusal: string | undefined;
 
   constructor(options: FloodGuardOptions) {
@@ -103,9 +102,7 @@ export class FloodGuard {
     this.#meter = new FloodMeter(options.packetsPerSecond, options.now(), this.#foreignPackets());
   }
 
-  /**
-   * Watches these descriptors too, until `stop`. Their sockets are new, or have lost nothing that is to be counted.
-   */
+  /** Adds these descriptors to the watched ones, until `stop`. Drops that their sockets had before are not counted. */
   watch(sockets: readonly number[]): void {
     // Where the kernel does not count drops, the end of a flood could not be seen.
     const more = sockets.flatMap((fd) => {
@@ -116,7 +113,7 @@ export class FloodGuard {
     const isFirst = this.#sockets.length === 0;
     this.#sockets.push(...more);
     if (isFirst) this.#wait(true);
-    else if (this.#attached) this.#renew('the kernel does not take its filter on a new socket');
+    else if (this.#attached) this.#renew('the kernel refused the filter on a new socket');
   }
 
   /** To be called for every rejection of this thread. */
@@ -134,8 +131,9 @@ export class FloodGuard {
   }
 
   /**
-   * The filter that the datagrams which were just read from `fd` may have missed, because they were queued before it; undefined: they passed it, or
-   * there is none. The caller runs it (interpreter.ts), which costs far less than judging them. `wereLast`: they emptied the queue.
+   * Returns the filter that the datagrams just read from `fd` may have missed, because they were queued before it was attached. Returns
+   * undefined if they passed it, or there is none. The caller runs the filter (interpreter.ts), which costs far less than judging them.
+   * `wereLast` says that this read emptied the queue.
    */
   backlogFilter(fd: number, wereLast: boolean): Uint32Array | undefined {
     const filter = this.#backlogFilters.get(fd);
@@ -152,7 +150,7 @@ export class FloodGuard {
   /** Replaces the filter before it returns: from then on nothing is dropped that the new rules would pass. */
   takeRules(rules: FenceRules): void {
     this.#rules = rules;
-    if (this.#meter.active) this.#renew('the new rules reject nothing by its label');
+    if (this.#meter.active) this.#renew('the new rules reject no packet because of its label');
   }
 
   /** Counts the last drops. To be called before the sockets are closed. */
@@ -172,7 +170,7 @@ export class FloodGuard {
 
   #watchBurst(atMs: number): void {
     const rejected = this.#rejected();
-    // The rejection at hand is counted already.
+    // The current rejection is counted already.
     this.#burst ??= {
       fromMs: atMs,
       before: rejected - 1,
@@ -210,7 +208,7 @@ export class FloodGuard {
     this.#wait(!this.#meter.active && this.#meter.perSecond === 0);
   }
 
-  /** Replaces the filter; where there can be none, the guard goes off because of `why`. */
+  /** Replaces the filter. If no filter can be attached, the guard turns off and reports `why`. */
   #renew(why: string): void {
     if (this.#attach()) return;
     this.#meter.end();
@@ -234,8 +232,8 @@ export class FloodGuard {
   }
 
   /**
-   * Gives every socket a filter for the rules and sources of now. False: nothing may be dropped, or the kernel refused;
-   * then no socket has one.
+   * Attaches a filter for the current rules and sources to every socket. Returns false if nothing may be dropped, or the kernel refused.
+   * Then no socket has a filter.
    */
   #attach(): boolean {
     const unlabelled = droppable(this.#rules, this.#sources.list(), this.#sources.isScattered);
@@ -257,7 +255,7 @@ export class FloodGuard {
       this.#backlogFilters.set(fd, wordsOf(program));
       if (refused === undefined) continue;
       this.#detach();
-      const message = `the kernel takes no filter: ${refused}`;
+      const message = `the kernel refused the flood guard's socket filter: ${refused}`;
       if (refused !== this.#refusal) this.#options.onFault({ code: 'flood_filter', message });
       this.#refusal = refused;
       return false;
@@ -278,14 +276,12 @@ export class FloodGuard {
   #detach(): void {
     for (const { fd } of this.#sockets) detachFilter(this.#options.calls, fd);
     this.#backlogFilters.clear();
-    // Only now: what the filter dropped to the last must count as its own.
+    // Count before `#attached` is cleared, so that the filter's last drops are attributed to it.
     this.#countDrops();
     this.#attached = false;
   }
 
-  /**
-   * Counts what the sockets lost. While they have a filter, it dropped whatever was not lost to a full receive buffer.
-   */
+  /** Counts the sockets' drops. While they have a filter, every drop that a full receive buffer does not explain is the filter's. */
   #countDrops(): void {
     const { calls, counters } = this.#options;
     this.#countedAtMs = this.#options.now();
@@ -322,7 +318,7 @@ export class FloodGuard {
   }
 }
 
-/** Why the fence rejects what a filter can drop. Whatever it rejects for another reason has the own label. */
+/** The reasons for which the fence rejects packets that a filter can drop. A packet that is rejected for another reason has the own label. */
 const DROPPABLE_REASONS = [
   'label_empty',
   'label_truncated',
@@ -334,8 +330,8 @@ const DROPPABLE_REASONS = [
 ] as const satisfies readonly RejectReason[];
 
 /**
- * Which unlabelled packets the kernel may drop beside those with a foreign label; undefined: it may drop nothing. Never
- * more than `decide` rejects, whoever the peer turns out to be. `flooders`: the addresses that send most. `isScattered`:
+ * Returns which unlabelled packets the kernel may drop, besides those with a foreign label, or undefined if it may drop nothing. That is
+ * never more than `decide` rejects, whoever the peer turns out to be. `flooders` are the addresses that send most. `isScattered` says that
  * blocking those does not stop the flood.
  */
 export function droppable(
@@ -348,8 +344,9 @@ export function droppable(
   if (starting || policy.stage === 'observe') return undefined;
   if (policy.stage === 'enforce') return { kind: 'all' };
   const { cidrs, byDns, dns } = admission;
-  // DNS may still name a stranger, so strangers' packets wait for it, and only those who flood are kept out. But a scattered flood uses up the
-  // questions about strangers (pending-frames.ts), so their packets would be rejected without waiting.
+  // DNS may yet list an unknown peer, so its packets wait for a look-up, and only the addresses that flood are blocked.
+  // But a scattered flood uses up the look-ups for unknown peers (pending-frames.ts), so their packets would be
+  // rejected without waiting anyway.
   if ((byDns ? isScattered : cidrs.length > 0) && cidrs.length <= NETWORKS_MAX) {
     const networks = cidrs.flatMap(({ address, prefix }) => networkOf(address, prefix) ?? []);
     const addresses = byDns ? dns.flatMap((address) => parseAddress(address) ?? []) : [];

@@ -20,7 +20,7 @@ export interface ReceivedDatagram {
 export const IPV4_SOURCE = NETWORK_AT + 12;
 export const IPV6_SOURCE = NETWORK_AT + 8;
 
-/** What a load beyond the packet gives. It ends the program, and the packet is dropped. */
+/** The result of a load beyond the packet. It ends the program, and the packet is dropped. */
 const BEYOND = -1;
 
 /** A program as two words for each instruction: code and jumps, then the operand. They are faster to read than its bytes. */

@@ -48,14 +48,14 @@ interface Watched extends TableKey {
   counted: number;
 }
 
-/** The sockets of every fence: each table has them all, so it is read once. */
+/** The watched sockets of all fences. A table in /proc lists them all, so it is read only once. */
 const watches = new Set<Watched>();
 let timer: NodeJS.Timeout | undefined;
 let reading = false;
 
 /**
- * Counts the drops of the unconnected socket that is bound to `at`, every few seconds; the result ends that. The socket
- * is new and has lost nothing.
+ * Counts the drops of the unconnected socket that is bound to `at`, every few seconds. Returns a function that stops the counting. The
+ * socket must be new, without any drops yet.
  */
 export function watchKernelDrops(at: Endpoint, counters: Pick<Counters, 'dropped'>): () => void {
   const key = tableKey(at);
@@ -74,7 +74,7 @@ export function watchKernelDrops(at: Endpoint, counters: Pick<Counters, 'dropped
 async function readTables(): Promise<void> {
   if (reading || process.platform !== 'linux') return;
   reading = true;
-  // Sockets that are new meanwhile may not be in the tables.
+  // A socket that is added during the read may not be in the tables.
   const asked = [...watches];
   const families = new Set(asked.map(({ family }) => family));
   const tables = new Map<4 | 6, string>();

@@ -26,17 +26,14 @@ export interface ListenGuard {
   stop(): void;
 }
 
-/**
- * Without `flood`, or with a limit of 0, drops are only counted. So they are where koffi is missing, which is reported
- * as a fault.
- */
+/** Without `flood`, or with a limit of 0, drops are only counted. The same happens when koffi is missing, which is reported as a fault. */
 export async function createListenGuard(context: FenceContext, flood?: FloodOptions): Promise<ListenGuard> {
   if (flood === undefined || flood.packetsPerSecond === 0) return countingGuard(context);
   try {
     return filteringGuard(context, flood, await loadSyscalls());
   } catch (error) {
     if (!(error instanceof StartError)) throw error;
-    const message = `there is no flood guard, so a flood costs the fence more: ${error.message}`;
+    const message = `there is no flood guard, so a flood costs the fence more CPU: ${error.message}`;
     context.onFault({ code: 'flood_guard_missing', message });
     return countingGuard(context);
   }
@@ -88,8 +85,8 @@ function countingGuard({ counters }: FenceContext): ListenGuard {
 }
 
 /**
- * The descriptor of a bound socket, or none. node does not tell it, so it is found by the socket's address among all of
- * this process.
+ * Returns the descriptor of a bound socket, or nothing. Node.js does not expose it, so this searches the descriptors of the process for the
+ * socket's address.
  */
 function descriptorsOf(calls: Syscalls, socket: UdpSocket): number[] {
   const { address, port } = socket.address();

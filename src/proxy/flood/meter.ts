@@ -1,16 +1,16 @@
 /** When a flood of foreign packets is on, and which addresses it comes from. Pure: the clock is an argument. */
 
-/** A rate over less time says nothing, ms. */
+/** The shortest interval over which a rate is meaningful, in ms. */
 const LOOK_MIN_MS = 50;
-/** How long the rate must stay low before a flood is over, at first and at most, ms. */
+/** How long the rate must stay low before a flood is over, at first and at most, in ms. */
 export const QUIET_MS = 5_000;
 export const QUIET_MAX_MS = 60_000;
-/** A flood that begins so soon after the last one is taken for the same attacker's, ms. */
+/** A flood that begins this soon after the last one, in ms, is assumed to be the same attack. */
 const SOON_MS = 60_000;
 
 /**
- * Whether a flood is on, with hysteresis: it begins at a rate, and is over once the rate has stayed below half of that
- * for a while. The while doubles each time a flood comes back soon.
+ * Whether a flood is on, with hysteresis: it begins at a rate, and is over once the rate has stayed below half of that for a quiet period.
+ * That period doubles each time a flood comes back soon.
  */
 export class FloodMeter {
   readonly #onPerSecond: number;
@@ -23,7 +23,7 @@ export class FloodMeter {
   #highAtMs = 0;
   #endedAtMs = Number.NEGATIVE_INFINITY;
 
-  /** `onPerSecond`: packets a second that make a flood; 0: nothing does. `total`: foreign packets so far. */
+  /** `onPerSecond` is the packet rate that counts as a flood; 0 disables the meter. `total` is the number of foreign packets so far. */
   constructor(onPerSecond: number, nowMs: number, total: number) {
     this.#onPerSecond = onPerSecond;
     this.#lookedAtMs = nowMs;
@@ -34,18 +34,18 @@ export class FloodMeter {
     return this.#active;
   }
 
-  /** Foreign packets a second, as of the last look. */
+  /** Foreign packets a second, as of the last check. */
   get perSecond(): number {
     return this.#perSecond;
   }
 
-  /** Begins a flood without waiting for a look. `total`: foreign packets so far. */
+  /** Begins a flood without waiting for the next check. `total`: foreign packets so far. */
   beginNow(nowMs: number, total: number): void {
     this.#measure(nowMs, total);
     this.#begin(nowMs);
   }
 
-  /** `total`: foreign packets so far. True when a flood has begun or ended. */
+  /** Checks the rate, given the `total` of foreign packets so far. Returns true when a flood has begun or ended. */
   look(nowMs: number, total: number): boolean {
     if (nowMs - this.#lookedAtMs < LOOK_MIN_MS || this.#onPerSecond <= 0) return false;
     this.#measure(nowMs, total);
@@ -57,7 +57,7 @@ export class FloodMeter {
     return true;
   }
 
-  /** Nothing came until `nowMs`: the next rate is taken from then on. */
+  /** Records that no foreign packet came until `nowMs`, so the next rate is measured from then on. */
   rested(nowMs: number): void {
     this.#lookedAtMs = nowMs;
   }
@@ -91,19 +91,19 @@ const LISTED_MAX = 512;
 /** Rejections within a window that put an address on the list. */
 export const LISTED_REJECTIONS = 50;
 export const WINDOW_MS = 1_000;
-/** A list cannot stop a flood in which one window has so many addresses, or so many rejections of addresses that are not on the list. */
+/** A flood is scattered, and a list cannot stop it, when one window has this many addresses, or this many rejections of unlisted addresses. */
 export const SCATTERED_ADDRESSES = 25;
 export const SCATTERED_REJECTIONS = 200;
 /**
- * An address leaves the list when nothing of it was rejected for so long, ms. While there is a filter only a sample of
- * its packets is seen.
+ * An address leaves the list when none of its packets was rejected for this long, in ms. While a filter is attached, only a sample of its
+ * packets is seen.
  */
 export const FORGIVEN_MS = 10_000;
 
 /** The addresses whose unlabelled packets are rejected so often that the kernel should drop them. */
 export class FloodSources {
   readonly #counts = new Map<string, number>();
-  /** When something of a listed address was last rejected. */
+  /** When each listed address last had a packet rejected. */
   readonly #listed = new Map<string, number>();
   #windowFromMs = Number.NEGATIVE_INFINITY;
   #changed = false;
@@ -150,7 +150,7 @@ export class FloodSources {
     return this.#isScattered;
   }
 
-  /** A flood begins: what was known of the last one's spread does not count. */
+  /** Call when a flood begins. It forgets whether the last flood was scattered. */
   begin(nowMs: number): void {
     this.#isScattered = nowMs - this.#windowFromMs < WINDOW_MS && this.#areMany();
     this.refresh(nowMs);

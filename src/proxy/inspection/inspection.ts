@@ -1,8 +1,8 @@
 /**
- * Inspection: reading below the label after a frame was forwarded or rejected, so nothing that is forwarded waits for
- * it. Whatever thread forwards copies frames into its inspection queues (queue.ts); the main thread reads them when it
- * has time (scheduler.ts). Packets and streams, passed and rejected, have a queue each, so that a flood of foreign
- * frames cannot hide what the own members say, nor the other way round.
+ * Inspection: reading the payload of a frame after it was forwarded or rejected, so nothing that is forwarded waits for it. Whatever thread
+ * forwards copies frames into its inspection queues (queue.ts); the main thread reads them when it has time (scheduler.ts). Packets and
+ * streams, passed and rejected, have a queue each, so that a flood of foreign frames cannot hide what the own members say, nor the other
+ * way round.
  */
 import { UDP_PAYLOAD_MAX_BYTES } from '../../protocol/limits.ts';
 import type { InspectionQueues, PayloadAccess } from '../engine.ts';
@@ -18,8 +18,8 @@ import {
 import type { InspectionScheduler } from './scheduler.ts';
 
 /**
- * More than a second of a busy member's packets. Older ones would be worth less, and a hundred fences that each hear
- * more than they can inspect fill all of it.
+ * Holds more than a second of a busy member's packets. Older packets would be of less use, and a hundred fences that each receive more than
+ * they can inspect fill their queues completely.
  */
 const PACKET_QUEUE_BYTES = 256 * 1024;
 /**
@@ -33,8 +33,8 @@ const REJECTED_STREAM_QUEUE_BYTES = 1024 * 1024;
 export const INSPECTED_REJECTED_MAX = 64;
 
 /**
- * Passed packets that may wait until the reader comes by itself. The rest of the queue is for what arrives until it can
- * come when called.
+ * The bytes of passed packets that may wait for the reader's regular run. Beyond that the reader is woken, and the rest of the queue holds
+ * what arrives until it runs.
  */
 const PATIENT_BYTES = (PACKET_QUEUE_BYTES / 8) * 3;
 
@@ -50,8 +50,8 @@ export function createInspectionQueues(): InspectionQueues {
 
 interface InspectionWriter extends Pick<PayloadAccess, 'room' | 'packet' | 'stream'> {
   /**
-   * Whether the reader should come soon: for streams, whose rest is not written once the reader has enough, for
-   * rejected frames, and for so many packets that they could fill their queue before the reader comes by itself.
+   * Whether the reader should be woken. That is so for streams, whose rest need not be written once the reader has enough, for rejected
+   * frames, and when packets could fill their queue before the reader's regular run.
    */
   isUrgent(): boolean;
 }
@@ -90,14 +90,14 @@ interface InspectionOptions {
   /** The clock of the sources. */
   now(): number;
   readonly inspector: Inspector;
-  /** What the engine's thread writes into; the main thread has queues of its own. */
+  /** The queues that the engine's thread writes into. The main thread has queues of its own. */
   readonly threadQueues: InspectionQueues;
 }
 
 interface Inspection extends Pick<PayloadAccess, 'room' | 'packet' | 'stream'> {
-  /** What was left out since the start. */
+  /** How many frames were skipped since the start. */
   skipped(): InspectionSkipped;
-  /** Ends it; what waits is thrown away. */
+  /** Stops the inspection and discards the queued frames. */
   stop(): void;
 }
 

@@ -1,13 +1,13 @@
 /**
- * A bounded queue of what waits to be inspected: a queue of bytes in shared memory, with one writer and one reader, each
- * in any thread. The writer never waits. What finds no room is left out and counted: it was forwarded before, so only
- * knowledge is lost. A stream is read up to where the first of its bytes found no room, and then ends as incomplete.
+ * A bounded queue of what waits to be inspected: a queue of bytes in shared memory, with one writer and one reader, each in any thread. The
+ * writer never waits. A frame that finds no room is skipped and counted. It was forwarded before, so only information is lost. A stream is
+ * read up to where the first of its bytes found no room, and then ends as incomplete.
  *
- * Layout, in 32-bit words: bytes written and bytes taken (both wrap at 2^32), a count for each of
- * INSPECTION_SKIP_REASONS, where the records begin (ORIGIN), unused words up to SLOTS_AT, a slot for each open stream
- * (FREE, OPEN or SATISFIED). Then the records, each at a multiple of 16: its size, its type with the stream's slot above the lowest byte, the length of its
- * payload, ms since its stream was opened; then a FrameSource (PACKET and STREAM_OPENED) and the payload. A record that
- * would cross the end starts at the beginning, and WRAP stands in its place.
+ * Layout, in 32-bit words: bytes written and bytes taken (both wrap at 2^32), a count for each of INSPECTION_SKIP_REASONS, where the
+ * records begin (ORIGIN), unused words up to SLOTS_AT, a slot for each open stream (FREE, OPEN or SATISFIED). Then the records, each at a
+ * multiple of 16: its size, its type with the stream's slot above the lowest byte, the length of its payload, ms since its stream was
+ * opened; then a FrameSource (PACKET and STREAM_OPENED) and the payload. A record that would cross the end starts at the beginning, and
+ * WRAP stands in its place.
  */
 import type { FrameSource } from '../../gossip/gossip.ts';
 import type { StreamTap } from '../engine.ts';
@@ -21,7 +21,7 @@ export const INSPECTION_SKIP_REASONS = ['queue_full', 'frame_too_large', 'stream
 type InspectionSkipReason = (typeof INSPECTION_SKIP_REASONS)[number];
 export type InspectionSkipped = Readonly<Record<InspectionSkipReason, number>>;
 
-/** What reads frames. Never throws, and may keep the bytes that it is given. */
+/** Reads frames. Never throws, and may keep the bytes that it is given. */
 export interface Inspector {
   packet(source: FrameSource, bytes: Uint8Array): void;
   /** Called when the first bytes of a stream are read. */
@@ -31,7 +31,8 @@ export interface Inspector {
 /** Reads one direction of a stream to its end. */
 interface StreamInspector {
   /**
-   * The next bytes, and when they passed: frames are read in another order. False: nothing that follows is of interest.
+   * Takes the next bytes, and the time at which they passed, because frames are not read in their order of arrival. Returns false when the
+   * rest is of no interest.
    */
   push(chunk: Uint8Array, atMs: number): boolean;
   end(complete: boolean): void;
@@ -44,7 +45,10 @@ const QUEUE_FULL = 2;
 const FRAME_TOO_LARGE = 3;
 const STREAMS_LIMIT = 4;
 const STREAM_CUT_SHORT = 5;
-/** How many bytes were written when the record at the beginning was. It changes only while nothing waits, so the reader sees it stand still. */
+/**
+ * The value of WRITTEN that corresponds to the start of the memory. It changes only while the queue is empty, so it never changes under the
+ * reader.
+ */
 const ORIGIN = 6;
 const SLOTS_AT = 16;
 /** Directions of streams that are inspected at once; memberlist itself takes at most 128 push/pulls. */
@@ -68,17 +72,11 @@ const WRAP = 0xffff_ffff;
 const AGE_MAX_MS = 0xffff_ffff;
 /** Longer chunks of a stream become several records, because a record is inspected in one go. */
 const CHUNK_MAX_BYTES = 16 * 1024;
-/**
- * The writer of an empty queue goes back to its beginning once it has come so far, so that a queue that is seldom full
- * uses little memory.
- */
+/** The writer of an empty queue goes back to its beginning once it has written this much, so that a queue that is seldom full uses little memory. */
 const RESTART_BYTES = 4 * 1024;
 /** Up to this length, copying byte by byte is cheaper than making a view and calling `set`. */
 const SMALL_BYTES = 512;
-/**
- * The part of the streams that one peer may have open, so that a peer that keeps its streams open cannot hide what
- * others say.
- */
+/** The share of the stream slots that one peer may use, so that a peer that keeps its streams open cannot hide what others say. */
 const PEER_PART = 1 / 4;
 
 const sizeOf = (contentBytes: number): number => (RECORD_BYTES + contentBytes + RECORD_BYTES - 1) & -RECORD_BYTES;
@@ -102,9 +100,9 @@ function viewsOf(buffer: ArrayBufferLike) {
     capacity,
     words,
     records: Buffer.from(buffer, HEAD_BYTES),
-    /** The records again, for the words of their heads. */
+    /** The same memory as 32-bit words, for the record headers. */
     heads: new Uint32Array(buffer, HEAD_BYTES),
-    /** Where the record is that begins after so many bytes. */
+    /** Converts a position, counted in bytes written, to an offset in `records`. */
     place: (position: number): number => (position - (words[ORIGIN] ?? 0)) & (capacity - 1),
   };
 }
@@ -138,7 +136,7 @@ export function createQueueWriter(buffer: ArrayBufferLike, options: QueueWriterO
   };
   const waitingBytes = (): number => ((words[WRITTEN] ?? 0) - Atomics.load(words, TAKEN)) >>> 0;
 
-  /** How many bytes stay unused before a record of `size`; -1: it has no room. */
+  /** Returns how many bytes must stay unused before a record of `size`, or -1 if it has no room. */
   const gapFor = (size: number): number => {
     const used = waitingBytes();
     const written = words[WRITTEN] ?? 0;
@@ -177,7 +175,7 @@ export function createQueueWriter(buffer: ArrayBufferLike, options: QueueWriterO
     onWritten?.();
   };
 
-  /** A slot for a stream of `peer`; -1: all are taken, or the peer has its part. */
+  /** Returns a free slot for a stream of `peer`, or -1 if all are taken or the peer has used its share. */
   const slotFor = (peer: string): number => {
     let free = -1;
     let ofPeer = 0;
@@ -224,9 +222,9 @@ export function createQueueWriter(buffer: ArrayBufferLike, options: QueueWriterO
 
   return {
     waitingBytes,
-    /** Whether a packet of `bytes` has room, however long its source is; counted when not. */
+    /** Whether a packet of `bytes` has room, however long its source is; if not, that is counted. */
     room: (bytes: number): boolean => gapForPacket(sizeOf(SOURCE_MAX_BYTES + bytes)) >= 0,
-    /** Copies the bytes of `memory` from `at` to `end`. False when they have no room, counted. */
+    /** Copies the bytes of `memory` from `at` to `end`. Returns false, and counts that, when they have no room. */
     packet(source: FrameSource, memory: Uint8Array, at: number, end: number): boolean {
       const size = sizeOf(sourceBytes(source) + end - at);
       const gap = gapForPacket(size);
@@ -235,7 +233,7 @@ export function createQueueWriter(buffer: ArrayBufferLike, options: QueueWriterO
       finish();
       return true;
     },
-    /** Opens one direction of a stream; undefined when it has no slot or no room, counted. */
+    /** Opens one direction of a stream. Returns undefined, and counts that, when it has no slot or no room. */
     stream(source: FrameSource): StreamTap | undefined {
       const slot = slotFor(source.peer.address);
       if (slot < 0) {
@@ -301,7 +299,7 @@ export function createQueueReader(buffer: ArrayBufferLike, inspector: Inspector)
   };
 
   return {
-    /** Whether something waits. Asked of every queue all the time, so it is a plain read, which may be late. */
+    /** Whether the queue has a record. Every queue is polled all the time, so this is a plain read, which may be stale. */
     waiting: (): boolean => words[WRITTEN] !== words[TAKEN],
     /** Inspects the next packet, chunk or end of a stream. Returns its length; undefined: nothing waits. */
     inspectNext(): number | undefined {
@@ -315,7 +313,7 @@ export function createQueueReader(buffer: ArrayBufferLike, inspector: Inspector)
       }
       return bytes;
     },
-    /** What its writer left out since the start. */
+    /** How many frames the writer has skipped for `reason` since the start. */
     skipped: (reason: InspectionSkipReason): number =>
       Atomics.load(words, QUEUE_FULL + INSPECTION_SKIP_REASONS.indexOf(reason)) >>> 0,
   };

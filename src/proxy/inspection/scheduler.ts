@@ -1,41 +1,40 @@
 /**
- * When frames are inspected: a few milliseconds at a time, so that forwarding in the same thread keeps its pace. One
- * scheduler serves every fence of the process. It may use a share of the thread's time, small under load and larger
- * while the thread is idle; what a frame takes beyond that is saved before the next. The queues take turns (deficit
- * round robin), so a flood in one keeps no other waiting.
+ * Schedules inspection: a few milliseconds at a time, so that forwarding in the same thread keeps its pace. One scheduler serves every
+ * fence of the process. It may use a share of the thread's time, small under load and larger while the thread is idle; if a frame takes
+ * longer, the next one waits until that time is made up. The queues take turns (deficit round robin), so a flood in one keeps no other
+ * waiting.
  */
 
-/** The share of the time that the process runs, whatever else it does. */
+/** The share of the process's CPU time that inspection may always use. */
 export const BUSY_SHARE = 0.04;
 /**
- * The share of the time beyond IDLE_FROM of all time in which this thread was idle and no other of the process ran
- * instead. The kernel may wake the thread late, and that looks idle too: a thread that is idle for less may be
- * forwarding all that it can on a crowded machine.
+ * Inspection may also use IDLE_SHARE of the idle time that exceeds IDLE_FROM of the elapsed time. Idle time is time in which this thread
+ * waited and no other thread of the process ran. The threshold is there because a late wake-up by the kernel looks idle too: on a crowded
+ * machine, a thread that is idle for less may be forwarding all that it can.
  */
 const IDLE_SHARE = 0.6;
 const IDLE_FROM = 0.5;
 
 /**
- * The longest run, ms, and the most that may be saved for one: idle time is no credit for a flood. A frame takes its
- * time whole.
+ * The longest run, in ms, and the most time that may be saved up for one, so that idle time is no credit for a flood. A frame is never
+ * interrupted.
  */
 export const RUN_MS = 4;
-/** Between runs while something waits, ms. */
+/** The interval between runs while frames are queued, in ms. */
 const BUSY_INTERVAL_MS = 10;
 /**
- * Between runs while nothing does, ms. Another thread calls only for what is urgent, so its queues are looked at. Each
- * look costs the datagrams that pass next on this core their warm caches, so few long runs are better than many short
- * ones.
+ * The interval between runs while the queues are empty, in ms. Another thread wakes the scheduler only for urgent frames, so its queues are
+ * polled. Each poll evicts the CPU caches that the next datagrams on this core need, so a few long runs are better than many short ones.
  */
 const IDLE_INTERVAL_MS = 500;
-/** The same while a fence has used up its bytes, so that it goes on soon after it may. */
+/** The interval while a fence has used up its byte budget, so that it continues soon after the budget allows. */
 const THROTTLED_INTERVAL_MS = 100;
 /** Bytes of one queue before the next has its turn. */
 const TURN_BYTES = 16 * 1024;
-/** Counted for each frame beside its bytes: the smallest take time too. */
+/** Charged for each frame on top of its bytes, because the smallest frames take time too. */
 const FRAME_BYTES = 64;
 
-/** What waits to be inspected (queue.ts). */
+/** A queue of frames to inspect (queue.ts). */
 interface InspectionQueue {
   waiting(): boolean;
   /**
@@ -55,7 +54,7 @@ export interface InspectedFence {
 export interface SchedulerHost {
   /** Monotonic, ms, with fractions. */
   now(): number;
-  /** How long the thread's event loop has waited for something to happen since it started, ms. */
+  /** How long the thread's event loop has waited for something to happen since it started, in ms. */
   idleMs(): number;
   /** How long the process has run on a core, ms, all its threads together. */
   cpuMs(): number;
@@ -75,7 +74,7 @@ const THREAD_HOST: SchedulerHost = {
   },
 };
 
-/** Bytes that a fence may inspect now; below zero what a large frame took too much. */
+/** The bytes that a fence may inspect now. Negative after a large frame overdrew the budget. */
 interface Budget {
   readonly bytesPerSecond: number;
   bytes: number;
@@ -84,7 +83,7 @@ interface Budget {
 interface Turns {
   readonly budget: Budget;
   readonly queue: InspectionQueue;
-  /** What the last turn took too much, as a number below zero. */
+  /** By how many bytes the last turn went over, as a negative number. */
   deficit: number;
 }
 
@@ -92,13 +91,13 @@ export class InspectionScheduler {
   readonly #host: SchedulerHost;
   readonly #budgets = new Set<Budget>();
   #turns: Turns[] = [];
-  /** Whose turn is next. */
+  /** The position of the round robin in `#turns`. */
   #next = 0;
-  /** The time that may be used now, ms; below zero what the last run took too much. */
+  /** The time that may be used now, in ms. Negative after the last run went over. */
   #allowanceMs = 0;
   /** The host's clocks at the last run. */
   #last = { nowMs: 0, idleMs: 0, cpuMs: 0 };
-  /** Which of the scheduled calls counts: an earlier one replaces a later one. */
+  /** The id of the scheduled call that counts. A call that is due earlier replaces one that is due later. */
   #scheduled = 0;
   #dueMs = Number.POSITIVE_INFINITY;
 
@@ -106,7 +105,7 @@ export class InspectionScheduler {
     this.#host = host;
   }
 
-  /** Inspects what waits in the queues of a fence from now on; the result ends that. */
+  /** Starts to inspect the queues of a fence. Returns a function that stops that. */
   add({ queues, bytesPerSecond }: InspectedFence): () => void {
     if (this.#budgets.size === 0) this.#last = this.#clocks();
     const budget = { bytesPerSecond, bytes: bytesPerSecond };
@@ -146,7 +145,7 @@ export class InspectionScheduler {
     const startMs = this.#last.nowMs;
     const endMs = startMs + this.#allowanceMs;
     let nowMs = startMs;
-    /** Queues in a row of which nothing may be inspected. */
+    /** The number of consecutive queues that are empty or out of budget. */
     let resting = 0;
     while (resting < this.#turns.length && nowMs < endMs) {
       this.#next = (this.#next + 1) % this.#turns.length;
@@ -161,13 +160,13 @@ export class InspectionScheduler {
     else this.#schedule([...this.#budgets].some(({ bytes }) => bytes <= 0) ? THROTTLED_INTERVAL_MS : IDLE_INTERVAL_MS);
   }
 
-  /** Adds the time and the bytes that may be used since the last run. */
+  /** Credits the time and the bytes that were earned since the last run. */
   #earn(): void {
     const last = this.#last;
     this.#last = this.#clocks();
     const passedMs = this.#last.nowMs - last.nowMs;
-    // On a crowded machine time passes while the thread waits for a core: a share of that would be a large part of what
-    // it gets.
+    // Use CPU time: on a crowded machine the clock runs on while the thread waits for a core, and a share of that would
+    // be a large part of the CPU that the thread gets.
     const ranMs = Math.min(passedMs, this.#last.cpuMs - last.cpuMs);
     // While another thread of the process forwards, this thread's idle time does not count: they may have to share a
     // core.

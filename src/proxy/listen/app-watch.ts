@@ -1,18 +1,15 @@
 /**
- * Whether the app is there, by probes of its TCP port. A probe connects, sends nothing and closes, so the app is probed
- * only while nothing else tells: before its first connection, while it is down, and while the fence drains.
+ * Whether the app is there, by probes of its TCP port. A probe connects, sends nothing and closes, so the app is probed only while no real
+ * connection shows its state: before its first connection, while it is down, and while the fence drains.
  */
 import { connect } from 'node:net';
 import type { AppHealth } from '../app.ts';
 import type { Endpoint } from '../engine.ts';
 
-/** Between probes while the app is down or was never reached, and the longest that one may take, ms. */
+/** The interval between probes while the app is down or was never reached, and the timeout of a probe, in ms. */
 const PROBE_INTERVAL_MS = 1_000;
 
-/**
- * Between probes while the fence drains, ms: memberlist takes a few seconds to leave, and the shutdown waits for the
- * fence.
- */
+/** The interval between probes while the fence drains, in ms: memberlist takes a few seconds to leave, and the shutdown waits for the fence. */
 const DRAIN_PROBE_INTERVAL_MS = 250;
 
 /**
@@ -21,11 +18,11 @@ const DRAIN_PROBE_INTERVAL_MS = 250;
  */
 const GONE: ReadonlySet<string> = new Set(['ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH']);
 
-/** Why the app takes no TCP connection; undefined: it does. Never rejects. */
+/** Resolves to the error of a TCP connection to the app, or to undefined if it connects. Never rejects. */
 function probeApp(app: Endpoint): Promise<NodeJS.ErrnoException | undefined> {
   return new Promise((resolve) => {
     const socket = connect({ host: app.address, port: app.port });
-    // When this process itself is late, the connection may be there: node then reports it after the timer, so wait for that.
+    // If this process was stalled, the connection may be established already. Node.js then reports it after the timer, so wait for that.
     const timer = setTimeout(
       () => setImmediate(finish, new Error(`no connection within ${PROBE_INTERVAL_MS} ms`)),
       PROBE_INTERVAL_MS,
@@ -41,8 +38,8 @@ function probeApp(app: Endpoint): Promise<NodeJS.ErrnoException | undefined> {
 }
 
 /**
- * Keeps `health` up to date while the app is down or was never reached; connections do so otherwise. The result ends
- * that.
+ * Keeps `health` up to date while the app is down or was never reached; otherwise real connections do that. Returns a function that stops
+ * the probes.
  */
 export function watchApp(app: Endpoint, health: AppHealth): () => void {
   let stopped = false;

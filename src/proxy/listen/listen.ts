@@ -1,7 +1,7 @@
 /**
- * Listen mode, on node's sockets: the fence binds the advertised address and forwards what peers send there to the app,
- * which binds another one. It needs no rights, runs on any platform, and guards inbound gossip. An app in the same
- * process can also send through it (the demo's members).
+ * Listen mode, on node's sockets: the fence binds the advertised address and forwards what peers send there to the app, which binds another
+ * one. It needs no capabilities, runs on any platform, and guards inbound gossip. An app in the same process can also send through it (the
+ * demo's members).
  */
 import type { Socket as UdpSocket } from 'node:dgram';
 import { connect, isIPv6, type Server, type Socket } from 'node:net';
@@ -21,7 +21,7 @@ import { BoundedSender, SentCounter } from './sender.ts';
 import { type Remote, Remotes, Sessions } from './sessions.ts';
 import { type BoundSockets, bindBoth, LocalSockets } from './sockets.ts';
 
-/** Faults of the listening sockets are reported at most this often, ms: without descriptors every accept fails. */
+/** Faults of the listening sockets are reported at most this often, in ms: without descriptors every accept fails. */
 const FAULT_INTERVAL_MS = 1_000;
 
 const UNREACHABLE: ReadonlySet<string> = new Set(['ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH']);
@@ -121,10 +121,7 @@ export class ListenPath implements DataPath {
     server.on('error', (error) => this.#reportFault('accept_failed', error));
   }
 
-  /**
-   * Forwards what peers send to `udp`. Returns what sends from its address: an answer must leave from the one that was
-   * asked.
-   */
+  /** Forwards what peers send to `udp`. Returns the sender for that socket, because an answer must leave from the address that the peer sent to. */
   #servePackets(udp: UdpSocket): BoundedSender {
     const { counters } = this.#context;
     const onFailure = ({ code }: NodeJS.ErrnoException) => {
@@ -202,7 +199,7 @@ export class ListenPath implements DataPath {
     return this.#guard?.active();
   }
 
-  /** Only the flood guard has to be told: the rest asks for the rules at every frame. */
+  /** Only the flood guard needs to be notified. Everything else reads the rules for every frame. */
   rulesChanged(): Promise<void> {
     this.#guard?.takeRules();
     return Promise.resolve();
@@ -212,7 +209,7 @@ export class ListenPath implements DataPath {
     this.#context.pendingFrames.answered(address);
   }
 
-  /** Nobody has to be told: keys and quarantine rules are asked for at every frame. */
+  /** Nothing needs to be notified, because keys and quarantine rules are read for every frame. */
   payloadRulesChanged(): void {}
 
   counterBuffers(): readonly ArrayBufferLike[] {

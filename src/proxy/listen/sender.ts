@@ -27,16 +27,12 @@ export class SentCounter {
     this.#now = now;
   }
 
-  /**
-   * What is sent from now on arrived at `atMs`. A datagram that node has to hold is counted with a later one's time.
-   */
+  /** Sets the arrival time of the datagrams that are sent from now on. One that Node.js has to queue is counted with a later one's time. */
   arrived(atMs: number): void {
     this.#arrivedMs = atMs;
   }
 
-  /**
-   * The kernel took a datagram. Node calls for all of a turn in a row, and the tick after them counts them together.
-   */
+  /** Records that the kernel took a datagram. Node.js runs the callbacks of one turn in a row, and the next tick counts them together. */
   sent(): void {
     if (this.#count++ === 0) process.nextTick(this.#report);
   }

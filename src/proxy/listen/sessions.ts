@@ -1,7 +1,6 @@
 /**
- * UDP towards the app in listen mode. Each remote peer has a session, a socket of its own that is connected to the app,
- * so that the fence knows whom the app answers. When there are too many sessions the least recently used one is closed;
- * idle ones expire.
+ * UDP towards the app in listen mode. Each remote peer has a session, a socket of its own that is connected to the app, so that the fence
+ * knows which peer the app answers. When there are too many sessions the least recently used one is closed; idle ones expire.
  */
 import { createSocket, type Socket } from 'node:dgram';
 import { isIPv6 } from 'node:net';
@@ -173,16 +172,16 @@ function isOpen(session: Session): boolean {
   return session.remote.session === session;
 }
 
-/** After the kernel found no free port, no session is opened for so long, ms. */
+/** After the kernel found no free port, no session is opened for so long, in ms. */
 export const SEARCH_PAUSE_MS = 100;
 
 /** Errors of connect and bind when no port is left. */
 const PORTLESS: ReadonlySet<string> = new Set(['EAGAIN', 'EADDRINUSE']);
 
 /**
- * Whether to ask the kernel for another session's port. Sessions share the ports of a network namespace (28,232 by
- * default) with every other socket that chooses none. Once all are taken, the kernel searches for milliseconds in vain.
- * It would do so for every datagram of a peer without a session, and hold up everybody else's.
+ * Whether to ask the kernel for another session's port. Sessions share the ports of a network namespace (28,232 by default) with every
+ * other socket that chooses none. Once all are taken, the kernel searches for milliseconds in vain. It would do so for every datagram of a
+ * peer without a session, and delay all other peers' datagrams.
  */
 class PortSearch {
   readonly #context: Pick<FenceContext, 'counters' | 'onFault'>;
@@ -208,10 +207,7 @@ class PortSearch {
   }
 }
 
-/**
- * Peers without a session that are remembered: their packets are rejected, or the app in this process only sends to
- * them.
- */
+/** How many peers without a session are remembered. Their packets are rejected, or the app in this process only sends to them. */
 const IDLE_REMOTES_MAX = 1_024;
 
 /** What a fence knows of one remote peer from packet to packet. */

@@ -23,10 +23,10 @@ const PORT_TRIES_MAX = 16;
 const WHY: Readonly<Record<string, string>> = {
   EADDRINUSE: 'the port is in use by another process',
   EADDRNOTAVAIL: 'no interface of this machine has that address',
-  EACCES: 'the right to bind that port is missing (ports below 1024 need CAP_NET_BIND_SERVICE)',
-  EPERM: 'the right to bind that port is missing',
+  EACCES: 'the process has no permission to bind that port (ports below 1024 need CAP_NET_BIND_SERVICE)',
+  EPERM: 'the process has no permission to bind that port',
   EAFNOSUPPORT: 'this machine has no such address family',
-  EINVAL: 'the system does not take that address',
+  EINVAL: 'the system refuses that address as invalid',
 };
 
 export interface BoundSockets {

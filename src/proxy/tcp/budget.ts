@@ -19,9 +19,9 @@ export interface HoldClaim {
 }
 
 /**
- * Bounds the bytes that are held of streams until more of them has arrived. Room for one whole stream is reserved, and only one stream at a time
- * may use it: otherwise streams that together fill the budget would wait for each other. The budget may be exceeded by one read of each stream.
- * The streams of one peer have a share of it; beyond that they go one at a time.
+ * Bounds the bytes that are buffered while a rule waits for more of a stream. Room for one whole stream is reserved, and only one stream at
+ * a time may use it: otherwise streams that together fill the budget would wait for each other. The budget may be exceeded by one read of
+ * each stream. The streams of one peer have a share of it; beyond that they go one at a time.
  */
 export class HoldBudget {
   readonly #sharedBytes: number;
@@ -34,12 +34,12 @@ export class HoldBudget {
   #reserveUser: Claim | undefined;
   #used = 0;
 
-  /** `streamBytes`: the most that one stream holds. The stream itself keeps to that. */
+  /** `streamBytes` is the most that one stream buffers. The stream enforces that limit itself. */
   constructor(totalBytes: number, streamBytes: number) {
     this.#sharedBytes = totalBytes - streamBytes;
   }
 
-  /** `onRoom` is called once after each time that `take` gave false, when there is room. `peer`: the address whose share counts. */
+  /** `onRoom` is called once for each time that `take` returned false, as soon as there is room. The bytes count towards the share of `peer`. */
   claim(peer: string, onRoom: () => void): HoldClaim {
     const claim = new Claim(this, peer, onRoom);
     this.#claims.append(claim);
@@ -124,7 +124,7 @@ class Claim implements HoldClaim, Listed<Claim> {
   readonly onRoom: () => void;
   bytes = 0;
   waiting = false;
-  /** Until it is released. */
+  /** True until the claim is released. */
   linked = false;
   before: Claim | undefined;
   after: Claim | undefined;
@@ -164,7 +164,7 @@ class PeerSums {
   }
 }
 
-/** What one stream makes its receiver reserve. */
+/** One stream's share of an AnnouncedBudget. */
 export interface AnnouncedClaim {
   /** Gives the room back, or ends the waiting; may be called again. */
   release(): void;

@@ -46,7 +46,7 @@ export class ExchangeRecord {
     this.#peer = peer;
   }
 
-  /** Whether the header was judged, or a bound has spoken. */
+  /** Whether the header was judged, or a limit has ended the stream. */
   judged(): boolean {
     return this.#judged !== undefined;
   }
@@ -57,12 +57,15 @@ export class ExchangeRecord {
     return preview(this.#context, this.#frame(header, 0, isProbe, undefined), this.#peer);
   }
 
-  /** Whether the member that the app dials must confirm its name before it gets news of the ring: its address may have a new owner. */
+  /**
+   * Whether the member that the app dials must confirm its name before it gets broadcasts or ring state, because its address may have a new
+   * owner.
+   */
   checksMember(): boolean {
     return this.#stream.direction === 'outbound' && this.#context.admission().asksMembers;
   }
 
-  /** The peer, to ask about it. */
+  /** Describes the peer for a look-up. */
   unclearPeer(mayHaveLeft: boolean, isUrgent = false): UnclearPeer {
     return unclearPeerOf(this.#stream.peer, this.#stream.direction, true, mayHaveLeft, isUrgent);
   }
@@ -83,12 +86,12 @@ export class ExchangeRecord {
     return decision;
   }
 
-  /** Counts and reports harm that was found only after the stream was passed on (`observe`). */
+  /** Counts and reports an exploit that was found only after the stream was passed on (`observe`). */
   judgeLate(reason: LateReason): void {
     if (this.#verdict !== undefined) judgeLate(this.#context, this.#verdict.frame, this.#verdict.decision, reason);
   }
 
-  /** Counts and reports a stream that a bound ended before it was judged. */
+  /** Counts and reports a stream that a limit ended before it was judged. */
   limited(where: TrafficClass, labelState: LabelState, label: Uint8Array, bytes: number, reason: LimitedReason): void {
     this.#bytes = bytes;
     const { direction, transport, kind } = where;
@@ -114,7 +117,7 @@ export class ExchangeRecord {
     return this.#judged === undefined && this.#headerAtMs !== undefined ? PROGRESS.held : PROGRESS.idle;
   }
 
-  /** Counts and reports a stream that makes room for another, unless it was rejected before. */
+  /** Counts and reports a stream that is closed to make room for another, unless it was rejected before. */
   displaced(reason: LimitedReason): void {
     if (this.#judged === undefined) refuseUnreadStream(this.#context, this.#stream, reason);
     else if (this.progress() === PROGRESS.passing) this.cut(reason);

@@ -1,9 +1,9 @@
 /**
  * One accepted TCP connection and the one that is dialled for it, from the first byte to the last.
  *
- * In `observe` the other side is dialled at once and every byte passes untouched; the header is read along the way, to count it. From `accept`
- * on the exchange reads the header, holds the stream as long as a rule must see more of it, judges it once, and only then dials. So nothing of a
- * rejected stream reaches the other side, not even a connection.
+ * In `observe` the other side is dialled at once and every byte passes untouched; the header is read along the way, to count it. From
+ * `accept` on the exchange reads the header, buffers the stream as long as a rule needs to see more of it, judges it once, and only then
+ * dials. So nothing of a rejected stream reaches the other side, not even a connection.
  */
 import { type Rewrite, VIEW } from '../../policy/decide.ts';
 import type { LimitedReason, RejectReason, ShieldReason } from '../../policy/reason.ts';
@@ -31,7 +31,7 @@ const NOBODY: SocketOwner = new IdleOwner();
 /** A dial that took longer than this, ms, may have been answered by a new owner of the address. */
 const PROMPT_CONNECT_MS = 20;
 
-/** Pods that one stream to a ClusterIP may wait for, one after the other. Each may take two seconds, and memberlist gives a join ten. */
+/** How many pods one stream to a ClusterIP may wait for, one after the other. Each may take two seconds, and memberlist allows a join ten seconds. */
 const PODS_ASKED_MAX = 3;
 
 /** What is relayed of a stream that passes. */
@@ -52,13 +52,13 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   readonly #socket: StreamSocket;
   /** As it was accepted. */
   readonly #stream: AcceptedStream;
-  /** These two are about the pod that stands in for a ClusterIP, once there is one (`#leadToPod`). */
+  /** These two are replaced when a pod is chosen in place of a ClusterIP (`#redirectToPod`). */
   #record: ExchangeRecord;
   #inspection: StreamPayload;
-  /** What is dialled in place of the ClusterIP that the app dialled. */
+  /** The pod that is dialled in place of the ClusterIP that the app dialled. */
   #pod: Endpoint | undefined;
   #podsAsked = 0;
-  /** Handles the events of both sockets at present: the header's reader, a hold, the relay, or the drain of a rejected stream. */
+  /** The current handler for the events of both sockets: the header reader, a HeldRequest, the relay, or the drain of a rejected stream. */
   #phase: SocketOwner = NOBODY;
   #upstream: StreamSocket | undefined;
   #dialTimer: Timer | undefined;
@@ -75,7 +75,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   #observed: { readonly header: StreamHeader; readonly seen: Uint8Array } | undefined;
   /** What was read of a request that is held. */
   #holding: { readonly header: StreamHeader; readonly head: Buffer; readonly scan: StreamScan } | undefined;
-  /** It made room for another, and was counted for that: the part of it that came is not judged. */
+  /** The exchange was closed to make room for another, and was counted for that. The bytes that had arrived are not judged. */
   #isDisplaced = false;
   #onDone: (() => void) | undefined;
 
@@ -177,7 +177,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
    * If the app dialled a ClusterIP of its ring, picks the pod that the stream is judged by and goes to (policy/ring-services.ts). It picks another one if
    * the first has turned out to be unfit. In `observe` the stream still goes to the ClusterIP. Returns whether the pod is the app's own.
    */
-  #leadToPod(): boolean {
+  #redirectToPod(): boolean {
     const { context, peers } = this.#parts;
     const { peer: dialled, from } = this.#stream;
     if (from === undefined) return false;
@@ -200,7 +200,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 
   headerRead(header: StreamHeader, head: Buffer): void {
-    if (this.#leadToPod() && !this.#socket.destroyed) {
+    if (this.#redirectToPod() && !this.#socket.destroyed) {
       // The app joins itself. That passes untouched, as it does when the app dials its own address.
       this.#relay([head], passing, passing, false);
       return;
@@ -208,7 +208,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     const isProbe = isPingStream(header, head);
     const { reason } = this.#record.preview(header, isProbe);
     const checksMember = this.#record.checksMember();
-    // Only a packet that was read whole shows whether it holds news of the ring.
+    // Only a packet that was read whole shows whether it carries broadcasts.
     const checksLater = checksMember && header.kind === 'packet';
     const checksNow = checksMember && !checksLater && !isProbe && reason === undefined;
     const isRejected = reason !== undefined && !(checksLater && reason === 'peer_changed');
@@ -257,7 +257,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     }
     const isUrgent = scan.isUrgent();
     const afterWait = (): void => {
-      if (isUrgent && this.#parts.context.pendingFrames.isUnanswered(this.#stream.peer.address)) scan.stripNews();
+      if (isUrgent && this.#parts.context.pendingFrames.isUnanswered(this.#stream.peer.address)) scan.stripBroadcasts();
       decide();
     };
     if (!this.#wait(afterWait, true, isUrgent)) afterWait();
@@ -279,9 +279,9 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     else this.#reject(header, seen, reason, scan);
   }
 
-  /** Whether the request holds news of the ring, which only the member that was dialled may get. */
+  /** Whether the request carries broadcasts or ring state, which only the member that was dialled may get. */
   #needsMember({ kind }: StreamHeader, scan: StreamScan | undefined, isProbe = false): boolean {
-    return this.#record.checksMember() && (kind === 'packet' ? scan?.hasNews() === true : !isProbe);
+    return this.#record.checksMember() && (kind === 'packet' ? scan?.hasBroadcasts() === true : !isProbe);
   }
 
   /** Judges the stream and carries out the verdict. */
@@ -297,7 +297,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     const seen = scan?.taken() ?? [head.subarray(header.bodyAt)];
     const bytes = header.bodyAt + sizeOf(seen);
     const isProbe = scan?.isProbe() ?? isPingStream(header, head);
-    const mayReachNewOwner = () => (header.kind === 'packet' ? scan?.stripNews() === true : isProbe);
+    const mayReachNewOwner = () => (header.kind === 'packet' ? scan?.stripBroadcasts() === true : isProbe);
     const { reason, rewrite } = this.#record.judge(header, bytes, isProbe, { exploit, mayReachNewOwner });
     this.#isForMember = this.#needsMember(header, scan, isProbe);
     if (reason !== undefined) {
@@ -312,7 +312,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
       const front = rewriteHead(header, head, rewrite, this.#parts.labelHeader);
       if (rest !== undefined)
         this.#pass(header, { first: inFewWrites(header, [...front, ...rest]), request: passing, seen, packet, ended });
-      // Quarantine has removed and counted all of it: nothing to dial for.
+      // Quarantine has removed and counted the whole request, so there is no reason to dial.
       else reset(this.#socket);
     }
   }
@@ -330,7 +330,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     this.#phase = rejectStream(this.#socket, { header, direction, reason, seal, watch, timers }, settings);
   }
 
-  /** Passes a dskit packet that no rule has to see: it is rewritten while it flows. */
+  /** Passes a dskit packet that no rule needs to scan: it is rewritten while it flows. */
   #passPacket(header: StreamHeader, head: Buffer, rewrite: Rewrite, seen: readonly Uint8Array[]): void {
     const transform = packetTransform(header, rewrite, this.#parts.labelHeader);
     const first = transform.push(head);
@@ -352,9 +352,9 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 
   #observe(): void {
-    this.#leadToPod();
+    this.#redirectToPod();
     this.#headerTap = createHeaderTap(this.#parts.settings.transport, (header, head) => {
-      // `observe` rejects nothing: the stage has changed since the stream was accepted.
+      // `observe` rejects nothing, so a rejection here means that the stage has changed since the stream was accepted.
       if (this.#record.judge(header, head.length, isPingStream(header, head)).verdict === 'reject') this.cut();
       else {
         this.#record.count(0);
@@ -433,7 +433,10 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     return upstream;
   }
 
-  /** Asks again who lives at the address before `start`: TCP repeats a SYN for seconds, and another pod may have got the address meanwhile. */
+  /**
+   * Checks again that the member has the address, then calls `start`. TCP retries a SYN for seconds, and another pod may have got the
+   * address meanwhile.
+   */
   #checkMemberAgain(start: () => void): void {
     const { context } = this.#parts;
     const needsNewAnswer = context.now() - this.#dialledMs > PROMPT_CONNECT_MS;
@@ -462,7 +465,10 @@ function sendsLabel({ label }: StreamHeader, rewrite: Rewrite): boolean {
   return rewrite === 'add' || (rewrite === 'keep' && label.length > 0);
 }
 
-/** Returns what is sent before the message: views that are not empty, the label header apart. `head` is everything that was read of the stream. */
+/**
+ * Returns what is sent before the message: non-empty views, with the label header as a separate one. `head` is everything that was read of
+ * the stream.
+ */
 function rewriteHead(
   { labelAt, bodyAt }: StreamHeader,
   head: Uint8Array,
@@ -488,7 +494,7 @@ function inFewWrites({ transport }: StreamHeader, first: readonly Uint8Array[]):
   return bytes > JOINED_MAX_BYTES ? first : [Buffer.concat(first, bytes)];
 }
 
-/** What a dskit packet goes through from its first byte on. `labelHeader` comes from encodeLabelHeader. */
+/** Returns the transform for a dskit packet, from its first byte on. `labelHeader` comes from encodeLabelHeader. */
 function packetTransform(header: StreamHeader, rewrite: Rewrite, labelHeader: Uint8Array): Transform {
   return rewrite === 'keep' ? capPacket(header) : createDskitRewriter({ header, rewrite, labelHeader });
 }

@@ -97,7 +97,7 @@ export function createHeaderTap(
   };
 }
 
-/** Whether the message can be read: it is not inside TLS, and the header before it is sound. */
+/** Whether the message can be read: it is not inside TLS, and the header before it is well-formed. */
 export function hasMessage({ transport, malformed }: StreamHeader): boolean {
   return malformed === undefined && transport !== 'tls' && transport !== 'unknown';
 }

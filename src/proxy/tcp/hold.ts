@@ -1,6 +1,7 @@
 /**
- * Holds a stream until a rule has seen what it needs: a request before the other side is dialled (HeldRequest), an answer on its way through the
- * relay (HeldAnswer). Time, the bytes of one stream and the bytes of all streams are bounded.
+ * Buffers (holds) a stream until a rule has seen what it needs: a request before the other side is dialled (HeldRequest), an answer on its
+ * way through the relay (HeldAnswer). Time, the bytes of one stream and the bytes of all streams are bounded. This is unrelated to "the
+ * hold" in the kernel (transparent/hold).
  */
 import type { PathLimits } from '../engine.ts';
 import type { Timer, Timers } from '../timers.ts';
@@ -17,11 +18,14 @@ export interface HoldSettings {
   readonly timers: Timers;
   readonly limits: Pick<PathLimits, 'holdTimeoutMs' | 'holdBytes'>;
   readonly budgets: StreamBudgets;
-  /** The remote member's address, whose share of the budgets it uses. */
+  /** The remote member's address. The stream counts towards its share of the budgets. */
   readonly peer: string;
 }
 
-/** The share of the budgets that one stream uses. It is given back in two steps: what a message announces counts as long as the stream lives. */
+/**
+ * The share of the budgets that one stream uses. It is given back in two steps: the buffered bytes once they are written, and the memory
+ * that the message announces when the stream ends.
+ */
 export interface Held {
   /** The held bytes have been written. */
   written(): void;
@@ -32,7 +36,7 @@ export interface Held {
 /** What HeldRequest and HeldAnswer have in common. Calls either `ready` or `refused`, once. */
 export abstract class Hold implements Held {
   protected readonly settings: HoldSettings;
-  /** Made with the first bytes, because an answer may be long in coming. */
+  /** Created with the first bytes, because an answer may take long to begin. */
   #claim: HoldClaim | undefined;
   #announced: AnnouncedClaim | undefined;
   #timer: Timer | undefined;
@@ -48,7 +52,7 @@ export abstract class Hold implements Held {
   /** Stops, and continues, reading. */
   protected abstract pause(): void;
   protected abstract resume(): void;
-  /** The scan is done, whether it found harm or not, and there is room for what the message announces. */
+  /** The scan is done, whether it found an exploit or not, and there is room for what the message announces. */
   protected abstract ready(): void;
   protected abstract refused(reason: HoldRefusal): void;
 
@@ -206,8 +210,8 @@ export class HeldRequest extends Hold implements SocketOwner {
 }
 
 /**
- * Holds an answer, then passes it on. `release` returns what is written in place of the held bytes, or undefined if it has cut the stream. Close
- * what `onHeld` gets with the stream.
+ * Holds an answer, then passes it on. `release` returns what is written in place of the held bytes, or undefined if it has cut the stream.
+ * `onHeld` gets a Held, which the caller must close when the stream ends.
  */
 export function holding(
   settings: HoldSettings,
@@ -223,7 +227,7 @@ export function holding(
 
 class HeldAnswer extends Hold implements Flow {
   readonly #sink: FlowSink;
-  /** Dropped after its one call: it may reach much memory, and a hold lives as long as its stream. */
+  /** Dropped after its one call: it may keep much memory alive, and a hold lives as long as its stream. */
   #release: (() => readonly Uint8Array[] | undefined) | undefined;
   #flowing = false;
   #ended = false;

@@ -26,12 +26,12 @@ const SHAPES = 8;
 const WARM_UP_SOCKETS = 20 * SHAPES;
 warmUpSocketOptions();
 
-/** A socket of node's that knows its NodeSocket, so that all sockets share the same listeners. */
+/** A Node.js socket with a reference to its NodeSocket, so that all sockets can share the same listeners. */
 type Adapted = Socket & { adapter?: NodeSocket };
 
 /**
- * A StreamSocket over a socket of node's. Pausing and resuming that one is expensive, so when an owner does both while it takes a chunk, only the
- * last counts.
+ * A StreamSocket over a Node.js socket. Pausing and resuming a Node.js socket is expensive, so when an owner does both while it handles a
+ * chunk, only the last call takes effect.
  */
 export class NodeSocket implements StreamSocket {
   owner: SocketOwner | undefined = undefined;

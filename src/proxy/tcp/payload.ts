@@ -1,6 +1,7 @@
 /**
- * Everything that one exchange does below the label. Before bytes go on: what the rules must see of them, and how an encrypted message is sealed
- * again. After they have gone on: inspection reads along, and in `observe` the shield counts what it would have rejected.
+ * Everything that one exchange does with the payload, which is what follows the label. Before bytes are forwarded, it chooses the scans
+ * that the rules need, and how an encrypted message is encrypted again. After they are forwarded, it feeds inspection, and at `observe` the
+ * shield counts what it would have rejected.
  */
 
 import type { FrameSource } from '../../gossip/gossip.ts';
@@ -25,10 +26,10 @@ import { type FlowOf, passing } from './relay.ts';
 import { createStreamScan, joined, needsScan, PacketScan, type StreamRules, type StreamScan } from './scan.ts';
 
 const NO_BYTES = new Uint8Array(0);
-/** What members of protocol version 2 and later seal with, and all open (memberlist net.go `encryptionVersion`). */
+/** The encryption version that members of protocol version 2 and later write, and that all can read (memberlist net.go `encryptionVersion`). */
 const SEAL_VERSION = 1;
 
-/** The longest dskit packet that is collected only to inspect it. Members' packets are far shorter, those with values of the KV store too. */
+/** The longest dskit packet that is collected only to inspect it. Members' packets are far shorter, even those with values of the KV store. */
 export const INSPECTED_PACKET_MAX_BYTES = 1024 * 1024;
 
 export class StreamPayload {
@@ -37,7 +38,7 @@ export class StreamPayload {
   readonly #peer: CachedPeer;
   readonly #record: ExchangeRecord;
   readonly #held: Held[] = [];
-  /** How the dialler sealed its request: it can read an answer that is sealed the same way. */
+  /** How the dialler encrypted its request. It can read an answer that is encrypted in the same way. */
   #requestSeal: OpenedSeal | undefined;
   #requestWatch: Watch | undefined;
   #openAnswerWatch: (() => Watch | undefined) | undefined;
@@ -68,7 +69,7 @@ export class StreamPayload {
     return new PacketScan({ receivedLabel, labelHeader: this.#parts.labelHeader, md5: this.#parts.md5, payload });
   }
 
-  /** What the answer goes through. `cut` resets both sides. */
+  /** Returns the flow that the answer goes through. `cut` resets both sides. */
   answerFlow(header: StreamHeader, cut: () => void): FlowOf {
     const scan = this.#scanAnswer(header);
     if (scan === undefined) return passing;
@@ -100,8 +101,9 @@ export class StreamPayload {
   }
 
   /**
-   * Returns what seals an answer of the fence's own so that the dialler can read it: the same way as its request, if that was opened. The request of a
-   * stream that is rejected by its label was not: then use the ring's key, and the form that fits the label. Undefined without keys.
+   * Returns a function that encrypts the fence's own answer so that the dialler can read it, or undefined without keys. If the request was
+   * decrypted, the answer is encrypted in the same way. A stream that is rejected for its label was not decrypted, so its answer uses the
+   * ring's key, and the associated data that fits the label.
    */
   sealerOf(header: StreamHeader, scan: StreamScan | undefined): ((answer: Uint8Array) => Uint8Array) | undefined {
     const { label, payload, snapshot } = this.#parts.context;
@@ -202,7 +204,7 @@ export class StreamPayload {
     return payload;
   }
 
-  /** What the present rules must see of a message. `changes` is false where harm is only counted. */
+  /** Returns the rules by which a message is scanned now. `changes` is false if exploits are only counted. */
   #rulesOf(header: StreamHeader, answer: boolean, changes: boolean): StreamRules {
     const { context, settings } = this.#parts;
     const { payload, label } = context;
@@ -230,7 +232,7 @@ export class StreamPayload {
     return createStreamScan(rules);
   }
 
-  /** What is sent in place of a held answer. Answers have no label header, however they are sealed. */
+  /** What is sent in place of a held answer. Answers have no label header, however they are encrypted. */
   #releaseAnswer(scan: StreamScan): readonly Uint8Array[] | undefined {
     const { context } = this.#parts;
     if (this.#stream.direction === 'inbound') noteSealOfMember(scan.opened());
@@ -276,7 +278,7 @@ export class StreamPayload {
     if (exploit !== undefined) this.#record.judgeLate(exploit);
   }
 
-  /** Makes the shield that only counts, for an observed stream. */
+  /** Creates the scan for an observed stream, in which the shield only counts. */
   #lateScan(header: StreamHeader, answer: boolean): LateScan | undefined {
     const rules = this.#rulesOf(header, answer, false);
     if (!rules.shield) return undefined;
@@ -287,7 +289,7 @@ export class StreamPayload {
   }
 }
 
-/** Hands the first bytes of a connection without readable gossip to inspection, which says in the rejection what it was. */
+/** Hands the first bytes of a connection without readable gossip to inspection, which adds to the rejection what kind of traffic it was. */
 export function inspectHead(payload: PayloadAccess, source: FrameSource, head: Uint8Array = NO_BYTES): void {
   const tap = payload.stream(source);
   tap?.push(head.subarray(0, NOT_GOSSIP_HEAD_BYTES));
@@ -302,7 +304,7 @@ export interface Watch {
   end(complete: boolean): void;
 }
 
-/** Gives a stream of messages to inspection, as long as that is interested, and to the shield. */
+/** Gives a stream of messages to inspection, for as long as inspection wants more, and to the shield. */
 function watchStream(source: FrameSource, tap: StreamTap | undefined, late: LateScan | undefined): Watch {
   const interest = createStreamInterest(source);
   let inspects = tap !== undefined;
@@ -352,7 +354,10 @@ function watchPacket(
   };
 }
 
-/** Finds why a stream that is not held would be rejected if it were. It uses the budget of held bytes, and gives up where that has no room. */
+/**
+ * Scans a stream that is not buffered, to find out whether a later stage would reject it. It uses the budget of held bytes, and gives up
+ * where that has no room.
+ */
 class LateScan implements Watch {
   /** Dropped at the end, because the scan may hold much memory. */
   #settings: HoldSettings | undefined;

@@ -23,9 +23,9 @@ export interface RejectedStream {
   readonly header: StreamHeader;
   readonly direction: Direction;
   readonly reason: RejectReason;
-  /** Seals an answer to an encrypted request; undefined for one that is not encrypted, and without keys. */
+  /** Encrypts an answer to an encrypted request; undefined for one that is not encrypted, and without keys. */
   readonly seal: ((answer: Uint8Array) => Uint8Array) | undefined;
-  /** Inspects what is drained. It has got what was read before. */
+  /** Inspects the bytes that are drained. It already has the bytes that were read before. */
   readonly watch: Watch | undefined;
   readonly timers: Timers;
 }
@@ -93,7 +93,7 @@ class Drain extends IdleOwner {
   }
 }
 
-/** The sentence in the error frame. It names the dialler's label and never ours: a stranger is not told what would be accepted. */
+/** The sentence in the error frame. It names the dialler's label and never ours: a rejected peer is not told what would be accepted. */
 function explain({ header, direction, reason }: RejectedStream): string {
   if (MALFORMED.has(reason)) return `ringfence: the stream's label header is malformed (${reason})`;
   if (reason === 'label_foreign') return `ringfence: label "${escapeLabel(header.label)}" is not accepted here`;

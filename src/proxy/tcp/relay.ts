@@ -88,7 +88,7 @@ export interface Relayed {
   /** The request, or the answer, ended with a FIN. */
   onRequestEnd(): void;
   onAnswerEnd(): void;
-  /** A bound was hit and both sides were reset. */
+  /** A limit was reached and both sides were reset. */
   onCut(reason: RejectReason): void;
 }
 
@@ -166,7 +166,7 @@ class Relay implements SocketOwner {
     else this.#answer.break();
   }
 
-  /** A side that closed before it had ended takes the other with it. After an error `onError` has seen to that. */
+  /** If one side closes before it has ended, the other is reset. After an error, `onError` has done that already. */
   onClose(socket: StreamSocket, hadError: boolean): void {
     const { downstream, upstream } = this.#relayed;
     const other = socket === downstream ? upstream : downstream;
@@ -184,7 +184,7 @@ class Relay implements SocketOwner {
     this.#relayed.onAnswerEnd();
   }
 
-  /** Bytes for a side that is gone do not count: otherwise a sender that never reads could keep its half open for good. */
+  /** Bytes for a side that is gone do not count: otherwise a sender that never reads could keep its half open for ever. */
   #notIdle(to: StreamSocket): void {
     if (!to.destroyed) this.#idle.refresh();
   }

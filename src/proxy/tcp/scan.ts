@@ -1,6 +1,6 @@
 /**
- * Scans the message of a stream before it may go on, for the shield and for quarantine. An encrypted message is opened first. Afterwards the scan
- * returns what goes on in its place. It neither waits nor writes: a hold (hold.ts) feeds it.
+ * Scans the message of a stream before it is forwarded, for the shield and for quarantine. An encrypted message is decrypted first.
+ * Afterwards the scan returns the bytes to forward in its place. It neither waits nor writes: hold.ts feeds it.
  */
 import { createHash, hash } from 'node:crypto';
 import type { FrameSource } from '../../gossip/gossip.ts';
@@ -29,16 +29,16 @@ import type { PacketPayload } from '../packets.ts';
 
 const NO_BYTES = new Uint8Array(0);
 
-/** The form in which a scanned message goes on. */
+/** The form in which a scanned message is forwarded. */
 export interface ReleaseAs {
   /** Whether a label header goes in front of it. */
   readonly labelled: boolean;
-  /** How an opened message is sealed again; undefined: the way it came. */
+  /** The form in which a decrypted message is encrypted again; undefined: the form in which it came. */
   readonly form: SealForm | undefined;
 }
 
 export interface Released {
-  /** What goes on in place of the bytes that were taken, the same memory where nothing changed; undefined when nothing may. */
+  /** The bytes to forward in place of those that were taken: the same memory if nothing changed, and undefined if nothing may be forwarded. */
   readonly bytes: readonly Uint8Array[] | undefined;
   readonly resealed: boolean;
   /** Entries that quarantine took out. */
@@ -54,13 +54,13 @@ export abstract class StreamScan {
   /** The bytes that were taken, as they came. */
   abstract taken(): readonly Uint8Array[];
 
-  /** Returns what goes on, and forgets it. Call it once, when the scan needs no more. */
+  /** Returns the bytes to forward, and forgets them. Call it once, when the scan needs no more. */
   abstract release(as: ReleaseAs): Released;
 
   /** No more bytes will come. */
   end(): void {}
 
-  /** What would harm the receiver; undefined when nothing was found. */
+  /** The exploit that would harm the receiver; undefined if none was found. */
   exploit(): ShieldReason | undefined {
     return undefined;
   }
@@ -80,12 +80,15 @@ export abstract class StreamScan {
     return 0;
   }
 
-  /** With which associated data it was opened, or `no_key`; undefined for a message that is not encrypted, or that was not read whole. */
+  /**
+   * The associated data with which the message was decrypted, or `no_key`; undefined for a message that is not encrypted, or that was not
+   * read whole.
+   */
   sealed(): SealOutcome | undefined {
     return undefined;
   }
 
-  /** Undefined when the message was not encrypted, or no key opens it. */
+  /** Undefined when the message was not encrypted, or no key decrypts it. */
   opened(): OpenedSeal | undefined {
     return undefined;
   }
@@ -95,18 +98,18 @@ export abstract class StreamScan {
     return false;
   }
 
-  /** Whether it is a packet that holds, or may hold, news of the ring (PacketPayload.hasNews). */
-  hasNews(): boolean {
+  /** Whether the message is a packet that carries, or may carry, broadcasts (PacketPayload.hasBroadcasts). */
+  hasBroadcasts(): boolean {
     return false;
   }
 
-  /** Whether it is a packet with a probe that can leave without the news (PacketPayload.isUrgent). */
+  /** Whether it is a packet with a probe that can be sent without the broadcasts (PacketPayload.isUrgent). */
   isUrgent(): boolean {
     return false;
   }
 
-  /** Takes the news out of what is released (PacketPayload.stripNews). Returns false for streams, and where nothing would be left. */
-  stripNews(): boolean {
+  /** Strips the broadcasts from what is released (PacketPayload.stripNews). Returns false for streams, and where nothing would be left. */
+  stripBroadcasts(): boolean {
     return false;
   }
 
@@ -121,7 +124,7 @@ export abstract class StreamScan {
   }
 }
 
-/** Bytes that go on as they came. */
+/** Forwards bytes as they came. */
 function unchanged(bytes: readonly Uint8Array[]): Released {
   return { bytes, resealed: false, stripped: 0, dropped: 0 };
 }
@@ -146,7 +149,7 @@ export interface StreamRules {
   /** The own label: an encrypted message may have it as associated data. */
   readonly label: Uint8Array;
   readonly source: FrameSource;
-  /** False: the scan only looks for harm, and keeps nothing for `release`. */
+  /** False: the scan only looks for exploits, and keeps nothing for `release`. */
   readonly releases: boolean;
 }
 
@@ -221,7 +224,7 @@ class MessageScan extends StreamScan {
   }
 }
 
-/** Scans a message that is not encrypted, or that was opened. */
+/** Scans a message that is not encrypted, or that was decrypted. */
 class PlainScan extends StreamScan {
   readonly #rules: StreamRules;
   #chunks: Uint8Array[] = [];
@@ -311,7 +314,10 @@ class PlainScan extends StreamScan {
   }
 }
 
-/** Scans an encrypted message, `10 len32 sealed`, which must be whole before it can be opened. One that no key opens goes on as it came. */
+/**
+ * Scans an encrypted message, `10 len32 ciphertext`, which must be whole before it can be decrypted. One that no key decrypts is forwarded
+ * as it came.
+ */
 class SealedScan extends StreamScan {
   readonly #rules: StreamRules;
   readonly #keyring: Keyring;
@@ -481,16 +487,16 @@ export class PacketScan extends StreamScan {
     return this.#payload?.isProbe() ?? isFencePing(this.#chunks[0] ?? NO_BYTES);
   }
 
-  override hasNews(): boolean {
-    return this.#payload?.hasNews() ?? true;
+  override hasBroadcasts(): boolean {
+    return this.#payload?.hasBroadcasts() ?? true;
   }
 
   override isUrgent(): boolean {
     return this.#payload?.isUrgent() ?? false;
   }
 
-  override stripNews(): boolean {
-    return this.#payload?.stripNews() ?? false;
+  override stripBroadcasts(): boolean {
+    return this.#payload?.stripBroadcasts() ?? false;
   }
 
   release({ labelled }: ReleaseAs): Released {

@@ -7,7 +7,7 @@ export const PROGRESS = { idle: 0, held: 1, passing: 2 } as const;
 export type Progress = (typeof PROGRESS)[keyof typeof PROGRESS];
 
 /** How well a peer is known. `proven`: it lately showed the own label. */
-const TRUST = { stranger: 0, admitted: 1, proven: 2 } as const;
+const TRUST = { unknown: 0, admitted: 1, proven: 2 } as const;
 /** Each degree of trust has two ranks (`rankOf`). */
 const RANKS = 6;
 
@@ -43,7 +43,7 @@ export class Slots<C extends { progress(): Progress }> {
   }
 
   take(connection: C, address: string, view: number): Slot<C> {
-    const holder = this.#holders.get(address) ?? { address, trust: TRUST.stranger, streams: 0 };
+    const holder = this.#holders.get(address) ?? { address, trust: TRUST.unknown, streams: 0 };
     holder.trust = trustOf(view);
     if (holder.streams++ === 0) this.#holders.set(address, holder);
     const slot = { connection, holder, linked: false, before: undefined, after: undefined };
@@ -51,7 +51,7 @@ export class Slots<C extends { progress(): Progress }> {
     return slot;
   }
 
-  /** May be called again. */
+  /** May be called more than once. */
   free(slot: Slot<C>): void {
     if (!slot.linked) return;
     this.#open.remove(slot);
@@ -70,13 +70,13 @@ export class Slots<C extends { progress(): Progress }> {
     return this.#leastWorth((holder, progress) => holder === own && progress === PROGRESS.idle);
   }
 
-  /** The connection that makes room for a new one of `address`; undefined when all have more right to stay. */
+  /** Returns the connection to close for a new one of `address`, or undefined if all open ones have priority. */
   yieldingTo(address: string, view: number): Slot<C> | undefined {
     const newcomer = { address, trust: trustOf(view), streams: this.heldBy(address) + 1 };
     return this.#leastWorth((holder, progress) => yields(holder, progress, newcomer));
   }
 
-  /** Of those that `mayGo`: the least progress, then the lowest rank, then the oldest. */
+  /** Among the connections that `mayGo` allows, returns the one with the least progress, then the lowest rank, then the oldest. */
   #leastWorth(mayGo: (holder: Holder, progress: Progress) => boolean): Slot<C> | undefined {
     let found: Slot<C> | undefined;
     let least = Number.POSITIVE_INFINITY;
@@ -93,11 +93,14 @@ export class Slots<C extends { progress(): Progress }> {
 function yields(holder: Holder, progress: Progress, newcomer: Holder): boolean {
   const lead = rankOf(newcomer) - rankOf(holder);
   if (lead > 0 || (lead === 0 && progress !== PROGRESS.passing)) return true;
-  // Not even proven peers may take all the room. A stranger may be a new member whose label is yet to be read.
-  return holdsMany(holder) && !holdsMany(newcomer) && (progress === PROGRESS.idle || newcomer.trust !== TRUST.stranger);
+  // Not even proven peers may take all the room. An unknown peer may be a new member whose label is yet to be read.
+  return holdsMany(holder) && !holdsMany(newcomer) && (progress === PROGRESS.idle || newcomer.trust !== TRUST.unknown);
 }
 
-/** Admission rules often name a whole network, so a member and a crowd may have the same trust. The crowd holds more connections. */
+/**
+ * Admission rules often name a whole network, so a member and a peer that floods may have the same trust. The one that floods has more
+ * connections.
+ */
 function rankOf(holder: Holder): number {
   return 2 * holder.trust + (holdsMany(holder) ? 0 : 1);
 }
@@ -108,5 +111,5 @@ function holdsMany({ streams }: Holder): boolean {
 
 function trustOf(view: number): number {
   if ((view & VIEW.proven) !== 0) return TRUST.proven;
-  return (view & (VIEW.admitted | VIEW.foreign)) === VIEW.admitted ? TRUST.admitted : TRUST.stranger;
+  return (view & (VIEW.admitted | VIEW.foreign)) === VIEW.admitted ? TRUST.admitted : TRUST.unknown;
 }

@@ -15,7 +15,7 @@ export interface SocketOwner {
   onConnect(socket: StreamSocket): void;
   /** `onClose` follows. */
   onError(socket: StreamSocket, error: Error): void;
-  /** Once, last. */
+  /** Called once, as the last event. */
   onClose(socket: StreamSocket, hadError: boolean): void;
 }
 
@@ -66,8 +66,8 @@ export interface StreamSocket extends Resettable {
 }
 
 /**
- * Resets a connection (RST). A socket that is still connecting is only closed, and so is one whose FIN is on the way: all its bytes are written
- * then, and libuv (uv_tcp_close_reset) would refuse with EINVAL and leave the socket open for good.
+ * Resets a connection (RST). A socket that is still connecting is only closed, and so is one whose FIN is on the way: all its bytes are
+ * written then, and libuv (uv_tcp_close_reset) would refuse with EINVAL and leave the socket open for ever.
  */
 export function reset(socket: Resettable): void {
   if (socket.destroyed) return;

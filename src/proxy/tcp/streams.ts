@@ -19,13 +19,13 @@ export interface Connection {
   /** Starts reading; `onDone` is called once, when every socket of it has closed. */
   start(onDone: () => void): void;
   progress(): Progress;
-  /** Resets both sides now. `reason`: the limit because of which it makes room for another; that is counted and reported. */
+  /** Resets both sides now. `reason`: the limit for which it is closed to make room for another; that is counted and reported. */
   cut(reason?: LimitedReason): void;
 }
 
 export interface Streams<S extends Resettable = StreamSocket> {
   /**
-   * Takes over a connection from which nothing was read yet. A socket of node's must come from a server with `allowHalfOpen: true`, or
+   * Takes over a connection from which nothing was read yet. A Node.js socket must come from a server with `allowHalfOpen: true`, or
    * half-closes are lost, and with `pauseOnConnect: true`, or the first bytes may be.
    */
   accept(socket: S, stream: AcceptedStream<S>): void;
@@ -41,8 +41,8 @@ export interface Streams<S extends Resettable = StreamSocket> {
 const WATCHED_PACKETS_BYTES = 16 * 1024 * 1024;
 
 /**
- * Makes the streams of one fence, for plain connections: createNodeStreams also opens TLS and splits Alertmanager's connections. `health` is
- * shared with everything else that dials the app.
+ * Makes the streams of one fence, for plain connections: createNodeStreams also terminates TLS and splits Alertmanager's connections.
+ * `health` is shared with everything else that dials the app.
  */
 export function createStreams(
   context: FenceContext,
@@ -66,10 +66,10 @@ export function createStreamsOf<S extends Resettable>(
   const labelHeader = encodeLabelHeader(context.label);
   const partsOf = () => ({ ...common, labelHeader, peers: createPeerCache(), budgets: createBudgets(settings.limits) });
   const parts = { inbound: partsOf(), outbound: partsOf() };
-  // Each direction has its own bounds: strangers that hold connections open must not keep the app from dialling its peers.
+  // Each direction has its own bounds: unknown peers that hold connections open must not keep the app from dialling its peers.
   const open = { inbound: new Slots<Connection>(), outbound: new Slots<Connection>() };
 
-  /** Where a limit is reached, closes a connection that has less right to stay. Returns the limit if there is none. */
+  /** If a limit is reached, closes a connection of lower priority. Returns the limit if there is no such connection. */
   const makeRoom = ({ direction, peer: { address } }: AcceptedStream<S>, view: number): LimitedReason | undefined => {
     const slots = open[direction];
     const isPeerFull = slots.heldBy(address) >= settings.limits.streamsPerPeer;

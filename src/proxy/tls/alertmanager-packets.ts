@@ -1,15 +1,14 @@
 /**
- * A connection that carries Alertmanager's packets: many frames, in one direction only. Each packet is judged, counted
- * and rewritten by itself; a rejected one is left out, and the connection lives on. What passes goes over one
- * connection to the other side, dialled for the first such packet.
+ * A connection that carries Alertmanager's packets: many frames, in one direction only. Each packet is judged, counted and rewritten by
+ * itself; a rejected one is left out, and the connection lives on. What passes goes over one connection to the other side, dialled for the
+ * first such packet.
  *
- * Alertmanager keeps these connections open for good and never reads from them (connection_pool.go). So there is no
- * limit on idle time: cutting a connection costs the next packet, and TCP keep-alive finds peers that are gone. There
- * is one on a frame that does not end, and on a receiver that takes nothing while something waits. When the rest cannot
- * be read both sides are closed, or the sender would write to nobody.
+ * Alertmanager keeps these connections open indefinitely and never reads from them (connection_pool.go). So there is no limit on idle time:
+ * cutting a connection costs the next packet, and TCP keep-alive finds peers that are gone. There is a timeout on a frame that does not
+ * end, and on a receiver that takes nothing while something waits. When the rest cannot be read both sides are closed, or the sender would
+ * write to nobody.
  *
- * The fence holds at most one frame and one TLS record, beside what the other side's socket holds: it reads on when
- * that has drained.
+ * The fence holds at most one frame and one TLS record, beside what the other side's socket holds: it reads on when that has drained.
  */
 import type { Socket } from 'node:net';
 import type { FrameState } from '../../policy/decide.ts';
@@ -32,7 +31,7 @@ import type { Connection } from '../tcp/streams.ts';
 const NO_BYTES = Buffer.alloc(0);
 const WHERE = { transport: 'alertmanager', kind: 'packet' } as const;
 
-/** How much the length fields of a frame may grow when a label or a seal makes its packet longer. */
+/** How much the length fields of a frame may grow when a label or encryption makes its packet longer. */
 const LENGTH_FIELDS_MAX_BYTES = 8;
 
 /**
@@ -67,11 +66,11 @@ export class AlertmanagerPackets implements Connection {
   #stallTimer: NodeJS.Timeout | undefined;
   #ended = false;
   /**
-   * The frame at hand waits until it is known who the peer is, and nothing is read meanwhile; or it has waited, and
-   * must not again.
+   * `waits`: the current frame waits until it is known who the peer is, and nothing is read meanwhile. `waited`: it has waited, and must
+   * not wait again.
    */
   #pending: 'waits' | 'waited' | undefined;
-  /** What arrived is no frame, and passes unread from there on: in `observe` only. */
+  /** The bytes that arrived are not a frame, and everything from there on passes unread. This happens at `observe` only. */
   #isUnreadable = false;
 
   /** `socket` is paused, and its first frame, not yet read, is a packet. */
@@ -148,7 +147,7 @@ export class AlertmanagerPackets implements Connection {
     if (waits || this.#isFull()) {
       this.#socket.pause();
       if (!waits) this.#startStallTimer();
-      // The frame is whole: it is the fence that takes time now.
+      // The frame is complete, so the delay is now the fence's and must not time out the sender.
       else clearTimeout(this.#frameTimer);
       return;
     }
@@ -173,7 +172,7 @@ export class AlertmanagerPackets implements Connection {
     }
   }
 
-  /** The other side has the idle timeout to take what it was sent. */
+  /** Gives the other side the idle timeout to read what was sent to it. */
   #startStallTimer(): void {
     const { settings, context } = this.#parts;
     const { direction, peer } = this.#stream;
@@ -183,7 +182,7 @@ export class AlertmanagerPackets implements Connection {
       context.counters.cut({ ...WHERE, direction }, 'idle_timeout');
       context.onFault({
         code: `packets_stalled_${direction}`,
-        message: `${side} took no packet for ${idleTimeoutMs} ms; the connection was cut`,
+        message: `${side} read no packet for ${idleTimeoutMs} ms; the connection was cut`,
       });
       this.cut();
     }, idleTimeoutMs);
@@ -272,8 +271,8 @@ export class AlertmanagerPackets implements Connection {
   }
 
   /**
-   * Opens the connection to the other side, within the connect timeout. Undefined: there was no socket to be had, and
-   * this connection is closed.
+   * Opens the connection to the other side, within the connect timeout. Returns undefined, and closes this connection, if no socket could
+   * be opened.
    */
   #dial(): Socket | undefined {
     const { context, settings, health } = this.#parts;

@@ -1,15 +1,13 @@
 /**
  * TLS sockets, as server and as client, that differ from node's in three ways.
  *
- * They end only on close_notify; any other end is an 'error'. node takes a bare FIN under TLS for an orderly end,
- * although a stranger can forge it. Go's crypto/tls reports it as unexpected (conn.go `Read`), but dskit would deliver
- * a message that was cut off there. So the ciphertext passes through a stream that hides the connection's end from node
- * (Ciphertext). What follows a close_notify does not matter: Go's diallers close without reading the server's session
- * tickets, which Linux turns into a reset.
+ * They end only on close_notify; any other end is an 'error'. node takes a bare FIN under TLS for an orderly end, although an attacker can
+ * forge it. Go's crypto/tls reports it as unexpected (conn.go `Read`), but dskit would deliver a message that was cut off there. So the
+ * ciphertext passes through a stream that hides the connection's end from node (Ciphertext). What follows a close_notify does not matter:
+ * Go's diallers close without reading the server's session tickets, which Linux turns into a reset.
  *
- * A server of TLS 1.3 holds its session tickets back until it has something else to write. Tickets would reset a
- * connection whose dialler has closed already; then the next write fails, and node discards what had arrived and was
- * not read yet.
+ * A server of TLS 1.3 holds its session tickets back until it has something else to write. Tickets would reset a connection whose dialler
+ * has closed already; then the next write fails, and node discards what had arrived and was not read yet.
  *
  * Each write has TLS records of its own: Alertmanager loses what shares a record with the end of a frame.
  */
@@ -23,7 +21,7 @@ export type VerifyServer = 'name' | 'chain' | 'none';
 
 /** The fence's certificates, and what it demands of others. */
 export interface TlsTerms {
-  /** The fence's certificate and key, and the CA. Asked for every connection, because the files may have changed. */
+  /** The fence's certificate and key, and the CA. Called for every connection, because the files may have changed. */
   context(): SecureContext;
   /** Whether diallers must show a certificate that the CA vouches for. */
   readonly clientAuth: boolean;
@@ -67,7 +65,7 @@ function afterEnd(tls: TLSSocket, act: () => void): void {
 /** Why a handshake failed: an error code of node or OpenSSL, or a few words of the fence's own. Safe to log. */
 export type TlsCause = string;
 
-/** The error's code. Its message may repeat what a stranger sent. */
+/** The error's code. Its message may repeat what an untrusted peer sent. */
 export function causeOf(error: unknown): TlsCause {
   const { code = '' } = error as NodeJS.ErrnoException;
   return /^[A-Z0-9_]{1,80}$/.test(code) ? code : CLOSED;
@@ -76,9 +74,8 @@ export function causeOf(error: unknown): TlsCause {
 const CLOSED = 'connection closed';
 
 /**
- * Opens TLS as the server of whoever dialled `raw`, which is paused and begins with a TLS record. Calls one of the
- * callbacks, once; `onFailed` when the connection is closed. The context demands at least TLS 1.2; there is no
- * renegotiation.
+ * Accepts TLS as the server on `raw`, which is paused and begins with a TLS record. Calls one of the callbacks, once; `onFailed` when the
+ * connection is closed. The context demands at least TLS 1.2; there is no renegotiation.
  */
 export function serveTls(
   raw: Socket,

@@ -1,13 +1,11 @@
 /**
- * A TLS connection that ends at the fence: it is the server of whoever dialled and the client of the other side, so it
- * can read and enforce the label inside. This holds in both directions and in every stage, because even `observe` must
- * read the label to count it.
+ * A TLS connection that ends at the fence: the fence is the server for the dialler and the client of the other side, so it can read and
+ * enforce the label inside. This holds in both directions and in every stage, because even `observe` must read the label to count it.
  *
- * Certificates are verified as Go's members do (dskit crypto/tls, Alertmanager's exporter-toolkit): a server's for the
- * name that was asked for, a client's where one is demanded. Towards a peer the fence asks for the name that the app
- * asked for, and verifies it. The app it dials by address, so it verifies the chain alone, and the name where one is
- * configured. A stranger's SNI is not passed on to the app: Go refuses some names (with a trailing dot), and a stranger
- * must not decide whether the app counts as reachable.
+ * Certificates are verified as Go's members do (dskit crypto/tls, Alertmanager's exporter-toolkit): a server's for the name that was asked
+ * for, a client's where one is demanded. Towards a peer the fence asks for the name that the app asked for, and verifies it. It dials the
+ * app by address, so there it verifies the chain alone, and the name where one is configured. A remote peer's SNI is not passed on to the
+ * app: Go refuses some names (with a trailing dot), and a remote peer must not decide whether the app counts as reachable.
  */
 import type { Socket } from 'node:net';
 import type { TrafficClass } from '../../policy/counters.ts';
@@ -38,7 +36,7 @@ export interface TlsConnectionParts {
   readonly context: FenceContext;
   readonly settings: StreamSettings;
   readonly terms: TlsTerms;
-  /** Makes what handles the content: `socket` is a TLS socket, and `stream.dial` opens TLS to the other side. */
+  /** Creates the handler for the decrypted content: `socket` is a TLS socket, and `stream.dial` opens TLS to the other side. */
   inner(socket: Socket, stream: AcceptedStream<Socket>): Connection;
 }
 
@@ -163,7 +161,7 @@ export class TlsConnection implements Connection {
     });
   }
 
-  /** Counts TLS that could not be opened: its label is as unknown as that of TLS that does not end here. */
+  /** Counts a failed TLS handshake. Its label is unknown, like that of TLS that the fence does not terminate. */
   #reject(reason: LimitedReason): void {
     const { direction, peer } = this.#stream;
     const bytes = this.#raw.bytesRead;
@@ -186,10 +184,7 @@ export class TlsConnection implements Connection {
   }
 }
 
-/**
- * Whether a cause is of OpenSSL, of node's TLS or of certificate verification, and not of the connection, such as
- * ECONNREFUSED.
- */
+/** Whether a cause comes from OpenSSL, node's TLS or certificate verification, and not from the connection, such as ECONNREFUSED. */
 function isTlsCause(cause: TlsCause): boolean {
   // node gives OpenSSL's errors this code while bytes wait to be written.
   if (cause === 'EPROTO') return true;

@@ -90,7 +90,7 @@ function harness({ first = rules('enforce'), limit = LIMIT, largest = Number.POS
     timers,
     nowMs: () => nowMs,
     active: () => active,
-    /** Packets of strangers for a while: the filter takes them while it is there, otherwise they are rejected. */
+    /** Packets of unknown peers for a while: the filter takes them while it is there, otherwise they are rejected. */
     run(ms: number, perSecond: number) {
       for (const endMs = nowMs + ms; nowMs < endMs; ) {
         for (let i = 0; i < (perSecond * LOOK_MS) / 1_000; i++) {

@@ -369,7 +369,7 @@ t.test('the app down is counted, and found again', async (t) => {
   t.strictSame((await path.stop()).sessions, 1);
 });
 
-t.test("what a stranger sends to a session's socket is not taken for an answer of the app", async (t) => {
+t.test("what an unknown peer sends to a session's socket is not taken for an answer of the app", async (t) => {
   const made = makeContext({ stage: 'enforce' });
   const app = await startApp();
   const { path, port } = await startPath(made, { app: { address: '127.0.0.1', port: app.port } });

@@ -1,4 +1,4 @@
-/** UDP sessions where the system refuses, and where a stranger is quicker than the app. */
+/** UDP sessions where the system refuses, and where an unknown peer is quicker than the app. */
 
 import { type ChildProcessWithoutNullStreams, execFileSync, spawn } from 'node:child_process';
 import { createSocket, Socket as UdpSocket } from 'node:dgram';
@@ -43,7 +43,7 @@ function sessionsTo(app: UdpSocket, { context }: TestContext, onAnswer: (packet:
 }
 
 t.test(
-  'no descriptor left for a session: the datagram is dropped once, counted, and the next one tries anew',
+  'no descriptor left for a session: the datagram is dropped once, counted, and the next one tries again',
   {
     skip: hasPrlimit() ? false : 'prlimit (util-linux) is not on this machine',
   },
@@ -99,7 +99,7 @@ t.test('what reaches the socket of a session before it is connected is no answer
   const answers: string[] = [];
   const sessions = sessionsTo(app, made, (packet) => answers.push(packet.toString()));
   app.on('message', (packet, from) => app.send(`answer to ${packet}`, from.port, from.address));
-  // As if the stranger hit the port between the two system calls that node makes of a connect.
+  // As if the unknown peer hit the port between the two system calls that node makes of a connect.
   const { connect } = UdpSocket.prototype;
   t.teardown(() => {
     UdpSocket.prototype.connect = connect;

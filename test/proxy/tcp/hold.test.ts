@@ -105,7 +105,7 @@ t.test('the shield is for the app: what the app sends is not looked into, and no
   }
 });
 
-t.test('harm in an answer never reaches the app that dialled', async (t) => {
+t.test('an exploit in an answer never reaches the app that dialled', async (t) => {
   for (const chunks of [[HARMFUL], bytewise(HARMFUL), bytewise(HARMFUL_PACKED)]) {
     const made = makeContext({ stage: 'accept' });
     const answering = startRecorder((recorded) => recorded.socket.once('data', () => void sendAll(recorded, chunks)));

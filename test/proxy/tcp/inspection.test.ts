@@ -49,7 +49,7 @@ t.test('quarantine strips rows of requests and answers, in both directions', asy
   }
 });
 
-t.test('quarantine reaches into encrypted streams, and the seal is as it came', async (t) => {
+t.test('quarantine reaches into encrypted streams, and the encryption is as it came', async (t) => {
   const keys = createKeyring([Buffer.alloc(16, 3)]);
   const seal = (plain: Uint8Array) => sealStream(keys, plain, OWN, 1, 0);
   const made = withInside(makeContext({ stage: 'label', sends: 'own', takes: 'own' }), {
@@ -253,7 +253,7 @@ t.test('what the app writes on streams tells whether packets may be ciphertext',
   t.ok(passes(), 'a sealed one');
 });
 
-// Encrypted streams: opened with the keys, looked into, and sealed for their reader, requests and answers.
+// Encrypted streams: decrypted with the keys, looked into, and encrypted for their reader, requests and answers.
 
 const NO_LABEL = new Uint8Array(0);
 const KEY_BYTES = [Buffer.alloc(32, 1), Buffer.alloc(16, 2)];
@@ -284,7 +284,7 @@ async function through(request: Buffer, answer: Buffer, way: Way) {
   return { made, request: got.request ?? Buffer.of(), answer: got.answer };
 }
 
-/** How `frame` is sealed; undefined when it is not by these keys, or its content is another. */
+/** How `frame` is encrypted; undefined when it is not by these keys, or its content is another. */
 function formOf(frame: Uint8Array, plain: Uint8Array): (string | number)[] | undefined {
   const opened = openSealedStream(KEYS, frame, OWN);
   if (!opened.ok || !Buffer.from(opened.value.plain).equals(plain)) return undefined;
@@ -338,7 +338,7 @@ t.test('the app dials a native member, with reseal and without', async (t) => {
   }
 });
 
-t.test('between fenced members nothing has to be sealed anew, and bytes stay as they are', async (t) => {
+t.test('between fenced members nothing has to be encrypted again, and bytes stay as they are', async (t) => {
   const request = sealed(REQUEST, 'empty');
   const answer = sealed(ANSWER, 'empty');
   const got = await through(marked('own', request), answer, { inside: { keyring: () => KEYS } });
@@ -349,7 +349,7 @@ t.test('between fenced members nothing has to be sealed anew, and bytes stay as 
   t.ok(with2.answer.equals(answer), 'who sealed without the label reads without: it is answered so');
 });
 
-t.test('what no key opens, and every stream at observe, passes as it came', async (t) => {
+t.test('what no key decrypts, and every stream at observe, passes as it came', async (t) => {
   const request = sealed(REQUEST, 'label', 1, STRANGERS);
   const answer = sealed(ANSWER, 'label', 1, STRANGERS);
   const inside = { keyring: () => KEYS, reseal: () => true };
@@ -370,7 +370,7 @@ t.test('a frame that announces more than members take is not waited for', async 
   t.ok(got.request.equals(huge));
 });
 
-t.test('harm inside is found, and the dialler is told in a form that it reads', async (t) => {
+t.test('an exploit inside is found, and the dialler is told in a form that it reads', async (t) => {
   // Of two bytes, where the padding says that it has sixteen: a slice of negative length in memberlist.
   for (const [carrier, form] of [
     ['native', 'label'],
@@ -390,7 +390,7 @@ t.test('harm inside is found, and the dialler is told in a form that it reads', 
   }
 });
 
-t.test('a frame that opens to nothing is harm, in requests and in answers', async (t) => {
+t.test('a frame that decrypts to nothing is an exploit, in requests and in answers', async (t) => {
   const nothing = sealed(NO_LABEL, 'label');
   const keyring = createKeyring(KEY_BYTES);
   const made = withInside(makeContext({ stage: 'accept' }), { keyring: () => keyring });
@@ -402,7 +402,7 @@ t.test('a frame that opens to nothing is harm, in requests and in answers', asyn
     t,
     openSealedStream(KEYS, dialler.received(), OWN),
     { ok: true, value: { key: 0, form: 'label' } },
-    'told, sealed',
+    'told, encrypted',
   );
   t.strictSame(rejected(made.reading()), { 'inbound native stream shield_empty_plaintext': 1 });
   const got = await through(REQUEST, nothing, { inside: { keyring: () => KEYS }, direction: 'outbound' });
@@ -442,7 +442,7 @@ t.test(
   },
 );
 
-t.test('at observe harm inside an encrypted stream is counted, and passes', async (t) => {
+t.test('at observe an exploit inside an encrypted stream is counted, and passes', async (t) => {
   const request = sealed(HARMFUL, 'label');
   const got = await through(marked('own', request), Buffer.from('bye'), {
     inside: { keyring: () => KEYS },

@@ -111,7 +111,7 @@ t.test('every golden stream passes in any chunking, byte for byte', async (t) =>
   }
 });
 
-t.test('encrypted ones are opened, and sealed again in the form that is asked for', async (t) => {
+t.test('encrypted ones are decrypted, and encrypted again in the form that is asked for', async (t) => {
   const seals = GOLDEN.filter(({ seal }) => seal !== undefined && seal.labelHex !== '');
   t.ok(seals.length > 20);
   for (const golden of seals) {

@@ -281,7 +281,7 @@ t.test('a member finds room among half-open connections from its own address', a
   matches(t, made.rejections, [{ reason: 'peer_streams_limit', peer: { address: MEMBER } }]);
 });
 
-t.test('strangers that use up the inbound limits do not keep the app from dialling', async (t) => {
+t.test('unknown peers that use up the inbound limits do not keep the app from dialling', async (t) => {
   let direction: Direction = 'inbound';
   const { fence } = await fenceTo(t, makeContext({ stage: 'enforce' }), startRecorder(), {
     direction: () => direction,
@@ -383,7 +383,7 @@ t.test('the explanation escapes and bounds the label, and names what is missing'
   t.equal(await encrypted.ended(), 'reset', 'an encrypted stream is reset');
 });
 
-t.test('the app that dials a stranger is told so', async (t) => {
+t.test('the app that dials an unknown peer is told so', async (t) => {
   const made = makeContext({ stage: 'label' }, [{ address: '10.0.0.0', prefix: 8, family: 'ipv4' }]);
   const { fence } = await fenceTo(t, made, startRecorder(), { direction: 'outbound' });
   const app = await dial(fence.port);

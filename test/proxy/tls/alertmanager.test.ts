@@ -256,7 +256,7 @@ t.test('a side that takes nothing for the idle time ends both', async (t) => {
     if (ends) dialler.socket.end();
     await fence.idle();
     t.strictSame(rejected(made.reading()), { 'inbound alertmanager packet idle_timeout': 1 });
-    matches(t, made.faults, [{ code: 'packets_stalled_inbound', message: /^the app took no packet for 300 ms/ }]);
+    matches(t, made.faults, [{ code: 'packets_stalled_inbound', message: /^the app read no packet for 300 ms/ }]);
   }
 });
 

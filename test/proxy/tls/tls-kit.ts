@@ -15,7 +15,7 @@ export interface Certificates {
   readonly authority: Authority;
   readonly stranger: Authority;
   /**
-   * Of the fence, of the member that it guards or dials, of one under another name, and of a stranger's authority.
+   * Of the fence, of the member that it guards or dials, of one under another name, and from a foreign authority.
    */
   readonly fence: Issued;
   readonly member: Issued;

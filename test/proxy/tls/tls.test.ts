@@ -107,7 +107,7 @@ for (const maxVersion of ['TLSv1.3', 'TLSv1.2'] as const) {
 
   const wrong = {
     'no certificate': { ca: authority.cert },
-    "a stranger's certificate": { ...AS_MEMBER, cert: foreign.cert, key: foreign.key },
+    'a foreign certificate': { ...AS_MEMBER, cert: foreign.cert, key: foreign.key },
   };
   for (const [what, options] of Object.entries(wrong)) {
     t.test(`${maxVersion}: ${what} is refused and counted`, async (t) => {
@@ -186,7 +186,7 @@ t.test('plaintext on a TLS transport goes to inspection, for its excerpt', async
   matches(t, shown, [{ transport: 'unknown', labelState: 'malformed', rejected: true, text: 'GET /ready' }]);
 });
 
-t.test('observe opens TLS and changes nothing inside', async (t) => {
+t.test('observe terminates TLS and changes nothing inside', async (t) => {
   const made = makeContext({ stage: 'observe' });
   const { fence } = await fenceTo(t, made, startTlsRecorder(MEMBER, echo), dskit);
   const dialler = await dialSecure(fence.port, AS_MEMBER);
@@ -247,29 +247,32 @@ for (const { title, server, servername = 'member.test', terms = {}, passes } of 
   });
 }
 
-t.test("the app's name is not a stranger's to choose, and an app with a wrong chain is a fault of ours", async (t) => {
-  const made = makeContext({ stage: 'enforce' });
-  const { fence } = await fenceTo(t, made, startTlsRecorder(MEMBER, echo), dskit);
-  const dialler = await dialSecure(fence.port, {
-    ...AS_MEMBER,
-    servername: 'anything.test',
-    rejectUnauthorized: false,
-  });
-  dialler.tls.end(STREAM);
-  t.equal(await dialler.ended(), 'fin');
-  t.equal(fence.streams.appUp(), true);
-  const { fence: second } = await fenceTo(t, made, startTlsRecorder(termsOf(foreign, authority)), dskit);
-  const again = await dialSecure(second.port, AS_MEMBER);
-  again.tls.end(STREAM);
-  t.equal(await again.ended(), 'reset');
-  t.equal(second.streams.appUp(), false);
-  matches(
-    t,
-    made.faults.map(({ code }) => code),
-    ['tls_failed_inbound', 'app_unreachable'],
-  );
-  t.strictSame(rejected(made.reading()), {}, 'nobody was rejected');
-});
+t.test(
+  "the app's name is not an unknown peer's to choose, and an app with a wrong chain is a fault of ours",
+  async (t) => {
+    const made = makeContext({ stage: 'enforce' });
+    const { fence } = await fenceTo(t, made, startTlsRecorder(MEMBER, echo), dskit);
+    const dialler = await dialSecure(fence.port, {
+      ...AS_MEMBER,
+      servername: 'anything.test',
+      rejectUnauthorized: false,
+    });
+    dialler.tls.end(STREAM);
+    t.equal(await dialler.ended(), 'fin');
+    t.equal(fence.streams.appUp(), true);
+    const { fence: second } = await fenceTo(t, made, startTlsRecorder(termsOf(foreign, authority)), dskit);
+    const again = await dialSecure(second.port, AS_MEMBER);
+    again.tls.end(STREAM);
+    t.equal(await again.ended(), 'reset');
+    t.equal(second.streams.appUp(), false);
+    matches(
+      t,
+      made.faults.map(({ code }) => code),
+      ['tls_failed_inbound', 'app_unreachable'],
+    );
+    t.strictSame(rejected(made.reading()), {}, 'nobody was rejected');
+  },
+);
 
 t.test('new certificates are used from the next connection on', async (t) => {
   const made = makeContext({ stage: 'enforce' });
@@ -357,7 +360,7 @@ t.test('garbage that starts like TLS: every connection is refused, counted and f
 });
 
 t.test(
-  "a stranger's server name never reaches the app: what it cannot read would look like an app that is not there",
+  "an unknown peer's server name never reaches the app: what it cannot read would look like an app that is not there",
   async (t) => {
     for (const servername of ['\u00ff'.repeat(120), 'x'.repeat(255), 'member.test.']) {
       const made = makeContext({ stage: 'enforce' });
