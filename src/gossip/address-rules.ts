@@ -8,19 +8,19 @@ import type { ForeignTable, MergeWatch } from './merge/merged-rings.ts';
 export interface AddressRules {
   /** Addresses with living members, none of which matches a name pattern. */
   readonly misnamed: readonly string[];
-  /** Addresses with several members: two living ones of ours, or one of ours and a foreigner that speaks from another port. */
+  /** Addresses with several members: two living ones of ours, or one of ours and a foreigner that sends from another port. */
   readonly shared: readonly string[];
 }
 
 export const NO_ADDRESS_RULES: AddressRules = { misnamed: [], shared: [] };
 
-/** How old the address rules may be when members changed, ms: making them walks every member. */
+/** The longest that the address rules are cached after members changed, in ms. Computing them walks every member. */
 const CHANGED_AGE_MS = 1_000;
 
-/** How old they may be when no member changed, ms: whether a member is foreign also depends on what its address showed. */
+/** The longest that they are cached when no member changed, in ms. Whether a member is foreign also depends on the labels that its address showed. */
 const AGE_MS = 10_000;
 
-/** Gives the address rules at a time, as the same object until they change. */
+/** Returns a function that gives the current address rules, as the same object until they change. */
 export function trackAddressRules(
   members: Members,
   foreign: ForeignTable,
@@ -55,7 +55,7 @@ function misnamed(members: Members, outsideName: (name: string) => boolean): str
   return [...named].flatMap(([address, right]) => (right ? [] : [address])).sort();
 }
 
-/** Two names at one address and port are no two members: one was renamed, or the address went from one of ours to another. */
+/** Two names at one address and port are not two members: one was renamed, or the address went from one of ours to another. */
 function shared(members: Members, foreign: ForeignTable, isForeign: (key: string) => boolean): string[] {
   const own = new Map<string, Set<number>>();
   const foreigners = new Map<string, Set<number>>();

@@ -7,7 +7,10 @@ import type { FrameSource } from './gossip.ts';
 
 export type AppLabel = Pick<FrameSource, 'labelState' | 'label'>;
 
-/** The app's label once a frame was seen. A peer's frame does not show it, nor a broken one, nor an answer on a stream, which never has a label. */
+/**
+ * Returns the app's label after this frame. A peer's frame does not show it, and neither does a malformed frame or an answer on a stream,
+ * which never has a label.
+ */
 export function appLabelAfter(
   before: AppLabel | undefined,
   { direction, answer, labelState, label }: FrameSource,
@@ -17,7 +20,7 @@ export function appLabelAfter(
   return { labelState, label: Uint8Array.from(label) };
 }
 
-/** One escaped line with the settings to correct; undefined while the app's frames fit `sends`, or none was seen. */
+/** Returns one escaped line that names the settings to correct, or undefined if the app's frames match `sends` or none was seen. */
 export function appLabelMismatch(shown: AppLabel | undefined, sends: Dialect): string | undefined {
   if (shown === undefined || shown.labelState === sends) return undefined;
   if (shown.labelState === 'none')

@@ -1,8 +1,8 @@
-/** Tables of bounded size, for what strangers can fill: every operation takes constant time. */
+/** Tables of bounded size, for data that untrusted peers can supply. Every operation takes constant time. */
 
 /**
- * A table that evicts what was touched longest ago. Protected entries make room only for other protected ones, so a flood of names that
- * nobody confirms displaces no confirmed member.
+ * A table that evicts its least recently used entry. A protected entry is evicted only for another protected one, so a flood of unconfirmed
+ * names displaces no confirmed member.
  */
 export class BoundedTable<V> {
   readonly #limit: number;
@@ -44,7 +44,7 @@ export class BoundedTable<V> {
     return this.#protected.delete(key) || this.#others.delete(key);
   }
 
-  /** Forgets every entry that `isOver`, without counting it as evicted. */
+  /** Forgets every entry for which `isOver` returns true, without counting it as evicted. */
   prune(isOver: (value: V) => boolean): void {
     this.#others.prune(isOver);
     this.#protected.prune(isOver);
@@ -75,8 +75,8 @@ interface Node<V> {
 /**
  * A map in the order in which its entries were last set.
  *
- * It links its entries because a Map whose entries are deleted and set again lays out its table anew each time: an iterator that waits at
- * the old end keeps every earlier table alive, and a new one walks over everything that was deleted at the front.
+ * It links its entries because a Map whose entries are deleted and set again rebuilds its table each time: an iterator that waits at the
+ * old end keeps every earlier table alive, and a new one walks over everything that was deleted at the front.
  */
 export class LruMap<V> {
   readonly #nodes = new Map<string, Node<V>>();

@@ -27,7 +27,7 @@ export function isFromPeer({ direction, answer }: Pick<FrameSource, 'direction' 
   return (direction === 'inbound') !== answer;
 }
 
-/** Whether this became gossip of our own cluster: it reached the other side, and carried no foreign label. */
+/** Whether the frame became gossip of our own cluster: it reached the other side, and carried no foreign label. */
 export function isOwnGossip({ rejected, labelState }: FrameSource): boolean {
   return !rejected && (labelState === 'own' || labelState === 'none');
 }
@@ -46,7 +46,7 @@ export interface Tuple {
   readonly port: number;
 }
 
-/** The longest name that the tables take: Kubernetes names have at most 253 characters. Longer ones are left out, and counted. */
+/** The longest name that the tables accept: Kubernetes names have at most 253 characters. Longer ones are skipped, and counted. */
 export const NAME_MAX_CHARS = 512;
 
 /** The member that a message or a push/pull row names. */
@@ -67,7 +67,7 @@ export function endpointKey(address: string, port: number): string {
 /** How many bytes are shown of an address that is neither IPv4 nor IPv6. */
 const ODD_ADDRESS_BYTES = 16;
 
-/** The text of an address in gossip. memberlist takes addresses of any length: odd ones become `0x` and hexadecimal digits. */
+/** The text of an address in gossip. memberlist accepts addresses of any length: odd ones become `0x` and hexadecimal digits. */
 export function addressText(bytes: Uint8Array): string {
   if (bytes.length === 4) return `${bytes[0]}.${bytes[1]}.${bytes[2]}.${bytes[3]}`;
   if (bytes.length === 16) return formatAddress(bytes);
@@ -85,7 +85,7 @@ export function hostOf(address: string): string | undefined {
 /** What dskit appends to a member's name by default (memberlist_client.go `generateRandomSuffix`). */
 const RANDOM_SUFFIX = /-[0-9a-f]{8}$/;
 
-/** The ids that a member's instances may have in dskit's rings: by default both names are the host's. */
+/** The ids that a member's instances may have in dskit's rings: by default both the member and its instances are named after the host. */
 export function instanceIds(member: string): string[] {
   const host = member.replace(RANDOM_SUFFIX, '');
   return host === member ? [member] : [member, host];

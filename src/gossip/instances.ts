@@ -4,7 +4,7 @@ import { decodeRingDesc, type KvPair, RING_CODEC, type RingInstance } from '../p
 import { BoundedTable } from './bounded.ts';
 import { hostOf, NAME_MAX_CHARS } from './gossip.ts';
 
-/** A key or an instance that nobody names for so long is forgotten, ms. dskit itself drops an instance minutes after it left. */
+/** A key or an instance that gossip has not named for this long is forgotten, in ms. dskit itself drops an instance minutes after it left. */
 export const KV_SILENT_MS = 60 * 60_000;
 
 export interface KvKey {
@@ -22,32 +22,33 @@ export interface KvKey {
 export interface KvInstance extends RingInstance {
   /** The KV key of the ring. */
   readonly key: string;
-  /** The IP address in `address`; undefined when that has a name. */
+  /** The IP address in `address`; undefined if that has a host name. */
   readonly ip: string | undefined;
   readonly firstSeenMs: number;
   readonly lastSeenMs: number;
-  /** Whether it was there during the warm-up, so that it is no newcomer. */
+  /** Whether the instance was first seen during the warm-up, so that it is not a newcomer. */
   readonly atStart: boolean;
-  /** Whether it had long been in a ring when it first came here: in another one. */
+  /** Whether the instance was registered long before it first appeared here, which means that it comes from another ring. */
   readonly fromOtherRing: boolean;
   /** When a member was last at its address; 0 = never. */
   readonly memberMs: number;
   readonly outside: Outside | undefined;
 }
 
-/** What our app has of a pair. */
+/** How much of a KV pair our app has. */
 interface PairView {
-  /** Whether quarantine keeps an instance from it. */
+  /** Whether quarantine strips the instance before it reaches the app. */
   strips(instance: RingInstance): boolean;
-  /** Whether the app wrote the pair, with all that it has of the key. */
+  /** Whether the app wrote the pair, and it holds the app's complete value of the key. */
   readonly whole: boolean;
 }
 
-/** An instance named within this time may have reached the app only after it wrote its pair, ms. */
+/** An instance that was named within this time, in ms, may have reached the app only after the app wrote its pair. */
 const JUST_NAMED_MS = 10_000;
 
 /**
- * A newcomer's instance was registered when it came. One that was registered so much earlier comes from elsewhere, ms: more than clocks differ, or gossip takes.
+ * A newcomer's instance appears as soon as it is registered. One that was registered this much earlier, in ms, comes from another ring. The
+ * margin exceeds clock skew and the delay of gossip.
  */
 const REGISTERED_BEFORE_MS = 10 * 60_000;
 
@@ -93,17 +94,17 @@ export class Instances {
     }
     if (!view.whole) return;
     for (const instance of this.#instances.values()) {
-      // The app no longer has what it left out.
+      // An instance that is missing from the app's complete value is no longer in its ring.
       if (instance.key === key && atMs - instance.lastSeenMs > JUST_NAMED_MS) instance.state = 'LEFT';
     }
   }
 
-  /** The live records: read them only. */
+  /** Returns the live records, which the caller must not change. */
   keys(): KvKey[] {
     return this.#keys.values();
   }
 
-  /** The live records: read them only. */
+  /** Returns the live records, which the caller must not change. */
   all(): KvInstance[] {
     return this.#instances.values();
   }
@@ -135,12 +136,12 @@ export class Instances {
       this.#tooLong++;
       return;
     }
-    const place = JSON.stringify([key, instance.id]);
-    const known = this.#instances.get(place);
+    const tableKey = JSON.stringify([key, instance.id]);
+    const known = this.#instances.get(tableKey);
     const same = known?.address === instance.address ? known : undefined;
     const ip = same === undefined ? hostOf(instance.address) : same.ip;
     this.#instances.put(
-      place,
+      tableKey,
       {
         ...instance,
         zone: instance.zone.slice(0, NAME_MAX_CHARS),
@@ -167,9 +168,9 @@ function wasElsewhere({ registered }: RingInstance, nowMs: number): boolean {
   return registered > 0 && nowMs - registered * 1_000 > REGISTERED_BEFORE_MS;
 }
 
-/** Tells foreigners' instances in dskit's rings: they have a foreigner's name and address, and no own member has both. */
+/** Recognises foreigners' instances in dskit's rings: those with a foreigner's name and address, unless an own member has both too. */
 export interface ForeignInstances {
-  /** The ids that they may have. */
+  /** The ids that such instances may have. */
   readonly ids: ReadonlySet<string>;
   /** `address`: `host:port`. */
   has(id: string, address: string): boolean;

@@ -1,22 +1,23 @@
 /**
- * Tells whether the fence's gossip keys are the ring's. What the app encrypts decides, because anybody can send bytes that no key opens. Frames
- * of peers count only until the keys have opened one: a listen fence sees little of what its app sends.
+ * Detects that the fence's gossip keys are not the ring's. The app's own frames decide, because anybody can send bytes that no key
+ * decrypts. Frames of peers count too, because a listen fence sees little of what its app sends, but only until the keys have decrypted
+ * one.
  */
 import { type FrameSource, isFromPeer, isOwnGossip } from './gossip.ts';
 
-/** Frames in a row that no key opens before the keys count as wrong. */
+/** How many frames in a row must fail to decrypt before the keys count as wrong. */
 export const MISSES_MIN = 3;
 
-/** How long the last of them counts, ms. Members exchange their state every 30 to 60 seconds, in large rings every few minutes. */
+/** How long the last failure counts, in ms. Members exchange their state every 30 to 60 seconds, and in large rings every few minutes. */
 export const MISS_VALID_MS = 600_000;
 
 export const KEYS_MISMATCH_TEXT =
-  "no key of encryption.keyFiles opens this ring's gossip. It passes unread: no shield, members, merge alarm or reseal. Put the key that the app encrypts with into the files";
+  "no key of encryption.keyFiles decrypts this ring's gossip. It passes unread, so the shield, the member list, merge alarms and reseal do not work. Put the key that the app encrypts with into the files";
 
 export interface KeyFit {
   /** Notes an encrypted frame that the keys were tried on. */
   note(source: FrameSource, opened: boolean): void;
-  /** The key files changed, so what the earlier keys opened proves nothing. */
+  /** The key files changed, so what the earlier keys decrypted proves nothing. */
   keysChanged(): void;
   mismatch(nowMs: number): boolean;
 }
@@ -32,7 +33,7 @@ export function createKeyFit(onChange: (mismatch: boolean) => void): KeyFit {
     note(source, opened) {
       if (!isOwnGossip(source)) return;
       if (!isFromPeer(source)) missedApp = !opened;
-      // While a key is changed, peers and the app encrypt with different ones.
+      // During a key rotation, peers and the app encrypt with different keys.
       else if (opened ? missedApp : hasOpened) return;
       const before = mismatch(source.atMs);
       hasOpened ||= opened;

@@ -4,7 +4,7 @@
  * - Our app's push/pull rows are its own table, so they are taken as they are. Its other messages may move a member to another address,
  *   because it only repeats what it accepted.
  * - A member that has been gone for REAPED_MS may come back under any incarnation, as after state.go `resetNodes`.
- * - A suspect stays one until gossip clears it or declares it dead.
+ * - A suspect stays suspect until gossip clears it or declares it dead.
  */
 import type { Identity, Outside } from '../policy/admission.ts';
 import type { LabelState } from '../policy/decide.ts';
@@ -16,20 +16,23 @@ import { BoundedTable } from './bounded.ts';
 import { addressText, type FrameSource, NAME_MAX_CHARS } from './gossip.ts';
 import { ANY_PORT, type SenderTable } from './senders.ts';
 
-/** After this long members forget a dead one, ms: memberlist config.go `DefaultLANConfig` GossipToTheDeadTime. WAN has 60 s. */
+/** Members forget a dead member after this long, in ms: memberlist config.go `DefaultLANConfig` GossipToTheDeadTime. WAN has 60 s. */
 export const REAPED_MS = 30_000;
 
-/** How long a dead or left member is shown at least, ms. */
+/** How long a dead or left member is shown at least, in ms. */
 export const GONE_MS = 10 * 60_000;
 
-/** A member that nobody names for so long is forgotten, ms. A push/pull names all, every few minutes even in rings of thousands. */
+/**
+ * A member that gossip has not named for this long is forgotten, in ms. A push/pull names all members, every few minutes even in rings of
+ * thousands.
+ */
 export const SILENT_MS = 60 * 60_000;
 
 export type MemberState = keyof typeof NODE_STATE;
 const STATES = Object.keys(NODE_STATE) as MemberState[];
 
 export interface Member {
-  /** As decodeText gives it, so that no two names fall together. */
+  /** As decodeText returns it, so that different names never collide. */
   readonly name: string;
   readonly address: string;
   readonly port: number;
@@ -42,16 +45,16 @@ export interface Member {
   /** A copy, cut at NODE_META_MAX_BYTES. */
   readonly meta: Uint8Array;
   readonly firstSeenMs: number;
-  /** Since when gossip has it at `address`: frames that came from there before are somebody else's. */
+  /** Since when gossip lists the member at `address`. Earlier frames from that address were somebody else's. */
   readonly addressSinceMs: number;
   /** When our own gossip last named it. */
   readonly lastSeenMs: number;
   readonly stateSinceMs: number;
   /** The identity rule that it breaks. */
   readonly outside: Outside | undefined;
-  /** Whether it ever kept them at `address`: DNS drops members that are cut off or not ready. */
+  /** Whether the member ever satisfied the identity rules at `address`. DNS drops members that are cut off or not ready. */
   readonly admitted: boolean;
-  /** Whose table it came in, if that was another ring's (other-rings-table.ts). */
+  /** The peer whose member table brought this member, if that table was another ring's (other-rings-table.ts). */
   readonly broughtBy: FrameSource['peer'] | undefined;
 }
 
@@ -72,9 +75,9 @@ export interface MembersOptions {
   readonly limit: number;
   readonly identity: Identity;
   readonly isLocal: IsLocal;
-  /** Whether the address showed itself in a way that nobody can spoof; its members outlive any flood of names. */
+  /** Whether the address was confirmed in a way that cannot be spoofed. No flood of names evicts its members. */
   isConfirmed(address: string, nowMs: number): boolean;
-  /** How long dead and left members are kept at least, ms. */
+  /** How long dead and left members are kept at least, in ms. */
   readonly keptMs?: number;
 }
 
@@ -127,7 +130,7 @@ export class Members {
     return this.#table.get(name);
   }
 
-  /** The live records: read them only, and not beyond the next message. */
+  /** Returns the live records. The caller must not change them, or keep them beyond the next message. */
   all(): Member[] {
     return this.#table.values();
   }
@@ -188,13 +191,13 @@ export class Members {
     }
   }
 
-  /** Everybody but our app, under whichever name: the living, and those that are gone. */
+  /** All members, living or gone, except our app under its present or any earlier name. */
   others(): Member[] {
     const isApp = ({ name, address, port }: Member) => this.isApp(name) || this.#options.isLocal(address, port);
     return this.#table.values().filter((member) => !isApp(member));
   }
 
-  /** The table of `peer`, which is another ring's, has this member. */
+  /** Records that the member came in the table of `peer`, which belongs to another ring. */
   noteBringer(name: string, peer: FrameSource['peer']): void {
     const member = this.#table.get(name);
     if (member !== undefined) member.broughtBy ??= peer;
@@ -248,7 +251,7 @@ export class Members {
     if (member.port !== message.Port) this.#changes++;
     member.port = message.Port;
     member.incarnation = message.Incarnation;
-    // Not slice: that of a Buffer gives a view of the frame.
+    // Do not use `slice`: on a Buffer it returns a view of the frame.
     if (!sameBytes(member.meta, message.Meta))
       member.meta = Uint8Array.from(message.Meta.subarray(0, NODE_META_MAX_BYTES));
     const versions = versionsOf(message.Vsn);
@@ -331,11 +334,11 @@ export interface MemberView extends Member {
   readonly app: boolean;
   /** The label of its own frames; undefined when it sent us none, or shares its address with other members. */
   readonly labelState: LabelState | undefined;
-  /** How it encrypts; undefined as above, or when no key opened its frames. */
+  /** How it encrypts; undefined as above, or when no key decrypted its frames. */
   readonly sealForm: SealForm | undefined;
   /** When its own gossip last arrived. */
   readonly lastHeardMs: number | undefined;
-  /** True when there is evidence of a fence in front of it; otherwise nobody knows. */
+  /** True when there is evidence of a fence in front of it; otherwise it is unknown. */
   readonly fenced: true | undefined;
   /** The label of its cluster, if that is not ours. */
   readonly foreignLabel: Uint8Array | undefined;
@@ -354,7 +357,7 @@ export function memberViews(
   const atAddress = new Map<string, number>();
   for (const { address } of members.all()) atAddress.set(address, (atAddress.get(address) ?? 0) + 1);
   return Array.from(members.all(), (member) => {
-    // Where it has its address for itself, whatever came from there is its own.
+    // If no other member shares the address, every frame from there is this member's.
     const isAlone = atAddress.get(member.address) === 1;
     const shown =
       (isAlone ? senders.of(member.address, ANY_PORT) : undefined) ?? senders.of(member.address, member.port);

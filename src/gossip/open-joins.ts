@@ -1,19 +1,19 @@
 /**
- * Joins that did not come about. A fence refuses the join of a pod whose own fence is not there yet, and such a pod refuses a join that carries the label.
- * Many apps join only once, so the fence remembers these peers and makes up for the join later (identity/late-joins.ts).
+ * Joins that have not succeeded. A fence refuses the join of a pod whose own fence is not there yet, and such a pod refuses a join that
+ * carries the label. Many apps join only once, so the fence remembers these peers and repeats the join later (identity/late-joins.ts).
  */
 import { BoundedTable } from './bounded.ts';
 import { type FrameSource, isOwnGossip } from './gossip.ts';
 
-/** What the fence must know of a frame to speak to its peer, or to the app, in the same way. */
+/** What the fence must know about a frame in order to contact its peer, or the app, in the same way. */
 export interface Contact {
-  /** The peer's. */
+  /** The peer's address. */
   readonly address: string;
   readonly transport: 'native' | 'dskit' | 'alertmanager';
   readonly atMs: number;
 }
 
-/** The last try of a join. */
+/** The last attempt at a join. */
 export type OpenJoin = Contact;
 
 /** Undefined where the frame does not show its transport. */
@@ -21,10 +21,10 @@ export function contactOf({ peer: { address }, transport, atMs }: FrameSource): 
   return transport === 'tls' || transport === 'unknown' ? undefined : { address, transport, atMs };
 }
 
-/** How long a join is remembered, ms. The gateway of the peer's node may take minutes to come. */
+/** How long a join is remembered, in ms. The gateway of the peer's node may take minutes to start. */
 export const OPEN_JOIN_MS = 10 * 60_000;
 
-/** Peers that are remembered; the oldest makes room. Each has completed a TCP handshake, so no forged address is among them. */
+/** Peers that are remembered; the oldest is evicted. Each has completed a TCP handshake, so no forged address is among them. */
 const OPEN_JOINS_MAX = 2_048;
 
 export class OpenJoins {

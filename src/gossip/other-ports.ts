@@ -1,6 +1,6 @@
 /**
- * Members that gossip on a port which the kernel rules do not know. The app's datagrams pass the fence wherever they go, because they leave from the gossip
- * port. Its connections are known by the peer's port alone, so those to such a member pass no fence.
+ * Members that gossip on a port which the kernel rules do not know. The app's datagrams pass the fence wherever they go, because they leave
+ * from the gossip port. Its connections are recognised by the peer's port alone, so those to such a member pass no fence.
  */
 import { formatEndpoint } from '../protocol/address.ts';
 import { escapeText } from '../protocol/codec/text.ts';
@@ -11,7 +11,7 @@ import type { Members } from './members.ts';
 /** Whether the app's connections to this address and port go around the fence. */
 export type IsUnfenced = (address: string, port: number) => boolean;
 
-/** For so long a ping shows that the app has the member, ms. */
+/** How long a ping counts as evidence that the app has the member, in ms. */
 export const PINGED_MS = 60_000;
 const PINGED_MAX = 64;
 
@@ -32,7 +32,7 @@ export class OtherPorts {
     this.#pinged.put(name, { name, address, port, atMs }, false);
   }
 
-  /** The living ones, by port. */
+  /** The living members on such ports, sorted by port. */
   all(nowMs: number): Tuple[] {
     this.#pinged.prune(({ name, atMs }) => nowMs - atMs > PINGED_MS || this.#members.get(name) !== undefined);
     return [...this.#members.living(), ...this.#pinged.values()]
@@ -43,7 +43,7 @@ export class OtherPorts {
 }
 
 const NAMED_MAX = 3;
-/** As many as `transparent.peerPorts` takes. */
+/** The most ports that `transparent.peerPorts` accepts. */
 export const PEER_PORTS_MAX = 16;
 
 /** One line, escaped, about `members` (at least one). `peerPorts`: those that are set already. */
@@ -51,9 +51,9 @@ export function otherPortsText(members: readonly Tuple[], peerPorts: readonly nu
   const named = members.slice(0, NAMED_MAX).map((member) => `${escapeText(member.name)} ${formatEndpoint(member)}`);
   const more = members.length > NAMED_MAX ? ` and ${members.length - NAMED_MAX} more` : '';
   const ports = [...new Set([...peerPorts, ...members.map(({ port }) => port)])].sort((a, b) => a - b);
-  const mend =
+  const advice =
     ports.length > PEER_PORTS_MAX
-      ? `The ring has ${ports.length} other ports, and transparent.peerPorts takes ${PEER_PORTS_MAX}: publish the members on fewer`
+      ? `The ring has ${ports.length} other ports, and transparent.peerPorts takes at most ${PEER_PORTS_MAX}: publish the members on fewer ports`
       : `Set transparent.peerPorts: [${ports.join(', ')}], install the kernel rules again and restart the fence`;
-  return `PORT NOT FENCED: the app's connections to ${named.join(', ')}${more} do not pass the fence, so they get no label, and rings can merge through them. ${mend}.`;
+  return `PORT NOT FENCED: the app's connections to ${named.join(', ')}${more} do not pass the fence, so they get no label, and rings can merge through them. ${advice}.`;
 }

@@ -15,9 +15,9 @@ const RECORD_BYTES = 96;
 const WAYS = 8;
 const LOCK_INT = 0;
 const EVICTIONS = 1;
-/** In doubles. */
+/** An offset in doubles, unlike its neighbours. */
 const LOST_AT = 1;
-/** How often a slot was given a new key: while this stands still, a key that was not found is still not there. */
+/** How often a slot was given a new key: while this does not change, a key that was not found is still not there. */
 const KEYS_GIVEN = 4;
 const RECORD_INTS = RECORD_BYTES / 4;
 const RECORD_DOUBLES = RECORD_BYTES / 8;
@@ -27,8 +27,8 @@ const ADDRESS_AT = 8;
 /** How often a reader starts again when its slot is given another key meanwhile. */
 const READ_TRIES_MAX = 4;
 
-/** Whom a record is about. Only a proven peer displaces a proven one, and only a stranger's record is no loss. */
-type Writer = 'stranger' | 'member' | 'proven';
+/** The kind of peer that a record is written for. Only a proven peer displaces a proven one. Losing an unknown peer's record is harmless. */
+type Writer = 'unknown' | 'member' | 'proven';
 
 /** A copy of a record's key. */
 interface RecordKey {
@@ -101,7 +101,7 @@ export class Records {
   open(place: RecordRef, nowMs: number, by: Writer): number {
     this.#token = takeLock(this.#header, LOCK_INT, nowMs);
     if (this.#token === 0) {
-      this.#countLoss(by !== 'stranger', nowMs);
+      this.#countLoss(by !== 'unknown', nowMs);
       return -1;
     }
     const slot = this.#claim(place, nowMs, by);
@@ -132,7 +132,7 @@ export class Records {
     return Atomics.load(this.#header, EVICTIONS) >>> 0;
   }
 
-  /** When that last happened to more than a stranger's record; 0: never. */
+  /** When a record was last lost that was more than an unknown peer's; 0: never. */
   lastLossMs(): number {
     return this.#headerDoubles[LOST_AT] as number;
   }
@@ -193,7 +193,7 @@ export class Records {
     return worthOf(this.#time, nowMs, this.#life);
   }
 
-  /** The key's slot, taken from the least worthy record when it has none; -1 without room. The lock must be held. */
+  /** Returns the key's slot. If it has none, it takes that of the least valuable record; -1 if there is no room. The lock must be held. */
   #claim(place: RecordRef, nowMs: number, by: Writer): number {
     const { address, port } = place;
     if (place.slot >= 0 && this.#seq(place.slot) === place.stamp) return place.slot;
@@ -210,7 +210,7 @@ export class Records {
       if (value < least) [victim, least] = [slot, value];
     }
     const refused = least >= PROVEN && by !== 'proven';
-    if (least > 0) this.#countLoss(refused ? by !== 'stranger' : least >= UNLABELLED, nowMs);
+    if (least > 0) this.#countLoss(refused ? by !== 'unknown' : least >= UNLABELLED, nowMs);
     if (refused) return -1;
     this.#rekey(victim, address, port);
     return victim;
@@ -227,7 +227,7 @@ export class Records {
     for (let i = 0; i < ADDRESS_BYTES; i++) Atomics.store(this.#bytes, key + i, address[i] ?? 0);
     Atomics.store(this.#ints, at + PORT_INT, port + 1);
     Atomics.store(this.#ints, at, odd + 1);
-    // Last, so that whoever found nothing before this searches again.
+    // Last, so that a reader that found nothing before searches again.
     Atomics.add(this.#header, KEYS_GIVEN, 1);
   }
 }
@@ -258,7 +258,7 @@ type TimeField = (typeof FIELD)[keyof typeof FIELD];
 
 export type ReadTime = (field: TimeField) => number;
 
-/** How long a datagram may count as the answer to our frame, ms: memberlist's probes end within ProbeInterval, 1 s in a LAN and 5 s in a WAN. */
+/** How long a datagram may count as the answer to our frame, in ms: memberlist's probes end within ProbeInterval, 1 s in a LAN and 5 s in a WAN. */
 export const ANSWER_WINDOW_MS = 5_000;
 
 /** A key, and where Records found it last, for callers who need the same record again and again. Only Records changes it. */
@@ -279,7 +279,7 @@ export class RecordRef {
 /** How long evidence counts, ms, and protects its record from being displaced. */
 interface RecordLife {
   readonly windowMs: number;
-  /** Of foreign evidence. */
+  /** The same for evidence of a foreign label. */
   readonly foreignMs: number;
 }
 
@@ -289,7 +289,10 @@ const FOREIGN = 2 ** 48;
 const AWAITED = 2 ** 50;
 const PROVEN = 2 ** 52;
 
-/** Which record goes first when another needs its slot: expired ones (0), strangers, unlabelled members, foreigners, awaited, proven; of equals the oldest. */
+/**
+ * The order of eviction, lowest first: expired records (0), unknown peers, unlabelled members, foreigners, peers whose answer is awaited,
+ * proven peers. Among equals the oldest goes first.
+ */
 function worthOf(time: ReadTime, nowMs: number, { windowMs, foreignMs }: RecordLife): number {
   const own = time(FIELD.own);
   const sent = time(FIELD.sent);
@@ -297,9 +300,9 @@ function worthOf(time: ReadTime, nowMs: number, { windowMs, foreignMs }: RecordL
   const unlabelled = time(FIELD.unlabelled);
   const newest = Math.max(own, sent, foreign, unlabelled, time(FIELD.none));
   if (nowMs - newest > Math.max(windowMs, foreignMs, ANSWER_WINDOW_MS)) return 0;
-  // No stranger can make us write as much, so proven peers outlive any flood.
+  // No outsider can make us record the own label, so proven peers outlive any flood.
   if (own > 0 && nowMs - own <= windowMs) return PROVEN + newest;
-  // A flood of strangers that dial us must not make us forget whose answer we await.
+  // A flood of unknown peers that dial us must not make us forget whose answer we await.
   if (sent > 0 && nowMs - sent <= ANSWER_WINDOW_MS) return AWAITED + newest;
   // A flood of spoofed unlabelled datagrams must not clear a foreigner, whose evidence cannot be spoofed.
   if (foreign > 0 && nowMs - foreign <= foreignMs) return FOREIGN + newest;
@@ -312,12 +315,12 @@ const LOCK_TRIES_MAX = 10_000;
 /** A lock held for longer belongs to a thread that has ended, and is taken over. */
 export const LOCK_STALE_MS = 5_000;
 
-/** Tokens are times that start again after 12 days, so that they fit the cell. */
+/** Tokens are times that wrap around after 12 days, so that they fit the cell. */
 const CLOCK_TURN_MS = 2 ** 30;
 
 /**
- * Takes the lock in `cells[at]` (0 = free), spinning but never waiting. Gives the token to release it with, or 0 when it could not be had. The
- * token says when the lock was taken, to tell a dead holder from a busy one, so `nowMs` must be comparable across threads.
+ * Takes the lock in `cells[at]` (0 = free), spinning but never waiting. Returns the token to release it with, or 0 when it could not be
+ * taken. The token says when the lock was taken, to tell a dead holder from a busy one, so `nowMs` must be comparable across threads.
  */
 export function takeLock(cells: Int32Array, at: number, nowMs: number): number {
   const clock = Math.floor(nowMs) % CLOCK_TURN_MS;

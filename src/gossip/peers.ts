@@ -3,7 +3,8 @@
  * threads share it (peer-records.ts).
  *
  * It learns only from what one spoofed datagram cannot fake: completed TCP handshakes, and own-labelled datagrams that answer ours. Its
- * callers see to that. Unlabelled frames of admitted peers are counted even if they may be spoofed: they only ever speak against `enforce`.
+ * callers ensure that. Unlabelled frames of admitted peers are counted even if they may be spoofed: they can only ever block the step to
+ * `enforce`.
  */
 import { formatAddress } from '../protocol/address.ts';
 import { ANSWER_WINDOW_MS, FIELD, type ReadTime, RecordRef, Records, recordsBytes, slotsFor } from './peer-records.ts';
@@ -11,16 +12,16 @@ import { ANSWER_WINDOW_MS, FIELD, type ReadTime, RecordRef, Records, recordsByte
 export interface PeerTableOptions {
   /** How many peers the table is sized for. */
   readonly peers: number;
-  /** How long own-label evidence counts, ms. */
+  /** How long own-label evidence counts, in ms. */
   readonly windowMs: number;
-  /** How long foreign evidence counts, ms: only seconds, because a recycled address may be ours again. */
+  /** How long foreign evidence counts, in ms: only seconds, because a recycled address may be ours again. */
   readonly foreignMs: number;
 }
 
 /** The label that a peer showed. */
 export type Evidence = 'own' | 'none' | 'foreign';
 
-/** A record for people. Times in ms, 0 = never. */
+/** A record in readable form. Times are in ms; 0 means never. */
 export interface PeerRecord {
   readonly address: string;
   /** 0: the record holds evidence about the address; otherwise it is about a port to which frames were sent. */
@@ -32,7 +33,7 @@ export interface PeerRecord {
   readonly lastNoneMs: number;
   readonly lastForeignMs: number;
   readonly lastSentMs: number;
-  /** Its unlabelled frames, spoofed or not, since there were none for a whole window; undefined: none within the window. */
+  /** The peer's unlabelled frames, spoofed or not, since the last gap of a whole window; undefined if there was none within the window. */
   readonly unlabelled: { readonly count: number; readonly sinceMs: number; readonly lastMs: number } | undefined;
 }
 
@@ -42,36 +43,36 @@ interface Memory {
   readonly proven: boolean;
   /** It lately showed a foreign label, and not the own one since. */
   readonly foreign: boolean;
-  /** It changed between the two more than once: several members share it. */
+  /** It switched between the two labels more than once, so several members share it. */
   readonly ambiguous: boolean;
 }
 
 /** Addresses are 16 bytes. */
 export interface PeerTable {
-  /** For a peer whose frames keep coming. The table keeps `address`, so it must not change any more. */
+  /** Returns a handle for a peer whose frames keep coming. The table keeps `address`, so it must not change any more. */
   handle(address: Uint8Array, port: number): PeerHandle;
   recall(address: Uint8Array, nowMs: number): Memory;
   /** When the address last showed the own label; 0: never. */
   ownLabelMs(address: Uint8Array): number;
   /** Notes the label of a frame that cannot be spoofed. */
   learn(address: Uint8Array, evidence: Evidence, nowMs: number): void;
-  /** Takes over from an earlier run when the address last showed the own label, unless it did so since. */
+  /** Restores, from an earlier run, when the address last showed the own label, unless it has shown it since. */
   restore(address: Uint8Array, ownMs: number, nowMs: number): void;
   /** Notes that a frame was sent to address and port. */
   sent(address: Uint8Array, port: number, nowMs: number): void;
-  /** Counts an unlabelled frame, spoofed or not. Call it for admitted peers only, so that no stranger can fill the table. */
+  /** Counts an unlabelled frame, spoofed or not. Call it for admitted peers only, so that unknown peers cannot fill the table. */
   unlabelled(address: Uint8Array, nowMs: number): void;
-  /** Forgets that the address showed a foreign label, because DNS has listed it anew. */
+  /** Forgets that the address showed a foreign label, because DNS has newly listed it. */
   clearForeign(address: Uint8Array, nowMs: number): void;
   /** Whether a frame was sent to address and port within ANSWER_WINDOW_MS, so that a datagram from there can be its answer. */
   expectsAnswer(address: Uint8Array, port: number, nowMs: number): boolean;
   /** Whether a frame was sent to address and port within the window. */
   sentTo(address: Uint8Array, port: number, nowMs: number): boolean;
-  /** Copies of all records that have not expired. `addresses`: without those about ports, of which the app's answers to a flood make many. */
+  /** Copies of all records that have not expired. `addresses` omits the records about ports, of which there are many when the app answers a flood. */
   records(nowMs: number, only?: 'addresses'): PeerRecord[];
   /** Records that were dropped before they expired, and ones that found no room. */
   evictions(): number;
-  /** When evidence about a member, not a stranger, was last lost that way; 0: never. Since then the table is complete. */
+  /** When evidence about a member, as opposed to an unknown peer, was last lost that way; 0: never. Since then the table is complete. */
   lastLossMs(): number;
 }
 
@@ -108,7 +109,7 @@ export function createPeerTable(buffer: ArrayBufferLike, options: PeerTableOptio
       const found = records.find(place);
       // Do not make a record only to clear it.
       if (found < 0 || records.time(found, FIELD.foreign) === 0) return;
-      const slot = records.open(place, nowMs, 'stranger');
+      const slot = records.open(place, nowMs, 'unknown');
       if (slot < 0) return;
       records.stamp(slot, FIELD.foreign, 0);
       // The address has a new owner, so the next change of its label is the first one again.
@@ -165,8 +166,8 @@ const MEMORY_TRIES_MAX = 4;
 export const MEMORY = { proven: 1, foreign: 2, ambiguous: 4 } as const;
 
 /**
- * A time younger than this is not written again, so that not every frame of a busy peer costs a write. Evidence may therefore end so much
- * earlier, and by a hundredth of its window at most.
+ * A time younger than this is not written again, so that not every frame of a busy peer costs a write. Evidence may therefore expire this
+ * much earlier, but by a hundredth of its window at most.
  */
 export const STAMP_FRESH_MS = 100;
 
@@ -186,8 +187,8 @@ function memoryBits(
 }
 
 /**
- * A peer whose place in the table is looked up once and kept between frames. It says and learns what PeerTable does for the same address
- * and port, allocates nothing, and takes the lock only to write. Not for two threads.
+ * A peer whose place in the table is looked up once and kept between frames. It has the same queries and updates as PeerTable for the same
+ * address and port, allocates nothing, and takes the lock only to write. A handle belongs to one thread.
  */
 export class PeerHandle {
   readonly #records: Records;
@@ -224,7 +225,7 @@ export class PeerHandle {
   learn(evidence: Evidence, nowMs: number): void {
     const records = this.#records;
     if (evidence === 'own' && this.#isFreshlyOwn(nowMs)) return;
-    const slot = records.open(this.#evidence, nowMs, evidence === 'own' ? 'proven' : 'stranger');
+    const slot = records.open(this.#evidence, nowMs, evidence === 'own' ? 'proven' : 'unknown');
     if (slot < 0) return;
     if (evidence !== 'none') noteSwitch(records, slot, evidence, nowMs, this.#windowMs);
     records.stamp(slot, FIELD[evidence], nowMs);
@@ -237,7 +238,7 @@ export class PeerHandle {
     // If the record was given to another peer meanwhile, the next frame is written.
     const sentAt = found < 0 ? 0 : records.time(found, FIELD.sent);
     if (sentAt > 0 && nowMs - sentAt < this.#freshMs) return;
-    const slot = records.open(this.#port, nowMs, 'stranger');
+    const slot = records.open(this.#port, nowMs, 'unknown');
     if (slot < 0) return;
     records.stamp(slot, FIELD.sent, nowMs);
     records.close();

@@ -1,9 +1,9 @@
 /**
- * Reads packets (inspectPacket) and streams (createStreamInspection) for the ring: members, accusations, push/pulls, dskit's pairs. Encrypted ones
- * are opened with the gossip keys.
+ * Reads packets (inspectPacket) and streams (createStreamInspection) into the gossip view: alive, suspect and dead messages, push/pulls,
+ * dskit's pairs. Encrypted ones are decrypted with the gossip keys.
  *
  * Inspection runs later than the frames, and maybe in another thread. So isSkipped and createStreamInterest tell on the data path, cheaply,
- * what it does not need. All of it is pure and total.
+ * what it does not need. All of it is pure, and never throws.
  */
 import { formatEndpoint } from '../protocol/address.ts';
 import { ByteQueue } from '../protocol/codec/byte-queue.ts';
@@ -34,13 +34,13 @@ import type { GossipView, ReadTable } from './view.ts';
 interface Inspected {
   /** How many messages were read, or rows of a push/pull. */
   readonly messages: number;
-  /** Why parts could not be read. As in memberlist, the others count. */
+  /** Why parts could not be read. As in memberlist, the readable parts still count. */
   readonly failures: readonly CodecFailure[];
   /** What the frame says, for people (Excerpt). Few are shown, so it is made on demand. */
   readonly excerpt: () => string;
 }
 
-/** Opens an encrypted packet or stream message with the gossip keys. */
+/** Decrypts an encrypted packet or stream message with the gossip keys. */
 export type OpenFrame = (source: FrameSource, sealed: Uint8Array) => Parsed<OpenedFrame>;
 
 /** Reads a packet; `bytes` follow its label. One that is longer than `maxBytes` is not read. */
@@ -54,7 +54,7 @@ export function inspectPacket(
   const opened = looksEncrypted(bytes) ? (open?.(source, bytes) ?? failed('no_key', 0)) : undefined;
   const form = opened?.ok === true ? opened.value.form : undefined;
   const plain = opened?.ok === true ? opened.value.plain : bytes;
-  // A fence's ping does not show whether its app uses labels, nor how that encrypts.
+  // A fence's ping does not show whether its app uses labels, nor how the app encrypts.
   if (!isFencePing(plain)) gossip.frame(source, form);
   if (bytes.length > maxBytes) return unread(failed('expanded_limit', maxBytes), bytes);
   if (opened?.ok === false) return unread(opened, bytes);
@@ -67,7 +67,7 @@ export function inspectPacket(
   return { messages: messages.length, failures, excerpt: () => excerptOf(plain, messages, keys) };
 }
 
-/** `keys`: of each message the key of its dskit pair; undefined if it has none. */
+/** `keys` has, for each message, the key of its dskit pair, or undefined if it has none. */
 function excerptOf(plain: Uint8Array, messages: readonly Message[], keys: readonly (string | undefined)[]): string {
   const excerpt = new Excerpt();
   for (const [i, message] of messages.entries()) {
@@ -78,7 +78,7 @@ function excerptOf(plain: Uint8Array, messages: readonly Message[], keys: readon
   return excerpt.toString();
 }
 
-/** Gives the message's dskit pair to the ring, and returns its key; undefined when it has none. */
+/** Gives the message's dskit pair to the gossip view, and returns its key; undefined when it has none. */
 function readPair(gossip: GossipView, source: FrameSource, message: Message): string | undefined {
   if (message.type !== 'user' || !readsUserMessages(source)) return undefined;
   const pair = decodeKvPair(message.data);
@@ -93,18 +93,19 @@ function unread(failure: CodecFailure, bytes: Uint8Array): Inspected {
 }
 
 /**
- * How old the ring's knowledge of a sender may be that goes on sending only skipped packets, ms. For the same reason as STAMP_FRESH_MS (peers.ts).
+ * How stale the gossip view's record of a sender may get while it sends only skipped packets, in ms. The reason is as for STAMP_FRESH_MS
+ * (peers.ts).
  */
 export const SENDER_FRESH_MS = 100;
 
-/** Whether user messages are read. Only on dskit's own transport they hold dskit's pairs for sure. */
+/** Whether user messages are read. Only on dskit's own transport are they certain to hold dskit's pairs. */
 export function readsUserMessages({ transport }: Pick<FrameSource, 'transport'>): boolean {
   return transport === 'dskit';
 }
 
 /**
- * Whether the packet from `at` to `end` of `bytes`, after its label, is a user message that nobody reads. It only shows that its sender spoke,
- * and under which label. An encrypted packet never begins like one.
+ * Whether the packet from `at` to `end` of `bytes`, after its label, is a user message that nobody reads. It only shows that its sender is
+ * active, and under which label. An encrypted packet never begins like one.
  */
 export function isSkipped(
   source: Pick<FrameSource, 'transport'>,
@@ -199,7 +200,7 @@ export const STREAM_BUDGET: StreamBudget = {
 
 /** How many failures are listed. One is usual, since a stream has one message. */
 const FAILURES_MAX = 8;
-/** Names of a table that are kept until it is read whole: the largest rings known have some thousands. */
+/** How many names of a table are kept until it is read whole. The largest known rings have some thousands. */
 const TABLE_NAMES_MAX = 10_000;
 
 /** Reads a stream's request, or its answer (source.answer). */
@@ -214,7 +215,7 @@ export function createStreamInspection(
 
 class StreamInspection {
   readonly #gossip: GossipView;
-  /** With the time of the bytes that are read now. */
+  /** Its `atMs` is the time of the bytes that are being read. */
   #source: FrameSource;
   readonly #openFrame: OpenFrame | undefined;
   readonly #budget: StreamBudget;
@@ -373,7 +374,7 @@ class StreamInspection {
   }
 }
 
-/** A reader that takes user states of any length: older members send more than today's memberlist takes, and their tables count too. */
+/** A reader that takes user states of any length: older members send more than today's memberlist accepts, and their tables count too. */
 function createTableReader(visitor: StreamVisitor): StreamReader {
   return createStreamReader(visitor, { userBytes: Number.POSITIVE_INFINITY });
 }
@@ -395,7 +396,7 @@ export function createStreamInterest(source: Pick<FrameSource, 'transport'>): St
   return new StreamInterest(source);
 }
 
-/** It skips rows and opens or decompresses nothing: 15 KB may decompress to 20 MB, and packets would wait for that. */
+/** It skips rows and decrypts or decompresses nothing: 15 KB may decompress to 20 MB, and packets would wait for that. */
 class StreamInterest {
   readonly #reader;
   #wantsUser = false;

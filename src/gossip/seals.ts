@@ -1,15 +1,16 @@
 /**
- * Tells without keys who can open whose encrypted gossip. A fenced member that predates labels encrypts without associated data, a native one
- * with its label. Neither opens the other's gossip: it drops packets silently, and answers streams with an encrypted error. So two things can be
- * seen: whether encrypted frames carry a label header, and how long encrypted answers are (readSealedAnswer). A different key looks the
- * same as different associated data, and silence says nothing: both leave the state unknown.
+ * Works out, without keys, whether the app and each peer can decrypt each other's gossip. A fenced member that predates labels encrypts
+ * without associated data, and a native one with its label. Neither decrypts the other's gossip: it drops packets silently, and answers
+ * streams with an encrypted error. So two things can be observed: whether encrypted frames carry a label header, and how long encrypted
+ * answers are (readSealedAnswer). A different key looks the same as different associated data, and silence says nothing: both leave the
+ * state unknown.
  */
 import { looksEncrypted, readSealedAnswer, SEALED_ANSWER_HEAD_BYTES } from '../protocol/encryption.ts';
 import { MESSAGE_TYPE } from '../protocol/message-type.ts';
 import { BoundedTable } from './bounded.ts';
 import { type FrameSource, isFromPeer, isOwnGossip } from './gossip.ts';
 
-/** Whether one side could open what the other encrypted, by its last answer that tells. */
+/** Whether one side could decrypt what the other encrypted, judging by its last conclusive answer. */
 type SealVerdict = 'opened' | 'refused' | 'unknown';
 
 /** The encrypted gossip with one address, within the window. */
@@ -17,19 +18,19 @@ export interface SealedPeer {
   readonly address: string;
   /** Whether its encrypted frames carried the own label; undefined when only answers were seen. */
   readonly frames: 'labelled' | 'unlabelled' | 'both' | undefined;
-  /** Whether the app opened the peer's streams. */
+  /** Whether the app decrypted the peer's streams. */
   readonly byApp: SealVerdict;
-  /** Whether the peer opened the app's streams. */
+  /** Whether the peer decrypted the app's streams. */
   readonly byPeer: SealVerdict;
-  /** `apart`: one of them could not open the other's. `together`: one could, and nothing speaks against the other. */
+  /** `apart`: one side could not decrypt the other's streams. `together`: one side could, and there is no evidence that the other cannot. */
   readonly state: 'apart' | 'together' | 'unknown';
   readonly lastMs: number;
 }
 
 interface SealsOptions {
-  /** How many addresses are remembered. Those without a telling answer are evicted first. */
+  /** How many addresses are remembered. Those without a conclusive answer are evicted first. */
   readonly peers: number;
-  /** How long evidence counts, ms. */
+  /** How long evidence counts, in ms. */
   readonly windowMs: number;
   /** Called when a peer becomes apart. */
   onApart(peer: SealedPeer): void;
@@ -62,13 +63,17 @@ interface Evidence {
 export function createSeals({ peers: limit, windowMs, onApart }: SealsOptions): Seals {
   const table = new BoundedTable<Evidence>(limit);
 
-  const note = ({ peer: { address }, atMs }: FrameSource, telling: boolean, change: (evidence: Evidence) => void) => {
+  const note = (
+    { peer: { address }, atMs }: FrameSource,
+    isConclusive: boolean,
+    change: (evidence: Evidence) => void,
+  ) => {
     const known = table.get(address);
     const evidence = known ?? newEvidence(address);
     const before = known === undefined ? 'unknown' : viewOf(known, atMs, windowMs).state;
     change(evidence);
     evidence.lastMs = atMs;
-    table.put(address, evidence, telling);
+    table.put(address, evidence, isConclusive);
     const after = viewOf(evidence, atMs, windowMs);
     if (after.state === 'apart' && before !== 'apart') onApart(after);
   };
@@ -148,18 +153,18 @@ interface SealingHere {
   readonly reseal: boolean;
 }
 
-/** A sentence about a peer that is apart. */
+/** Describes a peer that is `apart`, in one sentence. */
 export function apartText({ address, byApp, byPeer, frames }: SealedPeer, here: SealingHere): string {
   const who = [
-    ...(byApp === 'refused' ? [`the app could not open what ${address} sealed`] : []),
-    ...(byPeer === 'refused' ? [`${address} could not open what the app sealed`] : []),
+    ...(byApp === 'refused' ? [`the app could not decrypt what ${address} encrypted`] : []),
+    ...(byPeer === 'refused' ? [`${address} could not decrypt what the app encrypted`] : []),
   ];
-  const stood = frames === undefined ? '' : `; its sealed frames stand ${STOOD[frames]}`;
-  return `encrypted gossip: ${who.join(', and ')}${stood}: ${whyText(here)}`;
+  const framesText = frames === undefined ? '' : `; its encrypted frames come ${FRAMES_TEXT[frames]}`;
+  return `encrypted gossip: ${who.join(', and ')}${framesText}: ${whyText(here)}`;
 }
 
-const STOOD = {
-  labelled: "under the cluster's label",
+const FRAMES_TEXT = {
+  labelled: "with the cluster's label",
   unlabelled: 'without a label',
   both: 'with and without a label',
 } as const;
@@ -167,9 +172,9 @@ const STOOD = {
 /** The possible causes, and what to do. */
 export function whyText({ keys, reseal }: SealingHere): string {
   if (keys === 0) {
-    return 'it has another key, or one of them seals with the label (native members) and the other without (members that predate labels); there are no keys here (encryption.keyFiles) to tell which, or to seal anew for both';
+    return 'it has another key, or one of them encrypts with the label as associated data (native members) and the other without (members that predate labels); this fence has no keys (encryption.keyFiles) to tell which, or to encrypt again for both';
   }
   return reseal
     ? 'it has another key than this fence and its app'
-    : 'it has another key, or it is native and reads only what is sealed with the label (encryption.reseal is off)';
+    : 'it has another key, or it is native and reads only what is encrypted with the label as associated data (encryption.reseal is off)';
 }

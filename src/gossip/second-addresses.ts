@@ -7,7 +7,7 @@ import { isLiving, type Members } from './members.ts';
 export interface SecondAddress {
   /** Undefined where a member table came from the address, and no frame said which of its members wrote it. */
   readonly member: Tuple | undefined;
-  /** When a frame last showed this, ms. */
+  /** When a frame last showed this, in ms. */
   readonly atMs: number;
 }
 

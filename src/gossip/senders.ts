@@ -1,4 +1,4 @@
-/** What each address showed in the frames that it sent itself: its label, how it encrypts, when it last spoke. */
+/** What each address showed in the frames that it sent itself: its label, how it encrypts, when it last sent. */
 import type { LabelState } from '../policy/decide.ts';
 import type { SealForm } from '../protocol/encryption.ts';
 import { BoundedTable } from './bounded.ts';
@@ -6,18 +6,18 @@ import { endpointKey, type FrameSource, isFromPeer, isOwnGossip } from './gossip
 
 /** What a sender showed. Times are those of the last such frame, and 0 if there was none. */
 interface SenderRecord {
-  /** Of the last frame that could carry a label: an answer on a stream cannot. */
+  /** The label state of the last frame that could carry a label. An answer on a stream cannot. */
   labelState: LabelState | undefined;
-  /** Of the last encrypted frame that a key opened. */
+  /** The associated data of the last frame that a key decrypted. */
   sealForm: SealForm | undefined;
   /** That frame had a label, but no associated data: a fence put the label in front of what its app had encrypted. */
   fenced: boolean;
   ownLabelMs: number;
-  /** Our own gossip, in any frame. */
+  /** When it last sent our own cluster's gossip, in any frame. */
   ownMs: number;
-  /** Our own gossip, on a TCP connection. */
+  /** The same, on a TCP connection. */
   ownStreamMs: number;
-  /** Our own gossip, in a frame that could carry a label. */
+  /** The same, in a frame that could carry a label. */
   ownRequestMs: number;
   lastMs: number;
 }
@@ -36,7 +36,7 @@ export class SenderTable {
     return this.#table.evictions;
   }
 
-  /** Learns from a frame of a peer; `form` is how it was encrypted, where a key opened it. */
+  /** Learns from a frame of a peer; `form` is how it was encrypted, if a key decrypted it. */
   frame(source: FrameSource, form: SealForm | undefined): void {
     if (!isFromPeer(source)) return;
     const { address, port } = source.peer;

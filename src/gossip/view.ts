@@ -1,4 +1,4 @@
-/** What gossip tells about the ring. Inspection feeds it with what it reads in frames, and everybody else asks it. */
+/** The ring as its gossip shows it. Inspection feeds this view with what it reads in frames, and the rest of the fence queries it. */
 
 import { createIdentity, type IdentityRules } from '../policy/admission.ts';
 import type { KvPair } from '../protocol/dskit-ring.ts';
@@ -35,7 +35,7 @@ import {
   WARM_UP_MS,
 } from './merge/merged-rings.ts';
 import { NO_OTHER_PODS } from './merge/other-pods.ts';
-import { strangersIn } from './merge/other-rings-table.ts';
+import { foreignersIn } from './merge/other-rings-table.ts';
 import {
   createQuarantine,
   fateOfMessage,
@@ -61,18 +61,18 @@ export interface GossipViewOptions {
   /** How long dead members are remembered, so that readiness waits for them: the window of the peer table. */
   readonly windowMs?: number;
   readonly identity: IdentityRules;
-  /** How long something may look foreign before a warning, ms. */
+  /** How long something may look foreign before a warning, in ms. */
   readonly graceMs: number;
   readonly limits?: Partial<RingLimits>;
   /** Whether the address lately showed the own label (peers.ts). */
   proven(address: string, nowMs: number): boolean;
-  /** Default: our own app is nowhere. */
+  /** Recognises our own app's address and port. By default none matches. */
   isLocal?: IsLocal;
-  /** Default: never. */
+  /** Recognises the members that the app dials around the fence. By default there are none. */
   isUnfenced?: IsUnfenced;
   /** Whether quarantine is in force: then our app does not see what it strips. Default: never. */
   quarantining?(): boolean;
-  /** Whom quarantine strips. Default: whoever gossip or the identity rules show as foreign. */
+  /** Which members quarantine strips. By default, all that gossip or the identity rules show as foreign. */
   quarantineScope?(): QuarantineScope;
 }
 
@@ -123,7 +123,7 @@ export function createGossipView(options: GossipViewOptions): GossipView {
   return new GossipView(options);
 }
 
-/** Its tables are bounded, and evictions are counted. It has no clock: frames carry their time, and questions take it. */
+/** Its tables are bounded, and evictions are counted. It has no clock: frames carry their time, and queries take it as an argument. */
 export class GossipView {
   readonly #options: GossipViewOptions;
   readonly #limits: RingLimits;
@@ -142,10 +142,10 @@ export class GossipView {
   #tableMs = 0;
   #appLabel: AppLabel | undefined;
   #otherPodSighting: Contact | undefined;
-  #buried: QuarantineScope['buried'];
-  /** Who in our own gossip may be, or is proven to be, another cluster's member. */
+  #declaredLeft: QuarantineScope['declaredLeft'];
+  /** The members in our own gossip that may belong, or are proven to belong, to another cluster. */
   readonly foreigners: Foreigners;
-  /** Peers with whom a join did not come about. */
+  /** The peers with which a join has not succeeded. */
   readonly openJoins = new OpenJoins();
   /** When a whole member table was last read from somebody who was not just joining; 0: never. */
   readonly tableMs = () => this.#tableMs;
@@ -153,7 +153,7 @@ export class GossipView {
   readonly app = () => this.#members.app.name;
   /** The label on our own app's last frame. */
   readonly appLabel = () => this.#appLabel;
-  /** The app's last frame that showed that it takes another ring's pod for a living member. */
+  /** The last frame that showed that the app treats another ring's pod as a living member. */
   readonly otherPodSighting = () => this.#otherPodSighting;
   /** How many members gossip names, living or gone. */
   readonly size = () => this.#members.size;
@@ -191,13 +191,16 @@ export class GossipView {
     this.#secondAddresses = new SecondAddresses(members, limits.members);
     this.#addressRules = trackAddressRules(members, foreign, merge, () => this.#identity);
     const { quarantineScope = () => ({ byGossip: true, pods: NO_OTHER_PODS }) } = options;
-    const scope = () => ({ ...quarantineScope(), buried: this.#buried });
+    const scope = () => ({ ...quarantineScope(), declaredLeft: this.#declaredLeft });
     this.#quarantineRules = trackQuarantineRules(() => this.#identity, scope, tables, proven);
     this.#quarantine = { rules: NO_QUARANTINE_RULES, set: createQuarantine(NO_QUARANTINE_RULES) };
     this.foreigners = new Foreigners({ ...tables, senders, addressRules: this.#addressRules });
   }
 
-  /** A frame arrived or left. To be called before what is inside it. `form`: how it was encrypted, where a key opened it. */
+  /**
+   * Records that a frame arrived or left. Call it before the methods for the frame's content. `form` is its associated data, if a key
+   * decrypted it.
+   */
   frame(source: FrameSource, form: SealForm | undefined): void {
     this.#senders.frame(source, form);
     this.foreigners.frame(source);
@@ -249,13 +252,13 @@ export class GossipView {
   tableRead(source: FrameSource, { header: { join }, names, listsPeer = false }: ReadTable): void {
     this.openJoins.tableRead(source);
     if (isOwnGossip(source) && isFromPeer(source)) this.#secondAddresses.table(source, names, listsPeer);
-    // Who joins lists little more than itself.
+    // A joining member's table lists little more than itself.
     if (!isOwnGossip(source) || (join && !source.answer)) return;
     this.#tableMs = source.atMs;
     if (!isFromPeer(source) || !source.answer) return;
     const { peer, atMs } = source;
-    const strangers = strangersIn({ peer, atMs, names }, this.#members.others());
-    for (const { name } of strangers) this.#members.noteBringer(name, peer);
+    const foreigners = foreignersIn({ peer, atMs, names }, this.#members.others());
+    for (const { name } of foreigners) this.#members.noteBringer(name, peer);
   }
 
   kv(source: FrameSource, pair: KvPair): void {
@@ -284,7 +287,7 @@ export class GossipView {
       .map(({ name, port }) => ({ name, address, port }));
   }
 
-  /** Living members whom the app dials past the fence, because of their port. */
+  /** Living members that the app dials around the fence, because of their port. */
   onOtherPorts(nowMs: number): readonly Tuple[] {
     return this.#otherPorts.all(nowMs);
   }
@@ -306,7 +309,7 @@ export class GossipView {
     return { keys: [...this.#instances.keys()], instances: [...this.#instances.all()] };
   }
 
-  /** Standing alarms, the newest first. */
+  /** The active alarms, the newest first. */
   alarms(nowMs: number): MergeAlarm[] {
     this.#prune(nowMs);
     return this.#merge.alarms();
@@ -349,9 +352,9 @@ export class GossipView {
     return pods !== undefined && isOtherPod(pods, name, address);
   }
 
-  /** Takes the members whose leaving the fence is about to make up for its app, so that the app cannot pass it on. */
+  /** Sets the members that the fence is about to declare left to its app, so that quarantine keeps the app from passing that on. */
   setBuried(members: readonly Tuple[]): void {
-    this.#buried = members.length === 0 ? undefined : members.map(({ name }) => name);
+    this.#declaredLeft = members.length === 0 ? undefined : members.map(({ name }) => name);
   }
 
   /** What gossip says of addresses, for admission. At most about a second old, and the same object until something changes. */
@@ -380,8 +383,8 @@ export class GossipView {
   }
 
   /**
-   * Under quarantine only a whole table tells whether a peer's accusations reach our app, so they count once the app repeats them. A leave counts at
-   * once: it is the member's own word, and an app that has restarted since does not repeat it.
+   * Under quarantine only a whole table tells whether a peer's suspect and dead rows reach our app, so they count once the app repeats
+   * them. A leave counts at once: the member announced it itself, and an app that has restarted since does not repeat it.
    */
   #tellsOfLeave({ Name, Addr, State }: PushPullNode): boolean {
     return State === NODE_STATE.left && this.#members.get(Name)?.address === addressText(Addr);
@@ -391,7 +394,7 @@ export class GossipView {
     if (this.isOtherPod(member, source.atMs)) this.#otherPodSighting = contactOf(source);
   }
 
-  /** What is stripped at a time; undefined while quarantine is off. */
+  /** The rules by which entries are stripped at `atMs`; undefined while quarantine is off. */
   #quarantineSet(atMs: number): QuarantineSet | undefined {
     if (this.#options.quarantining?.() !== true) return undefined;
     const rules = this.#quarantineRules(atMs);

@@ -117,7 +117,7 @@ t.test('counts, and the peers that are apart in words', async (t) => {
   const status = statusWith([APART, ...others]);
   matches(t, status, { keys: 0, reseal: false, problem: null, peers: { together: 2, apart: 1, unknown: 1 } });
   matches(t, status.apart, [
-    /^encrypted gossip: the app could not open what 10\.0\.0\.5 sealed; .* there are no keys here/,
+    /^encrypted gossip: the app could not decrypt what 10\.0\.0\.5 encrypted; .* this fence has no keys/,
   ]);
   t.equal(statusWith(Array.from({ length: 50 }, () => APART)).apart.length, 20, 'bounded');
   matches(t, statusWith([], 2, true, 'k: no such file'), {
@@ -131,7 +131,7 @@ t.test('notes: nothing while all is well, what is known as known, and the rest a
   t.strictSame(encryptionNotes(statusWith([])), []);
   t.strictSame(encryptionNotes(statusWith([peer({ state: 'together' })])), []);
   matches(t, encryptionNotes(statusWith([APART])), [
-    /^1 peer is apart from the app .*: it has another key, or .* no keys here/,
+    /^1 peer is apart from the app .*: it has another key, or .* this fence has no keys/,
   ]);
   matches(t, encryptionNotes(statusWith([APART, APART], 1)), [
     /^2 peers are apart .* \(encryption\.reseal is off\)\.$/,

@@ -133,7 +133,7 @@ t.test('keys that open nothing are said in metric, status and log, until the rig
     });
   await gossipUntil(1);
   const { stdout } = await ringfence(['status', '--verbose', '--admin', admin]);
-  matches(t, stdout, /WRONG GOSSIP KEYS: no key of encryption\.keyFiles opens/);
+  matches(t, stdout, /WRONG GOSSIP KEYS: no key of encryption\.keyFiles decrypts/);
   writeFileSync(keyFile, `${right.toString('hex')}\n`);
   await gossipUntil(0);
   matches(t, (await ring()).members.rows, [{ name: 'a-1' }]);

@@ -67,7 +67,7 @@ t.test('the one touched longest ago stands first', async (t) => {
   t.strictSame([list.get('a'), list.get('b'), list.has('a'), list.has('b')], [4, undefined, true, false]);
 });
 
-t.test('as a Map whose entries are deleted and set anew', async (t) => {
+t.test('as a Map whose entries are deleted and set again', async (t) => {
   const step = fc.tuple(fc.constantFrom('set', 'delete'), fc.nat(12), fc.nat(99));
   t.doesNotThrow(() =>
     fc.assert(

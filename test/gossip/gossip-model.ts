@@ -1,5 +1,5 @@
 /**
- * A small memberlist in simulated time, on real frames: members gossip, probe, suspect, bury, refute, exchange tables and reconnect as
+ * A small memberlist in simulated time, on real frames: members gossip, probe, suspect, declare dead, refute, exchange tables and reconnect as
  * memberlist state.go does, and some have a fence whose ring reads every frame and whose quarantine rewrites it.
  */
 

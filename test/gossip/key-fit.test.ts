@@ -26,7 +26,7 @@ t.test('keys that open nothing are reported once, until they open a frame', asyn
   t.strictSame(told, [true, false]);
 });
 
-t.test('strangers cannot make good keys look wrong', async (t) => {
+t.test('unknown peers cannot make good keys look wrong', async (t) => {
   const { fit, told, miss } = scene();
   miss(foreignFrame());
   miss({ ...PEER, rejected: true });

@@ -65,7 +65,7 @@ t.test('incarnations', async (t) => {
   t.equal(is('a'), 'left 10.0.0.1 8', 'its own word: it left');
 });
 
-t.test('nobody is buried before being born', async (t) => {
+t.test('an unknown member cannot be declared dead', async (t) => {
   const { members, peer } = table();
   members.suspect(peer(), suspect('a'));
   members.dead(peer(), dead('a'));
@@ -293,7 +293,7 @@ t.test('an address is shared with a foreigner that speaks from there for itself,
   t.strictSame(look().shared, ['10.0.0.1'], 'a foreigner that joined is none of ours');
 });
 
-t.test('the same object until something changes, made anew at most once a second', async (t) => {
+t.test('the same object until something changes, made again at most once a second', async (t) => {
   const ring = newRing({ identity: { cidrs: [], names: ['a-*'] } });
   ring.message(frame(), alive('b-1', '10.0.0.2'));
   const first = ring.addressRules(START_MS);

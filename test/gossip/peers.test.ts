@@ -178,7 +178,7 @@ t.test('records show what is remembered, and leave out what expired', async (t) 
 
 const stranger = (i: number) => address(`10.${1 + (i >> 16)}.${(i >> 8) & 255}.${i & 255}`);
 
-t.test('a flood of strangers is bounded and counted, and never evicts a proven peer', async (t) => {
+t.test('a flood of unknown peers is bounded and counted, and never evicts a proven peer', async (t) => {
   const table = fresh();
   const members = Array.from({ length: OPTIONS.peers }, (_, i) => address(`10.0.0.${i}`));
   for (const member of members) table.learn(member, 'own', NOW);
@@ -192,26 +192,29 @@ t.test('a flood of strangers is bounded and counted, and never evicts a proven p
   t.ok(table.evictions() > 30_000, `${table.evictions()} counted`);
 });
 
-t.test('a flood of strangers that dial does not make us forget whom we wait for', async (t) => {
+t.test('a flood of unknown peers that dial does not make us forget whom we wait for', async (t) => {
   const table = fresh();
   table.sent(PEER, 7946, NOW);
   for (let i = 0; i < 5_000; i++) table.learn(stranger(i), 'none', NOW + 1 + i / 10);
   t.equal(table.expectsAnswer(PEER, 7946, NOW + 1_000), true);
 });
 
-t.test('a peer that proves itself finds room in a table full of strangers, and of older proven peers', async (t) => {
-  const table = fresh({ ...OPTIONS, peers: 2 });
-  for (let i = 0; i < 8; i++) table.learn(stranger(i), 'none', NOW);
-  table.learn(PEER, 'own', NOW);
-  t.equal(table.recall(PEER, NOW).proven, true);
-  for (let i = 0; i < 8; i++) table.learn(stranger(i), 'own', NOW + 1 + i);
-  t.equal(table.recall(PEER, NOW + 10).proven, false, 'the oldest proof goes first');
-  t.equal(table.recall(stranger(7), NOW + 10).proven, true);
-  const before = table.evictions();
-  table.learn(PEER, 'foreign', NOW + 20);
-  t.equal(table.recall(PEER, NOW + 20).foreign, false, 'what proves nothing finds no room among proven peers');
-  t.equal(table.evictions(), before + 1, 'and that is counted');
-});
+t.test(
+  'a peer that proves itself finds room in a table full of unknown peers, and of older proven peers',
+  async (t) => {
+    const table = fresh({ ...OPTIONS, peers: 2 });
+    for (let i = 0; i < 8; i++) table.learn(stranger(i), 'none', NOW);
+    table.learn(PEER, 'own', NOW);
+    t.equal(table.recall(PEER, NOW).proven, true);
+    for (let i = 0; i < 8; i++) table.learn(stranger(i), 'own', NOW + 1 + i);
+    t.equal(table.recall(PEER, NOW + 10).proven, false, 'the oldest proof goes first');
+    t.equal(table.recall(stranger(7), NOW + 10).proven, true);
+    const before = table.evictions();
+    table.learn(PEER, 'foreign', NOW + 20);
+    t.equal(table.recall(PEER, NOW + 20).foreign, false, 'what proves nothing finds no room among proven peers');
+    t.equal(table.evictions(), before + 1, 'and that is counted');
+  },
+);
 
 t.test('an expired record makes room without counting as an eviction', async (t) => {
   const table = fresh({ ...OPTIONS, peers: 2 });
@@ -263,7 +266,7 @@ t.test('property: while there is room, the table remembers what a plain map of e
   t.doesNotThrow(() => fc.assert(property, PROPERTY));
 });
 
-t.test('unlabelled frames are counted, and anew after a window without any', async (t) => {
+t.test('unlabelled frames are counted, and again after a window without any', async (t) => {
   const table = fresh();
   const of = (nowMs: number) => table.records(nowMs).find(({ port }) => port === 0)?.unlabelled;
   for (const atMs of [0, 10, OPTIONS.windowMs + 10]) table.unlabelled(PEER, NOW + atMs);
@@ -288,7 +291,7 @@ t.test('whoever is absolved is no foreigner any more; nobody is remembered for i
   t.equal(table.records(NOW + 12).length, 1);
 });
 
-t.test('what speaks against a member outlives strangers; losing it is told, losing theirs is not', async (t) => {
+t.test('what speaks against a member outlives unknown peers; losing it is told, losing theirs is not', async (t) => {
   const table = fresh({ ...OPTIONS, peers: 2 });
   table.unlabelled(PEER, NOW);
   for (let i = 0; i < 5_000; i++) table.learn(stranger(i), 'none', NOW + i);
@@ -331,7 +334,7 @@ const addressOf = (k: number) => new Uint8Array(16).fill(k + 1);
 const table = (options: { peers: number; windowMs: number; foreignMs: number } = OPTIONS) =>
   createPeerTable(new ArrayBuffer(peerTableBytes(options.peers)), options);
 
-t.test('a stamp is written anew once it is no longer fresh, and not before', async (t) => {
+t.test('a stamp is written again once it is no longer fresh, and not before', async (t) => {
   for (const [windowMs, freshMs] of [
     [600_000, STAMP_FRESH_MS],
     [1_000, 10],
@@ -429,7 +432,7 @@ function apply(step: Exclude<Step, { do: 'wait' }>, known: PeerHandle, nowMs: nu
 }
 
 t.test(
-  'kept or found anew each time: the same answers and the same records, in a table that is far too small',
+  'kept or found again each time: the same answers and the same records, in a table that is far too small',
   async (t) => {
     const options = { ...OPTIONS, peers: 2 };
     let evicted = 0;
@@ -530,7 +533,7 @@ t.test('a peer table whose lock is held drops what it would learn, counted, and 
   t.equal(table.recall(peerOf(2), NOW + LOCK_STALE_MS + 1).proven, true, 'a dead holder is replaced');
 });
 
-t.test('a record that a dead thread left half written is nothing, and is written anew', async (t) => {
+t.test('a record that a dead thread left half written is nothing, and is written again', async (t) => {
   const buffer = new SharedArrayBuffer(peerTableBytes(TWO_PEERS.peers));
   const table = createPeerTable(buffer, TWO_PEERS);
   table.learn(peerOf(1), 'own', NOW);

@@ -141,7 +141,7 @@ t.test('what cannot be read is said', async (t) => {
   t.strictSame(names(ring), ['a']);
 });
 
-t.test('sealed packets', async (t) => {
+t.test('encrypted packets', async (t) => {
   const ring = newRing();
   const source = frame({ labelState: 'own', label: LABEL, peer: { address: '10.0.0.1', port: 7946 } });
   const sealed = (aad: Uint8Array, version: 0 | 1) => sealPacket(KEYRING, encodeMessage(alive('a')), aad, version, 0);
@@ -160,7 +160,7 @@ t.test('sealed packets', async (t) => {
     t,
     inspected(ring, source, encodeMessage(alive('plain')), KEYRING),
     { messages: 1 },
-    'plain among sealed ones',
+    'plain among encrypted ones',
   );
 });
 
@@ -308,7 +308,7 @@ t.test("dskit's pairs: of the user state, and streamed", async (t) => {
   matches(t, read([encodeUserStream(encodeKvPair(pair))]).wanted, [false], "another app's");
 });
 
-t.test('sealed streams', async (t) => {
+t.test('encrypted streams', async (t) => {
   const sealed = sealStream(STREAM_KEYS, table, LABEL, 1, 0);
   const { ring, outcome, names } = read([sealed], { source: OWN_STREAM, keyring: STREAM_KEYS });
   t.strictSame(names, ['a', 'b']);
@@ -370,7 +370,7 @@ t.test('total on garbage', async (t) => {
   );
 });
 
-t.test("a fence's own ping is no word of the member behind it, sealed or not", async (t) => {
+t.test("a fence's own ping is no word of the member behind it, encrypted or not", async (t) => {
   const seen: string[] = [];
   const ring = newRing();
   ring.frame = (_source, form) => void seen.push(String(form));
@@ -390,7 +390,7 @@ const PAIR = encodeKvPair({ key: 'ring', value: Uint8Array.of(1, 2), codec: 'x',
 const OWN: Partial<FrameSource> = { labelState: 'own', label: Buffer.from('ring') };
 const MESSAGES = [alive('a'), alive('b', '10.0.0.2'), ping('a', 'b')].map(encodeMessage);
 
-/** Every user message, whatever it holds: text, gossip that nobody reads as such, a dskit pair, something sealed. */
+/** Every user message, whatever it holds: text, gossip that nobody reads as such, a dskit pair, something encrypted. */
 const CONTENT = fc.oneof(
   fc.uint8Array({ maxLength: 300 }),
   fc.constantFrom(...MESSAGES, PAIR, sealPacket(STREAM_KEYS, MESSAGES[0] as Uint8Array, new Uint8Array(0), 1, 0)),

@@ -56,7 +56,7 @@ t.test('what says nothing leaves no trace', async (t) => {
   t.strictSame(seals.peers(1_000), []);
 });
 
-t.test('sealed packets show where they stood', async (t) => {
+t.test('encrypted packets show whether they carried the label', async (t) => {
   const { one, packet } = watch();
   packet({}, SEALED_PACKET);
   matches(t, one(), { frames: 'labelled', state: 'unknown' });
@@ -110,22 +110,26 @@ t.test('any chunking of a stream says the same', async (t) => {
   );
 });
 
-t.test('who could not open whose, where it stood, and what it can come from', async (t) => {
+t.test('who could not decrypt, whether the frames had the label, and the possible causes', async (t) => {
   const peer: SealedPeer = {
     ...{ address: '10.0.0.5', frames: 'both', byApp: 'refused', byPeer: 'refused', state: 'apart', lastMs: 1 },
   };
   const blind = { keys: 0, reseal: false };
   const text = apartText(peer, blind);
-  matches(t, text, /could not open what 10\.0\.0\.5 sealed, and 10\.0\.0\.5 could not open what the app sealed/);
-  matches(t, text, /its sealed frames stand with and without a label: it has another key, or/);
+  matches(
+    t,
+    text,
+    /could not decrypt what 10\.0\.0\.5 encrypted, and 10\.0\.0\.5 could not decrypt what the app encrypted/,
+  );
+  matches(t, text, /its encrypted frames come with and without a label: it has another key, or/);
   lacks(t, apartText({ ...peer, frames: undefined }, blind), /stand/);
-  matches(t, apartText({ ...peer, frames: 'unlabelled', byPeer: 'unknown' }, blind), /stand without a label/);
+  matches(t, apartText({ ...peer, frames: 'unlabelled', byPeer: 'unknown' }, blind), /come without a label/);
   matches(
     t,
     apartText({ ...peer, frames: 'labelled', byApp: 'opened' }, blind),
     /^encrypted gossip: 10\.0\.0\.5 could not/,
   );
-  matches(t, whyText(blind), /there are no keys here/);
+  matches(t, whyText(blind), /this fence has no keys/);
   matches(t, whyText({ keys: 1, reseal: false }), /encryption\.reseal is off/);
   matches(t, whyText({ keys: 1, reseal: true }), /another key than this fence and its app$/);
 });

@@ -137,7 +137,7 @@ t.test('our app is known by its own probes, and is fenced', async (t) => {
   matches(t, ring.members(START_MS), [{ state: 'left' }]);
 });
 
-t.test('when a member table was last read whole: not one of who just joins, nor of strangers', async (t) => {
+t.test('when a member table was last read whole: not one of who just joins, nor of foreigners', async (t) => {
   const ring = newRing();
   const table = (join: boolean) => ({ header: { join }, names: [] });
   const stream = { kind: 'stream' } as const;

@@ -141,7 +141,10 @@ export async function showMerge(t: Test, name: string): Promise<void> {
   t.ok(ok, `a member of ours dials the old address ${error}`);
   const said = eventually('a fence tells of the merge', PATIENCE_MS, async () => {
     const lines = fences.slice(0, 2).flatMap((fence) => fence.lines());
-    const wanted = [new RegExp(`b1 at .*; ${tenant.endpoint} brought it, with a ring`), /To part the rings/];
+    const wanted = [
+      new RegExp(`b1 at .*; ${tenant.endpoint} brought it, in the member table of a ring`),
+      /To split the rings/,
+    ];
     return wanted.every((text) => lines.some((line) => text.test(line))) ? undefined : lines.slice(-5).join('\n');
   });
   await t.resolves(said, 'who came, with whose ring, and what to do');

@@ -52,7 +52,7 @@ t.test('without keys the two kinds are told apart, and nothing is lost silently'
     t,
     seen[native[0].host.ipv4],
     { byPeer: 'refused', byApp: 'unknown' },
-    'native1 could not open what old1 sealed',
+    'native1 could not decrypt what old1 encrypted',
   );
   matches(t, seen[native[1].host.ipv4], { byApp: 'refused', frames: 'labelled' }, 'old1 could not open native2');
   t.equal(await fence.metric('sealed_peers', { state: 'apart' }), 2);

@@ -1,6 +1,6 @@
 /**
- * Members of other clusters in our own gossip: who looks like one and has to be asked, who is proven to be one, and under which label. The
- * alarms that follow are MergeWatch's.
+ * Tracks members of other clusters in our own gossip: which members look foreign and must be pinged by name, which are proven foreign, and
+ * under which label. MergeWatch raises the resulting alarms.
  */
 import { sameBytes } from '../../protocol/label.ts';
 import type { AddressRules } from '../address-rules.ts';
@@ -23,7 +23,7 @@ interface ForeignLabel {
   readonly shownIn: Mention;
 }
 
-/** A member of our own gossip at whose address a foreign label is shown. */
+/** A member of our own gossip whose address has shown a foreign label. This is not memberlist's `suspect` state. */
 interface Suspect extends ForeignLabel, Tuple {}
 
 /** A member that was named under a foreign label. */
@@ -40,14 +40,17 @@ interface ForeignersOptions {
   addressRules(nowMs: number): AddressRules;
 }
 
-/** Addresses whose foreign label is remembered. Those that showed it on a connection outlive datagrams, which anybody can spoof. */
+/**
+ * How many addresses' foreign labels are remembered. A label that was seen on a connection is not evicted for one from a datagram, which
+ * anybody can spoof.
+ */
 const LABELS_MAX = 2_048;
 
 export class Foreigners {
   readonly #options: ForeignersOptions;
   /** By endpointKey: by address alone where the port says nothing. */
   readonly #labels = new BoundedTable<ForeignLabel>(LABELS_MAX);
-  /** The mention that all members share which the current frame names. */
+  /** The Mention of the current frame, which all members that it names share. */
   #last: { readonly source: FrameSource; readonly mention: Mention } | undefined;
 
   constructor(options: ForeignersOptions) {
@@ -79,7 +82,7 @@ export class Foreigners {
   }
 
   /**
-   * Living members at whose address only a foreign label was shown since gossip has them there. That proves nothing yet: a member of ours
+   * Living members at whose address only a foreign label was shown since gossip lists them there. That proves nothing yet: a member of ours
    * may have died and its address gone to somebody else before gossip knows. So each has to be asked by name (address-owners.ts).
    */
   suspects(nowMs: number): readonly Suspect[] {
@@ -103,18 +106,21 @@ export class Foreigners {
     return found;
   }
 
-  /** A suspect answered to its name, so the foreign label there is its own. */
+  /** Call when a suspected member answered a ping by name. That proves that the foreign label at its address is its own. */
   answered(suspect: Tuple, nowMs: number): void {
     const key = tupleKey(suspect);
     const still = this.suspects(nowMs).find((other) => tupleKey(other) === key);
     if (still !== undefined) this.#options.merge.prove(still, still.label, still.shownIn);
   }
 
-  /** The fence at `address` said at `atMs` that it guards the member `name` for the cluster with `label`; undefined: for ours. */
+  /**
+   * Records that the fence at `address` reported at `atMs` that it guards the member `name` for the cluster with `label`, or for our
+   * cluster if `label` is undefined.
+   */
   guarded(name: string, address: string, label: Uint8Array | undefined, atMs: number): void {
     const { members, merge, addressRules } = this.#options;
     const member = members.get(name);
-    // Before gossip had the member there, the fence spoke of somebody else.
+    // A report from before gossip listed the member at that address is about somebody else.
     if (member?.address !== address || atMs < member.addressSinceMs || members.isApp(name)) return;
     if (label === undefined) merge.clearFenceProof(member);
     else if (isLiving(member) && !addressRules(atMs).shared.includes(address)) {
@@ -130,7 +136,7 @@ export class Foreigners {
     return foreign.size === 0 ? undefined : merge.foreignLabel(tupleKey(member), nowMs);
   }
 
-  /** Everybody who was named under a foreign label. */
+  /** All members that were named under a foreign label. */
   tuples(nowMs: number): ForeignTuple[] {
     const { foreign, merge } = this.#options;
     return Array.from(foreign.entries(), ([key, sighting]) => {

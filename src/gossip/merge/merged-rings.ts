@@ -10,16 +10,19 @@ import { type FrameSource, isFromPeer, NAME_MAX_CHARS, type Tuple, tupleKey } fr
 import type { ForeignInstances, KvInstance } from '../instances.ts';
 import type { Member } from '../members.ts';
 
-/** How long a member counts as ours after our own gossip last named it alive, ms. */
+/** How long a member counts as ours after our own gossip last named it alive, in ms. */
 export const OWN_TUPLE_MS = 60 * 60_000;
 
-/** Two push/pulls, so that our app's whole table was seen: memberlist config.go PushPullInterval is 30 s. */
+/** The warm-up lasts two push/pull intervals, so that our app's whole table is seen: memberlist config.go PushPullInterval is 30 s. */
 export const WARM_UP_MS = 60_000;
 
-/** Large rings exchange tables less often (util.go `pushPullScale`): until one was seen the warm-up goes on, at most so many times as long. */
+/**
+ * Large rings exchange tables less often (util.go `pushPullScale`). The warm-up continues until a table was seen, up to this many times its
+ * length.
+ */
 const WARM_UP_STRETCH = 5;
 
-/** How long the warm-up lasts at least after the first table of our own gossip began, ms: the rows follow the header. */
+/** The warm-up lasts at least this long after the first table of our own gossip began, in ms, because its rows arrive after its header. */
 const FIRST_TABLE_MS = 10_000;
 
 /** A proven merge: this member is in our gossip and belongs to another cluster. */
@@ -56,15 +59,15 @@ interface OwnTuple extends Tuple {
 type Alarm = { -readonly [K in keyof MergeAlarm]: MergeAlarm[K] };
 
 /**
- * Tells by two signs that a member of our gossip is another cluster's:
+ * Detects that a member in our gossip belongs to another cluster, by either of two signs:
  *
  * Order. Frames under a foreign label named the member before our own gossip did. Their times count, not the order in which they are read.
- * This proves nothing if the member's address has shown the own label since, or if that cluster had heard of our members by then, because the
- * member may be a newcomer of ours (InformedClusters). After a start the order is unknown. So whatever our own gossip lists during the warm-up
- * counts as ours, and a restarted fence accuses nobody.
+ * This proves nothing if the member's address has shown the own label since, or if that cluster had heard of our members by then, because
+ * the member may be a newcomer of ours (InformedClusters). After a start the order is unknown. So whatever our own gossip lists during the
+ * warm-up counts as ours, and a restarted fence accuses nobody.
  *
- * Proof. The member answers to its name where a foreign label is shown, or its fence says that it guards it for another cluster (Foreigners).
- * This holds until the address shows the own label, or the fence says that it guards the member for ours.
+ * Proof. The member answers a ping by name at an address that shows a foreign label, or its fence says that it guards it for another
+ * cluster (Foreigners). This holds until the address shows the own label, or the fence says that it guards the member for ours.
  */
 export class MergeWatch {
   readonly #options: MergeOptions;
@@ -127,7 +130,8 @@ export class MergeWatch {
       const alarm = this.#alarms.get(key);
       if (alarm === undefined) return;
       alarm.lastOwnMs = known.lastMs;
-      // Frames are not read in the order in which they came: the app's packet that repeats the news may be read before the table that brought it.
+      // Frames are not read in the order in which they came: the app's packet that repeats the alive message may be
+      // read before the table that brought it.
       if (atMs < alarm.broughtBy.atMs) Object.assign(alarm, { atMs, broughtBy });
       return;
     }
@@ -188,7 +192,7 @@ export class MergeWatch {
     for (const tuple of this.#own.values()) if (tuple.own) yield tuple;
   }
 
-  /** Standing alarms, the newest first. An alarm ends when neither side names its member any more. */
+  /** The active alarms, the newest first. An alarm ends when neither side names its member any more. */
   alarms(): MergeAlarm[] {
     return [...this.#alarms.values()].sort((a, b) => b.atMs - a.atMs);
   }
@@ -218,7 +222,7 @@ export class MergeWatch {
   }
 
   #accuse(key: string, own: OwnTuple, sighting: KeptSighting): void {
-    // The alarm may still stand although the member was forgotten in our gossip: its foreign side is remembered longer.
+    // The alarm may still be active although our gossip has forgotten the member, because its foreign sighting is remembered longer.
     const standing = this.#alarms.get(key);
     if (own.own || standing === undefined) this.#changes++;
     own.own = false;
@@ -235,7 +239,7 @@ export class MergeWatch {
   }
 }
 
-/** How long a foreign member is remembered after it was last named, ms: long enough for tables that are sent once an hour. */
+/** How long a foreign member is remembered after it was last named, in ms: long enough for tables that are sent once an hour. */
 export const FOREIGN_TUPLE_MS = 2 * 60 * 60_000;
 
 /** The part of the table for members that were only named in packets. */
@@ -270,7 +274,7 @@ export interface ForeignSighting extends Tuple {
 }
 
 interface KeptSighting extends ForeignSighting {
-  /** When a connection from its own address last named it, which nobody elsewhere can spoof; 0: never. */
+  /** When a connection from the member's own address last named it, which cannot be spoofed; 0: never. */
   readonly spokeMs: number;
   /** The last proof that it belongs to the other cluster. */
   readonly proof: Mention | undefined;
@@ -300,8 +304,9 @@ interface Share {
 /**
  * Members that were named alive under a foreign label, also in rejected frames.
  *
- * Anybody can invent any number of them, so a flood must only displace its own. What came over TCP has a larger share of the table, because a
- * connection cannot be spoofed. In each share a sender has a limit, and in a full share the sender with most members makes room.
+ * Anybody can invent any number of them, so a flood must displace only its own entries. Entries that came over TCP have a larger share of
+ * the table, because a connection cannot be spoofed. In each share a sender has a limit, and in a full share entries of the sender with the
+ * most members are evicted.
  */
 export class ForeignTable {
   readonly #limits: ForeignLimits;
@@ -333,12 +338,12 @@ export class ForeignTable {
     return this.#rows.has(key);
   }
 
-  /** The live rows: read them only. */
+  /** Returns the live rows, which the caller must not change. */
   entries(): IterableIterator<[key: string, sighting: KeptSighting]> {
     return this.#rows.entries();
   }
 
-  /** Notes a member that was named under a foreign label. Gives whether it was unknown. */
+  /** Notes a member that was named under a foreign label. Returns whether it is new. */
   note(tuple: Tuple, label: Uint8Array, broughtBy: Mention): boolean {
     if (tuple.name.length > NAME_MAX_CHARS) {
       this.#evictions++;
@@ -399,7 +404,7 @@ export class ForeignTable {
     for (const row of this.#rows.values()) if (nowMs - row.lastMs > FOREIGN_TUPLE_MS) this.#remove(row);
   }
 
-  /** Refreshes a row, in the share of what came over TCP. */
+  /** Marks a row as recently used, and moves it to the share for entries that came over TCP. */
   #keep(row: Row): void {
     if (row.sender.share === this.#streams) {
       row.sender.rows.set(row.key, row);
@@ -448,8 +453,8 @@ function largest({ senders }: Share, other: Sender): Sender {
   return most;
 }
 
-/** After so long every member of ours has heard of a newcomer, ms: rings of a thousand exchange their tables every three minutes. */
-export const NEWS_MS = 5 * 60_000;
+/** The time in which every member of ours hears of a newcomer, in ms. Rings of a thousand exchange their tables every three minutes. */
+export const PROPAGATION_MS = 5 * 60_000;
 
 /** With more clusters than this, each counts as one that has heard of our members. */
 const LABELS_MAX = 64;
@@ -461,7 +466,7 @@ interface Informed {
 
 /**
  * Which clusters have heard of our members. Their frames may name a newcomer of ours before our own gossip does, so what they name proves nothing
- * until it is older than NEWS_MS.
+ * until it is older than PROPAGATION_MS.
  */
 class InformedClusters {
   readonly #labels = new BoundedTable<Informed>(LABELS_MAX);
@@ -480,7 +485,7 @@ class InformedClusters {
 
   /** Whether a member that was first named under `label` at `firstMs` may be a newcomer of ours at `nowMs`. */
   mayBeNewcomer(label: Uint8Array, firstMs: number, nowMs: number): boolean {
-    if (nowMs - firstMs > NEWS_MS) return false;
+    if (nowMs - firstMs > PROPAGATION_MS) return false;
     const sinceMs = this.#labels.get(keyOf(label))?.sinceMs ?? Number.POSITIVE_INFINITY;
     return firstMs >= Math.min(sinceMs, this.#allSinceMs);
   }
@@ -495,12 +500,12 @@ function keyOf(label: Uint8Array): string {
   return Buffer.from(label.buffer, label.byteOffset, label.length).toString('latin1');
 }
 
-/** Something that has not looked like ours for longer than the grace, and is no proof of a merge. */
+/** A member or instance that has looked foreign for longer than the grace period. That is a suspicion of a merge, not proof. */
 export interface MergeWarning {
   readonly kind: 'member' | 'instance' | 'instance_without_member';
   /** The identity rule that it breaks; undefined for an instance without a member. */
   readonly outside: Outside | undefined;
-  /** The settings that say which addresses are ours: "admit.dns". */
+  /** The settings that say which addresses are ours, such as "admit.dns". */
   readonly addressRules: string;
   /** The member's name or the instance's id, chosen by whoever sent it. */
   readonly name: string;
@@ -511,13 +516,16 @@ export interface MergeWarning {
   /** Whether quarantine is about to remove it. */
   readonly leaving: boolean;
   readonly sinceMs: number;
-  /** Whose table it came in, if that was another ring's. */
+  /** The peer whose member table brought the member, if that table was another ring's. */
   readonly broughtBy?: FrameSource['peer'] | undefined;
   /** Whether it is an instance that comes from another ring (KvInstance). */
   readonly fromOtherRing?: boolean;
 }
 
-/** An instance with an older heartbeat is a leftover and no newcomer, ms: dskit's ring HeartbeatTimeout is 1 min by default, and apps set up to 10. */
+/**
+ * An instance whose heartbeat is older than this, in ms, is a leftover and not a newcomer. dskit's ring HeartbeatTimeout is 1 minute by
+ * default, and apps set up to 10.
+ */
 const HEARTBEAT_MS = 10 * 60_000;
 
 interface WarningOptions {
@@ -573,11 +581,11 @@ function lacksMember({ atStart, ip, memberMs, timestamp }: KvInstance, nowMs: nu
   return !atStart && ip !== undefined && memberMs === 0 && nowMs - timestamp * 1_000 <= HEARTBEAT_MS;
 }
 
-// Texts for the log, the API and people. What others chose is escaped.
+// Texts for the log, the API and the status. Everything that came from the network is escaped.
 
 /** What to do after an alarm. */
 export const PARTING_TEXT =
-  'To part the rings: say who belongs (admit), set quarantine: true at every fence of this ring and go to accept, or to label where both share a network (docs/merged-rings.md).';
+  'To split the rings: define who belongs (admit), set quarantine: true at every fence of this ring, and advance to accept, or to label if both rings share a network (docs/merged-rings.md).';
 
 const MESSAGES = { alive: 'an alive message', frame: 'a frame' } as const;
 
@@ -594,7 +602,8 @@ export function mentionText({ message, by, peer, direction, transport, kind, ans
 export function alarmText({ name, address, port, broughtBy, foreign }: MergeAlarm): string {
   const who = `${escapeText(name)} at ${formatEndpoint({ address, port })}`;
   const label = escapeBytes(foreign.label);
-  // The labelled frame may have met another stage than the one that brought the member, so say that they are two.
+  // The labelled frame may have been rejected at a later stage than the frame that brought the member, so make clear
+  // that they are two frames.
   const passed = foreign.broughtBy.rejected && !broughtBy.rejected ? ', which passed' : '';
   const when = foreign.broughtBy.atMs < broughtBy.atMs ? 'earlier ' : '';
   return `RINGS MERGE: ${who} is alive in this ring and belongs to cluster "${label}": brought by ${mentionText(broughtBy)}${passed}; ${when}shown under that label by ${mentionText(foreign.broughtBy)}`;
@@ -613,12 +622,12 @@ export function warningText(warning: MergeWarning): string {
   const why = whyText(warning);
   if (kind === 'member') {
     const { broughtBy } = warning;
-    const how = `; ${broughtBy && formatEndpoint(broughtBy)} brought it, with a ring that knew none of your members`;
+    const how = `; ${broughtBy && formatEndpoint(broughtBy)} brought it, in the member table of a ring that knew none of your members`;
     return `${who} is a member of this ring, and ${why}${broughtBy === undefined ? '' : how}`;
   }
   const end = leaving
     ? 'quarantine removes it within minutes of its last heartbeat'
-    : `if it is not yours, part the rings, then forget ${escapeText(name)} on the ring page of a member of yours: ${ringPage(key)}`;
+    : `if it is not yours, split the rings, then forget ${escapeText(name)} on the ring page of a member of yours: ${ringPage(key)}`;
   const whence = warning.fromOtherRing === true ? '; it was in another ring before' : '';
   return `${who} is an instance of the ring "${escapeText(key)}", and ${why}${whence}; ${end}`;
 }

@@ -1,9 +1,9 @@
 /**
- * Takes out of packets and streams what quarantine.ts says. It reads what follows the label and is not encrypted. Layers are kept: a compound is counted
- * anew, a compressed message compressed with its own algorithm, a checksum computed again.
+ * Applies the rules of quarantine.ts to packets and streams. It reads the plaintext payload, after the label. Layers are kept: a compound
+ * gets a new count, a compressed message is compressed again with its own algorithm, and a checksum is computed again.
  *
- * What memberlist could not read stays as it is, since it takes nothing from that. So does what lies beyond the bounds of the decoder: the
- * shield rejects such packets.
+ * Anything that memberlist could not read stays as it is, since memberlist ignores it. So does anything beyond the decoder's limits,
+ * because the shield rejects such packets.
  */
 import { compressAlgorithm, compressMessage, decompressMessage } from '../../protocol/codec/compression.ts';
 import { decodeStruct, encodeStruct } from '../../protocol/codec/msgpack.ts';
@@ -36,13 +36,13 @@ interface QuarantinedPacket {
   readonly packet: Uint8Array | undefined;
   /** Alive entries and dskit instances of foreigners that were taken out. */
   readonly stripped: number;
-  /** Other messages that were. */
+  /** Other messages that were taken out. */
   readonly dropped: number;
 }
 
 interface Work extends KvWork {
-  /** Whether the messages of FOR_MEMBERS_ONLY go, whoever they are about. */
-  readonly withoutNews: boolean;
+  /** Whether to remove all messages of FOR_MEMBERS_ONLY, whichever member they are about. */
+  readonly withoutBroadcasts: boolean;
   dropped: number;
   visitsLeft: number;
 }
@@ -51,8 +51,9 @@ interface Work extends KvWork {
 const UNTOUCHED: ReadonlySet<number | undefined> = new Set([MESSAGE_TYPE.ackResp, MESSAGE_TYPE.nackResp]);
 
 /**
- * Message types that must not reach a new owner of a member's address. Two tell it of the ring. An indirect ping names no receiver, so anybody obeys it: the
- * new owner would ping one of our members and answer the sender, with the news of its own ring on both packets.
+ * Message types that must not reach a new owner of a member's address. Alive and user messages would tell it about the ring. An indirect
+ * ping names no receiver, so anybody obeys it: the new owner would ping one of our members and answer the sender, with the broadcasts of
+ * its own ring on both packets.
  */
 export const FOR_MEMBERS_ONLY: ReadonlySet<number | undefined> = new Set([
   MESSAGE_TYPE.alive,
@@ -60,17 +61,20 @@ export const FOR_MEMBERS_ONLY: ReadonlySet<number | undefined> = new Set([
   MESSAGE_TYPE.indirectPing,
 ]);
 
-/** `withoutNews`: also takes out what tells of the ring, and leaves only probes, their answers and accusations. Total. */
+/**
+ * `withoutBroadcasts` also removes the messages of FOR_MEMBERS_ONLY, which leaves probes, their answers, and suspect and dead messages.
+ * Never throws.
+ */
 export function quarantinePacket(
   packet: Uint8Array,
   set: QuarantineSet,
   way: FrameWay,
-  withoutNews = false,
+  withoutBroadcasts = false,
 ): QuarantinedPacket {
   const body = removeCrc(packet);
   if (!body.ok || UNTOUCHED.has(body.value[0])) return { packet, stripped: 0, dropped: 0 };
   const bounds = { visitsLeft: PACKET_MESSAGES_MAX, expandedLeft: PACKET_EXPANDED_MAX_BYTES };
-  const work = { set, way, withoutNews, stripped: 0, dropped: 0, ...bounds };
+  const work = { set, way, withoutBroadcasts, stripped: 0, dropped: 0, ...bounds };
   const kept = visit(body.value, 0, work);
   const { stripped, dropped } = work;
   if (kept === body.value) return { packet, stripped, dropped };
@@ -84,12 +88,12 @@ function visit(command: Uint8Array, depth: number, work: Work): Uint8Array | und
   if (type === MESSAGE_TYPE.compound) return depth < PACKET_DEPTH_MAX ? visitCompound(command, depth, work) : command;
   if (type === MESSAGE_TYPE.compress) return depth < PACKET_DEPTH_MAX ? visitCompress(command, depth, work) : command;
   if (UNTOUCHED.has(type)) return command;
-  if (work.withoutNews && FOR_MEMBERS_ONLY.has(type)) return undefined;
+  if (work.withoutBroadcasts && FOR_MEMBERS_ONLY.has(type)) return undefined;
   if (type === MESSAGE_TYPE.user) return visitUser(command, work);
   const message = decodeMessage(command);
   if (!message.ok) return command;
-  const isBurial = message.value.type === 'dead' && work.set.isBuried(message.value.Node);
-  const fate = isBurial ? 'drop' : fateOfMessage(message.value, work.set);
+  const isDeclaredLeft = message.value.type === 'dead' && work.set.isDeclaredLeft(message.value.Node);
+  const fate = isDeclaredLeft ? 'drop' : fateOfMessage(message.value, work.set);
   if (fate === 'pass') return command;
   if (fate === 'strip') work.stripped++;
   else work.dropped++;
@@ -133,13 +137,13 @@ interface QuarantinedStream {
   readonly message: Uint8Array | undefined;
   /** Alive rows and dskit instances of foreigners that were taken out. */
   readonly stripped: number;
-  /** Other rows, and probes, that were. */
+  /** Other rows, and probes, that were taken out. */
   readonly dropped: number;
 }
 
 /**
- * For a stream's whole message: a push/pull, or a ping, which memberlist sends over TCP when datagrams get no answer. Total. Bytes after the
- * message, which memberlist does not read, stay.
+ * Applies quarantine to a stream's whole message: a push/pull, or a ping, which memberlist sends over TCP when datagrams get no answer.
+ * Never throws. Bytes after the message, which memberlist does not read, stay.
  */
 export function quarantinePushPull(
   message: Uint8Array,
@@ -166,7 +170,7 @@ function quarantinePing(message: Uint8Array, plain: Uint8Array, set: QuarantineS
   return passes ? { message, stripped: 0, dropped: 0 } : { message: undefined, stripped: 0, dropped: 1 };
 }
 
-/** Where a row lies that quarantine may take out: an accusation of one of ours, or else a foreigner's alive row. */
+/** The position of a row that quarantine may take out: one that reports a member of ours as suspect or gone, or a foreigner's alive row. */
 interface RowAt {
   readonly at: number;
   readonly end: number;
@@ -187,7 +191,7 @@ function strippedTable(plain: Uint8Array, set: QuarantineSet, source: FrameSourc
     if (!row.ok) return undefined;
     const { fields, end } = row.value;
     writer.read(fields);
-    const fate = set.isBuriedRow(fields) ? 'strip' : fateOfRow(fields, set, false);
+    const fate = set.isDeclaredLeftRow(fields) ? 'strip' : fateOfRow(fields, set, false);
     if (fate !== 'pass') doubted.push({ at, end, isAccusation: fate === 'drop' });
     at = end;
   }
@@ -221,8 +225,8 @@ interface KvWork {
 }
 
 /**
- * A dskit pair without foreigners' instances; the same object when there were none, or when dskit could not read it. A pair that goes to our app
- * also says that the foreigners' instances which it has left.
+ * A dskit pair without foreigners' instances; the same object when there were none, or when dskit could not read it. A pair that goes to
+ * our app also gets a LEFT tombstone for each foreigner's instance that the app has.
  */
 function quarantinePair(bytes: Uint8Array, work: KvWork): Uint8Array {
   const { set, way } = work;
@@ -245,12 +249,12 @@ function quarantinePair(bytes: Uint8Array, work: KvWork): Uint8Array {
   const held = byPeer ? set.held(pair.value.key) : [];
   if (left === undefined || stripped + held.length === 0) return bytes;
   work.stripped += stripped + held.length;
-  // Of a repeated id dskit takes the last entry, so an own instance of the same name outweighs the tombstone.
+  // Of a repeated id dskit takes the last entry, so an own instance of the same name overrides the tombstone.
   const value = encodeSnappy(Buffer.concat([...held.map(encodeTombstone), left]));
   return encodeKvPair({ ...pair.value, value });
 }
 
-/** For a push/pull's user state, a run of `len32 pair`. From the first incomplete pair on it stays as it is. */
+/** Applies quarantine to a push/pull's user state, a run of `len32 pair`. From the first incomplete pair on it stays as it is. */
 function quarantineState(state: Uint8Array, work: KvWork): Uint8Array {
   const view = new DataView(state.buffer, state.byteOffset, state.length);
   const parts: Uint8Array[] = [];

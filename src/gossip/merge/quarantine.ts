@@ -1,14 +1,14 @@
 /**
- * Quarantine heals a merged ring: it strips the entries of other clusters' members (foreigners) from gossip, so that they die out. This file has
- * its rules and what they mean for one entry; quarantine-messages.ts applies them to packets and streams.
+ * Quarantine splits merged rings: it strips the entries of other clusters' members (foreigners) from gossip, so that they die out. This
+ * file has its rules and what they mean for one entry; quarantine-messages.ts applies them to packets and streams.
  *
  * - Alive entries of foreigners are stripped in both directions, whoever repeats them. A foreigner refutes its death with an alive message
- *   under a higher incarnation, so a single open way would bring it back.
- * - Suspect, dead and left entries about foreigners pass, whoever says them, so that the app can bury them. Probes of and by foreigners are
- *   dropped, because the app would consider one that answers alive for ever.
- * - What foreigners say against own members is dropped.
- * - Foreigners' instances in dskit's rings are stripped too. No time-out removes those that our app already has, so it is told that they left.
- *   Nobody else is told: to the other cluster they are alive.
+ *   under a higher incarnation, so a single unfiltered path would bring it back.
+ * - Suspect, dead and left entries about foreigners pass, whoever says them, so that the app can declare them dead. Probes of and by
+ *   foreigners are dropped, because the app would consider one that answers alive for ever.
+ * - Foreigners' suspect and dead messages about own members are dropped.
+ * - Foreigners' instances in dskit's rings are stripped too. No time-out removes those that our app already has, so it is told that they
+ *   left. Nobody else is told: to the other cluster they are alive.
  */
 import { createIdentity, type IdentityRules, NO_IDENTITY_RULES } from '../../policy/admission.ts';
 import type { RingInstance } from '../../protocol/dskit-ring.ts';
@@ -39,35 +39,35 @@ interface HeldInstance {
   readonly timestamp: number;
 }
 
-/** Whom quarantine strips. */
+/** Which members quarantine strips. */
 export interface QuarantineScope {
-  /** Whether it strips whoever gossip or the identity rules show as foreign (`quarantine: true`). */
+  /** Whether it strips every member that gossip or the identity rules show as foreign (`quarantine: true`). */
   readonly byGossip: boolean;
-  /** These are stripped in any case. The same object until they change. */
+  /** Members of these pods are always stripped. The same object until they change. */
   readonly pods: OtherPods;
-  /** The names of those among them whose leaving the fence makes up for its app (identity/burials.ts). The same array until they change. */
-  readonly buried?: readonly string[] | undefined;
+  /** The names of those pods' members that the fence declares left to its app (identity/burials.ts). The same array until they change. */
+  readonly declaredLeft?: readonly string[] | undefined;
 }
 
-/** Structured-clone safe, for the threads that apply them. */
+/** The rules of quarantine. They are structured-clone safe, for the threads that apply them. */
 export interface QuarantineRules {
   /** Members that belong to another cluster, or break the identity rules. */
   readonly foreign: readonly Tuple[];
   /** Own members that share a name or an address with a foreign one, or break the identity rules but showed the own label. */
   readonly own: readonly Tuple[];
-  /** Whoever breaks these is a foreigner as well. */
+  /** A member that breaks these is a foreigner as well. */
   readonly identity: IdentityRules;
-  /** Whoever has both the name and an address of one of these is a foreigner as well. Left out when there are none. */
+  /** A member that has both the name and an address of one of these is a foreigner as well. Left out when there are none. */
   readonly pods?: OtherPods;
   /** As in QuarantineScope. */
-  readonly buried?: readonly string[];
+  readonly declaredLeft?: readonly string[];
   /** Left out when there are none. */
   readonly instances?: readonly HeldInstance[];
 }
 
 export const NO_QUARANTINE_RULES: QuarantineRules = { foreign: [], own: [], identity: NO_IDENTITY_RULES };
 
-/** The rules as questions. An own member always outweighs a foreigner. */
+/** Queries on the rules. An own member always takes precedence over a foreigner. */
 export interface QuarantineSet {
   /** Whether an alive entry is a foreigner's. `address`: its bytes in gossip. */
   foreignAlive(name: string, address: Uint8Array, port: number): boolean;
@@ -77,10 +77,13 @@ export interface QuarantineSet {
   foreignAddress(address: string): boolean;
   /** Whether a foreigner has the address and port: tells members apart that share an address. */
   foreignEndpoint(address: string, port: number): boolean;
-  /** Whether only the fence has said that the member left. That must not leave the app: if it reached the member's own ring, it would split it. */
-  isBuried(name: string): boolean;
+  /**
+   * Whether only the fence has declared the member left. The app must not pass that on: if it reached the member's own ring, it would split
+   * that ring.
+   */
+  isDeclaredLeft(name: string): boolean;
   /** The same for a row of a member table, which the app goes on writing for a while. */
-  isBuriedRow(row: PushPullNode): boolean;
+  isDeclaredLeftRow(row: PushPullNode): boolean;
   readonly instances: ForeignInstances;
   /** The foreigners' instances that our app has in the ring of a KV key. */
   held(key: string): readonly HeldInstance[];
@@ -91,13 +94,13 @@ export function isOtherPod(pods: OtherPods, name: string, address: string): bool
   return instanceIds(name).some((host) => pods.get(host)?.includes(address));
 }
 
-/** Answers take constant time, except for name patterns. */
+/** Queries take constant time, except for name patterns. */
 export function createQuarantine({
   foreign,
   own,
   identity,
   pods = NO_OTHER_PODS,
-  buried = [],
+  declaredLeft = [],
   instances = [],
 }: QuarantineRules): QuarantineSet {
   const { outside, outsideAddress, outsideName, hasRules } = createIdentity(identity);
@@ -109,7 +112,7 @@ export function createQuarantine({
   const ownNames = new Set(own.map(({ name }) => name));
   const ownAddresses = new Set(own.map(({ address }) => address));
   const ownEndpoints = new Set(own.map(({ address, port }) => endpointKey(address, port)));
-  const buriedNames = new Set(buried);
+  const declaredLeftNames = new Set(declaredLeft);
   const held = new Map<string, HeldInstance[]>();
   for (const instance of instances) {
     const ring = held.get(instance.key);
@@ -132,8 +135,9 @@ export function createQuarantine({
       const key = endpointKey(address, port);
       return endpoints.has(key) && !ownEndpoints.has(key);
     },
-    isBuried: (name) => buriedNames.has(name),
-    isBuriedRow: ({ Name, Addr, State }) => State === NODE_STATE.left && isOtherPod(pods, Name, addressText(Addr)),
+    isDeclaredLeft: (name) => declaredLeftNames.has(name),
+    isDeclaredLeftRow: ({ Name, Addr, State }) =>
+      State === NODE_STATE.left && isOtherPod(pods, Name, addressText(Addr)),
     instances: foreignInstances({ foreign, own, pods }),
     held: (key) => held.get(key) ?? [],
   };
@@ -180,7 +184,7 @@ export function fateOfMessage(message: Message, set: QuarantineSet): EntryFate {
   }
 }
 
-/** For a push/pull's row; `mayAccuse`: the table's writer is believed when it says that one of ours is suspect or gone. */
+/** Decides about a row of a push/pull. `mayAccuse` says that the table's writer is trusted when it reports one of our members as suspect or gone. */
 export function fateOfRow(
   { Name, Addr, Port, State }: PushPullNode,
   set: QuarantineSet,
@@ -191,9 +195,10 @@ export function fateOfRow(
 }
 
 /**
- * Tells whether a foreigner wrote a push/pull. An address that is known as a foreigner's decides. But a fence that has just started knows none, and
- * one that runs forgets the buried. Then the rows tell, because every table lists its writer: a foreigner at the peer's address or, where the peer
- * dialled, perhaps through NAT, any living foreigner. Our label, or a living member of ours at that address, outweighs these.
+ * Decides whether a foreigner wrote a push/pull. If the peer's address is known as a foreigner's, that decides. But a fence that has just
+ * started knows no such address, and a running one forgets dead foreigners. Then the rows decide, because every table lists its writer. The
+ * writer counts as foreign if a row has a foreigner at the peer's address or, if the peer dialled (perhaps through NAT), any living
+ * foreigner. Our label, or a living member of ours at that address, overrides both.
  */
 export class TableWriter {
   readonly #source: FrameSource;
@@ -220,7 +225,7 @@ export class TableWriter {
     else this.#showsOwnWriter = isAlive && isAtPeer;
   }
 
-  /** To be asked once every row was read. */
+  /** Call this once every row was read. */
   isForeigner(): boolean {
     if (!isFromPeer(this.#source)) return false;
     const { address, port } = this.#source.peer;
@@ -234,13 +239,16 @@ export function stripsInstance({ id, address, state }: RingInstance, set: Quaran
   return set.instances.has(id, address) && !(byPeer && state === 'LEFT');
 }
 
-/** How old the rules may be, ms: whether an address is proven changes without any gossip. */
+/** The longest that the rules are cached, in ms. Whether an address is proven can change without any gossip. */
 const RULES_AGE_MS = 1_000;
 
-/** How old they may be when a member changed between ours and foreign, ms: a flood of new names must not make them anew for every message. */
+/** How long they stay cached after a member changed between ours and foreign, in ms. A flood of new names must not rebuild them for every message. */
 const CHANGED_AGE_MS = 100;
 
-/** They last a millisecond longer for so many foreigners. Each costs two or three microseconds, so making rules takes a twentieth of the time. */
+/**
+ * The rules stay cached a millisecond longer for every this many foreigners. Each costs two or three microseconds, so rebuilding takes a
+ * twentieth of the time.
+ */
 const TUPLES_PER_MS = 20;
 
 type Tuples = ReadonlyMap<string, Tuple>;
@@ -258,8 +266,8 @@ interface RuledTables {
 }
 
 /**
- * Gives the rules at a time, as the same object until they change. During the warm-up nobody is foreign by what was said, because the order is
- * unknown (MergeWatch).
+ * Returns a function that gives the current rules, as the same object until they change. During the warm-up, gossip alone makes no member
+ * foreign, because the order of sightings is unknown (MergeWatch).
  */
 export function trackQuarantineRules(
   identityRules: () => IdentityRules,
@@ -299,12 +307,12 @@ export function trackQuarantineRules(
 
   return (nowMs) => {
     const latest = identityRules();
-    const { byGossip, pods, buried } = scopeNow();
+    const { byGossip, pods, declaredLeft } = scopeNow();
     // Without quarantine by gossip, rules that change with every answer of DNS change nothing here.
-    const isOtherScope = byGossip !== scope.byGossip || pods !== scope.pods || buried !== scope.buried;
+    const isOtherScope = byGossip !== scope.byGossip || pods !== scope.pods || declaredLeft !== scope.declaredLeft;
     if (isOtherScope || (byGossip && latest !== known)) {
       known = latest;
-      scope = { byGossip, pods, buried };
+      scope = { byGossip, pods, declaredLeft };
       rules = { ...rules, identity: byGossip ? strippingRules(latest) : NO_IDENTITY_RULES };
       outsideName = createIdentity(rules.identity).outsideName;
       madeMs = Number.NEGATIVE_INFINITY;
@@ -325,7 +333,7 @@ export function trackQuarantineRules(
       own: plain(made[1]),
       identity,
       ...(pods.size > 0 && { pods }),
-      ...(buried && { buried }),
+      ...(declaredLeft && { declaredLeft }),
       ...(held.length > 0 && { instances: held }),
     };
     return rules;

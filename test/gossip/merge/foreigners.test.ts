@@ -1,6 +1,6 @@
-/** Who is taken for a stranger in our own gossip, and who never is. */
+/** Who is taken for a foreigner in our own gossip, and who never is. */
 import t from 'tap';
-import { NEWS_MS, WARM_UP_MS } from '../../../src/gossip/merge/merged-rings.ts';
+import { PROPAGATION_MS, WARM_UP_MS } from '../../../src/gossip/merge/merged-rings.ts';
 import { createGossipView, type GossipViewOptions } from '../../../src/gossip/view.ts';
 import { matches } from '../../matches.ts';
 import { alive, appFrame, foreignFrame, frame, row, START_MS } from '../frames.ts';
@@ -23,7 +23,7 @@ const sent = (address: string, atMs: number, port = 7946) =>
   foreignFrame('blue', { atMs, kind: 'packet', peer: { address, port } });
 const namesOf = (rows: readonly { readonly name: string }[]) => rows.map(({ name }) => name).sort();
 
-t.test('who speaks under a foreign label, and answers to a name of our own gossip, is a stranger', async (t) => {
+t.test('who speaks under a foreign label, and answers to a name of our own gossip, is a foreigner', async (t) => {
   const ring = newRing();
   ring.message(appFrame(at(LATER_MS)), alive('b-1', X));
   t.strictSame(ring.foreigners.suspects(LATER_MS), []);
@@ -130,7 +130,7 @@ t.test('the order is that in which frames passed, not that in which they were re
   matches(t, late.foreignTuples(LATER_MS + 9), [{ name: 'a-1' }, { firstMs: LATER_MS + 1, label: Buffer.from('red') }]);
 });
 
-t.test('strangers who have heard of us name newcomers of ours too', async (t) => {
+t.test('foreigners who have heard of us name newcomers of ours too', async (t) => {
   const ring = newRing();
   ring.message(frame(at(LATER_MS)), alive('a-1'));
   ring.node(shown(X, LATER_MS + 1), row('a-1'));
@@ -141,8 +141,12 @@ t.test('strangers who have heard of us name newcomers of ours too', async (t) =>
   ring.node(shown(X, LATER_MS + 4, 'red'), row('c-1', 'alive', '10.0.0.3'));
   ring.message(frame(at(LATER_MS + 5)), alive('c-1', '10.0.0.3'));
   t.strictSame(namesOf(ring.alarms(LATER_MS + 5)), ['c-1'], 'others have not');
-  ring.message(frame(at(LATER_MS + NEWS_MS + 2)), alive('b-1', X));
-  t.strictSame(namesOf(ring.alarms(LATER_MS + NEWS_MS + 2)), ['b-1', 'c-1'], 'who is known for long is no newcomer');
+  ring.message(frame(at(LATER_MS + PROPAGATION_MS + 2)), alive('b-1', X));
+  t.strictSame(
+    namesOf(ring.alarms(LATER_MS + PROPAGATION_MS + 2)),
+    ['b-1', 'c-1'],
+    'who is known for long is no newcomer',
+  );
 });
 
 t.test(

@@ -148,7 +148,7 @@ t.test('what our own app says, and in what frames', async (t) => {
   matches(t, ring.alarms(LATER_MS), [{ name: 'b-1', broughtBy: { by: 'app', direction: 'outbound' } }]);
 });
 
-t.test('an alarm stands while either side names the tuple, and is raised anew after that', async (t) => {
+t.test('an alarm stands while either side names the tuple, and is raised again after that', async (t) => {
   const ring = newRing();
   const merge = (atMs: number) => {
     ring.message(foreignFrame('blue', at(atMs)), alive('b-1', '10.1.0.1'));
@@ -260,11 +260,11 @@ t.test('warnings name the rule that is broken', async (t) => {
   };
   t.equal(
     warningText({ ...instance, kind: 'instance', outside: 'name' }),
-    'i-1 at h:1 is an instance of the ring "collectors/k\\x22", and its name matches none of admit.names; if it is not yours, part the rings, then forget i-1 on the ring page of a member of yours: /k\\x22/ring',
+    'i-1 at h:1 is an instance of the ring "collectors/k\\x22", and its name matches none of admit.names; if it is not yours, split the rings, then forget i-1 on the ring page of a member of yours: /k\\x22/ring',
   );
   t.equal(
     warningText({ ...instance, kind: 'instance_without_member', outside: undefined, key: 'collectors/ring' }),
-    'i-1 at h:1 is an instance of the ring "collectors/ring", and no member of the gossip is at its address; if it is not yours, part the rings, then forget i-1 on the ring page of a member of yours: /ingester/ring (in Loki /ring)',
+    'i-1 at h:1 is an instance of the ring "collectors/ring", and no member of the gossip is at its address; if it is not yours, split the rings, then forget i-1 on the ring page of a member of yours: /ingester/ring (in Loki /ring)',
   );
   matches(
     t,
@@ -277,7 +277,7 @@ t.test('warnings name the rule that is broken', async (t) => {
 
 const SEEDS = Array.from({ length: 8 }, (_, i) => i + 1);
 const SECOND_MS = 1_000;
-/** Until a fence that strangers speak to has the alarm. */
+/** Until a fence that foreigners speak to has the alarm. */
 const ALARM_WITHIN_MS = 10 * SECOND_MS;
 
 interface Fenced {
@@ -290,7 +290,7 @@ interface Life {
   readonly own: ModelMember[];
   readonly strangers: ModelMember[];
   readonly fences: Fenced[];
-  /** Members of ours that the strangers talked to, long ago. */
+  /** Members of ours that the foreigners talked to, long ago. */
   remembered: { readonly name: string; readonly address: string }[];
   /** Names that were ever ours. */
   readonly ours: Set<string>;
@@ -298,7 +298,7 @@ interface Life {
 
 const MODEL_WARM_UP_MS = 60 * SECOND_MS;
 
-/** A cluster of ours with fences on some members, and a labelled one of strangers beside it. */
+/** A cluster of ours with fences on some members, and a labelled one of foreigners beside it. */
 function begin(seed: number): Life {
   const world = new World(seed);
   const life: Life = { world, own: [], strangers: [], fences: [], remembered: [], ours: new Set() };
@@ -310,7 +310,7 @@ function begin(seed: number): Life {
   return life;
 }
 
-/** Time passes, and each fence asks its suspects by name, as tenants.ts does: only whoever has the name answers. */
+/** Time passes, and each fence asks its suspects by name, as address-owners.ts does: only whoever has the name answers. */
 function run({ world, fences }: Life, ms: number): void {
   world.run(world.nowMs + ms, () => {
     if (world.nowMs % SECOND_MS !== 0) return;
@@ -338,7 +338,7 @@ function newFence({ world }: Life, member: ModelMember): Fenced {
   return { fence: world.fence(member, { warmUpMs: MODEL_WARM_UP_MS }), member };
 }
 
-/** A fence is restarted: it knows nothing any more, and strangers' tables may be the first that it sees. */
+/** A fence is restarted: it knows nothing any more, and foreigners' tables may be the first that it sees. */
 function restartFence(life: Life): void {
   const at = Math.floor(life.world.random() * life.fences.length);
   const old = life.fences[at];
@@ -377,7 +377,7 @@ function speak(world: World, from: ModelMember, to: ModelMember): void {
 }
 
 /**
- * The address of a member that died goes to a stranger at once, who takes nothing of ours but speaks to us before gossip has buried the
+ * The address of a member that died goes to a foreigner at once, who takes nothing of ours but speaks to us before gossip has declared dead the
  * member.
  */
 function recycle(life: Life, victim: ModelMember, step: number): void {
@@ -425,22 +425,22 @@ for (const seed of SEEDS) {
     }
     t.ok(
       fences.some(({ fence }) => fence.ring.foreignTuples(world.nowMs).length >= 4),
-      'although strangers were seen',
+      'although foreigners were seen',
     );
     for (const { fence } of fences) {
       for (const { name, address, own: isOwn } of fence.ring.foreignTuples(world.nowMs)) {
         const lives = own.some((member) => member.name === name && member.address === address);
-        // Of members that left before the fence started it only knows what strangers say.
+        // Of members that left before the fence started it only knows what foreigners say.
         if (lives || !life.ours.has(name)) t.equal(isOwn, lives, name);
       }
     }
 
-    // A member of ours dials a stranger, whose answer carries no label.
+    // A member of ours dials a foreigner, whose answer carries no label.
     world.pick(own)?.exchange(world.pick(strangers)?.address ?? '', true);
     run(life, ALARM_WITHIN_MS);
     const early = fences.filter((fenced) => accusedBy(life, fenced).length > 0);
     t.ok(early.length > 0, 'the alarm rings');
-    // The ring lives on: nobody of ours is taken for a stranger, though strangers hear of newcomers too.
+    // The ring lives on: nobody of ours is taken for a foreigner, though foreigners hear of newcomers too.
     for (let step = 0; step < 10; step++) {
       add(life, `tempo-late-${step}`, `10.0.5.${step}`, step % 5 === 0);
       run(life, 10 * SECOND_MS);
@@ -451,7 +451,7 @@ for (const seed of SEEDS) {
       t.strictSame(
         accused.filter((name) => life.ours.has(name)),
         [],
-        'strangers alone are named',
+        'foreigners alone are named',
       );
       for (const { foreign } of fenced.fence.ring.alarms(world.nowMs)) {
         t.equal(Buffer.from(foreign.label).toString(), 'blue');

@@ -61,7 +61,11 @@ function ringOf(others: Table) {
       const source = frame({ atMs: ++nowMs, kind: 'stream', peer, direction, answer });
       read(source, table, how === 'joins' || how === 'joined');
       return ring.warnings(nowMs).map((warning) => {
-        if (!/; 10\.0\.0\.\d+:\d+ brought it, with a ring that knew none of your/.test(warningText(warning)))
+        if (
+          !/; 10\.0\.0\.\d+:\d+ brought it, in the member table of a ring that knew none of your/.test(
+            warningText(warning),
+          )
+        )
           throw new Error(`no word of who brought it: ${warningText(warning)}`);
         return warning.name;
       });

@@ -1,4 +1,4 @@
-/** Quarantine on packets: what goes, what stays byte for byte, which layers are made anew. */
+/** Quarantine on packets: what goes, what stays byte for byte, which layers are made again. */
 import fc from 'fast-check';
 import t from 'tap';
 import type { FrameSource } from '../../../src/gossip/gossip.ts';
@@ -159,7 +159,7 @@ t.test('of any packet, exactly the messages of no bad fate are left, in order', 
   );
 });
 
-t.test('without news only what memberlist lives by is left', async (t) => {
+t.test('without broadcasts, only what failure detection needs is left', async (t) => {
   const vital = [ping('a-2', 'a-1'), suspect('a-2'), dead('a-2')].map(encodeMessage);
   const packet = addCrc(encodeCompound([good, ...vital, Uint8Array.of(8, 1, 2)]));
   const { packet: left, stripped } = quarantinePacket(packet, SET, frame(), true);

@@ -115,7 +115,7 @@ t.test('rules are made of what is foreign first and not ours', async (t) => {
   t.strictSame(structuredClone(ring.quarantineRules(LATER_MS)), ring.quarantineRules(LATER_MS), 'plain data');
 });
 
-t.test('the same object until something changed; no flood makes it anew with every message', async (t) => {
+t.test('the same object until something changed; no flood makes it again with every message', async (t) => {
   const ring = newRing();
   const first = ring.quarantineRules(LATER_MS);
   t.equal(ring.quarantineRules(LATER_MS + 5_000), first);
