@@ -17,17 +17,20 @@ export interface AdmissionRules {
   readonly cidrs: readonly Cidr[];
   /** Whether DNS names are configured: then an empty answer admits nobody instead of everybody. */
   readonly byDns: boolean;
-  /** Addresses of the last good DNS answers, and those that left an answer within the grace, as formatAddress writes them. Ignored without `byDns`. */
+  /**
+   * Addresses of the last good DNS answers, and those that left an answer within the grace period, as formatAddress writes them. Ignored
+   * without `byDns`.
+   */
   readonly dns: readonly string[];
   /** Whether name patterns are configured. */
   readonly byName: boolean;
   /** Addresses at which gossip has living members, none of which matches a name pattern. */
   readonly misnamed: readonly string[];
-  /** Addresses with several members behind them (NAT, a host network): what one shows is not held against the others. */
+  /** Addresses with several members behind them (NAT, a host network): a foreign label from one does not count against the others. */
   readonly shared: readonly string[];
-  /** Whether members can be asked by name whether they still live at their addresses. */
+  /** Whether the fence can ping members by name to check that they still have their addresses. */
   readonly asksMembers: boolean;
-  /** Addresses where the members that gossip has there no longer answer. */
+  /** Addresses at which the member that gossip lists no longer answers. */
   readonly newOwners: readonly string[];
   /** The ClusterIPs through which the app may join its ring. Only a gateway knows them. */
   readonly services?: readonly RingService[];
@@ -44,9 +47,9 @@ export const NO_ADMISSION_RULES: AdmissionRules = {
   newOwners: [],
 };
 
-/** The rules as questions about an address: text in any notation, where IPv4-mapped IPv6 counts as IPv4. */
+/** Queries on the rules. An address is text in any notation, and IPv4-mapped IPv6 counts as IPv4. */
 export interface Admission {
-  /** Unique within the thread: whoever caches an answer keeps this with it. */
+  /** Identifies this version of the rules within the thread. Store it with any cached answer. */
   readonly revision: number;
   /** False when nothing is configured, so that everybody is admitted: callers warn of that. */
   readonly hasRules: boolean;
@@ -154,14 +157,14 @@ export function canonicalAddress(address: string): string | undefined {
   return bytes === undefined ? undefined : formatAddress(bytes);
 }
 
-/** The rules that members and ring instances have to keep. Structured-clone safe. */
+/** The rules that members and ring instances must satisfy. Structured-clone safe. */
 export interface IdentityRules {
   readonly cidrs: readonly Cidr[];
   /** Patterns for matchesName. */
   readonly names: readonly string[];
   /** Addresses that DNS lists; undefined where no DNS name is configured, or until all of them have answered. */
   readonly dns?: readonly string[];
-  /** What messages call the source of `dns`, where that is not admit.dns alone. */
+  /** The name that messages use for the source of `dns`, if that is not admit.dns alone. */
   readonly listedBy?: string;
 }
 
@@ -172,7 +175,7 @@ export type Outside = 'address' | 'name';
 
 export interface Identity {
   readonly hasRules: boolean;
-  /** Which rule a member of this name and address breaks; undefined when it keeps all that are configured. */
+  /** Which rule a member of this name and address breaks; undefined when it satisfies all that are configured. */
   outside(name: string, address: string): Outside | undefined;
   outsideAddress(address: string): boolean;
   outsideName(name: string): boolean;
@@ -217,19 +220,19 @@ export function matchesName(pattern: string, name: string): boolean {
   return p === pattern.length;
 }
 
-/** The greatest age of a DNS answer, ms. Once a member has been silent for longer, what the rules say of its address is about whoever lives there now. */
+/** The maximum age of a DNS answer, in ms. Once a member has been silent for longer, the rules' verdict on its address is about the current owner. */
 export const DNS_AGE_MS = 60_000;
 
 interface OwnerFacts {
   /** Whether gossip has a member of ours at the address, living or gone. */
   readonly isKnown: boolean;
-  /** Whether that member answered to its name, or a fence of our cluster said that it guards the address. */
+  /** Whether that member answered a ping by name, or a fence of our cluster said that it guards the address. */
   readonly answered: boolean;
   /** Whether the address has shown the own label since the member fell silent. */
   readonly showedLabel: boolean;
-  /** How long the member has been silent, ms. */
+  /** How long the member has been silent, in ms. */
   readonly silentMs: number;
-  /** Whether the admission rules name the address now, grace left out. */
+  /** Whether the admission rules name the address now, not counting the grace period. */
   readonly isNamed: boolean;
 }
 

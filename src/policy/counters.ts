@@ -28,7 +28,7 @@ export const DROP_REASONS = [
 ] as const;
 export type DropReason = (typeof DROP_REASONS)[number];
 
-/** What opened an encrypted frame: a key with the label as associated data, one with none, or no key. */
+/** What decrypted an encrypted frame: a key with the label as associated data, one with none, or no key. */
 export const SEAL_OUTCOMES = ['label', 'empty', 'no_key'] as const;
 export type SealOutcome = (typeof SEAL_OUTCOMES)[number];
 
@@ -70,7 +70,10 @@ export const COUNTER_BYTES = SIZE * Float64Array.BYTES_PER_ELEMENT;
 
 /** The writing side, owned by one thread. */
 export interface Counters {
-  /** Counts a decided frame by its cells (frameCells): its verdict, its reason, what later stages would do, a fall-back; and its bytes, 0 if it was rejected. Allocates nothing. */
+  /**
+   * Counts a decided frame by its cells (frameCells): its verdict, its reason, what later stages would do, and a fall-back. `passedBytes`
+   * is 0 for a rejected frame. Allocates nothing.
+   */
   counted(cells: FrameCells, passedBytes: number): void;
   /** Counts what later stages would reject a frame for, when that was found after the frame was counted. */
   wouldReject(where: TrafficClass, wouldReject: Decision['wouldReject']): void;
@@ -87,9 +90,9 @@ export interface Counters {
   forwarded(direction: Direction, kind: Kind, seconds: number, count?: number): void;
   /** Counts an encrypted frame that the keys were tried on. */
   sealed(direction: Direction, kind: Kind, outcome: SealOutcome): void;
-  /** Counts a frame that was encrypted anew, because its reader needs other associated data or quarantine changed it. */
+  /** Counts a frame that was encrypted again, because its reader needs other associated data or quarantine changed it. */
   resealed(direction: Direction, kind: Kind): void;
-  /** Counts what quarantine took out of gossip: foreigners' alive entries (`stripped`), and their word about own members (`dropped`). */
+  /** Counts what quarantine took out of gossip: foreigners' alive entries (`stripped`), and their messages about own members (`dropped`). */
   quarantined(stripped: number, dropped: number): void;
 }
 
@@ -99,7 +102,7 @@ export interface FrameCells {
   readonly counts: Int32Array;
 }
 
-/** The cells for frames that are decided so. */
+/** Returns the cells that count frames with this decision. */
 export function frameCells(where: TrafficClass, state: FrameState, decision: Decision): FrameCells {
   const { verdict, reason, wouldReject, wouldStrand, fallback } = decision;
   const counts = Int32Array.of(
@@ -173,7 +176,10 @@ function wouldRejectAt(where: TrafficClass, reason: RejectReason, stage: Stage):
   return WOULD_REJECT_AT + row * STAGES.length + STAGE_INDEX[stage];
 }
 
-/** Gives how many frames `buffer` has counted as rejected for any of `reasons`: cheap enough to be asked many times a second. */
+/**
+ * Returns a function that gives how many frames `buffer` has counted as rejected for any of `reasons`. It is cheap enough to call many
+ * times a second.
+ */
 export function createRejectedCount(
   buffer: ArrayBufferLike,
   where: TrafficClass,
@@ -205,7 +211,7 @@ type Counted<Row> = readonly (Row & { readonly value: number })[];
 
 /** The sums of several counter buffers. */
 export interface CounterReading {
-  /** Of the large families only the counters above zero; `all` has the others too. */
+  /** These three large families list only the counters above zero. `all` has the others too. */
   readonly frames: Counted<FrameRow>;
   readonly rejected: Counted<RejectedRow>;
   readonly wouldReject: Counted<WouldRejectRow>;
@@ -214,7 +220,7 @@ export interface CounterReading {
     readonly rejected: Counts<RejectedRow>;
     readonly wouldReject: Counts<WouldRejectRow>;
   };
-  /** Of the small families every counter. */
+  /** The small families list every counter. */
   readonly bytes: Counted<TrafficClass>;
   readonly wouldStrand: Counted<{ readonly stage: Stage }>;
   readonly dropped: Counted<{ readonly reason: DropReason }>;
@@ -261,7 +267,7 @@ export function addCounters(sum: ArrayBufferLike, buffers: readonly ArrayBufferL
   }
 }
 
-/** The frames of `readCounters` alone, for a small part of its cost. */
+/** Returns only the `frames` of `readCounters`, at a small part of its cost. */
 export function readFrames(buffers: readonly ArrayBufferLike[]): CounterReading['frames'] {
   rowsOfAll ??= createRows();
   const values = new Float64Array(FRAMES_SIZE);

@@ -40,7 +40,7 @@ export function labelStateOf(state: FrameState): LabelState {
 export interface Facts {
   readonly direction: Direction;
   readonly state: FrameState;
-  /** What the shield found in the frame. It only looks into frames that their label lets pass. */
+  /** The exploit that the shield found in the frame. It scans only frames that their label lets pass. */
   readonly exploit?: ShieldReason | undefined;
 }
 
@@ -52,11 +52,11 @@ export interface PeerView {
   readonly proven: boolean;
   /** Its address lately showed a foreign label. Never set where several members share the address. */
   readonly foreign: boolean;
-  /** The member that gossip has at the address no longer answers there, so what is known of the address is about somebody else. */
+  /** The member that gossip lists at the address no longer answers there, so what is known of the address is about somebody else. */
   readonly newOwner?: boolean;
 }
 
-/** A PeerView as a number: the bits of what holds. */
+/** A PeerView as a number: one bit for each field that is true. */
 export const VIEW = { admitted: 1, proven: 2, foreign: 4, newOwner: 8 } as const;
 
 /** Every PeerView, at its number. */
@@ -81,7 +81,7 @@ export interface Decision {
   readonly rewrite: Rewrite;
   /** Later stages that would reject the frame. */
   readonly wouldReject: readonly { readonly stage: Stage; readonly reason: RejectReason }[];
-  /** Later stages that would label this outbound frame although its peer has not proved to accept the label. */
+  /** Later stages that might cut the peer off: they would label this outbound frame, although the peer has not shown that it accepts the label. */
   readonly wouldStrand: readonly Stage[];
   /** The frame is unlabelled, and its peer lately showed the own label: it restarted or was rolled back. Counted, never rejected for it. */
   readonly fallback: boolean;
@@ -122,7 +122,7 @@ function tableIndex({ direction, state, exploit }: Facts, { admitted, proven, fo
   return (inside * DIRECTIONS.length * FRAME_STATES.length + place) * PEER_VIEWS.length + bits;
 }
 
-/** A table is large, and a hundred fences may have the same settings. */
+/** Snapshots are cached, because a table is large and a hundred fences may have the same settings. */
 const snapshots = new Map<string, Snapshot>();
 
 /** Decides every combination of facts. Equal settings share a snapshot. */
@@ -133,7 +133,8 @@ export function createSnapshot(settings: PolicySettings): Snapshot {
   if (known !== undefined) return known;
   const table = new Array<Decision>(EXPLOITS.length * DIRECTIONS.length * FRAME_STATES.length * PEER_VIEWS.length);
   const shared = new Map<string, Decision>();
-  // What harm changes follows from the decision without it. Every start waits for this table, so that is worked out once for each such decision.
+  // The decisions with an exploit follow from the decision without one. Every start waits for this table, so they are
+  // computed only once for each such decision.
   const byExploit = new Map<Decision, readonly Decision[]>();
   for (const direction of DIRECTIONS) {
     for (const state of FRAME_STATES) {
@@ -154,7 +155,7 @@ export function createSnapshot(settings: PolicySettings): Snapshot {
   return snapshot;
 }
 
-/** One object for equal decisions: of thousands only a few dozen differ. */
+/** Returns one shared object for equal decisions. Among thousands, only a few dozen differ. */
 function shareDecision(decision: Decision, shared: Map<string, Decision>): Decision {
   const { reason, rewrite, wouldReject, wouldStrand, fallback } = decision;
   let key = `${reason} ${rewrite} ${fallback} ${wouldStrand}`;
@@ -172,7 +173,7 @@ function decideStages(facts: Facts, view: PeerView, settings: PolicySettings): D
   for (const stage of STAGES.slice(STAGE_INDEX[settings.stage] + 1)) {
     const later = verdictAt(stage, facts, view, settings);
     if (later.verdict === 'reject') wouldReject.push({ stage, reason: later.reason });
-    else if (now.verdict === 'pass' && strands(stage, facts, view, settings)) wouldStrand.push(stage);
+    else if (now.verdict === 'pass' && mayCutOff(stage, facts, view, settings)) wouldStrand.push(stage);
   }
   return {
     verdict: now.verdict,
@@ -231,21 +232,24 @@ function rewriteTo(target: Dialect, state: Dialect): Rewrite {
   return target === 'own' ? 'add' : 'strip';
 }
 
-function strands(stage: Stage, { direction, state }: Facts, view: PeerView, { wire }: PolicySettings): boolean {
+function mayCutOff(stage: Stage, { direction, state }: Facts, view: PeerView, { wire }: PolicySettings): boolean {
   if (stage === 'observe' || direction === 'inbound' || (state !== 'own' && state !== 'none')) return false;
   return wireDialect(stage, wire) === 'own' && !view.proven;
 }
 
 /**
- * The associated data with which the app opens an encrypted frame that reaches it `labelled` or not. An app that sends its label opens
- * with it even where the frame has no header: memberlist net.go `ingestPacket` and `handleConn` set the label under
+ * The associated data with which the app decrypts an encrypted frame that reaches it `labelled` or not. An app that sends its label
+ * decrypts with it even where the frame has no header: memberlist net.go `ingestPacket` and `handleConn` set the label under
  * SkipInboundLabelCheck "so that the auth data assertions work", and Grafana's fork does the same. An app that predates labels uses none.
  */
 export function appSealForm({ sends }: Pick<Dialects, 'sends'>, labelled: boolean): SealForm {
   return labelled || sends === 'own' ? 'label' : 'empty';
 }
 
-/** The same for a member without a fence and a frame on the wire: a native member demands both label and data, an older one neither. */
+/**
+ * The same for a member without a fence and a frame on the wire: a native member demands the label both as header and as associated data,
+ * an older one as neither.
+ */
 export function wireSealForm(labelled: boolean): SealForm {
   return labelled ? 'label' : 'empty';
 }

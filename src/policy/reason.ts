@@ -1,5 +1,5 @@
 /**
- * Why a frame is rejected: a closed list, with the same words in code, metrics, logs and docs. Faults of the fence or the app are no
+ * Why a frame is rejected: a closed list, with the same words in code, metrics, logs and docs. Faults of the fence or the app are not
  * rejections; they are counted by DROP_REASONS (counters.ts).
  */
 import { MALFORMED_REASONS } from '../protocol/reason.ts';
@@ -67,36 +67,36 @@ export const REASON_SENTENCES = {
   stream_unknown_type: 'The first byte of the connection starts no memberlist exchange of the configured transport.',
   dskit_truncated: 'A dskit packet connection ended before its address, packet and 16-byte digest were complete.',
   dskit_oversize:
-    'A dskit packet is larger than 10 MiB; what was forwarded of it was reset, so that no half packet is delivered.',
+    'A dskit packet is larger than 10 MiB; the connection that forwarded it was reset, so that no partial packet is delivered.',
   alertmanager_oversize:
     'An Alertmanager frame announces more than 128 KiB; Alertmanager itself would reserve up to 4 GiB for it.',
-  alertmanager_malformed: 'An Alertmanager frame is not the protobuf message that Alertmanager takes.',
+  alertmanager_malformed: 'An Alertmanager frame is not the protobuf message that Alertmanager accepts.',
   label_foreign: "The frame carries another cluster's label.",
   label_missing: 'The frame carries no label, and the stage demands one.',
   peer_not_admitted: 'The peer is outside the admission rules and has not lately shown the own label.',
   peer_foreign:
     "The peer's address lately showed another cluster's label on a TCP exchange, so its unlabelled traffic is not trusted.",
   peer_changed:
-    'The member that gossip has at the address no longer answers there, so that news of this ring may reach somebody else.',
+    'The member that gossip lists at the address no longer answers there, so gossip of this ring might reach a new owner of the address.',
   tls_unterminated: 'The connection is TLS, which this fence does not terminate, so its label cannot be read.',
   shield_empty_message:
-    'The frame holds an empty message (a compound part, a checksum or a compress layer around nothing), which ends older members.',
+    'The frame holds an empty message (a compound part, a checksum or a compress layer around nothing), which crashes older members.',
   shield_bad_version:
-    'An alive message or a push/pull row carries a version list of the wrong length, which ends members up to v0.6.0.',
+    'An alive message or a push/pull row carries a version list of the wrong length, which crashes members up to v0.6.0.',
   shield_bad_length:
-    'A header announces a negative or absurd length, or a field more than the frame holds, which older members reserve at once.',
+    'A header announces a negative or absurd length, or a field announces more bytes than the frame holds; older members allocate that much at once.',
   shield_bomb: 'Compression or nesting would unpack to more than any member may send.',
-  shield_empty_plaintext: 'The frame decrypts to nothing or to broken padding, which ends every known member.',
+  shield_empty_plaintext: 'The frame decrypts to nothing or to broken padding, which crashes every known member.',
   shield_push_pull_size: 'A push/pull announces more members than this fence lets through.',
   shield_memory: 'Streams that are open at once announce more bytes than this fence lets the app reserve.',
   shield_reflection:
-    'A ping asks for its answer, or an indirect ping for a probe, at an address that is neither admitted nor proven; a member that the app spoke with lately may be probed.',
+    'A ping or an indirect ping would make the app send to an address that is neither admitted nor proven; probing a member that the app lately sent to is allowed.',
   shield_bad_incarnation:
-    'An incarnation is so high that the member it names could never refute it, and would be shut out for good.',
+    'An incarnation is so high that the member it names could never refute it, and would be shut out permanently.',
   shield_disguised:
-    'A field stands twice or is spelled as a list, which no member writes and which hides what the frame holds.',
-  hold_timeout: 'A rule needs the whole of the frame, and the rest of it did not arrive in time.',
-  hold_limit: 'A rule needs the whole of the frame, and it is larger than the fence holds.',
+    'A field appears twice, or its bytes are encoded as a list; no member writes that, and it hides what the frame holds.',
+  hold_timeout: 'A rule needs to see the whole frame, and the rest of it did not arrive in time.',
+  hold_limit: 'A rule needs to see the whole frame, and it is larger than the fence buffers.',
   tls_handshake_failed:
     'The TLS handshake with this fence failed or took too long: no certificate, one that the CA file does not vouch for, or no common version.',
   header_timeout: 'The connection did not finish its header in time.',

@@ -1,6 +1,7 @@
 /**
- * Joins through the ClusterIP of a Service. Nobody can tell where the cluster's network leads such a connection: after a power cut a Service's endpoints
- * are stale, and may be another ring's pods. So the fence picks one of the ring's pods itself, and treats the stream as one that the app sent there.
+ * Joins through the ClusterIP of a Service. Nobody can tell where the cluster's network routes such a connection: after a power cut a
+ * Service's endpoints are stale, and may be another ring's pods. So the fence picks one of the ring's pods itself, and treats the stream as
+ * one that the app sent there.
  */
 import { formatEndpoint } from '../protocol/address.ts';
 import { escapeText } from '../protocol/codec/text.ts';

@@ -1,7 +1,7 @@
 /**
- * The shield: finds frames that are known to crash or exhaust receivers. Both halves read what follows a frame's label and is not encrypted:
- * harmOfPacket a whole packet, createStreamShield a stream as it arrives. They report what harms some release of memberlist; what every
- * release only logs passes.
+ * The shield: finds exploits, which are frames that are known to crash or exhaust receivers. It reads the plaintext payload, after the
+ * label: exploitInPacket a whole packet, and createStreamShield a stream as it arrives. They report what harms at least one release of
+ * memberlist. A frame that every release merely logs passes.
  */
 import { ADDRESS_BYTES } from '../protocol/address.ts';
 import { COMPRESS_ALGORITHM } from '../protocol/codec/compression.ts';
@@ -82,12 +82,12 @@ const ADDRESS = new Uint8Array(ADDRESS_BYTES);
 const ADDRESS_IPV4 = Uint8Array.from({ length: ADDRESS_BYTES }, (_, i) => (i === 10 || i === 11 ? 0xff : 0));
 
 /**
- * The first harm in the packet between `at` and `end` of `bytes`; undefined when there is none. Total. Do not call it for encrypted
- * packets: they start like a ping, and one in a hundred would look harmful.
+ * Returns the first exploit in the packet between `at` and `end` of `bytes`; undefined when there is none. Never throws. Do not call it for
+ * encrypted packets: they start like a ping, and one in a hundred would look harmful.
  *
- * It follows the most eager release (net.go `handleCommand` and below) and copies nothing but what it has to unpack: a ping takes 0.15
- * microseconds, a ping with an alive 0.3. `datagram`: the packet came over UDP. There every release ignores an empty packet, and releases
- * before v0.2.4 misread a compound of 128 parts and more.
+ * It reads as far as the most permissive release (net.go `handleCommand` and below) and copies nothing but what it has to unpack: a ping
+ * takes 0.15 microseconds, a ping with an alive 0.3. `datagram`: the packet came over UDP. There every release ignores an empty packet, and
+ * releases before v0.2.4 misread a compound of 128 parts and more.
  */
 export function exploitInPacket(
   bytes: Uint8Array,
@@ -104,7 +104,7 @@ export function exploitInPacket(
   scan.visitsLeft = PACKET_MESSAGES_MAX;
   const summed = bytes[at] === MESSAGE_TYPE.hasCrc && end - at >= CRC_HEADER_BYTES;
   const exploit = visit(bytes, summed ? at + CRC_HEADER_BYTES : at, end, 0, scan);
-  // Members drop a packet with a wrong checksum unread. The sum takes time, so check it only when there is harm.
+  // Members drop a packet with a wrong checksum unread. The sum takes time, so check it only when an exploit was found.
   return exploit !== undefined && summed && !removeCrc(bytes.subarray(at, end)).ok ? undefined : exploit;
 }
 
@@ -126,7 +126,7 @@ function visit(bytes: Uint8Array, at: number, end: number, depth: number, scan: 
   scan.watches = body.watches;
   const code = scanStruct(bytes, at + 1, end, body.plan, visitField, scan);
   if (code === STOP) return scan.exploit;
-  // The Target comes last, because its Port may stand after it.
+  // The Target comes last, because its Port may come after it.
   if (code >= 0 && scan.targetAt >= 0 && visitAddress(bytes, scan.targetAt, scan.port, scan) === STOP)
     return scan.exploit;
   return code >= 0 && type === MESSAGE_TYPE.alive && !scan.versions ? 'shield_bad_version' : exploitInScan(code);
@@ -198,7 +198,7 @@ function visitCompress(
   return visit(inner.value, 0, inner.value.length, depth + 1, scan);
 }
 
-/** What a field's visitor returns to end the scan with scan.harm. */
+/** What a field's visitor returns to end the scan with scan.exploit. */
 const STOP = SCAN.lowest - 1;
 
 function stop(exploit: ShieldReason | undefined, scan: Scan): number {
@@ -278,7 +278,7 @@ const BODIES: readonly (Body | undefined)[] = Array.from({ length: 256 }, (_, by
 /** memberlist state.go `BuildVsnArray`: every release since v0.1.0 writes six bytes, in alive messages and in push/pull rows. */
 const VERSION_BYTES = 6;
 
-/** memberlist net.go `maxIncarnation`. In releases up to v0.6.0 a member cannot refute a higher one, and stays out for good. */
+/** memberlist net.go `maxIncarnation`. In releases up to v0.6.0 a member cannot refute a higher one, and is shut out permanently. */
 export const INCARNATION_MAX = 0xffff_ffff - 2 ** 16;
 
 /**
@@ -302,7 +302,7 @@ function exploitInIncarnation(incarnation: number): ShieldReason | undefined {
   return incarnation > INCARNATION_MAX ? 'shield_bad_incarnation' : undefined;
 }
 
-/** The harm in a scan's result (msgpack-scan.ts); undefined for a struct that is fine, cut off or unreadable. */
+/** The exploit in a scan's result (msgpack-scan.ts); undefined for a struct that is fine, cut off or unreadable. */
 function exploitInScan(code: number): ShieldReason | undefined {
   if (code === SCAN.claim || code === SCAN.entries) return 'shield_bad_length';
   if (code === SCAN.depth) return 'shield_bomb';
@@ -326,7 +326,7 @@ export const DEFAULT_STREAM_SHIELD_LIMITS: StreamShieldLimits = {
 };
 
 export interface StreamShieldState {
-  /** `hold`: more has to be read. `clear` and `harm` are final. */
+  /** `hold`: more has to be read. `clear` and `exploit` are final. */
   readonly state: 'hold' | 'clear' | 'exploit';
   readonly reason?: ShieldReason;
 }

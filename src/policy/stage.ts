@@ -1,6 +1,6 @@
-/** The stages of adoption, and the dialects: whether frames carry the cluster's own label or none. */
+/** The stages of a rollout, and the label modes: whether frames carry the cluster's own label or none. */
 
-/** In the order of adoption. */
+/** In the order of a rollout. */
 export const STAGES = ['observe', 'accept', 'label', 'enforce'] as const;
 export type Stage = (typeof STAGES)[number];
 
@@ -23,19 +23,22 @@ export interface Dialects {
   readonly wire: Dialect;
 }
 
-/** Whether the app cannot talk to the wire by itself. `observe` rewrites nothing and would cut it off, so it starts at `accept`. */
+/**
+ * Whether the app's label mode differs from the network's. `observe` rewrites nothing and would cut such an app off, so its fence starts at
+ * `accept`.
+ */
 export function needsTranslation({ sends, takes, wire }: Dialects): boolean {
   return sends !== wire || (takes !== wire && takes !== 'any');
 }
 
-/** Why a fence cannot be at `observe` with these dialects, in one line; undefined when it can. */
+/** Why a fence cannot be at `observe` with these label modes, in one line; undefined when it can. */
 export function whyNotObserve(dialects: Dialects): string | undefined {
   if (!needsTranslation(dialects)) return undefined;
   const { sends, takes, wire } = dialects;
-  return `observe cannot be: the app (sends ${sends}, takes ${takes}) and the wire (${wire}) speak different dialects, and observe translates nothing`;
+  return `observe is not possible: the app (sends ${sends}, takes ${takes}) and the wire (${wire}) use different label modes, and observe translates nothing`;
 }
 
-/** The dialect that a fence puts on the wire, from `accept` on. */
+/** The label mode that a fence puts on the wire, from `accept` on. */
 export function wireDialect(stage: Exclude<Stage, 'observe'>, wire: Dialect): Dialect {
   return stage === 'accept' ? wire : 'own';
 }

@@ -132,7 +132,7 @@ t.test('an annotation of the pod stands in for a wrong one of its namespace', as
 t.test('settings that exclude each other are named', async (t) => {
   const annotations = { 'ringfence.dev/stage': 'observe', 'ringfence.dev/sends': 'own' };
   matches(t, plan(tempoPod({ annotations })).alone, {
-    why: /^has settings that exclude each other: stage observe cannot be: the app \(sends own/,
+    why: /^has settings that exclude each other: stage observe is not possible: the app \(sends own/,
     isMistake: true,
   });
   const rings = 'rings: [{ ring: "*:8302", transparent: { peerPorts: [8301] } }]';

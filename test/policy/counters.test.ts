@@ -171,7 +171,7 @@ t.test('forwarding times go into the first bucket that holds them, and the last 
   t.ok(Math.abs((row?.sumSeconds ?? 0) - FORWARD_BUCKETS_SECONDS.reduce((a, b) => a + b, 60)) < 1e-9);
 });
 
-t.test('what the keys opened, what was sealed anew, and what quarantine took out', async (t) => {
+t.test('what the keys decrypted, what was encrypted again, and what quarantine took out', async (t) => {
   const buffer = fresh();
   const counters = createCounters(buffer);
   counters.sealed('inbound', 'packet', 'label');

@@ -106,7 +106,7 @@ t.test('equal settings share a snapshot, and decisions that say the same are one
   t.ok(snapshot.table.every((decision) => Object.isFrozen(decision)));
 });
 
-t.test('the app always gets its own dialect from accept on', async (t) => {
+t.test('the app always gets its own label mode from accept on', async (t) => {
   const rows: [Takes, Dialect, Rewrite][] = [
     ['none', 'none', 'keep'],
     ['none', 'own', 'strip'],
@@ -133,7 +133,7 @@ t.test('the app always gets its own dialect from accept on', async (t) => {
 });
 
 t.test(
-  "accept puts the wire's dialect on the wire, label and enforce the own label, whatever the app sends",
+  "accept puts the wire's label mode on the wire, label and enforce the own label, whatever the app sends",
   async (t) => {
     for (const sends of DIALECTS) {
       for (const wire of DIALECTS) {
@@ -178,7 +178,7 @@ t.test('an unlabelled frame of a proven peer is a fall-back: counted, and never 
   }
 });
 
-t.test('a label that a peer has not proved to take would strand it, at each later stage that sends one', async (t) => {
+t.test('a label that a peer has not proved to take would cut it off, at each later stage that sends one', async (t) => {
   const stranded = (settings: PolicySettings, state: FrameState, view: PeerView, direction: Direction = 'outbound') =>
     decide({ direction, state }, view, createSnapshot(settings)).wouldStrand;
   t.strictSame(stranded({ ...PRE_LABEL, stage: 'observe' }, 'none', ADMITTED), ['label', 'enforce']);
@@ -301,32 +301,35 @@ function createSnapshotOnce(settings: PolicySettings) {
   return snapshot;
 }
 
-t.test('exhaustively: harm turns what would pass into a rejection from accept on, and nothing else', async (t) => {
-  let rejected = 0;
-  for (const settings of EVERY_POLICY.filter(({ takes }) => takes === 'none')) {
-    const snapshot = createSnapshotOnce(settings);
-    const off = createSnapshot({ ...settings, shield: false });
-    for (const { facts, view } of EVERY_FRAME) {
-      const harmless = decide(facts, view, snapshot);
-      for (const exploit of SHIELD_REASONS) {
-        const decision = decide({ ...facts, exploit }, view, snapshot);
-        const cut = settings.stage !== 'observe' && harmless.verdict === 'pass';
-        if (cut) rejected++;
-        const expected = cut ? { verdict: 'reject', reason: exploit, rewrite: 'keep' } : harmless;
-        const { verdict, reason, rewrite } = decision;
-        if (verdict !== expected.verdict || reason !== expected.reason || rewrite !== expected.rewrite)
-          t.strictSame(decision, expected, JSON.stringify({ facts, exploit, settings }));
-        const { fallback } = decision;
-        if (fallback !== harmless.fallback) t.fail('harm says nothing of the dialect');
-        const without = decide({ ...facts, exploit }, view, off);
-        if (without.verdict !== harmless.verdict || without.reason !== harmless.reason) t.fail('the shield is off');
+t.test(
+  'exhaustively: an exploit turns what would pass into a rejection from accept on, and nothing else',
+  async (t) => {
+    let rejected = 0;
+    for (const settings of EVERY_POLICY.filter(({ takes }) => takes === 'none')) {
+      const snapshot = createSnapshotOnce(settings);
+      const off = createSnapshot({ ...settings, shield: false });
+      for (const { facts, view } of EVERY_FRAME) {
+        const harmless = decide(facts, view, snapshot);
+        for (const exploit of SHIELD_REASONS) {
+          const decision = decide({ ...facts, exploit }, view, snapshot);
+          const cut = settings.stage !== 'observe' && harmless.verdict === 'pass';
+          if (cut) rejected++;
+          const expected = cut ? { verdict: 'reject', reason: exploit, rewrite: 'keep' } : harmless;
+          const { verdict, reason, rewrite } = decision;
+          if (verdict !== expected.verdict || reason !== expected.reason || rewrite !== expected.rewrite)
+            t.strictSame(decision, expected, JSON.stringify({ facts, exploit, settings }));
+          const { fallback } = decision;
+          if (fallback !== harmless.fallback) t.fail('an exploit says nothing of the label mode');
+          const without = decide({ ...facts, exploit }, view, off);
+          if (without.verdict !== harmless.verdict || without.reason !== harmless.reason) t.fail('the shield is off');
+        }
       }
     }
-  }
-  t.ok(rejected > 1000, `${rejected} rejections`);
-});
+    t.ok(rejected > 1000, `${rejected} rejections`);
+  },
+);
 
-t.test('exhaustively: what a later stage would do about harm is counted in observe', async (t) => {
+t.test('exhaustively: what a later stage would do about an exploit is counted in observe', async (t) => {
   for (const settings of EVERY_POLICY.filter(({ stage, takes }) => stage === 'observe' && takes === 'none')) {
     const snapshot = createSnapshotOnce(settings);
     for (const { facts, view } of EVERY_FRAME) {
@@ -358,7 +361,7 @@ function stageOf(settings: PolicySettings, stage: PolicySettings['stage']): Poli
   return same;
 }
 
-t.test('what the app opens', async (t) => {
+t.test('the associated data with which the app decrypts', async (t) => {
   t.equal(appSealForm({ sends: 'none' }, false), 'empty', 'it predates labels');
   t.equal(appSealForm({ sends: 'own' }, true), 'label', 'a native one');
   t.equal(appSealForm({ sends: 'own' }, false), 'label', 'SkipInboundLabelCheck: its label, though the frame has none');

@@ -100,7 +100,7 @@ t.test('bare members keep their ring where the design lets them coexist', async 
   }
 });
 
-t.test('the model can fail: answering in the dialect that the peer last spoke loses frames', async (t) => {
+t.test('the model can fail: answering in the label mode that the peer last spoke loses frames', async (t) => {
   const { lost } = losses(PAIRS, ANSWER_IN_KIND);
   t.ok(lost.length > 0, `${lost.length} lost, such as ${lost[0]}`);
   const enforced = /-> enforce\(none\/none, \w+, last none\)/;
@@ -143,7 +143,7 @@ t.test('the model can fail: each condition of the design is needed', async (t) =
 });
 
 // Who may live at an address that our app sends to, exhaustively: the member that gossip has there, a new one of ours, a ring that speaks in any way, with
-// every state of DNS and of what is known. By the real rules: does news of the ring reach somebody else, and is a member of ours refused?
+// every state of DNS and of what is known. By the real rules: do broadcasts reach somebody else, and is a member of ours refused?
 
 const FENCED_STAGES = ['accept', 'label', 'enforce'] as const;
 /** Who lives there now: whose it is, whether a fence of ours guards it, and which frames of ours it takes. Bare members of ours speak as the stage wants it. */
@@ -180,7 +180,7 @@ const CASES = FENCED_STAGES.flatMap((stage) =>
   ),
 );
 
-/** Whether the app's news leaves for the address, and whether the one who lives there takes it. */
+/** Whether the app's broadcasts leave for the address, and whether the one who lives there takes them. */
 function send({ stage, owner, namedBy, isKnown, silentMs }: Case): {
   readonly leaves: boolean;
   readonly taken: boolean;
@@ -216,7 +216,7 @@ const said = (found: readonly Case[]) =>
   ].sort();
 
 t.test(
-  'news reaches another ring only where nobody can tell: no member is known there, or CIDRs alone name it',
+  'broadcasts reach another ring only where nobody can tell: no member is known there, or CIDRs alone name it',
   async (t) => {
     const leaks = CASES.filter((each) => !OWNERS[each.owner].ours && send(each).taken);
     t.ok(

@@ -58,7 +58,7 @@ export const REAL: Rule = ({ snapshot, admitted, memory }, direction, state) => 
   return decision.verdict === 'pass' ? decision.rewrite : undefined;
 };
 
-/** Tempting, wrong: answer in the dialect that the peer last spoke. */
+/** Tempting, wrong: answer in the label mode that the peer last spoke. */
 export const ANSWER_IN_KIND: Rule = (fence, direction, state) => {
   const { last } = fence.memory;
   if (direction === 'inbound' || fence.stage === 'observe' || last === 'unknown') return REAL(fence, direction, state);

@@ -34,7 +34,7 @@ function bodiesOf(vector: Vector): Uint8Array[] {
   return frames.flatMap(({ kind, msgHex }) => (kind === 'packet' ? (afterPacketLabel(unhex(msgHex)) ?? []) : []));
 }
 
-/** What follows the label of a vector's frame, opened; undefined for a frame whose header is malformed, or that is none. */
+/** What follows the label of a vector's frame, decrypted; undefined for a frame whose header is malformed, or that is none. */
 function bodyOf(vector: Vector): Uint8Array | undefined {
   const bytes = unhex(vector.hex);
   const body = afterLabel(vector, bytes);
@@ -165,7 +165,7 @@ t.test('nothing at all', async (t) => {
   for (const type of ['0a', '0d', '06', 'ff']) t.equal(harmOf(fromHex(type)), undefined, `${type}: logged`);
 });
 
-t.test('harm in any layer, and behind harmless parts', async (t) => {
+t.test('an exploit in any layer, and behind harmless parts', async (t) => {
   const layers = [addCrc(BAD), encodeCompound([GOOD, BAD]), compressMessage(BAD, 0), compressMessage(BAD, 1)];
   for (const packet of layers) t.equal(harmOf(packet), 'shield_bad_version');
   t.equal(harmOf(addCrc(compressMessage(encodeCompound([GOOD, encodeCompound([BAD])]), 0))), 'shield_bad_version');
@@ -316,7 +316,7 @@ t.test('it holds until the rows are read, and no longer', async (t) => {
   t.strictSame(shield.end(), { state: 'clear' });
 });
 
-t.test('harm is for good, and comes before what follows', async (t) => {
+t.test('an exploit is final, and is reported before what follows', async (t) => {
   const shield = createStreamShield();
   const bad = encodePushPull({
     join: true,
