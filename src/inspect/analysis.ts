@@ -1,6 +1,6 @@
 /**
- * Reads the frames of a capture into all that the report is made from. capture/dissect.ts gives UDP datagrams and TCP connections; what
- * they hold (packet.ts, stream.ts) goes to the rings (gossip.ts), the findings and the tables of traffic.
+ * Analyses the frames of a capture, and collects everything that the report is built from. capture/dissect.ts yields UDP datagrams and TCP
+ * connections. Their content (packet.ts, stream.ts) goes to the rings (gossip.ts), the findings and the traffic tables.
  */
 
 import { REASON_SENTENCES } from '../policy/reason.ts';
@@ -19,12 +19,12 @@ import { type Finding, type FrameLine, type MessageCounts, timeText } from './re
 import { CollectBudget, Exchange, isGossip } from './stream.ts';
 import { Traffic } from './traffic.ts';
 
-/** Which ports are gossip's. */
+/** Which ports carry gossip. */
 export interface PortFilter {
-  /** Every port: then gossip is told by its content. */
+  /** True for `--port any`. Gossip is then recognised by its content. */
   readonly any: boolean;
   matches(port: number): boolean;
-  /** For people. */
+  /** The ports as messages name them. */
   readonly text: string;
 }
 
@@ -92,14 +92,17 @@ export class Analysis {
     this.dissector.frame(frame);
   }
 
-  /** Whether the user named `port`. What goes to another is gossip only by its content: any client may get gossip's port as its source. */
+  /**
+   * Whether the user named `port`. Traffic to another port counts as gossip only by its content, because any client may get the gossip port
+   * as its source port.
+   */
   #isGossipPort(port: number): boolean {
     return !this.ports.any && this.ports.matches(port);
   }
 
   #takeDialler(sender: Sender, { dialler, answerer }: Connection): void {
     this.rings.frame(sender);
-    // On one host the dialler's member cannot be told by its address.
+    // When both ends are on one host, the address does not show which member dialled.
     if (dialler.address === answerer.address) return;
     this.findings.sent(sender.name, formatEndpoint(answerer), sender.evidence('stream'));
   }
@@ -122,7 +125,7 @@ export class Analysis {
       this.rings.frame(sender);
       if (from !== undefined) this.findings.sent(sender.name, destination, sender.evidence('packet'));
     }
-    // Only the label of a packet that is cut can be judged.
+    // If the capture truncated a packet, only its label can be judged.
     if (missing === 0) this.#takePacket(origin, packet);
     else this.#addProblem(origin, 'cut', 'The capture cut the packet short: take it with tcpdump -s 0.');
     this.#onFrame?.({ frame: number, at: timeText(atMs), ...route, label: sender.label, text: packetText(packet) });
@@ -198,7 +201,7 @@ export class Analysis {
     const { kinds } = origin;
     for (const [kind, count] of Object.entries(side.kinds)) kinds[kind] = (kinds[kind] ?? 0) + count;
     if (side.exploit !== undefined) this.#addProblem(origin, side.exploit, REASON_SENTENCES[side.exploit]);
-    // A message is not broken because the capture or its peers cut it off.
+    // A message that the capture or a peer cut off is not reported as malformed.
     const { failure } = side;
     if (failure !== undefined && missing === 0 && failure.reason !== 'truncated') this.#addFailure(origin, failure);
   }

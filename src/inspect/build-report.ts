@@ -5,13 +5,13 @@ import type { CaptureReader } from './capture/reader.ts';
 import { type FlowRow, type LabelText, REPORT_VERSION, type Report, timeText } from './report.ts';
 
 interface ReportOptions {
-  /** As the user named it. */
+  /** The capture file, as the user named it. */
   readonly file: string;
   readonly reader: CaptureReader;
   readonly analysis: Analysis;
-  /** Leaves out what has another label; undefined for everything. */
+  /** Restricts the report to this label; undefined for all labels. */
   readonly label: LabelText | undefined;
-  /** What only the caller knows to be missing. */
+  /** Further notes on what is missing, which only the caller knows. */
   readonly notes?: readonly string[];
 }
 
@@ -42,7 +42,7 @@ export function buildReport({ file, reader, analysis, label, notes = [] }: Repor
 
 const PORTS_SHOWN = 5;
 
-/** What the capture lacks, what the gossip hides, and what the bounds on memory left out. */
+/** Notes on what the capture lacks, what encryption hides, and what was skipped to limit memory. */
 function notesOf(reader: CaptureReader, { ports, dissector, traffic, rings, findings, ...analysis }: Analysis) {
   const counts = dissector.counts();
   const failure = reader.failure();
@@ -76,27 +76,27 @@ function notesOf(reader: CaptureReader, { ports, dissector, traffic, rings, find
     sealed > 0 && sealedNote(sealed, analysis.keyring !== undefined, flows),
     counts.encryptedTunnel > 0 &&
       `${counts.encryptedTunnel} frames are WireGuard or IPsec, which may hide gossip: capture in a pod, or on the tunnel's interface`,
-    tls > 0 && `${tls} connections are TLS: what is inside cannot be seen from outside`,
+    tls > 0 && `${tls} connections are TLS, so their content cannot be read`,
     flows.length === 0 && counts.frames > 0 && `no gossip on ${ports.text}${elsewhere} (--port)`,
 
-    evicted > 0 && `${evicted} TCP connections were given up to bound memory`,
+    evicted > 0 && `${evicted} TCP connections were abandoned to limit memory use`,
     analysis.budget.refused > 0 &&
       `${analysis.budget.refused} packets or encrypted streams were too large to be collected`,
-    traffic.leftOut.flows > 0 && `${traffic.leftOut.flows} frames are in no row of the flow table, which is full`,
-    traffic.leftOut.labels > 0 &&
-      `${traffic.leftOut.labels} frames have labels beyond the first ones, which are not told apart`,
+    traffic.leftOut.flows > 0 && `${traffic.leftOut.flows} frames are missing from the flow table, which is full`,
+    traffic.leftOut.labels > 0 && `${traffic.leftOut.labels} frames are missing from the label table, which is full`,
     traffic.leftOut.problems > 0 && `${traffic.leftOut.problems} problems are not listed`,
-    rings.leftOut > 0 && `${rings.leftOut} messages have labels beyond the first ones; their members are not listed`,
-    evictedEntries > 0 && `${evictedEntries} members, keys or instances made room for others`,
-    findings.leftOut > 0 && `${findings.leftOut} senders, members or findings were left out to bound memory`,
+    rings.leftOut > 0 &&
+      `${rings.leftOut} messages have labels that did not fit the label table; their members are not listed`,
+    evictedEntries > 0 && `${evictedEntries} members, keys or instances were evicted from full tables`,
+    findings.leftOut > 0 && `${findings.leftOut} senders, members or findings were left out to limit memory use`,
   ];
   return notes.filter((note) => note !== false);
 }
 
 function sealedNote(frames: number, hasKeys: boolean, flows: readonly FlowRow[]): string {
   const start = `${frames} frames are encrypted and`;
-  if (!hasKeys) return `${start} no key opens them: give the gossip keys with --key-file`;
+  if (!hasKeys) return `${start} no key decrypts them: give the gossip keys with --key-file`;
   return flows.some(({ encrypted }) => encrypted === 'opened')
-    ? `${start} the given keys open only others: add the keys of the flows marked "sealed"`
-    : `${start} the given keys open nothing: check that they are this ring's, from the time of the capture`;
+    ? `${start} the given keys decrypt only other frames: add the keys of the flows marked "sealed"`
+    : `${start} the given keys decrypt nothing: check that they are this ring's, from the time of the capture`;
 }

@@ -1,4 +1,4 @@
-/** Findings: what the frames of a capture prove about rings that touch. */
+/** Findings: what the frames of a capture prove about contact between rings. */
 
 import type { Tuple } from '../gossip/gossip.ts';
 import { tupleKey } from '../gossip/gossip.ts';
@@ -22,7 +22,7 @@ type FirstSeen = Map<LabelText, Evidence>;
 interface Place {
   /** `address:port`. */
   now: string;
-  /** The first evidence of each place so far. */
+  /** The first evidence for each `address:port` so far. */
   readonly seen: Map<string, Evidence>;
   /** Whether two members are known to have the name. */
   isShared: boolean;
@@ -55,7 +55,7 @@ export class Findings {
     return [...this.#found.values()];
   }
 
-  /** Groups that met come first: a rolling restart may change many names. */
+  /** `groups_met` observations come first, because a rolling restart may add many about changed names. */
   observations(): readonly Observation[] {
     return [...this.#observed.values()].sort(
       (a, b) => Number(b.kind === 'groups_met') - Number(a.kind === 'groups_met'),
@@ -67,7 +67,7 @@ export class Findings {
     else this.leftOut++;
   }
 
-  /** A finding has taken the place of the observation. */
+  /** Removes an observation that a finding has replaced. */
   withdraw(subject: string): void {
     this.#observed.delete(subject);
   }
@@ -139,7 +139,7 @@ export class Findings {
     this.add(kind, `${from} sends ${names}`, evidence);
   }
 
-  /** A restart moves a name once; two members with one name take turns. */
+  /** Detects two members with one name. A restart moves a name to another address once, but two members make it alternate. */
   #comparePlaces(tuple: Tuple, evidence: Evidence): void {
     const where = formatEndpoint(tuple);
     const key = `${labelName(evidence.label)} ${tuple.name}`;
@@ -153,7 +153,7 @@ export class Findings {
     const other = place.seen.get(place.now);
     if (before !== undefined && other !== undefined && place.now !== where && !place.isShared) {
       place.isShared = true;
-      const sentence = `${escapeText(tuple.name)} is alive at ${where} and at ${place.now} in turns, under ${labelName(evidence.label)}: two members have one name`;
+      const sentence = `${escapeText(tuple.name)} is alive at ${where} and at ${place.now} alternately, under ${labelName(evidence.label)}: two members have one name`;
       this.add('name_at_two_addresses', sentence, [before, other, evidence]);
     }
     place.now = where;

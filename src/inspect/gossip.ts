@@ -16,14 +16,14 @@ import type { Merges } from './merges.ts';
 import { type Evidence, type InstanceRow, type KeyRow, type LabelText, type MemberRow, timeText } from './report.ts';
 import { LABELS_MAX } from './traffic.ts';
 
-/** The member that says something, under one label and at one moment. */
+/** The member that sent a frame, with the frame's label and time. */
 export interface Sender {
   /** `address:port`, or NOBODY. */
   readonly name: string;
   readonly label: LabelText;
-  /** What a ring must know of the frame. */
+  /** The frame as a gossip view needs it. */
   readonly source: FrameSource;
-  /** That the member said `what`. */
+  /** Returns the evidence that the member sent `what`. */
   evidence(what: string): Evidence;
 }
 
@@ -40,8 +40,8 @@ interface SenderOptions {
 }
 
 /**
- * To its ring every frame of a capture is one that a peer sent and that was taken: a capture has no app of ours, and each label has a ring
- * of its own.
+ * Every frame of a capture is given to its ring as an accepted inbound frame from a peer. A capture has no app of ours, and each label has
+ * a ring of its own.
  */
 export function createSender({ from, label, transport, kind, moment }: SenderOptions): Sender {
   const name = from === undefined ? NOBODY : formatEndpoint(from);
@@ -94,13 +94,13 @@ interface LabelRing {
 }
 
 export class Rings {
-  /** Frames whose labels have no ring, because of the bound on them. */
+  /** Frames that were skipped because the limit on labels was reached. */
   leftOut = 0;
   readonly #findings: Findings;
   readonly #merges: Merges;
   /** By the bytes of the label: two labels may have the same text. */
   readonly #rings = new Map<string, LabelRing>();
-  /** Of the frame that is read now, which may hold many messages. */
+  /** The sender and ring of the current frame, which may hold many messages. */
   #current: { readonly sender: Sender; readonly ring: GossipView | undefined } | undefined;
 
   constructor(findings: Findings, merges: Merges) {
@@ -172,7 +172,7 @@ export class Rings {
     );
   }
 
-  /** Members, keys and instances that made room for others. */
+  /** Members, keys and instances that were evicted. */
   evictions(): number {
     const counts = [...this.#rings.values()].flatMap(({ ring }) => Object.values(ring.evictions()));
     return counts.reduce((sum, count) => sum + count, 0);
@@ -216,7 +216,7 @@ export class Rings {
   }
 }
 
-/** Rings have 0 for the time where the capture has none. */
+/** A gossip view has the time 0 where the capture has none. */
 function ringTimeText(atMs: number): string | null {
   return atMs === 0 ? null : timeText(atMs);
 }

@@ -12,7 +12,7 @@ import { u16be } from './capture/bytes.ts';
 
 const CHUNK_BYTES = 1024 * 1024;
 
-/** Between two looks at a file that grows. */
+/** The interval between polls of a growing file. */
 const GROWTH_POLL_MS = 250;
 
 const READ_ERRORS: Readonly<Record<string, string>> = {
@@ -26,13 +26,13 @@ const READ_ERRORS: Readonly<Record<string, string>> = {
 interface InputOptions {
   /** Waits for more at the end of a file. */
   readonly follow: boolean;
-  /** Ends the bytes. */
+  /** Ends the input. */
   readonly signal: AbortSignal;
   /** Gets the size of each chunk as it is stored, and that of the file, which is 0 for a pipe. */
   onRead(bytes: number, totalBytes: number): void;
 }
 
-/** The bytes of `file`, or of standard input for `-`, in chunks that are the caller's to keep. Throws a CliError when they cannot be read. */
+/** The bytes of `file`, or of standard input for `-`, in chunks that the caller may keep. Throws a CliError when they cannot be read. */
 export async function* readInput(file: string, options: InputOptions): AsyncGenerator<Uint8Array> {
   const { signal } = options;
   try {
@@ -83,7 +83,7 @@ async function* decompressed(chunks: AsyncGenerator<Uint8Array>): AsyncGenerator
   yield* u16be(start, 0) === GZIP_MAGIC ? pipeline(all(), createGunzip(), () => {}) : all();
 }
 
-/** Opening a FIFO waits for a writer, and the process cannot end before. So on `signal` the process becomes the writer itself. */
+/** Opening a FIFO blocks until there is a writer, and the process cannot exit meanwhile. So on `signal` the process opens it for writing itself. */
 async function openFifo(file: string, signal: AbortSignal): Promise<Socket> {
   const write = () =>
     void open(file, constants.O_WRONLY | constants.O_NONBLOCK).then(

@@ -1,4 +1,4 @@
-/** `ringfence inspect FILE|-`: tells who talks to a ring, out of a packet capture. */
+/** `ringfence inspect FILE|-`: reports who talks to a ring, from a packet capture. */
 
 import { openGossipKeys } from '../config/secrets/keys.ts';
 import { FileError } from '../config/secrets/watched-files.ts';
@@ -24,7 +24,7 @@ export interface InspectFlags {
   readonly port?: readonly string[];
 }
 
-/** Between two summaries of `--follow`. */
+/** The interval between the summaries of `--follow`. */
 const SUMMARY_INTERVAL_MS = 30_000;
 
 /** Resolves with the exit code; rejects with a CliError when a flag is wrong or the capture cannot be read. */
@@ -66,7 +66,10 @@ export async function inspect(file: string, flags: InspectFlags): Promise<number
   return EXIT.ok;
 }
 
-/** Hands chunks to `take` until that gives false. Resolves with the error that ended the input, as what was read is still reported. */
+/**
+ * Hands chunks to `take` until that returns false. Resolves with the error that ended the input instead of rejecting, because what was read
+ * is still reported.
+ */
 async function readCapture(
   file: string,
   { follow = false, frames = false }: InspectFlags,
@@ -106,7 +109,7 @@ export function parsePorts(values: readonly string[]): PortFilter {
   const ports = new Set(words.length === 0 ? [DEFAULT_PORT] : []);
   for (const word of words) {
     const port = /^\d{1,5}$/.test(word) ? Number(word) : 0;
-    if (port < 1 || port > 65_535) throw fail(`no port: ${word}`);
+    if (port < 1 || port > 65_535) throw fail(`not a port number: ${word}`);
     ports.add(port);
   }
   if (ports.size > PORTS_MAX) throw fail(`at most ${PORTS_MAX} ports`);

@@ -1,6 +1,7 @@
 /**
- * Finds merges that no label shows. A push/pull holds all members that each side knows, so tables without a common name are of two groups.
- * Two groups also meet when a partition heals, or when members start together. It is a merge when an address passed from one to the other.
+ * Finds merges that no label shows. A push/pull holds all members that each side knows, so tables without a common name come from two
+ * separate groups. Two groups also meet when a partition heals, or when members start together. It is a merge when an address passed from
+ * one to the other.
  */
 
 import type { Tuple } from '../gossip/gossip.ts';
@@ -29,7 +30,7 @@ interface Sighting {
 }
 
 interface Member extends Sighting {
-  /** All that tables have connected it with, itself included. They share this array. */
+  /** All members that tables have connected with this one, itself included. They share this array. */
   group: Member[];
 }
 
@@ -39,7 +40,7 @@ type Handover = readonly [Sighting, Sighting];
 /** Names that are remembered, and addresses. */
 const REMEMBERED_MAX = 100_000;
 
-/** One member alone is a newcomer. */
+/** A group of one is a newcomer, not a ring. */
 const RING_MIN_MEMBERS = 2;
 const NAMES_SHOWN = 4;
 
@@ -73,7 +74,7 @@ export class Merges {
     const groups = groupsOf(sides.flat());
     if (groups.length < 2) return;
     // A later table shows groups that met where the capture did not see it.
-    const [one, other] = strangers(asked, answered) ?? groups.filter(isRing);
+    const [one, other] = separateGroups(asked, answered) ?? groups.filter(isRing);
     if (one !== undefined && other !== undefined) this.#met(one, other, tables);
     unite(groups);
   }
@@ -93,7 +94,7 @@ export class Merges {
   }
 
   #met(one: readonly Member[], other: readonly Member[], tables: readonly Table[]): void {
-    // A ring whose members restart in place under new names meets itself.
+    // A ring whose members restart at the same addresses under new names only seems to meet another ring.
     if (!hasOwnPlace(one, other) || !hasOwnPlace(other, one)) return;
     const evidence = tables.map((table) => table.evidence);
     const both = `${namesText(one)} and ${namesText(other)}`;
@@ -105,7 +106,11 @@ export class Merges {
     }
     const [{ place, evidence: seen }] = handover;
     const why = seen.label === null ? 'No label kept them apart' : `They met under ${labelName(seen.label)}`;
-    this.#findings.add('rings_merged', `two rings merged into one over ${place}: ${both}. ${why}`, evidence);
+    this.#findings.add(
+      'rings_merged',
+      `two rings merged into one through the address ${place}: ${both}. ${why}`,
+      evidence,
+    );
     const sentence = `${handoverText(handover)}: the address went to a member of another ring`;
     this.#findings.add(
       'address_recycled',
@@ -137,7 +142,7 @@ function unite([largest = [], ...others]: readonly Member[][]): void {
 }
 
 /** The groups behind two tables, if both are rings that hardly know each other: packets may have carried a few names across already. */
-function strangers(asked: readonly Member[], answered: readonly Member[]): readonly Member[][] | undefined {
+function separateGroups(asked: readonly Member[], answered: readonly Member[]): readonly Member[][] | undefined {
   const [mine, theirs] = [without(asked, answered), without(answered, asked)];
   const common = asked.length - mine.length;
   const [one, other] = [groupsOf(mine).flat(), groupsOf(theirs).flat()];
@@ -166,7 +171,10 @@ function handoverBetween(one: readonly Member[], other: readonly Member[]): Hand
   return undefined;
 }
 
-/** The old owner's ring may reach the new owner before that has joined its own. Its table then has two living members at its address. */
+/**
+ * The old owner's ring may reach the new owner before the new owner has joined its own ring. The new owner's table then has two living
+ * members at its address.
+ */
 function handoverAtSender({ rows, evidence }: Table): Handover | undefined {
   const [one, other] = rows.filter((row) => row.isLiving && formatEndpoint(row) === evidence.from);
   return one && other && [sightingOf(one, evidence), sightingOf(other, evidence)];

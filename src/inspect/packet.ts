@@ -1,4 +1,4 @@
-/** One gossip packet of a capture: what a member would read in it, and a line about it for people. */
+/** One gossip packet of a capture: what a member would read in it, and a one-line description of it. */
 
 import { addressText } from '../gossip/gossip.ts';
 import type { ShieldReason } from '../policy/reason.ts';
@@ -62,16 +62,16 @@ export function readPacket(
   return { label, malformed: undefined, encrypted, exploit, messages, failures };
 }
 
-/** A key fits, and the plaintext ends the members that open it. */
+/** The decryption failures in which a key fits, but the plaintext crashes the member that decrypts it. */
 export const HARMFUL_PLAINTEXT: ReadonlySet<string> = new Set(['padding', 'plaintext_empty']);
 
-/** Whether a packet of an unknown port is gossip: a key opens it, or it starts as gossip does and has a label or a message with fields. */
+/** Whether a packet of an unknown port is gossip: a key decrypts it, or it starts as gossip does and has a label or a message with fields. */
 export function isSurelyGossip(bytes: Uint8Array, { label, encrypted, messages }: PacketContent): boolean {
   if (encrypted === 'opened') return true;
   return startsLikeGossip(bytes) && (label.length > 0 || messages.some(({ type }) => type !== 'user'));
 }
 
-/** Whether a member may have sent the packet, unlike that of a port scan or of another protocol. */
+/** Whether a member may have sent the packet, as opposed to a port scan or another protocol. */
 export function mayBeGossip(bytes: Uint8Array, { encrypted, messages }: PacketContent): boolean {
   return encrypted !== 'no' || messages.length > 0 || startsLikeGossip(bytes);
 }
@@ -114,11 +114,11 @@ function askerText({ SourceNode }: { readonly SourceNode: string }): string {
   return SourceNode === '' ? '' : ` by ${escapeText(SourceNode)}`;
 }
 
-/** Of one line. */
+/** The limits of one line. */
 const TEXTS_MAX = 16;
 const LINE_MAX_CHARS = 2_000;
 
-/** A bounded line of what was said. */
+/** Joins the descriptions of messages into one line of bounded length. */
 export function joinTexts(texts: readonly string[]): string {
   const shown = texts.slice(0, TEXTS_MAX).join(' | ');
   const more = texts.length - TEXTS_MAX;

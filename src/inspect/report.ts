@@ -48,7 +48,7 @@ export interface LabelRow {
 /** Packets from one sender to one receiver, or TCP exchanges between them, with one label. */
 export interface FlowRow {
   readonly protocol: 'udp' | 'tcp' | 'text';
-  /** With its port for UDP only: the port of a TCP dialler means nothing. */
+  /** Includes the port for UDP only, because the port of a TCP dialler means nothing. */
   readonly source: string;
   readonly destination: string;
   readonly transport: string;
@@ -74,7 +74,7 @@ export interface MemberRow {
   /** Protocol and delegate versions as min-max (current); null when the gossip gave none. */
   readonly versions: string | null;
   readonly zone: string | null;
-  /** Of the ring that lists the member: a member of two rings has two rows. */
+  /** The label of the ring that lists the member. A member of two rings has two rows. */
   readonly label: LabelText;
   /** All labels under which this name, address and port were gossiped alive. */
   readonly labels: readonly LabelText[];
@@ -100,7 +100,7 @@ export interface InstanceRow {
   readonly heartbeatAt: string | null;
 }
 
-/** A statement about rings that touch, with what proves it. */
+/** A statement about contact between rings, with the frames that prove it. */
 export interface Finding {
   readonly kind:
     | 'rings_merged'
@@ -115,7 +115,7 @@ export interface Finding {
   readonly evidence: readonly Evidence[];
 }
 
-/** What comes with a merge, but has harmless causes too. */
+/** A sign that accompanies a merge, but has harmless causes too. */
 export interface Observation extends Omit<Finding, 'kind'> {
   readonly kind: 'groups_met' | 'address_changed_name';
 }
@@ -144,7 +144,7 @@ export interface Problem {
 
 /** A decoded packet, or a TCP exchange that has ended. */
 export interface FrameLine {
-  /** Of an exchange the last frame. */
+  /** For a TCP exchange, its last frame. */
   readonly frame: number;
   readonly at: string | null;
   readonly protocol: FlowRow['protocol'];
@@ -152,7 +152,7 @@ export interface FrameLine {
   readonly destination: string;
   readonly transport: string;
   readonly label: LabelText;
-  /** What was said, in a bounded line. */
+  /** The messages, as one line of bounded length. */
   readonly text: string;
 }
 

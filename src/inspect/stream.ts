@@ -1,4 +1,4 @@
-/** One TCP connection of a capture: its transport and label, and what both sides said. */
+/** One TCP connection of a capture: its transport and label, and the messages of both sides. */
 
 import { createHash } from 'node:crypto';
 import { tupleOf } from '../gossip/gossip.ts';
@@ -38,7 +38,7 @@ interface StreamOptions {
 interface ExchangeOptions extends StreamOptions {
   /** Called once the label of a gossip connection is known. */
   onLabel(dialler: Sender): void;
-  /** Called when the connection has ended, `how`. What the exchange holds is good until the call returns. */
+  /** Called when the connection has ended. The exchange's content is valid until the call returns. */
   onEnd(exchange: Exchange, how: ConnectionEnd): void;
 }
 
@@ -193,15 +193,15 @@ class StreamSide {
   failure: CodecFailure | undefined;
   hasPushPull = false;
   readonly #options: StreamOptions;
-  /** As of the bytes that are read now. */
+  /** The sender, with the time of the bytes that are being read. */
   #sender: Sender;
   readonly #sealed: Collector;
-  /** Of the encrypted message, once its header is there. */
+  /** The size of the encrypted message, once its header is there. */
   #sealedBytes: number | undefined;
   #reader: StreamReader | undefined;
   #shield: StreamShield | undefined;
   #pairs: KvReader | undefined;
-  /** Of a push/pull: its rows so far, how many it announced, and what they take of the budget. */
+  /** For a push/pull: its rows so far, how many it announced, and how much of the budget they use. */
   readonly #rows: TableRow[] = [];
   #rowsAnnounced: number | undefined;
   #rowBytes = 0;
@@ -323,10 +323,10 @@ const TABLE_ROW_BYTES = 128;
 /** What all collectors hold together. */
 export class CollectBudget {
   bytes = 0;
-  /** Collections that the bounds ended. */
+  /** How many collections were abandoned because of the limits. */
   refused = 0;
 
-  /** Whether one that holds `held` bytes may take `more`. */
+  /** Whether a collector that holds `held` bytes may take `more`. */
   hasRoom(held: number, more: number): boolean {
     return held + more <= COLLECTED_MAX_BYTES && this.bytes + more <= COLLECTED_TOTAL_MAX_BYTES;
   }
@@ -343,7 +343,7 @@ class Collector {
     this.#budget = budget;
   }
 
-  /** Copies `bytes` behind what is there. False once a bound is reached: everything is dropped, for good. */
+  /** Appends a copy of `bytes`. Returns false once a limit is reached; then everything is dropped, and nothing more is collected. */
   add(bytes: Uint8Array): boolean {
     if (!this.#budget.hasRoom(this.size, bytes.length) && !this.#isRefused) {
       this.#isRefused = true;
@@ -357,7 +357,7 @@ class Collector {
     return true;
   }
 
-  /** Everything so far; good until the next call. */
+  /** Everything so far; valid until the next call. */
   bytes(): Uint8Array {
     if (this.#chunks.length > 1) this.#chunks = [Buffer.concat(this.#chunks)];
     return this.#chunks[0] ?? NO_BYTES;

@@ -12,7 +12,7 @@ import {
   timeText,
 } from './report.ts';
 
-/** Labels that are told apart: real networks have a handful, and a stranger can invent any number. */
+/** Labels that are told apart: real networks have a handful, and an attacker can invent any number. */
 export const LABELS_MAX = 64;
 
 export const FLOWS_MAX = 20_000;

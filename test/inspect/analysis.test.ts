@@ -172,7 +172,7 @@ t.test('findings: what touches is named with its evidence', async (t) => {
       'one name in turns',
       capture(...[A, B, A].map((address) => datagram(C, C, alive('x', address)))),
       [
-        `name_at_two_addresses: x is alive at ${at(A)} and at ${at(B)} in turns, under no label: two members have one name`,
+        `name_at_two_addresses: x is alive at ${at(A)} and at ${at(B)} alternately, under no label: two members have one name`,
       ],
     ],
     [
@@ -247,14 +247,16 @@ t.test('encryption: with keys it is read, without it is said', async (t) => {
   t.strictSame(shut.members, []);
   matches(t, shut.labels, [{ label: 'blue', frames: 4 }], 'labels are seen nevertheless');
   t.strictSame(shut.capture.notes, [
-    '4 frames are encrypted and no key opens them: give the gossip keys with --key-file',
+    '4 frames are encrypted and no key decrypts them: give the gossip keys with --key-file',
   ]);
   const other = createKeyring([Buffer.alloc(16)]);
   const wrong = inspected(file, { keyring: other }).report;
   t.strictSame(wrong.members, []);
-  matches(t, wrong.capture.notes, [/^4 frames are encrypted and the given keys open nothing/]);
+  matches(t, wrong.capture.notes, [/^4 frames are encrypted and the given keys decrypt nothing/]);
   const twoRings = [keyring, other].map((keys) => datagram(A, B, sealPacket(keys, ping(1), new Uint8Array(0), 1, 0)));
-  matches(t, inspected(capture(twoRings), { keyring }).report.capture.notes, [/the given keys open only others/]);
+  matches(t, inspected(capture(twoRings), { keyring }).report.capture.notes, [
+    /the given keys decrypt only other frames/,
+  ]);
 });
 
 t.test('what the capture lacks is said', async (t) => {
@@ -308,10 +310,10 @@ t.test('only one label; any port', async (t) => {
   const none = inspected(file, { ports: ['any'], label: null }).report;
   t.strictSame(none.members.map(({ name }) => name).toSorted(), ['b', 'c']);
   for (const [wrong, why] of [
-    ['0', /no port: 0/],
-    ['x', /no port: x/],
-    ['65536', /no port/],
-    ['1,,2', /no port: $/],
+    ['0', /not a port number: 0/],
+    ['x', /not a port number: x/],
+    ['65536', /not a port number/],
+    ['1,,2', /not a port number: $/],
   ] as const) {
     throws(t, () => parsePorts([wrong]), { exitCode: 64, message: why });
   }
@@ -326,9 +328,9 @@ t.test('attackers fill no table and no terminal', async (t) => {
   const { report } = inspected(capture(records));
   t.equal(report.labels.length, LABELS_MAX);
   matches(t, report.capture.notes, [
-    /^5 frames have labels beyond/,
-    /^\d+ messages have labels beyond/,
-    /left out to bound memory$/,
+    /^5 frames are missing from the label table/,
+    /^\d+ messages have labels that did not fit/,
+    /left out to limit memory use$/,
   ]);
   const evil = inspected(capture(datagram(A, B, labelled('\x1b[2J\n', alive('\x1b]0;x\x07"\\', A)))));
   const text = JSON.stringify([evil.report, evil.lines]);
@@ -448,7 +450,7 @@ t.test('the text starts with the findings, fits 80 columns and cuts no name', as
   matches(
     t,
     text,
-    /^Findings \(2\)\n {2}! two rings merged into one over 10\.0\.0\.3:7946.*changed its member's name \(g2, b2\).*No labels.*\nLabels/s,
+    /^Findings \(2\)\n {2}! two rings merged into one through the address 10\.0\.0\.3:7946.*changed its member's name \(g2, b2\).*No labels.*\nLabels/s,
   );
   t.strictSame(
     text.split('\n').filter((line) => line.length > 80),

@@ -104,13 +104,13 @@ t.test('wrong usage ends with 64', async (t) => {
   const wrong: readonly [readonly string[], RegExp][] = [
     [['inspect'], /missing required argument 'file'/],
     [['inspect', 'a', 'b'], /too many arguments/],
-    [['inspect', 'a', '--port', 'gossip'], /^ringfence: --port: no port: gossip\n$/],
+    [['inspect', 'a', '--port', 'gossip'], /^ringfence: --port: not a port number: gossip\n$/],
     [['inspect', 'a', '--nope'], /unknown option/],
   ];
   for (const [args, why] of wrong) matches(t, await ringfence(args), { code: 64, stderr: why }, args.join(' '));
 });
 
-t.test('--key-file opens encrypted gossip; a bad file is refused', async (t) => {
+t.test('--key-file decrypts encrypted gossip; a bad file is refused', async (t) => {
   const key = Buffer.alloc(32, 7);
   const packet = labelled('blue', sealPacket(createKeyring([key]), alive('x', A), Buffer.from('blue'), 1, 0));
   const dir = t.testdir({
@@ -119,7 +119,10 @@ t.test('--key-file opens encrypted gossip; a bad file is refused', async (t) => 
     bad: 'secret words\n',
   });
   const [file, good, bad] = [join(dir, 'a.pcap'), join(dir, 'good'), join(dir, 'bad')];
-  matches(t, await ringfence(['inspect', file]), { code: 0, stdout: /1 frames are encrypted and no key opens them/ });
+  matches(t, await ringfence(['inspect', file]), {
+    code: 0,
+    stdout: /1 frames are encrypted and no key decrypts them/,
+  });
   matches(t, await ringfence(['inspect', file, '--key-file', good]), {
     code: 0,
     stdout: /^ {2}x +10\.0\.0\.1 +7946 +alive/m,

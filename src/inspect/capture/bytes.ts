@@ -1,4 +1,4 @@
-/** Reading the bytes of a capture: numbers in both byte orders, and a queue of what has arrived. A number reads missing bytes as zero. */
+/** Reading the bytes of a capture: numbers in both byte orders, and a queue of what has arrived. Missing bytes of a number read as zero. */
 
 export function u16be(bytes: Uint8Array, at: number): number {
   return ((bytes[at] ?? 0) << 8) | (bytes[at + 1] ?? 0);

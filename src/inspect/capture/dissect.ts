@@ -12,7 +12,7 @@ export interface Datagram extends Moment {
   /** Undefined for a packet out of hex text, which has no addresses. */
   readonly source: Endpoint | undefined;
   readonly destination: Endpoint | undefined;
-  /** A view that is good until the call returns. */
+  /** A view that is valid until the call returns. */
   readonly payload: Uint8Array;
   /** Bytes of the payload that a snapshot length left out. */
   readonly missing: number;
@@ -22,11 +22,11 @@ interface DissectOptions {
   /** Packets with such a port on either side are read, the others only counted. */
   readonly isGossipPort: (port: number) => boolean;
   datagram(datagram: Datagram): void;
-  /** Called for each new connection; the result is told what becomes of it. */
+  /** Called for each new connection; the returned sink receives its events. */
   connection(connection: Connection): ConnectionSink;
 }
 
-/** What became of the frames. Each counts once, under the first that applies; `cut` and the tunnels count beside the others. */
+/** What became of the frames. Each frame is counted once, in the first category that applies. `cut` and the tunnel counts are additional. */
 export interface DissectCounts {
   frames: number;
   bytes: number;
@@ -54,13 +54,13 @@ export interface Dissector {
   /** The capture has ended, and with it all open connections. */
   end(): void;
   counts(): Readonly<DissectCounts>;
-  /** The `top` other ports with the most frames. Of a frame the lower port counts, which is more often the server's. */
+  /** The `top` other ports with the most frames. A frame counts for the lower of its two ports, which is more often the server's. */
   otherPorts(top: number): readonly { readonly port: number; readonly frames: number }[];
   /** Link types that were not read. */
   unknownLinks(): readonly number[];
   /** Datagrams that lack fragments. */
   lostDatagrams(): number;
-  /** Connections that were given up to bound memory. */
+  /** Connections that were abandoned to limit memory use. */
   evictedConnections(): number;
 }
 
@@ -92,7 +92,7 @@ export function createDissector({ isGossipPort, datagram, connection }: DissectO
   const tcp = createTcpTable(connection, isGossipPort);
   let moment: Moment = { number: 0, atMs: undefined };
 
-  /** Whether one of the ports that `bytes` start with is gossip's; counts packets without one. */
+  /** Whether one of the two ports at the start of `bytes` is a gossip port. Counts the packet if neither is. */
   const hasGossipPort = (bytes: Uint8Array): boolean => {
     const source = u16be(bytes, 0);
     const destination = u16be(bytes, 2);

@@ -1,6 +1,6 @@
 /** What the readers of all capture formats have in common: their interface, the frames they produce, and the ways they fail. */
 
-/** Pieces of hex text that are no packets, for one reason. */
+/** The pieces of hex text that were skipped for one reason, because they are not packets. */
 export interface Skipped {
   readonly first: CaptureFailure;
   readonly count: number;
@@ -13,7 +13,7 @@ export interface CapturedFrame {
   readonly atMs: number | undefined;
   /** What the bytes start with: see link.ts. */
   readonly linkType: number;
-  /** What was captured: a view that is good until the callback returns. */
+  /** What was captured: a view that is valid until the callback returns. */
   readonly bytes: Uint8Array;
   /** The frame's length on the wire: more than `bytes.length` when a snapshot length cut it. */
   readonly wireBytes: number;
@@ -26,7 +26,7 @@ export interface CaptureFailure {
   readonly reason: CaptureReason;
   /** Offset in the file of the record, block or line. */
   readonly at: number;
-  /** In text; counted from 1. */
+  /** The line, for hex text; counted from 1. */
   readonly line?: number;
 }
 
@@ -81,7 +81,7 @@ export interface FormatReader {
   skipped?(): readonly Skipped[];
 }
 
-/** Where a failure is, for people. */
+/** The position of a failure, for messages. */
 export function placeText({ at, line }: CaptureFailure): string {
   return line === undefined ? `byte ${at}` : `line ${line}`;
 }

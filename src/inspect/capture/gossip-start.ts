@@ -1,4 +1,7 @@
-/** Tells gossip from other bytes where no port vouches for them. The decoders cannot: they are as lenient as memberlist, which takes `00 80` for a ping. */
+/**
+ * Recognises gossip by its first bytes, when the port does not identify it. The decoders cannot do that: they are as lenient as memberlist,
+ * which accepts `00 80` as a ping.
+ */
 
 import { isUtf8 } from 'node:buffer';
 import { MESSAGE_TYPE } from '../../protocol/message-type.ts';
@@ -10,7 +13,7 @@ const CRC_HEADER_BYTES = 5;
 /** In protobuf, the tag of a first field that is a string: the key in dskit's and Alertmanager's messages. */
 const KEY_TAG = 0x0a;
 
-/** Whether `bytes` start as members write: with a label that is text, or with a message that is not encrypted. */
+/** Whether `bytes` start like a member's packet: with a label that is text, or with a message that is not encrypted. */
 export function startsLikeGossip(bytes: Uint8Array): boolean {
   const [type, size = 0] = bytes;
   if (type !== MESSAGE_TYPE.hasLabel) return startsLikeBody(bytes);

@@ -22,7 +22,7 @@ export interface IpPacket {
 
 interface Fragment {
   readonly id: number;
-  /** Of its payload in that of the datagram. */
+  /** The offset of the fragment's payload within the datagram's payload. */
   readonly offset: number;
   readonly more: boolean;
 }
@@ -38,7 +38,7 @@ const EXTENSION = { hopByHop: 0, routing: 43, fragment: 44, authentication: 51, 
 const EXTENSIONS: ReadonlySet<number> = new Set(Object.values(EXTENSION));
 const EXTENSION_MIN_BYTES = 8;
 
-/** Extension headers of one packet: each may stand once, one twice (RFC 8200). */
+/** Extension headers of one packet: each may appear once, one twice (RFC 8200). */
 const EXTENSIONS_MAX = 16;
 
 /** Reads the IP packet at `at`; any bytes give a packet or a fault. */
@@ -128,7 +128,7 @@ interface Partial {
   /** By offset, without overlaps. */
   readonly pieces: { readonly offset: number; readonly bytes: Uint8Array }[];
   readonly startedMs: number;
-  /** That of the first fragment: IPv6 has a protocol in every fragment, which may be wrong in the others. */
+  /** The protocol of the first fragment. IPv6 has one in every fragment, but it may be wrong in the others. */
   protocol: number;
   bytes: number;
   /** Known once the last fragment is there. */

@@ -92,7 +92,7 @@ function isIp(type: number): boolean {
   return type === ETHERTYPE.ipv4 || type === ETHERTYPE.ipv6;
 }
 
-/** In either byte order: a capture does not tell that of its host. */
+/** Accepts either byte order, because a capture does not record that of its host. */
 function isFamily(value: number): boolean {
   return FAMILIES.has(value) || ((value & 0xffffff) === 0 && FAMILIES.has(value >>> 24));
 }

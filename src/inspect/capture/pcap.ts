@@ -227,7 +227,7 @@ function ticksPerMsOf(resolution: number): number {
   return perSecond / 1e3;
 }
 
-/** Exact for every offset that is a time. */
+/** Reads a signed 64-bit number. It is exact for every realistic time offset. */
 function signed64(bytes: Uint8Array, at: number, order: ByteOrder): number {
   const isBig = order === BIG_ENDIAN;
   return (order.u32(bytes, isBig ? at : at + 4) | 0) * 2 ** 32 + order.u32(bytes, isBig ? at + 4 : at);

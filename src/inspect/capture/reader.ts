@@ -1,4 +1,4 @@
-/** Reads a capture of any known format, which its first bytes tell, in chunks of any size. */
+/** Reads a capture in chunks of any size. Its first bytes determine the format. */
 
 import { ByteQueue } from './bytes.ts';
 import type { CaptureFailure, CaptureReason, FormatReader, OnFrame, Skipped } from './format.ts';

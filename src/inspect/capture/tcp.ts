@@ -26,15 +26,15 @@ export interface Connection {
   readonly midway: boolean;
 }
 
-/** `cut`: the capture ended, or the connection was given up to bound memory. */
+/** `cut`: the capture ended, or the connection was abandoned to limit memory use. */
 export type ConnectionEnd = 'closed' | 'reset' | 'cut';
 
-/** Is told what becomes of one connection. Bytes are views that are good until the call returns. */
+/** Receives the events of one connection. Bytes are views that are valid until the call returns. */
 export interface ConnectionSink {
   data(side: Side, bytes: Uint8Array, moment: Moment): void;
   /** The capture lacks `missing` bytes between those before and after this call. */
   gap(side: Side, missing: number, moment: Moment): void;
-  /** This side has sent its FIN, and all that came before it was told. */
+  /** This side has sent its FIN, and all bytes before it were delivered. */
   finished(side: Side, moment: Moment): void;
   /** Called once, last. */
   end(how: ConnectionEnd, moment: Moment): void;
@@ -68,7 +68,7 @@ export function decodeTcp(bytes: Uint8Array, missing: number, from: string, to: 
   };
 }
 
-/** Connections that are followed at once; the one that was silent for the longest makes room. */
+/** Connections that are followed at once; the one that was silent for the longest is evicted. */
 export const TCP_CONNECTIONS_MAX = 16_384;
 
 /** Bytes of all connections together that are held behind gaps. */
@@ -78,7 +78,7 @@ interface TcpTable {
   segment(segment: TcpSegment, moment: Moment): void;
   /** The capture has ended. */
   end(moment: Moment): void;
-  /** Connections that were given up to bound memory. */
+  /** Connections that were abandoned to limit memory use. */
   evicted(): number;
 }
 
@@ -87,7 +87,7 @@ interface Flow {
   readonly sink: ConnectionSink;
   readonly sides: Record<Side, TcpSide>;
   readonly dialler: Endpoint;
-  /** Sides of which the sink knows that they have finished. */
+  /** The sides whose end has been reported to the sink. */
   readonly finished: Set<Side>;
   /** An ended flow stays in the table, so that late segments of it open no new one. */
   ended: boolean;
@@ -209,7 +209,7 @@ function sideOf({ dialler }: Flow, from: Endpoint): Side {
 function takeSegment(side: TcpSide, { seq, flags, payload, missing }: TcpSegment): void {
   const dataSeq = (flags & FLAG.syn) === 0 ? seq : (seq + 1) | 0;
   if (side.initial === undefined) side.start(dataSeq);
-  // The payload of a reset is no data, but a text for people at most (RFC 9293).
+  // The payload of a reset is not stream data, but a diagnostic text at most (RFC 9293).
   if ((flags & FLAG.rst) !== 0) return;
   const size = payload.length + missing;
   const isInWindow = size === 0 || side.segment(dataSeq, payload, missing);
@@ -225,7 +225,7 @@ export const TCP_HELD_SEGMENTS_MAX = 1_024;
 /** A segment this far away is outside the window: its sequence number is another connection's. */
 export const TCP_WINDOW_MAX_BYTES = 16 * 1024 * 1024;
 
-/** Gets the bytes of one side in order. They are views that are good until the call returns. */
+/** Gets the bytes of one side in order. They are views that are valid until the call returns. */
 interface SideSink {
   data(bytes: Uint8Array): void;
   gap(missing: number): void;
@@ -278,18 +278,18 @@ export class TcpSide {
     this.#finSeq ??= seq;
   }
 
-  /** Whether everything before the FIN was given. */
+  /** Whether everything before the FIN was delivered. */
   isFinished(): boolean {
     return this.#finSeq !== undefined && distanceTo(this.#next, this.#finSeq) >= 0;
   }
 
-  /** Nothing more will come: gives what is held, with its gaps. */
+  /** Nothing more will come: delivers the held segments, with their gaps. */
   flush(): void {
     while (this.#held.length > 0) this.#skipGap();
     if (this.#finSeq !== undefined && !this.isFinished()) this.#skipTo(this.#finSeq);
   }
 
-  /** Gives what is new of a segment that starts at or before the next byte. */
+  /** Delivers the new bytes of a segment that starts at or before the next expected byte. */
   #give(seq: number, bytes: Uint8Array, missing: number): void {
     const known = distanceTo(this.#next, seq);
     const size = bytes.length + missing;

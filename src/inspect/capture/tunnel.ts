@@ -19,7 +19,7 @@ const GENEVE_PORT = 6_081;
 /** IPsec behind NAT; WireGuard as Calico, Flannel and Cilium set it up. */
 const ENCRYPTED_PORTS: ReadonlySet<number> = new Set([4_500, 51_820, 51_821, 51_871]);
 
-/** Of UDP and VXLAN, or of UDP and Geneve without its options. */
+/** The size of the UDP and VXLAN headers, or of the UDP and Geneve headers without options. */
 const HEADERS_BYTES = 16;
 const VXLAN_HAS_ID = 0x0800;
 
@@ -29,7 +29,7 @@ const CARRIED = { ethernet: 0x6558, erspan: 0x88be, erspan3: 0x22eb } as const;
 const ERSPAN_BYTES = 8;
 const ERSPAN3_BYTES = 12;
 
-/** Undefined for a packet that is no tunnel's. */
+/** Returns the frame inside a tunnel's packet, or undefined for any other packet. */
 export function openTunnel(
   { protocol, payload }: IpPacket,
   isGossipPort: (port: number) => boolean,
@@ -38,7 +38,7 @@ export function openTunnel(
     return { linkType: LINK.raw, bytes: payload };
   if (protocol === TUNNEL_PROTOCOL.gre) return openGre(payload);
   if (protocol !== PROTOCOL.udp) return undefined;
-  // The source port is a hash, which may be gossip's by chance.
+  // The source port is a hash, which may equal a gossip port by chance.
   const port = u16be(payload, 2);
   if (port === GENEVE_PORT) return openGeneve(payload);
   if (VXLAN_PORTS.has(port)) return openVxlan(payload);

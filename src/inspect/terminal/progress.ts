@@ -3,7 +3,7 @@
 import { styleOf, type Terminal } from '../../terminal/style.ts';
 import { clipped, draw } from '../../terminal/text.ts';
 
-/** Before the first line, so that a small capture shows none, and between two. */
+/** The delay before the first line, so that a small capture shows none, and the interval between lines. */
 const INTERVAL_MS = 500;
 const ERASE_LINE = '\r\x1b[K';
 
@@ -30,7 +30,7 @@ export class Progress {
     const share =
       totalBytes < this.#bytes ? '' : ` of ${megabytes(totalBytes)} (${Math.floor((100 * this.#bytes) / totalBytes)}%)`;
     const line = `read ${megabytes(this.#bytes)}${share}; Ctrl-C reports what was read`;
-    // A line that the terminal folds could not be erased.
+    // A line that the terminal wraps could not be erased.
     this.#terminal.write(ERASE_LINE + draw(clipped(line, columns - 1)));
   }
 

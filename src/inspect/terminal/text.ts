@@ -54,11 +54,11 @@ function verdictLines(report: Report): Block[] {
     ...observations.slice(0, OBSERVATIONS_SHOWN).flatMap((observation) => findingLines(observation, '  ? ')),
     ...moreLines(observations.length, OBSERVATIONS_SHOWN),
     ...(labels.length === 1 && labels[0]?.label === null ? [paragraph('  ', unlabelled)] : []),
-    ...(hasMerged ? ['  docs/merged-rings.md tells how to part the rings.'] : []),
+    ...(hasMerged ? ['  docs/merged-rings.md explains how to split the rings.'] : []),
   ];
 }
 
-/** "None" is said only of gossip that was read. */
+/** The headline says "none" only if gossip could be read. */
 function headline({ findings, observations, flows, problems }: Report): Text {
   if (findings.length > 0) return toned('bad', `Findings (${findings.length})`);
   if (observations.length > 0) return toned('warn', `Findings: ${observations.length} to check`);
@@ -90,7 +90,7 @@ function captureLines({ capture }: Report): Block[] {
 }
 
 function tableLines({ capture, labels, flows, members, keys, instances, problems }: Report): Block[] {
-  // The date stands above the tables.
+  // The date is printed above the tables.
   const day = capture.firstAt?.slice(0, 10);
   const when = (at: string | null): string => (at !== null && at.slice(0, 10) === day ? at.slice(11, 19) : time(at));
   return [
@@ -180,7 +180,7 @@ export function frameText({ frame, at, protocol, source, destination, transport,
   return `#${frame} ${timeOfDay(at)} ${protocol} ${transport} ${source} > ${destination} [${label(text)}] ${said}`;
 }
 
-/** The one line that `--follow` sums up in. */
+/** The one-line summary of `--follow`. */
 export function summaryText({ capture, labels, members, findings, problems }: Report): string {
   const { counts } = capture;
   const names = labels.map((row) => label(row.label)).join(', ') || 'none';

@@ -2,15 +2,15 @@
 
 import { isWhole, mayBePartOf, recognise } from './recognise.ts';
 
-/** The digits of a line, without what stands between bytes in dumps, arrays and strings; undefined for other text. */
+/** The digits of a line, without the separators between bytes in dumps, arrays and strings; undefined for other text. */
 export function digitsOf(text: string): string | undefined {
   const bare = withoutSeparators(text);
   return fieldOf(text) ?? (/^[0-9a-f]+$/i.test(bare) ? bare : undefined);
 }
 
-/** Whether a line that has no digits by `digitsOf` was meant to: nine tenths of it are digits. */
+/** Whether a line that `digitsOf` refuses was meant to be hex: nine tenths of it are digits. */
 export function isMistyped(text: string): boolean {
-  // A name before digits, as in tshark's `Data: f40a`, is no typing mistake.
+  // A name before digits, as in tshark's `Data: f40a`, is not a typing mistake.
   if (/^\s*[a-z]{3,}:? /i.test(text) && !/^\s*[a-f]+ /i.test(text)) return false;
   const bare = withoutSeparators(text).replace(/\.{3}$/, '\u2026');
   return /^[\p{L}\d\u2026]{16,}$/u.test(bare) && bare.replace(/[0-9a-f]/gi, '').length * 10 <= bare.length;
@@ -40,11 +40,11 @@ function fieldOf(text: string): string | undefined {
   return fields?.find((digits) => recogniseDigits(digits) !== 'hex_unknown');
 }
 
-/** Digits in a line of wrapped hex: nobody wraps at fewer, and tools wrap at no more. */
+/** The usual range of digits in a line of wrapped hex. Nobody wraps at fewer, and no tool wraps at more. */
 const WRAP_MIN_DIGITS = 16;
 const USUAL_WRAP_MAX_DIGITS = 80;
 
-/** Up to here a packet is decoded after each line, to see whether it is whole. Beyond, a shorter line ends it. */
+/** Up to this length a packet is decoded after each line, to see whether it is complete. Beyond it, a shorter line ends the packet. */
 const PROBED_MAX_DIGITS = 4_096;
 
 /** The lines of one packet. */

@@ -25,7 +25,7 @@ export interface Row {
 const ROW_WITH_COLON = /(?:^\s*|(?:^|\s)0x)([0-9a-f]{4,16}):\s+(\S.*)$/i;
 const ROW = /^\s*(?:0x)?([0-9a-f]{4,16})(\s+)(([0-9a-f]{2,16})(?:\s.*)?)$/i;
 
-/** Undefined for a line that is no row. `isInDump`: rows came before it. */
+/** Returns undefined for a line that is not a row. `isInDump` says that rows came before it. */
 export function parseRow(text: string, isInDump: boolean): Row | undefined {
   const [, marked, after = ''] = ROW_WITH_COLON.exec(text) ?? [];
   if (marked !== undefined) return { offset: marked, hasColon: true, rest: after };
@@ -47,11 +47,11 @@ export class Dump {
   readonly #hasText: boolean;
   readonly #rows: (readonly string[])[] = [];
   #size = 0;
-  /** Those that all offsets so far fit. */
+  /** The radixes that fit all offsets so far. */
   #radixes: readonly number[];
   #isRepeating = false;
 
-  /** `first` tells the form, and is then added like any other row. */
+  /** `first` determines the format, and is then added like any other row. */
   constructor(first: Row) {
     this.#first = first;
     this.#radixes = first.offset.length === OD_OFFSET_DIGITS ? [16, 8, 10] : [16, 10];
@@ -74,7 +74,7 @@ export class Dump {
     this.#isRepeating = true;
   }
 
-  /** Takes `text` as the length, if it is that. */
+  /** Ends the dump if `text` is its closing length, and returns whether it is. */
   close(text: string): boolean {
     return (
       text.length === this.#first.offset.length && /^[0-9a-f]+$/i.test(text) && this.#seek(text, GROUP_MAX_BYTES - 1)
@@ -124,7 +124,7 @@ function sizeOf(groups: readonly string[] = []): number {
 /** Words at the start of a row's text that may look like groups. */
 const TEXT_WORDS_MAX = 12;
 
-/** The groups of a row, without the text beside them; undefined where something else stands among them. */
+/** The groups of a row, without the text beside them; undefined if something else is among them. */
 function groupsOf(rest: string, hasText: boolean): readonly string[] | undefined {
   const words = rest.split(/\s+/);
   const firstOther = words.findIndex((word) => word.length % 2 !== 0 || /[^0-9a-f]/i.test(word));
@@ -141,7 +141,7 @@ function groupsOf(rest: string, hasText: boolean): readonly string[] | undefined
   return count > 0 && gap !== ' ' ? words.slice(0, count) : undefined;
 }
 
-/** In any order, as groups may be little-endian. */
+/** Compares the letters in any order, because groups may be little-endian. */
 function hasSameLetters(one: string, other: string): boolean {
   const a = one.replace(/\W/g, '');
   const b = other.replace(/\W/g, '');

@@ -23,7 +23,7 @@ export interface Line {
 const LF = 0x0a;
 const CR = 0x0d;
 
-/** The encoding of a file that starts with `start`; undefined if it is no text. */
+/** The encoding of a file that starts with `start`; undefined if it is not text. */
 export function encodingOf(start: Uint8Array): TextEncoding | undefined {
   const file = decodeTextFile(start);
   return file === null || /[^\P{Cc}\s]/u.test(file.text.replace('\x1b', '')) ? undefined : file.encoding;

@@ -24,7 +24,7 @@ const OD_CHARACTERS = /^ {6}(?: +\S{1,3})+$/;
 /** PowerShell's Format-Hex numbers its columns. */
 const COLUMN_HEADS = /^\s+00 01 02 03 04 05 06 07 08 09 0A 0B 0C 0D 0E 0F$/;
 
-/** What text without hex is, by one of its lines. */
+/** Recognises other kinds of text by a single line, to explain why a file has no hex. */
 const OTHER_TEXT: readonly (readonly [RegExp, CaptureReason])[] = [
   [/\S > \S+: |\s\u2192\s|^Frame \d+: |^"?No\.\W+Time/, 'summaries_only'],
   [/^[A-Za-z0-9+/]{40,}={0,2}$/, 'base64'],
@@ -112,7 +112,7 @@ export class HexReader implements FormatReader {
     return undefined;
   }
 
-  /** Text may stand in the middle of a packet: offsets show where a dump goes on, and bare digits may show that they lack their end. */
+  /** Text may appear in the middle of a packet. Offsets show where a dump continues, and bare digits may show that they are incomplete. */
   #readText(text: string): CaptureReason | undefined {
     if (isMistyped(text)) return 'hex_line';
     if (this.#pending?.hex instanceof WrappedDigits && !this.#pending.hex.isCut()) this.#endPacket();

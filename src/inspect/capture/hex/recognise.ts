@@ -1,4 +1,7 @@
-/** Hex text does not say where its bytes start: at a link header, at the IP header, at the gossip, or at something else. The bytes tell. */
+/**
+ * Hex text does not say where its bytes start: at a link header, at the IP header, at the gossip, or at something else. This file works
+ * that out from the bytes.
+ */
 
 import { looksEncrypted } from '../../../protocol/encryption.ts';
 import { peekPacketLabel } from '../../../protocol/label.ts';
@@ -16,7 +19,7 @@ interface Packet {
   readonly isWhole: boolean;
 }
 
-/** Why bytes are no packet. */
+/** Why bytes are not a packet. */
 export type NoPacket = 'hex_cut' | 'hex_of_file' | 'hex_of_stream' | 'hex_unknown';
 
 export function recognise(bytes: Buffer): Packet | NoPacket {
@@ -52,7 +55,7 @@ function recogniseFrame(bytes: Buffer): Packet | undefined {
     const endsHere = missing === 0 && payload.byteOffset + payload.length === bytes.byteOffset + bytes.length;
     const isTransport = protocol === PROTOCOL.udp || protocol === PROTOCOL.tcp;
     if (endsHere) return { linkType, isWhole: true };
-    // Four bits of version alone are too little to go by.
+    // The four bits of the IP version alone are too little evidence.
     if (linkType !== LINK.raw || isTransport) likely ??= { linkType, isWhole: false };
   }
   return (
