@@ -1,4 +1,4 @@
-/** Asks a Kubernetes API server: for one answer, or for every change from now on. */
+/** A client for the Kubernetes API: single requests, and watches. */
 import { readFile } from 'node:fs/promises';
 import type { Agent, IncomingMessage } from 'node:http';
 import type { Clock } from '../process/clock.ts';
@@ -7,36 +7,36 @@ import { ApiError, connectionError, statusError } from './api-error.ts';
 import { createListReader } from './list-reader.ts';
 import { fieldsOf } from './pod.ts';
 
-/** How long an answer may take as a whole, ms. The server itself gives up after a minute. */
+/** The timeout for a whole answer, in ms. The server itself gives up after a minute. */
 export const ANSWER_MAX_MS = 65_000;
 
 /** How long the server is asked to keep a watch open, s. A connection that died silently is noticed then at the latest. */
 export const WATCH_SECONDS = 120;
 
-/** What a watch may take longer than that, ms. */
+/** How much longer than that a watch may stay open, in ms. */
 export const WATCH_GRACE_MS = 10_000;
 
 /** Bytes of one answer, and of one event of a watch. The server stores no object over 1.5 MB; a page of pods has some 2 MB. */
 export const ANSWER_MAX_BYTES = 32 * 1024 * 1024;
 
-/** After so long without a byte the kernel asks whether the other side is still there, ms. */
+/** The idle time before TCP keep-alive probes, in ms. */
 const KEEP_ALIVE_MS = 15_000;
 
-/** How long a connection without a request is kept for the next one, ms. */
+/** How long an idle connection is kept for the next request, in ms. */
 const UNUSED_MAX_MS = 5_000;
 
 /** Where Kubernetes puts the credentials of a pod. */
 export const ACCOUNT_FOLDER = '/var/run/secrets/kubernetes.io/serviceaccount';
 
-/** The files are read anew for each request, so that rotated ones apply. */
+/** The files are read again for each request, so that rotated ones apply. */
 export interface ApiSettings {
-  /** `https://HOST:PORT`, or `http://` beside kubectl proxy; a path may follow. */
+  /** `https://HOST:PORT`, or `http://` for kubectl proxy; a path may follow. */
   readonly server: string;
-  /** Holds the token that says who asks. */
+  /** The file with the bearer token. */
   readonly tokenFile?: string | undefined;
   /** The authorities that may sign the server's certificate; without it those that Node.js trusts. */
   readonly caFile?: string | undefined;
-  /** A client certificate, which says who asks in place of a token. */
+  /** A client certificate, which authenticates in place of a token. */
   readonly certFile?: string | undefined;
   readonly keyFile?: string | undefined;
 }
@@ -57,13 +57,13 @@ export interface WatchEvent {
   readonly object: unknown;
 }
 
-/** What fails rejects with an ApiError. After `signal` everything ends soon, in whatever way. */
+/** Failures reject with an ApiError. Once `signal` is aborted, every call ends soon, but may resolve or reject. */
 export interface KubernetesApi {
-  /** Resolves with the answer. `take` gets the objects of a list one by one as they arrive; the answer lacks them. */
+  /** Resolves with the answer. `take` gets the objects of a list one by one as they arrive; the answer itself does not contain them. */
   get(path: string, query: Query, take: (object: unknown) => void, signal?: AbortSignal): Promise<unknown>;
   /**
-   * Resolves once the server begins to answer. The events end after WATCH_SECONDS, and earlier when the connection breaks: what is missed then comes with
-   * the next watch.
+   * Resolves once the server begins to answer. The events end after WATCH_SECONDS, and earlier when the connection breaks: the next watch
+   * then delivers the events that were missed.
    */
   watch(path: string, query: Query, signal?: AbortSignal): Promise<AsyncIterable<WatchEvent>>;
 }
@@ -75,7 +75,7 @@ export function createApi(settings: ApiSettings, clock: Clock): KubernetesApi {
   /** Resolves with an answer of status 200. */
   const open = async (url: string, query: Query, signal: AbortSignal): Promise<IncomingMessage> => {
     const credentials = await readCredentials(settings);
-    // Loaded here, because most processes never ask.
+    // Loaded here, because most processes never use the API.
     const http = server.startsWith('http:') ? await import('node:http') : await import('node:https');
     agent ??= new http.Agent({ keepAlive: true, timeout: UNUSED_MAX_MS });
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
@@ -95,7 +95,7 @@ export function createApi(settings: ApiSettings, clock: Clock): KubernetesApi {
       const url = `${server}${path}`;
       const limit = createLimit(clock, signal);
       try {
-        limit.set(ANSWER_MAX_MS, `${url} gave no whole answer within ${ANSWER_MAX_MS / 1_000} s`);
+        limit.set(ANSWER_MAX_MS, `${url} gave no complete answer within ${ANSWER_MAX_MS / 1_000} s`);
         const reader = createListReader(take);
         for await (const chunk of bounded(url, await open(url, query, limit.signal))) reader.push(chunk);
         return reader.end();
@@ -111,8 +111,8 @@ export function createApi(settings: ApiSettings, clock: Clock): KubernetesApi {
       const limit = createLimit(clock, signal);
       try {
         limit.set(ANSWER_MAX_MS, `${url} did not begin to answer within ${ANSWER_MAX_MS / 1_000} s`);
-        const wish = { watch: 'true', allowWatchBookmarks: 'true', timeoutSeconds: String(WATCH_SECONDS) };
-        const response = await open(url, { ...query, ...wish }, limit.signal);
+        const watchQuery = { watch: 'true', allowWatchBookmarks: 'true', timeoutSeconds: String(WATCH_SECONDS) };
+        const response = await open(url, { ...query, ...watchQuery }, limit.signal);
         limit.set(WATCH_SECONDS * 1_000 + WATCH_GRACE_MS, `${url} did not end a watch`);
         return readEvents(url, response, limit.end);
       } catch (error) {
@@ -123,7 +123,7 @@ export function createApi(settings: ApiSettings, clock: Clock): KubernetesApi {
   };
 }
 
-/** Ends a request when its caller does, or when its time is over. */
+/** Aborts a request when its caller's signal does, or when it times out. */
 function createLimit(clock: Clock, caller: AbortSignal | undefined) {
   const controller = new AbortController();
   const { signal } = controller;
@@ -144,7 +144,7 @@ function createLimit(clock: Clock, caller: AbortSignal | undefined) {
   };
 }
 
-/** Options of a request. */
+/** Reads the credential files, and returns them as options of a request. */
 async function readCredentials({ tokenFile, caFile, certFile, keyFile }: ApiSettings) {
   const [token, ca, cert, key] = await Promise.all([tokenFile, caFile, certFile, keyFile].map(readText));
   if (token !== undefined && !/^[\x21-\x7e]+\s*$/.test(token)) throw new ApiError(`${tokenFile} holds no token`);
@@ -154,7 +154,7 @@ async function readCredentials({ tokenFile, caFile, certFile, keyFile }: ApiSett
       'user-agent': `ringfence/${VERSION}`,
       ...(token === undefined ? {} : { authorization: `Bearer ${token.trim()}` }),
     },
-    // In a list, so that an empty file means nobody, and not whom Node.js trusts.
+    // Wrapped in a list, so that an empty file trusts nobody instead of falling back to the authorities of Node.js.
     ...(ca === undefined ? {} : { ca: [ca] }),
     ...(cert === undefined || key === undefined ? {} : { cert, key }),
   };
@@ -184,7 +184,7 @@ async function* bounded(url: string, response: AsyncIterable<Buffer>): AsyncGene
   }
 }
 
-/** One event a line. */
+/** Parses one event per line. */
 async function* readEvents(
   url: string,
   response: AsyncIterable<Buffer>,
@@ -216,7 +216,7 @@ async function* untilBroken(response: AsyncIterable<Buffer>): AsyncGenerator<Buf
   try {
     yield* response;
   } catch {
-    // The server, the network or the caller ended it: all are usual.
+    // The server, the network or the caller ended the watch. All of these are normal.
   }
 }
 

@@ -42,7 +42,10 @@ export function createEndpointWatch({
   return createWatch(collections, options);
 }
 
-/** Undefined for what is no slice of a Service. One without a gossip port has no pods, so that it replaces what was known while it had one. */
+/**
+ * Returns undefined for an object that is not a slice of a Service. A slice without a gossip port is read without pods, so that it replaces
+ * what was known while it had one.
+ */
 export function readEndpointSlice(object: unknown, isGossipPort: IsGossipPort): EndpointSlice | undefined {
   const { metadata, ports, endpoints } = fieldsOf(object);
   const { uid, namespace, labels } = fieldsOf(metadata);

@@ -1,9 +1,9 @@
 /**
- * Reads a list of an API server object by object, while it arrives. Little of a pod is kept, but a whole list of thousands would stand in memory
- * as text and as objects, and Node.js does not give that memory back.
+ * Reads a list of an API server object by object, while it arrives. Little of a pod is kept, but a whole list of thousands would be in
+ * memory both as text and as objects, and Node.js does not give that memory back.
  */
 
-/** How deep the objects of a list stand: in its `items`. */
+/** The nesting depth of a list's objects, which are in its `items`. */
 const OBJECT_DEPTH = 3;
 
 const QUOTE = 0x22;
@@ -14,15 +14,15 @@ const OPEN = 0x7b;
 const CLOSE = 0x7d;
 
 export interface ListReader {
-  /** Throws a SyntaxError when an object is no JSON. */
+  /** Throws a SyntaxError when an object is not valid JSON. */
   push(chunk: Buffer): void;
-  /** What stands around the objects, each of which is a 0 there. Throws a SyntaxError when it is no JSON. */
+  /** Returns the rest of the list, with a 0 in place of each object. Throws a SyntaxError when that is not valid JSON. */
   end(): unknown;
 }
 
 export function createListReader(take: (object: unknown) => void): ListReader {
   let frame = '';
-  /** What has arrived of the present object. */
+  /** The bytes of the current object so far. */
   let object: Buffer[] = [];
   let depth = 0;
   let isText = false;

@@ -1,4 +1,4 @@
-/** The namespaces of a cluster, for what people tell the gateway and the webhook by their labels and annotations. */
+/** Watches the namespaces of a cluster, whose labels and annotations configure the gateway and the webhook. */
 import type { KubernetesApi } from './api.ts';
 import { fieldsOf, readAnnotations, textsOf } from './pod.ts';
 import { type Collection, createWatch, listAll, type Watch, type WatchOptions } from './watch.ts';
@@ -7,19 +7,19 @@ export interface Namespace {
   readonly uid: string;
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
-  /** Those of ANNOTATION_PREFIX alone, without the prefix. */
+  /** Only the annotations that begin with ANNOTATION_PREFIX, without the prefix. */
   readonly annotations: Readonly<Record<string, string>>;
   /** The annotation by which Linkerd takes its pods into the mesh. */
   readonly linkerdInject?: string;
 }
 
 interface NamespaceWatchOptions extends WatchOptions {
-  /** Their names. Empty: all. */
+  /** The names of the namespaces to watch; empty for all. */
   readonly namespaces: readonly string[];
 }
 
 export interface NamespaceWatch extends Omit<Watch<Namespace>, 'objects'> {
-  /** Those of now, as far as the server told. */
+  /** The current namespaces, as last reported by the server. */
   namespaces(): readonly Namespace[];
 }
 
@@ -28,7 +28,7 @@ export function createNamespaceWatch({ namespaces, ...options }: NamespaceWatchO
   return { ...watch, namespaces: objects };
 }
 
-/** The namespaces of now, for a single look. Rejects with an ApiError. */
+/** Lists the namespaces once. Rejects with an ApiError. */
 export function listNamespaces(
   api: KubernetesApi,
   namespaces: readonly string[],

@@ -1,24 +1,24 @@
-/** The pods that a sidecar admits (`admit.pods`), and what its own pod says where the settings are silent. */
+/** The pods that a sidecar admits (`admit.pods`). Missing settings default to the API server and namespace of its own pod. */
 import { readFileSync } from 'node:fs';
 import type { Clock } from '../process/clock.ts';
 import { ACCOUNT_FOLDER, type ApiSettings, createApi, type KubernetesApi, settingsInPod } from './api.ts';
 
 export interface PodSelection {
-  /** Label selectors, of which one must fit. */
+  /** Label selectors, of which one must match. */
   readonly selector: readonly string[];
   /** Empty: the namespace of this pod. */
   readonly namespaces: readonly string[];
   readonly api?: ApiSettings | undefined;
 }
 
-/** "app=tempo in traces". */
+/** Describes a selection, as in "app=tempo in traces". */
 export function selectionText({ selector, namespaces }: PodSelection): string {
   const where = namespaces.length === 0 ? 'its own namespace' : namespaces.join(', ');
   // A list in a selector may hold any character.
   return `${selector.join(' or ')} in ${where}`.replace(/[^\x20-\x7e]/g, '?');
 }
 
-/** Whom to ask about which namespaces, or why that is not known. Sends no request. */
+/** Returns the API client and the namespaces for a selection, or why they cannot be determined. Sends no request. */
 export function openSelection(
   selection: PodSelection,
   clock: Clock,

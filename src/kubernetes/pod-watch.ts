@@ -4,14 +4,14 @@ import { type Pod, readPod } from './pod.ts';
 import { type Collection, createWatch, listAll, type Watch, type WatchOptions } from './watch.ts';
 
 interface PodWatchOptions extends WatchOptions {
-  /** Label selectors as Kubernetes writes them, of which one must fit. */
+  /** Label selectors as Kubernetes writes them, of which one must match. */
   readonly selector: readonly string[];
   /** Empty: the whole cluster. */
   readonly namespaces: readonly string[];
 }
 
 export interface PodWatch extends Omit<Watch<Pod>, 'objects'> {
-  /** Those of now, as far as the server told. */
+  /** The current pods, as last reported by the server. */
   pods(): readonly Pod[];
 }
 
@@ -20,7 +20,7 @@ export function createPodWatch({ selector, namespaces, ...options }: PodWatchOpt
   return { ...watch, pods: objects };
 }
 
-/** The selected pods of now, for a single look. Rejects with an ApiError. */
+/** Lists the selected pods once. Rejects with an ApiError. */
 export function listPods(
   api: KubernetesApi,
   selector: readonly string[],
@@ -29,7 +29,7 @@ export function listPods(
   return listAll(api, podCollections(selector, namespaces));
 }
 
-/** One for each selector, because Kubernetes knows no "or" between labels, and each namespace that is named, because the rights may go no further. */
+/** Makes one collection for each selector and named namespace. Label selectors have no "or", and RBAC may allow only those namespaces. */
 function podCollections(selector: readonly string[], namespaces: readonly string[]): readonly Collection<Pod>[] {
   const named = [...new Set(namespaces)].map((name) => `/api/v1/namespaces/${encodeURIComponent(name)}/pods`);
   const paths = named.length === 0 ? ['/api/v1/pods'] : named;

@@ -8,9 +8,12 @@ export interface Pod {
   /** Undefined until the pod is scheduled. */
   readonly node: string | undefined;
   readonly labels: Readonly<Record<string, string>>;
-  /** Those of ANNOTATION_PREFIX alone, without the prefix. */
+  /** Only the annotations that begin with ANNOTATION_PREFIX, without the prefix. */
   readonly annotations: Readonly<Record<string, string>>;
-  /** Its own addresses, as formatAddress writes them. Empty until the API knows them, which can take seconds; those of a finished pod may be another's by now. */
+  /**
+   * Its own addresses, as formatAddress writes them. Empty until the API knows them, which can take seconds; a finished pod's addresses may
+   * belong to another pod by now.
+   */
   readonly addresses: readonly string[];
   /** Whether it uses the network namespace of its node. */
   readonly hostNetwork: boolean;
@@ -18,7 +21,7 @@ export interface Pod {
   readonly running: boolean;
   /** Set while it is ready, so that Services lead to it. */
   readonly ready?: true;
-  /** Whether all its containers have ended for good. */
+  /** Whether all its containers have ended and will not restart. */
   readonly finished: boolean;
   /** Whether its deletion has begun. */
   readonly leaving: boolean;
@@ -37,10 +40,10 @@ export interface ContainerPort {
   readonly port: number;
 }
 
-/** Annotations by which people tell the gateway about a pod or a namespace. */
+/** The prefix of the annotations that configure the gateway for a pod or a namespace. */
 export const ANNOTATION_PREFIX = 'ringfence.dev/';
 
-/** Reads an object of `/api/v1/pods`; undefined when it is no pod. */
+/** Reads an object of `/api/v1/pods`; undefined when it is not a pod. */
 export function readPod(object: unknown): Pod | undefined {
   const { metadata, spec, status } = fieldsOf(object);
   const { uid, namespace, name, labels, annotations, deletionTimestamp } = fieldsOf(metadata);
@@ -91,13 +94,13 @@ function readContainer(container: unknown): Container {
   };
 }
 
-/** The address as formatAddress writes it; none for anything else. */
+/** Returns the address as formatAddress writes it, or an empty list if `ip` is not an address. */
 export function readAddress(ip: unknown): readonly string[] {
   const bytes = typeof ip === 'string' ? parseAddress(ip) : undefined;
   return bytes === undefined ? [] : [formatAddress(bytes)];
 }
 
-/** The fields of an object; none of anything else. */
+/** Returns the fields of an object, or no fields for any other value. */
 export function fieldsOf(value: unknown): Readonly<Record<string, unknown>> {
   return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {};
 }

@@ -36,8 +36,8 @@ export function createServiceWatch({ namespaces, ...options }: ServiceWatchOptio
 }
 
 /**
- * Reads an object of `/api/v1/services`; undefined when it is no Service. A Service without a ClusterIP or a selector is read without addresses and
- * ports, so that the watch sees it when a change takes them away.
+ * Reads an object of `/api/v1/services`; undefined when it is not a Service. A Service without a ClusterIP or a selector is read without
+ * addresses and ports, so that the watch sees it when a change takes them away.
  */
 export function readService(object: unknown): Service | undefined {
   const { metadata, spec } = fieldsOf(object);

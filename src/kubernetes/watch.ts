@@ -1,20 +1,20 @@
-/** Knows all objects of one kind from the API server, and keeps knowing them: a list first, then what changes. */
+/** Keeps a local copy of all objects of one kind: it lists them first, and then watches for changes. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../process/clock.ts';
 import { type KubernetesApi, type Query, WATCH_SECONDS } from './api.ts';
 import { ApiError } from './api-error.ts';
 import { fieldsOf } from './pod.ts';
 
-/** Objects that are asked for at once. */
+/** The page size of a list. */
 const PAGE_OBJECTS = 200;
 
-/** More are not followed, so that memory has a bound. It is far above the largest gossip rings. */
+/** The most objects that are tracked, which bounds memory. It is far above the largest gossip rings. */
 export const OBJECTS_MAX = 50_000;
 
-/** How long a watch with too many objects rests before it looks again, ms: that many cost the server much. */
+/** How long a watch with too many objects pauses before it lists again, in ms. Such a list is expensive for the server. */
 const TOO_MANY_PAUSE_MS = 600_000;
 
-/** The longest pause after failures, ms. */
+/** The longest pause after failures, in ms. */
 export const PAUSE_MAX_MS = 30_000;
 
 /** The pause after the first failure is up to this, ms; each further one doubles it. */
@@ -23,49 +23,49 @@ const PAUSE_FIRST_MS = 1_000;
 /** A watch that brings nothing for so long, ms, is not trusted: when nothing changes the server sends a bookmark each minute. */
 const SILENCE_MAX_MS = 90_000;
 
-/** After a round of this length the failures before it don't count any more, ms. */
+/** After a round that lasted this long, in ms, the count of failures is reset. */
 const SETTLED_MS = 10_000;
 
-/** Which objects, and how one is read. */
+/** Which objects to request, and how to parse one. */
 export interface Collection<T> {
   readonly path: string;
   readonly query: Query;
-  /** Undefined for what is no such object. */
+  /** Returns undefined for anything that is not such an object. */
   read(object: unknown): T | undefined;
 }
 
 export interface WatchOptions {
   readonly api: KubernetesApi;
   readonly clock: Clock;
-  /** Called when something changed of what is read, and when a list is whole: it comes in several parts. */
+  /** Called when a parsed field of an object changes, and when a list is complete. A list comes in several pages. */
   onChange(): void;
-  /** Why nothing new can be learned, in one line, whenever that changes; undefined once all is well again. What is known stays. */
+  /** Called with a one-line reason when updates fail or the reason changes, and with undefined on recovery. The known objects are kept meanwhile. */
   onProblem(why: string | undefined): void;
 }
 
 export interface Watch<T> {
   start(): void;
-  /** What is known stays. */
+  /** Stops watching. The known objects are kept. */
   stop(): void;
-  /** Those of now, as far as the server told. */
+  /** The current objects, as last reported by the server. */
   objects(): readonly T[];
-  /** Whether everything that there was has been told of once. */
+  /** Whether a first list has been read completely. */
   synced(): boolean;
-  /** Until when all is known, ms; 0: nothing yet. While all is well that is at most some two minutes ago. */
+  /** When the server last answered, so that the objects were up to date, in ms; 0: never. On a healthy watch that is at most some two minutes ago. */
   lastAnswerMs(): number;
   /** What onProblem was last called with. */
   problem(): string | undefined;
-  /** Whether the last request failed for lack of the right. */
+  /** Whether the last request failed for lack of permission (403). */
   isForbidden(): boolean;
 }
 
 interface Page<T> {
   readonly items: readonly T[];
-  /** The version of the whole list, where a watch can go on. */
+  /** The resource version of the whole list, from which a watch can continue. */
   readonly version: string;
 }
 
-/** The objects of now, for a single look. Rejects with an ApiError. */
+/** Lists the objects once. Rejects with an ApiError. */
 export async function listAll<T extends { readonly uid: string }>(
   api: KubernetesApi,
   collections: readonly Collection<T>[],
@@ -75,7 +75,7 @@ export async function listAll<T extends { readonly uid: string }>(
   for (const collection of collections) {
     for await (const { items } of listPages(api, collection, signal)) found.push(...items);
   }
-  return withoutDoubles(found);
+  return withoutDuplicates(found);
 }
 
 /** All objects of a collection, page by page. */
@@ -94,7 +94,8 @@ async function* listPages<T>(
     };
     const { metadata, items } = fieldsOf(await api.get(path, page, take, signal));
     const { resourceVersion, continue: more } = fieldsOf(metadata);
-    if (!Array.isArray(items) || typeof resourceVersion !== 'string') throw new ApiError(`${path} is no list`);
+    if (!Array.isArray(items) || typeof resourceVersion !== 'string')
+      throw new ApiError(`${path} did not return a list`);
     yield { items: found, version: resourceVersion };
     next = typeof more === 'string' ? more : '';
   } while (next !== '');
@@ -124,16 +125,16 @@ function createSingleWatch<T extends { readonly uid: string }>(
   };
 
   const take = (items: readonly T[]): void => {
-    const news = items.filter((item) => !isDeepStrictEqual(known.get(item.uid), item));
-    for (const item of news) known.set(item.uid, item);
-    if (news.length > 0) onChange();
+    const changed = items.filter((item) => !isDeepStrictEqual(known.get(item.uid), item));
+    for (const item of changed) known.set(item.uid, item);
+    if (changed.length > 0) onChange();
     if (known.size > OBJECTS_MAX) {
-      const why = `${collection.path}: more than ${OBJECTS_MAX} match; a narrower selection is needed`;
+      const why = `${collection.path}: more than ${OBJECTS_MAX} objects match; a narrower selection is needed`;
       throw new ApiError(why, { retryAfterMs: TOO_MANY_PAUSE_MS });
     }
   };
 
-  /** Who is gone is known once the list is whole; everybody else stays known meanwhile. */
+  /** Deleted objects show only once the list is complete. Until then all known objects are kept. */
   const list = async (signal: AbortSignal): Promise<string> => {
     const listed = new Set<string>();
     let latest = '';
@@ -165,7 +166,7 @@ function createSingleWatch<T extends { readonly uid: string }>(
       const { resourceVersion } = fieldsOf(fieldsOf(object)['metadata']);
       if (typeof resourceVersion === 'string') version = resourceVersion;
     }
-    // A server that was restored from a backup counts its versions from there, and tells nothing until it has come to ours.
+    // A server that was restored from a backup counts its versions from there, and sends nothing until it reaches ours.
     if (clock.now() - lastAnswerMs > SILENCE_MAX_MS) version = undefined;
   };
 
@@ -183,14 +184,15 @@ function createSingleWatch<T extends { readonly uid: string }>(
       const { status, retryAfterMs } = error instanceof ApiError ? error : { status: undefined, retryAfterMs: 0 };
       waitMs = retryAfterMs;
       isForbidden = status === 403;
-      // The server has forgotten the changes since then: a list tells what they led to.
+      // The server no longer has the changes since our version. A new list shows their result.
       if (status === 410 && version !== undefined) version = undefined;
       else setProblem(error instanceof Error ? error.message : String(error));
     }
     if (signal.aborted) return;
     const lastedMs = clock.now() - startMs;
     if (lastedMs >= SETTLED_MS) failures = 0;
-    // Only a watch that the server ended in time is followed by the next at once: after a restart everybody comes back at the same moment.
+    // Reconnect at once only after a watch that ran its full time. Otherwise back off with jitter, because after a
+    // restart of the server all clients come back at the same moment.
     const pauseMs = lastedMs >= WATCH_SECONDS * 1_000 ? 0 : Math.min(PAUSE_MAX_MS, PAUSE_FIRST_MS * 2 ** failures);
     failures++;
     cancel = clock.after(waitMs + Math.random() * pauseMs, () => void round());
@@ -241,7 +243,7 @@ export function createWatch<T extends { readonly uid: string }>(
     stop() {
       for (const watch of watches) watch.stop();
     },
-    objects: () => withoutDoubles(watches.flatMap((watch) => watch.objects())),
+    objects: () => withoutDuplicates(watches.flatMap((watch) => watch.objects())),
     synced: () => watches.every((watch) => watch.synced()),
     isForbidden: () => watches.some((watch) => watch.isForbidden()),
     lastAnswerMs: () => Math.min(...watches.map((watch) => watch.lastAnswerMs())),
@@ -250,6 +252,6 @@ export function createWatch<T extends { readonly uid: string }>(
 }
 
 /** An object may be in several collections. */
-function withoutDoubles<T extends { readonly uid: string }>(objects: readonly T[]): readonly T[] {
+function withoutDuplicates<T extends { readonly uid: string }>(objects: readonly T[]): readonly T[] {
   return [...new Map(objects.map((object) => [object.uid, object])).values()];
 }

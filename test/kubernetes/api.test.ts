@@ -144,13 +144,20 @@ t.test('what the server refuses is told with its own words', async (t) => {
       status(404, '404 page not found'),
       {
         status: 404,
-        message: 'SERVER/v1/pods answers 404: there is no such thing, or this is no Kubernetes API server',
+        message: 'SERVER/v1/pods answers 404: the resource does not exist, or this is not a Kubernetes API server',
       },
     ],
-    [status(410, {}), { status: 410, message: 'SERVER/v1/pods answers 410: it has forgotten what it is asked for' }],
+    [
+      status(410, {}),
+      { status: 410, message: 'SERVER/v1/pods answers 410: the requested resource version has expired' },
+    ],
     [
       status(429, { message: 'slow down' }, { 'retry-after': '7' }),
-      { status: 429, retryAfterMs: 7_000, message: 'SERVER/v1/pods answers 429: it has too much to do: slow down' },
+      {
+        status: 429,
+        retryAfterMs: 7_000,
+        message: 'SERVER/v1/pods answers 429: it is overloaded, or limits our request rate: slow down',
+      },
     ],
     [
       status(503, { message: 'x'.repeat(5_000), details: { retryAfterSeconds: 100_000 } }),
@@ -187,7 +194,7 @@ t.test('a server that is something else, and one that is not there', async (t) =
   // Made up, because a port that nobody listens on now may be another program's a moment later.
   const coded = (code: string, message = '') => connectionError('SERVER', Object.assign(new Error(message), { code }));
   t.equal(coded('ECONNREFUSED').message, 'SERVER refuses connections');
-  t.equal(coded('ENOTFOUND').message, 'SERVER cannot be found: DNS knows no such name');
+  t.equal(coded('ENOTFOUND').message, 'SERVER cannot be found: DNS has no such name');
   t.equal(coded('EHOSTUNREACH').message, 'SERVER cannot be reached: EHOSTUNREACH');
 });
 
@@ -210,7 +217,7 @@ t.test('an answer has its bounds in time and bytes', async (t) => {
   const late = failure(silent.api.get('/', {}, ignore));
   await until('the request', () => silent.requests.length === 1);
   await silent.clock.pass(ANSWER_MAX_MS);
-  t.equal((await late).message, 'SERVER/ gave no whole answer within 65 s');
+  t.equal((await late).message, 'SERVER/ gave no complete answer within 65 s');
   t.equal(silent.clock.planned(), 0);
 
   const mute = await serve(t, () => {});

@@ -135,7 +135,7 @@ t.test('a list comes in pages, and the changes after it', async (t) => {
   t.strictSame(problems, []);
 });
 
-t.test('what the server has forgotten is listed anew, and who left meanwhile is told', async (t) => {
+t.test('what the server has forgotten is listed again, and who left meanwhile is told', async (t) => {
   const { next, clock, changes, problems, known } = startWatch();
   const tooOld = new ApiError('too old', { status: 410 });
   (await next()).answer(list([pod('a'), pod('b')], '1'));
@@ -256,7 +256,7 @@ t.test('there is an end to how many objects are followed', async (t) => {
   const many = Array.from({ length: OBJECTS_MAX + 1 }, (_, index) => pod(String(index)));
   (await next()).answer(list(many, '1', 'more'));
   await settle();
-  matches(t, problems, [/^\/api\/v1\/pods: more than 50000 match/]);
+  matches(t, problems, [/^\/api\/v1\/pods: more than 50000 objects match/]);
   t.equal(watch.pods().length, OBJECTS_MAX + 1);
   await clock.pass(500_000);
   t.ok(await isQuiet());
@@ -274,7 +274,7 @@ t.test('a single look lists the pods of all namespaces, or says why it cannot', 
 
   const refused = listPods(api, ['x=y'], []);
   (await next()).answer({ kind: 'Pod' });
-  await rejects(t, refused, { message: '/api/v1/pods is no list' });
+  await rejects(t, refused, { message: '/api/v1/pods did not return a list' });
 });
 
 t.test('of namespaces their labels and annotations are known', async (t) => {

@@ -129,8 +129,8 @@ export async function leaves(t: Test, ring: Ring): Promise<void> {
   const marks = appsIn(ring, [ring.old, staying]).map((app) => ({ app, mark: app.mark() }));
   await ring.cluster.deletePod(leaving);
   await awaitMembers(ring, [ring.old, staying]);
-  const buried = RegExp(`(Marking|EventMemberFailed:) ${leaving.name}`);
-  const burials = marks.flatMap(({ app, mark }) => app.lines(mark).filter((line) => buried.test(line)));
+  const declaredLeft = RegExp(`(Marking|EventMemberFailed:) ${leaving.name}`);
+  const burials = marks.flatMap(({ app, mark }) => app.lines(mark).filter((line) => declaredLeft.test(line)));
   t.strictSame(burials, [], 'it has left, and not failed');
   t.strictSame([...staying.failedProbes, ...leaving.failedProbes], []);
 }
