@@ -18,7 +18,7 @@ const LENGTH_BYTES = 4;
 
 /** tls_connection.go `version`: Alertmanager refuses any other. */
 const VERSION = 'v0.1.0';
-/** By their number in a frame. */
+/** Indexed by the kind's number in a frame. */
 const KINDS = ['stream', 'packet'] as const;
 
 export interface AlertmanagerMessage {
@@ -47,7 +47,7 @@ interface PartialFrame {
 }
 
 /**
- * Reads the frame at the start of `bytes`. Total. A frame over ALERTMANAGER_FRAME_MAX_BYTES is refused by its length alone. A known field of
+ * Reads the frame at the start of `bytes`. Never throws. A frame over ALERTMANAGER_FRAME_MAX_BYTES is refused by its length alone. A known field of
  * the wrong wire type is refused, as gogo/protobuf does in Alertmanager up to 0.31; the library of later releases skips it.
  */
 export function decodeAlertmanagerFrame(

@@ -20,7 +20,7 @@ export interface KvPair {
   readonly updateTimeMs: number;
 }
 
-/** Reads one pair: a whole user message. Total. A pair may have no key: dskit drops it from a message and takes it in a push/pull. */
+/** Reads one pair: a whole user message. Never throws. A pair may have no key: dskit drops it from a message and accepts it in a push/pull. */
 export function decodeKvPair(bytes: Uint8Array): Parsed<KvPair> {
   const reader = new ProtoReader(bytes);
   let key = '';
@@ -51,7 +51,7 @@ export function encodeKvPair({ key, value, codec, deleted, updateTimeMs }: KvPai
 
 const LENGTH_BYTES = 4;
 
-/** The length that stands in front of `pair` in the user state of a push/pull. */
+/** The length that precedes `pair` in the user state of a push/pull. */
 export function encodeLength(pair: Uint8Array): Uint8Array {
   const length = new Uint8Array(LENGTH_BYTES);
   new DataView(length.buffer).setUint32(0, pair.length);
@@ -138,7 +138,7 @@ export function createKvReader(onPair: (pair: KvPair) => void, maxPairBytes = KV
   };
 }
 
-/** How many bytes the start of a pair lacks: of its length first. */
+/** How many bytes an incomplete pair lacks: of its length prefix if that is incomplete, otherwise of the pair. */
 function missingBytes(start: Uint8Array): number {
   if (start.length < LENGTH_BYTES) return LENGTH_BYTES - start.length;
   return LENGTH_BYTES + new DataView(start.buffer, start.byteOffset).getUint32(0) - start.length;
@@ -166,7 +166,7 @@ export interface RingInstance {
 }
 
 /**
- * The instances of a ring key's value, at most RING_ENTRIES_MAX (`entries_limit`); `type_unexpected` for any codec but RING_CODEC. Total. The
+ * The instances of a ring key's value, at most RING_ENTRIES_MAX (`entries_limit`); `type_unexpected` for any codec but RING_CODEC. Never throws. The
  * length that the value claims is checked against `maxBytes` before it is decompressed.
  */
 export function decodeRingDesc(
@@ -196,7 +196,10 @@ const ZERO_INSTANCE: RingInstance = {
   ...{ timestamp: 0, registered: 0, readOnly: false, tokens: 0 },
 };
 
-/** The map entry that `desc` stands on, which may lack its key or its value. When it cannot be read, `desc` has failed: undefined. */
+/**
+ * Reads the map entry at the cursor of `desc`, which may lack its key or its value. If it cannot be read, this fails `desc` and returns
+ * undefined.
+ */
 function readInstance(desc: ProtoReader): RingInstance | undefined {
   const entry = desc.entry('bytes', 'bytes');
   let id = '';
@@ -240,8 +243,8 @@ interface InstanceFilter {
 }
 
 /**
- * A decompressed `Desc` without the instances that `filter` drops; the others keep their bytes. The same object when none goes, undefined when
- * dskit could not read it.
+ * A decompressed `Desc` without the instances that `filter` drops; the others keep their bytes. The same object when none is dropped,
+ * undefined when dskit could not read it.
  */
 export function filterRingDesc(desc: Uint8Array, filter: InstanceFilter): Uint8Array | undefined {
   const reader = new ProtoReader(desc);

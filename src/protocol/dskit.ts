@@ -65,7 +65,7 @@ export function createDskitRewriter(options: DskitRewriterOptions): DskitRewrite
     out.push(labelHeader);
   };
 
-  /** Passes on bytes that stand before the digest. */
+  /** Passes on bytes that come before the digest. */
   const release = (bytes: Uint8Array, out: Uint8Array[]): void => {
     const packetStart = clamp(labelAt - releasedBytes, bytes.length);
     const bodyStart = clamp(bodyAt - releasedBytes, bytes.length);
@@ -91,13 +91,13 @@ export function createDskitRewriter(options: DskitRewriterOptions): DskitRewrite
       else release(held, out);
       const digestAt = Math.max(0, last.length - DSKIT_DIGEST_BYTES);
       release(last.subarray(0, digestAt), out);
-      // Not `slice`: that of a Buffer is a view, and would follow the memory of the chunk.
+      // Do not use `slice`: on a Buffer it returns a view, which would change with the chunk's memory.
       held = Uint8Array.from(last.subarray(digestAt));
       return { ok: true, value: out };
     },
     end() {
       if (failure !== undefined) return failure;
-      // Shorter than its prefix and a digest, or cut inside the label that is to be stripped: no right packet can come out.
+      // Shorter than its prefix and a digest, or cut inside the label that is to be stripped: no valid packet can result.
       if (releasedBytes < bodyAt || held.length < DSKIT_DIGEST_BYTES) return fail('dskit_truncated');
       const out: Uint8Array[] = [];
       // The packet is empty.
@@ -114,7 +114,7 @@ function clamp(value: number, max: number): number {
 
 /**
  * The digest to send behind a changed packet that came with the digest `received`. If that was wrong, so is the new one: the receiver's
- * check is the only sign that the packet was damaged, and a right digest would hide it.
+ * check is the only sign that the packet was damaged, and a correct digest would hide it.
  */
 export function rewriteDigest(received: Uint8Array, ofReceived: Uint8Array, ofSent: Uint8Array): Uint8Array {
   if (sameBytes(received, ofReceived)) return ofSent;
@@ -138,8 +138,9 @@ interface NodeMeta {
 }
 
 /**
- * Reads the metadata of dskit's zone-aware routing, `1 role len8 zone[len8]` (kv/memberlist/node_meta.go `EncodeNodeMetadata`). Total;
- * undefined for all else. Other apps put bytes of any kind there, so only what that writer writes is taken, and nothing follows from the rest.
+ * Reads the metadata of dskit's zone-aware routing, `1 role len8 zone[len8]` (kv/memberlist/node_meta.go `EncodeNodeMetadata`). Never throws;
+ * undefined for all else. Other apps put bytes of any kind there, so only exactly that format is accepted, and nothing is concluded from
+ * any other.
  */
 export function decodeNodeMeta(meta: Uint8Array): NodeMeta | undefined {
   const [version, roleNumber = 0, zoneBytes = 0] = meta;

@@ -1,5 +1,5 @@
 /**
- * Gossip encryption: AES-GCM under one of several keys, with the label as associated data. Encrypting is called sealing here, decrypting opening.
+ * Gossip encryption: AES-GCM under one of several keys, with the label as associated data. As in Go's cipher.AEAD, identifiers say `seal` for encrypt and `open` for decrypt.
  *
  *   sealed         vsn(1) nonce(12) ciphertext tag(16)                 vsn 0: the plaintext is padded with PKCS#7 to 16 bytes
  *   packet         sealed                                              associated data: label
@@ -23,7 +23,7 @@ const TAG_BYTES = 16;
 const BLOCK_BYTES = 16;
 const CIPHER_AT = VERSION_BYTES + NONCE_BYTES;
 
-/** security.go `encryptOverhead`: what sealing adds at least; version 0 adds 1 to 16 bytes of padding. */
+/** security.go `encryptOverhead`: what encryption adds at least; version 0 adds 1 to 16 bytes of padding. */
 const OVERHEAD_BYTES = CIPHER_AT + TAG_BYTES;
 
 /** Type byte and length of an encrypted stream. */
@@ -57,7 +57,7 @@ class PrivateKeyring {
     return this.#keys.length;
   }
 
-  /** The plaintext under one key, with its padding; undefined when the key or the associated data is another. */
+  /** The plaintext under one key, with its padding; undefined when the key or the associated data is wrong. */
   open(index: number, sealed: Uint8Array, aad: Uint8Array): Buffer | undefined {
     const { secret, cipher } = this.#at(index);
     const tagAt = sealed.length - TAG_BYTES;
@@ -79,7 +79,7 @@ class PrivateKeyring {
     }
   }
 
-  /** `head`, then the sealed form of `plain` under a fresh nonce. */
+  /** `head`, then the encrypted form of `plain` under a fresh nonce. */
   seal(index: number, plain: Uint8Array, aad: Uint8Array, version: EncryptionVersion, head: Uint8Array): Uint8Array {
     const { secret, cipher } = this.#at(index);
     const nonce = randomBytes(NONCE_BYTES);
@@ -108,7 +108,7 @@ export interface OpenedFrame {
   /** A new buffer, never empty. */
   readonly plain: Uint8Array;
   readonly version: EncryptionVersion;
-  /** Position of the key in the keyring. What is changed is sealed again with the same key. */
+  /** Position of the key in the keyring. A changed frame is encrypted again with the same key. */
   readonly key: number;
   readonly form: SealForm;
 }
@@ -119,16 +119,16 @@ export function createKeyring(keys: readonly Uint8Array[]): Keyring {
 }
 
 /**
- * Opens a packet (after its label header). Tries every key with the label as associated data, then every key without. Total.
+ * Decrypts a packet (after its label header). Tries every key with the label as associated data, then every key without. Never throws.
  *
- * `no_key`: no key opens it. `plaintext_empty`, `padding`: somebody who has a key sealed a packet that crashes the members that open it
- * (memberlist reads the first byte of nothing, or slices to before the start). `truncated`, `encryption_version`: it is not sealed.
+ * `no_key`: no key decrypts it. `plaintext_empty`, `padding`: a holder of a key crafted a packet that crashes the members that decrypt it
+ * (memberlist reads the first byte of nothing, or slices to before the start). `truncated`, `encryption_version`: it is not encrypted.
  */
 export function openSealedPacket(keyring: Keyring, sealed: Uint8Array, label: Uint8Array): Parsed<OpenedFrame> {
   return openSealed(keyring, sealed, NO_BYTES, label);
 }
 
-/** Seals a packet as a member would, a new buffer. Throws a RangeError when the keyring has no key at position `key`. */
+/** Encrypts a packet as a member would, a new buffer. Throws a RangeError when the keyring has no key at position `key`. */
 export function sealPacket(
   keyring: Keyring,
   plain: Uint8Array,
@@ -139,15 +139,15 @@ export function sealPacket(
   return keyring.seal(key, plain, aad, version, NO_BYTES);
 }
 
-/** The length that a sealed stream announces, header included; undefined before all five header bytes are there. No limit is checked. */
+/** The length that an encrypted stream announces, header included; undefined before all five header bytes are there. No limit is checked. */
 export function sealedStreamBytes(head: Uint8Array): number | undefined {
   if (head.length < SEALED_STREAM_HEADER_BYTES) return undefined;
   return SEALED_STREAM_HEADER_BYTES + new DataView(head.buffer, head.byteOffset, head.byteLength).getUint32(1);
 }
 
 /**
- * Opens a sealed stream, its type byte (10) first; what follows it is ignored, as memberlist does. Fails as openSealedPacket does, and with
- * `sealed_limit` when it announces more than memberlist takes.
+ * Decrypts an encrypted stream, its type byte (10) first; what follows it is ignored, as memberlist does. Fails as openSealedPacket does,
+ * and with `sealed_limit` when it announces more than memberlist accepts.
  */
 export function openSealedStream(keyring: Keyring, frame: Uint8Array, label: Uint8Array): Parsed<OpenedFrame> {
   if (frame.length > 0 && frame[0] !== MESSAGE_TYPE.encrypt) return failed('type_unexpected', 0);
@@ -159,7 +159,7 @@ export function openSealedStream(keyring: Keyring, frame: Uint8Array, label: Uin
   return openSealed(keyring, frame.subarray(SEALED_STREAM_HEADER_BYTES, size), head, label);
 }
 
-/** Seals a stream message, with its header; otherwise as sealPacket. */
+/** Encrypts a stream message, with its header; otherwise as sealPacket. */
 export function sealStream(
   keyring: Keyring,
   plain: Uint8Array,
@@ -246,7 +246,7 @@ function unpad(padded: Uint8Array): Uint8Array | undefined {
   return size < 0 ? undefined : padded.subarray(0, size);
 }
 
-/** How memberlist up to v0.5, and since, says that it cannot open a stream. */
+/** The error with which memberlist answers a stream that it cannot decrypt: up to v0.5, and since. */
 const SENTENCES = [
   'No installed keys could decrypt the message',
   'no installed keys could decrypt the message',
@@ -254,8 +254,8 @@ const SENTENCES = [
 
 let refusals: ReadonlySet<number> | undefined;
 /**
- * Lengths of that answer, sealed in version 1, from members that compress and from those that do not. Worked out when first asked for, so that no start
- * waits for it.
+ * Lengths of that answer, encrypted in version 1, from members that compress and from those that do not. Computed on first use, so that no
+ * start waits for it.
  */
 function refusalBytes(): ReadonlySet<number> {
   refusals ??= new Set(
@@ -280,10 +280,10 @@ const OPENED_MIN_BYTES = SEALED_STREAM_HEADER_BYTES + OVERHEAD_BYTES + 130;
 export const SEALED_ANSWER_HEAD_BYTES = SEALED_STREAM_HEADER_BYTES + 1;
 
 /**
- * Tells without a key whether a member could open a stream, by the length of its sealed answer (`10 len32 vsn …`, of which `head` is the
- * start). A member that could not answers with an error of one fixed sentence (net.go `handleConn`), and no other answer has exactly its
- * length: an ack is shorter, a push/pull longer. Whether the key or the label was another, it does not say. `unknown` as long as bytes are
- * missing, and for version 0 (members of protocol version 1), whose padding gives different answers the same length.
+ * Tells without a key whether a member could decrypt a stream, by the length of its encrypted answer (`10 len32 vsn …`, of which `head` is the
+ * start). A member that could not decrypt it answers with an error of one fixed sentence (net.go `handleConn`), and no other answer has
+ * exactly its length: an ack is shorter, a push/pull longer. The answer does not say whether the key or the label was wrong. `unknown` as
+ * long as bytes are missing, and for version 0 (members of protocol version 1), whose padding gives different answers the same length.
  */
 export function readSealedAnswer(head: Uint8Array): 'refused' | 'opened' | 'unknown' {
   const bytes = sealedStreamBytes(head);
@@ -292,7 +292,7 @@ export function readSealedAnswer(head: Uint8Array): 'refused' | 'opened' | 'unkn
   return bytes >= OPENED_MIN_BYTES ? 'opened' : 'unknown';
 }
 
-/** How an encrypted message was sealed, so that its answer can be sealed the same way. */
+/** How an encrypted message was encrypted, so that its answer can be encrypted the same way. */
 export interface OpenedSeal {
   readonly keyring: Keyring;
   readonly form: SealForm;

@@ -58,7 +58,7 @@ export const DATAGRAM_EXPANDED_MAX_BYTES = 1024 * 1024;
 /** memberlist net.go `decryptRemoteState` (`maxPushStateBytes`): the most that an encrypted stream may announce. */
 export const SEALED_STREAM_MAX_BYTES = 20 * 1024 * 1024;
 
-/** Keys of a keyring; memberlist has no limit. A packet that none of them opens costs one or two decryptions for each key. */
+/** Keys of a keyring; memberlist has no limit. A packet that none of them decrypts costs one or two decryptions for each key. */
 export const KEYRING_KEYS_MAX = 32;
 
 /** Ways to read one key of a file, such as hex, base64 and raw. A keyring holds them all until gossip shows the right one. */

@@ -47,7 +47,7 @@ const SCHEMA_OF_BYTE: readonly (Schema | undefined)[] = Array.from({ length: 256
 });
 
 /**
- * Reads one message, `type(1) msgpack`, or `8 bytes` for an application's. Total. `type_unexpected` for a push/pull (decodePushPull) and
+ * Reads one message, `type(1) msgpack`, or `8 bytes` for an application's. Never throws. `type_unexpected` for a push/pull (decodePushPull) and
  * for the layers around messages (packet.ts).
  */
 export function decodeMessage(bytes: Uint8Array): Parsed<Message> {
@@ -120,7 +120,7 @@ export function decompressStream(
 
 /**
  * Reads a whole push/pull, `6 msgpack{Nodes, UserStateLen, Join}`, then Nodes states, then UserStateLen bytes, as memberlist net.go
- * `readRemoteState` does; stream-message.ts reads one as it arrives. Total. `maxNodes` and `maxUserBytes` can only lower the limits of the
+ * `readRemoteState` does; stream-message.ts reads one as it arrives. Never throws. `maxNodes` and `maxUserBytes` can only lower the limits of the
  * protocol. The count of nodes reserves nothing: memberlist reserves about 117 MB for the largest.
  */
 export function decodePushPull(
@@ -150,7 +150,7 @@ export function decodePushPull(
   return { ok: true, value: { join: Join, nodes, userState: message.subarray(at, end) } };
 }
 
-/** A push/pull as bytes, uncompressed, which every memberlist takes; a new buffer. Throws a RangeError as encodeStruct does. */
+/** A push/pull as bytes, uncompressed, which every memberlist accepts; a new buffer. Throws a RangeError as encodeStruct does. */
 export function encodePushPull({ join, nodes, userState }: PushPull): Uint8Array {
   const header = encodeStruct({ Nodes: nodes.length, UserStateLen: userState.length, Join: join }, PUSH_PULL_HEADER);
   return Buffer.concat([
@@ -161,7 +161,7 @@ export function encodePushPull({ join, nodes, userState }: PushPull): Uint8Array
   ]);
 }
 
-/** Reads a stream's user message, `8 msgpack{UserMsgLen} bytes`: the bytes, a view of the input's memory. Total. */
+/** Reads a stream's user message, `8 msgpack{UserMsgLen} bytes`: the bytes, a view of the input's memory. Never throws. */
 export function decodeUserStream(message: Uint8Array, maxBytes = USER_STATE_MAX_BYTES): Parsed<Uint8Array> {
   if (message.length === 0) return failed('truncated', 1);
   if (message[0] !== MESSAGE_TYPE.user) return failed('type_unexpected', 0);
@@ -194,26 +194,26 @@ export const ERROR_TEXT_MAX_BYTES = 1_280;
 export function encodeErrorFrame(text: string): Uint8Array {
   const bytes = Buffer.from(text, 'utf8');
   let end = Math.min(bytes.length, ERROR_TEXT_MAX_BYTES);
-  // 10xxxxxx continues a character: the cut must stand before a byte that starts one.
+  // 10xxxxxx continues a character: the cut must come before a byte that starts one.
   while (((bytes[end] ?? 0) & 0xc0) === 0x80) end--;
   return encodeMessage({ type: 'err', Error: bytes.toString('utf8', 0, end) });
 }
 
-/** The msgpack entry `Ringfence: nil`, and where it stands in a fence's ping: behind the type byte and the head of the map. */
+/** The msgpack entry `Ringfence: nil`, and its offset in a fence's ping: behind the type byte and the head of the map. */
 const FENCE_MARK = Buffer.from('\xa9Ringfence\xc0', 'latin1');
 const FENCE_MARK_AT = 2;
 
 export interface FencePing {
   /** 0..2^32-1; the answer carries it. */
   readonly seqNo: number;
-  /** The member's name, which drops a ping for another; empty: whoever is there answers. */
+  /** The name of the member, which ignores a ping for another name. If it is empty, any member at the address answers. */
   readonly node: string;
 }
 
 /**
- * A ping that members answer as any other and that fences recognise, so that they do not take its label for a sign of what the app behind
- * its sender speaks: memberlist's `ping` with a first field more, which every release skips as unknown. It names no source, so the answer
- * comes to the socket that sent it. A new buffer. Throws a RangeError for a number that is no u32.
+ * A ping that members answer like any other. Fences recognise it, so that they do not mistake its label for the label mode of the app
+ * behind its sender. It is memberlist's `ping` with an extra first field, which every release skips as unknown. It names no source, so the
+ * answer comes to the socket that sent it. Returns a new buffer. Throws a RangeError for a number that is not a u32.
  */
 export function encodeFencePing({ seqNo, node }: FencePing): Uint8Array {
   const source = { SourceAddr: new Uint8Array(0), SourcePort: 0, SourceNode: '' };
@@ -223,8 +223,8 @@ export function encodeFencePing({ seqNo, node }: FencePing): Uint8Array {
 }
 
 /**
- * Whether the message from `at` to `end` (after its label, not encrypted) is a fence's ping. Total. It looks at the mark alone: whoever
- * forges it is not learned from, and gains nothing.
+ * Whether the message from `at` to `end` (after its label, not encrypted) is a fence's ping. Never throws. It looks at the mark alone: a forged
+ * mark only keeps the fence from learning about the sender, which gains nothing.
  */
 export function isFencePing(bytes: Uint8Array, at = 0, end = bytes.length): boolean {
   if (end - at < FENCE_MARK_AT + FENCE_MARK.length || bytes[at] !== MESSAGE_TYPE.ping) return false;

@@ -8,26 +8,26 @@ export const NOT_GOSSIP_HEAD_BYTES = 4_096;
 
 /** Protocols by their first bytes, read as Latin-1. */
 const PREFIXES: readonly (readonly [prefix: string, name: string])[] = [
-  ['PRI * HTTP/2', 'HTTP/2 without TLS, as of a gRPC client or probe'],
+  ['PRI * HTTP/2', 'HTTP/2 without TLS, probably from a gRPC client or probe'],
   ['HTTP/1.', 'HTTP response'],
   ['SSH-', 'SSH client'],
   ['PROXY ', 'PROXY protocol v1 header of a load balancer'],
   ['\r\n\r\n\0\r\nQUIT\n', 'PROXY protocol v2 header of a load balancer'],
 ];
 
-/** One line of printable ASCII that names the protocol of `bytes`, the start of a connection or a packet; undefined if it is not known. Total. */
+/** One line of printable ASCII that names the protocol of `bytes`, the start of a connection or a packet; undefined if it is not known. Never throws. */
 function nameProtocol(bytes: Uint8Array): string | undefined {
   const head = Buffer.from(bytes.subarray(0, NOT_GOSSIP_HEAD_BYTES));
   const text = head.toString('latin1');
   if (text.startsWith('\x16\x03')) return describeTls(head);
   if (/^\*\d+\r\n\$/.test(text)) return 'Redis command';
-  if (/^[\r\n]+$/.test(text)) return 'empty line, as of a health probe';
+  if (/^[\r\n]+$/.test(text)) return 'empty line, probably from a health probe';
   const probe = /^(ping|health(?:check|z)?|status|stats|ruok|hello|help|version|quit)\s*$/i.exec(text)?.[1];
-  if (probe !== undefined) return `text "${probe}", as of a health probe`;
+  if (probe !== undefined) return `text "${probe}", probably from a health probe`;
   return PREFIXES.find(([prefix]) => text.startsWith(prefix))?.[1] ?? describeHttp(text);
 }
 
-/** The same for any bytes: of an unknown protocol it says how they look. */
+/** The same for any bytes. For an unknown protocol it says whether they are text or binary. */
 export function describeNotGossip(bytes: Uint8Array): string {
   const name = nameProtocol(bytes);
   if (name !== undefined || bytes.length === 0) return name ?? '0 bytes';

@@ -36,7 +36,7 @@ interface Decoding extends PacketContent {
 }
 
 /**
- * Reads every message of `packet` (after its label, not encrypted). Total; byte fields are views of the packet's memory where possible.
+ * Reads every message of `packet` (after its label, not encrypted). Never throws; byte fields are views of the packet's memory where possible.
  * `expandedMaxBytes` bounds what all compress layers together may decompress to; it can only lower PACKET_EXPANDED_MAX_BYTES.
  */
 export function decodePacket(packet: Uint8Array, expandedMaxBytes = PACKET_EXPANDED_MAX_BYTES): PacketContent {
@@ -88,14 +88,14 @@ function decodePart(part: Uint8Array, depth: number, decoding: Decoding): void {
 }
 
 interface Compound {
-  /** Views of the packet's memory. A part may be empty: memberlist before v0.2.4 dies of one. */
+  /** Views of the packet's memory. A part may be empty: memberlist before v0.2.4 crashes on one. */
   readonly parts: readonly Uint8Array[];
   /** Parts that were announced and are missing or cut short. */
   readonly truncated: number;
 }
 
 /**
- * Reads a compound message, `7 n8 len16[n8] part[n8]`, its type byte included. Total. Exactly as lenient as memberlist util.go
+ * Reads a compound message, `7 n8 len16[n8] part[n8]`, its type byte included. Never throws. Exactly as lenient as memberlist util.go
  * `decodeCompoundMessage`, because a parser that differs is a bypass: when a part is cut short, the whole parts before it count, and what
  * follows the last part is ignored.
  */

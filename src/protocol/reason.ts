@@ -1,6 +1,6 @@
 /** Why bytes cannot be read, and the form in which every decoder says so: a value or a reason, never an exception. */
 
-/** What a decoder returns. The reason is a MalformedReason for what stands in front of a message, a CodecReason for all below. */
+/** What a decoder returns. The reason is a MalformedReason for the headers in front of a message, and a CodecReason for the message itself. */
 export type Parsed<T, Reason = CodecReason> = { readonly ok: true; readonly value: T } | CodecFailure<Reason>;
 
 export interface CodecFailure<Reason = CodecReason> {

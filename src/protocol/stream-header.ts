@@ -16,7 +16,7 @@ import type { MalformedReason } from './reason.ts';
 
 /**
  * The most bytes that a header needs: type byte, address length and address, label header, the first byte after it, and a digest. For
- * Alertmanager a frame of up to ALERTMANAGER_FRAME_MAX_BYTES stands in place of dskit's prefix.
+ * Alertmanager a frame of up to ALERTMANAGER_FRAME_MAX_BYTES takes the place of dskit's prefix.
  */
 export const STREAM_HEADER_MAX_BYTES = 1 + 1 + 255 + LABEL_HEADER_BYTES + LABEL_MAX_BYTES + 1 + DSKIT_DIGEST_BYTES;
 
@@ -27,7 +27,7 @@ export interface StreamHeader {
   readonly kind: 'packet' | 'stream';
   /** A copy; empty when there is no label, when the header is malformed, and for TLS. */
   readonly label: Uint8Array;
-  /** Where the label header starts or would stand: after the dskit prefix, or after Alertmanager's STREAM frame. */
+  /** Where the label header starts or would start: after the dskit prefix, or after Alertmanager's STREAM frame. */
   readonly labelAt: number;
   /** Where the message starts: after the label header. Equal to `labelAt` without one. */
   readonly bodyAt: number;
@@ -42,9 +42,9 @@ const NEED_MORE: StreamHeaderState = { done: false };
 const NO_BYTES = new Uint8Array(0);
 
 /**
- * Reads the header at the start of `bytes`, which are all that have arrived; `ended`: no more will come. Total. It waits for the first byte
- * after a label, because a second label header is malformed. An Alertmanager connection of packets is malformed here: who takes those tells
- * them by their first frame (alertmanager.ts).
+ * Reads the header at the start of `bytes`, which are all that have arrived; `ended`: no more will come. Never throws. It waits for the first byte
+ * after a label, because a second label header is malformed. An Alertmanager connection of packets is malformed here: a caller that accepts
+ * those recognises them by their first frame (alertmanager.ts).
  */
 export function decodeStreamHeader(bytes: Uint8Array, ended: boolean, setting: TransportSetting): StreamHeaderState {
   const first = bytes[0];
@@ -85,7 +85,7 @@ function decodeDskitPacket(bytes: Uint8Array, ended: boolean): StreamHeaderState
   return decodeLabel(bytes, bytes.length - DSKIT_DIGEST_BYTES, ended, 'dskit', 'packet', labelAt);
 }
 
-/** Reads the label header that may stand at `labelAt`; the message ends before `end`. */
+/** Reads the label header that may start at `labelAt`; the message ends before `end`. */
 function decodeLabel(
   bytes: Uint8Array,
   end: number,
@@ -106,7 +106,7 @@ function decodeLabel(
   const messageType = bodyAt < end ? bytes[bodyAt] : undefined;
   if (messageType === undefined && !ended) return NEED_MORE;
   if (messageType === MESSAGE_TYPE.hasLabel) return done(transport, kind, labelAt, 'label_double', undefined);
-  // Not `slice`: that of a Buffer is a view, and would follow the caller's memory.
+  // Do not use `slice`: on a Buffer it returns a view, which would change with the caller's memory.
   const label = new Uint8Array(size);
   for (let i = 0; i < size; i++) label[i] = bytes[labelAt + LABEL_HEADER_BYTES + i] as number;
   return { done: true, header: { transport, kind, label, labelAt, bodyAt, malformed: undefined, messageType } };
@@ -139,7 +139,7 @@ export const DSKIT_STREAM = 2;
 /** TLS record type "handshake", the first byte of a ClientHello. */
 const TLS_HANDSHAKE = 22;
 
-/** What can start a native stream: a label header, or what memberlist's `handleConn` takes. */
+/** What can start a native stream: a label header, or what memberlist's `handleConn` accepts. */
 const NATIVE_FIRST_BYTES: ReadonlySet<number> = new Set([
   MESSAGE_TYPE.hasLabel,
   MESSAGE_TYPE.ping,

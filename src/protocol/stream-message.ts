@@ -497,7 +497,7 @@ class CompressReader {
     if (this.#entry < this.#entries || this.#failure !== undefined) return;
     this.#phase = 'done';
     if (this.#verdict !== undefined) this.#failure = failed(this.#verdict, 0);
-    // memberlist up to v0.6.0 reads the first byte of nothing here, and dies.
+    // memberlist up to v0.6.0 reads the first byte of an empty message here, and crashes.
     else if (this.#expanded === 0) this.#failure = failed('empty', 0);
   }
 }

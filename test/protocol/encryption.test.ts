@@ -100,7 +100,7 @@ t.test('lengths are as security.go encryptedLength has them, and nonces are fres
   t.equal(new Set(nonces).size, nonces.length);
 });
 
-t.test('a sealed frame that crashes the members that open it is told by its reason', async (t) => {
+t.test('an encrypted frame that crashes the members that decrypt it is told by its reason', async (t) => {
   matches(t, openSealedPacket(ring, craft(NONE, LABEL, 1), LABEL), { ok: false, reason: 'plaintext_empty' });
   matches(t, openSealedPacket(ring, craft(new Uint8Array(16).fill(16), LABEL), LABEL), {
     ok: false,
@@ -123,7 +123,7 @@ t.test('padding that memberlist slices off is sliced off', async (t) => {
   }
 });
 
-t.test('bytes that are no sealed frame are refused with their reason', async (t) => {
+t.test('bytes that are no encrypted frame are refused with their reason', async (t) => {
   t.strictSame(openSealedPacket(ring, NONE, LABEL), { ok: false, reason: 'truncated', at: 29 });
   t.strictSame(openSealedPacket(ring, new Uint8Array(44), LABEL), { ok: false, reason: 'truncated', at: 45 });
   t.strictSame(openSealedPacket(ring, new Uint8Array(28).fill(1), LABEL), { ok: false, reason: 'truncated', at: 29 });
@@ -182,7 +182,7 @@ t.test('a keyring takes keys of three lengths, a bounded number, and shows none'
   t.ok(Error.stackTraceLimit > 0, 'and exceptions elsewhere keep their stack');
 });
 
-t.test('any plaintext comes back, and no flipped byte opens', async (t) => {
+t.test('any plaintext comes back, and no flipped byte decrypts', async (t) => {
   t.doesNotThrow(() =>
     fc.assert(
       fc.property(
@@ -199,7 +199,7 @@ t.test('any plaintext comes back, and no flipped byte opens', async (t) => {
           if (!opened.every((one) => one.ok && Buffer.from(plain).equals(one.value.plain) && one.value.key === key)) {
             return false;
           }
-          // memberlist's version byte is not part of what is authenticated: 0 flipped to 1 opens, padding and all.
+          // memberlist's version byte is not part of what is authenticated: 0 flipped to 1 decrypts, padding and all.
           const tampered = [
             { bytes: sealed, versionAt: 0 },
             { bytes: frame, versionAt: SEALED_STREAM_HEADER_BYTES },
@@ -239,7 +239,7 @@ t.test('opening is total on garbage', async (t) => {
   );
 });
 
-t.test('without a key, sealed packets are told from pings', async (t) => {
+t.test('without a key, encrypted packets are told from pings', async (t) => {
   const source = { SourceAddr: Uint8Array.of(10, 1, 0, 7), SourcePort: 7946, SourceNode: 'asks' };
   const ping = encodeMessage({ type: 'ping', SeqNo: 7, Node: 'a-member-of-some-length', ...source });
   const indirect = encodeMessage({
@@ -270,7 +270,7 @@ t.test('without a key, sealed packets are told from pings', async (t) => {
 const RING_KEYS = createKeyring([new Uint8Array(32).fill(7)]);
 const PROD = Buffer.from('prod');
 
-/** The three ways in which members write a message, sealed. */
+/** The three ways in which members write a message, encrypted. */
 function sealed(plain: Uint8Array, version: 0 | 1 = 1): Uint8Array[] {
   const forms = [
     plain,
@@ -282,7 +282,7 @@ function sealed(plain: Uint8Array, version: 0 | 1 = 1): Uint8Array[] {
 
 const verdicts = (plain: Uint8Array, version?: 0 | 1) => new Set(sealed(plain, version).map(readSealedAnswer));
 
-t.test('a refusal is told by its length, sealed by a key that nobody here has', async (t) => {
+t.test('a refusal is told by its length, encrypted by a key that nobody here has', async (t) => {
   for (const first of ['N', 'n']) {
     const plain = encodeErrorFrame(`${first}o installed keys could decrypt the message`);
     t.strictSame(verdicts(plain), new Set(['refused']));
@@ -294,7 +294,7 @@ t.test('a refusal is told by its length, sealed by a key that nobody here has', 
   }
 });
 
-t.test('a push/pull says that the request was opened, and what could be another error says nothing', async (t) => {
+t.test('a push/pull says that the request was decrypted, and what could be another error says nothing', async (t) => {
   const row = (Name: string) => ({
     ...{ Name, Addr: Uint8Array.of(10, 0, 0, 1), Port: 7946, Meta: new Uint8Array(0), Incarnation: 1, State: 0 },
     Vsn: Uint8Array.of(1, 5, 2, 2, 5, 4),

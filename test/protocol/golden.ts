@@ -30,7 +30,7 @@ export interface Vector {
   readonly layers?: readonly string[];
   readonly messages?: readonly Expected[];
   readonly advertised?: string;
-  /** How it is encrypted; `labelHex` is the label in the associated data, `key` the position of the key that opens it. */
+  /** How it is encrypted; `labelHex` is the label in the associated data, `key` the position of the key that decrypts it. */
   readonly seal?: {
     readonly keysHex: readonly string[];
     readonly labelHex: string;
@@ -73,7 +73,7 @@ export function isPacket({ kind }: Vector): boolean {
   return kind === 'packet' || kind === 'dskit-packet';
 }
 
-/** The keys of a sealed vector, but for those at the positions in `without`. */
+/** The keys of an encrypted vector, but for those at the positions in `without`. */
 export function keyringOf({ seal }: Vector, without: readonly number[] = []): Keyring {
   return createKeyring((seal?.keysHex ?? []).filter((_, i) => !without.includes(i)).map(unhex));
 }

@@ -48,7 +48,7 @@ function checkMessages(t: Test, vector: Vector, body: Uint8Array): void {
   if (pairs !== undefined) t.strictSame(readPairs(vector), pairs, `${name}: key-value pairs`);
 }
 
-/** It opens with the key and the label that memberlist opens it with, and with no other. */
+/** It decrypts with the key and the label that memberlist decrypts it with, and with no other. */
 function checkSeal(t: Test, vector: Vector, body: Uint8Array): Uint8Array {
   const { name, seal } = vector;
   const { plain, ...opened } = value(openSeal(vector, body));
@@ -162,7 +162,7 @@ t.test("a rewritten dskit packet is the one that dskit's own transport writes", 
   t.end();
 });
 
-// The golden vectors hold what they are for: every kind of frame, of every source, sealed and not.
+// The golden vectors hold what they are for: every kind of frame, of every source, encrypted and not.
 
 const RELEASES = ['v0.6.0', 'v0.5.0', 'v0.3.1', 'v0.2.2'].map((version) => `hashicorp/memberlist@${version}`);
 const WITHOUT_LABELS = 'hashicorp/memberlist@v0.2.2';

@@ -12,7 +12,7 @@ const COMPRESS_SCHEMA = { fields: { Algo: 'u8', Buf: 'bytes' } } as const satisf
 export const COMPRESS_ALGORITHM = { lzw: 0, snappy: 1 } as const;
 
 /**
- * The content of a compress message, at most `maxBytes`; a new buffer. Total. Content of no bytes is refused as `empty`: on a stream it
+ * The content of a compress message, at most `maxBytes`; a new buffer. Never throws. Content of no bytes is refused as `empty`: on a stream it
  * crashes memberlist up to v0.6.0.
  */
 export function decompressMessage(message: Uint8Array, maxBytes: number): Parsed<Uint8Array> {

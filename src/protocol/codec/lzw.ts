@@ -132,7 +132,7 @@ function writeText({ out, written, suffix, prefix, lengths }: State, code: numbe
 const shared = new State();
 shared.out = new Uint8Array(PIECE_BYTES);
 
-/** Decompresses `bytes` to at most `maxBytes`, a new buffer. Total. `truncated` when the end code is missing, as Go ("unexpected EOF"). */
+/** Decompresses `bytes` to at most `maxBytes`, a new buffer. Never throws. `truncated` when the end code is missing, as Go ("unexpected EOF"). */
 export function decodeLzw(bytes: Uint8Array, maxBytes: number): Parsed<Uint8Array> {
   shared.reset();
   const kept = shared.out;

@@ -23,15 +23,15 @@ export const SCAN = {
   lowest: -6,
 } as const;
 
-/** Is called with a field's position in the plan and where its value stands. A result below zero ends the scan, which returns it. */
+/** Is called with a field's position in the plan and the offsets of its value. A result below zero ends the scan, which returns it. */
 export type FieldVisitor<C> = (field: number, bytes: Uint8Array, at: number, end: number, context: C) => number;
 
-/** A length up to this is no `claim`: two bytes can announce it, and reserving so much harms nobody. */
+/** A length up to this is not a `claim`: two bytes can announce it, and reserving that much harms nobody. */
 const CLAIM_FREE = 0xffff;
 
 const head: Head = { value: 0, next: 0, reason: 'truncated', at: 0 };
 
-/** The offset after the value at `at`, of any kind, or why there is none up to `end`. Total. */
+/** The offset after the value at `at`, of any kind, or why there is none up to `end`. Never throws. */
 export function skipValue(bytes: Uint8Array, at: number, end: number, depth = 0): number {
   if (at >= end) return SCAN.truncated;
   const byte = bytes[at] as number;
@@ -134,7 +134,7 @@ function opensMap(byte = 0): boolean {
 
 /**
  * Calls `visit` with the fields of the struct at `at`: a map by name, a list by position, or nil. Returns the offset after the struct, or why
- * there is none. Total. Fields are passed to `visit` even if the struct turns out to be unreadable further on.
+ * there is none. Never throws. Fields are passed to `visit` even if the struct turns out to be unreadable further on.
  */
 export function scanStruct<C>(
   bytes: Uint8Array,
@@ -155,7 +155,7 @@ export function scanStruct<C>(
     else {
       const keyAt = next;
       const byte = next < end ? (bytes[next] as number) : 0;
-      // Members write a short text, for which this is a faster way to do the same.
+      // Members write keys as short texts. This is a faster path for those, with the same result.
       if (byte >= 0xa0 && byte < 0xc0 && next + 1 + (byte & 0x1f) <= end) {
         next += 1 + (byte & 0x1f);
         field = fieldByName(plan, bytes, keyAt + 1, next);
@@ -203,7 +203,7 @@ function skipLong({ kind, isAddedLater }: ScanField, bytes: Uint8Array, at: numb
   return isAddedLater || isOfKind ? skipValue(bytes, at, end) : SCAN.invalid;
 }
 
-/** The position of the field whose key stands from `at` to `end`; -1 when there is none, or `disguised`. */
+/** The position of the field whose key runs from `at` to `end`; -1 when there is none, or `disguised`. */
 export function fieldByKey(plan: ScanPlan, bytes: Uint8Array, at: number, end: number): number {
   const byte = bytes[at] as number;
   if (byte >= 0xa0 && byte < 0xc0) return fieldByName(plan, bytes, at + 1, end);
@@ -291,7 +291,7 @@ function sizesOf(kind: FieldKind): number[] {
   return Array.from({ length: 256 }, (_, byte) => sizeOf(kind, byte));
 }
 
-/** The size of a value by its first byte; 0 when it does not follow from that, or when not every go-msgpack takes such a value for the kind. */
+/** The size of a value by its first byte; 0 when it does not follow from that, or when not every go-msgpack accepts such a value for the kind. */
 function sizeOf(kind: FieldKind, byte: number): number {
   if (byte === 0xc0) return 1;
   if (kind === 'text' || kind === 'bytes') return byte >= 0xa0 && byte < 0xc0 ? 1 + (byte & 0x1f) : 0;
@@ -300,7 +300,7 @@ function sizeOf(kind: FieldKind, byte: number): number {
   return byte >= 0xcc && byte <= 0xd3 ? 1 + (1 << (byte & 3)) : 0;
 }
 
-/** The position of the field whose name stands from `start` to `end`; -1 when there is none. Total. */
+/** The position of the field whose name runs from `start` to `end`; -1 when there is none. Never throws. */
 export function fieldByName(plan: ScanPlan, bytes: Uint8Array, start: number, end: number): number {
   const length = end - start;
   if (length < 1 || length > NAME_MAX_BYTES) return -1;

@@ -1,10 +1,10 @@
 /**
- * The part of MessagePack that memberlist uses: structs, which hashicorp/go-msgpack writes as maps from Go field names to values, in the old
- * spec (text and byte strings are both "raw"). The reader takes what go-msgpack takes: raw, str and bin alike, keys in any order, unknown and
- * absent keys, nil for a zero value, and a struct as an array of its fields by position.
+ * The part of MessagePack that memberlist uses: structs, which hashicorp/go-msgpack writes as maps from Go field names to values, in the
+ * old spec (text and byte strings are both "raw"). The reader accepts what go-msgpack accepts: raw, str and bin alike, keys in any order,
+ * unknown and absent keys, nil for a zero value, and a struct as an array of its fields by position.
  *
- * No memory is reserved for a length before its bytes are there, and depth and entries are limited. Results of the inner functions stand in
- * module variables: an object for each value would cost more than reading it.
+ * No memory is reserved for a length before its bytes are there, and depth and entries are limited. Results of the inner functions are kept
+ * in module variables: an object for each value would cost more than reading it.
  */
 
 import { MSGPACK_DEPTH_MAX, MSGPACK_ENTRIES_MAX } from '../limits.ts';
@@ -140,7 +140,7 @@ function refuse(reason: CodecReason, at: number): undefined {
   return undefined;
 }
 
-/** Bytes or text written as an array of small integers, which go-msgpack takes too. */
+/** Bytes or text written as an array of small integers, which go-msgpack accepts too. */
 function readByteArray(bytes: Uint8Array, next: number, count: number): Uint8Array | undefined {
   if (count > MSGPACK_ENTRIES_MAX) return refuse('entries_limit', next);
   const out = new Uint8Array(count);
@@ -205,7 +205,7 @@ function readStruct(bytes: Uint8Array, at: number, plan: Plan, into: Record<stri
 }
 
 /**
- * Reads the struct at `at`. Total. `bytes` fields are views of the input's memory. As in go-msgpack, one field of the wrong kind, or one number
+ * Reads the struct at `at`. Never throws. `bytes` fields are views of the input's memory. As in go-msgpack, one field of the wrong kind, or one number
  * outside its Go type, fails the whole struct, and of a repeated key the last value counts.
  */
 export function decodeStruct<S extends Schema>(bytes: Uint8Array, at: number, schema: S): Parsed<ParsedStruct<S>> {
@@ -233,7 +233,7 @@ export interface Head {
 /** Bytes of the number after each format byte 0xc4..0xdf, 0 where the head is the format byte alone. */
 const WIDTHS = [1, 2, 4, 1, 2, 4, 4, 8, 1, 2, 4, 8, 1, 2, 4, 8, 0, 0, 0, 0, 0, 1, 2, 4, 2, 4, 2, 4] as const;
 
-/** Reads the head at `at` into `head`. Total. */
+/** Reads the head at `at` into `head`. Never throws. */
 export function readHead(bytes: Uint8Array, at: number, head: Head): Family {
   const byte = bytes[at];
   if (byte === undefined) return failHead(head, 'truncated', at + 1);

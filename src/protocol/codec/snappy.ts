@@ -9,7 +9,7 @@ import { failed, type Parsed } from '../reason.ts';
 
 const TAG = { literal: 0, copy1: 1, copy2: 2 } as const;
 
-/** Decompresses a block to at most `maxBytes`, a new buffer. Total. The announced length is checked before anything is allocated. */
+/** Decompresses a block to at most `maxBytes`, a new buffer. Never throws. The announced length is checked before anything is allocated. */
 export function decodeSnappy(block: Uint8Array, maxBytes: number): Parsed<Uint8Array> {
   const length = readLength(block);
   if (!length.ok) return length;

@@ -42,7 +42,7 @@ export function encodeText(text: string): Uint8Array {
   return Buffer.concat(parts);
 }
 
-/** Bytes of a label that are shown. So many tell clusters apart, and an escaped byte takes four characters. */
+/** How many bytes of a label are shown. That is enough to tell clusters apart, and an escaped byte takes four characters. */
 const SHOWN_LABEL_BYTES = 64;
 
 /** Bytes of a member's name or another text that are shown. A Kubernetes name has up to 253 characters, most have far fewer. */
