@@ -26,8 +26,8 @@ export const SYSTEM_CLOCK: Clock = {
 };
 
 /**
- * Calls `act` whenever the clock reaches a multiple of `intervalMs`, until the returned function is called. So a hundred fences wake the process once, and
- * not a hundred times: waking costs more than most of what they do. Calls that were missed are not made up for.
+ * Calls `act` whenever the clock reaches a multiple of `intervalMs`, until the returned function is called. So a hundred fences wake the
+ * process once, and not a hundred times: waking costs more than most of what they do. Calls that were missed are skipped.
  */
 export function every(clock: Clock, intervalMs: number, act: () => void): () => void {
   let dueMs = 0;

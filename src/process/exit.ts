@@ -1,4 +1,4 @@
-/** How a command ends: its exit code (sysexits.h), and its failure in clear lines. */
+/** How a command ends: its exit code (sysexits.h), and the lines that explain a failure. */
 
 export const EXIT = { ok: 0, failure: 1, usage: 64, config: 78 } as const;
 

@@ -7,7 +7,7 @@ import { setFlagsFromString } from 'node:v8';
  */
 const HEAP_GROWTH_PERCENT = 25;
 
-/** Holds for all threads. Call it late in the start: node's cache of its own compiled code is valid only for unchanged flags. */
+/** Applies to all threads. Call it late in the start: node's cache of its own compiled code is valid only for unchanged flags. */
 export function limitHeapGrowth(): void {
   setFlagsFromString(`--heap-growing-percent=${HEAP_GROWTH_PERCENT}`);
 }

@@ -1,11 +1,11 @@
 /** Waits for SIGTERM and SIGINT. SIGHUP does not end the process. */
 
 export interface Signals {
-  /** The next signal that was not given yet. */
+  /** Resolves with the next signal that was not returned yet. */
   next(): Promise<string>;
 }
 
-/** Signals that are kept while nobody waits: the first ends the process in peace, the second at once. */
+/** How many signals are kept while nobody waits. The first ends the process gracefully, the second at once. */
 const KEPT_MAX = 2;
 
 /**
@@ -22,7 +22,8 @@ export function takeSignals(): Signals {
     } else if (kept.length < KEPT_MAX) kept.push(signal);
   };
   process.on('SIGTERM', take).on('SIGINT', take);
-  // It asks for a reload (fence/reload.ts). Before that listens, the signal must not end the process; a changed file is seen later.
+  // SIGHUP asks for a reload (fence/reload.ts). It must not end the process before that handler is installed. A changed
+  // file is noticed later anyway.
   process.on('SIGHUP', () => {});
   return {
     next() {
