@@ -1,6 +1,6 @@
-# Which pods are members of which ring, and what the fences in front of them do: every setting of `gateway` in docs/configuration.md, for example
+# Selects the member pods, names their rings, and configures their fences. It takes every setting of `gateway` in docs/configuration.md, for example
 #   gateway:
-#     stage: auto                                     # climb by itself; without a stage: observe, and what `ringfence stage` says
+#     stage: auto                                     # advance by itself; without a stage: observe, until `ringfence stage` changes it
 #     selector: app.kubernetes.io/part-of=memberlist
 #     cluster: "{app.kubernetes.io/instance}.{namespace}"
 #     namespaces: []                                  # all
@@ -12,11 +12,11 @@ gateway: { enabled: true }
 # Adds a fence as a sidecar to new pods that opt in: docs/webhook.md.
 webhook:
   enabled: false
-  # Holds the apps of new members back until the gateway has given their pods a fence: docs/kubernetes.md. It needs no `enabled`.
+  # Holds the apps of new members back until the gateway has given their pods a fence: docs/kubernetes.md. It works without `enabled`.
   awaitGateway: false
-  # While no replica answers. Fail: pods that opted in wait. Ignore: they start without a fence, and their ring may not take them in.
+  # What happens while no replica answers. Fail: pods that opted in wait. Ignore: they start without a fence, and their ring may reject them.
   failurePolicy: Fail
-  # For a pod that cannot have a fence. skip: it starts without one, with the reason in an annotation. deny: it is not created.
+  # What happens to a pod that cannot have a fence. skip: it starts without one, with the reason in an annotation. deny: it is not created.
   unfit: skip
   # An ordinary container in place of a native sidecar, for nodes before Kubernetes 1.29.
   plainContainer: false
@@ -44,7 +44,7 @@ image:
 imagePullSecrets: []
 
 # The Secret whose token lets gateways change the stages of each other's fences. Without a name the chart makes one, and a new one whenever it cannot read the old
-# one: name your own where something else than Helm applies the chart.
+# one: name your own if a tool other than Helm applies the chart.
 writeToken: { secret: "", key: token }
 
 # No limit on CPU: a throttled gateway delays the gossip of its whole node.
@@ -52,7 +52,7 @@ resources:
   requests: { cpu: 50m, memory: 256Mi }
   limits: { memory: 1Gi }
 
-# Wherever members may run, a gateway must.
+# A gateway must run on every node where members may run.
 nodeSelector: { kubernetes.io/os: linux }
 tolerations: [{ operator: Exists }]
 priorityClassName: system-node-critical
@@ -72,5 +72,5 @@ alerts:
   # The URL of your copy of docs/, for each alert's runbook_url. Without it, runbook_url is a path in the repository.
   docsUrl: ""
 
-# Who may reach the gateways' own pods, at the port of metrics and status: peers as a NetworkPolicy has them. None: everyone.
+# Who may reach the gateways' port for metrics and status. `from` takes NetworkPolicy peers; an empty list allows everyone.
 networkPolicy: { enabled: false, from: [] }

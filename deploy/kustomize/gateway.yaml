@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/instance: ringfence
     app.kubernetes.io/version: "0.1.0"
 ---
-# Who is at an address: the pods of every node, because rings span nodes. Services tell which ClusterIPs lead to a ring.
+# The gateway maps addresses to pods on every node, because rings span nodes. Services show which ClusterIPs lead to a ring.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -121,13 +121,13 @@ spec:
               cpu: 50m
               memory: 256Mi
           securityContext:
-            # The user whom the kernel rules in the pods let through.
+            # The kernel rules in the pods let this user's traffic through.
             runAsUser: 7946
             runAsGroup: 7946
             readOnlyRootFilesystem: true
-            # The user gets its rights by file capabilities of the image.
+            # The non-root user gets its capabilities from file capabilities in the image.
             allowPrivilegeEscalation: true
-            # SYS_ADMIN enters the network namespaces of pods, NET_RAW opens the fences' sockets there, NET_ADMIN lays the kernel rules, and DAC_READ_SEARCH reads the
+            # SYS_ADMIN enters the network namespaces of pods, NET_RAW opens the fences' sockets there, NET_ADMIN installs the kernel rules, and DAC_READ_SEARCH reads the
             # results of network plugins.
             capabilities: { drop: [ ALL ], add: [ SYS_ADMIN, NET_RAW, NET_ADMIN, DAC_READ_SEARCH ] }
             # Where SELinux is on, no other type may enter the namespaces of pods.

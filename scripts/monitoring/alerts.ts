@@ -47,7 +47,7 @@ const silent = [
   'up{container="ringfence"} == 0',
 ].join('\nor ');
 
-/** Replicas of the webhook: they have a version too, and carry no gossip. */
+/** Finds the webhook's replicas. They export a version like fences do, but carry no gossip. */
 const webhooks = `last_over_time(ringfence_webhook_failures_total[${REMEMBERED}])\nor up{container="webhook"}`;
 
 // Commands never hold the ring's name: a pod's annotation can choose it, and people paste commands.
@@ -59,7 +59,7 @@ export const ALERTS: readonly Alert[] = [
     for: '1m',
     summary: `Members of another cluster are alive in ring ${THE_RING}.`,
     description:
-      'Data may reach the wrong cluster. Run `ringfence status` to see who they are and who brought them, then part the rings with admission rules and quarantine.',
+      'Data may reach the wrong cluster. Run `ringfence status` to see who they are and who brought them, then split the rings with admission rules and quarantine.',
   },
   {
     name: 'RingfenceMergeSuspected',
@@ -68,14 +68,14 @@ export const ALERTS: readonly Alert[] = [
     for: '5m',
     summary: `Ring ${THE_RING} has members or instances that do not look like its own.`,
     description:
-      'Run `ringfence status` to see who they are. If they are yours, add them to `admit`; if not, part the rings.',
+      'Run `ringfence status` to see who they are. If they are yours, add them to `admit`; if not, split the rings.',
   },
   {
     name: 'RingfenceForeignerKnocking',
     severity: 'warning',
     expr: `sum by (${RING}) (increase(ringfence_knocks_total[5m])) > 0`,
     for: '15m',
-    summary: `A foreigner keeps knocking at ring ${THE_RING}.`,
+    summary: `A foreign sender keeps sending gossip to ring ${THE_RING}.`,
     description:
       'Fences reject these frames, except at observe. Run `ringfence status` to see the sender. If it is yours, admit it or give it a fence; if not, make its cluster forget the address.',
   },
@@ -86,14 +86,14 @@ export const ALERTS: readonly Alert[] = [
     for: '1h',
     summary: `Ring ${THE_RING} is not protected yet.`,
     description:
-      'Fences below enforce let unlabelled frames in, and at observe all frames. Run `ringfence status --fleet` to see who stands against the next stage.',
+      'Fences below enforce let unlabelled frames in, and at observe all frames. Run `ringfence status --fleet` to see which members block the next stage.',
   },
   {
     name: 'RingfenceSafeToAdvance',
     severity: 'info',
     expr: `${aggregate('sum', `${RING}, to`, safeSteps.join('\nor '))}\nunless on (${RING})\n${unheard(EVERYWHERE)}`,
     for: '10m',
-    summary: `Ring ${THE_RING} can safely go on to {{ $labels.to }}.`,
+    summary: `Ring ${THE_RING} can safely advance to {{ $labels.to }}.`,
     description:
       'Every fence that has this step to take calls it safe. Run `ringfence stage {{ $labels.to }}` at each of them (at a gateway with `--ring`), or set `stage: auto`.',
   },
@@ -139,14 +139,15 @@ export const ALERTS: readonly Alert[] = [
     expr: 'ringfence_gateway_pods{state="waiting"} > 0',
     for: '5m',
     summary: `Gateway ${THE_TARGET} has pods that wait for their fence.`,
-    description: 'That should take a second. Run `ringfence status` there to see each pod and the cause.',
+    description:
+      'A pod normally gets its fence within a second. Run `ringfence status` there to see each pod and the cause.',
   },
   {
     name: 'RingfenceKeysOpenNothing',
     severity: 'warning',
     expr: `${perRing('ringfence_gossip_keys_mismatch')} > 0`,
     for: '5m',
-    summary: `Fences of ring ${THE_RING} have keys that open none of its gossip.`,
+    summary: `Fences of ring ${THE_RING} have keys that decrypt none of its gossip.`,
     description:
       "Gossip passes unread, so the shield, quarantine and merge alarms miss it. Put the app's keys in `encryption.keyFiles`.",
   },
@@ -176,7 +177,7 @@ export const ALERTS: readonly Alert[] = [
     severity: 'warning',
     expr: `max by (${RING}) (ringfence_fences and on (${TARGET}) ringfence_config_last_reload_successful == 0)`,
     for: '5m',
-    summary: `Fences of ring ${THE_RING} did not take their configuration file.`,
+    summary: `Fences of ring ${THE_RING} could not reload their configuration file.`,
     description:
       'They run with their earlier settings. Run `ringfence status` to see why, and correct the file before they restart.',
   },
@@ -185,7 +186,7 @@ export const ALERTS: readonly Alert[] = [
     severity: 'warning',
     expr: `max by (${RING}) (ringfence_fences and on (${TARGET}, fence) ringfence_tls_problem == 1)`,
     for: '5m',
-    summary: `A fence of ring ${THE_RING} has a certificate that is unusable or ends within a day.`,
+    summary: `A fence of ring ${THE_RING} has a certificate that is unusable or expires within a day.`,
     description:
       'Without a valid certificate its member is cut off. Run `ringfence status` to see the cause, and renew the files.',
   },

@@ -52,9 +52,9 @@ function ofProcesses(expression: string): Record<string, string> {
 
 const NOW: readonly Panel[] = [
   question({
-    title: 'Is my ring my own?',
+    title: 'Is my ring isolated?',
     description:
-      'The worst that any fence of the ring says. "No merge seen": no member is known as foreign or has a warning, but not all are known to belong, so a merge is not ruled out. "Cannot tell": no fence reads members from the gossip, or one has the wrong keys. `ringfence status` has the names.',
+      'The worst verdict of any fence of the ring. "No merge seen": no member is known as foreign or has a warning, but not all are known to belong, so a merge is not ruled out. "Cannot tell": no fence reads members from the gossip, or one has the wrong keys. `ringfence status` has the names.',
     legend: THE_RING,
     answers: [
       { text: 'No: merged', color: 'red', when: merged(perRing) },
@@ -74,24 +74,24 @@ const NOW: readonly Panel[] = [
     ],
   }),
   counts({
-    title: 'Knocks in the last hour',
+    title: 'Denied frames in the last hour',
     description: 'Inbound frames that were rejected for their label or sender. At observe they are counted, and pass.',
     noValue: 'No data yet',
     queries: { [THE_RING]: `sort_desc(round(sum by (${RING}) (increase(${chosen('ringfence_knocks_total')}[1h]))))` },
   }),
   counts({
-    title: 'Who knocks?',
+    title: 'Who sends foreign frames?',
     description:
-      'The most frequent foreign labels of the memory window (10 minutes by default), with their frames since they appeared. `ringfence status` also has the senders without a label.',
+      'The most frequent foreign labels of the memory window (10 minutes by default), with their frames since they appeared. `ringfence status` also names senders without a label.',
     noValue: 'No foreign label',
     queries: {
       [`{{label}} → ${THE_RING}`]: `topk(8, sum by (${RING}, label) (${chosen('ringfence_foreign_frames_total')}))`,
     },
   }),
   question({
-    title: 'Is it safe to go on?',
+    title: 'Is it safe to advance?',
     description:
-      'Yes only if every fence at the lowest stage of the ring says so. `ringfence status --fleet` names who stands against the step.',
+      'Yes only if every fence at the lowest stage of the ring says so. `ringfence status --fleet` names the members that block the step.',
     legend: THE_RING,
     answers: [
       { text: 'A fence is down', color: 'orange', when: unheard(SCOPE) },
@@ -121,7 +121,8 @@ const REJECTIONS: readonly Panel[] = [
   }),
   graph('steps', {
     title: 'Merge alarms and warnings',
-    description: 'An alarm is certain, a warning is a doubt. docs/merged-rings.md says how to part the rings.',
+    description:
+      'An alarm is proof of a foreign member, and a warning is a suspicion. docs/merged-rings.md says how to split the rings.',
     queries: {
       [`${THE_RING}: alarms`]: gauge('ringfence_merge_alarms'),
       [`${THE_RING}: warnings`]: gauge('ringfence_merge_warnings'),
@@ -224,7 +225,7 @@ function variable(name: string, label: string, ...matchers: readonly string[]): 
 export const DASHBOARD: Dashboard = {
   uid: 'ringfence',
   title: 'Ringfence',
-  description: 'Is my ring my own, who knocks, and is it safe to go on?',
+  description: 'Is my ring isolated, whose frames are denied, and is it safe to advance to the next stage?',
   tags: ['ringfence', 'memberlist'],
   schemaVersion: 39,
   time: { from: 'now-1h', to: 'now' },

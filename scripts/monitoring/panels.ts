@@ -65,7 +65,7 @@ function tiles(content: Content, defaults: FieldConfig): Panel {
 }
 
 export const GREY = '#6e7079';
-/** The colour of a panel without data, which must not look like good news. */
+/** The colour of a panel without data, which must not look healthy. */
 const NO_DATA = { value: null, color: GREY } as const;
 
 /** Counts that should be zero. */
@@ -81,7 +81,7 @@ export function counts(content: Content & { readonly noValue: string }): Panel {
 interface Answer {
   readonly text: string;
   readonly color: string;
-  /** Returns the rings that this answer fits. */
+  /** A query that returns the rings to which this answer applies. */
   readonly when: string;
 }
 

@@ -1,10 +1,10 @@
 /** PromQL that the alerts and the dashboard share. Each query fits sidecars, whose series name a fence, and gateways, whose series name a ring. */
 import { STAGES, type Stage } from '../../src/policy/stage.ts';
 
-/** What tells rings apart. `namespace` does not: it is that of the scraped pod, and the fences of a ring can be in several. */
+/** The labels that identify a ring. `namespace` is not among them: it is that of the scraped pod, and the fences of a ring can be in several. */
 export const RING = 'cluster, ring';
 
-/** What tells scraped processes apart. `instance` is not enough, because addresses are reused. Any of these labels may be absent. */
+/** The labels that identify a scraped process. `instance` is not enough, because addresses are reused. Any of these labels may be absent. */
 export const TARGET = 'cluster, namespace, pod, job, instance';
 
 export const NEXT_STAGES: readonly Stage[] = STAGES.slice(1);
@@ -22,7 +22,7 @@ export function select(metric: string, ...matchers: readonly string[]): string {
   return list === '' ? metric : `${metric}{${list}}`;
 }
 
-/** Makes an expression of a selector, such as its rate. */
+/** Wraps a selector in an expression, such as its rate. */
 type Reading = (selector: string) => string;
 
 /** The series of `metric`, each with the label `ring`. */
@@ -51,7 +51,10 @@ export function aggregate(operator: 'sum' | 'max', labels: string, expression: s
   return `${operator} by (${labels}) ${block(expression)}`;
 }
 
-/** The increase of a counter that begins with its first count, which `increase` misses. A series is new only if its ring was scraped before. */
+/**
+ * The increase of a counter whose series first appears with a count above zero, which `increase` misses. A series counts as new only if its ring was
+ * scraped before.
+ */
 export function increaseFromFirst(selector: string, window: string): string {
   return [
     `(${selector} unless ${selector} offset ${window})`,
@@ -60,7 +63,7 @@ export function increaseFromFirst(selector: string, window: string): string {
   ].join('\n');
 }
 
-/** How the values of fences make that of their ring, and by which further label. Fences see the same members, so those are not summed. */
+/** How the fences' values are aggregated for a ring, and by which further label. Fences see the same members, so member counts are not summed. */
 export const RING_GAUGES = {
   ringfence_stage: { operator: 'sum', by: `${RING}, stage` },
   ringfence_ready_to_advance: { operator: 'sum', by: `${RING}, to` },
@@ -73,7 +76,7 @@ export const RING_GAUGES = {
 
 export type RingGauge = keyof typeof RING_GAUGES;
 
-/** Leaves out fences without an app: they only know the ring's past. */
+/** Leaves out fences whose app is down, because their view of the ring is stale. */
 const withApp: Reading = (selector) => `(${selector} unless on (${TARGET}, fence, ring) ringfence_app_up == 0)`;
 
 export function ringGauge(scope: Scope, metric: RingGauge, matcher = '', by: string = RING_GAUGES[metric].by): string {

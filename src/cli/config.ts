@@ -9,7 +9,7 @@ import { openGossipKeys } from '../config/secrets/keys.ts';
 import { summarizeConfig } from '../config/summary.ts';
 import { CliError, EXIT } from '../process/exit.ts';
 
-/** Prints warnings and what would run. Rejects with a CliError when the file is no configuration. */
+/** Prints warnings and a summary of what would run. Rejects with a CliError if the file is invalid. */
 export async function checkConfig(file: string): Promise<number> {
   const config = readConfigFile(file);
   for (const { level, text } of config.notes) process.stderr.write(`${text}${level === 'warn' ? ' (warning)' : ''}\n`);
@@ -20,7 +20,7 @@ export async function checkConfig(file: string): Promise<number> {
   return EXIT.ok;
 }
 
-/** Keys and certificates that `run` could not use. They are no error, as a file is often checked on another machine than it runs on. */
+/** Finds keys and certificates that `run` could not use. These are only warnings, because a file is often checked on one machine and run on another. */
 async function findUnusableFiles(fence: FenceConfig): Promise<string[]> {
   const ignore = () => {};
   const opened = await Promise.allSettled([
@@ -34,18 +34,18 @@ async function findUnusableFiles(fence: FenceConfig): Promise<string[]> {
   );
 }
 
-/** Throws a CliError where `file` is a gateway's, for a command that carries fences. */
+/** For commands that need `fences`. Throws a CliError if `file` configures a gateway. */
 export function expectFences(file: string, { gateway }: Config): void {
   if (gateway === undefined) return;
   throw new CliError(EXIT.config, [`${file}: configures a gateway: run it with ringfence gateway -c ${file}`]);
 }
 
-/** Loads `file` with this process's environment. Throws a CliError with one line a problem. */
+/** Loads `file` with this process's environment. Throws a CliError with one line for each problem. */
 export function readConfigFile(file: string): Config {
   return orExit(() => loadConfig(file, process.env));
 }
 
-/** The same of a gateway's file. Throws a CliError where it has fences. */
+/** Loads a gateway's file. Throws a CliError if it configures fences. */
 export function readGatewayFile(file: string): GatewayFile {
   return expectGateway(file, readConfigFile(file));
 }
@@ -58,7 +58,7 @@ export function expectGateway(file: string, { gateway }: Config): GatewayFile {
   ]);
 }
 
-/** As readConfigFile does, with the text that it came from. */
+/** Like readConfigFile, and also returns the text of the file. */
 export function readConfigWithText(file: string): { readonly config: Config; readonly text: string } {
   return orExit(() => {
     const text = readConfigText(file);

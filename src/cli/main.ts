@@ -1,4 +1,4 @@
-/** The command line: one file a sub-command, loaded when it is called. */
+/** The command line. Each sub-command has its own file, which is loaded when it is called. */
 import { Command, CommanderError } from 'commander';
 import { DEFAULT_ADMIN } from '../admin/http.ts';
 import type { DemoFlags } from '../demo/demo.ts';
@@ -65,13 +65,13 @@ function createProgram(finish: Finish): Command {
     });
   program
     .command('demo')
-    .description('two small clusters on loopback, a recycled address, and what a fence makes of it')
-    .option('--no-fence', 'the same clusters without fences: they merge')
-    .option('--merge', 'the fences go back to observe, and the page shows the rings merge')
+    .description('run two small clusters on loopback, and show what a fence does about a recycled IP')
+    .option('--no-fence', 'run the same clusters without fences, so that they merge')
+    .option('--merge', 'force the fences back to observe, and show the merge on the page')
     .option('--no-open', 'do not open the page in a browser (or BROWSER=none)')
     .option('--port <port>', 'port of the admin API on 127.0.0.1', '9746')
     .option('--net <net>', "first three numbers of the members' addresses", '127.0.71')
-    .option('--gossip-port <port>', "the members' port; they take the next one too", '7946')
+    .option('--gossip-port <port>', "the members' gossip port; the next port is used too", '7946')
     .action(async (flags: DemoFlags) => finish((await import('../demo/demo.ts')).demoCommand(flags)));
   program
     .command('intercept')
@@ -87,16 +87,20 @@ function createProgram(finish: Finish): Command {
     .command('gateway')
     .description('guard the memberlist pods of a Kubernetes node from outside')
     .option('-c, --config <file>', 'configuration file')
-    .option('--node <name>', 'the name of this node (or NODE_NAME); with --dry-run only the pods of that one')
+    .option('--node <name>', 'the name of this node (or NODE_NAME); with --dry-run, list only its pods')
     .option('--netns <dir>', 'where the container runtime keeps network namespaces', '/run/netns')
-    .option('--cni-results <dir>', 'where it keeps the addresses that pods were given', '/var/lib/cni/results')
-    .option('--dry-run', 'only say which pods would be fenced, and which not and why')
-    .option('--json', 'the same as JSON')
-    .option('--remove', 'take away all kernel rules that gateways left on this node; needs no configuration')
+    .option(
+      '--cni-results <dir>',
+      'where the container runtime keeps CNI results, which hold the pod IPs',
+      '/var/lib/cni/results',
+    )
+    .option('--dry-run', 'only list the pods that would be fenced, and why others are skipped')
+    .option('--json', 'print the dry run as JSON')
+    .option('--remove', 'remove all kernel rules that gateways left on this node; needs no configuration')
     .action(async (flags: GatewayCommandFlags) => finish(gatewayCommand(flags)));
   program
     .command('network-policy')
-    .description('print Kubernetes NetworkPolicies that keep the gossip of each ring of a gateway to itself')
+    .description('print Kubernetes NetworkPolicies that restrict the gossip of each ring to its own pods')
     .requiredOption('-c, --config <file>', 'configuration file')
     .action(async ({ config }: { config: string }) =>
       finish((await import('./gateway/network-policy.ts')).printNetworkPolicies(config)),
@@ -121,7 +125,7 @@ async function gatewayCommand({ config, dryRun, remove, ...flags }: GatewayComma
 function addOffline(program: Command, finish: Finish): void {
   program
     .command('check-config')
-    .description('say what is wrong with a configuration file')
+    .description('check a configuration file, and print what it would run')
     .argument('<file>', 'configuration file')
     .action(async (file: string) => finish(await (await import('./config.ts')).checkConfig(file)));
   program
@@ -131,12 +135,12 @@ function addOffline(program: Command, finish: Finish): void {
   const more = (value: string, before: readonly string[] = []): readonly string[] => [...before, value];
   program
     .command('inspect')
-    .description('who is talking to my ring: reads a capture (pcap, pcapng, hex text; - for standard input)')
+    .description('show who talks to a ring, from a packet capture (pcap, pcapng, hex text; - for standard input)')
     .argument('<file>', 'capture, FIFO or -')
-    .option('--json', 'as JSON; with --follow a line an event')
-    .option('--follow', 'say findings as they come, and wait for more at the end of a file')
-    .option('-v, --frames', 'say every decoded packet and TCP exchange too')
-    .option('--label <text>', 'only what carries this label ("" for none)')
+    .option('--json', 'print JSON; with --follow, one line for each event')
+    .option('--follow', 'print findings as they come, and wait for more at the end of a file')
+    .option('-v, --frames', 'also print every decoded packet and TCP exchange')
+    .option('--label <text>', 'show only frames with this label ("" for none)')
     .option('--key-file <file>', 'gossip keys, for encrypted gossip (may be repeated)', more)
     .option('--port <port>', 'gossip port, several, or any (default 7946)', more)
     .action(async (file: string, flags: InspectFlags) =>
@@ -146,7 +150,7 @@ function addOffline(program: Command, finish: Finish): void {
     .description('add the sidecar to the ring members in Kubernetes manifests, and print all manifests')
     .argument('[files...]', 'YAML or JSON (default: standard input)')
     .option('--set <name=value>', 'an annotation for pods that lack it, such as stage=auto (may be repeated)', more)
-    .option('--all', 'take every pod for a member')
+    .option('--all', 'treat every pod as a ring member')
     .option('--pod-security <level>', "the namespace's level: privileged, baseline or restricted")
     .option('--uninject', 'remove what inject added')
     .action(async (files: string[], flags: InjectFlags, command: Command) =>
@@ -173,8 +177,8 @@ function addOnline(program: Command, finish: Finish): void {
   const online = (name: string) =>
     program
       .command(name)
-      .option('--fence <name>', 'which fence')
-      .option('--ring <name>', 'which ring, of a gateway')
+      .option('--fence <name>', 'the name of the fence, if the process has several')
+      .option('--ring <name>', 'the name of the ring, if the process has several')
       .option('--admin <url>', 'admin API of the fence', DEFAULT_ADMIN)
       .option('--token <token>', 'write token (or RINGFENCE_TOKEN)');
   const withToken = <Flags extends { token?: string }>(flags: Flags): Flags => {
@@ -192,7 +196,7 @@ function addOnline(program: Command, finish: Finish): void {
     .description('change the stage of a running fence: observe, accept, label or enforce')
     .argument('<stage>', 'the stage to go to')
     .option('--force', 'take a step that is not known to be safe, or several at once')
-    .option('--fleet', 'with observe --force: open every fence of the ring, not this one alone')
+    .option('--fleet', 'with observe --force: move every fence of the ring to observe, in an emergency')
     .action(async (stage: string, flags: StageFlags) =>
       finish((await import('./stage/stage.ts')).setStage(stage, withToken(flags))),
     );
@@ -209,7 +213,7 @@ function addOnline(program: Command, finish: Finish): void {
       ),
     );
   online('watch')
-    .description('the ring live: who belongs, who knocks, whether it is safe to go on')
+    .description('show a ring live: its members, denied frames, and whether the next stage is safe')
     .action(async (flags: WatchFlags) => finish((await import('./watch/watch.ts')).watch(withToken(flags))));
 }
 

@@ -1,8 +1,8 @@
 /** The schema of `gateway`: which pods are members of which ring, and the settings of a fence for all of them, for a ring, or for a pod. */
 import * as z from 'zod';
 import { NAME_PATTERN_MAX_CHARS } from '../policy/admission.ts';
+import type { FenceShape } from './fence-schema.ts';
 import { api, LABEL_KEY, namespaces, selectors } from './pods-schema.ts';
-import type { FenceShape } from './schema.ts';
 
 const TEMPLATE = new RegExp(`^([^{}]|\\{${LABEL_KEY}\\})+$`);
 
@@ -14,7 +14,7 @@ export const clusterTemplate = z.string().max(1_024).regex(TEMPLATE, {
 const portNumber = z.int().min(1).max(65_535);
 const PORT_WORDS = 'must be a port from 1 to 65535, or the name of a container port (* and ?)';
 
-/** The names that the charts of Tempo, Loki, Mimir, Alertmanager and Consul give it, and the port of memberlist itself. */
+/** The port names in the charts of Tempo, Loki, Mimir, Alertmanager and Consul, and memberlist's default port. */
 const GOSSIP_PORTS = ['*memberlist*', 'gossip*', 'clusterpeer-*', 'mesh', 'mesh-tcp', 'mesh-udp', 'serf*', 7946];
 
 const gossipPort = z.union(
@@ -30,7 +30,7 @@ const gossipPort = z.union(
   { error: PORT_WORDS },
 );
 
-/** What is set of T. */
+/** A deep Partial of T. Lists stay whole. */
 export type Parts<T> = T extends readonly unknown[]
   ? T
   : T extends object
@@ -41,7 +41,7 @@ type OpenShape<Shape extends z.ZodRawShape> = {
   [Key in keyof Shape]: z.ZodOptional<z.ZodType<Parts<z.output<Shape[Key]>>, Parts<z.input<Shape[Key]>>>>;
 };
 
-/** The same settings without defaults, so that one that is not set leaves open what another place says of it. */
+/** The same settings without defaults, so that an unset one does not override a value from another place. */
 function open<Shape extends z.ZodRawShape>(shape: Shape): OpenShape<Shape> {
   const parts = Object.entries(shape).map(([key, field]) => [key, openField(field as z.ZodType)]);
   return Object.fromEntries(parts) as OpenShape<Shape>;
@@ -59,9 +59,16 @@ function manyPods(fence: FenceShape) {
   const { name, cluster, listen, engine, local, transparent, app, ...same } = fence;
   return {
     ...same,
-    admit: same.admit.unwrap().omit({ pods: true }).prefault({}).describe("Who is admitted besides the ring's pods."),
-    transparent: transparent.unwrap().omit({ port: true, proxyPort: true }).describe('The way through the kernel.'),
-    app: app.unwrap().omit({ address: true }).prefault({}).describe('What the apps speak.'),
+    admit: same.admit
+      .unwrap()
+      .omit({ pods: true })
+      .prefault({})
+      .describe("Admission rules in addition to the ring's pods."),
+    transparent: transparent
+      .unwrap()
+      .omit({ port: true, proxyPort: true })
+      .describe('How the kernel intercepts gossip.'),
+    app: app.unwrap().omit({ address: true }).prefault({}).describe('The label modes and the transport of the apps.'),
   };
 }
 
@@ -77,16 +84,16 @@ export function gatewaySchema(fence: FenceShape) {
       selector: selectors
         .prefault('app.kubernetes.io/part-of=memberlist')
         .describe(
-          'Which pods are members of a ring: a label selector, as `kubectl get pods -l` takes it, or a list of several, of which one must fit.',
+          'Which pods are members of a ring: a label selector, as `kubectl get pods -l` takes it, or a list of several, of which one must match.',
         ),
-      namespaces: namespaces.describe('The namespaces whose pods are looked at. None: all.'),
+      namespaces: namespaces.describe('The namespaces whose pods are watched. Empty: all namespaces.'),
       ports: z
         .array(gossipPort)
         .min(1)
         .max(16)
         .prefault(GOSSIP_PORTS)
         .describe(
-          "The gossip ports: names (* and ?) and numbers of container ports. Each of them is a ring, and gets a fence. Where a pod's containers list none of them, the numbers are taken as they are.",
+          "The gossip ports: names (* and ?) and numbers of container ports. Each of them is a ring, and gets a fence. If a pod's containers list none of them, the numbers in this list are used.",
         ),
       cluster: clusterTemplate
         .default('{app.kubernetes.io/instance}.{namespace}')
@@ -109,13 +116,13 @@ export function gatewaySchema(fence: FenceShape) {
         )
         .max(256)
         .default([])
-        .describe('Settings of single rings. Where several entries fit a ring, the later ones win.'),
+        .describe('Settings of single rings. If several entries match a ring, the later ones win.'),
     })
     .describe(
-      'Guard the memberlist pods of a Kubernetes node from outside, with `ringfence gateway`. What a fence can be told stands here for all pods, and in `rings` for those of one ring, but for what each pod has for itself: `name`, `listen`, `app.address`, and the ports.',
+      'Guard the memberlist pods of a Kubernetes node from outside, with `ringfence gateway`. Fence settings given here apply to all pods, and those in `rings` to one ring. The exceptions are the settings that differ for each pod: `name`, `listen`, `app.address`, and the ports.',
     );
 }
 
 export type GatewayFile = z.output<ReturnType<typeof gatewaySchema>>;
-/** What an entry of `gateway.rings`, or the annotations of a pod, say of its fence. */
+/** The settings that an entry of `gateway.rings`, or a pod's annotations, give its fence. */
 export type RingSettings = z.output<z.ZodObject<ReturnType<typeof ringSettings>>>;

@@ -1,13 +1,14 @@
-/** The settings of a gateway as those of one fence. Where several places set the same thing, the closest to the pod wins. */
+/** Derives the settings of one fence from those of a gateway. Where several places set the same thing, the one closest to the pod wins. */
 import { matchesName } from '../policy/admission.ts';
+import { fenceSchema } from './fence-schema.ts';
 import type { GatewayFile, Parts, RingSettings } from './gateway-schema.ts';
-import type { Problem } from './rules.ts';
-import { type FenceFile, fenceSchema } from './schema.ts';
+import type { Problem } from './problem.ts';
+import type { FenceFile } from './schema.ts';
 
 const SAMPLE: OwnSettings = { name: 'pod', cluster: 'ring', port: 7946 };
 const FENCE = fenceSchema.parse({ name: SAMPLE.name, cluster: SAMPLE.cluster, transparent: {} });
 
-/** What a fence in a pod has for itself. */
+/** The settings that differ for each pod. */
 export interface OwnSettings {
   readonly name: string;
   /** The cluster label. */
@@ -21,8 +22,8 @@ export function isAbout({ ring: pattern }: GatewayFile['rings'][number], ring: s
 }
 
 /**
- * The settings of the fence of a pod, as a file would have them; findFenceProblems says whether they fit together. `ring`: entries of
- * `gateway.rings`; `annotated`: what annotations say.
+ * The settings of a pod's fence, as a file would have them; findFenceProblems checks that they fit together. `rings`: the matching entries of
+ * `gateway.rings`. `annotated`: the settings from annotations.
  */
 export function fenceFileOf(
   gateway: GatewayFile,
@@ -43,8 +44,8 @@ export function sampleFence(gateway: GatewayFile, rings: GatewayFile['rings']): 
 }
 
 /**
- * What `find` says of the gateway's settings before there is a pod, then what it says only of those with an entry of `rings`. Paths begin at
- * `gateway`.
+ * Checks a gateway's settings without a pod: runs `find` on a sample fence, and then on one for each entry of `rings`, keeping only new findings. Paths
+ * begin at `gateway`.
  */
 export function ofSamples<Found extends Problem>(
   gateway: GatewayFile,
@@ -61,7 +62,7 @@ export function ofSamples<Found extends Problem>(
   return [...general, ...ofRings];
 }
 
-/** `whole` with what `parts` sets. A list is replaced as one. */
+/** `whole`, overridden by the values in `parts`. A list is replaced as a whole. */
 function replaceParts<T>(whole: T, parts: unknown): T {
   if (!isRecord(whole) || !isRecord(parts)) return parts as T;
   const changed = Object.entries(parts)

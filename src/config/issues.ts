@@ -1,6 +1,6 @@
-/** What is wrong with a value, and where, in words for people. */
+/** Turns the schema's errors into messages that say what is wrong with a value, and where. */
 import type * as z from 'zod';
-import type { Path, Problem } from './rules.ts';
+import type { Path, Problem } from './problem.ts';
 
 /** `fences[0].app.sends`; the empty path is the file itself. */
 export function formatPath(path: Path): string {
@@ -20,7 +20,7 @@ const TYPE_WORDS: Readonly<Record<string, string>> = {
   boolean: 'true or false',
 };
 
-/** Settings whose values are not repeated. */
+/** Secret settings, whose values never appear in a message. */
 const SECRETS: ReadonlySet<string> = new Set(['writeToken']);
 
 /** An issue of zod as a clear sentence; several unknown keys are a problem each. */
@@ -43,7 +43,7 @@ function sentence(issue: z.core.$ZodIssue, path: Path): string {
       if (issue.input === undefined) return 'is missing';
       // The schema has a message of its own for this setting.
       if (!issue.message.startsWith('Invalid input')) return `${issue.message}${given}`;
-      // Without the value: YAML has made 1.1 of 1.10, and whoever copies that gets another label.
+      // The value is left out: YAML has turned 1.10 into 1.1, and a user who copied that would get another label.
       if (issue.expected === 'string' && ['number', 'boolean'].includes(typeof issue.input))
         return `must be text, but YAML reads it as a ${typeof issue.input} (put it in quotes)`;
       return `must be ${TYPE_WORDS[issue.expected] ?? issue.expected}${given}`;

@@ -8,9 +8,10 @@ import { type Env, expandVariables } from './file/variables.ts';
 import { readYaml, type YamlFile } from './file/yaml.ts';
 import { formatPath } from './issues.ts';
 import { findNotes, isSet } from './notes.ts';
+import type { Path, Problem } from './problem.ts';
 import { chooseProxyPorts } from './proxy-ports.ts';
 import { type Config, resolveFence } from './resolve.ts';
-import { findProblems, type Path, type Problem } from './rules.ts';
+import { findProblems } from './rules.ts';
 import type { ConfigFile } from './schema.ts';
 import { parseEndpoint } from './units.ts';
 
@@ -20,7 +21,7 @@ export const CONFIG_MAX_BYTES = 1024 * 1024;
 /** Problems that are spelled out; the rest is counted. */
 const PROBLEMS_SHOWN_MAX = 20;
 
-/** The file is no configuration. `lines` has one line a problem: `FILE:LINE: path: what is wrong`. */
+/** The file is invalid. `lines` has one line for each problem: `FILE:LINE: path: what is wrong`. */
 export class ConfigError extends Error {
   override readonly name = 'ConfigError';
   readonly lines: readonly string[];
@@ -40,7 +41,7 @@ export function readConfigText(file: string): string {
   try {
     const stat = statSync(file);
     // A pipe or a device may never end.
-    if (!stat.isFile() && !stat.isDirectory()) throw new Error('it is no regular file');
+    if (!stat.isFile() && !stat.isDirectory()) throw new Error('it is not a regular file');
     const { size } = stat;
     if (size > CONFIG_MAX_BYTES)
       throw new Error(`it has ${size} bytes; a configuration has at most ${CONFIG_MAX_BYTES}`);
@@ -55,7 +56,7 @@ export function parseConfig(text: string, file: string, env: Env): Config {
   try {
     return parseExactly(text, file, env);
   } catch (error) {
-    // Only a refused text is tidied, so that the values of any other keep their bytes.
+    // Spaces are normalised only in a text that was refused, so that the values of a valid text keep their bytes.
     const plain = withPlainSpaces(text);
     if (plain === text) throw error;
     return parseExactly(plain, file, env);

@@ -1,9 +1,9 @@
-/** What an operator should know about a file that is right: check-config and run say it, and it stops nothing. */
+/** Warnings and notes about a valid file. `check-config` and `run` print them, and they stop nothing. */
 import { parseCidr, unmapCidr } from '../policy/admission.ts';
 import { valueAt } from './file/fields.ts';
 import { ofSamples } from './gateway.ts';
+import type { Path, Problem } from './problem.ts';
 import type { FenceConfig } from './resolve.ts';
-import type { Path, Problem } from './rules.ts';
 import type { ConfigFile, FenceFile } from './schema.ts';
 
 export interface Note extends Problem {
@@ -15,7 +15,7 @@ type Say = (level: Note['level'], message: string, ...path: Path) => void;
 /** A shorter token can be guessed over the network. */
 const TOKEN_MIN_CHARACTERS = 16;
 
-/** Notes on `file`; `raw` is the same file before defaults, `fences` what it became. */
+/** `raw` is `file` before defaults were applied, and `fences` are its resolved fences. */
 export function findNotes(file: ConfigFile, raw: unknown, fences: readonly FenceConfig[]): Note[] {
   const notes: Note[] = [];
   const say: Say = (level, message, ...path) => notes.push({ level, path, message });
@@ -54,7 +54,7 @@ export function findNotes(file: ConfigFile, raw: unknown, fences: readonly Fence
   return notes;
 }
 
-/** Notes on a fence of a file, and on those of a gateway. */
+/** Notes that apply both to an entry of `fences` and to a gateway's fences. */
 function noteAnywhere(fence: FenceFile, stage: string, note: Say): void {
   noteInspection(fence, stage, note);
   noteWideNetworks(fence, note);
@@ -67,7 +67,7 @@ function noteAnywhere(fence: FenceFile, stage: string, note: Say): void {
 /** The widest private network, fc00::/7, has this prefix. */
 const PREFIX_MIN_BITS = 7;
 
-/** Also at observe, as a command changes the stage without the file. */
+/** Warns at observe too, because a command can change the stage without touching the file. */
 function noteWideNetworks({ admit }: FenceFile, note: Say): void {
   for (const [i, text] of admit.cidrs.entries()) {
     const cidr = parseCidr(text);
@@ -84,7 +84,7 @@ function noteWideNetworks({ admit }: FenceFile, note: Say): void {
 /** Where a fence without an explicit stage starts. */
 function noteStart({ stage }: FenceFile, stateFile: string, floor: string, note: Say): void {
   const first = `${stateFile === '' ? '' : 'the state file, then '}the fences of the first peers`;
-  const last = floor === 'accept' ? 'accept, because the app and the wire speak different dialects' : 'observe';
+  const last = floor === 'accept' ? 'accept, because the app and the wire have different label modes' : 'observe';
   const what = stage === 'auto' ? 'auto' : 'no stage is set';
   note('info', `${what}: ${first} say where it starts; without an answer at ${last}`);
 }
@@ -93,7 +93,8 @@ function noteStart({ stage }: FenceFile, stateFile: string, floor: string, note:
 function noteTls({ app, tls }: FenceFile, has: (...path: Path) => boolean, note: Say): void {
   if (!app.transport.endsWith('-tls')) {
     for (const key of ['clientAuth', 'verifyServer'] as const) {
-      if (has('tls', key)) note('warn', `has no effect: app.transport ${app.transport} opens no TLS`, 'tls', key);
+      if (has('tls', key))
+        note('warn', `has no effect: app.transport ${app.transport} does not terminate TLS`, 'tls', key);
     }
     return;
   }
@@ -115,13 +116,18 @@ export function isSet(raw: unknown, path: Path): boolean {
 function noteInspection({ admit, limits, quarantine }: FenceFile, stage: string, note: Say): void {
   if (limits.inspectBytesPerSecond === 0) {
     if (admit.names.length > 0) {
-      note('warn', 'has no effect while no frame is looked into: no name is ever known', 'admit', 'names');
+      note('warn', 'has no effect while inspection is off, because member names are never learned', 'admit', 'names');
     }
-    note('warn', 'no frame is looked into: no members, no merge alarm', 'limits', 'inspectBytesPerSecond');
+    note(
+      'warn',
+      'inspection is off: members are not known, and no merge alarm is raised',
+      'limits',
+      'inspectBytesPerSecond',
+    );
   }
   if (quarantine && (admit.dns.length > 0 || admit.pods !== undefined)) {
-    const why = `${admit.dns.length > 0 ? 'DNS' : 'the API server'} lags behind the ring, so where it names members only names count`;
-    note('info', `strips nobody for an address: ${why}`, 'quarantine');
+    const why = `${admit.dns.length > 0 ? 'DNS' : 'the API server'} lags behind the ring, so of the admission rules only admit.names decides what is stripped`;
+    note('info', `strips no member because of its address: ${why}`, 'quarantine');
   }
   if (quarantine && stage === 'observe') note('warn', 'has no effect at observe, which changes nothing', 'quarantine');
 }
@@ -130,11 +136,11 @@ function noteReseal({ listen }: FenceFile, stage: string, note: Say): void {
   const say = (level: Note['level'], message: string) => note(level, message, 'encryption', 'reseal');
   say(
     'info',
-    'is safe once every fence of the ring has the keys: one without them would hand its app frames that the app cannot open',
+    'is safe once every fence of the ring has the keys: one without them would hand its app frames that the app cannot decrypt',
   );
   if (stage === 'observe') say('warn', 'has no effect at observe, which changes nothing');
   if (listen !== undefined) {
-    say('warn', 'a listen fence does not see what the app dials: only its answers are sealed anew');
+    say('warn', 'a listen fence does not see what the app dials: only its answers are encrypted again');
   }
 }
 
@@ -152,16 +158,22 @@ function noteAdmission({ admit, stage: written }: FenceFile, stage: string, note
       'admit',
     );
   } else if (!byAddress) {
-    const message = 'names alone admit every address whose members gossip does not know yet: add cidrs, dns or pods';
+    const message =
+      'admit.names alone admits every address at which gossip has not named a member yet: add cidrs, dns or pods';
     note('warn', message, 'admit', 'names');
   }
   if (cidrs.length > 0 && dns.length > 0) {
-    note('info', 'an address is admitted by either: whoever is in the cidrs is, whatever DNS says', 'admit', 'dns');
+    note(
+      'info',
+      'one matching rule is enough: an address in cidrs is admitted even if DNS does not list it',
+      'admit',
+      'dns',
+    );
   }
   if (pods !== undefined && cidrs.length + dns.length > 0) {
     note(
       'info',
-      'any one rule admits an address: whoever cidrs or dns names need not be one of these pods',
+      'one matching rule is enough: an address in cidrs or dns is admitted even if it is not one of these pods',
       'admit',
       'pods',
     );

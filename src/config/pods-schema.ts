@@ -17,7 +17,7 @@ export const selectors = z
   .transform((one) => (typeof one === 'string' ? [one] : one));
 
 export const namespaces = z
-  .array(z.string().regex(/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/, { error: 'is no name of a namespace' }))
+  .array(z.string().regex(/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/, { error: 'is not a valid namespace name' }))
   .max(256)
   .default([]);
 
@@ -33,13 +33,13 @@ export const api = z
         error: 'must be an https URL, or an http one of this machine, as kubectl proxy has it: http://127.0.0.1:8001',
       })
       .describe('Its URL: `https://HOST:PORT`, or `http://127.0.0.1:8001` beside `kubectl proxy`.'),
-    tokenFile: file('Holds the token that says who asks.'),
-    caFile: file('PEM certificates of the CA that signed that of the server.'),
-    certFile: file('PEM client certificate, which says who asks in place of a token.'),
+    tokenFile: file('The file with the bearer token for the API server.'),
+    caFile: file('PEM certificates of the CA that signed the server certificate.'),
+    certFile: file('PEM client certificate, to authenticate without a token.'),
     keyFile: file('PEM private key of that certificate.'),
   })
   .optional()
-  .describe('The Kubernetes API server, for a process that runs outside of a pod; a pod is told by Kubernetes.');
+  .describe('The Kubernetes API server, for a process that runs outside a pod. In a pod, the service account is used.');
 
 /** A token must not leave the machine unencrypted. */
 function isServer(text: string): boolean {
@@ -52,12 +52,12 @@ function isServer(text: string): boolean {
 export const admitPods = z
   .strictObject({
     selector: selectors.describe(
-      'A label selector, as `kubectl get pods -l` takes it, or a list of several, of which one must fit.',
+      'A label selector, as `kubectl get pods -l` takes it, or a list of several, of which one must match.',
     ),
-    namespaces: namespaces.describe("The namespaces of those pods. None: that of the fence's own pod."),
+    namespaces: namespaces.describe("The namespaces of those pods. Empty: the namespace of the fence's own pod."),
     api,
   })
   .optional()
   .describe(
-    'Pods whose addresses are members, by a watch of the Kubernetes API server. Not for a gateway, which knows the pods of each ring.',
+    'Admits the addresses of these pods, which are watched through the Kubernetes API server. Not for a gateway, which knows the pods of each ring.',
   );

@@ -2,8 +2,8 @@
 import type { FenceFile } from './schema.ts';
 
 /**
- * `fences` with a proxy port for each transparent one whose own is `open`: the schema's default, or the next port that neither another fence has
- * nor `others`.
+ * Gives a proxy port to each transparent fence whose index is in `open`: the schema's default, or the next port that is neither used by another fence
+ * nor in `others`.
  */
 export function chooseProxyPorts(
   fences: readonly FenceFile[],

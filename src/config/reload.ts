@@ -1,12 +1,12 @@
-/** Takes a changed configuration while the fences run, as a whole or not at all: until then the old one stays in force. */
+/** Reloads the configuration while the fences run. A new one applies as a whole or not at all; until then the old one stays in force. */
 import type { Clock } from '../process/clock.ts';
 import type { Config } from './resolve.ts';
 import type { FenceFile } from './schema.ts';
 
-/** How often a configuration is tried again whose stage cannot be entered yet, ms. */
+/** The retry interval for a configuration whose stage cannot be entered yet, in ms. */
 export const TRY_AGAIN_MS = 5_000;
 
-/** While the file stays the same, what it waits for is reported at most this often, ms: the figures in the text change by themselves. */
+/** The shortest interval between two reports of why an unchanged file waits, in ms. The figures in that text change all the time. */
 export const WAIT_SAID_MS = 60_000;
 
 interface ReloadOptions {
@@ -25,7 +25,7 @@ interface ReloadOptions {
 
 export type ReloadResult =
   | { readonly outcome: 'in_force' }
-  /** The file cannot be read, is no configuration, or changes what only a restart can change. */
+  /** The file is unreadable or invalid, or changes a setting that needs a restart. */
   | { readonly outcome: 'rejected'; readonly why: readonly string[] }
   /** Its stage cannot be entered yet. */
   | { readonly outcome: 'waits'; readonly why: string };
@@ -42,7 +42,7 @@ export interface LastReload {
 export interface Reload {
   /** Takes the new content of the file. Resolves when it is in force, rejected or waiting. A later text replaces one that is under way. */
   take(text: string): Promise<void>;
-  /** Whether `text` was taken last, whatever the outcome. */
+  /** Whether `text` is the latest text passed to `take`, whatever the outcome. */
   has(text: string): boolean;
   /** Reports that the file cannot be read. */
   unreadable(why: string): void;
@@ -58,7 +58,7 @@ export function createReload(options: ReloadOptions): Reload {
   let result: ReloadResult = { outcome: 'in_force' };
   let successMs = clock.now();
   let working: Promise<void> | undefined;
-  /** A text came while another was being taken. */
+  /** A new text arrived while another was being applied. */
   let again = false;
   let stopped = false;
   let cancel = () => {};

@@ -1,17 +1,10 @@
-/** What makes a file wrong although each of its fields is right: rules between settings, and settings of a later version. */
+/** Checks across settings: finds what makes a file invalid although each of its fields fits the schema. */
 import { whyNotObserve } from '../policy/stage.ts';
 import { findClash } from '../proxy/transparent/kernel/rules.ts';
 import { ofSamples } from './gateway.ts';
+import type { Path, Problem } from './problem.ts';
 import type { ConfigFile, FenceFile } from './schema.ts';
 import { parseEndpoint } from './units.ts';
-
-/** Keys and indices from the root of the file to a value. */
-export type Path = readonly (string | number)[];
-
-export interface Problem {
-  readonly path: Path;
-  readonly message: string;
-}
 
 type Report = (message: string, ...path: Path) => void;
 
@@ -26,7 +19,10 @@ export function findProblems(file: ConfigFile): Problem[] {
     problems.push(...found.map(({ path, message }) => ({ path: [...place, ...path], message })));
   if (file.fences.length === 0 && file.gateway === undefined) report('is missing', 'fences');
   if (file.fences.length > 0 && file.gateway !== undefined) {
-    report('fences and gateway exclude each other: a process has fences of its own, or those of its node', 'gateway');
+    report(
+      'fences and gateway exclude each other: a process runs either the fences listed here or those of a Kubernetes node',
+      'gateway',
+    );
   }
   for (const [i, fence] of file.fences.entries()) addAll(findFenceProblems(fence), 'fences', i);
   if (file.gateway !== undefined) addAll(ofSamples(file.gateway, findFenceProblems), 'gateway');
@@ -66,7 +62,7 @@ function checkMode({ transparent, listen, app, engine }: FenceFile, report: Repo
       report('a transparent fence has no portable engine: leave it out, or use listen', 'engine');
     }
     if ([transparent.port, ...transparent.peerPorts].includes(transparent.proxyPort)) {
-      report('must differ from the gossip ports that it stands for', 'transparent', 'proxyPort');
+      report('must differ from the gossip ports that are redirected to it', 'transparent', 'proxyPort');
     }
     if (transparent.uid === ISTIO_UID) {
       const why = `${ISTIO_UID} is Istio's proxy, whose traffic passes every rule: give the fence a uid of its own`;
@@ -106,10 +102,10 @@ function checkStage({ stage, listen, app: { sends, takes }, wire }: FenceFile, r
 
 function checkEncryption({ encryption: { keyFiles, reseal } }: FenceFile, report: Report): void {
   if (reseal === 'on' && keyFiles.length === 0) {
-    report('needs the keys to seal with: name them in keyFiles', 'encryption', 'reseal');
+    report('needs the gossip keys: name them in keyFiles', 'encryption', 'reseal');
   }
   keyFiles.forEach((file, i) => {
-    if (keyFiles.indexOf(file) !== i) report('the same file is above', 'encryption', 'keyFiles', i);
+    if (keyFiles.indexOf(file) !== i) report('this file is listed twice', 'encryption', 'keyFiles', i);
   });
 }
 
@@ -118,15 +114,15 @@ function checkTls({ app: { transport }, tls }: FenceFile, report: Report): void 
   if (!transport.endsWith('-tls')) {
     for (const key of ['certFile', 'keyFile', 'caFile', 'serverName'] as const) {
       if (tls[key] === '') continue;
-      report(`is for app.transport dskit-tls or alertmanager-tls; ${transport} opens no TLS`, 'tls', key);
+      report(`is for app.transport dskit-tls or alertmanager-tls; ${transport} does not terminate TLS`, 'tls', key);
     }
     return;
   }
   const need = (key: 'certFile' | 'keyFile' | 'caFile', why: string) => {
     if (tls[key] === '') report(`is missing: ${why}`, 'tls', key);
   };
-  need('certFile', `app.transport ${transport} opens TLS with it`);
-  need('keyFile', `app.transport ${transport} opens TLS with it`);
+  need('certFile', `app.transport ${transport} terminates TLS with it`);
+  need('keyFile', `app.transport ${transport} terminates TLS with it`);
   if (tls.clientAuth) need('caFile', 'clientAuth verifies certificates against it');
   else if (tls.verifyServer !== 'none')
     need('caFile', `verifyServer: ${tls.verifyServer} verifies certificates against it`);
@@ -134,7 +130,7 @@ function checkTls({ app: { transport }, tls }: FenceFile, report: Report): void 
 
 function checkAgainstEarlier(fence: FenceFile, earlier: readonly FenceFile[], i: number, report: Report): void {
   if (earlier.some(({ name }) => name === fence.name)) {
-    report(`a fence named ${fence.name} is above`, 'fences', i, 'name');
+    report(`a fence named ${fence.name} is already defined`, 'fences', i, 'name');
   }
   if (fence.listen !== undefined && earlier.some(({ listen }) => listen === fence.listen)) {
     report(`another fence listens on ${fence.listen}`, 'fences', i, 'listen');
@@ -142,10 +138,7 @@ function checkAgainstEarlier(fence: FenceFile, earlier: readonly FenceFile[], i:
   for (const { path, message } of findNamespaceProblems(fence, earlier)) report(message, 'fences', i, ...path);
 }
 
-/**
- * What keeps a transparent fence from guarding the network namespace that those of `others` guard, with one process and one table of rules; paths
- * begin at the fence.
- */
+/** Finds what keeps a transparent fence from sharing a network namespace, one process and one rule table with `others`. Paths begin at the fence. */
 export function findNamespaceProblems({ transparent: own }: FenceFile, others: readonly FenceFile[]): Problem[] {
   const taken = others.flatMap(({ name, transparent }) => (transparent ? [{ ...transparent, fence: name }] : []));
   const [first] = taken;

@@ -3,13 +3,14 @@ import { selectionText } from '../kubernetes/pod-selection.ts';
 import { formatEndpoint } from '../protocol/address.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import { LABEL_MAX_BYTES } from '../protocol/limits.ts';
+import { fenceSchema } from './fence-schema.ts';
 import { fieldAt, valueAt } from './file/fields.ts';
 import { sampleFence } from './gateway.ts';
 import type { GatewayFile } from './gateway-schema.ts';
 import { formatPath, show } from './issues.ts';
+import type { Path } from './problem.ts';
 import { type Config, resolveFence } from './resolve.ts';
-import type { Path } from './rules.ts';
-import { type FenceFile, fenceSchema } from './schema.ts';
+import type { FenceFile } from './schema.ts';
 import { DURATION_PATTERN, formatDuration } from './units.ts';
 
 /** Entries of a list that are shown; the rest is counted. */

@@ -1,4 +1,4 @@
-/** The notations of the configuration that are shorter than what they mean: durations, `address:port`, DNS names. */
+/** Parses the configuration's short notations: durations, `address:port` and DNS names. */
 import { isIPv4, isIPv6 } from 'node:net';
 import { parseCidr } from '../policy/admission.ts';
 import type { Endpoint } from '../proxy/engine.ts';
@@ -56,10 +56,10 @@ export function dnsNameFault(text: string): string | undefined {
   if (prefix !== undefined && !PREFIXES.includes(prefix)) {
     return `must start with the name, or with ${PREFIXES.join('+, ')}+ as in dns+${EXAMPLE}:7946`;
   }
-  if ((parseCidr(rest) ?? parseEndpoint(rest)) !== undefined) return 'is an address: it belongs into admit.cidrs';
+  if ((parseCidr(rest) ?? parseEndpoint(rest)) !== undefined) return 'is an address: it belongs in admit.cidrs';
   const port = /:([^:]*)$/.exec(rest)?.[1];
   if (port !== undefined && !(/^\d{1,5}$/.test(port) && Number(port) <= 65_535)) {
     return `must have a port after its colon, as in ${EXAMPLE}:7946, or no colon`;
   }
-  return DNS_NAME_PATTERN.test(text) ? undefined : `is no DNS name such as ${EXAMPLE}`;
+  return DNS_NAME_PATTERN.test(text) ? undefined : `is not a DNS name such as ${EXAMPLE}`;
 }

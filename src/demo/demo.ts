@@ -23,7 +23,7 @@ import {
 } from './story.ts';
 import { createBareTransport } from './transport.ts';
 
-/** For all goodbyes together, so that the demo ends within three seconds. */
+/** The time for all members to leave, so that the demo ends within three seconds. */
 const LEAVE_TIMEOUT_MS = 1_000;
 
 export interface DemoFlags {
@@ -115,7 +115,7 @@ async function playWithFences(
     await pods.leaveAll(LEAVE_TIMEOUT_MS);
     const { packets, streams } = fences.rejected();
     await fences.stop();
-    const what = `everyone said goodbye; the fences had rejected ${packets} packets and ${streams} connections`;
+    const what = `all members have left; the fences had rejected ${packets} packets and ${streams} connections`;
     if (signal.aborted) narrator.say('plain', 'end', what);
   }
 }
@@ -133,7 +133,7 @@ async function playWithoutFences(specs: readonly PodSpec[], setting: Omit<Play, 
     const merged = await Promise.race([playOpening(play).then(() => playBare(play)), aborted(signal)]);
     narrator.print(
       merged
-        ? '\nThe two rings are one: traces of one tenant now land in the store of the other. `ringfence demo` plays it fenced.'
+        ? '\nThe two rings are one: traces of one tenant now land in the store of the other. `ringfence demo` shows the same with fences.'
         : '\nThe rings did not merge in time; run it again.',
     );
     return merged ? EXIT.ok : EXIT.failure;
@@ -151,7 +151,7 @@ function aborted(signal: AbortSignal): Promise<never> {
   });
 }
 
-/** A port can be taken after it was found free. That is one line, without a stack. */
+/** A port can be taken after it was found free. Report that in one line, without a stack trace. */
 function explain(error: unknown): unknown {
   const isTaken = (error as NodeJS.ErrnoException | undefined)?.code === 'EADDRINUSE';
   if (!(isTaken || error instanceof StartError || error instanceof AdminStartError)) return error;

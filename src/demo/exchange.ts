@@ -48,7 +48,7 @@ export async function serveStream(socket: Socket, { table, streamTimeoutMs }: Ex
     if (!(error instanceof ExchangeError)) throw error;
     socket.end(socket.bytesRead === 0 ? NO_BYTES : encodeMessage({ type: 'err', Error: error.message }));
   }
-  // The peer gets as long again to close its side.
+  // The peer gets the same time again to close its side.
   socket.resume();
   socket.setTimeout(streamTimeoutMs, () => socket.destroy());
 }

@@ -33,7 +33,7 @@ export async function startMember(
   makeTransport: TransportMaker,
   onEvent: (event: TableEvent) => void = () => undefined,
 ): Promise<EmbeddedMember> {
-  // What arrives before the member is there is lost, as before a start.
+  // Anything that arrives before the member exists is dropped, as it would be before a process starts.
   let member: EmbeddedMember | undefined;
   const transport = await makeTransport({
     packet: (packet, from) => member?.receivePacket(packet, from),
@@ -85,7 +85,7 @@ export class EmbeddedMember implements ExchangeHost {
     return pushPull(to, true, this);
   }
 
-  /** Says goodbye for at most `timeoutMs`, then stops. */
+  /** Broadcasts its leave for at most `timeoutMs`, then stops. */
   async leave(timeoutMs: number): Promise<void> {
     await within(this.table.leave(), timeoutMs);
     await this.stop();
@@ -116,7 +116,7 @@ export class EmbeddedMember implements ExchangeHost {
   /** Handles all readable messages of a packet (net.go `handleCommand`). */
   receivePacket(packet: Uint8Array, from: Endpoint): void {
     for (const message of decodePacket(packet).messages) {
-      // Others have no reader here: nacks only tell a member about its own health.
+      // Other messages are ignored. Nacks only inform a member about its own health.
       if (message.type === 'ping') this.#answerPing(message, from);
       else if (message.type === 'indirectPing') this.#relayPing(message, from);
       else if (message.type === 'ackResp') this.#acks.acked(message.SeqNo);
@@ -299,7 +299,7 @@ function createAcks(): Acks {
 
 /** Gossip that waits to be sent, one message for each member (queue.go `TransmitLimitedQueue`). */
 interface Broadcasts {
-  /** Replaces older news about the member. `done` is called once this was sent often enough, or is replaced. */
+  /** Replaces an older broadcast about the member. `done` is called once this one was sent often enough, or is replaced. */
   queue(name: string, message: Uint8Array, done?: () => void): void;
   /** Messages that fit into `maxBytes` with their two length bytes, the least often sent first. */
   take(maxBytes: number): Uint8Array[];

@@ -42,7 +42,7 @@ export const PACKET_MAX_BYTES = 1_400;
 /** Minimum, maximum and current version of the protocol, then of the delegate, which this member does not have. */
 export const VERSIONS = Uint8Array.of(1, 5, 2, 0, 0, 0);
 
-/** Members of one table, dead ones included. A demo has a dozen; a stranger must not fill the memory. */
+/** The most members in one table, dead ones included. A demo has a dozen; the limit keeps other senders from filling the memory. */
 export const MEMBERS_MAX = 1_000;
 
 /** The longest stream that is read: MEMBERS_MAX states and some user state. */
@@ -54,7 +54,7 @@ export const STREAMS_MAX = 128;
 /** Pings that wait for their ack, own ones and those for others. Each waits for a probe interval at most. */
 export const PENDING_ACKS_MAX = 512;
 
-/** Of a member's name: gossip with the longest name and the largest metadata still fits a packet. */
+/** The longest member name. Gossip with such a name and the largest metadata still fits a packet. */
 export const NAME_MAX_CHARS = 255;
 
 /** An own address as gossip carries it: 4 bytes for IPv4, 16 for IPv6. */

@@ -11,7 +11,7 @@ import { type EmbeddedMember, startMember, type TransportMaker } from './member.
 import type { Narrator, Tone } from './narrator.ts';
 import { LAN_TIMING } from './settings.ts';
 
-/** Between two events, so that people can follow. */
+/** The pause between two events, so that people can follow. */
 const PACE_MS = 1_500;
 /** How often a member dials the address that it remembers, as dskit does when it rejoins from stale DNS. */
 const REJOIN_MS = 5_000;
@@ -19,7 +19,7 @@ const SUMMARY_MS = 10_000;
 const FORM_TIMEOUT_MS = 10_000;
 /** How long rings without fences may take to merge. */
 const MERGE_TIMEOUT_MS = 20_000;
-/** Dials that are told one by one; after them only the summary counts. */
+/** How many dials are printed. Later ones appear only in the summary's count. */
 const DIALS_TOLD_MAX = 3;
 
 /** What the fences have rejected so far. */
@@ -41,13 +41,13 @@ export interface Play {
   readonly chapters: Chapters;
   /** Ends the story. */
   readonly signal: AbortSignal;
-  /** How many times faster than for people the story is told. */
+  /** The speed-up of the story, for tests. */
   readonly speed: number;
 }
 
 const TONES: Readonly<Record<ClusterName, Tone>> = { 'tempo-blue': 'blue', 'tempo-green': 'green' };
 
-/** The rings form, and the address changes hands. Rejects with what could not start, or on abort. */
+/** The rings form, and an address is recycled. Rejects if a pod cannot start, or on abort. */
 export async function playOpening({ pods, narrator, chapters, signal, speed }: Play): Promise<void> {
   for (const [cluster, names] of [
     ['tempo-blue', ['blue-0', 'blue-1']],
@@ -55,18 +55,18 @@ export async function playOpening({ pods, narrator, chapters, signal, speed }: P
   ] as const) {
     for (const name of names) await startAndJoin(pods, name);
     await until(() => pods.running(cluster).every((pod) => listOf(pod).length === names.length), signal);
-    narrator.say(TONES[cluster], cluster, `the ring stands: ${names.join(', ')}`);
+    narrator.say(TONES[cluster], cluster, `the ring has formed: ${names.join(', ')}`);
   }
   chapters.add('tempo-blue and tempo-green gossip side by side. Each member has a fence, which labels its gossip.');
   await sleep(PACE_MS / speed, undefined, { signal });
   const [lost] = pods.running('tempo-green').filter(({ spec }) => spec.name === 'green-2');
   const address = lost?.spec.endpoint.address ?? '';
   await pods.kill('green-2');
-  narrator.say('green', 'tempo-green', `green-2 dies without a goodbye; its address ${address} is free again`);
+  narrator.say('green', 'tempo-green', `green-2 crashes; its address ${address} is free again`);
   await sleep(PACE_MS / speed, undefined, { signal });
   await startAndJoin(pods, 'blue-2');
   narrator.say('blue', 'tempo-blue', `scales up: the new pod blue-2 is given ${address}, the address that green-2 had`);
-  chapters.add(`green-2 dies without a goodbye. A new pod, blue-2, gets its address, ${address}.`);
+  chapters.add(`green-2 crashes. A new pod, blue-2, gets its address, ${address}.`);
 }
 
 /** Starts a pod, which joins the first one of its cluster. */
@@ -114,7 +114,7 @@ export async function playFenced(play: Play, fences: StoryFences, mergeCommand: 
     await rejoin(play, turn);
     if (turn === 0) {
       await replaceGreen2(play);
-      chapters.add('tempo-green keeps knocking. The fence counts every attempt, and the rings stay apart.');
+      chapters.add('tempo-green keeps dialling. The fence counts every attempt, and the rings stay apart.');
       chapters.end('To see a merge, restart with:', mergeCommand);
     }
     const nextMs = openedMs + ((turn + 1) * REJOIN_MS) / speed;
@@ -142,10 +142,10 @@ export async function playMerge(play: Play, fences: StoryFences, partCommand: st
   } while (!pods.running('tempo-blue').some(hasGreens));
   chapters.add('The next dial gets through. The two rings are one. Blue can tell, as it has seen the green label.');
   chapters.end(
-    "The steps below are for real fences: the demo's have no file, and cannot check a step. Part these rings by force:",
+    "The steps below are for real fences. The demo's have no file and no safety check, so split these rings by force:",
     partCommand,
   );
-  narrator.print(`\nTo part the rings, run this in a second terminal:\n\n${partCommand}\n`);
+  narrator.print(`\nTo split the rings, run this in a second terminal:\n\n${partCommand}\n`);
   for (;;) {
     summarise(play, fences.rejected());
     await sleep(SUMMARY_MS / speed, undefined, { signal });
@@ -242,9 +242,9 @@ interface Pod {
 interface Pods {
   running(cluster: ClusterName): readonly Pod[];
   start(name: string): Promise<Pod>;
-  /** Stops the pod at once, without a goodbye. */
+  /** Stops the pod at once, without leaving the ring. */
   kill(name: string): Promise<void>;
-  /** All pods say goodbye, for at most `timeoutMs`, and stop. */
+  /** All pods leave their rings, for at most `timeoutMs`, and stop. */
   leaveAll(timeoutMs: number): Promise<void>;
 }
 

@@ -122,7 +122,7 @@ export class MemberTable {
     if (wasGone) this.#event('joined', name, endpoint);
   }
 
-  /** Others say that this member is alive: refutes what differs from its own word. */
+  /** Handles an alive message about this member itself, and refutes it if it differs from the member's own state. */
   #aliveSelf(message: Alive, endpoint: Endpoint): void {
     const self = this.#self;
     if (this.#leaving || message.Incarnation < self.incarnation) return;
@@ -194,7 +194,7 @@ export class MemberTable {
     }));
   }
 
-  /** Says goodbye; resolves once that was gossiped often enough, or at once when nobody else is alive. */
+  /** Leaves the ring. Resolves once that was gossiped often enough, or at once if nobody else is alive. */
   leave(): Promise<void> {
     this.#leaving = true;
     const { name: Node, incarnation: Incarnation } = this.#self;
@@ -223,7 +223,7 @@ export class MemberTable {
   }
 
   #refute(accusedIncarnation: number): void {
-    // An incarnation has 32 bits. The highest one cannot be refuted, in memberlist neither.
+    // An incarnation has 32 bits. The highest one cannot be refuted, here or in memberlist.
     this.#self.incarnation = Math.min(2 ** 32 - 1, Math.max(this.#self.incarnation, accusedIncarnation) + 1);
     this.#announceSelf();
     this.#event('refuted', this.#self.name, this.#self.endpoint);
@@ -251,7 +251,7 @@ function sameEndpoint(a: Endpoint, b: Endpoint): boolean {
 }
 
 interface Suspicion {
-  /** `from` suspects the member too; true when that is news, which is gossiped on. */
+  /** Records that `from` suspects the member too. Returns true for a new confirmation, which is then gossiped. */
   confirm(from: string): boolean;
   cancel(): void;
 }

@@ -1,9 +1,9 @@
 /** Annotations by which people tell a gateway or the sidecar injector about one pod, or all pods of a namespace. */
 import * as z from 'zod';
+import { fenceSchema } from '../config/fence-schema.ts';
 import { clusterTemplate, type RingSettings } from '../config/gateway-schema.ts';
 import { describeIssue } from '../config/issues.ts';
 import { selectors } from '../config/pods-schema.ts';
-import { fenceSchema } from '../config/schema.ts';
 import { ANNOTATION_PREFIX } from '../kubernetes/pod.ts';
 
 const onOrOff = z.enum(['on', 'off', 'true', 'false']).transform((word) => word === 'on' || word === 'true');

@@ -1,7 +1,8 @@
 /** Which rings a pod is a member of: its gossip ports, and the cluster label of each. No I/O. */
+
+import { fenceSchema } from '../config/fence-schema.ts';
 import { isAbout } from '../config/gateway.ts';
 import type { GatewayFile } from '../config/gateway-schema.ts';
-import { fenceSchema } from '../config/schema.ts';
 import { ANNOTATION_PREFIX, type ContainerPort, type Pod } from '../kubernetes/pod.ts';
 import { matchesName } from '../policy/admission.ts';
 import type { PodAnnotations } from './annotations.ts';

@@ -16,7 +16,7 @@ export function App(): VNode {
   const live = useLive(isPaused);
   const { overview, connection, skewMs } = live;
   const isLive = connection === 'live';
-  // Kept, so that a heartbeat does not draw every member again.
+  // Memoised, so that a heartbeat does not redraw every member.
   const body = useMemo(
     () =>
       overview && (

@@ -1,4 +1,4 @@
-/** That fences were away lately, and what the kernel did meanwhile. */
+/** Reports that fences were away recently, and what the kernel did meanwhile. */
 import type { VNode } from 'preact';
 import type { AwayOverview } from '../admin/overview/model.ts';
 import { Ago } from './parts/time.tsx';

@@ -8,7 +8,7 @@ import { faviconOf, Icon, VERDICT_ICONS } from './parts/icon.tsx';
 
 export function Banner({ live }: { readonly live: Live }): VNode {
   const { kind, head, text } = headlineOf(live);
-  // A tab in the background hears no news, so it must not go on saying that all is well.
+  // A background tab gets no updates, so its title must not keep saying that all is well.
   const isCurrent = live.connection !== 'connecting';
   const title = `${isCurrent ? head : (live.overview?.title ?? head)} · Ringfence`;
   const favicon = faviconOf(isCurrent ? VERDICT_ICONS[kind] : { shape: 'circle' });

@@ -29,7 +29,7 @@ export function keepStart(text: string, max: number): string {
   return text.length > max ? `${text.slice(0, max - 1)}…` : text;
 }
 
-/** Names of pods differ at their end. */
+/** Shortens text at its start, because pod names differ at their end. */
 export function keepEnd(text: string, max: number): string {
   return text.length > max ? `…${text.slice(1 - max)}` : text;
 }

@@ -11,7 +11,7 @@ export type Connection = 'connecting' | 'live' | 'lost' | 'refused';
 
 export interface Live {
   readonly connection: Connection;
-  /** The last one that came. */
+  /** The latest overview. */
   readonly overview?: Overview;
   /** How far the server's clock is ahead of the browser's. */
   readonly skewMs: number;
@@ -23,7 +23,7 @@ export function useLive(isPaused: boolean): Live {
   const [live, setLive] = useState<Live>({ connection: 'connecting', skewMs: 0, heardMs: 0 });
   const isWanted = useVisible() && !isPaused;
   useEffect(() => {
-    const change = (news: Partial<Live>) => setLive((before) => ({ ...before, ...news }));
+    const change = (update: Partial<Live>) => setLive((before) => ({ ...before, ...update }));
     if (isWanted) return follow(change);
     setLive((before) => (before.connection === 'live' ? { ...before, connection: 'connecting' } : before));
     return undefined;
@@ -32,7 +32,7 @@ export function useLive(isPaused: boolean): Live {
 }
 
 /** Keeps a stream open until the returned function is called. It retries by itself, because an EventSource gives up after an HTTP error. */
-function follow(change: (news: Partial<Live>) => void): () => void {
+function follow(change: (update: Partial<Live>) => void): () => void {
   let source: EventSource;
   let timer: number;
   const stop = () => {
@@ -44,10 +44,10 @@ function follow(change: (news: Partial<Live>) => void): () => void {
     stop();
     timer = setTimeout(open, RETRY_MS);
   };
-  const hear = (news: Partial<Live>) => {
+  const hear = (update: Partial<Live>) => {
     clearTimeout(timer);
     timer = setTimeout(fail, SILENCE_MAX_MS);
-    change({ ...news, heardMs: Date.now() });
+    change({ ...update, heardMs: Date.now() });
   };
   const open = () => {
     source = new EventSource('api/v1/events');

@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks';
 import type { GatewayOverview, PodRow } from '../admin/overview/model.ts';
 import { type Column, Table } from './parts/table.tsx';
 
-const STATES = { fenced: 'fenced', waiting: 'waits for its fence', alone: 'left alone' } as const;
+const STATES = { fenced: 'fenced', waiting: 'waits for its fence', alone: 'skipped' } as const;
 
 const COLUMNS: readonly Column<PodRow>[] = [
   { title: 'Pod', text: ({ name }) => name, isName: true },

@@ -1,6 +1,6 @@
 /** The difference between two JSON values: as changes that a text editor can make all at once, and as a JSON Patch (RFC 6902). */
 import { isDeepStrictEqual } from 'node:util';
-import type { Path } from '../config/rules.ts';
+import type { Path } from '../config/problem.ts';
 
 export type Fields = Readonly<Record<string, unknown>>;
 

@@ -25,7 +25,7 @@ const FIRST_PROXY_PORT = 17946;
 const DRAIN_MARGIN_SECONDS = 2;
 const DRAIN_MAX_SECONDS = 3_600;
 
-/** Annotations that act through the generated file alone. */
+/** Annotations whose only effect is on the generated file. */
 const FILE_ANNOTATIONS = [
   'cluster',
   'stage',
@@ -55,7 +55,7 @@ export interface FencedRing {
 }
 
 export interface Configuration {
-  /** Undefined where a ConfigMap has it; `rings` is then empty. */
+  /** Undefined if the configuration comes from a ConfigMap; `rings` is then empty. */
   readonly text: string | undefined;
   readonly rings: readonly FencedRing[];
   /** Whether the fence asks the API server, and so needs a token and a Role. */
@@ -102,7 +102,7 @@ function planRings(target: Target, options: SidecarOptions, namespace: string): 
   return rings;
 }
 
-/** What annotations say; else the ring's Service; else its pods. */
+/** The admission rule: from annotations if there are any, otherwise the ring's Service, otherwise its pods. */
 function admissionOf(target: Target, ring: Membership, options: SidecarOptions): Admit | Unknown | undefined {
   const { pod, values, around } = target;
   const { 'admit-cidrs': cidrs, 'admit-dns': names, 'admit-pods': byPods } = values;
@@ -148,7 +148,7 @@ function fileOf(target: Target, rings: readonly FencedRing[]): Fields {
   return { fences, admin, stateFile: `${MOUNTS.state.mountPath}/state.json` };
 }
 
-/** Brackets suit both address families. */
+/** The pod's address in brackets, which the configuration accepts for IPv4 and IPv6. */
 function podEndpoint(port: number | undefined): string {
   return `[\${POD_IP}]:${port}`;
 }
@@ -209,7 +209,7 @@ function findWarnings(target: Target, rings: readonly FencedRing[]): string[] {
     );
   }
   if (isListenMode(target)) {
-    const ceiling = target.values.sends === 'own' ? '' : ', and its ceiling is accept';
+    const ceiling = target.values.sends === 'own' ? '' : ', and cannot go beyond accept';
     const ports = `bind port ${target.values['app-port']?.join(', ')} and advertise ${rings.map(({ port }) => port).join(', ')}`;
     warnings.push(`is in listen mode, which guards inbound gossip only${ceiling}: the app must ${ports}`);
   }

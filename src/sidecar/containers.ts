@@ -85,7 +85,7 @@ function awaitStartup(port: number): Fields {
   return { exec: { command: ['ringfence', 'await', '--admin', `http://127.0.0.1:${port}`] } };
 }
 
-/** Sets every field that the pod's own securityContext could set otherwise. */
+/** Sets every field explicitly, so that none is inherited from the pod's securityContext. */
 function securityContext(uid: number, add: readonly string[]): Fields {
   return {
     runAsUser: uid,

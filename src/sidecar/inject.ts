@@ -13,7 +13,7 @@ export interface Patched extends Omit<Configuration, 'text'> {
   readonly pod: unknown;
 }
 
-/** `why` and `warnings` are words that follow the pod's name. They may hold the pod's own text. */
+/** `why` and `warnings` continue a sentence that starts with the pod's name. They may quote text from the pod. */
 export type Injection =
   | Patched
   | { readonly kind: 'already-injected' }
@@ -25,7 +25,7 @@ export function injectPod(object: unknown, options: SidecarOptions, around: Surr
   // A copy of an injected pod may have kept some parts.
   const target = readTarget(withoutSidecar(object), around);
   const annotation = optOut(target);
-  if (annotation !== undefined) return { kind: 'opted-out', why: `is to be left alone (${annotation})` };
+  if (annotation !== undefined) return { kind: 'opted-out', why: `has opted out (${annotation})` };
   const stranger = whyNoMember(target);
   if (stranger !== undefined) return { kind: 'no-member', why: stranger };
   const obstacle = findObstacle(target, options);

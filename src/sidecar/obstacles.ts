@@ -1,4 +1,4 @@
-/** Why a member cannot have a sidecar. Each check returns words that follow the pod's name and end with the way out, or undefined. */
+/** Why a member cannot have a sidecar. Each check returns undefined, or text that follows the pod's name and ends with the fix. */
 import { valueAt } from '../config/file/fields.ts';
 import { MESHES } from '../gateway/plan.ts';
 import { ANNOTATION_PREFIX, listOf, textOf, textsOf } from '../kubernetes/pod.ts';
@@ -75,7 +75,7 @@ function requestedMesh({ object, pod, around }: Target): string | undefined {
   return own['consul.hashicorp.com/connect-inject'] === 'true' ? 'Consul' : undefined;
 }
 
-/** A sidecar keeps its settings for the life of the pod, so none is guessed. */
+/** A wrong annotation is an obstacle and not guessed at, because a sidecar keeps its settings for the life of the pod. */
 function annotations({ faults }: Target): string | undefined {
   return [...faults.values()][0];
 }
@@ -90,7 +90,7 @@ function otherFence({ containers, spec, values }: Target): string | undefined {
     .find((name) => VOLUME_NAMES.includes(name));
   if (volume !== undefined) return `has a volume named ${volume}, as the sidecar does: rename it`;
   if (values.fence !== true || values.inject === true) return undefined;
-  return `asks a gateway to guard it (${ANNOTATION_PREFIX}fence: on): choose by ${ANNOTATION_PREFIX}inject, enabled for a sidecar or disabled for the gateway`;
+  return `asks a gateway to guard it (${ANNOTATION_PREFIX}fence: on): choose with ${ANNOTATION_PREFIX}inject, enabled for a sidecar or disabled for the gateway`;
 }
 
 function podSecurity(target: Target): string | undefined {
@@ -98,7 +98,7 @@ function podSecurity(target: Target): string | undefined {
   if (level === 'privileged' || isListenMode(target)) return undefined;
   return [
     `is under Pod Security ${level}, which forbids the sidecar's NET_ADMIN and NET_RAW; a refused pod shows only in the events of its ReplicaSet or other owner:`,
-    `label the namespace ${POD_SECURITY_LABEL}=privileged, or use listen mode (${ANNOTATION_PREFIX}app-port), whose ceiling is accept`,
+    `label the namespace ${POD_SECURITY_LABEL}=privileged, or use listen mode (${ANNOTATION_PREFIX}app-port), which cannot go beyond accept`,
   ].join(' ');
 }
 
@@ -107,14 +107,14 @@ function adminPort(target: Target): string | undefined {
   const holder = target.pod.containers.find(({ ports }) => ports.some(({ port }) => port === wanted));
   if (holder === undefined && !target.values['app-port']?.includes(wanted)) return undefined;
   const by = holder === undefined ? 'the app' : `its container ${holder.name}`;
-  return `has port ${wanted} taken by ${by}, and the fence's admin API needs it: give the whole ring another by ${ANNOTATION_PREFIX}admin-port`;
+  return `has port ${wanted} taken by ${by}, and the fence's admin API needs it: give the whole ring another port with ${ANNOTATION_PREFIX}admin-port`;
 }
 
 function uid(target: Target): string | undefined {
   const own = uidOf(target);
   if (isListenMode(target) || !appUids(target).includes(own)) return undefined;
   const also = target.values['config-map'] === undefined ? '' : ', and the same as transparent.uid in its ConfigMap';
-  return `runs as user ${own} like the fence, so its gossip would pass unfenced: set another by ${ANNOTATION_PREFIX}uid${also}`;
+  return `runs as user ${own} like the fence, so its gossip would pass unfenced: set another user id with ${ANNOTATION_PREFIX}uid${also}`;
 }
 
 function plainContainer({ spec }: Target, options: SidecarOptions): string | undefined {

@@ -11,7 +11,7 @@ export const RECORD_ANNOTATION = `${ANNOTATION_PREFIX}injected`;
 /** Without it, `kubectl logs` and `kubectl exec` take the first container. */
 const DEFAULT_CONTAINER = 'kubectl.kubernetes.io/default-container';
 
-/** The fields that injection fills, each before the one that holds it. */
+/** The fields that injection fills. Each comes before its parent. */
 const FIELDS = {
   annotations: ['metadata', 'annotations'],
   metadata: ['metadata'],
@@ -23,7 +23,7 @@ const FIELDS = {
 const recordSchema = z.object({
   /** Those of FIELDS that were there, but empty. */
   empty: z.record(z.string(), z.unknown().refine(isEmpty)).optional(),
-  /** Whether DEFAULT_CONTAINER is ours. */
+  /** Whether the injection added the DEFAULT_CONTAINER annotation. */
   defaultContainer: z.boolean().optional(),
   /** `Surroundings.settings`. */
   settings: z.record(z.string(), z.string()).optional(),
@@ -34,7 +34,7 @@ export function annotationOf(pod: unknown, key: string): unknown {
   return valueAt(pod, [...FIELDS.annotations, key]);
 }
 
-/** A damaged record says nothing: the sidecar's parts are known by their names. */
+/** A damaged record is ignored. The sidecar's parts can still be found by their names. */
 export function recordOf(pod: unknown): InjectionRecord {
   try {
     return recordSchema.parse(JSON.parse(textOf(annotationOf(pod, RECORD_ANNOTATION))));
@@ -98,7 +98,7 @@ function annotationsWith(
   };
 }
 
-/** The pod as it was before injection. A sidecar that somebody wrote stays. */
+/** The pod as it was before injection. A sidecar that a user wrote stays. */
 export function withoutSidecar(injected: unknown): unknown {
   if (annotationOf(injected, RECORD_ANNOTATION) === undefined) return injected;
   const { empty, defaultContainer } = recordOf(injected);

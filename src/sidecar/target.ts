@@ -1,7 +1,8 @@
 /** A pod or pod template as the injector sees it, and whether it is a member of a ring. */
+
+import { fenceSchema } from '../config/fence-schema.ts';
 import { valueAt } from '../config/file/fields.ts';
 import { gatewaySchema } from '../config/gateway-schema.ts';
-import { fenceSchema } from '../config/schema.ts';
 import { type PodAnnotations, readAnnotated } from '../gateway/annotations.ts';
 import { findMemberships, listedPorts, type Membership, type Unknown } from '../gateway/membership.ts';
 import { ANNOTATION_PREFIX, fieldsOf, listOf, type Pod, readPod } from '../kubernetes/pod.ts';
@@ -22,9 +23,9 @@ export interface SidecarOptions {
 export interface Surroundings {
   /** Undefined where a manifest does not say. */
   readonly namespace?: string | undefined;
-  /** They tell of Pod Security and of meshes. */
+  /** The namespace's labels show its Pod Security level and its mesh. */
   readonly namespaceLabels?: Texts;
-  /** Ours, without their prefix. */
+  /** The namespace's Ringfence annotations, without their prefix. */
   readonly namespaceAnnotations?: Texts;
   /** The value of the namespace's annotation `linkerd.io/inject`. */
   readonly linkerdInject?: string | undefined;
@@ -32,7 +33,7 @@ export interface Surroundings {
   readonly settings?: Texts;
   /** Which pods are members without an annotation: those with MEMBER_LABEL (the default), also those that list a gossip port, or all. */
   readonly members?: 'labelled' | 'listing' | 'all';
-  /** How the members of the ring with this cluster label can be told. */
+  /** How to identify the members of the ring with this cluster label. */
   readonly identify?: (cluster: string) => RingIdentity;
 }
 
@@ -44,7 +45,7 @@ export interface RingIdentity {
 }
 
 export interface Target extends PodAnnotations {
-  /** As it was given. */
+  /** The pod or template as it was given. */
   readonly object: unknown;
   readonly spec: Fields;
   /** Init containers too. */
@@ -86,7 +87,7 @@ export function hasMemberLabel({ labels }: Pod): boolean {
   return labels[MEMBER_LABEL.key] === MEMBER_LABEL.value;
 }
 
-/** The annotation by which the pod asks to be left alone, if it does. */
+/** The annotation by which the pod opts out, if it has one. */
 export function optOut({ values }: Target): string | undefined {
   if (values.inject === false) return `${ANNOTATION_PREFIX}inject: disabled`;
   return values.fence === false && values.inject === undefined ? `${ANNOTATION_PREFIX}fence: off` : undefined;
@@ -142,7 +143,7 @@ export function whyFenceIsNeeded(target: Target): string | undefined {
   if (isListenMode(target)) return 'its app advertises a port that only the fence listens on';
   if (sends === 'own') return undefined;
   if (wire === 'own') return 'its ring uses a label, and its app sends none';
-  if (stage === 'auto') return 'its app sends no label, which its ring needs once it climbs to label';
+  if (stage === 'auto') return 'its app sends no label, which its ring needs once it advances to label';
   return stage === 'label' || stage === 'enforce' ? `its ring is at ${stage}, and its app sends no label` : undefined;
 }
 

@@ -2,7 +2,7 @@
 import { PLAIN, type Style } from './style.ts';
 import { draw, padded, type Span, spansOf, splitAt, type Text, toned, widthOf } from './text.ts';
 
-/** A part of an output: a sentence, or what gives its lines once the width is known. */
+/** A part of the output: a sentence, or a function that returns its lines for a given width. */
 export type Block = Text | ((columns: number) => readonly Text[]);
 
 /** A narrower terminal breaks the lines itself. */
@@ -14,7 +14,7 @@ export function linesOf(blocks: readonly Block[], columns: number): Text[] {
   );
 }
 
-/** Without the last line's end. */
+/** The result has no final newline. */
 export function render(blocks: readonly Block[], { columns, hasColour }: Style = PLAIN): string {
   return linesOf(blocks, columns)
     .map((line) => draw(line, hasColour))
@@ -61,7 +61,7 @@ function wrap(head: Text, text: Text, indent: number, columns: number): Text[] {
 }
 
 interface Word {
-  /** The blanks before it. */
+  /** The spaces before the word. */
   readonly gap: Text;
   readonly spans: Span[];
 }

@@ -8,7 +8,7 @@ export function print(blocks: readonly Block[], out: Terminal = process.stdout):
   if (blocks.length > 0) out.write(`${render(blocks, styleOf(out))}\n`);
 }
 
-/** A long report scrolls its findings off the screen. Then `headline` stands at its end once more. */
+/** A long report scrolls its findings off the screen. In that case `headline` is repeated at its end. */
 export function withReminder(report: string, headline: Text, out: Terminal): string {
   const { rows = 0 } = out;
   const scrolls = rows > 0 && report.split('\n').length >= rows;

@@ -1,4 +1,4 @@
-/** A whole terminal for a live view. It writes only the lines that changed, over the old ones, so nothing flickers and a selection stays. */
+/** A full-screen terminal for a live view. It overwrites only the lines that changed, so nothing flickers and a text selection survives. */
 import type { Terminal } from './style.ts';
 import { draw, type Text, widthOf } from './text.ts';
 
@@ -7,7 +7,7 @@ export interface Size {
   readonly rows: number;
 }
 
-/** The alternate screen without a cursor, and back. */
+/** Escape sequences that enter the alternate screen and hide the cursor, and that undo both. */
 const ENTER = '\x1b[?1049h\x1b[?25l';
 const LEAVE = '\x1b[?25h\x1b[?1049l';
 const ERASE_REST = '\x1b[K';
@@ -49,7 +49,7 @@ export class Screen {
     if (changes !== '') this.#out.write(changes);
   }
 
-  /** The next `show` writes every line: after a resize, nobody knows what the terminal has kept. */
+  /** Makes the next `show` write every line, because the terminal's content is unknown after a resize. */
   forget(): void {
     this.#shown.clear();
   }

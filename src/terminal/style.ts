@@ -1,6 +1,6 @@
 /** What an output can show: colour, a width, a moving cursor. */
 
-/** As much of a stream as tells whether a person looks at it. */
+/** The properties of a stream that show whether it is a terminal. */
 export interface Terminal {
   readonly isTTY?: boolean;
   readonly columns?: number;
@@ -32,7 +32,7 @@ export function styleOf({ isTTY = false, columns = 0 }: Terminal, env: Environme
   };
 }
 
-/** For what needs a width even where none is known. */
+/** For layouts that need a width even in a pipe. */
 export function widthOr80(columns: number): number {
   return Number.isFinite(columns) ? columns : 80;
 }

@@ -21,7 +21,10 @@ interface Column {
   readonly width: number;
 }
 
-/** Empty columns are left out. Where the table is too wide, uniform columns stand once above it, and columns that still find no room stand under their row. */
+/**
+ * Empty columns are left out. If the table is too wide, columns with one value in all rows are printed once above it. Columns that still do not fit go
+ * under each row.
+ */
 export function table(content: Table): Block {
   return (available) => {
     const width = widthOr80(available);

@@ -44,7 +44,7 @@ export function decide(pod: NewPod, namespace: Namespace, policy: Policy): Decis
   return { outcome: 'injected', patch, warnings: injection.warnings.map(sentence) };
 }
 
-/** A gossip port is enough to be a member: one that went without a fence would be cut off once its ring climbs. */
+/** Listing a gossip port is enough to count as a member, because a member without a fence would be cut off once its ring advances. */
 function surroundingsOf({ name, labels, annotations, linkerdInject }: Namespace): Surroundings {
   return {
     namespace: name,
@@ -62,7 +62,7 @@ function reconsider(pod: NewPod, namespace: Namespace, policy: Policy): Decision
   return again.kind === 'unfit' ? refuseUnfit(pod, namespace, again.why, policy) : { outcome: 'present' };
 }
 
-/** Says also what skipping costs. */
+/** Denies or skips the pod. The message also says if skipping cuts it off. */
 function refuseUnfit(pod: NewPod, namespace: Namespace, why: string, policy: Policy): Decision {
   const need = policy.unfit === 'skip' && whyFenceIsNeeded(readTarget(pod.object, surroundingsOf(namespace)));
   return refuse(pod, need ? `IS CUT OFF without a fence: ${need}. It ${why}` : why, policy);
@@ -74,7 +74,7 @@ function refuse({ object }: NewPod, words: string, { unfit }: Policy): Decision 
   return { outcome: 'skipped', why, patch: jsonPatch(object, withValue(uninjectPod(object).pod, SKIPPED, why)) };
 }
 
-/** A gateway leaves a pod with a sidecar alone. That must be asked for, and must not change the label of the pod's ring. */
+/** A gateway skips a pod that has a sidecar. So the pod must ask for the sidecar explicitly, and the sidecar must keep the label of the pod's ring. */
 function gatewayConflict(
   pod: Pod,
   namespace: Namespace,

@@ -8,13 +8,13 @@ import {
 } from '../kubernetes/namespace-watch.ts';
 import type { WatchOptions } from '../kubernetes/watch.ts';
 
-/** For one question to the API server, ms: well below the 10 s that it waits for the review. */
+/** The timeout of one request to the API server, in ms. It is well below the 10 s that the API server waits for the review. */
 export const LOOKUP_MAX_MS = 3_000;
 
 export interface Namespaces extends Omit<NamespaceWatch, 'namespaces'> {
   /**
-   * A namespace is often created or labelled a moment before its pods, and the watch may lag. So the API server is asked unless the watch has the namespace
-   * and `isCurrent` believes it. Rejects with an ApiError.
+   * A namespace is often created or labelled a moment before its pods, and the watch may lag. So the API server is asked unless the watch has the
+   * namespace and `isCurrent` accepts it. Rejects with an ApiError.
    */
   find(name: string, isCurrent: (known: Namespace) => boolean): Promise<Namespace>;
 }
@@ -27,7 +27,7 @@ export function followNamespaces(options: Omit<WatchOptions, 'onChange'>): Names
       const known = namespaces().find((one) => one.name === name);
       if (known !== undefined && isCurrent(known)) return known;
       const limit = new AbortController();
-      const late = `the API server did not tell the namespace ${name} within ${LOOKUP_MAX_MS / 1_000} s`;
+      const late = `the API server did not return the namespace ${name} within ${LOOKUP_MAX_MS / 1_000} s`;
       const cancel = options.clock.after(LOOKUP_MAX_MS, () => limit.abort(new ApiError(late)));
       const [found] = await listNamespaces(options.api, [name], limit.signal).finally(cancel);
       if (found === undefined) throw new ApiError(`the API server knows no namespace ${name}`);

@@ -49,7 +49,7 @@ export interface Decision {
   readonly warnings?: readonly string[];
 }
 
-/** The review, or what is wrong with the body. That quotes nothing, as a pod may hold secrets. */
+/** The review, or a message that says what is wrong with the body. The message quotes nothing, because a pod may hold secrets. */
 export function readReview(body: string): Review | string {
   let value: unknown;
   try {

@@ -10,13 +10,13 @@ import type { Endpoint } from '../proxy/engine.ts';
 
 /** The API server takes objects of up to 3 MiB, and a review adds little. */
 export const REVIEW_MAX_BYTES = 4 * 1024 * 1024;
-/** Of all bodies in memory at one time. */
+/** The limit for all request bodies in memory at once. */
 export const BODIES_MAX_BYTES = 32 * 1024 * 1024;
 /** The API server opens a connection for each pod under review, and a ReplicaSet creates up to 500 at once. */
 const CONNECTIONS_MAX = 1_024;
 /** For a TLS handshake, and for a request to arrive, ms. The API server has given up by then. */
 const REQUEST_TIMEOUT_MS = 10_000;
-/** Longer than the 90 s of the API server, ms: it does not repeat a review that it sent on a connection which was just closing. */
+/** In ms. Longer than the API server's 90 s, because it does not repeat a review that it sent on a connection that was just closing. */
 const KEEP_ALIVE_MS = 120_000;
 
 const HTTP_OPTIONS = {
@@ -30,7 +30,7 @@ const HTTP_OPTIONS = {
 export type Routes = Readonly<Record<string, (body: string) => AdminResponse | Promise<AdminResponse>>>;
 
 interface ListenerOptions {
-  /** What an error calls it. */
+  /** The listener's name in error messages. */
   readonly name: string;
   readonly address: Endpoint;
   readonly routes: Routes;
@@ -105,7 +105,7 @@ function createRotatingServer(certificates: () => Certificates, onFailure: (why:
     server.setSecureContext({ cert, key });
   });
   server.on('tlsClientError', ({ code }: NodeJS.ErrnoException) => {
-    // A TCP health check hangs up without a word.
+    // A TCP health check closes the connection without sending anything.
     if (code !== 'ECONNRESET')
       onFailure(`a TLS handshake failed (${code}): check that the caBundle signs the certificate`);
   });

@@ -249,7 +249,7 @@ t.test('a directory, a FIFO and a device in its place', async (t) => {
   execFileSync('mkfifo', [join(dir, 'fifo')]);
   const files = [
     [join(dir, 'directory'), /it is a directory/, /it is a directory/],
-    [join(dir, 'fifo'), /it is no regular file/, undefined],
+    [join(dir, 'fifo'), /it is not a regular file/, undefined],
   ] as const;
   for (const [file, unread, unwritten] of files) {
     const { state, said } = await opened(file);

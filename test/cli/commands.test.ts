@@ -74,7 +74,7 @@ t.test('check-config says what it found', async (t) => {
       `${file}: ok, 1 fence, 2 WARNINGS\n  a: cluster "blue", stage accept, transparent, port 7946, uid 7946, 0 admission rules\n`,
     ),
   );
-  matches(t, stderr.split('\n'), [/no frame is looked into.*\(warning\)$/, /NO ADMISSION RULES.*\(warning\)$/, '']);
+  matches(t, stderr.split('\n'), [/inspection is off.*\(warning\)$/, /NO ADMISSION RULES.*\(warning\)$/, '']);
   const admit = '{ cidrs: [10.0.0.0/8], dns: ["dns+ring.test:7946"], names: [a-*] }';
   writeFileSync(file, `fences: [{ name: a, cluster: b, transparent: {}, admit: ${admit} }]\n`);
   matches(t, await ringfence(['check-config', file]), { code: 0, stdout: /, 3 admission rules\n/ });

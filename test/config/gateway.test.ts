@@ -59,7 +59,7 @@ const BAD: readonly (readonly [text: string, ...lines: string[]])[] = [
   ['fences: []', 'g.yaml:1: fences: must have at least 1 entries'],
   [
     'gateway: {}\nfences: [{ name: a, cluster: b, transparent: {} }]',
-    'g.yaml:1: gateway: fences and gateway exclude each other: a process has fences of its own, or those of its node',
+    'g.yaml:1: gateway: fences and gateway exclude each other: a process runs either the fences listed here or those of a Kubernetes node',
   ],
   ['gateway:\n  selectors: x', 'g.yaml:2: gateway.selectors: unknown key; did you mean selector?'],
   ['gateway:\n  selector: app='],
@@ -72,7 +72,7 @@ const BAD: readonly (readonly [text: string, ...lines: string[]])[] = [
     'g.yaml:2: gateway.selector[1]: must be a label selector, such as app=tempo,tier!=test or app in (tempo, loki), not "a b"',
   ],
   ['gateway:\n  selector: [app=tempo, "app.kubernetes.io/managed-by=prometheus-operator,alertmanager"]'],
-  ['gateway:\n  namespaces: [Traces]', 'g.yaml:2: gateway.namespaces[0]: is no name of a namespace, not "Traces"'],
+  ['gateway:\n  namespaces: [Traces]', 'g.yaml:2: gateway.namespaces[0]: is not a valid namespace name, not "Traces"'],
   ['gateway:\n  ports: [0]', 'g.yaml:2: gateway.ports[0]: must be at least 1, not 0'],
   [
     'gateway:\n  ports: ["70000"]',
@@ -119,7 +119,7 @@ const BAD: readonly (readonly [text: string, ...lines: string[]])[] = [
   ],
   [
     'gateway:\n  encryption: { reseal: on }',
-    'g.yaml:2: gateway.encryption.reseal: needs the keys to seal with: name them in keyFiles',
+    'g.yaml:2: gateway.encryption.reseal: needs the gossip keys: name them in keyFiles',
   ],
 ];
 

@@ -6,9 +6,9 @@ import { fileURLToPath } from 'node:url';
 import fc from 'fast-check';
 import t from 'tap';
 import { renderSchema } from '../../src/cli/config.ts';
+import { fenceSchema } from '../../src/config/fence-schema.ts';
 import { show } from '../../src/config/issues.ts';
 import { CONFIG_MAX_BYTES, ConfigError, loadConfig, parseConfig } from '../../src/config/load.ts';
-import { fenceSchema } from '../../src/config/schema.ts';
 import { formatDuration, parseDuration, parseEndpoint } from '../../src/config/units.ts';
 import { formatEndpoint } from '../../src/protocol/address.ts';
 import { matches } from '../matches.ts';
@@ -118,7 +118,7 @@ t.test('where a fence starts', async (t) => {
   const translated = start('transparent: {}, wire: own, admit: { cidrs: [10.0.0.0/8] }');
   matches(t, translated.fences[0], { stage: undefined, floor: 'accept' });
   matches(t, translated.notes, [
-    { level: 'info', text: /at accept, because the app and the wire speak different dialects/ },
+    { level: 'info', text: /at accept, because the app and the wire have different label modes/ },
   ]);
   const auto = parseConfig(
     'stateFile: /s\nfences: [{ name: a, cluster: b, transparent: {}, stage: auto, admit: { cidrs: [10.0.0.0/8] } }]',
@@ -149,18 +149,18 @@ t.test('what deserves a warning', async (t) => {
   t.strictSame(warnings('stage: observe'), [], 'observe lets everyone pass anyway');
   t.strictSame(warnings('admit: { cidrs: [fd00::/8], names: [a-*], grace: 10s }'), []);
   matches(t, warnings('admit: { names: ["a-*"] }'), [
-    /admit\.names: names alone admit every address whose members gossip does not know yet/,
+    /admit\.names: admit.names alone admits every address at which gossip has not named a member yet/,
   ]);
   matches(t, warnings(`${rules}, limits: { inspectBytesPerSecond: 0 }`), [
-    /limits\.inspectBytesPerSecond: no frame is looked into/,
+    /limits\.inspectBytesPerSecond: inspection is off/,
   ]);
   matches(t, warnings(`${rules}, quarantine: true`), [/quarantine: has no effect at observe/]);
   t.strictSame(warnings(`${rules}, quarantine: true, stage: accept`), []);
   t.strictSame(warnings('admit: { dns: [ring.test] }'), []);
   matches(t, warnings('stage: auto'), [/NO ADMISSION RULES from accept on/]);
   matches(t, warnings('admit: { dns: [ring.test], names: [a-*] }, limits: { inspectBytesPerSecond: 0 }'), [
-    /admit\.names: has no effect while no frame is looked into/,
-    /no frame is looked into/,
+    /admit\.names: has no effect while inspection is off/,
+    /inspection is off/,
   ]);
   const both = parseConfig(
     'fences: [{ name: a, cluster: b, transparent: {}, stage: accept, quarantine: true, admit: { cidrs: [10.0.0.0/8], dns: [a] } }]',
@@ -168,8 +168,8 @@ t.test('what deserves a warning', async (t) => {
     {},
   );
   matches(t, both.notes, [
-    { level: 'info', text: /quarantine: strips nobody for an address/ },
-    { level: 'info', text: /admit\.dns: an address is admitted by either/ },
+    { level: 'info', text: /quarantine: strips no member because of its address/ },
+    { level: 'info', text: /admit\.dns: one matching rule is enough/ },
   ]);
   const reseal = 'encryption: { keyFiles: [/k], reseal: on }';
   matches(t, warnings(`${rules}, ${reseal}`), [/encryption\.reseal: has no effect at observe/]);
@@ -235,7 +235,7 @@ t.test('files that cannot be read', async (t) => {
   matches(t, refusal('big.yaml'), [
     /^\/big\.yaml: cannot be read: it has 1048577 bytes; a configuration has at most 1048576$/,
   ]);
-  t.throws(() => loadConfig('/dev/zero', {}), /cannot be read: it is no regular file/);
+  t.throws(() => loadConfig('/dev/zero', {}), /cannot be read: it is not a regular file/);
 });
 
 t.test('any text gives values or a ConfigError, each line with file and line', async (t) => {
@@ -412,7 +412,7 @@ const YAML: readonly Case[] = [
   one(
     'two documents',
     'log: {}\n---\nlog: {}\n',
-    'f.yaml:2: YAML: a second document starts here; a configuration is one',
+    'f.yaml:2: YAML: a second YAML document starts here, but a configuration has only one',
   ),
   one(
     'unknown tag',
@@ -429,11 +429,11 @@ const YAML: readonly Case[] = [
     'fences: *a\n',
     'f.yaml:1: YAML: this alias (*name) has no anchor (&name) above it; a value that starts with * needs quotes',
   ),
-  one('a list in itself', 'log: {}\nfences: &a\n  - *a\n', 'f.yaml:3: fences[0]: an alias that holds itself'),
+  one('a list in itself', 'log: {}\nfences: &a\n  - *a\n', 'f.yaml:3: fences[0]: an alias that refers to itself'),
   {
     name: 'a mapping in itself, twice',
     text: 'log: &a\n  x: *a\n  y: *a\n',
-    lines: ['f.yaml:2: log.x: an alias that holds itself', 'f.yaml:3: log.y: an alias that holds itself'],
+    lines: ['f.yaml:2: log.x: an alias that refers to itself', 'f.yaml:3: log.y: an alias that refers to itself'],
   },
   one('a parser out of stack', `fences: ${'['.repeat(50_000)}`, 'f.yaml:1: YAML: nested too deeply'),
 ];
@@ -646,12 +646,12 @@ const RULES: readonly Case[] = [
   one(
     'proxyPort equal to port',
     fence('transparent: { port: 7946, proxyPort: 7946 }'),
-    'f.yaml:4: fences[0].transparent.proxyPort: must differ from the gossip ports that it stands for',
+    'f.yaml:4: fences[0].transparent.proxyPort: must differ from the gossip ports that are redirected to it',
   ),
   one(
     'proxyPort among peerPorts',
     fence('transparent: { peerPorts: [17946] }'),
-    'f.yaml:4: fences[0].transparent.proxyPort: must differ from the gossip ports that it stands for',
+    'f.yaml:4: fences[0].transparent.proxyPort: must differ from the gossip ports that are redirected to it',
   ),
   one(
     'listen beyond its ceiling',
@@ -671,7 +671,7 @@ const RULES: readonly Case[] = [
   one(
     'two fences of one name',
     `${fence(...LISTEN_LINES)}  - name: traces\n    cluster: b\n    transparent: {}\n`,
-    'f.yaml:6: fences[1].name: a fence named traces is above',
+    'f.yaml:6: fences[1].name: a fence named traces is already defined',
   ),
   one(
     'two transparent fences of one gossip port',
@@ -703,12 +703,12 @@ const RULES: readonly Case[] = [
   one(
     'resealing without keys',
     fence(...TRANSPARENT, 'encryption: { reseal: on }'),
-    'f.yaml:5: fences[0].encryption.reseal: needs the keys to seal with: name them in keyFiles',
+    'f.yaml:5: fences[0].encryption.reseal: needs the gossip keys: name them in keyFiles',
   ),
   one(
     'one key file twice',
     fence(...TRANSPARENT, 'encryption: { keyFiles: [/k, /l, /k] }'),
-    'f.yaml:5: fences[0].encryption.keyFiles[2]: the same file is above',
+    'f.yaml:5: fences[0].encryption.keyFiles[2]: this file is listed twice',
   ),
   one(
     'a key file without a name',
@@ -737,9 +737,9 @@ const RULES: readonly Case[] = [
   ),
 ];
 
-const CERT = 'is missing: app.transport dskit-tls opens TLS with it';
+const CERT = 'is missing: app.transport dskit-tls terminates TLS with it';
 const VERIFIES = 'verifies certificates against it';
-const NO_TLS = 'is for app.transport dskit-tls or alertmanager-tls; auto opens no TLS';
+const NO_TLS = 'is for app.transport dskit-tls or alertmanager-tls; auto does not terminate TLS';
 const TLS: readonly Case[] = [
   ['tls: { certFile: c }', `5: fences[0].tls.certFile: ${NO_TLS}`],
   ['tls: { keyFile: c }', `5: fences[0].tls.keyFile: ${NO_TLS}`],
@@ -779,7 +779,7 @@ const LOCAL: readonly Case[] = [
   ),
 );
 
-const NO_DNS_NAME = 'is no DNS name such as gossip-ring.traces.svc.cluster.local';
+const NO_DNS_NAME = 'is not a DNS name such as gossip-ring.traces.svc.cluster.local';
 const ADOPTION: readonly Case[] = [
   ...['a..b', '.a', '-a.test', 'a-.test', 'ring test', 'ring.test..', '*.test', 'ring/test', 'dns+', 'dns+a..b'].map(
     (name) =>
@@ -793,7 +793,7 @@ const ADOPTION: readonly Case[] = [
     one(
       `${address} in DNS`,
       fence(...TRANSPARENT, `admit: { dns: ["${address}"] }`),
-      `f.yaml:5: fences[0].admit.dns[0]: is an address: it belongs into admit.cidrs, not "${address}"`,
+      `f.yaml:5: fences[0].admit.dns[0]: is an address: it belongs in admit.cidrs, not "${address}"`,
     ),
   ),
   ...['dnsrv+ring.test', 'DNS+ring.test:7946', '+ring.test'].map((name) =>

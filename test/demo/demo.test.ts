@@ -86,7 +86,7 @@ t.test('behind fences the rings stay three and three, and every attempt is count
     ended: true,
     steps: [
       { text: /gossip side by side/ },
-      { text: /green-2 dies/ },
+      { text: /green-2 crashes/ },
       { text: /turns it away/ },
       { text: String },
       { command: /--merge$/ },
@@ -100,7 +100,7 @@ t.test('behind fences the rings stay three and three, and every attempt is count
   t.equal(await show.end(), 0);
   clearInterval(timer);
   t.ok(ticks < 30, 'it ends within three seconds');
-  matches(t, show.text, /everyone said goodbye; the fences had rejected [1-9]/);
+  matches(t, show.text, /all members have left; the fences had rejected [1-9]/);
   t.notOk(show.text.includes('\x1b'), 'no colour outside a terminal');
   await t.rejects(get(`${url}/healthz`), 'the admin API is closed');
 });

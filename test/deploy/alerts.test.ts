@@ -28,8 +28,8 @@ interface Case extends Scene {
   readonly shows?: Readonly<Record<string, string | number>>;
 }
 
-const OWN = 'Is my ring my own?';
-const SAFE = 'Is it safe to go on?';
+const OWN = 'Is my ring isolated?';
+const SAFE = 'Is it safe to advance?';
 const REASONS = 'Rejected frames by reason';
 const TEMPO = { ring: 'tempo' } as const;
 /** The end of the longest scene by promtool's clock, which starts at 0. */
@@ -56,7 +56,7 @@ const CASES: Readonly<Record<string, Case>> = {
     minutes: 61,
     all: listed('dns', LAST_MINUTE_MS, 3),
     gateway: { pods: () => [podState()] },
-    shows: { [OWN]: 'Yes', [SAFE]: 'Done: at enforce', 'Knocks in the last hour': 0 },
+    shows: { [OWN]: 'Yes', [SAFE]: 'Done: at enforce', 'Denied frames in the last hour': 0 },
   },
   'every fence sees a merge': {
     minutes: 6,
@@ -82,7 +82,7 @@ const CASES: Readonly<Record<string, Case>> = {
     minutes: 16,
     count: knocks((minute) => minute % 3 === 1),
     fires: { ForeignerKnocking: TEMPO },
-    shows: { 'Who knocks?': 18 },
+    shows: { 'Who sends foreign frames?': 18 },
   },
   'knocks that end': { minutes: 16, count: knocks((minute) => minute < 8) },
   'the first knock': {

@@ -79,8 +79,8 @@ t.test('the quick start in Prometheus', { skip }, async (t) => {
 
   t.test('the top row tells the story', async (t) => {
     for (const [title, text] of [
-      ['Is my ring my own?', 'Yes'],
-      ['Is it safe to go on?', 'Done: at enforce'],
+      ['Is my ring isolated?', 'Yes'],
+      ['Is it safe to advance?', 'Done: at enforce'],
     ] as const) {
       const { expr, texts } = panelOf(title);
       await t.resolves(
@@ -89,10 +89,10 @@ t.test('the quick start in Prometheus', { skip }, async (t) => {
       );
     }
     const blue = { ring: 'tempo-blue' };
-    await seriesOf(panelOf('Knocks in the last hour').expr, blue, (value) => value > 0);
+    await seriesOf(panelOf('Denied frames in the last hour').expr, blue, (value) => value > 0);
     matches(
       t,
-      await seriesOf(panelOf('Who knocks?').expr, blue),
+      await seriesOf(panelOf('Who sends foreign frames?').expr, blue),
       startingWith([{ metric: { ...blue, label: 'tempo-green' } }]),
     );
   });
@@ -111,7 +111,7 @@ t.test('the quick start in Prometheus', { skip }, async (t) => {
 
   t.test('the knocks begin an alert that names the ring', async (t) => {
     for (const ring of ['tempo-blue', 'tempo-blue in eu']) {
-      const summary = `A foreigner keeps knocking at ring ${ring}.`;
+      const summary = `A foreign sender keeps sending gossip to ring ${ring}.`;
       await t.resolves(
         eventually(summary, async () => JSON.stringify(await api('alerts')).includes(summary)),
         summary,

@@ -92,11 +92,11 @@ t.test('the package', { skip: requireTools(['git']) }, async (t) => {
 
   t.test('a second npm start names the command that works', async (t) => {
     const flags = ['--port', `${await freePort()}`, '--net', '127.2.71'];
-    await startUntil(t, entry, ['demo', ...flags], /the ring stands/);
+    await startUntil(t, entry, ['demo', ...flags], /the ring has formed/);
     const { status, stderr } = attempt(checkout, 'npm', 'start', '--silent', '--', ...flags);
     t.equal(status, 1);
     const [, others = stderr] = /^ringfence demo: .* Run: npm start -- (.*)\n$/.exec(stderr) ?? [];
-    await startUntil(t, entry, ['demo', ...others.split(' ')], /the ring stands/);
+    await startUntil(t, entry, ['demo', ...others.split(' ')], /the ring has formed/);
   });
 
   t.test('an old Node.js', async (t) => {

@@ -216,7 +216,7 @@ t.test('a gateway shows its pods, also before it has a ring', { skip }, async (t
   const admin = await startAdmin(state, { address: { address: '127.0.0.1', port: 0 }, writeToken: TOKEN });
   t.teardown(admin.stop);
   const { page, sees, audit } = await open(t, `http://127.0.0.1:${admin.address.port}/`);
-  await sees('#pods tr', /default\/b.*left alone.*network of its node/);
+  await sees('#pods tr', /default\/b.*skipped.*network of its node/);
   rings.add(fenceOf('a', 'tempo', []));
   rings.add(fenceOf('c', 'tempo', [['d', '10.0.0.4']], false));
   await page.getByLabel('Write token').fill(TOKEN);

@@ -203,7 +203,7 @@ t.test('a member that cannot have a sidecar is told why, and the way out', async
     [member({ 'linkerd.io/inject': 'enabled' }), /Linkerd.*disabled/],
     [member(), /Istio/, { namespaceLabels: { 'istio-injection': 'enabled' } }],
     [member(), /dataplane-mode: none/, { namespaceLabels: { 'istio.io/dataplane-mode': 'ambient' } }],
-    [member(), /baseline.*ReplicaSet.*listen mode.*ceiling is accept/, level('baseline')],
+    [member(), /baseline.*ReplicaSet.*listen mode.*cannot go beyond accept/, level('baseline')],
     [member({ 'app-port': '7947', stage: 'enforce' }), /ceiling is accept/],
     [member({ 'app-port': '7946' }), /bind the app to another port/],
     [member({}, withPorts({ web: 9746 })), /9746 taken by its container app.*admin-port/],

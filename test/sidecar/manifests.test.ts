@@ -103,7 +103,7 @@ t.test('a change or removal that would cut members off is reported', async (t) =
     [{ stage: 'enforce' }, { settings: { stage: 'label' } }, /^$/],
     [{}, { settings: { stage: 'auto' } }, /^$/],
     [{ wire: 'own' }, { settings: { wire: '' } }, /LOSES SETTINGS.*--set wire=own/],
-    [{ stage: 'auto' }, { uninject: true }, /IS CUT OFF.*climbs/],
+    [{ stage: 'auto' }, { uninject: true }, /IS CUT OFF.*advances/],
     [{ wire: 'own' }, { uninject: true }, /IS CUT OFF.*uses a label/],
     [{ 'app-port': '7947' }, { uninject: true }, /IS CUT OFF.*advertises/],
     [{ stage: 'enforce', sends: 'own', takes: 'own' }, { uninject: true }, /^$/],

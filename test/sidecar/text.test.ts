@@ -139,7 +139,7 @@ t.test('bad input is refused with its place and cause', async (t) => {
     ['{"kind": "Pod", "spec": {', /not valid YAML or JSON/],
     [POD.replaceAll('\n', '\r'), /CR alone/],
     [POD.replace(' ', '\u00a0'), /non-breaking space/],
-    ['replicas: 3\n', /nothing has a kind/],
+    ['replicas: 3\n', /no document has a kind/],
     ['&list {kind: List, items: [*list]}', /holds itself/],
     [`a0: &a0 x\n${laughs}`, /alias count/],
     [`[${'&a x, *a, '.repeat(1_001)}]`, /more than 1000 aliases/],

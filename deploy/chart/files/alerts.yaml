@@ -65,7 +65,7 @@ groups:
           severity: critical
         annotations:
           summary: Members of another cluster are alive in ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}.
-          description: Data may reach the wrong cluster. Run `ringfence status` to see who they are and who brought them, then part the rings with admission rules and quarantine.
+          description: Data may reach the wrong cluster. Run `ringfence status` to see who they are and who brought them, then split the rings with admission rules and quarantine.
           runbook_url: docs/monitoring.md#ringfenceringsmerged
       - alert: RingfenceMergeSuspected
         expr: |-
@@ -76,7 +76,7 @@ groups:
           severity: warning
         annotations:
           summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} has members or instances that do not look like its own.
-          description: Run `ringfence status` to see who they are. If they are yours, add them to `admit`; if not, part the rings.
+          description: Run `ringfence status` to see who they are. If they are yours, add them to `admit`; if not, split the rings.
           runbook_url: docs/monitoring.md#ringfencemergesuspected
       - alert: RingfenceForeignerKnocking
         expr: sum by (cluster, ring) (increase(ringfence_knocks_total[5m])) > 0
@@ -84,7 +84,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A foreigner keeps knocking at ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}.
+          summary: A foreign sender keeps sending gossip to ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}.
           description: Fences reject these frames, except at observe. Run `ringfence status` to see the sender. If it is yours, admit it or give it a fence; if not, make its cluster forget the address.
           runbook_url: docs/monitoring.md#ringfenceforeignerknocking
       - alert: RingfenceNotProtected
@@ -94,7 +94,7 @@ groups:
           severity: warning
         annotations:
           summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} is not protected yet.
-          description: Fences below enforce let unlabelled frames in, and at observe all frames. Run `ringfence status --fleet` to see who stands against the next stage.
+          description: Fences below enforce let unlabelled frames in, and at observe all frames. Run `ringfence status --fleet` to see which members block the next stage.
           runbook_url: docs/monitoring.md#ringfencenotprotected
       - alert: RingfenceSafeToAdvance
         expr: |-
@@ -114,7 +114,7 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} can safely go on to {{ $labels.to }}.
+          summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} can safely advance to {{ $labels.to }}.
           description: "Every fence that has this step to take calls it safe. Run `ringfence stage {{ $labels.to }}` at each of them (at a gateway with `--ring`), or set `stage: auto`."
           runbook_url: docs/monitoring.md#ringfencesafetoadvance
       - alert: RingfenceFenceWithoutApp
@@ -183,7 +183,7 @@ groups:
           severity: warning
         annotations:
           summary: Gateway {{ or $labels.pod $labels.instance }}{{ with $labels.node }} on {{ . }}{{ end }} has pods that wait for their fence.
-          description: That should take a second. Run `ringfence status` there to see each pod and the cause.
+          description: A pod normally gets its fence within a second. Run `ringfence status` there to see each pod and the cause.
           runbook_url: docs/monitoring.md#ringfencepodswaiting
       - alert: RingfenceKeysOpenNothing
         expr: ring:ringfence_gossip_keys_mismatch:sum > 0
@@ -191,7 +191,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Fences of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} have keys that open none of its gossip.
+          summary: Fences of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} have keys that decrypt none of its gossip.
           description: Gossip passes unread, so the shield, quarantine and merge alarms miss it. Put the app's keys in `encryption.keyFiles`.
           runbook_url: docs/monitoring.md#ringfencekeysopennothing
       - alert: RingfenceAdmissionStale
@@ -218,7 +218,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Fences of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} did not take their configuration file.
+          summary: Fences of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} could not reload their configuration file.
           description: They run with their earlier settings. Run `ringfence status` to see why, and correct the file before they restart.
           runbook_url: docs/monitoring.md#ringfencereloadfailed
       - alert: RingfenceCertificateProblem
@@ -227,6 +227,6 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A fence of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} has a certificate that is unusable or ends within a day.
+          summary: A fence of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} has a certificate that is unusable or expires within a day.
           description: Without a valid certificate its member is cut off. Run `ringfence status` to see the cause, and renew the files.
           runbook_url: docs/monitoring.md#ringfencecertificateproblem

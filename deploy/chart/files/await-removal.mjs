@@ -33,7 +33,7 @@ async function findLeft() {
   return [...nodes].filter((node) => !done.has(node));
 }
 
-/** Otherwise a gateway would lay rules in pods that start from now on. Where it cannot be asked, it is mostly down. */
+/** Otherwise a gateway would install rules in pods that start from now on. A gateway that does not answer is usually down. */
 async function retireGateways() {
   const addresses = (await podsOf('ringfence')).flatMap(({ status }) => status.podIP ?? []);
   const urls = addresses.map((address) => `http://${inUrl(address)}:9746/api/v1/retire`);

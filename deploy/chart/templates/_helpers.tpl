@@ -19,7 +19,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{ if dig "enabled" true .Values.gateway }}true{{ end }}
 {{- end }}
 
-{{/* The program's configuration. What it finds in braces behind a dollar sign it takes from its environment. */}}
+{{/* The program's configuration. The program fills in the variables from its environment. */}}
 {{- define "ringfence.config" -}}
 {{- $admin := dict "address" "[::]:9746" "writeToken" "${RINGFENCE_TOKEN:-}" }}
 {{- dict "gateway" (omit .Values.gateway "enabled") "log" .Values.log "admin" $admin "stateFile" "/var/lib/ringfence/state.json" | toYaml }}
@@ -60,13 +60,13 @@ tolerations: {{- toYaml .Values.tolerations | nindent 2 }}
 {{- end }}
 
 {{- define "ringfence.rights" -}}
-# The user whom the kernel rules in the pods let through.
+# The kernel rules in the pods let this user's traffic through.
 runAsUser: 7946
 runAsGroup: 7946
 readOnlyRootFilesystem: true
-# The user gets its rights by file capabilities of the image.
+# The non-root user gets its capabilities from file capabilities in the image.
 allowPrivilegeEscalation: true
-# SYS_ADMIN enters the network namespaces of pods, NET_RAW opens the fences' sockets there, NET_ADMIN lays the kernel rules, and DAC_READ_SEARCH reads the
+# SYS_ADMIN enters the network namespaces of pods, NET_RAW opens the fences' sockets there, NET_ADMIN installs the kernel rules, and DAC_READ_SEARCH reads the
 # results of network plugins.
 capabilities: { drop: [ALL], add: [SYS_ADMIN, NET_RAW, NET_ADMIN, DAC_READ_SEARCH] }
 # Where SELinux is on, no other type may enter the namespaces of pods.

@@ -6,7 +6,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "ringfence.labels" . | nindent 4 }}
 ---
-# Who is at an address: the pods of every node, because rings span nodes. Services tell which ClusterIPs lead to a ring.
+# The gateway maps addresses to pods on every node, because rings span nodes. Services show which ClusterIPs lead to a ring.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,6 +1,6 @@
 {{- if include "ringfence.has-gateway" . }}
 # The kernel rules in the pods outlive the gateways, and would keep rings closed. So before `helm uninstall` takes the gateways away, a pod on each node removes
-# the rules, also where no gateway runs. A job has the gateways lay no new ones, and waits for all nodes.
+# the rules, also where no gateway runs. A job tells the gateways to install no new ones, and waits for all nodes.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -24,8 +24,8 @@ spec:
       initContainers:
         - name: remove
           {{- include "ringfence.container" . | nindent 10 }}
-          # Gateways that run let go of all pods at once, as the job asks them. A ring of which one half sends its label already would lose members.
-          # The stages go with the rules, also where no gateway runs: a later installation starts at observe.
+          # The job asks running gateways to release all pods at once. A ring in which only some members still send the label would lose members.
+          # The saved stages are removed with the rules, also where no gateway runs, so a later installation starts at observe.
           command: [sh, -c, sleep 10; rm -f /var/lib/ringfence/state.json; exec ringfence gateway --remove]
           securityContext: {{- include "ringfence.rights" . | nindent 12 }}
           volumeMounts:

@@ -8,7 +8,7 @@ import { formatEndpoint } from '../../protocol/address.ts';
 /** The API answers from memory. */
 const TIMEOUT_MS = 5_000;
 
-/** What 100 fences of a gateway say of a ring of 300 members is below it. */
+/** Larger than the answer of a gateway with 100 fences in a ring of 300 members. */
 export const ANSWER_MAX_BYTES = 32 * 1024 * 1024;
 
 export interface AdminCall {
@@ -17,17 +17,17 @@ export interface AdminCall {
   readonly token?: string | undefined;
   /** Sent as JSON with POST; without one it is a GET. */
   readonly body?: unknown;
-  /** The body is signed with the token, which stays here: for addresses that nobody typed in. */
+  /** Sign the body with the token, and do not send the token itself. For addresses that were discovered, and not typed by the user. */
   readonly signs?: boolean;
   /** TIMEOUT_MS unless given. */
   readonly timeoutMs?: number;
 }
 
-/** The API answered with something else than 200. */
+/** The API answered with a status other than 200. */
 export class AdminRefusal extends CliError {
   override readonly name = 'AdminRefusal';
   readonly status: number;
-  /** The parsed body, whoever wrote it. */
+  /** The parsed body. Any program may have sent it. */
   readonly answer: unknown;
   constructor(status: number, answer: unknown, line: string) {
     super(EXIT.failure, [line]);
@@ -36,7 +36,7 @@ export class AdminRefusal extends CliError {
   }
 }
 
-/** The parsed answer of a 200. Rejects with an AdminRefusal for any other, or with a CliError, that holds the API's own reason, or what went wrong on the way. */
+/** Resolves with the parsed body of a 200. Rejects with an AdminRefusal for any other status, and with a CliError if the request fails. */
 export async function callAdmin(call: AdminCall): Promise<unknown> {
   const url = targetOf(call);
   const headers = new Headers({ accept: 'application/json' });
@@ -60,7 +60,7 @@ export async function callAdmin(call: AdminCall): Promise<unknown> {
   }
 }
 
-/** Asks a route that answers in text, as a kubelet's probe does. Resolves with why that failed; undefined: it passed. */
+/** Calls a route that answers in plain text, as a kubelet's probe does. Resolves with the reason for a failure, or undefined on success. */
 export async function probeAdmin(call: Pick<AdminCall, 'admin' | 'path'>): Promise<string | undefined> {
   const url = targetOf(call);
   try {
@@ -73,17 +73,17 @@ export async function probeAdmin(call: Pick<AdminCall, 'admin' | 'path'>): Promi
   }
 }
 
-/** What `callAdmin` rejected with, without the URL. */
+/** The message of an error from `callAdmin`, without the URL. */
 export function whyUnanswered(error: unknown): string {
   return (error as Error).message.replace(/^ringfence: \S+: /, '');
 }
 
-/** The URL of the admin API at `address`, which is taken to have the port of the one at `admin`. */
+/** The URL of the admin API at `address`, assuming that it uses the same port as `admin`. */
 export function adminAt(address: string, admin: string): string {
   return `http://${formatEndpoint({ address, port: Number(new URL(admin).port || 80) })}`;
 }
 
-/** Admin APIs that are asked at the same time: fewer than the files that a process may open by default. */
+/** How many admin APIs are asked at once. It stays below the default limit on open files. */
 const LANES = 256;
 
 export async function askEach<Target>(
@@ -142,7 +142,7 @@ export function reasonOf(error: unknown, timeoutMs: number): string {
   return code === 'ECONNREFUSED' ? 'connection refused: is the fence running?' : cause.message || String(code);
 }
 
-/** Rows of one list that are read; a fence sends fewer. Answers are read field by field: another version, or another program, may have sent them. */
+/** The most rows that are read from one list; a fence sends fewer. Answers are read field by field, because another version or program may have sent them. */
 const ROWS_MAX = 2_000;
 
 export type Fields = Readonly<Record<string, unknown>>;
@@ -160,14 +160,17 @@ export function textOf(value: unknown): string | undefined {
   return typeof value === 'string' || typeof value === 'number' ? oneLine(String(value)) : undefined;
 }
 
-/** One line of what stands against a step. */
+/** One obstacle to a step. */
 interface AgainstLine {
-  /** Undefined where it is not told. */
+  /** Whether the step would cut the member off. Undefined if the answer does not say. */
   readonly cuts: boolean | undefined;
   readonly text: string;
 }
 
-/** Rows of `against` as lines: "tempo-ingester-3 10.0.3.7: drops labelled pings", of the status the lines that it has. What is neither is left out. */
+/**
+ * Turns the rows of `against` into lines such as "tempo-ingester-3 10.0.3.7: drops labelled pings". /api/v1/status sends ready-made strings. Other rows
+ * are dropped.
+ */
 export function againstLines(rows: unknown): readonly AgainstLine[] {
   return listOf(rows).flatMap((value): AgainstLine[] => {
     if (typeof value === 'string') return [{ cuts: undefined, text: oneLine(value) }];
@@ -183,18 +186,18 @@ export function noSuchFence(fence: string, names: readonly string[]): CliError {
   return new CliError(EXIT.failure, [oneLine(`ringfence: no fence named ${fence}; there are: ${names.join(', ')}`)]);
 }
 
-/** `rings`: the labels that there are, as the API shows them. `notes`: further lines. */
+/** `rings`: the existing labels, as the API shows them. `notes`: further lines of the error. */
 export function noSuchRing(ring: string, rings: readonly unknown[], notes: readonly string[] = []): CliError {
   const names = [...new Set(rings.map(String))].join(', ') || 'none';
   return new CliError(EXIT.failure, [oneLine(`ringfence: no ring named ${ring} here; there are: ${names}`), ...notes]);
 }
 
-/** Of one fence where it is named: an answer has up to a thousand members of each. */
+/** Asks for only one fence if one is named, because an answer lists up to a thousand members for each fence. */
 export function adoptionPath(fence: string | undefined): string {
   return `/api/v1/adoption${fence === undefined ? '' : `?fence=${encodeURIComponent(fence)}`}`;
 }
 
-/** The fences of an answer, the one named `only` where it is given; undefined when it is no such answer. */
+/** The fences in an answer of /api/v1/adoption, or only the one named `only`. Undefined if the answer has another shape. */
 export function adoptionFences(answer: unknown, only: string | undefined): readonly Fields[] | undefined {
   const { fences } = fieldsOf(answer);
   if (!Array.isArray(fences)) return undefined;
@@ -210,11 +213,12 @@ export async function askAdoption(
 ): Promise<{ readonly answer: Fields; readonly fences: readonly Fields[] }> {
   const answer = await callAdmin(call);
   const fences = adoptionFences(answer, only);
-  if (fences === undefined) throw new CliError(EXIT.failure, ['ringfence: the answer is not the adoption of a fence']);
+  if (fences === undefined)
+    throw new CliError(EXIT.failure, ['ringfence: the answer to /api/v1/adoption is not that of a fence']);
   return { answer: fieldsOf(answer), fences };
 }
 
-/** An order of fences: one whose app has not gossiped yet knows no members, and comes last. */
+/** A sort order for fences. A fence whose app has not gossiped yet knows no members, so it comes last. */
 export function informedFirst(a: Fields, b: Fields): number {
   return Number(a['member'] === null) - Number(b['member'] === null);
 }

@@ -6,18 +6,18 @@ import { oneLine } from '../../process/exit.ts';
 import { ANSWER_MAX_BYTES, fail, fieldsOf, reasonOf, targetOf } from './admin.ts';
 import { isOverview } from './overview.ts';
 
-export type News =
+export type Update =
   | { readonly kind: 'overview'; readonly overview: Overview }
   | { readonly kind: 'time'; readonly nowMs: number }
   | { readonly kind: 'lost'; readonly why: string };
 
-/** The server sends its time every 5 s. A port-forward that hangs shows only by silence. */
+/** The server sends its time every 5 s. Silence is the only sign of a port-forward that hangs. */
 export const SILENCE_MAX_MS = 15_000;
 const RETRY_MS = 1_000;
 const NO_FENCE = 'is this the admin API of a fence?';
 
 const REFUSALS: Readonly<Record<number, string>> = {
-  404: 'answered 404: this fence is too old for watch, or it is no fence; try ringfence status',
+  404: 'answered 404: this fence is too old for watch, or it is not a fence; try ringfence status',
   503: 'answered 503: too many pages and watches are open',
 };
 
@@ -31,16 +31,16 @@ export async function* followEvents(
   { admin, token = '' }: Source,
   signal: AbortSignal,
   clock: Clock = SYSTEM_CLOCK,
-): AsyncGenerator<News> {
+): AsyncGenerator<Update> {
   const url = targetOf({ admin, path: '/api/v1/events' });
   let hasWorked = false;
   while (!signal.aborted) {
     let why = 'the fence closed the connection';
     try {
       for await (const event of splitEvents(readStream(url, token, signal, clock))) {
-        const news = newsOf(event);
-        hasWorked ||= news?.kind === 'overview';
-        if (news !== undefined) yield news;
+        const update = updateOf(event);
+        hasWorked ||= update?.kind === 'overview';
+        if (update !== undefined) yield update;
       }
     } catch (error) {
       why = oneLine(reasonOf(error, SILENCE_MAX_MS));
@@ -64,7 +64,7 @@ async function* readStream(url: URL, token: string, signal: AbortSignal, clock: 
     const response = await fetch(url, { headers, redirect: 'error', signal: ending.signal });
     if (response.status !== 200) throw new Error(REFUSALS[response.status] ?? `answered ${response.status}`);
     if (response.body === null || !response.headers.get('content-type')?.startsWith(headers.accept)) {
-      throw new Error(`the answer is no event stream: ${NO_FENCE}`);
+      throw new Error(`the answer is not an event stream: ${NO_FENCE}`);
     }
     for await (const chunk of response.body.pipeThrough(new TextDecoderStream(), { signal: ending.signal })) {
       cancel();
@@ -96,7 +96,7 @@ async function* splitEvents(chunks: AsyncIterable<string>): AsyncGenerator<strin
 }
 
 /** Undefined for events that a later version may add. */
-function newsOf(event: string): News | undefined {
+function updateOf(event: string): Update | undefined {
   const lines = event.split('\n');
   const field = (name: string) =>
     lines
@@ -107,6 +107,6 @@ function newsOf(event: string): News | undefined {
   if (kind !== 'time' && kind !== 'overview') return undefined;
   const data: unknown = JSON.parse(field('data:'));
   if (kind === 'time') return { kind, nowMs: Date.parse(String(fieldsOf(data)['now'])) };
-  if (!isOverview(data)) throw new Error(`the event is no overview: ${NO_FENCE}`);
+  if (!isOverview(data)) throw new Error(`the event is not an overview: ${NO_FENCE}`);
   return { kind, overview: data };
 }

@@ -8,7 +8,7 @@ import { SYSTEM_CLOCK } from '../../process/clock.ts';
 import { oneLine } from '../../process/exit.ts';
 import { adminAt, adoptionFences, askEach, callAdmin, type Fields, informedFirst, whyUnanswered } from './admin.ts';
 
-/** As the chart labels them. Only the own namespace counts: in another one, anybody may give a pod this label. */
+/** The label that the chart gives gateway pods. Only the gateway's own namespace is searched, because anybody may use this label in another one. */
 const GATEWAY_PODS = { selector: ['app.kubernetes.io/name=ringfence'], namespaces: [] };
 
 export interface GatewayFences {
@@ -24,7 +24,7 @@ export interface OtherGateways {
   readonly missing: readonly string[];
 }
 
-/** `admin` and `node` are those of the gateway here. */
+/** `admin` and `node` belong to the local gateway. */
 export async function askOtherGateways(admin: string, node: unknown): Promise<OtherGateways> {
   const selection = openSelection(GATEWAY_PODS, SYSTEM_CLOCK);
   if ('why' in selection) return notAsked("run this in a gateway's pod (kubectl exec) to ask them");
@@ -55,11 +55,11 @@ export function fencesOf(gateways: readonly GatewayFences[]): readonly { gateway
     .sort((a, b) => informedFirst(a.fence, b.fence));
 }
 
-/** Its fences, or why there is no answer. */
+/** Resolves with the gateway's fences, or with the reason why it did not answer. */
 async function askGateway(admin: string): Promise<GatewayFences | string> {
   try {
     const fences = adoptionFences(await callAdmin({ admin, path: ADOPTION_PATH }), undefined);
-    return fences === undefined ? 'what answers there is no gateway' : { admin, fences };
+    return fences === undefined ? 'the process at that address is not a gateway' : { admin, fences };
   } catch (error) {
     return whyUnanswered(error);
   }

@@ -3,19 +3,19 @@ import type { Advice, Knocks, Overview, RingOverview, Verdict } from '../../admi
 import { type Text, type Tone, toned } from '../../terminal/text.ts';
 import { callAdmin, fieldsOf } from './admin.ts';
 
-/** The flags that choose. */
+/** The flags that select a fence or a ring. */
 export interface Choice {
   readonly fence?: string;
   readonly ring?: string;
 }
 
-/** Undefined where there is none, as from a fence of an older version. */
+/** Undefined if the request fails, as it does at a fence of an older version. */
 export async function askOverview(admin: string, token: string | undefined): Promise<Overview | undefined> {
   const answer = await callAdmin({ admin, token, path: '/api/v1/overview' }).catch(() => undefined);
   return isOverview(answer) ? answer : undefined;
 }
 
-/** Enough of the shape to tell an overview from what another program answers. */
+/** Checks enough fields to tell an overview from another program's answer. */
 export function isOverview(value: unknown): value is Overview {
   const { verdict, rings } = fieldsOf(value);
   return isAnswer(verdict) && Array.isArray(rings) && rings.every(isRing);
@@ -42,7 +42,7 @@ export function chosenRings(overview: Overview | undefined, { fence, ring }: Cho
   );
 }
 
-/** Of the chosen ring, or of all. */
+/** The verdict on the chosen ring, or on all rings if none is chosen. */
 export function chosenVerdict(overview: Overview | undefined, choice: Choice): Verdict | undefined {
   return (choice.fence ?? choice.ring) === undefined ? overview?.verdict : chosenRings(overview, choice)[0]?.verdict;
 }

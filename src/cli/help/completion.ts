@@ -7,7 +7,7 @@ import { CliError, EXIT, oneLine } from '../../process/exit.ts';
 type Offer = 'paths' | readonly string[];
 
 interface Flag {
-  /** With their dashes. */
+  /** The flag's names, with their dashes. */
   readonly names: readonly string[];
   readonly description: string;
   /** Undefined: it takes no value. */
@@ -55,7 +55,7 @@ function offerFor(placeholder: string | undefined): Offer {
   return placeholder === 'stage' ? STAGES : [];
 }
 
-/** All three shells read this form. */
+/** Quotes text in a form that all three shells accept. */
 function quote(text: string): string {
   return `'${text.replace(/['\\]/g, "'\\$&'")}'`;
 }

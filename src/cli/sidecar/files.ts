@@ -5,7 +5,7 @@ import { decodeTextFile, type TextEncoding } from '../../protocol/codec/text-fil
 import { ManifestError } from '../../sidecar/manifests/documents.ts';
 import type { ManifestFile } from '../../sidecar/manifests/manifests.ts';
 
-/** Of all files together. Large charts with their CRDs have a few. */
+/** The limit for all files together. Large charts with their CRDs have a few MiB. */
 export const INPUT_MAX_MIB = 32;
 
 /** The encodings that Kubernetes reads. */
@@ -52,7 +52,7 @@ function decode(name: string, bytes: Buffer): Input {
   return { name, text: file.text, encode: (text) => Buffer.concat([mark, encode(text)]) };
 }
 
-/** Several files become UTF-8. */
+/** The output has the encoding of the input file, or UTF-8 if there are several. */
 export function encodeLike([first, second]: readonly Input[], text: string): Buffer {
   return first !== undefined && second === undefined ? first.encode(text) : Buffer.from(text);
 }

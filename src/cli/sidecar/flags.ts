@@ -20,9 +20,12 @@ export function addSidecarFlags(command: Command, unfit: SidecarFlags['unfit']):
         .argParser(parseImage),
     )
     .option('--plain-container', 'an ordinary container in place of a native sidecar, for Kubernetes before 1.29')
-    .option('--admit-pods', "where no annotation names a ring's members, ask the API server (needs a Role)")
+    .option(
+      '--admit-pods',
+      "admit a ring's pods through the API server if no annotation gives an admission rule (needs a Role)",
+    )
     .addOption(
-      new Option('--unfit <action>', 'for a member that cannot have a sidecar')
+      new Option('--unfit <action>', 'what to do with a member that cannot have a sidecar')
         .choices(['deny', 'skip'])
         .default(unfit),
     );

@@ -37,7 +37,7 @@ export async function inject(files: readonly string[], flags: InjectFlags, isDef
   }
 }
 
-/** Manifests that a full disk cut short must not pass for complete. */
+/** Reports write errors, so that manifests truncated by a full disk are not mistaken for complete ones. */
 async function writeOutput(bytes: Buffer): Promise<void> {
   const error = await new Promise<NodeJS.ErrnoException | null | undefined>((done) =>
     process.stdout.write(bytes, done),

@@ -35,7 +35,7 @@ export function reportLines({ outcomes, missed, roles }: Rewritten, options: Man
   ];
 }
 
-/** Says once what holds for several workloads. */
+/** Workloads with the same message share one line. */
 function grouped(outcomes: readonly Outcome[], wordsOf: (outcome: Outcome) => readonly string[]): string[] {
   const titles = new Map<string, string[]>();
   for (const outcome of outcomes) {
@@ -83,7 +83,7 @@ function notes(outcomes: readonly Outcome[], { uninject }: ManifestOptions): str
     ],
     [
       fenced.some(({ values }) => values.stage === undefined && values['config-map'] === undefined),
-      "No stage is set: a fence follows its ring's other fences, and the first ones only observe. With --set stage=auto they climb when it is safe.",
+      "No stage is set: a fence follows its ring's other fences, and the first ones only observe. With --set stage=auto they advance when it is safe.",
     ],
     [
       fenced.some(

@@ -9,16 +9,20 @@ export function addWebhookCommand(program: Command, finish: (code: Promise<numbe
     .description('add the sidecar to new pods that opt in, as an admission webhook of Kubernetes')
     .requiredOption('--cert-file <file>', 'PEM certificate, read again when it changes')
     .requiredOption('--key-file <file>', 'its PEM private key')
-    .option('--listen <address>', 'for the API server: HTTPS, POST /inject', '[::]:9443')
-    .option('--admin-address <address>', 'for /healthz, /readyz and /metrics: plain HTTP', '127.0.0.1:9746')
-    .option('--api-server <url>', 'outside of a pod: the URL of kubectl proxy')
+    .option('--listen <address>', 'the HTTPS address that the API server calls (POST /inject)', '[::]:9443')
+    .option('--admin-address <address>', 'the plain HTTP address of /healthz, /readyz and /metrics', '127.0.0.1:9746')
+    .option('--api-server <url>', 'the URL of kubectl proxy, when running outside a pod')
     .option('--gateway-config <file>', "the gateways' configuration, to tell which pods they guard");
   addSidecarFlags(command, 'skip')
     .addOption(
-      new Option('--log-level <level>', 'as log.level').choices(['debug', 'info', 'warn', 'error']).default('info'),
+      new Option('--log-level <level>', 'the lowest level that is logged')
+        .choices(['debug', 'info', 'warn', 'error'])
+        .default('info'),
     )
     .addOption(
-      new Option('--log-format <format>', 'as log.format').choices(['auto', 'json', 'text', 'otel']).default('auto'),
+      new Option('--log-format <format>', 'the log format; auto is text on a terminal and JSON elsewhere')
+        .choices(['auto', 'json', 'text', 'otel'])
+        .default('auto'),
     )
     .action(async (flags: WebhookFlags) => finish((await import('./webhook.ts')).runWebhook(flags)));
 }

@@ -1,4 +1,4 @@
-/** What `ringfence stage` says of the fences of a ring that were asked together: who went, and who refused for which reason. */
+/** Prints the result of `ringfence stage --ring`: which fences changed their stage, and which refused and why. */
 
 import { EXIT } from '../../process/exit.ts';
 import { type Block, paragraph } from '../../terminal/layout.ts';
@@ -12,7 +12,7 @@ import { type RemarkKind, remark } from './remark.ts';
 const NAMES_MAX = 3;
 const LINES_MAX = 20;
 
-/** `rows`: of the answer of /api/v1/stage. Throws a CliError when a fence refused. */
+/** `rows`: the fences in the answer of /api/v1/stage. Throws a CliError if a fence refused. */
 export function sayRing(stage: string, rows: readonly Fields[]): number {
   const ring = textOf(rows[0]?.['cluster']) ?? 'the ring';
   const went = rows.filter(({ error }) => error === undefined);
@@ -31,7 +31,7 @@ export function sayRing(stage: string, rows: readonly Fields[]): number {
   ]);
 }
 
-/** Why a fence refused, without the members that its words name: they follow for all fences together. */
+/** Why a fence refused, without the members that its message names. Those are listed once for all fences. */
 function reasonOf({ error, cuts, unknown }: Fields): string {
   const why = textOf(error) ?? '';
   const [first] = [...againstLines(cuts), ...againstLines(unknown)];
@@ -39,7 +39,7 @@ function reasonOf({ error, cuts, unknown }: Fields): string {
   return at < 0 ? why : why.slice(0, at).replace(/[:;] $/, '');
 }
 
-/** Each member once, whoever knows it: those that the step cuts first. */
+/** Lists each member once, however many fences name it. Those that the step would cut off come first. */
 function named(what: RemarkKind, rows: readonly Fields[]): readonly Block[] {
   const lines = (key: string, head: RemarkKind) =>
     rows

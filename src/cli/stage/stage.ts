@@ -1,4 +1,4 @@
-/** `ringfence stage NAME`: moves a running fence to another step of adoption. */
+/** `ringfence stage NAME`: moves a running fence to another stage. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { STAGES } from '../../policy/stage.ts';
@@ -40,9 +40,9 @@ export interface StageFlags {
 }
 
 const FLEET_WHY =
-  'ringfence: --fleet opens every fence at once, so it goes with observe --force alone; any other step is judged fence by fence: run ringfence stage at each member, or let them climb with stage: auto';
+  'ringfence: --fleet opens every fence at once, so it works only with observe --force. Each fence checks any other step for itself: run ringfence stage at each member, or let the fences advance with stage: auto';
 
-/** Rejects with a CliError that holds the fence's own reason when it refuses, and by name whom the step would cut and what is unknown. */
+/** If the fence refuses, rejects with a CliError that has its reason, the members that the step would cut off, and the missing evidence. */
 export async function setStage(stage: string, flags: StageFlags): Promise<number> {
   if (!STAGES.some((name) => name === stage)) {
     throw new CliError(EXIT.usage, [oneLine(`ringfence: no stage named ${stage}; there are: ${STAGES.join(', ')}`)]);
@@ -67,7 +67,7 @@ export async function setStage(stage: string, flags: StageFlags): Promise<number
   return EXIT.ok;
 }
 
-/** For the fences of a ring, which each ask all others first, ms. */
+/** The timeout of a stage request, in ms. Each fence of the ring asks all others first. */
 const RING_TIME_MS = 30_000;
 
 /** The label, in hex, of the ring that the API shows as `ring`. Rejects with a CliError when there is none. */
@@ -92,14 +92,14 @@ async function ask(call: Parameters<typeof callAdmin>[0]): Promise<unknown> {
   }
 }
 
-/** Everybody whom the answer names, and how many it leaves out. */
+/** A line for each member that the answer names, and a count of those that it leaves out. */
 function named(what: RemarkKind, cuts: unknown, unknown: unknown, total: unknown): Block[] {
   const lines = [...rows(what, cuts), ...rows('unknown', unknown)];
   const more = typeof total === 'number' ? total - lines.length : 0;
   return more > 0 ? [...lines, `  and ${more} more`] : lines;
 }
 
-/** What does not stand against the step: foreigners that it cuts off, and what is unwise. */
+/** Notes that do not block the step, such as foreign members that it cuts off. */
 function noted(notes: unknown): Block[] {
   return listOf(notes).flatMap((note) => {
     const text = textOf(note);
@@ -111,35 +111,35 @@ function rows(what: RemarkKind, value: unknown): Block[] {
   return againstLines(value).map(({ text }) => remark(what, text));
 }
 
-/** For opening them all, ms, from when it is known who they are: with the start of this process less than five seconds. */
+/** The time to open all fences once they are known, in ms. With the start of this process, that stays below five seconds. */
 const TIME_MS = 4_000;
 
-/** After so long, ms, a fence is asked again that was just changing its stage. */
+/** The delay before asking a fence again that was in the middle of a stage change, in ms. */
 const AGAIN_MS = 200;
 
-const THERE = toned('command', 'ringfence stage observe --force   # accept, where observe cannot be');
+const THERE = toned('command', 'ringfence stage observe --force   # or accept, if the fence cannot run at observe');
 
-/** What the way out asks for, and the lowest stage of a fence whose app does not speak as the wire does. */
+/** The stages that count as open. A fence whose app and wire have different label modes cannot go below `accept`. */
 const OPEN_STAGES: readonly unknown[] = ['observe', 'accept'];
 
 interface Member {
   /** Escaped; undefined where gossip names nobody at the address. */
   readonly name: string | undefined;
   readonly address: string;
-  /** Dead by gossip, or it left. */
+  /** Gossip says that it is dead or has left. */
   readonly isGone: boolean;
 }
 
 interface Fleet {
-  /** The admin API that told this. */
+  /** The admin API that listed the members. */
   readonly admin: string;
   /** The cluster's label, hex. */
   readonly label: string;
-  /** All that have a fence elsewhere, or may have one. */
+  /** The members that have, or may have, a fence in another process. */
   readonly members: readonly Member[];
-  /** Who is taken for another cluster's, and not asked. */
+  /** Members that seem to belong to another cluster. They are not asked. */
   readonly foreigners: readonly Member[];
-  /** How many more the fence knows. */
+  /** How many further members the fence knows but did not list. */
   readonly more: number;
 }
 
@@ -147,13 +147,13 @@ interface Fleet {
 type Answer = readonly Fields[] | string;
 
 /**
- * `ringfence stage observe --fleet --force`: when fences cut a ring apart, this opens all that this fence knows of, at once. Rejects with a
- * CliError that names every fence which may still be closed.
+ * `ringfence stage observe --fleet --force`, the emergency exit when fences have split a ring: opens at once all fences that this one knows. Rejects
+ * with a CliError that names every fence that may still be closed.
  */
 export async function openFleet(flags: StageFlags, timeMs: number = TIME_MS): Promise<number> {
   const { token = '' } = flags;
   const { admin, label, members, foreigners, more } = await fleetOf(flags);
-  // To open this one alone would cut it off from the rest.
+  // Opening only this fence would cut its member off from the others.
   if (members.length > 0 && token === '') throw withoutToken(members);
   const call = { path: '/api/v1/stage', token, body: { label, stage: 'observe', force: true } };
   const untilMs = performance.now() + timeMs;
@@ -168,7 +168,7 @@ export async function openFleet(flags: StageFlags, timeMs: number = TIME_MS): Pr
     ...members.map((member) => sayMember(member, answers.get(member.address) ?? '')),
     ...foreigners.map((member) => ({
       isOpen: true,
-      text: `${whoText(member)}: taken for another cluster's, not asked`,
+      text: `${whoText(member)}: seems to belong to another cluster, not asked`,
     })),
   ];
   const lines = (isOpen: boolean) => said.filter((row) => row.isOpen === isOpen).map(({ text }) => oneLine(text));
@@ -206,7 +206,9 @@ async function fleetOf(flags: StageFlags): Promise<Fleet> {
   if (first === undefined) throw new CliError(EXIT.failure, [oneLine(`ringfence: no fence named ${only}`)]);
   if (meant.some(({ label }) => label !== first['label'])) {
     const names = [...new Set(rings)].join(', ');
-    throw new CliError(EXIT.failure, [oneLine(`ringfence: they guard several rings: say which by --ring: ${names}`)]);
+    throw new CliError(EXIT.failure, [
+      oneLine(`ringfence: this process guards several rings; choose one with --ring: ${names}`),
+    ]);
   }
   // Members whose fences are in the same process are opened with this one.
   const here = new Set(fences.filter(({ label }) => label === first['label']).map(({ member }) => nameOf(member)));
@@ -233,17 +235,17 @@ function nameOf(member: unknown): string | undefined {
   return typeof member === 'string' ? textOf(escapeText(member)) : undefined;
 }
 
-/** Asks until the fences there have answered for good, or time is over. Never rejects. */
+/** Repeats the request until the fences at that address give a final answer, or time runs out. Never rejects. */
 async function open(call: AdminCall, untilMs: number): Promise<Answer> {
   let answer: Answer = 'no time was left to ask it';
   for (let leftMs = untilMs - performance.now(); leftMs > 0; leftMs = untilMs - performance.now()) {
     try {
       const { fences } = fieldsOf(await callAdmin({ ...call, timeoutMs: leftMs }));
-      if (!Array.isArray(fences)) return 'what answers there is no fence';
+      if (!Array.isArray(fences)) return 'the process at that address is not a fence';
       answer = listOf(fences).map(fieldsOf);
     } catch (error) {
       const why = whyUnanswered(error);
-      // Somebody is there, whatever gossip says.
+      // A refusal proves that something runs there, even if gossip says that the member is dead.
       return error instanceof AdminRefusal ? [{ member: null, error: call.signs ? signedWhy(why) : why }] : why;
     }
     // Another change is under way there.
@@ -253,18 +255,18 @@ async function open(call: AdminCall, untilMs: number): Promise<Answer> {
   return answer;
 }
 
-/** A fence that knows no signatures takes one for a wrong token. */
+/** A fence that predates signed requests mistakes a signature for a wrong token. */
 function signedWhy(why: string): string {
   return why === 'wrong token' ? `${why}, or a version that does not know --fleet` : why;
 }
 
 interface Said {
-  /** Or no fence of this ring is there. */
+  /** Also true if no fence of this ring runs there. */
   readonly isOpen: boolean;
   readonly text: string;
 }
 
-/** The process that told who the members are. `elsewhere`: its URL, unless it is the one here. */
+/** The results of the process that listed the members. `elsewhere`: its URL, unless it is the one at --admin. */
 function sayFirst(answer: Answer, elsewhere: string | undefined): readonly Said[] {
   return typeof answer === 'string'
     ? [{ isOpen: false, text: `${elsewhere ?? 'this fence'}: ${answer}` }]
@@ -280,12 +282,11 @@ function sayMember(asked: Member, answer: Answer): Said {
   const who = whoText(asked);
   if (typeof answer === 'string') {
     return isGone
-      ? { isOpen: true, text: `${who}: gone by gossip, and no fence answers` }
+      ? { isOpen: true, text: `${who}: dead or left according to gossip, and no fence answers` }
       : { isOpen: false, text: `${who}: ${answer}` };
   }
-  if (answer.length === 0)
-    return { isOpen: true, text: `${who}: its fence guards another cluster, and was left alone` };
-  // A fence that has not heard its app yet does not know whose it is.
+  if (answer.length === 0) return { isOpen: true, text: `${who}: its fence guards another cluster, and was skipped` };
+  // A fence that has not seen its app gossip yet does not know which member it guards.
   const own =
     name === undefined
       ? (answer.find((row) => !isOpened(row)) ?? answer[0])
@@ -307,7 +308,11 @@ function sayFence(who: string, row: Fields): Said {
 
 function withoutToken(members: readonly Member[]): CliError {
   const why =
-    'ringfence: nothing was changed: other fences take this with the write token alone (admin.writeToken, --token or RINGFENCE_TOKEN)';
+    'ringfence: nothing was changed: other fences accept this request only with the write token (admin.writeToken, --token or RINGFENCE_TOKEN)';
   const names = members.map(({ name, address }) => `  ${name ?? '-'} ${address}`);
-  return new Refusal([toned('bad', why), ...names, ['without it run here and there: ', THERE]]);
+  return new Refusal([
+    toned('bad', why),
+    ...names,
+    ['without a token, run this here and at each of these members: ', THERE],
+  ]);
 }

@@ -11,7 +11,7 @@ const NAME_WIDTH = 14;
 
 /** What the other routes say about a fence, if they answered. */
 interface Context {
-  /** The next step with all that stands against it; the status has the first few. */
+  /** The next step with all its obstacles. /api/v1/status has only the first few. */
   readonly step: unknown;
   readonly ring: RingOverview | undefined;
   /** The verdict on top of the output. */
@@ -52,7 +52,7 @@ function counts(record: object): string {
   return pairs.join(', ') || 'none';
 }
 
-/** Alarms and warnings: those of which some were found, or those of which none were. */
+/** The rows for merge alarms and merge warnings. `areFound` selects the kinds whose count is above zero, or those whose count is zero. */
 function mergeLines({ ring }: FenceStatus, areFound: boolean): Block[] {
   if (ring === null) return [];
   const lines = (name: string, tone: Tone, { total, shown }: typeof ring.mergeAlarms) => {

@@ -1,4 +1,4 @@
-/** What the forms of `ringfence status` share: the verdict on top, who belongs, and what stands against a step. */
+/** What the forms of `ringfence status` share: the verdict on top, bounded lists, who belongs, and the obstacles to a step. */
 
 import type { RingOverview, Verdict } from '../../admin/overview/model.ts';
 import { isLiving } from '../../gossip/members.ts';

@@ -118,14 +118,14 @@ async function askRing(
   overviews: Map<string, Overview | undefined>,
 ): Promise<AskedRing> {
   const told: Fields[] = [];
-  // A fence knows all members but its own, which a second one knows.
+  // A fence lists all members except its own, so a second fence is asked too.
   for (const call of calls.slice(0, 2)) told.push(...(await askAdoption(call)).fences);
   const { admin = '', token } = calls[0] ?? {};
   if (!overviews.has(admin)) overviews.set(admin, await askOverview(admin, token));
   return { told, judged: chosenRings(overviews.get(admin), { ring })[0] };
 }
 
-/** What the first fence says, with the members that only the others name. */
+/** The first fence's answer, plus the members that only the other fences list. */
 function ringOf([first = {}, ...others]: readonly Fields[]): Fields {
   const all = [first, ...others].flatMap(({ members }) => listOf(members).map(fieldsOf));
   const named = new Set(all.flatMap(({ name, address }) => (name === null ? [] : address)));
@@ -141,7 +141,7 @@ function ringOf([first = {}, ...others]: readonly Fields[]): Fields {
   return { ...first, name, members, membersTotal: members.length + Math.max(0, more) };
 }
 
-/** One fence: its stage, who stands against the next one, and the table of members, foreigners first. */
+/** One fence: its stage, the obstacles to the next stage, and the table of members, foreign ones first. */
 function fleetLines(fence: Fields, verdict?: Verdict): Block[] {
   const atMs = Date.parse(textOf(fence['at']) ?? '');
   const members = listOf(fence['members'])

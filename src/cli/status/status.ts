@@ -138,7 +138,7 @@ function isStatus(value: unknown): value is Status {
   });
 }
 
-/** The next step of each fence, from /api/v1/adoption: with every line that stands against it, where the status has the first few. */
+/** The next step of each fence with all its obstacles, from /api/v1/adoption. /api/v1/status has only the first few. */
 function nextSteps(answer: unknown): ReadonlyMap<string, unknown> {
   const fences = adoptionFences(answer, undefined) ?? [];
   return new Map(

@@ -3,19 +3,22 @@ import type { AwayOverview, Bounded, Overview, RingOverview } from '../../admin/
 import { formatEndpoint } from '../../protocol/address.ts';
 import { styleOf, type Terminal } from '../../terminal/style.ts';
 import { draw, type Text, toned } from '../../terminal/text.ts';
-import type { News } from '../client/events.ts';
+import type { Update } from '../client/events.ts';
 import { belongsText, headOf, livingText, sentenceOf } from '../client/overview.ts';
 import { awayText, podText, rejectionText, whoText } from './lists.ts';
 
-export async function printChanges(source: AsyncIterable<News>, out: Terminal & NodeJS.WritableStream): Promise<void> {
+export async function printChanges(
+  source: AsyncIterable<Update>,
+  out: Terminal & NodeJS.WritableStream,
+): Promise<void> {
   const { hasColour } = styleOf(out);
   const linesOf = createChanges();
-  for await (const news of source) {
+  for await (const update of source) {
     const time = new Date().toISOString();
-    const text = linesOf(news)
+    const text = linesOf(update)
       .map((line) => `${time} ${draw(line, hasColour)}\n`)
       .join('');
-    // A slow reader holds up the events, and fills no memory here.
+    // Waiting for the write lets a slow reader hold up the events, so that they do not pile up in memory.
     if (text !== '') await new Promise((resolve) => out.write(text, resolve));
   }
 }
@@ -23,22 +26,23 @@ export async function printChanges(source: AsyncIterable<News>, out: Terminal & 
 interface Fact {
   readonly key: string;
   readonly text: Text;
-  /** The fact is said again when this changes; `text` unless given. Counts and spans of time change too often. */
+  /** The fact is printed again when this changes. The default is `text`, but counts and durations in it would change too often. */
   readonly version?: string;
-  /** What is said when the fact no longer holds. */
+  /** The line to print when the fact no longer holds. */
   readonly end?: string | undefined;
 }
 
-/** Returns a function that gives the lines for each piece of news. */
-export function createChanges(): (news: News) => Text[] {
+/** Returns a function that turns each event into the lines to print. */
+export function createChanges(): (update: Update) => Text[] {
   let before = new Map<string, Fact>();
   let isLost = false;
-  return (news) => {
-    if (news.kind === 'time') return [];
+  return (update) => {
+    if (update.kind === 'time') return [];
     const wasLost = isLost;
-    isLost = news.kind === 'lost';
-    if (news.kind === 'lost') return wasLost ? [] : [[toned('bad', 'CONNECTION LOST'), `, trying again: ${news.why}`]];
-    const now = new Map(factsOf(news.overview).map((fact) => [fact.key, fact]));
+    isLost = update.kind === 'lost';
+    if (update.kind === 'lost')
+      return wasLost ? [] : [[toned('bad', 'CONNECTION LOST'), `, trying again: ${update.why}`]];
+    const now = new Map(factsOf(update.overview).map((fact) => [fact.key, fact]));
     const changed = [...now.values()].filter((fact) => versionOf(fact) !== versionOf(before.get(fact.key)));
     const ended = [...before.values()].flatMap(({ key, end }) => (now.has(key) ? [] : (end ?? [])));
     before = now;
@@ -88,20 +92,20 @@ function ringFacts(ring: RingOverview): Fact[] {
     ...rejections.rows.toReversed().map((row) => ({
       key: `rejection ${row.id}`,
       text: rejectionText(row),
-      // Again whenever the count has doubled, so that a flood stays a few lines.
+      // Printed again each time the count doubles, so that a flood takes only a few lines.
       version: `${Math.floor(Math.log2(row.count))}`,
     })),
   ];
 }
 
-/** Only a whole list tells that a row is gone: in a longer one it may have moved beyond the bound. */
+/** Only a complete list shows that a row is gone. In a truncated list, the row may have moved past the limit. */
 function rowFacts<Row>({ total, rows }: Bounded<Row>, factOf: (row: Row) => Fact): Fact[] {
   return rows
     .map(factOf)
     .map((fact) => (total > rows.length ? fact : { ...fact, end: `${fact.key}: no longer listed` }));
 }
 
-/** It is said again after each new absence, and not when an old one leaves the sum. */
+/** Printed again after each new absence, but not when an old one drops out of the last hour's sum. */
 function awayFact(away: AwayOverview): Fact {
   return { key: 'away', text: [away.isLong ? toned('bad', 'PROBLEM: ') : '', awayText(away)], version: away.until };
 }
@@ -111,7 +115,7 @@ function problemFact(problem: string): Fact {
   return { key: `problem ${withoutFigures(problem)}`, text, version: '', end: `problem ended: ${problem}` };
 }
 
-/** Numbers that stand alone; those in names and addresses stay. */
+/** Removes numbers that stand alone, and keeps those in names and addresses. */
 function withoutFigures(text: string): string {
   return text.replace(/(?<= )\d+(?= )/g, '');
 }

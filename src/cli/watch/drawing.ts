@@ -4,7 +4,7 @@ import { count, type Text, toned } from '../../terminal/text.ts';
 
 export const MARKS = { foreign: toned('bad', 'X'), unknown: toned('warn', '?'), own: toned('good', 'o') } as const;
 
-/** Each letter is a seat, clockwise from the top. */
+/** Each letter is a position for a member, clockwise from the top. */
 const CIRCLE = [
   '      s t a b c      ',
   '   r             d   ',
@@ -29,7 +29,7 @@ export function drawRing({ living }: RingOverview): Text[] {
   return rows;
 }
 
-/** A mark for each member. In a larger ring each kind gets its share of the seats, and at least one, so that a single foreigner shows. */
+/** A mark for each member. In a larger ring, each kind of member gets its share of the positions, and at least one, so that a single foreigner is visible. */
 function marksOf(living: RingOverview['living']): Text[] {
   const kinds = (['foreign', 'unknown', 'own'] as const).toSorted((a, b) => living[a] - living[b]);
   const membersPerSeat = Math.max(1, living.total / SEATS);

@@ -1,4 +1,4 @@
-/** One screen of `ringfence watch`, and where a key leads. The verdict and the keys stay in place; the view between them scrolls. */
+/** Lays out one screen of `ringfence watch`, and handles key presses. The verdict and the list of keys stay in place; the view between them scrolls. */
 
 import type { Overview, RingOverview } from '../../admin/overview/model.ts';
 import { linesOf } from '../../terminal/layout.ts';
@@ -8,10 +8,10 @@ import { headOf, sentenceOf } from '../client/overview.ts';
 import { allView, membersView, rejectionsView } from './lists.ts';
 import { ringView } from './ring.ts';
 
-/** What the server said last. */
+/** The latest state from the server. */
 export interface Known {
   readonly overview: Overview;
-  /** Its clock. */
+  /** The server's clock. */
   readonly nowMs: number;
   /** Why there is no connection. */
   readonly lost: string | undefined;
@@ -19,10 +19,10 @@ export interface Known {
 
 const VIEWS = ['ring', 'members', 'rejections', 'all'] as const;
 
-/** Where the reader is. */
+/** The user's position: view, ring and scroll offset. */
 export interface Place {
   readonly view: (typeof VIEWS)[number];
-  /** Undefined until the reader has pressed a key for a view or a ring: so long the worst ring is shown. */
+  /** Undefined until the user has chosen a view or a ring. Until then the worst ring is shown. */
   readonly ring: string | undefined;
   /** The view's first line on the screen. */
   readonly top: number;
@@ -30,7 +30,7 @@ export interface Place {
 
 export const START: Place = { view: 'ring', ring: undefined, top: 0 };
 
-/** Rows that the verdict may take, and that all but the view may take. */
+/** The most rows for the verdict, and for everything except the view. */
 const VERDICT_ROWS_MAX = 3;
 const FIXED_ROWS_MAX = VERDICT_ROWS_MAX + 6;
 
@@ -53,7 +53,7 @@ function shownRing({ rings, worst }: Overview, { ring }: Place): RingOverview | 
   return rings.find(({ id }) => id === ring) ?? rings.find(({ id }) => id === worst) ?? rings[0];
 }
 
-/** Lines that fill `size`, and the place as far as the view reaches. */
+/** Returns lines that fill `size`, and the position clamped to the length of the view. */
 export function frameOf(known: Known, place: Place, { columns, rows }: Size): { lines: Text[]; place: Place } {
   const ring = shownRing(known.overview, place);
   const head = headLines(known, place.view === 'all' ? undefined : ring, columns).slice(0, rows - 1);
@@ -69,7 +69,7 @@ export function frameOf(known: Known, place: Place, { columns, rows }: Size): { 
   return { lines: [...head, ...lines, foot], place: { ...place, top } };
 }
 
-/** The last view of an overview. To lay out 1,000 members takes longer than a held key takes to repeat. */
+/** Caches the last layout of an overview. Laying out 1,000 members takes longer than a held key takes to repeat. */
 const laidOut = new WeakMap<Overview, { readonly key: string; readonly lines: Text[] }>();
 
 function bodyLines(overview: Overview, ring: RingOverview | undefined, view: Place['view'], columns: number): Text[] {
@@ -86,7 +86,7 @@ function viewLines(overview: Overview, ring: RingOverview | undefined, view: Pla
   return linesOf(view === 'members' ? membersView(ring) : rejectionsView(ring), columns);
 }
 
-/** The first lines that have room, and empty ones for the rest of it. */
+/** The first lines that fit into `room` rows, padded with empty lines. */
 function fill(all: readonly Text[], room: number, columns: number): { lines: Text[]; taken: number } {
   const lines: Text[] = [];
   let left = room;

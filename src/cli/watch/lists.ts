@@ -23,7 +23,7 @@ export function problemLine(problem: string): Block {
   return paragraph(toned('bad', '! '), problem);
 }
 
-/** An earlier release does not tell of absences. */
+/** An earlier release does not report absences. */
 export function awayLines(away: AwayOverview | null | undefined): Block[] {
   if (!away) return [];
   return [
@@ -99,7 +99,7 @@ export function allView({ rings, gateway, away }: Overview, shown: RingOverview 
   return [
     ...gateway.problems.map(problemLine),
     ...lines,
-    toned('strong', `Pods of ${gateway.node}: ${fenced} fenced, ${waiting} waiting, ${alone} left alone`),
+    toned('strong', `Pods of ${gateway.node}: ${fenced} fenced, ${waiting} waiting, ${alone} skipped`),
     ...listed(gateway.pods, (pod) => paragraph('  ', podText(pod), 4)),
   ];
 }

@@ -1,13 +1,13 @@
-/** Keeps the screen of `ringfence watch` up to date with news, keys and the terminal's size, and gives the terminal back however it ends. */
+/** Redraws the screen of `ringfence watch` on events, keys and resizes, and restores the terminal however it ends. */
 import { emitKeypressEvents, type Key } from 'node:readline';
 import { monotonicNow } from '../../process/clock.ts';
 import { Screen } from '../../terminal/screen.ts';
 import { styleOf } from '../../terminal/style.ts';
-import type { News } from '../client/events.ts';
+import type { Update } from '../client/events.ts';
 import { afterKey, frameOf, type Known, START } from './frame.ts';
 
 /** `quit` must end `source`. */
-export async function showLive(source: AsyncIterable<News>, quit: () => void): Promise<void> {
+export async function showLive(source: AsyncIterable<Update>, quit: () => void): Promise<void> {
   const screen = new Screen(process.stdout, styleOf(process.stdout).hasColour);
   let known: Known | undefined;
   let place = START;
@@ -23,11 +23,11 @@ export async function showLive(source: AsyncIterable<News>, quit: () => void): P
     redraw();
   });
   try {
-    for await (const news of source) {
-      if (news.kind === 'time') serverNowMs = news.nowMs;
-      if (news.kind === 'overview') known = { overview: news.overview, nowMs: serverNowMs, lost: undefined };
+    for await (const update of source) {
+      if (update.kind === 'time') serverNowMs = update.nowMs;
+      if (update.kind === 'overview') known = { overview: update.overview, nowMs: serverNowMs, lost: undefined };
       else if (known !== undefined)
-        known = { ...known, ...(news.kind === 'lost' ? { lost: news.why } : { nowMs: serverNowMs }) };
+        known = { ...known, ...(update.kind === 'lost' ? { lost: update.why } : { nowMs: serverNowMs }) };
       redraw();
     }
   } finally {
@@ -36,7 +36,7 @@ export async function showLive(source: AsyncIterable<News>, quit: () => void): P
   }
 }
 
-/** Takes keys one by one, and follows resizes and job control. Returns the function that gives the terminal back. */
+/** Reads single key presses, and follows resizes and job control. Returns a function that restores the terminal. */
 function holdTerminal(screen: Screen, redraw: () => void, quit: () => void, onKey: (key: string) => void): () => void {
   const keyboard = process.stdin.isTTY ? process.stdin.on('error', quit) : undefined;
   const take = () => {
@@ -48,7 +48,7 @@ function holdTerminal(screen: Screen, redraw: () => void, quit: () => void, onKe
     screen.close();
     keyboard?.setRawMode(false);
   };
-  /** Returns once the process goes on. `pid`: 0 for the whole job. */
+  /** Returns when the process is resumed. `pid`: 0 for the whole job. */
   const suspend = (pid: number) => {
     release();
     process.off('SIGTSTP', onStop).kill(pid, 'SIGTSTP');
@@ -56,7 +56,7 @@ function holdTerminal(screen: Screen, redraw: () => void, quit: () => void, onKe
     take();
   };
   const onStop = () => suspend(process.pid);
-  // In raw mode the terminal turns no key into a signal.
+  // In raw mode, the terminal does not turn Ctrl-C or Ctrl-Z into signals.
   keyboard?.on('keypress', (_: unknown, { name = '', ctrl = false }: Key) => {
     const key = ctrl ? `^${name}` : name;
     if (['q', '^c', '^d'].includes(key)) quit();

@@ -1,4 +1,4 @@
-/** The first view of `ringfence watch`: problems, the ring with who knocks outside, a merge with its remedy, and the next stage. */
+/** The first view of `ringfence watch`: problems, the ring and the senders outside it, a merge with its remedy, and the next stage. */
 import type {
   GatewayOverview,
   Ladder,

@@ -3,7 +3,7 @@ import type { Overview } from '../../admin/overview/model.ts';
 import { EXIT } from '../../process/exit.ts';
 import { styleOf } from '../../terminal/style.ts';
 import { noSuchFence, noSuchRing } from '../client/admin.ts';
-import { followEvents, type News } from '../client/events.ts';
+import { followEvents, type Update } from '../client/events.ts';
 import { type Choice, chosenRings } from '../client/overview.ts';
 import { printChanges } from './changes.ts';
 import { showLive } from './live.ts';
@@ -13,31 +13,34 @@ export interface WatchFlags extends Choice {
   readonly token?: string;
 }
 
-/** Runs until q, a signal or the end of its reader. Rejects with a CliError when the start finds no fence, or not the chosen one. */
+/**
+ * Runs until q is pressed, a signal arrives or the reader closes the pipe. Rejects with a CliError if no fence answers at the start, or the chosen one
+ * is missing.
+ */
 export async function watch(flags: WatchFlags): Promise<number> {
   const ending = new AbortController();
   const quit = () => ending.abort();
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT']) process.on(signal, quit);
   process.stdout.on('error', quit);
-  const news = chosenNews(followEvents(flags, ending.signal), flags);
-  await (styleOf(process.stdout).canRedraw ? showLive(news, quit) : printChanges(news, process.stdout));
+  const updates = chosenUpdates(followEvents(flags, ending.signal), flags);
+  await (styleOf(process.stdout).canRedraw ? showLive(updates, quit) : printChanges(updates, process.stdout));
   return EXIT.ok;
 }
 
 /** Only the first overview must have the chosen ring: the pods of a gateway come and go. */
-async function* chosenNews(all: AsyncIterable<News>, choice: Choice): AsyncGenerator<News> {
+async function* chosenUpdates(all: AsyncIterable<Update>, choice: Choice): AsyncGenerator<Update> {
   let isFirst = true;
-  for await (const news of all) {
-    if (news.kind !== 'overview' || (choice.fence ?? choice.ring) === undefined) {
-      yield news;
+  for await (const update of all) {
+    if (update.kind !== 'overview' || (choice.fence ?? choice.ring) === undefined) {
+      yield update;
       continue;
     }
-    const rings = chosenRings(news.overview, choice);
-    if (isFirst && rings.length === 0) throw notFound(news.overview, choice);
+    const rings = chosenRings(update.overview, choice);
+    if (isFirst && rings.length === 0) throw notFound(update.overview, choice);
     isFirst = false;
     const head = `${choice.fence ?? choice.ring} has no fence here any more`;
     const verdict = rings[0]?.verdict ?? { kind: 'unsure', head, text: '', short: '' };
-    yield { ...news, overview: { ...news.overview, verdict, rings } };
+    yield { ...update, overview: { ...update.overview, verdict, rings } };
   }
 }
 

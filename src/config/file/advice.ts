@@ -1,12 +1,12 @@
-/** Why the schema refused a value, and how to write it, where the value shows that. */
+/** Explains why the schema refused a value and how to write it, if the value shows the likely mistake. */
 import { isIPv4, isIPv6 } from 'node:net';
-import type { Path } from '../rules.ts';
+import type { Path } from '../problem.ts';
 import { DURATION_PATTERN } from '../units.ts';
 import { fieldAt, isEndpoint } from './fields.ts';
 import { hasEmptyHost } from './spelling.ts';
 import { NOT_UTF8, UNRENDERED } from './syntax-errors.ts';
 
-/** So much of a value is searched for a cause. */
+/** Only this many characters of a value are searched for a cause. */
 const VALUE_MAX_CHARACTERS = 300;
 
 /** `written`: the value before its variables were filled in. */
@@ -41,7 +41,7 @@ function notationAdvice(text: string, path: Path): string | undefined {
   return path.at(-2) === 'cidrs' && /^[a-z][\w-]*\.[a-z]/i.test(text) ? 'names belong in admit.dns' : undefined;
 }
 
-/** What was left in `written` that should have been filled in or decoded. */
+/** Advice on template syntax or encodings that were left in `written`. */
 export function templateAdvice(written: string): string | undefined {
   const text = written.slice(0, VALUE_MAX_CHARACTERS);
   if (text.includes('\ufffd')) return NOT_UTF8;

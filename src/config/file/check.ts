@@ -1,17 +1,17 @@
-/** Checks the values of a file against the schema. What the schema takes stays as it is; what it refuses is tried in the schema's spelling. */
+/** Checks the values of a file against the schema. Accepted values stay as they are. Refused ones are converted to the schema's spelling and tried again. */
 import type * as z from 'zod';
 import { describeIssue, pathOf } from '../issues.ts';
-import type { Problem } from '../rules.ts';
+import type { Problem } from '../problem.ts';
 import { type ConfigFile, configSchema } from '../schema.ts';
 import { adviceFor } from './advice.ts';
 import { valueAt } from './fields.ts';
 import { respell } from './spelling.ts';
 import { unknownKeyAdvice } from './unknown-keys.ts';
 
-/** One for values, and one for the entries of a value that became a list. */
+/** One round for the values, and one for the entries of a value that became a list. */
 const RESPELL_ROUNDS = 2;
 
-/** Problems for which advice is worked out; more than are shown. */
+/** Advice is computed for at most this many problems, which is more than are shown. */
 const ADVISED_MAX = 200;
 
 /** Respells `values` in place. `written`: the same before variables were filled in. */
@@ -24,7 +24,7 @@ export function checkValues(values: unknown, written: unknown): ConfigFile | Pro
   }
 }
 
-/** Whether anything changed. */
+/** Returns whether anything changed. */
 function respellAll(values: unknown, written: unknown, issues: readonly z.core.$ZodIssue[]): boolean {
   let changed = false;
   for (const path of issues.map(pathOf)) {

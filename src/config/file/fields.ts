@@ -1,5 +1,5 @@
 /** What the schema expects at a path, and what a file has there. */
-import type { Path } from '../rules.ts';
+import type { Path } from '../problem.ts';
 import { configJsonSchema } from '../schema.ts';
 
 /** A part of the JSON Schema. */
@@ -13,7 +13,7 @@ export interface Field {
   readonly properties?: Readonly<Record<string, Field>>;
 }
 
-/** Made at the first use: a file in the schema's own spelling never needs it. */
+/** Built on first use. A file in the schema's own spelling never needs it. */
 let root: Field | undefined;
 
 export function fieldAt(path: Path): Field {

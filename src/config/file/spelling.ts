@@ -1,12 +1,12 @@
-/** The spellings of Go, Helm and env files that can mean only one thing. Only a value that the schema refused comes here. */
-import type { Path } from '../rules.ts';
+/** Converts unambiguous spellings from Go, Helm and env files to the schema's. It is applied only to values that the schema refused. */
+import type { Path } from '../problem.ts';
 import { DURATION_PATTERN } from '../units.ts';
 import { fieldAt, isEndpoint } from './fields.ts';
 
 /** A longer text is not another spelling of anything. */
 const TEXT_MAX_CHARACTERS = 4_096;
 
-/** An empty mapping here admits everyone or fences every pod, so a template that came out empty must not pass for one. */
+/** An empty mapping in these settings admits everyone or fences every pod, so an empty template result must not be read as one. */
 const NEVER_IMPLIED: readonly unknown[] = ['admit', 'pods', 'gateway', 'encryption'];
 
 /** `value` as the schema spells it; undefined where it has no single meaning. `written`: the same before variables were filled in. */
@@ -15,7 +15,7 @@ export function respell(value: unknown, written: unknown, path: Path): unknown {
   const key = path.at(-1);
   if (value === null)
     return field.type === 'object' && typeof key === 'string' && !NEVER_IMPLIED.includes(key) ? {} : undefined;
-  // The bytes of a label and of a token are compared elsewhere.
+  // Labels and tokens are compared byte for byte with those of other members, so they are never respelled.
   if (value === undefined || typeof value === 'object' || key === 'cluster' || key === 'writeToken') return undefined;
   const text = unquote(String(value));
   if (text === '' || text.length > TEXT_MAX_CHARACTERS) return undefined;
@@ -34,12 +34,12 @@ function unquote(text: string): string {
   return text.trim().replace(/^["'\u2018\u2019\u201c\u201d\u201e](.*)["'\u2018\u2019\u201c\u201d]$/, '$1');
 }
 
-/** `${POD_IP}:7946` with an empty variable, which does not mean every address. */
+/** Detects `${POD_IP}:7946` with an empty variable, which must not be read as every address. */
 export function hasEmptyHost(text: string, written: unknown): boolean {
   return text.startsWith(':') && /^\$\{\w+\}:/.test(String(written));
 }
 
-/** As in Go, no host is every address for a listener, and this machine for whoever dials. */
+/** As in Go, an empty host means every address when listening, and this machine when dialling. */
 function asEndpoint(text: string, isDialled: boolean): string {
   const port = /^:?(\d{1,5})$/.exec(text)?.[1];
   if (Number(port) <= 65_535) return `${isDialled ? '127.0.0.1' : '0.0.0.0'}:${port}`;
@@ -78,7 +78,7 @@ function asInteger(text: string, isSize: boolean): number | undefined {
   return isSize && unit !== undefined ? Number(amount) * 1024 ** ('KMG'.indexOf(unit) + 1) : undefined;
 }
 
-/** One entry, or several with commas, as a flag or a variable has them. Spaces or brackets may be a list that went wrong. */
+/** Splits a comma-separated value, as flags and variables have them. Text with spaces or brackets may be a malformed list, and is refused. */
 function asList(text: string): string[] | undefined {
   const entries = text.split(',').map((entry) => entry.trim());
   return entries.some((entry) => /^-|[\s[\]]/.test(entry)) ? undefined : entries;

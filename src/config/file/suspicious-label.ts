@@ -32,7 +32,7 @@ const OWN_NAMESPACE = /\$\{(?:POD_)?NAMESPACE(?::-[^}]*)?\}/g;
 const EMPTY_PART = /^(?=[-._:/])|(?<=[-._:/])(?<!\.local\.)$|(?<=[-._])(?=\.)|(?<=\.)(?=-)/g;
 const MISSING = '<MISSING>';
 
-/** What a text should not have: how to find it, its name, and what takes its place. */
+/** Text that does not belong in a label: its pattern, its description, and its replacement. */
 const STRAY: readonly (readonly [RegExp, string, string])[] = [
   [
     /%!\w\([^)]*\)|<no value>|<nil>|(?<![^.])(?:null|undefined)(?![^.])/g,
@@ -91,7 +91,7 @@ function quote(text: string): string {
   return show(text, LABEL_MAX_BYTES);
 }
 
-/** Of `${A:-${B}}`, the variable that a shell would take. */
+/** Replaces `${A:-${B}}` with the variable that a shell would use. */
 function unnest(written: string, { env, causes }: Inquiry): string {
   let text = written;
   for (let depth = 0; depth < NESTING_MAX; depth++) {
@@ -103,7 +103,7 @@ function unnest(written: string, { env, causes }: Inquiry): string {
   return text;
 }
 
-/** `text` without what is stray, and with every placeholder as a variable. `subject` names the text in a cause. */
+/** Removes stray text, and turns every placeholder into a variable. `subject` names the text in messages. */
 function repair(text: string, subject: string, { owner, causes }: Inquiry): string {
   let repaired = text;
   const replace = (pattern: RegExp, what: string, by: (found: string) => string) => {
@@ -133,7 +133,7 @@ function nameFor(placeholder: string): string {
   return words?.at(-1)?.toUpperCase() ?? 'NAME';
 }
 
-/** What a variable was meant to give. */
+/** The value that a variable was probably meant to have. */
 function meantValue(name: string, fallback: string | undefined, inquiry: Inquiry): string {
   const { env, causes, steps } = inquiry;
   const value = lookUp(env, name)?.slice(0, WRITTEN_MAX_CHARACTERS);

@@ -1,4 +1,4 @@
-/** The errors of the YAML parser, as what was typed and how to type it. No message repeats a value, which may be a secret. */
+/** Rewrites the YAML parser's errors to say what is wrong and how to fix it. No message repeats a value, which may be a secret. */
 import type { YAMLError } from 'yaml';
 
 export interface SyntaxProblem {
@@ -10,10 +10,10 @@ export const UNRENDERED =
   'this is a template that was not rendered: render the file first, with helm template or the like';
 export const NOT_UTF8 = 'the file is not UTF-8 here: save it as UTF-8';
 
-/** So much of a line is searched for a cause. */
+/** Only this many characters of a line are searched for a cause. */
 const LINE_MAX_CHARACTERS = 500;
 
-/** Causes that the line shows, whatever the parser made of it. `$1` is the pattern's group. */
+/** Causes that can be seen in the line itself, whatever the parser reported. `$1` is the pattern's group. */
 const BY_LINE: readonly (readonly [RegExp, string])[] = [
   [/\0/, 'the file has NUL bytes, so it is binary or mixes encodings: save it as UTF-8'],
   [/\ufffd/, NOT_UTF8],
@@ -32,7 +32,7 @@ const INDENTATION = 'the indentation is wrong here or in the next line: keys of 
 
 const NO_COLON = 'a key lacks its colon: write "KEY: VALUE"';
 
-/** The parser has one code for several of these. */
+/** Matched by message, because the parser uses one error code for several of these. */
 const BY_MESSAGE: readonly (readonly [RegExp, string])[] = [
   [/^Implicit map keys need/, NO_COLON],
   [/^Sequence item without|^A block sequence may not/, INDENTATION],

@@ -1,7 +1,7 @@
 /** The text of a configuration file, whatever editor saved it and wherever it was pasted from. */
 import { decodeTextFile } from '../../protocol/codec/text-file.ts';
 
-/** A legacy code page is not guessed: every release reads its bytes as U+FFFD, and all of them must make the same label of a file. */
+/** A legacy code page is not guessed. Every release reads its bytes as U+FFFD, and all releases must derive the same label from a file. */
 export function decodeConfig(content: Buffer): string {
   const file = decodeTextFile(content);
   return file === null || file.encoding === 'windows-1252' ? content.toString('utf8') : file.text;

@@ -1,13 +1,13 @@
 /** Which setting an unknown key was meant to be: a misspelled one, one from another level, or one that has another name elsewhere. */
 import { formatPath } from '../issues.ts';
-import type { Path } from '../rules.ts';
+import type { Path } from '../problem.ts';
 import { type Field, fieldAt } from './fields.ts';
 import { NOT_UTF8 } from './syntax-errors.ts';
 
-/** So much of a key is compared. */
+/** Only this many characters of a key are compared. */
 const KEY_MAX_CHARACTERS = 64;
 
-/** What memberlist, dskit and people call a setting, simplified. */
+/** Other names that memberlist, dskit and users have for a setting, in simplified form. */
 const OTHER_NAMES: ReadonlyMap<string, string> = new Map([
   ['label', 'cluster'],
   ['bind', 'listen'],
@@ -42,7 +42,7 @@ function placeText(path: Path): string {
   return `${path.at(-1)} ${path.length === 1 ? 'at the top level' : `under ${formatPath(path.slice(0, -1))}`}`;
 }
 
-/** The same for `proxyPort`, `proxy_port` and `Proxy-Port`. */
+/** Gives the same result for `proxyPort`, `proxy_port` and `Proxy-Port`. */
 function simplify(key: string): string {
   return key.toLowerCase().replace(/[^a-z0-9]/g, '');
 }
@@ -83,7 +83,7 @@ function settingsBelow({ items, properties = {} }: Field, path: Path): Path[] {
   ];
 }
 
-/** Insertions, deletions, replacements and swaps of neighbours that make `b` of `a`. */
+/** The number of insertions, deletions, replacements and swaps of neighbours that turn `a` into `b`. */
 function editDistance(a: string, b: string): number {
   const rows = [Array.from({ length: b.length + 1 }, (_, j) => j)];
   const at = (i: number, j: number) => rows[i]?.[j] ?? Number.POSITIVE_INFINITY;

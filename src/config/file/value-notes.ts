@@ -1,6 +1,6 @@
 /** Notes on values that the schema takes, but that may not mean what their author thinks. */
 import type { Note } from '../notes.ts';
-import type { Path } from '../rules.ts';
+import type { Path } from '../problem.ts';
 import { PASTED_KEY } from '../secrets/watched-files.ts';
 import { templateAdvice } from './advice.ts';
 import { isEndpoint, valueAt } from './fields.ts';
@@ -21,7 +21,7 @@ const MISLEADING: readonly (readonly [setting: RegExp, value: RegExp, warning: s
   [/^keyFiles?$/, PASTED_KEY, 'looks like a key: put it into a file, and write the path here'],
 ];
 
-/** `values`: those of `yaml` as they will be used. */
+/** `values`: the values of `yaml` as they will be used. */
 export function findValueNotes(yaml: YamlFile, values: unknown, env: Env): Note[] {
   return scalarPaths(yaml.value, []).flatMap((path): Note[] => {
     const [written, value] = [valueAt(yaml.value, path), valueAt(values, path)];

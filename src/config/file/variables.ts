@@ -1,9 +1,9 @@
 /** Fills in environment variables. Labels are made of them, so what a text expands to must be the same in every release. */
-import type { Path, Problem } from '../rules.ts';
+import type { Path, Problem } from '../problem.ts';
 
 export type Env = Readonly<Record<string, string | undefined>>;
 
-/** A text is no longer than this once its variables are filled in. */
+/** The longest that a text may be after its variables are filled in. */
 const EXPANDED_MAX_CHARACTERS = 65_536;
 
 /** No setting lies deeper than six levels; a file that nests without end would exhaust the stack. */
@@ -15,7 +15,7 @@ export function expandVariables(
   env: Env,
 ): { readonly value: unknown; readonly problems: readonly Problem[] } {
   const problems: Problem[] = [];
-  // An alias may hold itself.
+  // An alias can refer to a node that contains it.
   const within = new Set<object>();
   const walk = (node: unknown, path: Path): unknown => {
     if (typeof node === 'string') {
@@ -24,7 +24,7 @@ export function expandVariables(
     }
     if (node === null || typeof node !== 'object') return node;
     if (within.has(node) || path.length > DEPTH_MAX) {
-      const message = within.has(node) ? 'an alias that holds itself' : `nested deeper than ${DEPTH_MAX} levels`;
+      const message = within.has(node) ? 'an alias that refers to itself' : `nested deeper than ${DEPTH_MAX} levels`;
       problems.push({ path, message });
       return null;
     }

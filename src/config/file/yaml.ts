@@ -1,6 +1,6 @@
 /** YAML to plain values, and the line of each. */
 import { type Document, isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseAllDocuments, visit } from 'yaml';
-import type { Path } from '../rules.ts';
+import type { Path } from '../problem.ts';
 import { configSchema, EXTENSION_KEY } from '../schema.ts';
 import { explainSyntaxError, firstLine, type SyntaxProblem } from './syntax-errors.ts';
 
@@ -34,11 +34,14 @@ function parse(text: string, written: string): YamlFile | SyntaxProblem {
   ];
   const [broken] = all.flatMap(({ errors, warnings }) => [...errors, ...warnings]);
   if (broken !== undefined) return explainSyntaxError(broken, written);
-  // Templates leave empty documents around the one that counts.
+  // Templates leave empty documents around the real one.
   const [document, second] = all.filter(({ contents }) => !isScalar(contents) || contents.value !== null);
   if (document === undefined) return { value: null, lineOf: () => 1, sourceOf: () => undefined };
   if (second !== undefined)
-    return { line: lineAt(second.range[0]), message: 'a second document starts here; a configuration is one' };
+    return {
+      line: lineAt(second.range[0]),
+      message: 'a second YAML document starts here, but a configuration has only one',
+    };
   const { used, dangling } = findAliases(document);
   if (dangling !== undefined)
     return explainSyntaxError({ code: 'BAD_ALIAS', message: '', pos: [dangling, dangling] }, written);
@@ -61,7 +64,7 @@ function parse(text: string, written: string): YamlFile | SyntaxProblem {
 /** `${PORT}` and `[::]:7946` are text, but without quotes YAML takes their brackets for structure. */
 const BRACKETED_TEXT = /\$\{(?:[^{}\n]|\{[^{}\n]*\}){1,256}\}|\[(?:[\da-f:.]{2,45}|\$\{\w+\})\](?=:[\d$])/gi;
 const BRACKETS = '{}[],';
-/** Unicode keeps these for the use inside of programs. Each stands for a bracket while the parser runs. */
+/** Unicode reserves these characters for internal use. Each masks one bracket while the parser runs. */
 const MASKS = '\ufdd0\ufdd1\ufdd2\ufdd3\ufdd4';
 
 function maskBrackets(text: string): string {

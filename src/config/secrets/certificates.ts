@@ -1,4 +1,4 @@
-/** The certificate of a fence, its key and the CA, read again when their files change. Nothing here says or throws anything of a key. */
+/** A fence's certificate, its key and the CA, reloaded when their files change. No log line or error from here contains key material. */
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { createSecureContext, type SecureContext } from 'node:tls';
 import type { Fault, StreamSettings } from '../../proxy/engine.ts';
@@ -8,7 +8,7 @@ import { loadFiles, openWatchedFiles, sameContents, type WatchedFiles } from './
 /** Chains with a few intermediate certificates have some KiB, bundles of all public roots about 250. */
 const CERT_FILE_MAX_BYTES = 1024 * 1024;
 
-/** How long before its end a certificate is warned of, ms. */
+/** How long before a certificate expires the warning starts, in ms. */
 const EXPIRY_WARNING_MS = 24 * 3_600_000;
 
 /** One context serves every connection, and a session can be resumed only within it. */
@@ -17,7 +17,7 @@ const SESSION_CONTEXT = 'ringfence';
 export interface FenceTls extends Pick<WatchedFiles<unknown>, 'problem' | 'check' | 'start' | 'stop'> {
   /** The fence's stream settings, with its certificates where it terminates TLS. Open connections keep what they were opened with. */
   readonly streams: StreamSettings;
-  /** When the certificate in use ends, ms since the epoch; undefined without TLS. */
+  /** When the certificate in use expires, in ms since the epoch; undefined without TLS. */
   notAfterMs(): number | undefined;
 }
 
@@ -66,11 +66,11 @@ export function watchCertificates(
       const message = `new certificates are in use, valid until ${new Date(notAfter(certificate)).toISOString()}`;
       onFault({ code: 'tls_files_changed', message });
     },
-    // Whoever starts the fence may be about to rotate an expired certificate, so it is used and warned of; peers refuse it themselves.
+    // An expired certificate is used with a warning, because the operator may be about to rotate it. Peers refuse it themselves.
     fault: ({ certificate }) => ageProblem(certFile, certificate, now()),
     broken: (why) => `the last good certificate stays in use: ${why}`,
     onProblem(why) {
-      if (why === undefined) onFault({ code: 'tls_files_good', message: 'the certificate files are right again' });
+      if (why === undefined) onFault({ code: 'tls_files_good', message: 'the certificate files are valid again' });
       else onFault({ code: 'tls_files_bad', message: why });
     },
   });
@@ -103,7 +103,7 @@ function parseCertificates(
   return { contents, context, certificate };
 }
 
-/** What `make` gives; undefined when it throws. The error of OpenSSL is dropped because it may quote from the file. */
+/** The result of `make`, or undefined if it throws. OpenSSL's error is dropped because it may quote from the file. */
 function attempt<T>(make: () => T): T | undefined {
   try {
     return make();

@@ -33,7 +33,7 @@ export function parseKeyFile(content: Uint8Array): readonly KeyReadings[] | stri
   }
   const text = decodeTextFile(content)?.text;
   if (text === undefined || CONTROL.test(text))
-    return `it is no text, and a raw key has 16, 24 or 32 bytes, not ${content.length}`;
+    return `it is not text, and a raw key has 16, 24 or 32 bytes, not ${content.length}`;
   const keys = parseText(text);
   // Dumps of xxd and od spread one key over two lines.
   const whole = keysAmong([fromHex(text), rawLine(text)]);
@@ -67,7 +67,7 @@ function parseKeyring(text: string): readonly KeyReadings[] | string {
   try {
     list = JSON.parse(text);
   } catch {
-    return 'it starts as a JSON array and is none';
+    return 'it starts like a JSON array but is not valid JSON';
   }
   return decodeKeys(list.map((key, i) => [`key ${i + 1} of the array`, typeof key === 'string' ? key.trim() : '']));
 }
@@ -95,7 +95,7 @@ function whyNoKey(text: string): string {
   if (/^(export )?\w+ *[=:] *[^=]{16}/.test(text)) return 'looks like a setting with its name; give only the value';
   const bytes = fromBase64(text)?.length;
   if (bytes !== undefined) return `has ${bytes} bytes as base64; a key has 16, 24 or 32`;
-  return 'is not base64 or hex, and the file is no raw key of 16, 24 or 32 bytes';
+  return 'is not base64 or hex, and the file is not a raw key of 16, 24 or 32 bytes';
 }
 
 function fromHex(text: string): Buffer | undefined {
@@ -108,7 +108,7 @@ function fromBase64(text: string): Buffer | undefined {
   return /^[\w+/-]+={0,2}$/.test(text) && text.length % 4 !== 1 ? Buffer.from(text, 'base64') : undefined;
 }
 
-/** Those that have the length of a key, each once, in memory of their own. */
+/** The distinct candidates that have the length of a key, each copied into its own memory. */
 function keysAmong(candidates: readonly (Uint8Array | undefined)[]): KeyReadings {
   const keys: Uint8Array[] = [];
   for (const one of candidates) {

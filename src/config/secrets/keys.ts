@@ -1,4 +1,4 @@
-/** The gossip keys of a fence, read again when their files change. Nothing here says or throws anything of a key. */
+/** A fence's gossip keys, reloaded when their files change. No log line or error from here contains key material. */
 import { createKeyring, type Keyring } from '../../protocol/encryption.ts';
 import { sameBytes } from '../../protocol/label.ts';
 import { KEYRING_KEYS_MAX } from '../../protocol/limits.ts';
@@ -6,7 +6,7 @@ import type { Fault } from '../../proxy/engine.ts';
 import { type KeyReadings, parseKeyFile } from './key-file.ts';
 import { loadFiles, openWatchedFiles, sameContents, type WatchedFiles } from './watched-files.ts';
 
-/** A full keyring in base64, with a comment for each key, is far below it. */
+/** Far more than a full keyring in base64 with a comment for each key. */
 const KEY_FILE_MAX_BYTES = 64 * 1024;
 
 export interface GossipKeys extends Pick<WatchedFiles<unknown>, 'problem' | 'check' | 'stop'> {
@@ -49,7 +49,7 @@ export async function openGossipKeys(files: readonly string[], onFault: (fault: 
     same: (a, b) => sameContents(a.flat(), b.flat()),
     onChange(keys) {
       confirmed = confirmed.filter((key) => isAmong(keys.flat(), key));
-      // The engine's thread is told before the log: whoever reads the line may go on with the rotation.
+      // The engine thread gets the keys before the line is logged, because an operator who sees that line may continue the rotation.
       use(readingsInUse(keys, confirmed));
       onFault({ code: 'gossip_keys_changed', message: `the gossip keys changed: ${keys.length} are in use` });
     },
@@ -97,7 +97,10 @@ function parseKeyFiles(files: readonly string[], contents: readonly Uint8Array[]
   return keys;
 }
 
-/** Of each key the reading that is among `confirmed`, or else all. The most likely readings of all keys come first, since each try costs a decryption. */
+/**
+ * For each key, its confirmed reading, or all readings if none is confirmed. The most likely readings of all keys come first, because each try costs a
+ * decryption.
+ */
 function readingsInUse(keys: readonly KeyReadings[], confirmed: readonly Uint8Array[]): readonly Uint8Array[] {
   const left = keys.map((readings) => {
     const known = readings.filter((reading) => isAmong(confirmed, reading));

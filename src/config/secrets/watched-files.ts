@@ -9,7 +9,7 @@ const WATCH_INTERVAL_MS = 2_000;
 interface WatchedFilesOptions<T> {
   /** The setting that names the files, for a FileError. */
   readonly setting: string;
-  /** Reads the value. Text says in one line why the files cannot be used, without any of their content. Never rejects. */
+  /** Resolves with the value, or with one line that says why the files cannot be used and quotes none of their content. Never rejects. */
   load(): Promise<T | string>;
   same(a: T, b: T): boolean;
   onChange(value: T): void;
@@ -22,7 +22,7 @@ interface WatchedFilesOptions<T> {
 }
 
 export interface WatchedFiles<T> {
-  /** Made of the files as they were last good. */
+  /** The value from the last valid version of the files. */
   value(): T;
   /** What is wrong with the files or with the value in use, in one line. */
   problem(): string | undefined;
@@ -97,7 +97,7 @@ export async function openWatchedFiles<T extends object>(options: WatchedFilesOp
   };
 }
 
-/** A key where its file's path belongs: 16, 24 or 32 bytes in base64 or hex, or PEM. Paths of the same length seldom have capitals. */
+/** Matches a key that was pasted in place of its file's path: 16, 24 or 32 bytes in base64 or hex, or PEM. Paths of the same length seldom have capitals. */
 export const PASTED_KEY =
   /^(?:[\w+/]{22}==|(?=.*[A-Z])[A-Za-z\d+/]{32}|[\w+/]{43}=|(?:[\da-fA-F]{16}){2,4})\s*$|PRIVATE KEY-----/;
 
@@ -131,7 +131,7 @@ const WHY: Readonly<Record<string, string>> = {
   ENOENT: 'no such file',
   EACCES: 'permission denied',
   EISDIR: 'it is a directory',
-  ENXIO: 'it is no regular file',
+  ENXIO: 'it is not a regular file',
 };
 
 /** Reads a whole regular file, and no pipe or device, which may never end. Rejects with an Error that says why in a few words, without any of the content. */
@@ -156,7 +156,7 @@ async function read(file: string, maxBytes: number): Promise<Uint8Array> {
   try {
     const stat = await handle.stat();
     if (stat.isDirectory()) throw new Error('it is a directory');
-    if (!stat.isFile()) throw new Error('it is no regular file');
+    if (!stat.isFile()) throw new Error('it is not a regular file');
     const bytes = new Uint8Array(maxBytes + 1);
     let length = 0;
     while (length < bytes.length) {

@@ -1,4 +1,4 @@
-/** The shapes of the page. Whatever is amiss has a shape of its own, so that it does not depend on colour. */
+/** The page's icons. Each kind of problem has its own shape, so that it does not depend on colour. */
 import type { VNode } from 'preact';
 import type { Advice, Knocks, StageName, Verdict } from '../../admin/overview/model.ts';
 
@@ -31,7 +31,7 @@ export interface IconProps {
   readonly shape: keyof typeof SHAPES;
   readonly tone?: 'own' | 'foreign' | 'soft' | undefined;
   readonly style?: 'filled' | 'thick' | undefined;
-  /** The line is as closed as this stage. */
+  /** Draws the outline as the fence looks at this stage: from dotted to solid. */
   readonly line?: StageName;
 }
 

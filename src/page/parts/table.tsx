@@ -18,7 +18,7 @@ export interface Column<Row> {
   readonly isName?: boolean;
   /** It holds sentences, which get a line of their own on a phone. */
   readonly isProse?: boolean;
-  /** Its text is not what the cell shows. */
+  /** Excludes the column from the search, because its text is not what the cell shows. */
   readonly isUnsearched?: boolean;
 }
 

@@ -7,7 +7,7 @@ import { Icon, type IconProps } from './icon.tsx';
 /** The longest name of a pod fits. */
 const NAME_CHARS_MAX = 80;
 
-/** A name, a label or an address, which somebody else chose. */
+/** A name, a label or an address. It is untrusted text. */
 export function Name({ text }: { readonly text: string }): VNode {
   return <bdi title={text.length > NAME_CHARS_MAX ? text : undefined}>{keepStart(text, NAME_CHARS_MAX)}</bdi>;
 }

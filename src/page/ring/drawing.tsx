@@ -1,4 +1,4 @@
-/** The ring as a picture: members inside of the fence, and in its corners the clusters that knock. */
+/** The ring as a picture: members inside the fence, and in the corners the clusters whose frames were denied. */
 import type { VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
 import type { MemberRow, OutsideCluster, RingOverview } from '../../admin/overview/model.ts';

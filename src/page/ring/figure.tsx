@@ -35,7 +35,7 @@ export function Figure({ ring, onPick }: { readonly ring: RingOverview; onPick(n
   );
 }
 
-/** The living, by what seldom changes, so that dots keep their seats: the own member on top, zones together, foreigners last. */
+/** Sorts living members by properties that seldom change, so that dots stay in place: the local member on top, zones together, foreigners last. */
 function inSeatOrder(rows: readonly MemberRow[]): MemberRow[] {
   const sideOf = ({ belongs, doubtful, local }: MemberRow) =>
     belongs === 'foreign' ? 3 : doubtful ? 2 : local ? 0 : 1;

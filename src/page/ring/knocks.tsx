@@ -1,4 +1,4 @@
-/** Who knocks: rejections as they happen, under the sentence of their reason. */
+/** Denied frames ("knocks") as they happen, grouped by reason. */
 import type { VNode } from 'preact';
 import type { RejectionRow, RingOverview } from '../../admin/overview/model.ts';
 import { count, number } from '../format.ts';
@@ -7,7 +7,7 @@ import { FirstRows, Name, Section, Who } from '../parts/text.tsx';
 import { Ago } from '../parts/time.tsx';
 
 const ROWS_PER_REASON = 2;
-/** A row counts on if its last frame is at most this much older than the newest of all. */
+/** A row is active if its last frame is at most this much older than the newest frame of all rows. */
 const COUNTING_MS = 30_000;
 
 export function Knocks({ ring: { knocks, rejections } }: { readonly ring: RingOverview }): VNode {
@@ -37,7 +37,7 @@ export function Knocks({ ring: { knocks, rejections } }: { readonly ring: RingOv
   );
 }
 
-/** Rows that count on come first. They go by their first frame, so that they do not change places with each new one. */
+/** Active rows come first. They are sorted by their first frame, so that they do not swap places with each new frame. */
 function inSteadyOrder(rows: readonly RejectionRow[]): RejectionRow[] {
   const newestMs = Math.max(...rows.map(({ last }) => Date.parse(last)));
   const restMs = ({ last }: RejectionRow) => Math.max(COUNTING_MS, newestMs - Date.parse(last));

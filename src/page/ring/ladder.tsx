@@ -1,4 +1,4 @@
-/** The four stages, who stands against the next one, and the command that takes it. */
+/** The four stages, the members that block the next one, and the command that enters it. */
 import type { ComponentChildren, VNode } from 'preact';
 import type { Ladder, NextStep } from '../../admin/overview/model.ts';
 import { count } from '../format.ts';

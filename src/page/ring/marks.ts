@@ -11,7 +11,7 @@ export interface Mark extends IconProps {
 export const MARKS = {
   foreign: { shape: 'diamond', tone: 'foreign', meaning: 'of another cluster, inside' },
   doubtful: { shape: 'triangle', tone: 'foreign', meaning: 'in doubt' },
-  inTheWay: { shape: 'square', meaning: 'in the way of the next stage' },
+  inTheWay: { shape: 'square', meaning: 'blocking the next stage' },
   unknown: { shape: 'circle', tone: 'soft', meaning: 'not known to be yours' },
   own: { shape: 'circle', tone: 'own', meaning: 'known to be yours' },
 } as const satisfies Readonly<Record<string, Mark>>;

@@ -1,4 +1,4 @@
-/** One ring in full, in the order of an operator's questions: who is in it, who knocks, is it safe to go on. */
+/** One ring in full, in the order of an operator's questions: who is in it, whose frames are denied, and is it safe to advance? */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { RingOverview } from '../../admin/overview/model.ts';

@@ -8,7 +8,7 @@ const ANSWER_TIMEOUT_MS = 30_000;
 interface StageFormProps {
   readonly next: NextStep | null;
   readonly takesToken: boolean;
-  /** The next stage of an old overview may be a step down by now. */
+  /** The form needs a live connection, because the next stage of a stale overview may be a step down by now. */
   readonly isLive: boolean;
 }
 
@@ -54,7 +54,7 @@ export function StageForm({ next, takesToken, isLive }: StageFormProps): VNode {
   );
 }
 
-/** Of `POST /api/v1/stage`: one refusal, or a row for each fence of the ring. */
+/** The answer of `POST /api/v1/stage`: one refusal, or a row for each fence of the ring. */
 interface StageAnswer {
   readonly error?: string;
   readonly fences?: readonly { readonly fence: string; readonly error?: string }[];
@@ -76,7 +76,7 @@ async function requestStage({ to, request }: NextStep, token: string): Promise<O
     if (refusal !== undefined) return { kind: 'failed', text: refusal };
     return { kind: 'done', text: `Went to ${to} here. Fences elsewhere were not asked.` };
   } catch {
-    return { kind: 'failed', text: 'No answer came. The ladder shows whether the stage has changed.' };
+    return { kind: 'failed', text: 'No answer came. The list of stages shows whether the stage has changed.' };
   }
 }
 

@@ -1,4 +1,4 @@
-/** The tables of a ring: its members, who knocked from outside, and the addresses that the fence remembers. */
+/** The tables of a ring: its members, the senders outside it, and the addresses that the fence remembers. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { Bounded, LastTime, MemberRow, Outsider, PeerRow } from '../../admin/overview/model.ts';
@@ -9,7 +9,7 @@ import { Name } from '../parts/text.tsx';
 import { Ago } from '../parts/time.tsx';
 import { markOf, memberKey } from './marks.ts';
 
-/** As text, never sorts before all times, and `lately` after them. */
+/** The column is sorted as text: "never" comes before all times, and `lately` after them. */
 function heardColumn<Row>(timeOf: (row: Row) => LastTime): Column<Row> {
   const text = (row: Row) => timeOf(row) ?? '';
   const cell = (row: Row) => (text(row) === 'lately' ? 'lately' : <Ago time={text(row)} />);

@@ -1,7 +1,7 @@
-/** An edit must change one place only. So an alias that would share it becomes a copy, and becomes an alias again once both are equal. */
+/** An edit must change only one place. An alias that would share the edit is replaced by a copy, and is restored once both are equal again. */
 import { isDeepStrictEqual } from 'node:util';
 import { type Document, isAlias, isMap, isScalar, isSeq, type Node, visit } from 'yaml';
-import type { Path } from '../../config/rules.ts';
+import type { Path } from '../../config/problem.ts';
 import { columnOf, endOf, isFlow, lineEndOf, type Source, type Splice, startOf, trailTo, WAS } from './source.ts';
 
 /** Copies the aliases on `paths`, and those of the nodes there. */

@@ -21,7 +21,7 @@ export interface BlockStyle {
   readonly indentSeq: boolean;
 }
 
-/** That of the document's first nested mapping and list. */
+/** The indentation style of the document's first nested mapping and list. */
 function styleOf({ text, document }: Source): BlockStyle {
   let indent: number | undefined;
   let indentSeq: boolean | undefined;
@@ -63,7 +63,7 @@ export function removeFromBlock({ text }: Source, node: YAMLMap | YAMLSeq, index
   return removal(from, lineAfter(text, item));
 }
 
-/** Gives entries to a key whose value is empty, or takes them all. */
+/** Fills a key whose value is empty, or removes all of its entries. */
 export function replaceInBlock(source: Source, pair: Pair, value: unknown): Splice[] {
   const { text } = source;
   const old = pair.value;

@@ -61,7 +61,7 @@ export function readManifests(text: string, file: string): Manifest[] {
   });
 }
 
-/** What a line that cannot be parsed often has, and the parser does not name. */
+/** Common causes of a parse error that the parser does not name. */
 const CAUSES: readonly (readonly [RegExp, string])[] = [
   [/\{\{/, 'this is a template: render it first, as helm template does'],
   [/^\s*```/, 'remove the ``` lines of Markdown'],

@@ -1,4 +1,4 @@
-/** Gives a document a new value by the smallest edits of its text. The edits back to the old value give the old text. */
+/** Changes a document's value with the smallest edits to its text. Editing it back to the old value restores the old text. */
 import { isDeepStrictEqual } from 'node:util';
 import { isCollection, isMap, isPair, isSeq } from 'yaml';
 import { type Change, findChanges, isEmpty } from '../changes.ts';
@@ -59,7 +59,7 @@ function splicesOf(source: Source, change: Change): Splice[] {
 function replace(source: Source, trail: readonly unknown[], value: unknown): Splice[] {
   const [holder, old] = trail.slice(-2);
   const parent = trail.slice(0, -1).findLast(isCollection);
-  // Empty brackets on one line give way to a block.
+  // Empty brackets on one line are replaced by block style.
   const staysFlow = isFlow(old) && (isEmpty(value) || source.text.slice(startOf(old), endOf(old)).includes('\n'));
   if (isFlow(parent) || staysFlow || !isPair(holder)) return [replaceInFlow(source, parent, old, value)];
   return replaceInBlock(source, holder, value);

@@ -1,4 +1,4 @@
-/** How the members of each ring in the input can be told: by a headless Service, or by label selectors. */
+/** Finds how to identify the members of each ring in the input: by a headless Service, or by label selectors. */
 import { parse } from 'yaml';
 import { valueAt } from '../../config/file/fields.ts';
 import { fieldsOf, listOf, textOf, textsOf } from '../../kubernetes/pod.ts';
@@ -58,7 +58,7 @@ function identify(ring: readonly Member[], all: readonly Workload[], services: r
   return { ...byPods, service: earlierService(ring, services), lateService: fitting[0]?.name };
 }
 
-/** The labels in the ring's name also fit members outside of the input. Where they fit `others`, the workload's own selector is used. */
+/** Prefers the labels in the ring's name, which also match members outside the input. If they match `others` too, the workload's own selector is used. */
 function selectorsFor(member: Member, others: readonly Workload[]): string[] {
   const { target, object } = member;
   const labels = ringLabels(target);
@@ -69,7 +69,7 @@ function selectorsFor(member: Member, others: readonly Workload[]): string[] {
   return earlier.includes(own) || earlier.includes(chosen) ? earlier : [chosen];
 }
 
-/** Without the gossip port, a Service may be that of one component of a ring whose others are not in the input. */
+/** A Service without the gossip port may cover only one component of a ring whose other components are not in the input. */
 function listsMember(service: KubernetesObject, member: Member): boolean {
   const { clusterIP, selector, ports } = fieldsOf(valueAt(service.value, ['spec']));
   if (clusterIP !== 'None' || selectorOf(textsOf(selector)) === '' || !selects(service, ['selector'], member))

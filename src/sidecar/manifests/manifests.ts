@@ -15,7 +15,7 @@ import { findWorkloads, type Workload, type WorkloadOptions } from './workloads.
 
 export interface ManifestOptions extends SidecarOptions, WorkloadOptions {
   readonly uninject?: boolean;
-  /** Nobody chose `image`, so a sidecar keeps the one that it has. */
+  /** The user did not pass --image, so an existing sidecar keeps its image. */
   readonly isDefaultImage?: boolean;
 }
 
@@ -30,7 +30,7 @@ export interface Outcome {
   /** Its pod in the output. */
   readonly pod: unknown;
   readonly sidecar?: Patched;
-  /** Words that follow its name, as each warning is. */
+  /** Continues a sentence that starts with the workload's name, as each warning does. */
   readonly why?: string | undefined;
   readonly warnings?: readonly string[];
 }
@@ -49,7 +49,7 @@ export function rewriteManifests(files: readonly ManifestFile[], options: Manife
   const objects = manifests.flatMap(({ value }, i) => objectsIn(value, i));
   if (objects.length === 0) {
     throw new ManifestError(
-      `${files.map(({ name }) => name).join(', ')}: no Kubernetes object is there: nothing has a kind`,
+      `${files.map(({ name }) => name).join(', ')}: the input has no Kubernetes object: no document has a kind`,
     );
   }
   const workloads = findWorkloads(objects, options);
@@ -140,7 +140,7 @@ function withOutcomes(manifest: Manifest, outcomes: readonly Outcome[]): Manifes
   return editManifest(editManifest(manifest, bare), final);
 }
 
-/** A Role goes only if its workloads are in the input and none of them can need it. */
+/** A Role is removed only if its workloads are in the input and none of them can need it. */
 function planRoles(outcomes: readonly Outcome[], objects: readonly KubernetesObject[]): Rewritten['roles'] {
   const rolesOf = (some: readonly Outcome[]) =>
     new Map(some.flatMap(({ workload }) => rolesFor(workload)).map((role) => [titleOf(role), role]));

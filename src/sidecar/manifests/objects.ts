@@ -1,6 +1,6 @@
 /** The Kubernetes objects in documents, and the pods that they describe. */
 import { valueAt } from '../../config/file/fields.ts';
-import type { Path } from '../../config/rules.ts';
+import type { Path } from '../../config/problem.ts';
 import { fieldsOf, listOf, textOf } from '../../kubernetes/pod.ts';
 import type { Fields } from '../changes.ts';
 
@@ -30,7 +30,7 @@ export const POD_PATHS: ReadonlyMap<string, Path> = new Map([
   ['batch/CronJob', ['spec', 'jobTemplate', ...TEMPLATE]],
 ]);
 
-/** A List comes before its items. `implied`: what a typed list such as PodList says of them. */
+/** A List comes before its items. `implied`: the type that a typed list such as PodList gives its items. */
 export function objectsIn(value: unknown, document: number, path: Path = [], implied: Fields = {}): KubernetesObject[] {
   const { apiVersion, kind, metadata, items } = { ...implied, ...fieldsOf(value) };
   if (typeof kind !== 'string') return [];

@@ -11,7 +11,7 @@ import {
   type Node,
   type Pair,
 } from 'yaml';
-import type { Path } from '../../config/rules.ts';
+import type { Path } from '../../config/problem.ts';
 
 /** Starts a comment that keeps what an edit replaced, so that the reverse edit can put it back. */
 export const WAS = '# before ringfence inject: ';

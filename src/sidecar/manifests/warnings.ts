@@ -1,4 +1,4 @@
-/** What the whole input shows and a pod alone does not. Each warning is words that follow the workload's name. */
+/** Warnings that need the whole input, and not only one pod. Each continues a sentence that starts with the workload's name. */
 import { valueAt } from '../../config/file/fields.ts';
 import { ANNOTATION_PREFIX, fieldsOf, listOf, readAnnotations, textOf, textsOf } from '../../kubernetes/pod.ts';
 import { STAGES } from '../../policy/stage.ts';
@@ -14,7 +14,7 @@ import type { Workload } from './workloads.ts';
 export function misplacedAnnotations({ object }: Workload): string[] {
   const [name] = Object.keys(readAnnotations(object.metadata['annotations']));
   if (name === undefined || object.type === 'Pod') return [];
-  return [`has ${ANNOTATION_PREFIX}${name} on itself, where it has no effect: move it to the pod template`];
+  return [`has ${ANNOTATION_PREFIX}${name} in its own metadata, where it has no effect: move it to the pod template`];
 }
 
 export function rolloutWarnings(workload: Workload, sidecar: Patched, objects: readonly KubernetesObject[]): string[] {
@@ -22,7 +22,7 @@ export function rolloutWarnings(workload: Workload, sidecar: Patched, objects: r
     overriddenSetting(workload),
     highStage(workload),
     stageJump(workload),
-    lostDialect(workload, sidecar.pod),
+    lostLabelModes(workload, sidecar.pod),
     newLabel(workload, sidecar.pod),
     appLabel(workload, sidecar, objects),
     fixedPod(workload),
@@ -39,7 +39,7 @@ export function removalWarnings({ target }: Workload): string[] {
 /** Custom resources whose operators make members. */
 const OPERATED = ['monitoring.coreos.com/Alertmanager', 'loki.grafana.com/LokiStack', 'tempo.grafana.com/TempoStack'];
 
-/** Whole sentences, because not each of these is a workload. */
+/** Objects that seem to gossip but get no sidecar. These warnings are whole sentences, because not every such object is a workload. */
 export function missedMembers(workloads: readonly Workload[], objects: readonly KubernetesObject[]): string[] {
   const custom = objects
     .filter(({ type, value }) => OPERATED.includes(type) || (!POD_PATHS.has(type) && hasMemberTemplate(value)))
@@ -52,7 +52,7 @@ function hasMemberTemplate(value: unknown): boolean {
   return !optOut(target) && !whyNoMember(target);
 }
 
-/** Those that list a member's gossip port under no known name. Where a release labels its members, the port proves nothing. */
+/** Workloads that list a member's gossip port under an unknown name. If a release labels its members, the port proves nothing. */
 function byPortNumber(workloads: readonly Workload[]): string[] {
   const rings = workloads.filter(({ target }) => !whyNoMember(target)).map(({ target }) => ringsOf(target));
   const ports = new Set(rings.flatMap((found) => ('why' in found ? [] : found.map(({ port }) => port))));
@@ -109,14 +109,14 @@ function stageJump({ given, target: { values } }: Workload): string | undefined 
   return `goes from ${before} to ${values.stage}, which CUTS OFF new pods from old ones: go to ${STAGES[from + Math.sign(to - from)]} first`;
 }
 
-/** The first run may have had these from a Namespace that this input lacks. */
-function lostDialect({ given }: Workload, pod: unknown): string | undefined {
+/** Warns if label modes get lost. The first run may have read them from a Namespace that this input lacks. */
+function lostLabelModes({ given }: Workload, pod: unknown): string | undefined {
   const [before, after] = [given, pod].map((one) => fencesIn(one)[0]);
   const lost = [['app', 'sends'], ['app', 'takes'], ['app', 'transport'], ['wire']]
     .filter((path) => valueAt(before, path) !== undefined && valueAt(after, path) === undefined)
     .map((path) => `--set ${path.at(-1)}=${shellWord(textOf(valueAt(before, path)))}`);
   if (after === undefined || lost.length === 0) return undefined;
-  return `LOSES SETTINGS that say what its app speaks: unless the app has changed, add ${lost.join(' ')}`;
+  return `LOSES SETTINGS that declare its app's label mode: unless the app has changed, add ${lost.join(' ')}`;
 }
 
 function newLabel({ given }: Workload, pod: unknown): string | undefined {

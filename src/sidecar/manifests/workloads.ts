@@ -1,6 +1,6 @@
 /** The workloads among the objects, each with what the other objects say of its namespace and release. */
 import { valueAt } from '../../config/file/fields.ts';
-import type { Path } from '../../config/rules.ts';
+import type { Path } from '../../config/problem.ts';
 import { readAnnotations, textsOf } from '../../kubernetes/pod.ts';
 import { POD_SECURITY_LABEL } from '../obstacles.ts';
 import { recordOf, withoutSidecar } from '../placement.ts';
@@ -8,7 +8,7 @@ import { hasMemberLabel, RELEASE_LABEL, readTarget, type Surroundings, type Targ
 import { ManifestError } from './documents.ts';
 import { type KubernetesObject, POD_PATHS } from './objects.ts';
 
-/** Each is compared with every Service of its namespace. */
+/** Bounded, because each workload is compared with every Service of its namespace. */
 export const WORKLOADS_MAX = 2_000;
 
 export interface WorkloadOptions {
@@ -20,9 +20,9 @@ export interface WorkloadOptions {
 
 export interface Workload {
   readonly object: KubernetesObject;
-  /** Of its pod, in its document. */
+  /** The path of its pod in its document. */
   readonly path: Path;
-  /** Its pod as it came. */
+  /** Its pod as it was in the input. */
   readonly given: unknown;
   /** Its pod without a sidecar. */
   readonly target: Target;
@@ -46,7 +46,7 @@ export function findWorkloads(objects: readonly KubernetesObject[], options: Wor
     };
     return { object, path: [...object.path, ...inner], given, target: readTarget(withoutSidecar(given), around) };
   });
-  // A release that labels its members has said which they are.
+  // If a release labels some pods as members, only those are members.
   const labelled = new Set(workloads.filter(({ target }) => hasMemberLabel(target.pod)).map(releaseOf));
   return workloads.map((workload) => {
     const { target, given } = workload;

@@ -20,7 +20,7 @@ import { freePort, ringfence } from '../fence-process.ts';
 
 const TOKEN = 'a-token-of-sixteen-characters';
 /** The member of another cluster that `asked` knows. */
-const GREEN = "green\\x0a1 127.0.0.99: taken for another cluster's, not asked";
+const GREEN = 'green\\x0a1 127.0.0.99: seems to belong to another cluster, not asked';
 const OPEN = ['stage', 'observe', '--fleet', '--force'];
 
 /** As `ringfence stage observe --fleet --force` does it, with as much time as a busy machine needs. */
@@ -69,7 +69,7 @@ t.test('every fence of the ring, from any of them', async (t) => {
     'traces (here): enforce -> observe',
     'b-1 127.0.0.2: enforce -> observe',
     'c-1 127.0.0.3: label -> observe',
-    'd\\x0a1 127.0.0.4: gone by gossip, and no fence answers',
+    'd\\x0a1 127.0.0.4: dead or left according to gossip, and no fence answers',
     GREEN,
     '',
   ]);
@@ -104,7 +104,7 @@ t.test('what stays closed is named, with what to run there; the rest is open', a
   t.strictSame(stdout.split('\n'), [
     'traces (here): enforce -> observe',
     'b-1 127.0.0.2: enforce -> observe',
-    'e-1 127.0.0.5: its fence guards another cluster, and was left alone',
+    'e-1 127.0.0.5: its fence guards another cluster, and was skipped',
     GREEN,
     '',
   ]);
@@ -112,7 +112,7 @@ t.test('what stays closed is named, with what to run there; the rest is open', a
     'NOT OPENED  d-1 127.0.0.4: connection refused: is the fence running?',
     'NOT OPENED  f-1 127.0.0.6: the fence there guards another member',
     'NOT OPENED  c-1 127.0.0.3: wrong token, or a version that does not know --fleet',
-    'run there: ringfence stage observe --force   # accept, where observe cannot be',
+    'run there: ringfence stage observe --force   # or accept, if the fence cannot run at observe',
   ]);
   t.equal(b.stage(), 'observe', 'it was asked again while another change was under way');
   t.equal(other.stage(), 'enforce');
@@ -193,7 +193,7 @@ t.test('without the token nothing is changed: one open fence among closed ones i
   await listen(t, 1, port, here);
   const admin = ['--admin', `http://127.0.0.1:${port}`];
   const refused = await ringfence([...OPEN, ...admin], { RINGFENCE_TOKEN: '' });
-  const said = /nothing was changed: .*write token.*\n {2}b-1 127\.0\.0\.2\n.*run here/;
+  const said = /nothing was changed: .*write token.*\n {2}b-1 127\.0\.0\.2\n.*run this here/;
   matches(t, refused, { code: 1, stdout: '', stderr: said });
   t.equal(here.stage(), 'enforce');
   for (const args of [
@@ -202,7 +202,7 @@ t.test('without the token nothing is changed: one open fence among closed ones i
   ]) {
     matches(t, await ringfence([...args, ...admin]), {
       code: 64,
-      stderr: /--fleet .* goes with observe --force alone/,
+      stderr: /--fleet .* works only with observe --force/,
     });
   }
   matches(t, await ringfence([...OPEN, ...admin, '--fence', 'x']), { code: 1, stderr: /no fence named x/ });
@@ -216,7 +216,7 @@ t.test('fences of one process: of one ring all, of several the one that is named
   const server = await startAdmin(processOf(one, two, green), { address, writeToken: '' });
   t.teardown(() => server.stop());
   const open = (...args: string[]) => ringfence([...OPEN, ...args, '--admin', `http://127.0.0.1:${port}`]);
-  matches(t, await open(), { code: 1, stderr: /say which by --ring: blue, / });
+  matches(t, await open(), { code: 1, stderr: /choose one with --ring: blue, / });
   matches(t, await open('--ring', 'red'), { code: 1, stderr: /no ring named red here; there are: blue, / });
   matches(t, await open('--ring', 'blue'), {
     code: 0,

@@ -149,7 +149,7 @@ t.test('answers of other versions and of other programs', async (t) => {
     adoption = wrong;
     matches(t, await call('status', '--fleet'), {
       code: 1,
-      stderr: 'ringfence: the answer is not the adoption of a fence\n',
+      stderr: 'ringfence: the answer to /api/v1/adoption is not that of a fence\n',
     });
   }
   adoption = { fences: [] };

@@ -131,8 +131,8 @@ t.test('events come in pieces, and a silent stream is lost', async (t) => {
 t.test('what is no fence with events is refused at the start', async (t) => {
   const answers: Record<string, (response: ServerResponse) => unknown> = {
     'too old for watch': (response) => response.writeHead(404).end(),
-    'no event stream': (response) => response.setHeader('content-type', 'text/html').end('<p>'),
-    'no overview': (response) => response.end('event: overview\ndata: {"rings":[7]}\n\n'),
+    'not an event stream': (response) => response.setHeader('content-type', 'text/html').end('<p>'),
+    'not an overview': (response) => response.end('event: overview\ndata: {"rings":[7]}\n\n'),
     'longer than': (response) => response.end('x'.repeat(33 * 1024 * 1024)),
   };
   for (const [why, answer] of Object.entries(answers))

@@ -73,7 +73,7 @@ t.test('a rotation is taken up once two looks agree, and the last good files sta
   t.not(context(), before);
   t.strictSame(said.slice(1), [
     `new certificates are in use, valid until ${secondEnds}`,
-    'the certificate files are right again',
+    'the certificate files are valid again',
   ]);
   t.equal(files.problem(), undefined);
   remove('ca');

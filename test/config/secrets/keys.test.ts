@@ -137,11 +137,11 @@ t.test('files on a disk: rewritten, replaced by a symlink, and what is no file',
   await rejects(t, readSmallFile(at('gone'), 80), { message: 'no such file' });
   await rejects(t, readSmallFile(at('big'), 80), { message: 'it has more than 80 bytes' });
   await rejects(t, readSmallFile(dir, 80), { message: 'it is a directory' });
-  await rejects(t, readSmallFile('/dev/zero', 80), { message: 'it is no regular file' });
+  await rejects(t, readSmallFile('/dev/zero', 80), { message: 'it is not a regular file' });
   await rejects(t, readSmallFile(join(at('big'), 'x'), 80), { message: 'cannot be read (ENOTDIR)' });
   mkdirSync(at('pipes'));
   execFileSync('mkfifo', [at('pipes/one')]);
-  await rejects(t, readSmallFile(at('pipes/one'), 80), { message: 'it is no regular file' });
+  await rejects(t, readSmallFile(at('pipes/one'), 80), { message: 'it is not a regular file' });
 });
 
 const keyOf = (bytes: number, fill: number) => new Uint8Array(bytes).fill(fill);
@@ -225,9 +225,9 @@ t.test('what is no key file is refused with a reason that holds nothing of it', 
     ['an env file', `GOSSIP_KEY=${good}`, /^line 1 looks like a setting with its name/],
     ['a template of 16 characters', '{{ .gossipKey }}', /^line 1 is not base64 or hex/],
     ['a certificate', `-----BEGIN CERTIFICATE-----\n${good}`, /^it is a PEM file/],
-    ['broken JSON', `["${good}"`, /^it starts as a JSON array and is none$/],
+    ['broken JSON', `["${good}"`, /^it starts like a JSON array but is not valid JSON$/],
     ['an array of something else', `["${good}", 5]`, /^key 2 of the array is not base64 or hex/],
-    ['raw bytes of a wrong length', keyOf(17, 0), /^it is no text, and a raw key has 16, 24 or 32 bytes, not 17$/],
+    ['raw bytes of a wrong length', keyOf(17, 0), /^it is not text, and a raw key has 16, 24 or 32 bytes, not 17$/],
   ];
   for (const [name, content, why] of cases) {
     const bytes = typeof content === 'string' ? Buffer.from(content) : content;

@@ -87,7 +87,7 @@ t.test('the chart on an API server', { skip }, async (t) => {
     await addNamespace('strict', 'baseline');
     const { ok, output } = await run('install', 'strict', CHART, '-n', 'strict');
     t.ok(ok, output);
-    matches(t, output, /IT HAS baseline: NO GATEWAY CAN START/);
+    matches(t, output, /ITS LEVEL IS baseline: NO GATEWAY CAN START/);
     t.ok((await run('uninstall', 'strict', '-n', 'strict', '--no-hooks')).ok);
   });
 
