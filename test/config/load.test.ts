@@ -350,7 +350,7 @@ t.test('names in DNS, and what goes with them', async (t) => {
   });
   const [fence, plain] = parseConfig(text, 'f.yaml', {}).fences;
   matches(t, fence, {
-    ...{ dns: names, names: ['a-*'], graceMs: 300_000 },
+    ...{ sources: names.map((name) => ({ kind: 'dns', name })), names: ['a-*'], graceMs: 300_000 },
     adoption: { dnsRefreshMs: 5_000, strangerWaitMs: 0, strangerWaitBytes: 1, probeIntervalMs: 1_000, settleMs: 0 },
   });
   matches(t, plain, {

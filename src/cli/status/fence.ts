@@ -70,13 +70,13 @@ function figureLines(fence: FenceStatus): Block[] {
     row('frames', `${states.join(', ')} (passed/rejected)`),
     row('rejected', counts(fence.rejected)),
     row('would reject', `${counts(fence.wouldReject)} (at a later stage)`),
-    row('would strand', `${counts(fence.wouldStrand)} (at a later stage)`),
+    row('would cut off', `${counts(fence.wouldStrand)} (at a later stage)`),
     row('fall-backs', `${fence.fallbacks}`),
     row('dropped', counts(fence.dropped)),
     row('open', `${fence.sessions} sessions, streams ${streams.inbound} in, ${streams.outbound} out`),
     row('foreign peers', `${fence.foreignPeers}`),
   ];
-  if (Object.keys(inspectionSkipped).length > 0) lines.push(row('not looked at', counts(inspectionSkipped)));
+  if (Object.keys(inspectionSkipped).length > 0) lines.push(row('not inspected', counts(inspectionSkipped)));
   if (ring === null) return lines;
   const seen = `foreign sightings ${ring.foreignSightings}, KV keys ${ring.kvKeys}, ring instances ${ring.instances}`;
   return [...lines, row('members', `${counts(ring.members)}; ${seen}`)];

@@ -85,7 +85,7 @@ export function rejectionText(row: RejectionRow): Text {
 }
 
 export function allView({ rings, gateway, away }: Overview, shown: RingOverview | undefined): Block[] {
-  const heads = ['RING', 'VERDICT', 'STAGE', 'KNOCKS', 'PROBLEMS'];
+  const heads = ['RING', 'VERDICT', 'STAGE', 'DENIED', 'PROBLEMS'];
   const rows = rings.map(({ id, verdict, knocks, ladder, problems }) => [
     ...[toned(id === shown?.id ? 'chosen' : undefined, id), shortOf(verdict), shortOf(ladder.advice)],
     ...[shortOf(knocks), toned('bad', problems.join(' '))],

@@ -141,8 +141,8 @@ function appLabel(
   const label = APP_LABEL.exec(appSettings(workload, objects))?.[1];
   if (label === undefined || ring === undefined) return undefined;
   const isSame = label === ring.cluster || label.includes('$') || ring.cluster.includes(SOME_NAMESPACE);
-  const dialect = workload.target.values.sends === 'own' ? [] : ['sends=own', 'takes=own', 'wire=own'];
-  const settings = [...(isSame ? [] : [`cluster=${shellWord(label)}`]), ...dialect].map((one) => `--set ${one}`);
+  const labelModes = workload.target.values.sends === 'own' ? [] : ['sends=own', 'takes=own', 'wire=own'];
+  const settings = [...(isSame ? [] : [`cluster=${shellWord(label)}`]), ...labelModes].map((one) => `--set ${one}`);
   if (settings.length === 0) return undefined;
   return `sets the cluster label ${label} itself. From accept on, a fence that is not told so CUTS IT OFF: add ${settings.join(' ')}`;
 }
