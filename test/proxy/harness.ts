@@ -205,7 +205,7 @@ function nodeStreamsOn(timers: Timers, { context }: TestContext, settings: Strea
   return {
     ...streams,
     accept: (socket, stream) =>
-      streams.accept(new NodeSocket(socket), { ...stream, dial: () => new NodeSocket(stream.dial()) }),
+      streams.accept(new NodeSocket(socket), { ...stream, dial: (to) => new NodeSocket(stream.dial(to)) }),
   };
 }
 

@@ -1,7 +1,7 @@
 /** The streams of a fence over node's sockets, for listen mode, TLS and Alertmanager: NodeSocket makes a StreamSocket of one. */
 import { Socket } from 'node:net';
 import { type AppHealth, createAppHealth } from '../app.ts';
-import type { AcceptedStream, FenceContext, StreamSettings } from '../engine.ts';
+import type { AcceptedStream, Endpoint, FenceContext, StreamSettings } from '../engine.ts';
 import { NODE_TIMERS } from '../timers.ts';
 import { AlertmanagerConnection } from '../tls/alertmanager.ts';
 import { TlsConnection } from '../tls/tls.ts';
@@ -158,10 +158,9 @@ export function createNodeStreams(
 ): Streams<Socket> {
   const { tls: terms, transport } = settings;
   const plain = (parts: ExchangeParts, socket: Socket, stream: AcceptedStream<Socket>): Connection => {
-    const { direction, peer } = stream;
-    const dial = () => new NodeSocket(stream.dial());
+    const dial = (to?: Endpoint) => new NodeSocket(stream.dial(to));
     // Pause it first: a socket inside TLS would flow as soon as it has a listener.
-    const exchange = () => new Exchange(parts, new NodeSocket(socket.pause()), { direction, peer, dial });
+    const exchange = () => new Exchange(parts, new NodeSocket(socket.pause()), { ...stream, dial });
     if (transport !== 'alertmanager') return exchange();
     return new AlertmanagerConnection(parts, socket, stream, exchange);
   };

@@ -13,7 +13,7 @@ import type { Direction } from '../../policy/decide.ts';
 import type { LimitedReason } from '../../policy/reason.ts';
 import { formatEndpoint } from '../../protocol/address.ts';
 import type { MalformedReason } from '../../protocol/reason.ts';
-import type { AcceptedStream, FenceContext, StreamSettings } from '../engine.ts';
+import type { AcceptedStream, Endpoint, FenceContext, StreamSettings } from '../engine.ts';
 import { judge, refuseUnread, refuseUnreadStream } from '../judge.ts';
 import { inspectHead } from '../tcp/payload.ts';
 import { PROGRESS, type Progress } from '../tcp/slots.ts';
@@ -122,15 +122,15 @@ export class TlsConnection implements Connection {
   /** The stream inside TLS. `sni`: the name that the dialler asked for. */
   #inside(sni: string): AcceptedStream<Socket> {
     const { terms } = this.#parts;
-    const { direction, peer, from } = this.#stream;
+    const { direction, peer } = this.#stream;
     return {
-      direction,
-      peer,
-      ...(from !== undefined && { from }),
+      ...this.#stream,
       dial: (to) => {
         const raw = this.#stream.dial(to).setKeepAlive(true, KEEP_ALIVE_MS);
+        // If a pod stands in for a ClusterIP, its certificate must still name the ClusterIP, as the app demands without a fence. The pod's
+        // address would prove less: a new owner of that address can have a certificate for it.
         const tls = dialTls(raw, terms, serverCheck(terms, direction, sni, peer.address));
-        tls.on('error', (error) => this.#dialFailed(causeOf(error)));
+        tls.on('error', (error) => this.#dialFailed(causeOf(error), to ?? peer));
         return tls;
       },
     };
@@ -140,20 +140,20 @@ export class TlsConnection implements Connection {
    * TLS with the side that the fence dialled has failed: one of them did not accept the other. The exchange reports
    * failures of the connection.
    */
-  #dialFailed(cause: TlsCause): void {
+  #dialFailed(cause: TlsCause, peer: Endpoint): void {
     if (!isTlsCause(cause)) return;
     const { context } = this.#parts;
-    const { direction, peer } = this.#stream;
+    const { direction } = this.#stream;
     const side = direction === 'inbound' ? 'the app' : `the peer ${formatEndpoint(peer)}`;
     context.onFault({ code: `tls_failed_${direction}`, message: `TLS with ${side} failed: ${cause}` });
-    if (direction === 'outbound') this.#reject('tls_handshake_failed');
+    if (direction === 'outbound') this.#reject('tls_handshake_failed', peer);
   }
 
   /** The side that dialled could not open TLS to the fence. */
   #acceptFailed(cause: TlsCause): void {
     if (this.#isCut) return;
     const { direction, peer } = this.#stream;
-    this.#reject('tls_handshake_failed');
+    this.#reject('tls_handshake_failed', peer);
     const side = direction === 'outbound' ? 'the app' : `the peer ${formatEndpoint(peer)}`;
     this.#parts.context.onFault({
       code: `tls_handshake_failed_${direction}`,
@@ -162,8 +162,8 @@ export class TlsConnection implements Connection {
   }
 
   /** Counts a failed TLS handshake. Its label is unknown, like that of TLS that the fence does not terminate. */
-  #reject(reason: LimitedReason): void {
-    const { direction, peer } = this.#stream;
+  #reject(reason: LimitedReason, peer: Endpoint): void {
+    const { direction } = this.#stream;
     const bytes = this.#raw.bytesRead;
     const frame = { direction, transport: 'tls', kind: 'stream', labelState: 'opaque', peer, bytes } as const;
     refuseUnread(this.#parts.context, frame, reason);
