@@ -1,4 +1,4 @@
-/** `/api/v1/adoption` as a value: how far a fence is, which step is safe next, and who stands against each. What others chose is escaped. */
+/** `/api/v1/adoption` as a value: a fence's stage, which step is safe next, and which members block each step. Text from the network is escaped. */
 
 import type { Belonging } from '../adoption/readiness/belonging.ts';
 import type { Evidence, ProbeLeg } from '../adoption/readiness/evidence.ts';
@@ -97,7 +97,7 @@ export function showFallbacks({ adoption }: FenceState, limit: number) {
     }));
 }
 
-/** Each name of `admit.dns`, the ring's pods, and what they last answered. */
+/** Each source of the fence, and what it last answered. */
 export function showDns({ adoption }: FenceState) {
   return adoption.admission.sources().map(({ lastSuccessMs, problem, addresses, ...source }) => ({
     name: escapeText(sourceText(source)),

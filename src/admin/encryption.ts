@@ -8,7 +8,7 @@ const ROWS_MAX = 20;
 
 export type EncryptionStatus = ReturnType<typeof encryptionStatus>;
 
-/** Of the keys only how many there are; of peers with encrypted gossip, whether one could open what the other sealed. */
+/** The number of keys, and for each peer with encrypted gossip whether it and the app can decrypt each other's frames. */
 export function encryptionStatus({ config, context, inspection }: FenceState) {
   const { reseal } = config.encryption;
   const keys = inspection.keys.count();
@@ -32,11 +32,11 @@ export function encryptionNotes({ keys, reseal, problem, keysMismatch, peers }: 
   if (problem !== null) notes.push(`The gossip keys that were read before stay in use: ${problem}.`);
   if (peers.apart > 0) {
     const [count, who] = peers.apart === 1 ? ['1 peer is', 'it'] : [`${peers.apart} peers are`, 'each of them'];
-    notes.push(`${count} apart from the app in encrypted gossip, ${who} for one reason: ${whyText({ keys, reseal })}.`);
+    notes.push(`${count} unable to exchange encrypted gossip with the app, ${who} for this reason: ${whyText({ keys, reseal })}.`);
   }
   if (keys === 0 && peers.unknown > 0) {
     notes.push(
-      `Whether the app and ${peers.unknown} peers can open each other's encrypted gossip is unknown: no telling answer was seen.`,
+      `Whether the app and ${peers.unknown} peers can decrypt each other's gossip is unknown: no answer has shown it yet.`,
     );
   }
   return notes;

@@ -51,7 +51,7 @@ function fencesOf(pod: string, fences: readonly FenceState[]): readonly FenceSta
   return fences.filter(({ config: { name } }) => name === pod || name.startsWith(`${pod}:`));
 }
 
-/** What needs an operator at one fence. */
+/** The problems of one fence that need an operator. */
 export function problemsOf(fence: FenceState, notReady: ProcessState['notReady']): readonly string[] {
   const { config, tls, inspection } = fence;
   const files = [tls.problem(), inspection.keys.problem()].filter((problem) => problem !== undefined);
@@ -107,7 +107,7 @@ function nextStatus(
   };
 }
 
-/** Whom gossip does not name, or the rules do not, may be known as a pod. */
+/** A peer that gossip or the admission rules do not name may still be known as a pod. */
 function sayObjection(row: Objection, peerText: PeerText): string {
   const { code, name, address, text } = row;
   const isUnclear = name === undefined || code === 'not_admitted';
@@ -115,7 +115,7 @@ function sayObjection(row: Objection, peerText: PeerText): string {
   return pod === undefined ? objectionText(row) : `${pod}: ${text}`;
 }
 
-/** Whom the fences of a ring rejected lately, or would at the next stage: each peer once for a reason. */
+/** The peers that a ring's fences rejected lately, or would reject at the next stage. Each is listed once for each reason. */
 function rejectedPeers(fences: readonly FenceReading[], nowMs: number, { peerText }: GatewayState) {
   const peers = new Map<string, RejectionRow[]>();
   for (const row of fences.flatMap(({ rejections }) => rejections)) {

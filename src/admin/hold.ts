@@ -1,6 +1,6 @@
-/** What the status says of the hold, for one fence or for several: that they were away, and whose marks arrive. Keys are part of the API. */
+/** What the status says about the hold, for one fence or several: when they were away, and which members' marks arrive. Keys are part of the API. */
 import type { Marks } from '../adoption/readiness/marks.ts';
-import { membersText, spanText, whoText } from '../adoption/readiness/readiness.ts';
+import { membersText, spanText, whoText } from '../adoption/readiness/texts.ts';
 import type { FenceState } from '../fence/state.ts';
 import { agoMs, awayOf, awayText, awayToTell } from '../telemetry/away.ts';
 import { time } from './http.ts';

@@ -1,4 +1,4 @@
-/** Requests and responses as values, so that routes are tested without a socket, and what every answer writes alike. */
+/** Requests and responses as values, so that routes can be tested without a socket, and the formats that all answers share. */
 import type { Writable } from 'node:stream';
 
 /** Where commands look for the admin API without `--admin`. */
@@ -21,7 +21,7 @@ export interface AdminRequest {
     readonly origin?: string | undefined;
   };
   readonly body: string;
-  /** Who connected; text, without a zone. */
+  /** The client's address as text, without a zone. */
   readonly remoteAddress: string;
 }
 
@@ -30,7 +30,7 @@ export interface AdminResponse {
   readonly contentType: string;
   readonly body: string;
   readonly headers?: Readonly<Record<string, string>>;
-  /** In place of `body`: what is no text. */
+  /** Binary content, in place of `body`. */
   readonly bytes?: Uint8Array;
   /** In place of `body`: writes for as long as the client stays. */
   readonly stream?: (out: Writable) => void;

@@ -1,4 +1,4 @@
-/** `/api/v1/members` as a value: the ring as gossip tells it. What others chose is escaped. */
+/** `/api/v1/members` as a value: the ring as its gossip shows it. Text from the network is escaped. */
 
 import type { FenceState } from '../fence/state.ts';
 import type { KvInstance, KvKey } from '../gossip/instances.ts';

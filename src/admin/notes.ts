@@ -1,7 +1,7 @@
-/** The notes of `/api/v1/status`: what a fence does not protect, cannot tell, or needs an operator for, a sentence each. What others chose is escaped. */
+/** The notes of `/api/v1/status`, a sentence each: what a fence does not protect, cannot detect, or needs an operator for. Text from the network is escaped. */
 
 import type { Evidence } from '../adoption/readiness/evidence.ts';
-import { spanText, whoText } from '../adoption/readiness/readiness.ts';
+import { spanText, whoText } from '../adoption/readiness/texts.ts';
 import type { SourceStatus } from '../discovery/resolver.ts';
 import { type FenceState, guardsOutbound, otherPortsNote } from '../fence/state.ts';
 import { appLabelMismatch } from '../gossip/app-label.ts';
@@ -91,7 +91,7 @@ function halfLabelledNote({ adoption }: FenceState): string[] {
 /** Admitted addresses whose unlabelled frames are rejected now, although they may be ours. */
 function keptOutNotes({ adoption, inspection, config: { mode } }: FenceState): string[] {
   const { nowMs } = adoption.evidence.situation();
-  // Whom the app dials past the fence is not kept out.
+  // A member that the app dials past the fence is not kept out.
   const unfenced = new Set(inspection.gossip?.onOtherPorts(nowMs).map(({ address }) => address));
   const rows = ownMembers(adoption).filter(
     ({ unlabelled, address }) => unlabelled !== undefined && !unfenced.has(address),
@@ -109,21 +109,17 @@ function keptOutNotes({ adoption, inspection, config: { mode } }: FenceState): s
   const ports = [mode.port, ...mode.peerPorts].join(', ');
   return [
     ...notes,
-    `The app can still dial whoever is kept out on other ports than ${ports}: if they gossip on one, add it to transparent.peerPorts.`,
+    `The app can still dial these peers on other ports than ${ports}: if they gossip on one, add it to transparent.peerPorts.`,
   ];
 }
 
 function leftDnsNotes({ config, adoption, context }: FenceState): string[] {
-  const [title, left] = {
-    dns: ['TO WHO LEFT DNS', 'left it'],
-    pods: ['TO AN OLD ADDRESS OF A POD', 'was last listed'],
-    both: ['TO WHO IS NO LONGER LISTED', 'went'],
-  }[listingOf(config.sources)];
+  const left = { dns: 'left DNS', pods: 'was last listed as a pod', both: 'was last listed' }[listingOf(config.sources)];
   return bounded(
     adoption.evidence.leftDns(),
     (row) =>
-      `OUR FRAMES GO ${title}: ${whoText(row)} ${left} ${spanText(context.now() - row.leftMs)} ago; another may have the address by now.`,
-    (more) => `OUR FRAMES GO ${title}: ${more} more addresses.`,
+      `STALE DESTINATION: the app still sends to ${whoText(row)}, which ${left} ${spanText(context.now() - row.leftMs)} ago; the address may have a new owner by now.`,
+    (more) => `STALE DESTINATION: ${more} more addresses.`,
   );
 }
 
@@ -135,7 +131,7 @@ function bounded<Row>(rows: readonly Row[], show: (row: Row) => string, showMore
 /** How much is shown of a problem with DNS. */
 const PROBLEM_BYTES = 300;
 
-/** Names in DNS that admit nobody or whose answers are old, and peers that only DNS keeps out. */
+/** Notes on sources that admit nobody or whose answers are old, and on peers that are rejected only because no source lists them. */
 export function dnsNotes(fence: FenceState, peerText: PeerText): string[] {
   return [
     ...fence.adoption.admission.sources().flatMap((one) => (one.kind === 'pods' ? podsNote(one) : nameNote(one))),
@@ -147,7 +143,7 @@ function nameNote({ name, lastSuccessMs, problem, addresses }: SourceStatus): st
   const what = `DNS name ${escapeText(name)}`;
   const why = problem === undefined ? '' : ` (${escapeText(problem, PROBLEM_BYTES)})`;
   if (lastSuccessMs === 0) return [`${what} has not answered yet${why}: nobody is admitted by it.`];
-  // Also when later look-ups failed.
+  // This also holds when later look-ups failed.
   if (addresses === 0) return [`${what} has no addresses${why}: nobody is admitted by it once admit.grace is over.`];
   if (why === '') return [];
   return [
@@ -197,11 +193,11 @@ function ringNotes({ inspection: { gossip }, context }: FenceState): string[] {
     ...(gossip.canTellMerges()
       ? []
       : [
-          'Merges cannot be told here: gossip carries no cluster identity, there are no identity rules (admit.cidrs, admit.dns, admit.pods, admit.names) in force, and no frame with a foreign label was seen yet.',
+          'Merges cannot be detected here: gossip carries no cluster identity, there are no identity rules (admit.cidrs, admit.dns, admit.pods, admit.names) in force, and no frame with a foreign label was seen yet.',
         ]),
     ...(gossip.warmingUp(nowMs)
       ? [
-          'Warming up: strangers who came before this fence started are alarmed only once they, or their fences, say whose they are.',
+          'Warming up: a foreigner that joined before this fence started raises an alarm only once it, or its fence, shows another label.',
         ]
       : []),
   ];

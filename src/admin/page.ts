@@ -7,7 +7,7 @@ const FOLDER = import.meta.url.endsWith('.ts') ? '../../dist/page' : './page';
 
 const TYPES = { 'index.html': 'text/html', 'page.js': 'text/javascript', 'page.css': 'text/css' } as const;
 
-/** Strangers choose names and labels that the page shows. With trusted types, a browser refuses to turn any string into markup. */
+/** Anybody on the network can choose the names and labels that the page shows. With trusted types, a browser refuses to turn any string into markup. */
 const POLICY = [
   "default-src 'none'",
   "script-src 'self'",

@@ -1,4 +1,4 @@
-/** `/api/v1/peers` and `/api/v1/rejections` as values: what a fence remembers of peers, and whom it rejected lately. */
+/** `/api/v1/peers` and `/api/v1/rejections` as values: what a fence remembers of peers, and which frames it rejected lately. */
 
 import { type FenceState, peerRecords } from '../fence/state.ts';
 import type { PeerRecord } from '../gossip/peers.ts';
@@ -51,7 +51,7 @@ export function showUnlabelled(seen: PeerRecord['unlabelled']) {
   return seen === undefined ? null : { count: seen.count, since: time(seen.sinceMs), last: time(seen.lastMs) };
 }
 
-/** Whether the app and this peer can open each other's encrypted gossip; null where none was seen. */
+/** Whether the app and this peer can decrypt each other's gossip. Null if no encrypted gossip was seen. */
 export function showSealed(peer: SealedPeer | undefined) {
   if (peer === undefined) return null;
   const { state, byApp, byPeer, frames } = peer;

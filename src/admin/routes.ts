@@ -42,7 +42,7 @@ const ROUTES: Readonly<Record<string, Route>> = {
   },
   '/metrics': { method: 'GET', what: 'Prometheus metrics', answer: metrics },
   '/api/v1/status': { method: 'GET', what: 'every fence', answer: async (view) => json(200, await statusOf(view)) },
-  '/api/v1/overview': { method: 'GET', what: 'every ring, judged and in words', answer: fromFeed(overview) },
+  '/api/v1/overview': { method: 'GET', what: 'every ring, with its verdict and advice', answer: fromFeed(overview) },
   '/api/v1/events': {
     method: 'GET',
     what: 'the overview whenever it changes, as server-sent events',
@@ -60,7 +60,7 @@ const ROUTES: Readonly<Record<string, Route>> = {
   },
   '/api/v1/adoption': {
     method: 'GET',
-    what: 'which stage is safe next, and who stands against it (?fence=, ?brief=true)',
+    what: 'which stage is safe next, and which members block it (?fence=, ?brief=true)',
     answer: adoption,
   },
   '/api/v1/rejections': {
@@ -78,7 +78,7 @@ const ROUTES: Readonly<Record<string, Route>> = {
   },
   '/api/v1/retire': {
     method: 'POST',
-    what: 'a gateway takes its rules away from all pods of the node, and guards nobody any more',
+    what: 'a gateway removes its rules from all pods of the node, and stops guarding them',
     answer: retire,
   },
 };
@@ -104,7 +104,7 @@ export async function route(
 async function retire(view: ProcessState, request: AdminRequest, writeToken: string): Promise<AdminResponse> {
   const denied = denyWrite(request, writeToken);
   if (denied !== undefined) return denied;
-  if (view.retire === undefined) return failure(404, 'this is no gateway');
+  if (view.retire === undefined) return failure(404, 'this is not a gateway');
   const failed = await view.retire();
   return json(failed.length === 0 ? 200 : 500, { failed });
 }
@@ -137,7 +137,7 @@ function probe(view: ProcessState, state: string, whyNot: ProcessState['notReady
 function gatewayNotReady(gateway: GatewayState): readonly string[] {
   const { isKnown, problem } = gateway.apiServer();
   if (!isKnown)
-    return [`the API server has not told yet which pods there are${problem === undefined ? '' : `: ${problem}`}`];
+    return [`the API server has not listed the pods yet${problem === undefined ? '' : `: ${problem}`}`];
   return gateway.pods().flatMap(({ name, state, why }) => (state === 'waiting' ? `${name} ${why}` : []));
 }
 

@@ -10,14 +10,14 @@ import { overviewOf } from './overview/overview.ts';
 import { PEER_PATHS, route } from './routes.ts';
 import type { ProcessState } from './state.ts';
 
-/** A request for a stage is far below it. */
+/** A request for a stage is far smaller than this. */
 export const BODY_MAX_BYTES = 4 * 1024;
 const HEADER_MAX_BYTES = 8 * 1024;
 const HEADERS_TIMEOUT_MS = 5_000;
 const REQUEST_TIMEOUT_MS = 10_000;
 const KEEP_ALIVE_MS = 5_000;
 export const CONNECTIONS_MAX = 128;
-/** Of one client address: whoever sits on connections must not keep the probes of /healthz and /readyz out. */
+/** Connections of one client address. A client that holds connections open must not lock out the probes of /healthz and /readyz. */
 export const CONNECTIONS_PER_CLIENT_MAX = 32;
 
 export interface AdminServer {
@@ -37,7 +37,7 @@ export interface AdminOptions {
   readonly writeToken: string;
   /** A socket that is bound to `address` already, which the server takes over. */
   readonly socket?: number;
-  /** Answers what other fences ask, and nothing else: the app beside it may do no more than they. */
+  /** Answers only what other fences ask. The app in the same pod gets no more access than they do. */
   readonly isForPeers?: boolean;
   /** What the demo has done so far, for the overview. */
   readonly story?: () => Story;
@@ -194,7 +194,7 @@ async function respond(
       query,
       headers: { accept, acceptEncoding, contentType, authorization, host, origin },
       body,
-      // Loopback may change a stage, and there it is the app's.
+      // Clients on loopback may change a stage, but in a pod loopback belongs to the app.
       remoteAddress: isForPeers ? '' : (request.socket.remoteAddress ?? '').replace(/%.*$/, ''),
     },
     writeToken,

@@ -1,4 +1,4 @@
-/** `POST /api/v1/stage`: who may ask for another stage, and what becomes of it. Whether it is wise is judged by the stage machine. */
+/** `POST /api/v1/stage`: which clients may ask for another stage, and the answer that they get. The stage guard judges whether the step is safe. */
 import { createHash, createHmac, timingSafeEqual } from 'node:crypto';
 import { isIP } from 'node:net';
 import type { Objection } from '../adoption/readiness/readiness.ts';
@@ -9,7 +9,7 @@ import { escapeText } from '../protocol/codec/text.ts';
 import { type AdminRequest, type AdminResponse, failure, json } from './http.ts';
 import type { ProcessState } from './state.ts';
 
-/** Answers the request once the change is in force in every thread; `writeToken` empty: only loopback may. */
+/** Answers once the change is in force in every thread. With an empty `writeToken`, only clients on loopback may ask. */
 export async function changeStage(
   view: ProcessState,
   request: AdminRequest,
@@ -33,7 +33,7 @@ export async function changeStage(
   return json(200, { fence: fence.config.name, from, stage: to, changed: from !== to, cuts, ...said });
 }
 
-/** Who stands against the step of an answer. */
+/** The objections to the step of an answer. */
 function showStep({ step }: StageAnswer) {
   const { against = [], againstTotal = 0, notes = [] } = step ?? {};
   return {
@@ -75,13 +75,13 @@ export function showAgainst({ code, cuts, name, address, port, text }: Objection
   return { code, cuts, ...who, text };
 }
 
-/** The answer to whoever may not change anything; undefined for who may. */
+/** The refusal for a client that may not change anything. Undefined if it may. */
 export function denyWrite(
   { headers, remoteAddress, body }: AdminRequest,
   writeToken: string,
 ): AdminResponse | undefined {
   const type = (headers.contentType ?? '').split(';', 1)[0]?.trim().toLowerCase();
-  // A page in a browser cannot send JSON elsewhere without asking first, and nothing here says yes.
+  // A page in a browser cannot send JSON to another origin without a CORS preflight, which this server never grants.
   if (type !== 'application/json') return failure(415, 'content-type must be application/json');
   const authorization = headers.authorization;
   if (authorization !== undefined) {
@@ -144,7 +144,7 @@ function readWish({ body }: AdminRequest): Wish | string {
   const { fence, label, stage, force } = value as Readonly<Record<string, unknown>>;
   if (fence !== undefined && typeof fence !== 'string') return 'fence must be text';
   if (label !== undefined && (typeof label !== 'string' || fence !== undefined)) {
-    return 'label must be text, and stand without fence';
+    return 'label must be text, and cannot be given together with fence';
   }
   if (force !== undefined && typeof force !== 'boolean') return 'force must be true or false';
   const known = STAGES.find((name) => name === stage);
@@ -165,8 +165,8 @@ function pickFence(fences: readonly FenceState[], name: string | undefined): Fen
 export const SIGNED_LIFE_MS = 30_000;
 
 /**
- * The authorization header of a request for a stage with `body`: proof of the write token without the token, for addresses that gossip names.
- * Somebody else may listen there by now, who could only repeat this one request for half a minute. `nowMs` by the wall clock.
+ * The authorization header of a request for a stage with `body`. It proves the write token without revealing it, for addresses that gossip names. A new owner
+ * of such an address could only replay this one request, for half a minute. `nowMs` is by the wall clock.
  */
 export function signBody(token: string, body: string, nowMs: number): string {
   return `Ringfence ${nowMs} ${sealOf(token, String(nowMs), body).toString('hex')}`;

@@ -8,15 +8,15 @@ export interface ProcessState {
   readonly rings: Pick<Rings, 'list' | 'reports'>;
   /** The fences that this API answers for: all of the process, or at a pod's address those of that pod. */
   readonly fences: readonly FenceState[];
-  /** Of `ringfence gateway`. */
+  /** Only `ringfence gateway` has it. */
   readonly gateway?: GatewayState | undefined;
   /** Why the fence of that name is not ready, as last checked; empty when it is. */
   notReady(fence: string): readonly string[];
-  /** The same without what concerns the app. Of `ringfence run`, whose app may wait for it. */
+  /** The same, without the reasons that concern the app. Only `ringfence run` has it, because its app may wait for it. */
   readonly notForwarding?: (fence: string) => readonly string[];
   /** What is wrong with the configuration file and the state file, escaped. */
   fileProblems(): readonly string[];
   metrics(): Promise<{ readonly contentType: string; readonly body: string }>;
-  /** Of a gateway: takes all of its rules away for good. Resolves with what could not be removed, in one line each. */
+  /** Makes a gateway remove all of its rules for good. Resolves with what could not be removed, in one line each. */
   readonly retire?: () => Promise<readonly string[]>;
 }

@@ -16,7 +16,7 @@ import { time } from './http.ts';
 import { notesOf } from './notes.ts';
 import type { ProcessState } from './state.ts';
 
-/** Foreign labels, merge alarms, merge warnings, and fall-backs that are listed; other routes, the metrics and the log have more. */
+/** How many foreign labels, merge alarms, merge warnings and fall-backs are listed. Other routes, the metrics and the log have more. */
 const ROWS_MAX = 20;
 /** Lines on who stands against the next step; all are at /api/v1/adoption. */
 const AGAINST_MAX = 5;
@@ -128,7 +128,7 @@ function ringStatus({ inspection: { gossip } }: FenceState, nowMs: number) {
 /** How many members quarantine strips because they were seen under a foreign label; it also strips members outside the identity rules. */
 function quarantinedMembers({ config, inspection: { gossip } }: FenceState, nowMs: number): number {
   const foreign = config.quarantine && gossip !== undefined ? gossip.quarantineRules(nowMs).foreign : [];
-  // One that is outside the rules as well stands there twice.
+  // A member that is also outside of the rules is listed twice.
   return new Set(foreign.map(({ name, address, port }) => JSON.stringify([name, address, port]))).size;
 }
 

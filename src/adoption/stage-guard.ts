@@ -3,9 +3,10 @@
 import { isLiving } from '../gossip/members.ts';
 import { type Dialects, needsTranslation, STAGE_INDEX, STAGES, type Stage, whyNotObserve } from '../policy/stage.ts';
 import { isForeigner } from './readiness/evidence.ts';
-import { objectionText, type Situation, type Step } from './readiness/readiness.ts';
+import { objectionText, type Step } from './readiness/readiness.ts';
+import type { Situation } from './readiness/situation.ts';
 
-/** Who set a stage. A closed list: a metric label. */
+/** What set a stage. The list is closed, because it is a metric label. */
 const STAGE_ORIGINS = ['config', 'state_file', 'peers', 'default', 'api', 'auto'] as const;
 export type StageOrigin = (typeof STAGE_ORIGINS)[number];
 
@@ -19,9 +20,9 @@ export interface StageRequest {
 }
 
 export type StageAnswer =
-  /** The stage is in force in every thread. `step` says whom a forced change cuts. */
+  /** The stage is in force in every thread. `step` says which members a forced change cuts off. */
   | { readonly ok: true; readonly from: Stage; readonly to: Stage; readonly step: Step | undefined }
-  /** The request is refused. `why` is one line; `step` holds the objections, where they are the reason; `final`: force does not help. */
+  /** The request is refused. `why` is one line. `step` holds the objections, if they are the reason. `final` means that force does not help. */
   | {
       readonly ok: false;
       readonly from: Stage;
@@ -37,7 +38,7 @@ export interface StageMachine {
   /** Whether the stage is not known yet, because the fences of the first peers are being asked. */
   starting(): boolean;
   auto(): boolean;
-  /** What auto waits for, in one escaped line; undefined where it is off, or at the top. */
+  /** What auto waits for, in one escaped line. Undefined while auto is off, and at the highest stage. */
   waitsFor(): string | undefined;
   request(wanted: StageRequest): Promise<StageAnswer>;
   /** Changes since the start, by stage and origin. */
@@ -68,7 +69,7 @@ export function stageAbove(stage: Stage): Stage | undefined {
 /** Why a fence can never be at `stage`; undefined when it can. */
 export function impossible(stage: Stage, { dialects, ceiling }: StageBounds): string | undefined {
   if (ceiling !== undefined && STAGE_INDEX[stage] > STAGE_INDEX[ceiling.stage])
-    return `${stage} cannot be: ${ceiling.why}`;
+    return `${stage} is not possible: ${ceiling.why}`;
   return stage === 'observe' ? whyNotObserve(dialects) : undefined;
 }
 
@@ -94,7 +95,7 @@ export function refusalOf(
   if (force) return undefined;
   const steps = STAGE_INDEX[to] - STAGE_INDEX[from];
   if (Math.abs(steps) > 1) {
-    // A configuration cannot force a step, and auto only climbs.
+    // A configuration cannot force a step, and auto only advances.
     const otherWay = origin !== 'config' ? ', or force it' : steps > 0 ? ', or write auto as the stage' : '';
     const why = `from ${from} to ${to} is ${Math.abs(steps)} steps at once: fenced members may be one stage apart at most, so go step by step${otherWay}${asLine('; ', step)}`;
     return { why, final: false };
@@ -119,7 +120,7 @@ export function refusalOfMergedRing(
     ? fences.map((fence) => fence.step(stage)).find(({ readiness }) => readiness !== 'safe')
     : undefined;
   if (step === undefined) return undefined;
-  const why = `the fences of a merged ring go together, and at one of them accept is ${NOT_SAFE[step.readiness]}${asLine(': ', step)}`;
+  const why = `the fences of a merged ring advance together, and at one of them accept is ${NOT_SAFE[step.readiness]}${asLine(': ', step)}`;
   return { ok: false, from: 'observe', why, step, final: false };
 }
 

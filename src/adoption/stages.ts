@@ -26,7 +26,7 @@ export interface StageChange {
   readonly force: boolean;
   /** Who asked, for the log. */
   readonly by: string;
-  /** What readiness said of the step before; undefined at the end of a start. */
+  /** The verdict on the step before it was taken. Undefined for the change that ends a start. */
   readonly step: Step | undefined;
 }
 
@@ -44,7 +44,7 @@ export interface StageMachineOptions {
   step(stage: Stage): Step;
   /** Whether the app is known to be a ring of one, which has no peers to take a stage from. Default: never. */
   isAlone?(): boolean;
-  /** Asks the fences of the others anew: one of them may just have gone the other way. Ends within a bound. */
+  /** Asks the other members' fences again, because one of them may just have stepped the other way. Ends within a bounded time. */
   refresh(): Promise<void>;
   /** Resolves when every thread decides by `stage`. */
   apply(stage: Stage): Promise<void>;
@@ -52,14 +52,14 @@ export interface StageMachineOptions {
   onChange(change: StageChange): void;
   /** Resolves once the stage is stored for the next start, or cannot be. */
   keep(stage: Stage): Promise<void>;
-  /** What auto waits for, in one line, whenever that changes; undefined: for nothing. */
+  /** Called with what auto waits for, in one line, whenever that changes. Undefined means that it no longer waits. */
   onWaits(text: string | undefined): void;
 }
 
 export interface OwnedStageMachine extends StageMachine {
-  /** Ends the start with `stage`. Later it has an effect only if peers answered late, and the stage is still the default one or `climbedAlone`. */
+  /** Ends the start with `stage`. A later call has an effect only if peers answered late, and the stage is still the default one or `advancedAlone`. */
   begin(stage: Stage, origin: 'peers' | 'default', by: string): Promise<void>;
-  /** Whether auto climbed from the start as a ring of one, and no peer's fence has told its stage since. */
+  /** Whether auto has advanced as a ring of one since the start, and no peer's fence has told its stage since. */
   climbedAlone(): boolean;
   /** How a request would be refused now; undefined: it would be granted. */
   refusal(wanted: StageRequest): (StageAnswer & { readonly ok: false }) | undefined;
@@ -71,7 +71,7 @@ export interface OwnedStageMachine extends StageMachine {
 
 const BUSY_WHY = 'another change of the stage is under way: ask again';
 const STARTING_WHY =
-  'the stage is not known yet: once the app speaks, the fences of the first peers are asked; force sets it now';
+  'the stage is not known yet: once the app gossips, the fences of the first peers are asked; force sets it now';
 
 export function createStageMachine(options: StageMachineOptions): OwnedStageMachine {
   const { clock } = options;
@@ -101,7 +101,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     options.onChange(change);
   };
 
-  /** Readiness for a request, and why it is refused. */
+  /** Judges a request: the verdict on its step, and why it is refused if it is. */
   const weigh = (wanted: StageRequest) => {
     const no = (why: string, final: boolean, step?: Step) => ({ ok: false, from: stage, why, step, final }) as const;
     if (busy) return { step: undefined, refused: no(BUSY_WHY, false) };
@@ -109,7 +109,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
       // A stage that the configuration names is better than what peers would say.
       if (wanted.origin !== 'config' && !wanted.force) return { step: undefined, refused: no(STARTING_WHY, false) };
       const never = impossible(wanted.stage, options.bounds());
-      // With force, the answer still says whom the step cuts.
+      // With force, the answer still says which members the step cuts off.
       const step = wanted.force ? options.step(wanted.stage) : undefined;
       return { step, refused: never === undefined ? undefined : no(never, true) };
     }
@@ -139,7 +139,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     if (refused !== undefined) return refused;
     if (wanted.origin === 'api') auto.noteHand(from, to);
     await enter({ from, to, origin: wanted.origin, force: wanted.force, by: wanted.by, step });
-    // Whoever is told that it is done may end the process at once.
+    // The caller may end the process as soon as it has the answer, so the stage is stored first.
     await options.keep(to);
     return { ok: true, from, to, step };
   };
@@ -173,7 +173,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
       if (from === 'peers') climbedAlone = false;
       if (busy || !(starting || late)) return;
       await enter({ from: stage, to, origin: from, force: false, by, step: undefined });
-      // Frames wait for the stage, so nobody waits for the disk.
+      // Frames are waiting for the stage, so the write to disk is not awaited.
       void options.keep(to);
     },
     setAuto: auto.set,
@@ -220,8 +220,8 @@ interface Auto {
   set(on: boolean): void;
   waitsFor(): string | undefined;
   /**
-   * Somebody set the stage by hand. Auto does not undo a way down, and stays at the lowest stage if somebody forced the fence there, until somebody goes
-   * up by hand.
+   * Notes that an operator set the stage. Auto does not undo a step down, nor leave the lowest stage if the fence was forced there, until an operator
+   * advances the fence.
    */
   noteHand(from: Stage, to: Stage): void;
   start(): void;
@@ -236,11 +236,11 @@ interface Finding {
 
 const NOTHING: Finding = { key: '', text: undefined };
 
-/** Auto climbs one step at a time, once the next one was safe for long enough. Otherwise it waits, and says for what. */
+/** Auto advances one step at a time, once the next step has been safe for long enough. Otherwise it waits, and says for what. */
 function createAuto(options: AutoOptions): Auto {
   const { clock, settleMs } = options;
   let { on } = options;
-  /** Set while auto must not climb: the stage from which somebody went down, or the lowest stage if somebody forced the fence to it. */
+  /** Set while auto must not advance: the stage from which an operator stepped down, or the lowest stage if the fence was forced to it. */
   let heldFrom: Stage | undefined;
   /** Since when the next step has been safe without a break, and how long that must last. */
   let safe: { readonly to: Stage; readonly sinceMs: number; readonly waitMs: number } | undefined;
@@ -263,7 +263,7 @@ function createAuto(options: AutoOptions): Auto {
     if (never !== undefined) return { key: `${to} never`, text: never };
     if (heldFrom !== undefined) {
       const what = heldFrom === lowest() ? `forced to ${heldFrom}` : `taken down from ${heldFrom}`;
-      const text = `${to}: this fence was ${what} by hand, and auto does not undo that; going up by hand lets it go on`;
+      const text = `${to}: this fence was ${what} by hand, and auto does not undo that; advance it by hand to resume`;
       return { key: `${to} held`, text };
     }
     const step = options.step(to);

@@ -1,6 +1,6 @@
 /**
- * Where a fence starts. Without a stage in the configuration or the state file it starts as low as the fences of its first peers are, so that a new app
- * in a ring that enforces is not cut off by its own fence. The app's first frames wait until then.
+ * Chooses the stage at which a fence starts. Without a stage in the configuration or the state file, it takes the stage of its first peers' fences, so that a
+ * new app in an enforcing ring is not cut off by its own fence. The app's first frames wait until then.
  */
 
 import type { FenceConfig } from '../config/resolve.ts';
@@ -9,7 +9,7 @@ import type { Clock } from '../process/clock.ts';
 import { nearestPossible, type StageBounds, type StageOrigin } from './stage-guard.ts';
 import type { StateFile } from './state-file.ts';
 
-/** Addresses whose fences are asked: each costs a connection while the app waits. */
+/** The most addresses whose fences are asked. Each costs a connection while the app waits. */
 export const ASKED_MAX = 8;
 
 /** How many of them may come from DNS alone. The rest is kept for the peers that the app dials, which come later. */
@@ -19,8 +19,8 @@ export const ASKED_BY_DNS_MAX = 6;
 const DECIDE_AT = 0.9;
 
 /**
- * If nobody answers in time, the same peers are asked again, this often and this many times (10 minutes). Otherwise a fence that took its lowest stage
- * in a ring that enforces would stay cut off, and gossip could teach it nothing to climb by.
+ * If no fence answers in time, the same peers are asked again at this interval, for 10 minutes. Otherwise a fence that took its lowest stage in an enforcing
+ * ring would stay cut off, and would see no gossip that could let it advance.
  */
 export const LATE_EVERY_MS = 5_000;
 export const LATE_MAX = 120;
@@ -31,7 +31,7 @@ interface StarterOptions {
   readonly clock: Clock;
   /** How long a frame waits at most, ms. */
   readonly waitMs: number;
-  /** The app gossiped before the fence came: while its frames wait, its ring suspects it. */
+  /** Whether the app was gossiping before the fence started. Its ring then suspects it while its frames wait. */
   readonly foundRunning: boolean;
   /** Asked when the start is decided, because a reload changes it. */
   bounds(): StartBounds;
@@ -47,11 +47,11 @@ interface StarterOptions {
 
 export interface Starter {
   /**
-   * A frame of the peer at `address` waits. `reached`: no single forged datagram could have made that up. The first such frame, or the first of an admitted
-   * address, starts the clock.
+   * Notes that a frame of the peer at `address` waits. `reached` means that no single forged datagram could have caused that. The first such frame, or the
+   * first frame of an admitted address, starts the clock.
    */
   seen(peer: { readonly address: string; readonly reached: boolean }): void;
-  /** DNS may list more addresses now. */
+  /** Called when the sources may list more addresses. */
   look(): void;
   /** Resolves when the stage is in force, or the starter was stopped; at once while no frame waits. */
   ended(): Promise<void>;
@@ -156,7 +156,7 @@ export function startFrom(
     .map(({ name, count }) => `${count} at ${name}`)
     .join(', ');
   const loud = apart ? '; THEY ARE MORE THAN ONE STAGE APART, which cuts members off' : '';
-  const bound = stage === wanted ? '' : `; ${wanted} cannot be here`;
+  const bound = stage === wanted ? '' : `; this fence cannot be at ${wanted}`;
   return { stage, origin: 'peers', by: `the fences of the first peers are ${counts}${loud}${bound}` };
 }
 
@@ -169,7 +169,7 @@ export interface FirstStage {
   readonly starting: boolean;
 }
 
-/** By the configuration, else the state file, else the fences of the first peers, else the lowest stage. */
+/** The stage comes from the configuration, else the state file, else the fences of the first peers. Otherwise it is the lowest. */
 export function firstStage(config: FenceConfig, stateFile: StateFile | undefined): FirstStage {
   const { stage, floor, defaultStage = floor, adoption } = config;
   if (stage !== undefined) return { stage, wanted: stage, origin: 'config', starting: false };

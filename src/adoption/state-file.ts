@@ -15,7 +15,7 @@ import type { Remembered } from './readiness/remembered.ts';
 /** How long after a failed write the next one is tried, ms. */
 export const RETRY_MS = 30_000;
 
-/** How long a change of stage waits for the disk, ms: a network file system may hang, and whoever asked gives up after some seconds. */
+/** How long a change of stage waits for the disk, ms. A network file system may hang, and the caller gives up after a few seconds. */
 export const WRITE_WAIT_MS = 1_000;
 
 /** A file that was not understood is renamed before it is replaced: this is added to its name. */
@@ -43,7 +43,7 @@ export interface StateFile {
   discard(): Promise<void>;
   /** What is wrong with the file now, in one line. */
   problem(): string | undefined;
-  /** Tries no more. Resolves once nothing is being written. */
+  /** Stops retrying. Resolves once nothing is being written. */
   stop(): Promise<void>;
 }
 
@@ -176,7 +176,7 @@ async function load(file: string): Promise<Loaded> {
   const state = parseState(bytes);
   if (typeof state === 'string') return { entries, why: `${state}: no stage is taken from it`, isUnread: true };
   if (state.fault === undefined) return { entries: state.entries, isUnread: false };
-  return { entries: state.entries, why: `${state.fault}: stages alone are taken from it`, isUnread: false };
+  return { entries: state.entries, why: `${state.fault}: only the stages are taken from it`, isUnread: false };
 }
 
 async function setAside(file: string): Promise<void> {
@@ -218,7 +218,7 @@ const WHY: Readonly<Record<string, string>> = {
   EACCES: 'permission denied',
   EPERM: 'permission denied',
   ENOENT: 'its directory does not exist',
-  ENOTDIR: 'its directory is none',
+  ENOTDIR: 'its parent is not a directory',
   EISDIR: 'it is a directory',
   EBUSY: 'it is mounted by itself and cannot be replaced: mount its directory',
   ENOSPC: 'the disk is full',
@@ -250,7 +250,7 @@ const MEMBERS_MAX = 16;
 
 /** What a fence remembers of its ring. */
 export interface RingMemory {
-  /** What its members speak, for a configuration that leaves that open. */
+  /** The transport that its members use, for a configuration that leaves that open. */
   readonly transport: 'native' | 'dskit' | undefined;
   readonly addresses: readonly Remembered[];
 }
@@ -266,7 +266,7 @@ interface Entry {
 
 type Entries = Map<string, Entry>;
 
-/** Reads the file field by field, because anybody may have edited it. Text says why nothing is taken from it; `fault` says that a ring is damaged. */
+/** Reads the file field by field, because anybody may have edited it. A string says why the file is not used; `fault` says that a ring's memory is damaged. */
 function parseState(bytes: Uint8Array): { readonly entries: Entries; readonly fault?: string } | string {
   let value: unknown;
   try {
@@ -279,8 +279,8 @@ function parseState(bytes: Uint8Array): { readonly entries: Entries; readonly fa
   if (typeof version === 'number' && version > VERSION) {
     return `a newer release wrote it (version ${version}, and this one knows ${VERSION})`;
   }
-  if (version !== 1 && version !== VERSION) return 'it is no state file: it has no version that is known';
-  if (!isRecord(fences)) return 'its fences are no object';
+  if (version !== 1 && version !== VERSION) return 'it is not a state file: it has no known version';
+  if (!isRecord(fences)) return 'its fences are not an object';
   const names = Object.keys(fences);
   if (names.length > FENCES_KEPT_MAX) return `it holds more than ${FENCES_KEPT_MAX} fences`;
   const entries: Entries = new Map();
@@ -288,7 +288,7 @@ function parseState(bytes: Uint8Array): { readonly entries: Entries; readonly fa
   for (const [i, name] of names.entries()) {
     const entry = readEntry(fences[name]);
     // The name may be any text, so the message gives its place.
-    if (entry === undefined) return `its fence ${i + 1} is no {stage, label, at}`;
+    if (entry === undefined) return `its fence ${i + 1} is not of the form {stage, label, at}`;
     const ring = version === 1 ? NO_RING : readRing(entry.ring);
     if (ring === undefined) fault ??= `what it remembers of the ring of its fence ${i + 1} is damaged`;
     entries.set(name, { ...entry, ring: ring ?? NO_RING });

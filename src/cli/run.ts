@@ -36,7 +36,7 @@ export async function run(file: string, engines = createEngines()): Promise<numb
     ownLabel: (fence) => labels.get(fence),
     peerText: (name) => peerTextOf(rings.fences.find((fence) => fence.config.name === name)?.config.sources ?? []),
   });
-  // A data path whose worker died ends the process on the spot (transparent.ts); its last words must get out.
+  // A data path whose worker died ends the process at once (transparent.ts), and its last log lines must still be written.
   process.once('exit', () => log.close());
   const crashed = watchCrashes(log);
   const signals = takeSignals();
@@ -47,7 +47,7 @@ export async function run(file: string, engines = createEngines()): Promise<numb
     if (tooFew !== undefined) log.warn({}, tooFew);
     const running = await open({ file, config, text, log }, rings, engines);
     const { address } = running.fences.admin;
-    // Whoever reads the line may send SIGHUP.
+    // A reader of the next log line may send SIGHUP at once.
     running.watch.start();
     limitHeapGrowth();
     log.info({ admin: formatEndpoint(address) }, `admin API on http://${formatEndpoint(address)}`);

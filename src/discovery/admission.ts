@@ -1,4 +1,4 @@
-/** Whom one fence admits by address, kept current while it runs: by its CIDRs, by what DNS and the API server answer, and by what gossip says of addresses. */
+/** The admission rules of one fence, kept current while it runs. They come from its CIDRs, from its sources, and from what gossip says about addresses. */
 
 import { isDeepStrictEqual } from 'node:util';
 import { type AddressRules, NO_ADDRESS_RULES } from '../gossip/address-rules.ts';
@@ -19,10 +19,10 @@ import type { Fault, UnclearPeer } from '../proxy/engine.ts';
 import type { Discovery, Subscription } from './discovery.ts';
 import { merged, SourceResolver, type SourceStatus } from './resolver.ts';
 
-/** How often it is read what gossip says of addresses, ms. */
+/** How often the gossip view's facts about addresses are read, ms. */
 const GOSSIP_INTERVAL_MS = 1_000;
 
-/** Changes of pods within this time are taken together, ms: each costs as much as the ring is large. */
+/** Changes of pods within this time are applied together, ms, because each costs time in proportion to the ring's size. */
 const PODS_GAP_MS = 50;
 
 /** IdentityRules.listedBy. */
@@ -32,13 +32,13 @@ const LISTED_BY = {
   both: { listedBy: "admit.dns and the ring's pods" },
 };
 
-/** What admits by address where there are no rules. */
+/** The CIDRs that stand for having no rules. */
 const EVERYONE: readonly Cidr[] = [
   { address: '0.0.0.0', prefix: 0, family: 'ipv4' },
   { address: '::', prefix: 0, family: 'ipv6' },
 ];
 
-/** CIDRs in force at once: those of several configurations, when reload follows reload while a name does not answer. */
+/** The most CIDRs in force at once. Those of several configurations add up when reload follows reload while a source does not answer. */
 const CIDRS_MAX = 10_000;
 
 /** The admission part of a fence's configuration (config/resolve.ts). */
@@ -59,18 +59,18 @@ interface FenceAdmissionOptions {
   readonly gossip: Pick<GossipView, 'addressRules' | 'setIdentity'> | undefined;
   readonly discovery: Discovery;
   readonly clock: Clock;
-  /** Ends the foreign evidence about an address, because DNS lists it anew. */
+  /** Clears the evidence that an address is foreign, because a source has newly listed it. */
   absolve(address: string): void;
   onFault(fault: Fault): void;
 }
 
 /** Addresses of which the fence knows more than the configuration, DNS and gossip say. */
 interface AddressFacts {
-  /** The members that gossip has there do not answer any more. */
+  /** Addresses at which the members that gossip names no longer answer. */
   readonly changed: readonly string[];
-  /** Admitted although DNS does not list them (identity/introductions.ts). */
+  /** Addresses that are admitted temporarily, although no source lists them (identity/temporary-admission.ts). */
   readonly introduced: readonly string[];
-  /** Several members were there before the restart. */
+  /** Addresses that several members shared before the restart. */
   readonly shared: readonly string[];
 }
 
@@ -78,7 +78,7 @@ export class FenceAdmission {
   readonly #options: FenceAdmissionOptions;
   readonly #resolver;
   #config: AdmissionConfig;
-  /** The configured CIDRs. After a reload the earlier ones stay until all names have answered, so that a name that fails cuts nobody. */
+  /** The configured CIDRs. After a reload the earlier ones stay until all sources have answered, so that a failing source cuts nobody off. */
   #cidrs: readonly Cidr[];
   /** Admits by the configured CIDRs alone. */
   #byCidr: Admission;
@@ -88,7 +88,7 @@ export class FenceAdmission {
   #rules = NO_ADMISSION_RULES;
   #identity: IdentityRules | undefined;
   #answeredMs: number | undefined;
-  /** Called after each answer of DNS, for the questions that are open. Their number is bounded by who asks (proxy/pending-frames.ts). */
+  /** Called after each answer of a source, for the open questions. proxy/pending-frames.ts bounds their number. */
   readonly #waiting = new Set<() => void>();
   #onChange: (rules: AdmissionRules) => void = () => {};
   #cancel: (() => void) | undefined;
@@ -130,7 +130,7 @@ export class FenceAdmission {
     this.#updateRules();
   }
 
-  /** Takes what gossip says of addresses at once, and not within a second: somebody was rejected for who they are. */
+  /** Reads the gossip view's facts now, and not within a second, because a peer was just rejected for its address. */
   readGossip(): void {
     const { gossip, clock } = this.#options;
     const latest = gossip?.addressRules(clock.now()) ?? NO_ADDRESS_RULES;
@@ -140,8 +140,8 @@ export class FenceAdmission {
   }
 
   /**
-   * Asks DNS about a peer, at most once a second. Resolves once an answer lists it and the rules say so, or all names were asked; at once where asking
-   * cannot help. Never rejects.
+   * Asks the sources about a peer, at most once a second. Resolves once an answer lists the peer and the rules admit it, or all sources were asked. Resolves
+   * at once if asking cannot help. Never rejects.
    */
   async ask({ address }: UnclearPeer): Promise<void> {
     this.readGossip();
@@ -159,7 +159,7 @@ export class FenceAdmission {
     this.#waiting.delete(check);
   }
 
-  /** The addresses of the last good answers of DNS. */
+  /** The addresses in the last good answers of the sources. */
   listed(): readonly string[] {
     return this.#resolver.listed();
   }
@@ -169,7 +169,7 @@ export class FenceAdmission {
     return this.#resolver.hosts();
   }
 
-  /** Whether `address` is admitted for a while at most: DNS is asked and does not list it, and no configured CIDR holds it. */
+  /** Whether `address` is admitted only for the grace period: there are sources, none lists it, and no configured CIDR holds it. */
   isLeaving(address: string): boolean {
     return this.#config.sources.length > 0 && !this.#listed.has(address) && !this.#byCidr.admits(address);
   }
@@ -180,12 +180,12 @@ export class FenceAdmission {
     return this.#listed.has(address) ? 'listing' : undefined;
   }
 
-  /** Whether every name of DNS answered at least once. */
+  /** Whether every source has answered at least once. */
   answered(): boolean {
     return this.#resolver.answered();
   }
 
-  /** Since when that is so; undefined: it never was. */
+  /** Since when `answered` is true. Undefined if it never was. */
   answeredMs(): number | undefined {
     return this.#answeredMs;
   }
@@ -246,11 +246,11 @@ export class FenceAdmission {
     this.#updateRules();
     // After the rules, so that an address is admitted by the time that its evidence ends.
     for (const address of newlyListed) this.#options.absolve(address);
-    // One name may answer long before another: nobody has to wait for the rest of a round.
+    // One source may answer long before another, and no frame should wait for the rest of the round.
     for (const check of this.#waiting) check();
   }
 
-  /** Tells the ring what members must fit. Until every name has answered, no address can be held against a member. */
+  /** Tells the gossip view which rules members must match. Until every source has answered, no address counts against a member. */
   #updateIdentity(): void {
     const { cidrs, sources, names } = this.#config;
     const byDns = sources.length === 0 ? {} : { dns: this.#resolver.addresses(), ...LISTED_BY[listingOf(sources)] };
@@ -287,7 +287,7 @@ export class FenceAdmission {
 }
 
 function byCidrAlone({ cidrs }: AdmissionConfig): Admission {
-  // `byDns` without an address: else no CIDR would mean everyone.
+  // `byDns` is set without any address, because an empty list of CIDRs would otherwise admit everyone.
   return createAdmission({ ...NO_ADMISSION_RULES, cidrs, byDns: true });
 }
 
@@ -308,7 +308,7 @@ function dnsFault(name: string, why: string | undefined, sources: readonly Sourc
   const { lastSuccessMs = 0, addresses = 0 } = sources.find((row) => row.kind === 'dns' && row.name === name) ?? {};
   const message = `DNS name ${about}: ${why};`;
   if (lastSuccessMs > 0 && addresses === 0) {
-    return { code: 'dns_empty', about, message: `${message} whom it listed stays for admit.grace alone` };
+    return { code: 'dns_empty', about, message: `${message} the addresses that it listed stay admitted only for admit.grace` };
   }
   const until = lastSuccessMs > 0 ? 'its last good answer stays' : 'nobody is admitted by it until it answers';
   return { code: 'dns_failing', about, message: `${message} ${until}` };

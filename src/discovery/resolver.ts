@@ -7,13 +7,13 @@ import type { RingService } from '../policy/ring-services.ts';
 import { type Source, sourceText } from '../policy/source.ts';
 import type { Clock } from '../process/clock.ts';
 
-/** The least time between the starts of two rounds, ms: whoever sends us frames must not choose how often DNS is asked. */
+/** The least time between the starts of two rounds, ms. A sender of frames must not be able to choose how often DNS is asked. */
 export const ROUND_GAP_MS = 1_000;
 
 /** How long one look-up may take, ms. DNS look-ups end earlier by themselves; this limit is for one that hangs. */
 export const LOOKUP_TIMEOUT_MS = 10_000;
 
-/** Addresses of one answer. A DNS message of 64 KiB holds some 6,000, so more is no honest answer. */
+/** The most addresses in one answer. A DNS message of 64 KiB holds about 6,000, so a longer answer is not genuine. */
 export const ADDRESSES_MAX = 10_000;
 
 /** Sources that are no longer configured while their addresses stay; beyond this the earliest to go are forgotten. */
@@ -30,11 +30,11 @@ export interface SourceAnswer {
   readonly problem?: string | undefined;
   /** There is no such name. */
   readonly isAbsent?: boolean;
-  /** Whoever is missing in it is gone: no cache on the way, and no server that lost them. So no address stays for the grace. */
+  /** The answer is authoritative: no cache is on the way, and no server can have lost an address. So a missing address gets no grace period. */
   readonly isExact?: boolean;
-  /** Since when its source has told nothing new, ms; without it the answer is fresh. */
+  /** When the answer was last known to be up to date, ms. Without it the answer is fresh. */
   readonly asOfMs?: number;
-  /** Addresses of one host each, where it has several: a member is seen at one of them. */
+  /** The addresses of each host that has several. A member is seen at one of them. */
   readonly hosts?: readonly (readonly string[])[];
   /** The Services that lead to these addresses. The same array until they change. */
   readonly services?: readonly RingService[];
@@ -194,7 +194,7 @@ export class SourceResolver {
     const { clock } = this.#options;
     const waitMs = atMs - clock.now();
     this.#round?.cancel();
-    // Whoever waits for a round that is planned anew waits for this one.
+    // Callers that wait for a rescheduled round go on waiting for this one.
     const round = { ...(this.#round ?? createCompletion()), atMs, cancel: () => {} };
     this.#round = round;
     if (waitMs <= 0) this.#startRound(round);
@@ -265,7 +265,7 @@ export class SourceResolver {
     { addresses, problem, isAbsent = false, isExact = false, hosts = [], services, asOfMs }: SourceAnswer,
   ): void {
     const isFirst = state.lastSuccessMs === 0;
-    // A source that never existed may be mistyped: that is no answer, so that it cuts nobody.
+    // A name that has never existed may be mistyped. That does not count as an answer, so that it cuts nobody off.
     if (isAbsent && isFirst) {
       this.#setProblem(state, problem);
       return;
@@ -308,7 +308,7 @@ export class SourceResolver {
     this.#publish([], false);
   }
 
-  /** `isChanged`: something that `onChange` tells of changed besides the addresses. */
+  /** `isChanged` says that something other than the addresses has changed, which `onChange` must report too. */
   #publish(newlyListed: readonly string[], isChanged: boolean): void {
     const before = this.#addresses;
     this.#addresses = merged(
@@ -338,7 +338,7 @@ export function merged(lists: readonly Iterable<string>[], before: readonly stri
   return isSame ? before : addresses;
 }
 
-const OVERFLOW_PROBLEM = `more than ${LEFT_MAX} addresses left the answers within the grace: the first are out`;
+const OVERFLOW_PROBLEM = `more than ${LEFT_MAX} addresses left the answers within admit.grace: the earliest are no longer admitted`;
 
 /** One source: its last good answer, and the addresses that left its answers within the grace. */
 class SourceState {

@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { namesOthers } from '../adoption/readiness/alone.ts';
-import type { MarksReport } from '../adoption/readiness/marks.ts';
+import type { MarksReport } from '../adoption/readiness/situation.ts';
 import { type StageOrigin, stageAbove } from '../adoption/stage-guard.ts';
 import { changeText, createStageMachine, type OwnedStageMachine } from '../adoption/stages.ts';
 import { createStarter, type Starter } from '../adoption/starter.ts';
@@ -72,7 +72,7 @@ export function composeAdoption(fence: FenceParts): FenceAdoption {
     memory,
     probeIntervalMs: intervalMs,
     stage: () => machine.stage(),
-    // A reload may change the stage and the dialects together. The new stage is judged by the new dialects.
+    // A reload may change the stage and the label modes together. The new stage is judged by the new label modes.
     dialects: () => fence.incoming.dialects,
     settings: () => ({ ...policyOf(fence.incoming), quarantine: fence.incoming.quarantine }),
     readySinceMs: ready.sinceMs,
@@ -215,7 +215,7 @@ function createMachine(fence: FenceParts, evidence: FenceEvidence, fleet: Fleet)
       await fleet.refresh();
       evidence.renew();
     },
-    // Stage and policy change together, so that no frame is decided by a new stage and old dialects.
+    // Stage and policy change together, so that no frame is judged by the new stage and the old label modes.
     apply: (stage) => fence.setRules({ stage, starting: false, policy: policyOf(fence.incoming) }),
     keep: (stage) => stateFile?.save(name, label, stage) ?? Promise.resolve(),
     onChange(change) {
@@ -224,7 +224,7 @@ function createMachine(fence: FenceParts, evidence: FenceEvidence, fleet: Fleet)
       warnWithoutRules(fence, to);
     },
     onWaits: (text) =>
-      fence.say('info', text === undefined ? 'auto waits for nothing any more' : `auto waits: ${text}`),
+      fence.say('info', text === undefined ? 'auto is no longer waiting' : `auto waits: ${text}`),
   });
 }
 
@@ -237,12 +237,12 @@ function logStart(fence: FenceParts, machine: OwnedStageMachine): void {
   const first = fence.firstStage;
   const stage = machine.stage();
   if (machine.starting()) {
-    fence.say('info', 'stage not known yet: once the app speaks, the fences of the first peers are asked', {
+    fence.say('info', 'stage not known yet: once the app gossips, the fences of the first peers are asked', {
       starting: true,
     });
     return;
   }
-  const replaced = first.wanted === stage ? '' : `, which says ${first.wanted}: that cannot be here`;
+  const replaced = first.wanted === stage ? '' : `, which says ${first.wanted}: this fence cannot be at that stage`;
   fence.say('info', `stage ${stage} from ${ORIGIN_TEXT[machine.origin()]}${replaced}`, {
     stage,
     origin: machine.origin(),
@@ -270,8 +270,8 @@ function startFromPeers(
 }
 
 /**
- * Makes a function that logs peers that fell back from the own label to none, and those that left DNS while the app goes on sending to them. Each can be
- * seen until the peer sends the label again, so none is missed.
+ * Makes a function that logs peers that fell back from the own label to none, and stale destinations. A fall-back stays visible until the peer sends the
+ * label again, so none is missed.
  */
 function watchFallbacks(fence: FenceParts, evidence: FenceEvidence): () => void {
   const { name } = fence.config;

@@ -13,15 +13,7 @@ import {
   type Target,
 } from '../adoption/readiness/evidence.ts';
 import { markQuarantined } from '../adoption/readiness/quarantined.ts';
-import {
-  answerLifeMs,
-  dropsUnasked,
-  type Removable,
-  readiness,
-  removable,
-  type Situation,
-  type Step,
-} from '../adoption/readiness/readiness.ts';
+import { dropsUnasked, type Removable, readiness, removable, type Step } from '../adoption/readiness/readiness.ts';
 import {
   type NotedFrame,
   paddedPingBytes,
@@ -29,6 +21,7 @@ import {
   RejectionMemory,
   rejectedTraffic,
 } from '../adoption/readiness/rejected-traffic.ts';
+import { answerLifeMs, type Situation } from '../adoption/readiness/situation.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import { isOtherPod, NO_QUARANTINE_RULES } from '../gossip/merge/quarantine.ts';
 import type { PeerRecord, PeerTable } from '../gossip/peers.ts';
@@ -46,7 +39,7 @@ import type { AdoptionEvidence } from './state.ts';
 /** How long gathered evidence is used again, ms. To gather it anew means walking every table: some 20 ms for 10,000 members. */
 const FRESH_MS = 1_000;
 
-/** DNS names without an answer that are listed. If there are more, they have a common cause. */
+/** How many sources without an answer are listed. If there are more, they have a common cause. */
 const DNS_UNKNOWN_MAX = 8;
 
 export interface EvidenceParts {
@@ -67,7 +60,7 @@ export interface EvidenceParts {
     | Pick<GossipView, 'members' | 'tableMs' | 'appLabel' | 'evictions' | 'secondAddress' | 'quarantineRules'>
     | undefined;
   readonly peers: Pick<PeerTable, 'records' | 'lastLossMs'>;
-  /** What DNS says (discovery/admission.ts): addresses that should be members, and each configured name. */
+  /** What the sources say (discovery/admission.ts): the addresses that should be members, and the health of each source. */
   readonly dns: {
     listed(): readonly string[];
     hosts(): readonly (readonly string[])[];
@@ -97,7 +90,7 @@ export interface FenceEvidence extends AdoptionEvidence {
    * that gossip does not call dead or gone, each once its fence was asked, and unless that fence is known to drop the ping.
    */
   pingTargets(): readonly ProbeTarget[];
-  /** Whom the kernel lets through while the fence is away, and whom it must not. */
+  /** The addresses that the kernel passes while the fence is away, and those that it must not pass. */
   knownAddresses(): KnownAddresses;
 }
 
@@ -113,7 +106,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
     const nowMs = parts.now();
     leavers.note(parts.dns.listed(), nowMs);
     const given = { stage: parts.stage(), dialects: parts.dialects(), admission: parts.admission() };
-    // After a change of the stage, the dialects or the rules, older evidence would judge the wrong step.
+    // After a change of the stage, the label modes or the rules, older evidence would judge the wrong step.
     const same =
       last?.situation.stage === given.stage &&
       last.situation.dialects === given.dialects &&
@@ -193,7 +186,7 @@ function members({ evidence }: Pick<Situation, 'evidence'>): readonly Evidence[]
   return evidence.filter(({ state, inDns }) => state !== undefined || inDns);
 }
 
-/** Whether a member may be at its address. If it died or left, somebody else may have the address, who must not be pinged. */
+/** Whether a member may still be at its address. If it died or left, the address may have a new owner, which must not be pinged. */
 function isThere(state: Evidence['state']): boolean {
   return state !== 'dead' && state !== 'left';
 }
@@ -202,7 +195,7 @@ function targetOf({ name, address, port }: Evidence): Target {
   return { name, address, port };
 }
 
-/** The memory of rejections, and whose rows it protects: the members of the last snapshot, and the second addresses of members. */
+/** The memory of rejections. It protects the rows of the members in the last snapshot, and of their second addresses. */
 class MemberRejections {
   readonly #parts: EvidenceParts;
   readonly #memory = new RejectionMemory();

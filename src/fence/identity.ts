@@ -1,13 +1,13 @@
 /**
- * Finds out who lives at an address: whether the member that gossip names there still does, whether a member from before the fence's restart does, and
- * which members belong to another cluster. Each is asked by its name, because a member answers to no other.
+ * Finds out who has an address: whether the member that gossip names there still does, whether a member from before the fence's restart does, and which
+ * members belong to another cluster. Each is asked by its name, because a member answers to no other.
  */
 
 import type { RingMemory } from '../adoption/state-file.ts';
 import type { FenceAdmission } from '../discovery/admission.ts';
 import { createAddressOwners, createStrangerWatch } from '../identity/address-owners.ts';
-import { createIntroductions, createLabelWitness } from '../identity/introductions.ts';
-import { createRemembering, type Remembering } from '../identity/remembering.ts';
+import { createRemembering, type Remembering } from '../identity/remembered-members.ts';
+import { createIntroductions, createLabelWitness } from '../identity/temporary-admission.ts';
 import { type Stage, wireDialect } from '../policy/stage.ts';
 import { createIdentityProbe, type IdentityProbe } from '../probe/identity-probe.ts';
 import { spokenTransport } from '../probe/ping.ts';
@@ -27,7 +27,7 @@ interface IdentityParts {
   readonly admission: FenceAdmission;
   readonly evidence: FenceEvidence;
   readonly probes: Probes;
-  /** The app's addresses and gossip port. A member of whom only the address is known is taken to have the same port. */
+  /** The app's addresses and gossip port. A member that is known only by its address is taken to have the same port. */
   readonly own: OwnAddresses;
   stage(): Stage;
 }
@@ -49,7 +49,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
   const { gossip } = fence.inspection;
   const { admission, evidence, probes, own, stage } = parts;
   const hexLabel = Buffer.from(context.label).toString('hex');
-  /** The dialect of the app's frames when they leave the fence. */
+  /** The label mode of the app's frames when they leave the fence. */
   const dialect = () => {
     const { wire } = fence.config.dialects;
     const now = stage();
@@ -100,7 +100,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
           fleet: probes.fleet,
           members: evidence.targets,
           now: context.now,
-          // Without witnesses: they only know members of this cluster.
+          // There are no secondary checks, because they only recognise members of this cluster.
           call: createIdentityProbe({ clock, round, witnesses: [] }),
         });
   const repairs = composeRepairs(fence, {

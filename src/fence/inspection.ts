@@ -1,4 +1,4 @@
-/** Builds the parts of a fence that read gossip behind the label: the keys, inspection, which tells the ring what gossip says, and quarantine. */
+/** Builds the parts of a fence that read gossip behind the label: the keys, inspection, which feeds the gossip view, and quarantine. */
 
 import type { FenceConfig } from '../config/resolve.ts';
 import type { GossipKeys } from '../config/secrets/keys.ts';
@@ -43,10 +43,10 @@ export interface FenceInspection {
   skipped(): InspectionSkipped | undefined;
   /** What gossip says of the ring; undefined while inspection is off. */
   readonly gossip: GossipView | undefined;
-  /** Who opens whose encrypted gossip; undefined while inspection is off. */
+  /** Which peers can decrypt each other's gossip. Undefined while inspection is off. */
   readonly seals: Seals | undefined;
   readonly keys: Pick<GossipKeys, 'count' | 'problem'>;
-  /** Whether no key opens the ring's gossip; undefined without keys, and while inspection is off. */
+  /** Whether no key decrypts the ring's gossip. Undefined without keys, and while inspection is off. */
   keysMismatch(): boolean | undefined;
   /** Keeps keys and quarantine rules current from now on. Calls `onChange` when the engine's thread must be told of a change, and `onFindings` every few seconds. */
   start(onChange: () => void, onFindings: () => void): void;
@@ -163,16 +163,16 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
 }
 
 const KEYS_MISMATCH: Fault = { code: 'gossip_keys_mismatch', message: KEYS_MISMATCH_TEXT };
-const KEYS_MATCH: Fault = { code: 'gossip_keys_match', message: "the gossip keys open this ring's gossip now" };
+const KEYS_MATCH: Fault = { code: 'gossip_keys_match', message: "the gossip keys decrypt this ring's gossip now" };
 
-/** Opens frames with the present keys, and tells `keys` and `fit` how that went. Undefined without keys. */
+/** Decrypts frames with the present keys, and tells `keys` and `fit` how that went. Undefined without keys. */
 function openerOf(keys: GossipKeys, fit: KeyFit, ownLabel: Uint8Array): OpenFrame | undefined {
   const first = keys.keyring();
   if (first === undefined) return undefined;
   return (source, sealed) => {
     const open = source.kind === 'packet' ? openSealedPacket : openSealedStream;
     const keyring = keys.keyring() ?? first;
-    // A native member seals with its label also where no header shows it: in answers, and behind a fence that takes the header off.
+    // A native member encrypts with its label even where no header shows it: in answers, and behind a fence that strips the header.
     const opened = open(keyring, sealed, source.label.length > 0 ? source.label : ownLabel);
     if (opened.ok && !isFromPeer(source)) {
       // A new keyring does not know yet which key the ring uses, and pings would go under the first.
@@ -183,11 +183,11 @@ function openerOf(keys: GossipKeys, fit: KeyFit, ownLabel: Uint8Array): OpenFram
   };
 }
 
-/** Keeps the quarantine set as the ring's rules are. There is none without a ring, or while `on` is false. */
+/** Keeps the quarantine set in step with the gossip view's rules. There is none without a view, or while `on` is false. */
 function keepQuarantineCurrent(gossip: GossipView | undefined, on: () => boolean, now: () => number) {
   let rules: QuarantineRules | undefined;
   let set: QuarantineSet | undefined;
-  /** Reads the ring's rules. Returns whether they changed. */
+  /** Reads the view's rules. Returns whether they changed. */
   const look = (): boolean => {
     const latest = on() ? gossip?.quarantineRules(now()) : undefined;
     if (latest === rules) return false;
@@ -198,10 +198,10 @@ function keepQuarantineCurrent(gossip: GossipView | undefined, on: () => boolean
   return { set: () => set, rules: () => rules, look };
 }
 
-/** Bytes of one encrypted stream that are kept until it is whole, because it can only be opened as a whole. There are up to 192 at once; a larger one is not read. */
+/** Bytes of one encrypted stream that are buffered, because it can only be decrypted whole. There are up to 192 streams at once, and a larger one is not read. */
 const SEALED_HELD_BYTES = 4 * 1024 * 1024;
 
-/** Tells `ring` what frames say, and `seals` who can open whose encrypted ones. `onExcerpt` gets a function that returns what the frame held, escaped. */
+/** Tells `gossip` what frames say, and `seals` which peers can decrypt them. `onExcerpt` gets a function that returns what the frame held, escaped. */
 function createInspector(
   gossip: GossipView,
   seals: Seals,

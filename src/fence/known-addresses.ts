@@ -1,4 +1,4 @@
-/** Whom the kernel lets through while a fence is away, beyond the addresses that DNS or the API server list, and whom it must not although they do. */
+/** The addresses that the kernel passes while a fence is away, beyond those that the sources list, and the listed addresses that it must not pass. */
 import { type Evidence, hasForeignFence, isForeigner } from '../adoption/readiness/evidence.ts';
 import type { PeerRecord } from '../gossip/peers.ts';
 import type { Stage } from '../policy/stage.ts';

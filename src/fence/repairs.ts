@@ -1,9 +1,9 @@
 /**
  * Repairs what happened to an app in the seconds before its fence: a failed join (identity/late-joins.ts), and another ring's members in its table
- * (identity/burials.ts). This file gives both their connections to the app and its peers.
+ * (identity/foreign-removal.ts). This file gives both their connections to the app and its peers.
  */
 import { networkInterfaces } from 'node:os';
-import { createBurials } from '../identity/burials.ts';
+import { createBurials } from '../identity/foreign-removal.ts';
 import { createLateJoins, type LateJoins, type LateJoinsOptions } from '../identity/late-joins.ts';
 import { appSealForm } from '../policy/decide.ts';
 import type { Dialect } from '../policy/stage.ts';
@@ -14,7 +14,7 @@ import { appSeals } from '../proxy/app.ts';
 import type { FenceParts } from './parts.ts';
 
 interface RepairsParts extends Pick<LateJoinsOptions, 'listed' | 'isProven' | 'mayBeOurs' | 'isLocal' | 'port'> {
-  /** The dialect of the app's frames when they leave the fence. */
+  /** The label mode of the app's frames when they leave the fence. */
   dialect(): Dialect;
 }
 

@@ -1,6 +1,7 @@
 /** A fence as its ring, the metrics and the admin API read it: live values, and nothing that changes the fence but a request for a stage. */
 import type { Evidence, Fallback, LeftDns } from '../adoption/readiness/evidence.ts';
-import type { Removable, Situation, Step } from '../adoption/readiness/readiness.ts';
+import type { Removable, Step } from '../adoption/readiness/readiness.ts';
+import type { Situation } from '../adoption/readiness/situation.ts';
 import { type StageMachine, stageAbove } from '../adoption/stage-guard.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import type { FenceTls } from '../config/secrets/certificates.ts';
@@ -29,10 +30,10 @@ export interface FenceState {
   readonly inspection: {
     /** What gossip says of the ring; undefined while inspection is off. */
     readonly gossip: GossipView | undefined;
-    /** Who can open whose encrypted gossip; undefined while inspection is off. */
+    /** Which peers can decrypt each other's gossip. Undefined while inspection is off. */
     readonly seals: Pick<Seals, 'peers' | 'evictions'> | undefined;
     readonly keys: Pick<GossipKeys, 'count' | 'problem'>;
-    /** Whether no key opens the ring's gossip; undefined without keys, and while inspection is off. */
+    /** Whether no key decrypts the ring's gossip. Undefined without keys, and while inspection is off. */
     keysMismatch(): boolean | undefined;
     /** Frames that were forwarded without being read; undefined while inspection is off. */
     skipped(): InspectionSkipped | undefined;

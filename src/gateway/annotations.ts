@@ -72,7 +72,7 @@ export const SIDECAR_ANNOTATIONS = {
 
 /** Every annotation, without its prefix. Each value is text. */
 export const ANNOTATIONS = {
-  fence: onOrOff.describe('`off` leaves the pod alone; `on` is for a pod whose namespace says off.'),
+  fence: onOrOff.describe('`off` skips the pod; `on` is for a pod whose namespace says off.'),
   cluster: clusterTemplate.describe('The name of its ring, in place of `gateway.cluster`.'),
   port: ports.describe('Its gossip port, in place of `gateway.ports`; several with commas between them.'),
   stage: stage.unwrap().describe('As `gateway.stage`.'),
@@ -89,7 +89,7 @@ export const ANNOTATIONS = {
 
 type Name = keyof typeof ANNOTATIONS;
 
-/** Those without which nobody knows what the pod's app is: a guess could cut it off. The others have a safe value to go on with. */
+/** The annotations that say what the pod's app is, where a guess could cut the pod off. The others have a safe default. */
 const ESSENTIAL: ReadonlySet<string> = new Set<Name>([
   ...(['fence', 'cluster', 'port'] as const),
   ...(['sends', 'takes', 'transport', 'wire'] as const),
@@ -100,7 +100,7 @@ export type AnnotationValues = { readonly [Key in Name]?: z.output<(typeof ANNOT
 /** What the annotations of a pod and of its namespace say together. */
 export interface PodAnnotations {
   readonly values: AnnotationValues;
-  /** What is wrong with others, by name: words that follow the pod's. */
+  /** What is wrong with each faulty annotation, as words that follow the pod's name. */
   readonly faults: ReadonlyMap<string, string>;
 }
 
@@ -132,12 +132,12 @@ export function parseAnnotation(name: string, text: string): { readonly value: u
   return { fault: problems.map(({ message }) => message).join('; ') };
 }
 
-/** The fault for which a pod must be left alone. */
+/** The fault for which a pod must be skipped. */
 export function essentialFault({ faults }: PodAnnotations): string | undefined {
   return [...faults].find(([name]) => ESSENTIAL.has(name))?.[1];
 }
 
-/** What they say of the pod's fence. */
+/** The settings that the annotations give the pod's fence. */
 export function settingsOf({ values }: PodAnnotations): RingSettings {
   const { stage, wire, shield, quarantine, sends, takes, transport } = values;
   const transparent = { whenDown: values['when-down'], dscpMarks: values['dscp-marks'] };

@@ -1,4 +1,4 @@
-/** The members of the whole cluster: as the API server tells them, or as it told the last gateway, while it is away. */
+/** The member pods of the whole cluster, from the API server. While that is unreachable, they come from the file of the previous gateway. */
 import type { GatewayFile } from '../config/gateway-schema.ts';
 import type { KubernetesApi } from '../kubernetes/api.ts';
 import { createEndpointWatch, type EndpointSlice } from '../kubernetes/endpoint-watch.ts';
@@ -11,7 +11,7 @@ import type { Log } from '../telemetry/log/log.ts';
 import { isGossipPort } from './membership.ts';
 import { type KnownCluster, openPodFile, type PodFile } from './pod-file.ts';
 
-/** How long the API server may take before what the last gateway knew counts, ms. */
+/** How long the gateway waits for the API server before it uses the previous gateway's pods, ms. */
 const API_WAIT_MS = 5_000;
 
 interface ClusterOptions {
@@ -19,16 +19,16 @@ interface ClusterOptions {
   readonly settings: Pick<GatewayFile, 'selector' | 'namespaces' | 'ports'>;
   readonly clock: Clock;
   readonly log: Pick<Log, 'info' | 'warn'>;
-  /** Keeps what is known over a restart; undefined: nothing does. */
+  /** The file that keeps the pods across a restart, if there is one. */
   readonly file: string | undefined;
-  /** What `known` returns may have changed. */
+  /** Called when the result of `known` may have changed. */
   onChange(): void;
-  /** Why nothing new is learned of the pods, in one line; undefined: all is well. */
+  /** Called with why the pods cannot be watched, in one line, and with undefined once they can. */
   onProblem(why: string | undefined): void;
 }
 
 export interface Cluster {
-  /** Undefined until all is known. */
+  /** Undefined until the pods and namespaces have been listed completely. */
   known(): KnownCluster | undefined;
   /** The pods that the last gateway knew. */
   readonly former: KnownCluster['pods'];
@@ -65,11 +65,11 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
     hasAnswered(services)
       ? services.objects().filter(({ ports }) => ports.length > 0)
       : (memory?.atStart?.services ?? []);
-  // Nothing waits for this watch: without it, only the pods that the selector fits are known as other rings'.
+  // Nothing waits for this watch. Without it, only selected pods are recognised as other rings' pods.
   const endpoints = createEndpointWatch({
     ...watched,
     isGossipPort: (port) => isGossipPort(port, settings.ports),
-    onProblem: sayProblem(log, 'the EndpointSlices of the API server, which tell of rings outside of the selector'),
+    onProblem: sayProblem(log, 'the EndpointSlices of the API server, which list rings outside of the selector'),
   });
   const told = (): KnownCluster | undefined => {
     if (!pods.synced() || !namespaces.synced()) return undefined;
@@ -95,7 +95,7 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
     remembered = memory?.atStart;
     if (told() !== undefined || remembered === undefined) return;
     const count = remembered.pods.length;
-    log.warn({}, `the API server does not tell yet: ${count} pods count that it told the last gateway`);
+    log.warn({}, `the API server has not answered yet: using the ${count} pods that the previous gateway knew`);
     options.onChange();
   };
   return {
@@ -131,12 +131,12 @@ function sayServicesProblem(log: Pick<Log, 'info' | 'warn'>): (why: string | und
   };
 }
 
-/** Whether the API server has listed the objects, or forbids that. While it is only away, what the last gateway knew still counts. */
+/** Whether the API server has listed the objects, or has forbidden that. While it is only unreachable, the previous gateway's list still counts. */
 function hasAnswered(watch: Watch<unknown>): boolean {
   return watch.synced() || watch.isForbidden();
 }
 
-/** Logs when something `about` goes wrong, and when it is right again. */
+/** Logs when `about` fails, and when it works again. */
 export function sayProblem(log: Pick<Log, 'info' | 'warn'>, about: string): (why: string | undefined) => void {
   let said: string | undefined;
   return (why) => {

@@ -273,7 +273,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     try {
       while (!isStopped && (await step(local)));
     } catch (error) {
-      log.warn({}, `cannot let go of a pod: ${oneLine(error instanceof Error ? error.message : String(error))}`);
+      log.warn({}, `cannot release a pod: ${oneLine(error instanceof Error ? error.message : String(error))}`);
     } finally {
       local.isBusy = false;
     }
@@ -340,7 +340,7 @@ export function createGateway(options: GatewayOptions): Gateway {
       isRetired = true;
       cancel();
       for (const local of locals.values()) local.problem = 'has no fence any more: the gateway has retired';
-      log.warn({}, 'the gateway retires: it takes its rules away and guards nobody any more');
+      log.warn({}, 'the gateway retires: it removes its rules and stops guarding pods');
       const each = [...locals.values()].map(async (local): Promise<readonly string[]> => {
         try {
           await close(local, false);

@@ -14,19 +14,19 @@ import type { Family, Syscalls } from '../proxy/transparent/syscalls.ts';
 import type { Rings } from '../ring/rings.ts';
 import { startFence } from '../run/process.ts';
 import type { Log } from '../telemetry/log/log.ts';
-import { withRight } from './node/rights.ts';
+import { withRight } from './node/capabilities.ts';
 import { openToolShell } from './node/tool-shell.ts';
 import { hasRingReached, isObserving, proveFences, type RulesWatch, watchRules } from './rules-watch.ts';
 
 /** The name that the rules of every gateway carry: a later one may replace them, and a sidecar may not. */
 const OWNER = { fence: 'ringfence-gateway' };
 
-/** The least time between two layings of a pod's rules, ms. On a kernel that cannot have the hold they go on for ever. */
+/** The least time between two installations of a pod's rules, ms. */
 const RENEW_GAP_MS = 30_000;
 
 export interface GuardEnv extends Omit<FenceEnv, 'network'> {
   readonly rings: Rings<Fence>;
-  /** Lets `--fleet` change stages; empty: it may not. */
+  /** The token with which `--fleet` may change stages. If it is empty, `--fleet` may not. */
   readonly writeToken: string;
   readonly log: Log;
   readonly calls: Syscalls;
@@ -39,15 +39,15 @@ export interface GuardEnv extends Omit<FenceEnv, 'network'> {
 export interface Guard {
   readonly fences: readonly Fence[];
   /**
-   * Lays the rules again if they have lost the hold: during an update, the gateway of an earlier release may have laid its own over them. Does nothing while
-   * an earlier call is at work. Rejects with a StartError.
+   * Installs the rules again if they have lost the hold, because during an update the gateway of an earlier release may have replaced them with its own. Does
+   * nothing while an earlier call is running. Rejects with a StartError.
    */
   renewRules(): Promise<void>;
-  /** Why the rules do harm at `observe`, so that they must be removed; undefined while they do not. */
+  /** Why the rules block gossip at `observe`, so that they must be removed. Undefined while they work. */
   harm(): StartError | undefined;
-  /** Closes the fences and lets go of the namespace. The rules stay. */
+  /** Stops the fences and releases the namespace. The rules stay. */
   leave(): Promise<void>;
-  /** Removes the rules before that, so that the app gossips on without a fence. */
+  /** Like `leave`, but removes the rules first, so that the app goes on gossiping without a fence. */
   remove(): Promise<void>;
 }
 
@@ -95,7 +95,7 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
       await startFence(fence, env.log);
     }
     if (env.needsTrial && isObserving(fences)) await tryRules(network, fences, families);
-    // After the sockets: gossip that the rules bring finds them open.
+    // The sockets come first, so that redirected gossip finds them open.
     await install();
     answers = await answerFences(network, fences, env);
   } catch (error) {
@@ -168,11 +168,11 @@ async function changeRules<T>({ inside }: PodNetwork, change: (place: RulesPlace
   return change({ inside, run }).finally(close);
 }
 
-/** Removes the rules that a gateway laid in the namespace that `file` stands for. Whether there were any. Rejects with a StartError. */
+/** Removes a gateway's rules from the namespace that `file` stands for. Resolves to whether there were any. Rejects with a StartError. */
 export async function removeGatewayRules(calls: Syscalls, file: string): Promise<boolean> {
   const network = openPodNetwork(calls, file);
   try {
-    // The init container of a sidecar may be laying its rules right now.
+    // The init container of a sidecar may be installing its rules right now.
     const { done } = await changeRules(network, (place) => removeRules([OWNER], place, { needsTable: true }));
     return done.some((line) => line.startsWith('removed'));
   } catch (error) {
@@ -184,7 +184,10 @@ export async function removeGatewayRules(calls: Syscalls, file: string): Promise
   }
 }
 
-/** Answers at the pod's address what other fences of the ring ask, as a sidecar would. Undefined where that cannot be: they go by what the wire shows then. */
+/**
+ * Answers other fences' questions at the pod's address, as a sidecar would. Undefined if the port cannot be opened; the others then judge by the gossip
+ * alone.
+ */
 async function answerFences(
   network: PodNetwork,
   fences: readonly Fence[],

@@ -1,4 +1,4 @@
-/** Brings changed settings of a pod to its running fences, the way a reload does: the fences keep what they know, and the guard judges a step up. */
+/** Applies a pod's changed settings to its running fences, as a reload does: the fences keep what they know, and the stage guard judges a step up. */
 import { nearestPossible } from '../adoption/stage-guard.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import type { Fence } from '../fence/fence.ts';
@@ -14,7 +14,7 @@ export async function takeLiveSettings(
   for (const { fence, to } of changes) {
     const from = fence.config;
     const { machine } = fence.adoption;
-    // A step down applies at once, because it is how people open a ring whose gossip is cut.
+    // A step down applies at once, because that is how operators open a ring whose gossip is blocked.
     if (to.stage === undefined || to.stage === from.stage || STAGE_INDEX[to.stage] >= STAGE_INDEX[machine.stage()])
       continue;
     await machine.request({
@@ -28,9 +28,9 @@ export async function takeLiveSettings(
 }
 
 /**
- * The settings with which a pod's fences start. An annotated stage may be one that the ring's running fences have refused, and a fence that started there
- * would be cut off. So it starts where the ring is: as the `former` fences of the pod, else by the state file or its peers. `takeLiveSettings` has the rest
- * of the way judged.
+ * The settings with which a pod's fences start. The ring's running fences may have refused an annotated stage, and a fence that started there would be cut
+ * off. So it starts at the ring's stage: that of the pod's `former` fences, or else the one from the state file or its peers. `takeLiveSettings` then asks
+ * for the annotated stage.
  */
 export function startSettings(
   planned: readonly FenceConfig[],

@@ -16,12 +16,12 @@ export interface Membership {
   readonly entries: GatewayFile['rings'];
 }
 
-/** Why something of a pod is not known, as words that follow its name. */
+/** Why a fact about a pod is not known, as words that follow the pod's name. */
 export interface Unknown {
   readonly why: string;
 }
 
-/** `settings`: what the reader of a `why` calls the two settings. */
+/** `settings` has the names by which messages refer to the two settings. */
 export function findMemberships(
   pod: Pod,
   { values: annotated, faults }: PodAnnotations,
@@ -45,7 +45,7 @@ export function findMemberships(
     const cluster = renamed === undefined ? name : fillIn(renamed, pod, port);
     if (typeof cluster !== 'string') return cluster;
     const problem = fenceSchema.shape.cluster.safeParse(cluster).error?.issues[0];
-    if (problem !== undefined) return { why: `has a ring whose name is no cluster label: ${problem.message}` };
+    if (problem !== undefined) return { why: `has a ring whose name is not a valid cluster label: ${problem.message}` };
     const same = found.find((one) => one.cluster === cluster);
     if (same !== undefined) {
       const rings = `two rings of one name (${cluster}), on the ports ${same.port} and ${port}`;
@@ -58,7 +58,7 @@ export function findMemberships(
   return found;
 }
 
-/** Kubernetes asks nobody to list ports, so where none fits a number is taken at its word. */
+/** A pod need not list its ports. So if none matches, a port that the settings give by number is used anyway. */
 function gossipPorts(pod: Pod, wanted: GatewayFile['ports']): readonly number[] {
   const listed = listedPorts(pod, wanted);
   return listed.length > 0 ? listed : [...new Set(wanted.filter((one) => typeof one === 'number'))];

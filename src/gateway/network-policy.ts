@@ -1,6 +1,6 @@
 /**
- * NetworkPolicies that let the members of a ring gossip with each other alone: a further layer, which the cluster's network enforces. No I/O. A ring is told by
- * the labels that its name is made of, so that later members are in it too.
+ * NetworkPolicies that let a ring's members gossip only with each other: a further layer, which the cluster's network enforces. No I/O. A policy selects a
+ * ring by the labels that its name is made of, so that it covers later members too.
  */
 import type { GatewayFile } from '../config/gateway-schema.ts';
 import type { Member, RingSurvey } from './survey.ts';
@@ -26,7 +26,7 @@ export function policiesFor(rings: readonly RingSurvey[], gateway: GatewayFile):
       return leave('has members on the network of their node, which no policy can name');
     }
     const labels = labelsOf(members, keys);
-    if (labels === undefined) return leave(`cannot be told by labels of its pods (${keys.join(', ') || 'none'})`);
+    if (labels === undefined) return leave(`cannot be selected by the labels of its pods (${keys.join(', ') || 'none'})`);
     const stranger = rings.find((other) => other !== ring && sharesPods(other, members, labels));
     if (stranger !== undefined) return leave(`has the same labels as ${stranger.cluster}`);
     const namespaces = [...new Set(members.map(({ pod }) => pod.namespace))].sort();
@@ -86,7 +86,7 @@ function policy(
           })),
           ports: ports.flatMap((port) => both(port)),
         },
-        // A pod with a policy is closed but for what policies allow: everything else stays as it was.
+        // A pod with a policy is closed to all that no policy allows, so this rule keeps the other ports open.
         { ports: gapsOf(ports).flatMap(([first, last]) => both(first, last)) },
       ],
     },

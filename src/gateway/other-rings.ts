@@ -1,4 +1,4 @@
-/** Which pods belong to other rings than a given one: those that the selector fits and that are of another ring, and those that it misses. No I/O. */
+/** Which pods belong to other rings than a given one: selected pods of another ring, and pods that the selector misses. No I/O. */
 
 import type { OtherPod } from '../gossip/merge/other-pods.ts';
 import type { EndpointSlice, PodAddresses } from '../kubernetes/endpoint-watch.ts';
@@ -13,15 +13,15 @@ export interface SelectedPod extends PodAddresses {
 export interface OtherRings {
   /** Takes the pods that the last gateway of this node knew, for their previous addresses. To be called before `take`. */
   remember(pods: readonly PodAddresses[]): void;
-  /** Takes all pods and slices of now. */
+  /** Replaces all pods and slices. */
   take(selected: readonly SelectedPod[], slices: readonly EndpointSlice[]): void;
   /** The pods of other rings than `cluster`. The same array until the next `take`. */
   podsOf(cluster: string): readonly OtherPod[];
 }
 
 /**
- * A pod's present and previous addresses. After a reboot its ring still tells of the member and the instance at the previous one, which is often
- * a pod's of ours by then.
+ * A pod's present and previous addresses. After a reboot its ring's gossip still names the member and the instance at the previous address, which often
+ * belongs to one of our pods by then.
  */
 interface History {
   readonly now: readonly string[];

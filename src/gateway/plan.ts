@@ -14,7 +14,7 @@ import { findMemberships, type Membership } from './membership.ts';
 
 /** What is known of a pod that the selector fits. */
 export interface KnownPod {
-  /** Whoever learns its addresses before the API does puts them here. */
+  /** Its addresses may come from the node, before the API server has them. */
   readonly pod: Pod;
   /** The annotations of its namespace, as `Pod.annotations` has them. */
   readonly ofNamespace: Readonly<Record<string, string>>;
@@ -22,13 +22,13 @@ export interface KnownPod {
 
 export interface PodPlan {
   /**
-   * The rings that it is a member of, fenced or not: its addresses belong to them. None once it has finished, for its addresses may be another's;
-   * undefined where a ring's name is not known, so that it is neither foreign nor own.
+   * The rings that it is a member of, fenced or not. Its addresses belong to them. A finished pod has none, because its addresses may have been reused.
+   * Undefined if a ring's name is not known, so that the pod counts as neither foreign nor own.
    */
   readonly rings: readonly Membership[] | undefined;
   /** The fences to run for it, one for each ring. */
   readonly fences: readonly FenceConfig[];
-  /** Their settings that cannot change while they run, as text: a plan with another text takes new fences. */
+  /** The settings that cannot change while the fences run, as text. A plan with another text needs new fences. */
   readonly fixedSettings: string;
   /** Whether an annotation names their stage, and not the gateway's configuration. */
   readonly isStageAnnotated?: boolean;
@@ -41,7 +41,7 @@ export interface PodPlan {
 export interface LeftAlone {
   /** Words that follow the pod's name. */
   readonly why: string;
-  /** Whether somebody has to put a mistake right. Fences that already run for the pod go on as they are until then: without them it could lose its ring. */
+  /** Whether an operator has to correct a mistake. Until then the pod's running fences stay as they are, because without them it could lose its ring. */
   readonly isMistake: boolean;
 }
 
@@ -78,7 +78,7 @@ export function planPod(known: KnownPod, gateway: GatewayFile): PodPlan {
     ...findNamespaceProblems(fence, fences.slice(0, i)),
   ]);
   if (problem !== undefined) {
-    return leave(`has settings that exclude each other: ${formatPath(problem.path)} ${problem.message}`, true, rings);
+    return leave(`has conflicting settings: ${formatPath(problem.path)} ${problem.message}`, true, rings);
   }
   const warnings = [...found.flatMap(labelWarnings), ...annotations.faults.values()];
   const fixedSettings = fences.map(fixedSettingsOf).join();
@@ -102,15 +102,15 @@ function labelWarnings({ cluster }: Membership): string[] {
   ];
 }
 
-/** What keeps a gateway from a pod whatever its settings are, or that people want it so. */
+/** Why a gateway skips the pod whatever its settings are: the pod cannot be fenced, or has opted out. */
 function whyUnfit({ pod }: KnownPod, { values }: PodAnnotations): string | undefined {
   if (pod.hostNetwork) {
-    return 'is on the network of its node (hostNetwork), where its gossip cannot be told from that of others';
+    return 'is on the network of its node (hostNetwork), where its gossip cannot be separated from other traffic';
   }
-  if (values.fence === false) return `is to be left alone (${ANNOTATION_PREFIX}fence: off)`;
+  if (values.fence === false) return `has opted out (${ANNOTATION_PREFIX}fence: off)`;
   if (pod.containers.some(({ name }) => name === FENCE_CONTAINER)) return 'has a fence of its own, in a sidecar';
   const mesh = pod.containers.map(({ name }) => MESHES.get(name)).find((one) => one !== undefined);
-  if (mesh !== undefined) return `has a proxy of ${mesh}, whose rules exclude a fence: take the pod out of the mesh`;
+  if (mesh !== undefined) return `has a proxy of ${mesh}, whose rules conflict with a fence: take the pod out of the mesh`;
   return undefined;
 }
 
@@ -124,7 +124,7 @@ function fencesOf(
   const fences = rings.map(({ port, cluster, entries }) => {
     const name = `${pod.namespace}/${pod.name}${rings.length > 1 ? `:${port}` : ''}`;
     const fence = fenceFileOf(gateway, entries, settingsOf(annotations), { name, cluster, port });
-    // Without a stage the fence asks the ring's others, which is right whatever the word was to be.
+    // Without a stage the fence takes that of its peers, which is safe whichever stage the faulty annotation meant.
     return annotations.faults.has('stage') ? { ...fence, stage: undefined } : fence;
   });
   const listed = pod.containers.flatMap(({ ports }) => ports.map(({ port }) => port));

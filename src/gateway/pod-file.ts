@@ -1,6 +1,6 @@
 /**
- * What the API server last told, in a file: a gateway that starts while that server is away guards the pods that it knew, because without them its rules
- * would keep their rings closed.
+ * Keeps the API server's last list of pods in a file. A gateway that starts while the API server is unreachable guards those pods, because the rules in them
+ * would otherwise keep blocking their gossip.
  */
 import { replaceFile } from '../adoption/state-file.ts';
 import { readSmallFile } from '../config/secrets/watched-files.ts';
@@ -12,9 +12,9 @@ import type { Clock } from '../process/clock.ts';
 const VERSION = 1;
 /** How long changes are collected before they are written, ms: a rollout changes hundreds of pods within minutes. */
 const WRITE_AFTER_MS = 10_000;
-/** How often it is written although nothing changed, ms: in a quiet cluster it would get too old. */
+/** How often the file is written although nothing changed, ms. In a quiet cluster it would otherwise get too old. */
 const RENEW_MS = 60 * 60 * 1_000;
-/** What is older is not used, ms: too many addresses have changed hands since. */
+/** An older file is not used, ms, because too many addresses have changed hands since. */
 const AGE_MAX_MS = 24 * 60 * 60 * 1_000;
 /** 20,000 pods have some 12 MB. */
 const FILE_MAX_BYTES = 64 * 1024 * 1024;
@@ -32,7 +32,7 @@ export interface KnownCluster {
 export interface PodFile {
   /** What the file had at the start; undefined without one. */
   readonly atStart: KnownCluster | undefined;
-  /** What is known has changed: it is written soon. */
+  /** Called when the pods have changed. The file is written soon after. */
   changed(): void;
   stop(): Promise<void>;
 }

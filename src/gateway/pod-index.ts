@@ -1,4 +1,4 @@
-/** Whose an address is by what the API server told of all pods, and which rings may be several: words for the log and the status. */
+/** Which pod has an address, according to the API server, and which rings may really be several. It words that for the log and the status. */
 import type { EndpointSlice } from '../kubernetes/endpoint-watch.ts';
 import type { Pod } from '../kubernetes/pod.ts';
 import { canonicalAddress } from '../policy/admission.ts';
@@ -18,7 +18,7 @@ interface CensusMember {
 }
 
 export interface PodIndex {
-  /** Takes all selected pods of now, and the slices of the Services that have a gossip port. */
+  /** Replaces all selected pods, and the slices of the Services that have a gossip port. */
   take(members: readonly CensusMember[], slices?: readonly EndpointSlice[]): void;
   /** "10.0.0.3 is default/loki-0 of the ring loki.default", escaped. */
   readonly peerText: PeerText;
@@ -29,7 +29,7 @@ export interface PodIndex {
   readonly remember: OtherRings['remember'];
   /** Whether `take` was called. */
   isKnown(): boolean;
-  /** What makes it doubtful that a ring is one, in one line, by its name. */
+  /** For each ring that may really be several, the reason in one line. */
   doubts(): ReadonlyMap<string, string>;
 }
 
@@ -41,7 +41,7 @@ export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
   return {
     take(members, slices = []) {
       isKnown = true;
-      // The addresses of a finished pod may be another's by now.
+      // The addresses of a finished pod may belong to another pod by now.
       const living = members.filter(({ pod }) => !pod.finished);
       owners = groupBy(living, ({ pod }) => pod.addresses);
       otherRings.take(
@@ -62,7 +62,7 @@ export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
     },
     peerText({ peer, unlisted }) {
       const [first, ...others] = owners.get(canonicalAddress(peer.address) ?? '') ?? [];
-      if (first === undefined) return unlisted === true ? `${peer.address} is no pod that is known yet` : undefined;
+      if (first === undefined) return unlisted === true ? `${peer.address} is not a known pod yet` : undefined;
       const more = others.length === 0 ? '' : `, or one of ${others.length} more pods with this address`;
       return `${peer.address} is ${escapeText(nameOf(first.pod))}${ringText(first.rings)}${more}`;
     },

@@ -1,4 +1,4 @@
-/** Proves again and again that gossip gets through the rules of a pod at `observe`, because another program may change the pod's network at any time. */
+/** Tests at intervals that gossip gets through the rules of a pod at `observe`, because another program may change the pod's network at any time. */
 import type { Fence } from '../fence/fence.ts';
 import { STAGE_INDEX, type Stage } from '../policy/stage.ts';
 import type { Clock } from '../process/clock.ts';

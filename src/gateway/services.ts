@@ -15,7 +15,7 @@ export interface ServedPod {
   readonly rings: readonly Pick<Membership, 'cluster' | 'port'>[] | undefined;
 }
 
-/** The Services of each ring, by its name. A Service that also selects a pod of another ring is no ring's. */
+/** The Services of each ring, by the ring's name. A Service that also selects a pod of another ring belongs to no ring. */
 export function findRingServices(
   services: readonly Service[],
   members: Iterable<ServedPod>,

@@ -1,4 +1,4 @@
-/** The selected pods by ring: who has a fence, and why others have none. No I/O. */
+/** The selected pods by ring: which have a fence, and why the others have none. No I/O. */
 import type { GatewayFile } from '../config/gateway-schema.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import type { Pod } from '../kubernetes/pod.ts';
@@ -16,7 +16,7 @@ export interface RingSurvey {
   readonly cluster: string;
   /** Those without a fence first. */
   readonly members: readonly Member[];
-  /** What makes it doubtful that this is one ring, in one line. */
+  /** Why this may really be several rings, in one line. */
   readonly doubt: string | undefined;
 }
 

@@ -1,4 +1,4 @@
-/** What people see of a gateway besides its fences: its pods, and how well it knows them. */
+/** What the admin API shows of a gateway besides its fences: its pods, and the state of its watches. */
 import type { Watch } from '../kubernetes/watch.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import type { GatewayState, LocalPodState } from '../telemetry/gateway-state.ts';
@@ -10,7 +10,7 @@ interface ViewOptions {
   readonly node: string;
   readonly gateway: Pick<Gateway, 'pods'>;
   readonly podIndex: Pick<PodIndex, 'isKnown' | 'doubts' | 'peerText' | 'podAt'>;
-  /** All that the API server is asked for. */
+  /** All watches of the API server. */
   readonly watches: readonly Pick<Watch<unknown>, 'lastAnswerMs' | 'problem'>[];
 }
 

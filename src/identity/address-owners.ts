@@ -1,5 +1,6 @@
 /**
- * Finds out whether somebody else lives at a member's address: before the app's gossip leaves for it, and where gossip shows signs of another cluster.
+ * Finds out whether a member's address has a new owner. It checks before the app's gossip leaves for the address, and when gossip shows signs of another
+ * cluster.
  */
 
 import type { GossipView } from '../gossip/view.ts';
@@ -10,14 +11,14 @@ import type { ProbeTarget } from '../probe/prober.ts';
 import { shareAnswers } from '../probe/shared-answers.ts';
 import type { Clock } from '../process/clock.ts';
 
-/** Addresses with a silent member that are kept; a ring of thousands has hundreds after a rolling restart. */
+/** The most addresses with a silent member that are kept. A ring of thousands has hundreds after a rolling restart. */
 const CHANGED_MAX = 4_096;
 /** How old an answer of DNS may be, because a cache on the way kept it, ms (CoreDNS: 30 s). */
 const DNS_ANSWER_MS = 30_000;
 
 export interface AddressOwnersOptions {
   readonly clock: Clock;
-  /** The members that gossip has at the address, living or gone. */
+  /** The members that gossip names at the address, living or gone. */
   at(address: string): readonly ProbeTarget[];
   readonly call: IdentityProbe;
   /** When the address last showed the own label; 0: never. */
@@ -29,14 +30,14 @@ export interface AddressOwnersOptions {
 }
 
 interface AddressOwners {
-  /** Asks who lives at `address`. `onChange` was called with what is new when it resolves. Never rejects. */
+  /** Asks who has `address`, and resolves after `onChange` has been told the result. Never rejects. */
   ask(address: string): Promise<void>;
 }
 
 export function createAddressOwners(options: AddressOwnersOptions): AddressOwners {
   const { clock } = options;
   const share = shareAnswers<void>();
-  /** Since when no member answers at an address. */
+  /** For each address, since when no member has answered there. */
   const silent = new Map<string, number>();
   const changed = new Set<string>();
 
@@ -55,10 +56,10 @@ export function createAddressOwners(options: AddressOwnersOptions): AddressOwner
     if (isNew) options.onChange([...changed]);
   };
 
-  /** `isKnown`: gossip has a member at the address. */
+  /** `isKnown` says whether gossip names a member at the address. */
   const judge = (address: string, found: Outcome, isKnown: boolean, askedMs: number): void => {
-    // Without an answer in time the address counts as changed: news that a member misses comes with the next exchange of tables, but a merge stays.
-    // If we cannot ask at all, nothing is new; where the member was silent before, its time goes on.
+    // Without an answer in time the address counts as changed. A broadcast that a member misses comes with the next push/pull, but a merge stays. If the
+    // fence cannot ask at all, nothing changes, and an address that was silent before stays silent.
     if (found === 'unable' && !silent.has(address)) return;
     // While nobody takes connections there, the address may still go to somebody else, so the time starts anew.
     const sinceMs = found === 'nobody' ? clock.now() : (silent.get(address) ?? askedMs);
@@ -80,25 +81,25 @@ export function createAddressOwners(options: AddressOwnersOptions): AddressOwner
   return { ask: (address) => share(address, () => look(address)) };
 }
 
-/** Suspects that are asked at a time; the others follow. */
+/** How many suspected foreigners are asked at a time. The others follow in later rounds. */
 const ASKED_MAX = 16;
 
 interface StrangersOptions {
   readonly gossip: Pick<GossipView, 'foreigners'>;
   readonly fleet: Pick<Fleet, 'meet' | 'guarded'>;
   members(): readonly { readonly address: string }[];
-  /** Asks members alone, without witnesses: a fence of ours at the address would speak for our member. */
+  /** Asks only the members, without secondary checks, because a fence of ours at the address would vouch for our own member. */
   readonly call: IdentityProbe;
   now(): number;
 }
 
 /**
- * Asks suspects of gossip (gossip/merge/foreigners.ts) by name, and the fences of new members whom they guard. The answers raise the merge alarm. Each call of the
- * function asks once, never twice at a time, and never rejects.
+ * Asks the members that gossip makes look foreign (gossip/merge/foreigners.ts) by name, and asks the fences of new members which member they guard. The
+ * answers raise the merge alarm. The returned function runs one round, never two at a time, and never rejects.
  */
 export function createStrangerWatch({ gossip, fleet, members, call, now }: StrangersOptions): () => Promise<void> {
   const { foreigners } = gossip;
-  /** Where to go on: suspects that did not answer are asked again after the others. */
+  /** The next round starts at this index, so that suspects that did not answer are asked again only after the others. */
   let from = 0;
   const askByName = async (): Promise<void> => {
     const suspects = foreigners.suspects(now());

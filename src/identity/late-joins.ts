@@ -10,7 +10,7 @@ import type { PushPullAnswer } from '../probe/push-pull.ts';
 import type { Clock } from '../process/clock.ts';
 import { NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
 
-/** How often open joins are looked at, ms. An ordinary join has its answer by then. */
+/** How often unanswered joins are checked, ms. An ordinary join has its answer by then. */
 const LOOK_EVERY_MS = 1_000;
 /** The pause after a try doubles up to this, ms. */
 const PAUSE_MAX_MS = 8_000;
@@ -27,9 +27,9 @@ export interface LateJoinsOptions {
   readonly joins: Pick<OpenJoins, 'all' | 'close'>;
   /** The gossip port. */
   readonly port: number;
-  /** The addresses that are worth a try: DNS or the API server lists them for the ring. That is no proof of who has them. */
+  /** The addresses that are worth a try, because DNS or the API server lists them for the ring. That does not prove who has them. */
   listed(): readonly string[];
-  /** Whether whoever has the address now shows this ring's label, or has a fence that does. Never rejects. */
+  /** Whether the present owner of the address shows this ring's label, or has a fence that does. Never rejects. */
   isProven(address: string): Promise<boolean>;
   /** Whether a member of this ring may have the address. */
   mayBeOurs(address: string): boolean;
@@ -74,7 +74,7 @@ export function createLateJoins(options: LateJoinsOptions): LateJoins {
         isStopped ? { outcome: 'failed' } : send(...what);
     const sides = { toApp: unlessStopped(options.toApp), toPeer: unlessStopped(options.toPeer) };
     const tried = introduce({ ...options, ...sides }, join, attempt.outcome === 'told');
-    // The pod's network namespace may go while its addresses are read.
+    // The pod's network namespace may disappear while its addresses are read.
     attempt.outcome = await tried.catch((): Outcome => 'later');
     running--;
     attempt.isRunning = false;
@@ -111,7 +111,7 @@ export function createLateJoins(options: LateJoinsOptions): LateJoins {
   };
 }
 
-/** `wasTold`: the last try sent both their rows. */
+/** `wasTold` says that the last try sent each side the other's row. */
 async function introduce(options: LateJoinsOptions, join: OpenJoin, wasTold: boolean): Promise<Outcome> {
   if (!(await options.isProven(join.address))) return 'unproven';
   const ofPeer = await options.toPeer(join, []);
@@ -125,7 +125,7 @@ async function introduce(options: LateJoinsOptions, join: OpenJoin, wasTold: boo
     if (wasTold) options.onJoined(peer.Name, join.address);
     return 'joined';
   }
-  // A member that ran without a fence may have met another ring. Its fence cuts those members off, and they are given up within a minute.
+  // A member that ran without a fence may have met another ring. Its fence cuts those members off, and they are declared dead within a minute.
   const isStranger = (row: PushPullNode) => isAlive(row) && !options.mayBeOurs(addressText(row.Addr));
   if (ofPeer.rows.some(isStranger) || ofApp.rows.some(isStranger)) return 'later';
   await options.toPeer(join, [app, ...accusations(ofApp.rows, peer)]);
@@ -143,7 +143,7 @@ function knows(rows: Rows, { Name, Addr }: PushPullNode): boolean {
   return rows.some((row) => isAlive(row) && row.Name === Name && addressText(row.Addr) === addressText(Addr));
 }
 
-/** A member that restarted under its old name must hear that it was given up, because it is only taken back once it refutes that. */
+/** A member that restarted under its old name must hear that it was declared dead, because it is only accepted again once it refutes that. */
 function accusations(rows: Rows, { Name }: PushPullNode): Rows {
   return rows.filter((row) => row.Name === Name && !isAlive(row));
 }

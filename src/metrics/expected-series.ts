@@ -1,6 +1,6 @@
 /**
- * Tells which series a fence can have. These are shown from the start, at zero; the others would only make the page longer. A series that is
- * missing here is still shown once it has counted anything (metrics.ts).
+ * Tells which series a fence can have. These are shown from the start, at zero; the others would only make the page longer. A series that is missing here is
+ * still shown once it has counted anything (fence-metrics.ts).
  */
 
 import { canEnter, type FenceState, guardsOutbound } from '../fence/state.ts';

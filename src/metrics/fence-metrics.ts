@@ -54,7 +54,7 @@ export function createMetrics(
       {
         name: 'ringfence_config_last_reload_successful',
         type: 'gauge',
-        help: '1 if what the configuration file last held is in force.',
+        help: '1 if the last content of the configuration file is in force.',
       },
       () => [one(lastReload().successful ? 1 : 0)],
     );
@@ -62,7 +62,7 @@ export function createMetrics(
       {
         name: 'ringfence_config_last_reload_success_timestamp_seconds',
         type: 'gauge',
-        help: 'When a configuration was last taken, the one of the start included.',
+        help: 'When a configuration was last applied, including at the start, in seconds since the epoch.',
       },
       () => [one(lastReload().successMs / 1000)],
     );
@@ -145,7 +145,7 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
   {
     name: 'ringfence_would_reject_total',
     type: 'counter',
-    help: 'Frames that a later stage would have rejected, an upper bound on what it would cut.',
+    help: 'Frames that a later stage would have rejected, an upper bound on the traffic that it would block.',
     read: ({ fence, counters }) =>
       series(
         counters.all.wouldReject,
@@ -157,7 +157,7 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
   {
     name: 'ringfence_would_strand_total',
     type: 'counter',
-    help: 'Passing outbound frames that a later stage would send with a label to a peer that has not proved to take one.',
+    help: 'Passing outbound frames that a later stage would send with a label to a peer that has not been seen to accept it.',
     read: ({ fence, counters }) =>
       counters.wouldStrand
         .filter(({ stage }) => stage !== 'observe' && canEnter(fence, stage))
@@ -208,13 +208,13 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
   {
     name: 'ringfence_ambiguous_peers',
     type: 'gauge',
-    help: 'Peer addresses with several members behind them: what such an address shows is not held against it.',
+    help: 'Peer addresses with several members behind them: a foreign label from such an address does not count against them.',
     read: ({ records }) => [one(records.filter(({ port, ambiguous }) => port === 0 && ambiguous).length)],
   },
   {
     name: 'ringfence_waiting_frames',
     type: 'gauge',
-    help: 'Frames that wait until it is known who their peer is (DNS), or at a start at which stage the fence is.',
+    help: 'Frames that wait while their unknown peer is looked up, or while a starting fence finds out its stage.',
     read: ({ counts }) => [one(counts.waitingFrames)],
   },
   {
@@ -235,7 +235,7 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
   {
     name: 'ringfence_stage_changes_total',
     type: 'counter',
-    help: 'Changes of the stage while the fence runs, by where they led and who made them.',
+    help: 'Changes of the stage while the fence runs, by the new stage and what caused the change.',
     read: ({ fence }) => {
       const made = fence.adoption.machine.changes();
       const count = (to: Stage, origin: StageOrigin) =>
@@ -282,7 +282,7 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
   {
     name: 'ringfence_flood_guard_active',
     type: 'gauge',
-    help: '1 while the kernel drops foreign packets because of a flood (overload_dropped_total, kernel_filter); absent where no engine can have it do so.',
+    help: '1 while the kernel drops foreign packets because of a flood (overload_dropped_total, kernel_filter); absent where the kernel cannot filter.',
     read: ({ fence }) => maybeOne(fence.path.floodGuard()),
   },
   {
@@ -365,32 +365,32 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
   {
     name: 'ringfence_merge_alarms',
     type: 'gauge',
-    help: "Members of this ring that were seen under another cluster's label first, at present; certain.",
+    help: "Members of this ring that were seen under another cluster's label first. Each is proof of a merge.",
     read: ({ fence: { inspection }, nowMs }) => maybeOne(inspection.gossip?.alarms(nowMs).length),
   },
   {
     name: 'ringfence_merge_warnings',
     type: 'gauge',
-    help: 'Members and ring instances that do not look like our own for longer than the grace, at present.',
+    help: 'Members and ring instances that have looked foreign for longer than admit.grace.',
     read: ({ fence: { inspection }, nowMs }) => maybeOne(inspection.gossip?.warnings(nowMs).length),
   },
   {
     name: 'ringfence_quarantined_total',
     type: 'counter',
-    help: 'Entries of gossip that quarantine took out: alive entries of foreigners and their instances in dskit rings, and what foreigners say of own members.',
+    help: 'Gossip entries that quarantine removed: alive messages of foreigners, their instances in dskit rings, and their accusations of own members.',
     read: ({ counters }) => oneEach('action', counters.quarantined),
   },
   {
     name: 'ringfence_inspection_skipped_total',
     type: 'counter',
-    help: 'Frames, or rests of streams, that were forwarded without being looked into, by reason.',
+    help: 'Frames, or the remainder of streams, that were forwarded without being inspected, by reason.',
     read: ({ fence }) => oneEach('reason', fence.inspection.skipped()),
   },
   // Encrypted gossip.
   {
     name: 'ringfence_sealed_frames_total',
     type: 'counter',
-    help: 'Encrypted frames that the keys were tried on, by what opened them: the label as associated data, none, or no key. Only with keys.',
+    help: 'Encrypted frames that the keys were tried on, by what decrypted them: a key with the label as associated data, a key without it, or no key. Only with keys.',
     read: ({ fence, counters }) =>
       counters.sealed
         .filter(({ value }) => value > 0 || fence.config.encryption.keyFiles.length > 0)
@@ -399,7 +399,7 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
   {
     name: 'ringfence_resealed_frames_total',
     type: 'counter',
-    help: "Encrypted frames that were sealed anew: in their reader's form, or because quarantine changed them. Only with keys.",
+    help: "Frames that were encrypted again: in the form that their receiver expects, or because quarantine changed them. Only with keys.",
     read: ({ fence, counters }) =>
       counters.resealed
         .filter(({ value }) => value > 0 || fence.config.encryption.keyFiles.length > 0)
@@ -414,13 +414,13 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
   {
     name: 'ringfence_gossip_keys_mismatch',
     type: 'gauge',
-    help: "1 while no gossip key opens the ring's gossip. Only with keys and inspection.",
+    help: "1 while no gossip key decrypts the ring's gossip. Only with keys and inspection.",
     read: ({ fence }) => maybeOne(fence.inspection.keysMismatch()),
   },
   {
     name: 'ringfence_sealed_peers',
     type: 'gauge',
-    help: 'Peer addresses with encrypted gossip within the memory window: together (one opened what the other sealed), apart (one could not), unknown.',
+    help: 'Peer addresses with encrypted gossip within the memory window: together (the peer and the app can decrypt each other), apart (one of them cannot), unknown.',
     read: ({ fence: { inspection }, nowMs }) =>
       countEach(
         'state',
@@ -432,7 +432,7 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
   {
     name: 'ringfence_tls_certificate_not_after_seconds',
     type: 'gauge',
-    help: 'When the certificate in use ends, seconds since the epoch. Only where the fence opens TLS.',
+    help: 'When the certificate in use expires, seconds since the epoch. Only where the fence terminates TLS.',
     read({ fence }) {
       const endsMs = fence.tls.notAfterMs();
       return endsMs === undefined ? [] : [one(endsMs / 1000)];
@@ -441,7 +441,7 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
   {
     name: 'ringfence_tls_problem',
     type: 'gauge',
-    help: '1 while a certificate file cannot be used, or the certificate in use has expired, is not valid yet or ends within a day. Only where the fence opens TLS.',
+    help: '1 while a certificate file cannot be used, or the certificate in use has expired, is not valid yet or expires within a day. Only where the fence terminates TLS.',
     read: ({ fence }) => (fence.tls.notAfterMs() === undefined ? [] : [one(fence.tls.problem() === undefined ? 0 : 1)]),
   },
 ];

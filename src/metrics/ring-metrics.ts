@@ -93,13 +93,13 @@ export const RING_METRICS: readonly MetricSpec<RingReport>[] = [
   {
     name: 'ringfence_merge_alarms',
     type: 'gauge',
-    help: "Members of the ring that were seen under another cluster's label first, at present; certain.",
+    help: "Members of the ring that were seen under another cluster's label first. Each is proof of a merge.",
     read: ({ inspects, alarms }) => (inspects ? [one(alarms.length)] : []),
   },
   {
     name: 'ringfence_merge_warnings',
     type: 'gauge',
-    help: 'Members and ring instances that do not look like our own for longer than the grace, at present.',
+    help: 'Members and ring instances that have looked foreign for longer than admit.grace.',
     read: ({ inspects, warnings }) => (inspects ? [one(warnings.length)] : []),
   },
   {
@@ -111,7 +111,7 @@ export const RING_METRICS: readonly MetricSpec<RingReport>[] = [
   {
     name: 'ringfence_members',
     type: 'gauge',
-    help: 'Members of the ring on all nodes, by state, as the fence says that knows most alive.',
+    help: 'Members of the ring on all nodes, by state, according to the fence that knows the most living members.',
     read: ({ memberStates }) => oneEach('state', memberStates),
   },
   {
@@ -135,7 +135,7 @@ export const RING_METRICS: readonly MetricSpec<RingReport>[] = [
   {
     name: 'ringfence_gossip_keys_mismatch',
     type: 'gauge',
-    help: "How many of these fences have gossip keys of which none opens the ring's gossip.",
+    help: "How many of these fences have gossip keys that cannot decrypt the ring's gossip.",
     read: ({ fences }) => [one(fences.filter(({ hasWrongKeys }) => hasWrongKeys).length)],
   },
   {
@@ -160,7 +160,7 @@ export const RING_METRICS: readonly MetricSpec<RingReport>[] = [
   {
     name: 'ringfence_would_reject_total',
     type: 'counter',
-    help: 'Frames that a later stage would have rejected, an upper bound on what it would cut.',
+    help: 'Frames that a later stage would have rejected, an upper bound on the traffic that it would block.',
     read: ({ counters }) =>
       summed(
         counters.wouldReject.filter(({ reason, stage }) => wouldRejectOccurs(reason, stage)),
@@ -170,7 +170,7 @@ export const RING_METRICS: readonly MetricSpec<RingReport>[] = [
   {
     name: 'ringfence_would_strand_total',
     type: 'counter',
-    help: 'Passing outbound frames that a later stage would send with a label to a peer that has not proved to take one.',
+    help: 'Passing outbound frames that a later stage would send with a label to a peer that has not been seen to accept it.',
     read: ({ counters }) =>
       summed(
         counters.wouldStrand.filter(({ stage }) => stage !== 'observe'),
@@ -193,7 +193,7 @@ export const RING_METRICS: readonly MetricSpec<RingReport>[] = [
   {
     name: 'ringfence_quarantined_total',
     type: 'counter',
-    help: 'Entries of gossip that quarantine took out: alive entries of foreigners and their instances in dskit rings, and what foreigners say of own members.',
+    help: 'Gossip entries that quarantine removed: alive messages of foreigners, their instances in dskit rings, and their accusations of own members.',
     read: ({ counters }) => oneEach('action', counters.quarantined).filter(({ value }) => value > 0),
   },
   {
@@ -215,7 +215,7 @@ export const GATEWAY_METRICS: readonly MetricSpec<GatewayState>[] = [
   {
     name: 'ringfence_gateway_pods',
     type: 'gauge',
-    help: 'Selected pods of this node: fenced, waiting for their fence, or left alone.',
+    help: 'Selected pods of this node: fenced, waiting for their fence, or skipped (alone).',
     read: (gateway) =>
       countEach(
         'state',
@@ -226,13 +226,13 @@ export const GATEWAY_METRICS: readonly MetricSpec<GatewayState>[] = [
   {
     name: 'ringfence_gateway_api_last_answer_timestamp_seconds',
     type: 'gauge',
-    help: 'Until when all is known that the API server told, seconds since the epoch; 0: nothing yet.',
+    help: 'When the watches of the API server were last known to be up to date, in seconds since the epoch; 0 if never.',
     read: (gateway) => [one(gateway.apiServer().lastAnswerMs / 1000)],
   },
   {
     name: 'ringfence_gateway_api_problem',
     type: 'gauge',
-    help: '1 while nothing new is learned of the API server. Whoever was admitted stays so.',
+    help: '1 while the API server cannot be watched. Admitted pods stay admitted.',
     read: (gateway) => [one(gateway.apiServer().problem === undefined ? 0 : 1)],
   },
 ];

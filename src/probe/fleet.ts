@@ -2,7 +2,7 @@
 
 import { type IncomingMessage, request } from 'node:http';
 import type { FenceProblem, FenceReport } from '../adoption/readiness/evidence.ts';
-import { answerLifeMs } from '../adoption/readiness/readiness.ts';
+import { answerLifeMs } from '../adoption/readiness/situation.ts';
 import { STAGES, type Stage } from '../policy/stage.ts';
 import type { Clock } from '../process/clock.ts';
 import type { Network } from '../proxy/network.ts';
@@ -151,7 +151,7 @@ export function createFleet({ clock, intervalMs, ask, share = askAlone, label, t
       let cancel = () => {};
       const late = new Promise<void>((resolve) => {
         cancel = clock.after(REFRESH_WAIT_MS, () => {
-          // Whoever was not asked yet keeps the last answer.
+          // An address that was not asked yet keeps its last answer.
           next = showed.length;
           resolve();
         });
@@ -176,7 +176,7 @@ const FENCES_MAX = 1_024;
 /** memberlist has no limit for names; a longer one is refused to save memory. */
 const MEMBER_MAX_CHARS = 1_024;
 
-/** A fence by its own words. */
+/** What a fence says about itself. */
 export interface AnsweredFence {
   /** The label's bytes in hex. */
   readonly label: string;
@@ -194,7 +194,7 @@ export type AdminAnswer =
   | { readonly outcome: 'none' }
   | { readonly outcome: 'unknown'; readonly problem: FenceProblem };
 
-/** Reads the body of a 200. It is checked field by field, because whoever holds the address wrote it. */
+/** Reads the body of a 200. It is checked field by field, because any owner of the address may have written it. */
 export function readAdminAnswer(body: string): AdminAnswer {
   let value: unknown;
   try {
@@ -267,8 +267,8 @@ interface AskOptions {
 }
 
 /**
- * Makes a function that asks the admin API at one address (text, without a zone), and never rejects. Whoever holds the address answers: so time, bytes
- * and headers are limited, no redirect is followed, and nothing secret is sent.
+ * Makes a function that asks the admin API at one address (text, without a zone), and never rejects. Any owner of the address may answer, so time, bytes and
+ * headers are limited, no redirect is followed, and nothing secret is sent.
  */
 export function createAdminAsker({
   network,

@@ -1,5 +1,6 @@
 /**
- * Asks whether a member of ours is at an address: by pings that name it. A member answers only to its own name, so whoever got its address is silent.
+ * The identity probe: asks whether a member of ours is at an address, by pings that name it. A member answers only to its own name, so a new owner of its
+ * address stays silent.
  */
 
 import type { Clock } from '../process/clock.ts';
@@ -11,7 +12,10 @@ import { askAlone, type Share, shareAnswers } from './shared-answers.ts';
 const ANSWER_WAIT_MS = 1_800;
 /** How long a member may take to answer, ms. By then it is also known whether anybody takes connections there. */
 const MEMBER_WAIT_MS = 1_700;
-/** How much longer a member may take that has accepted the connection, ms. With MEMBER_WAIT_MS it is less than tables and news wait for the answer. */
+/**
+ * How much longer a member may take once it has accepted the connection, ms. With MEMBER_WAIT_MS it is less than push/pulls and broadcasts wait for the
+ * answer.
+ */
 const SLOW_WAIT_MS = 7_000;
 /** When the next way of asking is tried beside one that has not answered yet, ms. An answer takes a few. */
 const STEP_MS = 250;
@@ -28,15 +32,15 @@ export type Outcome = PingResult['outcome'] | 'nobody' | 'late';
 
 export interface IdentityProbeOptions {
   readonly clock: Clock;
-  /** Opens a round of pings in the dialect of the app's own frames; undefined while nobody can be pinged. */
+  /** Opens a round of pings in the label mode of the app's own frames. Undefined while nobody can be pinged. */
   round(): PingRound | undefined;
-  /** Others who may know that a member of ours is there, the cheapest first. They never reject. */
+  /** Other ways to find out that a member of ours is there, the cheapest first. They never reject. */
   readonly witnesses: readonly ((address: string) => Promise<boolean>)[];
   /** For patient calls, which come often: shares them with the other fences of the ring in this process. */
   readonly share?: Share | undefined;
 }
 
-/** Whether one of `members` answers at `address`, or a witness speaks for it. Never rejects. `isPatient`: a slow member is waited for. */
+/** Whether one of `members` answers at `address`, or a secondary check vouches for it. Never rejects. With `isPatient` it waits for a slow member. */
 export type IdentityProbe = (address: string, members: readonly ProbeTarget[], isPatient?: boolean) => Promise<Outcome>;
 
 export function createIdentityProbe({
@@ -47,7 +51,7 @@ export function createIdentityProbe({
 }: IdentityProbeOptions): IdentityProbe {
   const callNow = (address: string, named: readonly ProbeTarget[], isPatient: boolean): Promise<Outcome> => {
     const callAll = async (): Promise<Outcome> => {
-      // By connections alone: memberlist puts news of the ring into its answer to a datagram, and counts it as told.
+      // It uses only connections, because memberlist puts broadcasts into its answer to a datagram, and counts them as sent.
       const round = open();
       if (round === undefined) return 'unable';
       const slowMs = isPatient ? SLOW_WAIT_MS : 0;
@@ -120,7 +124,7 @@ function firstAnswer(
 function outcomeOfPing({ outcome, because }: PingResult & { readonly because?: string }): Outcome {
   if (because === 'late') return 'late';
   if (because === 'absent') return 'nobody';
-  // Whoever seals under a key that we lack may be a member that has the ring's new key before us. Nobody else reads our gossip anyway.
+  // A peer that encrypts with a key that we lack may be a member that got the ring's new key before us. No other peer could read our gossip anyway.
   return because === 'sealed' ? 'unable' : outcome;
 }
 

@@ -29,7 +29,7 @@ import {
 import type { Pinger, PingResult, ProbeTarget } from './prober.ts';
 
 const SEQ_NO_END = 2 ** 32;
-/** How long the transport that the ring speaks is kept, ms: finding it out means reading thousands of counters. */
+/** How long the ring's transport is cached, ms. Finding it out means reading thousands of counters. */
 const SPOKEN_MS = 10_000;
 const NO_BYTES = new Uint8Array(0);
 
@@ -125,7 +125,7 @@ function concrete(address: string): string | undefined {
   return address === '0.0.0.0' || address === '::' ? undefined : address;
 }
 
-/** Seals as the app's own frames are sealed when they leave this fence. */
+/** Encrypts in the same way as the app's own frames are encrypted when they leave this fence. */
 export function sealOf(
   { config, context }: Pick<PingerOptions, 'config' | 'context'>,
   keyring: Keyring,
@@ -162,7 +162,7 @@ interface PingFrames {
 /** Bytes that an answer may unpack to. It holds a number; a datagram may hold some gossip besides. */
 const EXPANDED_MAX_BYTES = 64 * 1024;
 
-/** `seal`: undefined in a ring without encryption. `dialect`: whether the pings carry the label. */
+/** `seal` is undefined in a ring without encryption. `dialect` says whether the pings carry the label. */
 function createPingFrames(label: Uint8Array, seal: Seal | undefined, dialect: Dialect = 'own'): PingFrames {
   const header = dialect === 'own' ? encodeLabelHeader(label) : NO_BYTES;
   const isAnswer = (message: Uint8Array, seqNo: number): boolean =>
@@ -189,7 +189,7 @@ function createPingFrames(label: Uint8Array, seal: Seal | undefined, dialect: Di
       if (carried.length > 0 && !sameBytes(carried, label)) return undefined;
       const body = datagram.subarray(bodyAt);
       const opened = seal === undefined ? undefined : openSealedPacket(seal.keyring, body, label);
-      // If the keys do not open it, it may be plain: members answer so while encryption is being introduced.
+      // If no key decrypts it, it may be plain text, as members answer while encryption is being turned on.
       if (!isAnswer(opened?.ok === true ? opened.value.plain : body, seqNo)) return undefined;
       if (seal !== undefined && opened?.ok === true) noteSealOfMember({ keyring: seal.keyring, key: opened.value.key });
       return carried.length > 0 ? 'own' : 'none';
@@ -329,7 +329,7 @@ function createPacketPings(options: PacketPingsOptions): PacketPings {
 /** From dialling to the answer, ms. */
 const STREAM_WAIT_MS = 3_000;
 
-/** Bytes that are read for an answer: it has a dozen, some fifty when it is sealed. */
+/** Bytes that are read for an answer. It has a dozen, or about fifty when it is encrypted. */
 const READ_MAX_BYTES = 4 * 1024;
 
 interface StreamPingOptions extends MemberStreamOptions {
@@ -364,7 +364,7 @@ function pingStream(
     };
     const giveUp = (heard: boolean) => settle(heard ? (isThere ? SILENT : ABSENT) : LATE);
     let cancel = answerTimeout(clock, waitMs, (heard) => {
-      // Whoever is asked for another name hangs up at once. A connection that stays open has a slow member behind it.
+      // A member that is asked for another name hangs up at once. A connection that stays open has a slow member behind it.
       if (isThere && slowMs > 0) cancel = answerTimeout(clock, slowMs, giveUp);
       else giveUp(heard);
     });
@@ -387,8 +387,8 @@ function pingStream(
 }
 
 /**
- * Failures of our own, which say nothing about the member: descriptors, memory, rights and routes of this machine. Also a certificate without the name that we
- * ask for, because the app may ask for another one.
+ * Failures of our own, which say nothing about the member: descriptors, memory, permissions and routes of this machine. A certificate without the name that
+ * we ask for is one too, because the app may ask for another name.
  */
 const OWN_FAULTS: ReadonlySet<string> = new Set([
   'EMFILE',

@@ -1,6 +1,7 @@
 /** One fence at one moment, as plain values: its row in the ring's report. */
 import { type Marks, marksOf } from '../adoption/readiness/marks.ts';
-import { lately, type Step } from '../adoption/readiness/readiness.ts';
+import type { Step } from '../adoption/readiness/readiness.ts';
+import { lately } from '../adoption/readiness/situation.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import { type FenceState, nextStage, readyToAdvance } from '../fence/state.ts';
 import type { MergeAlarm, MergeWarning } from '../gossip/merge/merged-rings.ts';

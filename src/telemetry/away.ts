@@ -1,10 +1,10 @@
-/** That fences were away, said once for all of them: the fences of a process share a thread, so they are away together. */
-import { spanText } from '../adoption/readiness/readiness.ts';
+/** Reports once for all fences that they were away. The fences of a process share a thread, so they are away together. */
+import { spanText } from '../adoption/readiness/texts.ts';
 import type { Absences, DataPath, FenceContext } from '../proxy/engine.ts';
 
 /**
- * So much absence within an hour needs an operator, ms. Less is what a restart or a busy node brings about: the kernel keeps a ring for three more
- * seconds after the shortest lapse.
+ * More absence than this within an hour needs an operator, ms. A restart or a busy node causes less: after even the shortest lapse, the kernel holds a ring
+ * for three more seconds.
  */
 export const LONG_AWAY_MS = 30_000;
 /** For how long a shorter absence is told in words, ms. Its figures stay for the hour. */

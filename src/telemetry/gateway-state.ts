@@ -8,7 +8,7 @@ export interface GatewayState {
   /** The selected pods of this node. */
   pods(): readonly LocalPodState[];
   apiServer(): ApiServerState;
-  /** Why it is doubtful that a ring is one, by its label, escaped. */
+  /** For each ring that may really be several, the reason. The keys are escaped. */
   doubts(): ReadonlyMap<string, string>;
   readonly peerText: PeerText;
   /** The pod that has the address now, and its rings, escaped. Undefined where none has it, or several. */
@@ -27,15 +27,15 @@ export interface LocalPodState {
   readonly faults: readonly string[];
 }
 
-/** Whether it has a fence, is to get one, or is left alone for good reasons or by a mistake in its settings. */
+/** Whether a pod has a fence, is waiting for one, or is skipped (`alone`), be it for a good reason or for a mistake in its settings. */
 export const POD_STATES = ['fenced', 'waiting', 'alone'] as const;
 export type PodState = (typeof POD_STATES)[number];
 
 export interface ApiServerState {
-  /** Whether all pods are known, by this server or by what it told the gateway before. */
+  /** Whether all pods are known, from the API server or from the previous gateway's file. */
   readonly isKnown: boolean;
-  /** Until when all that it told is known, ms since the epoch; 0: it has told nothing yet. */
+  /** When the watches were last known to be up to date, ms since the epoch; 0 if they never were. */
   readonly lastAnswerMs: number;
-  /** Why nothing new is learned of it, in one line; undefined: all is well. */
+  /** Why the API server cannot be watched, in one line. Undefined while it can. */
   readonly problem: string | undefined;
 }

@@ -1,4 +1,4 @@
-/** Counts who knocked in the last hour, minute by minute. */
+/** Counts the denied inbound frames (knocks) of the last hour by sender, minute by minute. */
 
 import { BoundedTable } from '../gossip/bounded.ts';
 import type { CounterReading } from '../policy/counters.ts';

@@ -14,7 +14,7 @@ export type PeerText = (rejection: {
 export const dnsText: PeerText = ({ unlisted }) => (unlisted === true ? NOT_LISTED_YET : undefined);
 
 const podsText: PeerText = ({ peer, unlisted }) =>
-  unlisted === true ? `${peer.address} is no known pod of admit.pods` : undefined;
+  unlisted === true ? `${peer.address} is not a known pod of admit.pods` : undefined;
 
 const bothText: PeerText = ({ peer, unlisted }) =>
   unlisted === true ? `${peer.address} is neither in DNS nor a known pod of admit.pods` : undefined;

@@ -80,7 +80,7 @@ t.test('a gateway is ready when all pods are known and each has its fence', asyn
   t.strictSame(await ready({ apiServer: apiServer(true) }), [200, 'ready\n'], 'what it told stays in force');
   t.strictSame(await ready({ apiServer: apiServer(false) }), [
     503,
-    'not ready\nthe API server has not told yet which pods there are: refused\n',
+    'not ready\nthe API server has not listed the pods yet: refused\n',
   ]);
   const pods = () => [
     podState({ state: 'alone', why: 'is left alone' }),

@@ -2,7 +2,8 @@
 
 import type { AdminRequest } from '../../src/admin/http.ts';
 import type { ProcessState } from '../../src/admin/state.ts';
-import { removable, type Situation, type Step } from '../../src/adoption/readiness/readiness.ts';
+import { removable, type Step } from '../../src/adoption/readiness/readiness.ts';
+import type { Situation } from '../../src/adoption/readiness/situation.ts';
 import { createStageMachine, type StageChange } from '../../src/adoption/stages.ts';
 import type { FenceState } from '../../src/fence/state.ts';
 import type { GossipView } from '../../src/gossip/view.ts';

@@ -165,6 +165,6 @@ t.test('what cannot be told is said', async (t) => {
   });
   const notes = async (nowMs: number) =>
     ((await get('/api/v1/status', merged(ring, nowMs))).value as Status).fences[0]?.notes ?? [];
-  matches(t, (await notes(START_MS)).slice(-2), [/^Merges cannot be told here/, /^Warming up/]);
-  matches(t, (await notes(START_MS + 3_600_000)).slice(-1), [/^Merges cannot be told here/]);
+  matches(t, (await notes(START_MS)).slice(-2), [/^Merges cannot be detected here/, /^Warming up/]);
+  matches(t, (await notes(START_MS + 3_600_000)).slice(-1), [/^Merges cannot be detected here/]);
 });

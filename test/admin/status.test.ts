@@ -70,13 +70,13 @@ t.test('the status says whom the app sends to although they left', async (t) => 
       .fences[0] ?? {
       notes: [],
     };
-    return said.filter((note) => note.includes('LEFT DNS'));
+    return said.filter((note) => note.includes('STALE'));
   };
   t.strictSame(await of(0), []);
   t.strictSame(await of(1), [
-    'OUR FRAMES GO TO WHO LEFT DNS: a\\x0a 10.0.0.1 left it 4 s ago; another may have the address by now.',
+    'STALE DESTINATION: the app still sends to a\\x0a 10.0.0.1, which left DNS 4 s ago; the address may have a new owner by now.',
   ]);
-  matches(t, await of(7), { length: 6, 5: 'OUR FRAMES GO TO WHO LEFT DNS: 2 more addresses.' });
+  matches(t, await of(7), { length: 6, 5: 'STALE DESTINATION: 2 more addresses.' });
   const fence = adminFence({
     config: { sources: [{ kind: 'pods', name: 'blue' }] },
     adoption: {
@@ -88,7 +88,7 @@ t.test('the status says whom the app sends to although they left', async (t) => 
   matches(
     t,
     said.join('\n'),
-    /^OUR FRAMES GO TO AN OLD ADDRESS OF A POD: a\\x0a 10\.0\.0\.1 was last listed 4 s ago; another/m,
+    /^STALE DESTINATION: the app still sends to a\\x0a 10\.0\.0\.1, which was last listed as a pod 4 s ago;/m,
   );
   matches(t, said.join('\n'), /^No pods of blue are known: nobody is admitted/m);
 });

@@ -153,7 +153,7 @@ t.test('a start: its end is taken once, whoever says it', async (t) => {
   matches(t, await low.machine.request(wish('label', { force: true })), { ok: false, final: true });
 });
 
-t.test('changes are counted by where they led and who made them', async (t) => {
+t.test('changes are counted by the new stage and what caused the change', async (t) => {
   const { machine } = machineAt('accept');
   for (const stage of ['label', 'accept', 'label'] as const) await machine.request(wish(stage));
   await machine.request(wish('enforce', { origin: 'config', by: 'the configuration' }));

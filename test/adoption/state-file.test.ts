@@ -71,7 +71,7 @@ t.test('files that are none', async (t) => {
     ['a newer version', '{"version":3,"fences":{}}', /a newer release wrote it \(version 3, and this one knows 2\)/],
     ['somebody else’s', '{"name":"ringfence","version":"0.1.0"}', /it is no state file/],
     ['no version', '{"fences":{}}', /it is no state file/],
-    ['no fences', '{"version":2}', /its fences are no object/],
+    ['no fences', '{"version":2}', /its fences are not an object/],
     ['a stage that does not exist', text({ traces: entry({ stage: 'strict' }) }), /its fence 1 is no/],
     ['a stage of the prototype', text({ traces: entry({ stage: 'toString' }) }), /its fence 1 is no/],
     ['a label that is no hex', text({ traces: entry({ label: 'blue' }) }), /its fence 1 is no/],
@@ -165,7 +165,7 @@ t.test('a ring that is damaged costs no stage', async (t) => {
   for (const ring of rings) {
     writeFileSync(file, text({ logs: entry(), traces: entry({ ring }) }));
     const { state, said } = await opened(file);
-    matches(t, said, [/the ring of its fence 2 is damaged: stages alone are taken from it/], JSON.stringify(ring));
+    matches(t, said, [/the ring of its fence 2 is damaged: only the stages are taken from it/], JSON.stringify(ring));
     t.strictSame([state.stageOf('traces', BLUE), state.ringOf('traces', BLUE).addresses], ['label', []]);
   }
 });

@@ -218,7 +218,7 @@ t.test('a failure and its end are told once each, by name, with what stays', asy
     {
       code: 'dns_empty',
       about: 'ring.test',
-      message: 'DNS name ring.test: NXDOMAIN; whom it listed stays for admit.grace alone',
+      message: 'DNS name ring.test: NXDOMAIN; the addresses that it listed stay admitted only for admit.grace',
     },
     { code: 'dns_answers', about: 'ring.test', message: 'DNS answers for ring.test again' },
   ]);

@@ -92,7 +92,7 @@ t.test('a pod without a fence: why, whose mistake that is, and whether its addre
     [spec({ hostNetwork: true }), /^is on the network of its node \(hostNetwork\)/, false, rings],
     [sidecar('ringfence'), /^has a fence of its own, in a sidecar$/, false, rings],
     [sidecar('istio-proxy'), /^has a proxy of Istio/, false, rings],
-    [annotation('fence', 'off'), /^is to be left alone \(ringfence\.dev\/fence: off\)$/, false, rings],
+    [annotation('fence', 'off'), /^has opted out \(ringfence\.dev\/fence: off\)$/, false, rings],
     [annotation('fence', 'no'), /ringfence\.dev\/fence must be one of on, off, true, false, not "no"$/, true, rings],
     [annotation('sends', 'x'), /ringfence\.dev\/sends must be one of none, own, not "x"$/, true, rings],
     [annotation('port', '0'), /^has a wrong annotation: ringfence\.dev\/port must be 1 to 65535/, true, undefined],
@@ -132,7 +132,7 @@ t.test('an annotation of the pod stands in for a wrong one of its namespace', as
 t.test('settings that exclude each other are named', async (t) => {
   const annotations = { 'ringfence.dev/stage': 'observe', 'ringfence.dev/sends': 'own' };
   matches(t, plan(tempoPod({ annotations })).alone, {
-    why: /^has settings that exclude each other: stage observe is not possible: the app \(sends own/,
+    why: /^has conflicting settings: stage observe is not possible: the app \(sends own/,
     isMistake: true,
   });
   const rings = 'rings: [{ ring: "*:8302", transparent: { peerPorts: [8301] } }]';

@@ -17,7 +17,7 @@ const member = (name: string, parts: Partial<Pod>, ...rings: string[]) => ({
 t.test('whose an address is', async (t) => {
   const { podIndex } = setUp();
   const say = (address: string, unlisted = false) => podIndex.peerText({ peer: { address }, unlisted });
-  t.equal(say('10.0.0.3', true), '10.0.0.3 is no pod that is known yet');
+  t.equal(say('10.0.0.3', true), '10.0.0.3 is not a known pod yet');
   t.equal(say('10.0.0.3'), undefined, 'it was rejected for something else');
   podIndex.take([
     member('loki-0', { addresses: ['10.0.0.3', 'fd00::3'] }, 'loki.default'),

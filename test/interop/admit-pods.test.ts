@@ -54,7 +54,7 @@ t.test('members without labels, and a stranger at the address of a finished pod'
     matches(t, await one.command(`join ${two.endpoint}`), { ok: true }, 'and is reached');
     const rejections = JSON.stringify(await fence.get('/api/v1/rejections'));
     for (const text of [status, fence.lines().join('\n'), rejections]) {
-      matches(t, text, containing(`${recycled.ipv4} is no known pod of admit.pods`));
+      matches(t, text, containing(`${recycled.ipv4} is not a known pod of admit.pods`));
       lacks(t, text, /DNS/);
     }
   };

@@ -33,7 +33,7 @@ export function aboutFences(
   const problems = groups(found, ({ text }) => text).map(
     (rows) => `${nameList(rows.map(({ fence }) => fence))}: ${rows[0].text}`,
   );
-  // Fences of one ring at one stage have the same notes, but for their figures. One that can tell merges speaks for all.
+  // Fences of one ring at one stage have the same notes, apart from their figures. One that can detect merges stands for all.
   const canTell = ({ inspection }: FenceState) => Number(inspection.gossip?.canTellMerges() ?? false);
   const notes = groups(
     fences.toSorted((a, b) => canTell(b) - canTell(a)),
@@ -50,7 +50,7 @@ export function aboutFences(
   };
 }
 
-/** The merge has the way out, and the ladder says why it ends. */
+/** The overview shows the remedy for a merge, and why the rollout ends at this stage, in other places. */
 function isToldElsewhere(note: string, { config: { ceiling }, adoption }: FenceState): boolean {
   return note === PARTING_TEXT || (note === ceiling?.why && adoption.machine.stage() === ceiling.stage);
 }
@@ -133,8 +133,8 @@ export function aboutGateway(gateway: GatewayState, state: ProcessState): Gatewa
     counts,
     pods: bounded(pods, PODS_MAX, (pod) => pod),
     problems: lines([
-      ...(isKnown ? [] : ['The API server has not told yet which pods there are']),
-      ...(problem === undefined ? [] : [`Nothing new is learned of the API server: ${problem}`]),
+      ...(isKnown ? [] : ['The API server has not listed the pods yet']),
+      ...(problem === undefined ? [] : [`The API server cannot be watched: ${problem}`]),
       ...state.fileProblems(),
     ]),
   };

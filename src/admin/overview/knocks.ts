@@ -1,4 +1,4 @@
-/** Who knocked at a ring in the last hour: the outsiders, and the sentences about them. */
+/** The senders whose frames were denied in the last hour (knocks), and the sentences about them. */
 
 import { isLiving } from '../../gossip/members.ts';
 import { escapeBytes } from '../../protocol/codec/text.ts';
@@ -24,11 +24,11 @@ import {
 const OUTSIDERS_MAX = 100;
 const CLUSTERS_MAX = 20;
 
-/** Knocks that were put together. */
+/** The knocks of several senders, summed. */
 type Total = Pick<Knocker, 'rejected' | 'letIn' | 'lastMs'>;
 
 interface Cluster extends Total {
-  /** Empty: those who showed none. */
+  /** Empty for senders that showed no label. */
   readonly label: string;
   readonly members: number;
 }
@@ -89,7 +89,7 @@ function clustersOf(knockers: readonly Knocker[]): Cluster[] {
     .sort((a, b) => b.rejected + b.letIn - (a.rejected + a.letIn));
 }
 
-/** `members`: living members of the ring whose unlabelled frames were rejected. They may be ours, so they are not called strangers. */
+/** `members` are living members of the ring whose unlabelled frames were rejected. They may be ours, so they are not called foreigners. */
 function answerOf(ring: RingReading, strangers: readonly Cluster[], members: readonly Knocker[]): Knocks {
   const { rejected, letIn } = totalOf([...strangers, ...members]);
   if (rejected + letIn === 0) return nobody(ring);
@@ -119,7 +119,7 @@ function nobody(ring: RingReading): Knocks {
     return {
       kind: 'none',
       head,
-      text: `Strangers are in the ring, and none was rejected here ${periodOf(ring)}.`,
+      text: `Foreign members are in the ring, and none was rejected here ${periodOf(ring)}.`,
       short: head,
     };
   }

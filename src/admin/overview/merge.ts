@@ -1,4 +1,4 @@
-/** A merge as the overview tells it: who came in, who brought them, and the steps of docs/merged-rings.md that part the rings. */
+/** A merge as the overview tells it: which foreigners came in, which member brought them, and the steps of docs/merged-rings.md that split the rings. */
 
 import { tupleKey } from '../../gossip/gossip.ts';
 import { isLiving } from '../../gossip/members.ts';
@@ -15,11 +15,11 @@ import { bounded, groups, nameList, some, withFullStop } from './words.ts';
 const ROWS_MAX = 10;
 
 const DOUBT_REMEDY: Merge['remedy'] = {
-  head: 'Find out whose they are',
-  text: 'A warning is a doubt, and no proof of a merge.',
+  head: 'Find out which cluster they belong to',
+  text: 'A warning is a suspicion, and no proof of a merge.',
   steps: [
     { text: 'If they are yours, name them in the admission rules (admit).', code: null },
-    { text: 'If they are not, part the rings as docs/merged-rings.md says.', code: null },
+    { text: 'If they are not, split the rings as docs/merged-rings.md says.', code: null },
   ],
 };
 
@@ -51,12 +51,12 @@ export function mergeOf(ring: RingReading, next: NextStep | null, isGateway: boo
   }
   return {
     certain: true,
-    head: `${some(foreigners.length, 'stranger')} came in from ${clustersOf(foreigners)}`,
+    head: `${some(foreigners.length, 'foreign member')} came in from ${clustersOf(foreigners)}`,
     arrivals,
     warnings,
     remedy: {
-      head: 'Part the rings again',
-      text: 'No app is restarted. Your members list the strangers as failed within a minute or two.',
+      head: 'Split the rings again',
+      text: 'No app is restarted. Your members list the foreigners as failed within a minute or two.',
       steps: [quarantineStep(ring, isGateway), ...climbStep(next), causeStep(ring, alarms)],
     },
   };
@@ -110,7 +110,7 @@ function climbStep(next: NextStep | null): RemedyStep[] {
   return [{ text: 'Then take every fence to label, one stage at a time.', code: next.command }];
 }
 
-/** Where our own app or a member of ours spoke of the strangers first, they had come in elsewhere. */
+/** If our own app or a member of ours named the foreigners first, they had come in elsewhere. */
 function causeStep({ members }: RingReading, alarms: readonly MergeAlarm[]): RemedyStep {
   const ours = new Set(members.filter(({ belongs }) => belongs === 'own').map(({ member }) => member.address));
   const bringers = alarms
@@ -118,7 +118,7 @@ function causeStep({ members }: RingReading, alarms: readonly MergeAlarm[]): Rem
     .map(({ broughtBy }) => broughtBy.peer.address);
   const text =
     bringers.length > 0
-      ? `Fence whoever brought them, or raise the stage there: ${nameList(bringers)}.`
+      ? `Fence the members that brought them, or raise their stage: ${nameList(bringers)}.`
       : 'Find who let them in: the fence with the oldest alarm saw it.';
   return { text, code: null };
 }

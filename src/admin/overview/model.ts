@@ -67,7 +67,7 @@ export type StageName = 'observe' | 'accept' | 'label' | 'enforce';
 /** The answer to one of an operator's questions. */
 export interface Answer<Kind extends string> {
   readonly kind: Kind;
-  /** A heading, without a full stop: "tempo.prod is on its own". */
+  /** A heading, without a full stop: "tempo.prod is isolated". */
   readonly head: string;
   /** The sentences that follow it: "3 members of tempo.dev knocked 42 times in the last hour." May be empty. */
   readonly text: string;
@@ -76,8 +76,8 @@ export interface Answer<Kind extends string> {
 }
 
 /**
- * Is the ring my own? `own`: every living member is known to belong. `no_merge_seen`: not all are known, and nothing speaks against any.
- * `unsure`: there is a doubt, or the fence cannot tell. `merged`: members of another cluster are alive in the ring.
+ * Is the ring isolated? `own`: every living member is known to belong. `no_merge_seen`: not all are known, and nothing speaks against any. `unsure`: there is
+ * a doubt, or the fence cannot tell. `merged`: members of another cluster are alive in the ring.
  */
 export type Verdict = Answer<'own' | 'no_merge_seen' | 'unsure' | 'merged'>;
 
@@ -101,9 +101,9 @@ export interface RingOverview {
   readonly merge: Merge | null;
   /** Living members (alive or suspect), also those beyond the rows of `members`. */
   readonly living: Readonly<Record<Belongs | 'total', number>>;
-  /** Living ones first; of those foreigners, doubtful ones and who stands in the way first; then by name. */
+  /** Living members come first, and among them foreigners, doubtful members and those that block the next stage. Then they are sorted by name. */
   readonly members: Bounded<MemberRow>;
-  /** Who knocked in the last hour and is no living member, by label and address. */
+  /** Senders that knocked in the last hour and are not living members, by label and address. */
   readonly outsiders: Bounded<Outsider>;
   /** The same by label, the most frequent first. */
   readonly outsideClusters: Bounded<OutsideCluster>;
@@ -143,7 +143,7 @@ export interface MemberRow {
   readonly cluster: string | null;
   /** A merge warning or another cluster's gossip names it, or another cluster's fence answers at its address. False for a foreigner. */
   readonly doubtful: boolean;
-  /** It stands against the next stage: the step would cut it off, or that is not known. A fence names 200 at most. */
+  /** It blocks the next stage: the step would cut it off, or that is not known. A fence names 200 at most. */
   readonly inTheWay: 'cut' | 'unknown' | null;
   /** The stage of its fence. `none`: no fence answers there. `foreign`: it guards another cluster. */
   readonly fence: StageName | 'none' | 'foreign' | 'unknown';
@@ -226,7 +226,7 @@ export interface Rung {
 
 export interface NextStep {
   readonly to: StageName;
-  /** Those whom it would cut off first. */
+  /** The members that the step would cut off come first. */
   readonly against: Bounded<Obstacle>;
   /** What does not stand against the step, but should be known. */
   readonly notes: readonly string[];
@@ -262,7 +262,7 @@ export interface Merge {
   readonly arrivals: Bounded<Arrival>;
   /** Merge warnings, a sentence each. */
   readonly warnings: Bounded<string>;
-  /** What to do: "Part the rings again". */
+  /** What to do: "Split the rings again". */
   readonly remedy: { readonly head: string; readonly text: string; readonly steps: readonly RemedyStep[] };
 }
 
@@ -293,7 +293,7 @@ export interface GatewayOverview {
 export interface PodRow {
   /** `namespace/name`. */
   readonly name: string;
-  /** `waiting`: for its fence. `alone`: it is left alone. */
+  /** `waiting`: for its fence. `alone`: it is skipped. */
   readonly state: 'fenced' | 'waiting' | 'alone';
   readonly rings: readonly string[];
   /** Why it has no fence, in words that follow its name. */

@@ -1,4 +1,4 @@
-/** The sentence on top: is the ring its own? For one ring, and for all rings of the process. */
+/** The headline: is the ring isolated? For one ring, and for all rings of the process. */
 import { hasForeignFence } from '../../adoption/readiness/evidence.ts';
 import { isLiving } from '../../gossip/members.ts';
 import { escapeText } from '../../protocol/codec/text.ts';
@@ -10,9 +10,9 @@ import { asSentence, figure, nameList, sentences, some } from './words.ts';
 
 /** What a stage leaves open. */
 const OPEN = {
-  observe: 'Nothing keeps strangers out yet.',
-  accept: 'Strangers without a label could still come in.',
-  label: 'Strangers without a label could still come in.',
+  observe: 'Nothing keeps foreigners out yet.',
+  accept: 'Foreigners without a label could still come in.',
+  label: 'Foreigners without a label could still come in.',
   enforce: '',
 } as const;
 
@@ -24,7 +24,7 @@ export function ringVerdict(ring: RingReading, knocks: Knocks): Verdict {
   const alarms = some(ring.alarms.length, 'merge alarm still stands', 'merge alarms still stand');
   const text = sentences(
     found.text,
-    ring.alarms.length > 0 && `${alarms}, but no known stranger is alive in the ring now.`,
+    ring.alarms.length > 0 && `${alarms}, but no known foreigner is alive in the ring now.`,
     (knocks.kind !== 'none' || found.kind === 'own') && knocks.text,
     found.kind !== 'unsure' && knocks.kind !== 'let_in' && OPEN[ring.lowest.stage],
   );
@@ -38,7 +38,7 @@ function merged({ cluster }: RingReading, foreigners: readonly JudgedMember[], t
     kind: 'merged',
     head: `${cluster} has merged with ${others}`,
     text: `${count} of its ${some(total, 'member')} ${isOne ? 'belongs' : 'belong'} to ${others}.`,
-    short: `Merged: ${count} of ${figure(total)} ${isOne ? 'is a stranger' : 'are strangers'}`,
+    short: `Merged: ${count} of ${figure(total)} ${isOne ? 'is foreign' : 'are foreign'}`,
   };
 }
 
@@ -46,7 +46,7 @@ function unsure(head: string, text: string, short: string): Verdict {
   return { kind: 'unsure', head, text, short };
 }
 
-/** Something speaks against the ring, and proves nothing. */
+/** The verdict when there is a sign of a merge, but no proof. */
 function doubted(
   { cluster, warnings, disputed, doubt }: RingReading,
   living: readonly JudgedMember[],
@@ -59,12 +59,12 @@ function doubted(
     disputed.size > 0 &&
       `Gossip of ${nameList([...disputed.values()].sort())} also lists ${namesOf([...disputed.keys()])}, and nothing proves which ring is right.`,
   );
-  if (text !== '') return unsure(`Strangers may be in ${cluster}`, text, 'Strangers may be in it');
+  if (text !== '') return unsure(`Foreign members may be in ${cluster}`, text, 'Foreign members may be in it');
   if (doubt === undefined) return undefined;
   return unsure(`${cluster} may be several rings`, asSentence(doubt), 'May be several rings');
 }
 
-/** It is not known who the members are. */
+/** The verdict when the members are not known. */
 function blind({ cluster, fences }: RingReading, living: readonly JudgedMember[]): Verdict | undefined {
   if (living.length > 0 && fences.some(({ knowsMembers }) => knowsMembers)) return undefined;
   const why = fences.some(({ inspects }) => inspects)
@@ -76,7 +76,7 @@ function blind({ cluster, fences }: RingReading, living: readonly JudgedMember[]
 /** How long a newcomer usually takes to show its label or its fence, ms. */
 const NEWCOMER_MS = 10_000;
 
-/** Some members are not known to belong. */
+/** The verdict when some members are not proven to belong. */
 function unproven(
   { cluster, fences, lowest, nowMs }: RingReading,
   living: readonly JudgedMember[],
@@ -98,23 +98,23 @@ function unproven(
     lowest.stage === 'enforce' && unknown.every(({ member }) => nowMs - member.firstSeenMs < NEWCOMER_MS);
   if (!areJoining && !fences.some(({ hasIdentityRules }) => hasIdentityRules)) {
     const text = `${who} Say who belongs: admit.dns, admit.pods, admit.cidrs or admit.names.`;
-    return unsure(`Nobody can tell whether ${cluster} is on its own`, text, 'Nobody can tell');
+    return unsure(`Nobody can tell whether ${cluster} is isolated`, text, 'Nobody can tell');
   }
   if (!areJoining && fences.every(({ warmingUp }) => warmingUp)) {
     const text = `${who} The fence has just started: look again in a minute.`;
-    return unsure(`Too early to tell whether ${cluster} is on its own`, text, 'Too early to tell');
+    return unsure(`Too early to tell whether ${cluster} is isolated`, text, 'Too early to tell');
   }
   const short = `No merge seen, ${some(living.length, 'member')}`;
   return {
     kind: 'no_merge_seen',
     head: `No merge seen in ${cluster}`,
-    text: sentences(who, !areJoining && 'A stranger that fits the admission rules would look the same.'),
+    text: sentences(who, !areJoining && 'A foreigner that matches the admission rules would look the same.'),
     short,
   };
 }
 
 function own({ cluster }: RingReading, { length }: readonly JudgedMember[]): Verdict {
-  return { kind: 'own', head: `${cluster} is on its own`, text: '', short: `On its own, ${some(length, 'member')}` };
+  return { kind: 'own', head: `${cluster} is isolated`, text: '', short: `Isolated, ${some(length, 'member')}` };
 }
 
 function namesOf(members: readonly JudgedMember[]): string {
@@ -150,7 +150,7 @@ function severalRings(rings: readonly RingOverview[]): Verdict {
       head: `No merge seen in ${rings.length} rings`,
       text: `Not every member of ${names} is known to belong.`,
     },
-    own: { head: `${rings.length === 2 ? 'Both' : `All ${rings.length}`} rings are on their own`, text: '' },
+    own: { head: `${rings.length === 2 ? 'Both' : `All ${rings.length}`} rings are isolated`, text: '' },
   }[kind];
   return { kind, head, text: sentences(text, kind !== 'merged' && knocksAt(rings)) || 'Nobody knocks.', short: head };
 }
@@ -172,7 +172,7 @@ function knocksAt(rings: readonly RingOverview[]): string {
 const VERDICT_RANK = { merged: 0, unsure: 1, no_merge_seen: 2, own: 3 } as const;
 const KNOCKS_RANK = { let_in: 0, rejected: 1, none: 2 } as const;
 
-/** The ring that needs a look most. */
+/** The ring that most needs attention. */
 export function worstRing(rings: readonly RingOverview[]): RingOverview | undefined {
   return rings.toSorted(
     (a, b) =>

@@ -36,7 +36,7 @@ export function isAlone(sources: AloneSources): boolean {
   return sources.traffic().every(({ address, port, lastSentMs, lastOwnMs, lastNoneMs, unlabelled }) => {
     const isNobody = gone.has(endpointKey(address, port)) || (port === local.port && local.has(address));
     const sentMs = isNobody ? 0 : lastSentMs;
-    // A listen fence does not see what its app sends, so what arrives counts too, unless it is a stranger's.
+    // A listen fence does not see what its app sends, so arriving frames count too, if their sender is admitted.
     const heardMs = admission.admits(address) ? Math.max(lastNoneMs, unlabelled?.lastMs ?? 0) : 0;
     return Math.max(sentMs, heardMs, lastOwnMs) < sinceMs;
   });

@@ -3,7 +3,7 @@
 import type { MemberView } from '../../gossip/members.ts';
 import { escapeBytes } from '../../protocol/codec/text.ts';
 import { type Evidence, hasForeignFence } from './evidence.ts';
-import { lately, type Situation } from './readiness.ts';
+import { lately, type Situation } from './situation.ts';
 
 export interface Belonging {
   readonly belongs: 'own' | 'foreign' | 'unknown';
@@ -17,8 +17,8 @@ const OUTSIDE = {
 } as const;
 
 /**
- * A member is foreign by the signs that raise the merge alarm, and by no others. It is ours by what it showed itself, if nothing speaks against
- * it. To keep the admission rules proves nothing: clusters share networks, and DNS lists an address for a while after it changed hands.
+ * A member is foreign by the signs that raise the merge alarm, and by no others. It is ours if it has proved that itself, and nothing speaks against it.
+ * Matching the admission rules proves nothing: clusters share networks, and DNS lists an address for a while after it has changed hands.
  */
 export function belongingOf(
   { app, foreignLabel, outside }: Pick<MemberView, 'app' | 'foreignLabel' | 'outside'>,

@@ -61,7 +61,7 @@ export interface Evidence {
   readonly namedMs: number;
   readonly inDns: boolean;
   readonly admitted: boolean;
-  /** Admitted for a while only: DNS lists it no more, or did not answer since a reload. */
+  /** Whether it is admitted only for the grace period, because DNS no longer lists it or has not answered since a reload. */
   readonly leaving: boolean;
   /** Several members share its address, or it showed two labels, so that what the address shows proves nothing. */
   readonly ambiguous: boolean;
@@ -75,7 +75,7 @@ export interface Evidence {
   readonly unlabelled: { readonly count: number; readonly sinceMs: number; readonly lastMs: number } | undefined;
   readonly probe: ProbeReport | undefined;
   readonly fence: FenceReport | undefined;
-  /** The seals of its gossip show a fence. */
+  /** Whether the way its gossip is encrypted shows that it has a fence. */
   readonly fenced: boolean;
 }
 
@@ -89,14 +89,14 @@ export type PeerShown = Pick<PeerRecord, 'address' | 'port' | 'ambiguous' | 'las
 
 export interface EvidenceSources {
   readonly nowMs: number;
-  /** What is older proves nothing, ms. */
+  /** Evidence that is older than this proves nothing, ms. */
   readonly windowMs: number;
   /** When a full member table was last read; 0: never. */
   readonly tableMs: number;
   readonly members: readonly MemberView[];
   /** Addresses that DNS lists, as formatAddress writes them. */
   readonly listed: readonly string[];
-  /** Addresses of one host each, where it has several: its member gossips from one of them. */
+  /** The addresses of each host that has several. Its member gossips from one of them. */
   readonly hosts: readonly (readonly string[])[];
   readonly records: readonly PeerShown[];
   readonly admission: Admission;
@@ -108,7 +108,7 @@ export interface EvidenceSources {
   fence(target: Target): FenceReport | undefined;
 }
 
-/** Whom a ping or a question is for; `name` is undefined where gossip gave none. */
+/** The member that a ping or a question is for. `name` is undefined if gossip gave none. */
 export interface Target {
   readonly name: string | undefined;
   readonly address: string;
@@ -123,7 +123,7 @@ export function gatherEvidence(sources: EvidenceSources): Evidence[] {
   const { nowMs, windowMs, tableMs, members, local, records } = sources;
   const others = members.filter(({ app, address, port }) => !app && !(port === local.port && local.has(address)));
   const listed = new Set(sources.listed.filter((address) => !local.has(address)));
-  // A member of the last full table is one until the next table: an app alone may take a minute to its first push/pull.
+  // A member in the last full table counts until the next table, because a lone app may take a minute until its first push/pull.
   const sinceMs = tableMs > 0 ? Math.min(nowMs - windowMs, tableMs) : nowMs - windowMs;
   const lately = others.filter((member) => member.lastSeenMs >= sinceMs && !isGoneForGood(member, listed, sources));
   const staying = lately.filter(({ state }) => state !== 'left');
@@ -235,7 +235,7 @@ function sharedAddresses(members: readonly MemberView[]): Set<string> {
   return shared;
 }
 
-/** When the last member left each address that nobody has any more. An address of a foreigner counts as left for good. */
+/** When the last member left each address that has no member any more. A foreigner's address counts as left for good. */
 function goneAddresses(members: readonly MemberView[]): Map<string, number> {
   const gone = new Map<string, number>();
   for (const { state, address, stateSinceMs, foreignLabel } of members) {
@@ -245,7 +245,7 @@ function goneAddresses(members: readonly MemberView[]): Map<string, number> {
   return gone;
 }
 
-/** An address that sent the own label, and then none: its fence was restarted or rolled back. It is warned of, and not cut before `enforce`. */
+/** An address that sent the own label, and then none, because its fence was restarted or rolled back. It is warned of, and not cut off before `enforce`. */
 export interface Fallback {
   /** Undefined where gossip names nobody there, or several. */
   readonly name: string | undefined;
@@ -282,13 +282,13 @@ function namesByAddress(
   return names;
 }
 
-/** Members gossip to a dead one for so long, ms. Only then may frames to an address be going on. */
+/** Members go on gossiping to a dead member for this long, ms. A destination counts as stale only if a frame went there within that time. */
 const GOES_ON_MS = 30_000;
 
-/** Addresses that left DNS and are remembered; the earliest make room. */
+/** The most addresses that are remembered after they left DNS. Beyond that the earliest are dropped. */
 const LEFT_MAX = 10_000;
 
-/** An address that left DNS while our app goes on sending to it: it may be somebody else's by now. */
+/** A stale destination: an address that left DNS while the app goes on sending to it. It may have a new owner by now. */
 export interface LeftDns {
   /** Undefined where gossip names nobody there, or several. */
   readonly name: string | undefined;

@@ -1,15 +1,8 @@
 /** Whose DSCP marks arrive, and what the ring would lose without them while a fence is away (docs/hold.md). Pure. */
+
 import { type Stage, wireDialect } from '../../policy/stage.ts';
 import { type Evidence, isForeigner } from './evidence.ts';
-import type { Situation } from './readiness.ts';
-
-/** What the kernel has found out about marks. */
-export interface MarksReport {
-  /** As written in the configuration. */
-  readonly whenDown: 'closed' | 'open' | 'hold' | undefined;
-  /** The addresses from which no marks have come. */
-  readonly unmarked: ReadonlySet<string>;
-}
+import type { Situation } from './situation.ts';
 
 /** What it can cost that a member's marks do not arrive. A closed list. */
 export const MARK_LOSSES = [
@@ -52,12 +45,12 @@ export function marksOf(situation: Situation, stage: Stage = situation.stage): M
   };
 }
 
-/** Whether gossip of the member gets in. Otherwise it says nothing that its marks are missing, and nothing more can be lost. */
+/** Whether the member's gossip gets in. If it does not, missing marks mean nothing, and nothing more can be lost. */
 function isHeard({ ownMs, unlabelled, admitted }: Evidence, { stage }: Situation): boolean {
   return ownMs > 0 || (unlabelled !== undefined && admitted && stage !== 'enforce');
 }
 
-/** The members whom an absence of a fence would cost after the step to `to`, because of the label that the step puts on the wire. */
+/** The members that the ring would lose while a fence is away after the step to `to`, because that step puts the label on the wire. */
 export function exposedByStep(to: Stage, situation: Situation): readonly Evidence[] {
   const isExposed = (marks: Marks | undefined): marks is Marks => marks?.losses.includes('labelled_gossip') === true;
   const after = marksOf(situation, to);

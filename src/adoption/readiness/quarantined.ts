@@ -5,17 +5,17 @@ import type { SecondAddress } from '../../gossip/second-addresses.ts';
 import type { Evidence, EvidenceSources } from './evidence.ts';
 
 export interface QuarantineSources extends Pick<EvidenceSources, 'admission'> {
-  /** Whom quarantine strips from gossip, from accept on. */
+  /** The members that quarantine strips from gossip, from accept on. */
   readonly stripped: readonly Tuple[];
   readonly members: readonly Pick<MemberView, 'state' | 'outside'>[];
   readonly records: readonly { readonly address: string }[];
   secondAddress(address: string): SecondAddress | undefined;
 }
 
-/** Marks the rows of those members. Whoever shows a sign of being ours keeps its protection: a fence of our cluster, or frames from an admitted address. */
+/** Marks the rows of those members. A member stays protected if it shows a sign of being ours: a fence of our cluster, or frames from an admitted address. */
 export function markQuarantined(evidence: readonly Evidence[], sources: QuarantineSources): readonly Evidence[] {
   const { stripped, members, records, admission } = sources;
-  // Rules that not even our own app keeps are a mistake, and would cut off the whole ring.
+  // Rules that even our own app does not match are a mistake, and would cut off the whole ring.
   const rulesFit = members.some((member) => isLiving(member) && member.outside === undefined);
   if (stripped.length === 0 || !rulesFit) return evidence;
   const foreigners = new Set(stripped.map(tupleKey));

@@ -1,17 +1,17 @@
 /**
  * Whether a step of adoption is safe, by the evidence: pure functions. Missing evidence makes a step `unknown`, never safe. The order here: what
- * a step is judged by and the verdict, the ring as a whole, each member, the texts.
+ * a step is judged by and the verdict, the ring as a whole, then each member.
  */
 
-import { type AppLabel, appLabelMismatch } from '../../gossip/app-label.ts';
+import { appLabelMismatch } from '../../gossip/app-label.ts';
 import { endpointKey } from '../../gossip/gossip.ts';
 import { isLiving } from '../../gossip/members.ts';
-import type { Listing, Source } from '../../policy/source.ts';
 import { type Dialects, STAGE_INDEX, type Stage, wireDialect } from '../../policy/stage.ts';
-import { escapeBytes, escapeText } from '../../protocol/codec/text.ts';
-import { type Evidence, type FenceProblem, hasForeignFence, isForeigner, type ProbeLeg } from './evidence.ts';
-import { exposedByStep, type MarksReport } from './marks.ts';
-import { lossAt, type RejectedTraffic, rejectedText } from './rejected-traffic.ts';
+import { type Evidence, hasForeignFence, isForeigner, type ProbeLeg } from './evidence.ts';
+import { exposedByStep } from './marks.ts';
+import { lossAt, rejectedText } from './rejected-traffic.ts';
+import { lately, type Situation } from './situation.ts';
+import { FENCE_PROBLEM_TEXTS, fenceSuffix, labelText, membersText, spanText, whoText, withAge } from './texts.ts';
 
 /** `unknown`: evidence is missing. It never counts as safe. */
 export type Readiness = 'safe' | 'unsafe' | 'unknown';
@@ -86,49 +86,11 @@ export interface Step {
 /** Objections of one step that are kept; the rest is counted. */
 export const OBJECTIONS_MAX = 200;
 
-/** What readiness is judged by. Times in ms, 0 = never. */
-export interface Situation {
-  readonly nowMs: number;
-  /** The present stage of the fence. */
-  readonly stage: Stage;
-  readonly dialects: Dialects;
-  /** Undefined until a frame of the app was seen. */
-  readonly appLabel?: AppLabel | undefined;
-  readonly hasRules: boolean;
-  /** memory.window: how long anything proves something. */
-  readonly windowMs: number;
-  readonly answerLifeMs: number;
-  readonly evidence: readonly Evidence[];
-  readonly rejected: readonly RejectedTraffic[];
-  readonly watchedSinceMs: number;
-  readonly inspects: boolean;
-  /** When a full member table was last seen. */
-  readonly tableMs: number;
-  /** The app is known to be a ring of one (alone.ts), so that no table will come. */
-  readonly alone: boolean;
-  /** When the memory of peers, or the table of members, was last full and forgot something. */
-  readonly peersEvictedMs: number;
-  readonly membersEvictedMs: number;
-  /** Gossip is encrypted, and there are no keys. */
-  readonly sealedWithoutKeys: boolean;
-  /** What lists the members; DNS unless given. */
-  readonly listing?: Listing;
-  /** Escaped names of DNS that never answered. */
-  readonly dnsUnknown: readonly Source[];
-  /** Undefined without the hold, and until it has found out whose marks arrive. */
-  readonly marks?: MarksReport | undefined;
-}
-
 /** Foreigners, and dead members, that the notes spell out; the rest is counted. */
 const NOTED_MAX = 5;
 
 export const NO_RULES_NOTE =
-  'No admission rules: every unlabelled peer counts as a member, so strangers are not kept out before enforce.';
-
-/** How old the answer to a labelled ping may be, ms: a few rounds, so that one lost ping changes nothing. */
-export function answerLifeMs(probeIntervalMs: number): number {
-  return Math.max(3 * probeIntervalMs, 30_000);
-}
+  'No admission rules: every unlabelled peer counts as a member, so foreigners are not kept out before enforce.';
 
 /** Whether the fence can go to `to` from where it is. Several steps at once must meet the conditions of each. */
 export function readiness(to: Stage, situation: Situation): Step {
@@ -251,11 +213,6 @@ function downRingAgainst(to: Stage, situation: Situation): Objection[] {
   return cutsNobody ? [] : memberTableAgainst(situation);
 }
 
-/** Whether something happened within the window, so that it still proves something. */
-export function lately(atMs: number, { nowMs, windowMs }: Situation): boolean {
-  return atMs > 0 && nowMs - atMs <= windowMs;
-}
-
 /**
  * Dead members who cannot come back at their address. A living member of ours has it now, whom a ping there would ask; or it is outside of the admission
  * rules and behind another cluster's fence.
@@ -281,8 +238,8 @@ function upNotes(
     }
     const stays = to === 'accept' && row.admitted && row.unlabelled !== undefined;
     const what = stays
-      ? 'its unlabelled frames are admitted, so label cuts it first'
-      : 'the step cuts it, as it should';
+      ? 'its unlabelled frames are admitted, so it is cut off only from label on'
+      : 'the step cuts it off, as it should';
     return [`foreign ${whoText(row)} ${labelText(row.foreignLabel)}: ${what}`];
   });
   const dead = Array.from(superseded, (row) => `${whoText(row)} is dead, and another member has its address now`);
@@ -297,7 +254,7 @@ function upNotes(
   }
   const silent = members.filter(({ fence }) => fence?.outcome === 'none').length;
   if (silent > 0)
-    notes.push(`${silent} members answer at no admin API: they are bare, or their fences cannot be asked.`);
+    notes.push(`${silent} members answer at no admin API: they have no fence, or their fences cannot be asked.`);
   return notes;
 }
 
@@ -359,11 +316,11 @@ function listingWords({ listing = 'dns' }: Situation): { readonly listed: string
 function namedByRules(row: Evidence, situation: Situation): Objection | undefined {
   if (row.leaving && isLiving(row) && !lately(row.ownMs, situation)) {
     const { left } = listingWords(situation);
-    return against(row, 'not_admitted', false, `${left}, and is admitted for the grace alone (admit.grace)`);
+    return against(row, 'not_admitted', false, `${left}, and is admitted only for the grace period (admit.grace)`);
   }
   if (row.admitted || !isMember(row)) return undefined;
   const text =
-    'not named by the admission rules: its unlabelled frames, and what the app sends it, would be rejected unless its fence speaks for it';
+    'not named by the admission rules: its unlabelled frames, and what the app sends it, would be rejected unless its fence vouches for it';
   // The label that it showed admits a member while that is remembered.
   return against(row, 'not_admitted', !lately(row.ownMs, situation), text);
 }
@@ -456,7 +413,7 @@ function sentUnlabelled(
   const { fence } = row;
   const sent = `${count} unlabelled ${count === 1 ? 'packet' : 'packets'} in the last ${spanText(nowMs - sinceMs)}`;
   if (row.ambiguous && row.name !== undefined) {
-    return against(row, 'ambiguous', false, `shares its address with others, and there came ${sent}`);
+    return against(row, 'ambiguous', false, `shares its address with others, and that address sent ${sent}`);
   }
   const labels = fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] >= STAGE_INDEX.label;
   const changed = row.ownMs > lastMs || (labels && fence.atMs > lastMs);
@@ -558,77 +515,11 @@ export function removable(situation: Situation): Removable {
   }
   return {
     yes: true,
-    why: 'the app and every member speak the label themselves; what goes with the fence is its shield and its counting',
+    why: 'the app and every member speak the label themselves; without the fence, only its shield and its metrics are lost',
   };
-}
-
-const SECOND_MS = 1_000;
-const MINUTE_MS = 60_000;
-const HOUR_MS = 60 * MINUTE_MS;
-
-/** A length of time for people, rounded up: "40 s", "10 min", "3 h". */
-export function spanText(ms: number): string {
-  if (ms >= 2 * HOUR_MS) return `${Math.ceil(ms / HOUR_MS)} h`;
-  if (ms >= 2 * MINUTE_MS) return `${Math.ceil(ms / MINUTE_MS)} min`;
-  return `${Math.max(1, Math.ceil(ms / SECOND_MS))} s`;
-}
-
-/** "tempo-ingester-3 10.0.3.7", or the address alone. Escaped. */
-export function whoText({ name, address }: Pick<Evidence, 'name' | 'address'>): string {
-  return name === undefined ? address : `${escapeText(name)} ${address}`;
-}
-
-/** Members that one sentence names. */
-const NAMED_MAX = 3;
-
-/** "a 10.0.0.1, b 10.0.0.2, c 10.0.0.3 and 4 more". Escaped. */
-export function membersText(members: readonly Evidence[]): string {
-  const more = members.length - NAMED_MAX;
-  const parts = [...members.slice(0, NAMED_MAX).map(whoText), ...(more > 0 ? [`${more} more`] : [])];
-  return [parts.slice(0, -1).join(', '), ...parts.slice(-1)].filter(Boolean).join(' and ');
 }
 
 /** The whole line: "tempo-ingester-3 10.0.3.7: drops labelled pings". Escaped. */
 export function objectionText({ name, address, text }: Objection): string {
   return address === undefined ? text : `${whoText({ name, address })}: ${text}`;
-}
-
-function labelText(label: Uint8Array): string {
-  return `label "${escapeBytes(label)}"`;
-}
-
-/** Why nothing is known of a fence; stands after "its fence is unknown: ". */
-export const FENCE_PROBLEM_TEXTS = {
-  timeout: 'its admin API does not answer in time',
-  unreachable: 'its admin API cannot be reached',
-  too_large: 'its admin API answers more than any fence does',
-  redirected: 'its admin API redirects',
-  http_error: 'its admin API answers with an error',
-  not_json: 'what answers at its admin port is not JSON',
-  not_a_fence: 'what answers at its admin port is no fence',
-  other_cluster: 'the fence at its address guards another cluster',
-  other_member: 'the fence at its address guards a member of another name',
-  member_unknown: 'the fence at its address does not know its member yet',
-} as const satisfies Record<FenceProblem, string>;
-
-/** For so long, ms, what a fence said is told without its age. */
-const SAID_FRESH_MS = 5 * SECOND_MS;
-
-/** "said 40 s ago"; undefined for what was said just now. */
-function saidText({ atMs }: { readonly atMs: number }, nowMs: number): string | undefined {
-  return nowMs - atMs > SAID_FRESH_MS ? `said ${spanText(nowMs - atMs)} ago` : undefined;
-}
-
-/** `text` tells what a fence said. */
-function withAge(text: string, fence: { readonly atMs: number }, nowMs: number): string {
-  const said = saidText(fence, nowMs);
-  return said === undefined ? text : `${text} (${said})`;
-}
-
-/** " (its fence is at accept, said 40 s ago)"; empty where the stage is not known. */
-function fenceSuffix({ fence }: Pick<Evidence, 'fence'>, nowMs: number): string {
-  if (fence?.outcome !== 'fence') return '';
-  const is = fence.starting ? 'its fence is starting' : `its fence is at ${fence.stage}`;
-  const said = saidText(fence, nowMs);
-  return said === undefined ? ` (${is})` : ` (${is}, ${said})`;
 }

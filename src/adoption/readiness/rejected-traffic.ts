@@ -43,7 +43,7 @@ function limitOf(reason: Reason, limits: StreamShieldLimits | undefined): number
   return name === undefined || limits === undefined ? 0 : limits[name];
 }
 
-/** What mends each reason. Undefined where a rejection says nothing about what a later stage does to a member. */
+/** The remedy for each reason. Undefined where a rejection says nothing about what a later stage does to a member. */
 const REMEDIES: Readonly<Record<Reason, string | undefined>> = {
   label_over_mtu: "shorten the cluster label, lower the app's packet size, raise the MTU, or force the step",
   peer_not_admitted: 'add that address to admit.cidrs',
@@ -108,10 +108,10 @@ export interface RejectedFrames extends Pick<NotedFrame, 'direction' | 'labelSta
   readonly sizes?: DatagramSizes;
 }
 
-/** Rows that are remembered: as many as the ring's table has members. */
+/** The most rows that are remembered: as many as the member table can hold. */
 export const REJECTED_ROWS_MAX = 10_000;
 
-/** Remembers rejections for one window. Rows about members make room only for each other, so that a flood of strangers displaces none. */
+/** Remembers rejections for one window. A row about a member is evicted only by another such row, so that a flood of foreign frames displaces none. */
 export class RejectionMemory {
   readonly #table = new BoundedTable<RejectedFrames>(REJECTED_ROWS_MAX);
 
@@ -216,7 +216,7 @@ function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, pol
   return again.verdict === 'reject' && again.reason === reason;
 }
 
-/** Returns a function that finds the living member of ours whose traffic some frames are: by the name that frames from there gave, else by the address. */
+/** Returns a function that finds the living member of ours that sent some frames: by the name that frames from that address gave, or else by the address. */
 function createOwnerLookup(sources: TrafficSources): (frames: RejectedFrames) => RejectedTraffic['member'] | undefined {
   const { evidence, members, nowMs, windowMs } = sources;
   const ours = evidence.filter((row) => !isForeigner(row) && (isLiving(row) || (row.inDns && row.state === undefined)));
@@ -259,7 +259,7 @@ export function lossAt(to: Stage, { member, frames }: RejectedTraffic): 'lost' |
   return silentSinceMs > 0 ? 'lost' : answeredMs > 0 ? 'none' : 'unknown';
 }
 
-/** One line without the member's name: what would be rejected, and what mends it. `ago` is the age of the last such frame, as text. */
+/** One line without the member's name: what would be rejected, and the remedy. `ago` is the age of the last such frame, as text. */
 export function rejectedText(traffic: RejectedTraffic, ago: string): string {
   const { member, frames } = traffic;
   const { address, direction, reason, count, sizes } = frames;

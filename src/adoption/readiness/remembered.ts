@@ -1,6 +1,6 @@
 /**
- * What outlives a restart of the fence: at which addresses members were, by name, and when that was last certain. By it the fence lets them in while
- * DNS is silent, and finds out whether somebody else got an address meanwhile.
+ * What outlives a restart of the fence: the members' addresses and names, and when each was last certain. With that the fence admits them while DNS is
+ * silent, and finds out whether an address has a new owner.
  */
 
 import { isLiving } from '../../gossip/members.ts';
@@ -30,7 +30,7 @@ export interface RingNow {
   /** What was remembered until now. */
   readonly before: ReadonlyMap<string, Remembered>;
   readonly evidence: readonly Pick<Evidence, 'address' | 'name' | 'port' | 'state' | 'admitted' | 'foreignLabel'>[];
-  /** Whether the address is admitted by what was learned in this run. What is remembered must not confirm itself. */
+  /** Whether the address is admitted by what was learned since the start. A memory must not confirm itself. */
   isCertain(address: string): boolean;
   isShared(address: string): boolean;
   /** When it last showed the own label, as in Remembered. */

@@ -17,7 +17,7 @@ export interface DryRunFlags {
   readonly node?: string;
 }
 
-/** Rejects with a CliError: 78 when `file` is not that of a gateway, 1 when the API server does not tell. */
+/** Rejects with a CliError: 78 when `file` is not a gateway's configuration, 1 when the API server does not answer. */
 export async function dryRun(file: string, flags: DryRunFlags): Promise<number> {
   const gateway = readGatewayFile(file);
   const pods = await readPods(openApi(file, gateway), gateway);
@@ -36,7 +36,7 @@ export function openApi(file: string, { api }: GatewayFile): KubernetesApi {
   throw new CliError(EXIT.config, [`${file}: outside of a pod no API server is known: ${how}`]);
 }
 
-/** The selected pods of now. Rejects with a CliError. */
+/** The pods that are selected now. Rejects with a CliError. */
 export async function readPods(
   api: KubernetesApi,
   { selector, namespaces }: GatewayFile,

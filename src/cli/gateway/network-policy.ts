@@ -6,7 +6,10 @@ import { EXIT } from '../../process/exit.ts';
 import { readGatewayFile } from '../config.ts';
 import { openApi, readPods } from './dry-run.ts';
 
-/** Rejects with a CliError: 78 when `file` is not that of a gateway, 1 when the API server does not tell. Rings without a policy are named on stderr. */
+/**
+ * Rejects with a CliError: 78 when `file` is not a gateway's configuration, 1 when the API server does not answer. Rings without a policy are named on
+ * stderr.
+ */
 export async function printNetworkPolicies(file: string): Promise<number> {
   const gateway = readGatewayFile(file);
   const pods = await readPods(openApi(file, gateway), gateway);

@@ -9,10 +9,10 @@ import { loadCalls } from './run.ts';
 
 /** Each starts children that read and change the rules. */
 const AT_ONCE = 4;
-/** What a file answers whose namespace is gone with its pod, or never was one. */
+/** The errors for a file whose namespace has gone with its pod, or that never was a namespace. */
 const NO_NAMESPACE: ReadonlySet<unknown> = new Set(['ENOENT', 'EINVAL']);
 
-/** For a gateway to take away the rules of all its pods, ms. */
+/** How long a gateway may take to remove the rules of all its pods, ms. */
 const RETIRE_MS = 30_000;
 
 /** Resolves with 0 when none is left, and with 1 when some could not be removed, which are named. */
@@ -39,13 +39,13 @@ export async function removeNodeRules(directory: string): Promise<number> {
   return failed.length === 0 ? EXIT.ok : EXIT.failure;
 }
 
-/** A gateway that runs beside this command would lay rules again, in a new pod or for a new stage. */
+/** A gateway that runs beside this command would install rules again, so it is told to stop first. */
 async function retireGateway(): Promise<void> {
   try {
     await callAdmin({ admin: DEFAULT_ADMIN, path: '/api/v1/retire', body: {}, timeoutMs: RETIRE_MS });
-    process.stdout.write('the gateway here has let go of all pods, until it is started again\n');
+    process.stdout.write('the gateway here has released all pods, until it is started again\n');
   } catch {
-    // None runs here, or it could not remove all: what is left is removed now.
+    // No gateway runs here, or it could not remove everything. What is left is removed now.
   }
 }
 

@@ -149,12 +149,12 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
   }
 }
 
-/** For a new pod, or one that has run without rules: its ring may have climbed since its stage was stored, and its peers know. */
+/** For a new pod, or one that has run without rules. Its ring may have advanced since its stage was stored, so its peers are asked. */
 function withoutStages(stateFile: StateFile | undefined): StateFile | undefined {
   return stateFile === undefined ? undefined : { ...stateFile, stageOf: () => undefined };
 }
 
-/** The system calls, with the rights to enter network namespaces and to mark sockets, where this process may have them. */
+/** The system calls, with the capabilities to enter network namespaces and to mark sockets if this process may have them. */
 export async function loadCalls(): Promise<Syscalls> {
   try {
     const calls = await loadSyscalls();

@@ -1,4 +1,4 @@
-/** Rules that the last gateway laid in pods which this one does not guard, because the selection has changed. Left there, they would keep gossip closed. */
+/** Removes the previous gateway's rules from pods that are no longer selected. Left there, the rules would keep blocking gossip. */
 import type { Pod } from '../../kubernetes/pod.ts';
 import { oneLine } from '../../process/exit.ts';
 import type { Log } from '../../telemetry/log/log.ts';
@@ -12,7 +12,7 @@ export interface FormerPods {
   removeRules(file: string): Promise<boolean>;
 }
 
-/** Begins to remove them, except in the namespaces of `guarded`. Returns the namespaces that are not done yet: no rules may be laid there. */
+/** Starts to remove them, except in the namespaces of `guarded`. Returns the namespaces that are not done yet, where no rules may be installed. */
 export function removeLeftovers(
   { pods, removeRules }: FormerPods,
   guarded: readonly (string | undefined)[],

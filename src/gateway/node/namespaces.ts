@@ -1,6 +1,6 @@
 /**
- * Finds the network namespace of a pod of this node. Container runtimes keep a file for each namespace in one directory (/run/netns); which pod's it is
- * tell the addresses in it.
+ * Finds the network namespace of a pod of this node. Container runtimes keep a file for each namespace in one directory (/run/netns). The addresses in a
+ * namespace tell which pod it belongs to.
  */
 import { type FSWatcher, readdirSync, statSync, watch } from 'node:fs';
 import { join } from 'node:path';
@@ -27,7 +27,7 @@ interface NamespacesOptions {
   readonly clock: Clock;
   /** The addresses of the interfaces in a namespace, as formatAddress writes them. Throws when `file` stands for none, or not yet. */
   addressesIn(file: string): readonly string[];
-  /** What `find` returns may have changed. */
+  /** Called when the result of `find` may have changed. */
   onChange(): void;
   /** Why no namespaces are found, in one line; undefined once they are. */
   onProblem(why: string | undefined): void;
@@ -59,7 +59,7 @@ export function createNamespaces(options: NamespacesOptions): Namespaces {
     const before = JSON.stringify([...found]);
     const ids = identify(directory);
     setProblem(ids === undefined ? `${directory} cannot be read: no pod of this node can be fenced` : undefined);
-    // What was found stays meanwhile: the pods go on.
+    // The namespaces that were found stay known meanwhile, because their pods keep running.
     if (ids === undefined) return;
     for (const [file, { id }] of found) if (ids.get(file) !== id) found.delete(file);
     for (const [file, id] of ids) {
@@ -90,7 +90,7 @@ export function createNamespaces(options: NamespacesOptions): Namespaces {
         // The directory went away: `look` reports it.
         watcher.on('error', () => watcher?.close());
       } catch {
-        // Looking now and then has to do.
+        // Without a watch, polling has to do.
       }
     },
     stop() {

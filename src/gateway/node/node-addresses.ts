@@ -1,14 +1,14 @@
 /**
- * The addresses of this node's pods before the API server has them, which can take seconds: the container runtime keeps what its network plugin (CNI) gave
- * to each pod. Only root may read those files, so `grep` does it, with a right of its own.
+ * The addresses of this node's pods before the API server has them, which can take seconds. The container runtime keeps what its network plugin (CNI) gave to
+ * each pod. Only root may read those files, so `grep` reads them, with a capability of its own.
  */
 import { execFile } from 'node:child_process';
 import type { Pod } from '../../kubernetes/pod.ts';
 import type { Clock } from '../../process/clock.ts';
 import { formatAddress, parseAddress } from '../../protocol/address.ts';
-import { withRight } from './rights.ts';
+import { withRight } from './capabilities.ts';
 
-/** How soon it is looked again for a pod that has no address yet, ms; each further time takes twice as long. */
+/** The delay before the files are read again for a pod that has no address yet, ms. It doubles each time. */
 const AGAIN_MS = 30;
 const AGAIN_MAX_MS = 2_000;
 const READ_TIMEOUT_MS = 2_000;

@@ -25,7 +25,7 @@ export interface ToolShell {
   close(): void;
 }
 
-/** Starts the shell in the network namespace of the calling thread. `launcher`: a command that runs the command after it, with more rights. */
+/** Starts the shell in the network namespace of the calling thread. `launcher` is a command that runs the rest of the command line with more capabilities. */
 export function openToolShell(launcher: readonly string[], timeoutMs = TOOL_TIMEOUT_MS): ToolShell {
   const [file = '', ...args] = [...launcher, '/bin/sh'];
   const child = spawn(file, args, { env: toolEnv() });

@@ -45,7 +45,7 @@ export interface QuarantineScope {
   readonly byGossip: boolean;
   /** Members of these pods are always stripped. The same object until they change. */
   readonly pods: OtherPods;
-  /** The names of those pods' members that the fence declares left to its app (identity/burials.ts). The same array until they change. */
+  /** The names of those pods' members that the fence declares left to its app (identity/foreign-removal.ts). The same array until they change. */
   readonly declaredLeft?: readonly string[] | undefined;
 }
 

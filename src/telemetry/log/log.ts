@@ -1,4 +1,4 @@
-/** The log, on standard output. Rejections and faults that repeat are summed up, and text that others chose is escaped. */
+/** The log, on standard output. Rejections and faults that repeat are summed up, and text from the network is escaped. */
 
 import { type DestinationStream, type Logger, pino } from 'pino';
 import { formatEndpoint } from '../../protocol/address.ts';

@@ -2,7 +2,7 @@
  * Logs what is wrong with the ring: merge findings when they appear and when they are gone, and peers that fell back or left DNS. The number of lines is
  * bounded, and what is beyond is counted in one line. The whole lists are at /api/v1/members and /api/v1/adoption.
  */
-import { whoText } from '../../adoption/readiness/readiness.ts';
+import { whoText } from '../../adoption/readiness/texts.ts';
 import {
   alarmText,
   type MergeAlarm,
@@ -168,18 +168,18 @@ export const FELL_BACK: PeerWords = {
 /** For peers that are no longer listed as members. */
 export const LEFT: Readonly<Record<Listing, PeerWords>> = {
   dns: {
-    title: 'LEFT DNS',
-    one: 'left DNS, and the app goes on sending to it; another may have the address by now',
+    title: 'STALE DESTINATION',
+    one: 'left DNS, and the app goes on sending to it; the address may have a new owner by now',
     many: 'left DNS, and the app goes on sending to them',
   },
   pods: {
-    title: 'OLD ADDRESS',
+    title: 'STALE DESTINATION',
     one: 'is an address that no pod of the ring has any more, and the app goes on sending to it; another pod may have it by now',
     many: 'have addresses that no pod of the ring has any more, and the app goes on sending to them',
   },
   both: {
-    title: 'NO LONGER LISTED',
-    one: "left DNS or the ring's pods, and the app goes on sending to it; another may have the address by now",
+    title: 'STALE DESTINATION',
+    one: "left DNS or the ring's pods, and the app goes on sending to it; the address may have a new owner by now",
     many: "left DNS or the ring's pods, and the app goes on sending to them",
   },
 };

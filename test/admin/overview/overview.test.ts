@@ -34,7 +34,7 @@ t.test('a quiet ring gives the same answer as time passes', async (t) => {
   const before = await ringOf(fence);
   fence.pass(20 * MINUTE_MS);
   t.strictSame(await ringOf(fence), before);
-  t.equal(await verdictOf(fence), 'own: tempo.prod is on its own. Nobody knocked since the fence started.');
+  t.equal(await verdictOf(fence), 'own: tempo.prod is isolated. Nobody knocked since the fence started.');
   t.strictSame(
     before.ladder.rungs.map(({ fences }) => fences),
     [0, 0, 0, 3],
@@ -52,7 +52,7 @@ t.test('knocks are those of the last hour', async (t) => {
   }
   t.equal(
     await verdictOf(fence),
-    'own: tempo.prod is on its own. 3 members of tempo.dev knocked 42 times in the last hour.',
+    'own: tempo.prod is isolated. 3 members of tempo.dev knocked 42 times in the last hour.',
   );
   matches(t, (await ringOf(fence)).outsideClusters.rows, [
     { cluster: 'tempo.dev', members: 3, rejected: 42, letIn: 0 },
@@ -123,7 +123,7 @@ t.test('what is not known is not called own', async (t) => {
   fence.hear(alive('far', '10.9.0.1'));
   matches(t, await verdictOf(fence), /^unsure: .*rules do not name far/);
   fence.pass(2 * MINUTE_MS);
-  matches(t, await verdictOf(fence), /^unsure: Strangers may be in tempo.prod. far does not/);
+  matches(t, await verdictOf(fence), /^unsure: Foreign members may be in tempo.prod. far does not/);
   matches(t, await ringOf(fence), {
     merge: { certain: false },
     members: { rows: startingWith([{ name: 'far', doubtful: true }]) },
@@ -150,7 +150,7 @@ for (const when of ['during the warm-up', 'after its cluster has heard of ours']
     matches(
       t,
       await verdictOf(fence),
-      /^unsure: Strangers may be in tempo.prod. Gossip of tempo.dev also lists dev-0, and/,
+      /^unsure: Foreign members may be in tempo.prod. Gossip of tempo.dev also lists dev-0, and/,
     );
     matches(t, (await ringOf(fence)).members.rows[0], { name: 'dev-0', doubtful: true });
     fence.hear(dead('dev-0'));

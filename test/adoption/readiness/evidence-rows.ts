@@ -1,7 +1,7 @@
 /** Rows of evidence and situations for the tests of readiness and of what shows it. Times in ms; "now" is NOW_MS. */
 
 import type { Evidence, FenceReport, ProbeLeg, ProbeReport } from '../../../src/adoption/readiness/evidence.ts';
-import type { Situation } from '../../../src/adoption/readiness/readiness.ts';
+import type { Situation } from '../../../src/adoption/readiness/situation.ts';
 import type { Stage } from '../../../src/policy/stage.ts';
 
 export const NOW_MS = 10_000_000;

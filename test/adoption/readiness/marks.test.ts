@@ -1,7 +1,9 @@
 /** Whose marks arrive, what the ring would lose without them, and the note beside the step to `label`. */
 import t from 'tap';
-import { joinMarks, type Marks, type MarksReport, marksOf } from '../../../src/adoption/readiness/marks.ts';
-import { membersText, readiness, type Situation } from '../../../src/adoption/readiness/readiness.ts';
+import { joinMarks, type Marks, marksOf } from '../../../src/adoption/readiness/marks.ts';
+import { readiness } from '../../../src/adoption/readiness/readiness.ts';
+import type { MarksReport, Situation } from '../../../src/adoption/readiness/situation.ts';
+import { membersText } from '../../../src/adoption/readiness/texts.ts';
 import type { Dialects } from '../../../src/policy/stage.ts';
 import { matches } from '../../matches.ts';
 import { dnsRow, NOW_MS, row, situation } from './evidence-rows.ts';

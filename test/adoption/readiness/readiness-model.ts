@@ -4,7 +4,7 @@
  */
 
 import type { Evidence, FenceReport, ProbeLeg } from '../../../src/adoption/readiness/evidence.ts';
-import type { Situation } from '../../../src/adoption/readiness/readiness.ts';
+import type { Situation } from '../../../src/adoption/readiness/situation.ts';
 import { createSnapshot, type Direction, decide, type Snapshot } from '../../../src/policy/decide.ts';
 import {
   type Dialect,

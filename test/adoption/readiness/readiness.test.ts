@@ -2,8 +2,6 @@
 import t from 'tap';
 import { type Evidence, FENCE_PROBLEMS } from '../../../src/adoption/readiness/evidence.ts';
 import {
-  answerLifeMs,
-  FENCE_PROBLEM_TEXTS,
   NO_RULES_NOTE,
   OBJECTION_CODES,
   OBJECTIONS_MAX,
@@ -11,10 +9,10 @@ import {
   objectionText,
   readiness,
   removable,
-  type Situation,
   type Step,
-  spanText,
 } from '../../../src/adoption/readiness/readiness.ts';
+import { answerLifeMs, type Situation } from '../../../src/adoption/readiness/situation.ts';
+import { FENCE_PROBLEM_TEXTS, spanText } from '../../../src/adoption/readiness/texts.ts';
 import { needsTranslation, STAGE_INDEX, STAGES, type Stage } from '../../../src/policy/stage.ts';
 import { containing, matches, startingWith } from '../../matches.ts';
 import {
@@ -61,7 +59,7 @@ t.test('accept: whom the rules do not name', async (t) => {
     { stage: 'observe' },
   );
   const text =
-    'not named by the admission rules: its unlabelled frames, and what the app sends it, would be rejected unless its fence speaks for it';
+    'not named by the admission rules: its unlabelled frames, and what the app sends it, would be rejected unless its fence vouches for it';
   t.strictSame(said('accept', known), [
     'unsafe',
     ['not_admitted', true, `tempo-\\x0a1 10.0.0.1: ${text}`],
@@ -76,7 +74,7 @@ t.test('accept and label: who left DNS is admitted for the grace alone', async (
     row({ name: 'labels', address: '10.0.0.2', leaving: true }),
     row({ name: 'gone', address: '10.0.0.3', ownMs: 0, state: 'dead', leaving: true }),
   ];
-  const line = ['not_admitted', false, 'unready 10.0.0.1: left DNS, and is admitted for the grace alone (admit.grace)'];
+  const line = ['not_admitted', false, 'unready 10.0.0.1: left DNS, and is admitted only for the grace period (admit.grace)'];
   t.strictSame(said('accept', situation(rows, { stage: 'observe' })), ['unknown', line]);
   t.strictSame(said('label', situation(rows, { stage: 'accept' })).slice(0, 2), ['unknown', line]);
 });
@@ -182,7 +180,7 @@ t.test('enforce: who does not send the label', async (t) => {
     [
       'ambiguous',
       false,
-      'e 10.0.0.1: shares its address with others, and there came 14 unlabelled packets in the last 10 min',
+      'e 10.0.0.1: shares its address with others, and that address sent 14 unlabelled packets in the last 10 min',
     ],
     ['not_heard', false, 'g 10.0.0.1: sent nothing with the label in the last 10 min'],
     ['ambiguous', false, 'h 10.0.0.1: shares its address with others, so that what is seen there proves nothing'],
@@ -195,7 +193,7 @@ t.test('enforce: who does not send the label', async (t) => {
   const { notes } = readiness('enforce', known);
   t.strictSame(notes, [
     'Half-labelled ring: 7 of 11 members sent the label in the last 10 min.',
-    '2 members answer at no admin API: they are bare, or their fences cannot be asked.',
+    '2 members answer at no admin API: they have no fence, or their fences cannot be asked.',
   ]);
   const native = { sends: 'own', takes: 'own', wire: 'own' } as const;
   t.strictSame(said('enforce', situation([row({ fence: fenceAt('accept') })], { stage: 'label', dialects: native })), [
@@ -266,14 +264,14 @@ t.test('foreigners, and the dead whose place is taken, are noted and not waited 
   const known = situation([row(), dead, ...foreign]);
   t.equal(readiness('label', known).readiness, 'safe');
   t.strictSame(readiness('label', known).notes, [
-    ...[0, 1, 2, 3, 4].map((i) => `foreign x-${i} 10.0.1.${i} label "b\\x0a": the step cuts it, as it should`),
+    ...[0, 1, 2, 3, 4].map((i) => `foreign x-${i} 10.0.1.${i} label "b\\x0a": the step cuts it off, as it should`),
     'and 2 more like the last',
     'old 10.0.0.1 is dead, and another member has its address now',
   ]);
   const unlabelled = { count: 1, sinceMs: NOW_MS, lastMs: NOW_MS };
   const admitted = row({ name: 'x', unlabelled, foreignLabel: new Uint8Array([98]) });
   matches(t, readiness('accept', situation([row(), admitted], { stage: 'observe' })).notes, [
-    'foreign x 10.0.0.1 label "b": its unlabelled frames are admitted, so label cuts it first',
+    'foreign x 10.0.0.1 label "b": its unlabelled frames are admitted, so it is cut off only from label on',
   ]);
   const taken = situation([row({ foreignLabel: new Uint8Array([1]) }), dead]);
   t.equal(readiness('label', taken).readiness, 'unknown', 'a foreigner that has its address is no reason');

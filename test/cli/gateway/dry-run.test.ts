@@ -55,7 +55,7 @@ main.monitoring: 1 of 1 member
   monitoring/alertmanager-main-0  WARNING: has a wrong annotation: ringfence.dev/shield must be one of on, off, true, false, not "maybe"
 
 tempo.traces: 1 of 2 members
-  traces/tempo-querier-1          NO FENCE: is on the network of its node (hostNetwork), where its gossip cannot be told from that of others
+  traces/tempo-querier-1          NO FENCE: is on the network of its node (hostNetwork), where its gossip cannot be separated from other traffic
   traces/tempo-ingester-0         port 7946, stage accept, on node-1
 
 In no ring that is known:
@@ -79,7 +79,7 @@ t.test('one node, as JSON', async (t) => {
             namespace: 'traces',
             name: 'tempo-querier-1',
             node: 'node-2',
-            why: 'is on the network of its node (hostNetwork), where its gossip cannot be told from that of others',
+            why: 'is on the network of its node (hostNetwork), where its gossip cannot be separated from other traffic',
             warnings: [],
             port: 7946,
             fenced: false,

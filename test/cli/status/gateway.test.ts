@@ -58,7 +58,7 @@ t.test('the verdict, what is off, then rings with what to do next', async (t) =>
     '  default/x: has finished',
     '',
     "it's: observe (rejects nothing yet); 1 of 1 pod fenced",
-    '  next      accept is NOT SAFE: 10.0.0.3 is default/z of the ring z: not named by the admission rules: its unlabelled frames, and what the app sends it, would be rejected unless its fence speaks for it',
+    '  next      accept is NOT SAFE: 10.0.0.3 is default/z of the ring z: not named by the admission rules: its unlabelled frames, and what the app sends it, would be rejected unless its fence vouches for it',
     '  passes    10.0.0.9 is default/z of the ring z: 1 frame from it, peer_not_admitted; accept will reject it',
     '',
     'one: observe (rejects nothing yet); 2 of 2 pods fenced',

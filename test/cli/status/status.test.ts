@@ -49,7 +49,7 @@ t.test('status: the next step and every line that stands against it', async (t) 
   matches(t, stdout, /^ {2}next {11}label is NOT SAFE$/m);
   matches(t, stdout, /^ {17}cuts {5}tempo-ingester-3 10\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m);
   matches(t, stdout, /^ {17}unknown {2}10\.0\.0\.9: in DNS, never seen$/m);
-  matches(t, stdout, /^ {17}note {5}foreign x 10\.0\.0\.3 label .*green.*: the step cuts it, as it should$/m);
+  matches(t, stdout, /^ {17}note {5}foreign x 10\.0\.0\.3 label .*green.*: the step cuts it off, as it should$/m);
   matches(t, stdout, /^ {2}removable {6}no: the app does not send the label itself/m);
   matches(t, stdout, /^ {2}note {11}NOT PROTECTED YET: at accept/m);
   matches(t, JSON.parse((await ringfence(['status', '--json', ...admin])).stdout), {
@@ -70,7 +70,7 @@ t.test('status --fleet: a table of every member', async (t) => {
       'traces: accept; label is unsafe',
       '| cuts | tempo-ingester-3 10.0.3.7: drops labelled pings (its fence is at observe)',
       '| unknown | 10.0.0.9: in DNS, never seen',
-      '| note | foreign x 10.0.0.3 label "green": the step cuts it, as it should',
+      '| note | foreign x 10.0.0.3 label "green": the step cuts it off, as it should',
       '| NAME | ADDRESS | STATE | BELONGS | FENCE',
       '| b\\x1b[31m | 10.0.0.2:7946 | alive | - | label',
       '| pings: answers; sent label: 1 s ago; sent without: never',
@@ -103,7 +103,7 @@ t.test('stage: a refusal names whom it would cut, force says whom it cuts', asyn
     /^ {2}would cut: tempo-ingester-3 10\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m,
   );
   matches(t, refused.stderr, /^ {2}unknown: 10\.0\.0\.9: in DNS, never seen$/m);
-  const stranger = '  note: foreign x 10.0.0.3 label "green": the step cuts it, as it should';
+  const stranger = '  note: foreign x 10.0.0.3 label "green": the step cuts it off, as it should';
   matches(t, refused.stderr, containing(stranger), 'who does not stand against it');
   t.strictSame(await ringfence(['stage', 'label', '--force', ...admin]), {
     code: 0,

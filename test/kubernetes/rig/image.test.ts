@@ -98,7 +98,7 @@ t.test('the image', { skip }, async (t) => {
     gateway.start();
     await until('a fence again', async () => (await fences().catch(() => 0)) > 0);
     const [, command = ''] = /`kubectl exec -n ringfence POD -- (.*)`/.exec(page) ?? [];
-    matches(t, container.exec(...command.split(' ')), /the gateway here has let go of all pods/);
+    matches(t, container.exec(...command.split(' ')), /the gateway here has released all pods/);
     isBare();
   });
 

@@ -129,7 +129,7 @@ t.test('who left DNS and is sent to', async (t) => {
   const { lines, look } = warningRecorder(LEFT.dns);
   look([{ name: 'a', address: '10.0.0.1', lastMs: 1_000 }], 2_000);
   matches(t, lines, [
-    /LEFT DNS: a 10\.0\.0\.1 left DNS, and the app goes on sending to it; another may have the address/,
+    /STALE DESTINATION: a 10\.0\.0\.1 left DNS, and the app goes on sending to it; the address may have a new owner/,
   ]);
 });
 

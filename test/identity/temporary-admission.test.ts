@@ -1,7 +1,7 @@
 /** Who is let in while DNS is silent or behind. */
 import t from 'tap';
 import type { Remembered } from '../../src/adoption/readiness/remembered.ts';
-import { createIntroductions, createLabelWitness } from '../../src/identity/introductions.ts';
+import { createIntroductions, createLabelWitness } from '../../src/identity/temporary-admission.ts';
 import { DNS_AGE_MS } from '../../src/policy/admission.ts';
 import type { PingResult, ProbeTarget } from '../../src/probe/prober.ts';
 import { createFakeClock } from '../process/fake-clock.ts';

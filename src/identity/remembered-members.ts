@@ -1,4 +1,4 @@
-/** Keeps in the state file at which addresses members are, and reads it at the start. */
+/** Keeps the members' addresses in the state file, and reads them at the start. */
 import { type Remembered, type RingNow, remember, sameMembers } from '../adoption/readiness/remembered.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
 import { type Clock, every } from '../process/clock.ts';
@@ -15,7 +15,7 @@ export interface RememberingOptions {
   /** What the state file had at the start. */
   readonly before: RingMemory;
   now(): Pick<RingNow, 'evidence' | 'isShared' | 'ownMs'>;
-  /** Whether DNS has answered in this run. Until then, members are admitted by what is remembered, which proves nothing new. */
+  /** Whether DNS has answered since the start. Until then members are admitted from memory, which is no new evidence. */
   answered(): boolean;
   transport(): RingMemory['transport'];
   save(ring: RingMemory): void;
@@ -25,7 +25,7 @@ export interface Remembering {
   /** What is remembered of `address` within the window. */
   of(address: string): Remembered | undefined;
   all(): readonly Remembered[];
-  /** A remembered member at `address` answered to its name. */
+  /** Notes that a remembered member at `address` answered to its name. */
   confirm(address: string): void;
   start(): void;
   /** Writes the file once more. */

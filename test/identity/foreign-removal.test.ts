@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { Contact } from '../../src/gossip/open-joins.ts';
-import { CERTAIN_AFTER_MS, createBurials } from '../../src/identity/burials.ts';
+import { CERTAIN_AFTER_MS, createBurials } from '../../src/identity/foreign-removal.ts';
 import type { PushPullNode } from '../../src/protocol/messages.ts';
 import { row } from '../gossip/frames.ts';
 import { createFakeClock } from '../process/fake-clock.ts';

@@ -1,6 +1,6 @@
 /**
- * Tells the app that other rings' pods have left, where it took them in before it had its fence. The fence cuts them off, but dskit would go on listing
- * them for up to two minutes.
+ * Tells the app that other rings' pods have left, if it accepted them before it had its fence. The fence cuts them off, but dskit would go on listing them
+ * for up to two minutes.
  */
 
 import { type Tuple, tupleKey, tupleOf } from '../gossip/gossip.ts';
@@ -22,7 +22,7 @@ export interface BurialsOptions {
   sighting(): Contact | undefined;
   isOtherPod(member: Tuple): boolean;
   toApp(contact: Contact, rows: readonly PushPullNode[]): Promise<PushPullAnswer>;
-  /** Gets the foreigners of each of the app's tables, at least CERTAIN_AFTER_MS before it is told that they left. */
+  /** Gets the foreigners in each of the app's member tables, at least CERTAIN_AFTER_MS before the app is told that they left. */
   onFound(members: readonly Tuple[]): void;
   onBuried(members: readonly Tuple[]): void;
 }
@@ -59,7 +59,7 @@ export function createBurials(options: BurialsOptions): Burials {
     const contact = options.sighting();
     const isDue = contact !== undefined && (contact !== handled || seen.size > 0);
     handled = contact;
-    // The pod's network namespace may go while its addresses are read.
+    // The pod's network namespace may disappear while its addresses are read.
     if (isDue) await bury(contact).catch(() => {});
     if (!isStopped) cancel = clock.after(isDue ? CERTAIN_AFTER_MS : LOOK_EVERY_MS, () => void look());
   };

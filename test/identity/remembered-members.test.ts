@@ -2,7 +2,7 @@
 import t from 'tap';
 import type { Remembered } from '../../src/adoption/readiness/remembered.ts';
 import type { RingMemory } from '../../src/adoption/state-file.ts';
-import { createRemembering, LOOK_EVERY_MS } from '../../src/identity/remembering.ts';
+import { createRemembering, LOOK_EVERY_MS } from '../../src/identity/remembered-members.ts';
 import { row } from '../adoption/readiness/evidence-rows.ts';
 import { matches } from '../matches.ts';
 import { createFakeClock } from '../process/fake-clock.ts';

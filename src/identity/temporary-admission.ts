@@ -1,6 +1,6 @@
 /**
- * Admits addresses that the admission rules do not name while DNS is silent or late: if a member that was there before the restart answers to its name, or
- * a fence of our cluster speaks for the address. Whoever got a member's address meanwhile does not answer to its name.
+ * Temporarily admits addresses that the admission rules do not name while DNS is silent or late. It does so if a member that was there before the restart
+ * answers to its name, or if a fence of our cluster vouches for the address. A new owner of the address does not answer to the member's name.
  */
 
 import type { Remembered } from '../adoption/readiness/remembered.ts';
@@ -10,13 +10,13 @@ import type { PingRound } from '../probe/prober.ts';
 import { shareAnswers } from '../probe/shared-answers.ts';
 import type { Clock } from '../process/clock.ts';
 import type { UnclearPeer } from '../proxy/engine.ts';
-import type { Remembering } from './remembering.ts';
+import type { Remembering } from './remembered-members.ts';
 
-/** How long a remembered member is admitted that we could not ask, ms. A moment later we may be able to. */
+/** How long a remembered member is admitted if the fence could not ask it, ms. A moment later the fence may be able to. */
 const UNASKED_MS = 5_000;
-/** How often it is checked whose time is over, ms. */
+/** How often expired admissions are removed, ms. */
 const LOOK_EVERY_MS = 1_000;
-/** Addresses admitted at once; the oldest makes room. */
+/** The most addresses that are admitted at once. Beyond that the oldest is dropped. */
 const LET_IN_MAX = 10_000;
 
 interface IntroductionsOptions {
@@ -27,7 +27,7 @@ interface IntroductionsOptions {
   isNamed(address: string): boolean;
   /** Whether DNS decides who is admitted. */
   byDns(): boolean;
-  /** When every name of DNS had answered for the first time; undefined: not yet. */
+  /** When every source had answered for the first time. Undefined until then. */
   answeredMs(): number | undefined;
   readonly call: IdentityProbe;
   /** Gets all addresses that are admitted now. */
@@ -35,7 +35,7 @@ interface IntroductionsOptions {
 }
 
 interface Introductions {
-  /** Whether `peer` is admitted by an introduction. `onChange` was called when it resolves. Never rejects. */
+  /** Whether `peer` is admitted temporarily. Resolves after `onChange` has been called. Never rejects. */
   ask(peer: UnclearPeer): Promise<boolean>;
   stop(): void;
 }
@@ -43,7 +43,7 @@ interface Introductions {
 interface LetIn {
   readonly sinceMs: number;
   readonly untilMs: number;
-  /** Nobody could be asked for, so the address may have a new owner. That risk is taken only while DNS has never answered. */
+  /** No member's name was known to ask for, so the address may have a new owner. That risk is taken only while DNS has never answered. */
   readonly isUnnamed: boolean;
 }
 
@@ -53,7 +53,7 @@ export function createIntroductions(options: IntroductionsOptions): Introduction
   const share = shareAnswers<boolean>();
   let cancel: (() => void) | undefined;
 
-  /** DNS decides alone once its answer cannot be an old one any more. */
+  /** DNS alone decides once its answer can no longer come from a stale cache. */
   const hasDns = (sinceMs: number): boolean => {
     const answeredMs = options.answeredMs();
     return answeredMs !== undefined && clock.now() - Math.max(sinceMs, answeredMs) >= DNS_AGE_MS;
@@ -86,7 +86,7 @@ export function createIntroductions(options: IntroductionsOptions): Introduction
     );
     if (outcome === 'answered') {
       remembering.confirm(address);
-      // It is asked again before what is remembered of it gets too old.
+      // The member is asked again before the memory of it gets too old.
       admit(address, windowMs / 2);
     } else if (members.length > 0 && (outcome === 'unable' || outcome === 'late')) admit(address, UNASKED_MS);
     else return false;
@@ -99,7 +99,7 @@ export function createIntroductions(options: IntroductionsOptions): Introduction
       admit(address, known.atMs + windowMs - clock.now(), true);
       return true;
     }
-    // One forged datagram must not make us connect to an address.
+    // One forged datagram must not make the fence connect to an address.
     return reached || members.length > 0 ? askFor(address, members) : false;
   };
   return {

@@ -19,8 +19,8 @@ const ROWS_MAX = 20;
 const DOES: Readonly<Record<Stage, string>> = {
   observe: 'Counts, and rejects nobody.',
   accept: 'Rejects other labels and addresses that are not admitted.',
-  label: "Puts the ring's label on all that leaves.",
-  enforce: "Rejects whatever lacks the ring's label.",
+  label: "Adds the ring's label to every outbound frame.",
+  enforce: "Rejects every frame without the ring's label.",
 };
 
 /** What a command has to know of the process. */
@@ -54,7 +54,7 @@ function rungsOf({ fences, members }: RingReading): Rung[] {
 
 function topAdvice({ cluster, lowest: { stage, config } }: RingReading): Advice {
   if (stage === 'enforce') {
-    const text = `Only what carries the label ${cluster} gets in.`;
+    const text = `Only frames with the label ${cluster} get in.`;
     return { kind: 'top', head: 'At enforce, the last stage', text, short: 'enforce, the last stage' };
   }
   const head = `This fence cannot go beyond ${stage}`;
@@ -69,7 +69,7 @@ function topAdvice({ cluster, lowest: { stage, config } }: RingReading): Advice 
 function stepAdvice(stage: Stage, { to, readiness: kind, against, againstTotal }: RingStep): Advice {
   if (kind === 'safe') {
     const text = 'It cuts off no member of yours.';
-    return { kind, head: `Safe to go on to ${to}`, text, short: `${stage}, safe to go on` };
+    return { kind, head: `Safe to advance to ${to}`, text, short: `${stage}, safe to advance` };
   }
   if (kind === 'unknown') {
     const text = 'Evidence is missing, and that never counts as safe.';
@@ -80,7 +80,7 @@ function stepAdvice(stage: Stage, { to, readiness: kind, against, againstTotal }
   // A step keeps only its first objections, and those that cut come first.
   const atLeast = cut.length === against.length && againstTotal > cut.length ? 'at least ' : '';
   const text = `It would cut off ${atLeast}${names}.`;
-  return { kind, head: `Do not go on to ${to} yet`, text, short: `${stage}, ${to} is not safe` };
+  return { kind, head: `Do not advance to ${to} yet`, text, short: `${stage}, ${to} is not safe` };
 }
 
 function nextOf(ring: RingReading, step: RingStep, target: CommandTarget): NextStep {
@@ -104,7 +104,7 @@ function nextOf(ring: RingReading, step: RingStep, target: CommandTarget): NextS
 }
 
 function whomToAsk({ id, label, fences, lowest: { config } }: RingReading, to: Stage, target: CommandTarget) {
-  // To ask the whole ring would take such a fence down.
+  // A request to the whole ring would move such a fence down.
   const isAnyAbove = fences.some(({ stage }) => STAGE_INDEX[stage] > STAGE_INDEX[to]);
   if (!isAnyAbove && (target.isGateway || fences.length > 1)) {
     return { flags: ['--ring', id], label: Buffer.from(label).toString('hex') };
@@ -128,7 +128,7 @@ function leadOf({ auto, readiness }: RingStep, isGateway: boolean, { address }: 
   return readiness === 'safe' ? `Run ${how}` : `Once that is settled, run ${how}`;
 }
 
-/** Whom gossip does not name may be known as a pod. */
+/** A peer that gossip does not name may still be known as a pod. */
 function showObstacle({ name, address, cuts, text }: Objection, { peerText }: RingReading): Obstacle {
   const pod = name === undefined && address !== undefined ? peerText({ peer: { address } }) : undefined;
   return {
