@@ -5,7 +5,7 @@ import { spanText, whoText } from '../adoption/readiness/texts.ts';
 import type { SourceStatus } from '../discovery/resolver.ts';
 import { type FenceState, guardsOutbound, otherPortsNote } from '../fence/state.ts';
 import { appLabelMismatch } from '../gossip/app-label.ts';
-import { PARTING_TEXT } from '../gossip/merge/merged-rings.ts';
+import { SPLIT_RINGS_TEXT } from '../gossip/merge/merged-rings.ts';
 import { NOT_LISTED_YET } from '../policy/reason.ts';
 import { listingOf } from '../policy/source.ts';
 import type { Stage } from '../policy/stage.ts';
@@ -114,7 +114,9 @@ function keptOutNotes({ adoption, inspection, config: { mode } }: FenceState): s
 }
 
 function leftDnsNotes({ config, adoption, context }: FenceState): string[] {
-  const left = { dns: 'left DNS', pods: 'was last listed as a pod', both: 'was last listed' }[listingOf(config.sources)];
+  const left = { dns: 'left DNS', pods: 'was last listed as a pod', both: 'was last listed' }[
+    listingOf(config.sources)
+  ];
   return bounded(
     adoption.evidence.leftDns(),
     (row) =>
@@ -189,7 +191,7 @@ function ringNotes({ inspection: { gossip }, context }: FenceState): string[] {
   }
   const nowMs = context.now();
   return [
-    ...(gossip.alarms(nowMs).length > 0 ? [PARTING_TEXT] : []),
+    ...(gossip.alarms(nowMs).length > 0 ? [SPLIT_RINGS_TEXT] : []),
     ...(gossip.canTellMerges()
       ? []
       : [

@@ -136,8 +136,7 @@ function probe(view: ProcessState, state: string, whyNot: ProcessState['notReady
 /** An app that is down is no fault of the gateway: to restart it would help nobody, and an update would wait for the app. */
 function gatewayNotReady(gateway: GatewayState): readonly string[] {
   const { isKnown, problem } = gateway.apiServer();
-  if (!isKnown)
-    return [`the API server has not listed the pods yet${problem === undefined ? '' : `: ${problem}`}`];
+  if (!isKnown) return [`the API server has not listed the pods yet${problem === undefined ? '' : `: ${problem}`}`];
   return gateway.pods().flatMap(({ name, state, why }) => (state === 'waiting' ? `${name} ${why}` : []));
 }
 

@@ -60,7 +60,7 @@ export interface OwnedStageMachine extends StageMachine {
   /** Ends the start with `stage`. A later call has an effect only if peers answered late, and the stage is still the default one or `advancedAlone`. */
   begin(stage: Stage, origin: 'peers' | 'default', by: string): Promise<void>;
   /** Whether auto has advanced as a ring of one since the start, and no peer's fence has told its stage since. */
-  climbedAlone(): boolean;
+  advancedAlone(): boolean;
   /** How a request would be refused now; undefined: it would be granted. */
   refusal(wanted: StageRequest): (StageAnswer & { readonly ok: false }) | undefined;
   setAuto(on: boolean): void;
@@ -79,14 +79,14 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
   let { starting } = options;
   let sinceMs = clock.now();
   let busy = false;
-  let climbedAlone = false;
+  let advancedAlone = false;
   const waitsForPeers = () => starting && options.isAlone?.() !== true;
   const changes = new Map<string, { readonly to: Stage; readonly origin: StageOrigin; count: number }>();
 
   const enter = async (change: StageChange): Promise<void> => {
     busy = true;
     ({ to: stage, origin } = change);
-    climbedAlone = origin === 'auto' && (starting || climbedAlone);
+    advancedAlone = origin === 'auto' && (starting || advancedAlone);
     starting = false;
     sinceMs = clock.now();
     const key = `${change.to} ${change.origin}`;
@@ -153,7 +153,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     mayLook: () => !busy && !waitsForPeers(),
     bounds: options.bounds,
     step: options.step,
-    climb: (to) => request({ stage: to, force: false, origin: 'auto', by: 'auto' }),
+    advance: (to) => request({ stage: to, force: false, origin: 'auto', by: 'auto' }),
     onWaits: options.onWaits,
   });
 
@@ -166,11 +166,11 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     waitsFor: auto.waitsFor,
     request,
     refusal: (wanted) => (!busy && !starting && wanted.stage === stage ? undefined : weigh(wanted).refused),
-    climbedAlone: () => climbedAlone,
+    advancedAlone: () => advancedAlone,
     changes: () => [...changes.values()],
     async begin(to, from, by) {
-      const late = (origin === 'default' || climbedAlone) && from === 'peers' && to !== stage;
-      if (from === 'peers') climbedAlone = false;
+      const late = (origin === 'default' || advancedAlone) && from === 'peers' && to !== stage;
+      if (from === 'peers') advancedAlone = false;
       if (busy || !(starting || late)) return;
       await enter({ from: stage, to, origin: from, force: false, by, step: undefined });
       // Frames are waiting for the stage, so the write to disk is not awaited.
@@ -211,7 +211,7 @@ interface AutoOptions {
   mayLook(): boolean;
   bounds(): StageBounds;
   step(stage: Stage): Step;
-  climb(to: Stage): Promise<StageAnswer>;
+  advance(to: Stage): Promise<StageAnswer>;
   onWaits(text: string | undefined): void;
 }
 
@@ -292,7 +292,7 @@ function createAuto(options: AutoOptions): Auto {
     if (safe === undefined || nowMs - safe.sinceMs < safe.waitMs) return;
     const { to } = safe;
     safe = undefined;
-    void options.climb(to);
+    void options.advance(to);
   };
 
   return {

@@ -69,7 +69,7 @@ interface AddressFacts {
   /** Addresses at which the members that gossip names no longer answer. */
   readonly changed: readonly string[];
   /** Addresses that are admitted temporarily, although no source lists them (identity/temporary-admission.ts). */
-  readonly introduced: readonly string[];
+  readonly temporary: readonly string[];
   /** Addresses that several members shared before the restart. */
   readonly shared: readonly string[];
 }
@@ -83,7 +83,7 @@ export class FenceAdmission {
   /** Admits by the configured CIDRs alone. */
   #byCidr: Admission;
   #gossip: AddressRules = NO_ADDRESS_RULES;
-  #facts: AddressFacts = { changed: [], introduced: [], shared: [] };
+  #facts: AddressFacts = { changed: [], temporary: [], shared: [] };
   #listed: ReadonlySet<string> = new Set();
   #rules = NO_ADMISSION_RULES;
   #identity: IdentityRules | undefined;
@@ -269,13 +269,13 @@ export class FenceAdmission {
   }
 
   #makeRules(): AdmissionRules {
-    const { changed, introduced, shared } = this.#facts;
+    const { changed, temporary, shared } = this.#facts;
     if (this.#resolver.answered()) this.#cidrs = this.#config.cidrs;
     const services = this.#resolver.services();
     return {
       cidrs: this.#cidrs,
       byDns: this.#config.sources.length > 0,
-      dns: merged([this.#resolver.addresses(), introduced], this.#rules.dns),
+      dns: merged([this.#resolver.addresses(), temporary], this.#rules.dns),
       byName: this.#config.names.length > 0,
       misnamed: this.#gossip.misnamed,
       shared: merged([this.#gossip.shared, shared], this.#rules.shared),
@@ -308,7 +308,11 @@ function dnsFault(name: string, why: string | undefined, sources: readonly Sourc
   const { lastSuccessMs = 0, addresses = 0 } = sources.find((row) => row.kind === 'dns' && row.name === name) ?? {};
   const message = `DNS name ${about}: ${why};`;
   if (lastSuccessMs > 0 && addresses === 0) {
-    return { code: 'dns_empty', about, message: `${message} the addresses that it listed stay admitted only for admit.grace` };
+    return {
+      code: 'dns_empty',
+      about,
+      message: `${message} the addresses that it listed stay admitted only for admit.grace`,
+    };
   }
   const until = lastSuccessMs > 0 ? 'its last good answer stays' : 'nobody is admitted by it until it answers';
   return { code: 'dns_failing', about, message: `${message} ${until}` };

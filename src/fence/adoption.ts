@@ -126,14 +126,14 @@ export function composeAdoption(fence: FenceParts): FenceAdoption {
       logFallbacks();
       tellHold();
       void ready.look(stageAbove(machine.stage()) !== undefined && !namesOthers(evidence.evidence()));
-      if (machine.climbedAlone()) {
+      if (machine.advancedAlone()) {
         // The app may only have been slow to join a ring that is at another stage. So the fences of its first peers are still asked.
         const dialled = context.peers
           .records(clock.now())
           .filter(({ lastSentMs, address }) => lastSentMs > 0 && !own.has(address));
         for (const { address } of dialled) starter?.seen({ address, reached: true });
       }
-      return identity.findStrangers();
+      return identity.findForeigners();
     },
     start() {
       logStart(fence, machine);
@@ -223,8 +223,7 @@ function createMachine(fence: FenceParts, evidence: FenceEvidence, fleet: Fleet)
       fence.say('warn', changeText(change), { from, to, origin, force, by, readiness: change.step?.readiness });
       warnWithoutRules(fence, to);
     },
-    onWaits: (text) =>
-      fence.say('info', text === undefined ? 'auto is no longer waiting' : `auto waits: ${text}`),
+    onWaits: (text) => fence.say('info', text === undefined ? 'auto is no longer waiting' : `auto waits: ${text}`),
   });
 }
 

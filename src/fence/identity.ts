@@ -5,9 +5,9 @@
 
 import type { RingMemory } from '../adoption/state-file.ts';
 import type { FenceAdmission } from '../discovery/admission.ts';
-import { createAddressOwners, createStrangerWatch } from '../identity/address-owners.ts';
-import { createRemembering, type Remembering } from '../identity/remembered-members.ts';
-import { createIntroductions, createLabelWitness } from '../identity/temporary-admission.ts';
+import { createAddressOwners, createForeignerWatch } from '../identity/address-owners.ts';
+import { createRememberedMembers, type RememberedMembers } from '../identity/remembered-members.ts';
+import { createLabelCheck, createTemporaryAdmission } from '../identity/temporary-admission.ts';
 import { type Stage, wireDialect } from '../policy/stage.ts';
 import { createIdentityProbe, type IdentityProbe } from '../probe/identity-probe.ts';
 import { spokenTransport } from '../probe/ping.ts';
@@ -36,7 +36,7 @@ interface FenceIdentity {
   /** Resolves once the admission rules hold all that can be found out about `peer`. Never rejects. */
   ask(peer: UnclearPeer): Promise<void>;
   /** Asks members that look like another cluster's; resolves when all have answered or time is over. Never rejects. */
-  findStrangers(): Promise<void>;
+  findForeigners(): Promise<void>;
   /** Addresses of members whose failed join cannot be made up without the gossip keys. */
   joinsWithoutKeys(): readonly string[];
   start(): void;
@@ -63,14 +63,14 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     const answer = await probes.askAdmin(address);
     return answer.outcome === 'fences' && answer.fences.some(({ label }) => label === hexLabel);
   };
-  const showsLabel = createLabelWitness({
+  const showsLabel = createLabelCheck({
     round: () => (dialect() === 'own' ? round() : undefined),
     port: own.port,
     ownLabelMs: (address) => known.ownLabelMs(address),
     now: context.now,
   });
   const share = fence.ring.answers.paced;
-  const callAnybody = createIdentityProbe({ clock, round, witnesses: [showsLabel, isFenced], share });
+  const callAnybody = createIdentityProbe({ clock, round, secondaryChecks: [showsLabel, isFenced], share });
   // Gossip may have named another ring's pod before the API server did. That it answers to its name does not make it a member.
   const isOtherPod = ({ name = '', address, port }: ProbeTarget) =>
     gossip?.isOtherPod({ name, address, port }, context.now());
@@ -92,16 +92,16 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
       admission.sources().every(({ lastSuccessMs }) => lastSuccessMs >= sinceMs),
     onChange: (changed) => admission.learn({ changed }),
   });
-  const findStrangers =
+  const findForeigners =
     gossip === undefined
       ? async () => {}
-      : createStrangerWatch({
+      : createForeignerWatch({
           gossip,
           fleet: probes.fleet,
           members: evidence.targets,
           now: context.now,
           // There are no secondary checks, because they only recognise members of this cluster.
-          call: createIdentityProbe({ clock, round, witnesses: [] }),
+          call: createIdentityProbe({ clock, round, secondaryChecks: [] }),
         });
   const repairs = composeRepairs(fence, {
     port: own.port,
@@ -116,7 +116,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     async ask(peer) {
       await Promise.all([known.ask(peer), owners.ask(peer.address)]);
     },
-    findStrangers,
+    findForeigners,
     joinsWithoutKeys: repairs.withoutKeys,
     start() {
       known.start();
@@ -152,7 +152,7 @@ function composeKnownMembers(
   const { gossip } = fence.inspection;
   const { name, label, memory } = fence.config;
   const { windowMs } = memory;
-  const remembering: Remembering = createRemembering({
+  const remembering: RememberedMembers = createRememberedMembers({
     clock,
     windowMs,
     before,
@@ -173,7 +173,7 @@ function composeKnownMembers(
     return bytes === undefined ? undefined : context.peers.recall(bytes, context.now());
   };
   const ownLabelMs = (address: string) => ownLabelMsAt(context.peers, address);
-  const introductions = createIntroductions({
+  const temporary = createTemporaryAdmission({
     clock,
     windowMs,
     remembering,
@@ -181,7 +181,7 @@ function composeKnownMembers(
     byDns: () => fence.config.sources.length > 0,
     answeredMs: () => admission.answeredMs(),
     call,
-    onChange: (introduced) => admission.learn({ introduced }),
+    onChange: (temporary) => admission.learn({ temporary }),
   });
   let forgetShared = () => {};
   return {
@@ -189,7 +189,7 @@ function composeKnownMembers(
       // DNS has nothing to add about a peer that the rules admit already.
       if (peer.mayHaveLeft === true) return;
       const byDns = admission.ask(peer);
-      const byOthers = introductions.ask(peer);
+      const byOthers = temporary.ask(peer);
       await Promise.race([byDns, byOthers.then((isOurs) => (isOurs ? undefined : byDns))]);
       if (!context.admission().admits(peer.address)) await byOthers;
     },
@@ -216,7 +216,7 @@ function composeKnownMembers(
     stop() {
       forgetShared();
       remembering.stop();
-      introductions.stop();
+      temporary.stop();
     },
   };
 }

@@ -3,7 +3,7 @@
  * (identity/foreign-removal.ts). This file gives both their connections to the app and its peers.
  */
 import { networkInterfaces } from 'node:os';
-import { createBurials } from '../identity/foreign-removal.ts';
+import { createForeignRemoval } from '../identity/foreign-removal.ts';
 import { createLateJoins, type LateJoins, type LateJoinsOptions } from '../identity/late-joins.ts';
 import { appSealForm } from '../policy/decide.ts';
 import type { Dialect } from '../policy/stage.ts';
@@ -63,13 +63,13 @@ export function composeRepairs(fence: FenceParts, parts: RepairsParts): LateJoin
       });
     },
   });
-  const burials = createBurials({
+  const removal = createForeignRemoval({
     clock,
     toApp,
     sighting: gossip.otherPodSighting,
     isOtherPod: (member) => gossip.isOtherPod(member, context.now()),
-    onFound: (members) => gossip.setBuried(members),
-    onBuried(members) {
+    onFound: (members) => gossip.setDeclaredLeft(members),
+    onRemoved(members) {
       const names = members.slice(0, NAMES_LOGGED).map(({ name }) => escapeText(name));
       const more = members.length > names.length ? ` and ${members.length - names.length} more` : '';
       fence.say(
@@ -83,11 +83,11 @@ export function composeRepairs(fence: FenceParts, parts: RepairsParts): LateJoin
     withoutKeys: lateJoins.withoutKeys,
     start() {
       lateJoins.start();
-      burials.start();
+      removal.start();
     },
     stop() {
       lateJoins.stop();
-      burials.stop();
+      removal.stop();
     },
   };
 }

@@ -57,7 +57,7 @@ export interface GatewayOptions {
 export interface PodPast {
   /** Its app gossips already. */
   readonly foundRunning: boolean;
-  /** Its last rules were removed because they did harm. */
+  /** Its last rules were removed because they blocked its gossip. */
   readonly needsTrial: boolean;
   /** The address families that its app is presumed to gossip in. */
   readonly families: readonly Family[];
@@ -243,11 +243,11 @@ export function createGateway(options: GatewayOptions): Gateway {
       if (await isMisplaced(wanted.pod, options.addresses, listedPod)) await close(local, false);
       return true;
     }
-    const harm = guard?.harm();
-    if (harm !== undefined) {
+    const blockage = guard?.blockage();
+    if (blockage !== undefined) {
       local.needsTrial = true;
       local.families = gossipFamilies(guard?.fences ?? [], local.families);
-      noteFailure(local, wanted.pod, harm);
+      noteFailure(local, wanted.pod, blockage);
       await close(local, false);
       return true;
     }

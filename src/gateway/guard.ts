@@ -14,7 +14,7 @@ import type { Family, Syscalls } from '../proxy/transparent/syscalls.ts';
 import type { Rings } from '../ring/rings.ts';
 import { startFence } from '../run/process.ts';
 import type { Log } from '../telemetry/log/log.ts';
-import { withRight } from './node/capabilities.ts';
+import { withCapability } from './node/capabilities.ts';
 import { openToolShell } from './node/tool-shell.ts';
 import { hasRingReached, isObserving, proveFences, type RulesWatch, watchRules } from './rules-watch.ts';
 
@@ -44,7 +44,7 @@ export interface Guard {
    */
   renewRules(): Promise<void>;
   /** Why the rules block gossip at `observe`, so that they must be removed. Undefined while they work. */
-  harm(): StartError | undefined;
+  blockage(): StartError | undefined;
   /** Stops the fences and releases the namespace. The rules stay. */
   leave(): Promise<void>;
   /** Like `leave`, but removes the rules first, so that the app goes on gossiping without a fence. */
@@ -106,9 +106,9 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
   return {
     fences,
     renewRules,
-    harm() {
+    blockage() {
       const why = watch.whyBroken();
-      return why === undefined ? undefined : harmError(why);
+      return why === undefined ? undefined : blockedError(why);
     },
     leave,
     async remove() {
@@ -133,14 +133,14 @@ async function tryRules(network: PodNetwork, fences: readonly Fence[], families:
   if (why === undefined) return;
   await changeRules(network, (place) => removeRules([OWNER], place));
   // A gateway that came during the trial may have lost its rules to it. The full rules replace them.
-  if (!(await hasSecondGateway(fences))) throw harmError(why);
+  if (!(await hasSecondGateway(fences))) throw blockedError(why);
 }
 
 async function hasSecondGateway(fences: readonly Fence[]): Promise<boolean> {
   return (await Promise.all(fences.map(({ path }) => path.hasSecondGateway?.()))).includes(true);
 }
 
-function harmError(why: string): StartError {
+function blockedError(why: string): StartError {
   const advice = "look for a firewall or routing rules of the pod's own";
   return new StartError(
     'rules_harm',
@@ -164,7 +164,7 @@ function uncheckedText(why: string): string {
 
 /** Gives `change` a shell with NET_ADMIN in the pod's namespace, for as long as it takes. */
 async function changeRules<T>({ inside }: PodNetwork, change: (place: RulesPlace) => Promise<T>): Promise<T> {
-  const { run, close } = inside(() => openToolShell(withRight('net_admin')));
+  const { run, close } = inside(() => openToolShell(withCapability('net_admin')));
   return change({ inside, run }).finally(close);
 }
 

@@ -26,9 +26,10 @@ export function policiesFor(rings: readonly RingSurvey[], gateway: GatewayFile):
       return leave('has members on the network of their node, which no policy can name');
     }
     const labels = labelsOf(members, keys);
-    if (labels === undefined) return leave(`cannot be selected by the labels of its pods (${keys.join(', ') || 'none'})`);
-    const stranger = rings.find((other) => other !== ring && sharesPods(other, members, labels));
-    if (stranger !== undefined) return leave(`has the same labels as ${stranger.cluster}`);
+    if (labels === undefined)
+      return leave(`cannot be selected by the labels of its pods (${keys.join(', ') || 'none'})`);
+    const overlapping = rings.find((other) => other !== ring && sharesPods(other, members, labels));
+    if (overlapping !== undefined) return leave(`has the same labels as ${overlapping.cluster}`);
     const namespaces = [...new Set(members.map(({ pod }) => pod.namespace))].sort();
     const ports = [...new Set(members.map(({ port }) => port))].sort((a, b) => a - b);
     return {

@@ -33,12 +33,12 @@ export interface PodPlan {
   /** Whether an annotation names their stage, and not the gateway's configuration. */
   readonly isStageAnnotated?: boolean;
   /** Undefined where it has fences. */
-  readonly alone: LeftAlone | undefined;
+  readonly alone: Skipped | undefined;
   /** What is wrong, and stops nothing: words that follow the pod's name. */
   readonly warnings: readonly string[];
 }
 
-export interface LeftAlone {
+export interface Skipped {
   /** Words that follow the pod's name. */
   readonly why: string;
   /** Whether an operator has to correct a mistake. Until then the pod's running fences stay as they are, because without them it could lose its ring. */
@@ -110,7 +110,8 @@ function whyUnfit({ pod }: KnownPod, { values }: PodAnnotations): string | undef
   if (values.fence === false) return `has opted out (${ANNOTATION_PREFIX}fence: off)`;
   if (pod.containers.some(({ name }) => name === FENCE_CONTAINER)) return 'has a fence of its own, in a sidecar';
   const mesh = pod.containers.map(({ name }) => MESHES.get(name)).find((one) => one !== undefined);
-  if (mesh !== undefined) return `has a proxy of ${mesh}, whose rules conflict with a fence: take the pod out of the mesh`;
+  if (mesh !== undefined)
+    return `has a proxy of ${mesh}, whose rules conflict with a fence: take the pod out of the mesh`;
   return undefined;
 }
 

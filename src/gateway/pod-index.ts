@@ -11,7 +11,7 @@ import type { Membership } from './membership.ts';
 import { createOtherRings, type OtherRings } from './other-rings.ts';
 import { doubtOf, nameOf } from './survey.ts';
 
-interface CensusMember {
+interface IndexedPod {
   readonly pod: Pick<Pod, 'namespace' | 'name' | 'addresses' | 'labels' | 'finished'>;
   /** As in PodPlan. */
   readonly rings: readonly Pick<Membership, 'cluster'>[] | undefined;
@@ -19,7 +19,7 @@ interface CensusMember {
 
 export interface PodIndex {
   /** Replaces all selected pods, and the slices of the Services that have a gossip port. */
-  take(members: readonly CensusMember[], slices?: readonly EndpointSlice[]): void;
+  take(members: readonly IndexedPod[], slices?: readonly EndpointSlice[]): void;
   /** "10.0.0.3 is default/loki-0 of the ring loki.default", escaped. */
   readonly peerText: PeerText;
   readonly podAt: GatewayState['podAt'];
@@ -34,7 +34,7 @@ export interface PodIndex {
 }
 
 export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
-  let owners: ReadonlyMap<string, readonly CensusMember[]> = new Map();
+  let owners: ReadonlyMap<string, readonly IndexedPod[]> = new Map();
   let doubts: ReadonlyMap<string, string> = new Map();
   let isKnown = false;
   const otherRings = createOtherRings();
@@ -81,7 +81,7 @@ export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
 
 const DOUBT_BYTES = 500;
 
-function ringText(rings: CensusMember['rings']): string {
+function ringText(rings: IndexedPod['rings']): string {
   const names = (rings ?? []).map(({ cluster }) => escapeText(cluster));
   if (names.length === 0) return ', whose ring is not known';
   return ` of the ring${names.length === 1 ? '' : 's'} ${names.join(' and ')}`;

@@ -353,7 +353,7 @@ export class GossipView {
   }
 
   /** Sets the members that the fence is about to declare left to its app, so that quarantine keeps the app from passing that on. */
-  setBuried(members: readonly Tuple[]): void {
+  setDeclaredLeft(members: readonly Tuple[]): void {
     this.#declaredLeft = members.length === 0 ? undefined : members.map(({ name }) => name);
   }
 

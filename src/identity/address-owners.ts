@@ -84,7 +84,7 @@ export function createAddressOwners(options: AddressOwnersOptions): AddressOwner
 /** How many suspected foreigners are asked at a time. The others follow in later rounds. */
 const ASKED_MAX = 16;
 
-interface StrangersOptions {
+interface ForeignerWatchOptions {
   readonly gossip: Pick<GossipView, 'foreigners'>;
   readonly fleet: Pick<Fleet, 'meet' | 'guarded'>;
   members(): readonly { readonly address: string }[];
@@ -97,7 +97,13 @@ interface StrangersOptions {
  * Asks the members that gossip makes look foreign (gossip/merge/foreigners.ts) by name, and asks the fences of new members which member they guard. The
  * answers raise the merge alarm. The returned function runs one round, never two at a time, and never rejects.
  */
-export function createStrangerWatch({ gossip, fleet, members, call, now }: StrangersOptions): () => Promise<void> {
+export function createForeignerWatch({
+  gossip,
+  fleet,
+  members,
+  call,
+  now,
+}: ForeignerWatchOptions): () => Promise<void> {
   const { foreigners } = gossip;
   /** The next round starts at this index, so that suspects that did not answer are asked again only after the others. */
   let from = 0;

@@ -16,7 +16,7 @@ const LOOK_EVERY_MS = 1_000;
  */
 export const CERTAIN_AFTER_MS = 10_000;
 
-export interface BurialsOptions {
+export interface ForeignRemovalOptions {
   readonly clock: Clock;
   /** The app's last frame that named another ring's pod as a living member. */
   sighting(): Contact | undefined;
@@ -24,15 +24,15 @@ export interface BurialsOptions {
   toApp(contact: Contact, rows: readonly PushPullNode[]): Promise<PushPullAnswer>;
   /** Gets the foreigners in each of the app's member tables, at least CERTAIN_AFTER_MS before the app is told that they left. */
   onFound(members: readonly Tuple[]): void;
-  onBuried(members: readonly Tuple[]): void;
+  onRemoved(members: readonly Tuple[]): void;
 }
 
-export interface Burials {
+export interface ForeignRemoval {
   start(): void;
   stop(): void;
 }
 
-export function createBurials(options: BurialsOptions): Burials {
+export function createForeignRemoval(options: ForeignRemovalOptions): ForeignRemoval {
   const { clock } = options;
   /** The keys of the foreigners in the app's last table. */
   let seen: ReadonlySet<string> = new Set();
@@ -43,7 +43,7 @@ export function createBurials(options: BurialsOptions): Burials {
   const isForeigner = (row: PushPullNode) =>
     (row.State === NODE_STATE.alive || row.State === NODE_STATE.suspect) && options.isOtherPod(tupleOf(row.Name, row));
   const keyOf = (row: PushPullNode) => tupleKey(tupleOf(row.Name, row));
-  const bury = async (contact: Contact) => {
+  const remove = async (contact: Contact) => {
     const table = await options.toApp(contact, []);
     const foreigners = table.outcome === 'table' ? table.rows.filter(isForeigner) : [];
     const certain = foreigners.filter((row) => seen.has(keyOf(row)));
@@ -53,14 +53,14 @@ export function createBurials(options: BurialsOptions): Burials {
     // The incarnation stays the member's own, so that it could refute this.
     const left = certain.map((row) => ({ ...row, State: NODE_STATE.left }));
     const answer = await options.toApp(contact, left);
-    if (answer.outcome === 'table') options.onBuried(certain.map((row) => tupleOf(row.Name, row)));
+    if (answer.outcome === 'table') options.onRemoved(certain.map((row) => tupleOf(row.Name, row)));
   };
   const look = async () => {
     const contact = options.sighting();
     const isDue = contact !== undefined && (contact !== handled || seen.size > 0);
     handled = contact;
     // The pod's network namespace may disappear while its addresses are read.
-    if (isDue) await bury(contact).catch(() => {});
+    if (isDue) await remove(contact).catch(() => {});
     if (!isStopped) cancel = clock.after(isDue ? CERTAIN_AFTER_MS : LOOK_EVERY_MS, () => void look());
   };
   return {

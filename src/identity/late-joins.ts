@@ -126,8 +126,8 @@ async function introduce(options: LateJoinsOptions, join: OpenJoin, wasTold: boo
     return 'joined';
   }
   // A member that ran without a fence may have met another ring. Its fence cuts those members off, and they are declared dead within a minute.
-  const isStranger = (row: PushPullNode) => isAlive(row) && !options.mayBeOurs(addressText(row.Addr));
-  if (ofPeer.rows.some(isStranger) || ofApp.rows.some(isStranger)) return 'later';
+  const isForeign = (row: PushPullNode) => isAlive(row) && !options.mayBeOurs(addressText(row.Addr));
+  if (ofPeer.rows.some(isForeign) || ofApp.rows.some(isForeign)) return 'later';
   await options.toPeer(join, [app, ...accusations(ofApp.rows, peer)]);
   await options.toApp(join, [peer, ...accusations(ofPeer.rows, app)]);
   return 'told';

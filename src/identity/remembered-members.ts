@@ -9,7 +9,7 @@ export const LOOK_EVERY_MS = 10_000;
 /** Without such a change it is written after this share of the window, so that its times do not get too old. */
 const WRITE_AFTER = 0.1;
 
-export interface RememberingOptions {
+export interface RememberedMembersOptions {
   readonly clock: Clock;
   readonly windowMs: number;
   /** What the state file had at the start. */
@@ -21,7 +21,7 @@ export interface RememberingOptions {
   save(ring: RingMemory): void;
 }
 
-export interface Remembering {
+export interface RememberedMembers {
   /** What is remembered of `address` within the window. */
   of(address: string): Remembered | undefined;
   all(): readonly Remembered[];
@@ -32,7 +32,7 @@ export interface Remembering {
   stop(): void;
 }
 
-export function createRemembering(options: RememberingOptions): Remembering {
+export function createRememberedMembers(options: RememberedMembersOptions): RememberedMembers {
   const { clock, windowMs, before } = options;
   const startedMs = clock.now();
   const isValid = ({ atMs }: Remembered) => clock.now() - atMs <= windowMs;

@@ -10,7 +10,7 @@ import type { PingRound } from '../probe/prober.ts';
 import { shareAnswers } from '../probe/shared-answers.ts';
 import type { Clock } from '../process/clock.ts';
 import type { UnclearPeer } from '../proxy/engine.ts';
-import type { Remembering } from './remembered-members.ts';
+import type { RememberedMembers } from './remembered-members.ts';
 
 /** How long a remembered member is admitted if the fence could not ask it, ms. A moment later the fence may be able to. */
 const UNASKED_MS = 5_000;
@@ -19,10 +19,10 @@ const LOOK_EVERY_MS = 1_000;
 /** The most addresses that are admitted at once. Beyond that the oldest is dropped. */
 const LET_IN_MAX = 10_000;
 
-interface IntroductionsOptions {
+interface TemporaryAdmissionOptions {
   readonly clock: Clock;
   readonly windowMs: number;
-  readonly remembering: Pick<Remembering, 'of' | 'confirm'>;
+  readonly remembering: Pick<RememberedMembers, 'of' | 'confirm'>;
   /** Whether the rules name the address, or nothing is rejected. */
   isNamed(address: string): boolean;
   /** Whether DNS decides who is admitted. */
@@ -34,7 +34,7 @@ interface IntroductionsOptions {
   onChange(addresses: readonly string[]): void;
 }
 
-interface Introductions {
+interface TemporaryAdmission {
   /** Whether `peer` is admitted temporarily. Resolves after `onChange` has been called. Never rejects. */
   ask(peer: UnclearPeer): Promise<boolean>;
   stop(): void;
@@ -47,7 +47,7 @@ interface LetIn {
   readonly isUnnamed: boolean;
 }
 
-export function createIntroductions(options: IntroductionsOptions): Introductions {
+export function createTemporaryAdmission(options: TemporaryAdmissionOptions): TemporaryAdmission {
   const { clock, windowMs, remembering } = options;
   const letIn = new Map<string, LetIn>();
   const share = shareAnswers<boolean>();
@@ -112,7 +112,7 @@ export function createIntroductions(options: IntroductionsOptions): Introduction
   };
 }
 
-interface LabelWitnessOptions {
+interface LabelCheckOptions {
   /** Opens a round of labelled pings; undefined while nobody can be pinged, and where our own frames carry no label. */
   round(): PingRound | undefined;
   /** The gossip port of peers that no gossip names. */
@@ -126,7 +126,7 @@ interface LabelWitnessOptions {
  * Tells whether a fence at the address adds our label to the answer of a ping. A restarted fence without DNS knows nobody. That a datagram shows the label
  * proves nothing, because its source may be forged; an answer does.
  */
-export function createLabelWitness(options: LabelWitnessOptions): (address: string) => Promise<boolean> {
+export function createLabelCheck(options: LabelCheckOptions): (address: string) => Promise<boolean> {
   return async (address) => {
     const round = options.round();
     const askedMs = options.now();

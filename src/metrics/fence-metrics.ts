@@ -399,7 +399,7 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
   {
     name: 'ringfence_resealed_frames_total',
     type: 'counter',
-    help: "Frames that were encrypted again: in the form that their receiver expects, or because quarantine changed them. Only with keys.",
+    help: 'Frames that were encrypted again: in the form that their receiver expects, or because quarantine changed them. Only with keys.',
     read: ({ fence, counters }) =>
       counters.resealed
         .filter(({ value }) => value > 0 || fence.config.encryption.keyFiles.length > 0)

@@ -35,7 +35,7 @@ export interface IdentityProbeOptions {
   /** Opens a round of pings in the label mode of the app's own frames. Undefined while nobody can be pinged. */
   round(): PingRound | undefined;
   /** Other ways to find out that a member of ours is there, the cheapest first. They never reject. */
-  readonly witnesses: readonly ((address: string) => Promise<boolean>)[];
+  readonly secondaryChecks: readonly ((address: string) => Promise<boolean>)[];
   /** For patient calls, which come often: shares them with the other fences of the ring in this process. */
   readonly share?: Share | undefined;
 }
@@ -46,7 +46,7 @@ export type IdentityProbe = (address: string, members: readonly ProbeTarget[], i
 export function createIdentityProbe({
   clock,
   round: open,
-  witnesses,
+  secondaryChecks,
   share = askAlone,
 }: IdentityProbeOptions): IdentityProbe {
   const callNow = (address: string, named: readonly ProbeTarget[], isPatient: boolean): Promise<Outcome> => {
@@ -59,7 +59,7 @@ export function createIdentityProbe({
       round.close();
       return outcomeOf(results.map(outcomeOfPing)) ?? 'unable';
     };
-    const others = witnesses.map((knows) => async (): Promise<Outcome | undefined> => {
+    const others = secondaryChecks.map((knows) => async (): Promise<Outcome | undefined> => {
       return (await knows(address)) ? 'answered' : undefined;
     });
     if (named.length === 0) return firstAnswer(clock, others, 'silent');

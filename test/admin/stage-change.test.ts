@@ -100,7 +100,7 @@ t.test('what cannot be is refused, force or not', async (t) => {
   for (const stage of ['label', 'enforce']) {
     matches(t, await route(listen, post({ stage, force: true }), ''), {
       status: 409,
-      body: /cannot be: egress is unseen/,
+      body: /is not possible: egress is unseen/,
     });
   }
   const translating = adminFence({ config: TRANSLATES });
@@ -140,7 +140,7 @@ t.test('bodies that are none', async (t) => {
     [{ stage: ['label'] }, /stage must be one of/],
     [{ stage: 'label', fence: 1 }, /fence must be text/],
     [{ stage: 'label', label: 1 }, /label must be text/],
-    [{ stage: 'label', label: '00', fence: 'traces' }, /stand without fence/],
+    [{ stage: 'label', label: '00', fence: 'traces' }, /together with fence/],
     [{ stage: 'label', force: 'yes' }, /force must be true or false/],
     [{ stage: 'label', x: 1 }, /may hold fence, label, stage and force only/],
   ];
@@ -232,7 +232,7 @@ t.test('all fences of a cluster at once, by its label', async (t) => {
       { fence: 'traces', cluster: 'blue', member: 'a-1', from: 'accept', stage: 'label', ...NOBODY },
       {
         ...{ fence: 'stuck', cluster: 'blue', member: 'a-1', from: 'accept', stage: 'accept' },
-        ...{ error: 'label cannot be: egress is unseen', final: true, ...NOBODY },
+        ...{ error: 'label is not possible: egress is unseen', final: true, ...NOBODY },
       },
     ],
   });
@@ -265,7 +265,7 @@ t.test('the fences of a merged ring go to accept together, or not at all', async
   };
   matches(t, await ask({}), {
     stages: 'observe observe observe',
-    body: /go together, and at one of them accept is not known to be safe/,
+    body: /advance together, and at one of them accept is not known to be safe/,
   });
   matches(t, await ask({ readiness: 'safe' }), { stages: 'accept accept accept' });
   matches(t, await ask({ force: true }), { stages: 'accept accept accept' }, 'forced');

@@ -131,14 +131,14 @@ t.test('notes: nothing while all is well, what is known as known, and the rest a
   t.strictSame(encryptionNotes(statusWith([])), []);
   t.strictSame(encryptionNotes(statusWith([peer({ state: 'together' })])), []);
   matches(t, encryptionNotes(statusWith([APART])), [
-    /^1 peer is apart from the app .*: it has another key, or .* this fence has no keys/,
+    /^1 peer is unable to exchange encrypted gossip with the app .*: it has another key, or .* this fence has no keys/,
   ]);
   matches(t, encryptionNotes(statusWith([APART, APART], 1)), [
     /^2 peers are apart .* \(encryption\.reseal is off\)\.$/,
   ]);
   matches(t, encryptionNotes(statusWith([APART], 1, true)), [/another key than this fence and its app\.$/]);
   matches(t, encryptionNotes(statusWith([peer({})])), [
-    /^Whether the app and 1 peers? can open .* is unknown: no telling answer/,
+    /^Whether the app and 1 peers? can decrypt .* is unknown: no answer has shown it/,
   ]);
   t.strictSame(encryptionNotes(statusWith([peer({})], 1)), [], 'the keys tell');
   matches(t, encryptionNotes(statusWith([], 1, false, 'k: no such file')), [

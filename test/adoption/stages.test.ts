@@ -61,7 +61,7 @@ t.test('what cannot be is final', async (t) => {
   matches(t, await low.machine.request(wish('label', { force: true })), {
     ok: false,
     final: true,
-    why: 'label cannot be: egress is unseen',
+    why: 'label is not possible: egress is unseen',
   });
   const translating = machineAt('accept', {
     bounds: () => ({ dialects: { ...NONE, wire: 'own' }, ceiling: undefined }),
@@ -295,8 +295,8 @@ t.test('not beyond the ceiling, and it says so', async (t) => {
   const { clock, machine, waits } = autoAt('accept', { bounds: () => ({ dialects: NONE, ceiling }) });
   await clock.pass(3_600_000);
   t.equal(machine.stage(), 'accept');
-  t.equal(machine.waitsFor(), 'label cannot be: egress is unseen');
-  t.strictSame(waits, ['label cannot be: egress is unseen'], 'once');
+  t.equal(machine.waitsFor(), 'label is not possible: egress is unseen');
+  t.strictSame(waits, ['label is not possible: egress is unseen'], 'once');
 });
 
 t.test(

@@ -151,7 +151,7 @@ t.test('from every set of reports: next to all of them where that is possible, n
     t.ok(['observe', 'accept'].includes(startFrom(stages, 4, low).stage), 'the ceiling');
     t.not(startFrom(stages, 4, translating).stage, 'observe', 'the floor');
   }
-  matches(t, startFrom(['enforce'], 1, low), { stage: 'accept', by: /; enforce cannot be here$/ });
+  matches(t, startFrom(['enforce'], 1, low), { stage: 'accept', by: /; this fence cannot be at enforce$/ });
 });
 
 t.test('a fence that answers after the start is still heard, once, and the asking ends', async (t) => {

@@ -306,15 +306,15 @@ t.test('who is introduced is admitted beside what DNS lists, and may share an ad
   start(it);
   await it.clock.pass(0);
   const rules = it.admission.rules();
-  it.admission.learn({ introduced: [] });
+  it.admission.learn({ temporary: [] });
   t.equal(it.admission.rules(), rules, 'nothing new');
-  it.admission.learn({ introduced: ['10.0.0.9'] });
+  it.admission.learn({ temporary: ['10.0.0.9'] });
   it.admission.learn({ shared: ['10.0.0.9'] });
   matches(t, it.changes.at(-1), { dns: ['10.0.0.9'], shared: ['10.0.0.9'] });
   it.dns.set('ring.test', ['10.0.0.1']);
   await it.clock.pass(REFRESH_MS);
   t.strictSame(it.admission.rules().dns, ['10.0.0.1', '10.0.0.9']);
-  it.admission.learn({ introduced: [], shared: [] });
+  it.admission.learn({ temporary: [], shared: [] });
   matches(t, it.changes.at(-1), { dns: ['10.0.0.1'], shared: [] });
 });
 

@@ -78,7 +78,7 @@ function fakeGuard(file: string, configs: readonly FenceConfig[], done: string[]
   return {
     fences: configs.map((config) => ({ config }) as Fence),
     renewRules: async () => {},
-    harm: () => undefined,
+    blockage: () => undefined,
     leave: end('leave'),
     remove: end('remove'),
   };

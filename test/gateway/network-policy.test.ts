@@ -49,7 +49,9 @@ t.test('a ring gossips with itself alone, and every other port stays open', asyn
 
 t.test('rings that labels cannot tell, or that no policy can name', async (t) => {
   matches(t, policies([tempoPod({ spec: { hostNetwork: true } })]), [{ policies: [], why: /network of their node/ }]);
-  matches(t, policies([tempoPod()], 'cluster: everything'), [{ policies: [], why: /cannot be told by labels/ }]);
+  matches(t, policies([tempoPod()], 'cluster: everything'), [
+    { policies: [], why: /cannot be selected by the labels/ },
+  ]);
   const annotated = tempoPod({ annotations: { 'ringfence.dev/cluster': 'mine' } });
   matches(t, policies([tempoPod(), annotated]), [
     { cluster: 'mine', policies: [], why: 'has the same labels as tempo.default' },

@@ -3,7 +3,7 @@ import { createGossipView } from '../../src/gossip/view.ts';
 import {
   type AddressOwnersOptions,
   createAddressOwners,
-  createStrangerWatch,
+  createForeignerWatch,
 } from '../../src/identity/address-owners.ts';
 import { DNS_AGE_MS } from '../../src/policy/admission.ts';
 import type { Guarded } from '../../src/probe/fleet.ts';
@@ -166,7 +166,7 @@ function strangersStand(members: readonly string[], answers: (name: string | und
   const called: (string | undefined)[] = [];
   const met: string[][] = [];
   const guarded: Guarded[] = [];
-  const look = createStrangerWatch({
+  const look = createForeignerWatch({
     gossip: ring,
     fleet: { meet: async (addresses) => void met.push([...addresses]), guarded: () => guarded },
     members: () => ring.members(NOW_MS),

@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { Contact } from '../../src/gossip/open-joins.ts';
-import { CERTAIN_AFTER_MS, createBurials } from '../../src/identity/foreign-removal.ts';
+import { CERTAIN_AFTER_MS, createForeignRemoval } from '../../src/identity/foreign-removal.ts';
 import type { PushPullNode } from '../../src/protocol/messages.ts';
 import { row } from '../gossip/frames.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
@@ -17,7 +17,7 @@ function setUp() {
     found: [] as number[],
     buried: [] as string[],
   };
-  const burials = createBurials({
+  const removal = createForeignRemoval({
     clock,
     sighting: () => world.sighting,
     isOtherPod: ({ name }) => world.foreign.test(name),
@@ -28,16 +28,16 @@ function setUp() {
       return { outcome: 'table', rows: before };
     },
     onFound: (members) => world.found.push(members.length),
-    onBuried: (members) => world.buried.push(...members.map(({ name }) => name)),
+    onRemoved: (members) => world.buried.push(...members.map(({ name }) => name)),
   });
-  burials.start();
-  return { clock, world, burials };
+  removal.start();
+  return { clock, world, removal };
 }
 
 t.test(
   'a foreigner that stays in the table leaves under its own incarnation, and the app is then left alone',
   async (t) => {
-    const { clock, world, burials } = setUp();
+    const { clock, world, removal } = setUp();
     await clock.pass(60_000);
     t.strictSame(world.sent, [], 'nothing without a sighting');
     world.sighting = SIGHTING;
@@ -47,7 +47,7 @@ t.test(
     t.strictSame(world.sent, [[], [], [row('loki-0', 'left', '10.0.0.3', { Incarnation: 7 })], []]);
     t.strictSame(world.found, [1, 1, 0]);
     t.strictSame(world.buried, ['loki-0']);
-    burials.stop();
+    removal.stop();
     t.equal(clock.planned(), 0);
   },
 );

@@ -2,7 +2,7 @@
 import t from 'tap';
 import type { Remembered } from '../../src/adoption/readiness/remembered.ts';
 import type { RingMemory } from '../../src/adoption/state-file.ts';
-import { createRemembering, LOOK_EVERY_MS } from '../../src/identity/remembered-members.ts';
+import { createRememberedMembers, LOOK_EVERY_MS } from '../../src/identity/remembered-members.ts';
 import { row } from '../adoption/readiness/evidence-rows.ts';
 import { matches } from '../matches.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
@@ -24,7 +24,7 @@ function stand(...aged: readonly number[]) {
   );
   const now = { evidence: [] as ReturnType<typeof row>[], dns: true };
   const saved: RingMemory[] = [];
-  const remembering = createRemembering({
+  const remembering = createRememberedMembers({
     clock,
     windowMs: WINDOW_MS,
     before: { transport: 'dskit', addresses },

@@ -1,7 +1,7 @@
 /** Who is let in while DNS is silent or behind. */
 import t from 'tap';
 import type { Remembered } from '../../src/adoption/readiness/remembered.ts';
-import { createIntroductions, createLabelWitness } from '../../src/identity/temporary-admission.ts';
+import { createLabelCheck, createTemporaryAdmission } from '../../src/identity/temporary-admission.ts';
 import { DNS_AGE_MS } from '../../src/policy/admission.ts';
 import type { PingResult, ProbeTarget } from '../../src/probe/prober.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
@@ -30,7 +30,7 @@ function stand() {
   const asked: string[] = [];
   const confirmed: string[] = [];
   let letIn: readonly string[] = [];
-  const introductions = createIntroductions({
+  const temporary = createTemporaryAdmission({
     clock,
     windowMs: WINDOW_MS,
     remembering: { of: () => now.known, confirm: (address) => confirmed.push(address) },
@@ -47,7 +47,7 @@ function stand() {
       letIn = addresses;
     },
   });
-  return { clock, now, known, asked, confirmed, letIn: () => letIn, ...introductions };
+  return { clock, now, known, asked, confirmed, letIn: () => letIn, ...temporary };
 }
 
 t.test('a member from before the restart that answers to its name is let in, a new tenant is not', async (t) => {
@@ -152,7 +152,7 @@ t.test('an answer counts that carried the label, or whose label the fence took o
   const asked: ProbeTarget[] = [];
   let closed = 0;
   const ask = (answer: PingResult, ownMs = 0) =>
-    createLabelWitness({
+    createLabelCheck({
       round: () => ({
         async packet(target) {
           asked.push(target);
@@ -176,7 +176,7 @@ t.test('an answer counts that carried the label, or whose label the fence took o
 
 t.test('without datagrams, or without a label of ours on the way, nobody is asked', async (t) => {
   const rest = { port: 7946, ownLabelMs: () => 2_000, now: () => 1_000 };
-  t.equal(await createLabelWitness({ ...rest, round: () => undefined })(ADDRESS), false);
+  t.equal(await createLabelCheck({ ...rest, round: () => undefined })(ADDRESS), false);
   const round = () => ({ packet: undefined, stream: async () => t.fail('a connection') as never, close() {} });
-  t.equal(await createLabelWitness({ ...rest, round })(ADDRESS), false);
+  t.equal(await createLabelCheck({ ...rest, round })(ADDRESS), false);
 });

@@ -13,7 +13,7 @@ const SILENT: PingResult = { outcome: 'silent' };
 function stand(over: Partial<IdentityProbeOptions> = {}) {
   const clock = createFakeClock();
   const round = { packet: undefined, stream: async () => SILENT, close() {} };
-  return { clock, call: createIdentityProbe({ clock, round: () => round, witnesses: [], ...over }) };
+  return { clock, call: createIdentityProbe({ clock, round: () => round, secondaryChecks: [], ...over }) };
 }
 
 t.test('of several members behind one address any may answer, or a witness', async (t) => {
@@ -21,9 +21,9 @@ t.test('of several members behind one address any may answer, or a witness', asy
   const { call } = stand({ round: () => ({ packet: undefined, stream, close() {} }) });
   t.equal(await call(ADDRESS, [MEMBER, { ...MEMBER, name: 'blue-4' }]), 'answered');
   t.equal(await call(ADDRESS, [MEMBER]), 'silent');
-  t.equal(await stand({ witnesses: [async () => false, async () => true] }).call(ADDRESS, [MEMBER]), 'answered');
+  t.equal(await stand({ secondaryChecks: [async () => false, async () => true] }).call(ADDRESS, [MEMBER]), 'answered');
   t.equal(
-    await stand({ witnesses: [async () => false, async () => true], round: () => undefined }).call(ADDRESS, []),
+    await stand({ secondaryChecks: [async () => false, async () => true], round: () => undefined }).call(ADDRESS, []),
     'answered',
   );
 });
@@ -60,7 +60,7 @@ t.test('the fence is asked only if the member does not answer in time, and nobod
       },
       close: () => asked.push('close'),
     }),
-    witnesses: [
+    secondaryChecks: [
       async () => {
         asked.push('fence');
         return answers === 'fence';
@@ -79,7 +79,7 @@ t.test('the fence is asked only if the member does not answer in time, and nobod
 });
 
 t.test('an admin port that swallows questions makes no silence of what could not be asked', async (t) => {
-  const { clock, call } = stand({ round: () => undefined, witnesses: [() => new Promise(() => {})] });
+  const { clock, call } = stand({ round: () => undefined, secondaryChecks: [() => new Promise(() => {})] });
   const outcome = call(ADDRESS, [MEMBER]);
   await clock.pass(1_800);
   t.equal(await outcome, 'unable');
@@ -88,7 +88,10 @@ t.test('an admin port that swallows questions makes no silence of what could not
 t.test('nobody listens there: told apart from somebody who is silent', async (t) => {
   const stream = async ({ name }: ProbeTarget): Promise<PingResult> =>
     name === 'blue-4' ? SILENT : { outcome: 'silent', because: name === 'blue-5' ? 'sealed' : 'absent' };
-  const { call } = stand({ round: () => ({ packet: undefined, stream, close() {} }), witnesses: [async () => false] });
+  const { call } = stand({
+    round: () => ({ packet: undefined, stream, close() {} }),
+    secondaryChecks: [async () => false],
+  });
   t.equal(await call(ADDRESS, [MEMBER]), 'nobody');
   t.equal(await call(ADDRESS, [{ ...MEMBER, name: 'blue-4' }]), 'silent');
   t.equal(await call(ADDRESS, [{ ...MEMBER, name: 'blue-5' }]), 'unable', 'the ring may have a new key');
@@ -115,7 +118,7 @@ t.test('a slow member is waited for, and its late answer counts at once', async 
     });
   const { clock, call } = stand({
     round: () => ({ packet: undefined, stream, close() {} }),
-    witnesses: [async () => false],
+    secondaryChecks: [async () => false],
   });
   const seen: string[] = [];
   const over = call(ADDRESS, [MEMBER], true).then((outcome) => seen.push(outcome));
@@ -137,7 +140,7 @@ function fencesOfOneProcess() {
     const stream = () => new Promise<PingResult>((end) => pings.push({ by, end }));
     const witness = async () => witnessed.push(by) < 0;
     const round = () => ({ packet: undefined, stream, close() {} });
-    const call = createIdentityProbe({ clock, share, round, witnesses: [witness] });
+    const call = createIdentityProbe({ clock, share, round, secondaryChecks: [witness] });
     return () => call(ADDRESS, [MEMBER], true);
   };
   return { clock, pings, witnessed, one: fence('one'), two: fence('two') };

@@ -2,7 +2,7 @@
 
 import type { Marks } from '../../adoption/readiness/marks.ts';
 import type { FenceState } from '../../fence/state.ts';
-import { PARTING_TEXT } from '../../gossip/merge/merged-rings.ts';
+import { SPLIT_RINGS_TEXT } from '../../gossip/merge/merged-rings.ts';
 import { escapeText } from '../../protocol/codec/text.ts';
 import { awayOf, awayToTell, isLong, kernelText, lengthText, whoWasText } from '../../telemetry/away.ts';
 import type { GatewayState } from '../../telemetry/gateway-state.ts';
@@ -52,7 +52,7 @@ export function aboutFences(
 
 /** The overview shows the remedy for a merge, and why the rollout ends at this stage, in other places. */
 function isToldElsewhere(note: string, { config: { ceiling }, adoption }: FenceState): boolean {
-  return note === PARTING_TEXT || (note === ceiling?.why && adoption.machine.stage() === ceiling.stage);
+  return note === SPLIT_RINGS_TEXT || (note === ceiling?.why && adoption.machine.stage() === ceiling.stage);
 }
 
 function lines(texts: readonly string[]): string[] {

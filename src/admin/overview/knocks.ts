@@ -44,9 +44,9 @@ export function knocksOf(ring: RingReading): Pick<RingOverview, 'knocks' | 'outs
   const isInside = ({ address, label }: Knocker) => inside.get(address) === label;
   const isMember = (knocker: Knocker) => knocker.label === '' && isInside(knocker);
   const outsiders = knockers.filter((knocker) => !isInside(knocker));
-  const strangers = clustersOf(knockers.filter((knocker) => !isMember(knocker)));
+  const outside = clustersOf(knockers.filter((knocker) => !isMember(knocker)));
   return {
-    knocks: answerOf(ring, strangers, knockers.filter(isMember)),
+    knocks: answerOf(ring, outside, knockers.filter(isMember)),
     outsiders: bounded(outsiders, OUTSIDERS_MAX, (row) => ({
       name: ring.foreignName(row.address, row.label),
       address: row.address,
@@ -90,16 +90,16 @@ function clustersOf(knockers: readonly Knocker[]): Cluster[] {
 }
 
 /** `members` are living members of the ring whose unlabelled frames were rejected. They may be ours, so they are not called foreigners. */
-function answerOf(ring: RingReading, strangers: readonly Cluster[], members: readonly Knocker[]): Knocks {
-  const { rejected, letIn } = totalOf([...strangers, ...members]);
+function answerOf(ring: RingReading, outside: readonly Cluster[], members: readonly Knocker[]): Knocks {
+  const { rejected, letIn } = totalOf([...outside, ...members]);
   if (rejected + letIn === 0) return nobody(ring);
   const isLetIn = letIn > 0 && (rejected === 0 || ring.lowest.stage === 'observe');
   const outcome = isLetIn ? 'let in' : 'turned away';
   const inRing = members.length === 0 ? [] : [`${some(members.length, 'member')} of this ring`];
-  const labels = strangers.map(({ label }) => label).filter((label) => label !== '');
-  const who = andList([...strangersText(strangers), ...inRing]);
+  const labels = outside.map(({ label }) => label).filter((label) => label !== '');
+  const who = andList([...outsidersText(outside), ...inRing]);
   const name = labels.length > 0 ? nameList(labels) : who;
-  const isOne = (labels.length || sum(strangers, (cluster) => cluster.members) + members.length) === 1;
+  const isOne = (labels.length || sum(outside, (cluster) => cluster.members) + members.length) === 1;
   const atLeast = ring.fences.every(({ knocks }) => knocks.isComplete) ? '' : 'at least ';
   const times = rejected + letIn === 1 ? 'once' : `${figure(rejected + letIn)} times`;
   return {
@@ -139,9 +139,9 @@ function nobody(ring: RingReading): Knocks {
 }
 
 /** "3 members of tempo.dev", "2 addresses without a label". */
-function strangersText(strangers: readonly Cluster[]): string[] {
-  const labelled = strangers.filter(({ label }) => label !== '');
-  const bare = strangers.filter(({ label }) => label === '');
+function outsidersText(outside: readonly Cluster[]): string[] {
+  const labelled = outside.filter(({ label }) => label !== '');
+  const bare = outside.filter(({ label }) => label === '');
   return [
     ...(labelled.length > NAMED_MAX
       ? [

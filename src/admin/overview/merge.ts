@@ -57,7 +57,7 @@ export function mergeOf(ring: RingReading, next: NextStep | null, isGateway: boo
     remedy: {
       head: 'Split the rings again',
       text: 'No app is restarted. Your members list the foreigners as failed within a minute or two.',
-      steps: [quarantineStep(ring, isGateway), ...climbStep(next), causeStep(ring, alarms)],
+      steps: [quarantineStep(ring, isGateway), ...advanceStep(next), causeStep(ring, alarms)],
     },
   };
 }
@@ -105,7 +105,7 @@ export function namePattern(ours: readonly string[], theirs: readonly string[]):
   return prefix !== undefined && ours.every((name) => name.startsWith(prefix)) ? `${prefix}*` : undefined;
 }
 
-function climbStep(next: NextStep | null): RemedyStep[] {
+function advanceStep(next: NextStep | null): RemedyStep[] {
   if (next === null || next.to === 'enforce') return [];
   return [{ text: 'Then take every fence to label, one stage at a time.', code: next.command }];
 }

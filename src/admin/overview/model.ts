@@ -256,7 +256,7 @@ export interface Obstacle {
 export interface Merge {
   /** False where there are only warnings. */
   readonly certain: boolean;
-  /** "3 strangers came in from tempo.staging". */
+  /** "3 foreign members came in from tempo.staging". */
   readonly head: string;
   /** The foreigners, by who brought them, the earliest first. */
   readonly arrivals: Bounded<Arrival>;

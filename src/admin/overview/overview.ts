@@ -10,7 +10,7 @@ import { knocksOf } from './knocks.ts';
 import { mergeOf } from './merge.ts';
 import type { Overview, RingOverview, Story } from './model.ts';
 import { type RingReading, readingOf } from './reading.ts';
-import { type CommandTarget, ladderOf } from './rollout.ts';
+import { type CommandTarget, rolloutOf } from './rollout.ts';
 import { tablesOf } from './tables.ts';
 import { overallVerdict, ringVerdict, worstRing } from './verdict.ts';
 import { shortName, some } from './words.ts';
@@ -59,7 +59,7 @@ function ringOverview(
   target: CommandTarget,
   rowsMax: number,
 ): RingOverview {
-  const ladder = ladderOf(ring, target);
+  const ladder = rolloutOf(ring, target);
   const knocked = knocksOf(ring);
   const living = countLiving(ring.members);
   return {

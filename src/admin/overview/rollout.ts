@@ -32,18 +32,18 @@ export interface CommandTarget {
   readonly fences: number;
 }
 
-export function ladderOf(ring: RingReading, target: CommandTarget): Ladder {
+export function rolloutOf(ring: RingReading, target: CommandTarget): Ladder {
   const step = ring.next;
   return {
     stage: ring.lowest.stage,
     since: time(ring.lowest.stageSinceMs),
     advice: step === undefined ? topAdvice(ring) : stepAdvice(ring.lowest.stage, step),
-    rungs: rungsOf(ring),
+    rungs: stagesOf(ring),
     next: step === undefined ? null : nextOf(ring, step, target),
   };
 }
 
-function rungsOf({ fences, members }: RingReading): Rung[] {
+function stagesOf({ fences, members }: RingReading): Rung[] {
   const local = new Set(fences.map(({ app }) => app));
   const others = members
     .filter(({ member }) => isLiving(member) && !local.has(member.name))

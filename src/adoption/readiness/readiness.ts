@@ -272,7 +272,7 @@ function few(lines: readonly string[]): string[] {
   return more > 0 ? [...lines.slice(0, NOTED_MAX), `and ${more} more like the last`] : [...lines];
 }
 
-/** The stages that can be climbed to. */
+/** The stages that a fence can advance to. */
 const UPPER_STAGES = ['accept', 'label', 'enforce'] as const satisfies readonly Stage[];
 type UpperStage = (typeof UPPER_STAGES)[number];
 

@@ -201,7 +201,7 @@ function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, pol
     MALFORMED_REASONS.find((malformed) => malformed === reason) ??
     (labelState === 'opaque' ? 'opaque' : labelState === 'own' || labelsNow ? 'own' : 'none');
   // The shield rejects only what the label and the peer let pass, and it is the shield that holds a stream.
-  if (reason === 'hold_limit' || SHIELD_REASONS.some((harm) => harm === reason)) {
+  if (reason === 'hold_limit' || SHIELD_REASONS.some((one) => one === reason)) {
     // If a raised limit is still too low, the next push/pull shows that.
     return policy.shield && limitOf(reason, policy.shieldLimits) <= frames.limit;
   }

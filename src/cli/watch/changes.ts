@@ -1,12 +1,11 @@
 /** `ringfence watch` without a terminal: a line for everything that is known, and from then on a line for each change. */
 import type { AwayOverview, Bounded, Overview, RingOverview } from '../../admin/overview/model.ts';
-import { whoText } from '../../adoption/readiness/texts.ts';
 import { formatEndpoint } from '../../protocol/address.ts';
 import { styleOf, type Terminal } from '../../terminal/style.ts';
 import { draw, type Text, toned } from '../../terminal/text.ts';
 import type { Update } from '../client/events.ts';
 import { belongsText, headOf, livingText, sentenceOf } from '../client/overview.ts';
-import { awayText, podText, rejectionText } from './lists.ts';
+import { awayText, podText, rejectionText, whoText } from './lists.ts';
 
 export async function printChanges(
   source: AsyncIterable<Update>,

@@ -7,12 +7,11 @@ import type {
   Overview,
   RingOverview,
 } from '../../admin/overview/model.ts';
-import { whoText } from '../../adoption/readiness/texts.ts';
 import { type Block, linesOf, paragraph } from '../../terminal/layout.ts';
 import { clipped, count, joined, padded, type Text, toned } from '../../terminal/text.ts';
 import { headOf, sentenceOf } from '../client/overview.ts';
 import { DRAWING_WIDTH, drawRing, MARKS } from './drawing.ts';
-import { awayLines, listed, membersView, problemLine } from './lists.ts';
+import { awayLines, listed, membersView, problemLine, whoText } from './lists.ts';
 
 /** Rows of a list that this view shows; the other views have more. */
 const CLUSTERS_MAX = 3;

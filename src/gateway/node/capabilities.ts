@@ -3,7 +3,7 @@
  * (Dockerfile), and passes on the one that is asked for. The tools cannot have them as file capabilities themselves, because ip drops what it did not
  * inherit.
  */
-export function withRight(capability: 'net_admin' | 'dac_read_search'): readonly string[] {
+export function withCapability(capability: 'net_admin' | 'dac_read_search'): readonly string[] {
   // Root has them.
   if (process.getuid?.() === 0) return [];
   return ['ringfence-rights', `--inh-caps=+${capability}`, `--ambient-caps=+${capability}`];

@@ -6,7 +6,7 @@ import { execFile } from 'node:child_process';
 import type { Pod } from '../../kubernetes/pod.ts';
 import type { Clock } from '../../process/clock.ts';
 import { formatAddress, parseAddress } from '../../protocol/address.ts';
-import { withRight } from './capabilities.ts';
+import { withCapability } from './capabilities.ts';
 
 /** The delay before the files are read again for a pod that has no address yet, ms. It doubles each time. */
 const AGAIN_MS = 30;
@@ -125,7 +125,7 @@ function parseLine(line: string): CachedInfo {
 
 /** Reads all files of `directory`. */
 export function readResults(directory: string): Promise<string> {
-  const [command = '', ...args] = [...withRight('dac_read_search'), 'grep', '-rhs', '^{', directory];
+  const [command = '', ...args] = [...withCapability('dac_read_search'), 'grep', '-rhs', '^{', directory];
   return new Promise((resolve, reject) => {
     execFile(command, args, { timeout: READ_TIMEOUT_MS, maxBuffer: OUTPUT_MAX_BYTES }, (error, stdout, stderr) => {
       // 1: no line matched.

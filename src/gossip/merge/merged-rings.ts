@@ -584,7 +584,7 @@ function lacksMember({ atStart, ip, memberMs, timestamp }: KvInstance, nowMs: nu
 // Texts for the log, the API and the status. Everything that came from the network is escaped.
 
 /** What to do after an alarm. */
-export const PARTING_TEXT =
+export const SPLIT_RINGS_TEXT =
   'To split the rings: define who belongs (admit), set quarantine: true at every fence of this ring, and advance to accept, or to label if both rings share a network (docs/merged-rings.md).';
 
 const MESSAGES = { alive: 'an alive message', frame: 'a frame' } as const;

@@ -7,7 +7,7 @@ import {
   alarmText,
   type MergeAlarm,
   type MergeWarning,
-  PARTING_TEXT,
+  SPLIT_RINGS_TEXT,
   warningText,
 } from '../../gossip/merge/merged-rings.ts';
 import type { Listing } from '../../policy/source.ts';
@@ -80,7 +80,7 @@ export function createMergeLog(log: Levels, ringOf = (fence: string) => fence): 
         ),
       );
       // This line has no field `finding`, because people count merged members by that field.
-      if (now.isMerged && ![before, ...others].some((one) => one?.isMerged)) log.error({ fence }, PARTING_TEXT);
+      if (now.isMerged && ![before, ...others].some((one) => one?.isMerged)) log.error({ fence }, SPLIT_RINGS_TEXT);
     },
   };
 }

@@ -247,7 +247,9 @@ t.test('a gateway has one entry for each ring, and misses no merge that one fenc
     rejections: { total: 1, rows: [{ count: 6 }] },
     problems: ['t-0, t-1, t-2 and 3 more: the app is down.'],
     merge: {
-      remedy: { steps: [{ code: 'ringfence.dev/quarantine=on' }, { text: /^Fence whoever brought them/, code: null }] },
+      remedy: {
+        steps: [{ code: 'ringfence.dev/quarantine=on' }, { text: /^Fence the members that brought them/, code: null }],
+      },
     },
   });
   t.equal(rings[1]?.members.rows.filter(({ local }) => local).length, 6);

@@ -74,7 +74,11 @@ t.test('accept and label: who left DNS is admitted for the grace alone', async (
     row({ name: 'labels', address: '10.0.0.2', leaving: true }),
     row({ name: 'gone', address: '10.0.0.3', ownMs: 0, state: 'dead', leaving: true }),
   ];
-  const line = ['not_admitted', false, 'unready 10.0.0.1: left DNS, and is admitted only for the grace period (admit.grace)'];
+  const line = [
+    'not_admitted',
+    false,
+    'unready 10.0.0.1: left DNS, and is admitted only for the grace period (admit.grace)',
+  ];
   t.strictSame(said('accept', situation(rows, { stage: 'observe' })), ['unknown', line]);
   t.strictSame(said('label', situation(rows, { stage: 'accept' })).slice(0, 2), ['unknown', line]);
 });

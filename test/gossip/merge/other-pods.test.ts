@@ -73,7 +73,7 @@ t.test("the app's pings and tables show that it holds another ring's pod", async
   t.strictSame(ring.otherPodSighting(), { address: '10.0.0.3', transport: 'native', atMs: START_MS });
   ring.node(appFrame({ kind: 'stream', transport: 'dskit' }), row('loki-1', 'alive', '10.0.0.3'));
   t.equal(ring.otherPodSighting()?.transport, 'dskit');
-  ring.setBuried([{ name: 'loki-1', ...peer }]);
+  ring.setDeclaredLeft([{ name: 'loki-1', ...peer }]);
   const set = createQuarantine(ring.quarantineRules(START_MS));
   const passes = (name: string) =>
     quarantinePacket(encodeMessage(dead(name, 1, name)), set, appFrame()).packet !== undefined;

@@ -89,7 +89,7 @@ export async function rejectOutsider(t: Test, cluster: Cluster): Promise<void> {
   node.routeFrom(host);
   const outsider = await APPS[cluster.app](lab, host, family);
   t.notOk(await outsider.join(oneOfEachRing(cluster, node)[0].app), 'it cannot join');
-  await untilRejected(node, RegExp(`"${(layout === 'overlay' ? node.router : host)[family]} is no pod`));
+  await untilRejected(node, RegExp(`"${(layout === 'overlay' ? node.router : host)[family]} is not a known pod`));
   await host.remove();
   await assertWholeAndApart(t, cluster);
 }
