@@ -40,16 +40,16 @@ const files = readdirSync('test', { recursive: true })
   .filter((name) => parts.length === 0 || parts.some((part) => name.includes(part)))
   .sort((a, b) => Number(b === IDLE) - Number(a === IDLE) || (a < b ? -1 : 1));
 const isReal = (file) => /^test\/(interop|netns|long|kubernetes\/rig)\//.test(file);
-const isPure = (file) => PURE.some((room) => file.startsWith(`test/${room}/`));
+const isPure = (file) => PURE.some((folder) => file.startsWith(`test/${folder}/`));
 const real = args.includes('--unit') ? [] : files.filter(isReal);
 const pure = files.filter(isPure);
 const startMs = Date.now();
 const totals = { passed: 0, failed: 0, skipped: [] };
 const hasOpenssl = missingTools(['openssl']).length === 0;
-const rooms = files.filter((file) => !isReal(file) && !isPure(file)).filter(hasCertificates);
+const units = files.filter((file) => !isReal(file) && !isPure(file)).filter(hasCertificates);
 introduce();
-// The slowest are among the rooms; begun first, they leave no core idle at the end.
-await suite('unit tests', rooms, { jobs: availableParallelism(), timeoutMs: 10 * MINUTE_MS });
+// The slowest are among these; begun first, they leave no core idle at the end.
+await suite('unit tests', units, { jobs: availableParallelism(), timeoutMs: 10 * MINUTE_MS });
 rmSync(COVERAGE, { recursive: true, force: true });
 await suite('unit tests of the pure core', pure, {
   jobs: availableParallelism(),
@@ -79,7 +79,7 @@ function hasCertificates(file) {
 }
 
 function introduce() {
-  const texts = [...pure, ...rooms, ...real].map((file) => readFileSync(file, 'utf8'));
+  const texts = [...pure, ...units, ...real].map((file) => readFileSync(file, 'utf8'));
   const needs = (word) => texts.some((text) => text.includes(word));
   const needed = Object.keys(TOOLS).filter((tool) => needs(LAB_TOOLS.includes(tool) ? 'LAB_TOOLS' : `'${tool}'`));
   const missing = missingTools(needed);
@@ -106,7 +106,7 @@ async function suite(title, paths, options) {
 
 function checkCoverage() {
   const bounds = ['--lines=100', '--functions=100', '--statements=100'];
-  const sources = PURE.map((room) => `--include=src/${room}/**`);
+  const sources = PURE.map((folder) => `--include=src/${folder}/**`);
   // Not every branch: strict indexing asks for defaults (`bytes[i] ?? 0`) that no input reaches.
   const { status } = spawnSync(
     'node_modules/.bin/c8',

@@ -1,5 +1,5 @@
-/** The rules of the house, as tests: rooms import one way only, and the pure ones have no socket, clock or process. */
-import { readdirSync, readFileSync } from 'node:fs';
+/** The rules of the architecture, as tests: modules import one way only, and the pure ones have no socket, clock or process. */
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
 import ts from 'typescript';
@@ -9,8 +9,8 @@ import { matches } from './matches.ts';
 const ROOT = path.resolve(import.meta.dirname, '..');
 const SRC = path.join(ROOT, 'src');
 
-/** The rooms of src: each may import from those before it. */
-const ROOMS = [
+/** The modules of src: each may import from those before it. */
+const MODULES = [
   ...['process', 'terminal', 'protocol', 'policy', 'gossip', 'proxy', 'kubernetes', 'config', 'discovery', 'adoption'],
   ...[
     'probe',
@@ -77,7 +77,7 @@ function importsOf(source: ts.SourceFile): Import[] {
   return found;
 }
 
-function roomOf(file: string): string {
+function moduleOf(file: string): string {
   return path.relative(SRC, file).split(path.sep)[0] ?? '';
 }
 
@@ -86,10 +86,10 @@ function importFault(file: string, { from, names }: Import, isPure: boolean): st
   if (from.startsWith('.')) {
     const target = path.resolve(path.dirname(file), from);
     if (!target.startsWith(SRC + path.sep)) return from.endsWith('/package.json') ? undefined : `imports ${from}`;
-    const leavesPage = roomOf(file) === 'page' && roomOf(target) !== 'page';
+    const leavesPage = moduleOf(file) === 'page' && moduleOf(target) !== 'page';
     if (leavesPage && !from.endsWith('/overview/model.ts')) return `runs in a browser, and may not import ${from}`;
-    const isBelow = ROOMS.indexOf(roomOf(target)) <= ROOMS.indexOf(roomOf(file));
-    if (!isBelow) return `${roomOf(file)} may not import ${roomOf(target)} (${from})`;
+    const isBelow = MODULES.indexOf(moduleOf(target)) <= MODULES.indexOf(moduleOf(file));
+    if (!isBelow) return `${moduleOf(file)} may not import ${moduleOf(target)} (${from})`;
     const leavesPure = isPure && !PURE.some((folder) => path.relative(SRC, target).startsWith(folder));
     return leavesPure ? `is pure, and may not import ${from}` : undefined;
   }
@@ -132,13 +132,43 @@ const FILES = readdirSync(SRC, { recursive: true, withFileTypes: true })
   .filter((entry) => entry.isFile())
   .map((entry) => path.join(entry.parentPath, entry.name));
 
-t.test('every file of src keeps to the rules of the house', async (t) => {
+t.test('every file of src keeps to the architecture', async (t) => {
   t.ok(FILES.length > 20, `${FILES.length} files`);
   for (const file of FILES) t.strictSame(faults(file, readFileSync(file, 'utf8')), [], path.relative(SRC, file));
 });
 
-t.test('every room of src has its place in the house', async (t) => {
-  t.strictSame([...new Set(FILES.map(roomOf))].sort(), [...ROOMS].sort());
+t.test('every module of src has its place in the order', async (t) => {
+  t.strictSame([...new Set(FILES.map(moduleOf))].sort(), [...MODULES].sort());
+});
+
+/** The circles among `imports`, which lists for each file the files that it imports. Each is given once, as a path. */
+function circlesIn(imports: ReadonlyMap<string, readonly string[]>): string[] {
+  const done = new Set<string>();
+  const visit = (file: string, trail: readonly string[]): string[] => {
+    if (trail.includes(file)) return [[...trail.slice(trail.indexOf(file)), file].join(' > ')];
+    if (done.has(file)) return [];
+    done.add(file);
+    return (imports.get(file) ?? []).flatMap((next) => visit(next, [...trail, file]));
+  };
+  return [...imports.keys()].flatMap((file) => visit(file, []));
+}
+
+t.test('no imports form a circle, not even those of types', async (t) => {
+  const importedBy = (file: string) =>
+    importsOf(ts.createSourceFile(file, readFileSync(file, 'utf8'), ts.ScriptTarget.ES2023, true))
+      .filter(({ from }) => from.startsWith('.'))
+      .map(({ from }) => path.relative(SRC, path.resolve(path.dirname(file), from)));
+  t.strictSame(circlesIn(new Map(FILES.map((file) => [path.relative(SRC, file), importedBy(file)]))), []);
+  t.strictSame(circlesIn(new Map(Object.entries({ a: ['b', 'c'], b: ['c'], c: ['d'], d: ['b'] }))), ['b > c > d > b']);
+});
+
+t.test('every file that ARCHITECTURE.md names is there', async (t) => {
+  const named = readFileSync(path.join(ROOT, 'ARCHITECTURE.md'), 'utf8').match(/(?<=`)[\w/-]+\.ts(?=`)/g) ?? [];
+  t.ok(named.length > 20, `${named.length} files`);
+  t.strictSame(
+    named.filter((name) => !existsSync(path.join(ROOT, name)) && !FILES.some((file) => file.endsWith(`/${name}`))),
+    [],
+  );
 });
 
 t.test('the rules can be broken', async (t) => {

@@ -31,10 +31,9 @@ export function encryptionNotes({ keys, reseal, problem, keysMismatch, peers }: 
   if (keysMismatch === true) notes.push(`WRONG GOSSIP KEYS: ${KEYS_MISMATCH_TEXT}.`);
   if (problem !== null) notes.push(`The gossip keys that were read before stay in use: ${problem}.`);
   if (peers.apart > 0) {
-    const [count, who] = peers.apart === 1 ? ['1 peer is', 'it'] : [`${peers.apart} peers are`, 'each of them'];
-    notes.push(
-      `${count} unable to exchange encrypted gossip with the app, ${who} for this reason: ${whyText({ keys, reseal })}.`,
-    );
+    const [count, who] =
+      peers.apart === 1 ? ['1 peer', 'The reason is that'] : [`${peers.apart} peers`, 'For each of them,'];
+    notes.push(`${count} cannot exchange encrypted gossip with the app. ${who} ${whyText({ keys, reseal })}.`);
   }
   if (keys === 0 && peers.unknown > 0) {
     notes.push(

@@ -1,8 +1,9 @@
 /** The schema of one fence: name, default, bounds and documentation of every setting. Checks across settings are in rules.ts. */
+
 import * as z from 'zod';
 import { PEER_PORTS_MAX } from '../gossip/other-ports.ts';
 import { NAME_PATTERN_MAX_CHARS, parseCidr } from '../policy/admission.ts';
-import { DIALECTS, STAGES, TAKES } from '../policy/stage.ts';
+import { DIALECTS, STAGES, TAKES, WHEN_DOWN } from '../policy/stage.ts';
 import { DECOMPRESSED_MAX_BYTES, LABEL_MAX_BYTES, USER_STATE_MAX_BYTES } from '../protocol/limits.ts';
 import { admitPods } from './pods-schema.ts';
 import {
@@ -251,7 +252,7 @@ const transparent = z
       .default('peer')
       .describe("Which source address the app sees on TCP: the peer's own, or the pod's."),
     whenDown: z
-      .enum(['closed', 'open', 'hold'])
+      .enum(WHEN_DOWN)
       .optional()
       .describe(
         'What happens to gossip while the fence is dead, frozen or short of CPU. Unset: the kernel passes as much as it can without letting a foreigner in. `hold`: it passes all members that the fence knew. `open`: it passes everybody. `closed`: gossip is dropped and counted.',

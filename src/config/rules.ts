@@ -94,7 +94,7 @@ export const LISTEN_CEILING_WHY =
 
 function checkStage({ stage, listen, app: { sends, takes }, wire }: FenceFile, report: Report): void {
   if (listen !== undefined && sends === 'none' && (stage === 'label' || stage === 'enforce')) {
-    report(`${stage} cannot be: ${LISTEN_CEILING_WHY}`, 'stage');
+    report(`${stage} is not possible: ${LISTEN_CEILING_WHY}`, 'stage');
   }
   const why = stage === 'observe' ? whyNotObserve({ sends, takes, wire }) : undefined;
   if (why !== undefined) report(`${why}; start at accept`, 'stage');

@@ -65,7 +65,9 @@ export function createProbes(
     transportBefore,
   });
   const askAdmin = createAdminAsker({ network, port: adminPort });
-  const share = ring.answers.recent(() => SHARED_PART * intervalMs());
+  // A fence with another transport, other keys or other certificates may get another answer from the same member.
+  const manner = JSON.stringify([fence.config.streams.transport, encryption, fence.config.tls]);
+  const share = ring.answers.recent(manner, () => SHARED_PART * intervalMs());
   const prober = createProber({
     clock,
     intervalMs,

@@ -42,3 +42,7 @@ export function whyNotObserve(dialects: Dialects): string | undefined {
 export function wireDialect(stage: Exclude<Stage, 'observe'>, wire: Dialect): Dialect {
   return stage === 'accept' ? wire : 'own';
 }
+
+/** The values of `transparent.whenDown`: what the kernel passes while a fence is away. */
+export const WHEN_DOWN = ['closed', 'open', 'hold'] as const;
+export type WhenDown = (typeof WHEN_DOWN)[number];

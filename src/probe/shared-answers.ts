@@ -14,8 +14,8 @@ export const askAlone: Share = (_key, ask) => ask();
 const KEPT_MAX = 20_000;
 
 export interface SharedAnswers {
-  /** For periodic questions: uses another fence's answer if it is younger than `ageMs`. */
-  recent(ageMs: () => number): Share;
+  /** For periodic questions: uses another fence's answer if it is younger than `ageMs`, and that fence asks in the same `manner`. */
+  recent(manner: string, ageMs: () => number): Share;
   /** For questions that need a fresh answer (`createPacedShare`). */
   readonly paced: Share;
   /** Forgets the recent answers. */
@@ -27,8 +27,9 @@ export function createSharedAnswers(clock: Clock, hasReaders: () => boolean): Sh
   const kept = new Map<string, { readonly atMs: number; readonly answer: Promise<unknown> }>();
   return {
     paced: createPacedShare(clock),
-    recent: (ageMs) => (key, ask) => {
+    recent: (manner, ageMs) => (question, ask) => {
       if (!hasReaders()) return ask();
+      const key = `${question} ${manner}`;
       const known = kept.get(key);
       // The key says which type the answer has.
       if (known !== undefined && clock.now() - known.atMs < ageMs()) return known.answer as ReturnType<typeof ask>;

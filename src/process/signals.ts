@@ -22,7 +22,7 @@ export function takeSignals(): Signals {
     } else if (kept.length < KEPT_MAX) kept.push(signal);
   };
   process.on('SIGTERM', take).on('SIGINT', take);
-  // SIGHUP asks for a reload (fence/reload.ts). It must not end the process before that handler is installed. A changed
+  // SIGHUP asks for a reload (run/reload.ts). It must not end the process before that handler is installed. A changed
   // file is noticed later anyway.
   process.on('SIGHUP', () => {});
   return {

@@ -7,7 +7,7 @@ import type { Admission, AdmissionRules } from '../policy/admission.ts';
 import type { Counters } from '../policy/counters.ts';
 import type { Direction, Kind, LabelState, PolicySettings, Snapshot } from '../policy/decide.ts';
 import type { RejectReason } from '../policy/reason.ts';
-import type { Stage } from '../policy/stage.ts';
+import type { Stage, WhenDown } from '../policy/stage.ts';
 import type { Keyring } from '../protocol/encryption.ts';
 import type { DatagramSizes } from '../protocol/label.ts';
 import type { Transport, TransportSetting } from '../protocol/stream-header.ts';
@@ -346,7 +346,7 @@ export type TcpSource = 'peer' | 'pod';
 /** What the kernel passes while a fence is away. */
 export interface HoldSettings {
   /** Undefined: pass as much as is possible without letting a foreigner in. */
-  readonly whenDown: 'closed' | 'open' | 'hold' | undefined;
+  readonly whenDown: WhenDown | undefined;
   readonly dscpMarks: boolean;
   /** Whether all traffic passes while the stage is `observe`. */
   readonly opensAtObserve: boolean;

@@ -1,5 +1,3 @@
-/** One fence at one moment, as plain values: its row in the ring's report. */
-import { type Marks, marksOf } from '../adoption/readiness/marks.ts';
 import type { Step } from '../adoption/readiness/readiness.ts';
 import { lately } from '../adoption/readiness/situation.ts';
 import type { FenceConfig } from '../config/resolve.ts';
@@ -42,7 +40,6 @@ export interface FenceReading {
   readonly rejections: readonly RejectionRow[];
   /** Undefined where the fence has no hold. */
   readonly absences: Absences | undefined;
-  readonly marks: Marks | undefined;
 }
 
 export function readFence(fence: FenceState, nowMs: number): FenceReading {
@@ -72,6 +69,5 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     knocks: fence.rejections.knocks(nowMs),
     rejections: fence.rejections.rejections(REJECTION_ROWS_MAX),
     absences: fence.path.absences?.(),
-    marks: marksOf(situation),
   };
 }

@@ -1,6 +1,6 @@
 /** The report of a ring: what its fences know, joined into plain values. The status, the page, `ringfence watch` and a gateway's metrics format it. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { joinMarks, type Marks } from '../adoption/readiness/marks.ts';
+import { joinMarks, type Marks, marksOf } from '../adoption/readiness/marks.ts';
 import { type FenceState, foreignAddresses, peerRecords } from '../fence/state.ts';
 import { tupleKey } from '../gossip/gossip.ts';
 import { isLiving } from '../gossip/members.ts';
@@ -66,6 +66,7 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
   const foreignPeers = new Set<string>();
   const foreignNames = new Map<string, string | null>();
   const claims = new Map<string, Uint8Array>();
+  let marks: Marks | undefined;
   let nowMs = 0;
   for (const fence of states) {
     // Its pod may have gone since the last turn, and with it the network namespace.
@@ -82,6 +83,7 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
     const sighted = gossip?.foreignTuples(nowMs) ?? [];
     addForeignNames(foreignNames, sighted, reading);
     for (const tuple of sighted) if (tuple.own) claims.set(tupleKey(tuple), tuple.label);
+    marks = joinMarks([marks ?? [], marksOf(fence.adoption.evidence.situation()) ?? []].flat());
     await nextTurn();
   }
   const [lowest] = fences.sort((a, b) => STAGE_INDEX[a.stage] - STAGE_INDEX[b.stage]);
@@ -106,7 +108,7 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
     foreignPeers,
     foreignNames,
     zones: new Map(instances.filter(({ zone }) => zone !== '').map(({ ip, zone }) => [ip, zone])),
-    marks: joinMarks(fences.flatMap(({ marks }) => marks ?? [])),
+    marks,
   };
 }
 

@@ -153,7 +153,7 @@ t.test('the status counts and spells out', async (t) => {
     quarantine: { on: true, foreigners: 1, stripped: 0, dropped: 0 },
     encryption: { keys: 2, reseal: true, problem: 'k: no such file' },
   });
-  t.notOk(fence?.notes.some((note) => /Merges cannot be told/.test(note)));
+  t.notOk(fence?.notes.some((note) => /Merges cannot be detected/.test(note)));
 });
 
 t.test('what cannot be told is said', async (t) => {

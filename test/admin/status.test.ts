@@ -131,10 +131,10 @@ t.test('notes: nothing while all is well, what is known as known, and the rest a
   t.strictSame(encryptionNotes(statusWith([])), []);
   t.strictSame(encryptionNotes(statusWith([peer({ state: 'together' })])), []);
   matches(t, encryptionNotes(statusWith([APART])), [
-    /^1 peer is unable to exchange encrypted gossip with the app .*: it has another key, or .* this fence has no keys/,
+    /^1 peer cannot exchange encrypted gossip with the app\. The reason is that it has another key, or .* this fence has no keys/,
   ]);
   matches(t, encryptionNotes(statusWith([APART, APART], 1)), [
-    /^2 peers are apart .* \(encryption\.reseal is off\)\.$/,
+    /^2 peers cannot exchange .* \(encryption\.reseal is off\)\.$/,
   ]);
   matches(t, encryptionNotes(statusWith([APART], 1, true)), [/another key than this fence and its app\.$/]);
   matches(t, encryptionNotes(statusWith([peer({})])), [

@@ -81,7 +81,7 @@ t.test('a fence in front of an app', async (t) => {
   );
   matches(t, await ringfence(['stage', 'enforce', '--admin', where.admin]), {
     code: 1,
-    stderr: /enforce cannot be: a listen fence/,
+    stderr: /enforce is not possible: a listen fence/,
   });
 
   const second = await ringfence(['run', '-c', where.file]);

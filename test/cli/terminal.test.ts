@@ -98,7 +98,7 @@ t.test('status, stage and inspect say their findings first, in colour and in 80 
   for (const [i, [command, words]] of Object.entries({
     [`status --admin ${where.admin}`]: /^blue has merged with green\..*ALARM +b-\\x1b\[2J/s,
     [`status --fleet --admin ${where.admin}`]: /^blue has merged.*BELONGS.*b-\\x1b\[2J .* FOREIGN/s,
-    [`stage enforce --admin ${where.admin}`]: /^ringfence: .*enforce cannot be/s,
+    [`stage enforce --admin ${where.admin}`]: /^ringfence: .*enforce is not\s+possible/s,
     [`inspect '${file}'`]: /^Findings \(\d\)/,
   }).entries()) {
     pane.run(`ringfence ${command}; echo ended ${i}`);

@@ -656,12 +656,12 @@ const RULES: readonly Case[] = [
   one(
     'listen beyond its ceiling',
     fence(...LISTEN_LINES, 'stage: label'),
-    `f.yaml:6: fences[0].stage: label cannot be: ${CEILING}`,
+    `f.yaml:6: fences[0].stage: label is not possible: ${CEILING}`,
   ),
   one(
     'listen at enforce',
     fence(...LISTEN_LINES, 'stage: enforce'),
-    `f.yaml:6: fences[0].stage: enforce cannot be: ${CEILING}`,
+    `f.yaml:6: fences[0].stage: enforce is not possible: ${CEILING}`,
   ),
   one(
     'observe with a dialect to translate',

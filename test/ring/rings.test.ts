@@ -28,7 +28,8 @@ t.test("a member is asked once for a ring's fences, and a single fence always as
   const [a, b, other] = [member('a', 'tempo').fence, member('b', 'tempo').fence, member('c', 'loki').fence];
   const rings = ringsOf([a, other]);
   let asked = 0;
-  const ask = (fence: typeof a) => rings.of(fence.config).answers.recent(() => 600_000)('ping', async () => ++asked);
+  const ask = (fence: typeof a) =>
+    rings.of(fence.config).answers.recent('', () => 600_000)('ping', async () => ++asked);
   t.strictSame([await ask(a), await ask(a)], [1, 2]);
   rings.add(b);
   t.strictSame([await ask(a), await ask(b), await ask(other)], [3, 3, 4]);

@@ -70,7 +70,7 @@ t.test('SIGHUP takes the file at once; what is wrong with it leaves everything a
   const wrong: readonly [string, RegExp][] = [
     ['{', /rejected, the old one stays: .*fence\.yaml:1: /],
     [where.text({ stage: 'strict' }), /stage: must be one of observe, accept, label, enforce, auto/],
-    [where.text({ stage: 'label' }), /label cannot be: a listen fence/],
+    [where.text({ stage: 'label' }), /label is not possible: a listen fence/],
     [where.text({ stage: 'accept', cluster: 'green' }), /only a restart can change fences\.traces\.cluster/],
     ['', /the file holds no configuration/],
   ];

@@ -35,7 +35,8 @@ export async function overviewOf(
   const rings: RingOverview[] = [];
   for (const ring of local) {
     const report = await ring.report();
-    if (report !== undefined)
+    // The ring's last fence may have gone while the report was made.
+    if (report !== undefined && ring.fences.length > 0)
       rings.push(ringOverview(readingOf(report, state.gateway), ring.fences, state, target, rowsMax));
   }
   const gateway = state.gateway === undefined ? null : aboutGateway(state.gateway, state);

@@ -1,7 +1,7 @@
 /** Everything that a step to another stage is judged by. */
 import type { AppLabel } from '../../gossip/app-label.ts';
 import type { Listing, Source } from '../../policy/source.ts';
-import type { Dialects, Stage } from '../../policy/stage.ts';
+import type { Dialects, Stage, WhenDown } from '../../policy/stage.ts';
 import type { Evidence } from './evidence.ts';
 import type { RejectedTraffic } from './rejected-traffic.ts';
 
@@ -51,7 +51,7 @@ export function lately(atMs: number, { nowMs, windowMs }: Situation): boolean {
 /** What the kernel has found out about marks. */
 export interface MarksReport {
   /** As written in the configuration. */
-  readonly whenDown: 'closed' | 'open' | 'hold' | undefined;
+  readonly whenDown: WhenDown | undefined;
   /** The addresses from which no marks have come. */
   readonly unmarked: ReadonlySet<string>;
 }

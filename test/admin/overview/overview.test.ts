@@ -168,9 +168,9 @@ t.test('a knock makes a ring without rules no surer', async (t) => {
 
 t.test('no note denies the merge that one of the fences has seen', async (t) => {
   const [blind, witness] = [fedFence({ settings: { admit: {} } }), fedFence({ settings: { admit: {} }, app: 1 })];
-  matches(t, (await ringOf(blind, witness)).notes.join(), containing('Merges cannot be told'));
+  matches(t, (await ringOf(blind, witness)).notes.join(), containing('Merges cannot be detected'));
   witness.merge('dev-0', '10.0.9.0');
-  lacks(t, (await ringOf(blind, witness)).notes.join(), 'Merges cannot be told');
+  lacks(t, (await ringOf(blind, witness)).notes.join(), 'Merges cannot be detected');
 });
 
 t.test('a merge lasts while a foreigner is alive', async (t) => {

@@ -1,4 +1,5 @@
 /** What `ringfence status`, its JSON and `ringfence watch` say of absences and of missing marks. */
+
 import t, { type Test } from 'tap';
 import { adoptionOf } from '../../../src/admin/adoption.ts';
 import type { Overview } from '../../../src/admin/overview/model.ts';
@@ -10,6 +11,7 @@ import { frameOf, START } from '../../../src/cli/watch/frame.ts';
 import { BRIEF_TOLD_MS } from '../../../src/telemetry/away.ts';
 import { draw } from '../../../src/terminal/text.ts';
 import { heldGateway, heldSidecar, serve } from '../../admin/held.ts';
+import { processOf } from '../../admin/helpers.ts';
 import { changed } from '../../fence/state-kit.ts';
 import { including, lacks, matches } from '../../matches.ts';
 import { ringfence } from '../fence-process.ts';
@@ -61,7 +63,7 @@ t.test('the page names what any fence of the ring misses, in one note beside the
   const [first] = heldSidecar({ count: 0, unmarked: [1] }).fences;
   const state = heldSidecar({ count: 0, unmarked: [2] });
   const fences = [first ?? [], state.fences.map((one) => changed(one, { config: { name: 'other' } }))].flat();
-  matches(t, (await overview({ ...state, fences })).rings[0]?.ladder.next?.notes, [
+  matches(t, (await overview(processOf(...fences))).rings[0]?.ladder.next?.notes, [
     /^No DSCP marks arrive from prod-1 10\.0\.0\.1 and prod-2 10\.0\.0\.2\./,
   ]);
 });
