@@ -142,7 +142,7 @@ export async function playMerge(play: Play, fences: StoryFences, partCommand: st
   } while (!pods.running('tempo-blue').some(hasGreens));
   chapters.add('The next dial gets through. The two rings are one. Blue can tell, as it has seen the green label.');
   chapters.end(
-    "The steps below are for real fences. The demo's have no file and no safety check, so split these rings by force:",
+    'The steps below need a file and safety checks, which the demo lacks. Split its rings by force:',
     partCommand,
   );
   narrator.print(`\nTo split the rings, run this in a second terminal:\n\n${partCommand}\n`);
