@@ -50,5 +50,5 @@ export function marksNote(marks: Marks | undefined, fences: number): string[] {
     : losses.includes('gossip') && `gossip with ${them} would stop while ${here} is away`;
   const whose = missing.length === 1 ? "that member's address" : 'such an address';
   const getsIn = losses.includes('new_owner') && `a new owner of ${whose} would get in while ${here} is away`;
-  return [`NO MARKS from ${membersText(missing)}: ${[stops, getsIn].filter(Boolean).join('; and ')}. ${CAUSES}`];
+  return [`NO DSCP MARKS from ${membersText(missing)}: ${[stops, getsIn].filter(Boolean).join('; and ')}. ${CAUSES}`];
 }

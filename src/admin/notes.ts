@@ -55,7 +55,7 @@ const NO_RULES = {
 } as const;
 
 const ANSWERS =
-  'Answers carry no label, and a foreigner that skips verification answers anyone: on streams that the app dials only admission protects.';
+  'Replies on TCP carry no label, and a foreigner that skips verification replies to anyone. So only the admission rules protect connections that the app opens.';
 
 function ownMembers({ evidence }: FenceState['adoption']): readonly Evidence[] {
   return evidence.evidence().filter(({ foreignLabel }) => foreignLabel === undefined);
@@ -178,7 +178,7 @@ function unlistedNote({ adoption, rejections, context }: FenceState, peerText: P
   const more = peers.length > PEERS_NAMED_MAX ? ` and ${peers.length - PEERS_NAMED_MAX} more` : '';
   const named = peers.slice(0, PEERS_NAMED_MAX);
   if (peerText === dnsText) {
-    return [`Not admitted: ${named.join(', ')}${more}: ${NOT_LISTED_YET}. Its answers may be a minute old.`];
+    return [`Not admitted: ${named.join(', ')}${more}: ${NOT_LISTED_YET}. DNS answers may be a minute old.`];
   }
   const who = named.map((address) => peerText({ peer: { address }, unlisted: true }) ?? address);
   return [`Not admitted: ${who.join('; ')}${more}.`];

@@ -177,7 +177,7 @@ function signatureFault(authorization: string, token: string, body: string, nowM
   const [, atMs = '', seal = ''] = /^Ringfence (\d{1,15}) ([0-9a-f]{64})$/.exec(authorization) ?? [];
   if (seal === '' || !timingSafeEqual(Buffer.from(seal, 'hex'), sealOf(token, atMs, body))) return 'wrong token';
   if (Math.abs(nowMs - Number(atMs)) <= SIGNED_LIFE_MS) return undefined;
-  return `signed at ${new Date(Number(atMs)).toISOString()}, and here it is ${new Date(nowMs).toISOString()}`;
+  return `the signature is too old, or the clocks differ: signed at ${new Date(Number(atMs)).toISOString()}, and here it is ${new Date(nowMs).toISOString()}`;
 }
 
 function sealOf(token: string, atMs: string, body: string): Buffer {

@@ -270,7 +270,7 @@ function createAuto(options: AutoOptions): Auto {
     if (step.readiness !== 'safe') return { key: keyOf(step), text: waitText(step) };
     safe =
       before?.to === to ? before : { to, sinceMs: nowMs, waitMs: Math.round(settleMs * (1 + options.random() / 2)) };
-    const text = `${to}: safe; taken once it has been so for ${Math.ceil(safe.waitMs / 1000)} s`;
+    const text = `${to}: safe; auto advances once it has stayed safe for ${Math.ceil(safe.waitMs / 1000)} s`;
     return { key: `${to} safe`, text };
   };
 

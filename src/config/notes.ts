@@ -35,7 +35,7 @@ export function findNotes(file: ConfigFile, raw: unknown, fences: readonly Fence
       );
     }
     if (fence.listen !== undefined && fence.engine === 'linux') {
-      note('info', "has no effect: listen mode has one engine, node's sockets", 'engine');
+      note('info', 'has no effect: listen mode has one engine, Node.js sockets', 'engine');
     }
   });
   if (file.gateway !== undefined) {

@@ -56,15 +56,15 @@ export function createEngines(): Engines {
     },
     async choose({ engine: setting, mode, tls }) {
       if (mode.kind === 'listen') {
-        const why = "listen mode runs on node's sockets";
+        const why = 'listen mode runs on Node.js sockets';
         return { linux: undefined, why: setting === 'linux' ? `${why}; engine: linux has no effect there` : why };
       }
       const linux = await engine();
       // If this fails, the start of the fence reports it.
       await load(linux);
       const why = [
-        'a transparent fence has no other',
-        ...(tls === undefined ? [] : ['node carries its TLS connections']),
+        'transparent mode always uses the Linux engine',
+        ...(tls === undefined ? [] : ['Node.js handles its TLS connections']),
       ];
       return { linux, why: why.join('; ') };
     },

@@ -58,9 +58,13 @@ export function composeRepairs(fence: FenceParts, parts: RepairsParts): LateJoin
     toApp,
     onJoined(name, address) {
       const who = `${escapeText(name)} ${address}`;
-      fence.say('info', `made up for a join with ${who}, which had failed before both had their fences`, {
-        peer: address,
-      });
+      fence.say(
+        'info',
+        `made up for a join with ${who}, which had failed before both members had fences, by a push/pull with each`,
+        {
+          peer: address,
+        },
+      );
     },
   });
   const removal = createForeignRemoval({
@@ -74,7 +78,7 @@ export function composeRepairs(fence: FenceParts, parts: RepairsParts): LateJoin
       const more = members.length > names.length ? ` and ${members.length - names.length} more` : '';
       fence.say(
         'warn',
-        `the app had members of another ring, and was told that they left: ${names.join(', ')}${more}`,
+        `the app listed members of another ring, so the fence told it that they left: ${names.join(', ')}${more}`,
         {},
       );
     },

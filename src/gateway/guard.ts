@@ -128,7 +128,7 @@ async function tryRules(network: PodNetwork, fences: readonly Fence[], families:
     throw new StartError('other_fence', 'is left to another gateway, which has the same ports open');
   await changeRules(network, (place) => installRules({ ...rulesFor(fences), isTrial: true }, place));
   const why = await proveFences(fences, families).catch(
-    (error: Error) => `they cannot be tested again now: ${error.message}`,
+    (error: Error) => `the rules cannot be tested again now: ${error.message}`,
   );
   if (why === undefined) return;
   await changeRules(network, (place) => removeRules([OWNER], place));

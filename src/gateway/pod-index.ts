@@ -57,7 +57,8 @@ export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
         }),
       );
       for (const [cluster, doubt] of doubts) {
-        if (before.get(cluster) !== doubt) log.warn({}, `the ring ${escapeText(cluster)} may be several: ${doubt}`);
+        if (before.get(cluster) !== doubt)
+          log.warn({}, `the ring ${escapeText(cluster)} may be several rings under one name: ${doubt}`);
       }
     },
     peerText({ peer, unlisted }) {

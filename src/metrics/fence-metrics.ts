@@ -365,7 +365,7 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
   {
     name: 'ringfence_merge_alarms',
     type: 'gauge',
-    help: "Members of this ring that were seen under another cluster's label first. Each is proof of a merge.",
+    help: 'Members of this ring that are known to belong to another cluster. Each is proof of a merge.',
     read: ({ fence: { inspection }, nowMs }) => maybeOne(inspection.gossip?.alarms(nowMs).length),
   },
   {

@@ -93,7 +93,7 @@ export const RING_METRICS: readonly MetricSpec<RingReport>[] = [
   {
     name: 'ringfence_merge_alarms',
     type: 'gauge',
-    help: "Members of the ring that were seen under another cluster's label first. Each is proof of a merge.",
+    help: 'Members of the ring that are known to belong to another cluster. Each is proof of a merge.',
     read: ({ inspects, alarms }) => (inspects ? [one(alarms.length)] : []),
   },
   {

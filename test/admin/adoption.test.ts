@@ -187,7 +187,7 @@ t.test('the status has the next step, and says loudly what is not protected', as
   matches(t, status?.notes, [
     /^NOT PROTECTED YET: at accept unlabelled frames/,
     'HALF-LABELLED RING: 1 of 2 other members sent the label in the last 10 min.',
-    /^Answers carry no label/,
+    /^Replies on TCP carry no label/,
     /^Inspection is off/,
   ]);
   const safe = await statusOf(knownFence({}, { situation: situation([row()]) }));

@@ -41,7 +41,7 @@ t.test('status', async (t) => {
         ceiling: null,
         mode: 'transparent',
         engine: 'linux',
-        engineReason: 'a transparent fence has no other',
+        engineReason: 'transparent mode always uses the Linux engine',
         app: { sends: 'none', takes: 'none', up: true },
         wire: 'none',
         admissionRules: true,
@@ -67,7 +67,7 @@ t.test('the status says what a fence does not protect', async (t) => {
     (JSON.parse((await get('/api/v1/status', processOf(adminFence(change)))).body) as Status).fences[0]?.notes;
   matches(t, await notes({}), [
     LOUD,
-    /^Answers carry no label, and a foreigner that skips verification answers anyone/,
+    /^Replies on TCP carry no label, and a foreigner that skips verification replies to anyone/,
     /^Inspection is off/,
   ]);
   matches(t, await notes({ context: { admission: () => createAdmission(NO_ADMISSION_RULES) } }), [

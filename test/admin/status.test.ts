@@ -34,7 +34,7 @@ t.test('who is kept out by DNS alone, until it is admitted', async (t) => {
     );
   };
   t.strictSame(notesAt(61_000, []), [
-    'Not admitted: 10.0.0.7, fd00::1, 10.0.0.8: DNS does not list it yet. Its answers may be a minute old.',
+    'Not admitted: 10.0.0.7, fd00::1, 10.0.0.8: DNS does not list it yet. DNS answers may be a minute old.',
   ]);
   matches(t, notesAt(1_000, ['10.0.0.7', 'fd00::1']), [/^Not admitted: 10\.0\.0\.8: DNS/]);
   t.strictSame(notesAt(1_000, ['10.0.0.7', 'fd00::1', '10.0.0.8']), []);

@@ -219,7 +219,7 @@ t.test(
     });
     await pushPull(where);
     await eventually('auto settles', async () =>
-      /^accept: safe; taken once/.test((await adoption(where)).waitsFor ?? ''),
+      /^accept: safe; auto advances once/.test((await adoption(where)).waitsFor ?? ''),
     );
     t.equal(await metric(where, 'ready_to_advance{fence="traces",to="accept"}'), 1);
     const known = async () => {
@@ -249,7 +249,7 @@ t.test(
       t.ok(Math.abs(ahead - ms) < 60_000, `${jump}: the log is ${Math.round(ahead / 1000)} s ahead, and goes on`);
       // Three looks of auto, one of everything else that comes once a second.
       await new Promise((resolve) => setTimeout(resolve, 3_000));
-      matches(t, await adoption(where), { stage: 'observe', waitsFor: /^accept: safe; taken once/, since });
+      matches(t, await adoption(where), { stage: 'observe', waitsFor: /^accept: safe; auto advances once/, since });
       t.ok(await known(), 'memory keeps the peer');
       t.strictSame(await ask(where, PING), PING, 'gossip passes');
     }

@@ -69,7 +69,7 @@ async function look(t: Test, entry: string, engine: string) {
   return { status, printed: stdout, log: fence.output() };
 }
 
-const WHY = "listen mode runs on node's sockets";
+const WHY = 'listen mode runs on Node.js sockets';
 
 t.test('every value is taken, and what carries the fence is said', { skip }, async (t) => {
   for (const value of ['auto', 'portable']) {

@@ -187,7 +187,7 @@ t.test('what memory lost is known, and what inspection never saw', async (t) => 
   full.at(500, 'label');
   const said = full.evidence.step('enforce').against.map(({ code, text }) => `${code}: ${text}`);
   t.ok(
-    said.some((text) => /^memory_evicted: the memory of peers was full/.test(text)),
+    said.some((text) => /^memory_evicted: the peer table was full/.test(text)),
     `${said}`,
   );
   matches(

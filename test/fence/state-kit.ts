@@ -66,7 +66,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
       appUp: () => true,
       floodGuard: () => undefined,
     },
-    engineReason: 'a transparent fence has no other',
+    engineReason: 'transparent mode always uses the Linux engine',
     rejections: createRecentRejections({ windowMs: config.memory.windowMs }),
     inspection: {
       gossip: undefined,

@@ -44,6 +44,6 @@ t.test('a ring that may be several is said once', async (t) => {
   podIndex.take([app('loki'), app('tempo')]);
   podIndex.take([app('loki'), app('tempo')]);
   matches(t, [...podIndex.doubts()], [['one', /^its members are of several apps \(loki, tempo\)/]]);
-  matches(t, lines, [/^the ring one may be several: its members are of several apps/]);
+  matches(t, lines, [/^the ring one may be several rings under one name: its members are of several apps/]);
   t.equal(lines.length, 1);
 });

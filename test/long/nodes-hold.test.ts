@@ -36,7 +36,7 @@ t.test('a gateway that keeps running out of memory', { skip }, async (t) => {
         await gateways.reachStage(cluster, stage);
         await sleep(MARKS_MS);
       });
-      lacks(t, await notes(cluster), /NO MARKS/);
+      lacks(t, await notes(cluster), /NO DSCP MARKS/);
       await outage(t, cluster, stage);
     });
   }

@@ -117,9 +117,9 @@ t.test('the status names a member whose marks the network wipes', { skip }, asyn
   ours.host.exec('nft', [`table inet wipe { ${wipe}; }; flush set inet ringfence marking4_7946`]);
   await talks(t, ours, peer);
   const note = async () =>
-    ((await fence.status()) as Status).fences[0]?.notes.find((one) => one.startsWith('NO MARKS'));
+    ((await fence.status()) as Status).fences[0]?.notes.find((one) => one.startsWith('NO DSCP MARKS'));
   await until('the note', async () => (await note()) !== undefined);
-  matches(t, await note(), /^NO MARKS from peer-ipv4 [\d.]+: a new owner of that member's address would get in/);
+  matches(t, await note(), /^NO DSCP MARKS from peer-ipv4 [\d.]+: a new owner of that member's address would get in/);
   await fence.kill9();
   await talks(t, ours, peer);
 });

@@ -238,7 +238,7 @@ t.test('that fences were away is said once, and missing marks stand beside the s
     );
     await sees('.ladder li:has(b:text-is("label"))', 'No DSCP marks arrive from prod-1');
     const text = await page.innerText('main');
-    t.strictSame([text.split('short of CPU').length, text.split('NO MARKS').length], [2, 2], `${name}: each once`);
+    t.strictSame([text.split('short of CPU').length, text.split('NO DSCP MARKS').length], [2, 2], `${name}: each once`);
     await audit(name);
   }
 });

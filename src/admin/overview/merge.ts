@@ -88,7 +88,7 @@ function quarantineStep({ cluster, fences, lowest, members }: RingReading, isGat
     return { text: `${add} See that admit.cidrs or admit.names fits your members alone.`, code: 'quarantine: true' };
   }
   return {
-    text: `${add} If it has an admit key, put names into that, beside its rules. Check first that the pattern fits every name that you use.`,
+    text: `${add} If the file already has an admit section, add names to that section. Check first that the pattern fits every name that you use.`,
     code: `admit:\n  names: ["${pattern}"]\nquarantine: true`,
   };
 }

@@ -85,7 +85,7 @@ function unproven(
   if (unknown.length === 0) return undefined;
   const outside = unknown.filter(({ member }) => member.outside !== undefined);
   if (outside.length > 0) {
-    const text = `The admission rules do not name ${namesOf(outside)}. For a newcomer of yours that ends within admit.grace.`;
+    const text = `The admission rules do not name ${namesOf(outside)}. For a new member of yours, this clears within admit.grace.`;
     return unsure(
       `${cluster} has members outside of its rules`,
       text,

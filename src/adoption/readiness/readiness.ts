@@ -169,9 +169,7 @@ function ringAgainst(steps: readonly Stage[], situation: Situation): Objection[]
     );
   }
   if (lately(situation.peersEvictedMs, situation)) {
-    rows.push(
-      unknown('memory_evicted', 'the memory of peers was full lately and forgot some before their time (memory.peers)'),
-    );
+    rows.push(unknown('memory_evicted', 'the peer table was full recently and evicted entries early (memory.peers)'));
   }
   return rows;
 }
@@ -197,7 +195,7 @@ function memberTableAgainst(situation: Situation): Objection[] {
     rows.push(unknown('members_unknown', `no full member table was seen ${since}: it comes with the next push/pull`));
   }
   if (lately(membersEvictedMs, situation)) {
-    rows.push(unknown('memory_evicted', 'the table of members was full lately and forgot some before their time'));
+    rows.push(unknown('memory_evicted', 'the member table was full recently and evicted entries early'));
   }
   for (const { kind, name } of dnsUnknown) {
     const text =
@@ -382,7 +380,12 @@ function notThere(row: Evidence, situation: Situation): Objection {
   const { listed } = listingWords(situation);
   if (row.state === undefined) return against(row, 'never_seen', false, `${listed}, never seen`);
   if (row.state === 'left') return against(row, 'never_seen', false, `${listed}, though it left the ring`);
-  return against(row, 'not_asked_yet', false, 'dead by gossip, and cannot be asked: it may come back as it was');
+  return against(
+    row,
+    'not_asked_yet',
+    false,
+    'gossip lists it as dead, so it cannot be asked: it may come back unready for this stage',
+  );
 }
 
 function sendsLabelled(row: Evidence, situation: Situation): Objection | undefined {
@@ -453,7 +456,7 @@ function downRow(to: Stage, row: Evidence, situation: Situation): Objection | un
   const { dialects, nowMs } = situation;
   const { fence, unlabelled } = row;
   if (to === 'observe' && dialects.takes === 'own' && unlabelled !== undefined) {
-    const text = `sent unlabelled packets, the last ${spanText(nowMs - unlabelled.lastMs)} ago: the app itself takes none`;
+    const text = `sent unlabelled packets, the last ${spanText(nowMs - unlabelled.lastMs)} ago: the app itself drops them`;
     return against(row, 'sends_unlabelled', true, text);
   }
   if (fence?.outcome === 'fence' && !fence.starting) {
@@ -474,16 +477,12 @@ function bareRow(row: Evidence, situation: Situation): Objection | undefined {
   // At accept the fence sends no label yet, and an app that takes both kinds loses nothing at observe.
   if (stage === 'accept' && dialects.takes === 'any') return undefined;
   if (lately(row.ownMs, situation)) {
-    const text = 'sends the label and has no fence that answers: it may take no unlabelled frames, nor the app its own';
+    const text =
+      'sends the label and has no fence that answers: it may drop unlabelled frames, and the app may drop its labelled ones';
     return against(row, 'bare_labelled', true, text);
   }
   if (row.unlabelled !== undefined) return undefined;
-  return against(
-    row,
-    'not_heard',
-    false,
-    `not heard in the last ${spanText(windowMs)}: it may take no unlabelled frames`,
-  );
+  return against(row, 'not_heard', false, `not heard in the last ${spanText(windowMs)}: it may drop unlabelled frames`);
 }
 
 /** Whether two fences that admit each other, ours and theirs, would lose frames at these stages. */

@@ -36,7 +36,7 @@ export function labelText(label: Uint8Array): string {
 export const FENCE_PROBLEM_TEXTS = {
   timeout: 'its admin API does not answer in time',
   unreachable: 'its admin API cannot be reached',
-  too_large: 'its admin API answers more than any fence does',
+  too_large: 'the answer from its admin port is too large to come from a fence',
   redirected: 'its admin API redirects',
   http_error: 'its admin API answers with an error',
   not_json: 'what answers at its admin port is not JSON',

@@ -109,7 +109,10 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       clock,
       read: () => readResults(flags.cniResults),
       onChange: refresh,
-      onProblem: sayProblem(log, 'addresses of new pods, which come from the API server alone now'),
+      onProblem: sayProblem(
+        log,
+        'the CNI results (without them, the addresses of new pods come only from the API server)',
+      ),
     });
     const gateway = createGateway({
       ...{ settings, node, namespaces, addresses, rings, podLists, podIndex, clock, log },

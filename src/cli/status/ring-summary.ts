@@ -78,7 +78,7 @@ function memberLines({ ring, fences }: ShownRing): Block[] {
     .flatMap(({ name, address }) => textOf(name) ?? textOf(address) ?? []);
   const names = namesText([...new Set(fellBack)].sort());
   return [
-    ...(unfenced.length === 0 ? [] : [line(toned('warn', 'no fence'), `None answers at ${namesText(unfenced)}.`)]),
+    ...(unfenced.length === 0 ? [] : [line(toned('warn', 'no fence'), `No fence answers at ${namesText(unfenced)}.`)]),
     ...(names === '' ? [] : [line(toned('bad', 'FELL BACK'), `${names} sent the label, and then frames without it.`)]),
   ];
 }

@@ -125,7 +125,11 @@ t.test('label: who does not take the label', async (t) => {
       ['drops_labelled', false, 'c 10.0.0.1: drops labelled pings on TCP'],
       ['not_asked_yet', false, 'd 10.0.0.1: not asked by a labelled ping yet (its fence is starting)'],
       ['not_asked_yet', false, 'e 10.0.0.1: not asked by a labelled ping yet, last answered 2 min ago'],
-      ['not_asked_yet', false, 'f 10.0.0.7: dead by gossip, and cannot be asked: it may come back as it was'],
+      [
+        'not_asked_yet',
+        false,
+        'f 10.0.0.7: gossip lists it as dead, so it cannot be asked: it may come back unready for this stage',
+      ],
       ['never_seen', false, 'g 10.0.0.1: in DNS, though it left the ring'],
       ['fence_behind', false, 'h 10.0.0.1: answers labelled pings, but its fence is at observe, two stages below'],
     ].toSorted(byCertainty),
@@ -216,7 +220,7 @@ t.test('what is not known of the ring as a whole', async (t) => {
   };
   const table = (text: string) => ['members_unknown', false, text];
   const rest = [
-    ['memory_evicted', false, 'the table of members was full lately and forgot some before their time'],
+    ['memory_evicted', false, 'the member table was full recently and evicted entries early'],
     ['dns_unknown', false, 'DNS has not answered for ring.example yet'],
   ];
   const nothing = table('no full member table was seen yet: it comes with the next push/pull');
@@ -226,7 +230,7 @@ t.test('what is not known of the ring as a whole', async (t) => {
     nothing,
     ...rest,
     ['window_short', false, 'the fence has to watch for 10 min (memory.window), 60 s more'],
-    ['memory_evicted', false, 'the memory of peers was full lately and forgot some before their time (memory.peers)'],
+    ['memory_evicted', false, 'the peer table was full recently and evicted entries early (memory.peers)'],
   ]);
   t.strictSame(said('label', situation([row()], { tableMs: NOW_MS - WINDOW_MS - 1 })), [
     'unknown',
@@ -312,7 +316,7 @@ t.test('down: only evidence is unsafe', async (t) => {
   ]);
   const bare = (change: object) => situation([row({ fence: NO_FENCE, ...change })], at('label'));
   const labelled =
-    'sends the label and has no fence that answers: it may take no unlabelled frames, nor the app its own';
+    'sends the label and has no fence that answers: it may drop unlabelled frames, and the app may drop its labelled ones';
   t.strictSame(said('accept', bare({})), ['unsafe', ['bare_labelled', true, `m-1 10.0.0.1: ${labelled}`]]);
   t.strictSame(said('accept', bare({ fenced: true })), [
     'unknown',
@@ -322,7 +326,7 @@ t.test('down: only evidence is unsafe', async (t) => {
   t.strictSame(said('accept', bare({ ownMs: 0, unlabelled: sent })), ['safe']);
   t.strictSame(said('accept', bare({ ownMs: 0 })), [
     'unknown',
-    ['not_heard', false, 'm-1 10.0.0.1: not heard in the last 10 min: it may take no unlabelled frames'],
+    ['not_heard', false, 'm-1 10.0.0.1: not heard in the last 10 min: it may drop unlabelled frames'],
   ]);
   matches(t, said('accept', situation([row({ fence: undefined })], at('label', { tableMs: 0 }))), [
     'unknown',
@@ -334,7 +338,7 @@ t.test('down: only evidence is unsafe', async (t) => {
   const strict = { dialects: { sends: 'own', takes: 'own', wire: 'own' } } as const;
   t.strictSame(said('observe', situation([row({ unlabelled: sent })], at('accept', strict))), [
     'unsafe',
-    ['sends_unlabelled', true, 'm-1 10.0.0.1: sent unlabelled packets, the last 1 s ago: the app itself takes none'],
+    ['sends_unlabelled', true, 'm-1 10.0.0.1: sent unlabelled packets, the last 1 s ago: the app itself drops them'],
   ]);
   t.strictSame(said('observe', situation([row()], at('accept'))), [
     'unsafe',

@@ -32,7 +32,7 @@ t.test('a sidecar', async (t) => {
   matches(t, linesWith(text, /away/i), [
     /^ {2}note +WAS AWAY: until 40 s ago, the fence was down, frozen or short of CPU for 125 s; meanwhile the kernel passed 1204 datagrams and connections unread, and dropped 17\.$/,
     /^ +note +No DSCP marks arrive from prod-1 10\.0\.0\.1\. From label on/,
-    /^ {2}note +NO MARKS from prod-1 10\.0\.0\.1: gossip with that member would stop while this fence is away\./,
+    /^ {2}note +NO DSCP MARKS from prod-1 10\.0\.0\.1: gossip with that member would stop while this fence is away\./,
   ]);
   matches(t, text, /label is safe\n +note +No DSCP marks.*DSCP marks +arrive from 3 of 4 members/s);
   matches(t, (await statusOf(state)).fences[0], {
@@ -49,7 +49,7 @@ t.test('a gateway says each thing once for its 60 fences, and blames no pod', as
   matches(t, linesWith(text, /away/i), [
     /^WAS AWAY: until 40 s ago, 60 fences were down, frozen or short of CPU for 125 s; meanwhile the kernel passed 7770 .* dropped 1020\.$/,
     /^ +No DSCP marks arrive from prod-1 .* and 2 more\. From label on/,
-    /^ {2}note +NO MARKS from prod-1 .* and 2 more: gossip with those members would stop while a fence here is away\./,
+    /^ {2}note +NO DSCP MARKS from prod-1 .* and 2 more: gossip with those members would stop while a fence here is away\./,
   ]);
   matches(t, text, /label is safe: .*\n +No DSCP marks/);
   lacks(t, text, 'with a problem');
@@ -73,7 +73,7 @@ t.test('neither changes the verdict, the advice or the problems of a ring', asyn
   const well = await overview(heldSidecar({ count: 0, unmarked: [] }));
   t.strictSame(judged(await overview(heldSidecar({ ms: 125_000 }))), judged(well));
   matches(t, well, { verdict: { kind: 'own' }, away: null });
-  lacks(t, JSON.stringify(well), /NO MARKS|No DSCP/);
+  lacks(t, JSON.stringify(well), /NO DSCP MARKS|No DSCP/);
 });
 
 t.test('a brief absence is told for minutes and then only counted, and a long one for the hour', async (t) => {

@@ -41,7 +41,7 @@ t.test('a fence that is not ready or was away is reported, and its step does not
   const text = await status(t, { ...heldSidecar({ ms: 125_000 }), notReady: () => ['the app is down'] });
   matches(t, text.match(/^WAS AWAY.*/gm), [/The fence was away for 125 s, until .* ago\./]);
   matches(t, text, /, NOT READY\n {2}PROBLEM {3}\S+: the app is down\.\n {2}next {6}Check the findings above\./);
-  matches(t, text, /^Note: NO MARKS from prod-1/m);
+  matches(t, text, /^Note: NO DSCP MARKS from prod-1/m);
   lacks(t, text, /is safe/);
 });
 
@@ -55,13 +55,13 @@ t.test('members that block the step or have no fence are named, and the rest is 
     text,
     /^ {2}next {6}accept is NOT SAFE\.\n( {12}would cut off prod-.*\n){3} {12}and 35 more; see --verbose$/m,
   );
-  matches(t, text, /^ {2}no fence {2}None answers at prod-7\.$/m);
+  matches(t, text, /^ {2}no fence {2}No fence answers at prod-7\.$/m);
   matches(t, text, /^ {2}and 34 more members; see --fleet --verbose$/m);
 });
 
 t.test('a gateway says each thing once for its 60 fences', async (t) => {
   const text = await status(t, heldGateway({ ms: 125_000, unmarked: [1, 2, 3, 4, 5] }));
-  t.strictSame(text.match(/WAS AWAY|NO MARKS/g), ['WAS AWAY', 'NO MARKS']);
+  t.strictSame(text.match(/WAS AWAY|NO DSCP MARKS/g), ['WAS AWAY', 'NO DSCP MARKS']);
   t.ok(lineCount(text) <= 24, text);
 });
 
