@@ -64,7 +64,7 @@ function ownMembers({ evidence }: FenceState['adoption']): readonly Evidence[] {
 /** At `observe` the next step says the same. */
 export function appLabelNote({ adoption, inspection, config }: FenceState): string[] {
   if (adoption.machine.stage() === 'observe') return [];
-  const mismatch = appLabelMismatch(inspection.gossip?.appLabel(), config.dialects.sends);
+  const mismatch = appLabelMismatch(inspection.gossip?.appLabel(), config.labelModes.sends);
   return mismatch === undefined ? [] : [`WRONG SETTINGS: ${mismatch}.`];
 }
 

@@ -31,7 +31,7 @@ export async function statusOf(state: ProcessState) {
 
 function fenceStatus(fence: FenceState, state: ProcessState) {
   const { config, context, path, rejections, inspection } = fence;
-  const { dialects } = config;
+  const { labelModes } = config;
   const nowMs = context.now();
   const counters = readCounters(fence.counterBuffers());
   const open = path.counts();
@@ -47,8 +47,8 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
     mode: config.mode.kind,
     engine: path.engine,
     engineReason: fence.engineReason,
-    app: { sends: dialects.sends, takes: dialects.takes, up: path.appUp() ?? null },
-    wire: dialects.wire,
+    app: { sends: labelModes.sends, takes: labelModes.takes, up: path.appUp() ?? null },
+    wire: labelModes.wire,
     admissionRules: context.admission().hasRules,
     ready: notReady.length === 0,
     notReady,

@@ -1,7 +1,7 @@
 /** Judges requests for another stage, and words the refusals. Pure: what is known of the ring comes as a `Step` of readiness. */
 
 import { isLiving } from '../gossip/members.ts';
-import { type Dialects, needsTranslation, STAGE_INDEX, STAGES, type Stage, whyNotObserve } from '../policy/stage.ts';
+import { type LabelModes, needsTranslation, STAGE_INDEX, STAGES, type Stage, whyNotObserve } from '../policy/stage.ts';
 import { isForeigner } from './readiness/evidence.ts';
 import { objectionText, type Step } from './readiness/readiness.ts';
 import type { Situation } from './readiness/situation.ts';
@@ -47,7 +47,7 @@ export interface StageMachine {
 
 /** The stages that a fence can be at. */
 export interface StageBounds {
-  readonly dialects: Dialects;
+  readonly labelModes: LabelModes;
   /** The highest stage that its mode can carry out, and why it ends there. */
   readonly ceiling: { readonly stage: Stage; readonly why: string } | undefined;
 }
@@ -67,17 +67,17 @@ export function stageAbove(stage: Stage): Stage | undefined {
 }
 
 /** Why a fence can never be at `stage`; undefined when it can. */
-export function impossible(stage: Stage, { dialects, ceiling }: StageBounds): string | undefined {
+export function impossible(stage: Stage, { labelModes, ceiling }: StageBounds): string | undefined {
   if (ceiling !== undefined && STAGE_INDEX[stage] > STAGE_INDEX[ceiling.stage])
     return `${stage} is not possible: ${ceiling.why}`;
-  return stage === 'observe' ? whyNotObserve(dialects) : undefined;
+  return stage === 'observe' ? whyNotObserve(labelModes) : undefined;
 }
 
 /** The possible stage nearest to `stage`. */
 export function nearestPossible(stage: Stage, bounds: StageBounds): Stage {
   const { ceiling } = bounds;
   const top = ceiling !== undefined && STAGE_INDEX[stage] > STAGE_INDEX[ceiling.stage] ? ceiling.stage : stage;
-  return top === 'observe' && needsTranslation(bounds.dialects) ? 'accept' : top;
+  return top === 'observe' && needsTranslation(bounds.labelModes) ? 'accept' : top;
 }
 
 /**

@@ -3,7 +3,7 @@
 import * as z from 'zod';
 import { PEER_PORTS_MAX } from '../gossip/other-ports.ts';
 import { NAME_PATTERN_MAX_CHARS, parseCidr } from '../policy/admission.ts';
-import { DIALECTS, STAGES, TAKES, WHEN_DOWN } from '../policy/stage.ts';
+import { LABEL_MODES, STAGES, TAKES, WHEN_DOWN } from '../policy/stage.ts';
 import { DECOMPRESSED_MAX_BYTES, LABEL_MAX_BYTES, USER_STATE_MAX_BYTES } from '../protocol/limits.ts';
 import { admitPods } from './pods-schema.ts';
 import {
@@ -275,7 +275,7 @@ const app = z
       .default('')
       .describe('Where the app listens, as address:port; for `listen`.'),
     sends: z
-      .enum(DIALECTS)
+      .enum(LABEL_MODES)
       .default('none')
       .describe('Whether the app itself puts the cluster label on its frames (`own`) or not (`none`).'),
     takes: z
@@ -342,7 +342,7 @@ export const fenceSchema = z
       .describe(
         'The stage of the rollout; auto advances by itself, one step at a time, when the next one is safe. Without one: the state file, then what the fences of the first peers report, then observe, or accept where the app and the wire have different label modes.',
       ),
-    wire: z.enum(DIALECTS).default('none').describe("Whether members without a fence send the ring's label."),
+    wire: z.enum(LABEL_MODES).default('none').describe("Whether members without a fence send the ring's label."),
     transparent: transparent.optional(),
     listen: endpoint(1)
       .optional()

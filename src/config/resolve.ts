@@ -4,7 +4,7 @@ import type { PeerTableOptions } from '../gossip/peers.ts';
 import { type PodSelection, selectionText } from '../kubernetes/pod-selection.ts';
 import { type Cidr, parseCidr } from '../policy/admission.ts';
 import type { Source } from '../policy/source.ts';
-import { type Dialects, needsTranslation, type Stage } from '../policy/stage.ts';
+import { type LabelModes, needsTranslation, type Stage } from '../policy/stage.ts';
 import type { TransportSetting } from '../protocol/stream-header.ts';
 import type { Endpoint, StreamSettings } from '../proxy/engine.ts';
 import type { GatewayFile } from './gateway-schema.ts';
@@ -39,11 +39,11 @@ export interface FenceConfig {
   readonly stage: Stage | undefined;
   /** Whether the fence climbs by itself. */
   readonly auto: boolean;
-  /** The lowest stage that the fence can be at: `accept` where app and wire speak different dialects. */
+  /** The lowest stage that the fence can be at: `accept` where app and wire speak different label modes. */
   readonly floor: 'observe' | 'accept';
   /** The highest stage that the mode can carry out, and why it ends there. */
   readonly ceiling: { readonly stage: Stage; readonly why: string } | undefined;
-  readonly dialects: Dialects;
+  readonly labelModes: LabelModes;
   readonly mode: ListenMode | TransparentMode;
   /** As written; the mode alone decides what carries the traffic. */
   readonly engine: FenceFile['engine'];
@@ -116,17 +116,17 @@ export function resolveFence(fence: FenceFile): FenceConfig {
   const { app, limits } = fence;
   const { pods } = fence.admit;
   const { unterminated, ...tls } = fence.tls;
-  const dialects = { sends: app.sends, takes: app.takes, wire: fence.wire };
+  const labelModes = { sends: app.sends, takes: app.takes, wire: fence.wire };
   return {
     name: fence.name,
     cluster: fence.cluster,
     label: new TextEncoder().encode(fence.cluster),
     stage: fence.stage === 'auto' ? undefined : fence.stage,
     auto: fence.stage === 'auto',
-    floor: needsTranslation(dialects) ? 'accept' : 'observe',
+    floor: needsTranslation(labelModes) ? 'accept' : 'observe',
     ceiling:
       fence.listen !== undefined && app.sends === 'none' ? { stage: 'accept', why: LISTEN_CEILING_WHY } : undefined,
-    dialects,
+    labelModes,
     mode: modeOf(fence),
     engine: fence.engine,
     cidrs: fence.admit.cidrs.map(parseCidr).filter((cidr): cidr is Cidr => cidr !== undefined),

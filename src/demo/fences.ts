@@ -140,7 +140,7 @@ function tellFirst(pods: readonly PodSpec[], narrator: Narrator): (fence: string
     const key = `${fence} ${direction} ${kind} ${reason}`;
     if (wouldRejectAt !== undefined || told.has(key)) return;
     told.add(key);
-    const who = pods.find(({ endpoint }) => endpoint.address === peer.address)?.name ?? 'a stranger';
+    const who = pods.find(({ endpoint }) => endpoint.address === peer.address)?.name ?? 'an unknown peer';
     const shown = label.length === 0 ? '' : ` "${escapeBytes(label)}"`;
     const [what, way] = [kind === 'packet' ? 'packets' : 'connections', direction === 'inbound' ? 'from' : 'to'];
     narrator.say('fence', `${fence} fence`, `rejects ${what} ${way} ${peer.address} (${who}): ${reason}${shown}`);

@@ -73,7 +73,7 @@ export function composeAdoption(fence: FenceParts): FenceAdoption {
     probeIntervalMs: intervalMs,
     stage: () => machine.stage(),
     // A reload may change the stage and the label modes together. The new stage is judged by the new label modes.
-    dialects: () => fence.incoming.dialects,
+    labelModes: () => fence.incoming.labelModes,
     settings: () => ({ ...policyOf(fence.incoming), quarantine: fence.incoming.quarantine }),
     readySinceMs: ready.sinceMs,
     admission: context.admission,

@@ -46,11 +46,11 @@ export interface EvidenceParts {
   readonly memory: FenceConfig['memory'];
   /** How often members are asked now, ms. */
   probeIntervalMs(): number;
-  /** `stage`, `dialects` and `admission` may change while the fence runs. Each returns the same value until it does. */
+  /** `stage`, `labelModes` and `admission` may change while the fence runs. Each returns the same value until it does. */
   stage(): Stage;
-  dialects(): Situation['dialects'];
+  labelModes(): Situation['labelModes'];
   admission(): Admission;
-  /** The other settings that a step is judged by. They change together with `dialects`. */
+  /** The other settings that a step is judged by. They change together with `labelModes`. */
   settings(): Pick<PolicySettings, 'shield' | 'shieldLimits' | 'unterminatedTls'> & Pick<FenceConfig, 'quarantine'>;
   /** Since when the app is known to listen and the data path to work, ms; 0: that is not known. */
   readySinceMs(): number;
@@ -105,11 +105,11 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   const look = (): EvidenceSnapshot => {
     const nowMs = parts.now();
     leavers.note(parts.dns.listed(), nowMs);
-    const given = { stage: parts.stage(), dialects: parts.dialects(), admission: parts.admission() };
+    const given = { stage: parts.stage(), labelModes: parts.labelModes(), admission: parts.admission() };
     // After a change of the stage, the label modes or the rules, older evidence would judge the wrong step.
     const same =
       last?.situation.stage === given.stage &&
-      last.situation.dialects === given.dialects &&
+      last.situation.labelModes === given.labelModes &&
       last.admission === given.admission;
     const fresh = last !== undefined && same && nowMs - last.situation.nowMs < FRESH_MS;
     if (!fresh || last === undefined)
@@ -232,7 +232,7 @@ interface EvidenceSnapshot {
 function takeSnapshot(
   parts: EvidenceParts,
   nowMs: number,
-  { stage, dialects, admission }: Pick<Situation, 'stage' | 'dialects'> & Pick<EvidenceSnapshot, 'admission'>,
+  { stage, labelModes, admission }: Pick<Situation, 'stage' | 'labelModes'> & Pick<EvidenceSnapshot, 'admission'>,
   watchedSinceMs: number,
   membersEvictedMs: number,
   rejections: MemberRejections,
@@ -269,12 +269,12 @@ function takeSnapshot(
     ...known,
     evidence,
     rejected: rejections.lately(nowMs, evidence),
-    policy: { ...dialects, ...settings, stage },
+    policy: { ...labelModes, ...settings, stage },
   });
   const situation = {
     nowMs,
     stage,
-    dialects,
+    labelModes,
     appLabel: gossip?.appLabel(),
     hasRules: admission.hasRules,
     windowMs,

@@ -8,7 +8,7 @@ import type { FenceAdmission } from '../discovery/admission.ts';
 import { createAddressOwners, createForeignerWatch } from '../identity/address-owners.ts';
 import { createRememberedMembers, type RememberedMembers } from '../identity/remembered-members.ts';
 import { createLabelCheck, createTemporaryAdmission } from '../identity/temporary-admission.ts';
-import { type Stage, wireDialect } from '../policy/stage.ts';
+import { type Stage, wireLabelMode } from '../policy/stage.ts';
 import { createIdentityProbe, type IdentityProbe } from '../probe/identity-probe.ts';
 import { spokenTransport } from '../probe/ping.ts';
 import type { ProbeTarget } from '../probe/prober.ts';
@@ -50,21 +50,21 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
   const { admission, evidence, probes, own, stage } = parts;
   const hexLabel = Buffer.from(context.label).toString('hex');
   /** The label mode of the app's frames when they leave the fence. */
-  const dialect = () => {
-    const { wire } = fence.config.dialects;
+  const labelMode = () => {
+    const { wire } = fence.config.labelModes;
     const now = stage();
-    return now === 'observe' ? wire : wireDialect(now, wire);
+    return now === 'observe' ? wire : wireLabelMode(now, wire);
   };
   let isStopped = false;
   // A question may come up after a pause, when the pod's network is closed already.
-  const round = () => (isStopped ? undefined : probes.pinger.round(dialect()));
+  const round = () => (isStopped ? undefined : probes.pinger.round(labelMode()));
   const isFenced = async (address: string) => {
     if (adminPort === 0 || isStopped) return false;
     const answer = await probes.askAdmin(address);
     return answer.outcome === 'fences' && answer.fences.some(({ label }) => label === hexLabel);
   };
   const showsLabel = createLabelCheck({
-    round: () => (dialect() === 'own' ? round() : undefined),
+    round: () => (labelMode() === 'own' ? round() : undefined),
     port: own.port,
     ownLabelMs: (address) => known.ownLabelMs(address),
     now: context.now,
@@ -105,7 +105,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
         });
   const repairs = composeRepairs(fence, {
     port: own.port,
-    dialect,
+    labelMode,
     // At observe this fence has cost no join, and changes nothing.
     listed: () => (stage() === 'observe' ? [] : admission.listed()),
     isProven: async (address) => !own.has(address) && (await call(address, [])) === 'answered',

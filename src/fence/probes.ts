@@ -53,8 +53,8 @@ export function createProbes(
     config: {
       mode,
       encryption,
-      get dialects() {
-        return fence.config.dialects;
+      get labelModes() {
+        return fence.config.labelModes;
       },
     },
     context,

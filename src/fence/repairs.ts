@@ -6,7 +6,7 @@ import { networkInterfaces } from 'node:os';
 import { createForeignRemoval } from '../identity/foreign-removal.ts';
 import { createLateJoins, type LateJoins, type LateJoinsOptions } from '../identity/late-joins.ts';
 import { appSealForm } from '../policy/decide.ts';
-import type { Dialect } from '../policy/stage.ts';
+import type { LabelMode } from '../policy/stage.ts';
 import { sealOf } from '../probe/ping.ts';
 import { pushPull } from '../probe/push-pull.ts';
 import { escapeText } from '../protocol/codec/text.ts';
@@ -15,7 +15,7 @@ import type { FenceParts } from './parts.ts';
 
 interface RepairsParts extends Pick<LateJoinsOptions, 'listed' | 'isProven' | 'mayBeOurs' | 'isLocal' | 'port'> {
   /** The label mode of the app's frames when they leave the fence. */
-  dialect(): Dialect;
+  labelMode(): LabelMode;
 }
 
 const NAMES_LOGGED = 10;
@@ -34,14 +34,14 @@ export function composeRepairs(fence: FenceParts, parts: RepairsParts): LateJoin
   const common = { clock, network, label, tls: streams.tls, limits: streams.limits, localAddress: undefined };
   const keyring = () => (appSeals(context) === false ? undefined : context.payload.keyring());
   const toApp: LateJoinsOptions['toApp'] = async ({ address: peer, transport }, rows) => {
-    const { dialects } = fence.config;
-    const dialect = dialects.takes === 'own' ? 'own' : 'none';
+    const { labelModes } = fence.config;
+    const labelMode = labelModes.takes === 'own' ? 'own' : 'none';
     const keys = keyring();
-    const aad = appSealForm(dialects, dialect === 'own') === 'label' ? label : new Uint8Array(0);
+    const aad = appSealForm(labelModes, labelMode === 'own') === 'label' ? label : new Uint8Array(0);
     const seal = keys && { keyring: keys, aad };
     // The app may listen on one address of its namespace alone.
     for (const address of addressesLike(peer, network.inside(networkInterfaces))) {
-      const answer = await pushPull({ ...common, transport, dialect, seal }, { address, port }, rows);
+      const answer = await pushPull({ ...common, transport, labelMode, seal }, { address, port }, rows);
       if (answer.outcome !== 'failed') return answer;
     }
     return { outcome: 'failed' };
@@ -51,9 +51,9 @@ export function composeRepairs(fence: FenceParts, parts: RepairsParts): LateJoin
     clock,
     joins: gossip.openJoins,
     toPeer({ address, transport }, rows) {
-      const [dialect, keys] = [parts.dialect(), keyring()];
-      const seal = keys && sealOf({ config: fence.config, context }, keys, dialect);
-      return pushPull({ ...common, transport, dialect, seal }, { address, port }, rows);
+      const [labelMode, keys] = [parts.labelMode(), keyring()];
+      const seal = keys && sealOf({ config: fence.config, context }, keys, labelMode);
+      return pushPull({ ...common, transport, labelMode, seal }, { address, port }, rows);
     },
     toApp,
     onJoined(name, address) {

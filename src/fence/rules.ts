@@ -15,9 +15,9 @@ export interface RulesChange {
 }
 
 /** The policy settings of a configuration, without the stage. */
-export function policyOf({ dialects, unterminatedTls, shield, streams }: FenceConfig): Omit<PolicySettings, 'stage'> {
+export function policyOf({ labelModes, unterminatedTls, shield, streams }: FenceConfig): Omit<PolicySettings, 'stage'> {
   const { pushPullNodes, userStateBytes, decompressedBytes } = streams.limits;
-  return { ...dialects, unterminatedTls, shield, shieldLimits: { pushPullNodes, userStateBytes, decompressedBytes } };
+  return { ...labelModes, unterminatedTls, shield, shieldLimits: { pushPullNodes, userStateBytes, decompressedBytes } };
 }
 
 /** Holds the present rules, and the look-up tables that the main thread makes of them. */

@@ -21,7 +21,7 @@ import { hasRingReached, isObserving, proveFences, type RulesWatch, watchRules }
 /** The name that the rules of every gateway carry: a later one may replace them, and a sidecar may not. */
 const OWNER = { fence: 'ringfence-gateway' };
 
-/** The least time between two installations of a pod's rules, ms. */
+/** The least time between two installations of a pod's rules, ms. It doubles while they bring no hold, as on a kernel that lacks its modules. */
 const RENEW_GAP_MS = 30_000;
 
 export interface GuardEnv extends Omit<FenceEnv, 'network'> {
@@ -73,14 +73,17 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
     network.close();
   };
   let renewAtMs = 0;
+  let renewGapMs = RENEW_GAP_MS;
   const install = async () => {
-    renewAtMs = env.clock.now() + RENEW_GAP_MS;
+    renewAtMs = env.clock.now() + renewGapMs;
+    renewGapMs *= 2;
     const { unchecked, limit } = await changeRules(network, (place) => installRules(rulesFor(fences), place));
     if (unchecked !== undefined) warnOnce(env.log, uncheckedText(unchecked));
     if (limit !== undefined) warnOnce(env.log, `in some pods ${oneLine(limit)}`);
   };
   const renewRules = async () => {
     const hasHold = fences.every(({ path }) => path.hasHold?.());
+    if (hasHold) renewGapMs = RENEW_GAP_MS;
     if (hasHold || isLeft || changing !== undefined || env.clock.now() < renewAtMs) return;
     // In a rollback the other gateway is the one that stays.
     changing = hasSecondGateway(fences).then((isShared) => (isShared ? undefined : install()));

@@ -1,6 +1,6 @@
 /** The label that the app puts on its own frames. If the settings assume another one, the fence cuts the app off from `accept` on. */
 
-import type { Dialect } from '../policy/stage.ts';
+import type { LabelMode } from '../policy/stage.ts';
 import { escapeBytes } from '../protocol/codec/text.ts';
 import { sameBytes } from '../protocol/label.ts';
 import type { FrameSource } from './gossip.ts';
@@ -21,7 +21,7 @@ export function appLabelAfter(
 }
 
 /** Returns one escaped line that names the settings to correct, or undefined if the app's frames match `sends` or none was seen. */
-export function appLabelMismatch(shown: AppLabel | undefined, sends: Dialect): string | undefined {
+export function appLabelMismatch(shown: AppLabel | undefined, sends: LabelMode): string | undefined {
   if (shown === undefined || shown.labelState === sends) return undefined;
   if (shown.labelState === 'none')
     return 'the app sends no label, but app.sends is own: set app.sends, app.takes and wire to none';

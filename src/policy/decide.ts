@@ -8,7 +8,7 @@ import type { SealForm } from '../protocol/encryption.ts';
 import { MALFORMED_REASONS, type MalformedReason } from '../protocol/reason.ts';
 import { type RejectReason, SHIELD_REASONS, type ShieldReason } from './reason.ts';
 import type { StreamShieldLimits } from './shield.ts';
-import { type Dialect, type Dialects, STAGE_INDEX, STAGES, type Stage, wireDialect } from './stage.ts';
+import { type LabelMode, type LabelModes, STAGE_INDEX, STAGES, type Stage, wireLabelMode } from './stage.ts';
 
 export const DIRECTIONS = ['inbound', 'outbound'] as const;
 export type Direction = (typeof DIRECTIONS)[number];
@@ -87,7 +87,7 @@ export interface Decision {
   readonly fallback: boolean;
 }
 
-export interface PolicySettings extends Dialects {
+export interface PolicySettings extends LabelModes {
   readonly stage: Stage;
   /** What happens from `accept` on to TLS that the fence does not terminate. */
   readonly unterminatedTls: 'pass' | 'reject';
@@ -209,7 +209,7 @@ function labelVerdict(
     if (settings.unterminatedTls === 'reject') return { verdict: 'reject', reason: 'tls_unterminated' };
     return direction === 'outbound' ? outboundVerdict(view, 'keep') : admissionVerdict(view, 'keep');
   }
-  if (direction === 'outbound') return outboundVerdict(view, rewriteTo(wireDialect(stage, settings.wire), state));
+  if (direction === 'outbound') return outboundVerdict(view, rewriteTo(wireLabelMode(stage, settings.wire), state));
   if (state === 'own') return { verdict: 'pass', rewrite: settings.takes === 'none' ? 'strip' : 'keep' };
   if (stage === 'enforce') return { verdict: 'reject', reason: 'label_missing' };
   return admissionVerdict(view, settings.takes === 'own' ? 'add' : 'keep');
@@ -227,14 +227,14 @@ function outboundVerdict(view: PeerView, rewrite: Rewrite): StageVerdict {
   return view.proven ? { verdict: 'pass', rewrite } : admissionVerdict(view, rewrite);
 }
 
-function rewriteTo(target: Dialect, state: Dialect): Rewrite {
+function rewriteTo(target: LabelMode, state: LabelMode): Rewrite {
   if (target === state) return 'keep';
   return target === 'own' ? 'add' : 'strip';
 }
 
 function mayCutOff(stage: Stage, { direction, state }: Facts, view: PeerView, { wire }: PolicySettings): boolean {
   if (stage === 'observe' || direction === 'inbound' || (state !== 'own' && state !== 'none')) return false;
-  return wireDialect(stage, wire) === 'own' && !view.proven;
+  return wireLabelMode(stage, wire) === 'own' && !view.proven;
 }
 
 /**
@@ -242,7 +242,7 @@ function mayCutOff(stage: Stage, { direction, state }: Facts, view: PeerView, { 
  * decrypts with it even where the frame has no header: memberlist net.go `ingestPacket` and `handleConn` set the label under
  * SkipInboundLabelCheck "so that the auth data assertions work", and Grafana's fork does the same. An app that predates labels uses none.
  */
-export function appSealForm({ sends }: Pick<Dialects, 'sends'>, labelled: boolean): SealForm {
+export function appSealForm({ sends }: Pick<LabelModes, 'sends'>, labelled: boolean): SealForm {
   return labelled || sends === 'own' ? 'label' : 'empty';
 }
 

@@ -7,39 +7,39 @@ export type Stage = (typeof STAGES)[number];
 export const STAGE_INDEX = { observe: 0, accept: 1, label: 2, enforce: 3 } as const satisfies Record<Stage, number>;
 
 /** What a sender's frames carry: no label, or the own one. */
-export const DIALECTS = ['none', 'own'] as const;
-export type Dialect = (typeof DIALECTS)[number];
+export const LABEL_MODES = ['none', 'own'] as const;
+export type LabelMode = (typeof LABEL_MODES)[number];
 
 /** What an app accepts: unlabelled frames only, own-labelled ones only, or both. */
 export const TAKES = ['none', 'own', 'any'] as const;
 export type Takes = (typeof TAKES)[number];
 
-export interface Dialects {
+export interface LabelModes {
   /** What the app sends. */
-  readonly sends: Dialect;
+  readonly sends: LabelMode;
   /** What the app accepts. */
   readonly takes: Takes;
   /** What members without a fence send today. */
-  readonly wire: Dialect;
+  readonly wire: LabelMode;
 }
 
 /**
  * Whether the app's label mode differs from the network's. `observe` rewrites nothing and would cut such an app off, so its fence starts at
  * `accept`.
  */
-export function needsTranslation({ sends, takes, wire }: Dialects): boolean {
+export function needsTranslation({ sends, takes, wire }: LabelModes): boolean {
   return sends !== wire || (takes !== wire && takes !== 'any');
 }
 
 /** Why a fence cannot be at `observe` with these label modes, in one line; undefined when it can. */
-export function whyNotObserve(dialects: Dialects): string | undefined {
-  if (!needsTranslation(dialects)) return undefined;
-  const { sends, takes, wire } = dialects;
+export function whyNotObserve(labelModes: LabelModes): string | undefined {
+  if (!needsTranslation(labelModes)) return undefined;
+  const { sends, takes, wire } = labelModes;
   return `observe is not possible: the app (sends ${sends}, takes ${takes}) and the wire (${wire}) use different label modes, and observe translates nothing`;
 }
 
 /** The label mode that a fence puts on the wire, from `accept` on. */
-export function wireDialect(stage: Exclude<Stage, 'observe'>, wire: Dialect): Dialect {
+export function wireLabelMode(stage: Exclude<Stage, 'observe'>, wire: LabelMode): LabelMode {
   return stage === 'accept' ? wire : 'own';
 }
 

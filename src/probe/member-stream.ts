@@ -1,6 +1,6 @@
 /** Opens a connection to a member as memberlist does, and sends one message on it: for the fence's own pings and push/pulls. */
 import { isIPv6, type Socket } from 'node:net';
-import type { Dialect } from '../policy/stage.ts';
+import type { LabelMode } from '../policy/stage.ts';
 import { encodeAlertmanagerFrame } from '../protocol/alertmanager.ts';
 import { type Keyring, sealStream } from '../protocol/encryption.ts';
 import { encodeLabelHeader } from '../protocol/label.ts';
@@ -37,12 +37,12 @@ export interface MemberStreamOptions {
 export function streamBytes(
   plain: Uint8Array,
   label: Uint8Array,
-  dialect: Dialect,
+  labelMode: LabelMode,
   seal: Seal | undefined,
 ): Uint8Array {
   const body =
     seal === undefined ? plain : sealStream(seal.keyring, plain, seal.aad, ENCRYPTION_VERSION, keyOfRing(seal.keyring));
-  return Buffer.concat([dialect === 'own' ? encodeLabelHeader(label) : NO_BYTES, body]);
+  return Buffer.concat([labelMode === 'own' ? encodeLabelHeader(label) : NO_BYTES, body]);
 }
 
 /** Dials the member and sends `message`, which `streamBytes` made, once it is connected. The caller reads the answer and closes the socket. */

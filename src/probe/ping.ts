@@ -6,7 +6,7 @@ import type { RingMemory } from '../adoption/state-file.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import { readFrames } from '../policy/counters.ts';
 import { appSealForm, wireSealForm } from '../policy/decide.ts';
-import type { Dialect } from '../policy/stage.ts';
+import type { LabelMode } from '../policy/stage.ts';
 import type { Clock } from '../process/clock.ts';
 import { parseAddress } from '../protocol/address.ts';
 import { type Keyring, openSealedPacket, openSealedStream, sealPacket } from '../protocol/encryption.ts';
@@ -34,7 +34,7 @@ const SPOKEN_MS = 10_000;
 const NO_BYTES = new Uint8Array(0);
 
 export interface PingerOptions {
-  readonly config: Pick<FenceConfig, 'mode' | 'dialects' | 'encryption'>;
+  readonly config: Pick<FenceConfig, 'mode' | 'labelModes' | 'encryption'>;
   readonly context: FenceContext;
   /** With the fence's certificates. */
   readonly streams: Pick<StreamSettings, 'transport' | 'tls'>;
@@ -61,13 +61,13 @@ export function createPinger(options: PingerOptions): Pinger {
     return spoken.transport ?? options.transportBefore;
   };
   return {
-    round(dialect) {
+    round(labelMode) {
       const transport = transportNow();
       const keyring = context.payload.keyring();
       const sealed = appSeals(context);
       if (transport === undefined || (sealed === true && keyring === undefined)) return undefined;
-      const seal = keyring === undefined || sealed === false ? undefined : sealOf(options, keyring, dialect);
-      const frames = createPingFrames(context.label, seal, dialect);
+      const seal = keyring === undefined || sealed === false ? undefined : sealOf(options, keyring, labelMode);
+      const frames = createPingFrames(context.label, seal, labelMode);
       const packets = createPacketPings({
         clock,
         openSocket,
@@ -129,10 +129,10 @@ function concrete(address: string): string | undefined {
 export function sealOf(
   { config, context }: Pick<PingerOptions, 'config' | 'context'>,
   keyring: Keyring,
-  dialect: Dialect = 'own',
+  labelMode: LabelMode = 'own',
 ): Seal {
-  const { dialects, encryption } = config;
-  const form = encryption.reseal ? wireSealForm(dialect === 'own') : appSealForm(dialects, false);
+  const { labelModes, encryption } = config;
+  const form = encryption.reseal ? wireSealForm(labelMode === 'own') : appSealForm(labelModes, false);
   return { keyring, aad: form === 'label' ? context.label : NO_BYTES };
 }
 
@@ -162,9 +162,9 @@ interface PingFrames {
 /** Bytes that an answer may unpack to. It holds a number; a datagram may hold some gossip besides. */
 const EXPANDED_MAX_BYTES = 64 * 1024;
 
-/** `seal` is undefined in a ring without encryption. `dialect` says whether the pings carry the label. */
-function createPingFrames(label: Uint8Array, seal: Seal | undefined, dialect: Dialect = 'own'): PingFrames {
-  const header = dialect === 'own' ? encodeLabelHeader(label) : NO_BYTES;
+/** `seal` is undefined in a ring without encryption. `labelMode` says whether the pings carry the label. */
+function createPingFrames(label: Uint8Array, seal: Seal | undefined, labelMode: LabelMode = 'own'): PingFrames {
+  const header = labelMode === 'own' ? encodeLabelHeader(label) : NO_BYTES;
   const isAnswer = (message: Uint8Array, seqNo: number): boolean =>
     decodePacket(message, EXPANDED_MAX_BYTES).messages.some((part) => part.type === 'ackResp' && part.SeqNo === seqNo);
   const datagramOf = (plain: Uint8Array): Uint8Array => {
@@ -181,7 +181,7 @@ function createPingFrames(label: Uint8Array, seal: Seal | undefined, dialect: Di
       const missing = paddedBytes - datagram.length;
       return missing > 0 ? datagramOf(Buffer.concat([plain, Buffer.alloc(missing)])) : datagram;
     },
-    stream: (probe) => streamBytes(encodeFencePing(probe), label, dialect, seal),
+    stream: (probe) => streamBytes(encodeFencePing(probe), label, labelMode, seal),
     packetAnswer(datagram, seqNo) {
       const peeked = peekPacketLabel(datagram);
       if (!peeked.ok) return undefined;

@@ -4,7 +4,7 @@
  */
 
 import type { ProbeLeg, ProbeReport } from '../adoption/readiness/evidence.ts';
-import type { Dialect } from '../policy/stage.ts';
+import type { LabelMode } from '../policy/stage.ts';
 import type { Clock } from '../process/clock.ts';
 import { createRounds, ROUND_TARGETS_MAX } from './rounds.ts';
 import { askAlone, type Share } from './shared-answers.ts';
@@ -51,7 +51,7 @@ export interface PingRound {
 
 export interface Pinger {
   /** Opens a round of pings, by default labelled. Undefined while nobody can be asked: without the keys of encrypted gossip, or before the transport is known. */
-  round(dialect?: Dialect): PingRound | undefined;
+  round(labelMode?: LabelMode): PingRound | undefined;
 }
 
 interface ProberOptions {

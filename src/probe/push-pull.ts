@@ -1,5 +1,5 @@
 /** One push/pull of the fence itself with a member: it sends some rows without user state, and reads the member's table from the answer. */
-import type { Dialect } from '../policy/stage.ts';
+import type { LabelMode } from '../policy/stage.ts';
 import type { Clock } from '../process/clock.ts';
 import { ByteQueue } from '../protocol/codec/byte-queue.ts';
 import { openSealedStream } from '../protocol/encryption.ts';
@@ -19,7 +19,7 @@ export interface PushPullOptions extends MemberStreamOptions {
   readonly clock: Clock;
   readonly label: Uint8Array;
   /** Whether the request carries the label. */
-  readonly dialect: Dialect;
+  readonly labelMode: LabelMode;
   readonly seal: Seal | undefined;
   /** How large a member's state may be. */
   readonly limits: Pick<PathLimits, 'userStateBytes' | 'decompressedBytes'>;
@@ -36,10 +36,10 @@ export function pushPull(
   member: Endpoint,
   rows: readonly PushPullNode[],
 ): Promise<PushPullAnswer> {
-  const { clock, label, dialect, seal } = options;
+  const { clock, label, labelMode, seal } = options;
   const request = encodePushPull({ join: true, nodes: rows, userState: new Uint8Array(0) });
   return new Promise((resolve) => {
-    const socket = sendToMember(options, member, streamBytes(request, label, dialect, seal));
+    const socket = sendToMember(options, member, streamBytes(request, label, labelMode, seal));
     const read = createAnswerReader(options);
     const settle = (answer: PushPullAnswer) => {
       cancel();

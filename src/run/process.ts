@@ -149,7 +149,7 @@ async function withStopTimeout(stop: Promise<Cut>): Promise<Cut | undefined> {
 
 /** The fields of the log line about a fence that has started. */
 function describe({ config, path, engineReason, context, adoption }: Fence): object {
-  const { name, mode, dialects } = config;
+  const { name, mode, labelModes } = config;
   const { kind, ...where } =
     mode.kind === 'listen' ? { ...mode, listen: formatEndpoint(mode.listen), app: formatEndpoint(mode.app) } : mode;
   return {
@@ -160,7 +160,7 @@ function describe({ config, path, engineReason, context, adoption }: Fence): obj
     engineReason,
     mode: kind,
     ...where,
-    ...dialects,
+    ...labelModes,
     admissionRules: context.admission().hasRules,
   };
 }

@@ -134,10 +134,10 @@ t.test('in full: every other stage with who stands against it, and what is known
 
 t.test('stages that cannot be are no steps, and rows are bounded', async (t) => {
   const members = Array.from({ length: ADOPTION_ROWS_MAX + 7 }, (_, i) => row({ name: `m-${i}` }));
-  const dialects = { sends: 'none', takes: 'none', wire: 'own' } as const;
-  const many = situation(members, { dialects });
+  const labelModes = { sends: 'none', takes: 'none', wire: 'own' } as const;
+  const many = situation(members, { labelModes });
   const fence = knownFence(
-    { config: { dialects, floor: 'accept', ceiling: { stage: 'label', why: 'because' } } },
+    { config: { labelModes, floor: 'accept', ceiling: { stage: 'label', why: 'because' } } },
     { situation: many },
   );
   const answer = (await get('/api/v1/adoption', fence)).value.fences[0];

@@ -38,7 +38,7 @@ const safe = (to: Stage): Step => ({ to, readiness: 'safe', against: [], against
 export function adminFence(change: StateChange = {}, more: MachineChange = {}): RecordedFence {
   const { stage = 'accept', step = safe, member } = more;
   const { fence, counters } = fenceState({ context: { now: () => 5_000 } });
-  const { dialects, ceiling } = { ...fence.config, ...change.config };
+  const { labelModes, ceiling } = { ...fence.config, ...change.config };
   const changes: StageChange[] = [];
   const machine = createStageMachine({
     clock: { now: () => 5_000, after: () => () => {} },
@@ -47,7 +47,7 @@ export function adminFence(change: StateChange = {}, more: MachineChange = {}): 
     auto: false,
     settleMs: 0,
     random: () => 0,
-    bounds: () => ({ dialects, ceiling }),
+    bounds: () => ({ labelModes, ceiling }),
     step,
     refresh: async () => {},
     apply: async () => {},
@@ -55,7 +55,7 @@ export function adminFence(change: StateChange = {}, more: MachineChange = {}): 
     keep: async () => {},
     onWaits: () => {},
   });
-  const settings = { ...dialects, unterminatedTls: 'reject', shield: true } as const;
+  const settings = { ...labelModes, unterminatedTls: 'reject', shield: true } as const;
   const peer = { admitted: true, proven: false, foreign: false };
   const snapshot = createSnapshot({ stage, ...settings });
   const stream = { direction: 'inbound', transport: 'native', kind: 'stream' } as const;
@@ -64,7 +64,7 @@ export function adminFence(change: StateChange = {}, more: MachineChange = {}): 
     frameCells({ ...stream, kind: 'packet' }, 'none', decide({ ...stream, state: 'none' }, peer, snapshot)),
     0,
   );
-  const known = more.situation ?? situation([], { stage, dialects });
+  const known = more.situation ?? situation([], { stage, labelModes });
   const base = changed(fence, {
     path: {
       counts: () => ({ sessions: 1, streamsInbound: 2, streamsOutbound: 3, sessionEvictions: 0, waitingFrames: 0 }),

@@ -11,7 +11,7 @@ import { adminFence, processOf, request } from './helpers.ts';
 
 const TOKEN = 'a-token-of-sixteen-characters';
 /** A fence whose app does not speak as the wire does. */
-const TRANSLATES = { dialects: { sends: 'none', takes: 'none', wire: 'own' }, floor: 'accept' } as const;
+const TRANSLATES = { labelModes: { sends: 'none', takes: 'none', wire: 'own' }, floor: 'accept' } as const;
 const JSON_HEADERS = { contentType: 'application/json', host: '127.0.0.1:9746' };
 
 function post(body: unknown, change: Partial<AdminRequest> = {}): AdminRequest {

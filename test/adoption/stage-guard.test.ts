@@ -4,7 +4,7 @@ import { refusalOf, type StageBounds, type StageRequest } from '../../src/adopti
 import type { Stage } from '../../src/policy/stage.ts';
 
 t.test('the refusal of a jump names a way that is open to whoever asked', async (t) => {
-  const bounds: StageBounds = { dialects: { sends: 'none', takes: 'none', wire: 'none' }, ceiling: undefined };
+  const bounds: StageBounds = { labelModes: { sends: 'none', takes: 'none', wire: 'none' }, ceiling: undefined };
   const step = { readiness: 'safe', against: [], againstTotal: 0 } as unknown as Step;
   const advice = (from: Stage, stage: Stage, origin: StageRequest['origin']) =>
     refusalOf(from, { stage, force: false, origin }, step, bounds)?.why.split(', so ')[1];

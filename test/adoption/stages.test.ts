@@ -57,14 +57,14 @@ t.test('a refusal names who stands against it; forced, the answer does', async (
 
 t.test('what cannot be is final', async (t) => {
   const ceiling = { stage: 'accept', why: 'egress is unseen' } as const;
-  const low = machineAt('accept', { bounds: () => ({ dialects: NONE, ceiling }) });
+  const low = machineAt('accept', { bounds: () => ({ labelModes: NONE, ceiling }) });
   matches(t, await low.machine.request(wish('label', { force: true })), {
     ok: false,
     final: true,
     why: 'label is not possible: egress is unseen',
   });
   const translating = machineAt('accept', {
-    bounds: () => ({ dialects: { ...NONE, wire: 'own' }, ceiling: undefined }),
+    bounds: () => ({ labelModes: { ...NONE, wire: 'own' }, ceiling: undefined }),
   });
   matches(t, await translating.machine.request(wish('observe', { force: true })), { ok: false, final: true });
   t.strictSame([low.applied, translating.applied], [[], []]);
@@ -149,7 +149,7 @@ t.test('a start: its end is taken once, whoever says it', async (t) => {
     'a configuration goes before',
   );
   const ceiling = { stage: 'accept', why: 'egress' } as const;
-  const low = machineAt('observe', { starting: true, bounds: () => ({ dialects: NONE, ceiling }) });
+  const low = machineAt('observe', { starting: true, bounds: () => ({ labelModes: NONE, ceiling }) });
   matches(t, await low.machine.request(wish('label', { force: true })), { ok: false, final: true });
 });
 
@@ -292,7 +292,7 @@ t.test('looks that came too late prove nothing', async (t) => {
 
 t.test('not beyond the ceiling, and it says so', async (t) => {
   const ceiling = { stage: 'accept', why: 'egress is unseen' } as const;
-  const { clock, machine, waits } = autoAt('accept', { bounds: () => ({ dialects: NONE, ceiling }) });
+  const { clock, machine, waits } = autoAt('accept', { bounds: () => ({ labelModes: NONE, ceiling }) });
   await clock.pass(3_600_000);
   t.equal(machine.stage(), 'accept');
   t.equal(machine.waitsFor(), 'label is not possible: egress is unseen');
@@ -340,7 +340,7 @@ t.test('a way down by hand is not undone until somebody goes up by hand', async 
 });
 
 t.test('the lowest stage by force holds it, though it was there already', async (t) => {
-  const own = { dialects: { ...NONE, wire: 'own' }, ceiling: undefined } as const;
+  const own = { labelModes: { ...NONE, wire: 'own' }, ceiling: undefined } as const;
   for (const [stage, above, change] of [
     ['observe', 'accept', {}],
     ['observe', 'accept', { starting: true }],

@@ -33,7 +33,7 @@ export function machineAt(stage: Stage, change: Partial<StageMachineOptions> = {
     auto: false,
     settleMs: 30_000,
     random: () => 0.5,
-    bounds: () => ({ dialects: NONE, ceiling: undefined }),
+    bounds: () => ({ labelModes: NONE, ceiling: undefined }),
     step: (to) => steps.get(to) ?? stepTo(to, 'safe'),
     refresh: async () => {},
     apply: async (to) => void applied.push(to),

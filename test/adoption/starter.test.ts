@@ -14,7 +14,7 @@ import { matches } from '../matches.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
 import { NONE } from './stages.ts';
 
-const OPEN: StageBounds = { dialects: NONE, ceiling: undefined };
+const OPEN: StageBounds = { labelModes: NONE, ceiling: undefined };
 
 function starterWith(
   stages: Readonly<Record<string, Stage | 'late'>>,
@@ -138,8 +138,8 @@ t.test('stopped, it lets go of who waits for it and decides nothing', async (t) 
 });
 
 t.test('from every set of reports: next to all of them where that is possible, never out of bounds', async (t) => {
-  const low: StageBounds = { dialects: NONE, ceiling: { stage: 'accept', why: 'egress' } };
-  const translating: StageBounds = { dialects: { ...NONE, wire: 'own' }, ceiling: undefined };
+  const low: StageBounds = { labelModes: NONE, ceiling: { stage: 'accept', why: 'egress' } };
+  const translating: StageBounds = { labelModes: { ...NONE, wire: 'own' }, ceiling: undefined };
   for (let mask = 0; mask < 16; mask++) {
     const stages = STAGES.filter((_, i) => (mask & (1 << i)) !== 0);
     const open = startFrom(stages, stages.length, OPEN).stage;

@@ -174,7 +174,7 @@ t.test('spellings with one meaning are taken', async (t) => {
   t.equal(notes[0]?.text, 'f:5: fences[0].app.address: read as 127.0.0.1:7947');
   const anchors = 'x-unused: ${UNSET}\ndefaults: &app\n  sends: own\n  takes: own\n';
   const merged = `${anchors}${fence('app: { takes: any, <<: *app }')}`;
-  matches(t, read(merged).fences[0]?.dialects, { sends: 'own', takes: 'any' });
+  matches(t, read(merged).fences[0]?.labelModes, { sends: 'own', takes: 'any' });
   matches(t, refusal(merged.replace('sends: own', 'sends: all')), /^f:3: fences\[0\].app.sends/);
 });
 

@@ -62,7 +62,7 @@ t.test('defaults are those of the design', async (t) => {
   const { fences, admin, log } = parseConfig(LISTEN, 'f', {});
   matches(t, fences[0], {
     label: new TextEncoder().encode('blue'),
-    dialects: { sends: 'none', takes: 'none', wire: 'none' },
+    labelModes: { sends: 'none', takes: 'none', wire: 'none' },
     unterminatedTls: 'reject',
     shield: true,
     streams: { transport: 'auto', rejectStreams: 'explain' },
@@ -664,7 +664,7 @@ const RULES: readonly Case[] = [
     `f.yaml:6: fences[0].stage: enforce is not possible: ${CEILING}`,
   ),
   one(
-    'observe with a dialect to translate',
+    'observe with a label mode to translate',
     fence(...TRANSPARENT, 'stage: observe', 'wire: own'),
     'f.yaml:5: fences[0].stage: observe is not possible: the app (sends none, takes none) and the wire (own) use different label modes, and observe translates nothing; start at accept',
   ),

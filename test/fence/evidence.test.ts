@@ -28,7 +28,7 @@ function compose(change: Partial<EvidenceParts> = {}) {
     memory,
     probeIntervalMs: () => 1_000,
     stage: () => stage,
-    dialects: () => NONE,
+    labelModes: () => NONE,
     settings: () => ({ shield: true, unterminatedTls: 'reject', quarantine: false }),
     readySinceMs: () => 0,
     admission: () => EVERYONE,
@@ -228,16 +228,16 @@ t.test('whom the app sends to although DNS dropped them', async (t) => {
 
 t.test('rules that were just taken are judged by what they say, not by what was said before', async (t) => {
   let admission = EVERYONE;
-  let dialects: ReturnType<EvidenceParts['dialects']> = NONE;
-  const { ring, evidence, at } = compose({ admission: () => admission, dialects: () => dialects });
+  let labelModes: ReturnType<EvidenceParts['labelModes']> = NONE;
+  const { ring, evidence, at } = compose({ admission: () => admission, labelModes: () => labelModes });
   ring.message(frame(), alive('a-1'));
   at(0, 'observe');
   const codes = () => evidence.step('accept').against.map(({ code, name }) => `${code} ${name ?? '-'}`);
   t.notOk(codes().includes('not_admitted a-1'));
   admission = createAdmission({ ...NO_ADMISSION_RULES, cidrs: [parseCidr('192.0.2.0/24') as Cidr] });
   t.ok(codes().includes('not_admitted a-1'));
-  dialects = { ...NONE, wire: 'own' };
-  t.equal(evidence.situation().dialects, dialects);
+  labelModes = { ...NONE, wire: 'own' };
+  t.equal(evidence.situation().labelModes, labelModes);
 });
 
 t.test('the pod of another ring, which a gateway strips by itself, stands against no step', async (t) => {

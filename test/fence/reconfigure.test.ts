@@ -92,8 +92,8 @@ t.test('while the stage is not known yet, a named one ends that, and nothing els
 });
 
 t.test('members are asked less often while no step is ahead', async (t) => {
-  const open = { dialects: NONE, ceiling: undefined };
-  const low = { dialects: NONE, ceiling: { stage: 'accept', why: 'egress' } } as const;
+  const open = { labelModes: NONE, ceiling: undefined };
+  const low = { labelModes: NONE, ceiling: { stage: 'accept', why: 'egress' } } as const;
   t.strictSame(
     [askIntervalMs(10, 'label', open), askIntervalMs(10, 'enforce', open), askIntervalMs(10, 'accept', low)],
     [10, 60, 60],
@@ -108,7 +108,7 @@ t.test('members are asked less often while no step is ahead', async (t) => {
   );
 });
 
-t.test('a stage is judged by the dialects that come with it', async (t) => {
+t.test('a stage is judged by the label modes that come with it', async (t) => {
   const listen = { transparent: undefined, listen: '127.0.0.1:7946', wire: 'own' };
   const app = (takes: string) => ({ ...listen, app: { address: '127.0.0.1:7947', sends: 'own', takes } });
   const before = configOf({ ...app('any'), stage: 'accept' });

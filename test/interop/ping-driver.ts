@@ -18,8 +18,8 @@ import type { PingOrder } from './pings.ts';
 const order = JSON.parse(process.argv[2] ?? '') as PingOrder;
 const { label, sends = 'none', keys = [], reseal = false, transport = 'native', tls } = order;
 const memory = { peers: 64, windowMs: 600_000, foreignMs: 10_000 };
-const dialects = { sends, takes: sends, wire: 'none' } as const;
-const policy = { stage: 'label', ...dialects, unterminatedTls: 'reject', shield: true } as const;
+const labelModes = { sends, takes: sends, wire: 'none' } as const;
+const policy = { stage: 'label', ...labelModes, unterminatedTls: 'reject', shield: true } as const;
 const keyring = keys.length === 0 ? undefined : createKeyring(keys.map((key) => Buffer.from(key, 'base64')));
 const now = () => performance.timeOrigin + performance.now();
 const context: FenceContext = {
@@ -51,7 +51,7 @@ const mode: FenceConfig['mode'] =
       }
     : { kind: 'listen', listen: { address: order.listen, port: 7946 }, app: { address: '127.0.0.1', port: 7947 } };
 const round = createPinger({
-  config: { mode, dialects, encryption: { keyFiles: [], reseal } },
+  config: { mode, labelModes, encryption: { keyFiles: [], reseal } },
   context,
   network: OWN_NETWORK,
   streams: { transport, ...(tls === undefined ? {} : { tls: tlsTerms(tls) }) },

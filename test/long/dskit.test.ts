@@ -226,7 +226,7 @@ for (const arm of ARMS) {
     for (const kind of ['packet', 'stream']) {
       t.ok((await fences[0].metric('frames_total', { ...arrived, kind })) > 0, `${kind}s crossed the wire as ${wire}`);
       const unexpected = { ...arrived, kind, label_state: wire === 'own' ? 'none' : 'own' };
-      t.equal(await fences[0].metric('frames_total', unexpected), 0, `and no ${kind} in the other dialect`);
+      t.equal(await fences[0].metric('frames_total', unexpected), 0, `and no ${kind} in the other label mode`);
     }
   });
 }

@@ -31,7 +31,7 @@ t.jobs = 2;
 
 interface Arm {
   readonly version: MemberlistVersion;
-  /** What the app sends and takes, and the wire's dialect. */
+  /** What the app sends and takes, and the wire's label mode. */
   readonly speaks: 'own' | 'none';
   readonly path: 'transparent' | 'listen';
   readonly members: number;
@@ -100,7 +100,7 @@ async function setTheScene(lab: Lab, arm: Arm): Promise<Scene> {
   return { arm, ring, fences, friend, bare, other };
 }
 
-/** A ping without Source* is answered to where it came from, from where it was sent to, in the wire's dialect of the stage. */
+/** A ping without Source* is answered to where it came from, from where it was sent to, in the wire's label mode of the stage. */
 async function pingWithoutSource(t: Test, { arm, ring, friend }: Scene, stage: Stage): Promise<void> {
   const to = ring[0] as Peer;
   const { version, speaks, family } = arm;

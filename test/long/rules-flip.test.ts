@@ -1,5 +1,5 @@
 /**
- * A change of stage, dialect and admission reaches the packet worker whole and at once, whatever it is busy with: two sets of rules in turn,
+ * A change of stage, label mode and admission reaches the packet worker whole and at once, whatever it is busy with: two sets of rules in turn,
  * 200 times, while packets of both directions flood it. Each set passes one peer's packets alone, and labels them as the other does not,
  * so whatever arrives tells by which set it was judged, and whether by one whole.
  */

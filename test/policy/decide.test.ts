@@ -16,7 +16,15 @@ import {
   wireSealForm,
 } from '../../src/policy/decide.ts';
 import { SHIELD_REASONS } from '../../src/policy/reason.ts';
-import { DIALECTS, type Dialect, STAGES, type Stage, TAKES, type Takes, wireDialect } from '../../src/policy/stage.ts';
+import {
+  LABEL_MODES,
+  type LabelMode,
+  STAGES,
+  type Stage,
+  TAKES,
+  type Takes,
+  wireLabelMode,
+} from '../../src/policy/stage.ts';
 import { MALFORMED_REASONS } from '../../src/protocol/reason.ts';
 
 const STRANGER: PeerView = { admitted: false, proven: false, foreign: false };
@@ -107,7 +115,7 @@ t.test('equal settings share a snapshot, and decisions that say the same are one
 });
 
 t.test('the app always gets its own label mode from accept on', async (t) => {
-  const rows: [Takes, Dialect, Rewrite][] = [
+  const rows: [Takes, LabelMode, Rewrite][] = [
     ['none', 'none', 'keep'],
     ['none', 'own', 'strip'],
     ['own', 'none', 'add'],
@@ -116,8 +124,8 @@ t.test('the app always gets its own label mode from accept on', async (t) => {
     ['any', 'own', 'keep'],
   ];
   for (const [takes, state, rewrite] of rows) {
-    for (const sends of DIALECTS) {
-      for (const wire of DIALECTS) {
+    for (const sends of LABEL_MODES) {
+      for (const wire of LABEL_MODES) {
         for (const stage of ['accept', 'label'] as const) {
           const snapshot = createSnapshot({ ...PRE_LABEL, stage, sends, takes, wire });
           const decision = decide({ direction: 'inbound', state }, ADMITTED, snapshot);
@@ -135,15 +143,15 @@ t.test('the app always gets its own label mode from accept on', async (t) => {
 t.test(
   "accept puts the wire's label mode on the wire, label and enforce the own label, whatever the app sends",
   async (t) => {
-    for (const sends of DIALECTS) {
-      for (const wire of DIALECTS) {
+    for (const sends of LABEL_MODES) {
+      for (const wire of LABEL_MODES) {
         for (const stage of ['accept', 'label', 'enforce'] as const) {
           const snapshot = createSnapshot({ ...PRE_LABEL, stage, sends, wire });
           const target = stage === 'accept' ? wire : 'own';
           const rewrite = target === sends ? 'keep' : target === 'own' ? 'add' : 'strip';
           const decision = decide({ direction: 'outbound', state: sends }, ADMITTED, snapshot);
           t.equal(said(decision), `pass:${rewrite}`, `${stage}: sends ${sends}, wire ${wire}`);
-          t.equal(wireDialect(stage, wire), target);
+          t.equal(wireLabelMode(stage, wire), target);
         }
       }
     }
@@ -206,9 +214,9 @@ t.test('a snapshot is immutable and shows its settings; decisions are shared', a
 
 /** Every policy that can be configured, in every stage. */
 const EVERY_POLICY: PolicySettings[] = STAGES.flatMap((stage) =>
-  DIALECTS.flatMap((sends) =>
+  LABEL_MODES.flatMap((sends) =>
     TAKES.flatMap((takes) =>
-      DIALECTS.flatMap((wire) =>
+      LABEL_MODES.flatMap((wire) =>
         (['pass', 'reject'] as const).map((unterminatedTls) => ({
           stage,
           sends,

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { DNS_AGE_MS, mayHaveNewOwner } from '../../src/policy/admission.ts';
 import { createSnapshot, decide } from '../../src/policy/decide.ts';
-import { DIALECTS, STAGES, TAKES, wireDialect } from '../../src/policy/stage.ts';
+import { LABEL_MODES, STAGES, TAKES, wireLabelMode } from '../../src/policy/stage.ts';
 import {
   ANSWER_IN_KIND,
   deliver,
@@ -15,11 +15,11 @@ import {
 } from './model.ts';
 
 /** Every app that a fence can stand in front of. */
-const FENCED: Member[] = DIALECTS.flatMap((sends) => TAKES.map((takes) => ({ fenced: true, sends, takes })));
+const FENCED: Member[] = LABEL_MODES.flatMap((sends) => TAKES.map((takes) => ({ fenced: true, sends, takes })));
 const PRE_LABEL: Member = { fenced: false, sends: 'none', takes: 'none' };
 const STRICT: Member = { fenced: false, sends: 'own', takes: 'own' };
 
-const PAIRS: Ring[] = DIALECTS.flatMap((wire) =>
+const PAIRS: Ring[] = LABEL_MODES.flatMap((wire) =>
   FENCED.flatMap((a) => FENCED.map((b): Ring => ({ members: [a, b], wire, admitted: true }))),
 );
 
@@ -202,7 +202,7 @@ function send({ stage, owner, namedBy, isKnown, silentMs }: Case): {
   const view = { admitted: isNamed, proven: showedLabel, foreign: false, newOwner };
   const { verdict } = decide({ direction: 'outbound', state: 'none' }, view, createSnapshot(settings));
   const leaves = verdict === 'pass';
-  return { leaves, taken: leaves && (takes as readonly string[]).includes(wireDialect(stage, 'none')) };
+  return { leaves, taken: leaves && (takes as readonly string[]).includes(wireLabelMode(stage, 'none')) };
 }
 
 const said = (found: readonly Case[]) =>

@@ -7,26 +7,26 @@
  */
 import { createSnapshot, type Direction, decide, type Rewrite, type Snapshot } from '../../src/policy/decide.ts';
 import {
-  type Dialect,
+  type LabelMode,
   needsTranslation,
   STAGE_INDEX,
   STAGES,
   type Stage,
   type Takes,
-  wireDialect,
+  wireLabelMode,
 } from '../../src/policy/stage.ts';
 
 /** An app, with a fence in front of it or bare. */
 export interface Member {
   readonly fenced: boolean;
-  readonly sends: Dialect;
+  readonly sends: LabelMode;
   readonly takes: Takes;
 }
 
 /** What a fence remembers of the other member. `last` is for the tempting rule only: decide never sees it. */
 export interface Remembered {
   readonly proven: boolean;
-  readonly last: Dialect | 'unknown';
+  readonly last: LabelMode | 'unknown';
 }
 
 /** One moment. Stage and memory of a bare member mean nothing. */
@@ -37,7 +37,7 @@ export interface State {
 
 export interface Ring {
   readonly members: readonly [Member, Member];
-  readonly wire: Dialect;
+  readonly wire: LabelMode;
   /** Whether the admission rules name both: the condition for `accept`. */
   readonly admitted: boolean;
 }
@@ -50,7 +50,7 @@ export interface Fence {
 }
 
 /** What a fence does with a frame: its rewriting, or undefined when it rejects. */
-export type Rule = (fence: Fence, direction: Direction, state: Dialect) => Rewrite | undefined;
+export type Rule = (fence: Fence, direction: Direction, state: LabelMode) => Rewrite | undefined;
 
 /** The rule of the product. */
 export const REAL: Rule = ({ snapshot, admitted, memory }, direction, state) => {
@@ -85,7 +85,7 @@ function fenceOf(ring: Ring, state: State, side: 0 | 1): Fence {
   return { snapshot, stage, admitted: ring.admitted, memory: state.memory[side] };
 }
 
-function rewrite(state: Dialect, how: Rewrite): Dialect {
+function rewrite(state: LabelMode, how: Rewrite): LabelMode {
   if (how === 'keep') return state;
   const becomes = how === 'add' ? 'own' : 'none';
   if (becomes === state) throw new Error(`${how} of a frame that is ${state} already`);
@@ -98,7 +98,7 @@ export function deliver(
   state: State,
   from: 0 | 1,
   rule: Rule,
-): { wire: Dialect | undefined; taken: boolean } {
+): { wire: LabelMode | undefined; taken: boolean } {
   const to = from === 0 ? 1 : 0;
   const [sender, receiver] = [ring.members[from], ring.members[to]];
   const out = sender.fenced ? rule(fenceOf(ring, state, from), 'outbound', sender.sends) : 'keep';
@@ -106,8 +106,8 @@ export function deliver(
   const wire = rewrite(sender.sends, out);
   const into = receiver.fenced ? rule(fenceOf(ring, state, to), 'inbound', wire) : 'keep';
   if (into === undefined) return { wire, taken: false };
-  const dialect = rewrite(wire, into);
-  return { wire, taken: receiver.takes === 'any' || receiver.takes === dialect };
+  const labelMode = rewrite(wire, into);
+  return { wire, taken: receiver.takes === 'any' || receiver.takes === labelMode };
 }
 
 const translates = (stage: Stage) => stage !== 'observe';
@@ -120,7 +120,7 @@ function takesOwn(ring: Ring, state: State, side: 0 | 1): boolean {
 function sendsOwn(ring: Ring, state: State, side: 0 | 1): boolean {
   const { fenced, sends } = ring.members[side];
   const stage = state.stages[side];
-  return fenced && stage !== 'observe' ? wireDialect(stage, ring.wire) === 'own' : sends === 'own';
+  return fenced && stage !== 'observe' ? wireLabelMode(stage, ring.wire) === 'own' : sends === 'own';
 }
 
 /** The design's column "safe to enter when", and observe's own condition. */
@@ -139,7 +139,7 @@ function safeToEnter(stage: Stage, ring: Ring, state: State, side: 0 | 1): boole
 }
 
 /** Which stages may stand beside a bare member (design: who may coexist). */
-function besideBare(stage: Stage, bare: Member, wire: Dialect): boolean {
+function besideBare(stage: Stage, bare: Member, wire: LabelMode): boolean {
   if (wire === 'own') return bare.sends === 'own';
   return bare.sends === 'none' ? STAGE_INDEX[stage] <= STAGE_INDEX.accept : STAGE_INDEX[stage] >= STAGE_INDEX.label;
 }

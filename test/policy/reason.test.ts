@@ -9,7 +9,7 @@ import {
   REJECT_REASONS,
   SHIELD_REASONS,
 } from '../../src/policy/reason.ts';
-import { needsTranslation, STAGE_INDEX, STAGES, whyNotObserve, wireDialect } from '../../src/policy/stage.ts';
+import { needsTranslation, STAGE_INDEX, STAGES, whyNotObserve, wireLabelMode } from '../../src/policy/stage.ts';
 import { MALFORMED_REASONS } from '../../src/protocol/reason.ts';
 import { matches } from '../matches.ts';
 
@@ -72,10 +72,10 @@ t.test('an app that needs translation is told why it cannot be at observe', asyn
 });
 
 t.test('only accept speaks what the wire speaks; later stages speak the own label', async (t) => {
-  t.equal(wireDialect('accept', 'none'), 'none');
-  t.equal(wireDialect('accept', 'own'), 'own');
+  t.equal(wireLabelMode('accept', 'none'), 'none');
+  t.equal(wireLabelMode('accept', 'own'), 'own');
   for (const stage of ['label', 'enforce'] as const) {
-    t.equal(wireDialect(stage, 'none'), 'own');
-    t.equal(wireDialect(stage, 'own'), 'own');
+    t.equal(wireLabelMode(stage, 'none'), 'own');
+    t.equal(wireLabelMode(stage, 'own'), 'own');
   }
 });

@@ -22,7 +22,7 @@ export const LISTEN: FenceConfig['mode'] = {
 export const TRANSPARENT = (port: number): FenceConfig['mode'] => ({
   ...{ kind: 'transparent', port, peerPorts: [], proxyPort: 17946, uid: 7946, tcpSource: 'peer', dscpMarks: true },
 });
-export const DIALECTS = { sends: 'none', takes: 'none', wire: 'none' } as const;
+export const LABEL_MODES = { sends: 'none', takes: 'none', wire: 'none' } as const;
 
 export const SILENT = { outcome: 'silent' };
 export const UNABLE = { outcome: 'unable' };
@@ -33,7 +33,7 @@ const PATIENT: Clock = { now: SYSTEM_CLOCK.now, after: () => () => undefined };
 
 export function pingerOf(more: Partial<PingerOptions> & { mode?: FenceConfig['mode'] } = {}) {
   const { context } = makeContext();
-  const config = { mode: more.mode ?? LISTEN, dialects: DIALECTS, encryption: { keyFiles: [], reseal: false } };
+  const config = { mode: more.mode ?? LISTEN, labelModes: LABEL_MODES, encryption: { keyFiles: [], reseal: false } };
   const streams = { transport: 'native' } as const;
   const options = { config, context, streams, network: OWN_NETWORK, clock: PATIENT, counterBuffers: () => [], ...more };
   return { context: options.context, pinger: createPinger(options) };

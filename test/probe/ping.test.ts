@@ -26,7 +26,7 @@ import { FOREIGN, makeContext, OWN } from '../proxy/harness.ts';
 import {
   ack,
   answered,
-  DIALECTS,
+  LABEL_MODES,
   LISTEN,
   member,
   OWN_HEADER,
@@ -62,12 +62,16 @@ t.test('encrypted gossip', async (t) => {
   const forms: Readonly<Record<string, readonly [Partial<PingerOptions>, Uint8Array]>> = {
     'an app that predates labels': [{}, NONE],
     'the same, sealed anew': [
-      { config: { mode: LISTEN, dialects: DIALECTS, encryption: { keyFiles: [], reseal: true } } },
+      { config: { mode: LISTEN, labelModes: LABEL_MODES, encryption: { keyFiles: [], reseal: true } } },
       OWN,
     ],
     'an app with a label': [
       {
-        config: { mode: LISTEN, dialects: { ...DIALECTS, sends: 'own' }, encryption: { keyFiles: [], reseal: false } },
+        config: {
+          mode: LISTEN,
+          labelModes: { ...LABEL_MODES, sends: 'own' },
+          encryption: { keyFiles: [], reseal: false },
+        },
       },
       OWN,
     ],
@@ -107,7 +111,7 @@ t.test('encrypted gossip', async (t) => {
     const probe = openSealedStream(bare, frame, NONE);
     if (probe.ok) socket.end(sealStream(bare, ack(pingIn(probe.value.plain).SeqNo), NONE, 1, 0));
   });
-  const resealing = { mode: LISTEN, dialects: DIALECTS, encryption: { keyFiles: [], reseal: true } };
+  const resealing = { mode: LISTEN, labelModes: LABEL_MODES, encryption: { keyFiles: [], reseal: true } };
   const unlabelled = pingerOf({ config: resealing, context: keyed(bare) }).pinger.round('none');
   t.strictSame(await unlabelled?.stream(target(old)), answered(undefined), 'a bare member that predates labels');
   unlabelled?.close();

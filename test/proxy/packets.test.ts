@@ -19,7 +19,7 @@ import {
   type Snapshot,
 } from '../../src/policy/decide.ts';
 import { exploitInPacket } from '../../src/policy/shield.ts';
-import { DIALECTS, STAGES, type Stage, TAKES } from '../../src/policy/stage.ts';
+import { LABEL_MODES, STAGES, type Stage, TAKES } from '../../src/policy/stage.ts';
 import { formatAddress, parseAddress } from '../../src/protocol/address.ts';
 import { createKeyring, openSealedPacket, type SealForm, sealPacket } from '../../src/protocol/encryption.ts';
 import { addPacketLabel, encodeLabelHeader, peekPacketLabel } from '../../src/protocol/label.ts';
@@ -557,9 +557,13 @@ const STEP: fc.Arbitrary<Step> = fc.oneof(
     arbitrary: fc.record({
       do: fc.constant('policy' as const),
       policy: fc.record({
-        ...{ stage: fc.constantFrom(...STAGES), sends: fc.constantFrom(...DIALECTS), takes: fc.constantFrom(...TAKES) },
         ...{
-          wire: fc.constantFrom(...DIALECTS),
+          stage: fc.constantFrom(...STAGES),
+          sends: fc.constantFrom(...LABEL_MODES),
+          takes: fc.constantFrom(...TAKES),
+        },
+        ...{
+          wire: fc.constantFrom(...LABEL_MODES),
           shield: fc.boolean(),
           unterminatedTls: fc.constant('reject' as const),
         },

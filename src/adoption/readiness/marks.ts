@@ -1,6 +1,6 @@
 /** Whose DSCP marks arrive, and what the ring would lose without them while a fence is away (docs/hold.md). Pure. */
 
-import { type Stage, wireDialect } from '../../policy/stage.ts';
+import { type Stage, wireLabelMode } from '../../policy/stage.ts';
 import { type Evidence, isForeigner } from './evidence.ts';
 import type { Situation } from './situation.ts';
 
@@ -24,15 +24,15 @@ export interface Marks {
 
 /** The losses are those at `stage`. Undefined where marks play no part, and while nothing is known of them. */
 export function marksOf(situation: Situation, stage: Stage = situation.stage): Marks | undefined {
-  const { marks, evidence, dialects } = situation;
+  const { marks, evidence, labelModes } = situation;
   if (marks === undefined || marks.whenDown === 'closed' || situation.stage === 'observe' || stage === 'observe') {
     return undefined;
   }
   const members = evidence.filter((row) => row.state === 'alive' && !isForeigner(row) && isHeard(row, situation));
   const missing = members.filter(({ address }) => marks.unmarked.has(address));
-  const needsFence = dialects.sends === 'none' && wireDialect(stage, dialects.wire) === 'own';
+  const needsFence = labelModes.sends === 'none' && wireLabelMode(stage, labelModes.wire) === 'own';
   // An app that verifies the label keeps a new owner out by itself. With `open`, marks keep nobody out.
-  const needsKernel = dialects.takes !== 'own';
+  const needsKernel = labelModes.takes !== 'own';
   const applies: Record<MarkLoss, boolean> = {
     gossip: !needsFence && needsKernel && marks.whenDown === undefined,
     labelled_gossip: needsFence,

@@ -6,7 +6,7 @@
 import { appLabelMismatch } from '../../gossip/app-label.ts';
 import { endpointKey } from '../../gossip/gossip.ts';
 import { isLiving } from '../../gossip/members.ts';
-import { type Dialects, STAGE_INDEX, type Stage, wireDialect } from '../../policy/stage.ts';
+import { type LabelModes, STAGE_INDEX, type Stage, wireLabelMode } from '../../policy/stage.ts';
 import { type Evidence, hasForeignFence, isForeigner, type ProbeLeg } from './evidence.ts';
 import { exposedByStep } from './marks.ts';
 import { lossAt, rejectedText } from './rejected-traffic.ts';
@@ -150,7 +150,7 @@ function unknown(code: ObjectionCode, text: string): Objection {
 function ringAgainst(steps: readonly Stage[], situation: Situation): Objection[] {
   const { nowMs, windowMs, watchedSinceMs } = situation;
   const rows = memberTableAgainst(situation);
-  const mismatch = appLabelMismatch(situation.appLabel, situation.dialects.sends);
+  const mismatch = appLabelMismatch(situation.appLabel, situation.labelModes.sends);
   if (steps.includes('accept') && mismatch !== undefined) rows.push({ ...unknown('app_label', mismatch), cuts: true });
   if (steps.includes('label') && situation.sealedWithoutKeys) {
     rows.push(
@@ -207,7 +207,7 @@ function memberTableAgainst(situation: Situation): Objection[] {
 
 /** Going down, unknown members matter only where our unlabelled frames may meet one that takes none. */
 function downRingAgainst(to: Stage, situation: Situation): Objection[] {
-  const cutsNobody = to === 'label' || situation.dialects.wire === 'own';
+  const cutsNobody = to === 'label' || situation.labelModes.wire === 'own';
   return cutsNobody ? [] : memberTableAgainst(situation);
 }
 
@@ -357,13 +357,13 @@ function legsOf({ probe }: Evidence): readonly ProbeLeg[] {
  * Whether a ping would tell nothing new: the member's fence is at observe, in a ring whose apps take no label. A memberlist that predates labels
  * logs an error for each such ping.
  */
-export function dropsUnasked({ fence }: Evidence, { dialects }: Pick<Situation, 'dialects'>): boolean {
+export function dropsUnasked({ fence }: Evidence, { labelModes }: Pick<Situation, 'labelModes'>): boolean {
   return (
     fence?.outcome === 'fence' &&
     fence.stage === 'observe' &&
     !fence.starting &&
-    dialects.takes === 'none' &&
-    dialects.wire === 'none'
+    labelModes.takes === 'none' &&
+    labelModes.wire === 'none'
   );
 }
 
@@ -395,7 +395,7 @@ function sendsLabelled(row: Evidence, situation: Situation): Objection | undefin
   if (fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] < STAGE_INDEX.label) {
     const text = withAge(`its fence is at ${fence.stage}`, fence, situation.nowMs);
     // If the ring's wire carries the label already, a lower fence sends it too.
-    return against(row, 'fence_behind', situation.dialects.wire === 'none', text);
+    return against(row, 'fence_behind', situation.labelModes.wire === 'none', text);
   }
   if (!lately(row.ownMs, situation)) return notHeard(row, situation);
   return changedSince(row) ?? fenceUnknown(row);
@@ -453,29 +453,29 @@ function fenceUnknown(row: Evidence): Objection | undefined {
 }
 
 function downRow(to: Stage, row: Evidence, situation: Situation): Objection | undefined {
-  const { dialects, nowMs } = situation;
+  const { labelModes, nowMs } = situation;
   const { fence, unlabelled } = row;
-  if (to === 'observe' && dialects.takes === 'own' && unlabelled !== undefined) {
+  if (to === 'observe' && labelModes.takes === 'own' && unlabelled !== undefined) {
     const text = `sent unlabelled packets, the last ${spanText(nowMs - unlabelled.lastMs)} ago: the app itself drops them`;
     return against(row, 'sends_unlabelled', true, text);
   }
   if (fence?.outcome === 'fence' && !fence.starting) {
-    const cuts = wouldCut(to, fence.stage, dialects);
+    const cuts = wouldCut(to, fence.stage, labelModes);
     if (!cuts && STAGE_INDEX[fence.stage] - STAGE_INDEX[to] <= 1) return undefined;
     const text = `its fence is at ${fence.stage}, more than one stage above ${to}`;
     return against(row, 'fence_ahead', cuts, withAge(text, fence, nowMs));
   }
   // At label, and in a ring whose wire carries the label, neither side loses a frame of the other.
-  if (to === 'label' || dialects.wire === 'own') return undefined;
+  if (to === 'label' || labelModes.wire === 'own') return undefined;
   return fence?.outcome === 'none' ? bareRow(row, situation) : fenceUnknown(row);
 }
 
 /** For a member at whose address no fence answers: it has none, or one whose admin API cannot be reached. */
 function bareRow(row: Evidence, situation: Situation): Objection | undefined {
-  const { stage, dialects, windowMs } = situation;
+  const { stage, labelModes, windowMs } = situation;
   if (row.fenced) return against(row, 'fence_unknown', false, 'its fence is unknown: its admin API cannot be reached');
   // At accept the fence sends no label yet, and an app that takes both kinds loses nothing at observe.
-  if (stage === 'accept' && dialects.takes === 'any') return undefined;
+  if (stage === 'accept' && labelModes.takes === 'any') return undefined;
   if (lately(row.ownMs, situation)) {
     const text =
       'sends the label and has no fence that answers: it may drop unlabelled frames, and the app may drop its labelled ones';
@@ -486,9 +486,9 @@ function bareRow(row: Evidence, situation: Situation): Objection | undefined {
 }
 
 /** Whether two fences that admit each other, ours and theirs, would lose frames at these stages. */
-function wouldCut(ours: Stage, theirs: Stage, { sends, takes, wire }: Dialects): boolean {
-  const weSend = ours === 'observe' ? sends : wireDialect(ours, wire);
-  const theySend = theirs === 'observe' ? wire : wireDialect(theirs, wire);
+function wouldCut(ours: Stage, theirs: Stage, { sends, takes, wire }: LabelModes): boolean {
+  const weSend = ours === 'observe' ? sends : wireLabelMode(ours, wire);
+  const theySend = theirs === 'observe' ? wire : wireLabelMode(theirs, wire);
   return (weSend === 'none' && theirs === 'enforce') || (theySend === 'own' && ours === 'observe' && takes === 'none');
 }
 /** Whether the fence could be taken away without anybody noticing, because every member speaks the label itself. */
@@ -500,11 +500,11 @@ export interface Removable {
 
 /** Judged as a step to enforce: without the fence the app sends what it sends itself, and takes whatever comes. */
 export function removable(situation: Situation): Removable {
-  const { stage, dialects } = situation;
+  const { stage, labelModes } = situation;
   const no = (why: string) => ({ yes: false, why });
-  if (dialects.sends !== 'own') return no('the app does not send the label itself (app.sends)');
-  if (dialects.takes === 'none') return no('the app does not take the label itself (app.takes)');
-  if (stage !== 'enforce' && dialects.wire !== 'own') return no(`the fence is at ${stage}, and not at enforce yet`);
+  if (labelModes.sends !== 'own') return no('the app does not send the label itself (app.sends)');
+  if (labelModes.takes === 'none') return no('the app does not take the label itself (app.takes)');
+  if (stage !== 'enforce' && labelModes.wire !== 'own') return no(`the fence is at ${stage}, and not at enforce yet`);
   // A fence that goes from accept to enforce meets what the bare app would meet: its own label out, and nothing else in.
   const { against, againstTotal } = readiness('enforce', { ...situation, stage: 'accept', rejected: [] });
   const [first] = against;

@@ -54,7 +54,7 @@ export function fedFence({ stage = 'enforce', settings, members = 3, app = 0, un
     memory: config.memory,
     probeIntervalMs: () => 10_000,
     stage: () => stage,
-    dialects: () => config.dialects,
+    labelModes: () => config.labelModes,
     admission: () => admission,
     now,
     gossip: ring,

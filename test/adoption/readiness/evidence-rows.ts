@@ -66,7 +66,7 @@ export function situation(evidence: readonly Evidence[], change: Partial<Situati
   return {
     nowMs: NOW_MS,
     stage: 'accept',
-    dialects: { sends: 'none', takes: 'none', wire: 'none' },
+    labelModes: { sends: 'none', takes: 'none', wire: 'none' },
     hasRules: true,
     windowMs: WINDOW_MS,
     answerLifeMs: 30_000,

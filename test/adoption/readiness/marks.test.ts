@@ -4,21 +4,21 @@ import { joinMarks, type Marks, marksOf } from '../../../src/adoption/readiness/
 import { readiness } from '../../../src/adoption/readiness/readiness.ts';
 import type { MarksReport, Situation } from '../../../src/adoption/readiness/situation.ts';
 import { membersText } from '../../../src/adoption/readiness/texts.ts';
-import type { Dialects } from '../../../src/policy/stage.ts';
+import type { LabelModes } from '../../../src/policy/stage.ts';
 import { matches } from '../../matches.ts';
 import { dnsRow, NOW_MS, row, situation } from './evidence-rows.ts';
 
 const member = (n: number) => row({ name: `m-${n}`, address: `10.0.0.${n}` });
 const [A, B, C] = [member(1), member(2), member(3)];
-const LACKS: Dialects = { sends: 'none', takes: 'none', wire: 'none' };
-const SPEAKS: Dialects = { sends: 'own', takes: 'any', wire: 'own' };
-const VERIFIES: Dialects = { sends: 'own', takes: 'own', wire: 'own' };
+const LACKS: LabelModes = { sends: 'none', takes: 'none', wire: 'none' };
+const SPEAKS: LabelModes = { sends: 'own', takes: 'any', wire: 'own' };
+const VERIFIES: LabelModes = { sends: 'own', takes: 'own', wire: 'own' };
 
 const withoutMarksOfB = (whenDown: MarksReport['whenDown'], change: Partial<Situation> = {}) =>
   situation([A, B], { marks: { whenDown, unmarked: new Set([B.address]) }, ...change });
 
 t.test('what is lost depends on whenDown, the app and the stage', async (t) => {
-  for (const [whenDown, dialects, stage, losses] of [
+  for (const [whenDown, labelModes, stage, losses] of [
     [undefined, LACKS, 'accept', ['gossip']],
     [undefined, LACKS, 'label', ['labelled_gossip']],
     [undefined, { ...LACKS, wire: 'own' }, 'accept', ['labelled_gossip']],
@@ -30,8 +30,12 @@ t.test('what is lost depends on whenDown, the app and the stage', async (t) => {
     ['open', LACKS, 'accept', []],
     ['open', LACKS, 'label', ['labelled_gossip']],
   ] as const) {
-    const marks = marksOf(withoutMarksOfB(whenDown, { dialects, stage }));
-    t.strictSame(marks, { arriving: [A], missing: [B], losses }, `${whenDown}, ${JSON.stringify(dialects)}, ${stage}`);
+    const marks = marksOf(withoutMarksOfB(whenDown, { labelModes, stage }));
+    t.strictSame(
+      marks,
+      { arriving: [A], missing: [B], losses },
+      `${whenDown}, ${JSON.stringify(labelModes)}, ${stage}`,
+    );
   }
 });
 
@@ -65,7 +69,7 @@ t.test('the step to label has a note and stays safe', async (t) => {
   }
   t.equal(readiness('enforce', withoutMarksOfB('hold')).unmarked?.length, 1, 'also in a step beyond it');
   for (const [why, to, known] of [
-    ['the app speaks the label', 'label', withoutMarksOfB(undefined, { dialects: { ...SPEAKS, wire: 'none' } })],
+    ['the app speaks the label', 'label', withoutMarksOfB(undefined, { labelModes: { ...SPEAKS, wire: 'none' } })],
     ['closed needs no marks', 'label', withoutMarksOfB('closed')],
     ['the label is on the wire already', 'enforce', withoutMarksOfB(undefined, { stage: 'label' })],
     ['a step down', 'observe', withoutMarksOfB(undefined)],

@@ -1,5 +1,5 @@
 /**
- * Random rings of members whose dialects, fences and stages are known, and the evidence that a fence may have of them: partial, stale,
+ * Random rings of members whose label modes, fences and stages are known, and the evidence that a fence may have of them: partial, stale,
  * lying by omission. What is true goes through the real `decide`, so that whom a step cuts does not depend on what readiness thinks.
  */
 
@@ -7,8 +7,8 @@ import type { Evidence, FenceReport, ProbeLeg } from '../../../src/adoption/read
 import type { Situation } from '../../../src/adoption/readiness/situation.ts';
 import { createSnapshot, type Direction, decide, type Snapshot } from '../../../src/policy/decide.ts';
 import {
-  type Dialect,
-  type Dialects,
+  type LabelMode,
+  type LabelModes,
   needsTranslation,
   STAGES,
   type Stage,
@@ -31,7 +31,7 @@ import {
 export interface Truth {
   readonly address: string;
   readonly fenced: boolean;
-  readonly sends: Dialect;
+  readonly sends: LabelMode;
   readonly takes: Takes;
   /** Of its fence. */
   readonly stage: Stage;
@@ -41,7 +41,7 @@ export interface Truth {
 }
 
 export interface Model {
-  readonly dialects: Dialects;
+  readonly labelModes: LabelModes;
   readonly stage: Stage;
   readonly truths: readonly Truth[];
   readonly situation: Situation;
@@ -72,7 +72,7 @@ export class Dice {
 
 const snapshots = new Map<string, Snapshot>();
 
-function snapshotOf(stage: Stage, { sends, takes, wire }: Dialects): Snapshot {
+function snapshotOf(stage: Stage, { sends, takes, wire }: LabelModes): Snapshot {
   const key = `${stage} ${sends} ${takes} ${wire}`;
   const known =
     snapshots.get(key) ?? createSnapshot({ stage, sends, takes, wire, unterminatedTls: 'reject', shield: true });
@@ -80,7 +80,7 @@ function snapshotOf(stage: Stage, { sends, takes, wire }: Dialects): Snapshot {
   return known;
 }
 
-interface Side extends Dialects {
+interface Side extends LabelModes {
   /** Undefined: no fence. */
   readonly stage: Stage | undefined;
   readonly admitsOther: boolean;
@@ -88,7 +88,7 @@ interface Side extends Dialects {
 }
 
 /** What a frame carries behind the fence of `side`; undefined when it is rejected. */
-function through(side: Side, direction: Direction, state: Dialect): Dialect | undefined {
+function through(side: Side, direction: Direction, state: LabelMode): LabelMode | undefined {
   if (side.stage === undefined) return state;
   const view = { admitted: side.admitsOther, proven: side.proven, foreign: false };
   const { verdict, rewrite } = decide({ direction, state }, view, snapshotOf(side.stage, side));
@@ -102,24 +102,24 @@ function arrives(from: Side, to: Side): boolean {
   return seen !== undefined && (to.takes === 'any' || to.takes === seen);
 }
 
-function sideOf(truth: Truth, wire: Dialect): Side {
+function sideOf(truth: Truth, wire: LabelMode): Side {
   const { sends, takes, fenced, stage } = truth;
   return { sends, takes, wire, stage: fenced ? stage : undefined, admitsOther: true, proven: true };
 }
 
 function oursAt(
   stage: Stage,
-  { dialects, situation: { evidence } }: Pick<Model, 'dialects' | 'situation'>,
+  { labelModes, situation: { evidence } }: Pick<Model, 'labelModes' | 'situation'>,
   truth: Truth,
 ): Side {
   const known = evidence.find(({ address }) => address === truth.address);
   const proven = known !== undefined && known.ownMs > 0 && NOW_MS - known.ownMs <= WINDOW_MS;
-  return { ...dialects, stage, admitsOther: truth.admitted, proven };
+  return { ...labelModes, stage, admitsOther: truth.admitted, proven };
 }
 
 /** Which ways a member loses frames with our fence at `stage`: "out" what we send it, "in" what it sends us. */
 function losses(stage: Stage, model: Model, truth: Truth): { readonly out: boolean; readonly in: boolean } {
-  const [us, them] = [oursAt(stage, model, truth), sideOf(truth, model.dialects.wire)];
+  const [us, them] = [oursAt(stage, model, truth), sideOf(truth, model.labelModes.wire)];
   return { out: !arrives(us, them), in: !arrives(them, us) };
 }
 
@@ -142,15 +142,15 @@ export function cutAt(to: Stage, model: Model): Set<string> {
 }
 
 /** What it puts on the wire now. */
-function spoken(truth: Truth, wire: Dialect): Dialect {
+function spoken(truth: Truth, wire: LabelMode): LabelMode {
   return through(sideOf(truth, wire), 'outbound', truth.sends) ?? truth.sends;
 }
 
 /** A ring, and what a fence knows of it. */
 export function drawModel(dice: Dice): Model {
-  const wire: Dialect = dice.chance(0.75) ? 'none' : 'own';
-  const dialects = drawDialects(dice, wire);
-  const stage = dice.pick(needsTranslation(dialects) ? STAGES.slice(1) : STAGES);
+  const wire: LabelMode = dice.chance(0.75) ? 'none' : 'own';
+  const labelModes = drawLabelModes(dice, wire);
+  const stage = dice.pick(needsTranslation(labelModes) ? STAGES.slice(1) : STAGES);
   const bad = dice.pick([0, 0.1, 0.5]);
   const missing = dice.pick([0, 0, 0.1, 0.4]);
   const good = dice.pick(STAGES);
@@ -160,23 +160,23 @@ export function drawModel(dice: Dice): Model {
   const flags = drawFlags(dice, missing);
   const rows = truths.flatMap((truth) => drawRow(dice, truth, { wire, missing, flags }) ?? []);
   return {
-    dialects,
+    labelModes,
     stage,
     truths,
-    situation: situation(rows, { stage, dialects, ...flags }),
+    situation: situation(rows, { stage, labelModes, ...flags }),
     complete: missing === 0 && !truths.some(({ rolledBack }) => rolledBack),
   };
 }
 
-function drawDialects(dice: Dice, wire: Dialect): Dialects {
+function drawLabelModes(dice: Dice, wire: LabelMode): LabelModes {
   if (dice.chance(0.6)) return { sends: wire, takes: wire, wire };
   return { sends: dice.pick(['none', 'own']), takes: dice.pick(['none', 'own', 'any']), wire };
 }
 
-function drawTruth(dice: Dice, address: string, wire: Dialect, wanted: Stage, bad: number): Truth {
+function drawTruth(dice: Dice, address: string, wire: LabelMode, wanted: Stage, bad: number): Truth {
   const fenced = !dice.chance(bad);
   const { sends, takes } = fenced
-    ? drawDialects(dice, wire)
+    ? drawLabelModes(dice, wire)
     : dice.pick(BARE.filter((bare) => wire === 'none' || bare.sends === 'own'));
   const stage = wanted === 'observe' && needsTranslation({ sends, takes, wire }) ? 'accept' : wanted;
   const draft = { address, fenced, sends, takes, stage, admitted: !dice.chance(bad / 2), rolledBack: false };
@@ -211,7 +211,7 @@ function drawFlags(dice: Dice, missing: number): Flags {
 }
 
 interface Knowing {
-  readonly wire: Dialect;
+  readonly wire: LabelMode;
   readonly missing: number;
   readonly flags: Flags;
 }

@@ -204,10 +204,10 @@ t.test('enforce: who does not send the label', async (t) => {
     '2 members answer at no admin API: they have no fence, or their fences cannot be asked.',
   ]);
   const native = { sends: 'own', takes: 'own', wire: 'own' } as const;
-  t.strictSame(said('enforce', situation([row({ fence: fenceAt('accept') })], { stage: 'label', dialects: native })), [
-    'unknown',
-    ['fence_behind', false, 'm-1 10.0.0.1: its fence is at accept'],
-  ]);
+  t.strictSame(
+    said('enforce', situation([row({ fence: fenceAt('accept') })], { stage: 'label', labelModes: native })),
+    ['unknown', ['fence_behind', false, 'm-1 10.0.0.1: its fence is at accept']],
+  );
 });
 
 t.test('what is not known of the ring as a whole', async (t) => {
@@ -309,7 +309,7 @@ t.test('down: only evidence is unsafe', async (t) => {
     'unsafe',
     ['fence_ahead', true, 'm-1 10.0.0.1: its fence is at enforce, more than one stage above accept'],
   ]);
-  const native = { dialects: { sends: 'own', takes: 'own', wire: 'own' } } as const;
+  const native = { labelModes: { sends: 'own', takes: 'own', wire: 'own' } } as const;
   t.strictSame(said('accept', situation([ahead, row({ fence: NO_FENCE })], at('label', native))), [
     'unknown',
     ['fence_ahead', false, 'm-1 10.0.0.1: its fence is at enforce, more than one stage above accept'],
@@ -333,9 +333,9 @@ t.test('down: only evidence is unsafe', async (t) => {
     ['members_unknown', false, /^no full member table was seen yet/],
     startingWith(['fence_unknown', false]),
   ]);
-  const both = { dialects: { sends: 'none', takes: 'any', wire: 'none' } } as const;
+  const both = { labelModes: { sends: 'none', takes: 'any', wire: 'none' } } as const;
   t.strictSame(said('observe', situation([row({ fence: NO_FENCE })], at('accept', both))), ['safe']);
-  const strict = { dialects: { sends: 'own', takes: 'own', wire: 'own' } } as const;
+  const strict = { labelModes: { sends: 'own', takes: 'own', wire: 'own' } } as const;
   t.strictSame(said('observe', situation([row({ unlabelled: sent })], at('accept', strict))), [
     'unsafe',
     ['sends_unlabelled', true, 'm-1 10.0.0.1: sent unlabelled packets, the last 1 s ago: the app itself drops them'],
@@ -394,7 +394,7 @@ function walk(rings: number, visit: (step: Step, model: Model, seed: number) => 
     const model = drawModel(new Dice(seed));
     for (const to of STAGES) {
       // What a fence cannot be at all is refused before anybody asks.
-      if (to === model.stage || (to === 'observe' && needsTranslation(model.dialects))) continue;
+      if (to === model.stage || (to === 'observe' && needsTranslation(model.labelModes))) continue;
       if (!visit(readiness(to, model.situation), model, seed)) return;
     }
   }
@@ -483,16 +483,20 @@ for (const code of NEEDED) {
 const native = { sends: 'own', takes: 'own', wire: 'none' } as const;
 
 t.test('the fence is removable when the app and every member speak the label themselves', async (t) => {
-  matches(t, removable(situation([row()], { stage: 'enforce', dialects: native })), { yes: true });
-  matches(t, removable(situation([row()], { stage: 'enforce', dialects: { ...native, takes: 'any' } })), { yes: true });
-  matches(t, removable(situation([row()], { stage: 'observe', dialects: { ...native, wire: 'own' } })), { yes: true });
+  matches(t, removable(situation([row()], { stage: 'enforce', labelModes: native })), { yes: true });
+  matches(t, removable(situation([row()], { stage: 'enforce', labelModes: { ...native, takes: 'any' } })), {
+    yes: true,
+  });
+  matches(t, removable(situation([row()], { stage: 'observe', labelModes: { ...native, wire: 'own' } })), {
+    yes: true,
+  });
 });
 
 t.test('a fence that is not removable says why', async (t) => {
   const why = (change: object, rows = [row()]) =>
-    removable(situation(rows, { stage: 'enforce', dialects: native, ...change }));
-  matches(t, why({ dialects: { ...native, sends: 'none' } }), { yes: false, why: /app\.sends/ });
-  matches(t, why({ dialects: { ...native, takes: 'none' } }), { yes: false, why: /app\.takes/ });
+    removable(situation(rows, { stage: 'enforce', labelModes: native, ...change }));
+  matches(t, why({ labelModes: { ...native, sends: 'none' } }), { yes: false, why: /app\.sends/ });
+  matches(t, why({ labelModes: { ...native, takes: 'none' } }), { yes: false, why: /app\.takes/ });
   matches(t, why({ stage: 'label' }), { yes: false, why: 'the fence is at label, and not at enforce yet' });
   const silent = row({ name: 'old', probe: probe(LEG.silent) });
   matches(t, why({}, [silent]), {

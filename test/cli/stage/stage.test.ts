@@ -120,7 +120,7 @@ t.test('what stays closed is named, with what to run there; the rest is open', a
 
 t.test('an app that speaks otherwise than the wire: accept is as open as its fence can be', async (t) => {
   const port = await freePort();
-  const b = fenceOf('b-1', { dialects: { sends: 'none', takes: 'none', wire: 'own' }, floor: 'accept' });
+  const b = fenceOf('b-1', { labelModes: { sends: 'none', takes: 'none', wire: 'own' }, floor: 'accept' });
   await listen(t, 1, port, asked([['b-1', 2]]));
   await listen(t, 2, port, b);
   matches(t, await openAll(t, port), { code: 0, stdout: /^b-1 127\.0\.0\.2: enforce -> accept$/m });

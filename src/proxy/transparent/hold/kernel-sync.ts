@@ -1,5 +1,5 @@
 /** Keeps the kernel's copy of a fence's facts and members up to date, and finds the members whose marks do not arrive. It works in small steps. */
-import { wireDialect } from '../../../policy/stage.ts';
+import { wireLabelMode } from '../../../policy/stage.ts';
 import type { FenceRules, HoldSettings } from '../../engine.ts';
 import type { HoldChannel } from './channel.ts';
 import { type Fact, factOrder, ORDER } from './messages.ts';
@@ -85,7 +85,7 @@ export function createKernelSync(
 function factsOf({ policy }: FenceRules, settings: HoldSettings): readonly (readonly [Fact, boolean])[] {
   const { stage, sends, takes, wire } = policy;
   const { whenDown, dscpMarks, opensAtObserve } = settings;
-  const translates = stage !== 'observe' && wireDialect(stage, wire) !== sends;
+  const translates = stage !== 'observe' && wireLabelMode(stage, wire) !== sends;
   // Frames that bypass a fence which adds or strips the label would arrive in the wrong label mode and be lost. So they wait for the fence, unless
   // marks can tell the peers to leave the label out.
   const canPass = !translates || (sends === 'none' && dscpMarks);
