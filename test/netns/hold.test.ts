@@ -94,11 +94,13 @@ t.test("a new owner's repeated SYN-ACK completes no connection past the fence", 
   await peer.host.remove();
   const heir = await startMember(lab.addHost('heir', { ipv4, ipv6 }));
   ours.host.exec('ip', ['neigh', 'flush', 'all']);
-  // Only the app's first SYN leaves, because the rules judge each further one anew.
-  const firstSyn =
-    'type filter hook output priority raw; tcp dport 7946 tcp flags == syn numgen inc mod 1000 != 0 drop';
-  const synAcks = 'type filter hook prerouting priority raw; tcp sport 7946 tcp flags == syn | ack counter';
-  ours.host.exec('nft', [`table inet spy { chain out { ${firstSyn}; }; chain in { ${synAcks}; }; }`]);
+  await until('the lease lapses', () => !hasLease(ours.host));
+  // No SYN leaves after the first SYN-ACK, because the rules would judge each one anew.
+  const syns = 'type filter hook output priority raw; ip daddr @answered tcp flags == syn drop';
+  const synAcks =
+    'type filter hook prerouting priority raw; tcp sport 7946 tcp flags == syn | ack counter add @answered { ip saddr }';
+  const answered = 'set answered { type ipv4_addr; flags dynamic; }';
+  ours.host.exec('nft', [`table inet spy { ${answered}; chain out { ${syns}; }; chain in { ${synAcks}; }; }`]);
   const answers = () => Number(/counter packets (\d+)/.exec(ours.host.exec('nft', ['list table inet spy']))?.[1]);
   const lines = await heir.during(async () => {
     const dialled = ours.tcp(ipv4, 9, { timeout: '4000' });
