@@ -73,13 +73,13 @@ t.test('the status says what a fence does not protect', async (t) => {
   matches(t, await notes({ context: { admission: () => createAdmission(NO_ADMISSION_RULES) } }), [
     LOUD,
     /^No admission rules/,
-    /^Answers/,
+    /^Replies on TCP/,
     /^Inspection is off/,
   ]);
   matches(t, await notes({ config: { labelWarning: 'SUSPICIOUS LABEL' } }), [
     'SUSPICIOUS LABEL',
     LOUD,
-    /^Answers/,
+    /^Replies on TCP/,
     /^Inspection is off/,
   ]);
   const mode = { kind: 'listen', listen: ANY, app: ANY } as const;
@@ -91,7 +91,7 @@ t.test('the status says what a fence does not protect', async (t) => {
   ]);
   const why = 'a.crt: the certificate has expired';
   const tls = { notAfterMs: () => 1_000, problem: () => why };
-  matches(t, await notes({ tls }), [LOUD, /^Answers/, /^Inspection is off/, `TLS: ${why}.`]);
+  matches(t, await notes({ tls }), [LOUD, /^Replies on TCP/, /^Inspection is off/, `TLS: ${why}.`]);
   const status = async (change: Parameters<typeof adminFence>[0]) =>
     (JSON.parse((await get('/api/v1/status', processOf(adminFence(change)))).body) as Status).fences[0]?.tls;
   t.strictSame(await status({ tls }), { notAfter: '1970-01-01T00:00:01.000Z', problem: why });
