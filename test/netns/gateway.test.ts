@@ -60,7 +60,7 @@ t.test('two rings on a node', { skip }, async (t) => {
     gateway.start();
     await gateway.process().waitFor(/admin API on/);
     await until('three fences again', async () => (await guarded()).length === 3);
-    await gateway.process().waitFor(/4 pods count that it told the last gateway/);
+    await gateway.process().waitFor(/using the 4 pods that the previous gateway knew/);
     await a2.gets(/^udp /, () => a1.udp(a2.host.ipv4, 100));
     t.strictSame(await b1.during(() => a1.udp(b1.host.ipv4, 100)), []);
   });
