@@ -230,7 +230,7 @@ t.test(
       t,
       findings,
       startingWith([
-        { kind: 'rings_merged', sentence: containing(`over ${lab.host('green-2').ipv4}:`) },
+        { kind: 'rings_merged', sentence: containing(`through the address ${lab.host('green-2').ipv4}:`) },
         { kind: 'address_recycled', sentence: containing('blue-1') },
       ]),
     );
