@@ -199,6 +199,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       isObserving,
       revision: () => rules.admission.revision,
       namedBy: (address) => this.adoption.admission.namedBy(address),
+      hasCidrs: () => this.config.cidrs.length > 0,
       ownLabelMs: (address) => ownLabelMsAt(peers, address),
     });
     return composeInspection({

@@ -118,7 +118,8 @@ export function composeInspection(options: InspectionOptions): FenceInspection {
 }
 
 function isQuarantining({ quarantine, otherPods }: InspectionOptions): boolean {
-  return quarantine() || otherPods().size > 0;
+  const { addresses, names } = otherPods();
+  return quarantine() || addresses.size > 0 || names.size > 0;
 }
 
 function openInspection(options: InspectionOptions, keys: GossipKeys) {

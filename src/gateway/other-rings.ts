@@ -29,7 +29,14 @@ interface History {
   readonly name: string;
   /** As in SelectedPod, when the pod was last listed. */
   readonly rings: readonly string[];
+  /** Whether the selector fitted it then. */
+  readonly isSelected: boolean;
+  /** Every Service that it was seen behind. */
+  readonly services: readonly string[];
 }
+
+/** A selected pod, or one behind a Service. */
+type ListedPod = PodAddresses & { readonly rings?: readonly string[]; readonly service?: string };
 
 export function createOtherRings(): OtherRings {
   let histories: ReadonlyMap<string, History> = new Map();
@@ -40,9 +47,8 @@ export function createOtherRings(): OtherRings {
       histories = historiesAfter(histories, pods);
     },
     take(selected, slices) {
-      const ids = new Set(selected.map(idOf));
-      const unselected = slices.flatMap(({ pods }) => pods.filter((pod) => !ids.has(idOf(pod))));
-      histories = historiesAfter(histories, [...selected, ...unselected]);
+      const behind = slices.flatMap(({ service, pods }) => pods.map((pod) => ({ ...pod, service })));
+      histories = historiesAfter(histories, [...selected, ...behind]);
       known = { selected, slices };
       answers.clear();
     },
@@ -62,20 +68,21 @@ interface Known {
 /** Pods that are no longer listed and still remembered. A pod leaves its Service for a while when its node boots. */
 const UNLISTED_MAX = 2_000;
 
-function historiesAfter(
-  before: ReadonlyMap<string, History>,
-  pods: readonly (PodAddresses | SelectedPod)[],
-): Map<string, History> {
-  const listed = groupBy(pods, (pod) => (pod.addresses.length === 0 ? [] : [idOf(pod)]));
+function historiesAfter(before: ReadonlyMap<string, History>, pods: readonly ListedPod[]): Map<string, History> {
+  const listed = groupBy(pods, (pod) => [idOf(pod)]);
   const histories = new Map([...before].filter(([id]) => !listed.has(id)).slice(-UNLISTED_MAX));
   for (const [id, entries] of listed) {
-    const now = [...new Set(entries.flatMap(({ addresses }) => addresses))];
+    const [pod] = entries as [ListedPod];
+    const isSelected = pod.rings !== undefined;
+    // A slice lags behind its pods.
+    const told = (isSelected ? [pod] : entries).flatMap(({ addresses }) => addresses);
     const last = before.get(id);
+    const now = told.length === 0 ? (last?.now ?? []) : [...new Set(told)];
     const left = last?.now.filter((address) => !now.includes(address)) ?? [];
     // The two families of a pod change in two slices, one after the other.
     const kept = last?.before.filter((old) => !left.some((address) => isIPv6(address) === isIPv6(old))) ?? [];
-    const [pod] = entries as [PodAddresses | SelectedPod];
-    histories.set(id, { now, before: [...left, ...kept], name: pod.name, rings: 'rings' in pod ? pod.rings : [] });
+    const services = [...new Set([...(last?.services ?? []), ...entries.flatMap(({ service }) => service ?? [])])];
+    histories.set(id, { now, before: [...left, ...kept], name: pod.name, rings: pod.rings ?? [], isSelected, services });
   }
   return histories;
 }
@@ -83,36 +90,32 @@ function historiesAfter(
 function otherPodsOf(cluster: string, known: Known, histories: ReadonlyMap<string, History>): readonly OtherPod[] {
   const own = known.selected.filter(({ rings }) => rings.includes(cluster));
   const ownAddresses = new Set(own.flatMap(({ addresses }) => addresses));
+  const ownHistories = [...histories.values()].filter(({ rings }) => rings.includes(cluster));
+  // A pod that shares a Service with one of ours may be a member that only lacks the label of the selector.
+  const ownServices = new Set(ownHistories.flatMap(({ services }) => services));
+  const isOther = ({ isSelected, rings, services }: History) =>
+    isSelected
+      ? rings.length > 0 && !rings.includes(cluster)
+      : services.length > 0 && !services.some((service) => ownServices.has(service));
+  const mayBeOurs = new Set([...histories.values()].flatMap((pod) => (isOther(pod) ? [] : pod.name)));
   // Two releases of one chart have pods of the same names. Our ring may still have the instance of its own pod at an address that the other has by now.
-  const namesakes = groupBy([...histories.values()], ({ name, rings }) => (rings.includes(cluster) ? [name] : []));
-  const entriesOf = (pod: PodAddresses, isSelected: boolean): readonly OtherPod[] => {
-    const ours = namesakes.get(pod.name);
+  const namesakes = groupBy(ownHistories, ({ name }) => [name]);
+  const listed = new Set([...known.selected, ...known.slices.flatMap(({ pods }) => pods)].map(idOf));
+  return [...histories].flatMap(([id, history]): readonly OtherPod[] => {
+    if (!isOther(history)) return [];
+    const { name, isSelected } = history;
+    const pod = { name, isSelected, hasNamesake: mayBeOurs.has(name) };
+    if (!listed.has(id) || history.now.length === 0) return [{ ...pod, address: undefined, isOwnAddress: false }];
+    const ours = namesakes.get(name);
     const doubted = ours?.flatMap(addressesOf) ?? [];
-    return addressesOf(histories.get(idOf(pod)))
+    return addressesOf(history)
       .filter((address) => !doubted.includes(address))
-      .map((address) => ({ name: pod.name, address, isSelected, isOwnAddress: !ours && ownAddresses.has(address) }));
-  };
-  const others = known.selected.filter(({ rings }) => rings.length > 0 && !rings.includes(cluster));
-  return [
-    ...others.flatMap((pod) => entriesOf(pod, true)),
-    ...unselectedOthers(own, known).flatMap((pod) => entriesOf(pod, false)),
-  ];
+      .map((address) => ({ ...pod, address, isOwnAddress: !ours && ownAddresses.has(address) }));
+  });
 }
 
-/** A pod that shares a Service with one of `own` may be a member that only lacks the label of the selector. */
-function unselectedOthers(own: readonly SelectedPod[], { selected, slices }: Known): readonly PodAddresses[] {
-  const ownIds = new Set(own.map(idOf));
-  const shared = new Set(
-    slices.flatMap(({ service, pods }) => (pods.some((pod) => ownIds.has(idOf(pod))) ? service : [])),
-  );
-  const doubted = slices.flatMap(({ service, pods }) => (shared.has(service) ? pods : []));
-  const skipped = new Set([...selected, ...doubted].map(idOf));
-  const others = slices.flatMap(({ pods }) => pods.filter((pod) => !skipped.has(idOf(pod))));
-  return [...new Map(others.map((pod) => [idOf(pod), pod])).values()];
-}
-
-function addressesOf(history: History | undefined): readonly string[] {
-  return [...new Set([...(history?.now ?? []), ...(history?.before ?? [])])];
+function addressesOf({ now, before }: History): readonly string[] {
+  return [...new Set([...now, ...before])];
 }
 
 function idOf({ namespace, name }: PodAddresses): string {

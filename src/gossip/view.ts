@@ -1,5 +1,6 @@
 /** The ring as its gossip shows it. Inspection feeds this view with what it reads in frames, and the rest of the fence queries it. */
 
+import { type NamedAddress, UnconfirmedPods } from './merge/unconfirmed-pods.ts';
 import { createIdentity, type IdentityRules } from '../policy/admission.ts';
 import type { KvPair } from '../protocol/dskit-ring.ts';
 import type { SealForm } from '../protocol/encryption.ts';
@@ -9,6 +10,7 @@ import { type AppLabel, appLabelAfter } from './app-label.ts';
 import {
   addressText,
   type FrameSource,
+  hostOf,
   isForeignGossip,
   isFromPeer,
   isOwnGossip,
@@ -34,7 +36,7 @@ import {
   mergeWarnings,
   WARM_UP_MS,
 } from './merge/merged-rings.ts';
-import { NO_OTHER_PODS } from './merge/other-pods.ts';
+import { NO_OTHER_PODS, type OtherPods } from './merge/other-pods.ts';
 import { foreignersIn } from './merge/other-rings-table.ts';
 import {
   createQuarantine,
@@ -73,7 +75,7 @@ export interface GossipViewOptions {
   /** Whether quarantine is in force: then our app does not see what it strips. Default: never. */
   quarantining?(): boolean;
   /** Which members quarantine strips. By default, all that gossip or the identity rules show as foreign. */
-  quarantineScope?(): QuarantineScope;
+  quarantineScope?(): { readonly byGossip: boolean; readonly pods: OtherPods };
 }
 
 /** Bounds of the tables, in entries. */
@@ -134,6 +136,7 @@ export class GossipView {
   readonly #instances: Instances;
   readonly #otherPorts: OtherPorts;
   readonly #secondAddresses: SecondAddresses;
+  readonly #unconfirmed = new UnconfirmedPods(() => this.#inApp());
   readonly #quarantineRules: (nowMs: number) => QuarantineRules;
   readonly #addressRules: (nowMs: number) => AddressRules;
   #identity: IdentityRules;
@@ -191,7 +194,13 @@ export class GossipView {
     this.#secondAddresses = new SecondAddresses(members, limits.members);
     this.#addressRules = trackAddressRules(members, foreign, merge, () => this.#identity);
     const { quarantineScope = () => ({ byGossip: true, pods: NO_OTHER_PODS }) } = options;
-    const scope = () => ({ ...quarantineScope(), declaredLeft: this.#declaredLeft });
+    const scope = (nowMs: number): QuarantineScope => {
+      const { byGossip, pods } = quarantineScope();
+      const names = this.#unconfirmed.stripped(pods, nowMs);
+      // Until a table was read, it is not known which members the app has.
+      const podNames = this.#tableMs === 0 ? undefined : names;
+      return { byGossip, pods: pods.addresses, podNames, declaredLeft: this.#declaredLeft };
+    };
     this.#quarantineRules = trackQuarantineRules(() => this.#identity, scope, tables, proven);
     this.#quarantine = { rules: NO_QUARANTINE_RULES, set: createQuarantine(NO_QUARANTINE_RULES) };
     this.foreigners = new Foreigners({ ...tables, senders, addressRules: this.#addressRules });
@@ -222,6 +231,7 @@ export class GossipView {
     const byApp = !isFromPeer(source);
     if (message.type === 'ping' && byApp) this.#members.app.show(message.SourceNode);
     const set = this.#quarantineSet(source.atMs);
+    if (message.type === 'alive') this.#unconfirmed.note(tupleOf(message.Node, message), source.atMs, byApp);
     if (set !== undefined && fateOfMessage(message, set) !== 'pass') return;
     const said = { atMs: source.atMs, byApp };
     if (message.type === 'alive') this.#members.alive(said, message);
@@ -244,6 +254,7 @@ export class GossipView {
     if (!isOwn) return;
     const set = this.#quarantineSet(source.atMs);
     const byApp = !isFromPeer(source);
+    if (node.State === NODE_STATE.alive) this.#unconfirmed.note(tupleOf(node.Name, node), source.atMs, byApp);
     if (set !== undefined && fateOfRow(node, set, byApp || this.#tellsOfLeave(node)) !== 'pass') return;
     this.#members.row({ atMs: source.atMs, byApp }, node);
   }
@@ -267,7 +278,11 @@ export class GossipView {
     const set = byPeer ? this.#quarantineSet(source.atMs) : undefined;
     this.#instances.note(pair, source.atMs, this.#merge.warmingUp(source.atMs), {
       // Our app does not see what is stripped from a peer's frame.
-      strips: (instance) => set !== undefined && stripsInstance(instance, set, true),
+      strips: (instance) => {
+        const { id: name, address, state } = instance;
+        if (state !== 'LEFT') this.#unconfirmed.note({ name, address: hostOf(address) }, source.atMs, !byPeer);
+        return set !== undefined && stripsInstance(instance, set, true);
+      },
       whole: !byPeer && source.kind === 'stream',
     });
   }
@@ -388,6 +403,11 @@ export class GossipView {
    */
   #tellsOfLeave({ Name, Addr, State }: PushPullNode): boolean {
     return State === NODE_STATE.left && this.#members.get(Name)?.address === addressText(Addr);
+  }
+
+  #inApp(): NamedAddress[] {
+    const instances = this.#instances.all().filter(({ state }) => state !== 'LEFT');
+    return [...this.#members.living(), ...instances.map(({ id, ip }) => ({ name: id, address: ip }))];
   }
 
   #noteOtherPod(source: FrameSource, member: Tuple): void {

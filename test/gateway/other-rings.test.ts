@@ -21,9 +21,9 @@ t.test('selected pods of other rings, and pods behind Services that have none of
     ],
   );
   t.strictSame(rings.podsOf('tempo'), [
-    { name: 'loki-0', address: '10.0.0.2', isSelected: true, isOwnAddress: false },
-    { name: 'serf-0', address: '10.0.0.5', isSelected: false, isOwnAddress: false },
-    { name: 'serf-0', address: 'fd00::5', isSelected: false, isOwnAddress: false },
+    { name: 'loki-0', address: '10.0.0.2', isSelected: true, isOwnAddress: false, hasNamesake: false },
+    { name: 'serf-0', address: '10.0.0.5', isSelected: false, isOwnAddress: false, hasNamesake: false },
+    { name: 'serf-0', address: 'fd00::5', isSelected: false, isOwnAddress: false, hasNamesake: false },
   ]);
   t.equal(rings.podsOf('tempo'), rings.podsOf('tempo'));
 });
@@ -33,7 +33,7 @@ t.test("a pod's previous address counts too, also over a restart of the gateway"
   const serfAt = (...addresses: string[]) => rings.take([TEMPO], [slice('serf', pod('serf-0', ...addresses))]);
   rings.remember([pod('serf-0', '10.0.0.1', 'fd00::1')]);
   rings.take([TEMPO], []);
-  t.strictSame(foreign(rings), [], 'while it is not listed');
+  t.strictSame(foreign(rings), [], 'while nothing says whose it is');
   serfAt('10.0.0.5', 'fd00::1');
   serfAt('10.0.0.5', 'fd00::5');
   t.strictSame(foreign(rings), ['serf-0 10.0.0.5', 'serf-0 fd00::5', 'serf-0 fd00::1', 'serf-0 10.0.0.1']);
@@ -57,8 +57,29 @@ t.test('a namesake that gets the address which our pod has left is not surely fo
   const second = member('tempo', 'tempo-1', '10.0.0.9');
   rings.take([TEMPO, namesake('10.0.0.9')], []);
   rings.take([second, namesake('10.0.0.1')], []);
-  const left = [{ name: 'tempo-0', address: '10.0.0.9', isSelected: true, isOwnAddress: false }];
+  const left = [{ name: 'tempo-0', address: '10.0.0.9', isSelected: true, isOwnAddress: false, hasNamesake: true }];
   t.strictSame(rings.podsOf('tempo'), left, 'while our pod is away');
   rings.take([second, member('tempo', 'tempo-0', '10.0.0.2'), namesake('10.0.0.1')], []);
   t.strictSame(rings.podsOf('tempo'), left, 'and when it is back at another address');
+});
+
+t.test('a pod without an address is known by its name, also after it has left its Service', async (t) => {
+  const rings = createOtherRings();
+  const [serf, querier] = [pod('serf-0', '10.0.0.5'), pod('querier-0', '10.0.0.4')];
+  rings.take([TEMPO], [slice('gossip', TEMPO, querier), slice('queriers', querier), slice('serf', serf)]);
+  rings.take([TEMPO], [slice('gossip', TEMPO), slice('queriers', querier)]);
+  rings.take([TEMPO, member('loki', 'loki-0')], [slice('gossip', TEMPO)]);
+  t.strictSame(foreign(rings), ['serf-0 undefined', 'loki-0 undefined'], 'the querier has shared a Service with us');
+});
+
+t.test('every pod that may be ours is a namesake', async (t) => {
+  const rings = createOtherRings();
+  const names = ['pending', 'unselected', 'unknown', 'theirs'];
+  const others = names.map((name, i) => ({ ...member('loki', name, `10.0.1.${i}`), namespace: 'b' }));
+  const ours = [TEMPO, member('tempo', 'pending'), { ...pod('unknown', '10.0.0.3'), rings: [] }];
+  rings.take([...ours, ...others], [slice('gossip', TEMPO, pod('unselected', '10.0.0.4'))]);
+  t.strictSame(
+    rings.podsOf('tempo').map(({ hasNamesake }) => hasNamesake),
+    [true, true, true, false],
+  );
 });

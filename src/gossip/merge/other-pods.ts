@@ -6,7 +6,10 @@
 /** One address of a pod of another ring: its present or its previous one. */
 export interface OtherPod {
   readonly name: string;
-  readonly address: string;
+  /** Undefined for a pod that has none yet, or is not listed just now, as while its node boots. */
+  readonly address: string | undefined;
+  /** Whether a pod that may be ours has the same name. */
+  readonly hasNamesake: boolean;
   /** Whether the gateway's selector matches the pod. Otherwise only its Services say that it is not of this ring. */
   readonly isSelected: boolean;
   /** Whether a pod of this ring is listed at the address, and none of its pods has the name. That explains why the address is admitted and shows our label. */
@@ -14,9 +17,17 @@ export interface OtherPod {
 }
 
 /** The addresses of the pods by their name, which pods of several namespaces may share. */
-export type OtherPods = ReadonlyMap<string, readonly string[]>;
+export type PodAddresses = ReadonlyMap<string, readonly string[]>;
 
-export const NO_OTHER_PODS: OtherPods = new Map();
+export interface OtherPods {
+  readonly addresses: PodAddresses;
+  /** The pods' other addresses, at which they may be members of ours: admission rules name them, or they have shown our label. */
+  readonly exempt: PodAddresses;
+  /** The names that look foreign at any address (unconfirmed-pods.ts). The same object until they change. */
+  readonly names: ReadonlySet<string>;
+}
+
+export const NO_OTHER_PODS: OtherPods = { addresses: new Map(), exempt: new Map(), names: new Set() };
 export const NO_PODS_LISTED: readonly OtherPod[] = [];
 
 /** What a fence knows besides the API server's list of pods. */
@@ -32,6 +43,8 @@ export interface OtherPodsEvidence {
    * not count.
    */
   namedBy(address: string): 'cidr' | 'listing' | undefined;
+  /** Whether CIDRs admit members, whose names nobody knows. */
+  hasCidrs(): boolean;
   /** When the address last showed the own label; 0: never. */
   ownLabelMs(address: string): number;
 }
@@ -61,22 +74,28 @@ export function trackOtherPods(evidence: OtherPodsEvidence): (nowMs: number) => 
     made = { atMs: nowMs, listed, revision, isObserving };
     const since = new Map<string, number>();
     const next = new Map<string, readonly string[]>();
-    for (const { name, address, isSelected, isOwnAddress } of listed) {
+    const exempt = new Map<string, readonly string[]>();
+    const names = new Set(isObserving || evidence.hasCidrs() ? [] : listed.map(({ name }) => name));
+    for (const { name, address, hasNamesake, isSelected, isOwnAddress } of listed) {
+      if (hasNamesake) names.delete(name);
+      if (address === undefined) continue;
       const key = `${address} ${name}`;
       const sinceMs = listedSinceMs.get(key) ?? nowMs;
       since.set(key, sinceMs);
       if (isObserving && !isSelected) continue;
       const namedBy = evidence.namedBy(address);
       const mayBeOurs = namedBy === 'listing' || evidence.ownLabelMs(address) > sinceMs;
-      if (namedBy === 'cidr' || (mayBeOurs && !isOwnAddress)) continue;
-      next.set(name, [...(next.get(name) ?? []), address]);
+      const side = namedBy === 'cidr' || (mayBeOurs && !isOwnAddress) ? exempt : next;
+      side.set(name, [...(side.get(name) ?? []), address]);
     }
     listedSinceMs = since;
-    if (!isSame(next, result)) result = next;
+    const hasSameNames = names.size === result.names.size && [...names].every((name) => result.names.has(name));
+    if (!hasSameNames || !isSame(next, result.addresses) || !isSame(exempt, result.exempt))
+      result = { addresses: next, exempt, names: hasSameNames ? result.names : names };
     return result;
   };
 }
 
-function isSame(some: OtherPods, others: OtherPods): boolean {
+function isSame(some: PodAddresses, others: PodAddresses): boolean {
   return some.size === others.size && [...some].every(([name, all]) => all.join() === others.get(name)?.join());
 }

@@ -26,7 +26,7 @@ import {
 import type { ForeignInstances, Instances } from '../instances.ts';
 import type { Member, Members } from '../members.ts';
 import type { ForeignTable, MergeWatch } from './merged-rings.ts';
-import { NO_OTHER_PODS, type OtherPods } from './other-pods.ts';
+import { NO_OTHER_PODS, type PodAddresses } from './other-pods.ts';
 
 /** A foreigner's instance that our app has in a dskit ring. */
 interface HeldInstance {
@@ -44,7 +44,9 @@ export interface QuarantineScope {
   /** Whether it strips every member that gossip or the identity rules show as foreign (`quarantine: true`). */
   readonly byGossip: boolean;
   /** Members of these pods are always stripped. The same object until they change. */
-  readonly pods: OtherPods;
+  readonly pods: PodAddresses;
+  /** Members and instances of these names are stripped too (unconfirmed-pods.ts). The same object until they change. */
+  readonly podNames?: ReadonlySet<string> | undefined;
   /** The names of those pods' members that the fence declares left to its app (identity/foreign-removal.ts). The same array until they change. */
   readonly declaredLeft?: readonly string[] | undefined;
 }
@@ -58,7 +60,9 @@ export interface QuarantineRules {
   /** A member that breaks these is a foreigner as well. */
   readonly identity: IdentityRules;
   /** A member that has both the name and an address of one of these is a foreigner as well. Left out when there are none. */
-  readonly pods?: OtherPods;
+  readonly pods?: PodAddresses;
+  /** As in QuarantineScope. The app is never told that one of these left. */
+  readonly podNames?: ReadonlySet<string>;
   /** As in QuarantineScope. */
   readonly declaredLeft?: readonly string[];
   /** Left out when there are none. */
@@ -90,7 +94,7 @@ export interface QuarantineSet {
 }
 
 /** Whether a member has both the name and an address of one of `pods`. */
-export function isOtherPod(pods: OtherPods, name: string, address: string): boolean {
+export function isOtherPod(pods: PodAddresses, name: string, address: string): boolean {
   return instanceIds(name).some((host) => pods.get(host)?.includes(address));
 }
 
@@ -99,7 +103,8 @@ export function createQuarantine({
   foreign,
   own,
   identity,
-  pods = NO_OTHER_PODS,
+  pods = NO_OTHER_PODS.addresses,
+  podNames = NO_OTHER_PODS.names,
   declaredLeft = [],
   instances = [],
 }: QuarantineRules): QuarantineSet {
@@ -121,12 +126,12 @@ export function createQuarantine({
   }
   return {
     foreignAlive(name, bytes, port) {
-      if (tuples.size === 0 && pods.size === 0 && !hasRules) return false;
+      if (tuples.size === 0 && pods.size === 0 && podNames.size === 0 && !hasRules) return false;
       const address = addressText(bytes);
       const key = tupleKey({ name, address, port });
       return (
         !ownTuples.has(key) &&
-        (tuples.has(key) || isOtherPod(pods, name, address) || outside(name, address) !== undefined)
+        (tuples.has(key) || isOtherPod(pods, name, address) || instanceIds(name).some((id) => podNames.has(id)) || outside(name, address) !== undefined)
       );
     },
     foreignName: (name) => name !== '' && !ownNames.has(name) && (names.has(name) || outsideName(name)),
@@ -138,7 +143,7 @@ export function createQuarantine({
     isDeclaredLeft: (name) => declaredLeftNames.has(name),
     isDeclaredLeftRow: ({ Name, Addr, State }) =>
       State === NODE_STATE.left && isOtherPod(pods, Name, addressText(Addr)),
-    instances: foreignInstances({ foreign, own, pods }),
+    instances: foreignInstances({ foreign, own, pods, podNames }),
     held: (key) => held.get(key) ?? [],
   };
 }
@@ -146,14 +151,15 @@ export function createQuarantine({
 function foreignInstances({
   foreign,
   own,
-  pods = NO_OTHER_PODS,
-}: Pick<QuarantineRules, 'foreign' | 'own' | 'pods'>): ForeignInstances {
+  pods = NO_OTHER_PODS.addresses,
+  podNames = NO_OTHER_PODS.names,
+}: Pick<QuarantineRules, 'foreign' | 'own' | 'pods' | 'podNames'>): ForeignInstances {
   const places = new Set(foreign.flatMap(instanceKeys));
   for (const [name, addresses] of pods) for (const address of addresses) places.add(instanceKey(name, address));
   for (const key of own.flatMap(instanceKeys)) places.delete(key);
   return {
-    ids: new Set([...foreign.flatMap(({ name }) => instanceIds(name)), ...pods.keys()]),
-    has: (id, address) => places.has(instanceKey(id, hostOf(address))),
+    ids: new Set([...foreign.flatMap(({ name }) => instanceIds(name)), ...pods.keys(), ...podNames]),
+    has: (id, address) => podNames.has(id) || places.has(instanceKey(id, hostOf(address))),
   };
 }
 
@@ -271,12 +277,12 @@ interface RuledTables {
  */
 export function trackQuarantineRules(
   identityRules: () => IdentityRules,
-  scopeNow: () => QuarantineScope,
+  scopeAt: (nowMs: number) => QuarantineScope,
   { members, foreign, merge, instances }: RuledTables,
   proven: (address: string, nowMs: number) => boolean,
 ): (nowMs: number) => QuarantineRules {
   let known = identityRules();
-  let scope: QuarantineScope = { byGossip: true, pods: NO_OTHER_PODS };
+  let scope: QuarantineScope = { byGossip: true, pods: NO_OTHER_PODS.addresses };
   let rules: QuarantineRules = { ...NO_QUARANTINE_RULES, identity: strippingRules(known) };
   let { outsideName } = createIdentity(rules.identity);
   let last: readonly [foreigners: Tuples, own: Tuples] = [new Map(), new Map()];
@@ -307,12 +313,12 @@ export function trackQuarantineRules(
 
   return (nowMs) => {
     const latest = identityRules();
-    const { byGossip, pods, declaredLeft } = scopeNow();
+    const { byGossip, pods, podNames, declaredLeft } = scopeAt(nowMs);
     // Without quarantine by gossip, rules that change with every answer of DNS change nothing here.
-    const isOtherScope = byGossip !== scope.byGossip || pods !== scope.pods || declaredLeft !== scope.declaredLeft;
+    const isOtherScope = byGossip !== scope.byGossip || pods !== scope.pods || podNames !== scope.podNames || declaredLeft !== scope.declaredLeft;
     if (isOtherScope || (byGossip && latest !== known)) {
       known = latest;
-      scope = { byGossip, pods, declaredLeft };
+      scope = { byGossip, pods, podNames, declaredLeft };
       rules = { ...rules, identity: byGossip ? strippingRules(latest) : NO_IDENTITY_RULES };
       outsideName = createIdentity(rules.identity).outsideName;
       madeMs = Number.NEGATIVE_INFINITY;
@@ -333,6 +339,7 @@ export function trackQuarantineRules(
       own: plain(made[1]),
       identity,
       ...(pods.size > 0 && { pods }),
+      ...(podNames?.size && { podNames }),
       ...(declaredLeft && { declaredLeft }),
       ...(held.length > 0 && { instances: held }),
     };

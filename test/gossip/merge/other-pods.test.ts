@@ -7,33 +7,36 @@ import { NO_IDENTITY_RULES } from '../../../src/policy/admission.ts';
 import { encodeMessage, encodePushPull, type PushPullNode } from '../../../src/protocol/messages.ts';
 import { appFrame, dead, frame, ping, row, START_MS } from '../frames.ts';
 
-const PODS = new Map([
+const PODS = { ...NO_OTHER_PODS, addresses: new Map([
   ['loki-0', ['10.0.0.1', '10.0.0.2']],
   ['loki-1', ['10.0.0.3']],
-]);
+]) };
 
-function setUp(...pods: (Partial<OtherPod> & { address: string })[]) {
+function setUp(...pods: (Partial<OtherPod> & Pick<OtherPod, 'address'>)[]) {
   const world = {
-    listed: pods.map((pod) => ({ name: 'loki-0', isSelected: true, isOwnAddress: false, ...pod })),
+    listed: pods.map((pod) => ({ name: 'loki-0', isSelected: true, isOwnAddress: false, hasNamesake: false, ...pod })),
     isObserving: false,
     namedBy: {} as Record<string, 'cidr' | 'listing'>,
     ownLabelMs: 0,
+    hasCidrs: false,
   };
   const foreign = trackOtherPods({
     listed: () => world.listed,
     isObserving: () => world.isObserving,
     revision: () => Object.keys(world.namedBy).length,
     namedBy: (address) => world.namedBy[address],
+    hasCidrs: () => world.hasCidrs,
     ownLabelMs: () => world.ownLabelMs,
   });
-  return { world, foreign, addresses: (nowMs: number) => [...foreign(nowMs).values()].flat() };
+  return { world, foreign, addresses: (nowMs: number) => [...foreign(nowMs).addresses.values()].flat() };
 }
 
 t.test('an address that the admission rules name is left out, unless a pod of ours explains that', async (t) => {
   const { world, foreign, addresses } = setUp({ address: 'a' }, { address: 'b' }, { address: 'c', isOwnAddress: true });
-  t.strictSame([...foreign(1_000)], [['loki-0', ['a', 'b', 'c']]]);
+  t.strictSame([...foreign(1_000).addresses], [['loki-0', ['a', 'b', 'c']]]);
   world.namedBy = { b: 'listing', c: 'listing' };
   t.strictSame(addresses(1_010), ['a', 'c']);
+  t.strictSame([...foreign(1_010).exempt], [['loki-0', ['b']]]);
   t.equal(foreign(1_010), foreign(60_000), 'the same result is the same object');
   world.namedBy = { c: 'cidr' };
   t.strictSame(addresses(61_000), ['a', 'b'], 'a CIDR counts in any case');
@@ -55,6 +58,18 @@ t.test('at observe a pod that the selector misses may be a member', async (t) =>
   t.strictSame(addresses(1_000), ['a']);
   world.isObserving = false;
   t.strictSame(addresses(1_010), ['a', 'b']);
+});
+
+t.test('a name looks foreign by itself only from accept on, without CIDRs and without a namesake', async (t) => {
+  const { world, foreign } = setUp({ address: undefined }, { name: 'loki-1', address: 'b', hasNamesake: true });
+  const { names } = foreign(1_000);
+  t.strictSame([...names], ['loki-0']);
+  world.namedBy = { b: 'listing' };
+  t.equal(foreign(2_000).names, names, 'the same names are the same object');
+  world.hasCidrs = true;
+  t.equal(foreign(10_000).names.size, 0);
+  Object.assign(world, { hasCidrs: false, isObserving: true });
+  t.equal(foreign(20_000).names.size, 0);
 });
 
 t.test("the app's pings and tables show that it holds another ring's pod", async (t) => {
