@@ -2,7 +2,7 @@
 
 import type { OtherPod } from '../gossip/merge/other-pods.ts';
 import type { EndpointSlice, PodAddresses } from '../kubernetes/endpoint-watch.ts';
-import { groupBy } from './group-by.ts';
+import { groupBy } from '../process/group-by.ts';
 
 /** A living pod that the selector fits. */
 export interface SelectedPod extends PodAddresses {
@@ -82,7 +82,14 @@ function historiesAfter(before: ReadonlyMap<string, History>, pods: readonly Lis
     // The two families of a pod change in two slices, one after the other.
     const kept = last?.before.filter((old) => !left.some((address) => isIPv6(address) === isIPv6(old))) ?? [];
     const services = [...new Set([...(last?.services ?? []), ...entries.flatMap(({ service }) => service ?? [])])];
-    histories.set(id, { now, before: [...left, ...kept], name: pod.name, rings: pod.rings ?? [], isSelected, services });
+    histories.set(id, {
+      now,
+      before: [...left, ...kept],
+      name: pod.name,
+      rings: pod.rings ?? [],
+      isSelected,
+      services,
+    });
   }
   return histories;
 }

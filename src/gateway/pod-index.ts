@@ -2,11 +2,11 @@
 import type { EndpointSlice } from '../kubernetes/endpoint-watch.ts';
 import type { Pod } from '../kubernetes/pod.ts';
 import { canonicalAddress } from '../policy/admission.ts';
+import { groupBy } from '../process/group-by.ts';
 import { escapeText } from '../protocol/codec/text.ts';
 import type { GatewayState } from '../telemetry/gateway-state.ts';
 import type { Log } from '../telemetry/log/log.ts';
 import type { PeerText } from '../telemetry/peer-text.ts';
-import { groupBy } from './group-by.ts';
 import type { Membership } from './membership.ts';
 import { createOtherRings, type OtherRings } from './other-rings.ts';
 import { doubtOf, nameOf } from './survey.ts';

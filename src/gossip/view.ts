@@ -1,6 +1,5 @@
 /** The ring as its gossip shows it. Inspection feeds this view with what it reads in frames, and the rest of the fence queries it. */
 
-import { type NamedAddress, UnconfirmedPods } from './merge/unconfirmed-pods.ts';
 import { createIdentity, type IdentityRules } from '../policy/admission.ts';
 import type { KvPair } from '../protocol/dskit-ring.ts';
 import type { SealForm } from '../protocol/encryption.ts';
@@ -50,6 +49,7 @@ import {
   stripsInstance,
   trackQuarantineRules,
 } from './merge/quarantine.ts';
+import { type NamedAddress, UnconfirmedPods } from './merge/unconfirmed-pods.ts';
 import { type Contact, contactOf, OpenJoins } from './open-joins.ts';
 import { type IsUnfenced, OtherPorts } from './other-ports.ts';
 import { SecondAddresses } from './second-addresses.ts';

@@ -109,7 +109,7 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_fences',
     type: 'gauge',
     help: 'Names the ring of the fence; always 1.',
-    read: ({ fence }) => [one(1, { ring: labelText(fence) })],
+    read: ({ fence }) => [one(1, { ring: ringName(fence) })],
   },
   {
     name: 'ringfence_frames_total',
@@ -173,14 +173,14 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
     name: 'ringfence_knocks_total',
     type: 'counter',
     help: 'Inbound frames that were rejected for their label or sender, or passed only because the stage was observe.',
-    read: ({ fence, counters }) => [one(countKnocks(counters), { ring: labelText(fence) })],
+    read: ({ fence, counters }) => [one(countKnocks(counters), { ring: ringName(fence) })],
   },
   {
     name: 'ringfence_foreign_frames_total',
     type: 'counter',
     help: `Frames by foreign label, escaped, for ${FOREIGN_LABEL_SERIES_MAX} labels at a time; too low in a flood.`,
     read: ({ foreignFrames, fence }) =>
-      foreignFrames.map(({ value, labels }) => one(value, { ring: labelText(fence), ...labels })),
+      foreignFrames.map(({ value, labels }) => one(value, { ring: ringName(fence), ...labels })),
   },
   {
     name: 'ringfence_foreign_peers',
@@ -480,6 +480,6 @@ function podLists({ adoption }: FenceState): readonly SourceStatus[] {
   return adoption.admission.sources().filter(({ kind }) => kind === 'pods');
 }
 
-function labelText({ config: { label } }: FenceState): string {
+function ringName({ config: { label } }: FenceState): string {
   return escapeBytes(label, label.length);
 }

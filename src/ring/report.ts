@@ -1,4 +1,5 @@
 /** The report of a ring: what its fences know, joined into plain values. The status, the page, `ringfence watch` and a gateway's metrics format it. */
+
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { joinMarks, type Marks, marksOf } from '../adoption/readiness/marks.ts';
 import { type FenceState, foreignAddresses, peerRecords } from '../fence/state.ts';
@@ -10,6 +11,7 @@ import type { PeerRecord } from '../gossip/peers.ts';
 import type { GossipView } from '../gossip/view.ts';
 import type { CounterReading } from '../policy/counters.ts';
 import { STAGE_INDEX } from '../policy/stage.ts';
+import { groups } from '../process/group-by.ts';
 import { escapeBytes, escapeText } from '../protocol/codec/text.ts';
 import type { LabelCount } from '../telemetry/foreign-labels.ts';
 import { alarmKey, warningKey } from '../telemetry/log/ring-log.ts';
@@ -102,20 +104,14 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
     members,
     memberStates: memberStates.sort((a, b) => b.alive - a.alive)[0],
     disputed: disputedAmong(members, claims),
-    alarms: firstOfEach(alarms, alarmKey),
-    warnings: firstOfEach(warnings, warningKey),
+    alarms: groups(alarms, alarmKey).map(([first]) => first),
+    warnings: groups(warnings, warningKey).map(([first]) => first),
     peers: [...peers.values()],
     foreignPeers,
     foreignNames,
     zones: new Map(instances.filter(({ zone }) => zone !== '').map(({ ip, zone }) => [ip, zone])),
     marks,
   };
-}
-
-function firstOfEach<Row>(rows: readonly Row[], keyOf: (row: Row) => string): readonly Row[] {
-  const found = new Map<string, Row>();
-  for (const row of rows) if (!found.has(keyOf(row))) found.set(keyOf(row), row);
-  return [...found.values()];
 }
 
 /** These members have no alarm, because it is not known which cluster had them first. `claims` are foreign labels by `tupleKey`. */

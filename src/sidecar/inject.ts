@@ -26,8 +26,8 @@ export function injectPod(object: unknown, options: SidecarOptions, around: Surr
   const target = readTarget(withoutSidecar(object), around);
   const annotation = optOut(target);
   if (annotation !== undefined) return { kind: 'opted-out', why: `has opted out (${annotation})` };
-  const stranger = whyNoMember(target);
-  if (stranger !== undefined) return { kind: 'no-member', why: stranger };
+  const notMember = whyNoMember(target);
+  if (notMember !== undefined) return { kind: 'no-member', why: notMember };
   const obstacle = findObstacle(target, options);
   if (obstacle !== undefined) return { kind: 'unfit', why: obstacle };
   const configuration = configure(target, options);

@@ -209,7 +209,7 @@ t.test('the late asking is bounded, and ends with the starter', async (t) => {
   t.equal(stopped.asked.length, 1);
 });
 
-t.test('a stranger that nothing names and any datagram can make up does not start the clock', async (t) => {
+t.test('an outsider that nothing names and any datagram can make up does not start the clock', async (t) => {
   const { clock, begun, seen, starter } = starterWith({ '10.0.0.1': 'enforce' }, { refused: ['192.0.2.1'] });
   seen('192.0.2.1', false);
   await starter.ended();

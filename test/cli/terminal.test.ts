@@ -11,7 +11,7 @@ import { echoApp, eventually, ringfence, start } from './fence-process.ts';
 
 const skip = requireTools(['tmux']);
 const RED = '\x1b[31m';
-const STRANGER = 'b-\x1b[2J';
+const OUTSIDER = 'b-\x1b[2J';
 
 async function startFence(t: Test) {
   const where = await place(t);
@@ -28,9 +28,9 @@ async function merge(where: Place): Promise<void> {
   const until = (words: string, route = 'status') =>
     eventually(words, async () => JSON.stringify(await get(where, `/api/v1/${route}`)).includes(words));
   await until('"warmingUp":false');
-  await exchange(where, Buffer.from(labelled('green', table([[STRANGER, '127.0.0.9']]))));
+  await exchange(where, Buffer.from(labelled('green', table([[OUTSIDER, '127.0.0.9']]))));
   await until('"foreignSightings":1');
-  await ask(where, Buffer.from(labelled('blue', alive(STRANGER, '127.0.0.9'))));
+  await ask(where, Buffer.from(labelled('blue', alive(OUTSIDER, '127.0.0.9'))));
   for (const route of ['adoption', 'overview']) await until('"belongs":"foreign"', route);
 }
 
@@ -92,7 +92,7 @@ t.test('status, stage and inspect say their findings first, in colour and in 80 
   const { where } = await startFence(t);
   await merge(where);
   const file = join(where.dir, 'a.pcap');
-  const news = (label: string) => datagram('10.0.0.1', '10.0.0.2', labelled(label, alive(STRANGER, '10.0.0.1')));
+  const news = (label: string) => datagram('10.0.0.1', '10.0.0.2', labelled(label, alive(OUTSIDER, '10.0.0.1')));
   writeFileSync(file, capture(news('blue'), news('green')));
   const pane = openPane(t, 120);
   for (const [i, [command, words]] of Object.entries({

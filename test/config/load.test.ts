@@ -846,7 +846,7 @@ const ADOPTION: readonly Case[] = [
     ),
   ),
   one(
-    'no room for strangers',
+    'no room for outsiders',
     fence(...TRANSPARENT, 'limits: { strangerWaitBytes: 0 }'),
     'f.yaml:5: fences[0].limits.strangerWaitBytes: must be at least 1, not 0',
   ),

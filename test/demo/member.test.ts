@@ -1,4 +1,4 @@
-/** Embedded members on loopback, and what strangers may throw at them. */
+/** Embedded members on loopback, and what outsiders may throw at them. */
 
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
@@ -110,7 +110,7 @@ t.test('pings over TCP and UDP, with and without a source, for others, and for a
   t.notOk(got('nackResp', 78) || got('ackResp', 79), 'and no other');
 });
 
-t.test('a push/pull from a stranger is answered with our table', async (t) => {
+t.test('a push/pull from an outsider is answered with our table', async (t) => {
   const a = await start(t, 21);
   const answer = decodePushPull(
     await exchange(a, encodePushPull({ join: false, nodes: [], userState: NOTHING }), false),

@@ -12,7 +12,7 @@ import { dnsSources } from './sources.ts';
 const CIDRS = [parseCidr('192.168.0.0/16')].filter((cidr) => cidr !== undefined);
 const CONFIG = { cidrs: CIDRS, sources: dnsSources(['ring.test']), names: [], graceMs: 60_000 };
 const REFRESH_MS = 30_000;
-const stranger = (address: string) => ({ address, reached: true });
+const outsider = (address: string) => ({ address, reached: true });
 
 interface Stand {
   readonly clock: FakeClock;
@@ -82,29 +82,32 @@ t.test('DNS and CIDRs admit, either; before an answer the CIDRs do, and not ever
   t.equal(it.admission.rules(), rules);
 });
 
-t.test('a stranger has DNS asked at once; whoever is listed has not, and a hanging name holds nobody up', async (t) => {
-  const it = stand({ ...CONFIG, sources: dnsSources(['ring.test', 'slow.test']) });
-  it.dns.set('ring.test', ['10.0.0.1']);
-  start(it);
-  await it.clock.pass(5_000);
-  await it.admission.ask(stranger('10.0.0.1'));
-  t.equal(it.asked.length, 2, 'listed');
-  it.dns.set('ring.test', ['10.0.0.1', '10.0.0.2']);
-  it.dns.set('slow.test', 'hang');
-  const order: string[] = [];
-  void it.admission.ask(stranger('10.0.0.2')).then(() => {
-    const { admits } = createAdmission(it.admission.rules());
-    order.push(`10.0.0.2 ${admits('10.0.0.2')}`);
-  });
-  void it.admission.ask(stranger('10.0.0.3')).then(() => order.push('10.0.0.3'));
-  await settle();
-  t.strictSame(order, ['10.0.0.2 true'], 'once it is listed, by rules that say so');
-  await it.clock.pass(10_000);
-  t.strictSame(order, ['10.0.0.2 true', '10.0.0.3'], 'at the end of the round');
-  it.admission.stop();
-  await it.admission.ask(stranger('10.0.0.9'));
-  t.equal(it.asked.length, 4, 'not after a stop');
-});
+t.test(
+  'an outsider has DNS asked at once; whoever is listed has not, and a hanging name holds nobody up',
+  async (t) => {
+    const it = stand({ ...CONFIG, sources: dnsSources(['ring.test', 'slow.test']) });
+    it.dns.set('ring.test', ['10.0.0.1']);
+    start(it);
+    await it.clock.pass(5_000);
+    await it.admission.ask(outsider('10.0.0.1'));
+    t.equal(it.asked.length, 2, 'listed');
+    it.dns.set('ring.test', ['10.0.0.1', '10.0.0.2']);
+    it.dns.set('slow.test', 'hang');
+    const order: string[] = [];
+    void it.admission.ask(outsider('10.0.0.2')).then(() => {
+      const { admits } = createAdmission(it.admission.rules());
+      order.push(`10.0.0.2 ${admits('10.0.0.2')}`);
+    });
+    void it.admission.ask(outsider('10.0.0.3')).then(() => order.push('10.0.0.3'));
+    await settle();
+    t.strictSame(order, ['10.0.0.2 true'], 'once it is listed, by rules that say so');
+    await it.clock.pass(10_000);
+    t.strictSame(order, ['10.0.0.2 true', '10.0.0.3'], 'at the end of the round');
+    it.admission.stop();
+    await it.admission.ask(outsider('10.0.0.9'));
+    t.equal(it.asked.length, 4, 'not after a stop');
+  },
+);
 
 t.test('who left DNS stays admitted for the grace of the configuration', async (t) => {
   const it = stand();
@@ -146,7 +149,7 @@ t.test('who is admitted for the grace alone, or until DNS answers after a reload
 t.test('without names in DNS nobody is asked', async (t) => {
   const it = stand({ ...CONFIG, sources: dnsSources([]) });
   start(it);
-  await it.admission.ask(stranger('10.0.0.1'));
+  await it.admission.ask(outsider('10.0.0.1'));
   t.strictSame([it.asked, it.admission.answered(), it.admission.rules().byDns], [[], true, false]);
 });
 
@@ -283,13 +286,13 @@ t.test('names that do not answer after a reload cut nobody who was admitted befo
   t.strictSame(admitted(), [true, false, false]);
 });
 
-t.test('gossip is looked at at once when a stranger is asked about, and when somebody is told of', async (t) => {
+t.test('gossip is looked at at once when an outsider is asked about, and when somebody is told of', async (t) => {
   const it = stand();
   it.dns.set('ring.test', ['10.0.0.1']);
   start(it);
   await it.clock.pass(0);
   it.gossip.says = { misnamed: [], shared: ['10.0.0.1'] };
-  await it.admission.ask(stranger('10.0.0.1'));
+  await it.admission.ask(outsider('10.0.0.1'));
   t.strictSame(it.admission.rules().shared, ['10.0.0.1']);
   t.equal(it.changes.at(-1), it.admission.rules());
   it.gossip.says = { misnamed: [], shared: ['10.0.0.2'] };

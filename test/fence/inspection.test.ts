@@ -1,4 +1,4 @@
-/** Looking inside, in a process as users run it: a listen fence on loopback, members and strangers that send real gossip. */
+/** Looking inside, in a process as users run it: a listen fence on loopback, members and outsiders that send real gossip. */
 
 import { createSocket } from 'node:dgram';
 import { writeFileSync } from 'node:fs';

@@ -10,7 +10,7 @@ t.test('the kernel passes living members, and no listed address that is known to
   const evidence = [
     row('member', { state: 'alive' }),
     row('labelled', { state: 'suspect', admitted: false, ownMs: 5 }),
-    row('stranger', { state: 'alive', admitted: false }),
+    row('outsider', { state: 'alive', admitted: false }),
     row('listed', {}),
     row('buried', { state: 'dead', foreignLabel }),
     row('member', { state: 'dead', foreignLabel }),

@@ -64,7 +64,7 @@ async function acceptIs(where: Place, readiness: string): Promise<readonly objec
   return eventually(`accept is ${readiness}`, look, () => `, but ${JSON.stringify(step)}`);
 }
 
-t.test("a member's second address holds the ring back until a reload admits it; a stranger does not", async (t) => {
+t.test("a member's second address holds the ring back until a reload admits it; an outsider does not", async (t) => {
   const { where, fence } = await fenced(t, {});
   await exchange(where, PING, '127.0.8.9');
   await exchange(where, table([TWO]), MEMBER);

@@ -176,15 +176,15 @@ t.test('records show what is remembered, and leave out what expired', async (t) 
   );
 });
 
-const stranger = (i: number) => address(`10.${1 + (i >> 16)}.${(i >> 8) & 255}.${i & 255}`);
+const outsider = (i: number) => address(`10.${1 + (i >> 16)}.${(i >> 8) & 255}.${i & 255}`);
 
 t.test('a flood of unknown peers is bounded and counted, and never evicts a proven peer', async (t) => {
   const table = fresh();
   const members = Array.from({ length: OPTIONS.peers }, (_, i) => address(`10.0.0.${i}`));
   for (const member of members) table.learn(member, 'own', NOW);
   for (let i = 0; i < 20_000; i++) {
-    table.learn(stranger(i), i % 2 === 0 ? 'foreign' : 'none', NOW + 1 + i / 100);
-    table.sent(stranger(i), 1 + (i % 60_000), NOW + 1 + i / 100);
+    table.learn(outsider(i), i % 2 === 0 ? 'foreign' : 'none', NOW + 1 + i / 100);
+    table.sent(outsider(i), 1 + (i % 60_000), NOW + 1 + i / 100);
   }
   const lost = members.filter((member) => !table.recall(member, NOW + 1_000).proven);
   t.strictSame(lost, []);
@@ -195,7 +195,7 @@ t.test('a flood of unknown peers is bounded and counted, and never evicts a prov
 t.test('a flood of unknown peers that dial does not make us forget whom we wait for', async (t) => {
   const table = fresh();
   table.sent(PEER, 7946, NOW);
-  for (let i = 0; i < 5_000; i++) table.learn(stranger(i), 'none', NOW + 1 + i / 10);
+  for (let i = 0; i < 5_000; i++) table.learn(outsider(i), 'none', NOW + 1 + i / 10);
   t.equal(table.expectsAnswer(PEER, 7946, NOW + 1_000), true);
 });
 
@@ -203,12 +203,12 @@ t.test(
   'a peer that proves itself finds room in a table full of unknown peers, and of older proven peers',
   async (t) => {
     const table = fresh({ ...OPTIONS, peers: 2 });
-    for (let i = 0; i < 8; i++) table.learn(stranger(i), 'none', NOW);
+    for (let i = 0; i < 8; i++) table.learn(outsider(i), 'none', NOW);
     table.learn(PEER, 'own', NOW);
     t.equal(table.recall(PEER, NOW).proven, true);
-    for (let i = 0; i < 8; i++) table.learn(stranger(i), 'own', NOW + 1 + i);
+    for (let i = 0; i < 8; i++) table.learn(outsider(i), 'own', NOW + 1 + i);
     t.equal(table.recall(PEER, NOW + 10).proven, false, 'the oldest proof goes first');
-    t.equal(table.recall(stranger(7), NOW + 10).proven, true);
+    t.equal(table.recall(outsider(7), NOW + 10).proven, true);
     const before = table.evictions();
     table.learn(PEER, 'foreign', NOW + 20);
     t.equal(table.recall(PEER, NOW + 20).foreign, false, 'what proves nothing finds no room among proven peers');
@@ -218,7 +218,7 @@ t.test(
 
 t.test('an expired record makes room without counting as an eviction', async (t) => {
   const table = fresh({ ...OPTIONS, peers: 2 });
-  for (let i = 0; i < 8; i++) table.learn(stranger(i), 'own', NOW);
+  for (let i = 0; i < 8; i++) table.learn(outsider(i), 'own', NOW);
   const later = NOW + OPTIONS.windowMs + 1;
   table.learn(PEER, 'none', later);
   t.equal(table.evictions(), 0);
@@ -250,12 +250,12 @@ t.test('property: while there is room, the table remembers what a plain map of e
     let now = NOW;
     for (const [peer, evidence, passMs] of steps) {
       now += passMs;
-      table.learn(stranger(peer), evidence, now);
+      table.learn(outsider(peer), evidence, now);
       const seen = times.get(peer) ?? { own: 0, foreign: 0, none: 0 };
       times.set(peer, { ...seen, [evidence]: now });
     }
     for (const [peer, { own, foreign }] of times) {
-      const { proven, foreign: cut, ambiguous } = table.recall(stranger(peer), now);
+      const { proven, foreign: cut, ambiguous } = table.recall(outsider(peer), now);
       const lately = own > 0 && now - own <= OPTIONS.windowMs;
       if (proven !== (lately && (ambiguous || own >= foreign))) return false;
       if (cut !== (!ambiguous && foreign > own && now - foreign <= OPTIONS.foreignMs)) return false;
@@ -294,14 +294,14 @@ t.test('whoever is absolved is no foreigner any more; nobody is remembered for i
 t.test('what speaks against a member outlives unknown peers; losing it is told, losing theirs is not', async (t) => {
   const table = fresh({ ...OPTIONS, peers: 2 });
   table.unlabelled(PEER, NOW);
-  for (let i = 0; i < 5_000; i++) table.learn(stranger(i), 'none', NOW + i);
+  for (let i = 0; i < 5_000; i++) table.learn(outsider(i), 'none', NOW + i);
   t.equal(table.records(NOW + 5_000).find(({ unlabelled }) => unlabelled !== undefined)?.address, '10.0.0.7');
   t.ok(table.evictions() > 4_000);
   t.equal(table.lastLossMs(), 0, 'nothing that matters is lost');
-  for (let i = 0; i < 8; i++) table.learn(stranger(i), 'own', NOW + 6_000 + i);
+  for (let i = 0; i < 8; i++) table.learn(outsider(i), 'own', NOW + 6_000 + i);
   t.equal(table.lastLossMs(), NOW + 6_007, 'proven peers need its room');
-  table.learn(stranger(9), 'none', NOW + 7_000);
-  t.equal(table.lastLossMs(), NOW + 6_007, 'a stranger that finds no room is no loss');
+  table.learn(outsider(9), 'none', NOW + 7_000);
+  t.equal(table.lastLossMs(), NOW + 6_007, 'an outsider that finds no room is no loss');
   table.unlabelled(PEER, NOW + 8_000);
   t.equal(table.lastLossMs(), NOW + 8_000, 'what a member said finds none either');
 });
@@ -309,10 +309,10 @@ t.test('what speaks against a member outlives unknown peers; losing it is told, 
 t.test('a flood of spoofed unlabelled datagrams clears no foreigner, while its evidence is fresh', async (t) => {
   const table = fresh({ ...OPTIONS, peers: 2 });
   table.learn(PEER, 'foreign', NOW);
-  for (let i = 0; i < 5_000; i++) table.unlabelled(stranger(i), NOW + 1 + i / 1_000);
+  for (let i = 0; i < 5_000; i++) table.unlabelled(outsider(i), NOW + 1 + i / 1_000);
   t.equal(table.recall(PEER, NOW + 6).foreign, true);
   const later = NOW + OPTIONS.foreignMs + 1;
-  for (let i = 0; i < 20; i++) table.unlabelled(stranger(i), later);
+  for (let i = 0; i < 20; i++) table.unlabelled(outsider(i), later);
   t.equal(
     table.records(later).find(({ lastForeignMs }) => lastForeignMs > 0),
     undefined,

@@ -31,12 +31,12 @@ function table(ring: GossipView, nodes: PushPullNode[], change: Partial<FrameSou
 t.test('a ping shows the second address of the living member that it names', async (t) => {
   const ring = ringOfThree();
   ring.message(frame(), dead('two'));
-  ring.message(frame(), pingBy('stranger', '10.0.0.1'));
+  ring.message(frame(), pingBy('outsider', '10.0.0.1'));
   ring.message(frame(), pingBy('one', '10.9.9.9'));
   ring.message(frame(), pingBy('two', '10.0.0.2'));
   ring.message(frame(), pingBy('app', '10.0.0.100'));
   ring.message(foreignFrame(), pingBy('one', '10.0.0.1'));
-  t.equal(ring.secondAddress(SECOND), undefined, 'no stranger, namesake, dead member, other cluster or own app');
+  t.equal(ring.secondAddress(SECOND), undefined, 'no outsider, namesake, dead member, other cluster or own app');
   ring.message(frame({ peer: ONE }), pingBy('one', '10.0.0.1'));
   t.equal(ring.secondAddress(ONE.address), undefined, 'nor the advertised address');
   ring.message(frame({ rejected: true }), pingBy('one', '10.0.0.1'));

@@ -241,7 +241,7 @@ t.test('a fresh instance at whose address no member is', async (t) => {
   ring.message(at(LATER_MS), alive('a', '10.0.0.1'));
   const fresh = [
     instance('with-member', '10.0.0.1:9095'),
-    instance('stranger', '10.1.0.1:9095'),
+    instance('outsider', '10.1.0.1:9095'),
     instance('v6', '[fd00::9]:9095'),
     instance('bare', 'fd00::8'),
     instance('by-name', 'ingester.example:9095'),
@@ -252,7 +252,7 @@ t.test('a fresh instance at whose address no member is', async (t) => {
   t.strictSame(ring.warnings(LATER_MS + GRACE_MS), []);
   const shown = (nowMs: number) => ring.warnings(nowMs).map(({ kind, name, key }) => [kind, name, key].join(' '));
   t.strictSame(shown(LATER_MS + GRACE_MS + 1), [
-    'instance_without_member stranger collectors/ring',
+    'instance_without_member outsider collectors/ring',
     'instance_without_member v6 collectors/ring',
     'instance_without_member bare collectors/ring',
   ]);
@@ -260,27 +260,27 @@ t.test('a fresh instance at whose address no member is', async (t) => {
   t.notOk(
     shown(LATER_MS + GRACE_MS + 2)
       .join()
-      .includes('stranger'),
+      .includes('outsider'),
     'a member came',
   );
   ring.message(at(LATER_MS + GRACE_MS + 3), dead('late'));
   t.notOk(
     shown(LATER_MS + GRACE_MS + 3)
       .join()
-      .includes('stranger'),
+      .includes('outsider'),
     'and went: it had one',
   );
-  ring.kv(at(LATER_MS + GRACE_MS + 4), pair([instance('stranger', '10.1.0.77:9095')]));
+  ring.kv(at(LATER_MS + GRACE_MS + 4), pair([instance('outsider', '10.1.0.77:9095')]));
   t.notOk(
     shown(LATER_MS + 2 * GRACE_MS)
       .join()
-      .includes('stranger'),
+      .includes('outsider'),
     'moved: fresh again',
   );
   t.ok(
     shown(LATER_MS + 2 * GRACE_MS + 5)
       .join()
-      .includes('stranger'),
+      .includes('outsider'),
   );
 });
 

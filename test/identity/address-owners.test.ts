@@ -151,12 +151,12 @@ t.test('who asks while the members are called waits for the same answer', (t) =>
   t.end();
 });
 
-// Who is asked whether it is a stranger, and what becomes of the answers.
+// Who is asked whether it is an outsider, and what becomes of the answers.
 
 const NOW_MS = START_MS + 10;
 
 /** A ring that names `members`, each where a foreign label is spoken since. */
-function strangersStand(members: readonly string[], answers: (name: string | undefined) => Outcome) {
+function outsidersStand(members: readonly string[], answers: (name: string | undefined) => Outcome) {
   const identity = { cidrs: [], names: [] };
   const ring = createGossipView({ startedMs: START_MS, identity, graceMs: 0, proven: () => false });
   for (const [i, name] of members.entries()) {
@@ -180,8 +180,8 @@ function strangersStand(members: readonly string[], answers: (name: string | und
   return { look, called, met, guarded, alarmed };
 }
 
-t.test('whoever answers to its name is a stranger; a member that died there is none', async (t) => {
-  const { look, alarmed, met } = strangersStand(['b-1', 'a-dead'], (name) => (name === 'b-1' ? 'answered' : 'silent'));
+t.test('whoever answers to its name is an outsider; a member that died there is none', async (t) => {
+  const { look, alarmed, met } = outsidersStand(['b-1', 'a-dead'], (name) => (name === 'b-1' ? 'answered' : 'silent'));
   await look();
   t.strictSame(alarmed(), ['b-1']);
   t.strictSame(met, [['10.0.0.0', '10.0.0.1']]);
@@ -189,7 +189,7 @@ t.test('whoever answers to its name is a stranger; a member that died there is n
 
 t.test('many suspects are asked in turn, one look at a time', async (t) => {
   const names = Array.from({ length: 40 }, (_, i) => `b-${i}`);
-  const { look, called } = strangersStand(names, () => 'unable');
+  const { look, called } = outsidersStand(names, () => 'unable');
   await Promise.all([look(), look()]);
   t.equal(called.length, 16);
   await look();
@@ -201,7 +201,7 @@ t.test('many suspects are asked in turn, one look at a time', async (t) => {
 });
 
 t.test('what fences say of their members counts', async (t) => {
-  const { look, guarded, alarmed } = strangersStand(['b-1'], () => 'silent');
+  const { look, guarded, alarmed } = outsidersStand(['b-1'], () => 'silent');
   guarded.push({ member: 'b-1', address: '10.0.0.0', label: Buffer.from('blue'), atMs: NOW_MS });
   await look();
   t.strictSame(alarmed(), ['b-1']);

@@ -130,7 +130,7 @@ t.test('an address that is remembered without a name gets in only until DNS has 
   t.equal(await it.ask(CALLED), true, 'or if a fence speaks for it');
 });
 
-t.test('a stranger does not get in because the fence was too busy to hear an answer', async (t) => {
+t.test('an outsider does not get in because the fence was too busy to hear an answer', async (t) => {
   const it = stand();
   it.now.known = undefined;
   it.now.isLate = true;

@@ -19,10 +19,10 @@ const podOf = ({ name, ipv4 }: Host, phase = 'Running') => ({
   status: { phase, podIP: ipv4 },
 });
 
-t.test('members without labels, and a stranger at the address of a finished pod', { skip }, async (t) => {
+t.test('members without labels, and an outsider at the address of a finished pod', { skip }, async (t) => {
   const lab = createLab({ name: 'pods' });
   t.teardown(() => lab.close());
-  const [here, there, recycled] = [lab.addHost('one'), lab.addHost('two'), lab.addHost('stranger')];
+  const [here, there, recycled] = [lab.addHost('one'), lab.addHost('two'), lab.addHost('outsider')];
   const server = here.spawn('node', ['-e', API_SERVER], { env: { ...process.env, PORT: new URL(API_URL).port } });
   await server.waitFor(/^up$/);
   const objects = JSON.stringify([podOf(here), podOf(there), podOf(recycled, 'Succeeded')]);
@@ -40,12 +40,12 @@ t.test('members without labels, and a stranger at the address of a finished pod'
     ],
   });
   const start = (host: Host) => startMember(lab, host, { version: 'v0.2.2' });
-  const [one, two, stranger] = await Promise.all([start(here), start(there), start(recycled)]);
+  const [one, two, outsider] = await Promise.all([start(here), start(there), start(recycled)]);
   await joinRing([one, two]);
 
   const check = async (when: string, words: RegExp) => {
     let status = '';
-    matches(t, await stranger.command(`join ${one.endpoint}`), { ok: false }, `${when}: the stranger stays out`);
+    matches(t, await outsider.command(`join ${one.endpoint}`), { ok: false }, `${when}: the outsider stays out`);
     await eventually(`the status says ${words}`, 60_000, async () => {
       status = (await fence.run('status', '--verbose')).output;
       return words.test(status) ? undefined : status;

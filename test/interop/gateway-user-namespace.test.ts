@@ -16,7 +16,7 @@ for (const stage of ['observe', 'enforce']) {
     const dist = copyDist();
     t.teardown(() => lab.close().then(dist.remove));
     const start = (name: string, hasOwnUsers = false) => startAgent(lab, lab.addHost(name, { hasOwnUsers }), 'ipv4');
-    const [plain, mapped, stranger] = await Promise.all([start('plain'), start('mapped', true), start('stranger')]);
+    const [plain, mapped, outsider] = await Promise.all([start('plain'), start('mapped', true), start('outsider')]);
     const gateway = await startGateway(lab.addHost('node'), dist, { stage });
     await gateway.setPods([plain, mapped].map(({ host, name }) => ({ host, name, release: 'red' })));
     const fences = async () => ((await gateway.get('/api/v1/status')) as Status).fences;
@@ -24,6 +24,6 @@ for (const stage of ['observe', 'enforce']) {
     t.equal((await mapped.join(plain)).ok, true, 'it dials');
     t.equal((await plain.join(mapped)).ok, true, 'it is dialled');
     await assertRing(t, [plain, mapped], 'the ring is whole');
-    t.equal((await stranger.join(mapped)).ok, stage === 'observe', 'its fence judges a stranger');
+    t.equal((await outsider.join(mapped)).ok, stage === 'observe', 'its fence judges an outsider');
   });
 }

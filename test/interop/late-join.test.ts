@@ -32,12 +32,12 @@ async function dskit(lab: Lab, host: Host): Promise<App> {
   return { join: async (other) => (await peer.command(`join ${other.ipv4}:7946`)).ok, alive: peer.members };
 }
 
-/** `fenced` has its fence. `early` and `dialled` run without one, and each has failed to join it. `apart` never asked to. `stranger` did, from an address that the API server wrongly lists. */
+/** `fenced` has its fence. `early` and `dialled` run without one, and each has failed to join it. `apart` never asked to. `outsider` did, from an address that the API server wrongly lists. */
 async function failJoins(t: Test, start: (lab: Lab, host: Host) => Promise<App>, settings = (_: Lab) => ({})) {
   const lab = createLab({ name: 'late-join' });
   const dist = copyDist();
   t.teardown(() => lab.close().then(dist.remove));
-  const hosts = ['fenced', 'early', 'dialled', 'apart', 'stranger'].map((name) => lab.addHost(name));
+  const hosts = ['fenced', 'early', 'dialled', 'apart', 'outsider'].map((name) => lab.addHost(name));
   const [fencedHost, , dialledHost] = hosts as [Host, Host, Host];
   const gateway = await startGateway(lab.addHost('node'), dist, { stage: 'enforce', ...settings(lab) });
   const status = async () => (await gateway.get('/api/v1/status')) as Status;
@@ -48,12 +48,12 @@ async function failJoins(t: Test, start: (lab: Lab, host: Host) => Promise<App>,
   };
   await giveFences(1);
   const apps = await Promise.all(hosts.map((host) => start(lab, host)));
-  const [fenced, early, dialled, apart, stranger] = apps as [App, App, App, App, App];
+  const [fenced, early, dialled, apart, outsider] = apps as [App, App, App, App, App];
   t.equal(await early.join(fencedHost), false, 'the fence refuses the join of a pod without a fence');
   t.equal(await fenced.join(dialledHost), false, 'a pod without a fence refuses a join with the label');
-  t.equal(await stranger.join(fencedHost), false, 'the fence refuses the stranger');
+  t.equal(await outsider.join(fencedHost), false, 'the fence refuses the outsider');
   await giveFences(4);
-  return { gateway, status, ring: [fenced, early, dialled], apart, stranger };
+  return { gateway, status, ring: [fenced, early, dialled], apart, outsider };
 }
 
 const VARIANTS = {
@@ -64,7 +64,7 @@ const VARIANTS = {
 
 for (const [name, [start, settings]] of Object.entries(VARIANTS)) {
   t.test(`${name}: the ring becomes whole`, { skip }, async (t) => {
-    const { gateway, ring, apart, stranger } = await failJoins(t, start, settings);
+    const { gateway, ring, apart, outsider } = await failJoins(t, start, settings);
     const logged = () => gateway.process().lines().join('\n');
     for (const peer of ['early', 'dialled']) {
       await until(`the join with ${peer} is made up`, () => logged().includes(`made up for a join with ${peer}`));
@@ -72,7 +72,7 @@ for (const [name, [start, settings]] of Object.entries(VARIANTS)) {
     const views = () => Promise.all(ring.map(async (app) => (await app.alive()).toSorted().join()));
     await until('the ring is whole', async () => (await views()).every((view) => view === 'dialled,early,fenced'));
     t.strictSame(await apart.alive(), ['apart'], 'a pod that tried no join is not joined');
-    t.strictSame(await stranger.alive(), ['stranger'], 'a listed address is no proof');
+    t.strictSame(await outsider.alive(), ['outsider'], 'a listed address is no proof');
   });
 }
 

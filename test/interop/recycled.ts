@@ -110,7 +110,7 @@ export async function recycle(t: Test, name: string, cell: Cell): Promise<void> 
   }
   const theirs = [await start(lab.addHost('b1'), other, [])];
   theirs.push(await start(lab.addHost('b2', address), other, theirs));
-  const met = await strangers(t, cell, kept, theirs);
+  const met = await outsiders(t, cell, kept, theirs);
   t.strictSame(met, [], 'no member and no instance of one ring comes to the other');
   for (const each of fences.slice(0, 2)) t.comment(`${name}: ${JSON.stringify(await rejections(each))}`);
 }
@@ -174,7 +174,7 @@ export async function holdEach(ring: readonly Peer[]): Promise<void> {
 }
 
 /** Who came to a ring that is not theirs, until ours have buried the one that died, and for as long after it as they still send it gossip. */
-async function strangers(
+async function outsiders(
   t: Test,
   { transport }: Cell,
   ours: readonly Peer[],

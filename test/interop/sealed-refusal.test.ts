@@ -23,7 +23,7 @@ async function ask(from: Host, to: Peer, hex: string): Promise<Buffer> {
 }
 
 /** A stream that nobody has the key of. */
-function strangersStream(label: string): string {
+function outsidersStream(label: string): string {
   const sealed = Buffer.alloc(300, 0x5a);
   sealed[0] = 1;
   const head = Buffer.of(10, 0, 0, sealed.length >> 8, sealed.length & 0xff);
@@ -41,7 +41,7 @@ t.test('a member that has other keys refuses in as many bytes', { skip }, async 
       const label = version === 'v0.2.2' ? '' : LABEL;
       const host = lab.addHost(`m${i}${compress ? 'c' : 'p'}`);
       const member = await startMember(lab, host, { version, label, compress, keys: [KEY] });
-      const answer = await ask(asker, member, strangersStream(label));
+      const answer = await ask(asker, member, outsidersStream(label));
       t.equal(readSealedAnswer(answer), 'refused', `${version}, compression ${compress}: ${answer.length} bytes`);
       await member.process.kill();
     }

@@ -118,7 +118,7 @@ async function singleFrames(t: Test, stand: Stand): Promise<void> {
   );
   const own = await growth(stand, async () => {
     const ping = await pingUdp(b[1].host, at(a[0]), { node: 'a1', label: 'a' });
-    t.equal(ping, 'silence', 'the answer to an own-labelled stranger is not let out: it is not admitted');
+    t.equal(ping, 'silence', 'the answer to an own-labelled outsider is not let out: it is not admitted');
   });
   t.strictSame(own, { a1: { 'outbound native packet peer_not_admitted': 1 } });
 }

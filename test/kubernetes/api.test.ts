@@ -25,7 +25,7 @@ import { until } from '../proxy/sockets.ts';
 const dir = mkdtempSync(join(tmpdir(), 'ringfence-api-'));
 t.teardown(() => rmSync(dir, { recursive: true, force: true }));
 const authority = createAuthority(dir, 'ca');
-const stranger = createAuthority(dir, 'stranger');
+const outsider = createAuthority(dir, 'outsider');
 const own = authority.issue('server', ['127.0.0.1']);
 const nameless = authority.issue('nameless', ['other.test']);
 const client = authority.issue('client', []);
@@ -109,14 +109,14 @@ t.test('a client certificate says who asks in place of a token', async (t) => {
 
 t.test('only who has a certificate of our authority is asked, and a rotated authority applies', async (t) => {
   const { api, requests, write } = await serve(t, status(200, {}));
-  write('ca', stranger.cert);
+  write('ca', outsider.cert);
   const refused = await failure(api.get('/', {}, ignore));
   matches(t, refused.message, /^SERVER has a certificate that cannot be trusted: /);
   t.ok(refused.cause instanceof Error);
   write('ca', '');
   matches(t, (await failure(api.get('/', {}, ignore))).message, /cannot be trusted/, 'an empty file trusts nobody');
   t.strictSame(requests, [], 'and nobody saw our token');
-  write('ca', stranger.cert + authority.cert);
+  write('ca', outsider.cert + authority.cert);
   t.strictSame(await api.get('/', {}, ignore), {});
 
   const other = await serve(t, status(200, {}), nameless);

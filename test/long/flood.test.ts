@@ -132,7 +132,7 @@ async function observed(t: Test, stand: FloodStand, target: Agent, fence: Fence)
   await sending;
 }
 
-// Each flood meets a new process, whose code is not compiled yet. DNS admits, because then strangers without a label cost the most.
+// Each flood meets a new process, whose code is not compiled yet. DNS admits, because then outsiders without a label cost the most.
 for (const stage of ['accept', 'enforce']) {
   for (const kind of ['foreign', 'bare', 'mixed'] as const) {
     for (const from of ['one', 'scattered'] as const) {

@@ -46,14 +46,14 @@ t.before(async () => {
   if (skip === false) for (const version of MEMBERLIST_VERSIONS) await buildMember(version);
 });
 
-for (const [i, stranger] of [OLD, SKIPS].entries()) {
-  t.test(`control: without a fence, ${named(stranger)} and a labelled one cannot meet`, { skip }, async (t) => {
+for (const [i, outsider] of [OLD, SKIPS].entries()) {
+  t.test(`control: without a fence, ${named(outsider)} and a labelled one cannot meet`, { skip }, async (t) => {
     const lab = createLab({ name: `mixctl${i}` });
     t.teardown(() => lab.close());
     const [one, two] = [lab.addHost('one'), lab.addHost('two')];
-    const [strange, native] = [await startMember(lab, one, stranger), await startMember(lab, two, NATIVE)];
+    const [strange, native] = [await startMember(lab, one, outsider), await startMember(lab, two, NATIVE)];
     t.notOk((await native.command(`join ${strange.endpoint}`)).ok);
-    if (stranger.label === undefined) t.notOk((await strange.command(`join ${native.endpoint}`)).ok);
+    if (outsider.label === undefined) t.notOk((await strange.command(`join ${native.endpoint}`)).ok);
   });
 }
 

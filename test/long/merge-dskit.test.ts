@@ -1,7 +1,7 @@
 /**
  * The merge alarm with real dskit rings, at observe: the members of both take everyone's frames (Grafana's label verification switched off,
  * as in the middle of its own way to labels), the fences of one of them watch, and one join merges them. Whoever dials, every fence names
- * the strangers, and nobody of ours.
+ * the outsiders, and nobody of ours.
  */
 import t from 'tap';
 import { buildKv } from '../interop/build.ts';
@@ -34,11 +34,11 @@ async function ringOf(fence: Fence): Promise<{ readonly warmingUp: boolean; read
 const CASES = [
   {
     name: 'mergein',
-    says: 'a stranger dials us: its label is seen first at that member',
+    says: 'an outsider dials us: its label is seen first at that member',
     dialler: 'theirs1',
     dialled: 'ours1',
   },
-  { name: 'mergeout', says: 'we dial a stranger, whose answer has no label', dialler: 'ours1', dialled: 'theirs1' },
+  { name: 'mergeout', says: 'we dial an outsider, whose answer has no label', dialler: 'ours1', dialled: 'theirs1' },
 ] as const;
 
 for (const { name: labName, says, dialler, dialled } of CASES) {

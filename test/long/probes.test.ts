@@ -38,7 +38,7 @@ t.test('bare members', { skip }, async (t) => {
       startMember(lab, host(version.replaceAll('.', '-')), { version, label: LABEL, family: 'ipv6' }),
     ),
   );
-  const strangers = [
+  const outsiders = [
     await startMember(lab, host('foreign'), { version: 'v0.6.0', label: FOREIGN_LABEL, family: 'ipv6' }),
     await startMember(lab, host('unlabelled'), { version: 'v0.6.0', family: 'ipv6' }),
     await startMember(lab, host('old'), { version: 'v0.2.2', family: 'ipv6' }),
@@ -54,7 +54,7 @@ t.test('bare members', { skip }, async (t) => {
   const ask = await createAsker(lab);
   const marks = natives.map(({ process }) => process.mark());
   const target = ({ name, host: { ipv6 } }: Peer) => ({ name, address: ipv6, port: GOSSIP_PORT });
-  const targets = [...natives, ...strangers].map(target);
+  const targets = [...natives, ...outsiders].map(target);
   const [first] = natives as [Peer];
   const answers = await ask(asker, {
     label: LABEL,
@@ -70,7 +70,7 @@ t.test('bare members', { skip }, async (t) => {
     t.strictSame(answers[i], TAKES, `${peer.name} answers`);
     t.strictSame(complaints(peer, marks[i] as number), [], `${peer.name} complains of nothing`);
   });
-  t.not(complaints(strangers[0] as Peer, 0).length, 0, 'one of another label does complain');
+  t.not(complaints(outsiders[0] as Peer, 0).length, 0, 'one of another label does complain');
   t.strictSame(
     answers.slice(3, 7),
     [DROPS, DROPS, DROPS, DROPS],

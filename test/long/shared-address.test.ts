@@ -35,7 +35,7 @@ interface Scene {
   readonly ours: readonly Peer[];
   readonly shared: Host;
   readonly outside: Host;
-  readonly stranger: Peer;
+  readonly outsider: Peer;
 }
 
 /** Two fenced members that predate labels, and `bare` at the address of a foreigner. All fences watch. */
@@ -61,17 +61,17 @@ async function build(t: Test, name: string, bare: MemberOptions): Promise<Scene>
   const at = `${shared.ipv4}:${FOREIGN_PORT}`;
   const args = ['-bind', shared.ipv4, '-port', `${FOREIGN_PORT}`, '-advertise', at, '-label', FOREIGN_LABEL];
   const program = await buildMember('v0.6.0');
-  const stranger = await startPeer(lab, { ...shared, name: 'stranger' }, program, args, at);
-  return { lab, fences, ours, shared, outside, stranger };
+  const outsider = await startPeer(lab, { ...shared, name: 'outsider' }, program, args, at);
+  return { lab, fences, ours, shared, outside, outsider };
 }
 
 /** The foreigner dials both of ours, again and again, until told to stop; gives how often it was let in. */
-function hammer({ ours: [one, two], stranger }: Scene): () => Promise<number> {
+function hammer({ ours: [one, two], outsider }: Scene): () => Promise<number> {
   let going = true;
   let letIn = 0;
   const run = async () => {
     for (let i = 0; going; i++) {
-      const { ok } = await stranger.command(`join ${(i % 2 === 0 ? one : two)?.endpoint}`);
+      const { ok } = await outsider.command(`join ${(i % 2 === 0 ? one : two)?.endpoint}`);
       if (ok) letIn++;
       await new Promise((resolve) => setTimeout(resolve, BETWEEN_JOINS_MS));
     }

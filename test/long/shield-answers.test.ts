@@ -76,7 +76,7 @@ t.test('an answer that ends the dialler', { skip }, async (t) => {
 
 /** Tells `to` that the second of a ring is dead, and says who `to` sees for as long as a refutation may take. */
 async function accuse(lab: Lab, attacker: Host, [to, about]: readonly [Peer, Peer], incarnation: number) {
-  const dead = encodeMessage({ type: 'dead', Incarnation: incarnation, Node: about.name, From: 'stranger' });
+  const dead = encodeMessage({ type: 'dead', Incarnation: incarnation, Node: about.name, From: 'outsider' });
   await send(lab, attacker, to.host, 'udp', [dead]);
   await new Promise((resolve) => setTimeout(resolve, REFUTE_MS));
   return to.members();

@@ -125,10 +125,10 @@ async function assertKeptOut(t: Test, lab: Lab, scene: Scene, naming: Naming, on
   );
 }
 
-/** A client without a certificate, or with a stranger's, is refused at TLS. */
+/** A client without a certificate, or with an outsider's, is refused at TLS. */
 async function assertCertificates(t: Test, { hosts, fences, authority }: Scene, lab: Lab): Promise<void> {
   const [one, , other] = hosts;
-  const stranger = createAuthority(lab.directory('strangers'), 'stranger').issue('client', ['client.test']);
+  const outsider = createAuthority(lab.directory('outsiders'), 'outsider').issue('client', ['client.test']);
   const connect = [
     's_client',
     '-connect',
@@ -138,10 +138,10 @@ async function assertCertificates(t: Test, { hosts, fences, authority }: Scene, 
     '-quiet',
     '-tls1_3',
   ];
-  for (const client of [[], ['-cert', stranger.certFile, '-key', stranger.keyFile]]) {
+  for (const client of [[], ['-cert', outsider.certFile, '-key', outsider.keyFile]]) {
     const grown = await rejectedDuring(fences[0], async () => {
       const { ok } = await other.run('timeout', ['5', 'openssl', ...connect, ...client]);
-      t.notOk(ok, `openssl ${client.length === 0 ? 'without a' : "with a stranger's"} certificate is refused`);
+      t.notOk(ok, `openssl ${client.length === 0 ? 'without a' : "with an outsider's"} certificate is refused`);
     });
     t.strictSame(grown, { 'inbound tls stream tls_handshake_failed': 1 });
   }

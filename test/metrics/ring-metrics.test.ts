@@ -128,12 +128,12 @@ t.test('a knock is inbound, and is about the sender', async (t) => {
   const { fence, counters } = member('a', 'tempo');
   const knocks = async () => (await render([fence])).get('ringfence_knocks_total{ring="tempo"}');
   const where = { direction: 'inbound', transport: 'native', kind: 'packet' } as const;
-  const stranger = (['accept', 'label'] as const).map((stage) => ({ stage, reason: 'peer_not_admitted' as const }));
+  const outsider = (['accept', 'label'] as const).map((stage) => ({ stage, reason: 'peer_not_admitted' as const }));
   counters.limited(where, 'none', 'idle_timeout');
-  counters.wouldReject({ ...where, direction: 'outbound' }, stranger);
+  counters.wouldReject({ ...where, direction: 'outbound' }, outsider);
   counters.wouldReject(where, [{ stage: 'enforce', reason: 'label_missing' }]);
   t.equal(await knocks(), 0);
-  counters.wouldReject(where, stranger);
+  counters.wouldReject(where, outsider);
   t.equal(await knocks(), 1, 'once, however many stages would reject it');
 });
 

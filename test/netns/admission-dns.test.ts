@@ -10,7 +10,7 @@ import { FAMILIES, FOREIGN, grown, type Member, until } from './transparent-kit.
 const skip = requireTools(LAB_TOOLS);
 
 t.test('first frames of an unknown peer wait until DNS was asked about it', { skip }, async (t) => {
-  // Nothing but strangers makes the fence ask within the test.
+  // Nothing but outsiders makes the fence ask within the test.
   const { ours, fence, member, list, rejected } = await stand(t, 'dnswait', { dnsRefresh: '1h' });
   const known: Member[] = [];
   const join = async (name: string) => {
@@ -40,17 +40,17 @@ t.test('first frames of an unknown peer wait until DNS was asked about it', { sk
   t.equal(await fence.metric('admission_dns_addresses', { name: NAME }), 2 * known.length);
 });
 
-t.test('a stranger that DNS does not list is rejected, in both directions, and counted', { skip }, async (t) => {
-  const { dns, ours, member, list, rejected } = await stand(t, 'dnsstranger', { dnsRefresh: '1h' });
-  const [friend, stranger] = [await member('friend'), await member('stranger')];
+t.test('an outsider that DNS does not list is rejected, in both directions, and counted', { skip }, async (t) => {
+  const { dns, ours, member, list, rejected } = await stand(t, 'dnsoutsider', { dnsRefresh: '1h' });
+  const [friend, outsider] = [await member('friend'), await member('outsider')];
   list(friend);
   for (const family of FAMILIES) {
-    const [us, them] = [ours.host[family], stranger.host[family]];
-    const refused = await stranger.tcp(us, 100);
+    const [us, them] = [ours.host[family], outsider.host[family]];
+    const refused = await outsider.tcp(us, 100);
     matches(t, refused.text ?? '', /is not accepted|not admitted/, `${family}: told so`);
     matches(t, (await ours.tcp(them, 100)).text ?? '', /is not accepted|not admitted/, `${family}: nor dialled`);
-    t.strictSame(await ours.during(() => stranger.udp(us, 100)), []);
-    t.strictSame(await stranger.during(() => ours.udp(them, 100)), []);
+    t.strictSame(await ours.during(() => outsider.udp(us, 100)), []);
+    t.strictSame(await outsider.during(() => ours.udp(them, 100)), []);
     matches(
       t,
       await ours.gets(/^udp/, () => friend.udp(us, 100)),
@@ -64,7 +64,7 @@ t.test('a stranger that DNS does not list is rejected, in both directions, and c
     }
   }
   const [askedBefore, startMs] = [dns.questions(), Date.now()];
-  for (let i = 0; i < 50; i++) await stranger.udp(ours.host.ipv4, 10 + i);
+  for (let i = 0; i < 50; i++) await outsider.udp(ours.host.ipv4, 10 + i);
   await until('fifty more', async () => (await rejected({ direction: 'inbound', kind: 'packet' })) === 52);
   // A round a second, of two questions that may each be repeated three times; the one before may have just begun.
   const rounds = Math.ceil((Date.now() - startMs) / 1_000) + 1;

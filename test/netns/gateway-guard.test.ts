@@ -14,7 +14,7 @@ import { digest, FOREIGN, LABEL, OWN, startMember } from './transparent-kit.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap']);
 
-t.test('two pods and a stranger', { skip }, async (t) => {
+t.test('two pods and an outsider', { skip }, async (t) => {
   const lab = createLab({ name: 'guard' });
   t.teardown(() => lab.close());
   const [a1, a2, bare] = await Promise.all(['a1', 'a2', 'bare'].map((name) => startMember(lab.addHost(name))));
@@ -58,7 +58,7 @@ t.test('two pods and a stranger', { skip }, async (t) => {
         containing(digest(`${OWN}08`, 100)),
         'labelled on the wire',
       );
-      t.strictSame(await a2.during(() => bare.udp(to, 100, { prefix: `${FOREIGN}08` })), [], 'a stranger');
+      t.strictSame(await a2.during(() => bare.udp(to, 100, { prefix: `${FOREIGN}08` })), [], 'an outsider');
       const answer = await a1.tcp(to, 1_000);
       t.notOk(answer.error);
     });

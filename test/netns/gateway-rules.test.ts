@@ -23,26 +23,26 @@ async function guardedPod(t: Test, settings: object) {
 for (const whenDown of ['open', 'closed']) {
   t.test(`a gateway is killed at accept, with whenDown: ${whenDown}`, { skip }, async (t) => {
     const { lab, pod, gateway } = await guardedPod(t, { stage: 'accept', transparent: { whenDown } });
-    const [member, stranger] = await Promise.all([startMember(pod), startMember(lab.addHost('stranger'))]);
-    const knock = () => stranger.udp(pod.ipv4, 100);
+    const [member, outsider] = await Promise.all([startMember(pod), startMember(lab.addHost('outsider'))]);
+    const knock = () => outsider.udp(pod.ipv4, 100);
     await knock();
     await until('the rejection', async () =>
-      JSON.stringify(await gateway.get('/api/v1/rejections')).includes(stranger.host.ipv4),
+      JSON.stringify(await gateway.get('/api/v1/rejections')).includes(outsider.host.ipv4),
     );
     await gateway.process().kill('SIGKILL');
-    if (whenDown === 'open') matches(t, await member.gets(/^udp /, knock), containing(stranger.host.ipv4));
+    if (whenDown === 'open') matches(t, await member.gets(/^udp /, knock), containing(outsider.host.ipv4));
     else t.strictSame(await member.during(knock), []);
   });
 }
 
 t.test('a step from observe leaves the rules as they are, and ends their openness', { skip }, async (t) => {
   const { lab, pod, gateway } = await guardedPod(t, { stage: 'observe', transparent: { whenDown: 'closed' } });
-  const [member, stranger] = await Promise.all([startMember(pod), startMember(lab.addHost('stranger'))]);
-  const knock = () => stranger.udp(pod.ipv4, 100);
+  const [member, outsider] = await Promise.all([startMember(pod), startMember(lab.addHost('outsider'))]);
+  const knock = () => outsider.udp(pod.ipv4, 100);
   const handle = () => pod.exec('nft', ['--handle', 'list', 'table', 'inet', 'ringfence']).split('\n', 1)[0];
   const before = handle();
   await gateway.process().kill('SIGKILL');
-  matches(t, await member.gets(/^udp /, knock), containing(stranger.host.ipv4));
+  matches(t, await member.gets(/^udp /, knock), containing(outsider.host.ipv4));
   gateway.start();
   await gateway.process().waitFor(/guards default\/pod/);
   await gateway.post('/api/v1/stage', { stage: 'accept', force: true });

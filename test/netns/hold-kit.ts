@@ -40,17 +40,17 @@ export function openLab(t: Test): Lab {
   return lab;
 }
 
-/** Two members whose fences know each other, and a stranger. The peer's fence has `ofPeer`. */
+/** Two members whose fences know each other, and an outsider. The peer's fence has `ofPeer`. */
 export async function setUp(t: Test, settings: object, ofPeer = settings) {
   const lab = openLab(t);
-  const started = await Promise.all(['ours', 'peer', 'stranger'].map((name) => startAnswering(lab.addHost(name))));
-  const [ours, peer, stranger] = started as [Member, Member, Member];
+  const started = await Promise.all(['ours', 'peer', 'outsider'].map((name) => startAnswering(lab.addHost(name))));
+  const [ours, peer, outsider] = started as [Member, Member, Member];
   const fences = await Promise.all(
     [ours, peer].map(({ host }, i) => host.fence(i === 0 ? settings : ofPeer, { until: 'ready' })),
   );
   const [fence, peersFence] = fences as [Fence, Fence];
   await Promise.all([introduce(ours, peer), introduce(peer, ours)]);
-  return { lab, ours, peer, stranger, fence, peersFence };
+  return { lab, ours, peer, outsider, fence, peersFence };
 }
 
 export async function freeze(t: Test, fence: Fence, host: Host): Promise<() => Promise<void>> {

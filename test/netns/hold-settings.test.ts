@@ -39,8 +39,8 @@ t.test('by default a member that sends no marks does not pass', { skip }, async 
 
 t.test('a member that sends no marks passes where the app verifies the label itself', { skip }, async (t) => {
   const lab = openLab(t);
-  const [ours, peer, stranger] = (await Promise.all(
-    ['ours', 'peer', 'stranger'].map((name) => startAnswering(lab.addHost(name))),
+  const [ours, peer, outsider] = (await Promise.all(
+    ['ours', 'peer', 'outsider'].map((name) => startAnswering(lab.addHost(name))),
   )) as [Member, Member, Member];
   const { fences } = config('accept') as { fences: [object] };
   const fence = await ours.host.fence(
@@ -50,7 +50,7 @@ t.test('a member that sends no marks passes where the app verifies the label its
   await introduce(ours, peer, OWN);
   await fence.kill9();
   await talks(t, ours, peer);
-  await isKeptApart(t, ours, stranger);
+  await isKeptApart(t, ours, outsider);
 });
 
 t.test('frames between an app without the label and one that needs it wait for a late fence', { skip }, async (t) => {
@@ -86,17 +86,17 @@ t.test('a labelled connection to an app without the label waits for a late fence
 });
 
 t.test('intercept for a later stage ends what the rules let pass at observe', { skip }, async (t) => {
-  const { ours, stranger, fence } = await setUp(t, config('observe'));
+  const { ours, outsider, fence } = await setUp(t, config('observe'));
   await fence.kill9();
   writeFileSync(fence.configFile, JSON.stringify(config('enforce')));
   matches(t, fence.cli('intercept', '-c', fence.configFile), /kept table/);
-  await isKeptApart(t, ours, stranger);
+  await isKeptApart(t, ours, outsider);
 });
 
 t.test('open lets everybody past a frozen fence', { skip }, async (t) => {
-  const { ours, stranger, fence } = await setUp(t, config('enforce', { whenDown: 'open' }));
+  const { ours, outsider, fence } = await setUp(t, config('enforce', { whenDown: 'open' }));
   await freeze(t, fence, ours.host);
-  await talks(t, ours, stranger);
+  await talks(t, ours, outsider);
 });
 
 t.test('closed lets nobody pass, whatever the fence before has told the kernel', { skip }, async (t) => {
@@ -130,11 +130,11 @@ async function keepDialled(from: Host, to: Host) {
 }
 
 t.test('a connection that began past the fence outlives its return, but not for ever', { skip }, async (t) => {
-  const { ours, stranger, fence } = await setUp(t, config('accept', { whenDown: 'open' }));
+  const { ours, outsider, fence } = await setUp(t, config('accept', { whenDown: 'open' }));
   const thaw = await freeze(t, fence, ours.host);
-  const clients = [await keepDialled(stranger.host, ours.host), await keepDialled(ours.host, stranger.host)];
+  const clients = [await keepDialled(outsider.host, ours.host), await keepDialled(ours.host, outsider.host)];
   await thaw();
-  await stranger.during(async () => {});
+  await outsider.during(async () => {});
   t.strictSame(
     clients.map((client) => client.lines()),
     [['connected'], ['connected']],
@@ -160,12 +160,12 @@ t.test('a connection that is older than the rules goes on at observe, and is res
 });
 
 t.test('a packet whose header is cut short does not end the lease', { skip }, async (t) => {
-  const { ours, stranger } = await setUp(t, config('accept', { whenDown: 'open' }));
+  const { ours, outsider } = await setUp(t, config('accept', { whenDown: 'open' }));
   ours.host.exec('nft', [
     'insert rule inet ringfence dead_7946 counter; insert rule inet ringfence no_socket_7946 counter',
   ]);
   const own = await loadSyscalls();
-  const network = openPodNetwork(own, `/run/netns/${stranger.host.namespace}`);
+  const network = openPodNetwork(own, `/run/netns/${outsider.host.namespace}`);
   const calls = inNamespace(own, network.namespace);
   const socket = calls.socket(4, SOCK_RAW, IPPROTO_TCP);
   // A SYN to port 7946 that ends after its flags.
@@ -181,11 +181,11 @@ t.test('a packet whose header is cut short does not end the lease', { skip }, as
 t.test('two fences in one namespace are held each by its own stage and members', { skip }, async (t) => {
   const lab = openLab(t);
   const [here, there] = [lab.addHost('ours'), lab.addHost('peer')];
-  const [lan, peer, wan, stranger] = await Promise.all([
+  const [lan, peer, wan, outsider] = await Promise.all([
     startAnswering(here),
     startAnswering(there),
     startMember(here, 8302, 9101),
-    startMember(lab.addHost('stranger'), 8302),
+    startMember(lab.addHost('outsider'), 8302),
   ]);
   const { fences } = config('enforce') as { fences: [object] };
   const second = { name: 'wan', cluster: `wan.${LABEL}`, stage: 'observe', transparent: { port: 8302 } };
@@ -195,9 +195,9 @@ t.test('two fences in one namespace are held each by its own stage and members',
   await talks(t, lan, peer, ['ipv4']);
   await freeze(t, fence, here);
   await talks(t, lan, peer, ['ipv4']);
-  t.equal((await stranger.tcp(here.ipv4, 20, { port: '8302' })).answer, digest('08', 20), 'a stream passes at observe');
-  await stranger.gets(/^udp /, () => wan.udp(stranger.host.ipv4, 20, { port: '8302' }));
-  const knock = () => stranger.tcp(here.ipv4, 30, { ...BRIEFLY, port: '7946' });
-  t.strictSame(await lan.during(knock), [], 'the same stranger stays out of the ring at enforce');
+  t.equal((await outsider.tcp(here.ipv4, 20, { port: '8302' })).answer, digest('08', 20), 'a stream passes at observe');
+  await outsider.gets(/^udp /, () => wan.udp(outsider.host.ipv4, 20, { port: '8302' }));
+  const knock = () => outsider.tcp(here.ipv4, 30, { ...BRIEFLY, port: '7946' });
+  t.strictSame(await lan.during(knock), [], 'the same outsider stays out of the ring at enforce');
   t.notOk(hasLease(here));
 });

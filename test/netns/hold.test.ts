@@ -18,17 +18,17 @@ const HOLD = { whenDown: 'hold' };
 
 for (const stage of ['accept', 'enforce']) {
   t.test(`at ${stage}`, { skip }, async (t) => {
-    const { ours, peer, stranger, fence } = await setUp(t, config(stage));
+    const { ours, peer, outsider, fence } = await setUp(t, config(stage));
     await talks(t, ours, peer);
     t.equal(await fence.metric('away_frames'), 0);
 
     await t.test('the fence is dead', async (t) => {
       await fence.kill9();
       await talks(t, ours, peer);
-      await isKeptApart(t, ours, stranger);
+      await isKeptApart(t, ours, outsider);
       const dial = `net.connect(7946, '${ours.host.ipv4}', () => process.exit()); setTimeout(process.exit, 5000, 1)`;
       t.equal(
-        (await stranger.host.run(process.execPath, ['-e', dial])).ok,
+        (await outsider.host.run(process.execPath, ['-e', dial])).ok,
         true,
         "a kubelet's probe of the port succeeds",
       );
@@ -58,7 +58,7 @@ for (const stage of ['accept', 'enforce']) {
       const before = await fence.metric('away_frames', { outcome: 'passed' });
       const thaw = await freeze(t, fence, ours.host);
       await talks(t, ours, peer);
-      await isKeptApart(t, ours, stranger);
+      await isKeptApart(t, ours, outsider);
       await thaw();
       const passed = async () => (await fence.metric('away_frames', { outcome: 'passed' })) - before;
       await until('the absence is counted', async () => (await passed()) >= 8);
@@ -127,19 +127,19 @@ t.test('the status names a member whose marks the network wipes', { skip }, asyn
 });
 
 t.test('at observe everybody passes, and no mark leaves', { skip }, async (t) => {
-  const { ours, peer, stranger, fence } = await setUp(t, config('observe'));
+  const { ours, peer, outsider, fence } = await setUp(t, config('observe'));
   peer.host.exec('nft', [
     'table inet spy { chain in { type filter hook prerouting priority raw; ip dscp != 0 counter; }; }',
   ]);
   await talks(t, ours, peer, ['ipv4']);
   await freeze(t, fence, ours.host);
   await talks(t, ours, peer, ['ipv4']);
-  await talks(t, ours, stranger);
+  await talks(t, ours, outsider);
   matches(t, peer.host.exec('nft', ['list', 'table', 'inet', 'spy']), /counter packets 0 /);
 });
 
 t.test('only the fence can add a member', { skip }, async (t) => {
-  const { ours, stranger } = await setUp(t, config('accept', HOLD));
+  const { ours, outsider } = await setUp(t, config('accept', HOLD));
   const order = encodeOrder(7946, ORDER.addMember).toString('hex');
   const adds = (from: Host, address: string, uid: number, mark: number) => {
     const marking = `chain out { type filter hook output priority raw; udp dport 9 meta mark set ${mark}; }`;
@@ -149,10 +149,10 @@ t.test('only the fence can add a member', { skip }, async (t) => {
     from.exec('nft', ['delete table inet marks']);
     return lists(ours.host, 'members', address);
   };
-  const { ipv4 } = stranger.host;
+  const { ipv4 } = outsider.host;
   t.equal(adds(ours.host, ipv4, 0, MARK_TO_FENCE), false, 'not root with the mark');
   t.equal(adds(ours.host, ipv4, FENCE_UID, 0), false, "not the fence's uid without it");
-  t.equal(adds(stranger.host, ours.host.ipv4, FENCE_UID, MARK_TO_FENCE), false, 'not a peer with both');
+  t.equal(adds(outsider.host, ours.host.ipv4, FENCE_UID, MARK_TO_FENCE), false, 'not a peer with both');
   t.equal(adds(ours.host, ipv4, FENCE_UID, MARK_TO_FENCE), true);
 });
 
@@ -165,8 +165,8 @@ for (const [stage, hasOwnUsers] of [
     const lab = createLab({ name: `hold-${stage}` });
     const dist = copyDist();
     t.teardown(() => lab.close().then(dist.remove));
-    const hosts = ['red-0', 'red-1', 'stranger'].map((name) => lab.addHost(name, { hasOwnUsers }));
-    const [ours, peer, stranger] = (await Promise.all(hosts.map(startAnswering))) as [Member, Member, Member];
+    const hosts = ['red-0', 'red-1', 'outsider'].map((name) => lab.addHost(name, { hasOwnUsers }));
+    const [ours, peer, outsider] = (await Promise.all(hosts.map(startAnswering))) as [Member, Member, Member];
     const gateway = await startGateway(lab.addHost('node'), dist, { stage, transparent: hasOwnUsers ? HOLD : {} });
     await gateway.setPods([ours, peer].map(({ host }) => ({ host, name: host.name, release: 'red' })));
     for (const name of ['red-0', 'red-1']) await gateway.process().waitFor(new RegExp(`guards default/${name}`));
@@ -174,7 +174,7 @@ for (const [stage, hasOwnUsers] of [
     await talks(t, ours, peer);
     await gateway.process().kill('SIGKILL');
     await talks(t, ours, peer);
-    await isKeptApart(t, ours, stranger);
+    await isKeptApart(t, ours, outsider);
     gateway.start();
     await gateway.process().waitFor(/guards default\/red-0/);
     await until('the status says that it was away', async () =>

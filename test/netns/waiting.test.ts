@@ -1,4 +1,4 @@
-/** Datagrams of strangers in the packet worker: the question and the answer cross threads, and what waited is decided by the new rules. */
+/** Datagrams of outsiders in the packet worker: the question and the answer cross threads, and what waited is decided by the new rules. */
 import t from 'tap';
 import { createLab } from '../lab/lab.ts';
 import { type LabProcess, PATIENCE_MS } from '../lab/process.ts';
@@ -14,12 +14,12 @@ const WAIT_MS = 700;
 const RIGHTS = '-all,+net_raw';
 const SIZES = [30, 31, 32, 33, 34];
 
-t.test('packets of strangers wait in the worker', { skip }, async (t) => {
+t.test('packets of outsiders wait in the worker', { skip }, async (t) => {
   const lab = createLab({ name: 'waiting' });
   t.teardown(() => lab.close());
-  const hosts = ['ours', 'member', 'stranger', 'unanswered'].map((name) => lab.addHost(name));
-  const [ours, member, stranger, unanswered] = await Promise.all(hosts.map((host) => startMember(host)));
-  if (!ours || !member || !stranger || !unanswered) throw new Error('four hosts');
+  const hosts = ['ours', 'member', 'outsider', 'unanswered'].map((name) => lab.addHost(name));
+  const [ours, member, outsider, unanswered] = await Promise.all(hosts.map((host) => startMember(host)));
+  if (!ours || !member || !outsider || !unanswered) throw new Error('four hosts');
   const driver = await bundleDriver('test/netns/waiting-driver.ts', t.testdir());
   ours.host.exec('env', ['-u', 'NODE_OPTIONS', process.execPath, driver, 'intercept']);
   const start = async (waitMs: number) => {
@@ -63,8 +63,8 @@ t.test('packets of strangers wait in the worker', { skip }, async (t) => {
       'one question',
     );
     matches(t, worker.lines().join('\n'), /^waiting [1-5]$/m, 'the main thread sees how many wait');
-    t.strictSame(await ours.during(() => stranger.udp(ours.host.ipv4, 40)), [], 'nobody named it');
-    await worker.waitFor(isRejected(stranger));
+    t.strictSame(await ours.during(() => outsider.udp(ours.host.ipv4, 40)), [], 'nobody named it');
+    await worker.waitFor(isRejected(outsider));
     t.strictSame(await end(worker), ['frames inbound pass 5', 'frames inbound reject 1']);
   });
 
@@ -78,7 +78,7 @@ t.test('packets of strangers wait in the worker', { skip }, async (t) => {
 
     // What our own app sends to somebody unknown waits too.
     const mark = worker.mark();
-    await stranger.during(() => ours.udp(unanswered.host.ipv4, 50));
+    await outsider.during(() => ours.udp(unanswered.host.ipv4, 50));
     await worker.waitFor(isRejected(unanswered), PATIENCE_MS, mark);
     t.strictSame(await end(worker), ['frames inbound reject 1', 'frames outbound reject 1']);
   });

@@ -145,17 +145,17 @@ t.test('it is live behind a prefix, but not while paused or hidden, and says whe
 
 t.test('1,000 members are drawn, sorted and searched, and an update keeps focus and selection', { skip }, async (t) => {
   const fences = await runFences(t, { 'mimir.prod': { admit: { cidrs: ['127.62.0.0/16'] } } });
-  const [own, strangers] = [membersOf('ingester', 62, 880), membersOf('staging', 63, 120)];
+  const [own, outsiders] = [membersOf('ingester', 62, 880), membersOf('staging', 63, 120)];
   await fences.tell('mimir.prod', own);
   const { page, sees, audit } = await open(t, fences.url);
   await sees('.drawing', '880');
   await sees('h1', WARMED_UP);
-  await fences.tell('mimir.prod', strangers, 'mimir.staging');
+  await fences.tell('mimir.prod', outsiders, 'mimir.staging');
   await sees('.excerpt', 'staging-0');
   const search = page.getByLabel('Search members');
   await page.focus('#members th button');
   await page.evaluate(`getSelection().selectAllChildren(document.querySelector('#knocks bdi:last-child'))`);
-  await fences.tell('mimir.prod', [...own, ...strangers]);
+  await fences.tell('mimir.prod', [...own, ...outsiders]);
   await sees('.drawing', '1,000');
   await sees('figcaption', '120 of another cluster');
   t.equal(await page.locator('[data-member]').count(), 1_000);

@@ -42,7 +42,7 @@ export const aliveMessage = (Vsn: Uint8Array, Incarnation = 7): Uint8Array =>
   encodeMessage({
     type: 'alive',
     Incarnation,
-    Node: 'stranger',
+    Node: 'outsider',
     Addr: Uint8Array.of(127, 0, 0, 9),
     Port: 7946,
     Meta: new Uint8Array(0),
@@ -50,7 +50,7 @@ export const aliveMessage = (Vsn: Uint8Array, Incarnation = 7): Uint8Array =>
   });
 
 export const rowOf = (Vsn: Uint8Array, Incarnation = 7): PushPullNode => ({
-  Name: 'stranger',
+  Name: 'outsider',
   Addr: Uint8Array.of(127, 0, 0, 9),
   Port: 7946,
   Meta: new Uint8Array(0),
@@ -116,7 +116,7 @@ export const ATTACKS: readonly Attack[] = [
     compressMessage(deepPacket(), 0),
   ),
   packet(15, 'shield_bad_incarnation', [], 'a suspicion that cannot be refuted', () =>
-    encodeMessage({ type: 'suspect', Incarnation: 0xffff_ffff, Node: 'victim', From: 'stranger' }),
+    encodeMessage({ type: 'suspect', Incarnation: 0xffff_ffff, Node: 'victim', From: 'outsider' }),
   ),
   stream(3, 'shield_bad_version', ['v0.6.0'], 'a join with a row of five versions', () =>
     pushPullOf(true, rowOf(VSN.subarray(0, 5))),

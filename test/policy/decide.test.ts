@@ -27,9 +27,9 @@ import {
 } from '../../src/policy/stage.ts';
 import { MALFORMED_REASONS } from '../../src/protocol/reason.ts';
 
-const STRANGER: PeerView = { admitted: false, proven: false, foreign: false };
-const ADMITTED: PeerView = { ...STRANGER, admitted: true };
-const PROVEN: PeerView = { ...STRANGER, proven: true };
+const OUTSIDER: PeerView = { admitted: false, proven: false, foreign: false };
+const ADMITTED: PeerView = { ...OUTSIDER, admitted: true };
+const PROVEN: PeerView = { ...OUTSIDER, proven: true };
 const FOREIGN: PeerView = { ...ADMITTED, foreign: true };
 
 const PRE_LABEL: PolicySettings = {
@@ -47,7 +47,7 @@ function said({ verdict, reason, rewrite }: Decision): string {
   return verdict === 'pass' ? `pass:${rewrite}` : String(reason);
 }
 
-type Row = readonly [Stage, FrameState, admitted: string, proven: string, foreign: string, stranger: string];
+type Row = readonly [Stage, FrameState, admitted: string, proven: string, foreign: string, outsider: string];
 
 /** The inbound half of the design's table, for an app that predates labels. */
 const INBOUND: readonly Row[] = [
@@ -93,13 +93,13 @@ for (const [direction, rows] of [
   ['outbound', OUTBOUND],
 ] as const) {
   t.test(`the stage table, ${direction}, row by row`, async (t) => {
-    for (const [stage, state, admitted, proven, foreign, stranger] of rows) {
+    for (const [stage, state, admitted, proven, foreign, outsider] of rows) {
       const snapshot = createSnapshot({ ...PRE_LABEL, stage });
       const facts = { direction, state };
       t.equal(said(decide(facts, ADMITTED, snapshot)), admitted, `${stage}, ${state}, an admitted peer`);
       t.equal(said(decide(facts, PROVEN, snapshot)), proven, `${stage}, ${state}, a proven peer outside the rules`);
       t.equal(said(decide(facts, FOREIGN, snapshot)), foreign, `${stage}, ${state}, an admitted address gone foreign`);
-      t.equal(said(decide(facts, STRANGER, snapshot)), stranger, `${stage}, ${state}, a stranger`);
+      t.equal(said(decide(facts, OUTSIDER, snapshot)), outsider, `${stage}, ${state}, an outsider`);
     }
   });
 }
@@ -169,7 +169,7 @@ t.test('TLS that is let through by configuration passes by identity alone', asyn
     t.equal(at('outbound', ADMITTED), 'pass:keep');
     t.equal(at('outbound', PROVEN), 'pass:keep');
     t.equal(at('outbound', FOREIGN), 'peer_foreign');
-    t.equal(at('outbound', STRANGER), 'peer_not_admitted');
+    t.equal(at('outbound', OUTSIDER), 'peer_not_admitted');
   }
 });
 
@@ -195,7 +195,7 @@ t.test('a label that a peer has not proved to take would cut it off, at each lat
   t.strictSame(stranded({ ...PRE_LABEL, stage: 'enforce' }, 'none', ADMITTED), []);
   t.strictSame(stranded({ ...NATIVE, stage: 'observe', wire: 'own' }, 'own', ADMITTED), ['accept', 'label', 'enforce']);
   t.strictSame(stranded(PRE_LABEL, 'none', PROVEN), [], 'a proven peer takes it');
-  t.strictSame(stranded(PRE_LABEL, 'none', STRANGER), [], 'what is rejected now is not stranded later');
+  t.strictSame(stranded(PRE_LABEL, 'none', OUTSIDER), [], 'what is rejected now is not stranded later');
   t.strictSame(stranded(PRE_LABEL, 'none', ADMITTED, 'inbound'), [], 'nothing inbound is');
   t.strictSame(stranded({ ...PRE_LABEL, unterminatedTls: 'pass' }, 'opaque', ADMITTED), [], 'TLS carries no label');
 });

@@ -45,7 +45,7 @@ function stand() {
     askMs: 5,
     open: 0,
     openMax: 0,
-    stranger: '',
+    outsider: '',
   };
   const fleet = createFleet({
     clock,
@@ -59,7 +59,7 @@ function stand() {
       return state.answers.get(address) ?? { outcome: 'none' };
     },
     targets: () => state.targets.map((address) => ({ address })),
-    admits: (address) => address !== state.stranger,
+    admits: (address) => address !== state.outsider,
   });
   return { clock, fleet, state };
 }
@@ -117,14 +117,14 @@ t.test('answers that do not say whose they are', async (t) => {
 t.test('nobody is asked who is not admitted', async (t) => {
   const { clock, fleet, state } = stand();
   state.targets = ['10.0.0.1', '10.0.0.2'];
-  state.stranger = '10.0.0.1';
+  state.outsider = '10.0.0.1';
   fleet.start();
   await clock.pass(INTERVAL_MS - 1);
   t.strictSame(state.asked, ['10.0.0.2']);
-  state.stranger = '';
+  state.outsider = '';
   await clock.pass(1);
   t.equal(state.asked.at(-1), '10.0.0.1');
-  state.stranger = '10.0.0.2';
+  state.outsider = '10.0.0.2';
   await clock.pass(INTERVAL_MS - 1);
   t.strictSame(state.asked, ['10.0.0.2', '10.0.0.1'], 'nor who ceased to be since the round began');
   t.strictSame(await fleet.first(['10.0.0.2']), [], 'nor at a start');
@@ -251,7 +251,7 @@ t.test(
 t.test('who is new is asked at once, and whom each fence guards is known', async (t) => {
   const { clock, fleet, state } = stand();
   const many = Array.from({ length: FLEET_IN_FLIGHT_MAX + 4 }, (_, i) => `10.0.1.${i}`);
-  state.stranger = '10.0.1.0';
+  state.outsider = '10.0.1.0';
   state.answers
     .set('10.0.1.1', fences(fence('a'), fence('x', { label: OTHER }), fence('a', { label: OTHER }), fence(null)))
     .set('10.0.1.2', { outcome: 'unknown', problem: 'not_json' });

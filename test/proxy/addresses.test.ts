@@ -64,7 +64,7 @@ t.test('which way a frame goes, whatever changed since the interfaces were read'
   now = 40;
   t.notOk(local.inbound('10.0.0.3', '10.0.0.9'), 'as a source too');
   for (let i = 0; i < 10; i++)
-    t.ok(local.inbound('10.0.0.8', '10.0.0.9'), 'two strangers: only the network sends that');
+    t.ok(local.inbound('10.0.0.8', '10.0.0.9'), 'two outsiders: only the network sends that');
   t.equal(reads, 3, 'which does not make it read for every frame');
   read = () => ({ eth0: [{ ...entry, address: '10.0.0.3' }] });
   now = 60;

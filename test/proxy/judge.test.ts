@@ -8,11 +8,11 @@ import { judge, type SeenFrame } from '../../src/proxy/judge.ts';
 import { matches } from '../matches.ts';
 import { makeContext } from './harness.ts';
 
-const STRANGERS = [{ address: '192.0.2.0', prefix: 24, family: 'ipv4' as const }];
+const OUTSIDERS = [{ address: '192.0.2.0', prefix: 24, family: 'ipv4' as const }];
 const LABEL = new TextEncoder().encode('green');
 
 function reports(stage: Stage, state: FrameState, admitted: boolean) {
-  const { context, rejections } = makeContext({ stage }, admitted ? undefined : STRANGERS);
+  const { context, rejections } = makeContext({ stage }, admitted ? undefined : OUTSIDERS);
   const decision = judge(context, {
     direction: 'inbound',
     transport: 'native',
@@ -75,7 +75,7 @@ const sentTo = ({ peers, now }: FenceContext) => peers.sent(ADDRESS, PEER.port, 
 
 t.test('unlabelled frames are counted of admitted peers alone', async (t) => {
   t.strictSame(learned({}), { ...NOTHING, unlabelled: 1 });
-  t.strictSame(learned({}, undefined, STRANGERS), NOTHING, 'a stranger');
+  t.strictSame(learned({}, undefined, OUTSIDERS), NOTHING, 'an outsider');
   t.strictSame(learned({ direction: 'outbound' }), NOTHING, 'what our app sends says nothing of the peer');
   t.strictSame(learned({ handshake: true, kind: 'stream' }), { ...NOTHING, unlabelled: 1, none: true });
   t.strictSame(

@@ -35,7 +35,7 @@ import { FOREIGN, makeContext, OWN, rejected, type TestContext, throughGate } fr
 
 const key = (fill: number) => new Uint8Array(32).fill(fill);
 const KEYS = createKeyring([key(1), key(2)]);
-const STRANGER = createKeyring([key(9)]);
+const OUTSIDER = createKeyring([key(9)]);
 const HEADER = encodeLabelHeader(OWN);
 const NONE = new Uint8Array(0);
 const PEER = { address: '127.0.0.1', port: 7946 };
@@ -222,7 +222,7 @@ t.test('what is counted', async (t) => {
   made.pass(labelled(seal('label')), 'inbound');
   made.pass(labelled(seal('empty')), 'inbound');
   made.pass(seal('empty'), 'outbound');
-  made.pass(labelled(seal('label', ACK, 1, 0, STRANGER)), 'inbound');
+  made.pass(labelled(seal('label', ACK, 1, 0, OUTSIDER)), 'inbound');
   made.pass(ACK, 'inbound');
   t.strictSame(seals(made), [
     'inbound label 1',
@@ -236,7 +236,7 @@ t.test('what is counted', async (t) => {
 
 t.test('what no key decrypts passes as it is, and so does plaintext', async (t) => {
   const made = scene({ stage: 'label' }, { reseal: () => true });
-  const strange = seal('label', ACK, 1, 0, STRANGER);
+  const strange = seal('label', ACK, 1, 0, OUTSIDER);
   t.strictSame(made.pass(labelled(strange), 'inbound'), Buffer.from(strange));
   t.strictSame(made.pass(strange, 'outbound'), Buffer.from(labelled(strange)));
   t.strictSame(made.pass(labelled(ACK), 'inbound'), ACK);
@@ -297,7 +297,7 @@ const UNLUCKY = Buffer.concat([Buffer.of(1, 0xdf, 0xff, 0xff, 0xff, 0xff), Buffe
 
 t.test('ciphertext that reads like a broken ping passes, unless the app last wrote plaintext', async (t) => {
   const likePing = Buffer.from('0082'.padEnd(80, 'c'), 'hex');
-  for (const ring of [undefined, STRANGER]) {
+  for (const ring of [undefined, OUTSIDER]) {
     const made = scene({ stage: 'label' }, { keyring: () => ring });
     const passes = () => made.pass(labelled(UNLUCKY), 'inbound') !== undefined;
     t.ok(passes(), 'while nothing is known of the ring');
@@ -324,7 +324,7 @@ const LIKE_A_PROBE = Buffer.concat([Buffer.from('019407a4c000020101a178', 'hex')
 
 t.test('ciphertext that seems to name an unknown peer passes, but not to an app that writes plaintext', async (t) => {
   const byName = Buffer.concat([Buffer.from('0181a6546172676574a4c0000201', 'hex'), Buffer.alloc(40)]);
-  for (const ring of [undefined, STRANGER]) {
+  for (const ring of [undefined, OUTSIDER]) {
     const { pass } = scene({ stage: 'accept' }, { keyring: () => ring });
     t.ok(pass(LIKE_A_PROBE, 'inbound'), 'before the app has sent anything');
     pass(LIKE_A_PROBE, 'outbound');
@@ -353,7 +353,7 @@ t.test('who may be reached', async (t) => {
     ]);
   const { pass, context, reading } = scene({ stage: 'label' });
   t.ok(pass(labelled(seal('label', ping('127.9.9.9'))), 'inbound'), 'an admitted address');
-  t.equal(pass(labelled(seal('label', ping('192.0.2.1'))), 'inbound'), undefined, 'a stranger');
+  t.equal(pass(labelled(seal('label', ping('192.0.2.1'))), 'inbound'), undefined, 'an outsider');
   t.equal(pass(labelled(ping('192.0.2.1')), 'inbound'), undefined, 'sealed or not');
   t.strictSame(rejected(reading()), { 'inbound native packet shield_reflection': 2 });
   const from = { address: '192.0.2.1', port: 7946 };
@@ -380,7 +380,7 @@ t.test("a member's question about one that died and left DNS is no reflection", 
 });
 
 t.test('quarantine takes foreigners out of both directions, encrypted or not, and nothing in observe', async (t) => {
-  const foreign = [{ name: 'stranger', address: '10.9.9.9', port: 7946 }];
+  const foreign = [{ name: 'outsider', address: '10.9.9.9', port: 7946 }];
   const set = createQuarantine({ ...NO_QUARANTINE_RULES, foreign });
   const alive = (name: string, last: number) =>
     encodeMessage({
@@ -388,7 +388,7 @@ t.test('quarantine takes foreigners out of both directions, encrypted or not, an
       ...{ Meta: NONE, Vsn: Uint8Array.of(1, 5, 2, 2, 5, 4) },
     });
   const own = alive('ours', 1);
-  const both = encodeCompound([own, alive('stranger', 9)]);
+  const both = encodeCompound([own, alive('outsider', 9)]);
   const left = Buffer.from(encodeCompound([own]));
   for (const direction of ['inbound', 'outbound'] as const) {
     for (const reseal of [true, false]) {
@@ -404,7 +404,7 @@ t.test('quarantine takes foreigners out of both directions, encrypted or not, an
       );
       const whole = seal('empty', own);
       t.strictSame(made.pass(whole, direction), Buffer.from(whole), `${title}: nothing to take out`);
-      t.equal(made.pass(seal('empty', alive('stranger', 9)), direction), undefined, `${title}: nothing left`);
+      t.equal(made.pass(seal('empty', alive('outsider', 9)), direction), undefined, `${title}: nothing left`);
       t.strictSame(made.reading().quarantined, { stripped: 3, dropped: 0 }, title);
     }
   }
@@ -421,7 +421,7 @@ t.test('quarantine takes foreigners out of both directions, encrypted or not, an
 });
 
 t.test('the keys are asked for again with each packet', async (t) => {
-  let ring = STRANGER;
+  let ring = OUTSIDER;
   const made = scene({ stage: 'label' }, { keyring: () => ring });
   const packet = labelled(seal('label'));
   matches(t, openSealedPacket(KEYS, made.pass(packet, 'inbound') ?? NONE, OWN), { ok: true }, 'not ours to open yet');
@@ -774,7 +774,7 @@ t.test(
     const outbound = createPacketGate(context, 'outbound', 'native');
     const dskit = createPacketGate(context, 'inbound', 'dskit');
     const [one, other] = [new CachedPeer('10.0.0.1', 7946), new CachedPeer('10.0.0.2', 7946)];
-    const stranger = new CachedPeer('192.0.2.4', 7946);
+    const outsider = new CachedPeer('192.0.2.4', 7946);
     const after = (ms: number, packet: Uint8Array, peer = one, gate = gates.inbound) => {
       told.length = 0;
       world.nowMs += ms;
@@ -799,8 +799,8 @@ t.test(
     );
     t.equal(after(1, addPacketLabel(user, encodeLabelHeader(FOREIGN))), 'inbound foreign rejected 8', 'every time');
     t.equal(after(1, own), 'inbound own 8', 'what passes after it');
-    t.equal(after(0, user, stranger), 'inbound none rejected 8', 'a stranger');
-    t.equal(after(0, user, stranger), 'inbound none rejected 8', 'every time');
+    t.equal(after(0, user, outsider), 'inbound none rejected 8', 'an outsider');
+    t.equal(after(0, user, outsider), 'inbound none rejected 8', 'every time');
     isFull = true;
     t.equal(after(SENDER_FRESH_MS, own), '', 'no room');
     isFull = false;
@@ -809,13 +809,13 @@ t.test(
     t.equal(after(0, user, one, outbound), 'outbound none 8', 'every time');
     t.equal(after(0, own), 'inbound own 8', 'and it is no word of the peer');
     t.equal(after(0, own, one, dskit), 'inbound own 8', 'dskit: what user messages hold is read');
-    t.equal(after(0, user, stranger), 'inbound none rejected 8', 'the stranger again');
+    t.equal(after(0, user, outsider), 'inbound none rejected 8', 'the outsider again');
     world.admission = createAdmission({
       ...NO_ADMISSION_RULES,
       cidrs: [{ address: '192.0.2.0', prefix: 24, family: 'ipv4' }],
     });
-    t.equal(after(0, user, stranger), 'inbound none 8', 'at once when it is none any more');
-    t.equal(after(0, user, stranger), '', 'and then it is known');
+    t.equal(after(0, user, outsider), 'inbound none 8', 'at once when it is none any more');
+    t.equal(after(0, user, outsider), '', 'and then it is known');
     t.equal(after(1, user), 'inbound none rejected 8', 'nor is one that was known, when it is no more');
     world.snapshot = snapshotOf(START);
     for (let i = 0; i < 2; i++)

@@ -147,11 +147,11 @@ t.test('what tells of the ring waits longer than what an unknown peer sent', asy
   const began = state.now;
   pendingFrames.wait({ address: '10.0.0.9', reached: true, mayHaveLeft: true }, 0, () => decided.push('table'));
   pendingFrames.wait({ address: '10.0.0.8', reached: true, mayHaveLeft: true }, 10, () => decided.push('datagram'));
-  wait('10.0.0.1', 'stranger');
+  wait('10.0.0.1', 'outsider');
   t.equal(pendingFrames.expire(began + WAIT_MS), began + 10_000);
-  t.strictSame(decided, ['stranger']);
+  t.strictSame(decided, ['outsider']);
   pendingFrames.expire(began + 10_000);
-  t.strictSame(decided, ['stranger', 'table', 'datagram']);
+  t.strictSame(decided, ['outsider', 'table', 'datagram']);
 });
 
 t.test('nothing waits where asking cannot help', async (t) => {

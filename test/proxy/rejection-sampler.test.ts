@@ -10,7 +10,7 @@ function rejection(address: string, change: Partial<Rejection> = {}): Rejection 
 
 t.test('a flood is sampled, and hides neither admitted peers nor connections', async (t) => {
   const isReported = createRejectionSampler((address) => address === 'member');
-  const flood = Array.from({ length: 10_000 }, (_, i) => rejection(`stranger ${i}`));
+  const flood = Array.from({ length: 10_000 }, (_, i) => rejection(`outsider ${i}`));
   t.equal(flood.filter(isReported).length, 400);
   t.equal(isReported(rejection('member', { labelState: 'foreign', reason: 'label_foreign' })), false);
   t.equal(isReported(rejection('member', { reason: 'shield_bomb' })), true);

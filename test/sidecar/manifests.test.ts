@@ -19,8 +19,8 @@ const kinds = (text: string) => objectsOf(text).map(({ kind }) => kind);
 
 t.test('a Service names the ring only if it lists every member, early, and nobody of another ring', async (t) => {
   const first = workload(member({}, {}, { ...LABELS, part: 'a' }), 'Deployment', { name: 'a', namespace: 'traces' });
-  const stranger = workload(member({}, {}, { ...LABELS, 'app.kubernetes.io/instance': 'loki' }));
-  matches(t, admitOf([first, workload(), stranger, service()]), { dns: ['ring.traces.svc'], pods: undefined });
+  const outsider = workload(member({}, {}, { ...LABELS, 'app.kubernetes.io/instance': 'loki' }));
+  matches(t, admitOf([first, workload(), outsider, service()]), { dns: ['ring.traces.svc'], pods: undefined });
   for (const others of [
     [service({ clusterIP: '' })],
     [service({ publishNotReadyAddresses: false })],
@@ -28,7 +28,7 @@ t.test('a Service names the ring only if it lists every member, early, and nobod
     [service({ selector: undefined })],
     [service({}, { namespace: 'other' })],
     [service({ selector: { part: 'a' } }), workload(member({ inject: 'disabled' }))],
-    [service({ selector: { 'app.kubernetes.io/part-of': 'memberlist' } }), stranger],
+    [service({ selector: { 'app.kubernetes.io/part-of': 'memberlist' } }), outsider],
     [service(), workload(member({}, { dnsPolicy: 'Default' }))],
   ]) {
     matches(t, admitOf([first, ...others]), { dns: { length: 0 }, pods: { selector: [/instance=tempo/] } });

@@ -3,6 +3,7 @@
 import type { Marks } from '../../adoption/readiness/marks.ts';
 import type { FenceState } from '../../fence/state.ts';
 import { SPLIT_RINGS_TEXT } from '../../gossip/merge/merged-rings.ts';
+import { groups } from '../../process/group-by.ts';
 import { escapeText } from '../../protocol/codec/text.ts';
 import { awayOf, awayToTell, isLong, kernelText, lengthText, whoWasText } from '../../telemetry/away.ts';
 import type { GatewayState } from '../../telemetry/gateway-state.ts';
@@ -14,7 +15,7 @@ import { notesOf } from '../notes.ts';
 import type { ProcessState } from '../state.ts';
 import type { AwayOverview, GatewayOverview, PodRow, RingOverview } from './model.ts';
 import type { RingReading } from './reading.ts';
-import { bounded, capitalised, compareText, figure, groups, nameList, sentences, some, withFullStop } from './words.ts';
+import { bounded, capitalised, compareText, figure, nameList, sentences, some, withFullStop } from './words.ts';
 
 /** Problems, and notes, of one ring. */
 const LINES_MAX = 20;

@@ -1,6 +1,7 @@
 /** The senders whose frames were denied in the last hour (knocks), and the sentences about them. */
 
 import { isLiving } from '../../gossip/members.ts';
+import { groups } from '../../process/group-by.ts';
 import { escapeBytes } from '../../protocol/codec/text.ts';
 import { isKnock, KNOCKS_WINDOW_MS, type Knocker } from '../../telemetry/knock-counts.ts';
 import { time } from '../http.ts';
@@ -12,7 +13,6 @@ import {
   bounded,
   compareText,
   figure,
-  groups,
   NAMED_MAX,
   nameList,
   sentences,

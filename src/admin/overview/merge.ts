@@ -4,12 +4,13 @@ import { tupleKey } from '../../gossip/gossip.ts';
 import { isLiving } from '../../gossip/members.ts';
 import { type MergeAlarm, mentionText, warningText } from '../../gossip/merge/merged-rings.ts';
 import { ANNOTATION_PREFIX } from '../../kubernetes/pod.ts';
+import { groups } from '../../process/group-by.ts';
 import { escapeBytes, escapeText } from '../../protocol/codec/text.ts';
 import type { JudgedMember } from '../../ring/members.ts';
 import { time } from '../http.ts';
 import type { Arrival, Merge, NextStep, RemedyStep } from './model.ts';
 import type { RingReading } from './reading.ts';
-import { bounded, groups, nameList, some, withFullStop } from './words.ts';
+import { bounded, nameList, some, withFullStop } from './words.ts';
 
 /** Arrivals, members of each, and warnings that are listed. */
 const ROWS_MAX = 10;

@@ -1,9 +1,11 @@
 /** The tables of a ring: members, peers and rejections. */
+
 import { hasForeignFence } from '../../adoption/readiness/evidence.ts';
 import type { Objection } from '../../adoption/readiness/readiness.ts';
 import { isLiving } from '../../gossip/members.ts';
 import type { PeerRecord } from '../../gossip/peers.ts';
 import { REASON_SENTENCES } from '../../policy/reason.ts';
+import { groups } from '../../process/group-by.ts';
 import { escapeBytes, escapeText } from '../../protocol/codec/text.ts';
 import { decodeNodeMeta } from '../../protocol/dskit.ts';
 import type { JudgedMember } from '../../ring/members.ts';
@@ -12,7 +14,7 @@ import type { RejectionRow as Rejected } from '../../telemetry/recent-rejections
 import { time } from '../http.ts';
 import type { Bounded, LastTime, MemberRow, PeerRow, RejectionRow, RingOverview } from './model.ts';
 import type { RingReading } from './reading.ts';
-import { bounded, compareText, groups, naturalKey, sum } from './words.ts';
+import { bounded, compareText, naturalKey, sum } from './words.ts';
 
 const REJECTIONS_MAX = 50;
 

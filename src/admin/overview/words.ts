@@ -64,18 +64,6 @@ export function compareText(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }
 
-/** The rows that share a key, in the order of each group's first row. */
-export function groups<Row>(rows: readonly Row[], keyOf: (row: Row) => unknown): [Row, ...Row[]][] {
-  const found = new Map<unknown, [Row, ...Row[]]>();
-  for (const row of rows) {
-    const key = keyOf(row);
-    const group = found.get(key);
-    if (group === undefined) found.set(key, [row]);
-    else group.push(row);
-  }
-  return [...found.values()];
-}
-
 export function sum<Row>(rows: readonly Row[], countOf: (row: Row) => number): number {
   return rows.reduce((total, row) => total + countOf(row), 0);
 }

@@ -11,7 +11,7 @@ import { type Evidence, hasForeignFence, isForeigner, type ProbeLeg } from './ev
 import { exposedByStep } from './marks.ts';
 import { lossAt, rejectedText } from './rejected-traffic.ts';
 import { lately, type Situation } from './situation.ts';
-import { FENCE_PROBLEM_TEXTS, fenceSuffix, labelText, membersText, spanText, whoText, withAge } from './texts.ts';
+import { FENCE_PROBLEM_TEXTS, fenceSuffix, membersText, quotedLabel, spanText, whoText, withAge } from './texts.ts';
 
 /** `unknown`: evidence is missing. It never counts as safe. */
 export type Readiness = 'safe' | 'unsafe' | 'unknown';
@@ -238,7 +238,7 @@ function upNotes(
     const what = stays
       ? 'its unlabelled frames are admitted, so it is cut off only from label on'
       : 'the step cuts it off, as it should';
-    return [`foreign ${whoText(row)} ${labelText(row.foreignLabel)}: ${what}`];
+    return [`foreign ${whoText(row)} ${quotedLabel(row.foreignLabel)}: ${what}`];
   });
   const dead = Array.from(superseded, (row) => `${whoText(row)} is dead, and another member has its address now`);
   const notes = [...(situation.hasRules ? [] : [NO_RULES_NOTE]), ...few(foreigners), ...few(dead)];

@@ -28,7 +28,7 @@ export function membersText(members: readonly Evidence[]): string {
   return [parts.slice(0, -1).join(', '), ...parts.slice(-1)].filter(Boolean).join(' and ');
 }
 
-export function labelText(label: Uint8Array): string {
+export function quotedLabel(label: Uint8Array): string {
   return `label "${escapeBytes(label)}"`;
 }
 

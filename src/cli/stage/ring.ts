@@ -1,11 +1,11 @@
 /** Prints the result of `ringfence stage --ring`: which fences changed their stage, and which refused and why. */
 
 import { EXIT } from '../../process/exit.ts';
+import { groupBy } from '../../process/group-by.ts';
 import { type Block, paragraph } from '../../terminal/layout.ts';
 import { print, Refusal } from '../../terminal/print.ts';
 import { toned } from '../../terminal/text.ts';
 import { againstLines, type Fields, fieldsOf, listOf, textOf } from '../client/admin.ts';
-import { groupBy } from '../group-by.ts';
 import { type RemarkKind, remark } from './remark.ts';
 
 /** Fences that one line names, and members that are listed; the rest is counted. */

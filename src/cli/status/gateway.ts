@@ -2,12 +2,12 @@
 
 import type { Overview, RingOverview, Verdict } from '../../admin/overview/model.ts';
 import { STAGES } from '../../policy/stage.ts';
+import { groupBy } from '../../process/group-by.ts';
 import { shellWord } from '../../protocol/codec/text.ts';
 import { type Block, field, paragraph } from '../../terminal/layout.ts';
 import { count, type Text, toned } from '../../terminal/text.ts';
 import { type Fields, fieldsOf, listOf, noSuchRing, textOf } from '../client/admin.ts';
 import { type Choice, chosenRings, chosenVerdict } from '../client/overview.ts';
-import { groupBy } from '../group-by.ts';
 import { belongingLines, firstOf, namesText, noteText, readinessTone } from './findings.ts';
 
 /** Lines in a list of pods. The rest is counted; --json has all. */

@@ -3,12 +3,12 @@
 import type { Overview, RingOverview } from '../../admin/overview/model.ts';
 import type { FenceStatus, Status } from '../../admin/status.ts';
 import { CliError, EXIT } from '../../process/exit.ts';
+import { groupBy } from '../../process/group-by.ts';
 import { shellWord } from '../../protocol/codec/text.ts';
 import { type Block, paragraph } from '../../terminal/layout.ts';
 import { count, type Text, toned } from '../../terminal/text.ts';
 import { adoptionFences, adoptionPath, callAdmin, fieldsOf, listOf, noSuchFence, noSuchRing } from '../client/admin.ts';
 import { askOverview, chosenRings, chosenVerdict } from '../client/overview.ts';
-import { groupBy } from '../group-by.ts';
 import { fenceLines } from './fence.ts';
 import { printReport } from './findings.ts';
 import { gatewayParts, nodeHeading, podParts } from './gateway.ts';

@@ -3,12 +3,12 @@
  * overview has judged and worded all of it. Every list is bounded, and says where the rest is.
  */
 import type { AwayOverview, MemberRow, RingOverview, Verdict } from '../../admin/overview/model.ts';
+import { groupBy } from '../../process/group-by.ts';
 import { formatEndpoint } from '../../protocol/address.ts';
 import { type Block, paragraph } from '../../terminal/layout.ts';
 import { table } from '../../terminal/table.ts';
 import { clipped, count, type Text, toned } from '../../terminal/text.ts';
 import { belongsText, shortOf } from '../client/overview.ts';
-import { groupBy } from '../group-by.ts';
 import { firstOf, NAME_MAX_CHARS, NOTE_TITLE, namesText, noteText, readinessTone } from './findings.ts';
 import { READINESS, ringLines, type ShownRing } from './ring-summary.ts';
 

@@ -131,7 +131,10 @@ export function createQuarantine({
       const key = tupleKey({ name, address, port });
       return (
         !ownTuples.has(key) &&
-        (tuples.has(key) || isOtherPod(pods, name, address) || instanceIds(name).some((id) => podNames.has(id)) || outside(name, address) !== undefined)
+        (tuples.has(key) ||
+          isOtherPod(pods, name, address) ||
+          instanceIds(name).some((id) => podNames.has(id)) ||
+          outside(name, address) !== undefined)
       );
     },
     foreignName: (name) => name !== '' && !ownNames.has(name) && (names.has(name) || outsideName(name)),
@@ -315,7 +318,11 @@ export function trackQuarantineRules(
     const latest = identityRules();
     const { byGossip, pods, podNames, declaredLeft } = scopeAt(nowMs);
     // Without quarantine by gossip, rules that change with every answer of DNS change nothing here.
-    const isOtherScope = byGossip !== scope.byGossip || pods !== scope.pods || podNames !== scope.podNames || declaredLeft !== scope.declaredLeft;
+    const isOtherScope =
+      byGossip !== scope.byGossip ||
+      pods !== scope.pods ||
+      podNames !== scope.podNames ||
+      declaredLeft !== scope.declaredLeft;
     if (isOtherScope || (byGossip && latest !== known)) {
       known = latest;
       scope = { byGossip, pods, podNames, declaredLeft };

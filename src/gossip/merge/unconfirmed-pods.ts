@@ -54,7 +54,9 @@ export class UnconfirmedPods {
     this.#others = others;
     if (hasOtherNames) for (const one of this.#inApp()) this.note(one, nowMs, true);
     this.#sightings.prune((one) => nowMs - one.lastMs > FORGET_AFTER_MS || isAmong(others.addresses, one));
-    const passing = this.#sightings.values().flatMap((one) => (one.passesFromMs <= nowMs || isAmong(others.exempt, one) ? one.pod : []));
+    const passing = this.#sightings
+      .values()
+      .flatMap((one) => (one.passesFromMs <= nowMs || isAmong(others.exempt, one) ? one.pod : []));
     const key = JSON.stringify(passing.sort());
     if (hasOtherNames || key !== this.#made.passing) {
       const skipped = new Set(passing);

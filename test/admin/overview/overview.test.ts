@@ -137,7 +137,7 @@ t.test("another cluster's fence at a member's address is a doubt", async (t) => 
 });
 
 for (const when of ['during the warm-up', 'after its cluster has heard of ours']) {
-  t.test(`a stranger that comes ${when} has no alarm, and is a doubt`, async (t) => {
+  t.test(`an outsider that comes ${when} has no alarm, and is a doubt`, async (t) => {
     const fence = fedFence({ stage: 'observe', settings: { admit: {} }, members: 1_000 });
     if (when !== 'during the warm-up') {
       fence.pass(MINUTE_MS);

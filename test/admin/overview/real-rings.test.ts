@@ -100,7 +100,7 @@ async function startRing(t: Test, name: string, stage: Stage) {
 
 t.jobs = 4;
 
-t.test('a quiet ring, and then a stranger with a hostile name and label knocks', async (t) => {
+t.test('a quiet ring, and then an outsider with a hostile name and label knocks', async (t) => {
   const [prod] = await startRing(t, 'prod', 'enforce');
   const quiet = await prod.ring('on its own', ({ verdict, living }) => verdict.kind === 'own' && living.total === 2);
   matches(t, quiet, {
@@ -113,16 +113,16 @@ t.test('a quiet ring, and then a stranger with a hostile name and label knocks',
       ],
     },
   });
-  const stranger = await startPod(t, '<img>\n\ndata: \u001b[2J', '<b>"\u00e9', 'enforce');
-  await t.rejects(stranger.join(prod));
-  await t.rejects(stranger.join(prod));
+  const outsider = await startPod(t, '<img>\n\ndata: \u001b[2J', '<b>"\u00e9', 'enforce');
+  await t.rejects(outsider.join(prod));
+  await t.rejects(outsider.join(prod));
   const ring = await prod.ring(
     'the knocks are read',
     ({ rejections: { rows } }) => rows[0]?.count === 2 && rows[0].excerpt !== '',
   );
   const [name, cluster] = ['<img>\\x0a\\x0adata: \\x1b[2J', '<b>\\x22\\xc3\\xa9'];
   matches(t, ring.verdict, { kind: 'own', text: `1 member of ${cluster} knocked 2 times since the fence started.` });
-  matches(t, ring.outsiders.rows, [{ name, cluster, address: stranger.listen.address, rejected: 2 }]);
+  matches(t, ring.outsiders.rows, [{ name, cluster, address: outsider.listen.address, rejected: 2 }]);
   matches(t, ring.rejections.rows, [
     { name, sentence: "The frame carries another cluster's label.", excerpt: containing('push/pull') },
   ]);
@@ -134,7 +134,7 @@ t.test('a quiet ring, and then a stranger with a hostile name and label knocks',
 });
 
 t.test(
-  'strangers whose label was never seen: every answer tells the merge, and they do not stand in the way out',
+  'outsiders whose label was never seen: every answer tells the merge, and they do not stand in the way out',
   async (t) => {
     const [prod] = await startRing(t, 'prod', 'accept');
     const [dev] = await startRing(t, 'dev', 'observe');
@@ -146,11 +146,11 @@ t.test(
     matches(t, ring.verdict, { kind: 'merged', text: '2 of its 4 members belong to tempo.dev.' });
     t.equal(ring.knocks.head, 'Nobody was turned away');
     matches(t, ring.merge?.arrivals.rows[0]?.text, containing(`Brought by a push/pull of ${dev.listen.address}:`));
-    const stranger = { name: 'dev-0', belongs: 'foreign', evidence: 'Its fence guards it for tempo.dev.' };
-    matches(t, ring.members.rows[0], stranger);
-    matches(t, JSON.parse(await prod.get('/api/v1/members')).fences[0].ring.members.rows[0], stranger);
+    const outsider = { name: 'dev-0', belongs: 'foreign', evidence: 'Its fence guards it for tempo.dev.' };
+    matches(t, ring.members.rows[0], outsider);
+    matches(t, JSON.parse(await prod.get('/api/v1/members')).fences[0].ring.members.rows[0], outsider);
     matches(t, JSON.parse(await prod.get('/api/v1/adoption')).fences[0].members[0], {
-      ...stranger,
+      ...outsider,
       foreignLabel: 'tempo.dev',
     });
     const metrics = await prod.get('/metrics');

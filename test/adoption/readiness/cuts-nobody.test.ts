@@ -29,7 +29,7 @@ t.test('a ring of one is an app that runs and has been silent', async (t) => {
   t.equal(alone(traffic('10.0.0.100', { ...sent, port: 7947 })), false, 'even on its own host');
   t.equal(alone(traffic('10.0.0.1', heard)), false, 'an admitted peer talks to it');
   t.equal(alone(traffic('10.9.0.1', { lastOwnMs: NOW_MS })), false, 'a peer shows the label');
-  t.equal(alone(traffic('10.9.0.1', { lastNoneMs: NOW_MS })), true, 'a stranger knocks');
+  t.equal(alone(traffic('10.9.0.1', { lastNoneMs: NOW_MS })), true, 'an outsider knocks');
   t.equal(alone(traffic('10.0.0.100', sent)), true, 'it joins itself');
   const members = [{ address: '10.9.0.1', port: 7946, state: 'dead' }] as const;
   t.equal(alone({ ...traffic('10.9.0.1', sent), members }), true, 'it dials a dead member');

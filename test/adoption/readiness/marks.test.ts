@@ -51,7 +51,7 @@ t.test('only living members of ours count, once their gossip gets in', async (t)
     marksOf(withoutMarksOfB(undefined, { evidence: [A, one], stage }))?.missing.length;
   t.equal(missing({ ...B, ownMs: 0, unlabelled }), 1);
   t.equal(missing({ ...B, ownMs: 0, unlabelled }, 'enforce'), 0, 'it is kept out anyway');
-  t.equal(missing({ ...B, ownMs: 0, unlabelled, admitted: false }), 0, 'so is a stranger');
+  t.equal(missing({ ...B, ownMs: 0, unlabelled, admitted: false }), 0, 'so is an outsider');
   t.equal(missing({ ...B, ownMs: 0 }), 0, 'it has sent nothing yet');
   t.equal(missing({ ...B, state: 'dead' }), 0);
   t.equal(missing({ ...B, foreignLabel: Uint8Array.of(1) }), 0);

@@ -75,7 +75,7 @@ t.test("a member's second address stands against the stage until the rules admit
   t.strictSame(against(second, { evidence: [row({ address: '10.0.0.2' })] }), [], 'it moved');
   t.strictSame(against(second, { evidence: [FOREIGNER] }), [], 'it is a foreigner');
   t.strictSame(against(second, { secondAddress: () => ({ member: MEMBER, atMs: 1 }) }), [], 'it was named long ago');
-  t.strictSame(against(frames('10.0.1.2', 'peer_not_admitted')), [], 'a stranger knocks');
+  t.strictSame(against(frames('10.0.1.2', 'peer_not_admitted')), [], 'an outsider knocks');
 });
 
 t.test('a datagram that the label would push over the MTU stands against label until fragments arrive', async (t) => {
@@ -150,7 +150,7 @@ t.test("frames at a member's own address stand against the stage while the prese
   t.strictSame(against(frames(MEMBER.address, 'peer_not_admitted'), outside), [], 'not_admitted says this already');
 });
 
-t.test('the memory keeps members through a flood of strangers, for one window', async (t) => {
+t.test('the memory keeps members through a flood of outsiders, for one window', async (t) => {
   const memory = new RejectionMemory();
   const note = (address: string, isMember: boolean, reason: RejectReason = 'shield_bomb') => {
     const frame = { direction: 'inbound', transport: 'native', kind: 'packet', labelState: 'none' } as const;
@@ -169,11 +169,11 @@ t.test('the memory keeps members through a flood of strangers, for one window', 
   note('known', true, 'label_foreign');
   note('named later', false);
   memory.since(0, (address) => address === 'named later');
-  for (let i = 0; i < 2 * REJECTED_ROWS_MAX; i++) note(`stranger ${i}`, false);
+  for (let i = 0; i < 2 * REJECTED_ROWS_MAX; i++) note(`outsider ${i}`, false);
   const rows = memory.since(NOW_MS, () => false);
   t.equal(rows.length, REJECTED_ROWS_MAX);
   t.strictSame(
-    rows.filter(({ address }) => !address.startsWith('stranger')).map(({ address, count }) => `${address} ${count}`),
+    rows.filter(({ address }) => !address.startsWith('outsider')).map(({ address, count }) => `${address} ${count}`),
     ['known 2', 'named later 1'],
   );
   t.strictSame(

@@ -103,8 +103,8 @@ t.test('stage: a refusal names whom it would cut, force says whom it cuts', asyn
     /^ {2}would cut: tempo-ingester-3 10\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m,
   );
   matches(t, refused.stderr, /^ {2}unknown: 10\.0\.0\.9: in DNS, never seen$/m);
-  const stranger = '  note: foreign x 10.0.0.3 label "green": the step cuts it off, as it should';
-  matches(t, refused.stderr, containing(stranger), 'who does not stand against it');
+  const outsider = '  note: foreign x 10.0.0.3 label "green": the step cuts it off, as it should';
+  matches(t, refused.stderr, containing(outsider), 'who does not stand against it');
   t.strictSame(await ringfence(['stage', 'label', '--force', ...admin]), {
     code: 0,
     stderr: '',
@@ -112,7 +112,7 @@ t.test('stage: a refusal names whom it would cut, force says whom it cuts', asyn
       'traces: accept -> label',
       '  cuts: tempo-ingester-3 10.0.3.7: drops labelled pings (its fence is at observe)',
       '  unknown: 10.0.0.9: in DNS, never seen',
-      stranger,
+      outsider,
       '',
     ].join('\n'),
   });

@@ -94,7 +94,7 @@ t.test('the warm-up waits for a whole table, not for ever', async (t) => {
   const ring = newRing();
   t.ok(ring.warmingUp(START_MS + 4 * WARM_UP_MS), 'no table yet');
   ring.pushPull(foreignFrame('blue', at(START_MS + 4 * WARM_UP_MS)), HEADER);
-  t.ok(ring.warmingUp(START_MS + 4 * WARM_UP_MS), 'a table of strangers is not ours');
+  t.ok(ring.warmingUp(START_MS + 4 * WARM_UP_MS), 'a table of outsiders is not ours');
   t.notOk(ring.warmingUp(START_MS + 5 * WARM_UP_MS), 'long enough');
   ring.pushPull(frame(at(START_MS + 2 * WARM_UP_MS)), HEADER);
   t.ok(ring.warmingUp(START_MS + 2 * WARM_UP_MS + 9_999), 'its rows follow');
@@ -136,7 +136,7 @@ t.test('what our own app says, and in what frames', async (t) => {
   const answer = foreignFrame('blue', { ...at(LATER_MS), rejected: false, answer: true });
   ring.node(answer, row('me'));
   ring.message(appFrame({ ...at(LATER_MS), labelState: 'foreign', label: Buffer.from('blue') }), alive('me'));
-  t.strictSame(ring.foreignTuples(LATER_MS), [], 'our app under a foreign label is no stranger');
+  t.strictSame(ring.foreignTuples(LATER_MS), [], 'our app under a foreign label is no outsider');
   ring.message(
     foreignFrame('blue', { ...at(LATER_MS), direction: 'outbound', answer: true }),
     alive('b-1', '10.1.0.1'),
@@ -168,10 +168,10 @@ t.test('an alarm stands while either side names the tuple, and is raised again a
 
 t.test('an alarm names who brought the member first, in whichever order the frames are read', async (t) => {
   const ring = newRing();
-  const stranger = alive('b-1', '10.1.0.1');
-  ring.message(foreignFrame('blue', at(LATER_MS)), stranger);
-  ring.message(appFrame(at(LATER_MS + 20)), stranger);
-  ring.message(frame(at(LATER_MS + 10)), stranger);
+  const outsider = alive('b-1', '10.1.0.1');
+  ring.message(foreignFrame('blue', at(LATER_MS)), outsider);
+  ring.message(appFrame(at(LATER_MS + 20)), outsider);
+  ring.message(frame(at(LATER_MS + 10)), outsider);
   matches(t, ring.alarms(LATER_MS + 30), [{ atMs: LATER_MS + 10, broughtBy: { by: 'peer', atMs: LATER_MS + 10 } }]);
 });
 
@@ -288,7 +288,7 @@ interface Fenced {
 interface Life {
   readonly world: World;
   readonly own: ModelMember[];
-  readonly strangers: ModelMember[];
+  readonly outsiders: ModelMember[];
   readonly fences: Fenced[];
   /** Members of ours that the foreigners talked to, long ago. */
   remembered: { readonly name: string; readonly address: string }[];
@@ -301,10 +301,10 @@ const MODEL_WARM_UP_MS = 60 * SECOND_MS;
 /** A cluster of ours with fences on some members, and a labelled one of foreigners beside it. */
 function begin(seed: number): Life {
   const world = new World(seed);
-  const life: Life = { world, own: [], strangers: [], fences: [], remembered: [], ours: new Set() };
+  const life: Life = { world, own: [], outsiders: [], fences: [], remembered: [], ours: new Set() };
   for (let i = 0; i < 6; i++) add(life, `tempo-${i}`, `10.0.1.${i + 1}`, i < 2);
-  for (let i = 0; i < 4; i++) life.strangers.push(world.start(`other-${i}`, `10.0.2.${i + 1}`, 'blue'));
-  for (const member of life.strangers.slice(1)) member.exchange(life.strangers[0]?.address ?? '', true);
+  for (let i = 0; i < 4; i++) life.outsiders.push(world.start(`other-${i}`, `10.0.2.${i + 1}`, 'blue'));
+  for (const member of life.outsiders.slice(1)) member.exchange(life.outsiders[0]?.address ?? '', true);
   life.remembered = life.own.slice(0, 4).map(({ name, address }) => ({ name, address }));
   run(life, 90 * SECOND_MS);
   return life;
@@ -358,8 +358,8 @@ function remove(life: Life, member: ModelMember, politely: boolean): void {
 }
 
 /** Foreigners who remember recycled addresses: they dial us and gossip at us under their label, as in every namespace with two clusters. */
-function strangersDial({ world, own, strangers, remembered }: Life): void {
-  const [from, to] = [world.pick(strangers), world.pick(own)];
+function outsidersDial({ world, own, outsiders, remembered }: Life): void {
+  const [from, to] = [world.pick(outsiders), world.pick(own)];
   if (from === undefined || to === undefined) return;
   // They list members of ours as alive, from when they last talked to them: our own all the same.
   for (const { name, address } of remembered) {
@@ -404,7 +404,7 @@ function live(life: Life, step: number): void {
     remove(life, victim, true);
     add(life, `tempo-heir-${step}`, victim.address, false);
   } else if (own.length > 4) recycle(life, victim, step);
-  strangersDial(life);
+  outsidersDial(life);
   if (step % 10 === 5) restartFence(life);
 }
 
@@ -413,7 +413,7 @@ const accusedBy = ({ world }: Life, { fence }: Fenced) => fence.ring.alarms(worl
 for (const seed of SEEDS) {
   t.test(`a healthy life, then a merge, seed ${seed}`, async (t) => {
     const life = begin(seed);
-    const { world, fences, own, strangers } = life;
+    const { world, fences, own, outsiders } = life;
     for (let step = 0; step < 40; step++) {
       live(life, step);
       run(life, 20 * SECOND_MS);
@@ -436,7 +436,7 @@ for (const seed of SEEDS) {
     }
 
     // A member of ours dials a foreigner, whose answer carries no label.
-    world.pick(own)?.exchange(world.pick(strangers)?.address ?? '', true);
+    world.pick(own)?.exchange(world.pick(outsiders)?.address ?? '', true);
     run(life, ALARM_WITHIN_MS);
     const early = fences.filter((fenced) => accusedBy(life, fenced).length > 0);
     t.ok(early.length > 0, 'the alarm rings');

@@ -7,10 +7,13 @@ import { NO_IDENTITY_RULES } from '../../../src/policy/admission.ts';
 import { encodeMessage, encodePushPull, type PushPullNode } from '../../../src/protocol/messages.ts';
 import { appFrame, dead, frame, ping, row, START_MS } from '../frames.ts';
 
-const PODS = { ...NO_OTHER_PODS, addresses: new Map([
-  ['loki-0', ['10.0.0.1', '10.0.0.2']],
-  ['loki-1', ['10.0.0.3']],
-]) };
+const PODS = {
+  ...NO_OTHER_PODS,
+  addresses: new Map([
+    ['loki-0', ['10.0.0.1', '10.0.0.2']],
+    ['loki-1', ['10.0.0.3']],
+  ]),
+};
 
 function setUp(...pods: (Partial<OtherPod> & Pick<OtherPod, 'address'>)[]) {
   const world = {

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { NO_OTHER_PODS } from '../../../src/gossip/merge/other-pods.ts';
+import { NO_OTHER_PODS, type OtherPods } from '../../../src/gossip/merge/other-pods.ts';
 import { createQuarantine } from '../../../src/gossip/merge/quarantine.ts';
 import { CONFIRM_WITHIN_MS, FORGET_AFTER_MS } from '../../../src/gossip/merge/unconfirmed-pods.ts';
 import { createGossipView } from '../../../src/gossip/view.ts';
@@ -11,7 +11,7 @@ import { ringDesc } from '../ring-desc-fixture.ts';
 const [LISTED, NEW] = ['10.0.0.9', '10.0.0.7'];
 const LATE_MS = START_MS + CONFIRM_WITHIN_MS;
 const lokiAt = (...addresses: string[]) => new Map([['loki-0', addresses]]);
-const LOKI = { ...NO_OTHER_PODS, addresses: lokiAt(LISTED), names: new Set(['loki-0']) };
+const LOKI: OtherPods = { ...NO_OTHER_PODS, addresses: lokiAt(LISTED), names: new Set(['loki-0']) };
 const instanceAt = (address: string) => ({
   ...{ key: 'ring', codec: RING_CODEC, deleted: false, updateTimeMs: 0 },
   value: ringDesc([{ id: 'loki-0', address: `${address}:9095`, zone: '', timestamp: 1 }]),

@@ -195,8 +195,8 @@ func check(err error) {
 
 // broken dials a member with a compress message that is none, so that it answers with its error frame.
 func broken(h *hub, label string) {
-	stranger := &transport{h, "10.1.0.9:7946", nil, nil}
-	conn := must(stranger.DialTimeout("10.1.0.1:7946", time.Second))
+	outsider := &transport{h, "10.1.0.9:7946", nil, nil}
+	conn := must(outsider.DialTimeout("10.1.0.1:7946", time.Second))
 	check(conn.SetDeadline(time.Now().Add(2 * time.Second)))
 	frame := []byte{9, 0x81}
 	if label != "" {
@@ -211,7 +211,7 @@ func broken(h *hub, label string) {
 	_, _ = io.ReadAll(conn)
 	check(conn.Close())
 	<-written
-	// What the stranger wrote is no frame of memberlist's.
+	// What the outsider wrote is no frame of memberlist's.
 	record := conn.(*recorded).exchange
 	record.mu.Lock()
 	record.dialled.Reset()

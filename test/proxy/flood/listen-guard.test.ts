@@ -12,7 +12,7 @@ import { until } from '../sockets.ts';
 
 const PER_SECOND = 200;
 const ADMITTED = '127.0.0.1';
-const STRANGER = '127.0.0.9';
+const OUTSIDER = '127.0.0.9';
 const MANY = 500;
 /** Sent at once: a full receive buffer is not what is tested here. */
 const AT_ONCE = 20;
@@ -36,11 +36,11 @@ async function guarded(host: string) {
 for (const host of ['127.0.0.1', '0.0.0.0', '::']) {
   t.test(`a flood at a fence on ${host}`, { skip }, async (t) => {
     const { made, app, path, send, rejections, drops } = await guarded(host);
-    const [member, stranger] = await Promise.all([startUdp(ADMITTED), startUdp(STRANGER)]);
+    const [member, outsider] = await Promise.all([startUdp(ADMITTED), startUdp(OUTSIDER)]);
     t.equal(path.floodGuard(), false);
     let foreign = 0;
     await until('the guard', () => {
-      for (let i = 0; i < AT_ONCE; i++) void send(stranger, marked('foreign', MESSAGE));
+      for (let i = 0; i < AT_ONCE; i++) void send(outsider, marked('foreign', MESSAGE));
       foreign += AT_ONCE;
       return path.floodGuard() === true;
     });
@@ -52,9 +52,9 @@ for (const host of ['127.0.0.1', '0.0.0.0', '::']) {
     );
     const before = rejections();
     for (let i = 0; i < MANY; i++) {
-      await send(stranger, marked('foreign', MESSAGE));
-      await send(stranger, MESSAGE);
-      if (i % 10 === 0) await send(stranger, marked('own', MESSAGE));
+      await send(outsider, marked('foreign', MESSAGE));
+      await send(outsider, MESSAGE);
+      if (i % 10 === 0) await send(outsider, marked('own', MESSAGE));
       if (i % 10 === 0) await send(member, MESSAGE);
     }
     await until('what may pass', () => app.got.length === 2 * (MANY / 10));
@@ -66,10 +66,10 @@ for (const host of ['127.0.0.1', '0.0.0.0', '::']) {
     await path.rulesChanged();
     t.equal(path.floodGuard(), false);
     app.got.length = 0;
-    for (let i = 0; i < AT_ONCE; i++) await send(stranger, marked('foreign', MESSAGE));
+    for (let i = 0; i < AT_ONCE; i++) await send(outsider, marked('foreign', MESSAGE));
     await until('all of them at the app', () => app.got.length === AT_ONCE);
     await path.stop();
-    for (const { socket } of [app, member, stranger]) socket.close();
+    for (const { socket } of [app, member, outsider]) socket.close();
   });
 }
 

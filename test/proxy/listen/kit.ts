@@ -7,7 +7,7 @@ import type { TestContext } from '../harness.ts';
 import { LIMITS } from '../limits.ts';
 import { answerAtEnd, startRecorder } from '../sockets.ts';
 
-export const STRANGERS = [{ address: '10.0.0.0', prefix: 8, family: 'ipv4' } as const];
+export const OUTSIDERS = [{ address: '10.0.0.0', prefix: 8, family: 'ipv4' } as const];
 
 export interface Datagrams {
   readonly socket: UdpSocket;

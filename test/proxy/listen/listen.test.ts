@@ -14,7 +14,7 @@ import { MESSAGE, marked, pathCases } from '../cases.ts';
 import { garbage } from '../garbage.ts';
 import { dropped, frames, makeContext, OWN, rejected, type TestContext, withClock } from '../harness.ts';
 import { dial, pause, seeded, sendAll, until } from '../sockets.ts';
-import { type Datagrams, STRANGERS, startApp, startPath, startUdp } from './kit.ts';
+import { type Datagrams, OUTSIDERS, startApp, startPath, startUdp } from './kit.ts';
 
 const at = (port: number, address = '127.0.0.1') => ({ app: { address, port } });
 
@@ -236,7 +236,7 @@ t.test('stop cuts what is open, says so, and can be called twice', async (t) => 
 t.test('every stage and label state, inbound', async (t) => {
   const app = await startApp();
   for (const row of pathCases(['udp'], ['inbound'])) {
-    const made = makeContext({ stage: row.stage }, row.admitted ? undefined : STRANGERS);
+    const made = makeContext({ stage: row.stage }, row.admitted ? undefined : OUTSIDERS);
     const { path, port } = await startPath(made, { app: { address: '127.0.0.1', port: app.port } });
     const peer = await startUdp();
     app.udp.got.length = 0;
@@ -261,7 +261,7 @@ t.test('every stage and label state, inbound', async (t) => {
 t.test('every stage and label state, answers of the app', async (t) => {
   const app = await startApp();
   for (const row of pathCases(['udp'], ['outbound'])) {
-    const made = makeContext({ stage: 'observe' }, row.admitted ? undefined : STRANGERS);
+    const made = makeContext({ stage: 'observe' }, row.admitted ? undefined : OUTSIDERS);
     const { path, port } = await startPath(made, { app: { address: '127.0.0.1', port: app.port } });
     const peer = await startUdp();
     app.udp.got.length = 0;
@@ -376,13 +376,13 @@ t.test("what an unknown peer sends to a session's socket is not taken for an ans
   const peer = await startUdp();
   peer.socket.send(marked('own', MESSAGE), port, '127.0.0.1');
   await until('the datagram', () => app.udp.got.length === 1);
-  const stranger = await startUdp();
-  stranger.socket.send('hello', app.udp.got[0]?.from.port ?? 0, '127.0.0.1');
+  const outsider = await startUdp();
+  outsider.socket.send('hello', app.udp.got[0]?.from.port ?? 0, '127.0.0.1');
   await pause(50);
   app.udp.socket.send('ack', app.udp.got[0]?.from.port ?? 0, '127.0.0.1');
   await until('the answer', () => peer.got.length === 1);
   matches(t, peer.got[0]?.bytes.toString(), /ack$/);
-  for (const { socket } of [peer, stranger]) socket.close();
+  for (const { socket } of [peer, outsider]) socket.close();
   await path.stop();
   await app.close();
 });

@@ -95,7 +95,7 @@ t.test(
 t.test('what reaches the socket of a session before it is connected is no answer of the app', async (t) => {
   const made = makeContext();
   const app = await udp();
-  const stranger = await udp();
+  const outsider = await udp();
   const answers: string[] = [];
   const sessions = sessionsTo(app, made, (packet) => answers.push(packet.toString()));
   app.on('message', (packet, from) => app.send(`answer to ${packet}`, from.port, from.address));
@@ -106,7 +106,7 @@ t.test('what reaches the socket of a session before it is connected is no answer
   });
   UdpSocket.prototype.connect = function (this: UdpSocket, port: number, address?: string) {
     this.bind({ port: 0, exclusive: true });
-    stranger.send('forged', this.address().port, '127.0.0.1');
+    outsider.send('forged', this.address().port, '127.0.0.1');
     Reflect.apply(connect, this, [port, address]);
   } as typeof connect;
   sessions.send(Buffer.from('ping'), new Remotes().of('127.0.0.9', 7946), made.context.now());
@@ -114,7 +114,7 @@ t.test('what reaches the socket of a session before it is connected is no answer
   t.strictSame(answers, ['answer to ping']);
   sessions.stop();
   app.close();
-  stranger.close();
+  outsider.close();
 });
 
 t.test(

@@ -415,10 +415,10 @@ t.test("an encrypted packet comes out in the app's form, with a right digest", a
 });
 
 t.test('quarantine leaves nothing of a packet: nobody is dialled, and it is counted', async (t) => {
-  const rules = { ...NO_QUARANTINE_RULES, foreign: [{ name: 'stranger', address: '10.0.0.7', port: 7946 }] };
+  const rules = { ...NO_QUARANTINE_RULES, foreign: [{ name: 'outsider', address: '10.0.0.7', port: 7946 }] };
   const quarantine = createQuarantine(rules);
   const made = withInside(makeContext({ stage: 'accept' }), { quarantine: () => quarantine });
-  const sent = framed('dskit-packet', marked('own', alive('stranger')));
+  const sent = framed('dskit-packet', marked('own', alive('outsider')));
   t.equal(await through(made, [sent]), undefined);
   t.strictSame(rejected(made.reading()), {}, 'the frame itself was in order');
   const { stripped, dropped } = made.reading().quarantined;
@@ -429,7 +429,7 @@ t.test('quarantine leaves nothing of a packet: nobody is dialled, and it is coun
 });
 
 t.test('inspection is offered the packet once it is whole: passed, rejected, held or not', async (t) => {
-  const foreign = framed('dskit-packet', marked('foreign', alive('stranger')));
+  const foreign = framed('dskit-packet', marked('foreign', alive('outsider')));
   const own = framed('dskit-packet', marked('own', alive('friend')));
   const cases = [
     { stage: 'observe', sent: foreign, rejected: false, shield: true },
@@ -446,7 +446,7 @@ t.test('inspection is offered the packet once it is whole: passed, rejected, hel
     });
     await through(made, bytewise(sent));
     await until('the offer', () => seen.length > 0);
-    const body = sent === foreign ? alive('stranger') : alive('friend');
+    const body = sent === foreign ? alive('outsider') : alive('friend');
     t.strictSame(
       seen,
       [[isRejected, sent === foreign ? 'foreign' : 'own', body.toString('hex')]],

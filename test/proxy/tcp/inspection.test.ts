@@ -27,10 +27,10 @@ import { bytewise, HARMFUL, headBytewise, pushPull, row, swollen } from '../mess
 import { answerAtEnd, dial, PATIENCE_MS, sendAll, startRecorder, until } from '../sockets.ts';
 
 const STATE = Buffer.alloc(20_000, 'state');
-const STRANGER = { name: 'stranger', address: '10.0.0.9', port: 7946 };
-const strangers = row('stranger', { Addr: Uint8Array.of(10, 0, 0, 9) });
-const MERGED = Buffer.from(encodePushPull({ join: true, nodes: [row('friend'), strangers], userState: STATE }));
-const QUARANTINE = createQuarantine({ ...NO_QUARANTINE_RULES, foreign: [STRANGER] });
+const OUTSIDER = { name: 'outsider', address: '10.0.0.9', port: 7946 };
+const outsiders = row('outsider', { Addr: Uint8Array.of(10, 0, 0, 9) });
+const MERGED = Buffer.from(encodePushPull({ join: true, nodes: [row('friend'), outsiders], userState: STATE }));
+const QUARANTINE = createQuarantine({ ...NO_QUARANTINE_RULES, foreign: [OUTSIDER] });
 
 function names(message: Uint8Array): string[] {
   const read = decodePushPull(message);
@@ -72,7 +72,7 @@ t.test("a foreigner's probe over TCP is dropped: nobody is dialled", async (t) =
       Node: 'friend',
       SourceAddr: Uint8Array.of(10, 0, 0, 9),
       SourcePort: 7946,
-      SourceNode: 'stranger',
+      SourceNode: 'outsider',
     }),
   );
   const made = withInside(makeContext({ stage: 'accept' }), { quarantine: () => QUARANTINE });
@@ -258,7 +258,7 @@ t.test('what the app writes on streams tells whether packets may be ciphertext',
 const NO_LABEL = new Uint8Array(0);
 const KEY_BYTES = [Buffer.alloc(32, 1), Buffer.alloc(16, 2)];
 const KEYS = createKeyring(KEY_BYTES);
-const STRANGERS = createKeyring([Buffer.alloc(32, 9)]);
+const OUTSIDERS = createKeyring([Buffer.alloc(32, 9)]);
 const REQUEST = pushPull(['one', 'two'], Buffer.alloc(100_000, 'state'));
 // Some tests send it byte by byte.
 const ANSWER = pushPull(['three'], Buffer.alloc(2_000, 'other'));
@@ -350,8 +350,8 @@ t.test('between fenced members nothing has to be encrypted again, and bytes stay
 });
 
 t.test('what no key decrypts, and every stream at observe, passes as it came', async (t) => {
-  const request = sealed(REQUEST, 'label', 1, STRANGERS);
-  const answer = sealed(ANSWER, 'label', 1, STRANGERS);
+  const request = sealed(REQUEST, 'label', 1, OUTSIDERS);
+  const answer = sealed(ANSWER, 'label', 1, OUTSIDERS);
   const inside = { keyring: () => KEYS, reseal: () => true };
   const got = await through(marked('own', request), answer, { inside });
   t.ok(got.request.equals(request));
@@ -415,7 +415,7 @@ t.test(
   async (t) => {
     const cases = [
       { name: 'a native foreigner', direction: 'inbound', sends: 'none', mark: 'foreign', aad: FOREIGN },
-      { name: 'an unlabelled stranger', direction: 'inbound', sends: 'none', mark: 'none', aad: NO_LABEL },
+      { name: 'an unlabelled outsider', direction: 'inbound', sends: 'none', mark: 'none', aad: NO_LABEL },
       { name: 'the app, which predates labels', direction: 'outbound', sends: 'none', mark: 'none', aad: NO_LABEL },
       { name: 'the app, a native one', direction: 'outbound', sends: 'own', mark: 'own', aad: OWN },
     ] as const;
@@ -429,7 +429,7 @@ t.test(
         const made = withInside(makeContext(policy, elsewhere), { keyring: () => ring });
         const { fence } = await fenceTo(t, made, startRecorder(), { direction });
         const dialler = await dial(fence.port);
-        await sendAll(dialler, [marked(mark, sealed(REQUEST, 'empty', 1, STRANGERS))]);
+        await sendAll(dialler, [marked(mark, sealed(REQUEST, 'empty', 1, OUTSIDERS))]);
         t.equal(await dialler.ended(), ending, `${name}, ${ring === undefined ? 'without' : 'with'} keys`);
         if (ring !== undefined) {
           const opened = openSealedStream(ring, dialler.received(), aad);

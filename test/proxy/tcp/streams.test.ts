@@ -10,7 +10,7 @@ import { pushPull } from '../messages.ts';
 import { answerAtEnd, dial, type Recorded, sendAll, startRecorder, until } from '../sockets.ts';
 import { Puppet } from './puppet.ts';
 
-const STRANGERS = [{ address: '10.0.0.0', prefix: 8, family: 'ipv4' } as const];
+const OUTSIDERS = [{ address: '10.0.0.0', prefix: 8, family: 'ipv4' } as const];
 
 const TCP_CASES = pathCases(['native', 'dskit-stream', 'dskit-packet'], ['inbound', 'outbound']);
 
@@ -21,7 +21,7 @@ function transportOf({ carrier }: PathCase): string {
 t.test('every stage, label state, transport and direction', async (t) => {
   for (const row of TCP_CASES) {
     await t.test(row.name, async (t) => {
-      const made = makeContext({ stage: row.stage }, row.admitted ? undefined : STRANGERS);
+      const made = makeContext({ stage: row.stage }, row.admitted ? undefined : OUTSIDERS);
       const target = await startRecorder(({ socket }) => socket.on('end', () => socket.end('answer')));
       const fence = await startFence(made, target.port, { direction: row.direction });
       const dialler = await dial(fence.port);
@@ -227,7 +227,7 @@ const CROWDS = [
   { name: 'half a label', stage: 'observe', sent: HALF_A_LABEL, addresses: 2 },
   { name: 'half a table', stage: 'accept', sent: pushPull(['a']).subarray(0, 9), addresses: CROWD },
   { name: 'the own label', stage: 'enforce', sent: marked('own', MESSAGE), addresses: 2 },
-  { name: 'gossip of strangers', stage: 'observe', sent: MESSAGE, addresses: CROWD, cidrs: MEMBER_ALONE },
+  { name: 'gossip of outsiders', stage: 'observe', sent: MESSAGE, addresses: CROWD, cidrs: MEMBER_ALONE },
   { name: 'a foreign label', stage: 'enforce', sent: marked('foreign', MESSAGE), addresses: CROWD },
 ] as const;
 

@@ -13,7 +13,7 @@ import { type Ending, type Recorded, until } from '../sockets.ts';
 
 export interface Certificates {
   readonly authority: Authority;
-  readonly stranger: Authority;
+  readonly outsider: Authority;
   /**
    * Of the fence, of the member that it guards or dials, of one under another name, and from a foreign authority.
    */
@@ -27,14 +27,14 @@ export interface Certificates {
 export function makeCertificates(): Certificates {
   const dir = mkdtempSync(join(tmpdir(), 'ringfence-tls-'));
   const authority = createAuthority(dir, 'ca');
-  const stranger = createAuthority(dir, 'stranger');
+  const outsider = createAuthority(dir, 'outsider');
   return {
     authority,
-    stranger,
+    outsider,
     fence: authority.issue('fence', ['127.0.0.1', 'member.test']),
     member: authority.issue('member', ['127.0.0.1', 'member.test']),
     nameless: authority.issue('nameless', []),
-    foreign: stranger.issue('foreign', ['127.0.0.1', 'member.test']),
+    foreign: outsider.issue('foreign', ['127.0.0.1', 'member.test']),
     remove: () => rmSync(dir, { recursive: true, force: true }),
   };
 }

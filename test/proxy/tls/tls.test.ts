@@ -218,7 +218,7 @@ const NAMES: readonly Name[] = [
   },
   { title: 'a certificate without names', server: 'nameless', passes: false },
   { title: 'chain alone', server: 'nameless', terms: { verifyServer: 'chain' }, passes: true },
-  { title: "a stranger's chain", server: 'foreign', terms: { verifyServer: 'chain' }, passes: false },
+  { title: "an outsider's chain", server: 'foreign', terms: { verifyServer: 'chain' }, passes: false },
   { title: 'nothing at all', server: 'foreign', terms: { verifyServer: 'none' }, passes: true },
 ];
 
@@ -293,7 +293,7 @@ t.test('new certificates are used from the next connection on', async (t) => {
 t.test('a dialler that cannot verify the fence, and streams cut in the middle', async (t) => {
   const made = makeContext({ stage: 'enforce' });
   const { target: app, fence } = await fenceTo(t, made, startTlsRecorder(MEMBER), dskit);
-  const doubting = await dialSecure(fence.port, { ...AS_MEMBER, ca: certificates.stranger.cert });
+  const doubting = await dialSecure(fence.port, { ...AS_MEMBER, ca: certificates.outsider.cert });
   t.equal(doubting.ending(), 'reset');
   await fence.idle();
   const open = await dialSecure(fence.port, AS_MEMBER);

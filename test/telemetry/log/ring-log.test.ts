@@ -65,7 +65,7 @@ t.test('a whole cluster that merges is a few lines', async (t) => {
   matches(t, lines.at(-2), /295 more members or instances outside the rules/);
 });
 
-t.test('strangers that came with a ring of their own: what to do is said with them', async (t) => {
+t.test('outsiders that came with a ring of their own: what to do is said with them', async (t) => {
   const { lines, log } = recorder();
   const merges = createMergeLog(log);
   const about = {

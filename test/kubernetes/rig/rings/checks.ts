@@ -50,7 +50,7 @@ export async function assertWholeAndApart(t: Test, cluster: Cluster): Promise<vo
     t.strictSame(
       known.flat().filter((name) => !name.startsWith(release)),
       [],
-      `${release} is whole, and has no stranger`,
+      `${release} is whole, and has no outsider`,
     );
   });
   await Promise.all(each);

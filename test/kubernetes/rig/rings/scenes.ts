@@ -198,7 +198,7 @@ export function uninstall(t: Test, cluster: Cluster): Promise<void> {
 export async function merge(t: Test, cluster: Cluster): Promise<void> {
   const [red, blue] = oneOfEachRing(cluster, cluster.nodes[0]);
   t.ok(await red.app.join(blue.app));
-  await until('a stranger in the ring', async () => (await red.app.known()).includes(blue.host.name));
+  await until('an outsider in the ring', async () => (await red.app.known()).includes(blue.host.name));
 }
 
 function oneOfEachRing(cluster: Cluster, node: Node): readonly [Pod, Pod] {

@@ -61,7 +61,7 @@ t.test("rules are not said to be missing because the engine's thread stands stil
   t.strictSame([...(await testing)], [[6, 'missing']]);
 });
 
-t.test('a late datagram proves nothing, and is not taken for gossip of a stranger', async (t) => {
+t.test('a late datagram proves nothing, and is not taken for gossip of an outsider', async (t) => {
   const { fence, nonces } = mainThread();
   const tell = (result: TestResult) => fence.take({ type: 'self_test', ...result });
   const first = fence.selfTest(FAMILIES);

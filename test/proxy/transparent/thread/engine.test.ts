@@ -195,7 +195,7 @@ t.test('sealed streams: the app is seen to seal, and under which key', async (t)
 
 t.test('rejected streams: inspection reads what is drained of them, and the report arrives', async (t) => {
   const fence = await open(t, { stage: 'enforce' });
-  const request = pushPull(['stranger'], Buffer.alloc(200_000, 'x'));
+  const request = pushPull(['outsider'], Buffer.alloc(200_000, 'x'));
   await exchange(fence.port, marked('foreign', request));
   const { read } = fence.rejectedOnes;
   await until('its end', () => read()[0]?.complete !== undefined);

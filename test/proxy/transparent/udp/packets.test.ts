@@ -98,7 +98,7 @@ t.test('the destination tells the direction, the stage what becomes of the label
   t.equal(bytes('inbound'), 2 * labelled.length);
 });
 
-for (const [app, member, stranger] of [
+for (const [app, member, outsider] of [
   ['10.0.0.1', '10.0.0.2', '10.0.0.9'],
   ['fd00::1', 'fd00::2', 'fd00::9'],
 ] as const) {
@@ -117,16 +117,16 @@ for (const [app, member, stranger] of [
       },
     );
     path.handle(
-      datagram(stranger, app, foreign),
-      datagram(stranger, app, foreign),
-      datagram(stranger, app, body),
+      datagram(outsider, app, foreign),
+      datagram(outsider, app, foreign),
+      datagram(outsider, app, body),
       datagram(member, app, body),
-      datagram(stranger, app, labelled),
+      datagram(outsider, app, labelled),
       datagram(app, member, body),
     );
     t.strictSame(
       sent().map(({ from }) => from),
-      [member, stranger, app].map((address) => `${address} 7946`),
+      [member, outsider, app].map((address) => `${address} 7946`),
     );
     t.strictSame({ dropped, rejected: rejections.length }, { dropped: 2, rejected: 1 });
   });
@@ -193,11 +193,11 @@ function sum(series: readonly { readonly value: number }[]): number {
 
 const APP = { address: '127.0.0.1', port: 7946 };
 const PEER = { address: '127.0.0.9', port: 7946 };
-const STRANGERS = [{ address: '192.0.2.0', prefix: 24, family: 'ipv4' as const }];
+const OUTSIDERS = [{ address: '192.0.2.0', prefix: 24, family: 'ipv4' as const }];
 
 t.test('datagrams: every stage and label state, both directions', async (t) => {
   for (const row of pathCases(['udp'], ['inbound', 'outbound'])) {
-    const made = makeContext({ stage: row.stage }, row.admitted ? undefined : STRANGERS);
+    const made = makeContext({ stage: row.stage }, row.admitted ? undefined : OUTSIDERS);
     const path = createPacketPathKit(made.context, {
       has: (text) => text === APP.address,
       inbound: (_source, to) => to === APP.address,

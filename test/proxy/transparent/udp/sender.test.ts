@@ -121,7 +121,7 @@ t.test('only what goes to one of our own addresses goes without a checksum', asy
   };
   t.equal(checksum('10.0.0.2'), 0);
   t.not(checksum('10.0.0.1'), 0, 'from one of ours');
-  t.not(checksum('10.0.0.9'), 0, 'between strangers, as far as is known');
+  t.not(checksum('10.0.0.9'), 0, 'between outsiders, as far as is known');
 });
 
 t.test('IPv6: a raw socket takes no port', async (t) => {
