@@ -1,5 +1,6 @@
 import t from 'tap';
 import { composeEvidence, type EvidenceParts } from '../../src/fence/evidence.ts';
+import { NO_OTHER_PODS } from '../../src/gossip/merge/other-pods.ts';
 import { NO_QUARANTINE_RULES } from '../../src/gossip/merge/quarantine.ts';
 import { createPeerTable, peerTableBytes } from '../../src/gossip/peers.ts';
 import { createGossipView } from '../../src/gossip/view.ts';
@@ -241,7 +242,7 @@ t.test('rules that were just taken are judged by what they say, not by what was 
 });
 
 t.test('the pod of another ring, which a gateway strips by itself, stands against no step', async (t) => {
-  const pods = new Map([['other', ['10.9.0.1']]]);
+  const pods = { ...NO_OTHER_PODS, addresses: new Map([['other', ['10.9.0.1']]]) };
   const identity = { cidrs: [], names: [] };
   const quarantineScope = () => ({ byGossip: false, pods });
   const ring = createGossipView({ startedMs: START_MS, identity, graceMs: 0, proven: () => false, quarantineScope });
