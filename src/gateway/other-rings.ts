@@ -31,7 +31,7 @@ interface History {
   readonly rings: readonly string[];
   /** Whether the selector fitted it then. */
   readonly isSelected: boolean;
-  /** Every Service that it was seen behind. */
+  /** The Services that it was last seen behind. */
   readonly services: readonly string[];
 }
 
@@ -81,7 +81,8 @@ function historiesAfter(before: ReadonlyMap<string, History>, pods: readonly Lis
     const left = last?.now.filter((address) => !now.includes(address)) ?? [];
     // The two families of a pod change in two slices, one after the other.
     const kept = last?.before.filter((old) => !left.some((address) => isIPv6(address) === isIPv6(old))) ?? [];
-    const services = [...new Set([...(last?.services ?? []), ...entries.flatMap(({ service }) => service ?? [])])];
+    const behind = entries.flatMap(({ service }) => service ?? []);
+    const services = behind.length > 0 ? behind : (last?.services ?? []);
     histories.set(id, {
       now,
       before: [...left, ...kept],

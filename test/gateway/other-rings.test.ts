@@ -67,9 +67,10 @@ t.test('a pod without an address is known by its name, also after it has left it
   const rings = createOtherRings();
   const [serf, querier] = [pod('serf-0', '10.0.0.5'), pod('querier-0', '10.0.0.4')];
   rings.take([TEMPO], [slice('gossip', TEMPO, querier), slice('queriers', querier), slice('serf', serf)]);
-  rings.take([TEMPO], [slice('gossip', TEMPO), slice('queriers', querier)]);
   rings.take([TEMPO, member('loki', 'loki-0')], [slice('gossip', TEMPO)]);
   t.strictSame(foreign(rings), ['serf-0 undefined', 'loki-0 undefined'], 'the querier has shared a Service with us');
+  rings.take([TEMPO], [slice('gossip', TEMPO), slice('queriers', querier)]);
+  t.ok(foreign(rings).includes('querier-0 10.0.0.4'), 'until it is seen behind others alone');
 });
 
 t.test('every pod that may be ours is a namesake', async (t) => {

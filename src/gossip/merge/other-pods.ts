@@ -86,6 +86,7 @@ export function trackOtherPods(evidence: OtherPodsEvidence): (nowMs: number) => 
       const namedBy = evidence.namedBy(address);
       const mayBeOurs = namedBy === 'listing' || evidence.ownLabelMs(address) > sinceMs;
       const side = namedBy === 'cidr' || (mayBeOurs && !isOwnAddress) ? exempt : next;
+      if (side === exempt && namedBy !== undefined) names.delete(name);
       side.set(name, [...(side.get(name) ?? []), address]);
     }
     listedSinceMs = since;

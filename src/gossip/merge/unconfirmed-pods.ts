@@ -43,9 +43,10 @@ export class UnconfirmedPods {
   note({ name, address }: NamedAddress, atMs: number, byApp: boolean): void {
     const pod = instanceIds(name).find((id) => this.#others.names.has(id));
     if (pod === undefined || isAmong(this.#others.addresses, { pod, address })) return;
-    const known = this.#sightings.get(pod);
+    const key = `${address} ${pod}`;
+    const known = this.#sightings.get(key);
     const passesFromMs = Math.min(known?.passesFromMs ?? atMs + CONFIRM_WITHIN_MS, byApp ? atMs : Infinity);
-    this.#sightings.put(pod, { pod, address, passesFromMs, lastMs: atMs }, byApp);
+    this.#sightings.put(key, { pod, address, passesFromMs, lastMs: atMs }, byApp);
   }
 
   /** The names that are stripped at any address, as the same object until they change. */

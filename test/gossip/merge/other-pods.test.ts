@@ -69,7 +69,9 @@ t.test('a name looks foreign by itself only from accept on, without CIDRs and wi
   t.strictSame([...names], ['loki-0']);
   world.namedBy = { b: 'listing' };
   t.equal(foreign(2_000).names, names, 'the same names are the same object');
-  world.hasCidrs = true;
+  world.listed = [{ name: 'loki-0', address: 'b', isSelected: false, isOwnAddress: false, hasNamesake: false }];
+  t.equal(foreign(3_000).names.size, 0, 'DNS lists the pod as a member');
+  Object.assign(world, { namedBy: {}, hasCidrs: true });
   t.equal(foreign(10_000).names.size, 0);
   Object.assign(world, { hasCidrs: false, isObserving: true });
   t.equal(foreign(20_000).names.size, 0);

@@ -93,6 +93,9 @@ t.test('what the app has already is never stripped by its name', async (t) => {
   const written = setUp();
   written.view.node(appFrame({ kind: 'stream' }), row('loki-0-a03d5676', 'alive', NEW));
   t.strictSame(written.strips(START_MS), PASSES, 'when the app writes it');
+  written.view.message(frame(), alive('loki-0-0a1b2c3d', '10.0.0.8'));
+  written.scope.pods = { ...LOKI, addresses: lokiAt('10.0.0.8') };
+  t.strictSame(written.strips(START_MS), PASSES, "when the other ring's pod moves");
   const started = setUp({ hasTable: false });
   t.strictSame(started.strips(START_MS), PASSES, 'while a new fence has read no table');
   started.readTable();
