@@ -1,4 +1,5 @@
 /** A pod meets another ring before it has its fence. At `accept` it brings nothing of that ring to ours, and becomes clean itself. */
+
 import t from 'tap';
 import type { Status } from '../../src/admin/status.ts';
 import { copyDist } from '../lab/dist.ts';
@@ -6,19 +7,24 @@ import { startGateway } from '../lab/gateway.ts';
 import { createLab, type Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 import { until } from '../netns/transparent-kit.ts';
+import { pause } from '../proxy/sockets.ts';
 import { instances, RING_KEY, startKv } from './kv-peers.ts';
 import { eventually, type Peer } from './peers.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap', 'go']);
 const CLEAN_MS = 60_000;
+const OLD_ADDRESS = '192.0.2.9';
+/** Longer than a fence needs to read a table and renew its rules. */
+const READ_MS = 5_000;
 
 const SCENES = [
   { name: 'the selector fits the other ring', isSelected: true, quarantine: undefined },
   { name: 'only its Service tells of the other ring', isSelected: false, quarantine: undefined },
+  { name: 'its Service still lists an old address', isSelected: false, quarantine: undefined, isLate: true },
   { name: 'quarantine: false', isSelected: true, quarantine: false },
 ];
 
-for (const { name, isSelected, quarantine } of SCENES) {
+for (const { name, isSelected, quarantine, isLate } of SCENES) {
   t.test(name, { skip }, async (t) => {
     const lab = createLab({ name: 'gw-others' });
     const dist = copyDist();
@@ -37,7 +43,7 @@ for (const { name, isSelected, quarantine } of SCENES) {
       await until(`${count} fences`, async () => (await fences()).length === count);
     };
     if (!isSelected) {
-      await gateway.setEndpointSlices([sliceOf(hosts[2] as Host)]);
+      await gateway.setEndpointSlices([sliceOf(hosts[2] as Host, isLate ? OLD_ADDRESS : undefined)]);
       await gateway.process().waitFor(/EndpointSlices.*all is well again/, 40_000);
     }
     await giveFences(1);
@@ -53,12 +59,19 @@ for (const { name, isSelected, quarantine } of SCENES) {
     const OWN = 'members red-0,red-1; instances red-0,red-1';
     const MERGED = 'members blue-0,red-0,red-1; instances blue-0,red-0,red-1';
 
+    if (isLate) {
+      // A name is enough only once the fence knows which members its app has.
+      await run(early, `join ${fenced.endpoint}`);
+      await pause(READ_MS);
+    }
     await run(early, `join ${foreign.endpoint}`);
     await run(early, `join ${fenced.endpoint}`);
     await until('the join is merged', async () => /instances.*red-1/.test(await view(fenced)));
+    if (isLate) await pause(READ_MS);
     t.equal(await view(early), MERGED);
     t.equal(await view(fenced), quarantine === false ? MERGED : OWN);
     if (quarantine === false) return;
+    if (isLate) await gateway.setEndpointSlices([sliceOf(hosts[2] as Host)]);
     await giveFences(2);
     const isClean = async () => ((await view(early)) === OWN ? undefined : view(early));
     await t.resolves(eventually('the pod that ran without a fence is clean', CLEAN_MS, isClean));
@@ -67,10 +80,10 @@ for (const { name, isSelected, quarantine } of SCENES) {
   });
 }
 
-function sliceOf({ name, ipv4 }: Host): object {
+function sliceOf({ name, ipv4 }: Host, address = ipv4): object {
   return {
     metadata: { uid: 'slice', namespace: 'other', labels: { 'kubernetes.io/service-name': 'blue' } },
     ports: [{ port: 7946 }],
-    endpoints: [{ addresses: [ipv4], targetRef: { kind: 'Pod', name } }],
+    endpoints: [{ addresses: [address], targetRef: { kind: 'Pod', name } }],
   };
 }
