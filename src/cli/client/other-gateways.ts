@@ -6,7 +6,17 @@ import { listPods } from '../../kubernetes/pod-watch.ts';
 import { ADOPTION_PATH } from '../../probe/fleet.ts';
 import { SYSTEM_CLOCK } from '../../process/clock.ts';
 import { oneLine } from '../../process/exit.ts';
-import { adminAt, adoptionFences, askEach, callAdmin, type Fields, informedFirst, whyUnanswered } from './admin.ts';
+import {
+  adminAt,
+  adoptionFences,
+  askAdoption,
+  askEach,
+  callAdmin,
+  type Fields,
+  informedFirst,
+  noSuchRing,
+  whyUnanswered,
+} from './admin.ts';
 
 /** The label that the chart gives gateway pods. Only the gateway's own namespace is searched, because anybody may use this label in another one. */
 const GATEWAY_PODS = { selector: ['app.kubernetes.io/name=ringfence'], namespaces: [] };
@@ -22,6 +32,29 @@ export interface OtherGateways {
   readonly answered: readonly GatewayFences[];
   /** A line for each node without an answer, or one that says why no node was asked. */
   readonly missing: readonly string[];
+}
+
+/** The flags that say which admin API is asked, and about which ring. */
+export interface RingChoice {
+  readonly admin: string;
+  readonly token?: string | undefined;
+  readonly ring?: string | undefined;
+}
+
+/** The process at --admin. If that is a gateway without a pod of the ring, the gateway of a node that has one. */
+export async function findRing({ admin, token, ring }: RingChoice): Promise<GatewayFences> {
+  const { answer, fences } = await askAdoption({ admin, token, path: ADOPTION_PATH });
+  const isOfRing = ({ cluster }: Fields) => cluster === ring;
+  if (ring === undefined || answer['node'] === undefined || fences.some(isOfRing)) return { admin, fences };
+  const { answered, missing } = await askOtherGateways(admin, answer['node']);
+  const all = fencesOf([{ admin, fences }, ...answered]);
+  const found = all.find(({ fence }) => isOfRing(fence));
+  if (found !== undefined) return found.gateway;
+  throw noSuchRing(
+    ring,
+    all.map(({ fence }) => fence['cluster']),
+    missing,
+  );
 }
 
 /** `admin` and `node` belong to the local gateway. */

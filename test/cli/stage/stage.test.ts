@@ -6,7 +6,7 @@ import type { Test } from 'tap';
 import t from 'tap';
 import { startAdmin } from '../../../src/admin/server.ts';
 import { readiness } from '../../../src/adoption/readiness/readiness.ts';
-import { openFleet } from '../../../src/cli/stage/stage.ts';
+import { openFleet } from '../../../src/cli/stage/fleet.ts';
 import type { FenceConfig } from '../../../src/config/resolve.ts';
 import type { FenceState } from '../../../src/fence/state.ts';
 import type { Stage } from '../../../src/policy/stage.ts';
