@@ -7,14 +7,15 @@ import { objectionText, type Step } from './readiness/readiness.ts';
 import type { Situation } from './readiness/situation.ts';
 
 /** What set a stage. The list is closed, because it is a metric label. */
-const STAGE_ORIGINS = ['config', 'state_file', 'peers', 'default', 'api', 'auto'] as const;
+const STAGE_ORIGINS = ['config', 'state_file', 'peers', 'default', 'api', 'auto', 'ring'] as const;
 export type StageOrigin = (typeof STAGE_ORIGINS)[number];
 
 export interface StageRequest {
   readonly stage: Stage;
   /** Take the step even if it is not known to be safe, or is more than one. */
   readonly force: boolean;
-  readonly origin: Extract<StageOrigin, 'config' | 'api' | 'auto'>;
+  /** `ring`: the elected gateway has judged the step for the whole ring, so the fence does not judge it again. */
+  readonly origin: Extract<StageOrigin, 'config' | 'api' | 'auto' | 'ring'>;
   /** Who asked, for the log. */
   readonly by: string;
 }
@@ -38,6 +39,8 @@ export interface StageMachine {
   /** Whether the stage is not known yet, because the fences of the first peers are being asked. */
   starting(): boolean;
   auto(): boolean;
+  /** Set after an operator took the fence down or forced it open: only an operator advances it then. */
+  heldFrom(): Stage | undefined;
   /** What auto waits for, in one escaped line. Undefined while auto is off, and at the highest stage. */
   waitsFor(): string | undefined;
   request(wanted: StageRequest): Promise<StageAnswer>;
@@ -92,7 +95,7 @@ export function refusalOf(
 ): Refusal | undefined {
   const never = impossible(to, bounds);
   if (never !== undefined) return { why: never, final: true };
-  if (force) return undefined;
+  if (force || origin === 'ring') return undefined;
   const steps = STAGE_INDEX[to] - STAGE_INDEX[from];
   if (Math.abs(steps) > 1) {
     // A configuration cannot force a step, and auto only advances.

@@ -44,6 +44,8 @@ export interface StageMachineOptions {
   step(stage: Stage): Step;
   /** Whether the app is known to be a ring of one, which has no peers to take a stage from. Default: never. */
   isAlone?(): boolean;
+  /** Whether the elected gateway takes the steps of auto. Default: never. */
+  isLed?(): boolean;
   /** Asks the other members' fences again, because one of them may just have stepped the other way. Ends within a bounded time. */
   refresh(): Promise<void>;
   /** Resolves when every thread decides by `stage`. */
@@ -70,6 +72,7 @@ export interface OwnedStageMachine extends StageMachine {
 }
 
 const BUSY_WHY = 'another change of the stage is under way: ask again';
+const HELD_WHY = 'an operator took this fence down, and only an operator advances it';
 const STARTING_WHY =
   'the stage is not known yet: once the app gossips, the fences of the first peers are asked; force sets it now';
 
@@ -105,9 +108,12 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
   const weigh = (wanted: StageRequest) => {
     const no = (why: string, final: boolean, step?: Step) => ({ ok: false, from: stage, why, step, final }) as const;
     if (busy) return { step: undefined, refused: no(BUSY_WHY, false) };
-    if (waitsForPeers() || (starting && (wanted.origin === 'config' || wanted.force))) {
-      // A stage that the configuration names is better than what peers would say.
-      if (wanted.origin !== 'config' && !wanted.force) return { step: undefined, refused: no(STARTING_WHY, false) };
+    if (wanted.origin === 'ring' && auto.heldFrom() !== undefined && STAGE_INDEX[wanted.stage] > STAGE_INDEX[stage])
+      return { step: undefined, refused: no(HELD_WHY, false) };
+    // A stage that the configuration or the leader names is better than what peers would say.
+    const isNamed = wanted.origin === 'config' || wanted.origin === 'ring' || wanted.force;
+    if (waitsForPeers() || (starting && isNamed)) {
+      if (!isNamed) return { step: undefined, refused: no(STARTING_WHY, false) };
       const never = impossible(wanted.stage, options.bounds());
       // With force, the answer still says which members the step cuts off.
       const step = wanted.force ? options.step(wanted.stage) : undefined;
@@ -126,7 +132,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
       return { ok: true, from, to, step: undefined };
     }
     let { step, refused } = weigh(wanted);
-    if (refused === undefined && !wanted.force && !starting) {
+    if (refused === undefined && !wanted.force && wanted.origin !== 'ring' && !starting) {
       busy = true;
       try {
         await options.refresh();
@@ -151,6 +157,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     random: options.random,
     stage: () => stage,
     mayLook: () => !busy && !waitsForPeers(),
+    isLed: () => options.isLed?.() ?? false,
     bounds: options.bounds,
     step: options.step,
     advance: (to) => request({ stage: to, force: false, origin: 'auto', by: 'auto' }),
@@ -163,6 +170,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     sinceMs: () => sinceMs,
     starting: () => starting,
     auto: auto.on,
+    heldFrom: auto.heldFrom,
     waitsFor: auto.waitsFor,
     request,
     refusal: (wanted) => (!busy && !starting && wanted.stage === stage ? undefined : weigh(wanted).refused),
@@ -209,6 +217,7 @@ interface AutoOptions {
   stage(): Stage;
   /** False while the stage is changing or not known. */
   mayLook(): boolean;
+  isLed(): boolean;
   bounds(): StageBounds;
   step(stage: Stage): Step;
   advance(to: Stage): Promise<StageAnswer>;
@@ -217,6 +226,7 @@ interface AutoOptions {
 
 interface Auto {
   on(): boolean;
+  heldFrom(): Stage | undefined;
   set(on: boolean): void;
   waitsFor(): string | undefined;
   /**
@@ -268,6 +278,8 @@ function createAuto(options: AutoOptions): Auto {
     }
     const step = options.step(to);
     if (step.readiness !== 'safe') return { key: keyOf(step), text: waitText(step) };
+    if (options.isLed())
+      return { key: `${to} led`, text: `${to}: safe here; the whole ring advances once it is safe on every node` };
     safe =
       before?.to === to ? before : { to, sinceMs: nowMs, waitMs: Math.round(settleMs * (1 + options.random() / 2)) };
     const text = `${to}: safe; auto advances once it has stayed safe for ${Math.ceil(safe.waitMs / 1000)} s`;
@@ -297,6 +309,7 @@ function createAuto(options: AutoOptions): Auto {
 
   return {
     on: () => on,
+    heldFrom: () => heldFrom,
     set(wanted) {
       if (wanted && !on) heldFrom = undefined;
       on = wanted;

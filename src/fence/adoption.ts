@@ -50,6 +50,7 @@ const ORIGIN_TEXT: Readonly<Record<StageOrigin, string>> = {
   default: 'nowhere else, the lowest',
   api: 'the admin API',
   auto: 'auto',
+  ring: 'the elected gateway',
 };
 
 export function composeAdoption(fence: FenceParts): FenceAdoption {
@@ -211,6 +212,7 @@ function createMachine(fence: FenceParts, evidence: FenceEvidence, fleet: Fleet)
     bounds: () => fence.incoming,
     step: (to) => evidence.step(to),
     isAlone: () => evidence.situation().alone,
+    isLed: () => fence.ring.leader.decides(),
     async refresh() {
       await fleet.refresh();
       evidence.renew();

@@ -1,4 +1,5 @@
 /** What a fence gets from its ring and its process, and what its parts get from the fence. */
+
 import type { FirstStage } from '../adoption/starter.ts';
 import type { StateFile } from '../adoption/state-file.ts';
 import type { FenceConfig } from '../config/resolve.ts';
@@ -13,12 +14,14 @@ import type { InspectionScheduler } from '../proxy/inspection/scheduler.ts';
 import type { Network } from '../proxy/network.ts';
 import type { Engines } from './engines.ts';
 import type { FenceInspection } from './inspection.ts';
+import type { RingLeader } from './leader.ts';
 import type { RulesChange } from './rules.ts';
 
 /** What the fences of one ring share. */
 export interface FenceRing {
   readonly discovery: Discovery;
   readonly answers: SharedAnswers;
+  readonly leader: RingLeader;
 }
 
 /** Where a fence reports what happens, usually the log. Texts are one line, escaped. */

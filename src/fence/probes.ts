@@ -87,6 +87,7 @@ export function createProbes(
     clock,
     intervalMs,
     ask: askAdmin,
+    leader: ring.leader,
     share,
     label: context.label,
     targets: () => (adminPort === 0 ? [] : targets()),

@@ -17,6 +17,9 @@ export const FIRST_ASKED_MAX = 8;
 /** How long a starting fence waits for them, ms. */
 export const FIRST_WAIT_MS = 2_000;
 
+/** The same where the leader has told the ring's stages, ms. The fences' own answers are newer, but a NetworkPolicy may block them. */
+export const FIRST_WAIT_LED_MS = 200;
+
 /** How long a change of stage waits for the fences to be asked anew, ms. */
 export const REFRESH_WAIT_MS = 2_000;
 
@@ -26,6 +29,8 @@ interface FleetOptions {
   intervalMs(): number;
   /** Asks the admin API at an address. Ends within a bound and never rejects. */
   ask(address: string): Promise<AdminAnswer>;
+  /** What the elected gateway has gathered. It spares the periodic questions, and stands in for a fence that cannot be reached. */
+  readonly leader?: { stages(): readonly Stage[]; fencesAt(address: string): AdminAnswer | undefined };
   /** Without it every member's fence is asked for this one alone. */
   readonly share?: Share;
   readonly label: Uint8Array;
@@ -72,14 +77,17 @@ interface Answered {
 }
 
 /** Keeps at most ROUND_TARGETS_MAX answers. */
-export function createFleet({ clock, intervalMs, ask, share = askAlone, label, targets, admits }: FleetOptions): Fleet {
+export function createFleet(options: FleetOptions): Fleet {
+  const { clock, intervalMs, ask, leader, share = askAlone, label, targets, admits } = options;
   const ourLabel = Buffer.from(label).toString('hex');
   let answers = new Map<string, Answered>();
 
   const visit = async (address: string, mayShare = false): Promise<void> => {
     // The rules may have changed since the round began.
     if (!admits(address)) return;
-    const answer = await (mayShare ? share(`fence ${address}`, () => ask(address)) : ask(address));
+    const told = leader?.fencesAt(address);
+    const asked = mayShare ? (told ?? (await share(`fence ${address}`, () => ask(address)))) : await ask(address);
+    const answer = asked.outcome === 'fences' ? asked : (told ?? asked);
     const before = answers.get(address);
     const late = answer.outcome === 'unknown' && answer.problem === 'timeout';
     // A busy machine may be late once. Until a second loss in a row, the last answer stays, with its age.
@@ -119,8 +127,10 @@ export function createFleet({ clock, intervalMs, ask, share = askAlone, label, t
     first(addresses) {
       const asked = [...new Set(addresses)].filter(admits).slice(0, FIRST_ASKED_MAX);
       const stages: Stage[] = [];
+      const told = leader?.stages() ?? [];
       return new Promise((resolve) => {
-        const cancel = clock.after(FIRST_WAIT_MS, () => resolve([...stages]));
+        const end = () => resolve(stages.length > 0 ? [...stages] : told);
+        const cancel = clock.after(told.length > 0 ? FIRST_WAIT_LED_MS : FIRST_WAIT_MS, end);
         const each = asked.map(async (address) => {
           const answer = await ask(address);
           if (answer.outcome !== 'fences') return;
@@ -129,7 +139,7 @@ export function createFleet({ clock, intervalMs, ask, share = askAlone, label, t
         });
         void Promise.allSettled(each).then(() => {
           cancel();
-          resolve([...stages]);
+          end();
         });
       });
     },

@@ -2,9 +2,11 @@
  * One ring, as far as this process guards it. A sidecar's ring has one fence, and a gateway's has one for each of the ring's pods on the node. Each fence
  * keeps its own stage, gossip view and memory of peers, because two apps can disagree, and a peer is proven by its answers to one app.
  */
+
 import { refusalOfMergedRing, type StageAnswer, type StageRequest } from '../adoption/stage-guard.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import type { Discovery } from '../discovery/discovery.ts';
+import { type GatewayAddress, NO_LEADER, type RingLeader } from '../fence/leader.ts';
 import type { FenceRing } from '../fence/parts.ts';
 import type { FenceState } from '../fence/state.ts';
 import { addCounters, COUNTER_BYTES, readCounters } from '../policy/counters.ts';
@@ -28,22 +30,34 @@ export class Ring implements FenceRing {
   readonly discovery: Discovery;
   /** What members have answered, so that one fence's question serves the others. */
   readonly answers: SharedAnswers;
+  readonly leader: RingLeader;
   #fences: readonly FenceState[] = [];
   /** What the fences that are gone have counted, so that the ring's counters never run backwards. */
   readonly #formerCounters = new ArrayBuffer(COUNTER_BYTES);
   readonly #foreignLabels = new ForeignLabelCounters(RING_FOREIGN_LABELS_MAX);
 
-  constructor({ cluster, label }: Pick<FenceConfig, 'cluster' | 'label'>, discovery: Discovery, clock: Clock) {
+  constructor(
+    { cluster, label }: Pick<FenceConfig, 'cluster' | 'label'>,
+    discovery: Discovery,
+    clock: Clock,
+    leader = NO_LEADER,
+  ) {
     this.name = cluster;
     this.label = label;
     this.id = escapeBytes(label, label.length);
     this.discovery = discovery;
+    this.leader = leader;
     this.answers = createSharedAnswers(clock, () => this.#fences.length > 1);
   }
 
   /** The running fences. A change replaces the array. */
   get fences(): readonly FenceState[] {
     return this.#fences;
+  }
+
+  /** The gateways of the nodes that have pods of the ring, as the leader last told. */
+  gateways(): readonly GatewayAddress[] {
+    return this.leader.gateways();
   }
 
   add(fence: FenceState): void {

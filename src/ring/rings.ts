@@ -1,8 +1,10 @@
 /** The rings of this process, by name. This is the only place where fences are grouped. */
+
 import type { FenceConfig } from '../config/resolve.ts';
 import { Discovery } from '../discovery/discovery.ts';
 import { createDnsLookup, type DnsLookup } from '../discovery/dns.ts';
 import type { PodLists } from '../discovery/pod-lists.ts';
+import type { RingLeader } from '../fence/leader.ts';
 import type { FenceState } from '../fence/state.ts';
 import { type Clock, SYSTEM_CLOCK } from '../process/clock.ts';
 import type { RingReport } from './report.ts';
@@ -16,6 +18,8 @@ interface RingsOptions {
   readonly dns?: DnsLookup;
   /** The pods of each ring, which only a gateway knows. */
   readonly pods?: Pick<PodLists, 'of'>;
+  /** What the elected gateway says of each ring. */
+  readonly leaderOf?: (ring: string) => RingLeader;
 }
 
 export class Rings<Fence extends FenceState = FenceState> {
@@ -25,11 +29,13 @@ export class Rings<Fence extends FenceState = FenceState> {
   readonly #clock: Clock;
   readonly #dns: DnsLookup;
   readonly #pods: RingsOptions['pods'];
+  readonly #leaderOf: RingsOptions['leaderOf'];
 
-  constructor({ clock = SYSTEM_CLOCK, dns = createDnsLookup(), pods }: RingsOptions = {}) {
+  constructor({ clock = SYSTEM_CLOCK, dns = createDnsLookup(), pods, leaderOf }: RingsOptions = {}) {
     this.#clock = clock;
     this.#dns = dns;
     this.#pods = pods;
+    this.#leaderOf = leaderOf;
   }
 
   /** The fences of all rings, in the order in which they were added. It is always the same array. */
@@ -41,7 +47,8 @@ export class Rings<Fence extends FenceState = FenceState> {
   of(config: Pick<FenceConfig, 'cluster' | 'label'>): Ring {
     const { cluster } = config;
     const ring =
-      this.#rings.get(cluster) ?? new Ring(config, new Discovery(this.#dns, this.#pods?.of(cluster)), this.#clock);
+      this.#rings.get(cluster) ??
+      new Ring(config, new Discovery(this.#dns, this.#pods?.of(cluster)), this.#clock, this.#leaderOf?.(cluster));
     this.#rings.delete(cluster);
     const idle = [...this.#rings.values()].filter(({ fences }) => fences.length === 0);
     for (const { name } of idle.slice(0, -IDLE_RINGS_MAX)) this.#rings.delete(name);

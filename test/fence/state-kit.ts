@@ -83,6 +83,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
         sinceMs: () => 0,
         starting: () => false,
         auto: () => false,
+        heldFrom: () => undefined,
         waitsFor: () => undefined,
         request: unknown,
         changes: () => [],

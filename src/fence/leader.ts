@@ -1,0 +1,26 @@
+/** What the elected gateway tells the fences of a ring (leader/). Sidecars have no leader. */
+import type { Stage } from '../policy/stage.ts';
+import type { AdminAnswer } from '../probe/fleet.ts';
+
+export interface GatewayAddress {
+  readonly node: string;
+  readonly address: string;
+}
+
+export interface RingLeader {
+  /** Whether the leader takes the steps of `auto`, for the whole ring at once. */
+  decides(): boolean;
+  /** The stages at which the ring has fences. Empty where the leader has not said so. */
+  stages(): readonly Stage[];
+  /** The fences at the address, if their gateway has lately reported them. */
+  fencesAt(address: string): AdminAnswer | undefined;
+  /** The gateways of the nodes that have pods of the ring. They stay known while the leader is away. */
+  gateways(): readonly GatewayAddress[];
+}
+
+export const NO_LEADER: RingLeader = {
+  decides: () => false,
+  stages: () => [],
+  fencesAt: () => undefined,
+  gateways: () => [],
+};
