@@ -58,6 +58,38 @@ groups:
               * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
               group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
           )
+      - record: ring:ringfence_split_members:max
+        expr: |-
+          max by (cluster, ring) (
+            (ringfence_split_members{fence=""} unless on (cluster, namespace, pod, job, instance, fence, ring) ringfence_app_up == 0)
+            or (ringfence_split_members unless on (cluster, namespace, pod, job, instance, fence, ring) ringfence_app_up == 0)
+              * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
+              group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
+          )
+      - record: ring:ringfence_foreign_instances:max
+        expr: |-
+          max by (cluster, ring) (
+            (ringfence_foreign_instances{fence=""} unless on (cluster, namespace, pod, job, instance, fence, ring) ringfence_app_up == 0)
+            or (ringfence_foreign_instances unless on (cluster, namespace, pod, job, instance, fence, ring) ringfence_app_up == 0)
+              * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
+              group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
+          )
+      - record: ring:ringfence_merge_suspects:max
+        expr: |-
+          max by (cluster, ring) (
+            (ringfence_merge_suspects{fence=""} unless on (cluster, namespace, pod, job, instance, fence, ring) ringfence_app_up == 0)
+            or (ringfence_merge_suspects unless on (cluster, namespace, pod, job, instance, fence, ring) ringfence_app_up == 0)
+              * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
+              group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
+          )
+      - record: ring:ringfence_members_key_mismatch:max
+        expr: |-
+          max by (cluster, ring) (
+            (ringfence_members_key_mismatch{fence=""} unless on (cluster, namespace, pod, job, instance, fence, ring) ringfence_app_up == 0)
+            or (ringfence_members_key_mismatch unless on (cluster, namespace, pod, job, instance, fence, ring) ringfence_app_up == 0)
+              * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
+              group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
+          )
       - alert: RingfenceRingsMerged
         expr: sum by (cluster, ring) (ring:ringfence_members_belonging:max{belongs="foreign"}) > 0
         for: 1m
@@ -67,10 +99,34 @@ groups:
           summary: Members of another cluster are alive in ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}.
           description: Data may reach the wrong cluster. Run `ringfence status` to see who they are and who brought them, then split the rings with admission rules and quarantine.
           runbook_url: docs/monitoring.md#ringfenceringsmerged
+      - alert: RingfenceForeignInstances
+        expr: |-
+          ring:ringfence_foreign_instances:max > 0
+          unless (sum by (cluster, ring) (ring:ringfence_members_belonging:max{belongs="foreign"}) > 0)
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Instances of another cluster are in the dskit rings of {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}.
+          description: Data may reach the wrong cluster. Run `ringfence status` to see them, then turn quarantine on, or forget them on the app's ring page.
+          runbook_url: docs/monitoring.md#ringfenceforeigninstances
+      - alert: RingfenceRingSplit
+        expr: ring:ringfence_split_members:max > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} is split.
+          description: Listed members run, and do not gossip with the others. Run `ringfence status` to see the halves, and `ringfence rejoin` to join them without a restart.
+          runbook_url: docs/monitoring.md#ringfenceringsplit
       - alert: RingfenceMergeSuspected
         expr: |-
-          ring:ringfence_merge_warnings:max > 0
+          (
+            ring:ringfence_merge_suspects:max > 0
+            or ring:ringfence_merge_warnings:max > 0
+          )
           unless (sum by (cluster, ring) (ring:ringfence_members_belonging:max{belongs="foreign"}) > 0)
+          unless (ring:ringfence_foreign_instances:max > 0)
         for: 5m
         labels:
           severity: warning
@@ -192,8 +248,17 @@ groups:
           severity: warning
         annotations:
           summary: Fences of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} have keys that decrypt none of its gossip.
-          description: Gossip passes unread, so the shield, quarantine and merge alarms miss it. Put the app's keys in `encryption.keyFiles`.
+          description: Gossip passes unread, so the shield, quarantine and merge alarms miss it. Run `ringfence status` to see whether the app or `encryption.keyFiles` lacks the ring's key.
           runbook_url: docs/monitoring.md#ringfencekeysopennothing
+      - alert: RingfenceMemberKeyDiffers
+        expr: ring:ringfence_members_key_mismatch:max > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A member cannot join ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}, because its gossip key differs.
+          description: Run `ringfence status` to see its address, and give its app the ring's current key.
+          runbook_url: docs/monitoring.md#ringfencememberkeydiffers
       - alert: RingfenceAdmissionStale
         expr: |-
           max by (cluster, ring) (

@@ -14,6 +14,7 @@ import {
   ringGauge,
   safeToEnter,
   select,
+  suspected,
   TARGET,
   unheard,
   withRing,
@@ -50,6 +51,8 @@ const silent = [
 /** Finds the webhook's replicas. They export a version like fences do, but carry no gossip. */
 const webhooks = `last_over_time(ringfence_webhook_failures_total[${REMEMBERED}])\nor up{container="webhook"}`;
 
+const foreignInstances = `${perRing('ringfence_foreign_instances')} > 0`;
+
 // Commands never hold the ring's name: a pod's annotation can choose it, and people paste commands.
 export const ALERTS: readonly Alert[] = [
   {
@@ -62,9 +65,27 @@ export const ALERTS: readonly Alert[] = [
       'Data may reach the wrong cluster. Run `ringfence status` to see who they are and who brought them, then split the rings with admission rules and quarantine.',
   },
   {
+    name: 'RingfenceForeignInstances',
+    severity: 'critical',
+    expr: `${foreignInstances}\nunless (${merged(perRing)})`,
+    for: '5m',
+    summary: `Instances of another cluster are in the dskit rings of ${THE_RING}.`,
+    description:
+      "Data may reach the wrong cluster. Run `ringfence status` to see them, then turn quarantine on, or forget them on the app's ring page.",
+  },
+  {
+    name: 'RingfenceRingSplit',
+    severity: 'critical',
+    expr: `${perRing('ringfence_split_members')} > 0`,
+    for: '2m',
+    summary: `Ring ${THE_RING} is split.`,
+    description:
+      'Listed members run, and do not gossip with the others. Run `ringfence status` to see the halves, and `ringfence rejoin` to join them without a restart.',
+  },
+  {
     name: 'RingfenceMergeSuspected',
     severity: 'warning',
-    expr: `${perRing('ringfence_merge_warnings')} > 0\nunless (${merged(perRing)})`,
+    expr: `${block(suspected(perRing))}\nunless (${merged(perRing)})\nunless (${foreignInstances})`,
     for: '5m',
     summary: `Ring ${THE_RING} has members or instances that do not look like its own.`,
     description:
@@ -149,7 +170,15 @@ export const ALERTS: readonly Alert[] = [
     for: '5m',
     summary: `Fences of ring ${THE_RING} have keys that decrypt none of its gossip.`,
     description:
-      "Gossip passes unread, so the shield, quarantine and merge alarms miss it. Put the app's keys in `encryption.keyFiles`.",
+      "Gossip passes unread, so the shield, quarantine and merge alarms miss it. Run `ringfence status` to see whether the app or `encryption.keyFiles` lacks the ring's key.",
+  },
+  {
+    name: 'RingfenceMemberKeyDiffers',
+    severity: 'warning',
+    expr: `${perRing('ringfence_members_key_mismatch')} > 0`,
+    for: '5m',
+    summary: `A member cannot join ring ${THE_RING}, because its gossip key differs.`,
+    description: "Run `ringfence status` to see its address, and give its app the ring's current key.",
   },
   {
     name: 'RingfenceAdmissionStale',

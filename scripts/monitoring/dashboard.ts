@@ -13,6 +13,7 @@ import {
   type Scope,
   safeToEnter,
   select,
+  suspected,
   TARGET,
   unheard,
   withRing,
@@ -57,8 +58,17 @@ const NOW: readonly Panel[] = [
       'The worst verdict of any fence of the ring. "No merge seen": no member is known as foreign or has a warning, but not all are known to belong, so a merge is not ruled out. "Cannot tell": no fence reads members from the gossip, or one has the wrong keys. `ringfence status` has the names.',
     legend: THE_RING,
     answers: [
-      { text: 'No: merged', color: 'red', when: merged(perRing) },
-      { text: 'In doubt', color: 'orange', when: `${perRing('ringfence_merge_warnings')} > 0` },
+      {
+        text: 'No: merged',
+        color: 'red',
+        when: `${merged(perRing)}\nor ${perRing('ringfence_foreign_instances')} > 0`,
+      },
+      { text: 'No: split', color: 'red', when: `${perRing('ringfence_split_members')} > 0` },
+      {
+        text: 'In doubt',
+        color: 'orange',
+        when: `${suspected(perRing)}\nor ${perRing('ringfence_members_key_mismatch')} > 0`,
+      },
       { text: 'A fence is down', color: 'orange', when: unheard(SCOPE) },
       {
         text: 'Cannot tell',

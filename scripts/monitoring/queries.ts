@@ -72,6 +72,10 @@ export const RING_GAUGES = {
   ringfence_members_belonging: { operator: 'max', by: `${RING}, belongs` },
   ringfence_merge_alarms: { operator: 'max', by: RING },
   ringfence_merge_warnings: { operator: 'max', by: RING },
+  ringfence_split_members: { operator: 'max', by: RING },
+  ringfence_foreign_instances: { operator: 'max', by: RING },
+  ringfence_merge_suspects: { operator: 'max', by: RING },
+  ringfence_members_key_mismatch: { operator: 'max', by: RING },
 } as const;
 
 export type RingGauge = keyof typeof RING_GAUGES;
@@ -89,6 +93,11 @@ export type PerRing = (metric: RingGauge, matcher?: string) => string;
 
 export function merged(perRing: PerRing): string {
   return `${perRing('ringfence_members_belonging', 'belongs="foreign"')} > 0`;
+}
+
+/** Earlier releases export only the warnings. */
+export function suspected(perRing: PerRing): string {
+  return `${perRing('ringfence_merge_suspects')} > 0\nor ${perRing('ringfence_merge_warnings')} > 0`;
 }
 
 /** How long a target that does not answer is remembered as a fence. */

@@ -1,6 +1,6 @@
 /** What the status says about encrypted gossip. It never shows a key. */
 import type { FenceState } from '../fence/state.ts';
-import { KEYS_MISMATCH_TEXT } from '../gossip/key-fit.ts';
+import { mismatchText } from '../gossip/key-fit.ts';
 import { apartText, whyText } from '../gossip/seals.ts';
 
 /** Peers that are listed because they and the app cannot decrypt each other's gossip. */
@@ -21,16 +21,19 @@ export function encryptionStatus({ config, context, inspection }: FenceState) {
     reseal,
     problem: inspection.keys.problem() ?? null,
     keysMismatch: inspection.keysMismatch() ?? null,
+    peerWithFittingKey: inspection.peerWithFittingKey() ?? null,
     peers,
     apart: apart.map((peer) => apartText(peer, { keys, reseal })),
   };
 }
 
-export function encryptionNotes({ keys, reseal, problem, keysMismatch, peers }: EncryptionStatus): string[] {
+export function encryptionNotes(status: EncryptionStatus): string[] {
+  const { keys, reseal, problem, keysMismatch, peerWithFittingKey, peers } = status;
   const notes: string[] = [];
-  if (keysMismatch === true) notes.push(`WRONG GOSSIP KEYS: ${KEYS_MISMATCH_TEXT}.`);
+  if (keysMismatch === true) notes.push(`WRONG GOSSIP KEYS: ${mismatchText(peerWithFittingKey ?? undefined)}.`);
   if (problem !== null) notes.push(`The gossip keys that were read before stay in use: ${problem}.`);
-  if (peers.apart > 0) {
+  // If the app is the odd one, its peers are not to blame.
+  if (peers.apart > 0 && !(keysMismatch === true && peerWithFittingKey !== null)) {
     const [count, who] =
       peers.apart === 1 ? ['1 peer', 'The reason is that'] : [`${peers.apart} peers`, 'For each of them,'];
     notes.push(`${count} cannot exchange encrypted gossip with the app. ${who} ${whyText({ keys, reseal })}.`);

@@ -2,7 +2,7 @@
 
 import { type Objection, objectionText } from '../adoption/readiness/readiness.ts';
 import { type FenceState, otherPortsNote } from '../fence/state.ts';
-import { KEYS_MISMATCH_TEXT } from '../gossip/key-fit.ts';
+import { mismatchText } from '../gossip/key-fit.ts';
 import { alarmText, warningText } from '../gossip/merge/merged-rings.ts';
 import { STAGES, type Stage } from '../policy/stage.ts';
 import type { FenceReading } from '../ring/fence-reading.ts';
@@ -55,7 +55,7 @@ function fencesOf(pod: string, fences: readonly FenceState[]): readonly FenceSta
 export function problemsOf(fence: FenceState, notReady: ProcessState['notReady']): readonly string[] {
   const { config, tls, inspection } = fence;
   const files = [tls.problem(), inspection.keys.problem()].filter((problem) => problem !== undefined);
-  const keys = inspection.keysMismatch() === true ? [KEYS_MISMATCH_TEXT] : [];
+  const keys = inspection.keysMismatch() === true ? [mismatchText(inspection.peerWithFittingKey())] : [];
   return [
     ...notReady(config.name),
     ...files,

@@ -9,6 +9,7 @@ import { createStarter, type Starter } from '../adoption/starter.ts';
 import { NO_RING } from '../adoption/state-file.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import { FenceAdmission } from '../discovery/admission.ts';
+import type { MissingMember } from '../identity/missing-members.ts';
 import { listingOf } from '../policy/source.ts';
 import type { Stage } from '../policy/stage.ts';
 import type { Fleet } from '../probe/fleet.ts';
@@ -31,12 +32,14 @@ export interface FenceAdoption {
   /** Finds out who an unknown peer is, while its frames wait. Calls `answered` at the end. */
   ask(peer: UnclearPeer): void;
   /**
-   * Called every few seconds: logs peers that fell back, tells the hold its members, and checks members that may belong to another cluster, by pings and
+   * Called every few seconds: logs peers that fell back, tells the hold its members, pings missing members, and checks members that may belong to another cluster, by pings and
    * through their fences. All use the same evidence, so they come together. Resolves when all have answered or time is over.
    */
   watchPeers(): Promise<void>;
   /** Asks the fences of a few listed peers for their stages. Ends within a bound and never rejects. */
   peerStages(): Promise<readonly Stage[]>;
+  /** The listed addresses that no living member has. */
+  missing(): readonly MissingMember[];
   /** Addresses of members whose failed join cannot be made up without the gossip keys. */
   joinsWithoutKeys(): readonly string[];
   start(): void;
@@ -122,10 +125,12 @@ export function composeAdoption(fence: FenceParts): FenceAdoption {
       });
     },
     peerStages: () => probes.fleet.first(admission.listed().filter((address) => !own.has(address))),
+    missing: identity.missing.all,
     joinsWithoutKeys: identity.joinsWithoutKeys,
     watchPeers() {
       logFallbacks();
       tellHold();
+      void identity.missing.look();
       void ready.look(stageAbove(machine.stage()) !== undefined && !namesOthers(evidence.evidence()));
       if (machine.advancedAlone()) {
         // The app may only have been slow to join a ring that is at another stage. So the fences of its first peers are still asked.

@@ -3,9 +3,12 @@
  * members belong to another cluster. Each is asked by its name, because a member answers to no other.
  */
 
+import { isIPv6 } from 'node:net';
+import { lately } from '../adoption/readiness/situation.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
 import type { FenceAdmission } from '../discovery/admission.ts';
 import { createAddressOwners, createForeignerWatch } from '../identity/address-owners.ts';
+import { type MissingMembers, watchMissingMembers } from '../identity/missing-members.ts';
 import { createRememberedMembers, type RememberedMembers } from '../identity/remembered-members.ts';
 import { createLabelCheck, createTemporaryAdmission } from '../identity/temporary-admission.ts';
 import { type Stage, wireLabelMode } from '../policy/stage.ts';
@@ -37,6 +40,7 @@ interface FenceIdentity {
   ask(peer: UnclearPeer): Promise<void>;
   /** Asks members that look like another cluster's; resolves when all have answered or time is over. Never rejects. */
   findForeigners(): Promise<void>;
+  readonly missing: MissingMembers;
   /** Addresses of members whose failed join cannot be made up without the gossip keys. */
   joinsWithoutKeys(): readonly string[];
   start(): void;
@@ -103,6 +107,19 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
           // There are no secondary checks, because they only recognise members of this cluster.
           call: createIdentityProbe({ clock, round, secondaryChecks: [] }),
         });
+  /** An app gossips at one address of a dual-stack pod. A ping to the other is refused, and its fence would report the app as down. */
+  const isGossipAddress = (address: string) =>
+    !admission.hosts().some((host) => host.length > 1 && host.includes(address)) ||
+    isIPv6(address) === isIPv6(gossip?.appAddress() ?? '');
+  const missing = watchMissingMembers({
+    clock,
+    round,
+    evidence() {
+      const situation = evidence.situation();
+      return lately(situation.tableMs, situation) ? situation.evidence : [];
+    },
+    mayPing: (address) => isGossipAddress(address) && !context.admission().hasNewOwner(address),
+  });
   const repairs = composeRepairs(fence, {
     port: own.port,
     labelMode,
@@ -117,6 +134,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
       await Promise.all([known.ask(peer), owners.ask(peer.address)]);
     },
     findForeigners,
+    missing,
     joinsWithoutKeys: repairs.withoutKeys,
     start() {
       known.start();

@@ -48,6 +48,8 @@ export interface FenceInspection {
   readonly keys: Pick<GossipKeys, 'count' | 'problem'>;
   /** Whether no key decrypts the ring's gossip. Undefined without keys, and while inspection is off. */
   keysMismatch(): boolean | undefined;
+  /** A peer whose gossip the keys decrypt, while they do not decrypt the app's. */
+  peerWithFittingKey(): string | undefined;
   /** Keeps keys and quarantine rules current from now on. Calls `onChange` when the engine's thread must be told of a change, and `onFindings` every few seconds. */
   start(onChange: () => void, onFindings: () => void): void;
   stop(): void;
@@ -97,6 +99,7 @@ export function composeInspection(options: InspectionOptions): FenceInspection {
     seals: inspected?.seals,
     keys,
     keysMismatch: () => (keys.keyring() === undefined ? undefined : inspected?.fit.mismatch(now())),
+    peerWithFittingKey: () => inspected?.fit.fittingPeer(now()),
     start(onChange, onFindings) {
       quarantine.look();
       keys.start(() => {

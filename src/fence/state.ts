@@ -1,4 +1,5 @@
 /** A fence as its ring, the metrics and the admin API read it: live values, and nothing that changes the fence but a request for a stage. */
+
 import type { Evidence, Fallback, LeftDns } from '../adoption/readiness/evidence.ts';
 import type { Removable, Step } from '../adoption/readiness/readiness.ts';
 import type { Situation } from '../adoption/readiness/situation.ts';
@@ -11,6 +12,7 @@ import { otherPortsText } from '../gossip/other-ports.ts';
 import type { PeerRecord, PeerTable } from '../gossip/peers.ts';
 import type { Seals } from '../gossip/seals.ts';
 import type { GossipView } from '../gossip/view.ts';
+import type { MissingMember } from '../identity/missing-members.ts';
 import { unfencedServicesNote } from '../policy/ring-services.ts';
 import { STAGE_INDEX, type Stage } from '../policy/stage.ts';
 import type { DataPath, FenceContext } from '../proxy/engine.ts';
@@ -35,6 +37,8 @@ export interface FenceState {
     readonly keys: Pick<GossipKeys, 'count' | 'problem'>;
     /** Whether no key decrypts the ring's gossip. Undefined without keys, and while inspection is off. */
     keysMismatch(): boolean | undefined;
+    /** A peer whose gossip the keys decrypt, while they do not decrypt the app's. */
+    peerWithFittingKey(): string | undefined;
     /** Frames that were forwarded without being read; undefined while inspection is off. */
     skipped(): InspectionSkipped | undefined;
   };
@@ -43,6 +47,8 @@ export interface FenceState {
     readonly machine: StageMachine;
     readonly admission: Pick<FenceAdmission, 'sources'>;
     readonly evidence: AdoptionEvidence;
+    /** The listed addresses that no living member has. Empty while the app's members are not known. */
+    missing(): readonly MissingMember[];
     /** Addresses of members whose failed join cannot be made up without the gossip keys. */
     joinsWithoutKeys(): readonly string[];
   };

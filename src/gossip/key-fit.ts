@@ -14,12 +14,20 @@ export const MISS_VALID_MS = 600_000;
 export const KEYS_MISMATCH_TEXT =
   "no key of encryption.keyFiles decrypts this ring's gossip. It passes unread, so the shield, the member list, merge alarms and reseal do not work. Put the key that the app encrypts with into the files";
 
+/** What to tell the operator of a mismatch. `peer`: KeyFit.fittingPeer. */
+export function mismatchText(peer: string | undefined): string {
+  if (peer === undefined) return KEYS_MISMATCH_TEXT;
+  return `the app is the odd one: its key is not in encryption.keyFiles, and that of other members (${peer}) is. Give the app the ring's current key. If you are changing the key, add the new one to the files`;
+}
+
 export interface KeyFit {
   /** Notes an encrypted frame that the keys were tried on. */
   note(source: FrameSource, opened: boolean): void;
   /** The key files changed, so what the earlier keys decrypted proves nothing. */
   keysChanged(): void;
   mismatch(nowMs: number): boolean;
+  /** The address of a peer whose frame the keys lately decrypted, while they fail on the app's. */
+  fittingPeer(nowMs: number): string | undefined;
 }
 
 /** Calls `onChange` when a frame begins or ends a mismatch. */
@@ -28,10 +36,12 @@ export function createKeyFit(onChange: (mismatch: boolean) => void): KeyFit {
   let missedMs = 0;
   let hasOpened = false;
   let missedApp = false;
+  let fitting: FrameSource | undefined;
   const mismatch = (nowMs: number): boolean => misses >= MISSES_MIN && nowMs - missedMs <= MISS_VALID_MS;
   return {
     note(source, opened) {
       if (!isOwnGossip(source)) return;
+      if (opened && isFromPeer(source)) fitting = source;
       if (!isFromPeer(source)) missedApp = !opened;
       // During a key rotation, peers and the app encrypt with different keys.
       else if (opened ? missedApp : hasOpened) return;
@@ -44,7 +54,10 @@ export function createKeyFit(onChange: (mismatch: boolean) => void): KeyFit {
     keysChanged() {
       hasOpened = false;
       missedApp = false;
+      fitting = undefined;
     },
     mismatch,
+    fittingPeer: (nowMs) =>
+      missedApp && fitting !== undefined && nowMs - fitting.atMs <= MISS_VALID_MS ? fitting.peer.address : undefined,
   };
 }

@@ -154,6 +154,8 @@ export class GossipView {
   readonly tableMs = () => this.#tableMs;
   /** Our own app's name; undefined until it is known. */
   readonly app = () => this.#members.app.name;
+  /** The address that our own app advertises; undefined until it is known. */
+  readonly appAddress = () => this.#members.get(this.#members.app.name ?? '')?.address;
   /** The label on our own app's last frame. */
   readonly appLabel = () => this.#appLabel;
   /** The last frame that showed that the app treats another ring's pod as a living member. */

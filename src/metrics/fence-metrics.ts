@@ -15,6 +15,7 @@ import {
 import { STAGES, type Stage } from '../policy/stage.ts';
 import { escapeBytes } from '../protocol/codec/text.ts';
 import type { OpenCounts } from '../proxy/engine.ts';
+import { countSuspectsOf, foreignAmong, oddInstancesOf, otherKeysOf, splitOf } from '../ring/findings.ts';
 import { countLiving, judgedMembers } from '../ring/members.ts';
 import { ForeignLabelCounters } from '../telemetry/foreign-labels.ts';
 import { countKnocks } from '../telemetry/knock-counts.ts';
@@ -373,6 +374,30 @@ export const METRICS: readonly MetricSpec<Scrape>[] = [
     type: 'gauge',
     help: 'Members and ring instances that have looked foreign for longer than admit.grace.',
     read: ({ fence: { inspection }, nowMs }) => maybeOne(inspection.gossip?.warnings(nowMs).length),
+  },
+  {
+    name: 'ringfence_split_members',
+    type: 'gauge',
+    help: 'Listed members that run and are not in the ring, because it is split.',
+    read: ({ fence }) => maybeOne(fence.inspection.gossip && (splitOf(fence)?.apart.length ?? 0)),
+  },
+  {
+    name: 'ringfence_foreign_instances',
+    type: 'gauge',
+    help: "Instances in dskit's rings that have the name and address of another ring's member.",
+    read: ({ fence }) => maybeOne(fence.inspection.gossip && foreignAmong(oddInstancesOf(fence)).length),
+  },
+  {
+    name: 'ringfence_merge_suspects',
+    type: 'gauge',
+    help: 'Members and ring instances that may be foreign: those with a merge warning, and those that another cluster claims.',
+    read: ({ fence }) => maybeOne(countSuspectsOf(fence)),
+  },
+  {
+    name: 'ringfence_members_key_mismatch',
+    type: 'gauge',
+    help: "Members that cannot join, because they and an app cannot decrypt each other's gossip.",
+    read: ({ fence }) => maybeOne(fence.inspection.gossip && otherKeysOf(fence).length),
   },
   {
     name: 'ringfence_quarantined_total',

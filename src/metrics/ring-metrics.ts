@@ -7,6 +7,7 @@
 import { FORWARD_BUCKETS_SECONDS } from '../policy/counters.ts';
 import { STAGES } from '../policy/stage.ts';
 import { shareAnswers } from '../probe/shared-answers.ts';
+import { countSuspects, foreignAmong } from '../ring/findings.ts';
 import { countLiving } from '../ring/members.ts';
 import type { RingReport } from '../ring/report.ts';
 import { RING_FOREIGN_LABELS_MAX } from '../ring/ring.ts';
@@ -29,7 +30,7 @@ import {
 } from './metrics-page.ts';
 
 /** Series that a ring can have when every counter has counted. */
-export const RING_SERIES_MAX = 150;
+export const RING_SERIES_MAX = 160;
 
 /** Creates the metrics page of a gateway, whose rings come and go. */
 export function createRingMetrics(rings: Pick<Rings, 'reports'>, gateway: GatewayState, version: string): MetricsPage {
@@ -101,6 +102,30 @@ export const RING_METRICS: readonly MetricSpec<RingReport>[] = [
     type: 'gauge',
     help: 'Members and ring instances that have looked foreign for longer than admit.grace.',
     read: ({ inspects, warnings }) => (inspects ? [one(warnings.length)] : []),
+  },
+  {
+    name: 'ringfence_split_members',
+    type: 'gauge',
+    help: 'Listed members that run and are not in the ring, because it is split.',
+    read: ({ inspects, split }) => (inspects ? [one(split?.apart.length ?? 0)] : []),
+  },
+  {
+    name: 'ringfence_foreign_instances',
+    type: 'gauge',
+    help: "Instances in dskit's rings that have the name and address of another ring's member.",
+    read: ({ inspects, oddInstances }) => (inspects ? [one(foreignAmong(oddInstances).length)] : []),
+  },
+  {
+    name: 'ringfence_merge_suspects',
+    type: 'gauge',
+    help: 'Members and ring instances that may be foreign: those with a merge warning, and those that another cluster claims.',
+    read: (report) => (report.inspects ? [one(countSuspects(report))] : []),
+  },
+  {
+    name: 'ringfence_members_key_mismatch',
+    type: 'gauge',
+    help: "Members that cannot join, because they and an app cannot decrypt each other's gossip.",
+    read: ({ inspects, otherKeys }) => (inspects ? [one(otherKeys.length)] : []),
   },
   {
     name: 'ringfence_members_belonging',

@@ -119,7 +119,7 @@ export function createFleet(options: FleetOptions): Fleet {
       const { answer, atMs } = answered;
       if (answer.outcome !== 'fences') return { atMs, ...answer };
       const found = fenceOf(answer.fences, ourLabel, name);
-      if ('problem' in found) return { outcome: 'unknown', problem: found.problem, atMs };
+      if ('problem' in found) return { outcome: 'unknown', ...found, atMs };
       const { stage, starting } = found.fence;
       return { outcome: 'fence', stage, starting, atMs };
     },
@@ -238,13 +238,14 @@ function fenceOf(
   fences: readonly AnsweredFence[],
   label: string,
   name: string | undefined,
-): { readonly fence: AnsweredFence } | { readonly problem: FenceProblem } {
+): { readonly fence: AnsweredFence } | { readonly problem: FenceProblem; readonly member?: string } {
   const ours = fences.filter((fence) => fence.label === label);
   if (ours.length === 0) return { problem: 'other_cluster' };
   const [fence, ...more] = ours.filter(({ member }) => member !== null && member === name);
   if (fence === undefined) {
     const mayBe = name === undefined || ours.some(({ member }) => member === null);
-    return { problem: mayBe ? 'member_unknown' : 'other_member' };
+    const member = ours.length === 1 ? ours[0]?.member : undefined;
+    return { problem: mayBe ? 'member_unknown' : 'other_member', ...(member ? { member } : {}) };
   }
   // Two fences of one app that disagree are made up, or broken.
   const agree = more.every(({ stage, starting }) => stage === fence.stage && starting === fence.starting);

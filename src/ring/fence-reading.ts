@@ -8,6 +8,7 @@ import { STAGES, type Stage } from '../policy/stage.ts';
 import type { Absences } from '../proxy/engine.ts';
 import type { KnockReading } from '../telemetry/knock-counts.ts';
 import { REJECTION_ROWS_MAX, type RejectionRow } from '../telemetry/recent-rejections.ts';
+import { hasOddApp } from './findings.ts';
 
 export interface FenceReading {
   readonly config: FenceConfig;
@@ -29,6 +30,8 @@ export interface FenceReading {
   readonly inspects: boolean;
   /** Whether it has gossip keys, and none of them decrypts the ring's gossip. */
   readonly hasWrongKeys: boolean;
+  /** Whether those keys decrypt a peer's gossip, so that the app's own key is the wrong one. */
+  readonly hasOddApp: boolean;
   /** Whether it lately saw a full member table. */
   readonly knowsMembers: boolean;
   /** Whether rules say who belongs. Without them, only clusters whose label was seen can be recognised. */
@@ -61,6 +64,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     admission: fence.context.admission(),
     inspects: gossip !== undefined,
     hasWrongKeys: fence.inspection.keysMismatch() === true,
+    hasOddApp: hasOddApp(fence),
     knowsMembers: lately(situation.tableMs, situation),
     hasIdentityRules: gossip?.hasIdentityRules() ?? false,
     warmingUp: gossip?.warmingUp(nowMs) ?? true,

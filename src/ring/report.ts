@@ -4,11 +4,11 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { joinMarks, type Marks, marksOf } from '../adoption/readiness/marks.ts';
 import { type FenceState, foreignAddresses, peerRecords } from '../fence/state.ts';
 import { tupleKey } from '../gossip/gossip.ts';
-import { isLiving } from '../gossip/members.ts';
 import type { ForeignTuple } from '../gossip/merge/foreigners.ts';
 import type { MergeAlarm, MergeWarning } from '../gossip/merge/merged-rings.ts';
 import type { PeerRecord } from '../gossip/peers.ts';
 import type { GossipView } from '../gossip/view.ts';
+import type { MissingMember } from '../identity/missing-members.ts';
 import type { CounterReading } from '../policy/counters.ts';
 import { STAGE_INDEX } from '../policy/stage.ts';
 import { groups } from '../process/group-by.ts';
@@ -16,6 +16,7 @@ import { escapeBytes, escapeText } from '../protocol/codec/text.ts';
 import type { LabelCount } from '../telemetry/foreign-labels.ts';
 import { alarmKey, warningKey } from '../telemetry/log/ring-log.ts';
 import { type FenceReading, readFence } from './fence-reading.ts';
+import { disputedAmong, type OddInstance, oddInstancesOf, otherKeysOf, type Split, splitOf } from './findings.ts';
 import { informedFences, type JudgedMember, joinMembers, judgedMembers } from './members.ts';
 import { nextStepOf, type RingStep } from './next-step.ts';
 
@@ -46,6 +47,13 @@ interface JoinedFences {
   /** Oldest first. Each comes from the fence that met the foreigner first, because that one knows who brought it. */
   readonly alarms: readonly MergeAlarm[];
   readonly warnings: readonly MergeWarning[];
+  /** The listed addresses that the app of some fence has no living member at. */
+  readonly missing: readonly MissingMember[];
+  /** As the fence in the largest half sees it. */
+  readonly split: Split | undefined;
+  readonly oddInstances: readonly OddInstance[];
+  /** Addresses of members that cannot exchange encrypted gossip with an app. */
+  readonly otherKeys: readonly string[];
   /** For each address, the record of the fence that heard from it last. */
   readonly peers: readonly PeerRecord[];
   /** Addresses that showed a foreign label within the memory window. */
@@ -68,6 +76,10 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
   const foreignPeers = new Set<string>();
   const foreignNames = new Map<string, string | null>();
   const claims = new Map<string, Uint8Array>();
+  const missing = new Map<string, MissingMember>();
+  const oddInstances: OddInstance[] = [];
+  const otherKeys = new Set<string>();
+  let split: Split | undefined;
   let marks: Marks | undefined;
   let nowMs = 0;
   for (const fence of states) {
@@ -78,6 +90,11 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
     const reading = readFence(fence, nowMs);
     fences.push(reading);
     if (informed.includes(fence)) memberLists[informed.indexOf(fence)] = judgedMembers(fence);
+    if (informed.includes(fence)) oddInstances.push(...oddInstancesOf(fence));
+    if (fence.path.appUp() !== false) for (const one of fence.adoption.missing()) missing.set(one.address, one);
+    const half = splitOf(fence);
+    if (half !== undefined && half.here.length > (split?.here.length ?? -1)) split = half;
+    for (const address of otherKeysOf(fence)) otherKeys.add(address);
     if (gossip !== undefined) memberStates.push(gossip.memberCounts(nowMs));
     const records = peerRecords(fence, nowMs, 'addresses');
     addPeers(peers, records);
@@ -106,26 +123,16 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
     disputed: disputedAmong(members, claims),
     alarms: groups(alarms, alarmKey).map(([first]) => first),
     warnings: groups(warnings, warningKey).map(([first]) => first),
+    missing: [...missing.values()],
+    split,
+    oddInstances: groups(oddInstances, ({ key, id }) => JSON.stringify([key, id])).map(([first]) => first),
+    otherKeys: [...otherKeys].sort(),
     peers: [...peers.values()],
     foreignPeers,
     foreignNames,
     zones: new Map(instances.filter(({ zone }) => zone !== '').map(({ ip, zone }) => [ip, zone])),
     marks,
   };
-}
-
-/** These members have no alarm, because it is not known which cluster had them first. `claims` are foreign labels by `tupleKey`. */
-function disputedAmong(
-  members: readonly JudgedMember[],
-  claims: ReadonlyMap<string, Uint8Array>,
-): JoinedFences['disputed'] {
-  const disputed = new Map<JudgedMember, string>();
-  for (const judged of members) {
-    if (judged.belongs !== 'unknown' || !isLiving(judged.member)) continue;
-    const label = claims.get(tupleKey(judged.member));
-    if (label !== undefined) disputed.set(judged, escapeBytes(label));
-  }
-  return disputed;
 }
 
 /** When a frame last came from the address; 0 if none did. */

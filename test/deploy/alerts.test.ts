@@ -1,13 +1,17 @@
 /** promtool judges the alerts and the dashboard's answers, scene by scene. In each scene the named alerts fire, once each, and no other does. */
+
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import t, { type Test } from 'tap';
 import { ALERTS } from '../../scripts/monitoring/alerts.ts';
+import type { GossipView } from '../../src/gossip/view.ts';
 import type { Source } from '../../src/policy/source.ts';
 import { podState } from '../admin/gateway-state.ts';
+import { row, situation } from '../adoption/readiness/evidence-rows.ts';
 import type { StateChange } from '../fence/state-kit.ts';
-import { mergedRing } from '../gossip/merged-ring.ts';
+import { foreignFrame } from '../gossip/frames.ts';
+import { alive, BASE, mergedRing, ringPair } from '../gossip/merged-ring.ts';
 import { requireTools } from '../lab/tools.ts';
 import { rejection } from '../telemetry/helpers.ts';
 import { interpolate, panelOf } from './dashboard.ts';
@@ -51,6 +55,30 @@ const knocks =
     rejections.note(rejection({ atMs: NOW_MS }));
   };
 
+/** Another cluster's gossip names the member at 10.0.0.HOST. */
+function claimed(ring: GossipView, name: string, host: number): GossipView {
+  ring.message(foreignFrame('green', { atMs: BASE.atMs + 1 }), alive(name, host));
+  return ring;
+}
+
+function withForeignInstance(): GossipView {
+  const ring = claimed(gossipOf([1, 2, 3]), 'green-0', 9);
+  ring.kv(BASE, ringPair('green-0', '10.0.0.9'));
+  return ring;
+}
+
+const missing = (isApart: boolean): StateChange => ({
+  adoption: { missing: () => [{ name: 'a-4', address: '10.0.0.4', isApart }] },
+});
+const OTHER_KEY = {
+  address: '10.0.0.4',
+  frames: 'labelled',
+  byApp: 'refused',
+  byPeer: 'unknown',
+  state: 'apart',
+  lastMs: 1,
+} as const;
+
 const CASES: Readonly<Record<string, Case>> = {
   'all is well': {
     minutes: 61,
@@ -75,6 +103,29 @@ const CASES: Readonly<Record<string, Case>> = {
     minutes: 6,
     third: { inspection: { gossip: gossipOf([1, 2, 9]) } },
     fires: { MergeSuspected: TEMPO },
+    shows: { [OWN]: 'In doubt' },
+  },
+  'another cluster claims a member': {
+    minutes: 6,
+    third: {
+      inspection: { gossip: claimed(gossipOf([1, 2, 3]), 'a-3', 3) },
+      adoption: { evidence: { situation: () => situation([row({ name: 'a-1' })]) } },
+    },
+    fires: { MergeSuspected: TEMPO },
+    shows: { [OWN]: 'In doubt' },
+  },
+  'a foreign instance stayed behind': {
+    minutes: 6,
+    third: { inspection: { gossip: withForeignInstance() } },
+    fires: { ForeignInstances: TEMPO },
+    shows: { [OWN]: 'No: merged' },
+  },
+  'the ring is split': { minutes: 3, third: missing(true), fires: { RingSplit: TEMPO }, shows: { [OWN]: 'No: split' } },
+  'a listed member is down': { minutes: 3, all: missing(false) },
+  'a member has another key': {
+    minutes: 6,
+    third: { inspection: { seals: { peers: () => [OTHER_KEY], evictions: () => 0 } } },
+    fires: { MemberKeyDiffers: TEMPO },
     shows: { [OWN]: 'In doubt' },
   },
   'inspection is off': { minutes: 1, all: { inspection: { gossip: undefined } }, shows: { [OWN]: 'Cannot tell' } },

@@ -21,6 +21,7 @@ export interface StateChange {
     readonly machine?: Partial<Adoption['machine']>;
     readonly admission?: Adoption['admission'];
     readonly evidence?: Partial<AdoptionEvidence>;
+    readonly missing?: Adoption['missing'];
     readonly joinsWithoutKeys?: Adoption['joinsWithoutKeys'];
   };
 }
@@ -37,6 +38,7 @@ export function changed(fence: FenceState, change: StateChange): FenceState {
     inspection: { ...fence.inspection, ...change.inspection },
     tls: change.tls ?? fence.tls,
     adoption: {
+      missing: change.adoption?.missing ?? fence.adoption.missing,
       joinsWithoutKeys: change.adoption?.joinsWithoutKeys ?? fence.adoption.joinsWithoutKeys,
       machine: { ...machine, ...change.adoption?.machine },
       admission: change.adoption?.admission ?? admission,
@@ -72,6 +74,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
       gossip: undefined,
       seals: undefined,
       keysMismatch: () => undefined,
+      peerWithFittingKey: () => undefined,
       keys: { count: () => 0, problem: () => undefined },
       skipped: () => undefined,
     },
@@ -89,6 +92,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
         changes: () => [],
       },
       admission: { sources: () => [] },
+      missing: () => [],
       joinsWithoutKeys: () => [],
       evidence: {
         situation: () => situation([]),

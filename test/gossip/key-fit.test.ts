@@ -1,6 +1,7 @@
 import t from 'tap';
 import type { FrameSource } from '../../src/gossip/gossip.ts';
-import { createKeyFit, MISS_VALID_MS, MISSES_MIN } from '../../src/gossip/key-fit.ts';
+import { createKeyFit, MISS_VALID_MS, MISSES_MIN, mismatchText } from '../../src/gossip/key-fit.ts';
+import { matches } from '../matches.ts';
 import { foreignFrame, frame, START_MS } from './frames.ts';
 
 const PEER = frame({ direction: 'inbound', atMs: START_MS });
@@ -46,6 +47,11 @@ t.test('the app changes to a key that the fence lacks, while peers still use the
     fit.note(PEER, true);
   }
   t.strictSame(told, [true]);
+  t.equal(fit.fittingPeer(START_MS), PEER.peer.address, 'so the app is the odd one');
+  t.equal(fit.fittingPeer(START_MS + MISS_VALID_MS + 1), undefined);
+  matches(t, mismatchText('10.0.0.2'), /^the app is the odd one/);
+  matches(t, mismatchText(undefined), /^no key of/);
   fit.note({ ...PEER, answer: true }, true);
+  t.equal(fit.fittingPeer(START_MS), undefined);
   t.strictSame(told, [true, false]);
 });

@@ -4,6 +4,7 @@ import type { FrameSource } from '../../src/gossip/gossip.ts';
 import { createGossipView, type GossipView } from '../../src/gossip/view.ts';
 import { encodeProto } from '../../src/protocol/codec/protobuf.ts';
 import { encodeSnappy } from '../../src/protocol/codec/snappy.ts';
+import type { KvPair } from '../../src/protocol/dskit-ring.ts';
 import { START_MS } from './frames.ts';
 
 export const BASE: FrameSource = {
@@ -33,18 +34,19 @@ export const alive = (Node: string, host: number, change: { Incarnation?: number
     ...change,
   }) as const;
 
-/** A ring of one instance: `ingester-1` at 10.0.0.1:9095, in zone `east`. */
-function ringValue(): Uint8Array {
+/** A dskit ring of one instance, in zone `east`. */
+export function ringPair(id = 'ingester-1', address = '10.0.0.1'): KvPair {
   const instance = encodeProto([
-    [1, '10.0.0.1:9095'],
+    [1, `${address}:9095`],
     [2, START_MS / 1_000],
     [7, 'east'],
   ]);
   const entry = encodeProto([
-    [1, 'ingester-1'],
+    [1, id],
     [2, instance],
   ]);
-  return encodeSnappy(encodeProto([[1, entry]]));
+  const value = encodeSnappy(encodeProto([[1, entry]]));
+  return { key: 'collectors/ring', codec: 'ringDesc', deleted: false, updateTimeMs: 0, value };
 }
 
 /**
@@ -78,9 +80,6 @@ export function mergedRing(): GossipView {
   ring.pushPull(green, { nodes: 1, userStateBytes: 0, join: true });
   ring.node(green, { ...foreigner, Name: foreigner.Node, State: 0 });
   ring.message({ ...BASE, atMs: START_MS + 2_000 }, foreigner);
-  ring.kv(
-    { ...BASE, transport: 'dskit', atMs: START_MS + 2_000 },
-    { key: 'collectors/ring', codec: 'ringDesc', deleted: false, updateTimeMs: 0, value: ringValue() },
-  );
+  ring.kv({ ...BASE, transport: 'dskit', atMs: START_MS + 2_000 }, ringPair());
   return ring;
 }

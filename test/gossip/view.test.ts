@@ -128,9 +128,11 @@ t.test('our app is known by its own probes, and is fenced', async (t) => {
   ring.message(frame(), ping('me', 'liar'));
   matches(t, ring.members(START_MS), [{ app: false, fenced: undefined }]);
   t.equal(ring.app(), undefined);
+  t.equal(ring.appAddress(), undefined);
   ring.message(appFrame(), ping('a', 'me'));
   matches(t, ring.members(START_MS), [{ app: true, fenced: true }]);
   t.equal(ring.app(), 'me');
+  t.equal(ring.appAddress(), ring.members(START_MS)[0]?.address);
   ring.message(frame(), suspect('me'));
   matches(t, ring.members(START_MS), [{ state: 'alive' }]);
   ring.message(appFrame(), dead('me', 1, 'me'));

@@ -6,6 +6,7 @@ import { type MergeAlarm, mentionText, warningText } from '../../gossip/merge/me
 import { ANNOTATION_PREFIX } from '../../kubernetes/pod.ts';
 import { groups } from '../../process/group-by.ts';
 import { escapeBytes, escapeText } from '../../protocol/codec/text.ts';
+import { foreignAmong, type OddInstance } from '../../ring/findings.ts';
 import type { JudgedMember } from '../../ring/members.ts';
 import { time } from '../http.ts';
 import type { Arrival, Merge, NextStep, RemedyStep } from './model.ts';
@@ -36,6 +37,13 @@ export function clustersOf(foreigners: readonly JudgedMember[]): string {
   );
 }
 
+export function clustersOfInstances({ otherRingAt }: RingReading, instances: readonly OddInstance[]): string {
+  const names = instances.map(({ label, ip = '' }) =>
+    label ? escapeBytes(label) : (otherRingAt(ip) ?? 'another ring'),
+  );
+  return nameList(names.sort());
+}
+
 export function mergeOf(ring: RingReading, next: NextStep | null, isGateway: boolean): Merge | null {
   const foreigners = foreignersIn(ring);
   const keys = new Set(foreigners.map(({ member }) => tupleKey(member)));
@@ -46,6 +54,21 @@ export function mergeOf(ring: RingReading, next: NextStep | null, isGateway: boo
   );
   const arrivals = bounded(together, ROWS_MAX, showArrival);
   const warnings = bounded(ring.warnings, ROWS_MAX, (warning) => withFullStop(warningText(warning)));
+  const instances = foreignAmong(ring.oddInstances);
+  if (foreigners.length === 0 && instances.length > 0) {
+    const forget = { text: "Forget those that remain on the app's ring page, such as /ingester/ring.", code: null };
+    return {
+      certain: true,
+      head: `${some(instances.length, 'foreign instance')} came in from ${clustersOfInstances(ring, instances)}`,
+      arrivals,
+      warnings,
+      remedy: {
+        head: 'Remove the foreign instances',
+        text: 'From accept on, quarantine removes them within minutes.',
+        steps: [quarantineStep(ring, isGateway), ...advanceStep(next), forget],
+      },
+    };
+  }
   if (foreigners.length === 0) {
     if (warnings.total === 0) return null;
     return { certain: false, head: some(warnings.total, 'merge warning'), arrivals, warnings, remedy: DOUBT_REMEDY };

@@ -76,10 +76,11 @@ export interface Answer<Kind extends string> {
 }
 
 /**
- * Is the ring isolated? `own`: every living member is known to belong. `no_merge_seen`: not all are known, and nothing speaks against any. `unsure`: there is
- * a doubt, or the fence cannot tell. `merged`: members of another cluster are alive in the ring.
+ * Is the ring isolated? `own`: every living member is known to belong, every listed one is there, and dskit's instances are theirs. `no_merge_seen`: not all
+ * of that is known, as just after a start, and nothing speaks against a member. `unsure`: there is a doubt, a member has another key, or the fence cannot
+ * tell. `split`: listed members run apart from the ring. `merged`: members or dskit instances of another cluster are in the ring.
  */
-export type Verdict = Answer<'own' | 'no_merge_seen' | 'unsure' | 'merged'>;
+export type Verdict = Answer<'own' | 'no_merge_seen' | 'unsure' | 'split' | 'merged'>;
 
 /** Who knocked in the last hour? `let_in`: frames passed that `accept` would reject, because a fence was at `observe`. */
 export type Knocks = Answer<'none' | 'rejected' | 'let_in'>;
@@ -97,7 +98,7 @@ export interface RingOverview {
   readonly verdict: Verdict;
   readonly knocks: Knocks;
   readonly ladder: Ladder;
-  /** Null unless members of another cluster are in the ring, or may be. */
+  /** Null unless members or dskit instances of another cluster are in the ring, or may be. */
   readonly merge: Merge | null;
   /** Living members (alive or suspect), also those beyond the rows of `members`. */
   readonly living: Readonly<Record<Belongs | 'total', number>>;

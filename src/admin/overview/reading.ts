@@ -13,6 +13,8 @@ export interface RingReading extends RingReport {
   readonly peerText: PeerText;
   /** The ring of the pod at `address`, escaped, if a gateway knows that it is another ring. */
   otherRingAt(address: string): string | undefined;
+  /** The escaped name of the pod at `address`, if a gateway knows it. */
+  podNameAt(address: string): string | undefined;
   /** The escaped name of the member at `address`, from its frames with `label` or else from its pod. Null if it is not known. */
   foreignName(address: string, label: string): string | null;
 }
@@ -27,6 +29,7 @@ export function readingOf(report: RingReport, gateway: GatewayState | undefined)
       const rings = gateway?.podAt(address)?.rings ?? [];
       return rings.includes(escapeBytes(report.label)) ? undefined : rings[0];
     },
+    podNameAt: (address) => gateway?.podAt(address)?.name,
     foreignName(address, label) {
       const pod = gateway?.podAt(address);
       return report.foreignNames.get(foreignNameKey(address, label)) ?? (pod?.rings.includes(label) ? pod.name : null);

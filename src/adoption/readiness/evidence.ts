@@ -46,7 +46,8 @@ export type FenceReport =
   | { readonly outcome: 'fence'; readonly atMs: number; readonly stage: Stage; readonly starting: boolean }
   /** The connection was refused. */
   | { readonly outcome: 'none'; readonly atMs: number }
-  | { readonly outcome: 'unknown'; readonly atMs: number; readonly problem: FenceProblem };
+  /** `member`: the one that a fence with our label guards there, if gossip has none or another at the address. */
+  | { readonly outcome: 'unknown'; readonly atMs: number; readonly problem: FenceProblem; readonly member?: string };
 
 /** One other member, an address that DNS lists without one, or another admitted address that sent unlabelled frames. Times in ms, 0 = never. */
 export interface Evidence {

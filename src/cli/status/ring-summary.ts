@@ -31,7 +31,7 @@ export function ringLines(shown: ShownRing, said: Verdict | undefined, isOnly: b
   const { ring, fences, subtitle, areProblemsListed = false } = shown;
   const { verdict, merge, ladder } = ring;
   const hasAlarms = fences.some((fence) => (fence.ring?.mergeAlarms.total ?? 0) > 0);
-  const isInDoubt = hasAlarms || verdict.kind === 'merged' || verdict.kind === 'unsure';
+  const isInDoubt = hasAlarms || ['merged', 'split', 'unsure'].includes(verdict.kind);
   const problems = areProblemsListed ? [] : ring.problems;
   return [
     [toned('strong', `${ring.cluster}: ${ladder.stage}`), '; ', subtitle],

@@ -42,6 +42,7 @@ function urgencyOf({ verdict, merge, problems, ladder }: RingOverview): number {
     verdict.kind === 'unsure',
     problems.length > 0,
     merge !== null,
+    verdict.kind === 'split',
     verdict.kind === 'merged',
   ];
   return findings.lastIndexOf(true);
@@ -74,6 +75,7 @@ function ringTable(rings: readonly ShownRing[]): Block[] {
 
 function nextCell({ merge, problems, verdict, ladder: { next, advice } }: RingOverview): Text {
   if (merge !== null) return toned('bad', merge.certain ? 'split the rings' : 'check the warning');
+  if (verdict.kind === 'split') return toned('bad', 'rejoin');
   if (next === null) return '-';
   if (advice.kind === 'safe' && (problems.length > 0 || verdict.kind === 'unsure')) return next.to;
   return toned(readinessTone(advice.kind), `${next.to}: ${READINESS[advice.kind]}`);

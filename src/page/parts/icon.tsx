@@ -19,6 +19,7 @@ const SHAPES = {
   square: OUTLINES.square(12, 12, 7.5),
   triangle: OUTLINES.triangle(12, 12, 8),
   merged: OUTLINES.circle(8.4, 12, 6.6) + OUTLINES.circle(15.6, 12, 6.6),
+  split: 'M9.5 3.5a8.5 8.5 0 0 0 0 17M14.5 3.5a8.5 8.5 0 0 1 0 17',
   question: `${CIRCLE}M9.5 10a2.5 2.5 0 1 1 3.5 2.2q-1 .5-1 1.6M12 15.2v2.2`,
   dash: 'M5 12h14',
   up: 'M12 20V5M5.5 11.5 12 5l6.5 6.5',
@@ -55,6 +56,7 @@ export const VERDICT_ICONS: Readonly<Record<Verdict['kind'], IconProps>> = {
   own: { shape: 'circle', tone: 'own' },
   no_merge_seen: { shape: 'circle', tone: 'own', line: 'accept' },
   unsure: { shape: 'question' },
+  split: { shape: 'split', tone: 'foreign' },
   merged: { shape: 'merged', tone: 'foreign' },
 };
 

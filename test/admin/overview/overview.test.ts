@@ -9,7 +9,7 @@ import { countLiving } from '../../../src/ring/members.ts';
 import { FLOOD_PER_SECOND, KNOCKERS_MAX } from '../../../src/telemetry/knock-counts.ts';
 import { changed } from '../../fence/state-kit.ts';
 import { alive, dead, START_MS } from '../../gossip/frames.ts';
-import { mergedRing } from '../../gossip/merged-ring.ts';
+import { BASE, mergedRing, ringPair } from '../../gossip/merged-ring.ts';
 import { containing, lacks, matches, startingWith } from '../../matches.ts';
 import { ringsOf } from '../../ring/rings-kit.ts';
 import { gatewayState, podState } from '../gateway-state.ts';
@@ -111,13 +111,17 @@ t.test('what is not known is not called own', async (t) => {
   matches(t, await verdictOf(adminFence()), /^unsure: .*Inspection is off/);
   const lonely = fedFence({ members: 0 });
   lonely.hear(alive('prod-0'));
+  matches(t, await verdictOf(lonely), /^no_merge_seen: Still looking at tempo.prod. The fence has just started/);
+  const other = fedFence({ members: 0, settings: { cluster: 'loki' } });
+  matches(t, await verdictOf(lonely, other), /^no_merge_seen: Still looking at 2 of 2 rings/);
+  lonely.pass(MINUTE_MS);
   matches(t, await verdictOf(lonely), /^unsure: .*No full member table/);
   const [fence, withoutRules] = [fedFence({ stage: 'accept' }), fedFence({ settings: { admit: {} } })];
   for (const one of [fence, withoutRules]) one.hear(alive('new', '10.0.9.9'));
   matches(t, await verdictOf(withoutRules), /^no_merge_seen/, 'it has just joined, at enforce');
   withoutRules.pass(MINUTE_MS);
   matches(t, await verdictOf(withoutRules), /^unsure: Nobody can tell/);
-  matches(t, await verdictOf(fence), /^unsure: Too early/);
+  matches(t, await verdictOf(fence), /^no_merge_seen: Still looking .* new showed neither/);
   fence.pass(MINUTE_MS);
   matches(t, await verdictOf(fence), /^no_merge_seen: .* new showed neither/);
   fence.hear(alive('far', '10.9.0.1'));
@@ -187,6 +191,82 @@ t.test('a merge lasts while a foreigner is alive', async (t) => {
   fence.hear(dead('dev-0'));
   matches(t, await verdictOf(fence), /^own: .* 1 merge alarm still stands/);
   t.equal((await ringOf(fence)).merge, null);
+});
+
+const lacking = (fence: FenceState, isApart: boolean) => {
+  const missing = [
+    { name: 'prod-\u001b3', address: '10.0.0.3', isApart },
+    { name: undefined, address: '10.0.0.4', isApart },
+  ];
+  return changed(fence, { adoption: { missing: () => missing } });
+};
+
+t.test('a ring that lacks listed members is not isolated, and is split if they run', async (t) => {
+  const fence = fedFence({ members: 2 });
+  matches(
+    t,
+    await verdictOf(lacking(fence, false)),
+    /^no_merge_seen: .* Listed, but not in the ring: 10.0.0.4 and prod/,
+  );
+  const half = lacking(fence, true);
+  t.equal(
+    await verdictOf(half),
+    'split: tempo.prod is split. In one half: prod-0 and prod-1. Running, but not in that half: 10.0.0.4 and prod-\\x1b3 (10.0.0.3). The command "ringfence rejoin --ring tempo.prod" joins them.',
+  );
+  t.strictSame((await ringsOf([lacking(fedFence({ members: 1 }), true), half]).reports())[0]?.split, {
+    here: ['prod-0', 'prod-1'],
+    apart: [{ name: 'prod-\u001b3', address: '10.0.0.3' }, { address: '10.0.0.4' }],
+  });
+  matches(t, await verdictOf(changed(half, { path: { appUp: () => false } })), /^own/, 'its own app is down');
+  const blind = adminFence({ config: { cluster: 'loki', label: Buffer.from('loki') } });
+  matches(t, await verdictOf(half, blind), /^split: tempo.prod is split/, 'it outranks a doubt');
+  const gateway = gatewayState({ doubts: () => new Map([['tempo.prod', 'its members are of several apps']]) });
+  const { verdict } = await overviewOf({ ...processOf(half), gateway }, OPTIONS);
+  t.equal(verdict.head, 'tempo.prod may be several rings', 'these must not be joined');
+  fence.merge('dev-0', '10.0.9.0');
+  matches(t, await verdictOf(half), /^merged/);
+});
+
+t.test("dskit's instances count for the verdict at once", async (t) => {
+  const verdictWith = (fence: FenceState, id: string, address: string) => {
+    fence.inspection.gossip?.kv({ ...BASE, atMs: fence.context.now() }, ringPair(id, address));
+    return verdictOf(fence);
+  };
+  matches(t, await verdictWith(fedFence(), 'ingester-1', '10.0.0.1'), /^own/, "at a member's address");
+  matches(t, await verdictWith(fedFence(), 'prod-1', '10.0.9.9'), /^own/, "with a member's name");
+  matches(t, await verdictWith(fedFence(), 'old', '10.0.9.9'), /^no_merge_seen: .* without a living member: old/);
+  matches(
+    t,
+    await verdictWith(fedFence(), 'far', '10.9.9.9'),
+    /^unsure: tempo.prod has instances outside of its rules/,
+  );
+  const fence = fedFence();
+  fence.merge('dev-0-0123abcd', '10.0.9.0');
+  fence.hear(dead('dev-0-0123abcd'));
+  t.equal(
+    await verdictWith(fence, 'dev-0', '10.0.9.0'),
+    'merged: tempo.prod has instances of tempo.dev. dskit lists dev-0 in collectors/ring, so data may go to the wrong cluster.',
+  );
+  t.equal((await ringOf(fence)).merge?.remedy.head, 'Remove the foreign instances');
+  const framed = fedFence();
+  framed.pass(MINUTE_MS);
+  framed.claim('ingester-1', '10.0.0.1');
+  matches(t, await verdictWith(framed, 'ingester-1', '10.0.0.1'), /^own/, 'a foreign frame cannot accuse one of ours');
+});
+
+t.test('a member with another key is named, and its own fence blames the app', async (t) => {
+  const sealedBy = (address: string, frames: 'labelled' | 'unlabelled', more = {}) => {
+    const peer = { address, frames, byApp: 'refused', byPeer: 'unknown', state: 'apart', lastMs: 1 } as const;
+    return changed(fedFence(), { inspection: { seals: { peers: () => [peer], evictions: () => 0 }, ...more } });
+  };
+  matches(t, await verdictOf(sealedBy('10.0.0.9', 'labelled')), /^unsure: The gossip key of 10.0.0.9 does not fit/);
+  matches(t, await verdictOf(sealedBy('10.0.0.9', 'unlabelled')), /^own/, 'it may be of another ring');
+  matches(t, await verdictOf(sealedBy('10.0.0.1', 'labelled')), /^own/, 'it is alive in the ring');
+  const odd = sealedBy('10.0.0.9', 'labelled', { keysMismatch: () => true, peerWithFittingKey: () => '10.0.0.9' });
+  matches(t, await ringOf(odd), {
+    verdict: { head: 'An app of tempo.prod has the wrong gossip key' },
+    problems: [/the app is the odd one: .* other members \(10.0.0.9\)/],
+  });
 });
 
 t.test('a name pattern is as wide as it can be, or there is none', async (t) => {
