@@ -1,12 +1,15 @@
 /** `npm run docs`: writes what docs/ and deploy/ take from the code. */
+
 import { readFileSync, writeFileSync } from 'node:fs';
 import { renderChartSchema } from './chart-schema.ts';
+import { renderCrd } from './crd.ts';
 import { monitoringFiles } from './monitoring/files.ts';
 import { withSettings } from './settings-table.ts';
 
 const page = new URL('../docs/configuration.md', import.meta.url);
 writeFileSync(page, withSettings(readFileSync(page, 'utf8')));
 writeFileSync(new URL('../deploy/chart/values.schema.json', import.meta.url), renderChartSchema());
+writeFileSync(new URL('../deploy/chart/files/crd.yaml', import.meta.url), renderCrd());
 for (const [path, text] of Object.entries(monitoringFiles())) {
   writeFileSync(new URL(`../${path}`, import.meta.url), text);
 }

@@ -15,7 +15,7 @@ export function renderBase(helm: string): Readonly<Record<string, string>> {
   const others = objects.filter((one) => one !== config);
   for (const one of others) {
     one.commentBefore = null;
-    one.deleteIn(['metadata', 'labels', MANAGED_BY]);
+    if (one.hasIn(['metadata', 'labels'])) one.deleteIn(['metadata', 'labels', MANAGED_BY]);
     if (one.get('kind') !== 'DaemonSet') continue;
     one.deleteIn(['spec', 'template', 'metadata', 'labels', MANAGED_BY]);
     one.deleteIn(['spec', 'template', 'metadata', 'annotations', 'checksum/config']);

@@ -22,6 +22,7 @@ const MODULES = [
     'admin',
     'run',
     'gateway',
+    'leader',
     'sidecar',
     'webhook',
     'inspect',

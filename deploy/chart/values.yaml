@@ -1,6 +1,6 @@
 # Selects the member pods, names their rings, and configures their fences. It takes every setting of `gateway` in docs/configuration.md, for example
 #   gateway:
-#     stage: auto                                     # advance by itself; without a stage: observe, until `ringfence stage` changes it
+#     stage: auto                                     # advance by itself; without a stage: observe, until a ring's spec or `ringfence stage` changes it
 #     selector: app.kubernetes.io/part-of=memberlist
 #     cluster: "{app.kubernetes.io/instance}.{namespace}"
 #     namespaces: []                                  # all
@@ -43,7 +43,7 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The Secret whose token lets gateways change the stages of each other's fences. Without a name the chart makes one, and a new one whenever it cannot read the old
+# The Secret whose token signs the gateways' reports to each other, and lets them change each other's stages. Without a name the chart makes one, and a new one whenever it cannot read the old
 # one: name your own if a tool other than Helm applies the chart.
 writeToken: { secret: "", key: token }
 

@@ -108,7 +108,7 @@ function nextStatus(
 }
 
 /** A peer that gossip or the admission rules do not name may still be known as a pod. */
-function sayObjection(row: Objection, peerText: PeerText): string {
+export function sayObjection(row: Objection, peerText: PeerText): string {
   const { code, name, address, text } = row;
   const isUnclear = name === undefined || code === 'not_admitted';
   const pod = isUnclear && address !== undefined ? peerText({ peer: { address } }) : undefined;

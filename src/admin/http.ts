@@ -4,6 +4,10 @@ import type { Writable } from 'node:stream';
 /** Where commands look for the admin API without `--admin`. */
 export const DEFAULT_ADMIN = 'http://127.0.0.1:9746';
 
+/** Where the elected gateway asks another for its report, and how large its question may be: enough for the rosters of some 15,000 fences. */
+export const REPORT_PATH = '/api/v1/report';
+export const QUESTION_MAX_BYTES = 2 * 1024 * 1024;
+
 export const JSON_TYPE = 'application/json; charset=utf-8';
 
 export interface AdminRequest {

@@ -2,7 +2,7 @@
 import type { FenceState } from '../fence/state.ts';
 import type { GatewayState } from '../telemetry/gateway-state.ts';
 import { adoptionOf } from './adoption.ts';
-import { type AdminRequest, type AdminResponse, failure, JSON_TYPE, json, text } from './http.ts';
+import { type AdminRequest, type AdminResponse, failure, JSON_TYPE, json, REPORT_PATH, text } from './http.ts';
 import { MEMBERS_LIMIT, membersOf } from './members.ts';
 import { LISTENERS_MAX, LISTENERS_PER_CLIENT_MAX, type OverviewFeed } from './overview/feed.ts';
 import { pageFile, wantsPage } from './page.ts';
@@ -75,6 +75,14 @@ const ROUTES: Readonly<Record<string, Route>> = {
     method: 'POST',
     what: 'change a stage: {"fence": "", "stage": "", "force": false}; "label" (hex) in place of "fence": every fence of that cluster',
     answer: changeStage,
+  },
+  [REPORT_PATH]: {
+    method: 'POST',
+    what: 'a gateway reports its rings to the elected gateway',
+    answer: (view, request, writeToken) =>
+      denyWrite(request, writeToken) ??
+      view.report?.(request.body) ??
+      failure(404, 'this is not a gateway of the chart'),
   },
   '/api/v1/retire': {
     method: 'POST',

@@ -3,7 +3,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { SYSTEM_CLOCK } from '../process/clock.ts';
 import { formatEndpoint } from '../protocol/address.ts';
 import type { Endpoint } from '../proxy/engine.ts';
-import { type AdminResponse, failure } from './http.ts';
+import { type AdminResponse, failure, QUESTION_MAX_BYTES, REPORT_PATH } from './http.ts';
 import { OverviewFeed } from './overview/feed.ts';
 import type { Story } from './overview/model.ts';
 import { overviewOf } from './overview/overview.ts';
@@ -12,6 +12,9 @@ import type { ProcessState } from './state.ts';
 
 /** A request for a stage is far smaller than this. */
 export const BODY_MAX_BYTES = 4 * 1024;
+/** Large questions that are read at a time. Their signature can be checked only afterwards, so anybody could fill memory with them. */
+const QUESTIONS_MAX = 8;
+let questions = 0;
 const HEADER_MAX_BYTES = 8 * 1024;
 const HEADERS_TIMEOUT_MS = 5_000;
 const REQUEST_TIMEOUT_MS = 10_000;
@@ -176,8 +179,13 @@ async function respond(
   const path = mark < 0 ? target : target.slice(0, mark);
   if (isForPeers && !PEER_PATHS.has(path)) return failure(404, 'only other fences are answered here');
   const query = new URLSearchParams(mark < 0 ? '' : target.slice(mark + 1));
-  const body = await readBody(request, BODY_MAX_BYTES);
-  if (body === undefined) return failure(413, `a body has at most ${BODY_MAX_BYTES} bytes`);
+  const isQuestion = path === REPORT_PATH && view.report !== undefined && questions < QUESTIONS_MAX;
+  const maxBytes = isQuestion ? QUESTION_MAX_BYTES : BODY_MAX_BYTES;
+  questions += Number(isQuestion);
+  const body = await readBody(request, maxBytes).finally(() => {
+    questions -= Number(isQuestion);
+  });
+  if (body === undefined) return failure(413, `a body has at most ${maxBytes} bytes`);
   const {
     accept,
     'accept-encoding': acceptEncoding,

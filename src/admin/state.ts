@@ -1,7 +1,9 @@
 /** What the admin API reads of the running process. */
+
 import type { FenceState } from '../fence/state.ts';
 import type { Rings } from '../ring/rings.ts';
 import type { GatewayState } from '../telemetry/gateway-state.ts';
+import type { AdminResponse } from './http.ts';
 
 export interface ProcessState {
   readonly version: string;
@@ -17,6 +19,8 @@ export interface ProcessState {
   /** What is wrong with the configuration file and the state file, escaped. */
   fileProblems(): readonly string[];
   metrics(): Promise<{ readonly contentType: string; readonly body: string }>;
+  /** Answers the question of the elected gateway. Only a gateway of the chart has it. */
+  readonly report?: ((question: string) => Promise<AdminResponse>) | undefined;
   /** Makes a gateway remove all of its rules for good. Resolves with what could not be removed, in one line each. */
   readonly retire?: () => Promise<readonly string[]>;
 }

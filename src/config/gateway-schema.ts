@@ -73,7 +73,7 @@ function manyPods(fence: FenceShape) {
 }
 
 /** What may be set for one ring, and by annotations for one pod. The process has one user id for all. */
-function ringSettings(fence: FenceShape) {
+export function ringSettings(fence: FenceShape) {
   const { transparent, ...same } = manyPods(fence);
   return open({ ...same, transparent: transparent.omit({ uid: true }).describe(transparent.description ?? '') });
 }

@@ -23,24 +23,24 @@ export function isAbout({ ring: pattern }: GatewayFile['rings'][number], ring: s
 
 /**
  * The settings of a pod's fence, as a file would have them; findFenceProblems checks that they fit together. `rings`: the matching entries of
- * `gateway.rings`. `annotated`: the settings from annotations.
+ * `gateway.rings`. `closer`: the settings from annotations and from the ring's object, of which the later ones win.
  */
 export function fenceFileOf(
   gateway: GatewayFile,
   rings: GatewayFile['rings'],
-  annotated: RingSettings,
+  closer: readonly RingSettings[],
   { name, cluster, port }: OwnSettings,
 ): FenceFile {
   const { selector, namespaces, ports, cluster: template, api, rings: all, ...same } = gateway;
   const ofRings = rings.map(({ ring, cluster: label, ...settings }) => settings);
   const own = { name, cluster, transparent: { port } };
-  const places: readonly Parts<FenceFile>[] = [same, ...ofRings, annotated, own];
+  const places: readonly Parts<FenceFile>[] = [same, ...ofRings, ...closer, own];
   return places.reduce<FenceFile>(replaceParts, FENCE);
 }
 
 /** The fence of a pod without annotations. */
 export function sampleFence(gateway: GatewayFile, rings: GatewayFile['rings']): FenceFile {
-  return fenceFileOf(gateway, rings, {}, SAMPLE);
+  return fenceFileOf(gateway, rings, [], SAMPLE);
 }
 
 /**

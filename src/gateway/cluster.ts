@@ -14,6 +14,14 @@ import { type KnownCluster, openPodFile, type PodFile } from './pod-file.ts';
 /** How long the gateway waits for the API server before it uses the previous gateway's pods, ms. */
 const API_WAIT_MS = 5_000;
 
+/** The GossipRing objects. */
+export interface RingObjects {
+  /** Whether their first list is still under way. */
+  isListing(): boolean;
+  /** As `KnownCluster.specs`. Undefined while they are not known. */
+  ringSettings(): KnownCluster['specs'];
+}
+
 interface ClusterOptions {
   readonly api: KubernetesApi;
   readonly settings: Pick<GatewayFile, 'selector' | 'namespaces' | 'ports'>;
@@ -21,6 +29,8 @@ interface ClusterOptions {
   readonly log: Pick<Log, 'info' | 'warn'>;
   /** The file that keeps the pods across a restart, if there is one. */
   readonly file: string | undefined;
+  /** Undefined outside of the chart. */
+  readonly ringObjects?: RingObjects | undefined;
   /** Called when the result of `known` may have changed. */
   onChange(): void;
   /** Called with why the pods cannot be watched, in one line, and with undefined once they can. */
@@ -30,6 +40,10 @@ interface ClusterOptions {
 export interface Cluster {
   /** Undefined until the pods and namespaces have been listed completely. */
   known(): KnownCluster | undefined;
+  /** Whether `known` is what the API server says now. */
+  isCurrent(): boolean;
+  /** To be called when `ringObjects` has changed. */
+  changed(): void;
   /** The pods that the last gateway knew. */
   readonly former: KnownCluster['pods'];
   readonly formerSlices: readonly EndpointSlice[];
@@ -39,7 +53,8 @@ export interface Cluster {
 }
 
 export async function createCluster(options: ClusterOptions): Promise<Cluster> {
-  const { api, clock, log, settings } = options;
+  const { api, clock, log, settings, ringObjects } = options;
+  let hasWaited = false;
   const onChange = () => {
     options.onChange();
     memory?.changed();
@@ -72,12 +87,14 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
     onProblem: sayProblem(log, 'the EndpointSlices of the API server, which list rings outside of the selector'),
   });
   const told = (): KnownCluster | undefined => {
-    if (!pods.synced() || !namespaces.synced()) return undefined;
+    // A fence that started without its ring's settings could cut its member off.
+    if (!pods.synced() || !namespaces.synced() || (!hasWaited && ringObjects?.isListing() === true)) return undefined;
+    const specs = ringObjects && (ringObjects.ringSettings() ?? memory?.atStart?.specs);
     const annotations = new Map(namespaces.namespaces().map((one) => [one.name, one.annotations]));
     const slices = hasAnswered(endpoints)
       ? endpoints.objects().filter(({ pods }) => pods.length > 0)
       : (memory?.atStart?.slices ?? []);
-    return { pods: pods.pods(), annotations, services: knownServices(), slices };
+    return { pods: pods.pods(), annotations, services: knownServices(), slices, ...(specs && { specs }) };
   };
   const memory: PodFile | undefined =
     options.file === undefined
@@ -93,6 +110,8 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
   let cancel = () => {};
   const remember = () => {
     remembered = memory?.atStart;
+    hasWaited = true;
+    if (ringObjects?.isListing() === true) options.onChange();
     if (told() !== undefined || remembered === undefined) return;
     const count = remembered.pods.length;
     log.warn({}, `the API server has not answered yet: using the ${count} pods that the previous gateway knew`);
@@ -100,6 +119,8 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
   };
   return {
     known: () => told() ?? remembered,
+    isCurrent: () => pods.synced() && namespaces.synced() && pods.problem() === undefined,
+    changed: onChange,
     former: memory?.atStart?.pods ?? [],
     formerSlices: memory?.atStart?.slices ?? [],
     watches: [pods, namespaces],

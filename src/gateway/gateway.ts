@@ -1,9 +1,12 @@
 /** Keeps the right fences in front of the pods of this node, while pods, their settings and their network namespaces come and go. */
+
 import type { GatewayFile } from '../config/gateway-schema.ts';
 import { TRY_AGAIN_MS } from '../config/reload.ts';
 import type { FenceConfig } from '../config/resolve.ts';
+import { type RingSpec, readRingSpec } from '../config/ring-spec.ts';
 import type { PodLists } from '../discovery/pod-lists.ts';
 import type { Fence } from '../fence/fence.ts';
+import { objectNameOf } from '../kubernetes/gossip-ring.ts';
 import type { Pod } from '../kubernetes/pod.ts';
 import type { Clock } from '../process/clock.ts';
 import { oneLine } from '../process/exit.ts';
@@ -17,7 +20,7 @@ import { type FormerPods, removeLeftovers } from './node/leftovers.ts';
 import type { Namespaces } from './node/namespaces.ts';
 import type { NodeAddresses } from './node/node-addresses.ts';
 import { fileOf, isMisplaced, type Placement } from './placement.ts';
-import { type PodPlan, planPod } from './plan.ts';
+import { type KnownPod, type PodPlan, planPod, type SpecOf } from './plan.ts';
 import type { KnownCluster } from './pod-file.ts';
 import type { PodIndex } from './pod-index.ts';
 import { familyOf, gossipFamilies } from './rules-watch.ts';
@@ -75,6 +78,8 @@ export interface LocalPod {
 
 export interface Gateway {
   pods(): readonly LocalPod[];
+  /** The selected pods of all nodes. */
+  members(): readonly KnownMember[];
   /** Something that the options tell has changed. */
   refresh(): void;
   start(): void;
@@ -85,14 +90,16 @@ export interface Gateway {
 }
 
 /** A pod of the cluster. What the API server leaves out for a while, or a mistake hides, stays as it was. */
-interface Known {
-  /** The API's object, which is a new one after each change. */
-  readonly from: Pod;
-  readonly ofNamespace: object;
-  /** The same with the addresses that are known. */
-  readonly pod: Pod;
+export interface KnownMember extends KnownPod {
   readonly plan: PodPlan;
   readonly rings: PodPlan['rings'];
+}
+
+interface Known extends KnownMember {
+  /** The API's object, which is a new one after each change. `pod` is the same with the addresses that are known. */
+  readonly from: Pod;
+  /** The specs of its rings that it was planned with, as text to compare. */
+  readonly specs: string;
 }
 
 /** What a pod should have. */
@@ -290,8 +297,12 @@ export function createGateway(options: GatewayOptions): Gateway {
     // A fence that knows half of its ring would cut the other half.
     if (isStopped || cluster === undefined) return;
     const { pods, annotations } = cluster;
+    const specOf = specsIn(cluster);
     known = new Map(
-      pods.map((pod) => [pod.uid, know(pod, annotations.get(pod.namespace) ?? NONE, options, known.get(pod.uid))]),
+      pods.map((pod) => [
+        pod.uid,
+        know(pod, annotations.get(pod.namespace) ?? NONE, specOf, options, known.get(pod.uid)),
+      ]),
     );
     options.podLists.take(known.values(), findRingServices(cluster.services ?? [], known.values()));
     options.podIndex?.take([...known.values()], cluster.slices);
@@ -323,6 +334,7 @@ export function createGateway(options: GatewayOptions): Gateway {
 
   return {
     pods: () => [...locals.values()].flatMap((local) => statusOf(local) ?? []),
+    members: () => [...known.values()],
     refresh() {
       if (isPlanned || isStopped) return;
       isPlanned = true;
@@ -397,14 +409,34 @@ function statusOf({ wanted, guard, problem, isTaken, refused }: Local): LocalPod
 }
 
 /** Plans anew only what has changed: each change of one pod would cost as much as all of them. */
-function know(from: Pod, ofNamespace: Pod['annotations'], options: GatewayOptions, before?: Known): Known {
+function know(
+  from: Pod,
+  ofNamespace: Pod['annotations'],
+  specOf: SpecOf,
+  options: GatewayOptions,
+  before?: Known,
+): Known {
   const late = before?.pod.addresses.length ? before.pod.addresses : options.addresses.of(from.uid);
   const addresses = isMissingAddress(from) ? late : from.addresses;
-  const isSame = before?.from === from && before.ofNamespace === ofNamespace;
+  const specsOf = ({ rings = [] }: PodPlan) => JSON.stringify(rings.map(({ cluster }) => specOf(cluster)));
+  const isSame = before?.from === from && before.ofNamespace === ofNamespace && before.specs === specsOf(before.plan);
   if (isSame && before.pod.addresses.join() === addresses.join()) return before;
   const pod = { ...from, addresses };
-  const plan = planPod({ pod, ofNamespace }, options.settings);
-  return { from, ofNamespace, pod, plan, rings: plan.rings ?? before?.rings };
+  const plan = planPod({ pod, ofNamespace }, options.settings, specOf);
+  return { from, ofNamespace, pod, plan, specs: specsOf(plan), rings: plan.rings ?? before?.rings };
+}
+
+/** Reads each ring's spec once. One that this release cannot read counts as none. */
+function specsIn({ specs = {} }: KnownCluster): SpecOf {
+  const read = new Map<string, RingSpec | undefined>();
+  return (ring) => {
+    if (!read.has(ring)) {
+      const name = objectNameOf(ring);
+      const spec = Object.hasOwn(specs, name) ? readRingSpec(specs[name]) : undefined;
+      read.set(ring, spec !== undefined && 'settings' in spec ? spec.settings : undefined);
+    }
+    return read.get(ring);
+  };
 }
 
 function isMissingAddress({ addresses, finished, hostNetwork }: Pod): boolean {

@@ -1,4 +1,5 @@
 /** Judges a pod: which rings it is a member of, and which fences guard it, or why none does. No I/O. */
+
 import { suspectLabel } from '../config/file/suspicious-label.ts';
 import { fenceFileOf } from '../config/gateway.ts';
 import type { GatewayFile } from '../config/gateway-schema.ts';
@@ -6,6 +7,7 @@ import { formatPath } from '../config/issues.ts';
 import { chooseProxyPorts } from '../config/proxy-ports.ts';
 import { fixedSettingsOf } from '../config/reload.ts';
 import { type FenceConfig, resolveFence } from '../config/resolve.ts';
+import type { RingSpec } from '../config/ring-spec.ts';
 import { findFenceProblems, findNamespaceProblems } from '../config/rules.ts';
 import type { FenceFile } from '../config/schema.ts';
 import { ANNOTATION_PREFIX, type Pod } from '../kubernetes/pod.ts';
@@ -56,7 +58,10 @@ export const MESHES: ReadonlyMap<string, string> = new Map([
   ['consul-dataplane', 'Consul'],
 ]);
 
-export function planPod(known: KnownPod, gateway: GatewayFile): PodPlan {
+/** The accepted spec of the GossipRing object of a ring. */
+export type SpecOf = (ring: string) => RingSpec | undefined;
+
+export function planPod(known: KnownPod, gateway: GatewayFile, specOf: SpecOf = () => undefined): PodPlan {
   const { pod, ofNamespace } = known;
   const leave = (why: string, isMistake: boolean, rings?: readonly Membership[]): PodPlan => {
     return { rings, fences: [], fixedSettings: '', alone: { why, isMistake }, warnings: [] };
@@ -72,7 +77,7 @@ export function planPod(known: KnownPod, gateway: GatewayFile): PodPlan {
   if ('why' in found) return leave(found.why, true);
   if (pod.addresses.length === 0) return leave('has no address yet', false, rings);
 
-  const fences = fencesOf(pod, found, annotations, gateway);
+  const fences = fencesOf(pod, found, annotations, gateway, specOf);
   const [problem] = fences.flatMap((fence, i) => [
     ...findFenceProblems(fence),
     ...findNamespaceProblems(fence, fences.slice(0, i)),
@@ -86,7 +91,7 @@ export function planPod(known: KnownPod, gateway: GatewayFile): PodPlan {
     rings,
     fences: fences.map(resolveFence),
     fixedSettings,
-    isStageAnnotated: annotations.values.stage !== undefined,
+    isStageAnnotated: annotations.values.stage !== undefined && fences.some(({ stage }) => stage !== undefined),
     alone: undefined,
     warnings,
   };
@@ -121,10 +126,16 @@ function fencesOf(
   rings: readonly Membership[],
   annotations: PodAnnotations,
   gateway: GatewayFile,
+  specOf: SpecOf,
 ): readonly FenceFile[] {
+  // A ring's object outranks the annotations of its namespace, and those of the pod outrank both.
+  const ofPod = settingsOf(readAnnotated(pod.annotations, {}));
   const fences = rings.map(({ port, cluster, entries }) => {
     const name = `${pod.namespace}/${pod.name}${rings.length > 1 ? `:${port}` : ''}`;
-    const fence = fenceFileOf(gateway, entries, settingsOf(annotations), { name, cluster, port });
+    const spec = specOf(cluster) ?? {};
+    const fence = fenceFileOf(gateway, entries, [settingsOf(annotations), spec, ofPod], { name, cluster, port });
+    // The elected gateway takes the whole ring to that stage, so no fence may start at one of its own.
+    if (spec.stage !== undefined) return { ...fence, stage: spec.stage === 'auto' ? spec.stage : undefined };
     // Without a stage the fence takes that of its peers, which is safe whichever stage the faulty annotation meant.
     return annotations.faults.has('stage') ? { ...fence, stage: undefined } : fence;
   });

@@ -27,6 +27,8 @@ export interface KnownCluster {
   readonly services?: readonly Service[];
   /** Of the Services that have a gossip port. Older releases do not write them. */
   readonly slices?: readonly EndpointSlice[];
+  /** The accepted specs, by the name of their GossipRing object. Older releases do not write them. */
+  readonly specs?: Readonly<Record<string, unknown>> | undefined;
 }
 
 export interface PodFile {
@@ -91,7 +93,7 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
 async function load({ file, wallNow, onProblem }: PodFileOptions): Promise<KnownCluster | undefined> {
   try {
     const text = new TextDecoder().decode(await readSmallFile(file, FILE_MAX_BYTES));
-    const { version, atMs, pods, annotations, services, slices } = JSON.parse(text) as Record<string, unknown>;
+    const { version, atMs, pods, annotations, services, slices, specs } = JSON.parse(text) as Record<string, unknown>;
     if (version !== VERSION || !Array.isArray(pods) || !pods.every(isPod)) throw new Error('it is of another release');
     if (wallNow() - Number(atMs) > AGE_MAX_MS) return undefined;
     return {
@@ -99,6 +101,7 @@ async function load({ file, wallNow, onProblem }: PodFileOptions): Promise<Known
       annotations: new Map(Object.entries(annotations as KnownCluster['annotations'])),
       ...(Array.isArray(services) && { services: services.filter(isService) }),
       ...(Array.isArray(slices) && { slices: slices.filter(isSlice) }),
+      ...(specs !== undefined && { specs: fieldsOf(specs) }),
     };
   } catch (error) {
     const { cause, message } = error as Error;

@@ -10,11 +10,12 @@ interface ViewOptions {
   readonly node: string;
   readonly gateway: Pick<Gateway, 'pods'>;
   readonly podIndex: Pick<PodIndex, 'isKnown' | 'doubts' | 'peerText' | 'podAt'>;
+  readonly cluster: GatewayState['cluster'];
   /** All watches of the API server. */
   readonly watches: readonly Pick<Watch<unknown>, 'lastAnswerMs' | 'problem'>[];
 }
 
-export function createGatewayView({ node, gateway, podIndex, watches }: ViewOptions): GatewayState {
+export function createGatewayView({ node, gateway, podIndex, cluster, watches }: ViewOptions): GatewayState {
   return {
     node: escapeText(node),
     pods: () => gateway.pods().map(podState),
@@ -26,6 +27,7 @@ export function createGatewayView({ node, gateway, podIndex, watches }: ViewOpti
         problem: problem === undefined ? undefined : escapeText(problem, WORDS_BYTES),
       };
     },
+    cluster,
     doubts: () => new Map([...podIndex.doubts()].map(([cluster, doubt]) => [showCluster(cluster), doubt])),
     peerText: podIndex.peerText,
     podAt: podIndex.podAt,

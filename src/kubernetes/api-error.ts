@@ -42,11 +42,19 @@ export function connectionError(server: string, cause: unknown, socket?: Socket 
 }
 
 /** The error for a status other than 200. `url` has no query. `body` should be a Kubernetes Status object, but may be anything. */
-export function statusError(url: string, status: number, body: unknown, retryAfter?: string): ApiError {
+export function statusError(
+  url: string,
+  status: number,
+  body: unknown,
+  retryAfter?: string,
+  isWrite = false,
+): ApiError {
   const { message, details } = fieldsOf(body);
   const { retryAfterSeconds } = fieldsOf(details);
   const words = typeof message === 'string' ? message.replace(/\p{C}+/gu, ' ').slice(0, MESSAGE_MAX_CHARS) : '';
-  const told = [`${url} answers ${status}`, MEANINGS[status] ?? '', words].filter((part) => part !== '');
+  // The server's own words name the verb that a write lacks.
+  const meaning = isWrite && status === 403 ? undefined : MEANINGS[status];
+  const told = [`${url} answers ${status}`, meaning ?? '', words].filter((part) => part !== '');
   const seconds = Number(retryAfter ?? retryAfterSeconds);
   return new ApiError(told.join(': '), {
     status,

@@ -10,6 +10,9 @@ import { fieldsOf } from './pod.ts';
 /** The timeout for a whole answer, in ms. The server itself gives up after a minute. */
 export const ANSWER_MAX_MS = 65_000;
 
+/** The same for a write. The caller judges anew, and then writes again. */
+const WRITE_MAX_MS = 10_000;
+
 /** How long the server is asked to keep a watch open, s. A connection that died silently is noticed then at the latest. */
 export const WATCH_SECONDS = 120;
 
@@ -68,26 +71,47 @@ export interface KubernetesApi {
   watch(path: string, query: Query, signal?: AbortSignal): Promise<AsyncIterable<WatchEvent>>;
 }
 
-export function createApi(settings: ApiSettings, clock: Clock): KubernetesApi {
+export interface WritableApi extends KubernetesApi {
+  /** Changes an object, and resolves with the answer. PATCH merges `body` into it. */
+  send(method: Write['method'], path: string, body: unknown, signal?: AbortSignal): Promise<unknown>;
+}
+
+interface Write {
+  readonly method: 'POST' | 'PUT' | 'PATCH' | 'DELETE';
+  readonly body: string;
+}
+
+export function createApi(settings: ApiSettings, clock: Clock): WritableApi {
   const server = settings.server.replace(/\/+$/, '');
   let agent: Agent | undefined;
 
-  /** Resolves with an answer of status 200. */
-  const open = async (url: string, query: Query, signal: AbortSignal): Promise<IncomingMessage> => {
+  /** Resolves with an answer that tells of success. */
+  const open = async (url: string, query: Query, signal: AbortSignal, write?: Write): Promise<IncomingMessage> => {
     const credentials = await readCredentials(settings);
     // Loaded here, because most processes never use the API.
     const http = server.startsWith('http:') ? await import('node:http') : await import('node:https');
     agent ??= new http.Agent({ keepAlive: true, timeout: UNUSED_MAX_MS });
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
-      const request = http.request(`${url}?${new URLSearchParams(query)}`, { agent, signal, ...credentials }, resolve);
+      const request = http.request(
+        `${url}?${new URLSearchParams(query)}`,
+        { agent, signal, method: write?.method, ...credentials },
+        resolve,
+      );
       request.setSocketKeepAlive(true, KEEP_ALIVE_MS);
       request.on('error', (error) => reject(connectionError(server, error, request.socket)));
-      request.end();
+      if (write !== undefined) {
+        request.setHeader(
+          'content-type',
+          write.method === 'PATCH' ? 'application/merge-patch+json' : 'application/json',
+        );
+        request.setHeader('content-length', Buffer.byteLength(write.body));
+      }
+      request.end(write?.body);
     });
     const { statusCode = 0, headers } = response;
-    if (statusCode === 200) return response;
+    if (statusCode === 200 || (write !== undefined && statusCode === 201)) return response;
     const body = parseJson(await readBody(url, response));
-    throw statusError(url, statusCode, body, headers['retry-after']);
+    throw statusError(url, statusCode, body, headers['retry-after'], write !== undefined);
   };
 
   return {
@@ -101,6 +125,20 @@ export function createApi(settings: ApiSettings, clock: Clock): KubernetesApi {
         return reader.end();
       } catch (error) {
         if (error instanceof SyntaxError) throw notKubernetes(url);
+        throw limit.signal.aborted ? limit.signal.reason : connectionError(server, error);
+      } finally {
+        limit.end();
+      }
+    },
+    async send(method, path, body, signal) {
+      const url = `${server}${path}`;
+      const limit = createLimit(clock, signal);
+      try {
+        limit.set(WRITE_MAX_MS, `${url} did not answer within ${WRITE_MAX_MS / 1_000} s`);
+        return parseJson(
+          await readBody(url, await open(url, {}, limit.signal, { method, body: JSON.stringify(body) })),
+        );
+      } catch (error) {
         throw limit.signal.aborted ? limit.signal.reason : connectionError(server, error);
       } finally {
         limit.end();

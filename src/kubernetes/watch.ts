@@ -57,6 +57,8 @@ export interface Watch<T> {
   problem(): string | undefined;
   /** Whether the last request failed for lack of permission (403). */
   isForbidden(): boolean;
+  /** Whether it failed because the server does not know this kind of object (404). */
+  isMissing(): boolean;
 }
 
 interface Page<T> {
@@ -112,7 +114,8 @@ function createSingleWatch<T extends { readonly uid: string }>(
   let isSynced = false;
   let lastAnswerMs = 0;
   let problem: string | undefined;
-  let isForbidden = false;
+  /** The HTTP status of the last failure, until a watch works again. */
+  let failedWith: number | undefined;
   let failures = 0;
   let isRunning = false;
   /** Ends the round under way, or the pause before the next one. */
@@ -155,7 +158,7 @@ function createSingleWatch<T extends { readonly uid: string }>(
     const events = await api.watch(collection.path, { ...collection.query, resourceVersion: from }, signal);
     signal.throwIfAborted();
     lastAnswerMs = clock.now();
-    isForbidden = false;
+    failedWith = undefined;
     setProblem(undefined);
     for await (const { type, object } of events) {
       signal.throwIfAborted();
@@ -183,7 +186,7 @@ function createSingleWatch<T extends { readonly uid: string }>(
       if (signal.aborted) return;
       const { status, retryAfterMs } = error instanceof ApiError ? error : { status: undefined, retryAfterMs: 0 };
       waitMs = retryAfterMs;
-      isForbidden = status === 403;
+      failedWith = status;
       // The server no longer has the changes since our version. A new list shows their result.
       if (status === 410 && version !== undefined) version = undefined;
       else setProblem(error instanceof Error ? error.message : String(error));
@@ -211,7 +214,8 @@ function createSingleWatch<T extends { readonly uid: string }>(
     objects: () => [...known.values()],
     synced: () => isSynced,
     lastAnswerMs: () => lastAnswerMs,
-    isForbidden: () => isForbidden,
+    isForbidden: () => failedWith === 403,
+    isMissing: () => failedWith === 404,
     problem: () => problem,
   };
 }
@@ -246,6 +250,7 @@ export function createWatch<T extends { readonly uid: string }>(
     objects: () => withoutDuplicates(watches.flatMap((watch) => watch.objects())),
     synced: () => watches.every((watch) => watch.synced()),
     isForbidden: () => watches.some((watch) => watch.isForbidden()),
+    isMissing: () => watches.some((watch) => watch.isMissing()),
     lastAnswerMs: () => Math.min(...watches.map((watch) => watch.lastAnswerMs())),
     problem: () => problem,
   };

@@ -15,6 +15,7 @@ import type { Rings } from '../ring/rings.ts';
 import { type GatewayState, POD_STATES } from '../telemetry/gateway-state.ts';
 import { countKnocks } from '../telemetry/knock-counts.ts';
 import { absenceMetrics } from './absence-metrics.ts';
+import { CLUSTER_METRICS } from './cluster-metrics.ts';
 import { wouldRejectOccurs } from './expected-series.ts';
 import {
   addProcessMetrics,
@@ -260,6 +261,7 @@ export const GATEWAY_METRICS: readonly MetricSpec<GatewayState>[] = [
     help: '1 while the API server cannot be watched. Admitted pods stay admitted.',
     read: (gateway) => [one(gateway.apiServer().problem === undefined ? 0 : 1)],
   },
+  ...CLUSTER_METRICS,
 ];
 
 /** One series for each set of labels that has counted anything. */

@@ -1,8 +1,10 @@
 /** The whole page. It draws the server's overview and judges nothing itself. */
+
 import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { WasAway } from './away.tsx';
 import { Banner } from './banner.tsx';
+import { Cluster } from './cluster.tsx';
 import { Header } from './header.tsx';
 import { useLive } from './live.ts';
 import { Problems } from './parts/text.tsx';
@@ -24,6 +26,7 @@ export function App(): VNode {
           {overview.story && <DemoStory story={overview.story} />}
           {overview.away && <WasAway away={overview.away} />}
           {overview.gateway && <Problems problems={overview.gateway.problems} />}
+          {overview.gateway?.cluster && <Cluster cluster={overview.gateway.cluster} />}
           <Rings overview={overview} isLive={isLive} />
           {overview.gateway && <Pods gateway={overview.gateway} />}
         </div>

@@ -19,6 +19,11 @@ export interface FenceReading {
   readonly startedMs: number;
   readonly stage: Stage;
   readonly stageSinceMs: number;
+  /** Whether its stage is not known yet. */
+  readonly starting: boolean;
+  /** Whether an operator has taken it down or forced it open. */
+  readonly isHeld: boolean;
+  readonly settleMs: number;
   readonly auto: boolean;
   /** What `auto` waits for. */
   readonly waitsFor: string | undefined;
@@ -57,6 +62,9 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     startedMs: situation.watchedSinceMs,
     stage: machine.stage(),
     stageSinceMs: machine.sinceMs(),
+    starting: machine.starting(),
+    isHeld: machine.heldFrom() !== undefined,
+    settleMs: fence.config.adoption.settleMs,
     auto: machine.auto(),
     waitsFor: machine.waitsFor(),
     step: next === undefined ? undefined : evidence.step(next),

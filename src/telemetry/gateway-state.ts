@@ -1,5 +1,6 @@
 /** What a gateway knows besides its fences, as the metrics and the admin API read it. */
 
+import type { Stage } from '../policy/stage.ts';
 import type { PeerText } from './peer-text.ts';
 
 export interface GatewayState {
@@ -8,6 +9,7 @@ export interface GatewayState {
   /** The selected pods of this node. */
   pods(): readonly LocalPodState[];
   apiServer(): ApiServerState;
+  cluster(): ClusterState;
   /** For each ring that may really be several, the reason. The keys are escaped. */
   doubts(): ReadonlyMap<string, string>;
   readonly peerText: PeerText;
@@ -39,3 +41,30 @@ export interface ApiServerState {
   /** Why the API server cannot be watched, in one line. Undefined while it can. */
   readonly problem: string | undefined;
 }
+
+/** All rings of the cluster as the elected gateway has joined them, or why no gateway does that, escaped. */
+export type ClusterState =
+  | { readonly leader: string; readonly isLeader: boolean; readonly rings: readonly ClusterRing[] }
+  | { readonly why: string };
+
+/** A ring over all nodes. Its texts are escaped. */
+export interface ClusterRing {
+  readonly id: string;
+  readonly app: string;
+  /** Its pods, those of them with a fence, and the members of other rings that are alive in it. */
+  readonly members: number;
+  readonly fenced: number;
+  readonly foreign: number;
+  readonly stage: Stage | undefined;
+  readonly verdict: WordedAnswer;
+  /** Undefined where nobody was denied. */
+  readonly knocks: WordedAnswer | undefined;
+  readonly silentNodes: readonly string[];
+  /** Why it is not at the stage that it should go to, or why its spec is refused, as a sentence. */
+  readonly progress: string | undefined;
+  /** Whether that lasts until an operator acts. */
+  readonly isStalled: boolean;
+}
+
+/** As `Answer` of the overview. */
+type WordedAnswer = Readonly<Record<'kind' | 'head' | 'text' | 'short', string>>;

@@ -8,6 +8,7 @@ export const gatewayState = (change: Partial<GatewayState> = {}): GatewayState =
   node: 'node-1',
   pods: () => [],
   apiServer: () => ({ isKnown: true, lastAnswerMs: 5_000, problem: undefined }),
+  cluster: () => ({ why: 'the chart has not installed this gateway' }),
   doubts: () => new Map(),
   podAt: () => undefined,
   peerText: () => undefined,

@@ -24,6 +24,7 @@ const viewOf = (pods: readonly LocalPod[], problem?: string) =>
       podAt: () => undefined,
       peerText: () => undefined,
     },
+    cluster: () => ({ why: '' }),
     watches: [
       { lastAnswerMs: () => 7_000, problem: () => undefined },
       { lastAnswerMs: () => 5_000, problem: () => problem },

@@ -15,11 +15,15 @@ async function ask(url, token, options) {
   return answer.json();
 }
 
-async function podsOf(name) {
-  const selector = encodeURIComponent(`app.kubernetes.io/name=${name},app.kubernetes.io/instance=${RELEASE}`);
+function askApi(path, options) {
   const server = `https://${inUrl(KUBERNETES_SERVICE_HOST)}:${KUBERNETES_SERVICE_PORT}`;
   const token = readFileSync('/var/run/secrets/kubernetes.io/serviceaccount/token', 'utf8').trim();
-  return (await ask(`${server}/api/v1/namespaces/${NAMESPACE}/pods?labelSelector=${selector}`, token)).items;
+  return ask(`${server}${path}`, token, options);
+}
+
+async function podsOf(name) {
+  const selector = encodeURIComponent(`app.kubernetes.io/name=${name},app.kubernetes.io/instance=${RELEASE}`);
+  return (await askApi(`/api/v1/namespaces/${NAMESPACE}/pods?labelSelector=${selector}`)).items;
 }
 
 const isReady = ({ metadata, status }) =>
@@ -56,9 +60,24 @@ async function awaitRemoval() {
   }
 }
 
+/** Nobody keeps their verdicts true any more. An object with a spec is people's own, and only loses its status. */
+async function clearRingObjects() {
+  const lease = await askApi(`/apis/coordination.k8s.io/v1/namespaces/${NAMESPACE}/leases/${RELEASE}`);
+  const api = '/apis/ringfence.dev/v1alpha1';
+  for (const { status, ...object } of (await askApi(`${api}/gossiprings`)).items) {
+    if (status?.installation !== lease.metadata.uid) continue;
+    const { namespace, name, resourceVersion } = object.metadata;
+    const path = `${api}/namespaces/${namespace}/gossiprings/${name}`;
+    if (Object.keys(object.spec ?? {}).length > 0) await askApi(`${path}/status`, { method: 'PUT', body: JSON.stringify(object) });
+    else await askApi(path, { method: 'DELETE', body: JSON.stringify({ preconditions: { resourceVersion } }) });
+  }
+}
+
 const left = await awaitRemoval();
-if (left.length === 0) console.log('The rules are gone on every node.');
-else {
+if (left.length === 0) {
+  console.log('The rules are gone on every node.');
+  await clearRingObjects().catch((error) => console.log(`GossipRing objects keep their last status: ${error.message}`));
+} else {
   process.exitCode = 1;
   console.log('Rules are left on these nodes, and keep gossip closed there. Run for each, unless it is gone for good:');
   const remove = 'ringfence gateway --remove --netns /host/run/netns';

@@ -40,6 +40,12 @@ spec:
             - name: NODE_NAME
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
             {{- include "ringfence.token" . | nindent 12 }}
+            # For the election: the Lease has the release's name.
+            - { name: RELEASE_NAME, value: {{ .Release.Name | quote }} }
+            - name: POD_NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            - name: POD_NAME
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
           ports:
             - { name: admin, containerPort: 9746 }
           livenessProbe:

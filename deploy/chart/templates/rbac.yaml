@@ -20,6 +20,16 @@ rules:
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list, watch]
+  # The elected gateway keeps an object for each ring. It may not change a spec.
+  - apiGroups: [ringfence.dev]
+    resources: [gossiprings]
+    verbs: [list, watch, create, delete]
+  - apiGroups: [ringfence.dev]
+    resources: [gossiprings/status]
+    verbs: [update]
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [create]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

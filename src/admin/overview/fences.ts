@@ -13,6 +13,7 @@ import { marksNote } from '../hold.ts';
 import { time } from '../http.ts';
 import { notesOf } from '../notes.ts';
 import type { ProcessState } from '../state.ts';
+import { clusterProblems } from './cluster.ts';
 import type { AwayOverview, GatewayOverview, PodRow, RingOverview } from './model.ts';
 import type { RingReading } from './reading.ts';
 import { bounded, capitalised, compareText, figure, nameList, sentences, some, withFullStop } from './words.ts';
@@ -137,6 +138,7 @@ export function aboutGateway(gateway: GatewayState, state: ProcessState): Gatewa
       ...(isKnown ? [] : ['The API server has not listed the pods yet']),
       ...(problem === undefined ? [] : [`The API server cannot be watched: ${problem}`]),
       ...state.fileProblems(),
+      ...clusterProblems(gateway.cluster()),
     ]),
   };
 }

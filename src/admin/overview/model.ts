@@ -17,7 +17,7 @@ export interface Overview {
   readonly version: string;
   /** Whose overview this is: "tempo.prod, fence of ingester-2", "3 fences", "gateway of node-7". */
   readonly title: string;
-  /** Of all rings together. With one ring it is that ring's. */
+  /** Of all rings together, at a gateway also of those on other nodes. With one ring it is that ring's. */
   readonly verdict: Verdict;
   /** One for each ring, however many fences this process has in it; by name. A gateway may have none. */
   readonly rings: readonly RingOverview[];
@@ -289,6 +289,28 @@ export interface GatewayOverview {
   readonly pods: Bounded<PodRow>;
   /** What is wrong with the gateway as a whole, a sentence each. */
   readonly problems: readonly string[];
+  /** Absent in earlier releases. */
+  readonly cluster?: ClusterOverview;
+}
+
+/** The rings of all nodes, the worst first. */
+export interface ClusterOverview {
+  /** The pod of the elected gateway. Null while none leads, and then `note` says why, as a sentence. */
+  readonly leader: string | null;
+  readonly note: string | null;
+  readonly rings: Bounded<ClusterRow>;
+}
+
+export interface ClusterRow extends Pick<RingOverview, 'id' | 'verdict'> {
+  readonly app: string;
+  /** Its pods, those of them with a fence, and the members of other rings that are alive in it. */
+  readonly members: number;
+  readonly fenced: number;
+  readonly foreign: number;
+  /** The lowest on any node. */
+  readonly stage: StageName | null;
+  /** Why it is not at the stage that it should go to, or why its spec is refused, as a sentence. */
+  readonly progress: string | null;
 }
 
 export interface PodRow {

@@ -1,10 +1,12 @@
 /** Puts the overview (model.ts) together from its parts. */
+
 import type { FenceState } from '../../fence/state.ts';
 import { escapeText } from '../../protocol/codec/text.ts';
 import type { Endpoint } from '../../proxy/engine.ts';
 import { countLiving } from '../../ring/members.ts';
 import { time } from '../http.ts';
 import type { ProcessState } from '../state.ts';
+import { clusterOverview, ringsOverCluster, verdictOverCluster } from './cluster.ts';
 import { aboutAbsences, aboutFences, aboutGateway } from './fences.ts';
 import { knocksOf } from './knocks.ts';
 import { mergeOf } from './merge.ts';
@@ -39,11 +41,15 @@ export async function overviewOf(
     if (report !== undefined && ring.fences.length > 0)
       rings.push(ringOverview(readingOf(report, state.gateway), ring.fences, state, target, rowsMax));
   }
-  const gateway = state.gateway === undefined ? null : aboutGateway(state.gateway, state);
+  const cluster = state.gateway?.cluster();
+  const gateway =
+    state.gateway && cluster
+      ? { ...aboutGateway(state.gateway, state), cluster: clusterOverview(rings, cluster) }
+      : null;
   return {
     version: state.version,
     title: titleOf(state, rings),
-    verdict: overallVerdict(rings, gateway),
+    verdict: overallVerdict(ringsOverCluster(rings, cluster), gateway),
     rings,
     worst: worstRing(rings)?.id ?? null,
     gateway,
@@ -67,7 +73,7 @@ function ringOverview(
     id: ring.id,
     fences: fences.map(({ config }) => config.name),
     cluster: ring.cluster,
-    verdict: ringVerdict(ring, knocked.knocks),
+    verdict: verdictOverCluster(ringVerdict(ring, knocked.knocks), ring.id, state.gateway?.cluster()),
     ...knocked,
     ladder,
     merge: mergeOf(ring, ladder.next, target.isGateway),

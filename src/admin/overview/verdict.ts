@@ -224,8 +224,11 @@ function whoAt(
   return nameList(texts.sort());
 }
 
+/** What the verdict on several rings needs of each. */
+export type JudgedRing = Pick<RingOverview, 'cluster' | 'verdict' | 'knocks' | 'problems'>;
+
 /** Of all rings together. It names pods without a fence, because no ring speaks for them. */
-export function overallVerdict(rings: readonly RingOverview[], gateway: GatewayOverview | null): Verdict {
+export function overallVerdict(rings: readonly JudgedRing[], gateway: GatewayOverview | null): Verdict {
   const [only, second] = rings;
   const none = unsure(`No ${gateway === null ? 'member' : 'pod of this node'} has a fence`, '', 'No fence');
   const found = second === undefined ? (only?.verdict ?? none) : severalRings(rings);
@@ -238,7 +241,7 @@ export function overallVerdict(rings: readonly RingOverview[], gateway: GatewayO
   return { ...found, text };
 }
 
-function severalRings(rings: readonly RingOverview[]): Verdict {
+function severalRings(rings: readonly JudgedRing[]): Verdict {
   const kind = worstRing(rings)?.verdict.kind ?? 'unsure';
   const worst = rings.filter(({ verdict }) => verdict.kind === kind);
   const names = nameList(worst.map(({ cluster }) => cluster));
@@ -269,7 +272,7 @@ function severalRings(rings: readonly RingOverview[]): Verdict {
 /** Rings whose knocks are told in full; more are only named. */
 const TOLD_MAX = 2;
 
-function knocksAt(rings: readonly RingOverview[]): string {
+function knocksAt(rings: readonly JudgedRing[]): string {
   const knocked = rings.filter(({ knocks }) => knocks.kind !== 'none');
   if (knocked.length <= TOLD_MAX)
     return sentences(...knocked.map(({ cluster, knocks }) => `At ${cluster}, ${knocks.text}`));
@@ -281,10 +284,20 @@ function knocksAt(rings: readonly RingOverview[]): string {
 }
 
 const VERDICT_RANK = { merged: 0, split: 1, unsure: 2, no_merge_seen: 3, own: 4 } as const;
+
+/** The lower, the worse. A kind of a later release counts as a doubt. */
+export function verdictRank(kind: string): number {
+  return VERDICT_RANK[isVerdictKind(kind) ? kind : 'unsure'];
+}
+
+export function isVerdictKind(kind: string): kind is Verdict['kind'] {
+  return Object.hasOwn(VERDICT_RANK, kind);
+}
+
 const KNOCKS_RANK = { let_in: 0, rejected: 1, none: 2 } as const;
 
 /** The ring that most needs attention. */
-export function worstRing(rings: readonly RingOverview[]): RingOverview | undefined {
+export function worstRing<Ring extends JudgedRing>(rings: readonly Ring[]): Ring | undefined {
   return rings.toSorted(
     (a, b) =>
       VERDICT_RANK[a.verdict.kind] - VERDICT_RANK[b.verdict.kind] ||

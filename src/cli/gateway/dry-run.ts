@@ -3,7 +3,7 @@ import type { GatewayFile } from '../../config/gateway-schema.ts';
 import type { FenceConfig } from '../../config/resolve.ts';
 import type { KnownPod } from '../../gateway/plan.ts';
 import { type Member, nameOf, type Survey, surveyPods } from '../../gateway/survey.ts';
-import { createApi, type KubernetesApi, settingsInPod } from '../../kubernetes/api.ts';
+import { createApi, type KubernetesApi, settingsInPod, type WritableApi } from '../../kubernetes/api.ts';
 import { ApiError } from '../../kubernetes/api-error.ts';
 import { listNamespaces } from '../../kubernetes/namespace-watch.ts';
 import { listPods } from '../../kubernetes/pod-watch.ts';
@@ -29,7 +29,7 @@ export async function dryRun(file: string, flags: DryRunFlags): Promise<number> 
 }
 
 /** Throws a CliError where neither the settings nor a pod's environment say where the API server is. */
-export function openApi(file: string, { api }: GatewayFile): KubernetesApi {
+export function openApi(file: string, { api }: GatewayFile): WritableApi {
   const settings = api ?? settingsInPod(process.env);
   if (settings !== undefined) return createApi(settings, SYSTEM_CLOCK);
   const how = 'set gateway.api.server, for example to http://127.0.0.1:8001 beside kubectl proxy';

@@ -8,6 +8,7 @@ import type { Config } from '../../config/resolve.ts';
 import { createPodLists } from '../../discovery/pod-lists.ts';
 import { createEngines } from '../../fence/engines.ts';
 import type { Fence } from '../../fence/fence.ts';
+import { NO_LEADER } from '../../fence/leader.ts';
 import { createCluster, sayProblem } from '../../gateway/cluster.ts';
 import { createGateway } from '../../gateway/gateway.ts';
 import { type GuardEnv, guardPod, removeGatewayRules } from '../../gateway/guard.ts';
@@ -15,6 +16,8 @@ import { createNamespaces } from '../../gateway/node/namespaces.ts';
 import { createNodeAddresses, readResults } from '../../gateway/node/node-addresses.ts';
 import { createPodIndex } from '../../gateway/pod-index.ts';
 import { createGatewayView } from '../../gateway/view.ts';
+import { Coordination, type Installation } from '../../leader/coordination.ts';
+import { createGatewayAsker } from '../../leader/gather.ts';
 import { SYSTEM_CLOCK } from '../../process/clock.ts';
 import { CliError, EXIT, oneLine } from '../../process/exit.ts';
 import { limitHeapGrowth } from '../../process/heap.ts';
@@ -60,7 +63,9 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
   }
   const clock = SYSTEM_CLOCK;
   const podLists = createPodLists(clock);
-  const rings = new Rings<Fence>({ clock, pods: podLists });
+  let coordination: Coordination | undefined;
+  const leaderOf = (ring: string) => coordination?.follower.leaderOf(ring) ?? NO_LEADER;
+  const rings = new Rings<Fence>({ clock, pods: podLists, leaderOf });
   const configOf = (name: string) => rings.fences.find((fence) => fence.config.name === name)?.config;
   const log = createLog({
     ...config.log,
@@ -91,8 +96,21 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       calls,
     };
     const refresh = () => gateway.refresh();
+    const installation = installationOf(process.env);
+    const token = config.admin.writeToken;
+    coordination =
+      installation &&
+      new Coordination({
+        ...{ api, settings, clock, log, node, token, installation },
+        ask: createGatewayAsker(config.admin.address.port, token),
+        rings: () => rings.list(),
+        gateway: () => view,
+        localPods: () => gateway.pods(),
+        members: () => (cluster.isCurrent() && podIndex.isKnown() ? gateway.members() : undefined),
+        onSettings: () => cluster.changed(),
+      });
     const cluster = await createCluster({
-      ...{ api, settings, clock, log },
+      ...{ api, settings, clock, log, ringObjects: coordination },
       file: config.stateFile === undefined ? undefined : `${config.stateFile}.pods`,
       onChange: refresh,
       onProblem: podLists.setProblem,
@@ -127,29 +145,48 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       },
     });
     const readiness = createReadyChecks(rings.fences, log, READY_INTERVAL_MS);
-    const view = createGatewayView({ node, gateway, podIndex, watches: cluster.watches });
+    const view = createGatewayView({
+      node,
+      gateway,
+      podIndex,
+      watches: cluster.watches,
+      cluster: () => coordination?.cluster() ?? { why: NOT_INSTALLED },
+    });
     const state = processState(rings, readiness.of, { stateFile: env.stateFile?.problem }, view);
     const retire = async () => {
-      const left = await gateway.retire();
+      const [left] = await Promise.all([gateway.retire(), coordination?.stop()]);
       // The rings gossip without fences from now on, so a later installation must not go on at their stages.
       await env.stateFile?.discard();
       return left;
     };
-    const admin = await openAdmin(config, { ...state, retire });
-    for (const part of [namespaces, cluster, gateway, readiness]) part.start();
+    const admin = await openAdmin(config, { ...state, retire, report: coordination?.answer });
+    for (const part of [namespaces, cluster, coordination, gateway, readiness]) part?.start();
     limitHeapGrowth();
     log.info({ admin: formatEndpoint(admin.address) }, `admin API on http://${formatEndpoint(admin.address)}`);
     const code = await Promise.race([signals.next(), crashed]);
     for (const part of [namespaces, addresses]) part.stop();
     readiness.end('stopping');
+    const resigned = coordination?.stop();
     await cluster.stop();
     await gateway.stop();
+    await resigned;
     await admin.stop();
     await env.stateFile?.stop();
     return typeof code === 'number' ? code : EXIT.ok;
   } finally {
     log.close();
   }
+}
+
+const NOT_INSTALLED = 'the chart has not installed this gateway';
+
+/** The chart's DaemonSet sets these variables. */
+function installationOf({
+  RELEASE_NAME: release,
+  POD_NAMESPACE: namespace,
+  POD_NAME: pod,
+}: NodeJS.ProcessEnv): Installation | undefined {
+  return release && namespace && pod ? { release, namespace, pod } : undefined;
 }
 
 /** For a new pod, or one that has run without rules. Its ring may have advanced since its stage was stored, so its peers are asked. */

@@ -8,6 +8,7 @@ import { shellWord } from '../../protocol/codec/text.ts';
 import { type Block, paragraph } from '../../terminal/layout.ts';
 import { count, type Text, toned } from '../../terminal/text.ts';
 import { adoptionFences, adoptionPath, callAdmin, fieldsOf, listOf, noSuchFence, noSuchRing } from '../client/admin.ts';
+import { clusterLines, clusterRows } from '../client/cluster.ts';
 import { askOverview, chosenRings, chosenVerdict } from '../client/overview.ts';
 import { fenceLines } from './fence.ts';
 import { printReport } from './findings.ts';
@@ -38,6 +39,14 @@ export async function printStatus(flags: StatusFlags): Promise<number> {
   }
   const overview = await askOverview(flags.admin, flags.token);
   const verdict = chosenVerdict(overview, flags);
+  const [elsewhere] = verdict === undefined && flags.fence === undefined ? clusterRows(overview, flags.ring) : [];
+  if (overview !== undefined && elsewhere !== undefined) {
+    printReport(elsewhere.verdict, [
+      clusterLines(overview, flags.ring),
+      ['This node has no fence in the ring; --fleet lists its members.'],
+    ]);
+    return EXIT.ok;
+  }
   // An earlier release has no overview, and a ring without a fence has no verdict. Then the details are all there is.
   if (flags.verbose !== true && overview !== undefined && verdict !== undefined) {
     printReport(verdict, summaryOf(answer, overview, flags));
@@ -69,7 +78,11 @@ function summaryOf(status: Status, overview: Overview, flags: StatusFlags): (rea
     const detailFlags = node === undefined ? '--verbose' : `--verbose --fence ${shellWord(ring.fences[0] ?? '')}`;
     return { ring, fences, subtitle: fencesText(ring, fences), detailFlags, areProblemsListed: node !== undefined };
   });
+  // With --fence, or one ring that has all its fences here, the table would say nothing new.
+  const rows = clusterRows(overview, flags.ring);
+  const isAllHere = rows.length === 1 && rows[0]?.progress === null && rows[0].members === chosen.length;
   return [
+    node === undefined || isAllHere ? [] : clusterLines(overview, flags.ring),
     [
       ...(node === undefined ? [] : [nodeHeading(node, flags.ring)]),
       ...(overview.gateway?.problems ?? []).map((text) => paragraph('', [toned('bad', 'PROBLEM'), `: ${text}`], 2)),

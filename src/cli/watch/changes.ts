@@ -63,8 +63,10 @@ function factsOf({ verdict, rings, gateway, away }: Overview): Fact[] {
       end: end === undefined ? end : `${ring.id}: ${end}`,
     })),
   );
+  const elsewhere = (gateway?.cluster?.rings.rows ?? []).filter(({ id }) => !rings.some((ring) => ring.id === id));
   const facts = [
-    ...(rings.length === 1 ? [] : [{ key: 'verdict', text: headOf(verdict) }]),
+    ...(rings.length === 1 && elsewhere.length === 0 ? [] : [{ key: 'verdict', text: headOf(verdict) }]),
+    ...elsewhere.map(({ id, verdict }) => ({ key: `elsewhere ${id}`, text: [`${id}: `, headOf(verdict)] })),
     ...ofRings,
     ...(away ? [awayFact(away)] : []),
   ];

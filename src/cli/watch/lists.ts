@@ -13,6 +13,7 @@ import type {
 import { type Block, paragraph } from '../../terminal/layout.ts';
 import { table } from '../../terminal/table.ts';
 import { count, type Text, timeOfDay, toned } from '../../terminal/text.ts';
+import { clusterLines } from '../client/cluster.ts';
 import { belongsText, headOf, shortOf } from '../client/overview.ts';
 
 export function whoText({ name, address }: Pick<Obstacle, 'name' | 'address'>): string {
@@ -84,7 +85,8 @@ export function rejectionText(row: RejectionRow): Text {
   ];
 }
 
-export function allView({ rings, gateway, away }: Overview, shown: RingOverview | undefined): Block[] {
+export function allView(overview: Overview, shown: RingOverview | undefined): Block[] {
+  const { rings, gateway, away } = overview;
   const heads = ['RING', 'VERDICT', 'STAGE', 'DENIED', 'PROBLEMS'];
   const rows = rings.map(({ id, verdict, knocks, ladder, problems }) => [
     ...[toned(id === shown?.id ? 'chosen' : undefined, id), shortOf(verdict), shortOf(ladder.advice)],
@@ -98,6 +100,7 @@ export function allView({ rings, gateway, away }: Overview, shown: RingOverview 
   const { fenced, waiting, alone } = gateway.counts;
   return [
     ...gateway.problems.map(problemLine),
+    ...clusterLines(overview),
     ...lines,
     toned('strong', `Pods of ${gateway.node}: ${fenced} fenced, ${waiting} waiting, ${alone} skipped`),
     ...listed(gateway.pods, (pod) => paragraph('  ', podText(pod), 4)),

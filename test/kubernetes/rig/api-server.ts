@@ -33,7 +33,7 @@ export interface ApiServer {
 }
 
 /** Runs a server until the test ends. */
-export async function startApiServer(t: Test): Promise<ApiServer> {
+export async function startApiServer(t: Pick<Test, 'teardown'>): Promise<ApiServer> {
   const program = buildProgram('rig', import.meta.dirname, '.');
   const folder = mkdtempSync(join(tmpdir(), 'ringfence-kubernetes-'));
   const at = (name: string): string => join(folder, name);

@@ -8,6 +8,7 @@ import t from 'tap';
 import { parse, parseAllDocuments } from 'yaml';
 import { renderBase } from '../../../scripts/kustomize-base.ts';
 import { startAdmin } from '../../../src/admin/server.ts';
+import { RING_KIND, ringsPath } from '../../../src/kubernetes/gossip-ring.ts';
 import { Rings } from '../../../src/ring/rings.ts';
 import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
 import { lacks, matches } from '../../matches.ts';
@@ -238,6 +239,16 @@ t.test('the chart on an API server', { skip }, async (t) => {
         await kubelets.stop();
       }
     };
+    const { uid: installation } = (await get('/apis/coordination.k8s.io/v1/namespaces/ringfence/leases/ringfence'))
+      .metadata;
+    for (const [name, spec] of [
+      ['made', undefined],
+      ['written', { stage: 'accept' }],
+    ] as const) {
+      await server.call('POST', ringsPath('monitoring'), { ...RING_KIND, metadata: { name }, spec });
+      const status = { installation, observedGeneration: 1, conditions: [], verdict: 'Isolated' };
+      await server.call('PATCH', `${ringsPath('monitoring')}/${name}/status`, { status });
+    }
     const stuck = await uninstall(['n1']);
     t.notOk(stuck.ok, stuck.output);
     matches(t, outputs[0], /node\/n2 .*ringfence gateway --remove/);
@@ -249,6 +260,15 @@ t.test('the chart on an API server', { skip }, async (t) => {
     t.ok(done.ok, `${done.output}\n${outputs[1]}`);
     const left = await get('/apis/apps/v1/namespaces/ringfence/daemonsets');
     t.strictSame(left.items, []);
+    t.strictSame(
+      (await get(ringsPath())).items.map(({ metadata, spec, status }: KubernetesObject) => [
+        metadata.name,
+        spec,
+        status,
+      ]),
+      [['written', { stage: 'accept' }, undefined]],
+      "of the rings' objects only what people wrote is left",
+    );
   });
 
   t.test('the kustomize base', async (t) => {
@@ -258,10 +278,14 @@ t.test('the chart on an API server', { skip }, async (t) => {
       ConfigMap: '/api/v1/namespaces/ringfence/configmaps',
       ClusterRole: '/apis/rbac.authorization.k8s.io/v1/clusterroles',
       ClusterRoleBinding: '/apis/rbac.authorization.k8s.io/v1/clusterrolebindings',
+      Role: '/apis/rbac.authorization.k8s.io/v1/namespaces/ringfence/roles',
+      RoleBinding: '/apis/rbac.authorization.k8s.io/v1/namespaces/ringfence/rolebindings',
+      Lease: '/apis/coordination.k8s.io/v1/namespaces/ringfence/leases',
       DaemonSet: '/apis/apps/v1/namespaces/ringfence/daemonsets',
     };
     for (const object of parseAllDocuments(text).map((one) => one.toJS())) {
-      if (object.kind === 'Namespace') continue;
+      // Helm has left the CRD, which is the same file.
+      if (object.kind === 'Namespace' || object.kind === 'CustomResourceDefinition') continue;
       await t.resolves(server.call('POST', `${paths[object.kind]}?fieldValidation=Strict`, object), object.kind);
     }
   });

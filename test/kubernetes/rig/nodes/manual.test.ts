@@ -6,6 +6,7 @@ import { RELEASED } from '../../../lab/dist.ts';
 import { requireNodes } from '../../../lab/tools.ts';
 import { type Cluster, NODES, type Pod, sleep, startCluster, waitUntil } from './cluster.ts';
 import * as gateways from './gateways.ts';
+import * as objects from './ring-objects.ts';
 import * as rings from './rings.ts';
 import { resizeRings, scene, startRings } from './scene.ts';
 
@@ -28,7 +29,7 @@ t.test('two fenced rings and two control rings on real nodes', { skip }, async (
   await t.test('the manual', (t) =>
     inTurn(t, {
       install: (t) => install(t, cluster, today),
-      'climb to enforce': (t) => climb(t, cluster, today),
+      'climb to enforce': (t) => climb(t, cluster),
       'recycled addresses': (t) => recycleAddresses(t, cluster),
       'joins through a ClusterIP': (t) => joinThroughClusterIps(t, cluster),
       uninstall: (t) => uninstall(t, cluster),
@@ -41,6 +42,13 @@ t.test('two fenced rings and two control rings on real nodes', { skip }, async (
     await inTurn(t, {
       'the last release climbs to enforce': (t) => installReleased(t, cluster, released),
       'upgrade from the last release': (t) => changeVersion(t, cluster, today),
+      'the upgrade has brought the objects': async (t) => {
+        for (const ring of rings.FENCED) await objects.waitFor(cluster, ring, 'condition=Ready');
+        t.equal(
+          (await objects.table(cluster)).filter((row) => row.includes(' 3 3 enforce ')).length,
+          rings.FENCED.length,
+        );
+      },
       'back to the last release': (t) => changeVersion(t, cluster, released),
     });
   });
@@ -56,7 +64,7 @@ async function install(t: Test, cluster: Cluster, version: gateways.Version): Pr
   const running = () => cluster.run('kubectl', 'get', 'pods', '-n', rings.NAMESPACE, '-o', containers);
   const before = await running();
   await scene(t, cluster, { size: SIZE }, async () => {
-    await gateways.install(cluster, version);
+    await gateways.install(cluster, version, ...gateways.QUICK_CLIMB);
     const plan = await gateways.ringfence(cluster, 'gateway', '--dry-run', '-c', '/etc/ringfence/ringfence.yaml');
     const status = await gateways.ringfence(cluster, 'status');
     for (const { name } of rings.FENCED) {
@@ -66,16 +74,22 @@ async function install(t: Test, cluster: Cluster, version: gateways.Version): Pr
     }
     await gateways.reachStage(cluster, 'observe');
     await sleep(WATCH_MS);
+    for (const ring of rings.FENCED) await objects.waitFor(cluster, ring, 'condition=Isolated');
   });
+  t.strictSame(await objects.table(cluster), [
+    'NAMESPACE NAME APP MEMBERS FENCED STAGE FOREIGN VERDICT',
+    'rings dskit.rings member 4 4 observe 0 Isolated',
+    'rings serf.rings member 4 4 observe 0 Isolated',
+  ]);
   t.equal(await running(), before, 'no member was restarted');
 }
 
-function climb(t: Test, cluster: Cluster, { chart }: gateways.Version): Promise<unknown> {
+function climb(t: Test, cluster: Cluster): Promise<unknown> {
   return scene(t, cluster, { size: SIZE }, async () => {
-    const values = gateways.set(['gateway.stage=auto', ...gateways.QUICK_CLIMB]);
-    await gateways.helm(cluster, 'upgrade', chart, '--reuse-values', ...values);
-    await gateways.untilReplaced(cluster);
-    await gateways.reachStage(cluster, 'enforce');
+    for (const ring of rings.FENCED) await objects.setSpec(cluster, ring, { stage: 'enforce' });
+    for (const ring of rings.FENCED) await objects.waitFor(cluster, ring, 'condition=Ready');
+    const stages = (await gateways.fences(cluster)).map(({ stage }) => stage);
+    t.strictSame(stages, Array(SIZE * rings.FENCED.length).fill('enforce'), 'Ready means that every fence is there');
   });
 }
 
@@ -128,9 +142,14 @@ async function joinThroughClusterIps(t: Test, cluster: Cluster): Promise<void> {
 
 function installAgain(t: Test, cluster: Cluster, version: gateways.Version): Promise<unknown> {
   return scene(t, cluster, { size: SIZE }, async () => {
+    const specs = await cluster.run('kubectl', 'get', 'gossiprings', '-A', '-o=jsonpath={.items[*].spec.stage}');
+    t.equal(specs, 'enforce enforce', 'the specs have outlived the uninstall');
+    await cluster.run('kubectl', 'delete', 'gossiprings', '-A', '--all');
     await gateways.install(cluster, version);
     await gateways.reachStage(cluster, 'observe');
     await gateways.helm(cluster, 'uninstall');
+    // The upgrade from the last release must bring the CRD by itself.
+    await cluster.run('kubectl', 'delete', 'crd', 'gossiprings.ringfence.dev');
   });
 }
 

@@ -1,0 +1,317 @@
+# Made by `npm run docs`.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: gossiprings.ringfence.dev
+  annotations:
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+spec:
+  group: ringfence.dev
+  scope: Namespaced
+  names:
+    kind: GossipRing
+    plural: gossiprings
+    singular: gossipring
+  versions:
+    - name: v1alpha1
+      served: true
+      storage: true
+      subresources:
+        status: {}
+      additionalPrinterColumns:
+        - name: App
+          type: string
+          jsonPath: .status.app
+        - name: Members
+          type: integer
+          jsonPath: .status.members
+        - name: Fenced
+          type: integer
+          jsonPath: .status.fenced
+        - name: Stage
+          type: string
+          jsonPath: .status.stage
+        - name: Foreign
+          type: integer
+          jsonPath: .status.foreign
+        - name: Verdict
+          type: string
+          jsonPath: .status.verdict
+        - name: Age
+          type: date
+          jsonPath: .metadata.creationTimestamp
+        - name: Message
+          type: string
+          jsonPath: .status.conditions[?(@.type=="Ready")].message
+          priority: 1
+      schema:
+        openAPIV3Schema:
+          type: object
+          description: A memberlist ring behind Ringfence gateways. The gateways make the object and write its status; its spec is yours.
+          properties:
+            spec:
+              type: object
+              properties:
+                stage:
+                  type: string
+                  description: "The stage that the whole ring goes to: up by one stage at a time, each when it is safe on every node, and down at once. auto is enforce."
+                  enum:
+                    - observe
+                    - accept
+                    - label
+                    - enforce
+                    - auto
+                quarantine:
+                  type: boolean
+                  description: Strip foreign members from the gossip that passes, from accept on, so that a merged ring heals; needs inspection. Where it is not set, a gateway strips the pods of other rings and nobody else; `false` turns that off too.
+                shield:
+                  type: boolean
+                  description: From accept on, reject frames that are known to crash or exhaust receivers.
+                wire:
+                  type: string
+                  description: Whether members without a fence send the ring's label.
+                  enum:
+                    - none
+                    - own
+                app:
+                  type: object
+                  description: The label modes and the transport of the apps.
+                  properties:
+                    sends:
+                      type: string
+                      description: Whether the app itself puts the cluster label on its frames (`own`) or not (`none`).
+                      enum:
+                        - none
+                        - own
+                    takes:
+                      type: string
+                      description: "Which frames the app accepts: `none` for unlabelled ones (the fence strips the label), `own` for labelled ones (the fence adds it), or `any`."
+                      enum:
+                        - none
+                        - own
+                        - any
+                    transport:
+                      type: string
+                      description: The gossip transport. auto tells native and dskit apart by the first byte and does not terminate TLS; dskit-tls and alertmanager-tls terminate it with the certificates under tls.
+                      enum:
+                        - auto
+                        - native
+                        - dskit
+                        - dskit-tls
+                        - alertmanager-tls
+                transparent:
+                  type: object
+                  description: How the kernel intercepts gossip.
+                  properties:
+                    whenDown:
+                      type: string
+                      description: "What happens to gossip while the fence is dead, frozen or short of CPU. Unset: the kernel passes as much as it can without letting a foreigner in. `hold`: it passes all members that the fence knew. `open`: it passes everybody. `closed`: gossip is dropped and counted."
+                      enum:
+                        - closed
+                        - open
+                        - hold
+                    dscpMarks:
+                      type: boolean
+                      description: Whether gossip carries DSCP marks from `accept` on. While a fence is away, the kernel tells members from new owners of their addresses by them.
+                admit:
+                  type: object
+                  description: Admission rules in addition to the ring's pods.
+                  properties:
+                    cidrs:
+                      type: array
+                      description: Networks and addresses whose unlabelled frames are admitted.
+                      maxItems: 4096
+                      items:
+                        type: string
+                    dns:
+                      type: array
+                      description: "DNS names whose addresses are admitted: A and AAAA, or SRV for a name such as _memberlist._tcp.gossip-ring.traces.svc.cluster.local. dskit's spelling is taken too: dns+NAME:PORT (A and AAAA), dnssrv+NAME and dnssrvnoa+NAME (SRV, and the addresses of its targets); a port has no effect. They are resolved again on a fixed refresh, and at once for an unknown peer."
+                      maxItems: 64
+                      items:
+                        type: string
+                        maxLength: 253
+                    names:
+                      type: array
+                      description: Patterns of node names (* and ?) that members have. Once gossip names the members at an address and none of their names matches, its unlabelled frames are not admitted; such members are a merge warning, and quarantined if that is on.
+                      maxItems: 64
+                      items:
+                        type: string
+                        maxLength: 253
+            status:
+              type: object
+              required:
+                - observedGeneration
+                - installation
+                - conditions
+              properties:
+                observedGeneration:
+                  type: integer
+                installation:
+                  type: string
+                  description: The UID of the gateways' Lease. Gateways follow no step of another installation.
+                conditions:
+                  type: array
+                  description: Ready, Isolated, Reconciling and Stalled.
+                  items:
+                    type: object
+                    required:
+                      - type
+                      - status
+                      - reason
+                      - message
+                      - observedGeneration
+                      - lastTransitionTime
+                    properties:
+                      type:
+                        type: string
+                      status:
+                        type: string
+                        enum:
+                          - "True"
+                          - "False"
+                          - Unknown
+                      reason:
+                        type: string
+                      message:
+                        type: string
+                      observedGeneration:
+                        type: integer
+                      lastTransitionTime:
+                        type: string
+                ring:
+                  type: string
+                  description: The ring's name, escaped. Absent where the object stands for no ring.
+                settings:
+                  type: object
+                  description: The last spec that was accepted. The gateways go by this.
+                  x-kubernetes-preserve-unknown-fields: true
+                app:
+                  type: string
+                  description: What most of the pods call their app.
+                members:
+                  type: integer
+                  description: The pods of the ring.
+                fenced:
+                  type: integer
+                  description: How many of them have a fence of a gateway that answers.
+                foreign:
+                  type: integer
+                  description: Members of other rings that are alive in this one.
+                stage:
+                  type: string
+                  description: The lowest stage of any fence.
+                  enum:
+                    - observe
+                    - accept
+                    - label
+                    - enforce
+                stages:
+                  type: array
+                  description: Every stage at which there are fences.
+                  items:
+                    type: string
+                    enum:
+                      - observe
+                      - accept
+                      - label
+                      - enforce
+                verdict:
+                  type: string
+                  description: The reason of the condition Isolated.
+                findings:
+                  type: object
+                  description: The verdict as the page and ringfence status word it.
+                  required:
+                    - kind
+                    - head
+                    - text
+                    - short
+                  properties:
+                    kind:
+                      type: string
+                    head:
+                      type: string
+                    text:
+                      type: string
+                    short:
+                      type: string
+                knocks:
+                  type: object
+                  description: Who was denied in the last hour, on one of the nodes.
+                  required:
+                    - kind
+                    - head
+                    - text
+                    - short
+                  properties:
+                    kind:
+                      type: string
+                    head:
+                      type: string
+                    text:
+                      type: string
+                    short:
+                      type: string
+                silentNodes:
+                  type: array
+                  description: Nodes with pods of the ring whose gateways do not answer.
+                  items:
+                    type: string
+                next:
+                  type: object
+                  description: The next step up, and who stands against it.
+                  required:
+                    - stage
+                    - readiness
+                    - against
+                    - againstTotal
+                  properties:
+                    stage:
+                      type: string
+                      enum:
+                        - observe
+                        - accept
+                        - label
+                        - enforce
+                    readiness:
+                      type: string
+                      enum:
+                        - safe
+                        - unsafe
+                        - unknown
+                    against:
+                      type: array
+                      items:
+                        type: string
+                    againstTotal:
+                      type: integer
+                step:
+                  type: object
+                  description: The step that was decided. It stands until every fence has taken it.
+                  required:
+                    - from
+                    - to
+                  properties:
+                    from:
+                      type: string
+                      enum:
+                        - observe
+                        - accept
+                        - label
+                        - enforce
+                    to:
+                      type: string
+                      enum:
+                        - observe
+                        - accept
+                        - label
+                        - enforce
+                heldAt:
+                  type: string
+                  description: An operator took the ring down to this stage. Only an operator advances it.
+                  enum:
+                    - observe
+                    - accept
+                    - label
+                    - enforce

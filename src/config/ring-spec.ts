@@ -1,0 +1,36 @@
+/** The `spec` of a GossipRing object: the settings that a team may change for its own ring. None of them names a file of the gateway. */
+import * as z from 'zod';
+import { fenceSchema } from './fence-schema.ts';
+import { ringSettings } from './gateway-schema.ts';
+import { describeIssue, formatPath } from './issues.ts';
+
+const { stage, quarantine, shield, wire, app, transparent, admit } = ringSettings(fenceSchema.shape);
+
+/** Keeps some settings of a group. */
+function only<Group extends z.ZodOptional>(group: Group, ...names: readonly string[]): Group {
+  const { shape } = group.unwrap() as z.ZodObject;
+  const kept = z.strictObject(Object.fromEntries(names.map((name) => [name, shape[name]])));
+  return kept.optional().describe(group.description ?? '') as unknown as Group;
+}
+
+export const ringSpecSchema = z.strictObject({
+  stage: stage.describe(
+    'The stage that the whole ring goes to: up by one stage at a time, each when it is safe on every node, and down at once. auto is enforce.',
+  ),
+  quarantine,
+  shield,
+  wire,
+  app: only(app, 'sends', 'takes', 'transport'),
+  transparent: only(transparent, 'whenDown', 'dscpMarks'),
+  admit: only(admit, 'cidrs', 'dns', 'names'),
+});
+
+export type RingSpec = z.output<typeof ringSpecSchema>;
+
+/** The settings, or what is wrong with them in one line. */
+export function readRingSpec(spec: unknown): { readonly settings: RingSpec } | { readonly why: string } {
+  const read = ringSpecSchema.safeParse(spec ?? {}, { reportInput: true });
+  if (read.success) return { settings: read.data };
+  const problems = read.error.issues.flatMap(describeIssue);
+  return { why: problems.map(({ path, message }) => `${formatPath(['spec', ...path])} ${message}`).join('; ') };
+}

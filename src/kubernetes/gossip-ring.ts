@@ -1,0 +1,69 @@
+/** GossipRing objects, as the API server has them. `leader` gives their spec and status a meaning. */
+import { createHash } from 'node:crypto';
+import { fieldsOf, textOf } from './pod.ts';
+import { type Collection, createWatch, type Watch, type WatchOptions } from './watch.ts';
+
+export const RING_KIND = { apiVersion: 'ringfence.dev/v1alpha1', kind: 'GossipRing' } as const;
+
+export interface RingObject {
+  readonly uid: string;
+  readonly namespace: string;
+  readonly name: string;
+  /** Its resource version. A write that names it fails if anybody else has written since. */
+  readonly version: string;
+  /** Counts the changes of `spec`. */
+  readonly generation: number;
+  /** ISO 8601. */
+  readonly created: string;
+  readonly spec: Readonly<Record<string, unknown>>;
+  readonly status: Readonly<Record<string, unknown>>;
+}
+
+const OBJECT_NAME = /^[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*$/;
+/** Kubernetes allows 253, and an Event's name is that of its object and a suffix. */
+const NAME_MAX_CHARS = 200;
+
+/** The name of a ring's object. It is the ring's own name where Kubernetes allows that, and otherwise ends in a hash of it. */
+export function objectNameOf(ring: string): string {
+  if (ring.length <= NAME_MAX_CHARS && OBJECT_NAME.test(ring)) return ring;
+  const words =
+    ring
+      .slice(0, 50)
+      .toLowerCase()
+      .match(/[a-z0-9]+/g) ?? [];
+  return [...words, createHash('sha256').update(ring).digest('hex').slice(0, 16)].join('-');
+}
+
+/** The path of the objects of a namespace, or of all. */
+export function ringsPath(namespace?: string): string {
+  const where = namespace === undefined ? '' : `/namespaces/${encodeURIComponent(namespace)}`;
+  return `/apis/${RING_KIND.apiVersion}${where}/gossiprings`;
+}
+
+/** `namespaces`: empty for the whole cluster. */
+export function createRingWatch(namespaces: readonly string[], options: WatchOptions): Watch<RingObject> {
+  const paths = namespaces.length === 0 ? [ringsPath()] : [...new Set(namespaces)].map((one) => ringsPath(one));
+  return createWatch(
+    paths.map((path): Collection<RingObject> => ({ path, query: {}, read: readRingObject })),
+    options,
+  );
+}
+
+export function readRingObject(object: unknown): RingObject | undefined {
+  const { metadata, spec, status } = fieldsOf(object);
+  const { uid, namespace, name, resourceVersion, generation, creationTimestamp } = fieldsOf(metadata);
+  if (typeof uid !== 'string' || typeof namespace !== 'string' || typeof name !== 'string') return undefined;
+  return {
+    ...{ uid, namespace, name },
+    version: textOf(resourceVersion),
+    generation: Number(generation),
+    created: textOf(creationTimestamp),
+    spec: fieldsOf(spec),
+    status: fieldsOf(status),
+  };
+}
+
+/** Of several objects with one name, the first in this order counts. */
+export function oldestFirst(a: RingObject, b: RingObject): number {
+  return `${a.created} ${a.namespace}` < `${b.created} ${b.namespace}` ? -1 : 1;
+}

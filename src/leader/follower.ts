@@ -1,0 +1,186 @@
+/** What every gateway does for the leader, the leader's own included: it reports its fences, keeps the rosters, and takes the steps that were decided. */
+
+import { sayObjection } from '../admin/gateway-status.ts';
+import { type AdminResponse, failure, JSON_TYPE } from '../admin/http.ts';
+import { knocksOf } from '../admin/overview/knocks.ts';
+import { foreignersIn } from '../admin/overview/merge.ts';
+import { readingOf } from '../admin/overview/reading.ts';
+import { ringVerdict } from '../admin/overview/verdict.ts';
+import { nearestPossible } from '../adoption/stage-guard.ts';
+import type { GatewayAddress, RingLeader } from '../fence/leader.ts';
+import type { LocalPod } from '../gateway/gateway.ts';
+import { isLiving } from '../gossip/members.ts';
+import type { Clock } from '../process/clock.ts';
+import { groupBy } from '../process/group-by.ts';
+import { escapeText } from '../protocol/codec/text.ts';
+import type { RingReport } from '../ring/report.ts';
+import type { Ring } from '../ring/ring.ts';
+import type { GatewayState } from '../telemetry/gateway-state.ts';
+import {
+  LISTED_MAX,
+  type NodeReport,
+  type Question,
+  questionSchema,
+  type ReportedRing,
+  type RosterFence,
+  SIGNATURE_HEADER,
+  signReport,
+} from './messages.ts';
+import { digestOf, type RingStatus } from './status.ts';
+import { mustTake } from './step.ts';
+
+/** A roster that the leader has not confirmed for this long is not used, ms. The fences ask each other again then. */
+export const ROSTER_LIFE_MS = 20_000;
+
+export interface FollowerOptions {
+  readonly clock: Clock;
+  readonly node: string;
+  readonly token: string;
+  rings(): readonly Ring[];
+  gateway(): GatewayState;
+  localPods(): readonly LocalPod[];
+  /** The status of the ring's object, if a leader of this installation wrote it. */
+  statusOf(ring: string): RingStatus | undefined;
+  /** Whether there is a leader that can do its work. */
+  isLed(): boolean;
+}
+
+interface KeptRoster {
+  readonly digest: string;
+  readonly fences: ReadonlyMap<string, readonly RosterFence[]>;
+  readonly gateways: readonly GatewayAddress[];
+  readonly confirmedMs: number;
+}
+
+export class Follower {
+  readonly #options: FollowerOptions;
+  #rosters: ReadonlyMap<string, KeptRoster> = new Map();
+
+  constructor(options: FollowerOptions) {
+    this.#options = options;
+  }
+
+  leaderOf(ring: string): RingLeader {
+    const { clock, statusOf, isLed } = this.#options;
+    return {
+      decides: () => isLed() && statusOf(ring) !== undefined,
+      stages() {
+        const { step, stages = [] } = (isLed() && statusOf(ring)) || {};
+        return step === undefined ? stages : [step.to];
+      },
+      fencesAt: (address) => {
+        const roster = this.#rosters.get(ring);
+        const fences = roster && clock.now() - roster.confirmedMs <= ROSTER_LIFE_MS && roster.fences.get(address);
+        return fences ? { outcome: 'fences', fences } : undefined;
+      },
+      gateways: () => this.#rosters.get(ring)?.gateways ?? [],
+    };
+  }
+
+  /** Moves the fences that have yet to take their ring's step. A fence that is busy takes it at the next call. */
+  takeSteps(): void {
+    for (const ring of this.#options.rings()) {
+      const step = this.#options.statusOf(ring.name)?.step;
+      if (step === undefined) continue;
+      for (const {
+        config,
+        adoption: { machine },
+      } of ring.fences) {
+        if (!mustTake(step, { stage: machine.stage(), floor: config.floor })) continue;
+        const stage = nearestPossible(step.to, config);
+        void machine.request({ stage, force: false, origin: 'ring', by: 'the elected gateway' });
+      }
+    }
+  }
+
+  /** Answers the leader's question, whose signature was checked. */
+  async answer(body: string): Promise<AdminResponse> {
+    const question = readQuestion(body);
+    if (question === undefined) return failure(400, 'the body is not a question of the elected gateway');
+    const { node, token, rings, gateway, localPods } = this.#options;
+    if (!gateway().apiServer().isKnown) return failure(503, 'it has not listed the pods yet');
+    this.#keep(question.rosters);
+    const reported: ReportedRing[] = [];
+    const addresses = new Map(
+      localPods().flatMap(({ pod, plan }) => plan.fences.map(({ name }) => [name, pod.addresses])),
+    );
+    for (const ring of rings()) {
+      // Read first, so that settings which change meanwhile are not taken for those that the fences judged by.
+      const settings = digestOf(this.#options.statusOf(ring.name)?.settings);
+      const report = await ring.report();
+      if (report !== undefined)
+        reported.push({
+          ...reportOf(ring, report, gateway(), addresses),
+          settings,
+          roster: this.#rosters.get(ring.name)?.digest,
+        });
+    }
+    const waiting = gateway()
+      .pods()
+      .flatMap(({ name, state, why, rings }) =>
+        state === 'waiting' ? { rings: [...rings], text: `${name} ${why}` } : [],
+      );
+    const text = JSON.stringify({ node, rings: reported, waiting } satisfies NodeReport);
+    const headers = { [SIGNATURE_HEADER]: signReport(token, question.nonce, text) };
+    return { status: 200, contentType: JSON_TYPE, body: text, headers };
+  }
+
+  /** A new leader has no rosters in its first round, so those of rings that are still here stay until they expire. */
+  #keep(told: Question['rosters']): void {
+    const confirmedMs = this.#options.clock.now();
+    const here = new Set(this.#options.rings().map(({ name }) => name));
+    const rosters = new Map([...this.#rosters].filter(([ring]) => here.has(ring)));
+    for (const { ring, digest, roster } of told) {
+      const kept = rosters.get(ring);
+      if (roster !== undefined) {
+        const fences = groupBy(roster.fences, ({ addresses }) => addresses);
+        rosters.set(ring, { digest, fences, gateways: roster.gateways, confirmedMs });
+      } else if (kept?.digest === digest) rosters.set(ring, { ...kept, confirmedMs });
+    }
+    this.#rosters = rosters;
+  }
+}
+
+function readQuestion(body: string): Question | undefined {
+  try {
+    return questionSchema.safeParse(JSON.parse(body)).data;
+  } catch {
+    return undefined;
+  }
+}
+
+function reportOf(
+  ring: Ring,
+  report: RingReport,
+  gateway: GatewayState,
+  addresses: ReadonlyMap<string, readonly string[]>,
+): Omit<ReportedRing, 'settings'> {
+  const reading = readingOf(report, gateway);
+  const { knocks } = knocksOf(reading);
+  const { next } = report;
+  const label = Buffer.from(ring.label).toString('hex');
+  const outsiders = report.members.filter(({ member, shown }) => isLiving(member) && shown?.inDns === false);
+  return {
+    ring: ring.name,
+    fences: report.fences
+      .map(({ config, app, stage, starting, auto, isHeld, step, settleMs }) => ({
+        ...{ name: config.name, addresses: [...(addresses.get(config.name) ?? [])], label, member: app ?? null },
+        ...{ stage, starting, auto, isHeld, floor: config.floor, isSafe: step?.readiness === 'safe', settleMs },
+      }))
+      .sort((a, b) => (a.name < b.name ? -1 : 1)),
+    verdict: ringVerdict(reading, knocks),
+    knocks,
+    foreigners: foreignersIn(reading)
+      .slice(0, LISTED_MAX.foreigners)
+      .map(({ member }) => escapeText(member.name)),
+    outsiders: outsiders.slice(0, LISTED_MAX.outsiders).map(({ member }) => member.address),
+    next: next && {
+      to: next.to,
+      isUnsafe: next.readiness === 'unsafe',
+      against: next.against
+        .slice(0, LISTED_MAX.against)
+        .map(({ objection }) => sayObjection(objection, gateway.peerText)),
+      againstTotal: next.againstTotal,
+    },
+  };
+}

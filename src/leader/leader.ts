@@ -1,0 +1,283 @@
+/** The work of the elected gateway: it asks all nodes, and writes what follows into the rings' objects. It is the only writer. */
+import type { GatewayFile } from '../config/gateway-schema.ts';
+import type { GatewayAddress } from '../fence/leader.ts';
+import type { KnownMember } from '../gateway/gateway.ts';
+import type { WritableApi } from '../kubernetes/api.ts';
+import { ApiError } from '../kubernetes/api-error.ts';
+import { objectNameOf, RING_KIND, type RingObject, readRingObject, ringsPath } from '../kubernetes/gossip-ring.ts';
+import type { Clock } from '../process/clock.ts';
+import { groupBy } from '../process/group-by.ts';
+import { escapeText } from '../protocol/codec/text.ts';
+import type { Log } from '../telemetry/log/log.ts';
+import { type AskGateway, type DigestedRoster, gather, type NodeAnswer } from './gather.ts';
+import { acceptSpec, appOf, type ListedRing, listRings } from './ring-objects.ts';
+import { differs, eventsOf, idleStatusOf, type NodeFacts, ringStatusOf } from './ring-status.ts';
+import { rostersOf } from './rosters.ts';
+import { digestOf, type RingStatus, readStatus } from './status.ts';
+import type { Settling } from './step.ts';
+
+/** The pause between two rounds of questions, ms: at rest, while a step is near or under way, and after a change of a spec. */
+const PAUSE_MS = { rest: 5_000, step: 1_000, due: 250 } as const;
+/** In a large cluster the pause is this much for each node, ms, so that the leader's own fences keep their CPU. */
+const PAUSE_PER_NODE_MS = 10;
+/** A status in which only figures have changed is written this often, ms. */
+const FIGURES_EVERY_MS = 300_000;
+/** An object without a spec is deleted once its ring has had no pods for this long, ms. */
+export const DELETE_AFTER_MS = 600_000;
+/** Objects that are written at a time. */
+const WRITTEN_AT_ONCE = 4;
+/** The pause after the API server has refused to write an object, ms. */
+const REFUSED_PAUSE_MS = 30_000;
+
+export interface LeaderOptions {
+  readonly api: WritableApi;
+  readonly clock: Clock;
+  readonly log: Pick<Log, 'info' | 'warn'>;
+  readonly settings: GatewayFile;
+  /** The name of this gateway's pod. */
+  readonly identity: string;
+  readonly installation: string;
+  readonly ask: AskGateway;
+  /** Whether this gateway still holds the Lease. */
+  isLeader(): boolean;
+  /** Undefined while the list may be out of date. */
+  pods(): readonly KnownMember[] | undefined;
+  objects(): readonly RingObject[];
+  gateways(): readonly GatewayAddress[];
+}
+
+/** What the leader remembers of an object between rounds. */
+interface Memory {
+  settling?: Settling | undefined;
+  writtenMs?: number;
+  notBeforeMs?: number;
+  /** Whether the API server forbade the last write of its status, and in which words. */
+  forbidden?: string | undefined;
+}
+
+/** One term of office. A new leader needs nothing of the last one but the objects. */
+export class Leader {
+  readonly #options: LeaderOptions;
+  readonly #stopped = new AbortController();
+  #answers: ReadonlyMap<string, NodeAnswer> = new Map();
+  #rosters: ReadonlyMap<string, DigestedRoster> = new Map();
+  /** By `namespace/name`. */
+  #memories = new Map<string, Memory>();
+  #isStepping = false;
+  #isWorking = false;
+  #endedMs = 0;
+  #isDue = false;
+  #cancel = () => {};
+
+  constructor(options: LeaderOptions) {
+    this.#options = options;
+  }
+
+  /** Why no status can be written at all. */
+  problem(): string | undefined {
+    const written = [...this.#memories.values()].filter(({ writtenMs }) => writtenMs !== undefined);
+    return written.every(({ forbidden }) => forbidden !== undefined) ? written[0]?.forbidden : undefined;
+  }
+
+  /** Starts a round soon, because a spec has changed. */
+  wake(): void {
+    this.#isDue = true;
+    if (!this.#isWorking) this.#plan();
+  }
+
+  stop(): void {
+    this.#stopped.abort();
+    this.#cancel();
+  }
+
+  #plan(): void {
+    const { clock } = this.#options;
+    const leastMs = this.#answers.size * PAUSE_PER_NODE_MS;
+    const pauseMs = this.#isDue
+      ? Math.max(PAUSE_MS.due, leastMs / 5)
+      : Math.max(PAUSE_MS[this.#isStepping ? 'step' : 'rest'], leastMs);
+    this.#cancel();
+    if (!this.#stopped.signal.aborted)
+      this.#cancel = clock.after(this.#endedMs + pauseMs - clock.now(), () => void this.#round());
+  }
+
+  async #round(): Promise<void> {
+    const { clock, log } = this.#options;
+    [this.#isWorking, this.#isDue] = [true, false];
+    await this.#work().catch((error: Error) =>
+      log.warn({}, `the leader's round failed: ${escapeText(error.message, 500)}`),
+    );
+    [this.#isWorking, this.#endedMs] = [false, clock.now()];
+    this.#plan();
+  }
+
+  async #work(): Promise<void> {
+    const { ask, clock, pods, objects } = this.#options;
+    const gateways = this.#options.gateways();
+    const placed = listRings(pods() ?? [], []).flatMap(({ ring, nodes }) => nodes.map((node) => ({ ring, node })));
+    const nodes = new Map(
+      [...groupBy(placed, ({ node }) => node)].map(([node, all]) => [node, all.map(({ ring }) => ring)]),
+    );
+    const [rosters, before] = [this.#rosters, this.#answers];
+    this.#answers = await gather({
+      ask,
+      clock,
+      nodes,
+      rosters,
+      before,
+      gateways: groupBy(gateways, ({ node }) => node),
+    });
+    this.#rosters = rostersOf(this.#answers);
+
+    // Pods and specs are read anew, because they may have changed while the nodes were asked.
+    const [members, all] = [pods(), objects()];
+    if (members === undefined) return;
+    const rings = listRings(members, all);
+    const used = new Map(rings.map((ring) => [objectNameOf(ring.ring), ring]));
+    const work = new Map<string, (memory: Memory) => Promise<void>>();
+    for (const object of all)
+      work.set(keyOf(object), (memory) => this.#tendIdle(object, used.get(object.name), memory));
+    for (const [name, ring] of used) work.set(keyOf({ ...ring, name }), (memory) => this.#tend(ring, memory));
+    this.#memories = new Map([...work.keys()].map((key) => [key, this.#memories.get(key) ?? {}]));
+    this.#isStepping = false;
+    const waiting = work.entries();
+    const lane = async () => {
+      for (const [key, tend] of waiting) await this.#guarded(key, tend);
+    };
+    await Promise.all(Array.from({ length: WRITTEN_AT_ONCE }, lane));
+  }
+
+  /** One object that cannot be written must not hold up the others. */
+  async #guarded(key: string, tend: (memory: Memory) => Promise<void>): Promise<void> {
+    const { clock, log, isLeader } = this.#options;
+    const memory = this.#memories.get(key) as Memory;
+    if (this.#stopped.signal.aborted || !isLeader() || clock.now() < (memory.notBeforeMs ?? 0)) return;
+    try {
+      await tend(memory);
+    } catch (error) {
+      // Somebody has written meanwhile. The watch brings that, and the next round judges anew.
+      if (error instanceof ApiError && error.status === 409) this.#isDue = true;
+      else if (!this.#stopped.signal.aborted) {
+        memory.notBeforeMs = clock.now() + REFUSED_PAUSE_MS;
+        log.warn({}, `cannot write the GossipRing ${key}: ${escapeText((error as Error).message, 1_000)}`);
+      }
+    }
+  }
+
+  async #tend(ring: ListedRing, memory: Memory): Promise<void> {
+    const { api, settings } = this.#options;
+    const made = () =>
+      api.send(
+        'POST',
+        ringsPath(ring.namespace),
+        { ...RING_KIND, metadata: { name: objectNameOf(ring.ring) } },
+        this.#stopped.signal,
+      );
+    const object = ring.object ?? (readRingObject(await made()) as RingObject);
+    const id = escapeText(ring.ring, Buffer.byteLength(ring.ring));
+    const { status, settling } = ringStatusOf({
+      ...this.#frameOf(object),
+      ...acceptSpec(object, ring, settings),
+      ring: id,
+      app: appOf(ring),
+      pods: ring.pods.length,
+      nodes: ring.nodes.map((node) => this.#nodeFacts(node, ring.ring, id)),
+      settling: memory.settling,
+    });
+    memory.settling = settling;
+    const hasNewSettings = digestOf(status.settings) !== digestOf(object.status['settings']);
+    const isNear = settling !== undefined || (status.step !== undefined && status.silentNodes?.length === 0);
+    this.#isStepping ||= isNear || hasNewSettings;
+    await this.#write(object, status, memory);
+  }
+
+  /** An object that stands for no ring. `used` is the ring of its name, whose object is another one. */
+  async #tendIdle(object: RingObject, used: ListedRing | undefined, memory: Memory): Promise<void> {
+    const frame = this.#frameOf(object);
+    // It may stand for a ring of another release of the chart.
+    if (used === undefined && frame.before === undefined && readStatus(object.status) !== undefined) return;
+    const isDuplicate = used?.pods.some(({ pod }) => pod.namespace === object.namespace) === true;
+    const status = isDuplicate
+      ? idleStatusOf(frame, 'Duplicate', `The ring's object is the one in ${used?.namespace}.`)
+      : idleStatusOf(
+          { ...frame, before: used === undefined ? frame.before : undefined },
+          'NoPods',
+          'No selected pod in this namespace is a member of a ring of this name.',
+        );
+    const sinceMs = Date.parse(
+      frame.before?.verdict === status.verdict ? (status.conditions[0]?.lastTransitionTime ?? '') : '',
+    );
+    const isOver = frame.nowMs - Math.max(sinceMs, memory.writtenMs ?? 0) > DELETE_AFTER_MS;
+    if (!isOver || Object.keys(object.spec).length > 0) return this.#write(object, status, memory);
+    // The version makes this fail if somebody has just written a spec.
+    const preconditions = { uid: object.uid, resourceVersion: object.version };
+    await this.#options.api.send('DELETE', pathOf(object), { preconditions }, this.#stopped.signal);
+  }
+
+  #frameOf({ status, generation }: RingObject) {
+    const { clock, installation } = this.#options;
+    const written = readStatus(status);
+    return {
+      nowMs: clock.now(),
+      installation,
+      generation,
+      before: written?.installation === installation ? written : undefined,
+    };
+  }
+
+  #nodeFacts(node: string, ring: string, id: string): NodeFacts {
+    const { last, isFresh = false, silence } = this.#answers.get(node) ?? {};
+    const waiting = last?.report.waiting.flatMap(({ rings, text }) => (rings.includes(id) ? text : [])) ?? [];
+    return {
+      node: escapeText(node, 253),
+      waiting,
+      report: last?.report.rings.find((one) => one.ring === ring),
+      isFresh,
+      silence,
+    };
+  }
+
+  async #write(object: RingObject, status: RingStatus, memory: Memory): Promise<void> {
+    const { api, log, identity } = this.#options;
+    const { nowMs, before } = this.#frameOf(object);
+    const areFiguresDue = nowMs - (memory.writtenMs ?? 0) >= FIGURES_EVERY_MS;
+    if (!differs(before, status) && !(areFiguresDue && digestOf(before) !== digestOf(status))) return;
+    const { uid, namespace, name, version: resourceVersion } = object;
+    const { signal } = this.#stopped;
+    memory.writtenMs = nowMs;
+    try {
+      await api.send(
+        'PUT',
+        `${pathOf(object)}/status`,
+        { ...RING_KIND, metadata: { name, namespace, resourceVersion }, status },
+        signal,
+      );
+      memory.forbidden = undefined;
+    } catch (error) {
+      memory.forbidden = error instanceof ApiError && error.status === 403 ? error.message : undefined;
+      throw error;
+    }
+    for (const event of eventsOf(before, status)) {
+      log[event.type === 'Warning' ? 'warn' : 'info']({ ring: status.ring }, `${status.ring}: ${event.message}`);
+      const at = new Date(nowMs).toISOString();
+      const told = {
+        ...event,
+        metadata: { generateName: `${name}.` },
+        involvedObject: { ...RING_KIND, uid, namespace, name },
+        source: { component: 'ringfence', host: identity },
+        ...{ count: 1, firstTimestamp: at, lastTimestamp: at },
+      };
+      await api
+        .send('POST', `/api/v1/namespaces/${namespace}/events`, told, signal)
+        .catch((error: Error) => log.warn({}, `cannot write an Event: ${escapeText(error.message, 1_000)}`));
+    }
+  }
+}
+
+function keyOf({ namespace, name }: Pick<RingObject, 'namespace' | 'name'>): string {
+  return `${namespace}/${name}`;
+}
+
+function pathOf({ namespace, name }: RingObject): string {
+  return `${ringsPath(namespace)}/${name}`;
+}

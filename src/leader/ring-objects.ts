@@ -1,0 +1,75 @@
+/** Which object stands for which ring, and whether its spec is accepted. Pure. */
+import type { GatewayFile } from '../config/gateway-schema.ts';
+import { type RingSpec, readRingSpec } from '../config/ring-spec.ts';
+import type { KnownMember } from '../gateway/gateway.ts';
+import { planPod } from '../gateway/plan.ts';
+import { nameOf } from '../gateway/survey.ts';
+import { objectNameOf, oldestFirst, type RingObject } from '../kubernetes/gossip-ring.ts';
+import { groupBy, groups } from '../process/group-by.ts';
+import { escapeText } from '../protocol/codec/text.ts';
+import type { RingFacts } from './ring-status.ts';
+import { readStatus } from './status.ts';
+
+const APP_MAX_BYTES = 63;
+const REFUSAL_MAX_BYTES = 500;
+
+/** A ring of the cluster, by its pods. */
+export interface ListedRing {
+  readonly ring: string;
+  readonly pods: readonly KnownMember[];
+  /** The nodes whose gateways should have fences in it. */
+  readonly nodes: readonly string[];
+  /** Where its object is, or is to be made. */
+  readonly namespace: string;
+  readonly object: RingObject | undefined;
+}
+
+/** Anybody may make an object of any name in their own namespace. So an object counts only in a namespace that has pods of the ring. */
+export function listRings(pods: readonly KnownMember[], objects: readonly RingObject[]): readonly ListedRing[] {
+  const byName = groupBy(objects.toSorted(oldestFirst), ({ name }) => name);
+  const rings = groupBy(pods, ({ rings = [] }) => rings.map(({ cluster }) => cluster));
+  return [...rings].map(([ring, members]) => {
+    const namespaces = members.map(({ pod }) => pod.namespace);
+    const object = byName.get(objectNameOf(ring))?.find(({ namespace }) => namespaces.includes(namespace));
+    // A pod with a mistake in its settings keeps the fence that it has.
+    const guarded = members.filter(({ plan }) => plan.fences.length > 0 || plan.alone?.isMistake === true);
+    const nodes = [...new Set(guarded.flatMap(({ pod }) => pod.node ?? []))].sort();
+    return { ring, pods: members, nodes, namespace: object?.namespace ?? commonest(namespaces), object };
+  });
+}
+
+export function appOf({ pods }: ListedRing): string {
+  const names = pods.map(
+    ({ pod }) => pod.labels['app.kubernetes.io/name'] ?? pod.labels['app'] ?? pod.containers.at(-1)?.name ?? '',
+  );
+  return escapeText(commonest(names), APP_MAX_BYTES);
+}
+
+function commonest(texts: readonly string[]): string {
+  return groups(texts.toSorted(), (text) => text).sort((a, b) => b.length - a.length)[0]?.[0] ?? '';
+}
+
+/** The spec that the ring goes by. Where the present one is wrong, that is the last one that was accepted. */
+export function acceptSpec(
+  { spec, status }: RingObject,
+  { pods }: ListedRing,
+  gateway: GatewayFile,
+): Pick<RingFacts, 'written' | 'spec' | 'refusal'> {
+  const read = readRingSpec(spec);
+  const why = 'why' in read ? read.why : conflictOf(read.settings, pods, gateway);
+  if ('settings' in read && why === undefined) return { written: spec, spec: read.settings, refusal: undefined };
+  const written = readStatus(status)?.settings;
+  const kept = readRingSpec(written);
+  return { written, spec: 'settings' in kept ? kept.settings : {}, refusal: escapeText(why ?? '', REFUSAL_MAX_BYTES) };
+}
+
+/** Tries the spec on one pod of each kind, because it must fit their annotations and the gateway's own settings. */
+function conflictOf(spec: RingSpec, pods: readonly KnownMember[], gateway: GatewayFile): string | undefined {
+  if (Object.keys(spec).length === 0) return undefined;
+  const fenced = pods.filter(({ plan }) => plan.fences.length > 0);
+  for (const [known] of groups(fenced, ({ pod }) => JSON.stringify([pod.namespace, pod.annotations]))) {
+    const { alone } = planPod(known, gateway, () => spec);
+    if (alone !== undefined) return `with it, ${nameOf(known.pod)} ${alone.why}`;
+  }
+  return undefined;
+}

@@ -1,0 +1,73 @@
+/** The `status` of a GossipRing object. The CRD's schema is made from this one, and the leader alone writes it. */
+import { createHash } from 'node:crypto';
+import * as z from 'zod';
+import { STAGES } from '../policy/stage.ts';
+
+const stage = z.enum(STAGES);
+const count = z.int().min(0);
+
+const condition = z.object({
+  type: z.string(),
+  status: z.enum(['True', 'False', 'Unknown']),
+  reason: z.string(),
+  message: z.string(),
+  observedGeneration: count,
+  lastTransitionTime: z.string(),
+});
+export type Condition = z.output<typeof condition>;
+
+/** An answer of the overview. `kind` is open, because a later release may have more kinds. */
+export const answerSchema = z.object({ kind: z.string(), head: z.string(), text: z.string(), short: z.string() });
+
+export const statusSchema = z.object({
+  observedGeneration: count,
+  installation: z.string().describe("The UID of the gateways' Lease. Gateways follow no step of another installation."),
+  conditions: z.array(condition).describe('Ready, Isolated, Reconciling and Stalled.'),
+  ring: z.string().optional().describe("The ring's name, escaped. Absent where the object stands for no ring."),
+  settings: z
+    .record(z.string(), z.unknown())
+    .optional()
+    .describe('The last spec that was accepted. The gateways go by this.'),
+  app: z.string().optional().describe('What most of the pods call their app.'),
+  members: count.optional().describe('The pods of the ring.'),
+  fenced: count.optional().describe('How many of them have a fence of a gateway that answers.'),
+  foreign: count.optional().describe('Members of other rings that are alive in this one.'),
+  stage: stage.optional().describe('The lowest stage of any fence.'),
+  stages: z.array(stage).optional().describe('Every stage at which there are fences.'),
+  verdict: z.string().optional().describe('The reason of the condition Isolated.'),
+  findings: answerSchema.optional().describe('The verdict as the page and ringfence status word it.'),
+  knocks: answerSchema.optional().describe('Who was denied in the last hour, on one of the nodes.'),
+  silentNodes: z.array(z.string()).optional().describe('Nodes with pods of the ring whose gateways do not answer.'),
+  next: z
+    .object({
+      stage,
+      readiness: z.enum(['safe', 'unsafe', 'unknown']),
+      against: z.array(z.string()),
+      againstTotal: count,
+    })
+    .optional()
+    .describe('The next step up, and who stands against it.'),
+  step: z
+    .object({ from: stage, to: stage })
+    .optional()
+    .describe('The step that was decided. It stands until every fence has taken it.'),
+  heldAt: stage.optional().describe('An operator took the ring down to this stage. Only an operator advances it.'),
+});
+export type RingStatus = z.output<typeof statusSchema>;
+
+/** Undefined for an object that no leader has written yet. */
+export function readStatus(status: unknown): RingStatus | undefined {
+  return statusSchema.safeParse(status).data;
+}
+
+/** Stands for a value in comparisons, whatever the order of its keys: the API server sorts them. */
+export function digestOf(value: unknown): string {
+  const sorted = (_key: string, part: unknown) =>
+    typeof part === 'object' && part !== null && !Array.isArray(part)
+      ? Object.fromEntries(Object.entries(part).sort(([a], [b]) => (a < b ? -1 : 1)))
+      : part;
+  return createHash('sha256')
+    .update(JSON.stringify(value ?? {}, sorted))
+    .digest('base64url')
+    .slice(0, 22);
+}

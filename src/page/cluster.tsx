@@ -1,0 +1,36 @@
+/** The rings of all nodes, on a gateway's page. */
+import type { VNode } from 'preact';
+import { useState } from 'preact/hooks';
+import type { ClusterOverview, ClusterRow } from '../admin/overview/model.ts';
+import { type Column, Table } from './parts/table.tsx';
+
+const COLUMNS: readonly Column<ClusterRow>[] = [
+  { title: 'Ring', text: ({ id }) => id, isName: true },
+  { title: 'App', text: ({ app }) => app, isName: true },
+  { title: 'Fenced', text: ({ fenced, members }) => `${fenced} of ${members}` },
+  { title: 'Stage', text: ({ stage }) => stage ?? '' },
+  { title: 'Verdict', text: ({ verdict }) => verdict.short },
+  { title: 'Remarks', text: remarksOf, isProse: true },
+];
+
+function remarksOf({ verdict, progress }: ClusterRow): string {
+  return [verdict.kind === 'own' ? [] : verdict.text, progress ?? []].flat().join(' ');
+}
+
+export function Cluster({ cluster }: { readonly cluster: ClusterOverview }): VNode {
+  const [query, setQuery] = useState('');
+  if (cluster.leader === null) return <p class="wrap soft">{cluster.note}</p>;
+  return (
+    <div class="wrap">
+      <Table
+        title="Rings of all nodes"
+        hint="Ring, app or verdict"
+        columns={COLUMNS}
+        list={cluster.rings}
+        keyOf={({ id }) => id}
+        query={query}
+        onQuery={setQuery}
+      />
+    </div>
+  );
+}

@@ -1,0 +1,32 @@
+/** The GossipRing objects on real nodes, by kubectl alone. */
+import type { RingStatus } from '../../../../src/leader/status.ts';
+import { type Cluster, PATIENCE_MS } from './cluster.ts';
+import { NAMESPACE, type Ring } from './rings.ts';
+
+export const ringName = ({ name }: Ring): string => `${name}.${NAMESPACE}`;
+
+const kubectl = (cluster: Cluster, verb: string, ring: Ring, ...args: readonly string[]) =>
+  cluster.run('kubectl', verb, 'gossipring', '-n', NAMESPACE, ringName(ring), ...args);
+
+export async function setSpec(cluster: Cluster, ring: Ring, spec: object): Promise<void> {
+  await kubectl(cluster, 'patch', ring, '--type=merge', '-p', JSON.stringify({ spec }));
+}
+
+export async function statusOf(cluster: Cluster, ring: Ring): Promise<RingStatus> {
+  return JSON.parse(await kubectl(cluster, 'get', ring, '-o', 'json')).status;
+}
+
+/** `what` is as after `kubectl wait --for=`. A failure tells the object's status. */
+export async function waitFor(cluster: Cluster, ring: Ring, what: string, timeoutMs = PATIENCE_MS): Promise<void> {
+  const wait = (until: string) => kubectl(cluster, 'wait', ring, `--for=${until}`, `--timeout=${timeoutMs / 1_000}s`);
+  await wait('create');
+  await wait(what).catch(async (error: Error) => {
+    throw new Error(`${error.message}\n${JSON.stringify(await statusOf(cluster, ring))}`);
+  });
+}
+
+/** The rows of `kubectl get gossiprings -A`, without their age. */
+export async function table(cluster: Cluster): Promise<readonly string[]> {
+  const text = await cluster.run('kubectl', 'get', 'gossiprings', '-A');
+  return text.split('\n').flatMap((line) => (line === '' ? [] : line.split(/ +/).slice(0, -1).join(' ')));
+}

@@ -1,0 +1,81 @@
+import { readFileSync } from 'node:fs';
+import t from 'tap';
+import { renderCrd } from '../../scripts/crd.ts';
+import { fenceSchema } from '../../src/config/fence-schema.ts';
+import { gatewaySchema } from '../../src/config/gateway-schema.ts';
+import { planPod } from '../../src/gateway/plan.ts';
+import { objectNameOf, type RingObject } from '../../src/kubernetes/gossip-ring.ts';
+import { type Pod, readPod } from '../../src/kubernetes/pod.ts';
+import { acceptSpec, appOf, type ListedRing, listRings } from '../../src/leader/ring-objects.ts';
+import { matches } from '../matches.ts';
+
+const GATEWAY = gatewaySchema(fenceSchema.shape).parse({ cluster: 'tempo', stage: 'observe' });
+
+function member(namespace: string, nodeName: string, annotations = {}, ofNamespace = {}) {
+  const pod = readPod({
+    metadata: {
+      uid: nodeName,
+      namespace,
+      name: `on-${nodeName}`,
+      annotations,
+      labels: { 'app.kubernetes.io/name': 'tempo' },
+    },
+    spec: { nodeName, containers: [{ name: 'app' }] },
+    status: { podIP: '10.0.0.1' },
+  }) as Pod;
+  const plan = planPod({ pod, ofNamespace }, GATEWAY);
+  return { pod, ofNamespace, plan, rings: plan.rings };
+}
+
+const object = (namespace: string, created: string, spec = {}, status = {}): RingObject => ({
+  ...{ uid: namespace, namespace, name: 'tempo', version: '1', generation: 1, created, spec, status },
+});
+
+t.test('the CRD is what npm run docs makes', async (t) => {
+  t.equal(readFileSync(new URL('../../deploy/chart/files/crd.yaml', import.meta.url), 'utf8'), renderCrd());
+});
+
+t.test('every ring has an object name of its own that Kubernetes takes', async (t) => {
+  t.equal(objectNameOf('tempo.prod'), 'tempo.prod');
+  const names = ['prod/Alerts', 'prod/alerts', '../..', '<b>ü\n', 'x'.repeat(255), 'a..b', '-'].map(objectNameOf);
+  t.equal(new Set(names).size, names.length);
+  for (const name of names) matches(t, name, /^(?:[a-z0-9]+-){0,25}[0-9a-f]{16}$/);
+});
+
+t.test('an object counts only in a namespace with pods of the ring, and the oldest first', async (t) => {
+  const pods = [member('b', 'n1'), member('c', 'n2'), member('c', 'n3', { 'ringfence.dev/fence': 'off' })];
+  const [made] = listRings(pods, [object('a', '2001')]) as [ListedRing];
+  t.strictSame([made.namespace, made.object, made.nodes, appOf(made)], ['c', undefined, ['n1', 'n2'], 'tempo']);
+  t.equal(listRings(pods, [object('a', '2001'), object('c', '2003'), object('b', '2002')])[0]?.namespace, 'b');
+});
+
+t.test('a wrong spec leaves the ring with the last one that was accepted', async (t) => {
+  const [ring] = listRings([member('a', 'n1')], []) as [ListedRing];
+  const status = { observedGeneration: 1, installation: 'a', conditions: [], settings: { quarantine: true } };
+  const accept = (spec: object) => acceptSpec(object('a', '', spec, status), ring, GATEWAY);
+  t.strictSame(accept({ stage: 'label' }), {
+    written: { stage: 'label' },
+    spec: { stage: 'label' },
+    refusal: undefined,
+  });
+  const kept = { written: status.settings, spec: status.settings };
+  matches(t, accept({ admit: { cidrs: ['10.0.0.0/99\n'] } }), { ...kept, refusal: /^spec\.admit\.cidrs\[0\] [ -~]+$/ });
+  matches(t, accept({ encryption: { keyFiles: ['/etc/shadow'] } }), { ...kept, refusal: /unknown key/ });
+  matches(t, accept({ wire: 'own' }), { ...kept, refusal: /^with it, a\/on-n1 has conflicting settings: stage / });
+});
+
+t.test("a spec outranks the namespace's annotations, and its stage those of the pod too", async (t) => {
+  const known = member(
+    'a',
+    'n1',
+    { 'ringfence.dev/stage': 'accept', 'ringfence.dev/quarantine': 'off' },
+    { 'dscp-marks': 'off' },
+  );
+  const spec = { stage: 'enforce', quarantine: true, transparent: { dscpMarks: true } } as const;
+  const plan = planPod(known, GATEWAY, () => spec);
+  matches(t, plan, {
+    isStageAnnotated: false,
+    fences: [{ stage: undefined, auto: false, quarantine: false, mode: { dscpMarks: true } }],
+  });
+  t.equal(planPod(known, GATEWAY, () => ({ stage: 'auto' })).fences[0]?.auto, true);
+});

@@ -1,0 +1,102 @@
+import t from 'tap';
+import { decideStep, mustTake, type StepFacts } from '../../src/leader/step.ts';
+import { STAGE_INDEX, STAGES, type Stage } from '../../src/policy/stage.ts';
+
+type Fence = StepFacts['fences'][number];
+
+const fence = (stage: Stage, change: Partial<Fence> = {}): Fence => ({
+  ...{ stage, starting: false, auto: false, isHeld: false, floor: 'observe', isSafe: true, settleMs: 10_000 },
+  ...change,
+});
+const decide = (fences: readonly Fence[], change: Partial<StepFacts> = {}) =>
+  decideStep({
+    nowMs: 0,
+    specified: 'enforce',
+    fences,
+    isComplete: true,
+    before: undefined,
+    settling: undefined,
+    ...change,
+  });
+const OBSERVING = [fence('observe'), fence('observe')];
+
+t.test('whatever the nodes report, no step up is taken on missing evidence', async (t) => {
+  const fences = STAGES.flatMap((stage) =>
+    [{}, { isSafe: false }, { isHeld: true }, { auto: true }].map((one) => fence(stage, one)),
+  );
+  const wrong: unknown[] = [];
+  let steps = 0;
+  for (const pair of fences.flatMap((a) => fences.map((b) => [a, b]))) {
+    for (const specified of [undefined, 'auto', ...STAGES] as const) {
+      for (const [isComplete, heldAt] of [[true], [false], [true, 'label'], [false, 'observe']] as const) {
+        const facts = { specified, isComplete, before: heldAt && { heldAt } };
+        const { step } = decide(pair, { ...facts, nowMs: 60_000, settling: decide(pair, facts).settling });
+        if (step === undefined || STAGE_INDEX[step.to] < STAGE_INDEX[step.from]) continue;
+        steps++;
+        const moved = pair.filter((one) => mustTake(step, one));
+        const goal = specified ?? (pair.every(({ auto }) => auto) ? 'auto' : 'observe');
+        const isRight =
+          isComplete &&
+          heldAt === undefined &&
+          moved.length > 0 &&
+          moved.every(({ isSafe, stage }) => isSafe && STAGE_INDEX[step.to] - STAGE_INDEX[stage] === 1) &&
+          pair.every(({ isHeld }) => !isHeld) &&
+          (goal === 'auto' || STAGE_INDEX[step.to] <= STAGE_INDEX[goal]);
+        if (!isRight) wrong.push({ pair, ...facts, step });
+      }
+    }
+  }
+  t.strictSame(wrong, []);
+  t.ok(steps > 100, `${steps} cases take a step`);
+});
+
+t.test('a step must stay safe for the longest wait of any fence, unless the spec names its stage', async (t) => {
+  const fences = [fence('observe'), fence('observe', { settleMs: 30_000 })];
+  const { step, settling } = decide(fences);
+  t.equal(step, undefined);
+  t.equal(decide(fences, { nowMs: 29_999, settling }).step, undefined);
+  t.strictSame(decide(fences, { nowMs: 30_000, settling }).step, { from: 'observe', to: 'accept' });
+  t.equal(
+    decide(fences, { nowMs: 9_000, settling, isComplete: false }).settling,
+    undefined,
+    'a silent node starts it anew',
+  );
+  t.strictSame(decide(fences, { specified: 'accept' }).step, { from: 'observe', to: 'accept' });
+});
+
+t.test('a step stands until every fence has taken it', async (t) => {
+  const step = { from: 'observe', to: 'accept' } as const;
+  const before = { step };
+  t.equal(decide([fence('accept'), fence('observe', { isSafe: false })], { before }).step, step);
+  t.equal(decide([fence('accept')], { before, isComplete: false }).step, step, 'also those of a silent node');
+  t.equal(decide([], { before, isComplete: false }).step, step, 'also if all nodes are silent');
+  t.equal(decide([fence('accept'), fence('accept')], { before }).step, undefined);
+  t.equal(decide(OBSERVING, { before, specified: 'observe' }).step, undefined, 'a lower spec ends it');
+  t.equal(decide([fence('observe', { isHeld: true })], { before }).step, undefined, 'and so does an operator');
+});
+
+t.test('a step down needs no evidence', async (t) => {
+  const facts = { specified: 'observe', isComplete: false } as const;
+  const { step } = decide([fence('enforce', { isSafe: false })], facts);
+  t.strictSame(step, { from: 'enforce', to: 'observe' });
+  t.equal(decide(OBSERVING, { ...facts, before: { step } }).step, step, 'it stands for a silent node');
+  t.equal(decide(OBSERVING, { ...facts, before: { step }, specified: 'label' }).step, undefined);
+  t.equal(decide([fence('accept', { floor: 'accept' })], facts).step, undefined, 'a fence stops at its floor');
+});
+
+t.test('a forced opening outranks the spec until an operator has advanced the whole ring', async (t) => {
+  const facts = { specified: 'accept' } as const;
+  const { heldAt } = decide([fence('observe', { isHeld: true }), fence('observe')], facts);
+  const held = { ...facts, before: { heldAt } };
+  t.strictSame([decide(OBSERVING, held).heldAt, decide(OBSERVING, held).step], ['observe', undefined], 'over new pods');
+  t.equal(decide([fence('accept'), fence('observe')], held).heldAt, 'observe');
+  t.equal(decide([fence('accept')], { ...held, isComplete: false }).heldAt, 'observe');
+  t.equal(decide([fence('accept')], held).heldAt, undefined);
+});
+
+t.test('a fence whose app has not gossiped yet holds nobody back', async (t) => {
+  const starting = fence('observe', { starting: true, isSafe: false });
+  const { stages, step } = decide([starting, fence('label')]);
+  t.strictSame([stages, step], [['label'], { from: 'label', to: 'enforce' }]);
+  t.equal(decide([starting], { specified: 'accept' }).step, undefined);
+});
