@@ -34,6 +34,8 @@ export interface PodPlan {
   readonly fixedSettings: string;
   /** Whether an annotation names their stage, and not the gateway's configuration. */
   readonly isStageAnnotated?: boolean;
+  /** Why the spec of one of its rings does not fit it. Only that spec's stage counts then. */
+  readonly specConflict?: string;
   /** Undefined where it has fences. */
   readonly alone: Skipped | undefined;
   /** What is wrong, and stops nothing: words that follow the pod's name. */
@@ -77,24 +79,36 @@ export function planPod(known: KnownPod, gateway: GatewayFile, specOf: SpecOf = 
   if ('why' in found) return leave(found.why, true);
   if (pod.addresses.length === 0) return leave('has no address yet', false, rings);
 
-  const fences = fencesOf(pod, found, annotations, gateway, specOf);
-  const [problem] = fences.flatMap((fence, i) => [
-    ...findFenceProblems(fence),
-    ...findNamespaceProblems(fence, fences.slice(0, i)),
-  ]);
-  if (problem !== undefined) {
-    return leave(`has conflicting settings: ${formatPath(problem.path)} ${problem.message}`, true, rings);
-  }
-  const warnings = [...found.flatMap(labelWarnings), ...annotations.faults.values()];
+  const specified = fencesOf(pod, found, annotations, gateway, specOf);
+  const specConflict = conflictIn(specified);
+  // A pod that does not fit its ring's spec is still better off with a fence than without.
+  const stageOnly: SpecOf = (ring) => ({ stage: specOf(ring)?.stage });
+  const fences = specConflict === undefined ? specified : fencesOf(pod, found, annotations, gateway, stageOnly);
+  const conflict = specConflict && conflictIn(fences);
+  if (conflict !== undefined) return leave(`has conflicting settings: ${conflict}`, true, rings);
+  const warnings = [
+    ...found.flatMap(labelWarnings),
+    ...annotations.faults.values(),
+    ...(specConflict === undefined ? [] : [`runs without the spec of its ring, which does not fit it: ${specConflict}`]),
+  ];
   const fixedSettings = fences.map(fixedSettingsOf).join();
   return {
     rings,
     fences: fences.map(resolveFence),
     fixedSettings,
     isStageAnnotated: annotations.values.stage !== undefined && fences.some(({ stage }) => stage !== undefined),
+    ...(specConflict && { specConflict }),
     alone: undefined,
     warnings,
   };
+}
+
+function conflictIn(fences: readonly FenceFile[]): string | undefined {
+  const [problem] = fences.flatMap((fence, i) => [
+    ...findFenceProblems(fence),
+    ...findNamespaceProblems(fence, fences.slice(0, i)),
+  ]);
+  return problem && `${formatPath(problem.path)} ${problem.message}`;
 }
 
 /** The label may come from an annotation, so the gateway's own variables stay out of it. */

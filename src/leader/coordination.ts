@@ -23,6 +23,8 @@ const LOOK_MS = 1_000;
 const RESIGN_WITHIN_MS = 2_000;
 /** The log stays quiet about a missing leader for this long after the start, ms, because the first election is still under way. */
 const START_MS = 10_000;
+/** Until then the specs that the last gateway knew count, ms. */
+const WITHOUT_CRD_MS = 120_000;
 const WHY_MAX_BYTES = 700;
 
 /** Where the chart has put a gateway. */
@@ -58,6 +60,8 @@ export class Coordination implements RingObjects {
   #statuses: ReadonlyMap<string, RingStatus> = new Map();
   #settings: { readonly digest: string; readonly byName: Readonly<Record<string, unknown>> } | undefined;
   #term: { readonly leader: Leader; readonly gateways: PodWatch; readonly installation: string } | undefined;
+  /** Whether the CRD has been missing since the start, for longer than an API server needs to start. */
+  #isWithoutCrd = false;
   #isChanged = false;
   #isStopped = false;
   #startedMs = 0;
@@ -94,7 +98,7 @@ export class Coordination implements RingObjects {
   }
 
   ringSettings(): Readonly<Record<string, unknown>> | undefined {
-    return this.#objects.isMissing() ? {} : this.#settings?.byName;
+    return this.#settings?.byName ?? (this.#isWithoutCrd ? {} : undefined);
   }
 
   /** The whole cluster, as the leader has written it. */
@@ -176,6 +180,10 @@ export class Coordination implements RingObjects {
 
   #look(): void {
     const { clock, log } = this.#options;
+    if (!this.#isWithoutCrd && this.#objects.isMissing() && clock.now() - this.#startedMs > WITHOUT_CRD_MS) {
+      this.#isWithoutCrd = true;
+      this.#options.onSettings();
+    }
     const installation = this.#election.isLeader() ? this.#election.uid() : undefined;
     if (this.#term?.installation !== installation) this.#endTerm();
     if (installation !== undefined) this.#term ??= this.#beginTerm(installation);

@@ -1,5 +1,7 @@
 /** What every gateway does for the leader, the leader's own included: it reports its fences, keeps the rosters, and takes the steps that were decided. */
 
+import { nameOf } from '../gateway/survey.ts';
+import { STAGES } from '../policy/stage.ts';
 import { sayObjection } from '../admin/gateway-status.ts';
 import { type AdminResponse, failure, JSON_TYPE } from '../admin/http.ts';
 import { knocksOf } from '../admin/overview/knocks.ts';
@@ -32,6 +34,8 @@ import { mustTake } from './step.ts';
 /** A roster that the leader has not confirmed for this long is not used, ms. The fences ask each other again then. */
 export const ROSTER_LIFE_MS = 20_000;
 
+const WAITING_MAX_BYTES = 500;
+
 export interface FollowerOptions {
   readonly clock: Clock;
   readonly node: string;
@@ -63,7 +67,11 @@ export class Follower {
   leaderOf(ring: string): RingLeader {
     const { clock, statusOf, isLed } = this.#options;
     return {
-      decides: () => isLed() && statusOf(ring) !== undefined,
+      decides() {
+        const { goal, heldAt } = statusOf(ring) ?? {};
+        // A ring that an operator has opened stays open also while nobody leads.
+        return heldAt !== undefined || (isLed() && goal !== undefined);
+      },
       stages() {
         const { step, stages = [] } = (isLed() && statusOf(ring)) || {};
         return step === undefined ? stages : [step.to];
@@ -115,11 +123,11 @@ export class Follower {
           roster: this.#rosters.get(ring.name)?.digest,
         });
     }
-    const waiting = gateway()
-      .pods()
-      .flatMap(({ name, state, why, rings }) =>
-        state === 'waiting' ? { rings: [...rings], text: `${name} ${why}` } : [],
-      );
+    const waiting = localPods().flatMap(({ pod, plan, why, waits }) => {
+      const reason = plan.fences.length > 0 ? (why ?? waits) : undefined;
+      const rings = plan.fences.map(({ cluster }) => cluster);
+      return reason === undefined ? [] : { rings, text: escapeText(`${nameOf(pod)} ${reason}`, WAITING_MAX_BYTES) };
+    });
     const text = JSON.stringify({ node, rings: reported, waiting } satisfies NodeReport);
     const headers = { [SIGNATURE_HEADER]: signReport(token, question.nonce, text) };
     return { status: 200, contentType: JSON_TYPE, body: text, headers };
@@ -160,8 +168,12 @@ function reportOf(
   const { next } = report;
   const label = Buffer.from(ring.label).toString('hex');
   const outsiders = report.members.filter(({ member, shown }) => isLiving(member) && shown?.inDns === false);
+  const others = report.members.flatMap(({ member, shown }) =>
+    isLiving(member) && shown?.fence?.outcome === 'fence' && !shown.fence.starting && !ring.leader.fencesAt(member.address) ? shown.fence.stage : [],
+  );
   return {
     ring: ring.name,
+    otherStages: STAGES.filter((stage) => others.includes(stage)),
     fences: report.fences
       .map(({ config, app, stage, starting, auto, isHeld, step, settleMs }) => ({
         ...{ name: config.name, addresses: [...(addresses.get(config.name) ?? [])], label, member: app ?? null },

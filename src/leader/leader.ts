@@ -174,14 +174,13 @@ export class Leader {
         this.#stopped.signal,
       );
     const object = ring.object ?? (readRingObject(await made()) as RingObject);
-    const id = escapeText(ring.ring, Buffer.byteLength(ring.ring));
     const { status, settling } = ringStatusOf({
       ...this.#frameOf(object),
       ...acceptSpec(object, ring, settings),
-      ring: id,
+      ring: escapeText(ring.ring, Buffer.byteLength(ring.ring)),
       app: appOf(ring),
       pods: ring.pods.length,
-      nodes: ring.nodes.map((node) => this.#nodeFacts(node, ring.ring, id)),
+      nodes: ring.nodes.map((node) => this.#nodeFacts(node, ring.ring)),
       settling: memory.settling,
     });
     memory.settling = settling;
@@ -200,9 +199,10 @@ export class Leader {
     const status = isDuplicate
       ? idleStatusOf(frame, 'Duplicate', `The ring's object is the one in ${used?.namespace}.`)
       : idleStatusOf(
-          { ...frame, before: used === undefined ? frame.before : undefined },
+          frame,
           'NoPods',
           'No selected pod in this namespace is a member of a ring of this name.',
+ used === undefined,
         );
     const sinceMs = Date.parse(
       frame.before?.verdict === status.verdict ? (status.conditions[0]?.lastTransitionTime ?? '') : '',
@@ -225,9 +225,9 @@ export class Leader {
     };
   }
 
-  #nodeFacts(node: string, ring: string, id: string): NodeFacts {
+  #nodeFacts(node: string, ring: string): NodeFacts {
     const { last, isFresh = false, silence } = this.#answers.get(node) ?? {};
-    const waiting = last?.report.waiting.flatMap(({ rings, text }) => (rings.includes(id) ? text : [])) ?? [];
+    const waiting = last?.report.waiting.flatMap(({ rings, text }) => (rings.includes(ring) ? text : [])) ?? [];
     return {
       node: escapeText(node, 253),
       waiting,

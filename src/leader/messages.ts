@@ -61,6 +61,8 @@ const reportedRing = z.object({
   foreigners: z.array(z.string()),
   /** Addresses of living members that are not pods of the ring. */
   outsiders: z.array(z.string()),
+  /** The stages of the members' fences that are not in the roster. */
+  otherStages: z.array(stage),
   /** The step of the fences at the node's lowest stage. */
   next: z
     .object({ to: stage, isUnsafe: z.boolean(), against: z.array(z.string()), againstTotal: z.number() })
@@ -71,7 +73,7 @@ export type ReportedRing = z.output<typeof reportedRing>;
 export const reportSchema = z.object({
   node: z.string(),
   rings: z.array(reportedRing),
-  /** The pods that should have a fence and have none yet. `rings` and `text` are escaped. */
+  /** The pods that wait for their fence or for their new settings. `text` is escaped. */
   waiting: z.array(z.object({ rings: z.array(z.string()), text: z.string() })),
 });
 export type NodeReport = z.output<typeof reportSchema>;

@@ -24,13 +24,17 @@ export interface ListedRing {
   readonly object: RingObject | undefined;
 }
 
-/** Anybody may make an object of any name in their own namespace. So an object counts only in a namespace that has pods of the ring. */
+/**
+ * Anybody may make an object of any name in their own namespace. So an object is chosen only in a namespace that has pods of the ring. It stays the ring's
+ * while the ring has pods anywhere, because its own namespace may have none for a moment.
+ */
 export function listRings(pods: readonly KnownMember[], objects: readonly RingObject[]): readonly ListedRing[] {
   const byName = groupBy(objects.toSorted(oldestFirst), ({ name }) => name);
   const rings = groupBy(pods, ({ rings = [] }) => rings.map(({ cluster }) => cluster));
   return [...rings].map(([ring, members]) => {
     const namespaces = members.map(({ pod }) => pod.namespace);
-    const object = byName.get(objectNameOf(ring))?.find(({ namespace }) => namespaces.includes(namespace));
+    const named = byName.get(objectNameOf(ring));
+    const object = named?.find(({ status }) => 'ring' in status) ?? named?.find(({ namespace }) => namespaces.includes(namespace));
     // A pod with a mistake in its settings keeps the fence that it has.
     const guarded = members.filter(({ plan }) => plan.fences.length > 0 || plan.alone?.isMistake === true);
     const nodes = [...new Set(guarded.flatMap(({ pod }) => pod.node ?? []))].sort();
@@ -66,10 +70,11 @@ export function acceptSpec(
 /** Tries the spec on one pod of each kind, because it must fit their annotations and the gateway's own settings. */
 function conflictOf(spec: RingSpec, pods: readonly KnownMember[], gateway: GatewayFile): string | undefined {
   if (Object.keys(spec).length === 0) return undefined;
-  const fenced = pods.filter(({ plan }) => plan.fences.length > 0);
-  for (const [known] of groups(fenced, ({ pod }) => JSON.stringify([pod.namespace, pod.annotations]))) {
-    const { alone } = planPod(known, gateway, () => spec);
-    if (alone !== undefined) return `with it, ${nameOf(known.pod)} ${alone.why}`;
+  for (const [known] of groups(pods, ({ pod }) => JSON.stringify([pod.namespace, pod.annotations]))) {
+    // A pod without an address would not be planned.
+    const pod = { ...known.pod, addresses: ['192.0.2.1'] };
+    const { specConflict } = planPod({ ...known, pod }, gateway, () => spec);
+    if (specConflict !== undefined) return `it does not fit ${nameOf(pod)}: ${specConflict}`;
   }
   return undefined;
 }

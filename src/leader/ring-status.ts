@@ -75,15 +75,16 @@ export function ringStatusOf(facts: RingFacts): {
     nowMs,
     specified: facts.spec.stage,
     fences,
+    otherStages: reports.flatMap(({ otherStages }) => otherStages),
     isComplete,
     before,
     settling: facts.settling,
   });
   // While no fence knows its stage, as after a power cut of all nodes, the ring is where it was.
-  const isKnown = fences.some(({ starting }) => !starting) || !before?.stages?.length;
+  const isKnown = fences.some(({ starting }) => !starting);
   const stages = isKnown ? [...decision.stages] : (before?.stages ?? []);
   const silent = nodes.filter(({ silence }) => silence !== undefined);
-  const findings = findingsOf(facts.ring, reports, silent);
+  const findings = findingsOf(facts.ring, reports, silent, nodes.some(({ report, waiting }) => report === undefined || waiting.length > 0));
   const [verdict, isolated] = VERDICTS[findings.kind] ?? UNSURE;
   const next = nextOf(decision, reports, [...(silent.length > 0 ? [silenceOf(silent)] : []), ...waiting]);
   const isolation = { type: 'Isolated', status: isolated, reason: verdict, message: sentenceOf(findings) };
@@ -95,8 +96,9 @@ export function ringStatusOf(facts: RingFacts): {
     members: facts.pods,
     fenced: fences.length,
     foreign: new Set(reports.flatMap(({ foreigners }) => foreigners)).size,
-    stage: stages[0],
+    stage: stages[0] ?? decision.stages[0],
     stages,
+    goal: decision.goal,
     verdict,
     findings,
     knocks: knocksOf(reports),
@@ -111,8 +113,8 @@ export function ringStatusOf(facts: RingFacts): {
 type Frame = Pick<RingFacts, 'nowMs' | 'installation' | 'generation' | 'before'>;
 
 /** The status of an object that stands for no ring. Its settings stay for the time when the ring's pods come back, which start at observe then. */
-export function idleStatusOf(facts: Frame, reason: 'NoPods' | 'Duplicate', message: string): RingStatus {
-  const { settings, heldAt } = (reason === 'NoPods' && facts.before) || {};
+export function idleStatusOf(facts: Frame, reason: 'NoPods' | 'Duplicate', message: string, keepsSettings = false): RingStatus {
+  const { settings, heldAt } = (keepsSettings && facts.before) || {};
   const conditions = [{ type: 'Ready', status: 'False', reason, message } as const];
   return { ...frameOf(facts, conditions), members: 0, fenced: 0, verdict: reason, settings, heldAt };
 }
@@ -128,9 +130,13 @@ function frameOf({ nowMs, installation, generation, before }: Frame, found: read
 }
 
 /** The worst verdict of any node. Without the word of every node, a ring is never called isolated. */
-function findingsOf(ring: string, reports: readonly ReportedRing[], silent: readonly NodeFacts[]): Findings {
+function findingsOf(ring: string, reports: readonly ReportedRing[], silent: readonly NodeFacts[], hasGaps: boolean): Findings {
   const [worst] = reports.map(({ verdict }) => verdict).sort((a, b) => verdictRank(a.kind) - verdictRank(b.kind));
   const unheard = silent.length > 0 && `${silenceOf(silent)}.`;
+  if (worst?.kind === 'own' && hasGaps && unheard === false) {
+    const text = 'Not every pod has a fence that has reported.';
+    return { kind: 'no_merge_seen', head: `No merge seen in ${ring}`, text, short: 'No merge seen' };
+  }
   if (worst !== undefined && (unheard === false || verdictRank(worst.kind) < verdictRank('unsure')))
     return { ...worst, head: clipped(worst.head), text: clipped(sentences(worst.text, unheard)) };
   if (unheard === false) return { kind: 'unsure', head: `No pod of ${ring} has a fence`, text: '', short: 'No fence' };
@@ -183,7 +189,7 @@ function conditionsOf(
   const stalled = whyStalled(refusal, decision);
   const reconciling = stalled === undefined ? whyReconciling(decision, next) : undefined;
   const isTroubled = isolation.status === 'False' || isSilent || decision.stages.length === 0;
-  const unready = stalled ?? reconciling ?? (isTroubled ? isolation : undefined);
+  const unready = stalled ?? reconciling ?? whyApart(decision) ?? (isTroubled ? isolation : undefined);
   const well = { reason: 'AtStage', message: `The ring is at ${decision.stages.join(' and ')}.` };
   const none = { reason: 'None', message: '' };
   const finding = (type: string, is: boolean, { reason, message }: Why): Finding => ({
@@ -205,14 +211,24 @@ type Why = Pick<Condition, 'reason' | 'message'>;
 function whyStalled(refusal: string | undefined, { heldAt, goal }: StepDecision): Why | undefined {
   if (refusal !== undefined)
     return { reason: 'InvalidSpec', message: `The spec is refused, and the ring keeps its settings: ${refusal}.` };
-  if (heldAt === undefined || goal === undefined || goal === heldAt) return undefined;
+  if (heldAt === undefined || goal === undefined || STAGE_INDEX[goal] <= STAGE_INDEX[heldAt]) return undefined;
   const message = `An operator took the ring down to ${heldAt}, which outranks the spec and auto. To take that back, run ringfence stage ${stageAbove(heldAt) ?? heldAt} --fleet --ring NAME in a gateway's pod.`;
   return { reason: 'Held', message };
 }
 
-function whyReconciling({ step, goal, stages }: StepDecision, next: RingStatus['next']): Why | undefined {
+function whyApart({ stages }: StepDecision): Why | undefined {
+  const indices = stages.map((stage) => STAGE_INDEX[stage]);
+  const message = `There are fences at ${stages.join(' and ')}. Those that are more than one stage apart cut each other off.`;
+  return Math.max(...indices) - Math.min(...indices) > 1 ? { reason: 'StagesApart', message } : undefined;
+}
+
+function whyReconciling({ step, goal, stages, highestOther }: StepDecision, next: RingStatus['next']): Why | undefined {
   if (step !== undefined) return { reason: 'Stepping', message: `The fences go from ${step.from} to ${step.to}.` };
   const [lowest] = stages;
+  if (goal !== undefined && highestOther !== undefined && STAGE_INDEX[highestOther] - STAGE_INDEX[goal] > 1) {
+    const message = `Sidecars or gateways of an earlier release are at ${highestOther}, and the ring stays within one stage of them. Take them down too.`;
+    return { reason: 'Waiting', message };
+  }
   if (goal === undefined || lowest === undefined || STAGE_INDEX[lowest] >= STAGE_INDEX[goal]) return undefined;
   if (next?.readiness === 'safe')
     return { reason: 'Settling', message: `The step to ${next.stage} is safe, and is taken once it has stayed so.` };

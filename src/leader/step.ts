@@ -18,6 +18,8 @@ export interface StepFacts {
   /** The stage in the accepted spec. */
   readonly specified: Stage | 'auto' | undefined;
   readonly fences: readonly Fence[];
+  /** The stages of the members' other fences, which follow no leader: sidecars, and gateways of an earlier release. */
+  readonly otherStages: readonly Stage[];
   /** Whether every node of the ring has answered just now, and judged by the ring's present settings. */
   readonly isComplete: boolean;
   readonly before: Pick<RingStatus, 'step' | 'heldAt'> | undefined;
@@ -27,6 +29,8 @@ export interface StepFacts {
 export interface StepDecision {
   /** The stages at which the ring has fences, the lowest first. */
   readonly stages: readonly Stage[];
+  /** The highest of `otherStages`. */
+  readonly highestOther: Stage | undefined;
   /** Where the ring should go. Undefined where nobody has said so. */
   readonly goal: Stage | undefined;
   /** Whether the fences at the lowest stage could advance now. */
@@ -48,8 +52,9 @@ export function decideStep(facts: StepFacts): StepDecision {
   const behind = fences.filter(({ stage }) => stage === lowest);
   const isSafe = isComplete && behind.length > 0 && behind.every((fence) => fence.isSafe);
   const heldAt = holdOf(fences, lowest, before?.heldAt, isComplete);
+  const highestOther = STAGES.findLast((stage) => facts.otherStages.includes(stage));
   const decided = (step?: Step, settling?: Settling): StepDecision => ({
-    stages,
+    stages, highestOther,
     goal,
     isSafe,
     heldAt,
@@ -59,14 +64,16 @@ export function decideStep(facts: StepFacts): StepDecision {
   if (goal === undefined || lowest === undefined)
     return decided(isComplete ? undefined : standing(facts, goal, heldAt));
 
-  const above = fences.find((fence) => mustTake({ from: 'enforce', to: goal }, fence));
-  if (above !== undefined) return decided({ from: stages.at(-1) as Stage, to: goal });
+  const highest = STAGES.findLast((stage) => stages.includes(stage) || stage === highestOther) as Stage;
+  // Fences that are two stages apart cut each other off, so the ring goes down only as fast as its last fence.
+  const down = { from: highest, to: isBelow(goal, highest) ? (STAGES[STAGE_INDEX[highest] - 1] as Stage) : goal };
+  if (isBelow(goal, highest) && fences.some((fence) => mustTake(down, fence))) return decided(down);
   const step = standing(facts, goal, heldAt);
   // A gateway that was away takes the step when it is back.
   if (step !== undefined && (!isComplete || fences.some((fence) => mustTake(step, fence)))) return decided(step);
 
   const to = stageAbove(lowest);
-  if (to === undefined || isBelow(goal, to) || heldAt !== undefined || !isSafe) return decided();
+  if (to === undefined || isBelow(goal, to) || isBelow(heldAt ?? to, to) || !isSafe) return decided();
   const sinceMs = facts.settling?.to === to ? facts.settling.sinceMs : nowMs;
   // A stage that people named is their decision, like a command.
   const waitMs = to === specified ? 0 : Math.max(...behind.map(({ settleMs }) => settleMs));
@@ -82,8 +89,8 @@ export function mustTake({ from, to }: Step, { stage, floor }: Pick<Fence, 'stag
 function standing({ before }: StepFacts, goal: Stage | undefined, heldAt: Stage | undefined): Step | undefined {
   const step = before?.step;
   if (step === undefined) return undefined;
-  if (!isBelow(step.from, step.to)) return goal === step.to ? step : undefined;
-  return heldAt === undefined && (goal === undefined || !isBelow(goal, step.to)) ? step : undefined;
+  if (!isBelow(step.from, step.to)) return goal !== undefined && !isBelow(step.to, goal) ? step : undefined;
+  return isBelow(heldAt ?? step.to, step.to) || isBelow(goal ?? step.to, step.to) ? undefined : step;
 }
 
 /** A hold outlives the pods that had it. It ends when an operator has advanced the whole ring. */

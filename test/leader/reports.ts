@@ -21,7 +21,7 @@ export function reportedRing(fences: ReportedFence[], change: Partial<ReportedRi
     verdict: ISOLATED,
     knocks: { ...ISOLATED, kind: 'none' },
     foreigners: [],
-    outsiders: [],
+    outsiders: [], otherStages: [],
     next,
     ...change,
   };

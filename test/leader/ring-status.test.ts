@@ -122,6 +122,14 @@ t.test('while no app gossips, the ring is where it was', async (t) => {
   ]);
 });
 
+t.test('a ring is not ready with fences two stages apart, and not isolated while a pod has no fence', async (t) => {
+  const apart = statusOf([node('n1'), node('n2', { fences: [reportedFence('a', { stage: 'label' })] })]);
+  t.equal(conditionsOf(apart)[0], 'Ready False StagesApart');
+  t.equal(statusOf([node('n1'), { ...node('n2'), waiting: ['traces/b gets its fence now'] }]).verdict, 'NoMergeSeen');
+  const starting = statusOf([node('n1', { fences: [reportedFence('a', { starting: true })] })]);
+  t.strictSame([starting.stage, starting.stages], ['observe', []], 'new fences do not start by a stand-in');
+});
+
 t.test('merges, their ends and steps are Events, once each', async (t) => {
   const well = statusOf([node('n1')]);
   const merged = statusOf([node('n1', { verdict: MERGED })], { before: well, nowMs: 60_000 });

@@ -13,7 +13,7 @@ const decide = (fences: readonly Fence[], change: Partial<StepFacts> = {}) =>
     nowMs: 0,
     specified: 'enforce',
     fences,
-    isComplete: true,
+    isComplete: true, otherStages: [],
     before: undefined,
     settling: undefined,
     ...change,
@@ -37,10 +37,10 @@ t.test('whatever the nodes report, no step up is taken on missing evidence', asy
         const goal = specified ?? (pair.every(({ auto }) => auto) ? 'auto' : 'observe');
         const isRight =
           isComplete &&
-          heldAt === undefined &&
+          STAGE_INDEX[step.to] <= STAGE_INDEX[decide(pair, facts).heldAt ?? 'enforce'] &&
           moved.length > 0 &&
           moved.every(({ isSafe, stage }) => isSafe && STAGE_INDEX[step.to] - STAGE_INDEX[stage] === 1) &&
-          pair.every(({ isHeld }) => !isHeld) &&
+          moved.every(({ isHeld }) => !isHeld) &&
           (goal === 'auto' || STAGE_INDEX[step.to] <= STAGE_INDEX[goal]);
         if (!isRight) wrong.push({ pair, ...facts, step });
       }
@@ -75,10 +75,13 @@ t.test('a step stands until every fence has taken it', async (t) => {
   t.equal(decide([fence('observe', { isHeld: true })], { before }).step, undefined, 'and so does an operator');
 });
 
-t.test('a step down needs no evidence', async (t) => {
+t.test('a step down needs no evidence, and keeps all fences within one stage', async (t) => {
   const facts = { specified: 'observe', isComplete: false } as const;
-  const { step } = decide([fence('enforce', { isSafe: false })], facts);
-  t.strictSame(step, { from: 'enforce', to: 'observe' });
+  t.strictSame(decide([fence('enforce', { isSafe: false })], facts).step, { from: 'enforce', to: 'label' });
+  t.strictSame(decide([fence('enforce'), fence('label')], facts).step, { from: 'enforce', to: 'label' });
+  t.equal(decide([fence('label')], { ...facts, otherStages: ['enforce'] }).step, undefined, 'sidecars too');
+  const { step } = decide([fence('accept')], facts);
+  t.strictSame(step, { from: 'accept', to: 'observe' });
   t.equal(decide(OBSERVING, { ...facts, before: { step } }).step, step, 'it stands for a silent node');
   t.equal(decide(OBSERVING, { ...facts, before: { step }, specified: 'label' }).step, undefined);
   t.equal(decide([fence('accept', { floor: 'accept' })], facts).step, undefined, 'a fence stops at its floor');
@@ -92,6 +95,7 @@ t.test('a forced opening outranks the spec until an operator has advanced the wh
   t.equal(decide([fence('accept'), fence('observe')], held).heldAt, 'observe');
   t.equal(decide([fence('accept')], { ...held, isComplete: false }).heldAt, 'observe');
   t.equal(decide([fence('accept')], held).heldAt, undefined);
+  t.equal(decide(OBSERVING, { ...facts, before: { heldAt: 'accept' } }).step?.to, 'accept', 'new pods go up to the hold');
 });
 
 t.test('a fence whose app has not gossiped yet holds nobody back', async (t) => {

@@ -116,6 +116,10 @@ t.test('the elected gateway', { skip }, async (t) => {
     });
     await until('it has a status', () => get(`${ringsPath('ringfence')}/tempo.rings`), /NoPods/);
     t.strictSame(stages(), ['enforce', 'enforce'], "another namespace's object does not move the ring");
+    const version = async () => (await get(`${ringsPath('ringfence')}/tempo.rings`)).metadata.resourceVersion;
+    const before = await version();
+    await sleep(QUIET_MS);
+    t.equal(await version(), before, 'and is written once');
   });
 
   await t.test('without the right to write, gateways say so, and a leader that ends frees the Lease', async (t) => {
