@@ -89,7 +89,9 @@ export function planPod(known: KnownPod, gateway: GatewayFile, specOf: SpecOf = 
   const warnings = [
     ...found.flatMap(labelWarnings),
     ...annotations.faults.values(),
-    ...(specConflict === undefined ? [] : [`runs without the spec of its ring, which does not fit it: ${specConflict}`]),
+    ...(specConflict === undefined
+      ? []
+      : [`runs without the spec of its ring, which does not fit it: ${specConflict}`]),
   ];
   const fixedSettings = fences.map(fixedSettingsOf).join();
   return {

@@ -1,7 +1,5 @@
 /** What every gateway does for the leader, the leader's own included: it reports its fences, keeps the rosters, and takes the steps that were decided. */
 
-import { nameOf } from '../gateway/survey.ts';
-import { STAGES } from '../policy/stage.ts';
 import { sayObjection } from '../admin/gateway-status.ts';
 import { type AdminResponse, failure, JSON_TYPE } from '../admin/http.ts';
 import { knocksOf } from '../admin/overview/knocks.ts';
@@ -11,7 +9,9 @@ import { ringVerdict } from '../admin/overview/verdict.ts';
 import { nearestPossible } from '../adoption/stage-guard.ts';
 import type { GatewayAddress, RingLeader } from '../fence/leader.ts';
 import type { LocalPod } from '../gateway/gateway.ts';
+import { nameOf } from '../gateway/survey.ts';
 import { isLiving } from '../gossip/members.ts';
+import { STAGES } from '../policy/stage.ts';
 import type { Clock } from '../process/clock.ts';
 import { groupBy } from '../process/group-by.ts';
 import { escapeText } from '../protocol/codec/text.ts';
@@ -169,7 +169,12 @@ function reportOf(
   const label = Buffer.from(ring.label).toString('hex');
   const outsiders = report.members.filter(({ member, shown }) => isLiving(member) && shown?.inDns === false);
   const others = report.members.flatMap(({ member, shown }) =>
-    isLiving(member) && shown?.fence?.outcome === 'fence' && !shown.fence.starting && !ring.leader.fencesAt(member.address) ? shown.fence.stage : [],
+    isLiving(member) &&
+    shown?.fence?.outcome === 'fence' &&
+    !shown.fence.starting &&
+    !ring.leader.fencesAt(member.address)
+      ? shown.fence.stage
+      : [],
   );
   return {
     ring: ring.name,

@@ -202,7 +202,7 @@ export class Leader {
           frame,
           'NoPods',
           'No selected pod in this namespace is a member of a ring of this name.',
- used === undefined,
+          used === undefined,
         );
     const sinceMs = Date.parse(
       frame.before?.verdict === status.verdict ? (status.conditions[0]?.lastTransitionTime ?? '') : '',

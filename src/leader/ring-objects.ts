@@ -34,7 +34,8 @@ export function listRings(pods: readonly KnownMember[], objects: readonly RingOb
   return [...rings].map(([ring, members]) => {
     const namespaces = members.map(({ pod }) => pod.namespace);
     const named = byName.get(objectNameOf(ring));
-    const object = named?.find(({ status }) => 'ring' in status) ?? named?.find(({ namespace }) => namespaces.includes(namespace));
+    const object =
+      named?.find(({ status }) => 'ring' in status) ?? named?.find(({ namespace }) => namespaces.includes(namespace));
     // A pod with a mistake in its settings keeps the fence that it has.
     const guarded = members.filter(({ plan }) => plan.fences.length > 0 || plan.alone?.isMistake === true);
     const nodes = [...new Set(guarded.flatMap(({ pod }) => pod.node ?? []))].sort();

@@ -84,7 +84,12 @@ export function ringStatusOf(facts: RingFacts): {
   const isKnown = fences.some(({ starting }) => !starting);
   const stages = isKnown ? [...decision.stages] : (before?.stages ?? []);
   const silent = nodes.filter(({ silence }) => silence !== undefined);
-  const findings = findingsOf(facts.ring, reports, silent, nodes.some(({ report, waiting }) => report === undefined || waiting.length > 0));
+  const findings = findingsOf(
+    facts.ring,
+    reports,
+    silent,
+    nodes.some(({ report, waiting }) => report === undefined || waiting.length > 0),
+  );
   const [verdict, isolated] = VERDICTS[findings.kind] ?? UNSURE;
   const next = nextOf(decision, reports, [...(silent.length > 0 ? [silenceOf(silent)] : []), ...waiting]);
   const isolation = { type: 'Isolated', status: isolated, reason: verdict, message: sentenceOf(findings) };
@@ -113,7 +118,12 @@ export function ringStatusOf(facts: RingFacts): {
 type Frame = Pick<RingFacts, 'nowMs' | 'installation' | 'generation' | 'before'>;
 
 /** The status of an object that stands for no ring. Its settings stay for the time when the ring's pods come back, which start at observe then. */
-export function idleStatusOf(facts: Frame, reason: 'NoPods' | 'Duplicate', message: string, keepsSettings = false): RingStatus {
+export function idleStatusOf(
+  facts: Frame,
+  reason: 'NoPods' | 'Duplicate',
+  message: string,
+  keepsSettings = false,
+): RingStatus {
   const { settings, heldAt } = (keepsSettings && facts.before) || {};
   const conditions = [{ type: 'Ready', status: 'False', reason, message } as const];
   return { ...frameOf(facts, conditions), members: 0, fenced: 0, verdict: reason, settings, heldAt };
@@ -130,7 +140,12 @@ function frameOf({ nowMs, installation, generation, before }: Frame, found: read
 }
 
 /** The worst verdict of any node. Without the word of every node, a ring is never called isolated. */
-function findingsOf(ring: string, reports: readonly ReportedRing[], silent: readonly NodeFacts[], hasGaps: boolean): Findings {
+function findingsOf(
+  ring: string,
+  reports: readonly ReportedRing[],
+  silent: readonly NodeFacts[],
+  hasGaps: boolean,
+): Findings {
   const [worst] = reports.map(({ verdict }) => verdict).sort((a, b) => verdictRank(a.kind) - verdictRank(b.kind));
   const unheard = silent.length > 0 && `${silenceOf(silent)}.`;
   if (worst?.kind === 'own' && hasGaps && unheard === false) {

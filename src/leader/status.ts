@@ -33,7 +33,10 @@ export const statusSchema = z.object({
   fenced: count.optional().describe('How many of them have a fence of a gateway that answers.'),
   foreign: count.optional().describe('Members of other rings that are alive in this one.'),
   stage: stage.optional().describe('The lowest stage of any fence.'),
-  stages: z.array(stage).optional().describe('Every stage at which there are fences whose app has gossiped. New fences start there.'),
+  stages: z
+    .array(stage)
+    .optional()
+    .describe('Every stage at which there are fences whose app has gossiped. New fences start there.'),
   goal: stage.optional().describe('The stage that the ring goes to, by its spec or by auto.'),
   verdict: z.string().optional().describe('The reason of the condition Isolated.'),
   findings: answerSchema.optional().describe('The verdict as the page and ringfence status word it.'),

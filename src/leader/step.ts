@@ -54,7 +54,8 @@ export function decideStep(facts: StepFacts): StepDecision {
   const heldAt = holdOf(fences, lowest, before?.heldAt, isComplete);
   const highestOther = STAGES.findLast((stage) => facts.otherStages.includes(stage));
   const decided = (step?: Step, settling?: Settling): StepDecision => ({
-    stages, highestOther,
+    stages,
+    highestOther,
     goal,
     isSafe,
     heldAt,

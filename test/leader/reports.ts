@@ -21,7 +21,8 @@ export function reportedRing(fences: ReportedFence[], change: Partial<ReportedRi
     verdict: ISOLATED,
     knocks: { ...ISOLATED, kind: 'none' },
     foreigners: [],
-    outsiders: [], otherStages: [],
+    outsiders: [],
+    otherStages: [],
     next,
     ...change,
   };

@@ -47,7 +47,11 @@ t.test('an object counts only in a namespace with pods of the ring, and the olde
   const [made] = listRings(pods, [object('a', '2001')]) as [ListedRing];
   t.strictSame([made.namespace, made.object, made.nodes, appOf(made)], ['c', undefined, ['n1', 'n2'], 'tempo']);
   t.equal(listRings(pods, [object('a', '2001'), object('c', '2003'), object('b', '2002')])[0]?.namespace, 'b');
-  t.equal(listRings(pods, [object('b', '2001'), object('a', '2002', {}, { ring: 'tempo' })])[0]?.namespace, 'a', 'once chosen, it stays');
+  t.equal(
+    listRings(pods, [object('b', '2001'), object('a', '2002', {}, { ring: 'tempo' })])[0]?.namespace,
+    'a',
+    'once chosen, it stays',
+  );
 });
 
 t.test('a wrong spec leaves the ring with the last one that was accepted', async (t) => {
@@ -64,9 +68,19 @@ t.test('a wrong spec leaves the ring with the last one that was accepted', async
   matches(t, accept({ encryption: { keyFiles: ['/etc/shadow'] } }), { ...kept, refusal: /unknown key/ });
   matches(t, accept({ wire: 'own' }), { ...kept, refusal: /^it does not fit a\/on-n1: stage / });
   const pending = { ...ring, pods: ring.pods.map((one) => ({ ...one, pod: { ...one.pod, addresses: [] } })) };
-  matches(t, acceptSpec(object('a', '', { wire: 'own' }), pending, GATEWAY), { refusal: /^it does not fit/ }, 'also before it runs');
+  matches(
+    t,
+    acceptSpec(object('a', '', { wire: 'own' }), pending, GATEWAY),
+    { refusal: /^it does not fit/ },
+    'also before it runs',
+  );
   const plan = planPod(member('a', 'n1'), GATEWAY, () => ({ wire: 'own' }));
-  matches(t, plan, { fences: [{ labelModes: { wire: 'none' } }], warnings: [/^runs without the spec/] }, 'a later pod keeps a fence');
+  matches(
+    t,
+    plan,
+    { fences: [{ labelModes: { wire: 'none' } }], warnings: [/^runs without the spec/] },
+    'a later pod keeps a fence',
+  );
 });
 
 t.test("a spec outranks the namespace's annotations, and its stage those of the pod too", async (t) => {

@@ -13,7 +13,8 @@ const decide = (fences: readonly Fence[], change: Partial<StepFacts> = {}) =>
     nowMs: 0,
     specified: 'enforce',
     fences,
-    isComplete: true, otherStages: [],
+    isComplete: true,
+    otherStages: [],
     before: undefined,
     settling: undefined,
     ...change,
@@ -95,7 +96,11 @@ t.test('a forced opening outranks the spec until an operator has advanced the wh
   t.equal(decide([fence('accept'), fence('observe')], held).heldAt, 'observe');
   t.equal(decide([fence('accept')], { ...held, isComplete: false }).heldAt, 'observe');
   t.equal(decide([fence('accept')], held).heldAt, undefined);
-  t.equal(decide(OBSERVING, { ...facts, before: { heldAt: 'accept' } }).step?.to, 'accept', 'new pods go up to the hold');
+  t.equal(
+    decide(OBSERVING, { ...facts, before: { heldAt: 'accept' } }).step?.to,
+    'accept',
+    'new pods go up to the hold',
+  );
 });
 
 t.test('a fence whose app has not gossiped yet holds nobody back', async (t) => {
