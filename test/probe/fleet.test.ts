@@ -4,6 +4,7 @@ import { type AddressInfo, createServer, type Server, type Socket } from 'node:n
 import fc from 'fast-check';
 import type { Test } from 'tap';
 import t from 'tap';
+import { NO_LEADER, type RingLeader } from '../../src/fence/leader.ts';
 import {
   ADMIN_ANSWER_MAX_BYTES,
   ADOPTION_PATH,
@@ -12,6 +13,7 @@ import {
   createAdminAsker,
   createFleet,
   FIRST_ASKED_MAX,
+  FIRST_WAIT_LED_MS,
   FIRST_WAIT_MS,
   FLEET_IN_FLIGHT_MAX,
   REFRESH_WAIT_MS,
@@ -36,7 +38,7 @@ const fence = (member: string | null, more: Partial<AnsweredFence> = {}): Answer
 });
 const fences = (...list: AnsweredFence[]): AdminAnswer => ({ outcome: 'fences', fences: list });
 
-function stand() {
+function stand(leader: Pick<RingLeader, 'stages' | 'fencesAt'> = NO_LEADER) {
   const clock = createFakeClock();
   const state = {
     targets: [] as readonly string[],
@@ -51,6 +53,7 @@ function stand() {
     clock,
     intervalMs: () => INTERVAL_MS,
     label: LABEL,
+    leader,
     async ask(address) {
       state.asked.push(address);
       state.openMax = Math.max(state.openMax, ++state.open);
@@ -480,4 +483,32 @@ t.test('whoever speaks something else', async (t) => {
     unknown('not_json'),
     'what was not asked for is not unpacked',
   );
+});
+
+t.test('what the leader has gathered spares the questions, and stands in for a blocked port', async (t) => {
+  const { clock, fleet, state } = stand({
+    stages: () => ['label'],
+    fencesAt: (address) => (address === '10.0.0.1' ? fences(fence('a')) : undefined),
+  });
+  state.targets = ['10.0.0.1', '10.0.0.2'];
+  fleet.start();
+  await clock.pass(INTERVAL_MS - 1);
+  fleet.stop();
+  t.strictSame(state.asked, ['10.0.0.2']);
+  const refreshed = async (answer: AdminAnswer) => {
+    state.answers.set('10.0.0.1', answer);
+    await Promise.all([fleet.refresh(), clock.pass(100)]);
+    return fleet.report('10.0.0.1', 'a');
+  };
+  matches(t, await refreshed({ outcome: 'unknown', problem: 'timeout' }), { stage: 'accept' });
+  matches(
+    t,
+    await refreshed(fences(fence('a', { stage: 'observe' }))),
+    { stage: 'observe' },
+    'its own answer is newer',
+  );
+  const first = async () => (await Promise.all([fleet.first(['10.0.0.1']), clock.pass(FIRST_WAIT_LED_MS)]))[0];
+  t.strictSame(await first(), ['observe']);
+  state.askMs = 2_000;
+  t.strictSame(await first(), ['label'], "a new fence starts at the ring's stage");
 });
