@@ -8,6 +8,7 @@ import type { FenceState } from '../fence/state.ts';
 import { nextStage, readyToAdvance } from '../fence/state.ts';
 import { sourceText } from '../policy/source.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../policy/stage.ts';
+import { groups } from '../process/group-by.ts';
 import { escapeBytes, escapeText } from '../protocol/codec/text.ts';
 import { judgedMembers } from '../ring/members.ts';
 import { time, timeOrNull } from './http.ts';
@@ -20,16 +21,26 @@ export const ADOPTION_ROWS_MAX = 1_000;
 
 /** `brief`: only what other fences ask for. */
 export function adoptionOf(
-  { version, gateway }: Pick<ProcessState, 'version' | 'gateway'>,
+  { version, gateway, rings }: Pick<ProcessState, 'version' | 'gateway' | 'rings'>,
   fences: readonly FenceState[],
   brief: boolean,
 ): unknown {
-  const node = gateway === undefined ? {} : { node: gateway.node };
+  const node = gateway === undefined ? {} : { node: gateway.node, ...(!brief && { gateways: showGateways(rings) }) };
   return {
     version,
     ...node,
     fences: fences.map((fence) => (brief ? briefOf(fence) : { ...briefOf(fence), ...fullOf(fence) })),
   };
+}
+
+/** The gateways that have pods of this gateway's rings, as the elected one last told. `--fleet` finds them here without the API server. */
+function showGateways(rings: ProcessState['rings']) {
+  const rows = rings.list().flatMap((ring) => ring.gateways().map((gateway) => ({ ...gateway, ring: ring.id })));
+  return groups(rows, ({ address }) => address).map((ours) => ({
+    node: escapeText(ours[0].node),
+    address: ours[0].address,
+    rings: ours.map(({ ring }) => ring),
+  }));
 }
 
 /** What a fence says of itself to other fences. They compare `member` with the name in gossip, so it is not escaped. */
@@ -126,6 +137,7 @@ function showMember(row: Evidence, belonging: Belonging | undefined) {
     admitted,
     ambiguous,
     foreignLabel: foreignLabel === undefined ? null : escapeBytes(foreignLabel),
+    quarantined: row.quarantined === true,
     lastOwn: timeOrNull(ownMs),
     unlabelled: showUnlabelled(unlabelled),
     probe: probe === undefined ? null : { packet: showLeg(probe.packet), stream: showLeg(probe.stream) },

@@ -73,7 +73,7 @@ const ROUTES: Readonly<Record<string, Route>> = {
   },
   '/api/v1/stage': {
     method: 'POST',
-    what: 'change a stage: {"fence": "", "stage": "", "force": false}; "label" (hex) in place of "fence": every fence of that cluster',
+    what: 'change a stage: {"fence": "", "stage": "", "force": false}; "label" (hex) in place of "fence": every fence of that cluster; with it, "check": true changes nothing',
     answer: changeStage,
   },
   [REPORT_PATH]: {

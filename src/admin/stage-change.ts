@@ -19,11 +19,11 @@ export async function changeStage(
   if (denied !== undefined) return denied;
   const wanted = readWish(request);
   if (typeof wanted === 'string') return failure(400, wanted);
-  const { stage, force } = wanted;
+  const { stage, force, check } = wanted;
   const asked = { stage, force, origin: 'api', by: request.remoteAddress } as const;
   const label = wanted.label ?? (view.gateway !== undefined && wanted.fence === undefined ? onlyRing(view) : undefined);
   if (typeof label === 'object') return failure(400, label.why);
-  if (label !== undefined) return json(200, { fences: await changeRing(view, label, asked) });
+  if (label !== undefined) return json(200, { fences: await changeRing(view, label, asked, check) });
   const fence = pickFence(view.fences, wanted.fence);
   if (typeof fence === 'string') return failure(wanted.fence === undefined ? 400 : 404, fence);
   const answer = await fence.adoption.machine.request(asked);
@@ -52,17 +52,19 @@ function onlyRing({ rings }: ProcessState): string | { readonly why: string } {
   return Buffer.from(only.label).toString('hex');
 }
 
-/** Asks the ring with `label` (hex). A caller that asks many processes does not know their fences' names. The list is empty if the ring is not here. */
+/** Asks the ring with `label` (hex). A caller that asks many processes does not know their fences' names. The list is empty if the ring is not here. With `check`, no fence changes its stage. */
 async function changeRing(
-  { rings, fences }: ProcessState,
+  { rings, fences, gateway }: ProcessState,
   label: string,
   wanted: StageRequest,
+  check: boolean,
 ): Promise<readonly unknown[]> {
   const ring = rings.list().find((one) => Buffer.from(one.label).toString('hex') === label);
   if (ring === undefined) return [];
-  return (await ring.requestStage(wanted, fences)).map(({ fence: { config, inspection }, answer }) => {
+  const answers = await (check ? ring.checkStage(wanted, fences) : ring.requestStage(wanted, fences));
+  return answers.map(({ fence: { config, inspection }, answer }) => {
     const who = { fence: config.name, cluster: ring.id, member: inspection.gossip?.app() ?? null, from: answer.from };
-    const said = showStep(answer);
+    const said = { ...showStep(answer), addresses: gateway?.addressesOf(config.name) };
     return answer.ok
       ? { ...who, stage: answer.to, ...said }
       : { ...who, stage: answer.from, error: answer.why, final: answer.final, ...said };
@@ -126,6 +128,8 @@ interface Wish {
   readonly label: string | undefined;
   readonly stage: Stage;
   readonly force: boolean;
+  /** Only say what the answer would be. Earlier releases refuse a body with this key, and so cannot step by mistake. */
+  readonly check: boolean;
 }
 
 /** The request's body, or what is wrong with it. */
@@ -138,18 +142,20 @@ function readWish({ body }: AdminRequest): Wish | string {
   }
   if (value === null || typeof value !== 'object' || Array.isArray(value)) return 'the body must be a JSON object';
   for (const key of Object.keys(value)) {
-    if (!['fence', 'label', 'stage', 'force'].includes(key))
-      return 'the body may hold fence, label, stage and force only';
+    if (!['fence', 'label', 'stage', 'force', 'check'].includes(key))
+      return 'the body may hold fence, label, stage, force and check only';
   }
-  const { fence, label, stage, force } = value as Readonly<Record<string, unknown>>;
+  const { fence, label, stage, force, check } = value as Readonly<Record<string, unknown>>;
   if (fence !== undefined && typeof fence !== 'string') return 'fence must be text';
   if (label !== undefined && (typeof label !== 'string' || fence !== undefined)) {
     return 'label must be text, and cannot be given together with fence';
   }
   if (force !== undefined && typeof force !== 'boolean') return 'force must be true or false';
+  if (check !== undefined && (typeof check !== 'boolean' || label === undefined))
+    return 'check must be true or false, and needs label';
   const known = STAGES.find((name) => name === stage);
   if (known === undefined) return `stage must be one of ${STAGES.join(', ')}`;
-  return { fence, label, stage: known, force: force ?? false };
+  return { fence, label, stage: known, force: force ?? false, check: check ?? false };
 }
 
 function pickFence(fences: readonly FenceState[], name: string | undefined): FenceState | string {

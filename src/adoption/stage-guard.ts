@@ -18,6 +18,8 @@ export interface StageRequest {
   readonly origin: Extract<StageOrigin, 'config' | 'api' | 'auto' | 'ring'>;
   /** Who asked, for the log. */
   readonly by: string;
+  /** The caller has just awaited `refresh`, so the other fences are not asked again. */
+  readonly isRefreshed?: boolean;
 }
 
 export type StageAnswer =
@@ -43,6 +45,10 @@ export interface StageMachine {
   heldFrom(): Stage | undefined;
   /** What auto waits for, in one escaped line. Undefined while auto is off, and at the highest stage. */
   waitsFor(): string | undefined;
+  /** Asks the other members' fences again, if their answers matter to the request. Ends within a bounded time. */
+  refresh(wanted: StageRequest): Promise<void>;
+  /** How a request would be refused now; undefined: it would be granted. */
+  refusal(wanted: StageRequest): (StageAnswer & { readonly ok: false }) | undefined;
   request(wanted: StageRequest): Promise<StageAnswer>;
   /** Changes since the start, by stage and origin. */
   changes(): readonly { readonly to: Stage; readonly origin: StageOrigin; readonly count: number }[];
@@ -108,23 +114,16 @@ export function refusalOf(
 }
 
 /**
- * Why the fences of a merged ring, asked together, all stay at `observe`; undefined: each is judged alone. Foreigners accuse the members that they no
- * longer reach, and a fence that stayed behind would let that into the ring.
+ * Whether the fence would be the first of a merged ring to enter `to`, and leave other members behind. Foreigners accuse the members that they no longer
+ * reach, and a fence that stayed behind would let that into the ring. Once another fence is at `to`, to wait would only prolong that.
  */
-export function refusalOfMergedRing(
-  { stage, force }: Pick<StageRequest, 'stage' | 'force'>,
-  fences: readonly { situation(): Situation; step(to: Stage): Step }[],
-): StageAnswer | undefined {
-  if (stage !== 'accept' || force || fences.length < 2) return undefined;
-  const situations = fences.map((fence) => fence.situation());
-  if (situations.some((situation) => situation.stage !== 'observe')) return undefined;
-  const isMerged = situations.some(({ evidence }) => evidence.some((row) => isLiving(row) && isForeigner(row)));
-  const step = isMerged
-    ? fences.map((fence) => fence.step(stage)).find(({ readiness }) => readiness !== 'safe')
-    : undefined;
-  if (step === undefined) return undefined;
-  const why = `the fences of a merged ring advance together, and at one of them accept is ${NOT_SAFE[step.readiness]}${asLine(': ', step)}`;
-  return { ok: false, from: 'observe', why, step, final: false };
+export function wouldStepAlone(to: Stage, { evidence }: Pick<Situation, 'evidence'>): boolean {
+  const living = evidence.filter(isLiving);
+  const ours = living.filter((row) => !isForeigner(row));
+  const isAnyThere = ours.some(
+    ({ fence }) => fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] >= STAGE_INDEX[to],
+  );
+  return ours.length > 0 && ours.length < living.length && !isAnyThere;
 }
 
 const NOT_SAFE = { safe: 'safe', unsafe: 'not safe', unknown: 'not known to be safe' } as const;

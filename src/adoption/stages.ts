@@ -32,11 +32,12 @@ export interface StageChange {
 
 export interface StageMachineOptions {
   readonly clock: Clock;
-  readonly start: { readonly stage: Stage; readonly origin: StageOrigin };
+  readonly start: { readonly stage: Stage; readonly origin: StageOrigin; readonly heldFrom?: Stage };
   /** Whether the stage is not known yet (starter.ts), and `start.stage` stands in for it. */
   readonly starting: boolean;
   readonly auto: boolean;
-  readonly settleMs: number;
+  /** How long a step must stay safe before auto takes it, ms. It depends on what is known of the ring. */
+  settleMs(): number;
   /** From 0 to 1. It delays steps, so that fences that become ready together do not step together. */
   random(): number;
   /** Asked each time, because a reload changes it. */
@@ -46,14 +47,16 @@ export interface StageMachineOptions {
   isAlone?(): boolean;
   /** Whether the elected gateway takes the steps of auto. Default: never. */
   isLed?(): boolean;
+  /** The command that takes the step with the whole ring, if auto must not take it alone. Default: it may. */
+  commandInstead?(to: Stage): string | undefined;
   /** Asks the other members' fences again, because one of them may just have stepped the other way. Ends within a bounded time. */
   refresh(): Promise<void>;
   /** Resolves when every thread decides by `stage`. */
   apply(stage: Stage): Promise<void>;
   /** Called after a change is in force. */
   onChange(change: StageChange): void;
-  /** Resolves once the stage is stored for the next start, or cannot be. */
-  keep(stage: Stage): Promise<void>;
+  /** Resolves once the stage and `heldFrom` are stored for the next start, or cannot be. */
+  keep(stage: Stage, heldFrom: Stage | undefined): Promise<void>;
   /** Called with what auto waits for, in one line, whenever that changes. Undefined means that it no longer waits. */
   onWaits(text: string | undefined): void;
 }
@@ -63,8 +66,6 @@ export interface OwnedStageMachine extends StageMachine {
   begin(stage: Stage, origin: 'peers' | 'default', by: string): Promise<void>;
   /** Whether auto has advanced as a ring of one since the start, and no peer's fence has told its stage since. */
   advancedAlone(): boolean;
-  /** How a request would be refused now; undefined: it would be granted. */
-  refusal(wanted: StageRequest): (StageAnswer & { readonly ok: false }) | undefined;
   setAuto(on: boolean): void;
   /** Lets auto work from now on. */
   start(): void;
@@ -84,6 +85,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
   let busy = false;
   let advancedAlone = false;
   const waitsForPeers = () => starting && options.isAlone?.() !== true;
+  const keep = () => options.keep(stage, auto.heldFrom());
   const changes = new Map<string, { readonly to: Stage; readonly origin: StageOrigin; count: number }>();
 
   const enter = async (change: StageChange): Promise<void> => {
@@ -124,15 +126,21 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     return { step, refused: refusal === undefined ? undefined : no(refusal.why, refusal.final, step) };
   };
 
+  const needsRefresh = (wanted: StageRequest) =>
+    !wanted.force && !wanted.isRefreshed && wanted.origin !== 'ring' && !starting && wanted.stage !== stage;
+
   const request = async (wanted: StageRequest): Promise<StageAnswer> => {
     const from = stage;
     const to = wanted.stage;
     if (!busy && !starting && to === from) {
-      if (wanted.origin === 'api' && wanted.force) auto.noteHand(from, to);
+      if (wanted.origin === 'api' && wanted.force) {
+        auto.noteHand(from, to);
+        await keep();
+      }
       return { ok: true, from, to, step: undefined };
     }
     let { step, refused } = weigh(wanted);
-    if (refused === undefined && !wanted.force && wanted.origin !== 'ring' && !starting) {
+    if (refused === undefined && needsRefresh(wanted)) {
       busy = true;
       try {
         await options.refresh();
@@ -146,18 +154,20 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     if (wanted.origin === 'api') auto.noteHand(from, to);
     await enter({ from, to, origin: wanted.origin, force: wanted.force, by: wanted.by, step });
     // The caller may end the process as soon as it has the answer, so the stage is stored first.
-    await options.keep(to);
+    await keep();
     return { ok: true, from, to, step };
   };
 
   const auto: Auto = createAuto({
     clock,
     on: options.auto,
+    heldFrom: options.start.heldFrom,
     settleMs: options.settleMs,
     random: options.random,
     stage: () => stage,
     mayLook: () => !busy && !waitsForPeers(),
     isLed: () => options.isLed?.() ?? false,
+    commandInstead: (to) => options.commandInstead?.(to),
     bounds: options.bounds,
     step: options.step,
     advance: (to) => request({ stage: to, force: false, origin: 'auto', by: 'auto' }),
@@ -173,18 +183,24 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     heldFrom: auto.heldFrom,
     waitsFor: auto.waitsFor,
     request,
+    refresh: async (wanted) => (needsRefresh(wanted) ? options.refresh() : undefined),
     refusal: (wanted) => (!busy && !starting && wanted.stage === stage ? undefined : weigh(wanted).refused),
     advancedAlone: () => advancedAlone,
     changes: () => [...changes.values()],
     async begin(to, from, by) {
-      const late = (origin === 'default' || advancedAlone) && from === 'peers' && to !== stage;
+      const late =
+        (origin === 'default' || advancedAlone) && from === 'peers' && to !== stage && auto.heldFrom() === undefined;
       if (from === 'peers') advancedAlone = false;
       if (busy || !(starting || late)) return;
       await enter({ from: stage, to, origin: from, force: false, by, step: undefined });
       // Frames are waiting for the stage, so the write to disk is not awaited.
-      void options.keep(to);
+      void keep();
     },
-    setAuto: auto.set,
+    setAuto(on) {
+      const before = auto.heldFrom();
+      auto.set(on);
+      if (auto.heldFrom() !== before) void keep();
+    },
     start: auto.start,
     stop: auto.stop,
   };
@@ -212,12 +228,15 @@ export const SAY_INTERVAL_MS = 10_000;
 interface AutoOptions {
   readonly clock: Clock;
   readonly on: boolean;
-  readonly settleMs: number;
+  /** From before the restart. */
+  readonly heldFrom: Stage | undefined;
+  settleMs(): number;
   random(): number;
   stage(): Stage;
   /** False while the stage is changing or not known. */
   mayLook(): boolean;
   isLed(): boolean;
+  commandInstead(to: Stage): string | undefined;
   bounds(): StageBounds;
   step(stage: Stage): Step;
   advance(to: Stage): Promise<StageAnswer>;
@@ -248,12 +267,13 @@ const NOTHING: Finding = { key: '', text: undefined };
 
 /** Auto advances one step at a time, once the next step has been safe for long enough. Otherwise it waits, and says for what. */
 function createAuto(options: AutoOptions): Auto {
-  const { clock, settleMs } = options;
+  const { clock } = options;
   let { on } = options;
   /** Set while auto must not advance: the stage from which an operator stepped down, or the lowest stage if the fence was forced to it. */
-  let heldFrom: Stage | undefined;
-  /** Since when the next step has been safe without a break, and how long that must last. */
-  let safe: { readonly to: Stage; readonly sinceMs: number; readonly waitMs: number } | undefined;
+  let { heldFrom } = options;
+  /** Since when the next step has been safe without a break, and the random factor on how long that must last. */
+  let safe: { readonly to: Stage; readonly sinceMs: number; readonly factor: number } | undefined;
+  let waitMs = 0;
   let lookedMs = Number.NEGATIVE_INFINITY;
   let found = NOTHING;
   let said = NOTHING;
@@ -280,9 +300,14 @@ function createAuto(options: AutoOptions): Auto {
     if (step.readiness !== 'safe') return { key: keyOf(step), text: waitText(step) };
     if (options.isLed())
       return { key: `${to} led`, text: `${to}: safe here; the whole ring advances once it is safe on every node` };
-    safe =
-      before?.to === to ? before : { to, sinceMs: nowMs, waitMs: Math.round(settleMs * (1 + options.random() / 2)) };
-    const text = `${to}: safe; auto advances once it has stayed safe for ${Math.ceil(safe.waitMs / 1000)} s`;
+    const command = options.commandInstead(to);
+    if (command !== undefined) {
+      const text = `${to}: safe, but the ring has merged, so its fences must advance together: run ${command}`;
+      return { key: `${to} merged`, text };
+    }
+    safe = before?.to === to ? before : { to, sinceMs: nowMs, factor: 1 + options.random() / 2 };
+    waitMs = Math.round(options.settleMs() * safe.factor);
+    const text = `${to}: safe; auto advances once it has stayed safe for ${Math.ceil(waitMs / 1000)} s`;
     return { key: `${to} safe`, text };
   };
 
@@ -301,7 +326,7 @@ function createAuto(options: AutoOptions): Auto {
     const nowMs = clock.now();
     found = look(nowMs);
     say(nowMs);
-    if (safe === undefined || nowMs - safe.sinceMs < safe.waitMs) return;
+    if (safe === undefined || nowMs - safe.sinceMs < waitMs) return;
     const { to } = safe;
     safe = undefined;
     void options.advance(to);
@@ -309,7 +334,8 @@ function createAuto(options: AutoOptions): Auto {
 
   return {
     on: () => on,
-    heldFrom: () => heldFrom,
+    // A configuration may have put the fence at the last stage, from which no operator could advance it.
+    heldFrom: () => (options.stage() === 'enforce' ? undefined : heldFrom),
     set(wanted) {
       if (wanted && !on) heldFrom = undefined;
       on = wanted;

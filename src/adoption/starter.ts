@@ -167,16 +167,27 @@ export interface FirstStage {
   readonly origin: StageOrigin;
   /** Nobody named a stage, and `stage` stands in until the fences of the first peers have answered. */
   readonly starting: boolean;
+  /** As in StageMachine. */
+  readonly heldFrom?: Stage;
 }
 
-/** The stage comes from the configuration, else the state file, else the fences of the first peers. Otherwise it is the lowest. */
-export function firstStage(config: FenceConfig, stateFile: StateFile | undefined): FirstStage {
-  const { stage, floor, defaultStage = floor, adoption } = config;
-  if (stage !== undefined) return { stage, wanted: stage, origin: 'config', starting: false };
-  const kept = stateFile?.stageOf(config.name, config.label);
-  if (kept !== undefined) {
-    return { stage: nearestPossible(kept, config), wanted: kept, origin: 'state_file', starting: false };
-  }
+/** The stage of a fence that an operator took down, and its `heldFrom`. */
+export interface HeldStage {
+  readonly stage: Stage;
+  readonly heldFrom: Stage;
+}
+
+/**
+ * The stage comes from the configuration, else the state file, else the fences of the first peers. Otherwise it is the lowest. `former` stands for the fence
+ * that this one replaces, and takes the place of the state file.
+ */
+export function firstStage(config: FenceConfig, stateFile: StateFile | undefined, former?: HeldStage): FirstStage {
+  const { name, label, stage, floor, defaultStage = floor, adoption } = config;
+  const kept = former?.stage ?? stateFile?.stageOf(name, label);
+  const heldFrom = kept && (former?.heldFrom ?? stateFile?.heldFromOf(name, label));
+  const known = { starting: false, ...(heldFrom && { heldFrom }) };
+  if (stage !== undefined) return { stage, wanted: stage, origin: 'config', ...known };
+  if (kept !== undefined) return { stage: nearestPossible(kept, config), wanted: kept, origin: 'state_file', ...known };
   // If frames do not wait, there is no time to ask.
   return { stage: defaultStage, wanted: defaultStage, origin: 'default', starting: adoption.strangerWaitMs > 0 };
 }

@@ -31,12 +31,14 @@ interface StateFileOptions {
 }
 
 export interface StateFile {
-  /** The stage that the file had for this fence at the start; undefined without one, or for another label. */
+  /** The last stored stage of a fence that the file had at the start; undefined for any other fence, and for another label. */
   stageOf(fence: string, label: Uint8Array): Stage | undefined;
+  /** The `heldFrom` of the stage machine that was stored with that stage. */
+  heldFromOf(fence: string, label: Uint8Array): Stage | undefined;
   /** The ring that the file had for this fence at the start, however old, with times by `clock`. Empty for another label. */
   ringOf(fence: string, label: Uint8Array): RingMemory;
   /** Stores a stage. Resolves when it was written or could not be, after WRITE_WAIT_MS at the latest. Never rejects. */
-  save(fence: string, label: Uint8Array, stage: Stage): Promise<void>;
+  save(fence: string, label: Uint8Array, stage: Stage, heldFrom?: Stage): Promise<void>;
   /** Stores the ring of a fence whose stage is stored. Resolves when it was written or could not be. Never rejects. */
   remember(fence: string, label: Uint8Array, ring: RingMemory): Promise<void>;
   /** Deletes the file, and writes it no more. Never rejects. */
@@ -101,15 +103,16 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
   };
 
   return {
-    stageOf: (fence, label) => entryOf(atStart, fence, label)?.stage,
+    stageOf: (fence, label) => entryOf(atStart, fence, label) && entryOf(kept, fence, label)?.stage,
+    heldFromOf: (fence, label) => entryOf(kept, fence, label)?.heldFrom,
     ringOf: (fence, label) => shifted(entryOf(atStart, fence, label)?.ring ?? NO_RING, -aheadMs()),
-    save(fence, label, stage) {
+    save(fence, label, stage, heldFrom) {
       const before = entryOf(kept, fence, label);
-      if (before?.stage === stage && problem === undefined) return Promise.resolve();
+      if (before?.stage === stage && before.heldFrom === heldFrom && problem === undefined) return Promise.resolve();
       // The newest is last, so that the oldest is dropped first.
       kept.delete(fence);
       const at = new Date(options.wallNow()).toISOString();
-      kept.set(fence, { stage, label: hex(label), at, ring: before?.ring ?? NO_RING });
+      kept.set(fence, { stage, heldFrom, label: hex(label), at, ring: before?.ring ?? NO_RING });
       for (const name of kept.keys()) if (kept.size > FENCES_KEPT_MAX) kept.delete(name);
       return new Promise((resolve) => {
         const cancel = clock.after(WRITE_WAIT_MS, resolve);
@@ -230,9 +233,9 @@ function whyNotWritten(error: unknown): string {
 }
 
 /**
- * The file is JSON; version 1 has no `ring`. Times in ms are since the epoch.
+ * The file is JSON; version 1 has no `ring`. Times in ms are since the epoch. `heldFrom` is optional, and releases that do not know it skip it.
  *
- *   {version: 2, fences: {NAME: {stage, label (hex), at, ring: {transport, addresses: [{address, atMs, ownMs, sharedMs, members: [{name, port}]}]}}}}
+ *   {version: 2, fences: {NAME: {stage, heldFrom, label (hex), at, ring: {transport, addresses: [{address, atMs, ownMs, sharedMs, members: [{name, port}]}]}}}}
  */
 const VERSION = 2;
 
@@ -259,6 +262,7 @@ export const NO_RING: RingMemory = { transport: undefined, addresses: [] };
 
 interface Entry {
   readonly stage: Stage;
+  readonly heldFrom: Stage | undefined;
   readonly label: string;
   readonly at: string;
   readonly ring: RingMemory;
@@ -321,7 +325,10 @@ function readEntry(value: unknown): (Omit<Entry, 'ring'> & { readonly ring: unkn
   const { stage, label, at, ring } = value;
   const known = STAGES.find((name) => name === stage);
   if (known === undefined || typeof label !== 'string' || typeof at !== 'string') return undefined;
-  return /^(?:[0-9a-f]{2}){1,255}$/.test(label) && at.length <= 40 ? { stage: known, label, at, ring } : undefined;
+  const heldFrom = STAGES.find((name) => name === value['heldFrom']);
+  return /^(?:[0-9a-f]{2}){1,255}$/.test(label) && at.length <= 40
+    ? { stage: known, heldFrom, label, at, ring }
+    : undefined;
 }
 
 /** Undefined when any part is damaged. */

@@ -196,7 +196,7 @@ function addOnline(program: Command, finish: Finish): void {
     .description('change the stage of a running fence: observe, accept, label or enforce')
     .argument('<stage>', 'the stage to go to')
     .option('--force', 'take a step that is not known to be safe, or several at once')
-    .option('--fleet', 'with observe --force: move every fence of the ring to observe, in an emergency')
+    .option('--fleet', 'move every fence of the ring, or none; with observe --force, open all that answer')
     .action(async (stage: string, flags: StageFlags) =>
       finish((await import('./stage/stage.ts')).setStage(stage, withToken(flags))),
     );

@@ -198,7 +198,7 @@ const limits = z
       '30s',
       0,
       HOUR_MS,
-      'How long a step must stay safe before stage: auto takes it. A random delay of up to half this time is added',
+      'How long a step must stay safe before stage: auto takes it; a third of it in a fully fenced ring. A random delay of up to half this time is added',
     ),
     mergeWarmUp: duration(
       '60s',

@@ -180,6 +180,13 @@ export class FenceAdmission {
     return this.#listed.has(address) ? 'listing' : undefined;
   }
 
+  /** Whether nothing is admitted by CIDR or DNS, and the list of the ring's pods is current. */
+  admitsOnlyPods(): boolean {
+    const sources = this.sources();
+    const areCurrentPods = sources.every(({ kind, problem }) => kind === 'pods' && problem === undefined);
+    return this.#cidrs.length === 0 && sources.length > 0 && areCurrentPods && this.answered();
+  }
+
   /** Whether every source has answered at least once. */
   answered(): boolean {
     return this.#resolver.answered();

@@ -2,8 +2,9 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { namesOthers } from '../adoption/readiness/alone.ts';
+import { autoWaitMs } from '../adoption/readiness/fully-fenced.ts';
 import type { MarksReport } from '../adoption/readiness/situation.ts';
-import { type StageOrigin, stageAbove } from '../adoption/stage-guard.ts';
+import { type StageOrigin, stageAbove, wouldStepAlone } from '../adoption/stage-guard.ts';
 import { changeText, createStageMachine, type OwnedStageMachine } from '../adoption/stages.ts';
 import { createStarter, type Starter } from '../adoption/starter.ts';
 import { NO_RING } from '../adoption/state-file.ts';
@@ -14,6 +15,7 @@ import { listingOf } from '../policy/source.ts';
 import type { Stage } from '../policy/stage.ts';
 import type { Fleet } from '../probe/fleet.ts';
 import { parseAddress } from '../protocol/address.ts';
+import { escapeBytes, shellWord } from '../protocol/codec/text.ts';
 import { appSeals } from '../proxy/app.ts';
 import type { KnownAddresses, UnclearPeer } from '../proxy/engine.ts';
 import { createPeerLog, FELL_BACK, LEFT } from '../telemetry/log/ring-log.ts';
@@ -143,7 +145,7 @@ export function composeAdoption(fence: FenceParts): FenceAdoption {
     },
     start() {
       logStart(fence, machine);
-      if (!machine.starting()) void stateFile?.save(name, label, machine.stage());
+      if (!machine.starting()) void stateFile?.save(name, label, machine.stage(), machine.heldFrom());
       admission.start((rules) => {
         void fence.setRules({ admission: rules });
         starter?.look();
@@ -212,19 +214,23 @@ function createMachine(fence: FenceParts, evidence: FenceEvidence, fleet: Fleet)
     start: first,
     starting: first.starting,
     auto,
-    settleMs: adoption.settleMs,
+    settleMs: () => autoWaitMs(evidence.situation(), adoption.settleMs),
     random: Math.random,
     bounds: () => fence.incoming,
     step: (to) => evidence.step(to),
     isAlone: () => evidence.situation().alone,
     isLed: () => fence.ring.leader.decides(),
+    commandInstead: (to) =>
+      wouldStepAlone(to, evidence.situation())
+        ? `ringfence stage ${to} --fleet --ring ${shellWord(escapeBytes(label, label.length))}`
+        : undefined,
     async refresh() {
       await fleet.refresh();
       evidence.renew();
     },
     // Stage and policy change together, so that no frame is judged by the new stage and the old label modes.
     apply: (stage) => fence.setRules({ stage, starting: false, policy: policyOf(fence.incoming) }),
-    keep: (stage) => stateFile?.save(name, label, stage) ?? Promise.resolve(),
+    keep: (stage, heldFrom) => stateFile?.save(name, label, stage, heldFrom) ?? Promise.resolve(),
     onChange(change) {
       const { from, to, origin, force, by } = change;
       fence.say('warn', changeText(change), { from, to, origin, force, by, readiness: change.step?.readiness });

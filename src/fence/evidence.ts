@@ -12,6 +12,7 @@ import {
   type ProbeReport,
   type Target,
 } from '../adoption/readiness/evidence.ts';
+import { labellingSince } from '../adoption/readiness/fully-fenced.ts';
 import { markQuarantined } from '../adoption/readiness/quarantined.ts';
 import { dropsUnasked, type Removable, readiness, removable, type Step } from '../adoption/readiness/readiness.ts';
 import {
@@ -65,6 +66,7 @@ export interface EvidenceParts {
     listed(): readonly string[];
     hosts(): readonly (readonly string[])[];
     isLeaving(address: string): boolean;
+    admitsOnlyPods?(): boolean;
     sources(): readonly (Source & { readonly lastSuccessMs: number })[];
   };
   probe(target: Target): ProbeReport | undefined;
@@ -101,6 +103,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   const leavers = createDnsLeavers(parts.memory.windowMs);
   const rejections = new MemberRejections(parts);
   let last: EvidenceSnapshot | undefined;
+  let labellingSinceMs: Situation['labellingSinceMs'];
 
   const look = (): EvidenceSnapshot => {
     const nowMs = parts.now();
@@ -112,8 +115,11 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       last.situation.labelModes === given.labelModes &&
       last.admission === given.admission;
     const fresh = last !== undefined && same && nowMs - last.situation.nowMs < FRESH_MS;
-    if (!fresh || last === undefined)
-      last = takeSnapshot(parts, nowMs, given, watchedSinceMs, membersEvictedMs(), rejections);
+    if (!fresh || last === undefined) {
+      const past = { watchedSinceMs, membersEvictedMs: membersEvictedMs(), labellingSinceMs };
+      last = takeSnapshot(parts, nowMs, given, past, rejections);
+      ({ labellingSinceMs } = last.situation);
+    }
     return last;
   };
   return {
@@ -233,10 +239,12 @@ function takeSnapshot(
   parts: EvidenceParts,
   nowMs: number,
   { stage, labelModes, admission }: Pick<Situation, 'stage' | 'labelModes'> & Pick<EvidenceSnapshot, 'admission'>,
-  watchedSinceMs: number,
-  membersEvictedMs: number,
+  past: Pick<Situation, 'watchedSinceMs' | 'membersEvictedMs'> & {
+    readonly labellingSinceMs: Situation['labellingSinceMs'];
+  },
   rejections: MemberRejections,
 ): EvidenceSnapshot {
+  const { watchedSinceMs, membersEvictedMs } = past;
   const { gossip, peers, dns, local, probe, fence } = parts;
   const { windowMs } = parts.memory;
   const records = peers.records(nowMs, 'addresses');
@@ -296,6 +304,11 @@ function takeSnapshot(
     sealedWithoutKeys: parts.sealedWithoutKeys(),
     marks: parts.marks?.(),
     listing: listingOf(dns.sources()),
+    // What an app sends to another port may bypass its fence, and a join through a Service is too rare to be seen soon.
+    admitsOnlyPods:
+      dns.admitsOnlyPods?.() === true &&
+      [...evidence.filter(({ inDns }) => inDns), ...admission.services].every(({ port }) => port === local.port),
+    labellingSinceMs: labellingSince(past.labellingSinceMs, evidence),
     dnsUnknown: dns
       .sources()
       .filter(({ lastSuccessMs }) => lastSuccessMs === 0)

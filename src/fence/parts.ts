@@ -1,6 +1,6 @@
 /** What a fence gets from its ring and its process, and what its parts get from the fence. */
 
-import type { FirstStage } from '../adoption/starter.ts';
+import type { FirstStage, HeldStage } from '../adoption/starter.ts';
 import type { StateFile } from '../adoption/state-file.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import type { FenceTls } from '../config/secrets/certificates.ts';
@@ -53,6 +53,8 @@ export interface FenceEnv {
   readonly podsOfOtherRings?: (cluster: string) => readonly OtherPod[];
   /** Whether the app was gossiping before the fence started. By default the app is taken to be new. */
   readonly foundRunning?: boolean;
+  /** The app's former fences that an operator had taken down, by ring. */
+  readonly held?: ReadonlyMap<string, HeldStage>;
 }
 
 /** The fence as its parts see it. `path` does not exist yet while they are created. */

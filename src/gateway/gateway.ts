@@ -1,5 +1,6 @@
 /** Keeps the right fences in front of the pods of this node, while pods, their settings and their network namespaces come and go. */
 
+import type { HeldStage } from '../adoption/starter.ts';
 import type { GatewayFile } from '../config/gateway-schema.ts';
 import { TRY_AGAIN_MS } from '../config/reload.ts';
 import type { FenceConfig } from '../config/resolve.ts';
@@ -15,7 +16,7 @@ import type { Family } from '../proxy/transparent/syscalls.ts';
 import type { Rings } from '../ring/rings.ts';
 import type { Log } from '../telemetry/log/log.ts';
 import type { Guard } from './guard.ts';
-import { startSettings, takeLiveSettings } from './live-settings.ts';
+import { heldStages, startSettings, takeLiveSettings } from './live-settings.ts';
 import { type FormerPods, removeLeftovers } from './node/leftovers.ts';
 import type { Namespaces } from './node/namespaces.ts';
 import type { NodeAddresses } from './node/node-addresses.ts';
@@ -64,6 +65,8 @@ export interface PodPast {
   readonly needsTrial: boolean;
   /** The address families that its app is presumed to gossip in. */
   readonly families: readonly Family[];
+  /** Its former fences that an operator had taken down, by ring. */
+  readonly held: ReadonlyMap<string, HeldStage>;
 }
 
 /** A pod of this node, as the status shows it. */
@@ -174,7 +177,12 @@ export function createGateway(options: GatewayOptions): Gateway {
       const configs = startSettings(configsOf(plan), local.former, plan.isStageAnnotated === true);
       // An app advertises its pod's first address unless it is told otherwise.
       const families = local.families.length > 0 ? local.families : pod.addresses.slice(0, 1).map(familyOf);
-      const past = { foundRunning: pod.running, needsTrial: local.needsTrial, families };
+      const past = {
+        foundRunning: pod.running,
+        needsTrial: local.needsTrial,
+        families,
+        held: heldStages(local.former),
+      };
       const guard = await options.guard(file, configs, past);
       if (isStopped) return await (isRetired ? guard.remove() : guard.leave());
       local.guard = { ...guard, file, addresses: pod.addresses.join(), fixedSettings: plan.fixedSettings };

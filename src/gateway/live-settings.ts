@@ -1,5 +1,7 @@
 /** Applies a pod's changed settings to its running fences, as a reload does: the fences keep what they know, and the stage guard judges a step up. */
+
 import { nearestPossible } from '../adoption/stage-guard.ts';
+import type { HeldStage } from '../adoption/starter.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import type { Fence } from '../fence/fence.ts';
 import { reconfigureAll } from '../fence/reconfigure.ts';
@@ -45,4 +47,14 @@ export function startSettings(
     const present = nearestPossible(machine.stage(), config);
     return STAGE_INDEX[present] < STAGE_INDEX[stage] ? { ...config, stage: present } : config;
   });
+}
+
+/** The stages of the fences that an operator took down, by ring. The fences that replace them stay there. */
+export function heldStages(fences: readonly Fence[]): ReadonlyMap<string, HeldStage> {
+  const held = new Map<string, HeldStage>();
+  for (const { config, adoption } of fences) {
+    const heldFrom = adoption.machine.heldFrom();
+    if (heldFrom !== undefined) held.set(config.cluster, { stage: adoption.machine.stage(), heldFrom });
+  }
+  return held;
 }

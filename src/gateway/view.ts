@@ -19,6 +19,8 @@ export function createGatewayView({ node, gateway, podIndex, cluster, watches }:
   return {
     node: escapeText(node),
     pods: () => gateway.pods().map(podState),
+    addressesOf: (fence) =>
+      gateway.pods().find(({ plan }) => plan.fences.some(({ name }) => name === fence))?.pod.addresses ?? [],
     apiServer() {
       const problem = watches.map((watch) => watch.problem()).find((why) => why !== undefined);
       return {

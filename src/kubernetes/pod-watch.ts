@@ -25,8 +25,9 @@ export function listPods(
   api: KubernetesApi,
   selector: readonly string[],
   namespaces: readonly string[],
+  signal?: AbortSignal,
 ): Promise<readonly Pod[]> {
-  return listAll(api, podCollections(selector, namespaces));
+  return listAll(api, podCollections(selector, namespaces), signal);
 }
 
 /** Makes one collection for each selector and named namespace. Label selectors have no "or", and RBAC may allow only those namespaces. */

@@ -1,3 +1,4 @@
+import { autoWaitMs } from '../adoption/readiness/fully-fenced.ts';
 import type { Step } from '../adoption/readiness/readiness.ts';
 import { lately } from '../adoption/readiness/situation.ts';
 import type { FenceConfig } from '../config/resolve.ts';
@@ -23,8 +24,9 @@ export interface FenceReading {
   readonly starting: boolean;
   /** Whether an operator has taken it down or forced it open. */
   readonly isHeld: boolean;
-  readonly settleMs: number;
   readonly auto: boolean;
+  /** How long the next step must stay safe before `auto` takes it, ms. */
+  readonly settleMs: number;
   /** What `auto` waits for. */
   readonly waitsFor: string | undefined;
   /** The step to the next stage, if there is one. */
@@ -64,8 +66,8 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     stageSinceMs: machine.sinceMs(),
     starting: machine.starting(),
     isHeld: machine.heldFrom() !== undefined,
-    settleMs: fence.config.adoption.settleMs,
     auto: machine.auto(),
+    settleMs: autoWaitMs(situation, fence.config.adoption.settleMs),
     waitsFor: machine.waitsFor(),
     step: next === undefined ? undefined : evidence.step(next),
     safeStages: STAGES.filter((to) => readyToAdvance(fence, to)),

@@ -3,13 +3,14 @@
  * keeps its own stage, gossip view and memory of peers, because two apps can disagree, and a peer is proven by its answers to one app.
  */
 
-import { refusalOfMergedRing, type StageAnswer, type StageRequest } from '../adoption/stage-guard.ts';
+import type { StageAnswer, StageRequest } from '../adoption/stage-guard.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import type { Discovery } from '../discovery/discovery.ts';
 import { type GatewayAddress, NO_LEADER, type RingLeader } from '../fence/leader.ts';
 import type { FenceRing } from '../fence/parts.ts';
 import type { FenceState } from '../fence/state.ts';
 import { addCounters, COUNTER_BYTES, readCounters } from '../policy/counters.ts';
+import { STAGE_INDEX } from '../policy/stage.ts';
 import { createSharedAnswers, type SharedAnswers } from '../probe/shared-answers.ts';
 import type { Clock } from '../process/clock.ts';
 import { escapeBytes } from '../protocol/codec/text.ts';
@@ -18,6 +19,13 @@ import { joinFences, type RingReport } from './report.ts';
 
 /** Foreign labels that are counted by name at a time. A gateway's metrics have room for no more series. */
 export const RING_FOREIGN_LABELS_MAX = 3;
+
+const TOGETHER_WHY = 'the fences of a ring advance together, and another one refuses';
+
+interface FenceAnswer {
+  readonly fence: FenceState;
+  readonly answer: StageAnswer;
+}
 
 export class Ring implements FenceRing {
   /** What identifies the ring in this process. At a gateway it stands for the ring's pods. */
@@ -71,23 +79,47 @@ export class Ring implements FenceRing {
     if (this.#fences.length <= 1) this.answers.clear();
   }
 
-  /** Asks the ring's fences for a stage, or those of them that are `among` the given ones. The stage guard judges each step. */
-  requestStage(
-    request: StageRequest,
-    among = this.#fences,
-  ): Promise<readonly { readonly fence: FenceState; readonly answer: StageAnswer }[]> {
-    const fences = this.#fences.filter((fence) => among.includes(fence));
-    const refusal = refusalOfMergedRing(
-      request,
-      fences.map(({ adoption }) => adoption.evidence),
-    );
+  /** Whether each of the ring's fences, or of those `among` the given ones, would grant the request. It changes nothing. */
+  async checkStage(request: StageRequest, among = this.#fences): Promise<readonly FenceAnswer[]> {
+    await this.#refresh(request, among);
+    return this.#requestsOf(request, among).map(({ fence, machine, wanted }) => {
+      const from = machine.stage();
+      return { fence, answer: machine.refusal(wanted) ?? { ok: true, from, to: from, step: undefined } };
+    });
+  }
+
+  /**
+   * Asks the ring's fences for a stage, or those of them that are `among` the given ones. The stage guard judges each step. They advance all together or not
+   * at all. Going down, each takes its own step, so that one fence cannot keep the others closed.
+   */
+  async requestStage(request: StageRequest, among = this.#fences): Promise<readonly FenceAnswer[]> {
+    await this.#refresh(request, among);
+    // There is no await from here to the changes, so that every fence judges as it did in the check.
+    const requests = this.#requestsOf({ ...request, isRefreshed: true }, among);
+    const refusals = requests.map(({ machine, wanted }) => machine.refusal(wanted));
+    const isRefused = refusals.some((refusal) => refusal !== undefined);
     return Promise.all(
-      fences.map(async (fence) => {
-        // A fence that translates labels cannot be at observe, so it goes as far down as it can.
-        const stage = request.stage === 'observe' ? fence.config.floor : request.stage;
-        return { fence, answer: refusal ?? (await fence.adoption.machine.request({ ...request, stage })) };
+      requests.map(async ({ fence, machine, wanted }, i) => {
+        const from = machine.stage();
+        if (!isRefused || STAGE_INDEX[wanted.stage] <= STAGE_INDEX[from])
+          return { fence, answer: await machine.request(wanted) };
+        return { fence, answer: refusals[i] ?? { ok: false, from, why: TOGETHER_WHY, step: undefined, final: false } };
       }),
     );
+  }
+
+  async #refresh(request: StageRequest, among: readonly FenceState[]): Promise<void> {
+    await Promise.all(this.#requestsOf(request, among).map(({ machine, wanted }) => machine.refresh(wanted)));
+  }
+
+  #requestsOf(request: StageRequest, among: readonly FenceState[]) {
+    return this.#fences
+      .filter((fence) => among.includes(fence))
+      .map((fence) => {
+        // A fence that translates labels cannot be at observe, so it goes as far down as it can.
+        const stage = request.stage === 'observe' ? fence.config.floor : request.stage;
+        return { fence, machine: fence.adoption.machine, wanted: { ...request, stage } };
+      });
   }
 
   /** Undefined while the ring has no fence. */

@@ -8,6 +8,8 @@ export interface GatewayState {
   readonly node: string;
   /** The selected pods of this node. */
   pods(): readonly LocalPodState[];
+  /** The addresses of the pod that the fence of that name guards. */
+  addressesOf(fence: string): readonly string[];
   apiServer(): ApiServerState;
   cluster(): ClusterState;
   /** For each ring that may really be several, the reason. The keys are escaped. */

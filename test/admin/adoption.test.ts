@@ -114,6 +114,7 @@ t.test('in full: every other stage with who stands against it, and what is known
     unlabelled: { count: 14, last: secondAgo },
     probe: { packet: null, stream: { asked: null, answered: null, silentSince: null } },
     fence: { outcome: 'unknown', stage: null, problem: 'timeout' },
+    quarantined: false,
     lastOwn: secondAgo,
   });
   matches(t, tempo, {

@@ -7,6 +7,7 @@ import { adminFence, REJECTION } from './helpers.ts';
 export const gatewayState = (change: Partial<GatewayState> = {}): GatewayState => ({
   node: 'node-1',
   pods: () => [],
+  addressesOf: () => [],
   apiServer: () => ({ isKnown: true, lastAnswerMs: 5_000, problem: undefined }),
   cluster: () => ({ why: 'the chart has not installed this gateway' }),
   doubts: () => new Map(),

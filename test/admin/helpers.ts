@@ -45,7 +45,7 @@ export function adminFence(change: StateChange = {}, more: MachineChange = {}): 
     start: { stage, origin: 'config' },
     starting: false,
     auto: false,
-    settleMs: 0,
+    settleMs: () => 0,
     random: () => 0,
     bounds: () => ({ labelModes, ceiling }),
     step,

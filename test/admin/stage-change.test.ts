@@ -5,7 +5,6 @@ import { route } from '../../src/admin/routes.ts';
 import { isLoopback, SIGNED_LIFE_MS, signBody } from '../../src/admin/stage-change.ts';
 import type { Objection, Step } from '../../src/adoption/readiness/readiness.ts';
 import type { Stage } from '../../src/policy/stage.ts';
-import { row, situation } from '../adoption/readiness/evidence-rows.ts';
 import { lacks, matches } from '../matches.ts';
 import { adminFence, processOf, request } from './helpers.ts';
 
@@ -142,7 +141,9 @@ t.test('bodies that are none', async (t) => {
     [{ stage: 'label', label: 1 }, /label must be text/],
     [{ stage: 'label', label: '00', fence: 'traces' }, /together with fence/],
     [{ stage: 'label', force: 'yes' }, /force must be true or false/],
-    [{ stage: 'label', x: 1 }, /may hold fence, label, stage and force only/],
+    [{ stage: 'label', x: 1 }, /may hold fence, label, stage, force and check only/],
+    [{ stage: 'label', check: true }, /check must be true or false, and needs label/],
+    [{ stage: 'label', label: '00', check: 'yes' }, /check must be true or false/],
   ];
   for (const [body, error] of bodies) {
     matches(t, await route(view, post(body), ''), { status: 400, body: error }, JSON.stringify(body));
@@ -229,7 +230,10 @@ t.test('all fences of a cluster at once, by its label', async (t) => {
     JSON.parse((await route(view, post({ stage: 'label', label }), '')).body) as unknown;
   t.strictSame(await answer(Buffer.from('blue').toString('hex')), {
     fences: [
-      { fence: 'traces', cluster: 'blue', member: 'a-1', from: 'accept', stage: 'label', ...NOBODY },
+      {
+        ...{ fence: 'traces', cluster: 'blue', member: 'a-1', from: 'accept', stage: 'accept' },
+        ...{ error: 'the fences of a ring advance together, and another one refuses', final: false, ...NOBODY },
+      },
       {
         ...{ fence: 'stuck', cluster: 'blue', member: 'a-1', from: 'accept', stage: 'accept' },
         ...{ error: 'label is not possible: egress is unseen', final: true, ...NOBODY },
@@ -247,36 +251,29 @@ t.test('all fences of a cluster at once, by its label', async (t) => {
   );
 });
 
-t.test('the fences of a merged ring go to accept together, or not at all', async (t) => {
-  const foreigner = row({ name: 'b-1', foreignLabel: Buffer.from('pink') });
-  const ask = async ({ known = [foreigner], readiness = 'unknown', force = false, first = 'observe' }) => {
-    const fence = (stage: Stage, readiness: Step['readiness'], rows: typeof known) => {
-      const step = (to: Stage): Step => ({ to, readiness, against: [], againstTotal: 0, notes: [] });
-      return adminFence({}, { stage, step, situation: situation(rows, { stage }) });
-    };
-    const fences = [
-      fence(first as Stage, 'safe', known),
-      fence('observe', 'safe', []),
-      fence('observe', readiness as Step['readiness'], []),
-    ];
-    const wish = { stage: 'accept', force, label: Buffer.from('blue').toString('hex') };
-    const { body } = await route(processOf(...fences), post(wish), '');
-    return { stages: fences.map(({ stage }) => stage()).join(' '), body };
+t.test('the fences of a ring advance together or not at all, and a check moves none', async (t) => {
+  const ask = async (from: Stage, readiness: Step['readiness'], wish: object) => {
+    const fences = (['safe', 'safe', readiness] as const).map((readiness) =>
+      adminFence({}, { stage: from, step: (to) => ({ to, readiness, against: [], againstTotal: 0, notes: [] }) }),
+    );
+    const { body } = await route(
+      processOf(...fences),
+      post({ label: Buffer.from('blue').toString('hex'), ...wish }),
+      '',
+    );
+    const rows: { error?: string }[] = JSON.parse(String(body)).fences;
+    return [fences.map(({ stage }) => stage()).join(' '), ...rows.flatMap(({ error }) => error ?? [])];
   };
-  matches(t, await ask({}), {
-    stages: 'observe observe observe',
-    body: /advance together, and at one of them accept is not known to be safe/,
-  });
-  matches(t, await ask({ readiness: 'safe' }), { stages: 'accept accept accept' });
-  matches(t, await ask({ force: true }), { stages: 'accept accept accept' }, 'forced');
-  matches(t, await ask({ known: [] }), { stages: 'accept accept observe' }, 'not merged');
-  matches(
-    t,
-    await ask({ known: [{ ...foreigner, state: 'dead' }] }),
-    { stages: 'accept accept observe' },
-    'no longer merged',
-  );
-  matches(t, await ask({ first: 'accept' }), { stages: 'accept accept observe' }, 'to wait would prolong a split');
+  const together = 'the fences of a ring advance together, and another one refuses';
+  const unknown = 'label is not known to be safe';
+  const stage = 'label';
+  t.strictSame(await ask('accept', 'unknown', { stage }), ['accept accept accept', together, together, unknown]);
+  t.strictSame(await ask('accept', 'safe', { stage }), ['label label label']);
+  t.strictSame(await ask('accept', 'unknown', { stage, force: true }), ['label label label']);
+  t.strictSame(await ask('enforce', 'unsafe', { stage }), ['label label enforce', 'label is not safe']);
+  t.strictSame(await ask('accept', 'unknown', { stage, check: true }), ['accept accept accept', unknown]);
+  t.strictSame(await ask('accept', 'safe', { stage, check: true }), ['accept accept accept']);
+  t.strictSame(await ask('accept', 'safe', { stage: 'observe', force: true, check: true }), ['accept accept accept']);
 });
 
 t.test('loopback', async (t) => {

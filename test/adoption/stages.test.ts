@@ -273,6 +273,18 @@ t.test('never on unsafe or unknown, and a break begins anew', async (t) => {
   }
 });
 
+t.test('a short wait ends as soon as the ring no longer earns it', async (t) => {
+  let settleMs = 10_000;
+  const { clock, machine } = autoAt('observe', { settleMs: () => settleMs });
+  await clock.pass(20_000);
+  t.equal(machine.stage(), 'accept');
+  settleMs = 30_000;
+  await clock.pass(25_000);
+  t.equal(machine.stage(), 'accept');
+  await clock.pass(10_000);
+  t.equal(machine.stage(), 'label');
+});
+
 t.test('looks that came too late prove nothing', async (t) => {
   const { clock, machine } = autoAt('accept');
   await clock.pass(30_000);
@@ -376,4 +388,36 @@ t.test('off, starting, or stopped, it does nothing', async (t) => {
   off.machine.setAuto(true);
   await off.clock.pass(60_000);
   t.equal(off.machine.stage(), 'accept', 'turned on by a reload');
+});
+
+t.test('a hold is stored with the stage, and outranks auto and the leader after a restart', async (t) => {
+  const kept: string[] = [];
+  const keep = async (stage: Stage, heldFrom: Stage | undefined) => void kept.push(`${stage} ${heldFrom}`);
+  await autoAt('label', { keep }).machine.request(wish('observe', { force: true }));
+  await autoAt('observe', { keep }).machine.request(wish('observe', { force: true }));
+  const { clock, machine } = autoAt('observe', {
+    keep,
+    start: { stage: 'observe', origin: 'default', heldFrom: 'label' },
+  });
+  await clock.pass(3_600_000);
+  await machine.begin('enforce', 'peers', 'late');
+  matches(t, await machine.request(wish('accept', { origin: 'ring' })), { ok: false, from: 'observe' });
+  await machine.request(wish('accept'));
+  await machine.request(wish('observe'));
+  machine.setAuto(false);
+  machine.setAuto(true);
+  t.strictSame(kept, ['observe label', 'observe observe', 'accept undefined', 'observe accept', 'observe undefined']);
+  const top = machineAt('enforce', { start: { stage: 'enforce', origin: 'config', heldFrom: 'label' } });
+  t.equal(top.machine.heldFrom(), undefined, 'no step by hand could end it there');
+});
+
+t.test('auto leaves the step of a merged ring to a command, and goes on once the merge is over', async (t) => {
+  let isMerged = true;
+  const { clock, machine } = autoAt('observe', { commandInstead: (to) => (isMerged ? `go to ${to}` : undefined) });
+  await clock.pass(3_600_000);
+  t.equal(machine.stage(), 'observe');
+  matches(t, machine.waitsFor(), /^accept: safe, but the ring has merged.*: run go to accept$/);
+  isMerged = false;
+  await clock.pass(60_000);
+  t.equal(machine.stage(), 'accept');
 });

@@ -31,7 +31,7 @@ export function machineAt(stage: Stage, change: Partial<StageMachineOptions> = {
     start: { stage, origin: 'config' },
     starting: false,
     auto: false,
-    settleMs: 30_000,
+    settleMs: () => 30_000,
     random: () => 0.5,
     bounds: () => ({ labelModes: NONE, ceiling: undefined }),
     step: (to) => steps.get(to) ?? stepTo(to, 'safe'),

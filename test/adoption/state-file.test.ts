@@ -60,6 +60,25 @@ t.test('what was kept is there after a restart, for the same label alone', async
   t.strictSame([first.said, second.said], [[], []]);
 });
 
+t.test('a hold is one more key of a version 2 file, and a replaced fence gets the latest stage', async (t) => {
+  const file = join(t.testdir({ 'state.json': text({ traces: entry(), logs: entry({ heldFrom: 7 }) }) }), 'state.json');
+  const known = ({ state }: Awaited<ReturnType<typeof opened>>, name = 'traces') => [
+    state.stageOf(name, BLUE),
+    state.heldFromOf(name, BLUE),
+  ];
+  const first = await opened(file);
+  t.strictSame([known(first), known(first, 'logs'), first.said], [['label', undefined], ['label', undefined], []]);
+  await first.state.save('traces', BLUE, 'observe');
+  await first.state.save('traces', BLUE, 'observe', 'observe');
+  t.strictSame(known(first), ['observe', 'observe']);
+  const fences = { logs: entry(), traces: entry({ stage: 'observe', heldFrom: 'observe' }) };
+  t.strictSame(JSON.parse(readFileSync(file, 'utf8')), { version: 2, fences });
+  const second = await opened(file);
+  t.strictSame(known(second), ['observe', 'observe']);
+  await second.state.save('traces', BLUE, 'accept');
+  t.strictSame(known(await opened(file)), ['accept', undefined]);
+});
+
 t.test('files that are none', async (t) => {
   const dir = t.testdir({});
   const contents: readonly [string, string | Buffer, RegExp][] = [

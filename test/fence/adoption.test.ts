@@ -46,6 +46,20 @@ t.test('the state file: kept at every change, taken at the next start, not for a
   await said(await run(t, where), /^stage observe from the configuration$/);
 });
 
+t.test('a forced opening outlasts a restart, until a step up by hand', async (t) => {
+  const where = await place(t);
+  where.write({ ...AT_ONCE, stage: 'auto' }, { stateFile: join(where.dir, 'stages.json') });
+  const stage = (...args: string[]) => ringfence(['stage', ...args, '--fleet', '--force', '--admin', where.admin]);
+  const first = await run(t, where);
+  matches(t, await stage('observe'), { code: 0 });
+  first.child.kill('SIGKILL');
+  await first.finished;
+  await said(await run(t, where), /^auto waits: accept: this fence was forced to observe by hand/);
+  matches(t, await stage('accept'), { code: 0, stdout: /^traces \(here\): observe -> accept$/m });
+  const { fences } = JSON.parse(readFileSync(join(where.dir, 'stages.json'), 'utf8'));
+  t.strictSame([fences.traces.stage, fences.traces.heldFrom], ['accept', undefined]);
+});
+
 t.test('a state file that is corrupt, or that cannot be written', async (t) => {
   const where = await place(t);
   const stateFile = join(where.dir, 'stages.json');

@@ -25,6 +25,7 @@ t.test('nothing is stripped unless quarantine is on', async (t) => {
 t.test('a kept stage that the fence cannot be any more means the nearest one', async (t) => {
   const stateFile: StateFile = {
     stageOf: () => 'enforce',
+    heldFromOf: () => undefined,
     ringOf: () => NO_RING,
     save: async () => {},
     remember: async () => {},
@@ -37,6 +38,12 @@ t.test('a kept stage that the fence cannot be any more means the nearest one', a
   t.strictSame(firstStage, { stage: 'accept', wanted: 'enforce', origin: 'state_file', starting: false });
   t.equal(rules.current.policy.stage, 'accept');
   matches(t, (await createFence(t, configOf(), { stateFile })).firstStage, { stage: 'enforce', wanted: 'enforce' });
+  const held = new Map([[configOf().cluster, { stage: 'observe', heldFrom: 'label' } as const]]);
+  const opened: StateFile = { ...stateFile, stageOf: () => 'observe', heldFromOf: () => 'label' };
+  for (const env of [{ stateFile, held }, { stateFile: opened }]) {
+    const { machine } = (await createFence(t, configOf(), env)).adoption;
+    t.strictSame([machine.stage(), machine.heldFrom()], ['observe', 'label'], 'a forced opening is kept');
+  }
 });
 
 t.test('a peer that DNS alone keeps out is told apart', async (t) => {

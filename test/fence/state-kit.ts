@@ -88,6 +88,8 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
         auto: () => false,
         heldFrom: () => undefined,
         waitsFor: () => undefined,
+        refresh: unknown,
+        refusal: unknown,
         request: unknown,
         changes: () => [],
       },

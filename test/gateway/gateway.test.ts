@@ -3,11 +3,12 @@ import { parseConfig } from '../../src/config/load.ts';
 import type { FenceConfig } from '../../src/config/resolve.ts';
 import { createPodLists, type PodLists } from '../../src/discovery/pod-lists.ts';
 import type { Fence } from '../../src/fence/fence.ts';
-import { createGateway } from '../../src/gateway/gateway.ts';
+import { createGateway, type PodPast } from '../../src/gateway/gateway.ts';
 import type { Guard } from '../../src/gateway/guard.ts';
 import type { Pod } from '../../src/kubernetes/pod.ts';
 import { StartError } from '../../src/proxy/engine.ts';
 import type { Log } from '../../src/telemetry/log/log.ts';
+import { machineAt, wish } from '../adoption/stages.ts';
 import { matches } from '../matches.ts';
 import { createFakeClock } from '../process/fake-clock.ts';
 import { podOf, tempoPod } from './pods.ts';
@@ -29,6 +30,8 @@ function setUp(t: Test) {
     addresses: new Map<string, string[]>(),
     asked: [] as string[],
     code: 'tool_failed',
+    /** What the last guard was told. */
+    held: undefined as PodPast['held'] | undefined,
     fails: undefined as string | undefined,
   };
   const podLists = createPodLists(clock);
@@ -51,7 +54,8 @@ function setUp(t: Test) {
     rings: { add: (fence) => fences.add(fence), remove: (fence) => fences.delete(fence) },
     clock,
     log: { info: say, warn: say } as unknown as Log,
-    async guard(file, fences) {
+    async guard(file, fences, { held }) {
+      world.held = held;
       if (world.fails !== undefined) throw new StartError(world.code, world.fails);
       done.push(`open ${file} ${fences.map(({ cluster }) => cluster).join()}`);
       return fakeGuard(file, fences, done, podLists);
@@ -76,7 +80,7 @@ function fakeGuard(file: string, configs: readonly FenceConfig[], done: string[]
     done.push(`${how} ${file}`);
   };
   return {
-    fences: configs.map((config) => ({ config }) as Fence),
+    fences: configs.map((config) => ({ config, adoption: { machine: machineAt('label').machine } }) as Fence),
     renewRules: async () => {},
     blockage: () => undefined,
     leave: end('leave'),
@@ -185,6 +189,21 @@ t.test('settings of a pod', async (t) => {
     ['remove ns-a'],
     'those of its namespace',
   );
+});
+
+t.test("a pod's next fence is told that an operator opened the former one", async (t) => {
+  const { after, world, spaces, fences } = setUp(t);
+  spaces.set('ns-a', '10.0.0.1');
+  const replace = async (whenDown: string) => {
+    await after(() => {
+      world.pods = [pod('a', '10.0.0.1', { annotations: { 'when-down': whenDown } })];
+    });
+    return [...(world.held ?? [])];
+  };
+  await replace('closed');
+  t.strictSame(await replace('open'), []);
+  for (const { adoption } of fences) await adoption.machine.request(wish('observe', { force: true }));
+  t.strictSame(await replace('closed'), [['tempo.default', { stage: 'observe', heldFrom: 'label' }]]);
 });
 
 t.test('a pod that cannot be guarded is tried again, ever more seldom', async (t) => {

@@ -31,7 +31,7 @@ export async function overviewOf(
   state: ProcessState,
   { admin, takesToken, story }: OverviewOptions,
 ): Promise<Overview> {
-  const target = { admin, isGateway: state.gateway !== undefined, fences: state.fences.length };
+  const target = { admin, takesToken, isGateway: state.gateway !== undefined, fences: state.fences.length };
   const local = state.rings.list();
   const rowsMax = Math.min(ROWS_MAX.ring, Math.floor(ROWS_MAX.all / local.length));
   const rings: RingOverview[] = [];

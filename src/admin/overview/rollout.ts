@@ -28,6 +28,8 @@ export interface CommandTarget {
   /** Where the admin API listens. */
   readonly admin: Endpoint;
   readonly isGateway: boolean;
+  /** Whether it has a write token, which `--fleet` needs. */
+  readonly takesToken: boolean;
   /** How many fences the process has, in all rings. */
   readonly fences: number;
 }
@@ -88,7 +90,18 @@ function nextOf(ring: RingReading, step: RingStep, target: CommandTarget): NextS
   const { flags, ...whom } = whomToAsk(ring, to, target);
   const admin = localEndpoint(target.admin);
   const url = `http://${formatEndpoint(admin)}`;
-  const words = ['ringfence', 'stage', to, ...flags, ...(url === DEFAULT_ADMIN ? [] : ['--admin', url])];
+  // `--fleet` would move a fence down that is above the step.
+  const isFleet =
+    target.takesToken &&
+    stagesOf(ring).every(({ stage, fences }) => fences === 0 || STAGE_INDEX[stage] <= STAGE_INDEX[to]);
+  const fleetFlags = ['--fleet', ...(target.isGateway || target.fences > 1 ? ['--ring', ring.id] : [])];
+  const words = [
+    'ringfence',
+    'stage',
+    to,
+    ...(isFleet ? fleetFlags : flags),
+    ...(url === DEFAULT_ADMIN ? [] : ['--admin', url]),
+  ];
   return {
     to,
     against: {
@@ -97,7 +110,7 @@ function nextOf(ring: RingReading, step: RingStep, target: CommandTarget): NextS
     },
     notes: [marksNote ?? [], notes].flat().slice(0, ROWS_MAX),
     auto,
-    lead: leadOf(step, target.isGateway, admin),
+    lead: leadOf(step, target.isGateway, isFleet, admin),
     command: words.map(shellWord).join(' '),
     request: { stage: to, ...whom },
   };
@@ -117,11 +130,14 @@ function localEndpoint({ address, port }: Endpoint): Endpoint {
   return { address: address === '0.0.0.0' || address === '::' ? '127.0.0.1' : address, port };
 }
 
-function leadOf({ auto, readiness }: RingStep, isGateway: boolean, { address }: Endpoint): string {
-  const where = isGateway ? "in the gateway's pod on every node of the ring" : 'at every member';
+function leadOf({ auto, readiness }: RingStep, isGateway: boolean, isFleet: boolean, { address }: Endpoint): string {
+  const once = isGateway ? "in any gateway's pod" : 'at one member';
+  const where = isFleet ? once : isGateway ? "in the gateway's pod on every node of the ring" : 'at every member';
+  // A gateway's pod has the token in its environment.
+  const needsToken = !isLoopback(address) || (isFleet && !isGateway);
   const needs = [
     ...(address === '127.0.0.1' || address === '::1' ? [] : ['its own address']),
-    ...(isLoopback(address) ? [] : ['the write token in RINGFENCE_TOKEN']),
+    ...(needsToken ? ['the write token in RINGFENCE_TOKEN'] : []),
   ];
   const how = `this ${where}${needs.length > 0 ? `, with ${andList(needs)}` : ''}:`;
   if (auto) return `The step is taken by itself once it is safe. To take it by hand, run ${how}`;

@@ -8,6 +8,7 @@ import { endpointKey } from '../../gossip/gossip.ts';
 import { isLiving } from '../../gossip/members.ts';
 import { type LabelModes, STAGE_INDEX, type Stage, wireLabelMode } from '../../policy/stage.ts';
 import { type Evidence, hasForeignFence, isForeigner, type ProbeLeg } from './evidence.ts';
+import { isFullyFenced, QUIET_MS, withoutEarlierFrames } from './fully-fenced.ts';
 import { exposedByStep } from './marks.ts';
 import { lossAt, rejectedText } from './rejected-traffic.ts';
 import { lately, type Situation } from './situation.ts';
@@ -161,12 +162,11 @@ function ringAgainst(steps: readonly Stage[], situation: Situation): Objection[]
     );
   }
   if (!steps.includes('enforce')) return rows;
-  const missingMs = watchedSinceMs + windowMs - nowMs;
+  const isShort = QUIET_MS < windowMs && isFullyFenced(situation);
+  const missingMs = watchedSinceMs + (isShort ? QUIET_MS : windowMs) - nowMs;
   if (missingMs > 0) {
-    const window = spanText(windowMs);
-    rows.push(
-      unknown('window_short', `the fence has to watch for ${window} (memory.window), ${spanText(missingMs)} more`),
-    );
+    const span = isShort ? spanText(QUIET_MS) : `${spanText(windowMs)} (memory.window)`;
+    rows.push(unknown('window_short', `the fence has to watch for ${span}, ${spanText(missingMs)} more`));
   }
   if (lately(situation.peersEvictedMs, situation)) {
     rows.push(unknown('memory_evicted', 'the peer table was full recently and evicted entries early (memory.peers)'));
@@ -277,7 +277,8 @@ type UpperStage = (typeof UPPER_STAGES)[number];
 /** What stands against entering `to` from the stage below it, by member. */
 function upAgainst(to: UpperStage, rows: readonly Evidence[], situation: Situation): Objection[] {
   const find = UP[to];
-  return rows.flatMap((row) => find(row, situation) ?? []);
+  const judged = isFullyFenced(situation) ? rows.map((row) => withoutEarlierFrames(row, situation)) : rows;
+  return judged.flatMap((row) => find(row, situation) ?? []);
 }
 
 /** What stands against going down to `to`, by member. */
@@ -506,7 +507,9 @@ export function removable(situation: Situation): Removable {
   if (labelModes.takes === 'none') return no('the app does not take the label itself (app.takes)');
   if (stage !== 'enforce' && labelModes.wire !== 'own') return no(`the fence is at ${stage}, and not at enforce yet`);
   // A fence that goes from accept to enforce meets what the bare app would meet: its own label out, and nothing else in.
-  const { against, againstTotal } = readiness('enforce', { ...situation, stage: 'accept', rejected: [] });
+  // The other fences may be taken away too, so that the ring does not count as fully fenced.
+  const bare = { ...situation, stage: 'accept', rejected: [], admitsOnlyPods: false } as const;
+  const { against, againstTotal } = readiness('enforce', bare);
   const [first] = against;
   if (first !== undefined) {
     const more = againstTotal > 1 ? `, and ${againstTotal - 1} more` : '';

@@ -32,6 +32,10 @@ export interface Situation {
   readonly sealedWithoutKeys: boolean;
   /** The kinds of sources that list the members. The default is DNS. */
   readonly listing?: Listing;
+  /** Whether only the ring's pods are admitted, by a current list, and gossip with them uses no other port than the app's own. Default: no. */
+  readonly admitsOnlyPods?: boolean;
+  /** The result of `labellingSince` in fully-fenced.ts. */
+  readonly labellingSinceMs?: ReadonlyMap<string, number>;
   /** The sources that have never answered, with escaped names. */
   readonly dnsUnknown: readonly Source[];
   /** Undefined without the hold, and until it has found out whose marks arrive. */

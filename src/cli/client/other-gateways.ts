@@ -1,5 +1,6 @@
 /** Finds the gateways of the other nodes, for `--fleet`: `kubectl exec` lands on any node, and a ring may have no pod there. */
 
+import { isIP } from 'node:net';
 import { ApiError } from '../../kubernetes/api-error.ts';
 import { openSelection } from '../../kubernetes/pod-selection.ts';
 import { listPods } from '../../kubernetes/pod-watch.ts';
@@ -9,17 +10,33 @@ import { oneLine } from '../../process/exit.ts';
 import {
   adminAt,
   adoptionFences,
+  adoptionPath,
   askAdoption,
   askEach,
   callAdmin,
   type Fields,
+  fieldsOf,
   informedFirst,
+  listOf,
   noSuchRing,
+  textOf,
   whyUnanswered,
 } from './admin.ts';
 
 /** The label that the chart gives gateway pods. Only the gateway's own namespace is searched, because anybody may use this label in another one. */
 const GATEWAY_PODS = { selector: ['app.kubernetes.io/name=ringfence'], namespaces: [] };
+
+/** How long the API server may take to list the gateways where nothing is urgent, in ms. */
+const LIST_MAX_MS = 10_000;
+
+/** The gateway of another node. */
+export interface GatewayAt {
+  readonly node: string;
+  /** The name of its pod, or its address where that is not known. */
+  readonly name: string;
+  /** The URL of its admin API. Undefined while its pod has no address. */
+  readonly admin: string | undefined;
+}
 
 export interface GatewayFences {
   /** The URL of the gateway's admin API. */
@@ -46,7 +63,13 @@ export async function findRing({ admin, token, ring }: RingChoice): Promise<Gate
   const { answer, fences } = await askAdoption({ admin, token, path: ADOPTION_PATH });
   const isOfRing = ({ cluster }: Fields) => cluster === ring;
   if (ring === undefined || answer['node'] === undefined || fences.some(isOfRing)) return { admin, fences };
-  const { answered, missing } = await askOtherGateways(admin, answer['node']);
+  // Only the full answer names gateways, and that of one fence is the shortest.
+  const [one] = fences;
+  const full = await askAdoption({ admin, token, path: adoptionPath(one && String(one['name'])) });
+  const { answered, missing } = await askOtherGateways(admin, answer['node'], {
+    told: toldGateways(admin, full.answer),
+    isEnough: (gateway) => gateway.fences.some((fence) => isOfRing(fence) && fence['member'] !== null),
+  });
   const all = fencesOf([{ admin, fences }, ...answered]);
   const found = all.find(({ fence }) => isOfRing(fence));
   if (found !== undefined) return found.gateway;
@@ -57,28 +80,75 @@ export async function findRing({ admin, token, ring }: RingChoice): Promise<Gate
   );
 }
 
-/** `admin` and `node` belong to the local gateway. */
-export async function askOtherGateways(admin: string, node: unknown): Promise<OtherGateways> {
+/** The other nodes' gateways in a full answer of /api/v1/adoption from `admin`: all of them, or those with pods of `ring`. */
+export function toldGateways(admin: string, answer: Fields, ring?: unknown): readonly GatewayAt[] {
+  return listOf(answer['gateways'])
+    .map(fieldsOf)
+    .filter(({ node, rings }) => node !== answer['node'] && (ring === undefined || listOf(rings).includes(ring)))
+    .map(({ node, address }) => ({ node: textOf(node) ?? '-', name: String(address) }))
+    .filter(({ name }) => isIP(name) !== 0)
+    .map((gateway) => ({ ...gateway, admin: adminAt(gateway.name, admin) }));
+}
+
+/** The other nodes' gateways as the API server lists them, or why it does not. `admin` and `node` belong to the local gateway. */
+export async function listGateways(
+  admin: string,
+  node: unknown,
+  timeoutMs: number,
+): Promise<readonly GatewayAt[] | string> {
   const selection = openSelection(GATEWAY_PODS, SYSTEM_CLOCK);
-  if ('why' in selection) return notAsked("run this in a gateway's pod (kubectl exec) to ask them");
-  const pods = await listPods(selection.api, GATEWAY_PODS.selector, selection.namespaces).catch((error: unknown) => {
-    if (error instanceof ApiError) return error;
+  if ('why' in selection) return "run this in a gateway's pod (kubectl exec) to ask them";
+  const signal = AbortSignal.timeout(timeoutMs);
+  try {
+    const pods = await listPods(selection.api, GATEWAY_PODS.selector, selection.namespaces, signal);
+    return pods.flatMap(({ node: its, name, finished, addresses: [address] }) =>
+      its === undefined || its === node || finished
+        ? []
+        : { node: its, name, admin: address && adminAt(address, admin) },
+    );
+  } catch (error) {
+    if (signal.aborted) return `the API server gave no answer within ${timeoutMs} ms`;
+    if (error instanceof ApiError) return error.message;
     throw error;
-  });
-  if (pods instanceof ApiError) return notAsked(pods.message);
-  const answered = new Map<unknown, GatewayFences>();
-  const failed = new Map<unknown, string>();
-  const others = pods.filter((pod) => pod.node !== undefined && pod.node !== node && !pod.finished);
-  await askEach(others, async (pod) => {
-    const [address] = pod.addresses;
-    const answer = address === undefined ? 'has no address yet' : await askGateway(adminAt(address, admin));
-    if (typeof answer === 'string')
-      failed.set(pod.node, oneLine(`NO ANSWER from ${pod.node} (${pod.name}): ${answer}`));
-    // During an update a node has two gateways, and one of them is still opening or closing its fences.
-    else if (answer.fences.length >= (answered.get(pod.node)?.fences.length ?? 0)) answered.set(pod.node, answer);
+  }
+}
+
+interface Search {
+  /** Gateways that are asked without waiting for the API server. */
+  readonly told?: readonly GatewayAt[];
+  /** Whether the others need not be waited for once this gateway has answered. */
+  isEnough?(gateway: GatewayFences): boolean;
+}
+
+/** `admin` and `node` belong to the local gateway. */
+export async function askOtherGateways(
+  admin: string,
+  node: unknown,
+  { told = [], isEnough }: Search = {},
+): Promise<OtherGateways> {
+  const answered = new Map<string, GatewayFences>();
+  const failed = new Map<string, string>();
+  const notAsked: string[] = [];
+  await new Promise<unknown>((resolve, reject) => {
+    const ask = async (gateway: GatewayAt) => {
+      const answer = gateway.admin === undefined ? 'has no address yet' : await askGateway(gateway.admin);
+      if (typeof answer === 'string') {
+        failed.set(gateway.node, oneLine(`NO ANSWER from ${gateway.node} (${gateway.name}): ${answer}`));
+        return;
+      }
+      // During an update a node has two gateways, and one of them is still opening or closing its fences.
+      if (answer.fences.length >= (answered.get(gateway.node)?.fences.length ?? 0)) answered.set(gateway.node, answer);
+      if (isEnough?.(answer)) resolve(undefined);
+    };
+    const askListed = async () => {
+      const listed = await listGateways(admin, node, LIST_MAX_MS);
+      if (typeof listed === 'string') notAsked.push(oneLine(`Other nodes were not asked: ${listed}`));
+      else await askEach(listed, ask);
+    };
+    Promise.all([askEach(told, ask), askListed()]).then(resolve, reject);
   });
   const missing = [...failed].flatMap(([name, line]) => (answered.has(name) ? [] : line));
-  return { answered: [...answered.values()], missing: missing.sort() };
+  return { answered: [...answered.values()], missing: [...missing.sort(), ...notAsked] };
 }
 
 /** Every fence with its gateway; those that know members come first. */
@@ -96,8 +166,4 @@ async function askGateway(admin: string): Promise<GatewayFences | string> {
   } catch (error) {
     return whyUnanswered(error);
   }
-}
-
-function notAsked(why: string): OtherGateways {
-  return { answered: [], missing: [oneLine(`Other nodes were not asked: ${why}`)] };
 }

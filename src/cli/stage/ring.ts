@@ -21,13 +21,13 @@ export function sayRing(stage: string, rows: readonly Fields[]): number {
     from === now ? `already at ${textOf(now)}` : `${textOf(from)} -> ${textOf(now)}`,
   );
   const said = [...ways].map(([way, ours]) => `${ring}: ${way}, ${ours.length} of ${rows.length} fences on this node`);
-  print([...said.map((line) => toned('good', line)), ...named('cuts', went)]);
+  print([...said.map((line) => toned('good', line)), ...namedMembers('cuts', went)]);
   if (refused.length === 0) return EXIT.ok;
   const reasons = groupBy(refused, reasonOf);
   throw new Refusal([
     toned('bad', `ringfence: ${ring}: ${refused.length} of ${rows.length} fences did not go to ${stage}`),
     ...[...reasons].map(([why, ours]) => paragraph('  ', `${namesOf(ours)}: ${why}`, 4)),
-    ...named('would cut', refused),
+    ...namedMembers('would cut', refused),
   ]);
 }
 
@@ -40,7 +40,7 @@ function reasonOf({ error, cuts, unknown }: Fields): string {
 }
 
 /** Lists each member once, however many fences name it. Those that the step would cut off come first. */
-function named(what: RemarkKind, rows: readonly Fields[]): readonly Block[] {
+export function namedMembers(what: RemarkKind, rows: readonly Fields[]): readonly Block[] {
   const lines = (key: string, head: RemarkKind) =>
     rows
       .flatMap((row) => listOf(row[key]))

@@ -16,7 +16,7 @@ import {
   noSuchRing,
   textOf,
 } from '../client/admin.ts';
-import { openFleet } from './fleet.ts';
+import { openFleet, stepFleet } from './fleet.ts';
 import { type RemarkKind, remark } from './remark.ts';
 import { sayRing } from './ring.ts';
 
@@ -29,18 +29,13 @@ export interface StageFlags {
   readonly token?: string;
 }
 
-const FLEET_WHY =
-  'ringfence: --fleet opens every fence at once, so it works only with observe --force. Each fence checks any other step for itself: run ringfence stage at each member, or let the fences advance with stage: auto';
-
 /** If the fence refuses, rejects with a CliError that has its reason, the members that the step would cut off, and the missing evidence. */
 export async function setStage(stage: string, flags: StageFlags): Promise<number> {
   if (!STAGES.some((name) => name === stage)) {
     throw new CliError(EXIT.usage, [oneLine(`ringfence: no stage named ${stage}; there are: ${STAGES.join(', ')}`)]);
   }
-  if (flags.fleet === true) {
-    if (stage !== 'observe' || flags.force !== true) throw new CliError(EXIT.usage, [FLEET_WHY]);
-    return openFleet(flags);
-  }
+  if (flags.fleet === true)
+    return stage === 'observe' && flags.force === true ? openFleet(flags) : stepFleet(stage, flags);
   const { admin, token, fence: only, force = false } = flags;
   const whom = flags.ring === undefined ? { fence: only } : { label: await labelOf(flags.ring, flags) };
   const call = { admin, token, path: '/api/v1/stage', timeoutMs: RING_TIME_MS };

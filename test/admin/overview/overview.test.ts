@@ -304,6 +304,15 @@ t.test('the command names what it has to', async (t) => {
     command: "ringfence stage accept --admin 'http://[fd00::1]:9746'",
     lead: containing('with its own address and the write token'),
   });
+  const withToken = async (...fences: FenceState[]) =>
+    (await overviewOf(processOf(...fences), { ...OPTIONS, takesToken: true })).rings[0]?.ladder.next;
+  matches(t, await withToken(a), {
+    command: 'ringfence stage accept --fleet',
+    lead: containing('at one member, with the write token'),
+    request: { stage: 'accept', fence: 'a' },
+  });
+  matches(t, await withToken(a, at('observe', 'b')), { command: "ringfence stage accept --fleet --ring 'it'\\''s'" });
+  matches(t, await withToken(at('label', 'b'), a), { command: 'ringfence stage accept --fence a' });
 });
 
 t.test('a gateway has one entry for each ring, and misses no merge that one fence sees', async (t) => {

@@ -4,6 +4,7 @@
  */
 
 import type { Evidence, FenceReport, ProbeLeg } from '../../../src/adoption/readiness/evidence.ts';
+import { labellingSince } from '../../../src/adoption/readiness/fully-fenced.ts';
 import type { Situation } from '../../../src/adoption/readiness/situation.ts';
 import { createSnapshot, type Direction, decide, type Snapshot } from '../../../src/policy/decide.ts';
 import {
@@ -166,6 +167,30 @@ export function drawModel(dice: Dice): Model {
     situation: situation(rows, { stage, labelModes, ...flags }),
     complete: missing === 0 && !truths.some(({ rolledBack }) => rolledBack),
   };
+}
+
+/**
+ * The same ring as pods that nothing else is admitted beside. The fence has watched for a minute or so, and those that send the label now sent none before
+ * their fences' steps.
+ */
+export function asYoungPods(dice: Dice, model: Model): Model {
+  const { evidence } = model.situation;
+  const earlier = { count: 14, sinceMs: NOW_MS - 90 * SECOND_MS, lastMs: NOW_MS - 40 * SECOND_MS };
+  // A pod that gossip does not name is listed all the same.
+  const rows = model.truths.map(({ address, admitted }) => {
+    const known = evidence.find((one) => one.address === address) ?? dnsRow({ address });
+    // One that sends no label may have been silent for a while, or for all the time that the fence has watched.
+    const unlabelled = dice.pick([known.unlabelled ?? earlier, earlier, undefined]);
+    return { ...known, admitted, inDns: admitted, unlabelled };
+  });
+  const watchedSinceMs = NOW_MS - dice.pick([10, 90, 90]) * SECOND_MS;
+  const young = {
+    evidence: rows,
+    watchedSinceMs,
+    admitsOnlyPods: true,
+    labellingSinceMs: labellingSince(undefined, rows),
+  };
+  return { ...model, complete: false, situation: { ...model.situation, ...young } };
 }
 
 function drawLabelModes(dice: Dice, wire: LabelMode): LabelModes {

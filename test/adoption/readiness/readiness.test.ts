@@ -27,7 +27,7 @@ import {
   situation,
   WINDOW_MS,
 } from './evidence-rows.ts';
-import { cutAt, Dice, drawModel, type Model, newlyCut } from './readiness-model.ts';
+import { asYoungPods, cutAt, Dice, drawModel, type Model, newlyCut } from './readiness-model.ts';
 
 const MINUTE_MS = 60 * SECOND_MS;
 
@@ -441,6 +441,22 @@ t.test('in rings of every kind, with evidence that is partial, stale or left out
   for (const to of ['accept', 'label', 'enforce'] as const)
     t.ok(safe[to] > 100, `${safe[to]} steps to ${to} were safe`);
   t.ok(forced > RINGS / 20, `${forced} steps with all the evidence cut somebody`);
+});
+
+t.test('a ring of pods that was watched for less than a window enforces only where that cuts nobody', async (t) => {
+  const wrong: unknown[] = [];
+  let safe = 0;
+  for (let seed = SEED; seed < SEED + RINGS; seed++) {
+    const dice = new Dice(seed);
+    const model = asYoungPods(dice, drawModel(dice));
+    if (model.stage === 'enforce' || readiness('enforce', model.situation).readiness !== 'safe') continue;
+    safe++;
+    const isSafeAnyway = readiness('enforce', { ...model.situation, admitsOnlyPods: false }).readiness === 'safe';
+    if (isSafeAnyway || newlyCut('enforce', model).size > 0 || model.truths.some(({ fenced }) => !fenced))
+      wrong.push(seed);
+  }
+  t.strictSame(wrong.slice(0, 3), []);
+  t.ok(safe > 100, `${safe} steps were safe`);
 });
 
 /** Readiness as if a rule did not exist. */

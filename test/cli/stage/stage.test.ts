@@ -1,18 +1,23 @@
-/** stage observe --fleet --force as users call it: fences at addresses of loopback, each with an admin API of its own. */
+/** stage --fleet as users call it: fences at addresses of loopback, each with an admin API of its own. */
 
 import { createServer as createHttpServer } from 'node:http';
 import { createServer } from 'node:net';
 import type { Test } from 'tap';
 import t from 'tap';
 import { startAdmin } from '../../../src/admin/server.ts';
+import type { Evidence } from '../../../src/adoption/readiness/evidence.ts';
 import { readiness } from '../../../src/adoption/readiness/readiness.ts';
-import { openFleet } from '../../../src/cli/stage/fleet.ts';
+import { openFleet, stepFleet } from '../../../src/cli/stage/fleet.ts';
 import type { FenceConfig } from '../../../src/config/resolve.ts';
+import { NO_LEADER } from '../../../src/fence/leader.ts';
 import type { FenceState } from '../../../src/fence/state.ts';
 import type { Stage } from '../../../src/policy/stage.ts';
 import { CliError } from '../../../src/process/exit.ts';
-import { adminFence, processOf, type RecordedFence } from '../../admin/helpers.ts';
-import { row, situation } from '../../adoption/readiness/evidence-rows.ts';
+import { Rings } from '../../../src/ring/rings.ts';
+import { gatewayState } from '../../admin/gateway-state.ts';
+import { adminFence, processOf, processWith, type RecordedFence } from '../../admin/helpers.ts';
+import { dnsRow, row, situation } from '../../adoption/readiness/evidence-rows.ts';
+import { against, stepTo } from '../../adoption/stages.ts';
 import { changed } from '../../fence/state-kit.ts';
 import { matches } from '../../matches.ts';
 import { PATIENCE_MS } from '../../proxy/sockets.ts';
@@ -24,9 +29,17 @@ const GREEN = 'green\\x0a1 127.0.0.99: seems to belong to another cluster, not a
 const OPEN = ['stage', 'observe', '--fleet', '--force'];
 
 /** As `ringfence stage observe --fleet --force` does it, with as much time as a busy machine needs. */
-async function openAll(t: Test, port: number, timeMs = PATIENCE_MS) {
+function openAll(t: Test, port: number, timeMs = PATIENCE_MS, ring?: string) {
+  return outputOf(t, () => openFleet({ admin: `http://127.0.0.1:${port}`, token: TOKEN, ring }, timeMs));
+}
+
+function stepAll(t: Test, port: number, stage: Stage) {
+  return outputOf(t, () => stepFleet(stage, { admin: `http://127.0.0.1:${port}`, token: TOKEN }, PATIENCE_MS));
+}
+
+async function outputOf(t: Test, command: () => Promise<number>) {
   const written = t.capture(process.stdout, 'write', () => true);
-  const ended = await openFleet({ admin: `http://127.0.0.1:${port}`, token: TOKEN }, timeMs).catch((error) => error);
+  const ended = await command().catch((error) => error);
   const lines = written().map(({ args }) => String(args[0]));
   written.restore();
   const isError = ended instanceof CliError;
@@ -196,15 +209,8 @@ t.test('without the token nothing is changed: one open fence among closed ones i
   const said = /nothing was changed: .*write token.*\n {2}b-1 127\.0\.0\.2\n.*run this here/;
   matches(t, refused, { code: 1, stdout: '', stderr: said });
   t.equal(here.stage(), 'enforce');
-  for (const args of [
-    ['stage', 'observe', '--fleet'],
-    ['stage', 'label', '--fleet', '--force'],
-  ]) {
-    matches(t, await ringfence([...args, ...admin]), {
-      code: 64,
-      stderr: /--fleet .* works only with observe --force/,
-    });
-  }
+  const step = await ringfence(['stage', 'label', '--fleet', ...admin], { RINGFENCE_TOKEN: '' });
+  matches(t, step, { code: 1, stderr: /nothing was changed: .*each of these members: ringfence stage label\n/s });
   matches(t, await ringfence([...OPEN, ...admin, '--fence', 'x']), { code: 1, stderr: /no fence named x/ });
 });
 
@@ -226,4 +232,126 @@ t.test('fences of one process: of one ring all, of several the one that is named
     [one, two, green].map((fence) => fence.stage()),
     ['observe', 'observe', 'enforce'],
   );
+});
+
+/** The fence of a-1 at accept, for which every step is safe. */
+function knowing(...rows: readonly Evidence[]): RecordedFence {
+  return adminFence({}, { situation: situation(rows), member: 'a-1' });
+}
+
+const at = (name: string, host: number, change: Partial<Evidence> = {}) =>
+  row({ name, address: `127.0.0.${host}`, ...change });
+const stagesOf = (...fences: readonly RecordedFence[]) => fences.map((fence) => fence.stage()).join(' ');
+
+t.test('a step is taken by all fences, and waits for no foreigner and nobody who is gone', async (t) => {
+  const port = await freePort();
+  const here = knowing(at('b-1', 2), at('gone', 3, { state: 'dead' }), at('x-1', 4, { quarantined: true }));
+  const b = fenceOf('b-1', {}, 'accept');
+  await listen(t, 1, port, here);
+  await listen(t, 2, port, b);
+  const { code, stdout } = await stepAll(t, port, 'label');
+  t.equal(code, 0);
+  t.strictSame(stdout.split('\n'), [
+    'traces (here): accept -> label',
+    'b-1 127.0.0.2: accept -> label',
+    'gone 127.0.0.3: dead or left according to gossip, and no fence answers',
+    'x-1 127.0.0.4: seems to belong to another cluster, not asked',
+    '',
+  ]);
+  t.equal(stagesOf(here, b), 'label label');
+  matches(t, await ringfence(['stage', 'accept', '--fleet', '--admin', `http://127.0.0.1:${port}`, '--token', TOKEN]), {
+    code: 0,
+  });
+  t.equal(stagesOf(here, b), 'accept accept');
+});
+
+t.test('no fence steps if one refuses, is silent, or is too old to check', async (t) => {
+  const port = await freePort();
+  const here = knowing(
+    at('b-1', 2),
+    at('c-1', 3),
+    at('d-1', 4),
+    at('e-1', 5),
+    at('f-1', 6, { state: 'dead', inDns: true }),
+  );
+  const b = fenceOf('b-1', {}, 'accept');
+  const c = adminFence({}, { member: 'c-1', step: (to) => stepTo(to, 'unsafe', against('z')) });
+  await listen(t, 1, port, here);
+  await listen(t, 2, port, b);
+  await listen(t, 3, port, c);
+  let requests = 0;
+  const older = createHttpServer((_, response) => {
+    requests++;
+    response.writeHead(400).end(JSON.stringify({ error: 'the body may hold fence, label, stage and force only' }));
+  });
+  await new Promise<void>((resolve) => older.listen(port, '127.0.0.5', resolve));
+  t.teardown(() => older.close());
+  const { code, stdout, stderr } = await stepAll(t, port, 'label');
+  matches(t, [code, stdout, requests], [1, '', 1]);
+  matches(t, stderr, [
+    /^ringfence: no fence went to label/,
+    /c-1 127.0.0.3: label is not safe: z 10.0.0.7: drops labelled pings$/,
+    /d-1 127.0.0.4: connection refused/,
+    /e-1 127.0.0.5: .*this version cannot check a step/,
+    /f-1 127.0.0.6: connection refused/,
+  ]);
+  t.equal(stagesOf(here, b, c), 'accept accept accept');
+});
+
+t.test('a fence that fails between the check and the step is named', async (t) => {
+  const port = await freePort();
+  const request = async () => ({ ok: false, from: 'accept', why: 'stuck', step: undefined, final: true }) as const;
+  await listen(t, 1, port, knowing(at('b-1', 2)));
+  await listen(t, 2, port, changed(fenceOf('b-1', {}, 'accept'), { adoption: { machine: { request } } }));
+  matches(t, await stepAll(t, port, 'label'), {
+    code: 1,
+    stderr: ['NOT MOVED  b-1 127.0.0.2: stuck', 'run there: ringfence stage label'],
+  });
+});
+
+/** The gateway of node-HOST. Its leader has told it the gateways at the hosts `told`, and its one pod is at 127.0.0.(HOST + 10). */
+async function gatewayAt(t: Test, host: number, port: number, fence: FenceState, told: readonly number[]) {
+  const gateways = () => told.map((one) => ({ node: `node-${one}`, address: `127.0.0.${one}` }));
+  const rings = new Rings({ leaderOf: () => ({ ...NO_LEADER, gateways }) });
+  rings.add(fence);
+  const gateway = gatewayState({ node: `node-${host}`, addressesOf: () => [`127.0.0.${host + 10}`] });
+  const address = { address: `127.0.0.${host}`, port };
+  const admin = await startAdmin({ ...processWith(rings), gateway }, { address, writeToken: TOKEN });
+  t.teardown(() => admin.stop());
+  return admin;
+}
+
+t.test("gateways answer for their pods, without the API server and without the pods' own ports", async (t) => {
+  const port = await freePort();
+  const here = knowing(at('b-1', 12), dnsRow({ address: '127.0.0.13' }), at('sidecar', 20));
+  const [b, unborn, sidecar] = [
+    fenceOf('b-1', { name: 'b' }, 'accept'),
+    adminFence({ config: { name: 'c' } }),
+    fenceOf('sidecar', {}, 'accept'),
+  ];
+  await gatewayAt(t, 1, port, here, [1, 2, 3]);
+  await gatewayAt(t, 2, port, b, [1, 2, 3]);
+  const third = await gatewayAt(t, 3, port, unborn, [1, 2, 3]);
+  await listen(t, 20, port, sidecar);
+  const { code, stdout } = await stepAll(t, port, 'label');
+  t.equal(code, 0);
+  t.strictSame(
+    stdout.trimEnd().split('\n'),
+    ['traces (here)', 'b (node-2)', 'c (node-3)', 'sidecar 127.0.0.20'].map((who) => `${who}: accept -> label`),
+  );
+  matches(t, await openAll(t, port), { code: 0, stderr: [] });
+  t.equal(stagesOf(here, b, unborn, sidecar), 'observe observe observe observe');
+  await third.stop();
+  const silent = [/the gateway of node-3: connection refused/, /127.0.0.13: connection refused/];
+  matches(t, await stepAll(t, port, 'accept'), { code: 1, stderr: [/no fence went to accept/, ...silent] });
+  t.equal(stagesOf(here, b, sidecar), 'observe observe observe');
+  matches(t, await openAll(t, port), { code: 1, stderr: [...silent, /^run there/] });
+});
+
+t.test('a ring without a pod on this node is found among the gateways that the leader told', async (t) => {
+  const port = await freePort();
+  const far = fenceOf('g-1', { name: 'g', cluster: 'far', label: Buffer.from('far') });
+  await gatewayAt(t, 1, port, knowing(), [1, 2]);
+  await gatewayAt(t, 2, port, far, [2]);
+  matches(t, await openAll(t, port, PATIENCE_MS, 'far'), { code: 0, stdout: /^g \(http:.*\): enforce -> observe\n$/ });
 });

@@ -106,14 +106,18 @@ t.test('every member of each ring once', async (t) => {
   });
 });
 
-t.test('all fences of a ring go to a stage, each judged for itself', async (t) => {
+t.test('all fences of a ring advance together, or none does', async (t) => {
   const [a, b, g] = [fenceOf('a', 'one', [B, C]), fenceOf('b', 'one', [A, C], false), fenceOf('g', 'two', [C])];
   const call = await serve(t, a, b, g);
   matches(t, await call('stage', 'accept'), { code: 1, stderr: /say which ring \(--ring\): one, two\n$/ });
   const some = await call('stage', 'accept', '--ring', 'one');
-  matches(t, some, { code: 1, stdout: 'one: observe -> accept, 1 of 2 fences on this node\n' });
+  matches(t, some, { code: 1, stdout: '' });
   const why = 'not named by the admission rules: .*';
-  matches(t, some.stderr, /^ringfence: one: 1 of 2 fences did not go to accept\n {2}default\/b: accept is not safe\n/);
+  matches(
+    t,
+    some.stderr,
+    /^ringfence: one: 2 of 2 fences did not go to accept\n {2}default\/a: .* another one refuses\n {2}default\/b: accept is not safe\n/,
+  );
   matches(
     t,
     some.stderr,
@@ -121,11 +125,7 @@ t.test('all fences of a ring go to a stage, each judged for itself', async (t) =
   );
   const forced = await call('stage', 'accept', '--ring', 'one', '--force');
   matches(t, forced, { code: 0, stderr: '' });
-  matches(
-    t,
-    forced.stdout,
-    /^one: already at accept, 1 of 2 fences on this node\none: observe -> accept, 1 of 2 fences on this node\n {2}cuts: a 10/,
-  );
+  matches(t, forced.stdout, /^one: observe -> accept, 2 of 2 fences on this node\n {2}cuts: a 10/);
   t.strictSame(
     [a, b, g].map((fence) => fence.stage()),
     ['accept', 'accept', 'observe'],
