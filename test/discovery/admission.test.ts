@@ -354,3 +354,27 @@ t.test(
     t.equal(clock.planned(), 0);
   },
 );
+
+t.test('only pods are admitted while their list is current, and neither a CIDR nor DNS stands beside it', async (t) => {
+  const clock = createFakeClock();
+  const lists = createPodLists(clock);
+  const pods = { kind: 'pods', name: 'blue' } as const;
+  const all = [{}, { cidrs: CIDRS }, { sources: [pods, ...CONFIG.sources] }, { sources: [] }].map((change) => {
+    const admission = new FenceAdmission({
+      ...{ clock, refreshMs: REFRESH_MS, asksMembers: false, gossip: undefined, absolve() {}, onFault() {} },
+      config: { ...CONFIG, cidrs: [], sources: [pods], ...change },
+      discovery: new Discovery(async () => ({ addresses: [] }), lists.of('blue')),
+    });
+    admission.start(() => {});
+    t.teardown(() => admission.stop());
+    return admission;
+  });
+  const said = () => all.map((admission) => admission.admitsOnlyPods());
+  t.strictSame(said(), [false, false, false, false]);
+  lists.take([{ pod: { addresses: ['10.0.0.1'] }, rings: [{ cluster: 'blue' }] }]);
+  await clock.pass(2 * REFRESH_MS);
+  t.strictSame(said(), [true, false, false, false]);
+  lists.setProblem('connection refused');
+  await clock.pass(2 * REFRESH_MS);
+  t.strictSame(said(), [false, false, false, false]);
+});

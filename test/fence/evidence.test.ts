@@ -253,3 +253,27 @@ t.test('the pod of another ring, which a gateway strips by itself, stands agains
   const named = evidence.step('accept').against.flatMap(({ name }) => name ?? []);
   t.strictSame(named, ['ours']);
 });
+
+t.test('a ring of pods counts as such only on one port, and its fences label since their first report', async (t) => {
+  const dns = {
+    listed: () => ['10.0.0.1'],
+    hosts: () => [],
+    isLeaving: () => false,
+    sources: () => [],
+    admitsOnlyPods: () => true,
+  };
+  let atMs = 5;
+  const known = (change: Partial<EvidenceParts> = {}) => {
+    const { ring, evidence } = compose({ dns, fence: () => fenceAt('label', { atMs }), ...change });
+    ring.message(frame(), alive('a-1'));
+    return evidence;
+  };
+  const evidence = known();
+  t.equal(evidence.situation().admitsOnlyPods, true);
+  atMs = 9;
+  evidence.renew();
+  t.equal(evidence.situation().labellingSinceMs?.get('10.0.0.1'), 5);
+  t.equal(known({ local: { has: () => false, port: 7947 } }).situation().admitsOnlyPods, false);
+  const service = { ...EVERYONE, services: [{ port: 80 }] } as unknown as typeof EVERYONE;
+  t.equal(known({ admission: () => service }).situation().admitsOnlyPods, false);
+});
