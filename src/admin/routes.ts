@@ -1,4 +1,5 @@
 /** The routes of the admin API, each from a request to a response, without a socket. */
+
 import type { FenceState } from '../fence/state.ts';
 import type { GatewayState } from '../telemetry/gateway-state.ts';
 import { adoptionOf } from './adoption.ts';
@@ -7,6 +8,7 @@ import { MEMBERS_LIMIT, membersOf } from './members.ts';
 import { LISTENERS_MAX, LISTENERS_PER_CLIENT_MAX, type OverviewFeed } from './overview/feed.ts';
 import { pageFile, wantsPage } from './page.ts';
 import { peersOf, rejectionsOf } from './peers.ts';
+import { rejoinRing } from './rejoin.ts';
 import { changeStage, denyWrite } from './stage-change.ts';
 import type { ProcessState } from './state.ts';
 import { statusOf } from './status.ts';
@@ -84,6 +86,7 @@ const ROUTES: Readonly<Record<string, Route>> = {
       view.report?.(request.body) ??
       failure(404, 'this is not a gateway of the chart'),
   },
+  '/api/v1/rejoin': { method: 'POST', what: 'join the halves of a split ring: {"ring": ""}', answer: rejoinRing },
   '/api/v1/retire': {
     method: 'POST',
     what: 'a gateway removes its rules from all pods of the node, and stops guarding them',

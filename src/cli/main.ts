@@ -1,4 +1,5 @@
 /** The command line. Each sub-command has its own file, which is loaded when it is called. */
+
 import { Command, CommanderError } from 'commander';
 import { DEFAULT_ADMIN } from '../admin/http.ts';
 import type { DemoFlags } from '../demo/demo.ts';
@@ -7,6 +8,7 @@ import { CliError, EXIT, oneLine } from '../process/exit.ts';
 import { VERSION } from '../process/version.ts';
 import { print, Refusal } from '../terminal/print.ts';
 import type { AwaitFlags } from './await.ts';
+import type { RingChoice } from './client/other-gateways.ts';
 import type { DryRunFlags } from './gateway/dry-run.ts';
 import type { GatewayFlags } from './gateway/run.ts';
 import { addExamples } from './help/examples.ts';
@@ -199,6 +201,15 @@ function addOnline(program: Command, finish: Finish): void {
     .option('--fleet', 'move every fence of the ring, or none; with observe --force, open all that answer')
     .action(async (stage: string, flags: StageFlags) =>
       finish((await import('./stage/stage.ts')).setStage(stage, withToken(flags))),
+    );
+  program
+    .command('rejoin')
+    .description('join the halves of a split ring, unless either has a foreigner in it')
+    .option('--ring <name>', 'the name of the ring, if the process has several')
+    .option('--admin <url>', 'admin API of the fence', DEFAULT_ADMIN)
+    .option('--token <token>', 'write token (or RINGFENCE_TOKEN)')
+    .action(async (flags: RingChoice & { token?: string }) =>
+      finish((await import('./rejoin.ts')).rejoin(withToken(flags))),
     );
   online('status')
     .description('show the verdict on each ring, what needs attention, and what to do next')

@@ -11,6 +11,7 @@ import { NO_RING } from '../adoption/state-file.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import { FenceAdmission } from '../discovery/admission.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
+import type { Rejoined } from '../identity/rejoin.ts';
 import { listingOf } from '../policy/source.ts';
 import type { Stage } from '../policy/stage.ts';
 import type { Fleet } from '../probe/fleet.ts';
@@ -42,6 +43,8 @@ export interface FenceAdoption {
   peerStages(): Promise<readonly Stage[]>;
   /** The listed addresses that no living member has. */
   missing(): readonly MissingMember[];
+  /** Joins the halves of a split ring. Never rejects. Text says why nothing was tried. */
+  rejoin(): Promise<readonly Rejoined[] | string>;
   /** Addresses of members whose failed join cannot be made up without the gossip keys. */
   joinsWithoutKeys(): readonly string[];
   start(): void;
@@ -128,6 +131,7 @@ export function composeAdoption(fence: FenceParts): FenceAdoption {
     },
     peerStages: () => probes.fleet.first(admission.listed().filter((address) => !own.has(address))),
     missing: identity.missing.all,
+    rejoin: identity.rejoin,
     joinsWithoutKeys: identity.joinsWithoutKeys,
     watchPeers() {
       logFallbacks();

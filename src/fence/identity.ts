@@ -9,6 +9,7 @@ import type { RingMemory } from '../adoption/state-file.ts';
 import type { FenceAdmission } from '../discovery/admission.ts';
 import { createAddressOwners, createForeignerWatch } from '../identity/address-owners.ts';
 import { type MissingMembers, watchMissingMembers } from '../identity/missing-members.ts';
+import type { Rejoined } from '../identity/rejoin.ts';
 import { createRememberedMembers, type RememberedMembers } from '../identity/remembered-members.ts';
 import { createLabelCheck, createTemporaryAdmission } from '../identity/temporary-admission.ts';
 import { type Stage, wireLabelMode } from '../policy/stage.ts';
@@ -22,6 +23,7 @@ import type { OwnAddresses } from './own-addresses.ts';
 import type { FenceParts } from './parts.ts';
 import { ownLabelMsAt } from './peer-memory.ts';
 import type { Probes } from './probes.ts';
+import { ownMembers, rejoinFacts } from './rejoin-facts.ts';
 import { composeRepairs } from './repairs.ts';
 
 interface IdentityParts {
@@ -41,6 +43,8 @@ interface FenceIdentity {
   /** Asks members that look like another cluster's; resolves when all have answered or time is over. Never rejects. */
   findForeigners(): Promise<void>;
   readonly missing: MissingMembers;
+  /** Joins the halves of a split ring. Never rejects. Text says why nothing was tried. */
+  rejoin(): Promise<readonly Rejoined[] | string>;
   /** Addresses of members whose failed join cannot be made up without the gossip keys. */
   joinsWithoutKeys(): readonly string[];
   start(): void;
@@ -120,14 +124,30 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     },
     mayPing: (address) => isGossipAddress(address) && !context.admission().hasNewOwner(address),
   });
+  const isProven = async (address: string) => !own.has(address) && (await call(address, [])) === 'answered';
   const repairs = composeRepairs(fence, {
     port: own.port,
     labelMode,
     // At observe this fence has cost no join, and changes nothing.
     listed: () => (stage() === 'observe' ? [] : admission.listed()),
-    isProven: async (address) => !own.has(address) && (await call(address, [])) === 'answered',
+    isProven,
     mayBeOurs: (address) => own.has(address) || context.admission().admits(address) || known.ownLabelMs(address) > 0,
     isLocal: own.has,
+    ringNow() {
+      if (fence.config.sources.length === 0) return 'no source lists the members: set admit.dns or admit.pods';
+      if (!admission.answered()) return 'the sources have not listed the members yet';
+      return {
+        addresses: admission.listed().filter((address) => !own.has(address) && isGossipAddress(address)),
+        known: ownMembers(fence, evidence.situation()),
+        facts: () => rejoinFacts(fence, admission, own),
+        async proves({ name, address }, sinceMs) {
+          const told = fence.ring.leader.fencesAt(address);
+          const isGuarded =
+            told?.outcome === 'fences' && told.fences.some((one) => one.label === hexLabel && one.member === name);
+          return isGuarded || known.ownLabelMs(address) >= sinceMs || isProven(address);
+        },
+      };
+    },
   });
   return {
     async ask(peer) {
@@ -135,6 +155,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     },
     findForeigners,
     missing,
+    rejoin: repairs.rejoin,
     joinsWithoutKeys: repairs.withoutKeys,
     start() {
       known.start();

@@ -1,29 +1,52 @@
 /**
  * Repairs what happened to an app in the seconds before its fence: a failed join (identity/late-joins.ts), and another ring's members in its table
- * (identity/foreign-removal.ts). This file gives both their connections to the app and its peers.
+ * (identity/foreign-removal.ts). On request it also joins the halves of a split ring (identity/rejoin.ts). This file gives all three their connections to the app and its peers.
  */
+
 import { networkInterfaces } from 'node:os';
+import type { Contact } from '../gossip/open-joins.ts';
 import { createForeignRemoval } from '../identity/foreign-removal.ts';
 import { createLateJoins, type LateJoins, type LateJoinsOptions } from '../identity/late-joins.ts';
+import { type Rejoined, type RejoinOptions, rejoin } from '../identity/rejoin.ts';
 import { appSealForm } from '../policy/decide.ts';
 import type { LabelMode } from '../policy/stage.ts';
-import { sealOf } from '../probe/ping.ts';
-import { pushPull } from '../probe/push-pull.ts';
+import { sealOf, spokenTransport } from '../probe/ping.ts';
+import { type PushPullAnswer, pushPull } from '../probe/push-pull.ts';
+import { shareAnswers } from '../probe/shared-answers.ts';
 import { escapeText } from '../protocol/codec/text.ts';
+import type { PushPullNode } from '../protocol/messages.ts';
 import { appSeals } from '../proxy/app.ts';
 import type { FenceParts } from './parts.ts';
 
 interface RepairsParts extends Pick<LateJoinsOptions, 'listed' | 'isProven' | 'mayBeOurs' | 'isLocal' | 'port'> {
   /** The label mode of the app's frames when they leave the fence. */
   labelMode(): LabelMode;
+  /** What a rejoin must know of the ring, or why there can be none. */
+  ringNow(): Pick<RejoinOptions, 'addresses' | 'facts' | 'known' | 'proves'> | string;
 }
+
+interface Repairs extends LateJoins {
+  /** Never rejects. Text says why nothing was tried. */
+  rejoin(): Promise<readonly Rejoined[] | string>;
+}
+
+type Send = (
+  contact: Pick<Contact, 'address' | 'transport'>,
+  rows: readonly PushPullNode[],
+  readsInstances?: boolean,
+) => Promise<PushPullAnswer>;
 
 const NAMES_LOGGED = 10;
 
-const NO_REPAIRS: LateJoins = { withoutKeys: () => [], start() {}, stop() {} };
+const NO_REPAIRS: Repairs = {
+  withoutKeys: () => [],
+  rejoin: async () => 'it takes a transparent fence with inspection',
+  start() {},
+  stop() {},
+};
 
 /** Does nothing in listen mode, where the app has no seconds without its fence, and while inspection is off. */
-export function composeRepairs(fence: FenceParts, parts: RepairsParts): LateJoins {
+export function composeRepairs(fence: FenceParts, parts: RepairsParts): Repairs {
   const { context } = fence;
   const { clock, network } = fence.env;
   const { gossip } = fence.inspection;
@@ -33,7 +56,7 @@ export function composeRepairs(fence: FenceParts, parts: RepairsParts): LateJoin
   const { label } = context;
   const common = { clock, network, label, tls: streams.tls, limits: streams.limits, localAddress: undefined };
   const keyring = () => (appSeals(context) === false ? undefined : context.payload.keyring());
-  const toApp: LateJoinsOptions['toApp'] = async ({ address: peer, transport }, rows) => {
+  const toApp: Send = async ({ address: peer, transport }, rows, readsInstances = false) => {
     const { labelModes } = fence.config;
     const labelMode = labelModes.takes === 'own' ? 'own' : 'none';
     const keys = keyring();
@@ -41,20 +64,21 @@ export function composeRepairs(fence: FenceParts, parts: RepairsParts): LateJoin
     const seal = keys && { keyring: keys, aad };
     // The app may listen on one address of its namespace alone.
     for (const address of addressesLike(peer, network.inside(networkInterfaces))) {
-      const answer = await pushPull({ ...common, transport, labelMode, seal }, { address, port }, rows);
+      const answer = await pushPull({ ...common, transport, labelMode, seal, readsInstances }, { address, port }, rows);
       if (answer.outcome !== 'failed') return answer;
     }
     return { outcome: 'failed' };
+  };
+  const toPeer: Send = ({ address, transport }, rows, readsInstances = false) => {
+    const [labelMode, keys] = [parts.labelMode(), keyring()];
+    const seal = keys && sealOf({ config: fence.config, context }, keys, labelMode);
+    return pushPull({ ...common, transport, labelMode, seal, readsInstances }, { address, port }, rows);
   };
   const lateJoins = createLateJoins({
     ...parts,
     clock,
     joins: gossip.openJoins,
-    toPeer({ address, transport }, rows) {
-      const [labelMode, keys] = [parts.labelMode(), keyring()];
-      const seal = keys && sealOf({ config: fence.config, context }, keys, labelMode);
-      return pushPull({ ...common, transport, labelMode, seal }, { address, port }, rows);
-    },
+    toPeer,
     toApp,
     onJoined(name, address) {
       const who = `${escapeText(name)} ${address}`;
@@ -83,17 +107,49 @@ export function composeRepairs(fence: FenceParts, parts: RepairsParts): LateJoin
       );
     },
   });
+  let isStopped = false;
+  const rejoinNow: Repairs['rejoin'] = async () => {
+    const ring = parts.ringNow();
+    if (typeof ring === 'string') return ring;
+    const [first] = ring.addresses;
+    if (first === undefined) return [];
+    const transport = streams.transport === 'auto' ? spokenTransport(fence.counterBuffers()) : streams.transport;
+    if (transport === undefined) return 'the fence has seen no gossip of its app yet; run this at another member';
+    const send = async (to: Send, address: string, rows: readonly PushPullNode[]): Promise<PushPullAnswer> =>
+      isStopped ? { outcome: 'failed' } : to({ address, transport }, rows, rows.length === 0);
+    const members = await rejoin({
+      ...ring,
+      clock,
+      port,
+      isLocal: parts.isLocal,
+      toPeer: (address, rows) => send(toPeer, address, rows),
+      toApp: (rows) => send(toApp, gossip.appAddress() ?? first, rows),
+    });
+    if (typeof members !== 'string') logRejoin(fence, members);
+    return members;
+  };
+  const once = shareAnswers<readonly Rejoined[] | string>();
   return {
     withoutKeys: lateJoins.withoutKeys,
+    // The pod's network namespace may disappear while its addresses are read.
+    rejoin: () => once('', rejoinNow).catch((error: Error) => escapeText(error.message)),
     start() {
       lateJoins.start();
       removal.start();
     },
     stop() {
+      isStopped = true;
       lateJoins.stop();
       removal.stop();
     },
   };
+}
+
+function logRejoin(fence: FenceParts, members: readonly Rejoined[]): void {
+  for (const { name, address, outcome, why } of members.slice(0, NAMES_LOGGED)) {
+    const who = name === undefined ? address : `${escapeText(name)} ${address}`;
+    fence.say('warn', `rejoin of ${who}: ${outcome}${why === undefined ? '' : `: ${why}`}`, { peer: address });
+  }
 }
 
 /** The addresses of the interfaces that are of the same family as `peer`, without loopback and link-local ones. */

@@ -1,4 +1,4 @@
-/** A fence as its ring, the metrics and the admin API read it: live values, and nothing that changes the fence but a request for a stage. */
+/** A fence as its ring, the metrics and the admin API read it: live values, and nothing that changes the fence but a request for a stage or a rejoin. */
 
 import type { Evidence, Fallback, LeftDns } from '../adoption/readiness/evidence.ts';
 import type { Removable, Step } from '../adoption/readiness/readiness.ts';
@@ -13,6 +13,7 @@ import type { PeerRecord, PeerTable } from '../gossip/peers.ts';
 import type { Seals } from '../gossip/seals.ts';
 import type { GossipView } from '../gossip/view.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
+import type { Rejoined } from '../identity/rejoin.ts';
 import { unfencedServicesNote } from '../policy/ring-services.ts';
 import { STAGE_INDEX, type Stage } from '../policy/stage.ts';
 import type { DataPath, FenceContext } from '../proxy/engine.ts';
@@ -49,6 +50,8 @@ export interface FenceState {
     readonly evidence: AdoptionEvidence;
     /** The listed addresses that no living member has. Empty while the app's members are not known. */
     missing(): readonly MissingMember[];
+    /** Joins the halves of a split ring. Never rejects. Text says why nothing was tried. */
+    rejoin(): Promise<readonly Rejoined[] | string>;
     /** Addresses of members whose failed join cannot be made up without the gossip keys. */
     joinsWithoutKeys(): readonly string[];
   };

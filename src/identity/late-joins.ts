@@ -134,7 +134,7 @@ async function introduce(options: LateJoinsOptions, join: OpenJoin, wasTold: boo
 }
 
 /** The row of the member that wrote the table. Undefined also while a former owner of its address still counts as alive there. */
-function writerOf(rows: Rows, port: number, isAt: (address: string) => boolean): PushPullNode | undefined {
+export function writerOf(rows: Rows, port: number, isAt: (address: string) => boolean): PushPullNode | undefined {
   const there = rows.filter((row) => isAlive(row) && row.Port === port && isAt(addressText(row.Addr)));
   return there.length === 1 ? there[0] : undefined;
 }
@@ -144,10 +144,10 @@ function knows(rows: Rows, { Name, Addr }: PushPullNode): boolean {
 }
 
 /** A member that restarted under its old name must hear that it was declared dead, because it is only accepted again once it refutes that. */
-function accusations(rows: Rows, { Name }: PushPullNode): Rows {
+export function accusations(rows: Rows, { Name }: PushPullNode): Rows {
   return rows.filter((row) => row.Name === Name && !isAlive(row));
 }
 
-function isAlive({ State }: PushPullNode): boolean {
+export function isAlive({ State }: PushPullNode): boolean {
   return State === NODE_STATE.alive;
 }

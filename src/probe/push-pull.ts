@@ -1,7 +1,9 @@
 /** One push/pull of the fence itself with a member: it sends some rows without user state, and reads the member's table from the answer. */
+
 import type { LabelMode } from '../policy/stage.ts';
 import type { Clock } from '../process/clock.ts';
 import { ByteQueue } from '../protocol/codec/byte-queue.ts';
+import { createKvReader, decodeRingDesc, RING_CODEC, type RingInstance } from '../protocol/dskit-ring.ts';
 import { openSealedStream } from '../protocol/encryption.ts';
 import { MESSAGE_TYPE } from '../protocol/message-type.ts';
 import { encodePushPull, type PushPullNode } from '../protocol/messages.ts';
@@ -23,10 +25,20 @@ export interface PushPullOptions extends MemberStreamOptions {
   readonly seal: Seal | undefined;
   /** How large a member's state may be. */
   readonly limits: Pick<PathLimits, 'userStateBytes' | 'decompressedBytes'>;
+  /** Whether dskit's rings in the answer are read. */
+  readonly readsInstances?: boolean;
 }
 
+/** `key` names its ring. */
+type KeyedInstance = RingInstance & { readonly key: string };
+
 export type PushPullAnswer =
-  | { readonly outcome: 'table'; readonly rows: readonly PushPullNode[] }
+  /** `instances` is undefined unless all of dskit's rings were read. Other transports have none. */
+  | {
+      readonly outcome: 'table';
+      readonly rows: readonly PushPullNode[];
+      readonly instances?: readonly KeyedInstance[] | undefined;
+    }
   /** `encrypted`: no key of the fence opens the answer. */
   | { readonly outcome: 'failed' | 'encrypted' };
 
@@ -57,10 +69,12 @@ export function pushPull(
 }
 
 /**
- * Returns a function that takes the answer's chunks, and returns the outcome once it is known. The user state is read to its end and dropped, because a
+ * Returns a function that takes the answer's chunks, and returns the outcome once it is known. The user state is always read to its end, because a
  * member merges the request only after it has sent all of its answer.
  */
-function createAnswerReader({ label, seal, limits }: PushPullOptions): (chunk: Buffer) => PushPullAnswer | undefined {
+function createAnswerReader(options: PushPullOptions): (chunk: Buffer) => PushPullAnswer | undefined {
+  const { label, seal, limits, transport, readsInstances } = options;
+  const instances = readsInstances ? createInstanceReader() : undefined;
   let rows: PushPullNode[] | undefined;
   const reader = createStreamReader(
     {
@@ -69,13 +83,16 @@ function createAnswerReader({ label, seal, limits }: PushPullOptions): (chunk: B
       },
       // The row's bytes are views into a buffer that is used again.
       node: (row) => rows?.push({ ...row, Addr: copy(row.Addr), Meta: copy(row.Meta), Vsn: copy(row.Vsn) }),
+      userData: (piece) => (transport === 'dskit' ? instances?.push(piece) : undefined),
     },
     { nodes: ROWS_MAX, userBytes: limits.userStateBytes, expandedBytes: limits.decompressedBytes },
   );
   const readPlain = (bytes: Uint8Array): PushPullAnswer | undefined => {
     const { state } = reader.push(bytes);
     if (state !== 'done' && state !== 'failed') return undefined;
-    return state === 'done' && rows !== undefined ? { outcome: 'table', rows } : { outcome: 'failed' };
+    return state === 'done' && rows !== undefined
+      ? { outcome: 'table', rows, instances: instances?.end() }
+      : { outcome: 'failed' };
   };
   const encrypted = new ByteQueue();
   let isEncrypted: boolean | undefined;
@@ -87,6 +104,24 @@ function createAnswerReader({ label, seal, limits }: PushPullOptions): (chunk: B
     const opened = openSealedStream(seal.keyring, encrypted.view(), label);
     if (opened.ok) return readPlain(opened.value.plain) ?? { outcome: 'failed' };
     return opened.reason === 'truncated' ? undefined : { outcome: opened.reason === 'no_key' ? 'encrypted' : 'failed' };
+  };
+}
+
+/** Reads a user state of dskit. `end` gives undefined if a ring in it is unreadable or too large. */
+function createInstanceReader(): { push(piece: Uint8Array): void; end(): KeyedInstance[] | undefined } {
+  let all: KeyedInstance[] | undefined = [];
+  const pairs = createKvReader(({ key, codec, value }) => {
+    if (codec !== RING_CODEC || value.length === 0 || all === undefined) return;
+    const read = decodeRingDesc(codec, value);
+    if (!read.ok || all.length + read.value.length > ROWS_MAX) all = undefined;
+    else for (const instance of read.value) all.push({ ...instance, key });
+  });
+  return {
+    push: pairs.push,
+    end() {
+      const { oversize, failure } = pairs.end();
+      return oversize === 0 && failure === undefined ? all : undefined;
+    },
   };
 }
 

@@ -21,6 +21,7 @@ export interface StateChange {
     readonly machine?: Partial<Adoption['machine']>;
     readonly admission?: Adoption['admission'];
     readonly evidence?: Partial<AdoptionEvidence>;
+    readonly rejoin?: Adoption['rejoin'];
     readonly missing?: Adoption['missing'];
     readonly joinsWithoutKeys?: Adoption['joinsWithoutKeys'];
   };
@@ -38,6 +39,7 @@ export function changed(fence: FenceState, change: StateChange): FenceState {
     inspection: { ...fence.inspection, ...change.inspection },
     tls: change.tls ?? fence.tls,
     adoption: {
+      rejoin: change.adoption?.rejoin ?? fence.adoption.rejoin,
       missing: change.adoption?.missing ?? fence.adoption.missing,
       joinsWithoutKeys: change.adoption?.joinsWithoutKeys ?? fence.adoption.joinsWithoutKeys,
       machine: { ...machine, ...change.adoption?.machine },
@@ -95,6 +97,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
       },
       admission: { sources: () => [] },
       missing: () => [],
+      rejoin: async () => [],
       joinsWithoutKeys: () => [],
       evidence: {
         situation: () => situation([]),

@@ -11,7 +11,9 @@ import { Rings } from '../../src/ring/rings.ts';
 import { fenceOf, gatewayState, podState } from '../admin/gateway-state.ts';
 import { heldGateway, heldSidecar, serve } from '../admin/held.ts';
 import { processOf, processWith } from '../admin/helpers.ts';
+import { fedFence } from '../admin/overview/fed-fence.ts';
 import { eventually, freePort, start } from '../cli/fence-process.ts';
+import { changed } from '../fence/state-kit.ts';
 import { requireTools } from '../lab/tools.ts';
 import { lacks, matches } from '../matches.ts';
 import { until } from '../proxy/sockets.ts';
@@ -54,6 +56,16 @@ t.test('the demo tells its story, and a merge shows as it happens', { skip }, as
     page.evaluate(`new Set([...document.querySelectorAll('${selector}')].map((one) => one.offsetTop)).size`);
   t.strictSame([await rowsOf('.story li'), await rowsOf('.story code span')], [1, 1], 'steps and command: a row each');
   await audit('merge');
+});
+
+t.test('a split ring shows its halves, and the command that joins them', { skip }, async (t) => {
+  const missing = [2, 3].map((i) => ({ name: `prod-${i}`, address: `10.0.0.${i}`, isApart: true }));
+  const half = changed(fedFence({ members: 2 }), { adoption: { missing: () => missing } });
+  const starting = fedFence({ members: 0, settings: { name: 'logs', cluster: 'loki.prod' } });
+  const { sees, audit } = await open(t, await serve(t, processOf(half, starting)));
+  await sees('.banner', /tempo.prod is split.*prod-0 and prod-1.*prod-3 \(10.0.0.3\).*ringfence rejoin/);
+  await sees('.rings button', /loki.prod.*Still looking/);
+  await audit('split');
 });
 
 t.test('a climb: who is in the way, the refusal of the guard, and the step with a token', { skip }, async (t) => {

@@ -17,6 +17,7 @@ const EXAMPLES: Readonly<Record<string, string>> = {
   await: 'ringfence await --timeout 30s',
   webhook: 'ringfence webhook --cert-file tls.crt --key-file tls.key --unfit deny',
   stage: 'ringfence stage accept --fence traces',
+  rejoin: 'ringfence rejoin --ring tempo.prod',
   status: 'ringfence status --fleet --admin http://10.4.0.7:9746',
   watch: 'ringfence watch --ring tempo.prod',
 };
