@@ -233,7 +233,7 @@ t.test('a gateway shows its pods, also before it has a ring', { skip }, async (t
   rings.add(fenceOf('c', 'tempo', [['d', '10.0.0.4']], false));
   await page.getByLabel('Write token').fill(TOKEN);
   await page.keyboard.press('Enter');
-  await sees('.stage-form', /Refused by 1 of 2:\sdefault\/c/);
+  await sees('.stage-form', /Refused by 2 of 2:\sdefault\/a: .*\sdefault\/c: accept is not safe/);
   await audit('gateway');
 });
 
