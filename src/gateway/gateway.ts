@@ -174,7 +174,12 @@ export function createGateway(options: GatewayOptions): Gateway {
     try {
       if (await isMisplaced(pod, options.addresses, listedPod))
         throw new Error(`is listed at ${pod.addresses.join(' and ')}, which the node has given to another pod`);
-      const configs = startSettings(configsOf(plan), local.former, plan.isStageAnnotated === true);
+      // The ring of a pod that has run without rules may have advanced meanwhile.
+      const configs = startSettings(
+        configsOf(plan),
+        local.needsTrial ? [] : local.former,
+        plan.isStageAnnotated === true,
+      );
       // An app advertises its pod's first address unless it is told otherwise.
       const families = local.families.length > 0 ? local.families : pod.addresses.slice(0, 1).map(familyOf);
       const past = {

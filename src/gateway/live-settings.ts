@@ -32,7 +32,7 @@ export async function takeLiveSettings(
 /**
  * The settings with which a pod's fences start. The ring's running fences may have refused an annotated stage, and a fence that started there would be cut
  * off. So it starts at the ring's stage: that of the pod's `former` fences, or else the one from the state file or its peers. `takeLiveSettings` then asks
- * for the annotated stage.
+ * for the annotated stage. Where no stage is named, a fence goes on at that of the fence that it replaces.
  */
 export function startSettings(
   planned: readonly FenceConfig[],
@@ -41,10 +41,11 @@ export function startSettings(
 ): readonly FenceConfig[] {
   return planned.map((config) => {
     const { stage, floor, cluster } = config;
-    if (!isStageAnnotated || stage === undefined || stage === floor) return config;
     const machine = former.find((fence) => fence.config.cluster === cluster)?.adoption.machine;
-    if (machine === undefined || machine.starting()) return { ...config, stage: undefined, defaultStage: stage };
-    const present = nearestPossible(machine.stage(), config);
+    const present = machine === undefined || machine.starting() ? undefined : nearestPossible(machine.stage(), config);
+    if (stage === undefined) return { ...config, stage: present };
+    if (!isStageAnnotated || stage === floor) return config;
+    if (present === undefined) return { ...config, stage: undefined, defaultStage: stage };
     return STAGE_INDEX[present] < STAGE_INDEX[stage] ? { ...config, stage: present } : config;
   });
 }

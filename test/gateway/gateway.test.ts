@@ -29,6 +29,7 @@ function setUp(t: Test) {
     /** What the node knows of its pods' addresses, by uid, and for whom it was asked. */
     addresses: new Map<string, string[]>(),
     asked: [] as string[],
+    specs: {} as Record<string, unknown>,
     code: 'tool_failed',
     /** What the last guard was told. */
     held: undefined as PodPast['held'] | undefined,
@@ -39,7 +40,8 @@ function setUp(t: Test) {
   const gateway = createGateway({
     settings,
     node: 'node-1',
-    cluster: () => (world.pods === undefined ? undefined : { pods: world.pods, annotations: world.annotations }),
+    cluster: () =>
+      world.pods === undefined ? undefined : { pods: world.pods, annotations: world.annotations, specs: world.specs },
     namespaces: {
       find: (addresses) => [...spaces].find(([, address]) => addresses.includes(address))?.[0],
       has: (file) => spaces.has(file),
@@ -278,4 +280,17 @@ t.test("a result that the network plugin writes late takes the fence out of the 
   world.addresses.set('b', ['10.0.0.1']);
   await clock.pass(10_000);
   t.strictSame(done.slice(1), ['remove ns-b', 'open ns-b other']);
+});
+
+t.test("a ring's spec reaches its own pods alone", async (t) => {
+  const { after, world, spaces, fences } = setUp(t);
+  spaces.set('ns-a', '10.0.0.1').set('ns-b', '10.0.0.2');
+  await after(() => {
+    world.pods = [pod('a', '10.0.0.1'), pod('b', '10.0.0.2', { namespace: 'other' })];
+  });
+  const done = await after(() => {
+    world.specs = { 'tempo.default': { transparent: { dscpMarks: false } }, 'tempo.other': { of: 'a later release' } };
+  });
+  t.strictSame(done, ['leave ns-a', 'open ns-a tempo.default']);
+  matches(t, [...fences].at(-1), { config: { name: 'default/a', mode: { dscpMarks: false } } });
 });

@@ -67,6 +67,15 @@ t.test('Services are kept in a file of version 1, and one that cannot be read co
   t.strictSame((await open()).atStart, world.known);
 });
 
+t.test("the rings' accepted specs are kept too", async (t) => {
+  const { world, open } = setUp(t);
+  world.known = { ...cluster, specs: { 'tempo.default': { wire: 'own' } } };
+  const memory = await open();
+  memory.changed();
+  await memory.stop();
+  t.strictSame((await open()).atStart, world.known);
+});
+
 t.test('the pods behind Services are kept too', async (t) => {
   const { world, open } = setUp(t);
   const pods = [{ namespace: 'logs', name: 'loki-0', addresses: ['10.0.0.3'] }];

@@ -51,15 +51,20 @@ t.test('the stage of running pods', { skip }, async (t) => {
 
   await annotate({ stage: 'accept', 'when-down': 'open' });
   await until('a safe step', async () => (await one.join(two)).ok && (await stages()) === 'accept,accept');
+  await annotate({ 'when-down': 'closed' });
+  await until('new fences again', async () => starts() === 6 && (await status()).fences.length === 2);
+  t.equal(await stages(), 'accept,accept', 'where no stage is named, new fences go on at that of the former ones');
+  await annotate({ 'when-down': 'open' });
+  await until('and again', async () => starts() === 8 && (await status()).fences.length === 2);
   await annotate({ stage: 'observe', 'when-down': 'open' });
   await until('a step down', async () => (await stages()) === 'observe,observe');
-  t.strictSame([await problems(), starts()], [[], 4]);
+  t.strictSame([await problems(), starts()], [[], 8]);
 
   await annotate({ stage: 'enforce', 'when-down': 'open' });
   await until('both refuse again', async () => (await problems()).length === 2);
   pods.push(late);
   await annotate({ stage: 'enforce', 'when-down': 'open' });
-  await until('a fence for the new pod', () => starts() === 5);
+  await until('a fence for the new pod', () => starts() === 9);
   await until('the new pod joins', async () => (await late.join(one)).ok);
   await until('the new pod refuses too', async () => (await problems()).length === 3);
   t.equal(await stages(), 'observe,observe,observe', 'a new pod starts where its ring is');
