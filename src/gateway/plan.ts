@@ -150,8 +150,8 @@ function fencesOf(
     const name = `${pod.namespace}/${pod.name}${rings.length > 1 ? `:${port}` : ''}`;
     const spec = specOf(cluster) ?? {};
     const fence = fenceFileOf(gateway, entries, [settingsOf(annotations), spec, ofPod], { name, cluster, port });
-    // The elected gateway takes the whole ring to that stage, so no fence may start at one of its own.
-    if (spec.stage !== undefined) return { ...fence, stage: spec.stage === 'auto' ? spec.stage : undefined };
+    // The elected gateway takes the whole ring to that stage, so no fence may start at one of its own, or advance by itself.
+    if (spec.stage !== undefined) return { ...fence, stage: undefined };
     // Without a stage the fence takes that of its peers, which is safe whichever stage the faulty annotation meant.
     return annotations.faults.has('stage') ? { ...fence, stage: undefined } : fence;
   });

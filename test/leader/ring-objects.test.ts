@@ -96,5 +96,5 @@ t.test("a spec outranks the namespace's annotations, and its stage those of the 
     isStageAnnotated: false,
     fences: [{ stage: undefined, auto: false, quarantine: false, mode: { dscpMarks: true } }],
   });
-  t.equal(planPod(known, GATEWAY, () => ({ stage: 'auto' })).fences[0]?.auto, true);
+  t.equal(planPod(known, GATEWAY, () => ({ stage: 'auto' })).fences[0]?.auto, false);
 });
