@@ -144,7 +144,8 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
           const told = fence.ring.leader.fencesAt(address);
           const isGuarded =
             told?.outcome === 'fences' && told.fences.some((one) => one.label === hexLabel && one.member === name);
-          return isGuarded || known.ownLabelMs(address) >= sinceMs || isProven(address);
+          const labelMs = Math.max(known.ownLabelMs(address), gossip?.labelledPingMs(address) ?? 0);
+          return isGuarded || labelMs >= sinceMs || isProven(address);
         },
       };
     },

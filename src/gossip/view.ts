@@ -6,6 +6,7 @@ import type { SealForm } from '../protocol/encryption.ts';
 import { type Message, NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
 import { type AddressRules, trackAddressRules } from './address-rules.ts';
 import { type AppLabel, appLabelAfter } from './app-label.ts';
+import { BoundedTable } from './bounded.ts';
 import {
   addressText,
   type FrameSource,
@@ -139,6 +140,7 @@ export class GossipView {
   readonly #unconfirmed = new UnconfirmedPods(() => this.#inApp());
   readonly #quarantineRules: (nowMs: number) => QuarantineRules;
   readonly #addressRules: (nowMs: number) => AddressRules;
+  readonly #labelledPings: BoundedTable<number>;
   #identity: IdentityRules;
   #quarantine: { readonly rules: QuarantineRules; readonly set: QuarantineSet };
   #prunedMs = 0;
@@ -164,6 +166,8 @@ export class GossipView {
   readonly size = () => this.#members.size;
   /** The member that sends from an address which it does not advertise. */
   readonly secondAddress = (address: string) => this.#secondAddresses.of(address);
+  /** When the address last pinged the app with the own label over TCP, which cannot be spoofed; 0: never. The sender is a member or its fence. */
+  readonly labelledPingMs = (address: string) => this.#labelledPings.get(address) ?? 0;
   /** The state of a member; undefined for an unknown name. */
   readonly stateOf = (name: string) => this.#members.get(name)?.state;
 
@@ -188,6 +192,7 @@ export class GossipView {
     this.#limits = limits;
     this.#identity = options.identity;
     this.#senders = senders;
+    this.#labelledPings = new BoundedTable(limits.members);
     this.#members = members;
     this.#foreign = foreign;
     this.#merge = merge;
@@ -232,6 +237,8 @@ export class GossipView {
     if (!isOwn) return;
     const byApp = !isFromPeer(source);
     if (message.type === 'ping' && byApp) this.#members.app.show(message.SourceNode);
+    if (message.type === 'ping' && !byApp && !source.answer && source.kind === 'stream' && source.labelState === 'own')
+      this.#labelledPings.put(source.peer.address, source.atMs, false);
     const set = this.#quarantineSet(source.atMs);
     if (message.type === 'alive') this.#unconfirmed.note(tupleOf(message.Node, message), source.atMs, byApp);
     if (set !== undefined && fateOfMessage(message, set) !== 'pass') return;

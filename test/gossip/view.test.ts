@@ -122,6 +122,17 @@ t.test('of many names at one address the living and the latest come first', asyn
   );
 });
 
+t.test('a labelled ping shows whose an address is, but only over TCP', async (t) => {
+  const ring = newRing();
+  const labelled = frame({ kind: 'stream', labelState: 'own' });
+  for (const change of [{ kind: 'packet' }, { labelState: 'none' }, { direction: 'outbound', answer: true }] as const) {
+    ring.message({ ...labelled, ...change }, ping('me', ''));
+  }
+  t.equal(ring.labelledPingMs(labelled.peer.address), 0);
+  ring.message(labelled, ping('me', ''));
+  t.equal(ring.labelledPingMs(labelled.peer.address), labelled.atMs);
+});
+
 t.test('our app is known by its own probes, and is fenced', async (t) => {
   const ring = newRing();
   ring.message(frame(), alive('me'));
