@@ -115,6 +115,9 @@ export async function route(
 async function retire(view: ProcessState, request: AdminRequest, writeToken: string): Promise<AdminResponse> {
   const denied = denyWrite(request, writeToken);
   if (denied !== undefined) return denied;
+  // A signature covers the body and not the path, so whoever was sent a signed request could replay it here.
+  if (request.headers.authorization?.startsWith('Ringfence '))
+    return failure(403, 'retiring needs the write token itself');
   if (view.retire === undefined) return failure(404, 'this is not a gateway');
   const failed = await view.retire();
   return json(failed.length === 0 ? 200 : 500, { failed });

@@ -1,6 +1,8 @@
 import t from 'tap';
 import { JSON_TYPE } from '../../src/admin/http.ts';
+import { route } from '../../src/admin/routes.ts';
 import { startAdmin } from '../../src/admin/server.ts';
+import { signBody } from '../../src/admin/stage-change.ts';
 import { Follower, ROSTER_LIFE_MS } from '../../src/leader/follower.ts';
 import {
   type AskGateway,
@@ -136,4 +138,18 @@ t.test("a roster is sent until the node has it, and names other rings' fences at
     sent.map((rosters) => rosters.map((one) => one.roster?.fences.map(({ label }) => label))),
     [[], [['74', '6c']], [undefined]],
   );
+});
+
+t.test("a new owner of a gateway's address cannot retire others with the leader's question", async (t) => {
+  const view = { ...EMPTY, metrics: async () => ({ contentType: '', body: '' }), retire: async () => [] };
+  const body = JSON.stringify({ nonce: 'a', rosters: [] });
+  const statusOf = async (path: string, authorization: string) => {
+    const headers = { contentType: 'application/json', authorization };
+    const request = { method: 'POST', path, query: new URLSearchParams(), headers, body, remoteAddress: '10.0.0.1' };
+    return (await route(view, request, TOKEN)).status;
+  };
+  const signature = signBody(TOKEN, body, Date.now());
+  const replays = ['retire', 'stage', 'rejoin'].map((name) => statusOf(`/api/v1/${name}`, signature));
+  t.strictSame(await Promise.all(replays), [403, 400, 400]);
+  t.equal(await statusOf('/api/v1/retire', `Bearer ${TOKEN}`), 200);
 });

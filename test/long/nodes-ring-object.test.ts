@@ -38,7 +38,7 @@ t.test('GossipRing objects on real nodes', { skip }, async (t) => {
 /** As the NetworkPolicies of Loki's and Tempo's operators do. The rule stands in each pod, because the nodes' network enforces no policies. */
 async function blockAdminPorts(cluster: Cluster): Promise<void> {
   const rule =
-    'add table inet policy; add chain inet policy in { type filter hook input priority 0; }; add rule inet policy in tcp dport 9746 drop';
+    'add table inet blocked; add chain inet blocked ports { type filter hook input priority 0; }; add rule inet blocked ports tcp dport 9746 drop';
   const isMember = 'nsenter --net=$pod ss -Hltn sport = :7946 | grep -q .';
   for (const node of [1, 2] as const)
     await cluster.onNode(
