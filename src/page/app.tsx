@@ -26,7 +26,9 @@ export function App(): VNode {
           {overview.story && <DemoStory story={overview.story} />}
           {overview.away && <WasAway away={overview.away} />}
           {overview.gateway && <Problems problems={overview.gateway.problems} />}
-          {overview.gateway?.cluster && <Cluster cluster={overview.gateway.cluster} />}
+          {overview.gateway?.cluster && (
+            <Cluster cluster={overview.gateway.cluster} hasLocalRings={overview.rings.length > 0} />
+          )}
           <Rings overview={overview} isLive={isLive} />
           {overview.gateway && <Pods gateway={overview.gateway} />}
         </div>

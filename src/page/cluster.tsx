@@ -17,11 +17,17 @@ function remarksOf({ verdict, progress }: ClusterRow): string {
   return [verdict.kind === 'own' ? [] : verdict.text, progress ?? []].flat().join(' ');
 }
 
-export function Cluster({ cluster }: { readonly cluster: ClusterOverview }): VNode {
+interface ClusterProps {
+  readonly cluster: ClusterOverview;
+  /** Whether this node's rings follow. */
+  readonly hasLocalRings: boolean;
+}
+
+export function Cluster({ cluster, hasLocalRings }: ClusterProps): VNode {
   const [query, setQuery] = useState('');
-  if (cluster.leader === null) return <p class="wrap soft">{cluster.note}</p>;
+  if (cluster.leader === null) return <p class="cluster wrap soft">{cluster.note}</p>;
   return (
-    <div class="wrap">
+    <div class="cluster wrap">
       <Table
         title="Rings of all nodes"
         hint="Ring, app or verdict"
@@ -31,6 +37,7 @@ export function Cluster({ cluster }: { readonly cluster: ClusterOverview }): VNo
         query={query}
         onQuery={setQuery}
       />
+      {hasLocalRings && <h2>On this node</h2>}
     </div>
   );
 }

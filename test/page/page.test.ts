@@ -221,6 +221,31 @@ t.test('of many rings the worst is open, and hostile names and labels stay text'
   await t.rejects(page.evaluate(`document.body.innerHTML = '<b>'`), /TrustedHTML/, 'the policy forbids markup');
 });
 
+t.test("a gateway shows other nodes' rings, and their names stay text", { skip }, async (t) => {
+  const verdict = { kind: 'merged', head: 'loki has merged', text: 'With <b>tempo</b>.', short: 'Merged' };
+  const figures = { app: 'loki', members: 9, fenced: 8, foreign: 1, stage: 'accept' } as const;
+  const ring = {
+    id: 'loki',
+    ...figures,
+    verdict,
+    knocks: undefined,
+    silentNodes: ['n7'],
+    progress: undefined,
+    isStalled: false,
+  };
+  const cluster = () => ({ leader: 'ringfence-a', isLeader: false, rings: [ring] });
+  const rings = new Rings();
+  rings.add(fenceOf('a', 'tempo', []));
+  const state = { ...processWith(rings), gateway: gatewayState({ cluster }) };
+  const admin = await startAdmin(state, { address: { address: '127.0.0.1', port: 0 }, writeToken: '' });
+  t.teardown(admin.stop);
+  const { sees, audit } = await open(t, `http://127.0.0.1:${admin.address.port}/`);
+  await sees('h1', 'loki has merged');
+  await sees('.cluster tr', /loki.*8 of 9.*accept.*Merged.*With <b>tempo<\/b>/);
+  await sees('main', /No answer from n7/);
+  await audit('cluster');
+});
+
 t.test('a gateway shows its pods, also before it has a ring', { skip }, async (t) => {
   const rings = new Rings();
   const pods = [podState({ name: 'default/b', state: 'alone', why: 'uses the network of its node' })];
