@@ -68,6 +68,9 @@ interface Refusal {
   readonly final: boolean;
 }
 
+export const STARTING_WHY =
+  'the stage is not known yet: once the app gossips, the fences of the first peers are asked; force sets it now';
+
 /** Objections that one line names; the others are only counted. */
 const AGAINST_SAID_MAX = 3;
 

@@ -10,6 +10,7 @@ import {
   impossible,
   nearestPossible,
   refusalOf,
+  STARTING_WHY,
   type StageAnswer,
   type StageBounds,
   type StageMachine,
@@ -74,8 +75,6 @@ export interface OwnedStageMachine extends StageMachine {
 
 const BUSY_WHY = 'another change of the stage is under way: ask again';
 const HELD_WHY = 'an operator took this fence down, and only an operator advances it';
-const STARTING_WHY =
-  'the stage is not known yet: once the app gossips, the fences of the first peers are asked; force sets it now';
 
 export function createStageMachine(options: StageMachineOptions): OwnedStageMachine {
   const { clock } = options;
@@ -151,7 +150,9 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
       ({ step, refused } = weigh(wanted));
     }
     if (refused !== undefined) return refused;
-    if (wanted.origin === 'api') auto.noteHand(from, to);
+    // A stage that the configuration names ends a hold too, or it would come back with the next step down.
+    if (wanted.origin === 'api' || (wanted.origin === 'config' && STAGE_INDEX[to] > STAGE_INDEX[from]))
+      auto.noteHand(from, to);
     await enter({ from, to, origin: wanted.origin, force: wanted.force, by: wanted.by, step });
     // The caller may end the process as soon as it has the answer, so the stage is stored first.
     await keep();

@@ -12,7 +12,7 @@ import { type MissingMembers, watchMissingMembers } from '../identity/missing-me
 import type { Rejoined } from '../identity/rejoin.ts';
 import { createRememberedMembers, type RememberedMembers } from '../identity/remembered-members.ts';
 import { createLabelCheck, createTemporaryAdmission } from '../identity/temporary-admission.ts';
-import { type Stage, wireLabelMode } from '../policy/stage.ts';
+import { STAGE_INDEX, type Stage, wireLabelMode } from '../policy/stage.ts';
 import { createIdentityProbe, type IdentityProbe } from '../probe/identity-probe.ts';
 import { spokenTransport } from '../probe/ping.ts';
 import type { ProbeTarget } from '../probe/prober.ts';
@@ -122,7 +122,13 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
       const situation = evidence.situation();
       return lately(situation.tableMs, situation) ? situation.evidence : [];
     },
-    mayPing: (address) => isGossipAddress(address) && !context.admission().hasNewOwner(address),
+    mayPing(address) {
+      if (!isGossipAddress(address)) return false;
+      const hasNewOwner = context.admission().hasNewOwner(address);
+      // After a long partition the app sends nothing there any more, so no frame would have the owner asked again.
+      if (hasNewOwner) void owners.ask(address);
+      return !hasNewOwner;
+    },
   });
   const isProven = async (address: string) => !own.has(address) && (await call(address, [])) === 'answered';
   const repairs = composeRepairs(fence, {
@@ -140,6 +146,17 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
         addresses: admission.listed().filter((address) => !own.has(address) && isGossipAddress(address)),
         known: ownMembers(fence, evidence.situation()),
         facts: () => rejoinFacts(fence, admission, own),
+        async stageConflict(address) {
+          const answer =
+            fence.ring.leader.fencesAt(address) ?? (adminPort === 0 ? undefined : await probes.askAdmin(address));
+          const ours =
+            answer?.outcome === 'fences' ? answer.fences.filter((one) => one.label === hexLabel && !one.starting) : [];
+          const far = ours.find((one) => Math.abs(STAGE_INDEX[one.stage] - STAGE_INDEX[stage()]) > 1);
+          return (
+            far &&
+            `its fence is at ${far.stage} and this one at ${stage()}, so they would cut each other off; bring them within one stage first`
+          );
+        },
         async proves({ name, address }, sinceMs) {
           const told = fence.ring.leader.fencesAt(address);
           const isGuarded =

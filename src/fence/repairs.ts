@@ -22,7 +22,7 @@ interface RepairsParts extends Pick<LateJoinsOptions, 'listed' | 'isProven' | 'm
   /** The label mode of the app's frames when they leave the fence. */
   labelMode(): LabelMode;
   /** What a rejoin must know of the ring, or why there can be none. */
-  ringNow(): Pick<RejoinOptions, 'addresses' | 'facts' | 'known' | 'proves'> | string;
+  ringNow(): Pick<RejoinOptions, 'addresses' | 'facts' | 'known' | 'proves' | 'stageConflict'> | string;
 }
 
 interface Repairs extends LateJoins {

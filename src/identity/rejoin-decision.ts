@@ -67,6 +67,7 @@ export function refusalOfRejoin(
 
 function doubtOf(member: Tuple, facts: RejoinFacts): string | undefined {
   if (facts.isForeign(member.name, member.address)) return 'which belongs to another ring';
-  if (!facts.isAdmitted(member.address)) return 'which the admission rules do not name';
+  if (!facts.isAdmitted(member.address))
+    return 'which the admission rules do not name; if it has just crashed, wait until it is declared dead';
   return facts.isProven(member) ? undefined : "which has shown neither this ring's label nor a fence";
 }

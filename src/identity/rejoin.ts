@@ -37,6 +37,8 @@ export interface RejoinOptions {
   readonly known: readonly Tuple[];
   /** Whether the member's address has shown this ring's label or a fence of the ring since `sinceMs`. Never rejects. */
   proves(member: Tuple, sinceMs: number): Promise<boolean>;
+  /** Why the stage of the fence at the address does not fit this one's. Never rejects. */
+  stageConflict(address: string): Promise<string | undefined>;
   isLocal(address: string): boolean;
   toPeer(address: string, rows: Rows): Promise<PushPullAnswer>;
   toApp(rows: Rows): Promise<PushPullAnswer>;
@@ -136,6 +138,8 @@ async function join(
   endMs: number,
 ): Promise<Result> {
   const { clock, port, toApp, toPeer } = options;
+  const conflict = await options.stageConflict(contact);
+  if (conflict !== undefined) return { outcome: 'refused', why: conflict };
   for (let tries = 0; ; tries++) {
     const [here, there] = await Promise.all([toApp([]), toPeer(contact, [])]);
     if (here.outcome !== 'table') return failed(`the fence's own app ${UNANSWERED[here.outcome]}`);

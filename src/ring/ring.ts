@@ -3,7 +3,7 @@
  * keeps its own stage, gossip view and memory of peers, because two apps can disagree, and a peer is proven by its answers to one app.
  */
 
-import type { StageAnswer, StageRequest } from '../adoption/stage-guard.ts';
+import { STARTING_WHY, type StageAnswer, type StageRequest } from '../adoption/stage-guard.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import type { Discovery } from '../discovery/discovery.ts';
 import { type GatewayAddress, NO_LEADER, type RingLeader } from '../fence/leader.ts';
@@ -97,7 +97,8 @@ export class Ring implements FenceRing {
     // There is no await from here to the changes, so that every fence judges as it did in the check.
     const requests = this.#requestsOf({ ...request, isRefreshed: true }, among);
     const refusals = requests.map(({ machine, wanted }) => machine.refusal(wanted));
-    const isRefused = refusals.some((refusal) => refusal !== undefined);
+    // A fence whose app does not gossip yet will take the stage of the others.
+    const isRefused = refusals.some((refusal) => refusal !== undefined && refusal.why !== STARTING_WHY);
     return Promise.all(
       requests.map(async ({ fence, machine, wanted }, i) => {
         const from = machine.stage();

@@ -25,3 +25,10 @@ t.test("the leader's step is not judged again, unless an operator has opened the
   matches(t, await machine.request(decided('accept')), { ok: false, why: /only an operator advances it/ });
   t.strictSame(applied, ['accept', 'label', 'observe']);
 });
+
+t.test('a hold that the configuration has ended does not come back', async (t) => {
+  const { machine } = machineAt('accept');
+  await machine.request(wish('observe', { force: true }));
+  await machine.request(wish('accept', { origin: 'config' }));
+  t.equal(machine.heldFrom(), undefined);
+});

@@ -33,6 +33,7 @@ async function play(halves: PushPullNode[][], change: Partial<RejoinOptions> = {
     facts: () => ({ isForeign: () => false, isListed: () => true, isAdmitted: () => true }),
     known: [],
     proves: async () => true,
+    stageConflict: async () => undefined,
     isLocal: (address) => address === '10.0.0.1',
     toApp: (rows) => send('10.0.0.1', rows),
     toPeer: send,
@@ -93,4 +94,10 @@ t.test('a half that does not take the members is not called joined', async (t) =
   });
   matches(t, (await play(twoAndTwo(), { toPeer })).said[0], /^m3 failed .* not accepted all members/);
   t.strictSame((await play([])).said, ["the fence's own app does not answer a push/pull"]);
+});
+
+t.test('a half whose stage would cut ours off is told nothing', async (t) => {
+  const { sent, said } = await play(twoAndTwo(), { stageConflict: async () => 'its fence is at observe' });
+  t.strictSame(sent, []);
+  matches(t, said, [/refused.*its fence is at observe/, /refused.*its fence is at observe/]);
 });

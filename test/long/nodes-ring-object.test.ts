@@ -145,6 +145,13 @@ async function split(t: Test, cluster: Cluster): Promise<void> {
     await rings.untilPods(cluster, 2 * size + 2 * SIZE);
   };
   await grow(2);
+  await waitUntil('the crashed members are declared dead', async () => {
+    const pods = await rings.memberPods(cluster);
+    const views = rings.FENCED.flatMap((ring) =>
+      pods.filter(({ name }) => rings.isOfRing(ring, name)).map((pod) => rings.viewOf(cluster, ring, pod)),
+    );
+    return (await Promise.all(views)).flatMap(({ name, alive }) => (alive.length === 2 ? [] : name));
+  });
   await cluster.apply(
     rings.FENCED.map(({ name }) => ({
       ...{ apiVersion: 'v1', kind: 'Service', metadata: { name: `third-${name}`, namespace: rings.NAMESPACE } },

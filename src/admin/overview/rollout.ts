@@ -90,9 +90,12 @@ function nextOf(ring: RingReading, step: RingStep, target: CommandTarget): NextS
   const { flags, ...whom } = whomToAsk(ring, to, target);
   const admin = localEndpoint(target.admin);
   const url = `http://${formatEndpoint(admin)}`;
-  // `--fleet` would move a fence down that is above the step.
+  // `--fleet` would move a fence down that is above the step, and refuses while a member has no fence.
   const isFleet =
     target.takesToken &&
+    !ring.members.some(
+      ({ member, belongs, shown }) => isLiving(member) && belongs !== 'foreign' && shown?.fence?.outcome === 'none',
+    ) &&
     stagesOf(ring).every(({ stage, fences }) => fences === 0 || STAGE_INDEX[stage] <= STAGE_INDEX[to]);
   const fleetFlags = ['--fleet', ...(target.isGateway || target.fences > 1 ? ['--ring', ring.id] : [])];
   const words = [

@@ -1,6 +1,7 @@
 /** `ringfence stage --fleet`: moves all fences of a ring, in all processes. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import { STARTING_WHY } from '../../adoption/stage-guard.ts';
 import { STAGES } from '../../policy/stage.ts';
 import { EXIT, oneLine } from '../../process/exit.ts';
 import { groups } from '../../process/group-by.ts';
@@ -54,6 +55,8 @@ interface Round {
 interface Goal {
   /** The stages that a fence may report. */
   readonly stages: readonly unknown[];
+  /** Whether a silent gateway with pods of the ring is a failure, even if its members' fences answer at their own addresses. */
+  readonly needsGateways: boolean;
   /** Whether it is no failure if nothing answers at the member's address. */
   mayBeSilent(member: Member): boolean;
   /** Whether the member is taken for another cluster's, and not asked. */
@@ -78,6 +81,7 @@ export async function openFleet(flags: FleetFlags, timeMs: number = OPEN_MS): Pr
   // Quarantine may have taken a member of ours for a foreigner, so it is asked too.
   const goal: Goal = {
     stages: OPEN_STAGES,
+    needsGateways: false,
     mayBeSilent: ({ isGone }) => isGone,
     isForeign: ({ isForeign }) => isForeign,
   };
@@ -95,6 +99,7 @@ export async function stepFleet(stage: string, flags: FleetFlags, timeMs: number
   const there = toned('command', `ringfence stage ${stage}${force ? ' --force' : ''}`);
   const goal: Goal = {
     stages: stage === 'observe' ? OPEN_STAGES : [stage],
+    needsGateways: true,
     mayBeSilent: ({ isExpected }) => !isExpected,
     isForeign: ({ isForeign, isQuarantined }) => isForeign || isQuarantined,
   };
@@ -109,6 +114,7 @@ export async function stepFleet(stage: string, flags: FleetFlags, timeMs: number
       toned('bad', `ringfence: no fence went to ${stage}, because the ring takes the step as a whole`),
       ...refusals.slice(0, REFUSALS_MAX).map((line) => paragraph('  ', line, 4)),
       ...(more > 0 ? [`  and ${more} more`] : []),
+      ['Where a member has no fence that answers, run this at each fence instead: ', there],
     ]);
   }
   const untilMs = performance.now() + timeMs;
@@ -116,7 +122,8 @@ export async function stepFleet(stage: string, flags: FleetFlags, timeMs: number
   const ready = [...answers.keys()].filter((admin) => rowsOf(answers.get(admin)).length > 0);
   await askEach(ready, async (admin) => void answers.set(admin, await insist(callOf(flags, admin, body), untilMs)));
   // Whoever passed the check has a fence, and must not be silent now.
-  const mayBeSilent = ({ address }: Member) => !ready.includes(adminAt(address, fleet.admin));
+  const mayBeSilent = (member: Member) =>
+    goal.mayBeSilent(member) && !ready.includes(adminAt(member.address, fleet.admin));
   const said = sayRound(flags, fleet, { ...goal, mayBeSilent }, { ...checked, answers });
   const moved = [...answers.values()].flatMap(rowsOf).filter(({ error }) => error === undefined);
   return finish(said, 'NOT MOVED', there, namedMembers('cuts', moved));
@@ -214,7 +221,7 @@ async function insist(call: AdminCall, untilMs: number): Promise<Answer> {
     if ('why' in next) return 'why' in answer ? next : answer;
     answer = next;
     // Another change is under way there, or the evidence has changed since the check.
-    if (!answer.some(({ final }) => final === false)) break;
+    if (!answer.some(({ final, error }) => final === false && error !== STARTING_WHY)) break;
     await sleep(AGAIN_MS);
   }
   return answer;
@@ -246,7 +253,7 @@ function sayRound(flags: FleetFlags, fleet: Fleet, goal: Goal, round: Round): re
     if (!('why' in answer) || ours.some((one) => !('why' in answerOf(one.admin))))
       return ours.flatMap((one) => sayRows(answerOf(one.admin), node));
     // Another gateway may have no pod of the ring. If it has one, that member's own line tells.
-    const isOk = !fleet.gateways?.told.some((one) => one.node === node);
+    const isOk = !goal.needsGateways || !fleet.gateways?.told.some((one) => one.node === node);
     return [{ isOk, text: `the gateway of ${node}: ${answer.why}` }];
   });
   const members = unguarded(fleet, round);
@@ -296,6 +303,8 @@ function sayMember(asked: Member, answer: Answer, goal: Goal): Said {
 }
 
 function sayFence(who: string, { from, stage, error }: Fields, { stages }: Goal): Said {
+  if (error === STARTING_WHY)
+    return { isOk: true, text: `${who}: its app does not gossip yet, and it will take the ring's stage` };
   if (error !== undefined) return { isOk: false, text: `${who}: ${textOf(error)}` };
   if (!stages.includes(stage))
     return { isOk: false, text: `${who}: it says that its stage is ${textOf(stage) ?? 'none'}` };
