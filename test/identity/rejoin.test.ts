@@ -99,5 +99,5 @@ t.test('a half that does not take the members is not called joined', async (t) =
 t.test('a half whose stage would cut ours off is told nothing', async (t) => {
   const { sent, said } = await play(twoAndTwo(), { stageConflict: async () => 'its fence is at observe' });
   t.strictSame(sent, []);
-  matches(t, said, [/refused.*its fence is at observe/, /refused.*its fence is at observe/]);
+  matches(t, said, [/refused.*its fence is at observe/, /refused.*its fence is at observe/, /failed/]);
 });

@@ -294,6 +294,7 @@ t.test('no fence steps if one refuses, is silent, or is too old to check', async
     /d-1 127.0.0.4: connection refused/,
     /e-1 127.0.0.5: .*this version cannot check a step/,
     /f-1 127.0.0.6: connection refused/,
+    /run this at each fence instead: ringfence stage label$/,
   ]);
   t.equal(stagesOf(here, b, c), 'accept accept accept');
 });
@@ -342,7 +343,11 @@ t.test("gateways answer for their pods, without the API server and without the p
   matches(t, await openAll(t, port), { code: 0, stderr: [] });
   t.equal(stagesOf(here, b, unborn, sidecar), 'observe observe observe observe');
   await third.stop();
-  const silent = [/the gateway of node-3: connection refused/, /127.0.0.13: connection refused/];
+  const silent = [
+    /the gateway of node-3: connection refused/,
+    /127.0.0.13: connection refused/,
+    /at each fence instead/,
+  ];
   matches(t, await stepAll(t, port, 'accept'), { code: 1, stderr: [/no fence went to accept/, ...silent] });
   t.equal(stagesOf(here, b, sidecar), 'observe observe observe');
   matches(t, await openAll(t, port), { code: 1, stderr: [...silent, /^run there/] });
