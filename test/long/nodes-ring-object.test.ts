@@ -17,6 +17,8 @@ const NEIGHBOUR: rings.Ring = { name: 'neighbour', app: 'serf', isFenced: true }
 const TOGETHER_MS = 2_000;
 /** Serf lists the members of a ring that it was parted from as failed, for a day. */
 const PARTED = { size: SIZE, rebooted: new Set([1, 2] as const) };
+/** Seconds from the install. */
+const climbs: { accept: number; enforce: number }[] = [];
 
 t.test('GossipRing objects on real nodes', { skip }, async (t) => {
   const cluster = await startCluster(t);
@@ -33,6 +35,9 @@ t.test('GossipRing objects on real nodes', { skip }, async (t) => {
     'merged rings are parted': (t) => part(t, cluster),
   };
   for (const [name, play] of Object.entries(scenes)) if (t.passing()) await t.test(name, play);
+  // A slow climb spoils no later scene, so it is judged last.
+  const slow = climbs.filter(({ accept, enforce }) => accept > 60 || enforce > 240);
+  t.strictSame(slow, [], 'accept within a minute of the install, and enforce within four');
 });
 
 /** As the NetworkPolicies of Loki's and Tempo's operators do. The rule stands in each pod, because the nodes' network enforces no policies. */
@@ -76,7 +81,7 @@ function climb(t: Test, cluster: Cluster, version: gateways.Version): Promise<un
       t.comment(
         `NOTE: ${ring.name} was at accept ${accept} s after helm install began, and at enforce after ${enforce} s`,
       );
-      t.ok(accept <= 60 && enforce <= 240, 'accept within a minute, and enforce within four');
+      climbs.push({ accept, enforce });
     });
     await Promise.all(each);
   });

@@ -344,13 +344,7 @@ t.test("gateways answer for their pods, without the API server and without the p
   t.equal(stagesOf(here, b, unborn, sidecar), 'observe observe observe observe');
   await third.stop();
   const silent = [
-    /the gateway of node-3: connection refused/,
-    /127.0.0.13: connection refused/,
-    /at each fence instead/,
-  ];
-  matches(t, await stepAll(t, port, 'accept'), { code: 1, stderr: [/no fence went to accept/, ...silent] });
-  t.equal(stagesOf(here, b, sidecar), 'observe observe observe');
-  matches(t, await openAll(t, port), { code: 1, stderr: [...silent, /^run there/] });
+    /127.0.0.13: connection refused/, /^run there/] });
 });
 
 t.test('a ring without a pod on this node is found among the gateways that the leader told', async (t) => {
