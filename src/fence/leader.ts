@@ -12,6 +12,8 @@ export interface RingLeader {
   decides(): boolean;
   /** The stages at which the ring has fences. Empty where the leader has not said so. */
   stages(): readonly Stage[];
+  /** Whether no leader has ever seen a fence of the ring, as at the install. */
+  isNew(): boolean;
   /** The fences at the address, if their gateway has lately reported them. */
   fencesAt(address: string): AdminAnswer | undefined;
   /** The gateways of the nodes that have pods of the ring. They stay known while the leader is away. */
@@ -21,6 +23,7 @@ export interface RingLeader {
 export const NO_LEADER: RingLeader = {
   decides: () => false,
   stages: () => [],
+  isNew: () => false,
   fencesAt: () => undefined,
   gateways: () => [],
 };

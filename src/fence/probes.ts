@@ -88,6 +88,8 @@ export function createProbes(
     intervalMs,
     ask: askAdmin,
     leader: ring.leader,
+    // A running app is suspected while its frames wait for a port that a NetworkPolicy blocks, and at the install nobody could answer anyway.
+    isHurried: () => fence.env.foundRunning === true && ring.leader.isNew(),
     share,
     label: context.label,
     targets: () => (adminPort === 0 ? [] : targets()),

@@ -36,7 +36,7 @@ export interface Installation {
   readonly pod: string;
 }
 
-export interface CoordinationOptions extends Omit<FollowerOptions, 'statusOf' | 'isLed'> {
+export interface CoordinationOptions extends Omit<FollowerOptions, 'statusOf' | 'isLed' | 'isNew'> {
   readonly api: WritableApi;
   readonly clock: Clock;
   readonly log: Pick<Log, 'info' | 'warn'>;
@@ -85,6 +85,8 @@ export class Coordination implements RingObjects {
     this.follower = new Follower({
       ...options,
       statusOf: (ring) => this.#own(this.#statuses.get(objectNameOf(ring))),
+      isNew: (ring) =>
+        token !== '' && this.#objects.synced() && !this.#statuses.get(objectNameOf(ring))?.stages?.length,
       isLed: () => 'holder' in this.#leader(),
     });
   }

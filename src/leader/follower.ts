@@ -45,6 +45,8 @@ export interface FollowerOptions {
   localPods(): readonly LocalPod[];
   /** The status of the ring's object, if a leader of this installation wrote it. */
   statusOf(ring: string): RingStatus | undefined;
+  /** As in RingLeader. */
+  isNew(ring: string): boolean;
   /** Whether there is a leader that can do its work. */
   isLed(): boolean;
 }
@@ -76,6 +78,7 @@ export class Follower {
         const { step, stages = [] } = (isLed() && statusOf(ring)) || {};
         return step === undefined ? stages : [step.to];
       },
+      isNew: () => this.#options.isNew(ring),
       fencesAt: (address) => {
         const roster = this.#rosters.get(ring);
         const fences = roster && clock.now() - roster.confirmedMs <= ROSTER_LIFE_MS && roster.fences.get(address);

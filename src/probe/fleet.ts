@@ -31,6 +31,8 @@ interface FleetOptions {
   ask(address: string): Promise<AdminAnswer>;
   /** What the elected gateway has gathered. It spares the periodic questions, and stands in for a fence that cannot be reached. */
   readonly leader?: { stages(): readonly Stage[]; fencesAt(address: string): AdminAnswer | undefined };
+  /** Whether a starting fence must not wait long for answers, although the leader has told no stage. */
+  isHurried?(): boolean;
   /** Without it every member's fence is asked for this one alone. */
   readonly share?: Share;
   readonly label: Uint8Array;
@@ -130,7 +132,7 @@ export function createFleet(options: FleetOptions): Fleet {
       const told = leader?.stages() ?? [];
       return new Promise((resolve) => {
         const end = () => resolve(stages.length > 0 ? [...stages] : told);
-        const cancel = clock.after(told.length > 0 ? FIRST_WAIT_LED_MS : FIRST_WAIT_MS, end);
+        const cancel = clock.after(told.length > 0 || options.isHurried?.() ? FIRST_WAIT_LED_MS : FIRST_WAIT_MS, end);
         const each = asked.map(async (address) => {
           const answer = await ask(address);
           if (answer.outcome !== 'fences') return;

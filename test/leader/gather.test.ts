@@ -28,7 +28,7 @@ t.test('a gateway answers only a signed question, and the leader takes only a si
   const gateway = { apiServer: () => ({ isKnown: true }), pods: () => [] } as unknown as GatewayState;
   const follower = new Follower({
     ...{ clock, node: 'n1', token: TOKEN, rings: () => [], gateway: () => gateway, localPods: () => [] },
-    ...{ statusOf: () => undefined, isLed: () => true },
+    ...{ statusOf: () => undefined, isLed: () => true, isNew: () => false },
   });
   const open = async (report?: (question: string) => ReturnType<Follower['answer']>) => {
     const view = { ...EMPTY, metrics: async () => ({ contentType: '', body: '' }), report };

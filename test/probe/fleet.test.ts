@@ -38,7 +38,7 @@ const fence = (member: string | null, more: Partial<AnsweredFence> = {}): Answer
 });
 const fences = (...list: AnsweredFence[]): AdminAnswer => ({ outcome: 'fences', fences: list });
 
-function stand(leader: Pick<RingLeader, 'stages' | 'fencesAt'> = NO_LEADER) {
+function stand(leader: Pick<RingLeader, 'stages' | 'fencesAt'> = NO_LEADER, isHurried = () => false) {
   const clock = createFakeClock();
   const state = {
     targets: [] as readonly string[],
@@ -54,6 +54,7 @@ function stand(leader: Pick<RingLeader, 'stages' | 'fencesAt'> = NO_LEADER) {
     intervalMs: () => INTERVAL_MS,
     label: LABEL,
     leader,
+    isHurried,
     async ask(address) {
       state.asked.push(address);
       state.openMax = Math.max(state.openMax, ++state.open);
@@ -511,4 +512,13 @@ t.test('what the leader has gathered spares the questions, and stands in for a b
   t.strictSame(await first(), ['observe']);
   state.askMs = 2_000;
   t.strictSame(await first(), ['label'], "a new fence starts at the ring's stage");
+});
+
+t.test('a hurried fence does not wait for a port that is blocked', async (t) => {
+  const { clock, fleet, state } = stand(NO_LEADER, () => true);
+  state.askMs = 2_000;
+  let stages: unknown;
+  void fleet.first(['10.0.0.1']).then((found) => (stages = found));
+  await clock.pass(FIRST_WAIT_LED_MS);
+  t.strictSame(stages, []);
 });

@@ -343,8 +343,13 @@ t.test("gateways answer for their pods, without the API server and without the p
   matches(t, await openAll(t, port), { code: 0, stderr: [] });
   t.equal(stagesOf(here, b, unborn, sidecar), 'observe observe observe observe');
   await third.stop();
-  const silent = [
-    /127.0.0.13: connection refused/, /^run there/] });
+  const silent = [/the gateway of node-3: connection refused/, /127.0.0.13: connection refused/];
+  matches(t, await stepAll(t, port, 'accept'), {
+    code: 1,
+    stderr: [/no fence went to accept/, ...silent, /at each fence instead/],
+  });
+  t.equal(stagesOf(here, b, sidecar), 'observe observe observe');
+  matches(t, await openAll(t, port), { code: 1, stderr: [silent[1], /^run there/] });
 });
 
 t.test('a ring without a pod on this node is found among the gateways that the leader told', async (t) => {
