@@ -167,7 +167,7 @@ t.test('a member without a fence stands against label, by name', async (t) => {
   await bare.join(prod.listen);
   const ring = await prod.ring('unsafe', ({ ladder }) => ladder.advice.text === 'It would cut off querier-0.');
   matches(t, ring.members.rows[0], { name: 'querier-0', belongs: 'unknown', inTheWay: 'cut', fence: 'none' });
-  t.equal(ring.ladder.next?.command, `ringfence stage label --fleet --admin ${prod.url}`);
+  t.equal(ring.ladder.next?.command, `ringfence stage label --admin ${prod.url}`);
   t.equal(await prod.climb(ring), 409);
 });
 
