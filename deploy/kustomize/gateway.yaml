@@ -220,7 +220,7 @@ spec:
                     - enforce
                 stages:
                   type: array
-                  description: Every stage at which there are fences.
+                  description: Every stage at which there are fences whose app has gossiped. New fences start there.
                   items:
                     type: string
                     enum:
@@ -228,6 +228,14 @@ spec:
                       - accept
                       - label
                       - enforce
+                goal:
+                  type: string
+                  description: The stage that the ring goes to, by its spec or by auto.
+                  enum:
+                    - observe
+                    - accept
+                    - label
+                    - enforce
                 verdict:
                   type: string
                   description: The reason of the condition Isolated.
