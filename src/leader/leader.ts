@@ -73,10 +73,10 @@ export class Leader {
     this.#options = options;
   }
 
-  /** Why no status can be written at all. */
+  /** Why the last write of any status was forbidden. */
   problem(): string | undefined {
-    const written = [...this.#memories.values()].filter(({ writtenMs }) => writtenMs !== undefined);
-    return written.every(({ forbidden }) => forbidden !== undefined) ? written[0]?.forbidden : undefined;
+    const [last] = [...this.#memories.values()].sort((a, b) => (b.writtenMs ?? 0) - (a.writtenMs ?? 0));
+    return last?.forbidden;
   }
 
   /** Starts a round soon, because a spec has changed. */
