@@ -3,10 +3,13 @@
 FROM node:24-slim AS build
 WORKDIR /src
 COPY package.json package-lock.json ./
+COPY bundled/package.json bundled/
 # --ignore-scripts: `prepare` would build, and the sources come in a later layer.
 RUN npm ci --include=dev --ignore-scripts --no-audit --no-fund
 COPY scripts/build.mjs scripts/node-version.cjs scripts/
 COPY src src
+# For `ringfence version`, which says "unknown" without it: --build-arg RINGFENCE_COMMIT=$(git rev-parse HEAD)
+ARG RINGFENCE_COMMIT
 RUN node scripts/build.mjs \
  && mkdir -p /out/node_modules/@koromix \
  && cp -r dist package.json /out/ \

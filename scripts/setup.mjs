@@ -45,4 +45,5 @@ const newest = Math.max(
   at('scripts/node-version.cjs'),
   ...readdirSync(join(root, 'src'), { recursive: true }).map((name) => at(join('src', name))),
 );
-if (at('dist/ringfence.js') < newest) run(process.execPath, ['scripts/build.mjs']);
+// What is packed is always built anew, because a new commit changes no file's time and the bundle names its commit.
+if (isPrepare || at('dist/ringfence.js') < newest) run(process.execPath, ['scripts/build.mjs']);

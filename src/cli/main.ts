@@ -5,7 +5,7 @@ import { DEFAULT_ADMIN } from '../admin/http.ts';
 import type { DemoFlags } from '../demo/demo.ts';
 import type { InspectFlags } from '../inspect/inspect.ts';
 import { CliError, EXIT, oneLine } from '../process/exit.ts';
-import { VERSION } from '../process/version.ts';
+import { COMMIT, VERSION } from '../process/version.ts';
 import { print, Refusal } from '../terminal/print.ts';
 import type { AwaitFlags } from './await.ts';
 import type { CheckFlags } from './check.ts';
@@ -178,9 +178,16 @@ function addOffline(program: Command, finish: Finish): void {
     .action(async (shell: string) => finish((await import('./help/completion.ts')).printCompletion(program, shell)));
   program
     .command('version')
-    .description('print the version')
-    .action(async () => {
-      process.stdout.write(`ringfence ${VERSION}\n`);
+    .description('print the version and the commit')
+    .option('--json', 'print JSON')
+    .action(async (flags: { readonly json?: boolean }) => {
+      if (flags.json) {
+        process.stdout.write(`${JSON.stringify({ version: VERSION, commit: COMMIT })}\n`);
+      } else {
+        process.stdout.write(`ringfence ${VERSION}\n`);
+        // Scripts take the version from the one line of standard output.
+        process.stderr.write(`commit ${COMMIT}\n`);
+      }
       await finish(EXIT.ok);
     });
 }

@@ -13,7 +13,11 @@ const root = fileURLToPath(new URL('../..', import.meta.url));
 const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { version: string };
 
 t.test('version, help, usage', async (t) => {
-  matches(t, await ringfence(['version']), { code: 0, stdout: `ringfence ${version}\n`, stderr: '' });
+  const told = await ringfence(['version']);
+  const stderr = /^commit ([0-9a-f]+(-dirty)?|unknown)\n$/;
+  matches(t, told, { code: 0, stdout: `ringfence ${version}\n`, stderr });
+  const commit = stderr.exec(told.stderr)?.[1];
+  t.strictSame(JSON.parse((await ringfence(['version', '--json'])).stdout), { version, commit });
   matches(t, await ringfence(['--version']), { code: 0, stdout: `ringfence ${version}\n` });
   matches(t, await ringfence(['--help']), { code: 0, stdout: /check-config <file>/ });
   const wrong: readonly [readonly string[], RegExp][] = [

@@ -7,6 +7,7 @@ import t, { type Test } from 'tap';
 import { eventually, freePort, type Running, start } from '../cli/fence-process.ts';
 import { requireTools } from '../lab/tools.ts';
 import { lacks, matches } from '../matches.ts';
+import { commitCopy } from './repository.ts';
 
 const NPM_TIMEOUT_MS = 600_000;
 const top = mkdtempSync(join(tmpdir(), 'ringfence-package-'));
@@ -24,16 +25,6 @@ function install(name: string, ...args: string[]): string {
   writeFileSync(join(project, 'package.json'), '{}');
   run(project, 'npm', 'install', ...args);
   return join(project, 'node_modules');
-}
-
-/** A repository with the files of this checkout as they are now, committed or not. */
-function commitCopy(repository: string): void {
-  const files = run('.', 'git', 'ls-files', '--cached', '--others', '--exclude-standard', ':!test').split('\n');
-  for (const file of files.filter(existsSync)) cpSync(file, join(repository, file));
-  run(repository, 'git', 'init');
-  run(repository, 'git', 'add', '.');
-  const settings = ['user.name=test', 'user.email=test@example.com', 'commit.gpgsign=false'];
-  run(repository, 'git', ...settings.flatMap((setting) => ['-c', setting]), 'commit', '-m', 'copy');
 }
 
 async function startUntil(t: Test, entry: string, args: readonly string[], line: RegExp): Promise<Running> {
@@ -65,7 +56,7 @@ async function quickStart(t: Test, modules: string): Promise<void> {
 
 t.test('the package', { skip: requireTools(['git']) }, async (t) => {
   const [repository, checkout] = [join(top, 'repository'), join(top, 'my checkout é')];
-  commitCopy(repository);
+  const commit = commitCopy(repository);
   run(top, 'git', 'clone', repository, checkout);
   const tarball = join(checkout, run(checkout, 'npm', 'pack', '--silent'));
   const packed = install('from a tarball', '--omit=optional', tarball);
@@ -76,6 +67,7 @@ t.test('the package', { skip: requireTools(['git']) }, async (t) => {
     t.strictSame(packagesIn(packed), ['ringfence']);
     matches(t, readFileSync(join(packed, 'ringfence/dist/LICENSES.txt'), 'utf8'), /=== zod .*\n\nMIT License/);
     t.ok(readFileSync(join(packed, 'ringfence/dist/page/page.js.gz')).length > 0, 'with the page');
+    matches(t, JSON.parse(run(top, entry, 'version', '--json')), { commit });
     await quickStart(t, packed);
   });
 

@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { chownSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { shippedPackages } from '../../../scripts/release/packages.ts';
 import { injectPod, type Patched } from '../../../src/sidecar/inject.ts';
 import { copyDist } from '../../lab/dist.ts';
 import { API_URL, startGateway } from '../../lab/gateway.ts';
@@ -20,6 +21,15 @@ const UID = 7946;
 
 t.test('the image', { skip }, async (t) => {
   const image = openImage(t);
+
+  t.test('a scanner finds the manifest of every package that ships', async (t) => {
+    const manifestOf = (path: string) =>
+      JSON.parse(readFileSync(join(image.root, image.workingDirectory, path), 'utf8'));
+    for (const { name, version, folder, isBundled } of shippedPackages('.')) {
+      if (name.startsWith('@koromix/') && !name.endsWith(process.arch)) continue;
+      matches(t, manifestOf(join(isBundled ? 'dist/bundled' : '', folder, 'package.json')), { name, version }, name);
+    }
+  });
 
   t.test('a gateway with the rights that the chart gives it', async (t) => {
     const lab = createLab({ name: 'image' });

@@ -1,7 +1,7 @@
 /** The image that the Dockerfile makes, built by buildah once for its sources, without a container engine. */
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { readdirSync, readFileSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 
@@ -12,6 +12,7 @@ const SOURCES = [
   'Dockerfile',
   'package.json',
   'package-lock.json',
+  'bundled/package.json',
   'scripts/build.mjs',
   'scripts/node-version.cjs',
   'src',
@@ -66,6 +67,7 @@ function hashOf(root: string): string {
     if (statSync(path).isDirectory()) for (const name of readdirSync(path).sort()) add(join(path, name));
     else hash.update(path.slice(root.length)).update(readFileSync(path));
   };
-  for (const name of SOURCES) add(join(root, name));
+  // An earlier commit may lack some of them.
+  for (const path of SOURCES.map((name) => join(root, name)).filter(existsSync)) add(path);
   return hash.digest('hex').slice(0, 16);
 }
