@@ -4,7 +4,7 @@
  */
 
 import { crc32 } from 'node:zlib';
-import { decompressMessage } from './codec/compression.ts';
+import { decompressMessage, expandedLeftAfter } from './codec/compression.ts';
 import {
   COMPOUND_PART_MAX_BYTES,
   COMPOUND_PARTS_MAX,
@@ -70,12 +70,9 @@ function decodePart(part: Uint8Array, depth: number, decoding: Decoding): void {
     failures.push(failed('depth_limit', 0));
   } else if (type === MESSAGE_TYPE.compress) {
     const inner = decompressMessage(part, decoding.expandedLeft);
-    if (!inner.ok) {
-      failures.push(inner);
-      return;
-    }
-    decoding.expandedLeft -= inner.value.length;
-    decodePart(inner.value, depth + 1, decoding);
+    decoding.expandedLeft = expandedLeftAfter(decoding.expandedLeft, inner);
+    if (inner.ok) decodePart(inner.value, depth + 1, decoding);
+    else failures.push(inner);
   } else {
     const compound = decodeCompound(part);
     if (!compound.ok) {

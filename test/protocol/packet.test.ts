@@ -1,6 +1,15 @@
 import fc from 'fast-check';
 import t from 'tap';
-import { addCrc, compoundBytes, decodeCompound, encodeCompound, removeCrc } from '../../src/protocol/packet.ts';
+import { compressMessage } from '../../src/protocol/codec/compression.ts';
+import {
+  addCrc,
+  compoundBytes,
+  decodeCompound,
+  decodePacket,
+  encodeCompound,
+  removeCrc,
+} from '../../src/protocol/packet.ts';
+import { allocatingAtMost } from '../fuzz/checks.ts';
 import { matches } from '../matches.ts';
 
 const hex = (text: string) => Buffer.from(text, 'hex');
@@ -91,4 +100,14 @@ t.test('any message comes back, any flipped bit is seen', async (t) => {
       }),
     ),
   );
+});
+
+t.test('compress layers that fail use up the bound on decompression too', async (t) => {
+  const maxBytes = 1_000_000;
+  const bombs = Array<Uint8Array>(100).fill(compressMessage(new Uint8Array(maxBytes + 1), 0));
+  const { failures } = allocatingAtMost(8 * maxBytes, () => decodePacket(encodeCompound(bombs), maxBytes));
+  t.equal(failures.length, bombs.length);
+  const unknownAlgorithms = Array<Uint8Array>(100).fill(hex('0981a4416c676f07'));
+  const { messages } = decodePacket(encodeCompound([...unknownAlgorithms, compressMessage(hex('08aa'), 0)]));
+  t.equal(messages.length, 1, 'a layer that is not decompressed at all costs nothing');
 });

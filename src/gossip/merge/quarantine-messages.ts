@@ -5,7 +5,12 @@
  * Anything that memberlist could not read stays as it is, since memberlist ignores it. So does anything beyond the decoder's limits,
  * because the shield rejects such packets.
  */
-import { compressAlgorithm, compressMessage, decompressMessage } from '../../protocol/codec/compression.ts';
+import {
+  compressAlgorithm,
+  compressMessage,
+  decompressMessage,
+  expandedLeftAfter,
+} from '../../protocol/codec/compression.ts';
 import { decodeStruct, encodeStruct } from '../../protocol/codec/msgpack.ts';
 import { decodeSnappy, encodeSnappy } from '../../protocol/codec/snappy.ts';
 import {
@@ -124,9 +129,9 @@ function visitCompound(command: Uint8Array, depth: number, work: Work): Uint8Arr
 
 function visitCompress(command: Uint8Array, depth: number, work: Work): Uint8Array | undefined {
   const inner = decompressMessage(command, work.expandedLeft);
+  work.expandedLeft = expandedLeftAfter(work.expandedLeft, inner);
   const algorithm = compressAlgorithm(command);
   if (!inner.ok || algorithm === undefined) return command;
-  work.expandedLeft -= inner.value.length;
   const left = visit(inner.value, depth + 1, work);
   if (left === inner.value) return command;
   return left === undefined ? undefined : compressMessage(left, algorithm);

@@ -1,7 +1,7 @@
 /** The compress layer around messages, `9 msgpack{Algo, Buf}`: memberlist util.go `decompressPayload` and `decompressBuffer`. */
 
 import { MESSAGE_TYPE } from '../message-type.ts';
-import { failed, type Parsed } from '../reason.ts';
+import { type CodecReason, failed, type Parsed } from '../reason.ts';
 import { decodeLzw, encodeLzw } from './lzw.ts';
 import { decodeStruct, encodeStruct, type Schema } from './msgpack.ts';
 import { decodeSnappy, encodeSnappy } from './snappy.ts';
@@ -25,6 +25,18 @@ export function decompressMessage(message: Uint8Array, maxBytes: number): Parsed
   // All of Buf is here, and `truncated` would mean that more input helps.
   if (!inner.ok) return failed(inner.reason === 'truncated' ? 'lzw_truncated' : inner.reason, 1);
   return inner.value.length === 0 ? failed('empty', 1) : inner;
+}
+
+/** The failures of a layer whose decompression had begun. */
+const WASTEFUL: ReadonlySet<CodecReason> = new Set(['lzw_code', 'lzw_truncated', 'snappy_corrupt', 'expanded_limit']);
+
+/**
+ * How many bytes the other layers of a packet may still decompress to, after one gave `result`. A layer that fails may have cost as much as
+ * was left, and a packet can hold thousands of them. So it halves what is left, as it does in the shield.
+ */
+export function expandedLeftAfter(expandedLeft: number, result: Parsed<Uint8Array>): number {
+  if (result.ok) return expandedLeft - result.value.length;
+  return WASTEFUL.has(result.reason) ? expandedLeft >>> 1 : expandedLeft;
 }
 
 /** The algorithm of a compress message; undefined when members know no such algorithm. */

@@ -9,11 +9,16 @@ import { failed, type Parsed } from '../reason.ts';
 
 const TAG = { literal: 0, copy1: 1, copy2: 2 } as const;
 
+/** No element writes more for its length than a copy of 3 bytes, which writes 64. */
+const EXPANSION_MAX = 64 / 3;
+
 /** Decompresses a block to at most `maxBytes`, a new buffer. Never throws. The announced length is checked before anything is allocated. */
 export function decodeSnappy(block: Uint8Array, maxBytes: number): Parsed<Uint8Array> {
   const length = readLength(block);
   if (!length.ok) return length;
   if (length.value.bytes > maxBytes) return failed('expanded_limit', 0);
+  // Otherwise a few bytes could claim megabytes, thousands of times in one packet.
+  if (length.value.bytes > EXPANSION_MAX * block.length) return failed('snappy_corrupt', 0);
   const out = new Uint8Array(length.value.bytes);
   let from = length.value.at;
   let to = 0;

@@ -14,6 +14,7 @@ import {
   type KvPair,
   RING_CODEC,
 } from '../../../src/protocol/dskit-ring.ts';
+import { PACKET_EXPANDED_MAX_BYTES } from '../../../src/protocol/limits.ts';
 import {
   decodePushPull,
   encodeMessage,
@@ -23,6 +24,7 @@ import {
   type PushPullNode,
 } from '../../../src/protocol/messages.ts';
 import { addCrc, decodePacket, encodeCompound } from '../../../src/protocol/packet.ts';
+import { allocatingAtMost } from '../../fuzz/checks.ts';
 import { matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 import { addressBytes, alive, appFrame, dead, frame, ping, row, suspect } from '../frames.ts';
@@ -461,4 +463,11 @@ t.test('the user state of a push/pull', async (t) => {
     table,
     "another application's state",
   );
+});
+
+t.test('compress layers that fail use up the bound on decompression too', async (t) => {
+  const bomb = compressMessage(new Uint8Array(PACKET_EXPANDED_MAX_BYTES + 1), 0);
+  const packet = encodeCompound(Array<Uint8Array>(20).fill(bomb));
+  const quarantine = () => quarantinePacket(packet, createQuarantine(NO_QUARANTINE_RULES), frame());
+  t.equal(allocatingAtMost(8 * PACKET_EXPANDED_MAX_BYTES, quarantine).packet, packet);
 });

@@ -7,6 +7,7 @@ import {
   decompressMessage,
 } from '../../../src/protocol/codec/compression.ts';
 import { decodeSnappy, encodeSnappy } from '../../../src/protocol/codec/snappy.ts';
+import { allocatingAtMost } from '../../fuzz/checks.ts';
 import { matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 
@@ -48,6 +49,13 @@ t.test('a claim is checked before it is believed', async (t) => {
   const before = process.memoryUsage().arrayBuffers;
   matches(t, decodeSnappy(bytes('ffffffff0f 00 61'), MAX), { ok: false, reason: 'expanded_limit' });
   t.ok(process.memoryUsage().arrayBuffers - before < MAX, 'nothing of it was allocated');
+});
+
+t.test('a claim that the block is too short for allocates nothing', async (t) => {
+  const claim = allocatingAtMost(0, () => decodeSnappy(bytes('c0843d 00 61'), MAX));
+  matches(t, claim, { ok: false, reason: 'snappy_corrupt' });
+  const densest = decodeSnappy(bytes(`81f403 00 61 ${'fe0100'.repeat(1_000)}`), MAX);
+  t.equal(densest.ok && densest.value.length, 64_001, 'a block of nothing but the longest copies is read');
 });
 
 t.test('what is written comes back, and garbage is refused within the limit', async (t) => {
