@@ -106,10 +106,21 @@ function decodeLabel(
   const messageType = bodyAt < end ? bytes[bodyAt] : undefined;
   if (messageType === undefined && !ended) return NEED_MORE;
   if (messageType === MESSAGE_TYPE.hasLabel) return done(transport, kind, labelAt, 'label_double', undefined);
+  if (transport === 'native' && startsOtherTransport(messageType)) {
+    return done(transport, kind, labelAt, 'stream_unknown_type', undefined);
+  }
   // Do not use `slice`: on a Buffer it returns a view, which would change with the caller's memory.
   const label = new Uint8Array(size);
   for (let i = 0; i < size; i++) label[i] = bytes[labelAt + LABEL_HEADER_BYTES + i] as number;
   return { done: true, header: { transport, kind, label, labelAt, bodyAt, malformed: undefined, messageType } };
+}
+
+/**
+ * Whether a native stream would be dskit's or TLS once the fence has stripped its label. The app would then read a second label, or a packet,
+ * that no rule has seen. memberlist itself refuses a stream of these types.
+ */
+function startsOtherTransport(messageType: number | undefined): boolean {
+  return messageType === DSKIT_PACKET || messageType === DSKIT_STREAM || messageType === TLS_HANDSHAKE;
 }
 
 /** A header without a label, or with one that cannot be read. */

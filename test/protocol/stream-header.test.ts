@@ -58,6 +58,9 @@ function naiveLabel(
   if (size < 1) return { ...place, malformed: 'label_empty' };
   if (rest.length < 2 + size) return { ...place, malformed: 'label_truncated' };
   if (rest[2 + size] === 244) return { ...place, malformed: 'label_double' };
+  if (transport === 'native' && [1, 2, 22].includes(rest[2 + size] ?? 0)) {
+    return { ...place, malformed: 'stream_unknown_type' };
+  }
   const label = Uint8Array.from(rest.slice(2, 2 + size));
   return { ...place, bodyAt: labelAt + 2 + size, label, messageType: rest[2 + size], malformed: undefined };
 }
@@ -320,3 +323,19 @@ t.test('every transport but Alertmanager, which has no mark, can be told under a
   const told = new Set(Array.from({ length: 256 }, (_, byte) => detectTransport(byte, 'auto')));
   t.strictSame([...told].sort(), TRANSPORTS.filter((name) => name !== 'alertmanager').sort());
 });
+
+t.test(
+  'a label in front of a dskit connection or of TLS is malformed, because stripping it would change the transport',
+  async (t) => {
+    for (const inner of [bytes(prefix(), DIGEST), bytes(2, labelled('other'), 6), bytes(22, 3, 1)]) {
+      const header = decided(decodeStreamHeader(bytes(labelled('own'), inner), true, 'auto'));
+      matches(t, header, { transport: 'native', malformed: 'stream_unknown_type' });
+    }
+    const indirectPing = bytes(prefix(), labelled('own'), 1, DIGEST);
+    t.equal(
+      decided(decodeStreamHeader(indirectPing, true, 'auto')).malformed,
+      undefined,
+      'a packet may have that type',
+    );
+  },
+);
