@@ -98,7 +98,7 @@ function showProgress(): { onProgress(read: number, total: number): void; end():
   };
 }
 
-function formatReport({ rings, unchecked, unread, gateway }: CheckReport, context: string | undefined): Block[] {
+export function formatReport({ rings, unchecked, unread, gateway }: CheckReport, context: string | undefined): Block[] {
   const verdictWidth = Math.max(...rings.map(({ verdict }) => OUTCOMES[verdict].words.length));
   const nameWidth = Math.max(...rings.map(({ ring }) => widthOf(ring)));
   const item = (text: string) => paragraph('  - ', text);

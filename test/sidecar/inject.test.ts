@@ -2,26 +2,12 @@
 import { deepStrictEqual } from 'node:assert';
 import fc from 'fast-check';
 import t from 'tap';
-import { jsonPatch, type PatchOperation } from '../../src/sidecar/changes.ts';
+import { jsonPatch } from '../../src/sidecar/changes.ts';
 import { injectPod, uninjectPod } from '../../src/sidecar/inject.ts';
 import type { Surroundings } from '../../src/sidecar/target.ts';
 import { lacks, matches } from '../matches.ts';
 import { PROPERTY } from '../property.ts';
-import { APP, configOf, type Json, LABELS, member, OPTIONS } from './pods.ts';
-
-function applyPatch(value: unknown, patch: readonly PatchOperation[]): Json {
-  const holder: Json = JSON.parse(JSON.stringify({ '': value }));
-  for (const operation of patch) {
-    const keys = operation.path.split('/').map((key) => key.replaceAll('~1', '/').replaceAll('~0', '~'));
-    const last = keys.pop() ?? '';
-    const parent = keys.reduce((node, key) => node[key], holder);
-    const added = operation.op === 'remove' ? [] : [operation.value];
-    if (Array.isArray(parent)) parent.splice(Number(last), operation.op === 'add' ? 0 : 1, ...added);
-    else if (operation.op === 'remove') delete parent[last];
-    else parent[last] = operation.value;
-  }
-  return holder[''];
-}
+import { APP, applyPatch, configOf, type Json, LABELS, member, OPTIONS } from './pods.ts';
 
 /** The patched pod. Also checks that a second injection does nothing, and that the way back leads to `pod`. */
 function injected(pod: Json, options: object = {}, around: Surroundings = {}): Json {

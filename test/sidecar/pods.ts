@@ -2,6 +2,7 @@
 import { parseAllDocuments, stringify } from 'yaml';
 import { parseConfig } from '../../src/config/load.ts';
 import type { ConfigFile } from '../../src/config/schema.ts';
+import type { PatchOperation } from '../../src/sidecar/changes.ts';
 import { type ManifestOptions, type Rewritten, rewriteManifests } from '../../src/sidecar/manifests/manifests.ts';
 
 // biome-ignore lint/suspicious/noExplicitAny: each test reads what it needs
@@ -51,4 +52,18 @@ export function objectsOf(text: string): Json[] {
     const value = document.toJS();
     return value?.items ?? value ?? [];
   });
+}
+
+export function applyPatch(value: unknown, patch: readonly PatchOperation[]): Json {
+  const holder: Json = JSON.parse(JSON.stringify({ '': value }));
+  for (const operation of patch) {
+    const keys = operation.path.split('/').map((key) => key.replaceAll('~1', '/').replaceAll('~0', '~'));
+    const last = keys.pop() ?? '';
+    const parent = keys.reduce((node, key) => node[key], holder);
+    const added = operation.op === 'remove' ? [] : [operation.value];
+    if (Array.isArray(parent)) parent.splice(Number(last), operation.op === 'add' ? 0 : 1, ...added);
+    else if (operation.op === 'remove') delete parent[last];
+    else parent[last] = operation.value;
+  }
+  return holder[''];
 }

@@ -1,0 +1,92 @@
+/**
+ * Searches one target for a fault: `search.ts TARGET FOLDER SECONDS`. It mutates the inputs of the corpus, and adds those that reach new
+ * code. Each input is written to a file before it runs, so that main.ts finds it after a throw, a hang or a lack of memory alike.
+ */
+import { ok } from 'node:assert';
+import { createHash } from 'node:crypto';
+import { ftruncateSync, mkdirSync, openSync, readdirSync, readFileSync, writeFileSync, writeSync } from 'node:fs';
+import { join } from 'node:path';
+import fc from 'fast-check';
+import { startCoverage } from './coverage.ts';
+import { mutated, stretched } from './mutations.ts';
+import { loadTarget } from './target.ts';
+
+/**
+ * To take the coverage costs more than most runs, so it is taken for a batch. Only a batch that reaches new code is run again, in halves.
+ * Batches grow as that gets rare.
+ */
+const BATCH_INPUTS_MAX = 256;
+
+/** The part of the time that stretched inputs get. */
+const STRETCH_SHARE = 0.2;
+
+/** Linear work on a stretched input takes far less CPU than this, and quadratic work takes more. */
+const STRETCHED_MAX_MS = 5_000;
+
+const [name = '', folder = '', seconds = ''] = process.argv.slice(2);
+const coverage = await startCoverage();
+const target = await loadTarget(name);
+const corpusFolder = join(folder, 'corpus');
+mkdirSync(corpusFolder, { recursive: true });
+const lastInput = openSync(join(folder, 'last-input'), 'w');
+
+const corpus = target.seeds();
+const covered = new Set<string>();
+
+async function run(input: Buffer): Promise<void> {
+  ftruncateSync(lastInput, writeSync(lastInput, input, 0, input.length, 0));
+  await target.run(input);
+}
+
+/** Runs the inputs, and returns the blocks that they are the first to reach. */
+async function newBlocksOf(inputs: readonly Buffer[]): Promise<string[]> {
+  for (const input of inputs) await run(input);
+  return (await coverage.take()).filter((block) => !covered.has(block));
+}
+
+/** Adds to the corpus those of the inputs that reach new code. */
+async function explore(inputs: readonly Buffer[]): Promise<void> {
+  const blocks = await newBlocksOf(inputs);
+  const [input] = inputs;
+  if (blocks.length === 0 || input === undefined) return;
+  if (inputs.length === 1) {
+    corpus.push(input);
+    writeFileSync(join(corpusFolder, createHash('sha256').update(input).digest('hex').slice(0, 16)), input);
+  } else {
+    await explore(inputs.slice(0, inputs.length >> 1));
+    if (blocks.some((block) => !covered.has(block))) await explore(inputs.slice(inputs.length >> 1));
+  }
+  for (const block of blocks) covered.add(block);
+}
+
+/** Repeats `step` for a share of the time, and returns how often. */
+async function repeatFor(share: number, step: () => Promise<void>): Promise<number> {
+  let steps = 0;
+  for (const endMs = Date.now() + share * Number(seconds) * 1_000; Date.now() < endMs; steps++) await step();
+  return steps;
+}
+
+corpus.push(...readdirSync(corpusFolder).map((file) => readFileSync(join(corpusFolder, file))));
+for (const block of await newBlocksOf(corpus)) covered.add(block);
+const [words, inputsAtStart] = [coverage.words(), corpus.length];
+
+let [inputs, batchInputs] = [0, 1];
+await repeatFor(1 - STRETCH_SHARE, async () => {
+  const coveredBefore = covered.size;
+  await explore(fc.sample(mutated(corpus, target.choiceBytes, words), batchInputs));
+  inputs += batchInputs;
+  batchInputs = covered.size > coveredBefore ? Math.ceil(batchInputs / 2) : Math.min(batchInputs + 4, BATCH_INPUTS_MAX);
+});
+
+let slowestMs = 0;
+const stretches = await repeatFor(STRETCH_SHARE, async () => {
+  const before = process.cpuUsage();
+  for (const input of fc.sample(stretched(corpus, target.choiceBytes), 1)) await run(input);
+  slowestMs = Math.max(slowestMs, Math.round(process.cpuUsage(before).user / 1_000));
+  ok(slowestMs <= STRETCHED_MAX_MS, `a stretched input took ${slowestMs} ms of CPU`);
+});
+
+process.stdout.write(
+  `${name}: ${inputs} inputs, of which ${corpus.length - inputsAtStart} reached new code; ` +
+    `${stretches} stretched inputs, of which the slowest took ${slowestMs} ms\n`,
+);

@@ -1,0 +1,17 @@
+/** Every fuzz target on its seeds, and on a fixed series of mutations of them. `npm run fuzz` searches further. */
+import fc from 'fast-check';
+import t from 'tap';
+import { PROPERTY } from '../property.ts';
+import { mutated } from './mutations.ts';
+import { loadTarget, targetNames } from './target.ts';
+
+for (const name of targetNames()) {
+  const target = await loadTarget(name);
+  await t.test(name, async (t) => {
+    const examples = target.seeds().map((seed): [Buffer] => [seed]);
+    const numRuns = examples.length + Math.max(target.quickRuns, PROPERTY.numRuns);
+    const property = fc.asyncProperty(mutated(target.seeds(), target.choiceBytes), async (input) => target.run(input));
+    const { errorInstance, counterexample } = await fc.check(property, { ...PROPERTY, numRuns, examples });
+    t.error(errorInstance, counterexample === null ? `${numRuns} inputs` : target.describe(counterexample[0]));
+  });
+}

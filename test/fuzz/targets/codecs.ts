@@ -1,0 +1,93 @@
+/** The encodings below the messages: LZW, snappy, msgpack, protobuf, text and addresses. */
+import { deepStrictEqual, ok, strictEqual } from 'node:assert';
+import { formatAddress, parseAddress } from '../../../src/protocol/address.ts';
+import { createLzwDecoder, decodeLzw, encodeLzw } from '../../../src/protocol/codec/lzw.ts';
+import { decodeStruct, encodeStruct, type Schema } from '../../../src/protocol/codec/msgpack.ts';
+import { scanPlan, scanStruct, skipValue } from '../../../src/protocol/codec/msgpack-scan.ts';
+import { ProtoReader } from '../../../src/protocol/codec/protobuf.ts';
+import { decodeSnappy, encodeSnappy } from '../../../src/protocol/codec/snappy.ts';
+import { decodeText, encodeText, escapeBytes, escapeText } from '../../../src/protocol/codec/text.ts';
+import { decodeTextFile } from '../../../src/protocol/codec/text-file.ts';
+import { MESSAGE_SCHEMAS, PUSH_PULL_HEADER, PUSH_PULL_NODE } from '../../../src/protocol/messages.ts';
+import { value } from '../../protocol/golden.ts';
+import { allocatingAtMost, assertPrintable, assertSameBytes, CHUNKINGS, chunksOf } from '../checks.ts';
+import { goldenSeeds, packetSeeds } from '../gossip.ts';
+import { defineTarget } from '../target.ts';
+
+const SCHEMAS: readonly Schema[] = [...Object.values(MESSAGE_SCHEMAS), PUSH_PULL_HEADER, PUSH_PULL_NODE];
+const PLANS = SCHEMAS.map((schema) => scanPlan(schema));
+
+/** LZW's output doubles as it grows, and is copied once. */
+const LZW_ALLOCATION_FACTOR = 4;
+
+type Check = (bytes: Buffer, maxBytes: number, chunking: readonly number[]) => void;
+
+const CHECKS = {
+  lzw(bytes, maxBytes, chunking) {
+    const whole = allocatingAtMost(LZW_ALLOCATION_FACTOR * maxBytes, () => decodeLzw(bytes, maxBytes));
+    const decoder = createLzwDecoder(maxBytes);
+    const pieces: Buffer[] = [];
+    let reason: string | undefined;
+    for (const chunk of chunksOf(bytes, chunking)) {
+      reason ??= decoder.push(chunk, (piece) => pieces.push(Buffer.from(piece)) > 0);
+    }
+    const out = Buffer.concat(pieces);
+    ok(out.length <= maxBytes, 'the output is within its bound');
+    strictEqual(reason ?? (decoder.ended() ? undefined : 'truncated'), whole.ok ? undefined : whole.reason);
+    if (whole.ok) assertSameBytes(out, whole.value, 'in chunks');
+    assertSameBytes(value(decodeLzw(encodeLzw(bytes), bytes.length)), bytes, 'written and read');
+  },
+  snappy(bytes, maxBytes) {
+    const block = allocatingAtMost(maxBytes, () => decodeSnappy(bytes, maxBytes));
+    ok(!block.ok || block.value.length <= maxBytes, 'the output is within its bound');
+    assertSameBytes(value(decodeSnappy(encodeSnappy(bytes), bytes.length)), bytes, 'written and read');
+  },
+  msgpack(bytes) {
+    ok(skipValue(bytes, 0, bytes.length) <= bytes.length, 'a value ends within its bytes');
+    for (const [i, schema] of SCHEMAS.entries()) {
+      const struct = allocatingAtMost(2 * bytes.length, () => decodeStruct(bytes, 0, schema));
+      const end = scanStruct(bytes, 0, bytes.length, PLANS[i] ?? scanPlan(schema), () => 0, undefined);
+      ok(end <= bytes.length, 'a struct ends within its bytes');
+      if (!struct.ok) continue;
+      strictEqual(end, struct.value.end, 'the scan ends where the decoder ends');
+      const written = encodeStruct(struct.value.fields, schema);
+      assertSameBytes(encodeStruct(value(decodeStruct(written, 0, schema)).fields, schema), written, 'written again');
+    }
+  },
+  protobuf(bytes) {
+    const reader = new ProtoReader(bytes);
+    for (let at = 0; reader.next(); at = reader.nextAt) {
+      ok(reader.nextAt > at && reader.nextAt <= bytes.length, 'each field ends after the last, within the bytes');
+    }
+  },
+  text(bytes) {
+    const text = decodeText(bytes);
+    assertSameBytes(encodeText(text), bytes, 'read and written');
+    assertPrintable(escapeBytes(bytes) + escapeText(text));
+    ok((decodeTextFile(bytes)?.text.length ?? 0) <= bytes.length, 'a file has no more characters than bytes');
+    const address = parseAddress(text);
+    if (address !== undefined) deepStrictEqual(parseAddress(formatAddress(address)), address);
+  },
+} as const satisfies Record<string, Check>;
+
+export const target = defineTarget({
+  choices: {
+    codec: Object.keys(CHECKS) as (keyof typeof CHECKS)[],
+    maxBytes: [1 << 17, 0, 1, 100, 5_000],
+    chunking: CHUNKINGS,
+  },
+  quickRuns: 1_500,
+  seeds: () => [
+    ...packetSeeds().flatMap((message) => [
+      [encodeLzw(message), { codec: 'lzw' }] as const,
+      [encodeSnappy(message), { codec: 'snappy' }] as const,
+      [message.subarray(1), { codec: 'msgpack' }] as const,
+    ]),
+    [encodeLzw(new Uint8Array(100_000)), { codec: 'lzw' }],
+    ...goldenSeeds('kv').map((pair) => [pair, { codec: 'protobuf' }] as const),
+    ...['10.0.0.1', 'fd00::1:2', '::ffff:1.2.3.4', 'größe €', Buffer.from('\ufeffa: 1\r\n', 'utf16le')].map(
+      (text) => [text, { codec: 'text' }] as const,
+    ),
+  ],
+  run: (bytes, { codec, maxBytes, chunking }) => CHECKS[codec](bytes, maxBytes, chunking),
+});
