@@ -162,6 +162,49 @@ t.test('the hold, and a fence without NET_ADMIN', { skip }, async (t) => {
   await t.resolves(fence.process().waitFor(/rules_at_risk.*lacks CAP_NET_ADMIN/), 'a flush is logged');
 });
 
+for (const stage of ['observe', 'enforce']) {
+  t.test(`another program keeps gossip from passing the fence at ${stage}`, { skip }, async (t) => {
+    const lab = openLab(t);
+    const hosts = ['ours', 'peer', 'outsider'].map((name) => lab.addHost(name));
+    const [ours, peer, outsider] = (await Promise.all(hosts.map(startAnswering))) as [Member, Member, Member];
+    const { host } = ours;
+    const filterBridges = (value: number) =>
+      host.tryExec('sh', ['-c', `echo ${value} | tee /proc/sys/net/bridge/bridge-nf-call-ip*tables`]).ok;
+    const hasBridgeFilter = filterBridges(0);
+    ipBatch(host.namespace, [
+      'link add br0 up type bridge forward_delay 0',
+      'link set eth0 master br0',
+      `addr del ${host.ipv4}/24 dev eth0`,
+      `addr del ${host.ipv6}/64 dev eth0`,
+      `addr add ${host.ipv4}/24 dev br0`,
+      `addr add ${host.ipv6}/64 dev br0 nodad`,
+    ]);
+    const start = (member: Member) => member.host.fence(config(stage, ON_HOST), { until: 'ready' });
+    const [fence] = await Promise.all([start(ours), start(peer)]);
+    await Promise.all([introduce(ours, peer), introduce(peer, ours)]);
+    await talks(t, ours, peer);
+
+    const isHeld = async (why: RegExp, mend: () => void) => {
+      await notReady(fence, why);
+      await until('the lease lapses', () => !hasLease(host));
+      await talks(t, ours, peer);
+      if (stage === 'enforce') await isKeptApart(t, ours, outsider);
+      mend();
+      await fence.waitUntil('ready');
+      await until('the lease is back', () => hasLease(host));
+      await talks(t, ours, peer);
+    };
+    const againstSpoofing = 'type filter hook input priority filter; iif "lo" fib saddr type != local drop;';
+    host.exec('nft', [`table inet strict { chain input { ${againstSpoofing} }; }`]);
+    await isHeld(/firewall drops packets on lo that have a member's address/, () =>
+      host.exec('nft', ['delete table inet strict']),
+    );
+    if (!hasBridgeFilter) return t.comment('NOTE: this kernel has no br_netfilter, so a filtered bridge is not tested');
+    filterBridges(1);
+    await isHeld(/br0 is a bridge/, () => filterBridges(0));
+  });
+}
+
 t.test('refusals', { skip }, async (t) => {
   const lab = openLab(t);
   const host = lab.addHost('ours');

@@ -5,7 +5,7 @@
  * Everywhere else an address is 16 bytes, IPv4 as IPv4-mapped IPv6 (protocol/address.ts).
  */
 import { ADDRESS_BYTES, isV4Mapped, parseAddress } from '../../protocol/address.ts';
-import { AF_INET, AF_INET6 } from './syscalls.ts';
+import { AF_INET, AF_INET6, type Syscalls, SystemError } from './syscalls.ts';
 
 export const SOCKADDR_IN_BYTES = 16;
 export const SOCKADDR_IN6_BYTES = 28;
@@ -52,4 +52,12 @@ export function readSockaddr(
   else if (family === AF_INET6) address.set(bytes.subarray(at + 8, at + 8 + ADDRESS_BYTES));
   else return undefined;
   return { address, port: bytes.readUInt16BE(at + 2) };
+}
+
+/** The address and port that a socket is bound to. Throws a SystemError. */
+export function boundAddress(calls: Syscalls, fd: number): { readonly address: Uint8Array; readonly port: number } {
+  const name = Buffer.alloc(SOCKADDR_MAX_BYTES);
+  const bound = calls.getsockname(fd, name) < 0 ? undefined : readSockaddr(name);
+  if (bound === undefined) throw new SystemError('getsockname', calls.errno());
+  return bound;
 }

@@ -13,6 +13,7 @@ import { type Absence, type Cut, type DataPath, type FenceContext, type OpenCoun
 import { type Network, OWN_NETWORK } from '../network.ts';
 import { watchForMissingHold } from './hold/missing-hold.ts';
 import { type BypassWatch, watchBypass } from './kernel/bypass.ts';
+import { testDelivery, watchDelivery } from './kernel/delivery.ts';
 import { HOST_LAYOUT } from './kernel/layout.ts';
 import { hasSecondGateway, proveRules } from './kernel/proof.ts';
 import { uidOfUser } from './kernel/users.ts';
@@ -63,6 +64,8 @@ export function createTransparentPath(
   let nodeStreams: OpenStreams | undefined;
   let stopAppChecks = () => {};
   let bypass: BypassWatch | undefined;
+  let stopDeliveryTests = () => {};
+  let blockage: string | undefined;
 
   const absences = createRecentAbsences();
   let unmarked: readonly string[] | undefined;
@@ -111,6 +114,7 @@ export function createTransparentPath(
 
   const close = async (): Promise<Cut> => {
     stopAppChecks();
+    stopDeliveryTests();
     bypass?.stop();
     const cutHere = nodeStreams?.stop() ?? 0;
     const open = fence;
@@ -143,6 +147,17 @@ export function createTransparentPath(
       // Each reading of the counters starts a child process, which is too expensive for all pods of a gateway.
       if (network === OWN_NETWORK) bypass = watchBypass(port);
       void checkApp();
+      if (options.appUid === undefined) return;
+      const calls = { ...(await loadSyscalls()), marks: HOST_LAYOUT.marks };
+      stopDeliveryTests = watchDelivery({
+        clock: SYSTEM_CLOCK,
+        members: () => worker.rules().addresses?.members ?? [],
+        test: (member) => testDelivery(calls, member),
+        onResult(found) {
+          blockage = found && `gossip cannot pass the fence, so the kernel holds the ring: ${found}`;
+          status.set(STATUS.isBlocked, found === undefined ? 0 : 1);
+        },
+      });
     },
     counts,
     appUp: () => health.up(),
@@ -161,7 +176,7 @@ export function createTransparentPath(
           `the kernel rules for IPv${family} are not in place: ${problem} (\`ringfence intercept\` installs them)`,
       );
       const noApp = health.up() === true ? undefined : await checkApp();
-      return { path: why, app: noApp === undefined ? [] : [noApp] };
+      return { path: why, app: [noApp, blockage].filter((one) => one !== undefined) };
     },
     async proveRules(gossipFamilies) {
       const own = await loadSyscalls();

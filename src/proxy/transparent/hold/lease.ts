@@ -44,6 +44,8 @@ export interface LeaseOptions {
   /** Milliseconds since the epoch. */
   now(): number;
   rules(): FenceRules;
+  /** Whether gossip cannot pass the fence. It then lets its lease lapse, as if it were late, so that the kernel passes its members. */
+  isBlocked(): boolean;
   /** Called at each renewal with whether the kernel's rules have the hold. */
   onRules(haveHold: boolean): void;
   onAbsence(absence: Absence): void;
@@ -74,7 +76,7 @@ export function keepLease(options: LeaseOptions): () => void {
     if (nowMs - tickMs > LEASE_MS) lateMs = nowMs;
     tickMs = nowMs;
     // A fence that is starting needs the lease, because it learns its stage from frames. Until then the kernel keeps the last process's facts and members.
-    const isSteady = nowMs - lateMs >= STEADY_MS || rules().starting;
+    const isSteady = (nowMs - lateMs >= STEADY_MS || rules().starting) && !options.isBlocked();
     hasLapsed ||= !isSteady || lateMs === nowMs;
     const seconds = secondsOf(nowMs);
     // After a lapse the note must be read before it is overwritten.

@@ -9,8 +9,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parseAddress } from '../../../protocol/address.ts';
 import { listenersOn } from '../listeners.ts';
 import type { TransparentOptions } from '../options.ts';
-import { readSockaddr, SOCKADDR_MAX_BYTES, sockaddr } from '../sockaddr.ts';
-import { type Family, markSocket, SOCK_DGRAM, SOCK_RAW, SOCK_STREAM, type Syscalls, SystemError } from '../syscalls.ts';
+import { boundAddress, sockaddr } from '../sockaddr.ts';
+import { type Family, markSocket, SOCK_DGRAM, SOCK_RAW, SOCK_STREAM, type Syscalls } from '../syscalls.ts';
 import { markText } from './layout.ts';
 import { LOOPBACK, mtuOf, TEST_ADDRESSES } from './self-test.ts';
 import { IPPROTO_TCP, sendSynProbe } from './syn-probe.ts';
@@ -128,12 +128,7 @@ function sendProbes(
     calls.bind(fd, sockaddr(bytes, 0));
     return fd;
   };
-  const portOf = (fd: number): number => {
-    const name = Buffer.alloc(SOCKADDR_MAX_BYTES);
-    const bound = calls.getsockname(fd, name) < 0 ? undefined : readSockaddr(name);
-    if (bound === undefined) throw new SystemError('getsockname', calls.errno());
-    return bound.port;
-  };
+  const portOf = (fd: number): number => boundAddress(calls, fd).port;
   /** The stream socket only reserves a free source port. */
   const sendSyn = (mark: number, sourcePort = portOf(open(SOCK_STREAM, 0))): Probe['hasArrived'] => {
     // Where the app does not listen yet, the kernel's reset comes back the same way as the app's answer would.

@@ -57,6 +57,7 @@ function openHold({ thread, start, context, rules, post, status }: WorkerFence, 
   const channel = openHoldChannel(thread.calls, start.port, start.families);
   const endLease = keepLease({
     ...{ channel, settings, rules, renewals: thread.renewals, now: context.now },
+    isBlocked: () => status.get(STATUS.isBlocked) === 1,
     onRules: (haveHold) => status.set(STATUS.hasHold, haveHold ? 1 : 0),
     onAbsence: (absence) => post({ type: 'absence', absence }),
     onUnmarked: (addresses) => post({ type: 'unmarked', addresses }),

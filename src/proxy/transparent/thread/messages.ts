@@ -127,11 +127,13 @@ export const STATUS = {
   floodGuard: 5,
   /** 1 while the kernel's rules have the hold. */
   hasHold: 6,
+  /** 1 while another program keeps the fence from carrying gossip (kernel/delivery.ts). */
+  isBlocked: 7,
 } as const;
 
 type StatusKey = (typeof STATUS)[keyof typeof STATUS];
 
-const STATUS_COUNT = 7;
+const STATUS_COUNT = 8;
 const STATUS_BYTES = STATUS_COUNT * Int32Array.BYTES_PER_ELEMENT;
 
 /** The values of a flag. */

@@ -24,6 +24,7 @@ function setUp(settings = HOLD) {
   const world = {
     nowMs: 1_800_000_000_000,
     rules: { policy: POLICY, admission: { ...NO_ADMISSION_RULES, dns: ['a', 'b'] }, starting: false } as FenceRules,
+    isBlocked: false,
     absences: [] as Absence[],
     marking: [] as string[],
     unmarked: [] as (readonly string[])[],
@@ -47,6 +48,7 @@ function setUp(settings = HOLD) {
     keepLease({
       settings,
       onRules() {},
+      isBlocked: () => world.isBlocked,
       channel: {
         give,
         giveAbout(order, address) {
@@ -189,4 +191,17 @@ t.test('a member is reported once two checks have found no marks from it', async
   world.marking = ['a', 'b'];
   run(20_000);
   t.strictSame(world.unmarked, [['b'], []]);
+});
+
+t.test('a fence that gossip cannot pass takes no lease, but still tells the kernel its members', async (t) => {
+  const { kernel, world, start, run } = setUp();
+  start();
+  world.isBlocked = true;
+  world.rules = { ...world.rules, addresses: { members: ['c'], foreigners: [] } };
+  t.ok(run(STEADY_MS).includes('addMember c'));
+  t.equal(kernel.renewals, 1);
+  world.isBlocked = false;
+  run();
+  t.equal(kernel.renewals, 2);
+  t.strictSame(world.absences, [{ endMs: world.nowMs, ms: STEADY_MS + RENEW_EVERY_MS, passed: 0, dropped: 0 }]);
 });
