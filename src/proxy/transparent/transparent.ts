@@ -176,7 +176,8 @@ export function createTransparentPath(
           `the kernel rules for IPv${family} are not in place: ${problem} (\`ringfence intercept\` installs them)`,
       );
       const noApp = health.up() === true ? undefined : await checkApp();
-      return { path: why, app: [noApp, blockage].filter((one) => one !== undefined) };
+      // What blocks gossip often drops the self-test too, and installing the rules again would not help.
+      return { path: blockage === undefined ? why : [], app: [noApp, blockage].filter((one) => one !== undefined) };
     },
     async proveRules(gossipFamilies) {
       const own = await loadSyscalls();
