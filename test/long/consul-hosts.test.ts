@@ -2,28 +2,29 @@
  * Real Consul on hosts with a firewall and containers, as docs/hosts.md sets it up. Two clusters have one datacenter name and one gossip key, and the
  * second gets an address of the first. The same happens in two labs: one with fences, and one without.
  */
-import { spawnSync } from 'node:child_process';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
+import {
+  AFTERMATH_MS,
+  CONSUL_UID,
+  consulSettings,
+  KEY,
+  membersOf,
+  POOLS,
+  requireConsul,
+  untilAlive,
+  WINDOW,
+} from '../interop/consul-agents.ts';
 import { eventually } from '../interop/peers.ts';
 import { FENCE_UID } from '../lab/dist.ts';
-import { type Fence, fetchIn } from '../lab/fence.ts';
+import type { Fence } from '../lab/fence.ts';
 import { createLab, type Host, type Lab } from '../lab/lab.ts';
 import { type LabProcess, PATIENCE_MS } from '../lab/process.ts';
 import { rejections } from '../lab/rejections.ts';
-import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 import { furnish } from '../netns/host-kit.ts';
 
-const hasConsul = spawnSync('consul', ['version']).status === 0;
-const skip = requireTools(LAB_TOOLS) || (!hasConsul && 'LEFT OUT: needs consul on the PATH; conda-forge has 1.7');
-const KEY = Buffer.alloc(32, 7).toString('base64');
+const skip = requireConsul();
 const TOKEN = 'a-token-of-the-lab';
-const CONSUL_UID = FENCE_UID + 1;
-const POOLS = { lan: 8301, wan: 8302 } as const;
-type Pool = keyof typeof POOLS;
-const ALIVE = 1;
-/** Longer than Consul takes to declare a member of its LAN pool dead. */
-const AFTERMATH_MS = 12_000;
 
 /** serf dials a failed member again every 30 s, but only with some probability. */
 const RECONNECT_MS = 420_000;
@@ -36,46 +37,14 @@ interface Agent {
   readonly process: LabProcess;
 }
 
-/** With 0 `servers` it joins those that exist. */
 function startAgent(lab: Lab, host: Host, seed: Host, servers: number): Agent {
   const data = lab.directory(`data-${host.name}`);
   host.exec('chown', [`${CONSUL_UID}`, data]);
-  const settings = {
-    ...{ node_name: host.name, datacenter: 'dc1', bind_addr: host.ipv4, data_dir: data, encrypt: KEY },
-    ...{ server: true, bootstrap_expect: servers, retry_join: [seed.ipv4], retry_interval: '1s' },
-    ...{ disable_update_check: true, disable_host_node_id: true },
-    // Consul keeps a failed client for three days. So it does a server here, which is in both pools.
-    autopilot: { cleanup_dead_servers: false },
-  };
-  const file = lab.file(`${host.name}.json`, JSON.stringify(settings));
+  const file = lab.file(`${host.name}.json`, consulSettings(host, seed, servers, data));
   return {
     host,
     process: host.spawn('consul', ['agent', '-config-file', file], { uid: CONSUL_UID, env: { GOMAXPROCS: '1' } }),
   };
-}
-
-/** The names of the members that the agent knows, without the datacenter. */
-async function membersOf({ host }: Agent, pool: Pool, status?: number): Promise<string> {
-  const url = `http://127.0.0.1:8500/v1/agent/members${pool === 'wan' ? '?wan=1' : ''}`;
-  const members = JSON.parse(await fetchIn(host, url).catch(() => '[]')) as { Name: string; Status: number }[];
-  const names = members.filter(({ Status }) => Status === (status ?? Status)).map(({ Name }) => Name.split('.')[0]);
-  return names.sort().join(' ');
-}
-
-async function untilAlive(
-  agents: readonly Agent[],
-  wanted: string,
-  pools: readonly Pool[] = ['lan', 'wan'],
-  withinMs = PATIENCE_MS,
-) {
-  for (const agent of agents) {
-    for (const pool of pools) {
-      await eventually(`${pool} of ${agent.host.name}`, withinMs, async () => {
-        const alive = await membersOf(agent, pool, ALIVE);
-        return alive === wanted ? undefined : alive;
-      });
-    }
-  }
 }
 
 function logged(agents: readonly Agent[], pattern: RegExp): readonly string[] {
@@ -110,7 +79,7 @@ function configOf(lab: Lab, host: Host): object {
     // The network holds both clusters, so only the label tells them apart.
     admit: { cidrs: ['10.77.0.0/24'] },
     encryption: { keyFiles: [lab.file('gossip.keys', KEY)] },
-    memory: { window: '15s' },
+    memory: { window: WINDOW },
     limits: { probeInterval: '1s' },
   }));
   return { fences, admin: { address: '0.0.0.0:9746', writeToken: TOKEN }, stateFile: `${state}/state.json` };
