@@ -1,7 +1,7 @@
 /**
  * What `npm test` runs: the unit tests, with the pure core covered, and the tests of kernel rules and real members as far as the machine allows. What
- * is left out is said loudly; with CI=true nothing may be, except real Kubernetes nodes. `--unit` runs the unit tests alone, `--kubernetes` and `--long` what `npm run test:kubernetes` and
- * `npm run ci:long` are for, and other arguments are parts of the paths to run. The last line is `N passed, N failed`, counted in assertions.
+ * is left out is said loudly; with CI=true nothing may be, except real Kubernetes nodes. `--unit` runs the unit tests alone, `--kubernetes`, `--long` and `--soak` what `npm run test:kubernetes`,
+ * `npm run ci:long` and `npm run soak` are for, and other arguments are parts of the paths to run. The last line is `N passed, N failed`, counted in assertions.
  */
 import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync, rmSync } from 'node:fs';
@@ -19,7 +19,7 @@ const MINUTE_MS = 60_000;
 const PURE = ['protocol', 'policy', 'gossip', 'inspect/capture', 'adoption/readiness'];
 const COVERAGE = 'build/coverage';
 /** Members mostly wait for each other, so that more of them than there are cores may run at a time; rings that grow and climb for minutes need theirs. */
-const REAL_JOBS = { short: 4, long: 3, kubernetes: 1 };
+const REAL_JOBS = { short: 4, long: 3, kubernetes: 1, soak: 1 };
 /** These flood, compress megabytes, run Kubernetes nodes or measure a starved gateway. Each fills two cores by itself, and starved members of other tests would miss their pings. */
 const ALONE = /^test\/long\/(flood|memberlist|nodes-|starved)/;
 /** These run many fences with shortened timers, or large sealed tables. Two of them together fill two cores. */
@@ -27,9 +27,11 @@ const HEAVY = /^test\/long\/(adoption-|encryption\.)/;
 /** It waits for timers of some twenty minutes: begun first, it runs beside the others. */
 const IDLE = 'test/long/default-timers.test.ts';
 /** What a run takes on two cores, minutes, once Go has built the members. */
-const MINUTES = { short: 4, long: 90, kubernetes: 17, unit: 5 };
+const MINUTES = { short: 4, long: 150, kubernetes: 17, soak: 65, unit: 5 };
 /** Tests that run only when they are asked for. */
-const APART = { long: 'long/', kubernetes: 'kubernetes/rig/' };
+const APART = { long: 'long/', kubernetes: 'kubernetes/rig/', soak: 'soak/' };
+/** After how many minutes a file of real members counts as hanging. A soak may be set to last a day. */
+const HANGING = { short: 20, long: 60, kubernetes: 60, soak: 25 * 60 };
 
 const args = process.argv.slice(2);
 const parts = args.filter((arg) => !arg.startsWith('--'));
@@ -39,7 +41,7 @@ const files = readdirSync('test', { recursive: true })
   .map((name) => `test/${name}`)
   .filter((name) => parts.length === 0 || parts.some((part) => name.includes(part)))
   .sort((a, b) => Number(b === IDLE) - Number(a === IDLE) || (a < b ? -1 : 1));
-const isReal = (file) => /^test\/(interop|netns|long|kubernetes\/rig)\//.test(file);
+const isReal = (file) => /^test\/(interop|netns|long|soak|kubernetes\/rig)\//.test(file);
 const isPure = (file) => PURE.some((folder) => file.startsWith(`test/${folder}/`));
 const real = args.includes('--unit') ? [] : files.filter(isReal);
 const pure = files.filter(isPure);
@@ -63,7 +65,7 @@ await suite('real members that need the whole machine', alone, { jobs: 1, timeou
 await suite('kernel rules and real members', together, {
   jobs: REAL_JOBS[kind],
   isHeavy: (file) => HEAVY.test(file),
-  timeoutMs: (kind === 'short' ? 20 : 60) * MINUTE_MS,
+  timeoutMs: HANGING[kind] * MINUTE_MS,
 });
 report();
 

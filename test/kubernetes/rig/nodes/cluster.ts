@@ -1,5 +1,5 @@
 /** Two real nodes, each with a kubelet, containerd, CNI and kube-proxy. The scripts in cluster/ start them; its README says how they are contained. */
-import { execFile, spawn } from 'node:child_process';
+import { type ChildProcessWithoutNullStreams, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, existsSync, rmSync } from 'node:fs';
 import { homedir } from 'node:os';
@@ -31,6 +31,8 @@ export interface Pod {
 export interface Cluster {
   /** Runs a program where the API server and the pods can be reached. Resolves with its output; rejects when it fails. */
   run(...command: readonly string[]): Promise<string>;
+  /** Starts a program there that ends with its input. */
+  start(...command: readonly string[]): ChildProcessWithoutNullStreams;
   onNode(node: NodeNumber, ...command: readonly string[]): Promise<string>;
   apply(objects: readonly object[], ...flags: readonly string[]): Promise<void>;
   /** The pods that are ready and not being deleted, as the API server lists them. */
@@ -82,6 +84,7 @@ export async function startCluster(t: Test): Promise<Cluster> {
 
   return {
     run,
+    start: (...command) => spawn(join(SCRIPTS, 'run'), command, { env }),
     onNode,
     folder,
     async apply(items, ...flags) {

@@ -25,6 +25,8 @@ export interface Expected {
   readonly withinMs?: number;
   /** Pods of these nodes have run without a fence. Serf lists whom it met then as failed, for a day, and nothing can take that out. */
   readonly rebooted?: ReadonlySet<NodeNumber>;
+  /** Whether to print nothing while no member is suspected. */
+  readonly isQuiet?: boolean;
 }
 
 /** Starts all rings without any fence, and waits until they are whole. */
@@ -47,7 +49,7 @@ export async function resizeRings(cluster: Cluster, size: number, placement?: Pl
 export async function scene(
   t: Test,
   cluster: Cluster,
-  { size, rings = RINGS, withinMs = PATIENCE_MS, rebooted }: Expected,
+  { size, rings = RINGS, withinMs = PATIENCE_MS, rebooted, isQuiet }: Expected,
   act: () => Promise<void>,
 ): Promise<readonly string[]> {
   const before = memberLogs(cluster);
@@ -72,7 +74,8 @@ export async function scene(
     if (ring.isFenced) t.strictSame(givenUp, [], `no member of ${ring.name} is given up`);
     return `${ring.name} ${about(/Suspect (\S+) has failed/).length}${givenUp.length > 0 ? ' (and members were given up)' : ''}`;
   });
-  t.comment(`NOTE: ${t.name}: suspicions in ${suspicions.join(', ')}`);
+  if (!isQuiet || suspicions.some((one) => !one.endsWith(' 0')))
+    t.comment(`NOTE: ${t.name}: suspicions in ${suspicions.join(', ')}`);
   return lines;
 }
 
