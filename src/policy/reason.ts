@@ -95,7 +95,7 @@ export const REASON_SENTENCES = {
   shield_bad_incarnation:
     'An incarnation is so high that the member it names could never refute it, and would be shut out permanently.',
   shield_disguised:
-    'A field appears twice, or its bytes are encoded as a list; no member writes that, and it hides what the frame holds.',
+    'A field appears twice, or has an encoding that no member writes, such as bytes as a list; that hides what the frame holds.',
   hold_timeout: 'A rule needs to see the whole frame, and the rest of it did not arrive in time.',
   hold_limit: 'A rule needs to see the whole frame, and it is larger than the fence buffers.',
   tls_handshake_failed:

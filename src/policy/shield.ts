@@ -6,6 +6,7 @@
 import { ADDRESS_BYTES } from '../protocol/address.ts';
 import { COMPRESS_ALGORITHM } from '../protocol/codec/compression.ts';
 import { decodeLzw } from '../protocol/codec/lzw.ts';
+import type { Schema } from '../protocol/codec/msgpack.ts';
 import {
   bytesLength,
   integerAt,
@@ -26,9 +27,10 @@ import {
   USER_STATE_MAX_BYTES,
 } from '../protocol/limits.ts';
 import { MESSAGE_TYPE } from '../protocol/message-type.ts';
-import { MESSAGE_SCHEMAS, PUSH_PULL_NODE } from '../protocol/messages.ts';
+import { COMPRESS, MESSAGE_SCHEMAS, PUSH_PULL_NODE } from '../protocol/messages.ts';
 import { removeCrc } from '../protocol/packet.ts';
 import type { CodecReason } from '../protocol/reason.ts';
+import { eludesDecoder } from '../protocol/spelling.ts';
 import { createStreamReader, type StreamProgress, type StreamVisitor } from '../protocol/stream-message.ts';
 import type { ShieldReason } from './reason.ts';
 
@@ -129,7 +131,9 @@ function visit(bytes: Uint8Array, at: number, end: number, depth: number, scan: 
   // The Target comes last, because its Port may come after it.
   if (code >= 0 && scan.targetAt >= 0 && visitAddress(bytes, scan.targetAt, scan.port, scan) === STOP)
     return scan.exploit;
-  return code >= 0 && type === MESSAGE_TYPE.alive && !scan.versions ? 'shield_bad_version' : exploitInScan(code);
+  if (code < 0) return exploitInScan(code);
+  if (type === MESSAGE_TYPE.alive && !scan.versions) return 'shield_bad_version';
+  return eludesDecoder(bytes, at + 1, code, body.schema) ? 'shield_disguised' : undefined;
 }
 
 /** util.go `decodeCompoundMessage`. */
@@ -185,6 +189,7 @@ function visitCompress(
   scan.algorithm = COMPRESS_ALGORITHM.lzw;
   const code = scanStruct(bytes, at, end, COMPRESS_PLAN, visitCompressField, scan);
   if (code < 0) return code === STOP ? scan.exploit : exploitInScan(code);
+  if (eludesDecoder(bytes, at, code, COMPRESS)) return 'shield_disguised';
   const { algorithm, expandedLeft } = scan;
   if (algorithm !== COMPRESS_ALGORITHM.lzw && algorithm !== COMPRESS_ALGORITHM.snappy) return undefined;
   const buf = bytes.subarray(scan.bufAt, scan.bufEnd);
@@ -206,7 +211,7 @@ function stop(exploit: ShieldReason | undefined, scan: Scan): number {
   return exploit === undefined ? 0 : STOP;
 }
 
-const COMPRESS_PLAN = scanPlan({ fields: { Algo: 'u8', Buf: 'bytes' } });
+const COMPRESS_PLAN = scanPlan(COMPRESS);
 
 function visitCompressField(field: number, bytes: Uint8Array, at: number, end: number, scan: Scan): number {
   if (field === 0) scan.algorithm = integerAt(bytes, at);
@@ -242,6 +247,7 @@ function visitField(field: number, bytes: Uint8Array, at: number, end: number, s
 
 /** What the shield checks in the fields of a message. */
 interface Body {
+  readonly schema: Schema;
   /** Stops at the checked fields only. */
   readonly plan: ScanPlan;
   /** The check of each field, as a number of WATCH. */
@@ -262,6 +268,7 @@ function bodyOf(type: keyof typeof MESSAGE_SCHEMAS): Body {
   const schema = MESSAGE_SCHEMAS[type];
   const watched = type === 'indirectPing' ? WATCHED_OF_PROBES : WATCHED;
   return {
+    schema,
     plan: scanPlan(schema, new Set(Object.keys(watched))),
     watches: Uint8Array.from(Object.keys(schema.fields), (name) => watched[name] ?? WATCH.nothing),
   };
@@ -408,7 +415,7 @@ export function createStreamShield(limits: StreamShieldLimits = DEFAULT_STREAM_S
 function exploitInRow(row: RowScan, bytes: Uint8Array, at: number, end: number): ShieldReason | undefined {
   row.exploit = undefined;
   scanStruct(bytes, at, end, ROW, visitRowField, row);
-  return row.exploit;
+  return row.exploit ?? (eludesDecoder(bytes, at, end, PUSH_PULL_NODE) ? 'shield_disguised' : undefined);
 }
 
 function visitRowField(field: number, bytes: Uint8Array, at: number, end: number, row: RowScan): number {

@@ -7,7 +7,7 @@
 import { ByteQueue } from './codec/byte-queue.ts';
 import { COMPRESS_ALGORITHM } from './codec/compression.ts';
 import { createLzwDecoder, type LzwDecoder } from './codec/lzw.ts';
-import { decodeStruct } from './codec/msgpack.ts';
+import { decodeStruct, type Schema } from './codec/msgpack.ts';
 import {
   bytesLength,
   type FieldVisitor,
@@ -35,6 +35,7 @@ import {
 } from './limits.ts';
 import { MESSAGE_TYPE } from './message-type.ts';
 import {
+  COMPRESS,
   decodeMessage,
   MESSAGE_SCHEMAS,
   type Message,
@@ -44,6 +45,7 @@ import {
   USER_HEADER,
 } from './messages.ts';
 import { type CodecFailure, type CodecReason, failed } from './reason.ts';
+import { eludesDecoder } from './spelling.ts';
 
 interface PushPullHead {
   readonly nodes: number;
@@ -165,13 +167,16 @@ const REASON_OF_SCAN: Readonly<Record<number, CodecReason>> = {
 };
 
 /** What streams carry, by type. */
-const PLANS: Readonly<Record<number, ScanPlan>> = {
-  [MESSAGE_TYPE.pushPull]: scanPlan(PUSH_PULL_HEADER),
-  [MESSAGE_TYPE.user]: scanPlan(USER_HEADER),
-  [MESSAGE_TYPE.ping]: scanPlan(MESSAGE_SCHEMAS.ping),
-  [MESSAGE_TYPE.ackResp]: scanPlan(MESSAGE_SCHEMAS.ackResp),
-  [MESSAGE_TYPE.err]: scanPlan(MESSAGE_SCHEMAS.err),
+const SCHEMAS: Readonly<Record<number, Schema>> = {
+  [MESSAGE_TYPE.pushPull]: PUSH_PULL_HEADER,
+  [MESSAGE_TYPE.user]: USER_HEADER,
+  [MESSAGE_TYPE.ping]: MESSAGE_SCHEMAS.ping,
+  [MESSAGE_TYPE.ackResp]: MESSAGE_SCHEMAS.ackResp,
+  [MESSAGE_TYPE.err]: MESSAGE_SCHEMAS.err,
 };
+const PLANS: Readonly<Record<number, ScanPlan>> = Object.fromEntries(
+  Object.entries(SCHEMAS).map(([type, schema]) => [type, scanPlan(schema)]),
+);
 const NODE_PLAN = scanPlan(PUSH_PULL_NODE);
 
 /** Reads the message itself, decompressed. */
@@ -263,7 +268,7 @@ class MessageReader {
     if (this.#type === MESSAGE_TYPE.pushPull) this.#pushPull(first, second, third !== 0);
     else if (this.#type === MESSAGE_TYPE.user) this.#user(first);
     else this.#message(bytes.subarray(at, end));
-    return end;
+    return eludesDecoder(bytes, at, end, SCHEMAS[this.#type] as Schema) ? SCAN.disguised : end;
   }
 
   #pushPull(nodes: number, userStateBytes: number, join: boolean): void {
@@ -336,7 +341,10 @@ function noteNumber(field: number, bytes: Uint8Array, at: number, _end: number, 
   return 0;
 }
 
-const COMPRESS_PLAN = scanPlan({ fields: { Algo: 'u8', Buf: 'bytes' } });
+const COMPRESS_PLAN = scanPlan(COMPRESS);
+/** In front of a map's entry, or of a list's element, these make a struct with that one unknown field. */
+const ONE_ENTRY = Uint8Array.of(0x81);
+const ONE_ELEMENT = Uint8Array.of(0x81, 0xa0);
 /** Positions of the fields. */
 const ALGO = 0;
 const BUF = 1;
@@ -435,10 +443,18 @@ class CompressReader {
   }
 
   #value(field: number, bytes: Uint8Array, at: number): number {
-    if (field !== ALGO) return skipValue(bytes, at, bytes.length);
+    if (field !== ALGO) return this.#unknown(bytes, at);
     const next = skipField(COMPRESS_PLAN.fields[ALGO] as ScanField, bytes, at, bytes.length);
     if (next >= 0) this.#algorithm = integerAt(bytes, at);
     return next;
+  }
+
+  /** Skips the value at `at` of an unknown field, whose entry begins at 0. */
+  #unknown(bytes: Uint8Array, at: number): number {
+    const next = skipValue(bytes, at, bytes.length);
+    if (next < 0) return next;
+    const struct = Buffer.concat([this.#isMap ? ONE_ENTRY : ONE_ELEMENT, bytes.subarray(0, next)]);
+    return eludesDecoder(struct, 0, struct.length, COMPRESS) ? SCAN.disguised : next;
   }
 
   #startBuf(bytes: Uint8Array, at: number): number {

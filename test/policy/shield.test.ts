@@ -264,12 +264,58 @@ t.test('what releases before v0.2.0 pass over in the fields that were added then
         'shield_bad_length',
         `${name}: a float, and a list of 64 GiB behind it`,
       );
-      t.equal(exploit([name, 'c9 00000001 00 00']), undefined, `${name}: of no harm`);
+      t.equal(exploit([name, 'c9 00000001 00 00']), 'shield_disguised', `${name}: only those releases read it`);
     }
     t.equal(
       exploit(['SourceNode', 'e0'], claim),
       'shield_disguised',
       'a number, or a text that hides what is behind it',
+    );
+  }
+});
+
+t.test('a spelling that some release reads, and quarantine could not', async (t) => {
+  const text = (value: string): string =>
+    Buffer.from(`\0${value}`)
+      .fill(0xa0 | value.length, 0, 1)
+      .toString('hex');
+  const versions = `${text('Vsn')} a6 010502000000`;
+  const spellings = {
+    'an address as a map': `${text('Addr')} 82 0a000001`,
+    'metadata as a list of 1,025 numbers': `${text('Meta')} dc 0401 ${'00'.repeat(1_025)}`,
+    'a key of 64 bytes behind a negative number': `e0 ${'78'.repeat(64)} 00`,
+    'an unknown field of 1,025 entries': `${text('Later')} dc 0401 ${'00'.repeat(1_025)}`,
+    'an unknown field that is 16 lists deep': `${text('Later')} ${'91'.repeat(16)} 00`,
+  };
+  for (const [name, entry] of Object.entries(spellings)) {
+    t.equal(harmOf(fromHex(`04 82 ${versions} ${entry}`)), 'shield_disguised', `alive: ${name}`);
+    const table = fromHex(`06 81 ${text('Nodes')} 01 82 ${versions} ${entry}`);
+    t.equal(shieldOf(table, 7).reason, 'shield_disguised', `a row: ${name}`);
+  }
+  const hugeState = fromHex(`06 81 ${text('Nodes')} 01 81 ${text('State')} cf 4000000000000000`);
+  t.equal(shieldOf(hugeState, 7).reason, 'shield_disguised', 'a row: a state of 2^62');
+
+  const deep = `${'91'.repeat(16)} 00`;
+  const table = pushPullOf(false, rowOf(fromHex('010502000000')));
+  const withField = (message: Uint8Array, value: string): Uint8Array =>
+    join(
+      Uint8Array.of(message[0] ?? 0, (message[1] ?? 0) + 1),
+      fromHex(`${text('Later')} ${value}`),
+      message.subarray(2),
+    );
+  const compressed = compressMessage(table, 0);
+  for (const [value, reason] of [
+    [deep, 'shield_disguised'],
+    ['92 01 c0', undefined],
+  ] as const) {
+    t.equal(shieldOf(withField(table, value), 7).reason, reason, `the header of a push/pull with ${value}`);
+    t.equal(shieldOf(withField(compressed, value), 7).reason, reason, `the compress layer of a stream with ${value}`);
+    const alive = aliveMessage(fromHex('010502000000'));
+    t.equal(harmOf(withField(alive, value)), reason, `alive with ${value}`);
+    t.equal(
+      harmOf(withField(compressMessage(alive, 0), value)),
+      reason,
+      `the compress layer of a packet with ${value}`,
     );
   }
 });

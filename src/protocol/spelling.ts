@@ -1,0 +1,34 @@
+/**
+ * Two readers look at msgpack structs. The shield's scan reads what any release of memberlist reads, and the decoder, on which quarantine
+ * and the merge alarm rest, reads what members write and a little more. A struct that only the scan can read would tell a member something
+ * that those two never see, so the shield rejects it.
+ */
+import { decodeStruct, type Schema } from './codec/msgpack.ts';
+import { skipValue } from './codec/msgpack-scan.ts';
+
+/** Whether the decoder cannot read the struct from `at` to `end`, which a scan has read whole. Never throws. */
+export function eludesDecoder(bytes: Uint8Array, at: number, end: number, schema: Schema): boolean {
+  return !isSpelledAsUsual(bytes, at, end) && !decodeStruct(bytes.subarray(at, end), 0, schema).ok;
+}
+
+/**
+ * Whether the struct is a short map of short keys and plain values, as members write it. The decoder refuses such a struct only where
+ * memberlist does too, so most structs need not be decoded.
+ */
+function isSpelledAsUsual(bytes: Uint8Array, at: number, end: number): boolean {
+  if (((bytes[at] as number) & 0xf0) !== 0x80) return false;
+  for (let next = at + 1; next < end; ) {
+    const key = bytes[next] as number;
+    const valueAt = next + 1 + (key & 0x1f);
+    if ((key & 0xe0) !== 0xa0 || !isPlainValue(bytes[valueAt] as number)) return false;
+    next = skipValue(bytes, valueAt, end);
+  }
+  return true;
+}
+
+/** By its first byte: an unsigned integer of up to 32 bits, nil, a boolean, or raw bytes. */
+function isPlainValue(byte: number): boolean {
+  return (
+    byte < 0x80 || (byte >= 0xa0 && byte <= 0xc3) || (byte >= 0xcc && byte <= 0xce) || byte === 0xda || byte === 0xdb
+  );
+}
