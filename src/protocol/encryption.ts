@@ -120,12 +120,18 @@ export function createKeyring(keys: readonly Uint8Array[]): Keyring {
 
 /**
  * Decrypts a packet (after its label header). Tries every key with the label as associated data, then every key without. Never throws.
+ * `otherLabel` is tried last: where a fence replaces labels, the receiver decrypts with that one, so no such frame may pass unread.
  *
  * `no_key`: no key decrypts it. `plaintext_empty`, `padding`: a holder of a key crafted a packet that crashes the members that decrypt it
  * (memberlist reads the first byte of nothing, or slices to before the start). `truncated`, `encryption_version`: it is not encrypted.
  */
-export function openSealedPacket(keyring: Keyring, sealed: Uint8Array, label: Uint8Array): Parsed<OpenedFrame> {
-  return openSealed(keyring, sealed, NO_BYTES, label);
+export function openSealedPacket(
+  keyring: Keyring,
+  sealed: Uint8Array,
+  label: Uint8Array,
+  otherLabel = label,
+): Parsed<OpenedFrame> {
+  return openSealed(keyring, sealed, NO_BYTES, label, otherLabel);
 }
 
 /** Encrypts a packet as a member would, a new buffer. Throws a RangeError when the keyring has no key at position `key`. */
@@ -149,14 +155,19 @@ export function sealedStreamBytes(head: Uint8Array): number | undefined {
  * Decrypts an encrypted stream, its type byte (10) first; what follows it is ignored, as memberlist does. Fails as openSealedPacket does,
  * and with `sealed_limit` when it announces more than memberlist accepts.
  */
-export function openSealedStream(keyring: Keyring, frame: Uint8Array, label: Uint8Array): Parsed<OpenedFrame> {
+export function openSealedStream(
+  keyring: Keyring,
+  frame: Uint8Array,
+  label: Uint8Array,
+  otherLabel = label,
+): Parsed<OpenedFrame> {
   if (frame.length > 0 && frame[0] !== MESSAGE_TYPE.encrypt) return failed('type_unexpected', 0);
   const size = sealedStreamBytes(frame);
   if (size === undefined) return failed('truncated', SEALED_STREAM_HEADER_BYTES);
   if (size - SEALED_STREAM_HEADER_BYTES > SEALED_STREAM_MAX_BYTES) return failed('sealed_limit', 1);
   if (frame.length < size) return failed('truncated', size);
   const head = frame.subarray(0, SEALED_STREAM_HEADER_BYTES);
-  return openSealed(keyring, frame.subarray(SEALED_STREAM_HEADER_BYTES, size), head, label);
+  return openSealed(keyring, frame.subarray(SEALED_STREAM_HEADER_BYTES, size), head, label, otherLabel);
 }
 
 /** Encrypts a stream message, with its header; otherwise as sealPacket. */
@@ -198,18 +209,23 @@ export function namesFields(message: Uint8Array): boolean {
   return (head > 0x80 && head <= 0x8f) || head === 0xde || head === 0xdf;
 }
 
-function openSealed(keyring: Keyring, sealed: Uint8Array, head: Uint8Array, label: Uint8Array): Parsed<OpenedFrame> {
+function openSealed(
+  keyring: Keyring,
+  sealed: Uint8Array,
+  head: Uint8Array,
+  label: Uint8Array,
+  otherLabel: Uint8Array,
+): Parsed<OpenedFrame> {
   const version = sealed[0];
   if (version === undefined) return failed('truncated', OVERHEAD_BYTES);
   if (version !== 0 && version !== 1) return failed('encryption_version', 0);
   // security.go encryptedLength(vsn, 0): the padding of nothing is a whole block.
   const least = version === 0 ? OVERHEAD_BYTES + BLOCK_BYTES : OVERHEAD_BYTES;
   if (sealed.length < least) return failed('truncated', least);
-  if (label.length > 0) {
-    const opened = openWith(keyring, sealed, Buffer.concat([head, label]), version, 'label');
-    if (opened !== undefined) return opened;
-  }
-  return openWith(keyring, sealed, head, version, 'empty') ?? failed('no_key', 0);
+  const withLabel = (one: Uint8Array): Parsed<OpenedFrame> | undefined =>
+    one.length === 0 ? undefined : openWith(keyring, sealed, Buffer.concat([head, one]), version, 'label');
+  const opened = withLabel(label) ?? openWith(keyring, sealed, head, version, 'empty');
+  return opened ?? (otherLabel === label ? undefined : withLabel(otherLabel)) ?? failed('no_key', 0);
 }
 
 function openWith(

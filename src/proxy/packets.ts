@@ -450,7 +450,8 @@ export class PacketPayload {
     this.#keyring = this.#context.payload.keyring();
     if (this.#keyring === undefined) return undefined;
     // Try the label as associated data even without a header: a fence without keys may have stripped it from a native member's packet.
-    const opened = openSealedPacket(this.#keyring, this.body(), ownLabelOf(this.#context, this.#channel.direction));
+    const { label, releaseLabel } = sealLabelsOf(this.#context, this.#channel.direction === 'inbound');
+    const opened = openSealedPacket(this.#keyring, this.body(), label, releaseLabel);
     const { counters } = this.#context;
     if (opened.ok) {
       this.#opened = opened.value;

@@ -80,6 +80,17 @@ t.test('both forms open, in either direction of mixing', async (t) => {
   }
 });
 
+t.test('a second label is tried only if it is given', async (t) => {
+  const other = text('replaced');
+  for (const [seal, open] of [
+    [sealPacket, openSealedPacket],
+    [sealStream, openSealedStream],
+  ] as const) {
+    const sealed = seal(ring, PLAIN, other, 1, 0);
+    t.strictSame([open(ring, sealed, LABEL).ok, open(ring, sealed, LABEL, other).ok], [false, true]);
+  }
+});
+
 t.test('lengths are as security.go encryptedLength has them, and nonces are fresh', async (t) => {
   for (const [size, padded] of [
     [1, 16],

@@ -85,3 +85,17 @@ t.test("a peer that shows the app's label is foreign, although it has the key", 
   t.equal(throughGate(context, frameOf('app/app', sealPacket, PACKET), 'inbound', PEER), undefined);
   t.equal(rejections[0]?.reason, 'label_foreign');
 });
+
+t.test("the shield reads what a peer encrypted with the app's label, because the app would decrypt it", async (t) => {
+  const made = fenceAt('enforce', false);
+  t.equal(
+    throughGate(made.context, frameOf('ring/app', sealPacket, Buffer.of(7, 1, 0, 0)), 'inbound', PEER),
+    undefined,
+  );
+  const { request } = await exchange(made, [frameOf('ring/app', sealStream, Buffer.alloc(0))]);
+  t.equal(request, undefined);
+  t.strictSame(
+    made.rejections.map(({ reason }) => reason),
+    ['shield_empty_message', 'shield_empty_plaintext'],
+  );
+});

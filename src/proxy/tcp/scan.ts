@@ -395,9 +395,9 @@ class SealedScan extends StreamScan {
   }
 
   #open(): void {
-    const { label, shield } = this.#rules;
+    const { label, releaseLabel, shield } = this.#rules;
     const frame = joined(this.#chunks);
-    const opened = openSealedStream(this.#keyring, frame, label);
+    const opened = openSealedStream(this.#keyring, frame, label, releaseLabel);
     if (opened.ok) {
       const { plain, ...seal } = opened.value;
       this.#opened = { keyring: this.#keyring, ...seal };
