@@ -72,6 +72,16 @@ export function buildVectors(origin: VectorOrigin): Promise<string> {
   return buildProgram({ name: `vectors-${origin}`, sources: ['vectors'], module, tags: tags[origin] });
 }
 
+/** What the differential test compares the fence with: a release with labels, or dskit's transport with Grafana's fork. */
+export type OracleRelease = (typeof LABEL_VERSIONS)[number] | 'v0.7.0' | 'dskit';
+
+/** The path of the built oracle of the differential test (differential/main.go). */
+export function buildOracle(release: OracleRelease): Promise<string> {
+  const isDskit = release === 'dskit';
+  const module = isDskit ? release : `memberlist/${release}`;
+  return buildProgram({ name: `oracle-${release}`, sources: ['differential'], module, tags: isDskit ? ['dskit'] : [] });
+}
+
 /** The path of the built benchmark of memberlist's decoding (test/bench/decode/main.go). */
 export function buildDecodeBench(): Promise<string> {
   return buildProgram({ name: 'decode-bench', sources: ['../bench/decode'], module: 'dskit', tags: [] });

@@ -1,0 +1,1 @@
+// This file lets dskit.go declare a function without a body.
