@@ -11,8 +11,8 @@ import { BPF, BpfProgram, INTERFACE_INDEX, NETWORK_AT, RANDOM } from './bpf.ts';
 import { IPV4_SOURCE, IPV6_SOURCE } from './interpreter.ts';
 
 /**
- * The most single addresses of each family that a filter can list. This many fit beside the longest label, even where net.core.optmem_max
- * is 20 KiB.
+ * The most single addresses of each family that a filter can list. Where net.core.optmem_max is 20 KiB, the IPv4 ones fit beside the longest
+ * label, and the IPv6 ones do not. The guard then attaches a filter without addresses.
  */
 export const BLOCKED_MAX = { 4: 256, 6: 64 } as const;
 /** Networks that a filter can let in. */

@@ -2,6 +2,7 @@
 
 import { createSocket, type Socket } from 'node:dgram';
 import { once } from 'node:events';
+import { existsSync, readFileSync } from 'node:fs';
 import fc from 'fast-check';
 import t from 'tap';
 import { type AdmissionRules, createAdmission, NO_ADMISSION_RULES, parseCidr } from '../../../src/policy/admission.ts';
@@ -416,13 +417,17 @@ t.test('the kernel lets a sample in, and refuses a program that is too large', a
   t.ok(through > sent * 0.06 && through < sent * 0.15, `${through} of ${sent} came through a hole of a tenth`);
   const manyV4 = Array.from({ length: 256 }, (_, i) => bytes(`10.0.0.${i}`));
   const manyV6 = Array.from({ length: 64 }, (_, i) => bytes(`fd00::${i.toString(16)}`));
-  const unlabelled = { kind: 'from', sources: [...manyV4, ...manyV6] } as const;
+  // Older kernels give a socket's filters 20 KiB by default, which holds the IPv4 addresses only.
+  const setting = '/proc/sys/net/core/optmem_max';
+  const hasRoom = existsSync(setting) && Number(readFileSync(setting, 'utf8')) >= 64 * 1024;
+  const unlabelled = { kind: 'from', sources: hasRoom ? [...manyV4, ...manyV6] : manyV4 } as const;
   const largest = buildFloodFilter({
     label: Buffer.alloc(255, 1),
     unlabelled,
     samplePerThousand: 1,
     loopbackPasses: true,
   });
+  detachFilter(calls, fd);
   t.equal(attachFilter(calls, fd, largest), undefined, 'the largest program is taken');
   t.equal(attachFilter(calls, fd, Buffer.alloc(0)), 'EINVAL', 'and what the kernel refuses is said');
   socket.close();
