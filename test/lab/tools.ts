@@ -40,6 +40,10 @@ export const TOOLS = {
   promtool: { for: 'the alerts', works: () => works('promtool', ['--version']) },
   tcpdump: { for: 'captures of live rings', works: () => works('tcpdump', ['--version']) },
   gcc: { for: 'floods', works: () => works('gcc', ['--version']) },
+  'x86_64-linux-gnu-gcc': { for: "the kernel's headers for x64", works: () => hasHeaders('x86_64-linux-gnu-gcc') },
+  'aarch64-linux-gnu-gcc': { for: "the kernel's headers for arm64", works: () => hasHeaders('aarch64-linux-gnu-gcc') },
+  'qemu-system-aarch64': { for: 'an arm64 machine', works: () => works('qemu-system-aarch64', ['--version']) },
+  mmdebstrap: { for: 'an arm64 machine', works: () => works('mmdebstrap', ['--version']) },
   faketime: { for: 'clocks that jump', works: () => works('faketime', ['-f', '+0', 'true']) },
   setcap: { for: 'programs with rights of their own', works: () => works('setcap', ['-h']) },
   buildah: { for: 'the image', works: () => works('buildah', ['--version']) && works('runc', ['--version']) },
@@ -65,6 +69,10 @@ export function findChromium(): string | undefined {
   return ['chromium', 'chromium-browser', 'google-chrome']
     .flatMap((name) => folders.map((folder) => join(folder, name)))
     .find((path) => existsSync(path) && works(path, ['--version']));
+}
+
+function hasHeaders(compiler: string): boolean {
+  return works(compiler, ['-E', '-include', 'sys/socket.h', '-']);
 }
 
 function hasKoffi(): boolean {
