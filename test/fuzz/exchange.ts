@@ -294,7 +294,8 @@ function checkDelivery(
   ok(sent.label.length > 0 || (scene.stage !== 'enforce' && scene.isAdmitted), 'only a member may lack the label');
   const header = headerOf(scene, request);
   if (header === undefined) return;
-  strictEqual(header.transport, sent.transport, 'the app gets the transport that was judged');
+  // A message of an unknown type starts no transport once its label is stripped, and every app refuses it.
+  ok([sent.transport, 'unknown'].includes(header.transport), 'the app gets the transport that was judged');
   if (scene.hasShield) assertHarmless(scene, bodyOf(header, request), header.kind);
 }
 

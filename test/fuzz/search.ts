@@ -1,12 +1,12 @@
 /**
  * Searches one target for a fault: `search.ts TARGET FOLDER SECONDS`. It mutates the inputs of the corpus, and adds those that reach new
- * code. Each input is written to a file before it runs, so that main.ts finds it after a throw, a hang or a lack of memory alike.
+ * code. Each input is written to a file before it runs, so that main.ts finds it after a hang or a lack of memory.
  */
-import { ok } from 'node:assert';
 import { createHash } from 'node:crypto';
-import { ftruncateSync, mkdirSync, openSync, readdirSync, readFileSync, writeFileSync, writeSync } from 'node:fs';
-import { join } from 'node:path';
+import { ftruncateSync, mkdirSync, openSync, readdirSync, readFileSync, rmSync, writeFileSync, writeSync } from 'node:fs';
+import { join, relative } from 'node:path';
 import fc from 'fast-check';
+import { oneLine } from '../../src/process/exit.ts';
 import { startCoverage } from './coverage.ts';
 import { mutated, stretched } from './mutations.ts';
 import { loadTarget } from './target.ts';
@@ -21,7 +21,7 @@ const BATCH_INPUTS_MAX = 256;
 const STRETCH_SHARE = 0.2;
 
 /** Linear work on a stretched input takes far less CPU than this, and quadratic work takes more. */
-const STRETCHED_MAX_MS = 5_000;
+const INPUT_MAX_MS = 5_000;
 
 const [name = '', folder = '', seconds = ''] = process.argv.slice(2);
 const coverage = await startCoverage();
@@ -32,10 +32,34 @@ const lastInput = openSync(join(folder, 'last-input'), 'w');
 
 const corpus = target.seeds();
 const covered = new Set<string>();
+const faultPlaces = new Set<string>();
 
-async function run(input: Buffer): Promise<void> {
+/** Keeps the first input that fails at each place in the code. The search goes on. */
+function report(input: Buffer, { message, stack = '' }: Error): void {
+  const place = /^ +at .*/m.exec(stack)?.[0].trim() ?? '';
+  if (faultPlaces.has(place)) return;
+  faultPlaces.add(place);
+  const file = relative('.', join(folder, `finding-${digestOf(input)}`));
+  writeFileSync(file, input);
+  process.stdout.write(`${name}: FOUND ${oneLine(`${message} ${place}`)}\n  npm run fuzz -- ${name} --replay ${file}\n`);
+}
+
+function digestOf(input: Buffer): string {
+  return createHash('sha256').update(input).digest('hex').slice(0, 16);
+}
+
+/** Returns the CPU time that the input took, in ms. */
+async function run(input: Buffer): Promise<number> {
   ftruncateSync(lastInput, writeSync(lastInput, input, 0, input.length, 0));
-  await target.run(input);
+  const before = process.cpuUsage();
+  try {
+    await target.run(input);
+  } catch (error) {
+    report(input, error as Error);
+  }
+  const ms = Math.round(process.cpuUsage(before).user / 1_000);
+  if (ms > INPUT_MAX_MS) report(input, new Error(`an input of ${input.length} bytes took ${ms} ms of CPU`));
+  return ms;
 }
 
 /** Runs the inputs, and returns the blocks that they are the first to reach. */
@@ -51,7 +75,7 @@ async function explore(inputs: readonly Buffer[]): Promise<void> {
   if (blocks.length === 0 || input === undefined) return;
   if (inputs.length === 1) {
     corpus.push(input);
-    writeFileSync(join(corpusFolder, createHash('sha256').update(input).digest('hex').slice(0, 16)), input);
+    writeFileSync(join(corpusFolder, digestOf(input)), input);
   } else {
     await explore(inputs.slice(0, inputs.length >> 1));
     if (blocks.some((block) => !covered.has(block))) await explore(inputs.slice(inputs.length >> 1));
@@ -80,13 +104,12 @@ await repeatFor(1 - STRETCH_SHARE, async () => {
 
 let slowestMs = 0;
 const stretches = await repeatFor(STRETCH_SHARE, async () => {
-  const before = process.cpuUsage();
-  for (const input of fc.sample(stretched(corpus, target.choiceBytes), 1)) await run(input);
-  slowestMs = Math.max(slowestMs, Math.round(process.cpuUsage(before).user / 1_000));
-  ok(slowestMs <= STRETCHED_MAX_MS, `a stretched input took ${slowestMs} ms of CPU`);
+  for (const input of fc.sample(stretched(corpus, target.choiceBytes), 1)) slowestMs = Math.max(slowestMs, await run(input));
 });
 
 process.stdout.write(
   `${name}: ${inputs} inputs, of which ${corpus.length - inputsAtStart} reached new code; ` +
     `${stretches} stretched inputs, of which the slowest took ${slowestMs} ms\n`,
 );
+rmSync(join(folder, 'last-input'));
+process.exitCode = faultPlaces.size > 0 ? 1 : 0;

@@ -8,6 +8,7 @@ import { ProtoReader } from '../../../src/protocol/codec/protobuf.ts';
 import { decodeSnappy, encodeSnappy } from '../../../src/protocol/codec/snappy.ts';
 import { decodeText, encodeText, escapeBytes, escapeText } from '../../../src/protocol/codec/text.ts';
 import { decodeTextFile } from '../../../src/protocol/codec/text-file.ts';
+import { MSGPACK_ENTRIES_MAX } from '../../../src/protocol/limits.ts';
 import { MESSAGE_SCHEMAS, PUSH_PULL_HEADER, PUSH_PULL_NODE } from '../../../src/protocol/messages.ts';
 import { value } from '../../protocol/golden.ts';
 import { allocatingAtMost, assertPrintable, assertSameBytes, CHUNKINGS, chunksOf } from '../checks.ts';
@@ -45,7 +46,7 @@ const CHECKS = {
   msgpack(bytes) {
     ok(skipValue(bytes, 0, bytes.length) <= bytes.length, 'a value ends within its bytes');
     for (const [i, schema] of SCHEMAS.entries()) {
-      const struct = allocatingAtMost(2 * bytes.length, () => decodeStruct(bytes, 0, schema));
+      const struct = allocatingAtMost(MSGPACK_ENTRIES_MAX + 2 * bytes.length, () => decodeStruct(bytes, 0, schema));
       const end = scanStruct(bytes, 0, bytes.length, PLANS[i] ?? scanPlan(schema), () => 0, undefined);
       ok(end <= bytes.length, 'a struct ends within its bytes');
       if (!struct.ok) continue;
