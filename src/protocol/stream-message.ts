@@ -123,8 +123,9 @@ export function createStreamReader(visitor: StreamVisitor, bounds: StreamBounds 
       if (inner !== undefined) return { state: 'failed', failure: inner };
       return message.done ? DONE : message.verified ? BODY : READING;
     }
-    const isFinal = inner !== undefined && (compress.done || FINAL.has(inner.reason));
-    const failure = compress.failure ?? (isFinal ? inner : undefined);
+    // A final failure comes first, so that it does not matter whether a later fault of the compress layer arrives in the same chunk.
+    const final = inner !== undefined && FINAL.has(inner.reason) ? inner : undefined;
+    const failure = final ?? compress.failure ?? (compress.done ? inner : undefined);
     if (failure !== undefined) return { state: 'failed', failure };
     return compress.done ? DONE : READING;
   };
@@ -226,8 +227,7 @@ class MessageReader {
     if (this.#failure !== undefined || this.verified) {
       this.#pending.take(this.#pending.length);
       if (this.verified) this.#body(after);
-    } else if (after.length > STREAM_STRUCT_MAX_BYTES) this.#failure = failed('entries_limit', 0);
-    else if (kept) this.#pending.take(taken);
+    } else if (kept) this.#pending.take(taken);
     else if (after.length > 0) this.#pending.append(after);
   }
 
@@ -254,10 +254,15 @@ class MessageReader {
     return at;
   }
 
-  /** An incomplete struct is scanned from its start with every piece, so its entries are limited first (structHead). */
+  /**
+   * An incomplete struct is scanned from its start with every piece, so its entries (structHead) and its length are limited. The limits hold
+   * for a struct that arrives whole too, so that the chunks do not decide.
+   */
   #scan<C>(bytes: Uint8Array, at: number, plan: ScanPlan, visit: FieldVisitor<C>, context: C): number {
-    const head = structHead(bytes, at, bytes.length);
-    return typeof head === 'number' ? head : scanStruct(bytes, at, bytes.length, plan, visit, context);
+    const end = Math.min(bytes.length, at + STREAM_STRUCT_MAX_BYTES);
+    const head = structHead(bytes, at, end);
+    const next = typeof head === 'number' ? head : scanStruct(bytes, at, end, plan, visit, context);
+    return next === SCAN.truncated && end < bytes.length ? SCAN.entries : next;
   }
 
   #header(bytes: Uint8Array, at: number): number {
@@ -393,7 +398,8 @@ class CompressReader {
     if (rest.length > 0 && this.#failure === undefined && this.#phase !== 'done') {
       this.#pending.append(rest);
       this.#parse();
-      if (this.#pending.length > STREAM_STRUCT_MAX_BYTES) this.#failure ??= failed('entries_limit', 0);
+      // What follows the struct is ignored, however much of it the chunk has.
+      if (!this.done && this.#pending.length > STREAM_STRUCT_MAX_BYTES) this.#failure ??= failed('entries_limit', 0);
     }
   }
 

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { compressMessage } from '../../src/protocol/codec/compression.ts';
-import { COMPRESSED_MAX_BYTES } from '../../src/protocol/limits.ts';
+import { COMPRESSED_MAX_BYTES, STREAM_STRUCT_MAX_BYTES } from '../../src/protocol/limits.ts';
 import { encodeMessage, encodePushPull, encodeUserStream, type PushPullNode } from '../../src/protocol/messages.ts';
 import { createStreamReader, type StreamBounds, type StreamProgress } from '../../src/protocol/stream-message.ts';
 import { matches } from '../matches.ts';
@@ -257,4 +257,21 @@ t.test('broken streams fail the same in any chunking', async (t) => {
       PROPERTY,
     ),
   );
+});
+
+t.test('the chunks do not decide why a stream fails', async (t) => {
+  const tooMany = compressMessage(join(unhex('06'), map(['Nodes', int64(1n << 40n)]), bytes(50)), 0);
+  const longName = [node('x'.repeat(STREAM_STRUCT_MAX_BYTES))];
+  const cases: readonly (readonly [reason: string, stream: Uint8Array])[] = [
+    // Its compress layer lacks the end code.
+    ['nodes_limit', join(tooMany.subarray(0, -2), unhex('0000'))],
+    ['entries_limit', encodePushPull({ join: true, nodes: longName, userState: bytes(0) })],
+  ];
+  for (const [reason, stream] of cases) {
+    for (const cuts of [[], [stream.length - 30]]) {
+      t.equal(read(chunked(stream, cuts)).progress.failure?.reason, reason, `${reason} in ${cuts.length + 1} chunks`);
+    }
+  }
+  const followed = join(compressMessage(PUSH_PULL, 0), bytes(STREAM_STRUCT_MAX_BYTES + 1));
+  t.equal(read([followed]).progress.state, 'done', 'many bytes after a compress layer are ignored');
 });
