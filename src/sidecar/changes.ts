@@ -29,7 +29,7 @@ export function isEmpty(value: unknown): boolean {
 /** A copy of `root` with `value` at `path`; undefined removes the key. */
 export function withValue(root: unknown, [key, ...rest]: Path, value: unknown): unknown {
   if (key === undefined) return value;
-  if (Array.isArray(root)) return root.with(Number(key), withValue(root[Number(key)], rest, value));
+  if (Array.isArray(root) && typeof key === 'number') return root.with(key, withValue(root[key], rest, value));
   const fields = isFields(root) ? root : {};
   const entries = Object.entries({ ...fields, [key]: withValue(fields[key], rest, value) });
   return Object.fromEntries(entries.filter(([, one]) => one !== undefined));

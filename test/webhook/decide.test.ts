@@ -173,3 +173,9 @@ t.test('a pod that runs a known app and is left out is warned of', async (t) => 
   });
   t.equal(decideOn(member(undefined, PORTLESS, named('loki'))).warnings, undefined, 'another image');
 });
+
+t.test('a pod with a list in place of its annotations is skipped, and keeps the reason', async (t) => {
+  const { outcome, why, patch } = decideOn(member([], { hostNetwork: true }));
+  t.equal(outcome, 'skipped');
+  t.strictSame(patch, [{ op: 'replace', path: '/metadata/annotations', value: { [SKIPPED]: why } }]);
+});
