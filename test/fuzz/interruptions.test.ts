@@ -57,3 +57,11 @@ for (const framing of SCENE_CHOICES.framing.filter((one) => one !== 'raw')) {
     t.equal(playAll(busy), true, 'an encrypted stream passes quarantine, between slow ends');
   });
 }
+
+t.test('a step down to observe does not make a held answer wait for its own second scan', async (t) => {
+  const scene: Scene = { ...PLAIN, direction: 'outbound', label: 'none', hasLowLimits: true };
+  const wire = wireOf(scene, PACKET, PACKET);
+  const { answer, reasons } = playExchange(scene, wire, [4], false, { kind: 'step', side: 'answer', at: 0 });
+  t.equal(answer, Buffer.from(PACKET).toString('hex'));
+  t.strictSame(reasons, []);
+});

@@ -41,6 +41,8 @@ export class StreamPayload {
   readonly #held: Held[] = [];
   /** How the dialler encrypted its request. It can read an answer that is encrypted in the same way. */
   #requestSeal: OpenedSeal | undefined;
+  /** The answer is held and scanned. After a step down to `observe` a second scan would take the room in the budget that the first one needs. */
+  #holdsAnswer = false;
   #requestWatch: Watch | undefined;
   #openAnswerWatch: (() => Watch | undefined) | undefined;
   #answerWatch: Watch | undefined;
@@ -75,6 +77,7 @@ export class StreamPayload {
   answerFlow(header: StreamHeader, cut: () => void): FlowOf {
     const scan = this.#scanAnswer(header);
     if (scan === undefined) return passing;
+    this.#holdsAnswer = true;
     return (sink) => {
       const release = (): readonly Uint8Array[] | undefined => {
         const exploit = this.observes() ? undefined : scan.exploit();
@@ -274,7 +277,7 @@ export class StreamPayload {
       return answer ? undefined : watchPacket(this.#parts.budgets, source, onPacket);
     }
     const tap = this.#parts.context.payload.stream(source);
-    const late = counts ? this.#lateScan(header, answer) : undefined;
+    const late = counts && !this.#holdsAnswer ? this.#lateScan(header, answer) : undefined;
     return tap === undefined && late === undefined ? undefined : watchStream(source, tap, late);
   }
 
