@@ -3,7 +3,16 @@
  * code. Each input is written to a file before it runs, so that main.ts finds it after a hang or a lack of memory.
  */
 import { createHash } from 'node:crypto';
-import { ftruncateSync, mkdirSync, openSync, readdirSync, readFileSync, rmSync, writeFileSync, writeSync } from 'node:fs';
+import {
+  ftruncateSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+  writeSync,
+} from 'node:fs';
 import { join, relative } from 'node:path';
 import fc from 'fast-check';
 import { oneLine } from '../../src/process/exit.ts';
@@ -41,7 +50,9 @@ function report(input: Buffer, { message, stack = '' }: Error): void {
   faultPlaces.add(place);
   const file = relative('.', join(folder, `finding-${digestOf(input)}`));
   writeFileSync(file, input);
-  process.stdout.write(`${name}: FOUND ${oneLine(`${message} ${place}`)}\n  npm run fuzz -- ${name} --replay ${file}\n`);
+  process.stdout.write(
+    `${name}: FOUND ${oneLine(`${message} ${place}`)}\n  npm run fuzz -- ${name} --replay ${file}\n`,
+  );
 }
 
 function digestOf(input: Buffer): string {
@@ -104,7 +115,8 @@ await repeatFor(1 - STRETCH_SHARE, async () => {
 
 let slowestMs = 0;
 const stretches = await repeatFor(STRETCH_SHARE, async () => {
-  for (const input of fc.sample(stretched(corpus, target.choiceBytes), 1)) slowestMs = Math.max(slowestMs, await run(input));
+  for (const input of fc.sample(stretched(corpus, target.choiceBytes), 1))
+    slowestMs = Math.max(slowestMs, await run(input));
 });
 
 process.stdout.write(

@@ -3,7 +3,7 @@ import { deepStrictEqual, ok, strictEqual } from 'node:assert';
 import { formatAddress, parseAddress } from '../../../src/protocol/address.ts';
 import { createLzwDecoder, decodeLzw, encodeLzw } from '../../../src/protocol/codec/lzw.ts';
 import { decodeStruct, encodeStruct, type Schema } from '../../../src/protocol/codec/msgpack.ts';
-import { scanPlan, scanStruct, skipValue } from '../../../src/protocol/codec/msgpack-scan.ts';
+import { SCAN, scanPlan, scanStruct, skipValue } from '../../../src/protocol/codec/msgpack-scan.ts';
 import { ProtoReader } from '../../../src/protocol/codec/protobuf.ts';
 import { decodeSnappy, encodeSnappy } from '../../../src/protocol/codec/snappy.ts';
 import { decodeText, encodeText, escapeBytes, escapeText } from '../../../src/protocol/codec/text.ts';
@@ -49,8 +49,11 @@ const CHECKS = {
       const struct = allocatingAtMost(MSGPACK_ENTRIES_MAX + 2 * bytes.length, () => decodeStruct(bytes, 0, schema));
       const end = scanStruct(bytes, 0, bytes.length, PLANS[i] ?? scanPlan(schema), () => 0, undefined);
       ok(end <= bytes.length, 'a struct ends within its bytes');
-      if (!struct.ok) continue;
+      // The scan refuses spellings that no member writes, and the encoder numbers outside of 32 unsigned bits.
+      if (!struct.ok || end === SCAN.disguised) continue;
       strictEqual(end, struct.value.end, 'the scan ends where the decoder ends');
+      if (Object.values(struct.value.fields).some((field) => typeof field === 'number' && field !== field >>> 0))
+        continue;
       const written = encodeStruct(struct.value.fields, schema);
       assertSameBytes(encodeStruct(value(decodeStruct(written, 0, schema)).fields, schema), written, 'written again');
     }
