@@ -285,7 +285,7 @@ const BODIES: readonly (Body | undefined)[] = Array.from({ length: 256 }, (_, by
 /** memberlist state.go `BuildVsnArray`: every release since v0.1.0 writes six bytes, in alive messages and in push/pull rows. */
 const VERSION_BYTES = 6;
 
-/** memberlist net.go `maxIncarnation`. In releases up to v0.6.0 a member cannot refute a higher one, and is shut out permanently. */
+/** A member refutes with a higher incarnation, so one near 2^32 shuts it out permanently. No release up to v0.7.0 has such a limit itself. */
 export const INCARNATION_MAX = 0xffff_ffff - 2 ** 16;
 
 /**
