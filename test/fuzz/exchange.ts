@@ -53,8 +53,11 @@ export const SCENE_CHOICES = {
 
 export type Scene = Chosen<typeof SCENE_CHOICES>;
 
-/** `stall`: the side sends no more. `stop`: the fence stops. `refuse`: the dial fails. `step`: the stage changes, and the bytes go on. */
-export const INTERRUPTIONS = ['fin', 'reset', 'stall', 'stop', 'refuse', 'step'] as const;
+/**
+ * `stall`: the side sends no more. `stop`: the fence stops. `refuse`: the dial fails. `step`: the stage changes, and the bytes go on.
+ * `displace`: another connection asks for the only slot, and ends without a byte.
+ */
+export const INTERRUPTIONS = ['fin', 'reset', 'stall', 'stop', 'refuse', 'step', 'displace'] as const;
 
 export interface Interruption {
   readonly kind: (typeof INTERRUPTIONS)[number];
@@ -78,7 +81,7 @@ export interface Outcome {
 
 const NO_BYTES = new Uint8Array(0);
 const LABELS = { own: OWN, none: NO_BYTES, foreign: FOREIGN } as const;
-const USUAL_LIMITS: PathLimits = { ...LIMITS, userStateBytes: 1 << 20, decompressedBytes: 1 << 20 };
+const USUAL_LIMITS: PathLimits = { ...LIMITS, streams: 1, userStateBytes: 1 << 20, decompressedBytes: 1 << 20 };
 const LOW_LIMITS: PathLimits = {
   ...USUAL_LIMITS,
   holdBytes: 150,
@@ -208,6 +211,12 @@ export function playExchange(
       else settle();
     }
   };
+  const displace = (): void => {
+    const rival = new PlayedSocket(loop, 'accepted', false);
+    const dial = (): PlayedSocket => new PlayedSocket(loop, 'dialled', false);
+    streams.accept(rival, { direction: scene.direction, peer: { ...PEER, address: '127.0.0.2' }, dial });
+    rival.arrive('reset');
+  };
   /** Returns whether the side has sent all, and is still open. */
   const play = (socket: PlayedSocket, side: Interruption['side']): boolean => {
     const { kind, at = wire[side].length } = interruption?.side === side ? interruption : {};
@@ -215,6 +224,7 @@ export function playExchange(
     if (kind === 'fin' || kind === 'reset') socket.arrive(kind);
     if (kind === 'fin' || kind === 'reset' || kind === 'stall') return false;
     if (kind === 'stop') streams.stop();
+    if (kind === 'displace') displace();
     if (kind === 'step') fence.setStage(STAGES[(STAGES.indexOf(scene.stage) + 1) % STAGES.length] ?? 'observe');
     send(socket, wire[side].subarray(at));
     return true;

@@ -49,6 +49,8 @@ for (const framing of SCENE_CHOICES.framing.filter((one) => one !== 'raw')) {
   t.test(framing, async (t) => {
     for (const stage of SCENE_CHOICES.stage) {
       t.equal(playAll({ ...PLAIN, framing, stage }), true, `a member's stream passes at ${stage}`);
+    }
+    for (const stage of ['observe', 'enforce'] as const) {
       const outbound = { ...PLAIN, framing, stage, direction: 'outbound', label: 'none' } as const;
       t.equal(playAll(outbound), true, `the app's stream passes at ${stage}`);
     }

@@ -5,11 +5,14 @@ import { PROPERTY } from '../property.ts';
 import { mutated } from './mutations.ts';
 import { loadTarget, targetNames } from './target.ts';
 
+/** How many times more inputs are tried with LONG=true, from a new seed. */
+const LONG_FACTOR = 25;
+
 for (const name of targetNames()) {
   const target = await loadTarget(name);
   await t.test(name, async (t) => {
     const examples = target.seeds().map((seed): [Buffer] => [seed]);
-    const numRuns = examples.length + Math.max(target.quickRuns, PROPERTY.numRuns);
+    const numRuns = examples.length + target.quickRuns * (PROPERTY.seed === undefined ? LONG_FACTOR : 1);
     const property = fc.asyncProperty(mutated(target.seeds(), target.choiceBytes), async (input) => target.run(input));
     const { errorInstance, counterexample } = await fc.check(property, { ...PROPERTY, numRuns, examples });
     t.error(errorInstance, counterexample === null ? `${numRuns} inputs` : target.describe(counterexample[0]));

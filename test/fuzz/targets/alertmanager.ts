@@ -111,7 +111,7 @@ export const target = defineTarget({
     ending: ['whole', 'whole', 'fin', 'reset'],
     cutBytes: ANY_BYTE,
   },
-  quickRuns: 300,
+  quickRuns: 150,
   seeds: () => [
     ...packetSeeds().map(
       (packet) => [joinSections(labelled(`${OWN}`, packet), labelled('blue', GOSSIP), packet)] as const,

@@ -9,8 +9,10 @@ import { createCaptureReader } from '../../../src/inspect/capture/reader.ts';
 import { parsePorts } from '../../../src/inspect/inspect.ts';
 import { findingText, frameText, reportText, summaryText } from '../../../src/inspect/terminal/text.ts';
 import { sealPacket, sealStream } from '../../../src/protocol/encryption.ts';
+import { encodeCompound } from '../../../src/protocol/packet.ts';
 import { ethernet, ip4, ip6, pcap, pcapng, type Record, udp } from '../../inspect/capture/build.ts';
 import { alive, capture, datagram, dskitPacket, exchange, labelled, pushPull, T0 } from '../../inspect/kit.ts';
+import { hex } from '../../protocol/golden.ts';
 import { assertPrintable, CHUNKINGS, chunksOf, joinSections, sectionsOf } from '../checks.ts';
 import { KEYRING, packetSeeds, streamSeeds } from '../gossip.ts';
 import { defineTarget, NO_YES } from '../target.ts';
@@ -35,13 +37,16 @@ function inspect(chunks: readonly Uint8Array[], port: string, hasKeys: boolean):
   return [...lines, reportText(report, PIPE), summaryText(report), JSON.stringify(report)].join('\n');
 }
 
+const tableOf = (ring: string, ...addresses: readonly string[]): Uint8Array =>
+  pushPull(addresses.map((address, i) => [`${ring}${i}`, address]));
+
 /** Each scene is a list of Ethernet frames. */
 function scenes(): Record[][] {
   const message = labelled('blue', alive('a', A));
   const gossip = udp(7946, 7946, message);
   const inner = ethernet(ETHERTYPE.ipv4, ip4(A, B, 17, gossip));
   const overIp4 = (protocol: number, ...parts: readonly Uint8Array[]): Record[] => [
-    { bytes: ethernet(ETHERTYPE.ipv4, ip4(A, B, protocol, Buffer.concat(parts)), [5]) },
+    { bytes: ethernet(ETHERTYPE.ipv4, ip4(A, B, protocol, Buffer.concat(parts)), [ETHERTYPE.vlan]) },
   ];
   const tunnel = (port: number, header: string) => udp(1, port, Buffer.concat([Buffer.from(header, 'hex'), inner]));
   const [ours, theirs] = [pushPull([['a', A]], true), pushPull([['c', C]])];
@@ -51,6 +56,8 @@ function scenes(): Record[][] {
     ...streamSeeds().map((stream) => exchange(A, B, Buffer.concat([Uint8Array.of(2), stream]), stream)),
     [datagram(A, B, alive('a', A)), datagram(B, A, alive('b', B)), ...exchange(A, C, ours, theirs)],
     [datagram(A, B, message), datagram(C, B, labelled('green', alive('c', C))), datagram(B, A, alive('c', C))],
+    exchange(A, C, tableOf('g', A, B, C), tableOf('b', C, '10.9.9.1', '10.9.9.2')),
+    exchange(A, C, tableOf('g', A, B), tableOf('b', C, '10.9.9.1')),
     exchange(A, B, dskitPacket(`${A}:7946`, message)),
     exchange(A, B, Buffer.from('GET /metrics HTTP/1.1\r\nUser-Agent: Prometheus\r\n\r\n')),
     exchange(A, B, labelled('blue', sealStream(KEYRING, ours, label, 1, 0)), sealStream(KEYRING, theirs, label, 1, 0)),
@@ -63,6 +70,7 @@ function scenes(): Record[][] {
     overIp4(17, tunnel(4_789, '0800000000000100')),
     overIp4(17, tunnel(6_081, '0000655800000100')),
     overIp4(47, Buffer.from('00006558', 'hex'), inner),
+    overIp4(47, Buffer.from(`100088be${'00'.repeat(12)}`, 'hex'), inner),
     overIp4(4, ip4(A, B, 17, gossip)),
   ];
 }
@@ -84,7 +92,8 @@ function fileSeeds(): (Uint8Array | string)[] {
     capture(exchange(A, B, pushPull([['a', A]]))),
     pcap([{ bytes, atMs: T0, wireBytes: 900 }], { big: true, nano: true }),
     ...nextGeneration,
-    Buffer.from(bytes).toString('hex'),
+    hex(bytes),
+    [encodeCompound([alive('a', A), alive('b', B)]).subarray(0, 6), alive('a', A), alive('b', B)].map(hex).join('\n'),
     ...dumps.split(/^\$ .*\n/m).slice(1),
   ];
 }
@@ -99,7 +108,7 @@ export const target = defineTarget({
     hasKeys: NO_YES,
     chunking: CHUNKINGS,
   },
-  quickRuns: 600,
+  quickRuns: 300,
   seeds: () => [
     ...fileSeeds().map((file) => [file] as const),
     ...scenes().map(

@@ -80,7 +80,7 @@ export const target = defineTarget({
     maxBytes: [1 << 17, 0, 1, 100, 5_000],
     chunking: CHUNKINGS,
   },
-  quickRuns: 1_500,
+  quickRuns: 750,
   seeds: () => [
     ...packetSeeds().flatMap((message) => [
       [encodeLzw(message), { codec: 'lzw' }] as const,

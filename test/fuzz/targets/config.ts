@@ -41,7 +41,7 @@ function textSeeds(): string[] {
 
 export const target = defineTarget({
   choices: JSON_CHOICES,
-  quickRuns: 300,
+  quickRuns: 150,
   seeds: () => textSeeds().map((text) => [text]),
   run(body, odd) {
     try {

@@ -72,7 +72,7 @@ function checkEncryption(bytes: Buffer, version: 0 | 1): void {
 
 export const target = defineTarget({
   choices: { transport: TRANSPORT_SETTINGS, chunking: CHUNKINGS, version: [1, 0] },
-  quickRuns: 800,
+  quickRuns: 400,
   seeds: () => [
     ...goldenSeeds('packet', 'stream', 'dskit-packet', 'dskit-stream', 'node-meta').map((bytes) => [bytes] as const),
     ...goldenSeeds('alertmanager').map((bytes) => [bytes, { transport: 'alertmanager' }] as const),

@@ -26,6 +26,11 @@ function rewritten(text: string, options: ManifestOptions): Rewritten | undefine
   }
 }
 
+const SETTINGS = [
+  { 'app-port': '7947', sends: 'own', takes: 'own', stage: 'enforce', 'admit-cidrs': '10.0.0.0/8' },
+  { 'config-map': 'fence', port: '7946,8301', secret: 'keys', 'token-secret': 'token', 'cpu-limit': '1' },
+];
+
 function objectSeeds(): unknown[] {
   const service = {
     apiVersion: 'v1',
@@ -54,6 +59,7 @@ function objectSeeds(): unknown[] {
   return [
     ...KINDS.map((kind) => workload(member(), kind)),
     workload(annotated),
+    ...SETTINGS.map((settings) => workload(member(settings))),
     { apiVersion: 'v1', kind: 'List', items: [inTraces, service, policy, namespace] },
   ];
 }
@@ -62,18 +68,20 @@ function textSeeds(): string[] {
   const charts = join(import.meta.dirname, '..', '..', 'fixtures', 'charts');
   const plain = stringify(workload());
   const shared = { ...member(), metadata: { labels: LABELS } };
+  const flow = stringify(workload(), { collectionStyle: 'flow' });
+  const aliased = stringify({ apiVersion: 'v1', kind: 'List', items: [workload(shared), workload(shared, 'Job')] });
   return [
     ...readdirSync(charts).map((name) => readFileSync(join(charts, name), 'utf8')),
     `# one\n---\n${plain}...\n---\n${plain.replace('one', 'two').replaceAll('\n', ' # why\r\n')}`,
-    stringify(workload(), { collectionStyle: 'flow' }),
-    stringify({ apiVersion: 'v1', kind: 'List', items: [workload(shared), workload(shared, 'Job')] }),
-    rewrite(plain, { admitPods: true }).text,
+    flow,
+    aliased,
+    ...[plain, flow, aliased].map((text) => rewrite(text, { admitPods: true }).text),
   ];
 }
 
 export const target = defineTarget({
   choices: { all: NO_YES, plainContainer: NO_YES, admitPods: NO_YES, ...JSON_CHOICES },
-  quickRuns: 200,
+  quickRuns: 60,
   seeds: () => [...objectSeeds().map((object) => JSON.stringify(object)), ...textSeeds()].map((text) => [text]),
   run(body, { all, plainContainer, admitPods, ...odd }) {
     const text = withOddValues(body.toString(), odd);

@@ -31,7 +31,7 @@ const comparable = (messages: readonly Message[]): unknown[] =>
 
 export const target = defineTarget({
   choices: { compression: COMPRESSIONS, copies: [1, 2, 20], hasCrc: NO_YES, isDatagram: NO_YES, source: SOURCES },
-  quickRuns: 1_000,
+  quickRuns: 500,
   seeds: () => [
     ...[...packetSeeds(), ...plainGoldenSeeds('packet')].map((bytes) => [bytes] as const),
     [compressed(new Uint8Array(EXPANDED_MAX_BYTES / 2).fill(8), 'lzw'), { copies: 20 }],

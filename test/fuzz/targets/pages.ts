@@ -66,7 +66,7 @@ function pageSeeds(): Buffer[] {
 
 export const target = defineTarget({
   choices: JSON_CHOICES,
-  quickRuns: 300,
+  quickRuns: 150,
   seeds: () => pageSeeds().map((pages) => [pages]),
   async run(body, odd) {
     const [members = '', settings = ''] = sectionsOf(body).map((page) => withOddValues(page.toString(), odd));

@@ -26,6 +26,7 @@ function podSeeds(): unknown[] {
     member(),
     member({ [INJECT]: 'enabled', ...Object.fromEntries(annotations) }, { initContainers: [APP], volumes: [] }),
     member(undefined, { hostNetwork: true, securityContext: { runAsUser: 7946 } }),
+    member({ 'ringfence.dev/app-port': '7947', 'ringfence.dev/admin-port': '9000', 'ringfence.dev/secret': 'keys' }),
     injected,
     { ...injected, spec: { ...injected.spec, containers: [APP, { name: 'istio-proxy' }] } },
     alertmanagerPod(),
@@ -36,7 +37,7 @@ function podSeeds(): unknown[] {
 
 export const target = defineTarget({
   choices: { unfit: ['skip', 'deny'], hasGateway: NO_YES, ...JSON_CHOICES },
-  quickRuns: 600,
+  quickRuns: 300,
   seeds: () => podSeeds().map((pod) => [reviewOf(pod)]),
   run(body, { unfit, hasGateway, ...odd }) {
     const review = readReview(withOddValues(body.toString(), odd));

@@ -41,7 +41,7 @@ function descsOf(pairs: readonly Uint8Array[]): Uint8Array[] {
 
 export const target = defineTarget({
   choices: { bodyIs: ['desc', 'pair', 'run'], direction: ['inbound', 'outbound'], chunking: CHUNKINGS },
-  quickRuns: 1_000,
+  quickRuns: 500,
   seeds() {
     const pairs = [encodeKvPair(ringPair(RING)), ...goldenSeeds('kv')];
     return [

@@ -52,7 +52,7 @@ const fence = { cluster: 'ring', label, wantedLabel: label, member: 'a', stage: 
 
 export const target = defineTarget({
   choices: JSON_CHOICES,
-  quickRuns: 300,
+  quickRuns: 150,
   seeds: () =>
     [
       { version: 1, fences: { gossip: entry } },

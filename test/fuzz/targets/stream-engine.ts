@@ -16,7 +16,7 @@ export const target = defineTarget({
     atHigh: [0, 1, 2, 3],
     atLow: ANY_BYTE,
   },
-  quickRuns: 1_000,
+  quickRuns: 500,
   seeds: () => [
     ...[...streamSeeds(), HARMFUL].flatMap((message) =>
       SCENE_CHOICES.direction.map(

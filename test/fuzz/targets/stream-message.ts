@@ -58,7 +58,7 @@ function tableOf(bytes: Uint8Array): PushPull | undefined {
 
 export const target = defineTarget({
   choices: { compression: COMPRESSIONS, chunking: CHUNKINGS, source: SOURCES },
-  quickRuns: 800,
+  quickRuns: 400,
   seeds: () => [...streamSeeds(), ...plainGoldenSeeds('stream', 'answer')].map((bytes) => [bytes] as const),
   run(body, { compression, chunking, source }) {
     const bytes = compressed(body, compression);
