@@ -1,6 +1,5 @@
 /** Builds the adoption of one fence: its admission rules, the questions to other members, and the stage machine, which judges steps by their answers. */
 
-import { isDeepStrictEqual } from 'node:util';
 import { namesOthers } from '../adoption/readiness/alone.ts';
 import { autoWaitMs } from '../adoption/readiness/fully-fenced.ts';
 import type { MarksReport } from '../adoption/readiness/situation.ts';
@@ -18,9 +17,10 @@ import type { Fleet } from '../probe/fleet.ts';
 import { parseAddress } from '../protocol/address.ts';
 import { shellWord } from '../protocol/codec/text.ts';
 import { appSeals } from '../proxy/app.ts';
-import type { KnownAddresses, UnclearPeer } from '../proxy/engine.ts';
+import type { UnclearPeer } from '../proxy/engine.ts';
 import { createPeerLog, FELL_BACK, LEFT } from '../telemetry/log/ring-log.ts';
 import { composeEvidence, type FenceEvidence } from './evidence.ts';
+import { keepHoldCurrent } from './held-members.ts';
 import { composeIdentity } from './identity.ts';
 import { KernelPath } from './kernel-path.ts';
 import { createOwnAddresses, type OwnAddresses } from './own-addresses.ts';
@@ -108,7 +108,7 @@ export function composeAdoption(fence: FenceParts): FenceAdoption {
     stage: () => machine.stage(),
   });
   const logFallbacks = watchFallbacks(fence, evidence);
-  const tellHold = keepHoldCurrent(fence, evidence);
+  const tellHold = keepHoldCurrent(fence, evidence, identity.readTable);
   const machine = createMachine(fence, evidence, probes.fleet);
   const kernelPath = new KernelPath(fence, { evidence, machine, readTable: identity.readTable });
   const starter = fence.firstStage.starting ? startFromPeers(fence, machine, admission, probes.fleet, own) : undefined;
@@ -183,18 +183,6 @@ function marksReport(
 ): MarksReport | undefined {
   if (mode.kind !== 'transparent' || unmarked === undefined) return undefined;
   return { whenDown: mode.whenDown, unmarked: new Set(unmarked.filter((address) => !own.has(address))) };
-}
-
-/** Makes a function that puts the known addresses into the rules whenever they have changed, if the kernel passes members while the fence is away. */
-function keepHoldCurrent(fence: FenceParts, evidence: FenceEvidence): () => void {
-  let told: KnownAddresses | undefined;
-  return () => {
-    const { mode } = fence.config;
-    if (mode.kind !== 'transparent' || mode.whenDown === 'closed') return;
-    const addresses = evidence.knownAddresses();
-    if (!isDeepStrictEqual(addresses, told)) void fence.setRules({ addresses });
-    told = addresses;
-  };
 }
 
 function admissionOf({ config, ring, env: { clock }, inspection: { gossip }, context }: FenceParts): FenceAdmission {

@@ -259,6 +259,8 @@ export interface DataPath {
   bypassDropped?(): BypassDropped | undefined;
   /** Whether the installed kernel rules include the hold. Rules from an earlier release do not. */
   hasHold?(): boolean;
+  /** Whether another program of the host keeps gossip from passing this path, so that the kernel holds the ring. */
+  isBlocked?(): boolean;
   /** Undefined when the hold is not in use. */
   absences?(): Absences | undefined;
   /** The addresses that the hold knows, but from which no packet with its DSCP marks has come; undefined until that is known. */

@@ -153,6 +153,7 @@ t.test('docs/hosts.md under systemd', { skip }, async (t) => {
   const blocked = await first.attempt('ringfence status');
   t.comment(blocked.output);
   matches(t, blocked.output, /gossip\s+cannot\s+pass\s+the\s+fence/);
+  lacks(t, blocked.output, 'not known', 'the fence reads the members from its app');
   await first.sh('nft delete table inet vpn');
   await staysWhole("while a VPN's rule against spoofing came and went");
   await first.sh('systemctl restart ringfence-host');

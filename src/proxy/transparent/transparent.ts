@@ -149,9 +149,13 @@ export function createTransparentPath(
       void checkApp();
       if (options.appUid === undefined) return;
       const calls = { ...(await loadSyscalls()), marks: HOST_LAYOUT.marks };
+      if (fence === undefined) return;
       stopDeliveryTests = watchDelivery({
         clock: SYSTEM_CLOCK,
-        members: () => worker.rules().addresses?.members ?? [],
+        members() {
+          const { admission, addresses } = worker.rules();
+          return [...new Set([...admission.dns, ...(addresses?.members ?? [])])];
+        },
         test: (member) => testDelivery(calls, member),
         onResult(found) {
           blockage = found && `gossip cannot pass the fence, so the kernel holds the ring: ${found}`;
@@ -163,6 +167,7 @@ export function createTransparentPath(
     appUp: () => health.up(),
     bypassDropped: () => bypass?.dropped(),
     hasHold,
+    isBlocked: () => blockage !== undefined,
     absences: () => absences.recent(context.now()),
     unmarked: () => unmarked,
     floodGuard: () => status.get(STATUS.floodGuard) === 1,

@@ -11,8 +11,10 @@ import { setTransparent } from '../sockets.ts';
 import { markSocket, SOCK_DGRAM, type Syscalls } from '../syscalls.ts';
 import { findBridgeClash, interfacesIn } from './host-clashes.ts';
 
-/** How often one member's address is tested, ms. Consul declares a member dead some 5 s after its last answer. */
+/** How often the test is made, ms. Consul declares a member dead some 5 s after its last answer. */
 export const DELIVERY_TEST_MS = 1_000;
+/** How many members are tested at once, when the way of the last one is blocked. */
+export const TESTED_MAX = 8;
 /** A test datagram arrives at once, or not at all. It is sent several times, because a full conntrack table drops single ones. */
 const TRIES_MAX = 10;
 const RETRY_MS = 20;
@@ -25,24 +27,30 @@ export interface DeliveryOptions {
   onResult(blockage: string | undefined): void;
 }
 
-/** Tests the members in turn, and stays with one that is blocked. Returns a function that stops the tests. */
+/**
+ * Gossip counts as blocked only if it is for several members and passes for none of those tested. A rule about single addresses must not take the fence
+ * out of the ring, and members relay probes for each other. Returns a function that stops the tests.
+ */
 export function watchDelivery({ clock, members, test, onResult }: DeliveryOptions): () => void {
   let turn = 0;
-  let blocked: string | undefined;
+  /** The member whose gossip passed last. While it does, no other is tested. */
+  let passing: string | undefined;
   let isTesting = false;
+  const testAll = async (some: readonly string[]) => {
+    const results = await Promise.allSettled(some.map(test));
+    return results.flatMap((one, i) => (one.status === 'fulfilled' ? { member: some[i], blockage: one.value } : []));
+  };
+  const testSome = async (all: readonly string[]) => {
+    const known = await testAll(all.filter((member) => member === passing));
+    if (known.some(({ blockage }) => blockage === undefined)) return known;
+    return testAll(all.slice(0, TESTED_MAX).map(() => all[turn++ % all.length] as string));
+  };
   return every(clock, DELIVERY_TEST_MS, async () => {
-    const all = members();
-    const isStillMember = blocked !== undefined && all.includes(blocked);
-    const member = isStillMember ? blocked : all[turn++ % all.length];
-    if (member === undefined || isTesting) return;
+    if (isTesting) return;
     isTesting = true;
-    try {
-      const blockage = await test(member);
-      blocked = blockage === undefined ? undefined : member;
-      onResult(blockage);
-    } catch {
-      blocked = undefined;
-    }
+    const results = await testSome(members());
+    passing = results.find(({ blockage }) => blockage === undefined)?.member;
+    if (results.length > 0) onResult(passing === undefined ? results[0]?.blockage : undefined);
     isTesting = false;
   });
 }

@@ -1,11 +1,11 @@
 /** The order of the tests. test/netns/host.test.ts has the tests themselves, behind a real firewall and on a real bridge. */
 import t from 'tap';
-import { DELIVERY_TEST_MS, watchDelivery } from '../../../../src/proxy/transparent/kernel/delivery.ts';
+import { DELIVERY_TEST_MS, TESTED_MAX, watchDelivery } from '../../../../src/proxy/transparent/kernel/delivery.ts';
 import { createFakeClock } from '../../../process/fake-clock.ts';
 
-t.test('members are tested in turn, and a blocked one until it passes or has left', async (t) => {
+function watch(members: string[]) {
   const clock = createFakeClock();
-  const host = { members: ['a', 'b', 'self'], blocked: '', blockage: undefined as string | undefined };
+  const host = { members, blocked: /^$/, blockage: undefined as string | undefined };
   const tested: string[] = [];
   const stop = watchDelivery({
     clock,
@@ -13,25 +13,41 @@ t.test('members are tested in turn, and a blocked one until it passes or has lef
     async test(member) {
       tested.push(member);
       if (member === 'self') throw new Error('it is this host');
-      return member === host.blocked ? `${member} is blocked` : undefined;
+      return host.blocked.test(member) ? `${member} is blocked` : undefined;
     },
     onResult(blockage) {
       host.blockage = blockage;
     },
   });
-  const after = async (tests: number) => {
-    await clock.pass(tests * DELIVERY_TEST_MS);
+  /** Who was tested in the next round, and the result. */
+  const next = async () => {
+    await clock.pass(DELIVERY_TEST_MS);
     return [tested.splice(0).join(' '), host.blockage];
   };
-  t.strictSame(await after(3), ['a b self', undefined]);
-  host.blocked = 'b';
-  t.strictSame(await after(4), ['a b b b', 'b is blocked']);
-  host.members = [];
-  t.strictSame(await after(2), ['', 'b is blocked'], 'without members nothing shows that the host has changed');
+  return { host, next, stop };
+}
+
+t.test('gossip is blocked only while it passes for no member', async (t) => {
+  const { host, next, stop } = watch(['self', 'a', 'b']);
+  t.strictSame(await next(), ['self a b', undefined]);
+  t.strictSame(await next(), ['a', undefined], 'one test a round while all is well');
+  host.blocked = /a/;
+  t.strictSame(await next(), ['a self a b', undefined], 'a rule about one address changes nothing');
+  t.strictSame(await next(), ['b', undefined]);
+  host.blocked = /a|b/;
+  t.strictSame(await next(), ['b self a b', 'a is blocked']);
   host.members = ['self'];
-  t.strictSame(await after(1), ['self', 'b is blocked'], 'nor does a test that could not be made');
-  host.members = ['a'];
-  t.strictSame(await after(1), ['a', undefined]);
+  t.strictSame(await next(), ['self', 'a is blocked'], 'a test that could not be made shows no change');
+  host.members = ['c'];
+  t.strictSame(await next(), ['c', undefined]);
   stop();
-  t.strictSame(await after(2), ['', undefined]);
+  t.strictSame(await next(), ['', undefined]);
+});
+
+t.test('in a large ring the members take turns, until one passes', async (t) => {
+  const { host, next } = watch([...Array.from({ length: 2 * TESTED_MAX - 1 }, (_, i) => `m${i}`), 'last']);
+  host.blocked = /^m/;
+  t.strictSame(await next(), ['m0 m1 m2 m3 m4 m5 m6 m7', 'm0 is blocked']);
+  t.strictSame(await next(), ['m8 m9 m10 m11 m12 m13 m14 last', undefined]);
+  t.strictSame(await next(), ['last', undefined]);
 });
