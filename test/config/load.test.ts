@@ -898,3 +898,8 @@ t.test('what could exhaust the reader is refused', async (t) => {
     'f.yaml:3: fences[0].cluster: longer than 65536 characters once its variables are filled in',
   );
 });
+
+t.test('a map in place of the write token is refused, whatever its keys are', async (t) => {
+  const text = 'gateway: {}\nadmin: { writeToken: { toString: 1 } }\n';
+  t.throws(() => parseConfig(text, 'a.yaml', {}), /writeToken/);
+});

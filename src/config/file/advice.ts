@@ -14,7 +14,9 @@ export function adviceFor(value: unknown, written: unknown, path: Path): string 
   if (value === undefined) return undefined;
   if (value === null) return emptyAdvice(path);
   if (path.at(-1) === 'writeToken')
-    return /[\r\n]$/.test(String(value)) ? 'it ends with a line break: make it with echo -n' : undefined;
+    return typeof value === 'string' && /[\r\n]$/.test(value)
+      ? 'it ends with a line break: make it with echo -n'
+      : undefined;
   if (typeof value === 'object') return collectionAdvice(value, path);
   const text = String(value).slice(0, VALUE_MAX_CHARACTERS);
   const ofTemplate = templateAdvice(String(written));
