@@ -32,9 +32,16 @@ export interface ApiServer {
   resume(): void;
 }
 
+/** The server names its version as a released one does, because Helm checks it against the chart's `kubeVersion`. */
+function buildApiServer(): string {
+  const [, version] =
+    /k8s\.io\/kubernetes (v\S+)/.exec(readFileSync(join(import.meta.dirname, 'go.mod'), 'utf8')) ?? [];
+  return buildProgram('rig', import.meta.dirname, '.', `-X k8s.io/component-base/version.gitVersion=${version}`);
+}
+
 /** Runs a server until the test ends. */
 export async function startApiServer(t: Pick<Test, 'teardown'>): Promise<ApiServer> {
-  const program = buildProgram('rig', import.meta.dirname, '.');
+  const program = buildApiServer();
   const folder = mkdtempSync(join(tmpdir(), 'ringfence-kubernetes-'));
   const at = (name: string): string => join(folder, name);
   let kill = async (): Promise<void> => {};

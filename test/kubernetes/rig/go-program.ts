@@ -10,15 +10,15 @@ const BUILDS = join(import.meta.dirname, '..', '..', '..', 'build', 'kubernetes'
 const BUILD_TIMEOUT_MS = 3_600_000;
 
 /** The path of the program that `source`, a package as Go names it, makes in the module of `folder`; throws with the compiler's words. */
-export function buildProgram(name: string, folder: string, source: string): string {
-  const hash = createHash('sha256');
+export function buildProgram(name: string, folder: string, source: string, linkerFlags = ''): string {
+  const hash = createHash('sha256').update(linkerFlags);
   const files = readdirSync(folder).filter((file) => /^(go\.(mod|sum)|.*\.go)$/.test(file));
   for (const file of files.sort()) hash.update(readFileSync(join(folder, file)));
   const target = join(BUILDS, `${name}-${hash.digest('hex').slice(0, 16)}`);
   if (existsSync(target)) return target;
   mkdirSync(BUILDS, { recursive: true });
   const own = `${target}.${process.pid}`;
-  execFileSync('go', ['build', '-buildvcs=false', '-trimpath', '-ldflags=-s -w', '-o', own, source], {
+  execFileSync('go', ['build', '-buildvcs=false', '-trimpath', `-ldflags=-s -w ${linkerFlags}`, '-o', own, source], {
     cwd: folder,
     env: { ...process.env, GOTOOLCHAIN: 'local', GOWORK: 'off', GOFLAGS: '' },
     stdio: ['ignore', 'inherit', 'inherit'],
