@@ -97,8 +97,8 @@ function climb(t: Test, cluster: Cluster): Promise<unknown> {
 async function recycleAddresses(t: Test, cluster: Cluster): Promise<void> {
   const podOf = async (name: string) => (await rings.memberPods(cluster)).find((pod) => pod.name === name);
   const { heirOf } = rings;
+  const before = await rings.memberPods(cluster);
   await scene(t, cluster, { size: SMALLER }, async () => {
-    const before = await rings.memberPods(cluster);
     await resizeRings(cluster, SMALLER);
     await rings.untilPods(cluster, SMALLER * rings.RINGS.length);
     for (const ring of rings.RINGS) {
@@ -117,8 +117,19 @@ async function recycleAddresses(t: Test, cluster: Cluster): Promise<void> {
   });
   for (const ring of rings.RINGS) await rings.applyRing(cluster, heirOf(ring), 0);
   await rings.untilPods(cluster, SMALLER * rings.RINGS.length);
+  await refuseAtFormerAddresses(cluster, before);
   // Serf dials a crashed member for a day. Later scenes run without fences, so another ring's pod at such an address would merge with it.
   for (const node of NODES) await cluster.chooseNextAddress(`10.77.${node}.${FIRST_UNUSED_HOST}`);
+}
+
+/**
+ * Lets the nodes refuse connections to those of the pods that are gone. Otherwise dskit's dials to them hang and occupy all its writers, and a ring
+ * without fences drops so much gossip that it can give up a living member.
+ */
+async function refuseAtFormerAddresses(cluster: Cluster, pods: readonly Pod[]): Promise<void> {
+  const used = new Set((await rings.memberPods(cluster)).map(({ address }) => address));
+  for (const { node, address } of pods.filter((pod) => !used.has(pod.address)))
+    await cluster.onNode(node, 'ip', 'address', 'add', `${address}/32`, 'dev', 'lo', 'scope', 'host');
 }
 
 /** A new pod mostly dials before it has its fence, so a member of serf that has one dials too. */
@@ -169,8 +180,10 @@ async function uninstall(t: Test, cluster: Cluster): Promise<void> {
 
 function installReleased(t: Test, cluster: Cluster, released: gateways.Version): Promise<unknown> {
   return scene(t, cluster, { size: SMALLER }, async () => {
+    const before = await rings.memberPods(cluster);
     await resizeRings(cluster, SMALLER);
     await rings.untilPods(cluster, SMALLER * rings.RINGS.length);
+    await refuseAtFormerAddresses(cluster, before);
     // The release must write the stored state itself, as on a cluster that never had a newer one.
     for (const node of NODES) await cluster.onNode(node, 'rm', '-rf', '/var/lib/ringfence');
     await gateways.install(cluster, released, 'gateway.stage=auto', ...gateways.QUICK_CLIMB);
