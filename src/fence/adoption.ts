@@ -108,7 +108,7 @@ export function composeAdoption(fence: FenceParts): FenceAdoption {
     stage: () => machine.stage(),
   });
   const logFallbacks = watchFallbacks(fence, evidence);
-  const tellHold = keepHoldCurrent(fence, evidence, identity.readTable);
+  const tellHold = keepHoldCurrent(fence, evidence, before, identity.readTable);
   const machine = createMachine(fence, evidence, probes.fleet);
   const kernelPath = new KernelPath(fence, { evidence, machine, readTable: identity.readTable });
   const starter = fence.firstStage.starting ? startFromPeers(fence, machine, admission, probes.fleet, own) : undefined;

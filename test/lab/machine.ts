@@ -1,13 +1,12 @@
 /** A host of the lab that boots real systemd, in mount, process and cgroup namespaces of its own. It sees the real machine's disk read-only. */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { eventually } from '../interop/peers.ts';
 import type { Host } from './lab.ts';
 import { run } from './netns.ts';
 import { PATIENCE_MS } from './process.ts';
 
 const INIT = join(import.meta.dirname, 'machine-init.sh');
-const POLL_MS = 200;
 const ENVIRONMENT = ['PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin', 'HOME=/tmp'];
 
 export interface Machine {
@@ -71,8 +70,5 @@ export async function bootMachine(host: Host, disk: string): Promise<Machine> {
   };
 }
 
-async function until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
-  for (const deadlineMs = Date.now() + PATIENCE_MS; !(await holds()); await sleep(POLL_MS)) {
-    if (Date.now() > deadlineMs) throw new Error(`gave up waiting until ${what}`);
-  }
-}
+const until = (what: string, holds: () => boolean | Promise<boolean>): Promise<void> =>
+  eventually(what, PATIENCE_MS, async () => ((await holds()) ? undefined : 'it is not so'));

@@ -28,6 +28,9 @@ const TOKEN = 'a-token-of-the-lab';
 const NEW_KEY = Buffer.alloc(32, 8).toString('base64');
 const OPEN_PORTS = '8300, 8301, 8302, 9746';
 const ALL = 'a1 a2 a3';
+const AGAINST_SPOOFING =
+  'table inet vpn { chain input { type filter hook input priority filter; iif "lo" fib saddr type != local drop; }; }';
+const IS_BLOCKED = /gossip\s+cannot\s+pass\s+the\s+fence/;
 const CONSUL_UNIT = `[Service]
 User=consul
 Environment=GOMAXPROCS=1
@@ -102,11 +105,33 @@ t.test('docs/hosts.md under systemd', { skip }, async (t) => {
     const journals = await Promise.all(machines.map((machine) => journalOf(machine, 'consul')));
     return journals.flatMap((journal) => journal.split('\n')).filter((line) => pattern.test(line));
   };
+  /** What the members have logged of the power cuts so far. */
+  let failures: string[] = [];
   const staysWhole = async (what: string) => {
     await sleep(AFTERMATH_MS);
     await untilAlive(machines, ALL);
-    t.strictSame(await complaints(/EventMemberFailed/), [], `no member failed ${what}`);
+    t.strictSame(await complaints(/EventMemberFailed/), failures, `no member failed ${what}`);
   };
+  /** The last machine loses its power until the LAN pool has given it up. It boots with the firewall `rules`. */
+  const reboot = async (rules?: string) => {
+    const { host: dead, cutPower } = machines.pop() as Machine;
+    await cutPower();
+    await untilAlive(machines, 'a1 a2', ['lan']);
+    const host = lab.addHost(dead.name, { ipv4: dead.ipv4 });
+    if (rules !== undefined) host.exec('nft', [rules]);
+    const machine = await bootMachine(host, lab.directory(dead.name));
+    machines.push(machine);
+    return machine;
+  };
+  const hasRejoined = async () => {
+    await untilAlive(machines, ALL);
+    failures = await complaints(/EventMemberFailed/);
+  };
+  const saysBlocked = (machine: Machine) =>
+    eventually('the status names the blockage', PATIENCE_MS, async () => {
+      const { output } = await machine.attempt('sleep 1; ringfence status');
+      return IS_BLOCKED.test(output) ? undefined : output;
+    });
 
   for (const machine of machines) {
     const commands = blockAfter('1. Install').replace('$(openssl rand -hex 32)', TOKEN);
@@ -116,6 +141,13 @@ t.test('docs/hosts.md under systemd', { skip }, async (t) => {
   }
   const status = await first.sh('cat /proc/$(systemctl show -P MainPID ringfence-host)/status');
   matches(t, status, /^Uid:\t7946\t.*^CapEff:\t0+3000$/ms, 'the fence has its own user, NET_RAW and NET_ADMIN');
+
+  await untilItWorks(machines[2] as Machine, `grep -rqF ${hosts[0].ipv4} /var/lib/ringfence/`);
+  const blockedAtObserve = await reboot(AGAINST_SPOOFING);
+  await saysBlocked(blockedAtObserve);
+  await hasRejoined();
+  await staysWhole('after a host had booted with a rule against spoofing, at observe');
+  await blockedAtObserve.sh('nft delete table inet vpn');
 
   const [exported, ...steps] = blockAfter('4. Advance').trim().split('\n');
   for (const step of steps) await untilItWorks(first, `TOKEN=${TOKEN}; ${exported}; ${step}`);
@@ -146,13 +178,12 @@ t.test('docs/hosts.md under systemd', { skip }, async (t) => {
   firewalls[0]?.reload();
   await untilItWorks(first, 'journalctl -u ringfence-host | grep rules_restored');
   await staysWhole("when a firewall's reload flushed the rules");
-  const againstSpoofing = 'type filter hook input priority filter; iif "lo" fib saddr type != local drop;';
-  await first.sh(`nft 'table inet vpn { chain input { ${againstSpoofing} }; }'`);
+  await first.sh(`nft '${AGAINST_SPOOFING}'`);
   // That is longer than memory.window, so the fence must keep its members without seeing their gossip.
   await sleep(90_000);
   const blocked = await first.attempt('ringfence status');
   t.comment(blocked.output);
-  matches(t, blocked.output, /gossip\s+cannot\s+pass\s+the\s+fence/);
+  matches(t, blocked.output, IS_BLOCKED);
   lacks(t, blocked.output, 'not known', 'the fence reads the members from its app');
   await first.sh('nft delete table inet vpn');
   await staysWhole("while a VPN's rule against spoofing came and went");
@@ -163,22 +194,23 @@ t.test('docs/hosts.md under systemd', { skip }, async (t) => {
   await untilItWorks(second, 'systemctl is-active ringfence-host');
   for (const machine of machines) await isEnforcing(machine);
 
-  const { host: dead, cutPower } = machines.pop() as Machine;
-  await cutPower();
-  const rebooted = await bootMachine(lab.addHost(dead.name, { ipv4: dead.ipv4 }), lab.directory(dead.name));
-  machines.push(rebooted);
+  const rebooted = await reboot();
   const startOf = async (unit: string) => Number(await propertyOf(rebooted, unit, 'ActiveEnterTimestampMonotonic'));
   t.ok((await startOf('ringfence-host')) < (await startOf('consul')), 'after a power cut Consul waits for its fence');
   await isEnforcing(rebooted);
-  await untilAlive(machines, ALL);
+  await hasRejoined();
   lacks(t, await journalOf(rebooted, 'consul'), 'Failed to join', 'and its first join succeeds');
-  const failures = await complaints(/EventMemberFailed/);
+
+  // The other fences reject what has no label, so no hold can bring this member back.
+  const blockedAtEnforce = await reboot(AGAINST_SPOOFING);
+  await saysBlocked(blockedAtEnforce);
+  await blockedAtEnforce.sh('nft delete table inet vpn');
+  await hasRejoined();
+  await isEnforcing(blockedAtEnforce);
 
   for (const stage of ['label', 'accept'])
     await untilItWorks(first, `TOKEN=${TOKEN}; ${exported}; ${steps[0]?.replace('accept', stage)}`);
   for (const machine of machines) await machine.sh(blockAfter('Remove the fence'));
   t.strictSame(setupOf(hosts[0]), before, 'the removal leaves the host as it was');
-  await sleep(AFTERMATH_MS);
-  await untilAlive(machines, ALL);
-  t.strictSame(await complaints(/EventMemberFailed/), failures, 'no member failed in the removal');
+  await staysWhole('in the removal');
 });

@@ -28,7 +28,7 @@ export interface DeliveryOptions {
 }
 
 /**
- * Gossip counts as blocked only if it is for several members and passes for none of those tested. A rule about single addresses must not take the fence
+ * Gossip counts as blocked only if it passes for none of the members tested. A rule about single addresses must not take the fence
  * out of the ring, and members relay probes for each other. Returns a function that stops the tests.
  */
 export function watchDelivery({ clock, members, test, onResult }: DeliveryOptions): () => void {
