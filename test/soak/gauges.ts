@@ -28,7 +28,7 @@ export async function usageOf(cluster: Cluster, node: NodeNumber): Promise<Usage
 export interface Frames {
   /** Datagrams and connections that the stranger sent to the pod. */
   readonly foreign: number;
-  /** Those that were handed to the app, and those that the app sent. */
+  /** Those that were handed to the app, those that the app sent, and the answers to the fence's own pings, which pass it too. */
   readonly passed: number;
 }
 
@@ -42,9 +42,11 @@ export async function countFrames(cluster: Cluster, { node, address }: Pod): Pro
       .map((frame) => `${match} ${frame} counter name ${name};`)
       .join(' ');
   const chain = (hook: string, rules: string) => `chain ${hook}_ { type filter hook ${hook} priority -400; ${rules} };`;
+  const handedIn = `iif "lo" ip saddr != ${address} ip daddr ${address}`;
+  const answers = `${handedIn} udp sport 7946 udp dport != 7946 counter name passed;`;
   await nft(`table ip tally { counter foreign { }; counter passed { };
     ${chain('prerouting', frames(`ip saddr ${STRANGER}`, 'foreign'))}
-    ${chain('input', frames(`iif "lo" ip saddr != ${address} ip daddr ${address}`, 'passed'))}
+    ${chain('input', `${frames(handedIn, 'passed')} ${answers}`)}
     ${chain('output', frames(`meta skuid 0 ip daddr != ${address}`, 'passed', 'sport'))} }`);
   return async () => {
     const text = (await nft('list counters table ip tally')).replace(/\s+/g, ' ');
