@@ -19,15 +19,15 @@ const MINUTE_MS = 60_000;
 const PURE = ['protocol', 'policy', 'gossip', 'inspect/capture', 'adoption/readiness'];
 const COVERAGE = 'build/coverage';
 /** Members mostly wait for each other, so that more of them than there are cores may run at a time; rings that grow and climb for minutes need theirs. */
-const REAL_JOBS = { short: 4, long: 3, kubernetes: 1, soak: 1 };
+const REAL_JOBS = { short: 4, long: 3, kubernetes: 2, soak: 1 };
 /** These flood, compress megabytes, run Kubernetes nodes or measure a starved gateway. Each fills two cores by itself, and starved members of other tests would miss their pings. */
-const ALONE = /^test\/long\/(flood|memberlist|nodes-|starved)/;
+const ALONE = /^test\/(long\/(flood|memberlist|nodes-|starved)|kubernetes\/rig\/nodes\/)/;
 /** These run many fences with shortened timers, or large sealed tables. Two of them together fill two cores. */
-const HEAVY = /^test\/long\/(adoption-|encryption\.)/;
+const HEAVY = /^test\/(long\/(adoption-|encryption\.)|kubernetes\/rig\/(rings|sidecar)\/)/;
 /** It waits for timers of some twenty minutes: begun first, it runs beside the others. */
 const IDLE = 'test/long/default-timers.test.ts';
 /** What a run takes on two cores, minutes, once Go has built the members. */
-const MINUTES = { short: 4, long: 150, kubernetes: 17, soak: 65, unit: 5 };
+const MINUTES = { short: 8, long: 150, kubernetes: 13, soak: 65, unit: 6 };
 /** Tests that run only when they are asked for. */
 const APART = { long: 'long/', kubernetes: 'kubernetes/rig/', soak: 'soak/' };
 /** After how many minutes a file of real members counts as hanging. A soak may be set to last a day. */

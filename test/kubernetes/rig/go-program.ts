@@ -1,15 +1,18 @@
 /** Programs in Go, built once for their sources under build/kubernetes (git-ignored), and files of Go modules. */
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { basename, join } from 'node:path';
 
 const BUILDS = join(import.meta.dirname, '..', '..', '..', 'build', 'kubernetes');
 
 /** A Kubernetes API server takes some 15 minutes of CPU time when Go has compiled none of it yet. */
 const BUILD_TIMEOUT_MS = 3_600_000;
 
-/** The path of the program that `source`, a package as Go names it, makes in the module of `folder`; throws with the compiler's words. */
+/**
+ * The path of the program that `source`, a package as Go names it, makes in the module of `folder`; throws with the compiler's words. Of tests that
+ * ask at the same time, one builds and the others wait.
+ */
 export function buildProgram(name: string, folder: string, source: string, linkerFlags = ''): string {
   const hash = createHash('sha256').update(linkerFlags);
   const files = readdirSync(folder).filter((file) => /^(go\.(mod|sum)|.*\.go)$/.test(file));
@@ -17,16 +20,17 @@ export function buildProgram(name: string, folder: string, source: string, linke
   const target = join(BUILDS, `${name}-${hash.digest('hex').slice(0, 16)}`);
   if (existsSync(target)) return target;
   mkdirSync(BUILDS, { recursive: true });
-  const own = `${target}.${process.pid}`;
-  execFileSync('go', ['build', '-buildvcs=false', '-trimpath', `-ldflags=-s -w ${linkerFlags}`, '-o', own, source], {
+  const build = ['go', 'build', '-buildvcs=false', '-trimpath', `-ldflags=-s -w ${linkerFlags}`, '-o', `${target}.new`];
+  const once = '[ -e "$0" ] || { "$@" && mv "$0.new" "$0"; }';
+  execFileSync('flock', [join(BUILDS, `${name}.lock`), 'sh', '-c', once, target, ...build, source], {
     cwd: folder,
     env: { ...process.env, GOTOOLCHAIN: 'local', GOWORK: 'off', GOFLAGS: '' },
     stdio: ['ignore', 'inherit', 'inherit'],
     timeout: BUILD_TIMEOUT_MS,
   });
   // Those of former sources have up to 100 MB each.
-  for (const file of readdirSync(BUILDS)) if (RegExp(`^${name}-\\w+$`).test(file)) rmSync(join(BUILDS, file));
-  renameSync(own, target);
+  const former = readdirSync(BUILDS).filter((file) => RegExp(`^${name}-\\w+$`).test(file) && file !== basename(target));
+  for (const file of former) rmSync(join(BUILDS, file), { force: true });
   return target;
 }
 
