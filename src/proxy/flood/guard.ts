@@ -91,8 +91,8 @@ export class FloodGuard {
   /** Packets that the sockets lost while they had a filter. */
   #dropped = 0;
   #countedAtMs = 0;
-  /** Why the kernel refused the last filter. Under a flood attaching is retried at every check, but a refusal is reported only once. */
-  #refusal: string | undefined;
+  /** What went wrong with the last filter. Under a flood attaching is retried at every check, but a problem is reported only once. */
+  #problem: string | undefined;
 
   constructor(options: FloodGuardOptions) {
     this.#options = options;
@@ -250,27 +250,35 @@ export class FloodGuard {
     if (!this.#attached) this.#overflows = this.#readOverflows();
     this.#attached = true;
     this.#attachedAtMs = this.#options.now();
+    let problem: string | undefined;
     for (const { fd } of this.#sockets) {
-      const refused = this.#put(fd, program, small);
+      let refused = this.#put(fd, program);
+      if (refused !== undefined) {
+        problem = `the kernel refused the flood guard's list of addresses (${refused}), so it drops no datagram without a label; raise net.core.optmem_max to 131072`;
+        refused = attachFilter(this.#options.calls, fd, small());
+      }
       this.#backlogFilters.set(fd, wordsOf(program));
       if (refused === undefined) continue;
       this.#detach();
-      const message = `the kernel refused the flood guard's socket filter: ${refused}`;
-      if (refused !== this.#refusal) this.#options.onFault({ code: 'flood_filter', message });
-      this.#refusal = refused;
+      this.#report(`the kernel refused the flood guard's socket filter: ${refused}`);
       return false;
     }
-    this.#refusal = undefined;
+    this.#report(problem);
     return true;
   }
 
-  #put(fd: number, program: Buffer, small: () => Buffer): string | undefined {
+  #report(problem: string | undefined): void {
+    if (problem !== undefined && problem !== this.#problem)
+      this.#options.onFault({ code: 'flood_filter', message: problem });
+    this.#problem = problem;
+  }
+
+  #put(fd: number, program: Buffer): string | undefined {
     const { calls } = this.#options;
     if (attachFilter(calls, fd, program) === undefined) return undefined;
-    // The old filter counts towards that bound until it is detached.
+    // The old filter counts towards net.core.optmem_max until it is detached.
     detachFilter(calls, fd);
-    if (attachFilter(calls, fd, program) === undefined) return undefined;
-    return attachFilter(calls, fd, small());
+    return attachFilter(calls, fd, program);
   }
 
   #detach(): void {

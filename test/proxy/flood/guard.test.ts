@@ -278,6 +278,9 @@ t.test('what the kernel refuses', async (t) => {
   small.run(LOOK_MS, FLOOD);
   t.notOk(small.letsIn('\xf4\x05otherbody', '10.0.0.1'), 'a smaller filter is better than none');
   t.ok(small.letsIn('bare', '10.0.1.1'));
+  small.bare('10.0.3.1', LISTED_REJECTIONS);
+  small.run(10 * LOOK_MS, FLOOD);
+  t.strictSame(small.log, ['flood_filter', 'flood_guard_on'], 'it says once that the addresses did not fit');
   const none = harness({ largest: 0 });
   none.run(10 * LOOK_MS, FLOOD);
   t.equal(none.filters.size, 0);
