@@ -96,7 +96,9 @@ t.test('a gateway with two rings', { skip }, async (t) => {
   t.teardown(() => lab.close().then(dist.remove));
   const hosts = ['r1', 'r2', 'b1', 'b2'].map((name) => lab.addHost(name));
   const node = lab.addHost('node');
-  const gateway = await startGateway(node, dist, { stage: 'observe', limits: { probeInterval: '2s' } });
+  // The kernel path adds notes and metrics, and the long tests also run with its default changed.
+  const settings = { stage: 'observe', limits: { probeInterval: '2s' }, transparent: { kernelPath: false } };
+  const gateway = await startGateway(node, dist, settings);
   await gateway.setPods(hosts.map((host) => ({ host, name: host.name, release: host.name < 'r' ? 'blue' : 'red' })));
   await until(
     'a fence for each pod',
