@@ -43,6 +43,8 @@ for (const { name, isSelected, quarantine, isLate } of SCENES) {
       await until(`${count} fences`, async () => (await fences()).length === count);
     };
     if (!isSelected) {
+      // The gateway tells that it has the list only after it was refused once.
+      await gateway.process().waitFor(/EndpointSlices.* answers 403/);
       await gateway.setEndpointSlices([sliceOf(hosts[2] as Host, isLate ? OLD_ADDRESS : undefined)]);
       await gateway.process().waitFor(/EndpointSlices.*all is well again/, 40_000);
     }
