@@ -19,7 +19,8 @@ const SIZE = 7;
 const WARM_UP_MS = 15_000;
 const BURST_S = 20;
 const SETTLE_MS = 20_000;
-const QUIET_MS = 20_000;
+/** Each member begins one push/pull in this time. In a shorter one, the control ring's packets would depend on how many fall into it. */
+const QUIET_MS = 30_000;
 
 /** What the hosts of `agents` have sent so far, on average. `packets` includes those of TCP, and so the questions of the fences. */
 function sentBy(agents: readonly Agent[]): { readonly datagrams: number; readonly packets: number } {
