@@ -29,7 +29,7 @@ export interface Frames {
   /** Datagrams and connections that the stranger sent to the pod. */
   readonly foreign: number;
   /** Those that were handed to the app, those that the app sent, and the answers to the fence's own pings, which pass it too. */
-  readonly passed: number;
+  readonly own: number;
 }
 
 /** Adds counters to the pod's network namespace, in a table of their own. Resolves with a function that reads them. */
@@ -43,14 +43,14 @@ export async function countFrames(cluster: Cluster, { node, address }: Pod): Pro
       .join(' ');
   const chain = (hook: string, rules: string) => `chain ${hook}_ { type filter hook ${hook} priority -400; ${rules} };`;
   const handedIn = `iif "lo" ip saddr != ${address} ip daddr ${address}`;
-  const answers = `${handedIn} udp sport 7946 udp dport != 7946 counter name passed;`;
-  await nft(`table ip tally { counter foreign { }; counter passed { };
+  const answers = `${handedIn} udp sport 7946 udp dport != 7946 counter name own;`;
+  await nft(`table ip tally { counter foreign { }; counter own { };
     ${chain('prerouting', frames(`ip saddr ${STRANGER}`, 'foreign'))}
-    ${chain('input', `${frames(handedIn, 'passed')} ${answers}`)}
-    ${chain('output', frames(`meta skuid 0 ip daddr != ${address}`, 'passed', 'sport'))} }`);
+    ${chain('input', `${frames(handedIn, 'own')} ${answers}`)}
+    ${chain('output', frames(`meta skuid 0 ip daddr != ${address}`, 'own', 'sport'))} }`);
   return async () => {
     const text = (await nft('list counters table ip tally')).replace(/\s+/g, ' ');
-    return { foreign: numberAfter('foreign { packets', text), passed: numberAfter('passed { packets', text) };
+    return { foreign: numberAfter('foreign { packets', text), own: numberAfter('own { packets', text) };
   };
 }
 

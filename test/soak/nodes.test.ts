@@ -21,7 +21,7 @@ const ROUND_MS = 20_000;
 const MEMORY_GROWTH_MAX = 1.1;
 /** Connections that are open by chance. A leak of one descriptor for each pod would make some 180 in an hour. */
 const DESCRIPTORS_SLACK = 10;
-/** The two counts of passed frames are read one after the other, while gossip goes on. */
+/** The two counts of the ring's own frames are read one after the other, while gossip goes on. */
 const FRAMES_SLACK = 30;
 
 t.test('a soak on real nodes', { skip }, async (t) => {
@@ -65,10 +65,10 @@ t.test('a soak on real nodes', { skip }, async (t) => {
   const counts = (what: keyof Frames) => `${since('fence', what)} by the fence, ${since('kernel', what)} by the kernel`;
   const { unread } = after.fence;
   t.comment(`NOTE: ${rounds.length} rounds; foreign frames: ${counts('foreign')}`);
-  t.comment(`NOTE: passed frames: ${counts('passed')}; ${unread} passed unread while the fence was late`);
+  t.comment(`NOTE: own frames: ${counts('own')}; ${unread} passed unread while the fence was late`);
   t.ok(since('kernel', 'foreign') > SOAK_MS / 100, 'the stranger has knocked');
   t.equal(since('fence', 'foreign'), since('kernel', 'foreign'), 'every foreign frame is counted');
-  t.ok(Math.abs(since('fence', 'passed') - since('kernel', 'passed')) <= FRAMES_SLACK + unread, 'so is what passed');
+  t.ok(Math.abs(since('fence', 'own') - since('kernel', 'own')) <= FRAMES_SLACK + unread, "so are the ring's own");
   for (const [i, node] of NODES.entries())
     endsFlat(
       t,
@@ -87,7 +87,9 @@ async function fenceCounts(cluster: Cluster, pod: Pod): Promise<Frames & { unrea
   const fence = (await gateways.fences(cluster)).find(({ name }) => name.endsWith(`/${pod.name}`));
   if (fence === undefined) throw new Error(`${pod.name} has no fence`);
   const passed = Object.values(fence.frames).reduce((sum, { pass }) => sum + pass, 0);
-  return { foreign: fence.rejected.label_foreign ?? 0, passed, unread: fence.away?.passed ?? 0 };
+  // Only the app sends frames without a label. The fence rejects those that go to an address which another pod has taken over.
+  const own = passed + fence.frames.none.reject;
+  return { foreign: fence.rejected.label_foreign ?? 0, own, unread: fence.away?.passed ?? 0 };
 }
 
 function endsFlat(t: Test, who: string, samples: readonly Usage[]): void {
