@@ -193,7 +193,7 @@ function restartGateways(t: Test, cluster: Cluster): Promise<unknown> {
 async function changeLabels(t: Test, cluster: Cluster): Promise<void> {
   const replace = async (ordinal: number) => {
     const pods = [...NEXT_LABELS.keys()].map(({ name }) => `${name}-${ordinal}`);
-    await cluster.run('kubectl', 'delete', 'pod', '-n', rings.NAMESPACE, ...pods);
+    await rings.deletePods(cluster, pods);
     await rings.untilPods(cluster, SIZE * ALL.length);
   };
   await Promise.all([...NEXT_LABELS].map(([ring, label]) => rings.applyRing(cluster, ring, SIZE, { label })));

@@ -54,7 +54,7 @@ t.test('the ring becomes whole', { skip }, async (t) => {
       await scene(t, cluster, { size: SIZE }, async () => {
         const before = joins();
         const thaw = await freezeGateway();
-        await cluster.run('kubectl', 'delete', 'pod', '-n', rings.NAMESPACE, POD);
+        await rings.deletePods(cluster, [POD]);
         await waitUntil('the new pod has joined itself', async () => (joins() > before ? [] : ['not yet']));
         await thaw();
       });

@@ -49,7 +49,7 @@ t.test('a soak on real nodes', { skip }, async (t) => {
     const replaced = rings.RINGS.map(({ name }) => `${name}-${1 + (rounds.length % (SIZE - 1))}`);
     await t.test(`round ${rounds.length + 1}`, async (t) => {
       await scene(t, cluster, { size: SIZE, isQuiet: true }, async () => {
-        await cluster.run('kubectl', 'delete', 'pod', '-n', rings.NAMESPACE, ...replaced);
+        await rings.deletePods(cluster, replaced);
         await gateways.reachStage(cluster, 'enforce');
         await pause;
       });

@@ -177,6 +177,16 @@ export const isOfRing = (ring: Ring, name: string): boolean => RegExp(`^${ring.n
 export const memberPods = (cluster: Cluster): Promise<readonly Pod[]> =>
   cluster.pods(NAMESPACE, 'app.kubernetes.io/instance');
 
+/** Deletes pods, and waits until they are gone. `kubectl delete` can wait for ever when a StatefulSet gives the name to a new pod at once. */
+export async function deletePods(cluster: Cluster, names: readonly string[]): Promise<void> {
+  const kubectl = (...args: readonly string[]) => cluster.run('kubectl', '-n', NAMESPACE, ...args);
+  const uids = async (...of: readonly string[]) =>
+    (await kubectl('get', 'pods', ...of, '--no-headers', '-o=custom-columns=:metadata.uid')).trim().split(/\s+/);
+  const deleted = await uids(...names);
+  await kubectl('delete', 'pod', '--wait=false', ...names);
+  await waitUntil(`${names.join(', ')} have ended`, async () => (await uids()).filter((uid) => deleted.includes(uid)));
+}
+
 /** Waits until so many pods run, and no other is still starting or ending. */
 export function untilPods(cluster: Cluster, count: number): Promise<void> {
   return waitUntil(`${count} pods run`, async () => {
