@@ -87,7 +87,7 @@ async function fenceCounts(cluster: Cluster, pod: Pod): Promise<Frames & { unrea
   const fence = (await gateways.fences(cluster)).find(({ name }) => name.endsWith(`/${pod.name}`));
   if (fence === undefined) throw new Error(`${pod.name} has no fence`);
   const passed = Object.values(fence.frames).reduce((sum, { pass }) => sum + pass, 0);
-  // Only the app sends frames without a label. The fence rejects those that go to an address which another pod has taken over.
+  // Here only the app sends frames without a label. The fence rejects those for the address of a deleted pod (`peer_changed`).
   const own = passed + fence.frames.none.reject;
   return { foreign: fence.rejected.label_foreign ?? 0, own, unread: fence.away?.passed ?? 0 };
 }
