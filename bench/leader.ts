@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { get } from 'node:https';
 import { text } from 'node:stream/consumers';
-import { ringsPath } from '../src/kubernetes/gossip-ring.ts';
+import { ringsPath } from '../src/inputs/kubernetes/gossip-ring.ts';
 import type { ApiServer } from '../test/kubernetes/rig/api-server.ts';
 import { waitUntil } from '../test/kubernetes/rig/nodes/cluster.ts';
 import { NAMESPACE, type PlayedNode, startPlayedCluster } from '../test/kubernetes/rig/played-cluster.ts';

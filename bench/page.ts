@@ -2,8 +2,8 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Browser, Page } from 'playwright-core';
-import { DESKTOP, launch } from '../test/page/browser.ts';
-import { membersOf, runFences } from '../test/page/fences.ts';
+import { DESKTOP, launch } from '../test/report/page/browser.ts';
+import { membersOf, runFences } from '../test/report/page/fences.ts';
 
 const LOADS = 5;
 const UPDATES = 6;

@@ -1,11 +1,11 @@
 /** What the measures send: gossip packets of 200 bytes, dskit's packets of 300 bytes, and push/pulls with 10 MB of user state. */
 import { createHash } from 'node:crypto';
-import { encodeStruct } from '../src/protocol/codec/msgpack.ts';
+import { encodeStruct } from '../src/core/protocol/codec/msgpack.ts';
 
-import { encodeLabelHeader } from '../src/protocol/label.ts';
-import { MESSAGE_TYPE } from '../src/protocol/message-type.ts';
-import { encodeMessage } from '../src/protocol/messages.ts';
-import { encodeCompound } from '../src/protocol/packet.ts';
+import { encodeLabelHeader } from '../src/core/protocol/label.ts';
+import { MESSAGE_TYPE } from '../src/core/protocol/message-type.ts';
+import { encodeMessage } from '../src/core/protocol/messages.ts';
+import { encodeCompound } from '../src/core/protocol/packet.ts';
 
 export const LABEL = 'bench-ring';
 export const FOREIGN_LABEL = 'other-ring';

@@ -5,11 +5,11 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
-import { serveStream } from '../src/demo/exchange.ts';
-import { addressBytes, LAN_TIMING } from '../src/demo/settings.ts';
-import { MemberTable } from '../src/demo/table.ts';
-import { encodeMessage, type PushPullNode } from '../src/protocol/messages.ts';
-import { decodePacket } from '../src/protocol/packet.ts';
+import { serveStream } from '../src/commands/demo/exchange.ts';
+import { addressBytes, LAN_TIMING } from '../src/commands/demo/settings.ts';
+import { MemberTable } from '../src/commands/demo/table.ts';
+import { encodeMessage, type PushPullNode } from '../src/core/protocol/messages.ts';
+import { decodePacket } from '../src/core/protocol/packet.ts';
 
 const PORT = 7946;
 const NO_BYTES = new Uint8Array(0);

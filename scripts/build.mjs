@@ -12,7 +12,7 @@ const commit = findCommit();
 await rm(`${root}dist`, { recursive: true, force: true });
 const { metafile } = await build({
   absWorkingDir: root,
-  entryPoints: { cli: 'src/cli/main.ts', 'engine-worker': 'src/proxy/transparent/thread/worker.ts' },
+  entryPoints: { cli: 'src/commands/cli/main.ts', 'engine-worker': 'src/proxy/transparent/thread/worker.ts' },
   outdir: 'dist',
   bundle: true,
   format: 'cjs',
@@ -45,14 +45,14 @@ const check = await readFile(`${root}scripts/node-version.cjs`, 'utf8');
 await writeFile(`${root}dist/ringfence.js`, `#!/usr/bin/env node\n${check}require('./cli.js');\n`);
 await chmod(`${root}dist/ringfence.js`, 0o755);
 
-/** Writes the page's files compressed, as src/admin/page.ts sends them. Gives esbuild's record of what went into them. */
+/** Writes the page's files compressed, as src/report/admin/page.ts sends them. Gives esbuild's record of what went into them. */
 async function buildPage() {
   const { outputFiles, metafile } = await build({
     absWorkingDir: root,
     entryPoints: [
-      { in: 'src/page/index.html', out: 'index' },
-      { in: 'src/page/main.tsx', out: 'page' },
-      { in: 'src/page/styles/page.css', out: 'page' },
+      { in: 'src/report/page/index.html', out: 'index' },
+      { in: 'src/report/page/main.tsx', out: 'page' },
+      { in: 'src/report/page/styles/page.css', out: 'page' },
     ],
     loader: { '.html': 'copy' },
     outdir: 'dist/page',

@@ -1,7 +1,7 @@
 /** The schema of the chart's values, by which Helm refuses a mistake before anything is installed. */
 import * as z from 'zod';
-import { RELOADABLE } from '../src/config/reload.ts';
-import { configJsonSchema } from '../src/config/schema.ts';
+import { RELOADABLE } from '../src/inputs/config/reload.ts';
+import { configJsonSchema } from '../src/inputs/config/schema.ts';
 
 const text = z.string().min(1);
 /** Kubernetes checks these parts itself. */

@@ -1,9 +1,9 @@
 /** The CRD of GossipRing, made from the schemas by which the gateways read its spec and status. */
 import { stringify } from 'yaml';
 import * as z from 'zod';
-import { ringSpecSchema } from '../src/config/ring-spec.ts';
-import { RING_KIND } from '../src/kubernetes/gossip-ring.ts';
-import { statusSchema } from '../src/leader/status.ts';
+import { ringSpecSchema } from '../src/inputs/config/ring-spec.ts';
+import { RING_KIND } from '../src/inputs/kubernetes/gossip-ring.ts';
+import { statusSchema } from '../src/modes/leader/status.ts';
 
 type Schema = Readonly<Record<string, unknown>>;
 

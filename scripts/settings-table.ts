@@ -1,11 +1,11 @@
 /** The settings in docs/configuration.md: tables that are made from the schema, one for each part of the file. */
 
 import * as z from 'zod';
-import { RELOADABLE } from '../src/config/reload.ts';
-import { configJsonSchema } from '../src/config/schema.ts';
-import { DURATION_PATTERN } from '../src/config/units.ts';
-import { ANNOTATIONS, SIDECAR_ANNOTATIONS } from '../src/gateway/annotations.ts';
-import { ANNOTATION_PREFIX } from '../src/kubernetes/pod.ts';
+import { RELOADABLE } from '../src/inputs/config/reload.ts';
+import { configJsonSchema } from '../src/inputs/config/schema.ts';
+import { DURATION_PATTERN } from '../src/inputs/config/units.ts';
+import { ANNOTATION_PREFIX } from '../src/inputs/kubernetes/pod.ts';
+import { ANNOTATIONS, SIDECAR_ANNOTATIONS } from '../src/modes/gateway/annotations.ts';
 
 /** What the JSON Schema says of a field, as far as the tables show it. */
 interface Field {
@@ -30,7 +30,7 @@ interface Place {
 
 const MIB = 1024 * 1024;
 /** The comments in the page between which the tables stand. */
-const BEGIN = '<!-- Made by `npm run docs` from src/config. -->';
+const BEGIN = '<!-- Made by `npm run docs` from src/inputs/config. -->';
 const END = '<!-- The end of what is made. -->';
 
 /** `page` with the tables of the schema as it is now. Throws when the page has no place for them. */

@@ -16,7 +16,7 @@ process.chdir(fileURLToPath(new URL('..', import.meta.url)));
 const CI = process.env.CI === 'true';
 const MINUTE_MS = 60_000;
 /** Every line and function of these folders of src is covered by their own tests. */
-const PURE = ['protocol', 'policy', 'gossip', 'inspect/capture', 'adoption/readiness'];
+const PURE = ['core', 'commands/inspect/capture', 'control/adoption/readiness'];
 const COVERAGE = 'build/coverage';
 /** Members mostly wait for each other, so that more of them than there are cores may run at a time; rings that grow and climb for minutes need theirs. */
 const REAL_JOBS = { short: 4, long: 3, kubernetes: 2, soak: 1 };

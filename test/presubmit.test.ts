@@ -3,37 +3,25 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
 import ts from 'typescript';
-import { REASON_SENTENCES, REJECT_REASONS } from '../src/policy/reason.ts';
+import { REASON_SENTENCES, REJECT_REASONS } from '../src/core/policy/reason.ts';
 import { matches } from './matches.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '..');
 const SRC = path.join(ROOT, 'src');
 
-/** The modules of src: each may import from those before it. */
+/** The modules of src, a group in each line. Each module may import from those before it. */
 const MODULES = [
-  ...['process', 'terminal', 'protocol', 'policy', 'gossip', 'proxy', 'kubernetes', 'config', 'discovery', 'adoption'],
-  ...[
-    'probe',
-    'identity',
-    'telemetry',
-    'fence',
-    'ring',
-    'metrics',
-    'admin',
-    'run',
-    'gateway',
-    'leader',
-    'sidecar',
-    'webhook',
-    'check',
-    'inspect',
-    'demo',
-    'cli',
-    'page',
-  ],
+  ...['base/process', 'base/terminal'],
+  ...['core/protocol', 'core/policy', 'core/gossip'],
+  'proxy',
+  ...['inputs/kubernetes', 'inputs/config', 'inputs/discovery'],
+  ...['control/adoption', 'control/probe', 'control/identity', 'control/telemetry', 'control/fence', 'control/ring'],
+  ...['report/metrics', 'report/admin', 'report/page'],
+  ...['modes/run', 'modes/gateway', 'modes/leader', 'modes/sidecar', 'modes/webhook'],
+  ...['commands/check', 'commands/inspect', 'commands/demo', 'commands/cli'],
 ];
 /** Folders without I/O and clock: `now` is an argument. All that they hold is tested by its own tests (scripts/test.mjs). */
-const PURE = ['protocol/', 'policy/', 'gossip/', 'inspect/capture/', 'adoption/readiness/'];
+const PURE = ['core/', 'commands/inspect/capture/', 'control/adoption/readiness/'];
 /** What they may import of node: values and functions only. */
 const PURE_MODULES: Record<string, readonly string[] | 'all'> = {
   'node:crypto': 'all',
@@ -80,7 +68,8 @@ function importsOf(source: ts.SourceFile): Import[] {
 }
 
 function moduleOf(file: string): string {
-  return path.relative(SRC, file).split(path.sep)[0] ?? '';
+  const [group, name] = path.relative(SRC, file).split(path.sep);
+  return group === 'proxy' ? group : `${group}/${name}`;
 }
 
 function importFault(file: string, { from, names }: Import, isPure: boolean): string | undefined {
@@ -88,7 +77,7 @@ function importFault(file: string, { from, names }: Import, isPure: boolean): st
   if (from.startsWith('.')) {
     const target = path.resolve(path.dirname(file), from);
     if (!target.startsWith(SRC + path.sep)) return from.endsWith('/package.json') ? undefined : `imports ${from}`;
-    const leavesPage = moduleOf(file) === 'page' && moduleOf(target) !== 'page';
+    const leavesPage = moduleOf(file) === 'report/page' && moduleOf(target) !== 'report/page';
     if (leavesPage && !from.endsWith('/overview/model.ts')) return `runs in a browser, and may not import ${from}`;
     const isBelow = MODULES.indexOf(moduleOf(target)) <= MODULES.indexOf(moduleOf(file));
     if (!isBelow) return `${moduleOf(file)} may not import ${moduleOf(target)} (${from})`;
@@ -176,32 +165,32 @@ t.test('every file that ARCHITECTURE.md names is there', async (t) => {
 t.test('the rules can be broken', async (t) => {
   const broken = (file: string, text: string) => faults(path.join(SRC, file), text).length;
   const bad: [string, string][] = [
-    ['protocol/x.ts', "import { decide } from '../policy/decide.ts';"],
-    ['protocol/x.ts', "import type { Decision } from '../policy/decide.ts';"],
-    ['gossip/x.ts', "export { StartError } from '../proxy/engine.ts';"],
-    ['proxy/x.ts', "const x = await import('../admin/server.ts');"],
-    ['config/x.ts', 'const x = await import(name);'],
-    ['config/x.ts', "new Worker(new URL('../fence/fence.ts', import.meta.url));"],
-    ['policy/x.ts', "import { createServer } from 'node:net';"],
-    ['policy/x.ts', "import net from 'node:net';"],
-    ['gossip/x.ts', "import 'node:net';\nimport fs from 'node:fs';"],
-    ['inspect/capture/x.ts', "import { Socket } from 'node:dgram';"],
-    ['inspect/capture/x.ts', "import { VERSION } from '../../process/version.ts';"],
-    ['protocol/x.ts', "import left from 'left-pad';"],
-    ['adoption/readiness/x.ts', 'const now = Date.now();'],
-    ['protocol/x.ts', 'const seed = Math.random();'],
-    ['policy/x.ts', 'process.exit(1);'],
-    ['page/x.tsx', "import { decide } from '../policy/decide.ts';"],
-    ['protocol/camelCase.ts', ''],
-    ['protocol/snake_case.ts', ''],
+    ['core/protocol/x.ts', "import { decide } from '../policy/decide.ts';"],
+    ['core/protocol/x.ts', "import type { Decision } from '../policy/decide.ts';"],
+    ['core/gossip/x.ts', "export { StartError } from '../../proxy/contract.ts';"],
+    ['proxy/x.ts', "const x = await import('../report/admin/server.ts');"],
+    ['inputs/config/x.ts', 'const x = await import(name);'],
+    ['inputs/config/x.ts', "new Worker(new URL('../../control/fence/fence.ts', import.meta.url));"],
+    ['core/policy/x.ts', "import { createServer } from 'node:net';"],
+    ['core/policy/x.ts', "import net from 'node:net';"],
+    ['core/gossip/x.ts', "import 'node:net';\nimport fs from 'node:fs';"],
+    ['commands/inspect/capture/x.ts', "import { Socket } from 'node:dgram';"],
+    ['commands/inspect/capture/x.ts', "import { VERSION } from '../../../base/process/version.ts';"],
+    ['core/protocol/x.ts', "import left from 'left-pad';"],
+    ['control/adoption/readiness/x.ts', 'const now = Date.now();'],
+    ['core/protocol/x.ts', 'const seed = Math.random();'],
+    ['core/policy/x.ts', 'process.exit(1);'],
+    ['report/page/x.tsx', "import { decide } from '../../core/policy/decide.ts';"],
+    ['core/protocol/camelCase.ts', ''],
+    ['core/protocol/snake_case.ts', ''],
   ];
   for (const [file, text] of bad) t.ok(broken(file, text) > 0, `${file}: ${text.trim() || 'its name'}`);
   const good: [string, string][] = [
-    ['policy/x.ts', "import { BlockList, isIPv4 } from 'node:net';"],
-    ['admin/x.ts', "import type { Fault } from '../proxy/engine.ts';"],
+    ['core/policy/x.ts', "import { BlockList, isIPv4 } from 'node:net';"],
+    ['report/admin/x.ts', "import type { Fault } from '../../proxy/contract.ts';"],
     ['proxy/x.ts', "import koffi from 'koffi';\nconst now = Date.now();"],
-    ['cli/x.ts', "const { runDemo } = await import('../demo/demo.ts');"],
-    ['gossip/x.ts', 'const row = { process: 1 };\nrow.process;'],
+    ['commands/cli/x.ts', "const { runDemo } = await import('../demo/demo.ts');"],
+    ['core/gossip/x.ts', 'const row = { process: 1 };\nrow.process;'],
   ];
   for (const [file, text] of good) t.equal(broken(file, text), 0, `${file}: ${text.trim()}`);
 });

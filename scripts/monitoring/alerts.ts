@@ -1,5 +1,5 @@
 /** The rules for Prometheus. Each alert has a heading of its name in docs/monitoring.md. */
-import { LONG_AWAY_MS } from '../../src/telemetry/away.ts';
+import { LONG_AWAY_MS } from '../../src/control/telemetry/away.ts';
 import {
   aggregate,
   block,

@@ -1,5 +1,5 @@
 /** PromQL that the alerts and the dashboard share. Each query fits sidecars, whose series name a fence, and gateways, whose series name a ring. */
-import { STAGES, type Stage } from '../../src/policy/stage.ts';
+import { STAGES, type Stage } from '../../src/core/policy/stage.ts';
 
 /** The labels that identify a ring. `namespace` is not among them: it is that of the scraped pod, and the fences of a ring can be in several. */
 export const RING = 'cluster, ring';

@@ -1,5 +1,5 @@
 /** Adds up the periods in which a fence was away and the hold, its fallback in the kernel, filtered the ring's gossip. */
-import type { Absence, Absences } from './engine.ts';
+import type { Absence, Absences } from './contract.ts';
 
 /** How long an absence counts, in ms. At most one is reported every three seconds (lease.ts), which bounds how many are kept. */
 const RECENT_MS = 60 * 60_000;

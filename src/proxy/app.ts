@@ -3,11 +3,11 @@
  * from the outcome of dials. One fault is reported for each change, not for each failure.
  */
 
-import type { OpenedSeal } from '../protocol/encryption.ts';
-import { type Keyring, looksEncrypted } from '../protocol/encryption.ts';
-import { MESSAGE_TYPE } from '../protocol/message-type.ts';
-import { decodeMessage } from '../protocol/messages.ts';
-import type { FenceContext } from './engine.ts';
+import type { OpenedSeal } from '../core/protocol/encryption.ts';
+import { type Keyring, looksEncrypted } from '../core/protocol/encryption.ts';
+import { MESSAGE_TYPE } from '../core/protocol/message-type.ts';
+import { decodeMessage } from '../core/protocol/messages.ts';
+import type { FenceContext } from './contract.ts';
 
 export interface AppHealth {
   /** Undefined before the first try. */

@@ -1,8 +1,8 @@
 /** Judges a frame, in the same way on every path: looks up its peer, decides, and records the decision. */
 
-import { MEMORY, type PeerHandle } from '../gossip/peers.ts';
-import { SENDER_FRESH_MS } from '../gossip/read-gossip.ts';
-import { type FrameCells, frameCells, type TrafficClass } from '../policy/counters.ts';
+import { MEMORY, type PeerHandle } from '../core/gossip/peers.ts';
+import { SENDER_FRESH_MS } from '../core/gossip/read-gossip.ts';
+import { type FrameCells, frameCells, type TrafficClass } from '../core/policy/counters.ts';
 import {
   type Decision,
   type Direction,
@@ -17,12 +17,12 @@ import {
   type Snapshot,
   STATE_INDEX,
   VIEW,
-} from '../policy/decide.ts';
-import type { LimitedReason, RejectReason, ShieldReason } from '../policy/reason.ts';
-import { ADDRESS_BYTES, parseAddress } from '../protocol/address.ts';
-import { sameBytes } from '../protocol/label.ts';
-import type { Transport } from '../protocol/stream-header.ts';
-import type { Endpoint, FenceContext, UnclearPeer } from './engine.ts';
+} from '../core/policy/decide.ts';
+import type { LimitedReason, RejectReason, ShieldReason } from '../core/policy/reason.ts';
+import { ADDRESS_BYTES, parseAddress } from '../core/protocol/address.ts';
+import { sameBytes } from '../core/protocol/label.ts';
+import type { Transport } from '../core/protocol/stream-header.ts';
+import type { Endpoint, FenceContext, UnclearPeer } from './contract.ts';
 import { PRESENCE_VALID_MS } from './pending-frames.ts';
 
 /** One frame as a path saw it. */

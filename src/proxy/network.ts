@@ -5,7 +5,7 @@
 import { createSocket, type Socket as DatagramSocket } from 'node:dgram';
 import { connect, type Socket } from 'node:net';
 import { numericLookup } from './addresses.ts';
-import type { Endpoint } from './engine.ts';
+import type { Endpoint } from './contract.ts';
 
 export interface Network {
   /** The descriptor that stands for the namespace, for the engine's thread; undefined: this process's own. */

@@ -3,13 +3,13 @@
  * It works on the bytes in place, so nothing is copied for a packet that passes unchanged.
  */
 
-import { createQuarantine, NO_QUARANTINE_RULES } from '../gossip/merge/quarantine.ts';
-import { FOR_MEMBERS_ONLY, quarantinePacket } from '../gossip/merge/quarantine-messages.ts';
-import { isSkipped } from '../gossip/read-gossip.ts';
-import { appSealForm, type Direction, type FrameState, labelStateOf, wireSealForm } from '../policy/decide.ts';
-import type { ShieldReason } from '../policy/reason.ts';
-import { exploitInPacket, type MayReach } from '../policy/shield.ts';
-import { formatAddress } from '../protocol/address.ts';
+import { createQuarantine, NO_QUARANTINE_RULES } from '../core/gossip/merge/quarantine.ts';
+import { FOR_MEMBERS_ONLY, quarantinePacket } from '../core/gossip/merge/quarantine-messages.ts';
+import { isSkipped } from '../core/gossip/read-gossip.ts';
+import { appSealForm, type Direction, type FrameState, labelStateOf, wireSealForm } from '../core/policy/decide.ts';
+import type { ShieldReason } from '../core/policy/reason.ts';
+import { exploitInPacket, type MayReach } from '../core/policy/shield.ts';
+import { formatAddress } from '../core/protocol/address.ts';
 import {
   type Keyring,
   looksEncrypted,
@@ -17,15 +17,15 @@ import {
   type OpenedFrame,
   openSealedPacket,
   sealPacket,
-} from '../protocol/encryption.ts';
-import { encodeLabelHeader, peekPacketLabel, sameBytes } from '../protocol/label.ts';
-import { LABEL_HEADER_BYTES } from '../protocol/limits.ts';
-import { MESSAGE_TYPE } from '../protocol/message-type.ts';
-import { isFencePing, type Message } from '../protocol/messages.ts';
-import { decodePacket } from '../protocol/packet.ts';
-import type { Transport } from '../protocol/stream-header.ts';
+} from '../core/protocol/encryption.ts';
+import { encodeLabelHeader, peekPacketLabel, sameBytes } from '../core/protocol/label.ts';
+import { LABEL_HEADER_BYTES } from '../core/protocol/limits.ts';
+import { MESSAGE_TYPE } from '../core/protocol/message-type.ts';
+import { isFencePing, type Message } from '../core/protocol/messages.ts';
+import { decodePacket } from '../core/protocol/packet.ts';
+import type { Transport } from '../core/protocol/stream-header.ts';
 import { mayBeSealed, notePacketOfApp } from './app.ts';
-import type { FenceContext } from './engine.ts';
+import type { FenceContext } from './contract.ts';
 import {
   CachedPeer,
   decideFrame,

@@ -6,9 +6,9 @@
  * A flood with forged sources must neither overload DNS and the members nor use up the questions about members. So peers with a real
  * address (UnclearPeer.reached) have a rate limit and half of the room to themselves, and no peer may use much of it.
  */
-import type { AdmissionRules } from '../policy/admission.ts';
+import type { AdmissionRules } from '../core/policy/admission.ts';
 import { createTokenBucket } from './collections.ts';
-import type { PendingFrames, UnclearPeer } from './engine.ts';
+import type { PendingFrames, UnclearPeer } from './contract.ts';
 
 /** The most frames that wait at once: a few times what a member of a ring of 1,000 receives in a second. */
 export const WAITING_MAX = 4_096;

@@ -1,7 +1,7 @@
 /** Chooses the rejections that the engine's thread reports to the main thread. The counters have them all. */
-import { BoundedTable } from '../gossip/bounded.ts';
+import { BoundedTable } from '../core/gossip/bounded.ts';
 import { createTokenBucket } from './collections.ts';
-import type { Rejection } from './engine.ts';
+import type { Rejection } from './contract.ts';
 
 /** Each budget allows a burst, then so many reports a second. */
 const BURST = 200;

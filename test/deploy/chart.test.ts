@@ -4,8 +4,8 @@ import t from 'tap';
 import { parse } from 'yaml';
 import { renderChartSchema, renderLiveSettings } from '../../scripts/chart-schema.ts';
 import { monitoringFiles } from '../../scripts/monitoring/files.ts';
-import { parseConfig } from '../../src/config/load.ts';
-import { VERSION } from '../../src/process/version.ts';
+import { VERSION } from '../../src/base/process/version.ts';
+import { parseConfig } from '../../src/inputs/config/load.ts';
 import { containing, matches } from '../matches.ts';
 
 const read = (name: string) => readFileSync(`deploy/chart/${name}`, 'utf8');

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import t, { type Test } from 'tap';
-import { eventually, freePort, start } from '../cli/fence-process.ts';
+import { eventually, freePort, start } from '../commands/cli/fence-process.ts';
 import { requireTools } from '../lab/tools.ts';
 import { matches, startingWith } from '../matches.ts';
 import { DASHBOARD, interpolate, panelOf } from './dashboard.ts';

@@ -1,20 +1,20 @@
 /** Input for `promtool test rules` that no test writes: the program's own metrics pages, scraped once a minute while a scene plays. */
 
-import { createGossipView, type GossipView } from '../../src/gossip/view.ts';
-import { createMetrics } from '../../src/metrics/fence-metrics.ts';
-import type { MetricsPage } from '../../src/metrics/metrics-page.ts';
-import { createRingMetrics } from '../../src/metrics/ring-metrics.ts';
-import type { Counters } from '../../src/policy/counters.ts';
-import type { Stage } from '../../src/policy/stage.ts';
-import type { GatewayState } from '../../src/telemetry/gateway-state.ts';
-import { createRecentRejections, type RecentRejections } from '../../src/telemetry/recent-rejections.ts';
-import { gatewayState } from '../admin/gateway-state.ts';
-import { row, situation } from '../adoption/readiness/evidence-rows.ts';
-import { changed, fenceState, type StateChange } from '../fence/state-kit.ts';
-import { START_MS } from '../gossip/frames.ts';
-import { alive, BASE } from '../gossip/merged-ring.ts';
+import type { GatewayState } from '../../src/control/telemetry/gateway-state.ts';
+import { createRecentRejections, type RecentRejections } from '../../src/control/telemetry/recent-rejections.ts';
+import { createGossipView, type GossipView } from '../../src/core/gossip/view.ts';
+import type { Counters } from '../../src/core/policy/counters.ts';
+import type { Stage } from '../../src/core/policy/stage.ts';
+import { createMetrics } from '../../src/report/metrics/fence-metrics.ts';
+import type { MetricsPage } from '../../src/report/metrics/metrics-page.ts';
+import { createRingMetrics } from '../../src/report/metrics/ring-metrics.ts';
+import { row, situation } from '../control/adoption/readiness/evidence-rows.ts';
+import { changed, fenceState, type StateChange } from '../control/fence/state-kit.ts';
+import { ringsOf } from '../control/ring/rings-kit.ts';
+import { START_MS } from '../core/gossip/frames.ts';
+import { alive, BASE } from '../core/gossip/merged-ring.ts';
 import { parseMetrics } from '../lab/metrics.ts';
-import { ringsOf } from '../ring/rings-kit.ts';
+import { gatewayState } from '../report/admin/gateway-state.ts';
 
 type Labels = Readonly<Record<string, string>>;
 export type Kind = 'sidecar' | 'gateway';

@@ -1,29 +1,29 @@
 /** Plays one TCP exchange through the stream engine, and checks what must hold however it goes. */
 import { deepStrictEqual, notStrictEqual, ok, strictEqual } from 'node:assert';
 import { createHash } from 'node:crypto';
-import { createAdmission } from '../../src/policy/admission.ts';
-import { createStreamShield, exploitInPacket } from '../../src/policy/shield.ts';
-import { STAGES } from '../../src/policy/stage.ts';
+import { createAdmission } from '../../src/core/policy/admission.ts';
+import { createStreamShield, exploitInPacket } from '../../src/core/policy/shield.ts';
+import { STAGES } from '../../src/core/policy/stage.ts';
 import {
   looksEncrypted,
   openSealedPacket,
   openSealedStream,
   sealPacket,
   sealStream,
-} from '../../src/protocol/encryption.ts';
-import { encodeLabelHeader } from '../../src/protocol/label.ts';
-import { DSKIT_DIGEST_BYTES } from '../../src/protocol/limits.ts';
-import { MESSAGE_TYPE } from '../../src/protocol/message-type.ts';
-import { decodeStreamHeader, type StreamHeader, type TransportSetting } from '../../src/protocol/stream-header.ts';
+} from '../../src/core/protocol/encryption.ts';
+import { encodeLabelHeader } from '../../src/core/protocol/label.ts';
+import { DSKIT_DIGEST_BYTES } from '../../src/core/protocol/limits.ts';
+import { MESSAGE_TYPE } from '../../src/core/protocol/message-type.ts';
+import { decodeStreamHeader, type StreamHeader, type TransportSetting } from '../../src/core/protocol/stream-header.ts';
 import { createAppHealth } from '../../src/proxy/app.ts';
-import { type FenceContext, NO_PENDING_FRAMES, type PathLimits } from '../../src/proxy/engine.ts';
+import { type FenceContext, NO_PENDING_FRAMES, type PathLimits } from '../../src/proxy/contract.ts';
 import type { StreamBudgets } from '../../src/proxy/tcp/budget.ts';
 import { Exchange } from '../../src/proxy/tcp/exchange.ts';
 import { nodeMd5 } from '../../src/proxy/tcp/scan.ts';
 import type { StreamSocket } from '../../src/proxy/tcp/socket.ts';
 import { createStreamsOf } from '../../src/proxy/tcp/streams.ts';
 import { createTimerQueue } from '../../src/proxy/timers.ts';
-import { dskitPacket } from '../inspect/kit.ts';
+import { dskitPacket } from '../commands/inspect/kit.ts';
 import { FOREIGN, makeContext, OWN, PEER } from '../proxy/harness.ts';
 import { LIMITS } from '../proxy/limits.ts';
 import { ALERTMANAGER_STREAM } from '../proxy/messages.ts';

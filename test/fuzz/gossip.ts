@@ -1,16 +1,16 @@
 /** What the targets of gossip share: seeds from the golden vectors, valid layers around mutated messages, and a ring with a foreigner. */
 import { ok } from 'node:assert';
-import type { FrameSource } from '../../src/gossip/gossip.ts';
-import { createQuarantine, NO_QUARANTINE_RULES, type QuarantineSet } from '../../src/gossip/merge/quarantine.ts';
-import { createGossipView, type GossipView } from '../../src/gossip/view.ts';
-import { COMPRESS_ALGORITHM, compressMessage } from '../../src/protocol/codec/compression.ts';
-import { encodeKvPair, encodeKvRun, type KvPair, RING_CODEC } from '../../src/protocol/dskit-ring.ts';
-import { createKeyring, type Keyring } from '../../src/protocol/encryption.ts';
-import { encodeMessage, encodePushPull, encodeUserStream } from '../../src/protocol/messages.ts';
-import { encodeCompound } from '../../src/protocol/packet.ts';
-import { alive, dead, frame, ping, row, START_MS, suspect } from '../gossip/frames.ts';
-import { ringDesc } from '../gossip/ring-desc-fixture.ts';
-import { DOCUMENTS, unhex, type Vector } from '../protocol/golden.ts';
+import type { FrameSource } from '../../src/core/gossip/gossip.ts';
+import { createQuarantine, NO_QUARANTINE_RULES, type QuarantineSet } from '../../src/core/gossip/merge/quarantine.ts';
+import { createGossipView, type GossipView } from '../../src/core/gossip/view.ts';
+import { COMPRESS_ALGORITHM, compressMessage } from '../../src/core/protocol/codec/compression.ts';
+import { encodeKvPair, encodeKvRun, type KvPair, RING_CODEC } from '../../src/core/protocol/dskit-ring.ts';
+import { createKeyring, type Keyring } from '../../src/core/protocol/encryption.ts';
+import { encodeMessage, encodePushPull, encodeUserStream } from '../../src/core/protocol/messages.ts';
+import { encodeCompound } from '../../src/core/protocol/packet.ts';
+import { alive, dead, frame, ping, row, START_MS, suspect } from '../core/gossip/frames.ts';
+import { ringDesc } from '../core/gossip/ring-desc-fixture.ts';
+import { DOCUMENTS, unhex, type Vector } from '../core/protocol/golden.ts';
 
 export const KEYRING: Keyring = createKeyring([new Uint8Array(16).fill(1), new Uint8Array(32).fill(2)]);
 

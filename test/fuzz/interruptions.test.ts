@@ -1,7 +1,7 @@
 /** The stream engine at every stage and on every transport, with a half-close, a reset or a stall after every byte of either side. */
 import t from 'tap';
-import { encodeMessage } from '../../src/protocol/messages.ts';
-import { ping } from '../gossip/frames.ts';
+import { encodeMessage } from '../../src/core/protocol/messages.ts';
+import { ping } from '../core/gossip/frames.ts';
 import { pushPull } from '../proxy/messages.ts';
 import { playExchange, SCENE_CHOICES, type Scene, wireOf } from './exchange.ts';
 

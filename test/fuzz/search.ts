@@ -15,7 +15,7 @@ import {
 } from 'node:fs';
 import { join, relative } from 'node:path';
 import fc from 'fast-check';
-import { oneLine } from '../../src/process/exit.ts';
+import { oneLine } from '../../src/base/process/exit.ts';
 import { startCoverage } from './coverage.ts';
 import { mutated, stretched } from './mutations.ts';
 import { loadTarget } from './target.ts';

@@ -1,6 +1,6 @@
 /** Rings that climb by themselves: watching, for what they do and for what they must not. */
 import type { Test } from 'tap';
-import { STAGE_INDEX, STAGES, type Stage } from '../../src/policy/stage.ts';
+import { STAGE_INDEX, STAGES, type Stage } from '../../src/core/policy/stage.ts';
 import { type Events, isLeaving, recordEvents, restartOf } from './adoption-events.ts';
 import { type Alarm, isDroppedPing } from './adoption-journal.ts';
 import { createOwnRejections, type OwnRejections } from './adoption-rejections.ts';

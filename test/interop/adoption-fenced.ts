@@ -3,7 +3,7 @@
  * everyone in: that is what observe means), and the address of one member theirs for a while.
  */
 import type { Test } from 'tap';
-import { STAGE_INDEX, type Stage } from '../../src/policy/stage.ts';
+import { STAGE_INDEX, type Stage } from '../../src/core/policy/stage.ts';
 import { seeded } from '../proxy/sockets.ts';
 import { recordEvents, restartOf } from './adoption-events.ts';
 import { type Hammer, startHammer } from './adoption-hammer.ts';

@@ -1,9 +1,9 @@
 /** What a fence says of adoption through its admin API, and steps that are asked for before they are taken. */
 import type { Test } from 'tap';
-import type { AdoptionFence } from '../../src/admin/adoption.ts';
-import type { ObjectionCode, Readiness } from '../../src/adoption/readiness/readiness.ts';
-import type { StageOrigin } from '../../src/adoption/stage-guard.ts';
-import type { Stage } from '../../src/policy/stage.ts';
+import type { ObjectionCode, Readiness } from '../../src/control/adoption/readiness/readiness.ts';
+import type { StageOrigin } from '../../src/control/adoption/stage-guard.ts';
+import type { Stage } from '../../src/core/policy/stage.ts';
+import type { AdoptionFence } from '../../src/report/admin/adoption.ts';
 import { type Fence, fetchIn } from '../lab/fence.ts';
 import type { Host } from '../lab/lab.ts';
 import { eventually } from './peers.ts';

@@ -1,6 +1,6 @@
 /** One run through the stages: each step is asked for before it is taken, and what it did is looked at in every fence and every log. */
 import type { Test } from 'tap';
-import { STAGE_INDEX, STAGES, type Stage } from '../../src/policy/stage.ts';
+import { STAGE_INDEX, STAGES, type Stage } from '../../src/core/policy/stage.ts';
 import { matches } from '../matches.ts';
 import type { Events } from './adoption-events.ts';
 import type { Alarm } from './adoption-journal.ts';

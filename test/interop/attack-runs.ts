@@ -1,10 +1,10 @@
 /** The table of attacks against one kind of member: bare it ends, behind a fence it lives through all of them. */
 import type { Test } from 'tap';
+import { ATTACKS, type Attack } from '../core/policy/attacks.ts';
 import type { Fence } from '../lab/fence.ts';
 import type { Host, Lab } from '../lab/lab.ts';
 import { type LabProcess, PATIENCE_MS } from '../lab/process.ts';
 import { rejectedDuring } from '../lab/rejections.ts';
-import { ATTACKS, type Attack } from '../policy/attacks.ts';
 import { LABEL } from './members.ts';
 import { eventually, GOSSIP_PORT } from './peers.ts';
 import { APP_PORT, framed, peakMb, send, startVictim, type Way } from './victims.ts';

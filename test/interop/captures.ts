@@ -3,7 +3,7 @@ import { execFile, spawn } from 'node:child_process';
 import { chmodSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import type { Report } from '../../src/inspect/report.ts';
+import type { Report } from '../../src/commands/inspect/report.ts';
 import type { Host, Lab } from '../lab/lab.ts';
 import { PATIENCE_MS } from '../lab/process.ts';
 

@@ -83,7 +83,7 @@ const CONSTANTS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     'GROUPS[1]': 'RTNLGRP_IPV6_RULE',
   },
   'src/proxy/transparent/kernel/host-checks.ts': sameNames('CAP_NET_RAW'),
-  'src/cli/gateway/run.ts': sameNames('CAP_SYS_ADMIN'),
+  'src/commands/cli/gateway/run.ts': sameNames('CAP_SYS_ADMIN'),
   'src/proxy/flood/bpf.ts': {
     INSTRUCTIONS_MAX: 'BPF_MAXINSNS',
     INSTRUCTION_BYTES: size('sock_filter'),

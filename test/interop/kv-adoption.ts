@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Test } from 'tap';
-import type { Stage } from '../../src/policy/stage.ts';
+import type { Stage } from '../../src/core/policy/stage.ts';
 import { createLab, type Lab } from '../lab/lab.ts';
 import { rejections } from '../lab/rejections.ts';
 import { seeded } from '../proxy/sockets.ts';

@@ -1,7 +1,7 @@
 /** memberlist members of several releases in a lab's hosts, and what a ring of them must be able to do. */
 import type { Test } from 'tap';
-import { peekPacketLabel } from '../../src/protocol/label.ts';
-import { decodePacket } from '../../src/protocol/packet.ts';
+import { peekPacketLabel } from '../../src/core/protocol/label.ts';
+import { decodePacket } from '../../src/core/protocol/packet.ts';
 import { type Fence, fetchIn } from '../lab/fence.ts';
 import type { Host, Lab } from '../lab/lab.ts';
 import { PATIENCE_MS } from '../lab/process.ts';

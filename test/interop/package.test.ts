@@ -4,7 +4,7 @@ import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { eventually, freePort, type Running, start } from '../cli/fence-process.ts';
+import { eventually, freePort, type Running, start } from '../commands/cli/fence-process.ts';
 import { requireTools } from '../lab/tools.ts';
 import { lacks, matches } from '../matches.ts';
 import { commitCopy } from './repository.ts';

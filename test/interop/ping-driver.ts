@@ -2,15 +2,15 @@
 
 import { readFileSync } from 'node:fs';
 import { createSecureContext } from 'node:tls';
-import type { FenceConfig } from '../../src/config/resolve.ts';
-import { createPeerTable, peerTableBytes } from '../../src/gossip/peers.ts';
-import { createAdmission, NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
-import { COUNTER_BYTES, createCounters } from '../../src/policy/counters.ts';
-import { createSnapshot } from '../../src/policy/decide.ts';
-import { createPinger } from '../../src/probe/ping.ts';
-import type { PingResult } from '../../src/probe/prober.ts';
-import { createKeyring } from '../../src/protocol/encryption.ts';
-import { type FenceContext, NO_PAYLOAD_ACCESS, NO_PENDING_FRAMES } from '../../src/proxy/engine.ts';
+import { createPinger } from '../../src/control/probe/ping.ts';
+import type { PingResult } from '../../src/control/probe/prober.ts';
+import { createPeerTable, peerTableBytes } from '../../src/core/gossip/peers.ts';
+import { createAdmission, NO_ADMISSION_RULES } from '../../src/core/policy/admission.ts';
+import { COUNTER_BYTES, createCounters } from '../../src/core/policy/counters.ts';
+import { createSnapshot } from '../../src/core/policy/decide.ts';
+import { createKeyring } from '../../src/core/protocol/encryption.ts';
+import type { FenceConfig } from '../../src/inputs/config/resolve.ts';
+import { type FenceContext, NO_PAYLOAD_ACCESS, NO_PENDING_FRAMES } from '../../src/proxy/contract.ts';
 import { OWN_NETWORK } from '../../src/proxy/network.ts';
 import type { TlsTerms } from '../../src/proxy/tls/tls-socket.ts';
 import type { PingOrder } from './pings.ts';

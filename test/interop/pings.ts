@@ -2,7 +2,7 @@
 import { chmodSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from 'esbuild';
-import type { MemberTransport } from '../../src/probe/member-stream.ts';
+import type { MemberTransport } from '../../src/control/probe/member-stream.ts';
 import type { Host, Lab } from '../lab/lab.ts';
 
 /** Whom to ask, and as whose fence. */

@@ -1,8 +1,8 @@
 /** Asks Go's own code, built as `vectors read`, what it makes of frames that somebody else wrote. */
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
+import type { Vector } from '../core/protocol/golden.ts';
 import { PATIENCE_MS } from '../lab/process.ts';
-import type { Vector } from '../protocol/golden.ts';
 import { buildVectors, type VectorOrigin } from './build.ts';
 
 const NONE = new Uint8Array(0);

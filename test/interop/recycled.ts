@@ -3,7 +3,7 @@
  * Our side is fenced, the other is not. Or the address goes to a new member of our own, which DNS does not list yet.
  */
 import type { Test } from 'tap';
-import type { Stage } from '../../src/policy/stage.ts';
+import type { Stage } from '../../src/core/policy/stage.ts';
 import { PRESENCE_VALID_MS } from '../../src/proxy/pending-frames.ts';
 import { startDns } from '../lab/dns.ts';
 import type { Fence } from '../lab/fence.ts';

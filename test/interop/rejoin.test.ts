@@ -1,6 +1,6 @@
 /** Rings of real members that are split 2 + 2 over two nodes: the verdict names the halves, and `ringfence rejoin` joins them unless one has a foreigner. */
 import t, { type Test } from 'tap';
-import type { Overview } from '../../src/admin/overview/model.ts';
+import type { Overview } from '../../src/report/admin/overview/model.ts';
 import { copyDist } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { createLab, type Host, type Lab } from '../lab/lab.ts';

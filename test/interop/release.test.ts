@@ -125,7 +125,7 @@ t.test('a release', { skip: requireTools(['git']) }, async (t) => {
     rmSync(join(first, 'docs/new.md'));
     commitChange('deploy/chart/Chart.yaml', (text) => text.replace(/^appVersion: .*/m, 'appVersion: 0.0.1'));
     isRefused(/Chart\.yaml the appVersion 0\.0\.1\n$/);
-    commitChange('src/page/main.tsx', (text) => `import { Yallist } from 'yallist';\nnew Yallist();\n${text}`);
+    commitChange('src/report/page/main.tsx', (text) => `import { Yallist } from 'yallist';\nnew Yallist();\n${text}`);
     isRefused(/yallist is in the bundle, and no dependency of bundled\/package\.json leads to it\n$/);
   });
 

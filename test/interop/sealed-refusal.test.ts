@@ -1,6 +1,6 @@
 // What members answer to a stream that they cannot open, and to one that they can: its length alone tells which.
 import t from 'tap';
-import { readSealedAnswer } from '../../src/protocol/encryption.ts';
+import { readSealedAnswer } from '../../src/core/protocol/encryption.ts';
 import { createLab, type Host } from '../lab/lab.ts';
 import { PATIENCE_MS } from '../lab/process.ts';
 import { requireTools } from '../lab/tools.ts';

@@ -2,10 +2,10 @@
 
 import type { Test } from 'tap';
 import t from 'tap';
+import { ATTACKS, type Attack } from '../core/policy/attacks.ts';
 import { createLab, type Host, type Lab } from '../lab/lab.ts';
 import { rejectedDuring } from '../lab/rejections.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
-import { ATTACKS, type Attack } from '../policy/attacks.ts';
 import { endsBare, livesBehind } from './attack-runs.ts';
 import { buildKv } from './build.ts';
 import { LABEL } from './members.ts';

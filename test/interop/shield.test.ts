@@ -2,11 +2,11 @@
 
 import type { Test } from 'tap';
 import t from 'tap';
+import { ATTACKS, type Attack, pushPullOf, rowOf } from '../core/policy/attacks.ts';
 import { createLab, type Host, type Lab } from '../lab/lab.ts';
 import { PATIENCE_MS } from '../lab/process.ts';
 import { rejectedDuring } from '../lab/rejections.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
-import { ATTACKS, type Attack, pushPullOf, rowOf } from '../policy/attacks.ts';
 import { endsBare, livesBehind } from './attack-runs.ts';
 import { buildMember, type MemberlistVersion } from './build.ts';
 import { LABEL, rawPing } from './members.ts';

@@ -1,6 +1,6 @@
 /** Sidecars whose ring nobody has named take the label of their apps, with real members and a name server. */
 import t from 'tap';
-import { TAKE_APP_LABEL_VARIABLE } from '../../src/config/resolve.ts';
+import { TAKE_APP_LABEL_VARIABLE } from '../../src/inputs/config/resolve.ts';
 import { copyDist } from '../lab/dist.ts';
 import { startDns } from '../lab/dns.ts';
 import { type Fence, startFence } from '../lab/fence.ts';

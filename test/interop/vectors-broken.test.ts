@@ -2,11 +2,11 @@
 
 import { compress } from 'snappyjs';
 import t from 'tap';
-import { decodeSnappy } from '../../src/protocol/codec/snappy.ts';
-import { encodeText } from '../../src/protocol/codec/text.ts';
-import { decodeKvPair, encodeKvPair, RING_CODEC } from '../../src/protocol/dskit-ring.ts';
+import { decodeSnappy } from '../../src/core/protocol/codec/snappy.ts';
+import { encodeText } from '../../src/core/protocol/codec/text.ts';
+import { decodeKvPair, encodeKvPair, RING_CODEC } from '../../src/core/protocol/dskit-ring.ts';
+import { DOCUMENTS, readPairs, unhex, value } from '../core/protocol/golden.ts';
 import { requireTools } from '../lab/tools.ts';
-import { DOCUMENTS, readPairs, unhex, value } from '../protocol/golden.ts';
 import { readInGo, type Written } from './read-in-go.ts';
 
 const skip = requireTools(['go']);

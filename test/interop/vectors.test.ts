@@ -2,11 +2,11 @@
 
 import type { Test } from 'tap';
 import t from 'tap';
-import { encodeAlertmanagerFrame } from '../../src/protocol/alertmanager.ts';
-import { encodeNodeMeta } from '../../src/protocol/dskit.ts';
-import { encodeKvPair, encodeKvRun, type KvPair } from '../../src/protocol/dskit-ring.ts';
-import { createKeyring, sealPacket, sealStream } from '../../src/protocol/encryption.ts';
-import { addPacketLabel, encodeLabelHeader, peekPacketLabel } from '../../src/protocol/label.ts';
+import { encodeAlertmanagerFrame } from '../../src/core/protocol/alertmanager.ts';
+import { encodeNodeMeta } from '../../src/core/protocol/dskit.ts';
+import { encodeKvPair, encodeKvRun, type KvPair } from '../../src/core/protocol/dskit-ring.ts';
+import { createKeyring, sealPacket, sealStream } from '../../src/core/protocol/encryption.ts';
+import { addPacketLabel, encodeLabelHeader, peekPacketLabel } from '../../src/core/protocol/label.ts';
 import {
   decodePushPull,
   decodeUserStream,
@@ -15,10 +15,10 @@ import {
   encodePushPull,
   encodeUserStream,
   type Message,
-} from '../../src/protocol/messages.ts';
-import { addCrc, decodePacket, encodeCompound } from '../../src/protocol/packet.ts';
+} from '../../src/core/protocol/messages.ts';
+import { addCrc, decodePacket, encodeCompound } from '../../src/core/protocol/packet.ts';
+import { DOCUMENTS, type Expected, isPacket, openSeal, unhex, type Vector, value } from '../core/protocol/golden.ts';
 import { requireTools } from '../lab/tools.ts';
-import { DOCUMENTS, type Expected, isPacket, openSeal, unhex, type Vector, value } from '../protocol/golden.ts';
 import type { VectorOrigin } from './build.ts';
 import { KEYS, readInGo, type Written } from './read-in-go.ts';
 

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { addPacketLabel, encodeLabelHeader } from '../../src/protocol/label.ts';
+import { addPacketLabel, encodeLabelHeader } from '../../src/core/protocol/label.ts';
 import type { Host, Lab } from '../lab/lab.ts';
 import { type LabProcess, PATIENCE_MS } from '../lab/process.ts';
 import { GOSSIP_PORT } from './peers.ts';

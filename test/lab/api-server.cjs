@@ -1,5 +1,5 @@
 // A stand-in for the Kubernetes API server, on loopback: lists and watches objects. A PUT of /pods, /services or /endpointslices replaces
-// those; the last two are refused until their first PUT. The real one is in test/kubernetes. Run as `node -e`, so that any user may.
+// those; the last two are refused until their first PUT. The real one is in test/inputs/kubernetes. Run as `node -e`, so that any user may.
 const http = require('node:http');
 
 let version = 1;

@@ -1,7 +1,7 @@
 /** A name server of the lab: a host of its own, whose zone a test changes while it runs. */
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { parseAddress } from '../../src/protocol/address.ts';
+import { parseAddress } from '../../src/core/protocol/address.ts';
 import type { Host, Lab } from './lab.ts';
 
 /** Where `ip netns exec` takes a namespace's own resolv.conf from. */

@@ -1,5 +1,5 @@
 /** Single frames from a host, to see whether anything answers. Each ends within about three seconds. */
-import type { Endpoint } from '../../src/proxy/engine.ts';
+import type { Endpoint } from '../../src/proxy/contract.ts';
 import type { Host } from './lab.ts';
 
 const PROBE_TIMEOUT_MS = 2_500;

@@ -5,7 +5,7 @@
 
 import type { Test } from 'tap';
 import t from 'tap';
-import { STAGE_INDEX, STAGES, type Stage } from '../../src/policy/stage.ts';
+import { STAGE_INDEX, STAGES, type Stage } from '../../src/core/policy/stage.ts';
 import { type Events, isLeaving, recordEvents, restartOf } from '../interop/adoption-events.ts';
 import { isDroppedPing } from '../interop/adoption-journal.ts';
 import { askStage } from '../interop/adoption-kit.ts';

@@ -2,7 +2,7 @@
 
 import { createCipheriv, randomBytes } from 'node:crypto';
 import t from 'tap';
-import { encodeLabelHeader } from '../../src/protocol/label.ts';
+import { encodeLabelHeader } from '../../src/core/protocol/label.ts';
 import { buildMember } from '../interop/build.ts';
 import { LABEL, startMember } from '../interop/members.ts';
 import { eventually, GOSSIP_PORT, type Peer } from '../interop/peers.ts';

@@ -1,7 +1,7 @@
 /** With default settings, auto takes a ring of fenced pods to enforce in minutes, and does not undo a forced opening. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
-import type { Status } from '../../src/admin/status.ts';
+import type { Status } from '../../src/report/admin/status.ts';
 import { startRing } from '../interop/serf-agents.ts';
 import { copyDist } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';

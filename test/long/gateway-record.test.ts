@@ -7,7 +7,7 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import type { Status } from '../../src/admin/status.ts';
+import type { Status } from '../../src/report/admin/status.ts';
 import { type Agent, startRing } from '../interop/serf-agents.ts';
 import { copyDist } from '../lab/dist.ts';
 import { fetchIn } from '../lab/fence.ts';

@@ -3,7 +3,7 @@
  * HOLD_SECONDS sets how long the fence is away.
  */
 import t from 'tap';
-import { STAGES } from '../../src/policy/stage.ts';
+import { STAGES } from '../../src/core/policy/stage.ts';
 import { eventually } from '../interop/peers.ts';
 import { APPS, type App } from '../kubernetes/rig/rings/apps.ts';
 import { startDns } from '../lab/dns.ts';

@@ -2,7 +2,7 @@
 
 import type { Test } from 'tap';
 import t from 'tap';
-import type { Finding, Report } from '../../src/inspect/report.ts';
+import type { Finding, Report } from '../../src/commands/inspect/report.ts';
 import { ALERTMANAGER_PORT, startAlertmanager, eventually as until } from '../interop/alertmanagers.ts';
 import { buildKv } from '../interop/build.ts';
 import { hexOf, inspectReport, liveCommand, runInspect, startCapture } from '../interop/captures.ts';

@@ -1,8 +1,8 @@
 /** `ringfence check` with the real kubectl and API server: beside real rings on real nodes, and beside 500 pods whose pages are played. */
 import { join } from 'node:path';
 import t from 'tap';
-import type { CheckReport } from '../../src/check/check.ts';
-import { DIST } from '../cli/fence-process.ts';
+import type { CheckReport } from '../../src/commands/check/check.ts';
+import { DIST } from '../commands/cli/fence-process.ts';
 import { type Cluster, startCluster, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
 import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
 import { setSpec, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';

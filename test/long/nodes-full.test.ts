@@ -1,6 +1,6 @@
 /** The chart on nodes whose CPU is requested to 95%: no pod is evicted, and no guarded node loses its gateway. */
 import t, { type Test } from 'tap';
-import { DIST } from '../cli/fence-process.ts';
+import { DIST } from '../commands/cli/fence-process.ts';
 import { type Cluster, NODES, startCluster, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
 import {
   FREE_MILLICORES,

@@ -1,6 +1,6 @@
 /** The gateways' namespace is deleted at `enforce`. `ringfence check` says so, and the removal that it prints runs word for word. */
 import t from 'tap';
-import { DIST } from '../cli/fence-process.ts';
+import { DIST } from '../commands/cli/fence-process.ts';
 import { type Cluster, NODES, PATIENCE_MS, sleep, startCluster } from '../kubernetes/rig/nodes/cluster.ts';
 import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
 import { ringName, setSpec, statusesOf, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';

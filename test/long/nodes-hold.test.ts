@@ -1,6 +1,6 @@
 /** The hold on real nodes that are joined by VXLAN: a gateway keeps running out of memory, addresses are recycled meanwhile, and kubelets probe the gossip port. */
 import t, { type Test } from 'tap';
-import type { Stage } from '../../src/policy/stage.ts';
+import type { Stage } from '../../src/core/policy/stage.ts';
 import { type Cluster, NODES, type Pod, sleep, startCluster, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
 import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
 import * as rings from '../kubernetes/rig/nodes/rings.ts';

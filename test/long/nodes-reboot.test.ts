@@ -1,6 +1,6 @@
 /** Pods that start before their fence: after a power cut of their node, and many at once. REBOOTS sets how many there are at each stage, and COMMIT tests another commit than the checkout. */
 import t, { type Test } from 'tap';
-import type { Stage } from '../../src/policy/stage.ts';
+import type { Stage } from '../../src/core/policy/stage.ts';
 import { type Cluster, type NodeNumber, sleep, startCluster } from '../kubernetes/rig/nodes/cluster.ts';
 import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
 import { isOfRing, memberPods, prepareRings, RINGS, untilPods } from '../kubernetes/rig/nodes/rings.ts';

@@ -3,8 +3,9 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { INCARNATION_MAX } from '../../src/policy/shield.ts';
-import { encodeMessage } from '../../src/protocol/messages.ts';
+import { INCARNATION_MAX } from '../../src/core/policy/shield.ts';
+import { encodeMessage } from '../../src/core/protocol/messages.ts';
+import { ATTACKS } from '../core/policy/attacks.ts';
 import { buildMember } from '../interop/build.ts';
 import { joinRing, startMember } from '../interop/members.ts';
 import { eventually, GOSSIP_PORT, type Peer } from '../interop/peers.ts';
@@ -12,7 +13,6 @@ import { send } from '../interop/victims.ts';
 import { createLab, type Host, type Lab } from '../lab/lab.ts';
 import { rejectedDuring, transparentConfig } from '../lab/rejections.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
-import { ATTACKS } from '../policy/attacks.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'go']);
 const TIMEOUT_MS = 15_000;

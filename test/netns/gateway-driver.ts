@@ -2,16 +2,16 @@
 
 import { readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
-import { parseConfig } from '../../src/config/load.ts';
-import { createEngines } from '../../src/fence/engines.ts';
-import type { Fence } from '../../src/fence/fence.ts';
-import { type Guard, guardPod } from '../../src/gateway/guard.ts';
-import { SYSTEM_CLOCK } from '../../src/process/clock.ts';
+import { SYSTEM_CLOCK } from '../../src/base/process/clock.ts';
+import { createEngines } from '../../src/control/fence/engines.ts';
+import type { Fence } from '../../src/control/fence/fence.ts';
+import { Rings } from '../../src/control/ring/rings.ts';
+import { createLog } from '../../src/control/telemetry/log/log.ts';
+import { parseConfig } from '../../src/inputs/config/load.ts';
+import { type Guard, guardPod } from '../../src/modes/gateway/guard.ts';
+import { logSink } from '../../src/modes/run/process.ts';
 import { InspectionScheduler } from '../../src/proxy/inspection/scheduler.ts';
 import { loadSyscalls } from '../../src/proxy/transparent/syscalls.ts';
-import { Rings } from '../../src/ring/rings.ts';
-import { logSink } from '../../src/run/process.ts';
-import { createLog } from '../../src/telemetry/log/log.ts';
 
 const pods = JSON.parse(readFileSync(process.argv[2] as string, 'utf8')) as { file: string; fences: object }[];
 const log = createLog({ level: 'info', format: 'json', ownLabel: () => undefined } as never);

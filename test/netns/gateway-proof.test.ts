@@ -2,8 +2,8 @@
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import type { Status } from '../../src/admin/status.ts';
-import { PROOF_INTERVAL_MS } from '../../src/gateway/rules-watch.ts';
+import { PROOF_INTERVAL_MS } from '../../src/modes/gateway/rules-watch.ts';
+import type { Status } from '../../src/report/admin/status.ts';
 import { copyDist, FENCE_UID } from '../lab/dist.ts';
 import { fetchIn } from '../lab/fence.ts';
 import { startGateway } from '../lab/gateway.ts';

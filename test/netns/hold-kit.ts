@@ -1,7 +1,7 @@
 /** What the tests of the hold share: stand-ins for members, and looks into the kernel's sets. */
 import type { Test } from 'tap';
-import { parseAddress } from '../../src/protocol/address.ts';
-import { encodePushPull, NODE_STATE } from '../../src/protocol/messages.ts';
+import { parseAddress } from '../../src/core/protocol/address.ts';
+import { encodePushPull, NODE_STATE } from '../../src/core/protocol/messages.ts';
 import type { Fence } from '../lab/fence.ts';
 import { createLab, type Host, type Lab } from '../lab/lab.ts';
 import { digest, FAMILIES, type Member, startMember, until } from './transparent-kit.ts';

@@ -1,6 +1,6 @@
 /** Fences and rules of the last release beside today's, as an upgrade and a rollback leave them. */
 import t from 'tap';
-import { STAGES } from '../../src/policy/stage.ts';
+import { STAGES } from '../../src/core/policy/stage.ts';
 import { buildRelease, copyDist, type Dist, requireRelease } from '../lab/dist.ts';
 import { startFence } from '../lab/fence.ts';
 import { startGateway } from '../lab/gateway.ts';

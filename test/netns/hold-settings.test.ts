@@ -1,7 +1,7 @@
 /** What each value of `whenDown` lets pass, and what the hold does about long connections, broken packets and two fences. */
 import { writeFileSync } from 'node:fs';
 import t from 'tap';
-import { parseAddress } from '../../src/protocol/address.ts';
+import { parseAddress } from '../../src/core/protocol/address.ts';
 import { IPPROTO_TCP } from '../../src/proxy/transparent/kernel/syn-probe.ts';
 import { openPodNetwork } from '../../src/proxy/transparent/pod-network.ts';
 import { sockaddr } from '../../src/proxy/transparent/sockaddr.ts';

@@ -1,6 +1,6 @@
 /** A transparent fence on a host, beside a firewall, containers and VPNs. Each host is a network namespace of the lab. */
 import t, { type Test } from 'tap';
-import { DIST } from '../cli/fence-process.ts';
+import { DIST } from '../commands/cli/fence-process.ts';
 import type { Host } from '../lab/lab.ts';
 import { ipBatch } from '../lab/netns.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';

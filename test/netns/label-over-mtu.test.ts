@@ -1,7 +1,7 @@
 /** A label that pushes the app's datagrams over the MTU, on a network that drops fragments and on one that carries them. The peer is one serf agent. */
 import t from 'tap';
-import type { Step } from '../../src/adoption/readiness/readiness.ts';
-import { encodePushPull } from '../../src/protocol/messages.ts';
+import type { Step } from '../../src/control/adoption/readiness/readiness.ts';
+import { encodePushPull } from '../../src/core/protocol/messages.ts';
 import { createLab } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 import { containing, matches } from '../matches.ts';

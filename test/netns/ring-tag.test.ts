@@ -1,6 +1,6 @@
 /** The ring's tag in real handshakes, as the engine's sockets read it. */
 import t from 'tap';
-import { ringTagOf } from '../../src/protocol/ring-tag.ts';
+import { ringTagOf } from '../../src/core/protocol/ring-tag.ts';
 import { openPodNetwork } from '../../src/proxy/transparent/pod-network.ts';
 import { inNamespace } from '../../src/proxy/transparent/syscalls.ts';
 import { RawIo } from '../../src/proxy/transparent/tcp/raw-socket.ts';

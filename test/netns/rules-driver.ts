@@ -4,10 +4,10 @@
  * ms). Even: stage accept, the app takes own labels, ONE is admitted. Odd: stage label, it takes none, TWO is admitted.
  */
 
-import { peerTableBytes } from '../../src/gossip/peers.ts';
-import { NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
-import { readCounters } from '../../src/policy/counters.ts';
-import type { FenceRules } from '../../src/proxy/engine.ts';
+import { peerTableBytes } from '../../src/core/gossip/peers.ts';
+import { NO_ADMISSION_RULES } from '../../src/core/policy/admission.ts';
+import { readCounters } from '../../src/core/policy/counters.ts';
+import type { FenceRules } from '../../src/proxy/contract.ts';
 import { installRules } from '../../src/proxy/transparent/kernel/intercept.ts';
 import { createLinuxEngine } from '../../src/proxy/transparent/thread/engine.ts';
 import { createSharedMemory, monotonicMs } from '../../src/proxy/transparent/thread/messages.ts';

@@ -4,7 +4,7 @@ import { chmodSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
-import { DIST } from '../cli/fence-process.ts';
+import { DIST } from '../commands/cli/fence-process.ts';
 import { createLab } from '../lab/lab.ts';
 import { run } from '../lab/netns.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';

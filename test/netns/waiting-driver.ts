@@ -4,10 +4,10 @@
  * answered after ANSWER_MS with MEMBER named, one about anybody else with nothing new, one about 10.77.0.x with x above 3 never.
  */
 
-import { peerTableBytes } from '../../src/gossip/peers.ts';
-import { NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
-import { readCounters } from '../../src/policy/counters.ts';
-import type { FenceRules } from '../../src/proxy/engine.ts';
+import { peerTableBytes } from '../../src/core/gossip/peers.ts';
+import { NO_ADMISSION_RULES } from '../../src/core/policy/admission.ts';
+import { readCounters } from '../../src/core/policy/counters.ts';
+import type { FenceRules } from '../../src/proxy/contract.ts';
 import { installRules } from '../../src/proxy/transparent/kernel/intercept.ts';
 import { createLinuxEngine } from '../../src/proxy/transparent/thread/engine.ts';
 import { createSharedMemory, FenceStatus, monotonicMs, STATUS } from '../../src/proxy/transparent/thread/messages.ts';

@@ -1,9 +1,9 @@
 /** Opens a fence in the engine's thread, breaks it, and prints what the main thread is told: bundled and run in a namespace by a test. */
 
-import { peerTableBytes } from '../../src/gossip/peers.ts';
-import { NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
-import type { PolicySettings } from '../../src/policy/decide.ts';
-import type { FenceRules } from '../../src/proxy/engine.ts';
+import { peerTableBytes } from '../../src/core/gossip/peers.ts';
+import { NO_ADMISSION_RULES } from '../../src/core/policy/admission.ts';
+import type { PolicySettings } from '../../src/core/policy/decide.ts';
+import type { FenceRules } from '../../src/proxy/contract.ts';
 import { createLinuxEngine } from '../../src/proxy/transparent/thread/engine.ts';
 import { createSharedMemory, monotonicMs } from '../../src/proxy/transparent/thread/messages.ts';
 

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { encodeMessage } from '../../src/protocol/messages.ts';
+import { encodeMessage } from '../../src/core/protocol/messages.ts';
 import { appSeals, notePacketOfApp } from '../../src/proxy/app.ts';
 import { makeContext } from './harness.ts';
 

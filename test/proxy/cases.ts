@@ -1,11 +1,11 @@
 /**
  * The stage table of the design as bytes: what goes in, and what must come out of the other side or why it must not. Written out by
- * hand from the design, not computed from src/policy, and shared by the tests of every data path.
+ * hand from the design, not computed from src/core/policy, and shared by the tests of every data path.
  */
 import { createHash } from 'node:crypto';
-import type { Direction } from '../../src/policy/decide.ts';
-import type { RejectReason } from '../../src/policy/reason.ts';
-import { STAGES, type Stage } from '../../src/policy/stage.ts';
+import type { Direction } from '../../src/core/policy/decide.ts';
+import type { RejectReason } from '../../src/core/policy/reason.ts';
+import { STAGES, type Stage } from '../../src/core/policy/stage.ts';
 import { FOREIGN, OWN } from './harness.ts';
 
 /** How a message travels. `udp` is one datagram; the rest are TCP connections that end with a FIN. */

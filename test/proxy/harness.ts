@@ -2,17 +2,17 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import type { Test } from 'tap';
-import { createPeerTable, peerTableBytes } from '../../src/gossip/peers.ts';
-import { type Cidr, createAdmission, NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
+import { createPeerTable, peerTableBytes } from '../../src/core/gossip/peers.ts';
+import { type Cidr, createAdmission, NO_ADMISSION_RULES } from '../../src/core/policy/admission.ts';
 import {
   COUNTER_BYTES,
   type CounterReading,
   createCounters,
   type DropReason,
   readCounters,
-} from '../../src/policy/counters.ts';
-import { createSnapshot, type Direction, type PolicySettings } from '../../src/policy/decide.ts';
-import type { Stage } from '../../src/policy/stage.ts';
+} from '../../src/core/policy/counters.ts';
+import { createSnapshot, type Direction, type PolicySettings } from '../../src/core/policy/decide.ts';
+import type { Stage } from '../../src/core/policy/stage.ts';
 import {
   type Endpoint,
   type Fault,
@@ -24,7 +24,7 @@ import {
   type PayloadAccess,
   type Rejection,
   type StreamSettings,
-} from '../../src/proxy/engine.ts';
+} from '../../src/proxy/contract.ts';
 import { CachedPeer, type Keep } from '../../src/proxy/judge.ts';
 import { createPacketGate, passedPacket } from '../../src/proxy/packets.ts';
 import { createNodeStreams, NodeSocket } from '../../src/proxy/tcp/node-sockets.ts';

@@ -1,9 +1,14 @@
 import t from 'tap';
-import { type AdmissionRules, type Cidr, createAdmission, NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
-import type { FrameState } from '../../src/policy/decide.ts';
-import type { Stage } from '../../src/policy/stage.ts';
-import { parseAddress } from '../../src/protocol/address.ts';
-import type { FenceContext } from '../../src/proxy/engine.ts';
+import {
+  type AdmissionRules,
+  type Cidr,
+  createAdmission,
+  NO_ADMISSION_RULES,
+} from '../../src/core/policy/admission.ts';
+import type { FrameState } from '../../src/core/policy/decide.ts';
+import type { Stage } from '../../src/core/policy/stage.ts';
+import { parseAddress } from '../../src/core/protocol/address.ts';
+import type { FenceContext } from '../../src/proxy/contract.ts';
 import { judge, type SeenFrame } from '../../src/proxy/judge.ts';
 import { matches } from '../matches.ts';
 import { makeContext } from './harness.ts';

@@ -1,6 +1,6 @@
 /** The bytes on both sides of a fence whose ring changes its label, or shares it with another ring. */
 import t from 'tap';
-import type { Direction, PolicySettings } from '../../src/policy/decide.ts';
+import type { Direction, PolicySettings } from '../../src/core/policy/decide.ts';
 import { droppable } from '../../src/proxy/flood/guard.ts';
 import { CARRIERS, type Carrier, framed, MESSAGE } from './cases.ts';
 import { exchange, FOREIGN, makeContext, OWN, PEER, type TestContext, throughGate } from './harness.ts';

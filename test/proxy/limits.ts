@@ -1,5 +1,5 @@
 /** Bounds of streams and sessions that suit tests. */
-import type { PathLimits } from '../../src/proxy/engine.ts';
+import type { PathLimits } from '../../src/proxy/contract.ts';
 
 export const LIMITS: PathLimits = {
   // Far above what anything takes, also on a busy machine: who tests a time-out sets it, or has time pass by hand.

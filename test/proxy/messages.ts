@@ -1,9 +1,9 @@
 /** Messages for the tests of the data path, and what Alertmanager frames them in. */
-import { encodeAlertmanagerFrame } from '../../src/protocol/alertmanager.ts';
-import { COMPRESS_ALGORITHM, compressMessage } from '../../src/protocol/codec/compression.ts';
-import { encodeStruct } from '../../src/protocol/codec/msgpack.ts';
-import { MESSAGE_TYPE } from '../../src/protocol/message-type.ts';
-import { encodePushPull, type PushPullNode } from '../../src/protocol/messages.ts';
+import { encodeAlertmanagerFrame } from '../../src/core/protocol/alertmanager.ts';
+import { COMPRESS_ALGORITHM, compressMessage } from '../../src/core/protocol/codec/compression.ts';
+import { encodeStruct } from '../../src/core/protocol/codec/msgpack.ts';
+import { MESSAGE_TYPE } from '../../src/core/protocol/message-type.ts';
+import { encodePushPull, type PushPullNode } from '../../src/core/protocol/messages.ts';
 
 export function row(name: string, more: Partial<PushPullNode> = {}): PushPullNode {
   return {

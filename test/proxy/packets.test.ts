@@ -5,27 +5,27 @@ import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import fc from 'fast-check';
 import t from 'tap';
-import type { FrameSource } from '../../src/gossip/gossip.ts';
-import { createQuarantine, NO_QUARANTINE_RULES } from '../../src/gossip/merge/quarantine.ts';
-import { createPeerTable, type Evidence, type PeerTable, peerTableBytes } from '../../src/gossip/peers.ts';
-import { SENDER_FRESH_MS } from '../../src/gossip/read-gossip.ts';
-import { createAdmission, NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
-import { COUNTER_BYTES, createCounters } from '../../src/policy/counters.ts';
+import type { FrameSource } from '../../src/core/gossip/gossip.ts';
+import { createQuarantine, NO_QUARANTINE_RULES } from '../../src/core/gossip/merge/quarantine.ts';
+import { createPeerTable, type Evidence, type PeerTable, peerTableBytes } from '../../src/core/gossip/peers.ts';
+import { SENDER_FRESH_MS } from '../../src/core/gossip/read-gossip.ts';
+import { createAdmission, NO_ADMISSION_RULES } from '../../src/core/policy/admission.ts';
+import { COUNTER_BYTES, createCounters } from '../../src/core/policy/counters.ts';
 import {
   createSnapshot,
   DIRECTIONS,
   type Direction,
   type PolicySettings,
   type Snapshot,
-} from '../../src/policy/decide.ts';
-import { exploitInPacket } from '../../src/policy/shield.ts';
-import { LABEL_MODES, STAGES, type Stage, TAKES } from '../../src/policy/stage.ts';
-import { formatAddress, parseAddress } from '../../src/protocol/address.ts';
-import { createKeyring, openSealedPacket, type SealForm, sealPacket } from '../../src/protocol/encryption.ts';
-import { addPacketLabel, encodeLabelHeader, peekPacketLabel } from '../../src/protocol/label.ts';
-import { encodeFencePing, encodeMessage, isFencePing } from '../../src/protocol/messages.ts';
-import { encodeCompound } from '../../src/protocol/packet.ts';
-import { type FenceContext, NO_PAYLOAD_ACCESS, type PayloadAccess, type Rejection } from '../../src/proxy/engine.ts';
+} from '../../src/core/policy/decide.ts';
+import { exploitInPacket } from '../../src/core/policy/shield.ts';
+import { LABEL_MODES, STAGES, type Stage, TAKES } from '../../src/core/policy/stage.ts';
+import { formatAddress, parseAddress } from '../../src/core/protocol/address.ts';
+import { createKeyring, openSealedPacket, type SealForm, sealPacket } from '../../src/core/protocol/encryption.ts';
+import { addPacketLabel, encodeLabelHeader, peekPacketLabel } from '../../src/core/protocol/label.ts';
+import { encodeFencePing, encodeMessage, isFencePing } from '../../src/core/protocol/messages.ts';
+import { encodeCompound } from '../../src/core/protocol/packet.ts';
+import { type FenceContext, NO_PAYLOAD_ACCESS, type PayloadAccess, type Rejection } from '../../src/proxy/contract.ts';
 import { createInspectionQueues, createInspectionWriter } from '../../src/proxy/inspection/inspection.ts';
 import { CachedPeer, judge, stateOfLabel } from '../../src/proxy/judge.ts';
 import { createPacketGate, passedPacket } from '../../src/proxy/packets.ts';

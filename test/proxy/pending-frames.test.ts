@@ -1,14 +1,14 @@
 import { connect } from 'node:net';
 import fc from 'fast-check';
 import t from 'tap';
-import { createAdmission, NO_ADMISSION_RULES } from '../../src/policy/admission.ts';
-import { createSnapshot, type Direction } from '../../src/policy/decide.ts';
-import type { Stage } from '../../src/policy/stage.ts';
-import { parseAddress } from '../../src/protocol/address.ts';
-import { encodeLabelHeader } from '../../src/protocol/label.ts';
-import { encodeFencePing, encodeMessage } from '../../src/protocol/messages.ts';
-import { encodeCompound } from '../../src/protocol/packet.ts';
-import { type FenceContext, NO_PAYLOAD_ACCESS, type UnclearPeer } from '../../src/proxy/engine.ts';
+import { createAdmission, NO_ADMISSION_RULES } from '../../src/core/policy/admission.ts';
+import { createSnapshot, type Direction } from '../../src/core/policy/decide.ts';
+import type { Stage } from '../../src/core/policy/stage.ts';
+import { parseAddress } from '../../src/core/protocol/address.ts';
+import { encodeLabelHeader } from '../../src/core/protocol/label.ts';
+import { encodeFencePing, encodeMessage } from '../../src/core/protocol/messages.ts';
+import { encodeCompound } from '../../src/core/protocol/packet.ts';
+import { type FenceContext, NO_PAYLOAD_ACCESS, type UnclearPeer } from '../../src/proxy/contract.ts';
 import { ListenPath } from '../../src/proxy/listen/listen.ts';
 import {
   ASK_AGAIN_MS,

@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { Rejection } from '../../src/proxy/engine.ts';
+import type { Rejection } from '../../src/proxy/contract.ts';
 import { createRejectionSampler } from '../../src/proxy/rejection-sampler.ts';
 
 function rejection(address: string, change: Partial<Rejection> = {}): Rejection {

@@ -1,17 +1,17 @@
 /** Encrypted gossip of an app that sets another label than the ring's. Its label is the associated data, so the fence must encrypt every frame again. */
 import t from 'tap';
-import type { Direction } from '../../src/policy/decide.ts';
-import type { Stage } from '../../src/policy/stage.ts';
+import type { Direction } from '../../src/core/policy/decide.ts';
+import type { Stage } from '../../src/core/policy/stage.ts';
 import {
   createKeyring,
   openSealedPacket,
   openSealedStream,
   sealPacket,
   sealStream,
-} from '../../src/protocol/encryption.ts';
-import { encodeLabelHeader, peekPacketLabel } from '../../src/protocol/label.ts';
-import { DSKIT_DIGEST_BYTES } from '../../src/protocol/limits.ts';
-import { encodeMessage } from '../../src/protocol/messages.ts';
+} from '../../src/core/protocol/encryption.ts';
+import { encodeLabelHeader, peekPacketLabel } from '../../src/core/protocol/label.ts';
+import { DSKIT_DIGEST_BYTES } from '../../src/core/protocol/limits.ts';
+import { encodeMessage } from '../../src/core/protocol/messages.ts';
 import { framed } from './cases.ts';
 import { exchange, makeContext, OWN, PEER, throughGate, withInside } from './harness.ts';
 import { pushPull } from './messages.ts';

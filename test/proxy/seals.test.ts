@@ -3,8 +3,8 @@
  * from what members do (wire-protocol §2, §5) and from the stage table, and compared with what comes out of the data path.
  */
 import t from 'tap';
-import type { Direction, PolicySettings } from '../../src/policy/decide.ts';
-import { STAGES, type Stage } from '../../src/policy/stage.ts';
+import type { Direction, PolicySettings } from '../../src/core/policy/decide.ts';
+import { STAGES, type Stage } from '../../src/core/policy/stage.ts';
 import {
   createKeyring,
   openSealedPacket,
@@ -12,10 +12,10 @@ import {
   type SealForm,
   sealPacket,
   sealStream,
-} from '../../src/protocol/encryption.ts';
-import { addPacketLabel, encodeLabelHeader, peekPacketLabel } from '../../src/protocol/label.ts';
-import { encodeFencePing, encodeMessage } from '../../src/protocol/messages.ts';
-import { NO_PAYLOAD_ACCESS } from '../../src/proxy/engine.ts';
+} from '../../src/core/protocol/encryption.ts';
+import { addPacketLabel, encodeLabelHeader, peekPacketLabel } from '../../src/core/protocol/label.ts';
+import { encodeFencePing, encodeMessage } from '../../src/core/protocol/messages.ts';
+import { NO_PAYLOAD_ACCESS } from '../../src/proxy/contract.ts';
 import { framed, type Mark, marked } from './cases.ts';
 import { exchange, makeContext, OWN, PEER, startFence, type TestContext, throughGate, withInside } from './harness.ts';
 import { pushPull } from './messages.ts';

@@ -9,7 +9,7 @@ import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
 import * as rings from '../kubernetes/rig/nodes/rings.ts';
 import { scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
 import { requireNodes, requireTools } from '../lab/tools.ts';
-import { launch, visit } from '../page/browser.ts';
+import { launch, visit } from '../report/page/browser.ts';
 import { countFrames, type Frames, type Usage, usageOf } from './gauges.ts';
 
 const skip = requireNodes() || requireTools(['chromium', 'busybox']);

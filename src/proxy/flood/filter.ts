@@ -3,10 +3,10 @@
  * reject; what it lets in may still be rejected. The kernel runs it on each datagram, from the UDP header on, before
  * the datagram takes room in the receive buffer (net/ipv4/udp.c udp_queue_rcv_one_skb, and the same for IPv6).
  */
-import { isV4Mapped } from '../../protocol/address.ts';
-import { encodeLabelHeader } from '../../protocol/label.ts';
-import { UDP_HEADER_BYTES } from '../../protocol/limits.ts';
-import { MESSAGE_TYPE } from '../../protocol/message-type.ts';
+import { isV4Mapped } from '../../core/protocol/address.ts';
+import { encodeLabelHeader } from '../../core/protocol/label.ts';
+import { UDP_HEADER_BYTES } from '../../core/protocol/limits.ts';
+import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
 import { BPF, BpfProgram, INTERFACE_INDEX, NETWORK_AT, RANDOM } from './bpf.ts';
 import { IPV4_SOURCE, IPV6_SOURCE } from './interpreter.ts';
 

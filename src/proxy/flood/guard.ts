@@ -3,11 +3,11 @@
  * at the fence's UDP sockets (filter.ts), so they cost no time and leave the receive buffer to the own cluster. The
  * guard also counts what the kernel dropped there. It runs in the thread that has the sockets.
  */
-import { createAdmission } from '../../policy/admission.ts';
-import { type Counters, createRejectedCount } from '../../policy/counters.ts';
-import type { RejectReason } from '../../policy/reason.ts';
-import { isV4Mapped, parseAddress } from '../../protocol/address.ts';
-import type { Fault, FenceRules, Rejection } from '../engine.ts';
+import { createAdmission } from '../../core/policy/admission.ts';
+import { type Counters, createRejectedCount } from '../../core/policy/counters.ts';
+import type { RejectReason } from '../../core/policy/reason.ts';
+import { isV4Mapped, parseAddress } from '../../core/protocol/address.ts';
+import type { Fault, FenceRules, Rejection } from '../contract.ts';
 import type { Timer, Timers } from '../timers.ts';
 import { attachFilter, detachFilter, dropsAt, type FilterCalls } from './bpf.ts';
 import { buildFloodFilter, fitsFilter, NETWORKS_MAX, type Network, type UnlabelledFilter } from './filter.ts';

@@ -1,5 +1,5 @@
 /** Runs a socket filter (bpf.ts) as net/core/filter.c does, for datagrams that were queued before the socket had it. */
-import { UDP_HEADER_BYTES } from '../../protocol/limits.ts';
+import { UDP_HEADER_BYTES } from '../../core/protocol/limits.ts';
 import { BPF, INTERFACE_INDEX, NETWORK_AT, RANDOM } from './bpf.ts';
 
 /** A datagram that has been received. */

@@ -4,9 +4,9 @@
  */
 import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
-import type { Counters } from '../../policy/counters.ts';
-import { parseAddress } from '../../protocol/address.ts';
-import type { Endpoint } from '../engine.ts';
+import type { Counters } from '../../core/policy/counters.ts';
+import { parseAddress } from '../../core/protocol/address.ts';
+import type { Endpoint } from '../contract.ts';
 
 const INTERVAL_MS = 5_000;
 const TABLES = { 4: '/proc/net/udp', 6: '/proc/net/udp6' } as const;

@@ -4,9 +4,9 @@
  */
 import type { Socket as UdpSocket } from 'node:dgram';
 import { readdirSync } from 'node:fs';
-import { parseAddress } from '../../protocol/address.ts';
-import { sameBytes } from '../../protocol/label.ts';
-import { type FenceContext, type FloodOptions, type Rejection, StartError } from '../engine.ts';
+import { parseAddress } from '../../core/protocol/address.ts';
+import { sameBytes } from '../../core/protocol/label.ts';
+import { type FenceContext, type FloodOptions, type Rejection, StartError } from '../contract.ts';
 import { NODE_TIMERS } from '../timers.ts';
 import { readSockaddr, SOCKADDR_MAX_BYTES } from '../transparent/sockaddr.ts';
 import { loadSyscalls, SO_TYPE, SOCK_DGRAM, SOL_SOCKET, type Syscalls } from '../transparent/syscalls.ts';

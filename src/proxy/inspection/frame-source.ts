@@ -4,10 +4,10 @@
  * label. It begins at a multiple of 8.
  */
 
-import type { FrameSource } from '../../gossip/gossip.ts';
-import { DIRECTIONS, KINDS, LABEL_STATES } from '../../policy/decide.ts';
-import { LABEL_MAX_BYTES } from '../../protocol/limits.ts';
-import { TRANSPORTS } from '../../protocol/stream-header.ts';
+import type { FrameSource } from '../../core/gossip/gossip.ts';
+import { DIRECTIONS, KINDS, LABEL_STATES } from '../../core/policy/decide.ts';
+import { LABEL_MAX_BYTES } from '../../core/protocol/limits.ts';
+import { TRANSPORTS } from '../../core/protocol/stream-header.ts';
 
 const HEAD_BYTES = 24;
 /** An IPv6 address has at most 45 characters. */

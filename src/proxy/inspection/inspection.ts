@@ -4,8 +4,8 @@
  * streams, passed and rejected, have a queue each, so that a flood of foreign frames cannot hide what the own members say, nor the other
  * way round.
  */
-import { UDP_PAYLOAD_MAX_BYTES } from '../../protocol/limits.ts';
-import type { InspectionQueues, PayloadAccess } from '../engine.ts';
+import { UDP_PAYLOAD_MAX_BYTES } from '../../core/protocol/limits.ts';
+import type { InspectionQueues, PayloadAccess } from '../contract.ts';
 import {
   createInspectionQueue,
   createQueueReader,

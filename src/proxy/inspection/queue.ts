@@ -9,8 +9,8 @@
  * opened; then a FrameSource (PACKET and STREAM_OPENED) and the payload. A record that would cross the end starts at the beginning, and
  * WRAP stands in its place.
  */
-import type { FrameSource } from '../../gossip/gossip.ts';
-import type { StreamTap } from '../engine.ts';
+import type { FrameSource } from '../../core/gossip/gossip.ts';
+import type { StreamTap } from '../contract.ts';
 import { readSource, SOURCE_MAX_BYTES, sourceBytes, writeSource } from './frame-source.ts';
 
 /**

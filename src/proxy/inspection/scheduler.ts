@@ -4,7 +4,7 @@
  * longer, the next one waits until that time is made up. The queues take turns (deficit round robin), so a flood in one keeps no other
  * waiting.
  */
-import { monotonicNow, untilMultiple } from '../../process/clock.ts';
+import { monotonicNow, untilMultiple } from '../../base/process/clock.ts';
 
 /** The share of the process's CPU time that inspection may always use. */
 export const BUSY_SHARE = 0.04;

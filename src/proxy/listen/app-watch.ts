@@ -4,7 +4,7 @@
  */
 import { connect } from 'node:net';
 import type { AppHealth } from '../app.ts';
-import type { Endpoint } from '../engine.ts';
+import type { Endpoint } from '../contract.ts';
 
 /** The interval between probes while the app is down or was never reached, and the timeout of a probe, in ms. */
 const PROBE_INTERVAL_MS = 1_000;

@@ -5,12 +5,12 @@
  */
 import type { Socket as UdpSocket } from 'node:dgram';
 import { connect, isIPv6, type Server, type Socket } from 'node:net';
-import type { Direction } from '../../policy/decide.ts';
-import { formatEndpoint } from '../../protocol/address.ts';
-import { UDP_PAYLOAD_MAX_BYTES } from '../../protocol/limits.ts';
+import type { Direction } from '../../core/policy/decide.ts';
+import { formatEndpoint } from '../../core/protocol/address.ts';
+import { UDP_PAYLOAD_MAX_BYTES } from '../../core/protocol/limits.ts';
 import { endpointOf, isWildcard, socketAddressFor } from '../addresses.ts';
 import { type AppHealth, createAppHealth, joinAppSeals } from '../app.ts';
-import type { Cut, DataPath, Endpoint, FenceContext, ListenOptions, NotReady, OpenCounts } from '../engine.ts';
+import type { Cut, DataPath, Endpoint, FenceContext, ListenOptions, NotReady, OpenCounts } from '../contract.ts';
 import { createListenGuard, type ListenGuard } from '../flood/listen-guard.ts';
 import type { Keep } from '../judge.ts';
 import { createPacketGate, type PacketGate, passedPacket } from '../packets.ts';

@@ -1,7 +1,7 @@
 /** Sending on node's UDP sockets: bounded, and counted once node reports what became of a datagram. */
 import type { Socket } from 'node:dgram';
-import type { Counters } from '../../policy/counters.ts';
-import type { Direction } from '../../policy/decide.ts';
+import type { Counters } from '../../core/policy/counters.ts';
+import type { Direction } from '../../core/policy/decide.ts';
 
 /**
  * Datagrams that node may hold for a socket while the kernel takes no more. Further ones are dropped as `backlog_full`.

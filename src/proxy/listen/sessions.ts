@@ -6,7 +6,7 @@ import { createSocket, type Socket } from 'node:dgram';
 import { isIPv6 } from 'node:net';
 import { endpointOf, numericLookup } from '../addresses.ts';
 import { LinkedList, type Listed } from '../collections.ts';
-import type { Endpoint, FenceContext, PathLimits } from '../engine.ts';
+import type { Endpoint, FenceContext, PathLimits } from '../contract.ts';
 import { CachedPeer } from '../judge.ts';
 import { BoundedSender, SentCounter } from './sender.ts';
 

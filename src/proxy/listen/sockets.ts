@@ -6,9 +6,9 @@ import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { type AddressInfo, createServer, isIPv6, type Server } from 'node:net';
 import { networkInterfaces } from 'node:os';
-import { formatEndpoint } from '../../protocol/address.ts';
+import { formatEndpoint } from '../../core/protocol/address.ts';
 import { isWildcard, numericLookup, socketAddressFor } from '../addresses.ts';
-import { type Endpoint, StartError } from '../engine.ts';
+import { type Endpoint, StartError } from '../contract.ts';
 
 /**
  * The receive buffer that is asked for. Linux gives as much of it as it allows (net.core.rmem_max). Other systems

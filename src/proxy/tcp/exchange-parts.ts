@@ -1,6 +1,6 @@
 /** The dependencies of a TCP exchange: streams.ts creates them, and exchange.ts and its helpers use them. */
 import type { AppHealth } from '../app.ts';
-import type { FenceContext, StreamSettings } from '../engine.ts';
+import type { FenceContext, StreamSettings } from '../contract.ts';
 import type { Timers } from '../timers.ts';
 import type { StreamBudgets } from './budget.ts';
 import type { PeerCache } from './peer-cache.ts';

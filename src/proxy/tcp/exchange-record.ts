@@ -1,11 +1,11 @@
 /** Judges one exchange, and counts and reports what becomes of it. */
 
-import type { FrameSource } from '../../gossip/gossip.ts';
-import type { TrafficClass } from '../../policy/counters.ts';
-import { type Decision, type FrameState, type LabelState, labelStateOf } from '../../policy/decide.ts';
-import type { LimitedReason, RejectReason, ShieldReason } from '../../policy/reason.ts';
-import type { StreamHeader, Transport } from '../../protocol/stream-header.ts';
-import type { AcceptedStream, FenceContext, UnclearPeer } from '../engine.ts';
+import type { FrameSource } from '../../core/gossip/gossip.ts';
+import type { TrafficClass } from '../../core/policy/counters.ts';
+import { type Decision, type FrameState, type LabelState, labelStateOf } from '../../core/policy/decide.ts';
+import type { LimitedReason, RejectReason, ShieldReason } from '../../core/policy/reason.ts';
+import type { StreamHeader, Transport } from '../../core/protocol/stream-header.ts';
+import type { AcceptedStream, FenceContext, UnclearPeer } from '../contract.ts';
 import {
   type CachedPeer,
   judge,

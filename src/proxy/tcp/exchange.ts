@@ -6,15 +6,15 @@
  * dials. So nothing of a rejected stream reaches the other side, not even a connection.
  */
 
-import { type Rewrite, VIEW } from '../../policy/decide.ts';
-import { isUnexpectedLabel } from '../../policy/learned-label.ts';
-import type { LimitedReason, RejectReason, ShieldReason } from '../../policy/reason.ts';
-import { choosePod } from '../../policy/ring-services.ts';
-import { createDskitRewriter } from '../../protocol/dskit.ts';
-import { DSKIT_DIGEST_BYTES, DSKIT_PACKET_MAX_BYTES } from '../../protocol/limits.ts';
-import { detectTransport, type StreamHeader } from '../../protocol/stream-header.ts';
+import { type Rewrite, VIEW } from '../../core/policy/decide.ts';
+import { isUnexpectedLabel } from '../../core/policy/learned-label.ts';
+import type { LimitedReason, RejectReason, ShieldReason } from '../../core/policy/reason.ts';
+import { choosePod } from '../../core/policy/ring-services.ts';
+import { createDskitRewriter } from '../../core/protocol/dskit.ts';
+import { DSKIT_DIGEST_BYTES, DSKIT_PACKET_MAX_BYTES } from '../../core/protocol/limits.ts';
+import { detectTransport, type StreamHeader } from '../../core/protocol/stream-header.ts';
 import { noteDialOfApp } from '../app.ts';
-import type { AcceptedStream, Endpoint } from '../engine.ts';
+import type { AcceptedStream, Endpoint } from '../contract.ts';
 import { headerToAdd, isAboutPeer } from '../judge.ts';
 import type { Timer } from '../timers.ts';
 import type { ExchangeParts } from './exchange-parts.ts';

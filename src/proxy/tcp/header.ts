@@ -1,7 +1,7 @@
 /** Reads the start of a stream: before anything of it is passed on (HeaderReader), or while it flows (createHeaderTap). */
-import { MESSAGE_TYPE } from '../../protocol/message-type.ts';
-import { isFencePing } from '../../protocol/messages.ts';
-import { decodeStreamHeader, type StreamHeader, type TransportSetting } from '../../protocol/stream-header.ts';
+import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
+import { isFencePing } from '../../core/protocol/messages.ts';
+import { decodeStreamHeader, type StreamHeader, type TransportSetting } from '../../core/protocol/stream-header.ts';
 import type { Timer, Timers } from '../timers.ts';
 import { IdleOwner, type StreamSocket } from './socket.ts';
 

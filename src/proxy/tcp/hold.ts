@@ -3,7 +3,7 @@
  * way through the relay (HeldAnswer). Time, the bytes of one stream and the bytes of all streams are bounded. This is unrelated to "the
  * hold" in the kernel (transparent/hold).
  */
-import type { PathLimits } from '../engine.ts';
+import type { PathLimits } from '../contract.ts';
 import type { Timer, Timers } from '../timers.ts';
 import { type AnnouncedClaim, type HoldClaim, type StreamBudgets, weightOf } from './budget.ts';
 import type { Flow, FlowOf, FlowSink } from './relay.ts';

@@ -1,7 +1,7 @@
 /** The streams of a fence over node's sockets, for listen mode, TLS and Alertmanager: NodeSocket makes a StreamSocket of one. */
 import { Socket } from 'node:net';
 import { type AppHealth, createAppHealth } from '../app.ts';
-import type { AcceptedStream, Endpoint, FenceContext, StreamSettings } from '../engine.ts';
+import type { AcceptedStream, Endpoint, FenceContext, StreamSettings } from '../contract.ts';
 import { NODE_TIMERS } from '../timers.ts';
 import { AlertmanagerConnection } from '../tls/alertmanager.ts';
 import { TlsConnection } from '../tls/tls.ts';

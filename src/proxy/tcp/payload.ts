@@ -4,17 +4,17 @@
  * shield counts what it would have rejected.
  */
 
-import type { FrameSource } from '../../gossip/gossip.ts';
-import { createStreamInterest } from '../../gossip/read-gossip.ts';
-import { appSealForm, wireSealForm } from '../../policy/decide.ts';
-import type { OpenedSeal } from '../../protocol/encryption.ts';
-import { type SealForm, sealStream } from '../../protocol/encryption.ts';
-import { DSKIT_DIGEST_BYTES } from '../../protocol/limits.ts';
-import { MESSAGE_TYPE } from '../../protocol/message-type.ts';
-import { NOT_GOSSIP_HEAD_BYTES } from '../../protocol/not-gossip.ts';
-import type { StreamHeader } from '../../protocol/stream-header.ts';
+import type { FrameSource } from '../../core/gossip/gossip.ts';
+import { createStreamInterest } from '../../core/gossip/read-gossip.ts';
+import { appSealForm, wireSealForm } from '../../core/policy/decide.ts';
+import type { OpenedSeal } from '../../core/protocol/encryption.ts';
+import { type SealForm, sealStream } from '../../core/protocol/encryption.ts';
+import { DSKIT_DIGEST_BYTES } from '../../core/protocol/limits.ts';
+import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
+import { NOT_GOSSIP_HEAD_BYTES } from '../../core/protocol/not-gossip.ts';
+import type { StreamHeader } from '../../core/protocol/stream-header.ts';
 import { keyOfRing, noteDialOfApp, noteSealOfMember, noteStreamOfApp } from '../app.ts';
-import type { AcceptedStream, PayloadAccess, StreamTap } from '../engine.ts';
+import type { AcceptedStream, PayloadAccess, StreamTap } from '../contract.ts';
 import type { CachedPeer, LateReason } from '../judge.ts';
 import { headerToAdd, ownLabelOf, resealsForWire, sealLabelsOf } from '../judge.ts';
 import { PacketPayload } from '../packets.ts';

@@ -2,13 +2,13 @@
  * Tells the dialler of a rejected stream why. The dialler of a push/pull writes its whole state before it reads, so the answer must wait in its
  * receive buffer while the fence reads the rest: closing earlier would reset the connection, and the answer would be lost.
  */
-import type { Direction } from '../../policy/decide.ts';
-import { type RejectReason, SHIELD_REASONS } from '../../policy/reason.ts';
-import { MESSAGE_TYPE } from '../../protocol/message-type.ts';
-import { encodeErrorFrame } from '../../protocol/messages.ts';
-import { MALFORMED_REASONS } from '../../protocol/reason.ts';
-import type { StreamHeader } from '../../protocol/stream-header.ts';
-import type { StreamSettings } from '../engine.ts';
+import type { Direction } from '../../core/policy/decide.ts';
+import { type RejectReason, SHIELD_REASONS } from '../../core/policy/reason.ts';
+import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
+import { encodeErrorFrame } from '../../core/protocol/messages.ts';
+import { MALFORMED_REASONS } from '../../core/protocol/reason.ts';
+import type { StreamHeader } from '../../core/protocol/stream-header.ts';
+import type { StreamSettings } from '../contract.ts';
 import type { Timer, Timers } from '../timers.ts';
 import type { Watch } from './payload.ts';
 import { IdleOwner, reset, type SocketOwner, type StreamSocket } from './socket.ts';

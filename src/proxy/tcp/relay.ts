@@ -6,8 +6,8 @@
  * The sockets must leave the other half open after a half-close (`allowHalfOpen: true`). Each direction holds at most 128 KiB: reading stops when
  * 64 KiB wait to be written, and the last read may bring 64 KiB more.
  */
-import type { RejectReason } from '../../policy/reason.ts';
-import type { MalformedReason, Parsed } from '../../protocol/reason.ts';
+import type { RejectReason } from '../../core/policy/reason.ts';
+import type { MalformedReason, Parsed } from '../../core/protocol/reason.ts';
 import type { Timer, Timers } from '../timers.ts';
 import { confirmFin, reset, type SocketOwner, type StreamSocket } from './socket.ts';
 

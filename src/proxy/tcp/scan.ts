@@ -4,14 +4,14 @@
  */
 
 import { createHash, hash } from 'node:crypto';
-import type { FrameSource } from '../../gossip/gossip.ts';
-import type { QuarantineSet } from '../../gossip/merge/quarantine.ts';
-import { quarantinePushPull } from '../../gossip/merge/quarantine-messages.ts';
-import type { SealOutcome } from '../../policy/counters.ts';
-import type { ShieldReason } from '../../policy/reason.ts';
-import { createStreamShield, type StreamShield, type StreamShieldLimits } from '../../policy/shield.ts';
-import { rewriteDigest } from '../../protocol/dskit.ts';
-import type { OpenedSeal } from '../../protocol/encryption.ts';
+import type { FrameSource } from '../../core/gossip/gossip.ts';
+import type { QuarantineSet } from '../../core/gossip/merge/quarantine.ts';
+import { quarantinePushPull } from '../../core/gossip/merge/quarantine-messages.ts';
+import type { SealOutcome } from '../../core/policy/counters.ts';
+import type { ShieldReason } from '../../core/policy/reason.ts';
+import { createStreamShield, type StreamShield, type StreamShieldLimits } from '../../core/policy/shield.ts';
+import { rewriteDigest } from '../../core/protocol/dskit.ts';
+import type { OpenedSeal } from '../../core/protocol/encryption.ts';
 import {
   type Keyring,
   openSealedStream,
@@ -19,13 +19,13 @@ import {
   type SealForm,
   sealedStreamBytes,
   sealStream,
-} from '../../protocol/encryption.ts';
-import { sameBytes } from '../../protocol/label.ts';
-import { DSKIT_DIGEST_BYTES, DSKIT_PACKET_MAX_BYTES, SEALED_STREAM_MAX_BYTES } from '../../protocol/limits.ts';
-import { MESSAGE_TYPE } from '../../protocol/message-type.ts';
-import { isFencePing } from '../../protocol/messages.ts';
-import type { MalformedReason } from '../../protocol/reason.ts';
-import { createStreamReader, type StreamReader } from '../../protocol/stream-message.ts';
+} from '../../core/protocol/encryption.ts';
+import { sameBytes } from '../../core/protocol/label.ts';
+import { DSKIT_DIGEST_BYTES, DSKIT_PACKET_MAX_BYTES, SEALED_STREAM_MAX_BYTES } from '../../core/protocol/limits.ts';
+import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
+import { isFencePing } from '../../core/protocol/messages.ts';
+import type { MalformedReason } from '../../core/protocol/reason.ts';
+import { createStreamReader, type StreamReader } from '../../core/protocol/stream-message.ts';
 import type { SealLabels } from '../judge.ts';
 import type { PacketPayload } from '../packets.ts';
 

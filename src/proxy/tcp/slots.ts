@@ -1,5 +1,5 @@
 /** The open connections of one direction, and which of them is closed for a new one when a limit is reached. */
-import { VIEW } from '../../policy/decide.ts';
+import { VIEW } from '../../core/policy/decide.ts';
 import { LinkedList, type Listed } from '../collections.ts';
 
 /** How far a connection has come. `idle`: its header is not finished, or it was rejected. `held`: the fence waits for more of it. */

@@ -1,8 +1,8 @@
 /** The open TCP connections of a fence, the same for every data path: bounds them, counts them, and hands each to the object that carries it. */
-import type { LimitedReason } from '../../policy/reason.ts';
-import { encodeLabelHeader } from '../../protocol/label.ts';
+import type { LimitedReason } from '../../core/policy/reason.ts';
+import { encodeLabelHeader } from '../../core/protocol/label.ts';
 import { type AppHealth, createAppHealth } from '../app.ts';
-import type { AcceptedStream, FenceContext, PathLimits, StreamSettings } from '../engine.ts';
+import type { AcceptedStream, FenceContext, PathLimits, StreamSettings } from '../contract.ts';
 import { refuseUnreadStream } from '../judge.ts';
 import { NODE_TIMERS, type Timers } from '../timers.ts';
 import { AnnouncedBudget, HoldBudget, type StreamBudgets } from './budget.ts';

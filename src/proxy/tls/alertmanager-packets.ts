@@ -11,17 +11,17 @@
  * The fence holds at most one frame and one TLS record, beside what the other side's socket holds: it reads on when that has drained.
  */
 import type { Socket } from 'node:net';
-import type { FrameState } from '../../policy/decide.ts';
-import type { LimitedReason } from '../../policy/reason.ts';
-import { formatEndpoint } from '../../protocol/address.ts';
+import type { FrameState } from '../../core/policy/decide.ts';
+import type { LimitedReason } from '../../core/policy/reason.ts';
+import { formatEndpoint } from '../../core/protocol/address.ts';
 import {
   type AlertmanagerFrame,
   decodeAlertmanagerFrame,
   encodeAlertmanagerFrame,
-} from '../../protocol/alertmanager.ts';
-import { ALERTMANAGER_FRAME_MAX_BYTES } from '../../protocol/limits.ts';
+} from '../../core/protocol/alertmanager.ts';
+import { ALERTMANAGER_FRAME_MAX_BYTES } from '../../core/protocol/limits.ts';
 import type { AppHealth } from '../app.ts';
-import type { AcceptedStream, FenceContext, StreamSettings } from '../engine.ts';
+import type { AcceptedStream, FenceContext, StreamSettings } from '../contract.ts';
 import { CachedPeer, judge, type Keep, refuseUnread, refuseUnreadStream } from '../judge.ts';
 import { createPacketGate, type PacketGate, passedPacket } from '../packets.ts';
 import { PROGRESS, type Progress } from '../tcp/slots.ts';

@@ -3,9 +3,9 @@
  * AlertmanagerPackets, a stream and whatever is neither to an Exchange.
  */
 import type { Socket } from 'node:net';
-import type { LimitedReason } from '../../policy/reason.ts';
-import { decodeAlertmanagerFrame } from '../../protocol/alertmanager.ts';
-import type { AcceptedStream } from '../engine.ts';
+import type { LimitedReason } from '../../core/policy/reason.ts';
+import { decodeAlertmanagerFrame } from '../../core/protocol/alertmanager.ts';
+import type { AcceptedStream } from '../contract.ts';
 import { judge, refuseUnreadStream } from '../judge.ts';
 import { PROGRESS, type Progress } from '../tcp/slots.ts';
 import { reset } from '../tcp/socket.ts';

@@ -8,12 +8,12 @@
  * app: Go refuses some names (with a trailing dot), and a remote peer must not decide whether the app counts as reachable.
  */
 import type { Socket } from 'node:net';
-import type { TrafficClass } from '../../policy/counters.ts';
-import type { Direction } from '../../policy/decide.ts';
-import type { LimitedReason } from '../../policy/reason.ts';
-import { formatEndpoint } from '../../protocol/address.ts';
-import type { MalformedReason } from '../../protocol/reason.ts';
-import type { AcceptedStream, Endpoint, FenceContext, StreamSettings } from '../engine.ts';
+import type { TrafficClass } from '../../core/policy/counters.ts';
+import type { Direction } from '../../core/policy/decide.ts';
+import type { LimitedReason } from '../../core/policy/reason.ts';
+import { formatEndpoint } from '../../core/protocol/address.ts';
+import type { MalformedReason } from '../../core/protocol/reason.ts';
+import type { AcceptedStream, Endpoint, FenceContext, StreamSettings } from '../contract.ts';
 import { judge, refuseUnread, refuseUnreadStream } from '../judge.ts';
 import { inspectHead } from '../tcp/payload.ts';
 import { PROGRESS, type Progress } from '../tcp/slots.ts';

@@ -1,6 +1,6 @@
 /** What a transparent data path is created with. */
 
-import type { HoldSettings, StreamSettings, TcpSource, WorkerOptions } from '../engine.ts';
+import type { HoldSettings, StreamSettings, TcpSource, WorkerOptions } from '../contract.ts';
 import type { Network } from '../network.ts';
 import type { Marks } from './kernel/layout.ts';
 

@@ -2,7 +2,7 @@
 import { createSocket } from 'node:dgram';
 import { closeSync, openSync } from 'node:fs';
 import { Socket } from 'node:net';
-import { parseAddress } from '../../protocol/address.ts';
+import { parseAddress } from '../../core/protocol/address.ts';
 import { hasIpv6, numericLookup } from '../addresses.ts';
 import type { Network } from '../network.ts';
 import { sockaddr } from './sockaddr.ts';

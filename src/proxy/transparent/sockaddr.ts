@@ -4,7 +4,7 @@
  *   sockaddr_in6  family u16 host order · port u16 · flow u32 · address[16] · scope u32 host order
  * Everywhere else an address is 16 bytes, IPv4 as IPv4-mapped IPv6 (protocol/address.ts).
  */
-import { ADDRESS_BYTES, isV4Mapped, parseAddress } from '../../protocol/address.ts';
+import { ADDRESS_BYTES, isV4Mapped, parseAddress } from '../../core/protocol/address.ts';
 import { AF_INET, AF_INET6, type Syscalls, SystemError } from './syscalls.ts';
 
 export const SOCKADDR_IN_BYTES = 16;

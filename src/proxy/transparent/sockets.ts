@@ -2,8 +2,8 @@
  * Sockets that bind non-local addresses (IP_TRANSPARENT, which needs CAP_NET_RAW): those that tproxy hands intercepted traffic to, and
  * those that dial the app from a peer's address.
  */
-import { parseAddress } from '../../protocol/address.ts';
-import { StartError } from '../engine.ts';
+import { parseAddress } from '../../core/protocol/address.ts';
+import { StartError } from '../contract.ts';
 import { RECEIVE_BUFFER_BYTES } from '../listen/sockets.ts';
 import { CAP_NET_RAW } from './kernel/host-checks.ts';
 import { cachedSockaddr, sockaddr } from './sockaddr.ts';

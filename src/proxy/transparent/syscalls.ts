@@ -4,7 +4,7 @@
  */
 import { openSync } from 'node:fs';
 import { constants, endianness } from 'node:os';
-import { StartError } from '../engine.ts';
+import { StartError } from '../contract.ts';
 import type { Md5 } from '../tcp/scan.ts';
 import { POD_LAYOUT } from './kernel/layout.ts';
 

@@ -4,12 +4,12 @@
  */
 import { closeSync, openSync, readFile } from 'node:fs';
 import { promisify } from 'node:util';
-import { every, SYSTEM_CLOCK } from '../../process/clock.ts';
-import { sameBytes } from '../../protocol/label.ts';
+import { every, SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import { sameBytes } from '../../core/protocol/label.ts';
 import { createRecentAbsences } from '../absences.ts';
 import { hasIpv6 } from '../addresses.ts';
 import { createAppHealth, noteSealOfMember, shareAppSeals } from '../app.ts';
-import { type Absence, type Cut, type DataPath, type FenceContext, type OpenCounts, StartError } from '../engine.ts';
+import { type Absence, type Cut, type DataPath, type FenceContext, type OpenCounts, StartError } from '../contract.ts';
 import { type Network, OWN_NETWORK } from '../network.ts';
 import { watchForMissingHold } from './hold/missing-hold.ts';
 import { type BypassWatch, watchBypass } from './kernel/bypass.ts';

@@ -1,16 +1,16 @@
 /** The encodings below the messages: LZW, snappy, msgpack, protobuf, text and addresses. */
 import { deepStrictEqual, ok, strictEqual } from 'node:assert';
-import { formatAddress, parseAddress } from '../../../src/protocol/address.ts';
-import { createLzwDecoder, decodeLzw, encodeLzw } from '../../../src/protocol/codec/lzw.ts';
-import { decodeStruct, encodeStruct, type Schema } from '../../../src/protocol/codec/msgpack.ts';
-import { SCAN, scanPlan, scanStruct, skipValue } from '../../../src/protocol/codec/msgpack-scan.ts';
-import { ProtoReader } from '../../../src/protocol/codec/protobuf.ts';
-import { decodeSnappy, encodeSnappy } from '../../../src/protocol/codec/snappy.ts';
-import { decodeText, encodeText, escapeBytes, escapeText } from '../../../src/protocol/codec/text.ts';
-import { decodeTextFile } from '../../../src/protocol/codec/text-file.ts';
-import { MSGPACK_ENTRIES_MAX } from '../../../src/protocol/limits.ts';
-import { MESSAGE_SCHEMAS, PUSH_PULL_HEADER, PUSH_PULL_NODE } from '../../../src/protocol/messages.ts';
-import { value } from '../../protocol/golden.ts';
+import { formatAddress, parseAddress } from '../../../src/core/protocol/address.ts';
+import { createLzwDecoder, decodeLzw, encodeLzw } from '../../../src/core/protocol/codec/lzw.ts';
+import { decodeStruct, encodeStruct, type Schema } from '../../../src/core/protocol/codec/msgpack.ts';
+import { SCAN, scanPlan, scanStruct, skipValue } from '../../../src/core/protocol/codec/msgpack-scan.ts';
+import { ProtoReader } from '../../../src/core/protocol/codec/protobuf.ts';
+import { decodeSnappy, encodeSnappy } from '../../../src/core/protocol/codec/snappy.ts';
+import { decodeText, encodeText, escapeBytes, escapeText } from '../../../src/core/protocol/codec/text.ts';
+import { decodeTextFile } from '../../../src/core/protocol/codec/text-file.ts';
+import { MSGPACK_ENTRIES_MAX } from '../../../src/core/protocol/limits.ts';
+import { MESSAGE_SCHEMAS, PUSH_PULL_HEADER, PUSH_PULL_NODE } from '../../../src/core/protocol/messages.ts';
+import { value } from '../../core/protocol/golden.ts';
 import { allocatingAtMost, assertPrintable, assertSameBytes, CHUNKINGS, chunksOf } from '../checks.ts';
 import { goldenSeeds, packetSeeds } from '../gossip.ts';
 import { defineTarget } from '../target.ts';

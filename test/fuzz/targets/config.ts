@@ -3,7 +3,7 @@ import { ok } from 'node:assert';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'yaml';
-import { ConfigError, parseConfig } from '../../../src/config/load.ts';
+import { ConfigError, parseConfig } from '../../../src/inputs/config/load.ts';
 import { assertPrintable } from '../checks.ts';
 import { JSON_CHOICES, withOddValues } from '../json.ts';
 import { defineTarget } from '../target.ts';

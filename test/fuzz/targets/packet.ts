@@ -1,12 +1,12 @@
 /** A packet after its label: the decoder, the shield, quarantine, and what the gossip view learns. */
 import { deepStrictEqual, ok, strictEqual } from 'node:assert';
-import { fateOfMessage } from '../../../src/gossip/merge/quarantine.ts';
-import { quarantinePacket } from '../../../src/gossip/merge/quarantine-messages.ts';
-import { inspectPacket } from '../../../src/gossip/read-gossip.ts';
-import { exploitInPacket } from '../../../src/policy/shield.ts';
-import { DATAGRAM_EXPANDED_MAX_BYTES, PACKET_MESSAGES_MAX } from '../../../src/protocol/limits.ts';
-import type { Message } from '../../../src/protocol/messages.ts';
-import { addCrc, decodePacket, encodeCompound } from '../../../src/protocol/packet.ts';
+import { fateOfMessage } from '../../../src/core/gossip/merge/quarantine.ts';
+import { quarantinePacket } from '../../../src/core/gossip/merge/quarantine-messages.ts';
+import { inspectPacket } from '../../../src/core/gossip/read-gossip.ts';
+import { exploitInPacket } from '../../../src/core/policy/shield.ts';
+import { DATAGRAM_EXPANDED_MAX_BYTES, PACKET_MESSAGES_MAX } from '../../../src/core/protocol/limits.ts';
+import type { Message } from '../../../src/core/protocol/messages.ts';
+import { addCrc, decodePacket, encodeCompound } from '../../../src/core/protocol/packet.ts';
 import { allocatingAtMost, assertPrintable, sectionsOf } from '../checks.ts';
 import { COMPRESSIONS, compressed, packetSeeds, plainGoldenSeeds, QUARANTINE, SOURCES, viewAfter } from '../gossip.ts';
 import { defineTarget, NO_YES } from '../target.ts';

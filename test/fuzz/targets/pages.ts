@@ -1,13 +1,21 @@
 /** What `ringfence check` reads of a member: its member list and its configuration. The API server is a function here. */
 import { ok } from 'node:assert';
-import { checkCluster, SECOND_LOOK_MS } from '../../../src/check/check.ts';
-import { formatReport } from '../../../src/cli/check.ts';
-import type { KubernetesApi, PageReader } from '../../../src/kubernetes/api.ts';
-import { matchesSelector } from '../../../src/kubernetes/selector.ts';
-import { type Clock, SYSTEM_CLOCK } from '../../../src/process/clock.ts';
-import { render } from '../../../src/terminal/layout.ts';
-import { configOf, gatewayOf, listOf, node, type PlayedPod, played, ring } from '../../check/played-cluster.ts';
-import { alertmanagerPod, podOf } from '../../gateway/pods.ts';
+import { type Clock, SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
+import { render } from '../../../src/base/terminal/layout.ts';
+import { checkCluster, SECOND_LOOK_MS } from '../../../src/commands/check/check.ts';
+import { formatReport } from '../../../src/commands/cli/check.ts';
+import type { KubernetesApi, PageReader } from '../../../src/inputs/kubernetes/api.ts';
+import { matchesSelector } from '../../../src/inputs/kubernetes/selector.ts';
+import {
+  configOf,
+  gatewayOf,
+  listOf,
+  node,
+  type PlayedPod,
+  played,
+  ring,
+} from '../../commands/check/played-cluster.ts';
+import { alertmanagerPod, podOf } from '../../modes/gateway/pods.ts';
 import { assertPrintable, joinSections, sectionsOf } from '../checks.ts';
 import { JSON_CHOICES, withOddValues } from '../json.ts';
 import { defineTarget } from '../target.ts';

@@ -1,13 +1,13 @@
 /** What the webhook reads: an AdmissionReview. */
 import { deepStrictEqual, notStrictEqual, ok } from 'node:assert';
-import type { Namespace } from '../../../src/kubernetes/namespace-watch.ts';
-import { awaitGatewayPatch } from '../../../src/webhook/await-gateway.ts';
-import { decide, type Policy } from '../../../src/webhook/decide.ts';
-import { answerReview, readReview } from '../../../src/webhook/review.ts';
-import { gatewayOf } from '../../check/played-cluster.ts';
-import { alertmanagerPod, consulServerPod, lokiPod } from '../../gateway/pods.ts';
-import { applyPatch } from '../../sidecar/pods.ts';
-import { APP, INJECT, member, reviewOf } from '../../webhook/pods.ts';
+import type { Namespace } from '../../../src/inputs/kubernetes/namespace-watch.ts';
+import { awaitGatewayPatch } from '../../../src/modes/webhook/await-gateway.ts';
+import { decide, type Policy } from '../../../src/modes/webhook/decide.ts';
+import { answerReview, readReview } from '../../../src/modes/webhook/review.ts';
+import { gatewayOf } from '../../commands/check/played-cluster.ts';
+import { alertmanagerPod, consulServerPod, lokiPod } from '../../modes/gateway/pods.ts';
+import { applyPatch } from '../../modes/sidecar/pods.ts';
+import { APP, INJECT, member, reviewOf } from '../../modes/webhook/pods.ts';
 import { assertPrintable } from '../checks.ts';
 import { JSON_CHOICES, withOddValues } from '../json.ts';
 import { defineTarget, NO_YES } from '../target.ts';

@@ -1,8 +1,8 @@
 /** dskit's key-value pairs and ring descriptors, and quarantine's rewriting of them. */
 import { deepStrictEqual, ok } from 'node:assert';
-import { stripsInstance } from '../../../src/gossip/merge/quarantine.ts';
-import { quarantinePacket } from '../../../src/gossip/merge/quarantine-messages.ts';
-import { decodeSnappy, encodeSnappy } from '../../../src/protocol/codec/snappy.ts';
+import { stripsInstance } from '../../../src/core/gossip/merge/quarantine.ts';
+import { quarantinePacket } from '../../../src/core/gossip/merge/quarantine-messages.ts';
+import { decodeSnappy, encodeSnappy } from '../../../src/core/protocol/codec/snappy.ts';
 import {
   createKvReader,
   decodeKvPair,
@@ -10,10 +10,10 @@ import {
   encodeKvPair,
   type KvPair,
   type RingInstance,
-} from '../../../src/protocol/dskit-ring.ts';
-import { encodeMessage } from '../../../src/protocol/messages.ts';
-import { frame } from '../../gossip/frames.ts';
-import { value } from '../../protocol/golden.ts';
+} from '../../../src/core/protocol/dskit-ring.ts';
+import { encodeMessage } from '../../../src/core/protocol/messages.ts';
+import { frame } from '../../core/gossip/frames.ts';
+import { value } from '../../core/protocol/golden.ts';
 import { allocatingAtMost, CHUNKINGS, chunksOf } from '../checks.ts';
 import { FOREIGNER, goldenSeeds, QUARANTINE, RING, ringPair, viewAfter } from '../gossip.ts';
 import { defineTarget } from '../target.ts';

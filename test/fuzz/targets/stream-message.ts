@@ -1,8 +1,8 @@
 /** The message of a stream: its two decoders, the shield, quarantine, and what the gossip view learns. */
 import { deepStrictEqual, ok, strictEqual } from 'node:assert';
-import { quarantinePushPull } from '../../../src/gossip/merge/quarantine-messages.ts';
-import { createStreamInspection } from '../../../src/gossip/read-gossip.ts';
-import { createStreamShield } from '../../../src/policy/shield.ts';
+import { quarantinePushPull } from '../../../src/core/gossip/merge/quarantine-messages.ts';
+import { createStreamInspection } from '../../../src/core/gossip/read-gossip.ts';
+import { createStreamShield } from '../../../src/core/policy/shield.ts';
 import {
   decodePushPull,
   decodeUserStream,
@@ -10,8 +10,8 @@ import {
   NODE_STATE,
   type PushPull,
   type PushPullNode,
-} from '../../../src/protocol/messages.ts';
-import { createStreamReader } from '../../../src/protocol/stream-message.ts';
+} from '../../../src/core/protocol/messages.ts';
+import { createStreamReader } from '../../../src/core/protocol/stream-message.ts';
 import { allocatingAtMost, assertPrintable, assertSameBytes, CHUNKINGS, chunksOf } from '../checks.ts';
 import { COMPRESSIONS, compressed, plainGoldenSeeds, QUARANTINE, SOURCES, streamSeeds, viewAfter } from '../gossip.ts';
 import { defineTarget } from '../target.ts';

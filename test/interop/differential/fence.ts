@@ -1,15 +1,20 @@
 /** A fence at `enforce`, made of the product's packet gate, stream engine and inspection, that is given frames without any socket. */
-import type { FrameSource } from '../../../src/gossip/gossip.ts';
-import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/gossip/merge/quarantine.ts';
-import { createStreamInspection, inspectPacket, type OpenFrame } from '../../../src/gossip/read-gossip.ts';
-import { GossipView } from '../../../src/gossip/view.ts';
-import { NO_IDENTITY_RULES } from '../../../src/policy/admission.ts';
-import type { Direction, PolicySettings } from '../../../src/policy/decide.ts';
-import type { RejectReason } from '../../../src/policy/reason.ts';
-import { encodeText, hexOf } from '../../../src/protocol/codec/text.ts';
-import { createKeyring, openSealedPacket, openSealedStream, type SealForm } from '../../../src/protocol/encryption.ts';
-import { type Message, NODE_STATE, type PushPullNode } from '../../../src/protocol/messages.ts';
-import type { Endpoint, PayloadAccess } from '../../../src/proxy/engine.ts';
+import type { FrameSource } from '../../../src/core/gossip/gossip.ts';
+import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/core/gossip/merge/quarantine.ts';
+import { createStreamInspection, inspectPacket, type OpenFrame } from '../../../src/core/gossip/read-gossip.ts';
+import { GossipView } from '../../../src/core/gossip/view.ts';
+import { NO_IDENTITY_RULES } from '../../../src/core/policy/admission.ts';
+import type { Direction, PolicySettings } from '../../../src/core/policy/decide.ts';
+import type { RejectReason } from '../../../src/core/policy/reason.ts';
+import { encodeText, hexOf } from '../../../src/core/protocol/codec/text.ts';
+import {
+  createKeyring,
+  openSealedPacket,
+  openSealedStream,
+  type SealForm,
+} from '../../../src/core/protocol/encryption.ts';
+import { type Message, NODE_STATE, type PushPullNode } from '../../../src/core/protocol/messages.ts';
+import type { Endpoint, PayloadAccess } from '../../../src/proxy/contract.ts';
 import { CachedPeer } from '../../../src/proxy/judge.ts';
 import { createPacketGate, type PacketGate, passedPacket } from '../../../src/proxy/packets.ts';
 import { createStreams, type Streams } from '../../../src/proxy/tcp/streams.ts';

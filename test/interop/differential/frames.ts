@@ -1,9 +1,9 @@
 /** Makes a frame from a seed: messages, the layers around them, a label, and the transport's framing. Each layer may be odd or damaged. */
 import { createCipheriv, createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
-import { encodeLzw } from '../../../src/protocol/codec/lzw.ts';
-import { encodeSnappy } from '../../../src/protocol/codec/snappy.ts';
-import { MESSAGE_TYPE } from '../../../src/protocol/message-type.ts';
+import { encodeLzw } from '../../../src/core/protocol/codec/lzw.ts';
+import { encodeSnappy } from '../../../src/core/protocol/codec/snappy.ts';
+import { MESSAGE_TYPE } from '../../../src/core/protocol/message-type.ts';
 import { OWN } from '../../proxy/harness.ts';
 import { Dice } from './dice.ts';
 import { bigEndian, join, type Struct, writeStruct } from './msgpack.ts';

@@ -1,6 +1,6 @@
 /** The apps that are put behind a fence, and the member without a fence that each is compared with. */
-import { createKeyring, sealPacket } from '../../../src/protocol/encryption.ts';
-import { encodeMessage } from '../../../src/protocol/messages.ts';
+import { createKeyring, sealPacket } from '../../../src/core/protocol/encryption.ts';
+import { encodeMessage } from '../../../src/core/protocol/messages.ts';
 import type { FenceSettings } from './fence.ts';
 import { APP_LABEL, compound, KNOWN_PEERS, labelHeader, nodeAt, RING_KEY, RING_LABEL } from './frames.ts';
 import { join } from './msgpack.ts';

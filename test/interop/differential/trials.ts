@@ -1,13 +1,13 @@
 /** Gives each frame to a member without a fence, and through a fence to an app. What the app sends in return goes out through the fence. */
-import { hexOf } from '../../../src/protocol/codec/text.ts';
+import { hexOf } from '../../../src/core/protocol/codec/text.ts';
 import {
   createKeyring,
   type OpenedFrame,
   openSealedPacket,
   openSealedStream,
-} from '../../../src/protocol/encryption.ts';
-import { MESSAGE_TYPE } from '../../../src/protocol/message-type.ts';
-import { decodePushPull, decompressStream } from '../../../src/protocol/messages.ts';
+} from '../../../src/core/protocol/encryption.ts';
+import { MESSAGE_TYPE } from '../../../src/core/protocol/message-type.ts';
+import { decodePushPull, decompressStream } from '../../../src/core/protocol/messages.ts';
 import { OWN } from '../../proxy/harness.ts';
 import { type Handled, MemoryFence } from './fence.ts';
 import { dskitPacket, dskitStream, type Frame, labelHeader, RING_KEY, RING_LABEL } from './frames.ts';

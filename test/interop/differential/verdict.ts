@@ -1,6 +1,6 @@
 /** Judges a trial: the app behind the fence did the same as the member without one, differed on purpose, or shows a fault. */
 import { isDeepStrictEqual } from 'node:util';
-import { hexOf } from '../../../src/protocol/codec/text.ts';
+import { hexOf } from '../../../src/core/protocol/codec/text.ts';
 import { APP_LABEL, RING_LABEL } from './frames.ts';
 import type { Outcome, Trial } from './trials.ts';
 

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import type { Test } from 'tap';
-import type { ApiSettings } from '../../../src/kubernetes/api.ts';
+import type { ApiSettings } from '../../../src/inputs/kubernetes/api.ts';
 import { buildProgram } from './go-program.ts';
 
 /** The last words of a server that ends too early. */

@@ -3,10 +3,10 @@ import { execFileSync } from 'node:child_process';
 import { cpSync } from 'node:fs';
 import t from 'tap';
 import { stringify } from 'yaml';
-import { DIST, eventually } from '../../cli/fence-process.ts';
+import { DIST, eventually } from '../../commands/cli/fence-process.ts';
 import { requireTools } from '../../lab/tools.ts';
 import { lacks } from '../../matches.ts';
-import { type Json, objectsOf, rewrite } from '../../sidecar/pods.ts';
+import { type Json, objectsOf, rewrite } from '../../modes/sidecar/pods.ts';
 import { startApiServer } from './api-server.ts';
 import { helm } from './tools.ts';
 

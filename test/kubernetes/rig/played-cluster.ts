@@ -12,22 +12,22 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import type { Test } from 'tap';
 import { parseAllDocuments } from 'yaml';
-import { stageAbove } from '../../../src/adoption/stage-guard.ts';
-import { createApi, type WritableApi } from '../../../src/kubernetes/api.ts';
-import { Election } from '../../../src/kubernetes/election.ts';
-import { createRingWatch } from '../../../src/kubernetes/gossip-ring.ts';
+import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
+import { stageAbove } from '../../../src/control/adoption/stage-guard.ts';
+import type { Stage } from '../../../src/core/policy/stage.ts';
+import { createApi, type WritableApi } from '../../../src/inputs/kubernetes/api.ts';
+import { Election } from '../../../src/inputs/kubernetes/election.ts';
+import { createRingWatch } from '../../../src/inputs/kubernetes/gossip-ring.ts';
 import {
   type NodeReport,
   type Question,
   type ReportedRing,
   SIGNATURE_HEADER,
   signReport,
-} from '../../../src/leader/messages.ts';
-import { digestOf, type RingStatus } from '../../../src/leader/status.ts';
-import { mustTake } from '../../../src/leader/step.ts';
-import type { Stage } from '../../../src/policy/stage.ts';
-import { SYSTEM_CLOCK } from '../../../src/process/clock.ts';
-import { reportedFence, reportedRing } from '../../leader/reports.ts';
+} from '../../../src/modes/leader/messages.ts';
+import { digestOf, type RingStatus } from '../../../src/modes/leader/status.ts';
+import { mustTake } from '../../../src/modes/leader/step.ts';
+import { reportedFence, reportedRing } from '../../modes/leader/reports.ts';
 import { type ApiServer, startApiServer } from './api-server.ts';
 import { CHART, helm, type KubernetesObject } from './tools.ts';
 

@@ -1,6 +1,6 @@
 /** Real gateways follow the Secret of the write token on a real API server, with the chart's rights and variables. */
 import t from 'tap';
-import { createGatewayAsker } from '../../../src/leader/gather.ts';
+import { createGatewayAsker } from '../../../src/modes/leader/gather.ts';
 import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
 import { lacks, matches } from '../../matches.ts';
 import { waitUntil } from './nodes/cluster.ts';

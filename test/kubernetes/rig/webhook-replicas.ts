@@ -4,7 +4,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { DIST } from '../../cli/fence-process.ts';
+import { DIST } from '../../commands/cli/fence-process.ts';
 import { type LabProcess, startProcess } from '../../lab/process.ts';
 import { until } from '../../netns/transparent-kit.ts';
 import type { ApiServer } from './api-server.ts';

@@ -5,11 +5,16 @@ import { once } from 'node:events';
 import { existsSync, readFileSync } from 'node:fs';
 import fc from 'fast-check';
 import t from 'tap';
-import { type AdmissionRules, createAdmission, NO_ADMISSION_RULES, parseCidr } from '../../../src/policy/admission.ts';
-import { createSnapshot, decide, type FrameState, type PolicySettings } from '../../../src/policy/decide.ts';
-import { STAGES } from '../../../src/policy/stage.ts';
-import { formatAddress, parseAddress } from '../../../src/protocol/address.ts';
-import { encodeLabelHeader, peekPacketLabel } from '../../../src/protocol/label.ts';
+import {
+  type AdmissionRules,
+  createAdmission,
+  NO_ADMISSION_RULES,
+  parseCidr,
+} from '../../../src/core/policy/admission.ts';
+import { createSnapshot, decide, type FrameState, type PolicySettings } from '../../../src/core/policy/decide.ts';
+import { STAGES } from '../../../src/core/policy/stage.ts';
+import { formatAddress, parseAddress } from '../../../src/core/protocol/address.ts';
+import { encodeLabelHeader, peekPacketLabel } from '../../../src/core/protocol/label.ts';
 import {
   attachFilter,
   detachFilter,

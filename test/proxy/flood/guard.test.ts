@@ -2,10 +2,10 @@
  * The flood guard over system calls of the test: when sockets have a filter, which one, and how drops are counted.
  */
 import t from 'tap';
-import { NO_ADMISSION_RULES, parseCidr } from '../../../src/policy/admission.ts';
-import { COUNTER_BYTES, createCounters, readCounters } from '../../../src/policy/counters.ts';
-import type { Stage } from '../../../src/policy/stage.ts';
-import type { FenceRules, Rejection } from '../../../src/proxy/engine.ts';
+import { NO_ADMISSION_RULES, parseCidr } from '../../../src/core/policy/admission.ts';
+import { COUNTER_BYTES, createCounters, readCounters } from '../../../src/core/policy/counters.ts';
+import type { Stage } from '../../../src/core/policy/stage.ts';
+import type { FenceRules, Rejection } from '../../../src/proxy/contract.ts';
 import { INSTRUCTION_BYTES } from '../../../src/proxy/flood/bpf.ts';
 import { BURST_MIN, BURST_MS, FloodGuard, LOOK_MS } from '../../../src/proxy/flood/guard.ts';
 import { LISTED_REJECTIONS, QUIET_MS, SCATTERED_ADDRESSES } from '../../../src/proxy/flood/meter.ts';

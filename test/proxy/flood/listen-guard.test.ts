@@ -3,8 +3,8 @@
  * is accounted for.
  */
 import t from 'tap';
-import { parseCidr } from '../../../src/policy/admission.ts';
-import type { DropReason } from '../../../src/policy/counters.ts';
+import { parseCidr } from '../../../src/core/policy/admission.ts';
+import type { DropReason } from '../../../src/core/policy/counters.ts';
 import { MESSAGE, marked } from '../cases.ts';
 import { dropped, makeContext, rejected } from '../harness.ts';
 import { type Datagrams, startPath, startUdp } from '../listen/kit.ts';

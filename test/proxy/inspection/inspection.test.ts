@@ -1,6 +1,6 @@
 /** The inspection of a fence in the main thread: what is read of frames, and what is left out and counted. */
 import t from 'tap';
-import type { FrameSource } from '../../../src/gossip/gossip.ts';
+import type { FrameSource } from '../../../src/core/gossip/gossip.ts';
 import {
   createInspection,
   createInspectionQueues,

@@ -1,6 +1,6 @@
 /** For tests of inspection: a clock that is moved by hand, sources of frames, and an inspector that records. */
 
-import type { FrameSource } from '../../../src/gossip/gossip.ts';
+import type { FrameSource } from '../../../src/core/gossip/gossip.ts';
 import type { Inspector } from '../../../src/proxy/inspection/queue.ts';
 import type { SchedulerHost } from '../../../src/proxy/inspection/scheduler.ts';
 

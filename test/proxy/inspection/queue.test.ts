@@ -4,9 +4,9 @@
  */
 import fc from 'fast-check';
 import t from 'tap';
-import type { FrameSource } from '../../../src/gossip/gossip.ts';
-import { DIRECTIONS, KINDS, LABEL_STATES } from '../../../src/policy/decide.ts';
-import { TRANSPORTS } from '../../../src/protocol/stream-header.ts';
+import type { FrameSource } from '../../../src/core/gossip/gossip.ts';
+import { DIRECTIONS, KINDS, LABEL_STATES } from '../../../src/core/policy/decide.ts';
+import { TRANSPORTS } from '../../../src/core/protocol/stream-header.ts';
 import {
   createInspectionQueue,
   createQueueReader,

@@ -1,7 +1,7 @@
 /** What the tests of listen paths share: an app, a peer, and a started path. */
 import { createSocket, type RemoteInfo, type Socket as UdpSocket } from 'node:dgram';
 import { once } from 'node:events';
-import type { FloodOptions, PathLimits } from '../../../src/proxy/engine.ts';
+import type { FloodOptions, PathLimits } from '../../../src/proxy/contract.ts';
 import { ListenPath } from '../../../src/proxy/listen/listen.ts';
 import type { TestContext } from '../harness.ts';
 import { LIMITS } from '../limits.ts';

@@ -6,7 +6,7 @@ import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import t from 'tap';
-import { peekPacketLabel } from '../../../src/protocol/label.ts';
+import { peekPacketLabel } from '../../../src/core/protocol/label.ts';
 import { appSeals } from '../../../src/proxy/app.ts';
 import { BoundedSender, SentCounter } from '../../../src/proxy/listen/sender.ts';
 import { matches, rejects } from '../../matches.ts';

@@ -2,10 +2,10 @@
 
 import { createHash } from 'node:crypto';
 import t from 'tap';
-import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/gossip/merge/quarantine.ts';
-import type { Direction } from '../../../src/policy/decide.ts';
-import { createKeyring, openSealedPacket, sealPacket } from '../../../src/protocol/encryption.ts';
-import { encodeMessage } from '../../../src/protocol/messages.ts';
+import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/core/gossip/merge/quarantine.ts';
+import type { Direction } from '../../../src/core/policy/decide.ts';
+import { createKeyring, openSealedPacket, sealPacket } from '../../../src/core/protocol/encryption.ts';
+import { encodeMessage } from '../../../src/core/protocol/messages.ts';
 import { createStreams } from '../../../src/proxy/tcp/streams.ts';
 import { matches } from '../../matches.ts';
 import { framed, marked } from '../cases.ts';

@@ -1,14 +1,14 @@
 /** Quarantine of streams, and inspection that reads along: requests and answers, passed, rejected, observed. */
 import t from 'tap';
-import type { FrameSource } from '../../../src/gossip/gossip.ts';
-import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/gossip/merge/quarantine.ts';
-import type { Direction } from '../../../src/policy/decide.ts';
-import type { Stage } from '../../../src/policy/stage.ts';
-import { compressMessage } from '../../../src/protocol/codec/compression.ts';
-import { createKeyring, openSealedStream, type SealForm, sealStream } from '../../../src/protocol/encryption.ts';
-import { USER_STATE_MAX_BYTES } from '../../../src/protocol/limits.ts';
-import { decodePushPull, encodeMessage, encodePushPull } from '../../../src/protocol/messages.ts';
-import type { PayloadAccess } from '../../../src/proxy/engine.ts';
+import type { FrameSource } from '../../../src/core/gossip/gossip.ts';
+import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/core/gossip/merge/quarantine.ts';
+import type { Direction } from '../../../src/core/policy/decide.ts';
+import type { Stage } from '../../../src/core/policy/stage.ts';
+import { compressMessage } from '../../../src/core/protocol/codec/compression.ts';
+import { createKeyring, openSealedStream, type SealForm, sealStream } from '../../../src/core/protocol/encryption.ts';
+import { USER_STATE_MAX_BYTES } from '../../../src/core/protocol/limits.ts';
+import { decodePushPull, encodeMessage, encodePushPull } from '../../../src/core/protocol/messages.ts';
+import type { PayloadAccess } from '../../../src/proxy/contract.ts';
 import { matches } from '../../matches.ts';
 import { framed, marked } from '../cases.ts';
 import {

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import fc from 'fast-check';
 import t from 'tap';
-import type { Stage } from '../../../src/policy/stage.ts';
+import type { Stage } from '../../../src/core/policy/stage.ts';
 import { NodeSocket } from '../../../src/proxy/tcp/node-sockets.ts';
 import { passing, startRelay } from '../../../src/proxy/tcp/relay.ts';
 import { reset } from '../../../src/proxy/tcp/socket.ts';

@@ -5,11 +5,11 @@ import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import fc from 'fast-check';
 import t from 'tap';
-import type { FrameSource } from '../../../src/gossip/gossip.ts';
-import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/gossip/merge/quarantine.ts';
-import { createKeyring } from '../../../src/protocol/encryption.ts';
-import { encodeLabelHeader } from '../../../src/protocol/label.ts';
-import { encodePushPull } from '../../../src/protocol/messages.ts';
+import type { FrameSource } from '../../../src/core/gossip/gossip.ts';
+import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/core/gossip/merge/quarantine.ts';
+import { createKeyring } from '../../../src/core/protocol/encryption.ts';
+import { encodeLabelHeader } from '../../../src/core/protocol/label.ts';
+import { encodePushPull } from '../../../src/core/protocol/messages.ts';
 import type { PacketPayload } from '../../../src/proxy/packets.ts';
 import {
   createStreamScan,
@@ -19,7 +19,7 @@ import {
   type StreamRules,
   type StreamScan,
 } from '../../../src/proxy/tcp/scan.ts';
-import { row } from '../../gossip/frames.ts';
+import { row } from '../../core/gossip/frames.ts';
 import { matches } from '../../matches.ts';
 import { chunked, PROPERTY } from '../../property.ts';
 

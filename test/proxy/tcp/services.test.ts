@@ -2,9 +2,9 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import t, { type Test } from 'tap';
-import { createAdmission } from '../../../src/policy/admission.ts';
-import type { Stage } from '../../../src/policy/stage.ts';
-import type { Endpoint, StreamSettings } from '../../../src/proxy/engine.ts';
+import { createAdmission } from '../../../src/core/policy/admission.ts';
+import type { Stage } from '../../../src/core/policy/stage.ts';
+import type { Endpoint, StreamSettings } from '../../../src/proxy/contract.ts';
 import { createNodeStreams } from '../../../src/proxy/tcp/node-sockets.ts';
 import type { Issued } from '../../lab/certificates.ts';
 import { framed, MESSAGE, marked } from '../cases.ts';

@@ -1,6 +1,6 @@
 import { connect, createServer } from 'node:net';
 import t from 'tap';
-import type { Direction } from '../../../src/policy/decide.ts';
+import type { Direction } from '../../../src/core/policy/decide.ts';
 import { createStreams } from '../../../src/proxy/tcp/streams.ts';
 import { lacks, matches } from '../../matches.ts';
 import { framed, MESSAGE, marked, type PathCase, pathCases } from '../cases.ts';

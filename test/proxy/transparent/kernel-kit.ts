@@ -1,9 +1,9 @@
 /** A stand-in for the kernel's side of datagram batches: it follows the addresses in them as the kernel would, so layouts are tested too. */
 
-import type { DropReason } from '../../../src/policy/counters.ts';
-import { parseAddress } from '../../../src/protocol/address.ts';
+import type { DropReason } from '../../../src/core/policy/counters.ts';
+import { parseAddress } from '../../../src/core/protocol/address.ts';
 import type { LocalAddresses } from '../../../src/proxy/addresses.ts';
-import type { FenceContext } from '../../../src/proxy/engine.ts';
+import type { FenceContext } from '../../../src/proxy/contract.ts';
 import { POD_LAYOUT } from '../../../src/proxy/transparent/kernel/layout.ts';
 import { sockaddr } from '../../../src/proxy/transparent/sockaddr.ts';
 import type { Syscalls } from '../../../src/proxy/transparent/syscalls.ts';

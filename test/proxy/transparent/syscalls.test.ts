@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import t from 'tap';
-import { formatAddress, parseAddress } from '../../../src/protocol/address.ts';
+import { formatAddress, parseAddress } from '../../../src/core/protocol/address.ts';
 import { nodeMd5 } from '../../../src/proxy/tcp/scan.ts';
 import {
   readSockaddr,

@@ -1,5 +1,5 @@
 /** The sockets through which one fence sends orders to the hold's kernel rules (messages.ts). */
-import { parseAddress } from '../../../protocol/address.ts';
+import { parseAddress } from '../../../core/protocol/address.ts';
 import { LOOPBACK } from '../kernel/self-test.ts';
 import { sockaddr } from '../sockaddr.ts';
 import { type Family, markSocket, SO_BINDTODEVICE, SOCK_DGRAM, SOL_SOCKET, type Syscalls } from '../syscalls.ts';

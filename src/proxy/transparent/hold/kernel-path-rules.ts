@@ -4,7 +4,7 @@
  * Each connection is proven by its own handshake: the peer's half of it must carry a DSCP mark and a tag of the ring, which that peer's rules give only to
  * their own members. A SYN has a tag only if it has taken the sender's kernel path. So what one fence dials, or takes as a sample, the other sees too.
  */
-import { kernelPathTagOf } from '../../../protocol/ring-tag.ts';
+import { kernelPathTagOf } from '../../../core/protocol/ring-tag.ts';
 import { ANY_DSCP, DSCP } from './mark-rules.ts';
 import { KERNEL_PATH_MS, SAMPLE_EVERY } from './messages.ts';
 import {

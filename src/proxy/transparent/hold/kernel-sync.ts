@@ -1,6 +1,6 @@
 /** Keeps the kernel's copy of a fence's facts and members up to date, and finds the members whose marks do not arrive. It works in small steps. */
-import { wireLabelMode } from '../../../policy/stage.ts';
-import type { FenceRules, HoldSettings } from '../../engine.ts';
+import { wireLabelMode } from '../../../core/policy/stage.ts';
+import type { FenceRules, HoldSettings } from '../../contract.ts';
 import type { HoldChannel } from './channel.ts';
 import { type Fact, factOrder, ORDER } from './messages.ts';
 

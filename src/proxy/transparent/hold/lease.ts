@@ -2,7 +2,7 @@
  * Renews a fence's lease in the kernel, and reports when the fence was away. It runs in the engine's thread, so the lease
  * lapses exactly when gossip would stand still.
  */
-import type { Absence, FenceRules, HoldSettings } from '../../engine.ts';
+import type { Absence, FenceRules, HoldSettings } from '../../contract.ts';
 import type { Timers } from '../../timers.ts';
 import type { HoldChannel } from './channel.ts';
 import { createKernelSync } from './kernel-sync.ts';

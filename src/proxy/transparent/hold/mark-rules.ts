@@ -5,7 +5,7 @@
  * recognise a new owner of the address without any lookup. The marks also tell the peers' kernels when the fence of an app without the label is away.
  * Those peers then bypass their own fences, which would add the label, and talk to that member directly.
  */
-import { kernelPathTagOf } from '../../../protocol/ring-tag.ts';
+import { kernelPathTagOf } from '../../../core/protocol/ring-tag.ts';
 import { markText } from '../kernel/layout.ts';
 import {
   chain,

@@ -1,5 +1,5 @@
 /** Warns a sidecar whose kernel rules work but have no hold. A gateway needs no warning, because it replaces such rules by itself. */
-import type { Fault } from '../../engine.ts';
+import type { Fault } from '../../contract.ts';
 import { LEASE_MS } from './messages.ts';
 
 const HOLD_MISSING: Fault = {

@@ -1,5 +1,5 @@
 /** What all of the hold's kernel rules share, and the pieces of nftables text that they are written with. */
-import { UDP_HEADER_BYTES } from '../../../protocol/limits.ts';
+import { UDP_HEADER_BYTES } from '../../../core/protocol/limits.ts';
 import type { Marks } from '../kernel/layout.ts';
 
 export const FAMILIES = [

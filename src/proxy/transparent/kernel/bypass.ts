@@ -3,7 +3,7 @@
  * NET_ADMIN, which a running fence does not need otherwise. Without them the numbers are unknown, not zero.
  */
 import { execFile } from 'node:child_process';
-import type { BypassDropped } from '../../engine.ts';
+import type { BypassDropped } from '../../contract.ts';
 import { isRefused } from './host-checks.ts';
 import { TABLE } from './rules.ts';
 

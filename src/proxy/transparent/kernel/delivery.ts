@@ -3,9 +3,9 @@
  * notice: a firewall's rule against spoofing drops what the fence hands to the app, and br_netfilter keeps a bridge's packets from the fence.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Clock, every } from '../../../process/clock.ts';
-import { formatAddress, isV4Mapped, parseAddress } from '../../../protocol/address.ts';
-import { sameBytes } from '../../../protocol/label.ts';
+import { type Clock, every } from '../../../base/process/clock.ts';
+import { formatAddress, isV4Mapped, parseAddress } from '../../../core/protocol/address.ts';
+import { sameBytes } from '../../../core/protocol/label.ts';
 import { boundAddress, sockaddr } from '../sockaddr.ts';
 import { setTransparent } from '../sockets.ts';
 import { markSocket, SOCK_DGRAM, type Syscalls } from '../syscalls.ts';

@@ -1,7 +1,7 @@
 /** Finds what other programs of a host have set up that would clash with the rules. Each check returns one sentence that names it, or undefined. */
 import { existsSync, readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
-import { type Cidr, createAdmission, NO_ADMISSION_RULES } from '../../../policy/admission.ts';
+import { type Cidr, createAdmission, NO_ADMISSION_RULES } from '../../../core/policy/admission.ts';
 import type { IpRoute, IpRule } from './host-checks.ts';
 import { HOST_LAYOUT, markText } from './layout.ts';
 import { type FamilyFlag, TABLE } from './rules.ts';

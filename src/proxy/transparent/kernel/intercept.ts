@@ -1,7 +1,7 @@
 /** Installs and removes the kernel rules (rules.ts) of a network namespace. Its tools, nft and ip, need NET_ADMIN. */
 import { existsSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { hasIpv6 } from '../../addresses.ts';
-import { StartError } from '../../engine.ts';
+import { StartError } from '../../contract.ts';
 import {
   type IpRoute,
   type IpRule,

@@ -6,7 +6,7 @@
  */
 import { networkInterfaces } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parseAddress } from '../../../protocol/address.ts';
+import { parseAddress } from '../../../core/protocol/address.ts';
 import { listenersOn } from '../listeners.ts';
 import type { TransparentOptions } from '../options.ts';
 import { boundAddress, sockaddr } from '../sockaddr.ts';

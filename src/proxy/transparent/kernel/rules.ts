@@ -5,8 +5,8 @@
  */
 
 import { hash } from 'node:crypto';
-import type { Cidr } from '../../../policy/admission.ts';
-import type { HoldSettings } from '../../engine.ts';
+import type { Cidr } from '../../../core/policy/admission.ts';
+import type { HoldSettings } from '../../contract.ts';
 import { lines, portSet } from '../hold/rule-parts.ts';
 import { endObserving, firstFacts, type HoldRules, holdRules, NO_HOLD_RULES } from '../hold/rules.ts';
 import { hostGates } from './host-gates.ts';

@@ -3,8 +3,8 @@
  * traffic, to a documentation address. The rules must bring it to the proxy socket, with that destination. It never leaves lo.
  */
 import { randomFillSync } from 'node:crypto';
-import { parseAddress } from '../../../protocol/address.ts';
-import { sameBytes } from '../../../protocol/label.ts';
+import { parseAddress } from '../../../core/protocol/address.ts';
+import { sameBytes } from '../../../core/protocol/label.ts';
 import { MAGIC, SELF_TEST_MAGIC_AT } from '../hold/messages.ts';
 import { sockaddr } from '../sockaddr.ts';
 import { routeMtu, setTransparent } from '../sockets.ts';

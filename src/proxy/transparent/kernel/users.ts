@@ -1,5 +1,5 @@
 /** Looks up the user of `transparent.host`, because the kernel rules know only its id. */
-import { StartError } from '../../engine.ts';
+import { StartError } from '../../contract.ts';
 import { runTool } from './tools.ts';
 
 /** `user` is a name or an id. Rejects with a StartError. */

@@ -1,6 +1,6 @@
 /** Accepts connections in the engine's loop. */
-import { formatAddress } from '../../../protocol/address.ts';
-import type { Endpoint } from '../../engine.ts';
+import { formatAddress } from '../../../core/protocol/address.ts';
+import type { Endpoint } from '../../contract.ts';
 import { readSockaddr, SOCKADDR_MAX_BYTES } from '../sockaddr.ts';
 import { AF_INET, EPOLLIN, SystemError } from '../syscalls.ts';
 import { type RawIo, RawSocket } from './raw-socket.ts';

@@ -1,5 +1,5 @@
 /** Dials peers and the app in the engine's loop. */
-import type { Endpoint } from '../../engine.ts';
+import type { Endpoint } from '../../contract.ts';
 import type { Resettable } from '../../tcp/socket.ts';
 import { cachedSockaddr } from '../sockaddr.ts';
 import type { PeerBinder } from '../sockets.ts';

@@ -3,7 +3,7 @@ import net from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { createLocalAddresses, endpointOf } from '../../addresses.ts';
 import type { AppHealth } from '../../app.ts';
-import { type FenceContext, StartError } from '../../engine.ts';
+import { type FenceContext, StartError } from '../../contract.ts';
 import type { Network } from '../../network.ts';
 import { createNodeStreams } from '../../tcp/node-sockets.ts';
 import type { TransparentOptions } from '../options.ts';

@@ -3,7 +3,7 @@ import { networkInterfaces } from 'node:os';
 import { createLocalAddresses, type LocalAddresses } from '../../addresses.ts';
 import { createAppHealth } from '../../app.ts';
 import { createTokenBucket } from '../../collections.ts';
-import type { Endpoint, FenceContext, StreamSettings, TcpSource } from '../../engine.ts';
+import type { Endpoint, FenceContext, StreamSettings, TcpSource } from '../../contract.ts';
 import { refuseUnread } from '../../judge.ts';
 import type { Resettable } from '../../tcp/socket.ts';
 import { createStreams, type Streams } from '../../tcp/streams.ts';

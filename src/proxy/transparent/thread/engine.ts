@@ -4,7 +4,7 @@
  */
 import { closeSync, existsSync, writeSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';
-import { sameBytes } from '../../../protocol/label.ts';
+import { sameBytes } from '../../../core/protocol/label.ts';
 import {
   type Absence,
   type Cut,
@@ -13,7 +13,7 @@ import {
   type PayloadRules,
   StartError,
   type UnclearPeer,
-} from '../../engine.ts';
+} from '../../contract.ts';
 import { createNonces } from '../kernel/self-test.ts';
 import type { Family } from '../syscalls.ts';
 import type { FenceStart, FromFence, FromWorker, ToFence, ToWorker } from './messages.ts';

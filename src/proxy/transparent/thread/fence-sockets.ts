@@ -1,6 +1,6 @@
 /** Opens and closes the sockets of a fence in the engine's thread: for datagrams, for streams and for the hold. */
 
-import type { Cut, HoldSettings } from '../../engine.ts';
+import type { Cut, HoldSettings } from '../../contract.ts';
 import { openHoldChannel } from '../hold/channel.ts';
 import { driveKernelPath } from '../hold/kernel-path.ts';
 import { keepLease } from '../hold/lease.ts';

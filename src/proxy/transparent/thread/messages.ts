@@ -2,7 +2,7 @@
  * What the main thread and the engine's thread tell each other: messages, which are plain values because they are cloned, and the status of
  * each fence in shared memory. Messages name a fence by its number.
  */
-import { COUNTER_BYTES } from '../../../policy/counters.ts';
+import { COUNTER_BYTES } from '../../../core/policy/counters.ts';
 import type { SharedFlag } from '../../app.ts';
 import type {
   Absence,
@@ -15,7 +15,7 @@ import type {
   StreamSettings,
   UnclearPeer,
   WorkerOptions,
-} from '../../engine.ts';
+} from '../../contract.ts';
 import type { TestResult } from '../kernel/self-test.ts';
 import type { TransparentOptions } from '../options.ts';
 import type { Family } from '../syscalls.ts';

@@ -1,12 +1,12 @@
 /** A fence in the engine's thread: its rules, peer memory and counters, made from the main thread's messages. */
 
-import { createQuarantine, type QuarantineSet } from '../../../gossip/merge/quarantine.ts';
-import { createPeerTable } from '../../../gossip/peers.ts';
-import { type Admission, createAdmission } from '../../../policy/admission.ts';
-import { createCounters } from '../../../policy/counters.ts';
-import { createSnapshot, type Snapshot } from '../../../policy/decide.ts';
-import { createKeyring, type Keyring } from '../../../protocol/encryption.ts';
-import { sameBytes } from '../../../protocol/label.ts';
+import { createQuarantine, type QuarantineSet } from '../../../core/gossip/merge/quarantine.ts';
+import { createPeerTable } from '../../../core/gossip/peers.ts';
+import { type Admission, createAdmission } from '../../../core/policy/admission.ts';
+import { createCounters } from '../../../core/policy/counters.ts';
+import { createSnapshot, type Snapshot } from '../../../core/policy/decide.ts';
+import { createKeyring, type Keyring } from '../../../core/protocol/encryption.ts';
+import { sameBytes } from '../../../core/protocol/label.ts';
 import { shareAppSeals, watchKeyOfRing } from '../../app.ts';
 import {
   type FenceContext,
@@ -16,7 +16,7 @@ import {
   type PayloadAccess,
   type PayloadRules,
   type Rejection,
-} from '../../engine.ts';
+} from '../../contract.ts';
 import { FloodGuard } from '../../flood/guard.ts';
 import { createInspectionWriter } from '../../inspection/inspection.ts';
 import { canAsk, PendingFramesQueue } from '../../pending-frames.ts';

@@ -3,7 +3,7 @@
  * thread's messages between two turns of the loop; an eventfd ends a wait when there is one.
  */
 import { type MessagePort, parentPort, receiveMessageOnPort } from 'node:worker_threads';
-import { StartError } from '../../engine.ts';
+import { StartError } from '../../contract.ts';
 import { createRenewals } from '../hold/lease.ts';
 import { EPOLLIN, inNamespace, loadSyscalls, SystemError } from '../syscalls.ts';
 import { RawIo } from '../tcp/raw-socket.ts';

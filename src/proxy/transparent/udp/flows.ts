@@ -3,7 +3,7 @@
  * datagram of a known flow needs no new string or object.
  */
 import { randomFillSync } from 'node:crypto';
-import { formatAddress, isV4Mapped } from '../../../protocol/address.ts';
+import { formatAddress, isV4Mapped } from '../../../core/protocol/address.ts';
 import type { LocalAddresses } from '../../addresses.ts';
 import { LinkedList, type Listed } from '../../collections.ts';
 import { CachedPeer } from '../../judge.ts';

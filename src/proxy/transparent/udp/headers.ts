@@ -7,7 +7,7 @@
  * The headers are written in front of the payload, where it is. DF is clear: routers may fragment (RFC 791). Checksums are sums of 16-bit
  * words with the low byte first, which RFC 1071 allows.
  */
-import { UDP_HEADER_BYTES } from '../../../protocol/limits.ts';
+import { UDP_HEADER_BYTES } from '../../../core/protocol/limits.ts';
 import type { Family } from '../syscalls.ts';
 
 const IPV4_HEADER_BYTES = 20;

@@ -1,13 +1,13 @@
 /** Carries the datagrams that the kernel rules bring to the proxy port: reads, judges and sends each one. */
 import { networkInterfaces } from 'node:os';
-import { BoundedTable } from '../../../gossip/bounded.ts';
-import type { DropReason } from '../../../policy/counters.ts';
-import type { Direction } from '../../../policy/decide.ts';
-import { UDP_PAYLOAD_MAX_BYTES } from '../../../protocol/limits.ts';
-import { MESSAGE_TYPE } from '../../../protocol/message-type.ts';
+import { BoundedTable } from '../../../core/gossip/bounded.ts';
+import type { DropReason } from '../../../core/policy/counters.ts';
+import type { Direction } from '../../../core/policy/decide.ts';
+import { UDP_PAYLOAD_MAX_BYTES } from '../../../core/protocol/limits.ts';
+import { MESSAGE_TYPE } from '../../../core/protocol/message-type.ts';
 import { createLocalAddresses, type LocalAddresses } from '../../addresses.ts';
 import { createTokenBucket } from '../../collections.ts';
-import type { FenceContext } from '../../engine.ts';
+import type { FenceContext } from '../../contract.ts';
 import type { FloodGuard } from '../../flood/guard.ts';
 import { refuseUnread } from '../../judge.ts';
 import { createPacketGate, type PacketGate } from '../../packets.ts';

@@ -6,7 +6,7 @@
  * wildcard address, and it is the app's own port too: the app could not restart.
  */
 import { randomBytes } from 'node:crypto';
-import type { DropReason } from '../../../policy/counters.ts';
+import type { DropReason } from '../../../core/policy/counters.ts';
 import { SOCKADDR_MAX_BYTES, sockaddr } from '../sockaddr.ts';
 import { routeMtu } from '../sockets.ts';
 import {

@@ -1,6 +1,6 @@
 /** What happens to two live rings and their gateways. Each scene leaves both rings whole, with five pods each. */
 import type { Test } from 'tap';
-import type { Stage } from '../../../../src/policy/stage.ts';
+import type { Stage } from '../../../../src/core/policy/stage.ts';
 import { sleep, until } from '../../../netns/transparent-kit.ts';
 import { APPS } from './apps.ts';
 import { assertWholeAndApart, losingNobody, RELEASES, reachStage, statusOf, untilStatus } from './checks.ts';

@@ -2,9 +2,9 @@
 import { execFile, execFileSync } from 'node:child_process';
 import { promisify } from 'node:util';
 import type { Test } from 'tap';
-import { DIST } from '../../../cli/fence-process.ts';
+import { DIST } from '../../../commands/cli/fence-process.ts';
+import { INJECT, member } from '../../../modes/webhook/pods.ts';
 import { until } from '../../../netns/transparent-kit.ts';
-import { INJECT, member } from '../../../webhook/pods.ts';
 import { CHART, helm } from '../tools.ts';
 import { openReplicas } from '../webhook-replicas.ts';
 import { type Cluster, FENCE_IMAGE } from './cluster.ts';

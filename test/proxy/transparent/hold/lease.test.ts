@@ -1,8 +1,8 @@
 /** The lease against a model of the kernel's rules. test/netns/hold.test.ts has the real ones. */
 import t from 'tap';
-import { NO_ADMISSION_RULES } from '../../../../src/policy/admission.ts';
-import type { PolicySettings } from '../../../../src/policy/decide.ts';
-import type { Absence, FenceRules, HoldSettings } from '../../../../src/proxy/engine.ts';
+import { NO_ADMISSION_RULES } from '../../../../src/core/policy/admission.ts';
+import type { PolicySettings } from '../../../../src/core/policy/decide.ts';
+import type { Absence, FenceRules, HoldSettings } from '../../../../src/proxy/contract.ts';
 import { CHANGES_PER_STEP, STEPS_PER_ROUND } from '../../../../src/proxy/transparent/hold/kernel-sync.ts';
 import { keepLease, RENEW_EVERY_MS, STEADY_MS } from '../../../../src/proxy/transparent/hold/lease.ts';
 import {

@@ -1,7 +1,7 @@
 /** The order of the tests. test/netns/host.test.ts has the tests themselves, behind a real firewall and on a real bridge. */
 import t from 'tap';
 import { DELIVERY_TEST_MS, TESTED_MAX, watchDelivery } from '../../../../src/proxy/transparent/kernel/delivery.ts';
-import { createFakeClock } from '../../../process/fake-clock.ts';
+import { createFakeClock } from '../../../base/process/fake-clock.ts';
 
 function watch(members: string[]) {
   const clock = createFakeClock();

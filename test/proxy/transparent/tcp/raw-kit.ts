@@ -1,8 +1,8 @@
 /** A loop of the engine inside the test's process: turned between node's own events, so that node's sockets run beside it. */
 import { EventEmitter } from 'node:events';
 import type { Test as Tap } from 'tap';
-import { parseAddress } from '../../../../src/protocol/address.ts';
-import type { Endpoint } from '../../../../src/proxy/engine.ts';
+import { parseAddress } from '../../../../src/core/protocol/address.ts';
+import type { Endpoint } from '../../../../src/proxy/contract.ts';
 import type { SocketOwner, StreamSocket } from '../../../../src/proxy/tcp/socket.ts';
 import { createStreams } from '../../../../src/proxy/tcp/streams.ts';
 import { SOCKADDR_MAX_BYTES, sockaddr } from '../../../../src/proxy/transparent/sockaddr.ts';

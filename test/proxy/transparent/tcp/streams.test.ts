@@ -1,6 +1,6 @@
 import t from 'tap';
 import { createLocalAddresses } from '../../../../src/proxy/addresses.ts';
-import type { AcceptedStream } from '../../../../src/proxy/engine.ts';
+import type { AcceptedStream } from '../../../../src/proxy/contract.ts';
 import type { Resettable } from '../../../../src/proxy/tcp/socket.ts';
 import { SOCKADDR_MAX_BYTES } from '../../../../src/proxy/transparent/sockaddr.ts';
 import { loadSyscalls, type Syscalls } from '../../../../src/proxy/transparent/syscalls.ts';

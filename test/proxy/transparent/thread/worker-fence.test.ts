@@ -1,7 +1,7 @@
 /** What a fence in the engine's thread looks with: rules that change by message, and rings for what it saw. */
 import t from 'tap';
 import { keyOfRing, noteSealOfMember } from '../../../../src/proxy/app.ts';
-import type { PayloadAccess } from '../../../../src/proxy/engine.ts';
+import type { PayloadAccess } from '../../../../src/proxy/contract.ts';
 import { createInspectionQueues } from '../../../../src/proxy/inspection/inspection.ts';
 import { createQueueReader } from '../../../../src/proxy/inspection/queue.ts';
 import { createWorkerPayload } from '../../../../src/proxy/transparent/thread/worker-fence.ts';

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import t from 'tap';
-import { parseAddress } from '../../../../src/protocol/address.ts';
+import { parseAddress } from '../../../../src/core/protocol/address.ts';
 import type { Family } from '../../../../src/proxy/transparent/syscalls.ts';
 import {
   createFlowHeaders,

@@ -1,19 +1,19 @@
 import fc from 'fast-check';
 import t from 'tap';
-import { createPeerTable, peerTableBytes } from '../../../../src/gossip/peers.ts';
-import { createAdmission, NO_ADMISSION_RULES } from '../../../../src/policy/admission.ts';
-import { COUNTER_BYTES, createCounters, readCounters } from '../../../../src/policy/counters.ts';
-import { createSnapshot } from '../../../../src/policy/decide.ts';
-import { STAGES, type Stage } from '../../../../src/policy/stage.ts';
-import { parseAddress } from '../../../../src/protocol/address.ts';
-import { encodeLabelHeader } from '../../../../src/protocol/label.ts';
+import { createPeerTable, peerTableBytes } from '../../../../src/core/gossip/peers.ts';
+import { createAdmission, NO_ADMISSION_RULES } from '../../../../src/core/policy/admission.ts';
+import { COUNTER_BYTES, createCounters, readCounters } from '../../../../src/core/policy/counters.ts';
+import { createSnapshot } from '../../../../src/core/policy/decide.ts';
+import { STAGES, type Stage } from '../../../../src/core/policy/stage.ts';
+import { parseAddress } from '../../../../src/core/protocol/address.ts';
+import { encodeLabelHeader } from '../../../../src/core/protocol/label.ts';
 import {
   type Fault,
   type FenceContext,
   NO_PAYLOAD_ACCESS,
   NO_PENDING_FRAMES,
   type Rejection,
-} from '../../../../src/proxy/engine.ts';
+} from '../../../../src/proxy/contract.ts';
 import { buildFloodFilter } from '../../../../src/proxy/flood/filter.ts';
 import { wordsOf } from '../../../../src/proxy/flood/interpreter.ts';
 import { NONCE_BYTES, TEST_ADDRESSES } from '../../../../src/proxy/transparent/kernel/self-test.ts';

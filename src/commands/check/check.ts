@@ -1,0 +1,179 @@
+/** Checks a cluster from outside: finds the rings as a gateway would, reads their members' pages, and judges them. It only reads. */
+
+import { setMaxListeners } from 'node:events';
+import type { Clock } from '../../base/process/clock.ts';
+import { groups } from '../../base/process/group-by.ts';
+import { inLanes } from '../../base/process/lanes.ts';
+import type { Stage } from '../../core/policy/stage.ts';
+import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import { ringIdOf } from '../../inputs/config/resolve.ts';
+import type { KubernetesApi, PageReader } from '../../inputs/kubernetes/api.ts';
+import { ApiError } from '../../inputs/kubernetes/api-error.ts';
+import { listRingObjects } from '../../inputs/kubernetes/gossip-ring.ts';
+import { listNamespaces } from '../../inputs/kubernetes/namespace-watch.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { listPods, listPodsAt } from '../../inputs/kubernetes/pod-watch.ts';
+import { listAll } from '../../inputs/kubernetes/watch.ts';
+import { listMembers } from '../../modes/gateway/member-watch.ts';
+import { GATEWAY_PODS } from '../../modes/gateway/other-gateways.ts';
+import { type PendingGateway, pendingGateways } from '../../modes/gateway/pending-gateways.ts';
+import { hasSidecar } from '../../modes/gateway/plan.ts';
+import { nameOf, type RingSurvey, surveyPods } from '../../modes/gateway/survey.ts';
+import { type RingStatus, readStatus } from '../../modes/leader/status.ts';
+import { type GatewayFit, judgeFit, readNode } from './gateway-fit.ts';
+import { findGoneGateways } from './gone-gateways.ts';
+import { type Reading, readPodPages } from './read-pod.ts';
+import { INSTALLATIONS, type Removal, removalOf } from './removal.ts';
+import { someOf } from './some-of.ts';
+import { checkRings, podsOf, type RingCheck, unexplainedAddresses } from './verdict.ts';
+
+/** How many pods are asked at a time. */
+const LANES = 50;
+
+/** How long all pages together may take, in ms. The pods that are left then count as unread. */
+export const PAGES_MAX_MS = 45_000;
+
+/** A pod that has just started is alone for a moment. So a ring that looks split is read again after this long, in ms. */
+export const SECOND_LOOK_MS = 3_000;
+
+/** How many addresses outside of all rings are looked up. A merge shows in the first of them. */
+const LOOKUPS_MAX = 50;
+
+export interface CheckOptions {
+  readonly api: KubernetesApi & PageReader;
+  readonly clock: Clock;
+  readonly gateway: GatewayFile;
+  /** The context that the user has named. */
+  readonly context: string | undefined;
+  onProgress(read: number, total: number): void;
+}
+
+export interface CheckReport {
+  /** The worst first. */
+  readonly rings: readonly RingCheck[];
+  /** Sentences on pods that look like members and are in no ring. They were not checked. */
+  readonly unchecked: readonly string[];
+  /** Sentences on the lists that the API server did not give. */
+  readonly unread: readonly string[];
+  readonly gateway: GatewayFit;
+  readonly pendingGateways: readonly PendingGateway[];
+  /** Set where gateways have left their kernel rules, and none runs any more. */
+  readonly removal: Removal | null;
+}
+
+/** Rejects with an ApiError if the pods cannot be listed. */
+export async function checkCluster(options: CheckOptions): Promise<CheckReport> {
+  const { api, clock, gateway, context } = options;
+  const unread: string[] = [];
+  const optional = <T>(what: string, list: Promise<readonly T[]>): Promise<readonly T[] | undefined> =>
+    list.catch((error: unknown) => {
+      if (!(error instanceof ApiError)) throw error;
+      // A cluster without gateways does not know GossipRing objects.
+      if (error.status === 404) return [];
+      unread.push(
+        `The ${what} could not be read: ${error.status === 403 ? 'your role may not list them' : error.message}.`,
+      );
+      return undefined;
+    });
+  const [pods, namespaces = [], nodes, objects = [], gatewayPods] = await Promise.all([
+    listMembers(api, gateway),
+    optional('namespaces, whose annotations can name a ring,', listNamespaces(api, [])),
+    optional('nodes', listAll(api, [{ path: '/api/v1/nodes', query: {}, read: readNode }])),
+    optional('GossipRing objects, which tell of fences,', listRingObjects(api, gateway.namespaces)),
+    optional('pods of gateways', listPods(api, [GATEWAY_PODS], [])),
+  ]);
+  const gateways = gatewayPods?.filter(({ leaving, finished }) => !leaving && !finished);
+  const hasNoGateway = gateways?.length === 0;
+  const installations = hasNoGateway
+    ? await optional('ClusterRoleBindings, which tell of deleted gateways,', listAll(api, [INSTALLATIONS]))
+    : [];
+  const installation = installations?.[0];
+  const annotations = new Map(namespaces.map((one) => [one.name, one.annotations]));
+  const known = pods.map((pod) => ({ pod, ofNamespace: annotations.get(pod.namespace) ?? {} }));
+  const { rings, others } = surveyPods(known, gateway);
+
+  const readings = new Map<string, Reading>();
+  const statuses = objects.flatMap(({ status }) => readStatus(status) ?? []);
+  const stages = stagesOf(rings, statuses, gateways ?? []);
+  const gone = findGoneGateways({ rings, statuses, gateways, hasBinding: installation !== undefined });
+  const deadline = new AbortController();
+  setMaxListeners(LANES, deadline.signal);
+  const cancel = clock.after(PAGES_MAX_MS, () => deadline.abort(new ApiError('the time is over')));
+  await readPages(rings, readings, options, deadline.signal);
+  const split = checkRings({ rings, readings, otherPods: [], stages, gone }).filter(({ parts }) => parts.length > 0);
+  if (split.length > 0) {
+    await new Promise<void>((resolve) => clock.after(SECOND_LOOK_MS, resolve));
+    const again = rings.filter(({ cluster }) => split.some(({ ring }) => ring === cluster));
+    await readPages(again, readings, options, deadline.signal);
+  }
+  cancel();
+
+  const otherPods = await lookUp(unexplainedAddresses({ rings, readings }), options);
+  const surveyed = new Set([...rings.flatMap(podsOf), ...others.map(({ pod }) => pod)]);
+  // A gateway leaves a known app with sidecars alone, so it has no ring for it.
+  const withSidecars = pods.filter((pod) => pod.running && !surveyed.has(pod) && hasSidecar(pod)).map(nameOf);
+  const isInstalled = gateways !== undefined && gateways.length > 0;
+  return {
+    rings: checkRings({ rings, readings, otherPods, stages, gone }),
+    unchecked: [
+      ...groups(others, ({ plan }) => plan.alone?.why ?? '').map(
+        (same) => `${someOf(same.map(({ pod }) => nameOf(pod)))}: such a pod ${same[0].plan.alone?.why}.`,
+      ),
+      ...(withSidecars.length === 0
+        ? []
+        : [`${someOf(withSidecars)}: such a pod has a sidecar. Ask it: ringfence status --fleet.`]),
+    ],
+    unread: unread.sort(),
+    gateway: judgeFit({ rings, nodes, namespaces, isInstalled, context }),
+    pendingGateways: pendingGateways(gateways ?? []),
+    // The removal takes the rules of every installation, so there is none while any gateway runs.
+    removal: hasNoGateway && gone.size > 0 ? removalOf(installation, nodes ?? [], context) : null,
+  };
+}
+
+/** Adds the readings of the running pods of `rings`. A second reading for which no time is left does not replace the first. */
+async function readPages(
+  rings: readonly RingSurvey[],
+  readings: Map<string, Reading>,
+  { api, onProgress }: CheckOptions,
+  deadline: AbortSignal,
+): Promise<void> {
+  // The rings take turns, so that one whose pods do not answer leaves time for the others.
+  const inTurns = rings.flatMap((ring) => podsOf(ring).map((pod, i) => ({ pod, i }))).sort((a, b) => a.i - b.i);
+  const pods = new Set(inTurns.map(({ pod }) => pod).filter(({ running, leaving }) => running && !leaving));
+  let read = 0;
+  onProgress(read, pods.size);
+  await inLanes(pods, LANES, async (pod) => {
+    const reading = await readPodPages(api, pod, deadline);
+    if (!deadline.aborted || !readings.has(pod.uid)) readings.set(pod.uid, reading);
+    onProgress(++read, pods.size);
+  });
+}
+
+/** The pods at these addresses, in all namespaces that the user may see. An address that cannot be looked up stays unexplained. */
+async function lookUp(addresses: readonly string[], { api, gateway }: CheckOptions): Promise<readonly Pod[]> {
+  const at = (address: string) =>
+    listPodsAt(api, address, [])
+      .catch(() => listPodsAt(api, address, gateway.namespaces))
+      .catch(() => []);
+  const found = await Promise.all(addresses.slice(0, LOOKUPS_MAX).map(at));
+  return found.flat().filter(({ finished }) => !finished);
+}
+
+/** The stage of each ring whose pods all have a fence. An object outlasts its gateways, so it counts only while one runs beside every member. */
+function stagesOf(
+  rings: readonly RingSurvey[],
+  statuses: readonly RingStatus[],
+  gateways: readonly Pod[],
+): ReadonlyMap<string, Stage> {
+  const guardedNodes = new Set(gateways.filter(({ ready }) => ready).map(({ node }) => node));
+  return new Map(
+    rings.flatMap((ring) => {
+      const { stage, members, fenced = 0 } = statuses.find((status) => status.ring === ringIdOf(ring)) ?? {};
+      const running = ring.members.filter(({ pod }) => pod.running && !pod.leaving);
+      const isGuarded =
+        fenced === members && fenced >= running.length && running.every(({ pod }) => guardedNodes.has(pod.node));
+      return stage !== undefined && isGuarded ? [[ring.cluster, stage]] : [];
+    }),
+  );
+}

@@ -1,0 +1,75 @@
+/**
+ * Finds the rings whose gateways are gone, and so still have their kernel rules. The rules cannot be seen from outside. But `helm uninstall`, which removes
+ * them, also clears the status of the GossipRing objects and deletes the chart's ClusterRoleBinding, so either of these is a sign. No I/O.
+ */
+import { ringIdOf } from '../../inputs/config/resolve.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
+import type { RingSurvey } from '../../modes/gateway/survey.ts';
+import type { RingStatus } from '../../modes/leader/status.ts';
+import { someOf } from './some-of.ts';
+import type { Finding } from './verdict.ts';
+
+export interface GatewayFacts {
+  readonly rings: readonly RingSurvey[];
+  readonly statuses: readonly RingStatus[];
+  /** The pods of all gateways that are not ending. Undefined where they could not be read. */
+  readonly gateways: readonly Pod[] | undefined;
+  /** Whether the cluster has the chart's ClusterRoleBinding. */
+  readonly hasBinding: boolean;
+}
+
+const WITHOUT_OBJECT: Finding = {
+  kind: 'unknown',
+  text: 'The chart was not uninstalled, and no gateway runs. If gateways have guarded this ring, their kernel rules stay, and may keep new members out.',
+};
+
+/** By the ring's name. It also has rings that only their object tells of, because the gateways had another selector than the check. */
+export function findGoneGateways({
+  rings,
+  statuses,
+  gateways,
+  hasBinding,
+}: GatewayFacts): ReadonlyMap<string, Finding> {
+  const findings = new Map<string, Finding>();
+  if (hasBinding && gateways?.length === 0) for (const { cluster } of rings) findings.set(cluster, WITHOUT_OBJECT);
+  for (const status of statuses) {
+    if (status.ring === undefined || status.stage === undefined) continue;
+    const ring = rings.find((one) => ringIdOf(one) === status.ring);
+    const finding = judgeRing(status, ring, gateways);
+    if (finding !== undefined) findings.set(ring?.cluster ?? status.ring, finding);
+  }
+  return findings;
+}
+
+function judgeRing(
+  status: RingStatus,
+  ring: RingSurvey | undefined,
+  gateways: GatewayFacts['gateways'],
+): Finding | undefined {
+  const highest = status.stages?.at(-1) ?? status.stage;
+  const isOpen = highest === 'observe';
+  if (gateways === undefined) {
+    const text = `Its GossipRing object says ${highest}, and whether its gateways still run could not be read.`;
+    return isOpen || ring === undefined ? undefined : { kind: 'unknown', text };
+  }
+  const own = gateways.filter(({ labels }) => [undefined, labels[RELEASE_LABEL]].includes(status.release));
+  if (own.length === 0) {
+    const effect = isOpen ? 'let all gossip pass' : 'keep new members out';
+    const wayOn =
+      gateways.length === 0
+        ? ''
+        : ` A removal would also take the rules of another installation, which runs. Install the release ${status.release} again.`;
+    const text = `Its gateways are gone, and its GossipRing object is out of date. Their kernel rules stay in the pods that they guarded at ${highest}, and ${effect}.${wayOn}`;
+    return { kind: 'gateways_gone', text };
+  }
+  const served = new Set(own.map(({ node }) => node));
+  const members = (ring?.members ?? []).filter(({ pod, fence }) => pod.running && !pod.leaving && fence !== undefined);
+  const left = [...new Set(members.flatMap(({ pod }) => pod.node ?? []))].filter((node) => !served.has(node)).sort();
+  if (left.length === 0) return undefined;
+  return {
+    // A node may never have had a gateway, which harms no ring at observe.
+    kind: isOpen ? 'unknown' : 'gateways_gone',
+    text: `It has members on ${someOf(left)}, where no gateway runs. Kernel rules that a gateway has left there may keep new members out, and removing them there alone can split the ring. Bring a gateway there (see the chart's nodeSelector, affinity and tolerations), or move those pods to other nodes.`,
+  };
+}

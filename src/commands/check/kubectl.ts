@@ -1,0 +1,80 @@
+/**
+ * The way to the cluster of the user's kubeconfig. kubectl knows the contexts and the credential plugins, so all requests go through `kubectl proxy`. It
+ * listens on a socket that only this user can open, and refuses writes.
+ */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
+import { createApi, type KubernetesApi, type PageReader } from '../../inputs/kubernetes/api.ts';
+
+/** How long kubectl may take to answer or to start, in ms. A credential plugin may wait for the user to log in meanwhile. */
+const KUBECTL_MAX_MS = 120_000;
+
+/** The API server as error messages name it. */
+export const PROXY_URL = 'http://localhost';
+
+export interface Connection {
+  /** Undefined in a pod, where kubectl needs no kubeconfig. */
+  readonly context: string | undefined;
+  readonly api: KubernetesApi & PageReader;
+}
+
+/** The proxy ends with this process. Rejects with a CliError. */
+export async function connect(chosen: string | undefined): Promise<Connection> {
+  const flags = chosen === undefined ? [] : [`--context=${chosen}`];
+  // kubectl explains a wrong kubeconfig or a failed login itself. Its proxy would only answer 500.
+  await firstOutput(kubectl([...flags, 'api-versions'], 'inherit'), 'reach the cluster');
+  const context =
+    chosen ?? (await firstOutput(kubectl(['config', 'current-context'], 'pipe'), '').catch(() => undefined));
+
+  const folder = mkdtempSync(join(tmpdir(), 'ringfence-'));
+  process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
+  const socketPath = join(folder, 'api');
+  // Rancher and others put a path before the API, which the proxy leaves out unless it is told otherwise.
+  const proxy = [
+    'proxy',
+    `--unix-socket=${socketPath}`,
+    '--reject-methods=^(POST|PUT|PATCH|DELETE|CONNECT)$',
+    '--append-server-path',
+  ];
+  await firstOutput(kubectl([...flags, ...proxy], 'pipe'), 'start its proxy');
+  return { context: context?.trim(), api: createApi({ server: PROXY_URL, socketPath }, SYSTEM_CLOCK) };
+}
+
+function kubectl(args: readonly string[], stderr: 'inherit' | 'pipe'): ChildProcess {
+  const child = spawn('kubectl', args, { stdio: ['inherit', 'pipe', stderr] });
+  process.once('exit', () => child.kill());
+  return child;
+}
+
+/** kubectl writes to its standard output only when it has succeeded. */
+function firstOutput(child: ChildProcess, purpose: string): Promise<string> {
+  return new Promise((resolve, reject) => {
+    const fail = (why: string) => reject(new CliError(EXIT.failure, [`ringfence: check: ${oneLine(why)}`]));
+    const cancel = SYSTEM_CLOCK.after(KUBECTL_MAX_MS, () =>
+      fail(`kubectl did not ${purpose} within ${KUBECTL_MAX_MS / 1_000} s`),
+    );
+    child.stdout?.on('data', (chunk: Buffer) => {
+      cancel();
+      resolve(`${chunk}`);
+    });
+    let complaint = '';
+    child.stderr?.on('data', (chunk: Buffer) => {
+      complaint = `: ${chunk}`;
+    });
+    child.on('error', ({ code, message }: NodeJS.ErrnoException) =>
+      fail(
+        code === 'ENOENT'
+          ? 'kubectl is not on the PATH. The check reads the cluster through it: install it, and try again'
+          : `kubectl cannot be started: ${message}`,
+      ),
+    );
+    child.on('close', () => {
+      cancel();
+      fail(`kubectl could not ${purpose}${complaint}`);
+    });
+  });
+}

@@ -1,0 +1,167 @@
+/** The commands that remove the kernel rules of gateways that are gone. They need kubectl and a POSIX shell, and nothing of the chart. No I/O. */
+
+import { fieldsOf, listOf, readAnnotations, textOf } from '../../inputs/kubernetes/pod.ts';
+import type { Collection } from '../../inputs/kubernetes/watch.ts';
+import { APP_LABEL } from '../../modes/gateway/known-apps.ts';
+import { GATEWAY_PODS } from '../../modes/gateway/other-gateways.ts';
+import { POD_SECURITY_LABEL } from '../../modes/sidecar/obstacles.ts';
+import { kubectlFor, type Node, whyUnfit } from './gateway-fit.ts';
+import { someOf } from './some-of.ts';
+
+/** What the chart notes on its ClusterRoleBinding, which outlives a deleted namespace. Earlier charts give only the namespace. */
+export interface Installation {
+  readonly uid: string;
+  readonly namespace: string | undefined;
+  readonly image: string | undefined;
+  readonly netnsDir: string | undefined;
+  readonly pullSecrets: readonly string[];
+}
+
+export interface Removal {
+  /** What to know before running it. */
+  readonly notes: readonly string[];
+  /** Several lines for a shell. */
+  readonly command: string;
+}
+
+const BINDINGS = `${APP_LABEL}=ringfence`;
+
+/** The removal runs its image with a gateway's rights. So the image comes from an object that only an administrator can write, and never from a pod. */
+export const INSTALLATIONS: Collection<Installation> = {
+  path: '/apis/rbac.authorization.k8s.io/v1/clusterrolebindings',
+  query: { labelSelector: BINDINGS },
+  read: readInstallation,
+};
+
+/** Of the DaemonSet, and of its namespace where that of the gateways is gone. */
+const NAME = 'ringfence-removal';
+
+/** How long the pods may take to start, and then to remove the rules, in seconds. */
+const STEP_MAX_S = 300;
+
+/** The time for opening lies this many seconds ahead, plus twice as long as it took to reach all nodes. */
+const MARGIN_S = 10;
+
+/** How many nodes are called at a time. */
+const LANES = 16;
+
+/** Text that means the same to a shell and in quoted YAML. No other text of the cluster gets into the commands. */
+const isPlain = (text: string): boolean => /^[\w/][\w.:@/-]*$/.test(text);
+
+function readInstallation(object: unknown): Installation {
+  const { metadata, subjects } = fieldsOf(object);
+  const { uid, annotations } = fieldsOf(metadata);
+  const noted = readAnnotations(annotations);
+  const plain = (value: unknown) => [textOf(value)].find(isPlain);
+  return {
+    uid: textOf(uid),
+    namespace: plain(fieldsOf(listOf(subjects)[0])['namespace']),
+    image: plain(noted['image']),
+    netnsDir: plain(noted['netns-dir']),
+    pullSecrets: textOf(noted['pull-secrets']).split(' ').filter(isPlain),
+  };
+}
+
+/**
+ * A ring that is opened in part splits, and pods start many seconds apart. So the pods only wait at first. Once every one has answered, all are given the
+ * same time to open their node.
+ */
+export function removalOf(
+  installation: Installation | undefined,
+  nodes: readonly Node[],
+  context: string | undefined,
+): Removal {
+  const { namespace = NAME, image, netnsDir, pullSecrets = [] } = installation ?? {};
+  const kubectl = kubectlFor(context);
+  const down = nodes.filter(({ isDown }) => isDown).map(({ name }) => name);
+  const skipped = [...down, ...nodes.filter(whyUnfit).map(({ name }) => name)].filter(isPlain);
+  const command = `sh -eu <<'END'
+image=${image ?? `\${RINGFENCE_IMAGE:?export it as the image of the gateways, with its tag}`}
+netns=${netnsDir ?? `\${RINGFENCE_NETNS_DIR:-/run/netns}`}
+ns=${namespace}
+refuse_beside_gateways() {
+  found=$(${kubectl} get pods -A -l ${GATEWAY_PODS} --field-selector status.phase!=Failed,status.phase!=Succeeded -o name)
+  [ -z "$found" ] || { echo "No rule was removed, because these gateways have not ended:" $found >&2; exit 1; }
+}
+on_every_node() { echo "$pods" | xargs -P ${LANES} -I {} ${kubectl} exec -n $ns {} -- sh -c "$1"; }
+refuse_beside_gateways
+if [ "$(${kubectl} get namespace $ns --ignore-not-found -o 'jsonpath={.status.phase}')" != Active ]; then
+  ns=${NAME}
+  ${kubectl} create namespace $ns --dry-run=client -o yaml | ${kubectl} apply -f -
+fi
+${kubectl} label --overwrite namespace $ns ${POD_SECURITY_LABEL}=privileged
+${kubectl} delete -n $ns ds/${NAME} --ignore-not-found --cascade=foreground --timeout=${STEP_MAX_S}s
+${kubectl} create -n $ns -f - <<YAML
+${daemonSetOf(pullSecrets, skipped)}
+YAML
+${kubectl} rollout status -n $ns ds/${NAME} --timeout=${STEP_MAX_S}s ||
+  { echo "No rule was removed, because not all of these pods run:" >&2; ${kubectl} get pods -n $ns -o wide; exit 1; }
+pods=$(${kubectl} get pods -n $ns -l app=${NAME} -o name)
+began=$(date +%s)
+on_every_node 'ls /run/netns | grep -q . || { echo "No rule was removed, because netnsDir is wrong on $NODE." >&2; exit 1; }'
+refuse_beside_gateways
+now=$(${kubectl} exec -n $ns ds/${NAME} -- date +%s)
+at=$((now + 2 * ($(date +%s) - began) + ${MARGIN_S}))
+echo "All nodes open in $((at - now)) s. If this fails from here on, run it again at once."
+on_every_node "echo $at >/removal/at" || on_every_node "echo $at >/removal/at"
+on_every_node 'cd /removal; timeout ${STEP_MAX_S} sh -c "until [ -s code ]; do sleep 1; done"; echo "$NODE: $(cat log)"; grep -qx 0 code'
+${kubectl} get gossiprings -A --no-headers -o custom-columns=:metadata.namespace,:metadata.name | while read -r namespace name; do
+  ${kubectl} patch gossipring -n "$namespace" "$name" --subresource=status --type=merge -p '{"status": null}'
+done
+${kubectl} label clusterrolebindings -l ${BINDINGS} ${APP_LABEL}-
+${kubectl} delete -n $ns ds/${NAME}
+[ $ns != ${NAME} ] || ${kubectl} delete namespace $ns --wait=false
+echo "The rules are removed, and the rings gossip without fences."
+END`;
+  const notes = [
+    image === undefined &&
+      `The gateways' image is not known. Export it, with its tag, as RINGFENCE_IMAGE. The nodes may still list it: ${kubectl} get nodes -o yaml | grep ringfence`,
+    netnsDir === undefined && "If you had set the chart's netnsDir, export that as RINGFENCE_NETNS_DIR.",
+    pullSecrets.length > 0 &&
+      `A node that no longer has the image needs the pull secret ${someOf(pullSecrets)}. If the namespace ${namespace} is gone, create both again for such a node.`,
+    down.length > 0 &&
+      `Nodes that are not ready are left out: ${someOf(down)}. Members that still run there are cut off until their pods are replaced.`,
+  ];
+  return { notes: notes.filter((note) => note !== false), command };
+}
+
+/**
+ * For a here-document, which fills in `$image` and `$netns`. The pods have the rights of the chart's gateways. They have no priority class, because the
+ * chart's may be gone and another may preempt. They request some CPU, because without that a busy node would open late.
+ */
+function daemonSetOf(pullSecrets: readonly string[], skippedNodes: readonly string[]): string {
+  const fields = skippedNodes.map((name) => `{ key: metadata.name, operator: NotIn, values: ["${name}"] }`);
+  return `apiVersion: apps/v1
+kind: DaemonSet
+metadata: { name: ${NAME} }
+spec:
+  selector: { matchLabels: { app: ${NAME} } }
+  template:
+    metadata: { labels: { app: ${NAME}, sidecar.istio.io/inject: "false" }, annotations: { linkerd.io/inject: disabled } }
+    spec:
+      affinity: { nodeAffinity: { requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms: [{
+        matchExpressions: [{ key: kubernetes.io/os, operator: In, values: [linux] }], matchFields: [${fields.join(', ')}] }] } } }
+      tolerations: [{ operator: Exists }]
+      imagePullSecrets: [${pullSecrets.map((name) => `{ name: "${name}" }`).join(', ')}]
+      automountServiceAccountToken: false
+      terminationGracePeriodSeconds: 0
+      containers:
+        - name: remove
+          image: "$image"
+          imagePullPolicy: IfNotPresent
+          command: [sh, -c, 'cd /removal; until [ -s at ] && [ \\$(date +%s) -ge \\$(cat at) ]; do sleep 0.2; done;
+            rm -f /var/lib/ringfence/state.json; ringfence gateway --remove >log 2>&1; echo \\$? >code; exec sleep infinity']
+          env: [{ name: NODE, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }]
+          resources: { requests: { cpu: 50m } }
+          securityContext: { runAsUser: 7946, runAsGroup: 7946, readOnlyRootFilesystem: true, allowPrivilegeEscalation: true,
+            capabilities: { drop: [ALL], add: [SYS_ADMIN, NET_RAW, NET_ADMIN, DAC_READ_SEARCH] },
+            seLinuxOptions: { type: spc_t }, seccompProfile: { type: RuntimeDefault } }
+          volumeMounts:
+            - { name: netns, mountPath: /run/netns, readOnly: true, mountPropagation: HostToContainer }
+            - { name: state, mountPath: /var/lib/ringfence }
+            - { name: removal, mountPath: /removal }
+      volumes:
+        - { name: netns, hostPath: { path: "$netns", type: DirectoryOrCreate } }
+        - { name: state, hostPath: { path: /var/lib/ringfence, type: DirectoryOrCreate } }
+        - { name: removal, emptyDir: {} }`;
+}

@@ -1,0 +1,169 @@
+/** `ringfence check`: says which rings of a cluster are merged, split or unprotected, and whether gateways could run there. */
+
+import { every, SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
+import { type Block, paragraph } from '../../base/terminal/layout.ts';
+import { print } from '../../base/terminal/print.ts';
+import { styleOf } from '../../base/terminal/style.ts';
+import { count, padded, type Tone, toned, widthOf } from '../../base/terminal/text.ts';
+import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import { parseConfig } from '../../inputs/config/load.ts';
+import { ApiError } from '../../inputs/kubernetes/api-error.ts';
+import { type CheckReport, checkCluster } from '../check/check.ts';
+import type { GatewayFit } from '../check/gateway-fit.ts';
+import { connect, PROXY_URL } from '../check/kubectl.ts';
+import type { Removal } from '../check/removal.ts';
+import type { RingCheck, Verdict } from '../check/verdict.ts';
+import { expectGateway, readGatewayFile } from './config.ts';
+
+export interface CheckFlags {
+  readonly config?: string;
+  readonly context?: string;
+  readonly namespace?: readonly string[];
+  readonly json?: boolean;
+}
+
+/** The exit code is that of the worst ring. 1 says that the check itself has failed. */
+const OUTCOMES: Readonly<Record<Verdict, { readonly words: string; readonly tone: Tone; readonly exit: number }>> = {
+  merged: { words: 'MERGED', tone: 'bad', exit: 2 },
+  split: { words: 'SPLIT', tone: 'bad', exit: 2 },
+  gateways_gone: { words: 'GATEWAYS GONE', tone: 'bad', exit: 2 },
+  no_label: { words: 'NO LABEL', tone: 'warn', exit: 3 },
+  verification_off: { words: 'NOT VERIFIED', tone: 'warn', exit: 3 },
+  shared_label: { words: 'SHARED LABEL', tone: 'warn', exit: 3 },
+  unknown: { words: 'UNKNOWN', tone: 'warn', exit: 4 },
+  well: { words: 'well', tone: 'good', exit: EXIT.ok },
+};
+
+const FIT_SENTENCES: Readonly<Record<GatewayFit['fit'], string>> = {
+  installed: 'Gateways are installed. They say more: kubectl get gossiprings -A',
+  yes: 'Gateways could run on this cluster.',
+  partly: 'Gateways could run on this cluster, but would not guard every member.',
+  no: 'Gateways would guard no member of this cluster.',
+  unknown: 'Whether gateways could run on this cluster is not known without its nodes.',
+};
+
+/** How often the progress is shown, in ms: in place on a terminal, and else as a new line. */
+const PROGRESS_MS = { redrawn: 200, appended: 5_000 } as const;
+
+/** Rejects with a CliError: 64 for a wrong namespace, 78 for a wrong file, 1 when the cluster cannot be read. */
+export async function check(flags: CheckFlags): Promise<number> {
+  const gateway = settingsOf(flags);
+  // By default a signal ends the process without its exit handlers, which stop kubectl.
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.once(signal, () => process.exit(EXIT.failure));
+  const { api, context } = await connect(flags.context);
+  const { onProgress, end } = showProgress();
+  const report = await checkCluster({ api, clock: SYSTEM_CLOCK, gateway, context: flags.context, onProgress })
+    .catch(explain)
+    .finally(end);
+  if (flags.json === true)
+    process.stdout.write(`${JSON.stringify({ context: context ?? null, ...report }, null, 2)}\n`);
+  else print(formatReport(report, context));
+  const worst = report.rings[0]?.verdict ?? 'unknown';
+  return OUTCOMES[worst === 'well' && report.unchecked.length > 0 ? 'unknown' : worst].exit;
+}
+
+function settingsOf({ config, namespace }: CheckFlags): GatewayFile {
+  const wrong = namespace?.find((name) => !/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(name));
+  if (wrong !== undefined) {
+    const what = `"${oneLine(wrong)}" is not the name of a namespace; for several, repeat --namespace`;
+    throw new CliError(EXIT.usage, [`ringfence: check: ${what}`]);
+  }
+  const defaults = () => expectGateway('defaults', parseConfig('gateway: {}', 'defaults', {}));
+  const gateway = config === undefined ? defaults() : readGatewayFile(config);
+  return namespace === undefined ? gateway : { ...gateway, namespaces: [...namespace] };
+}
+
+function explain(error: unknown): never {
+  if (!(error instanceof ApiError)) throw error;
+  const why =
+    error.status === 403
+      ? 'your role may not list the pods. Name the namespaces that it may read with --namespace'
+      : `the pods cannot be listed: ${error.message.replace(PROXY_URL, "the API server's ")}`;
+  throw new CliError(EXIT.failure, [`ringfence: check: ${oneLine(why)}`], { cause: error });
+}
+
+function showProgress(): { onProgress(read: number, total: number): void; end(): void } {
+  const { canRedraw } = styleOf(process.stderr);
+  const erase = canRedraw ? '\r\x1b[K' : '';
+  let text = 'Listing the pods';
+  const stop = every(SYSTEM_CLOCK, canRedraw ? PROGRESS_MS.redrawn : PROGRESS_MS.appended, () =>
+    process.stderr.write(canRedraw ? `${erase}${text}` : `${text}\n`),
+  );
+  return {
+    onProgress(read, total) {
+      text = `Asked ${read} of ${count(total, 'pod')}`;
+    },
+    end() {
+      stop();
+      process.stderr.write(erase);
+    },
+  };
+}
+
+const item = (text: string): Block => paragraph('  - ', text);
+
+export function formatReport(report: CheckReport, context: string | undefined): Block[] {
+  const { rings, unchecked, unread, removal } = report;
+  const verdictWidth = Math.max(...rings.map(({ verdict }) => OUTCOMES[verdict].words.length));
+  const nameWidth = Math.max(...rings.map(({ ring }) => widthOf(ring)));
+  const ringLines = (ring: RingCheck) => {
+    const { words, tone } = OUTCOMES[ring.verdict];
+    const head = [padded(toned(tone, words), verdictWidth), '  ', padded(toned('strong', ring.ring), nameWidth), '  '];
+    return [paragraph(head, factsOf(ring)), ...ring.findings.map(({ text }) => item(text))];
+  };
+  const isHarmed = rings.some(({ mergedWith, parts }) => mergedWith.length + parts.length > 0);
+  return [
+    headlineOf(rings, context === undefined ? '' : ` in ${context}`),
+    ...(rings.length === 0 ? [] : ['', ...rings.flatMap(ringLines)]),
+    ...(unchecked.length === 0 ? [] : ['', 'Not checked, because their ring is not known:', ...unchecked.map(item)]),
+    ...(unread.length === 0 ? [] : ['', ...unread]),
+    ...(isHarmed ? ['', 'docs/check.md says what to do about each verdict.'] : []),
+    '',
+    ...(removal === null ? gatewayLines(report) : removalLines(removal)),
+  ];
+}
+
+function removalLines({ notes, command }: Removal): Block[] {
+  return [
+    toned(
+      'strong',
+      'Install the gateways again, or remove their kernel rules from all nodes together with the commands below.',
+    ),
+    ...notes.map(item),
+    '',
+    ...command.split('\n').map((line) => toned('command', line)),
+  ];
+}
+
+function gatewayLines({ gateway, pendingGateways }: CheckReport): Block[] {
+  const waiting = `Gateways are installed, and cannot start on ${count(pendingGateways.length, 'node')}.`;
+  return [
+    toned('strong', pendingGateways.length > 0 ? waiting : FIT_SENTENCES[gateway.fit]),
+    ...[...pendingGateways.map(({ text }) => text), ...gateway.obstacles, ...gateway.notes].map(item),
+    ...(gateway.install === null
+      ? []
+      : [
+          'To install them at observe, where they only count, push the image as $IMAGE and run this in the checkout:',
+          paragraph('  ', toned('command', gateway.install)),
+        ]),
+  ];
+}
+
+function headlineOf(rings: readonly RingCheck[], where: string): string {
+  if (rings.length === 0)
+    return `No ring was found${where}. For an app that is not known, give a gateway.selector with -c FILE.`;
+  const found = rings.filter(({ verdict }) => verdict !== 'well').length;
+  if (found === 0)
+    return rings.length === 1 ? `The one ring${where} is well.` : `All ${rings.length} rings${where} are well.`;
+  return `${found} of ${count(rings.length, 'ring')}${where} ${found === 1 ? 'needs' : 'need'} attention.`;
+}
+
+function factsOf({ members, read, labels, stage, verdict }: RingCheck): string {
+  if (members === 0 && verdict === 'well') return 'runs without memberlist';
+  return [
+    read === members ? count(members, 'member') : `${read} of ${count(members, 'member')} read`,
+    ...labels.filter((label) => label !== '').map((label) => `label '${label}'`),
+    ...(stage === null ? [] : [`fenced at ${stage}`]),
+  ].join(', ');
+}

@@ -1,0 +1,234 @@
+/** Asks a running fence through its admin API, with bounds on time and size; every failure is one line. */
+
+import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
+import { inLanes } from '../../../base/process/lanes.ts';
+import { formatEndpoint } from '../../../core/protocol/address.ts';
+import { signBody, validTokens, WRONG_TOKEN, type WriteToken } from '../../../report/admin/auth.ts';
+import { DEFAULT_ADMIN } from '../../../report/admin/http.ts';
+
+/** The API answers from memory. */
+const TIMEOUT_MS = 5_000;
+
+/** Larger than the answer of a gateway with 100 fences in a ring of 300 members. */
+export const ANSWER_MAX_BYTES = 32 * 1024 * 1024;
+
+export interface AdminCall {
+  readonly admin: string;
+  readonly path: string;
+  /** While the answer is that a token is wrong, the next valid one is tried. */
+  readonly token?: WriteToken | undefined;
+  /** Sent as JSON with POST; without one it is a GET. */
+  readonly body?: unknown;
+  /** Sign the body with the token, and do not send the token itself. For addresses that were discovered, and not typed by the user. */
+  readonly signs?: boolean;
+  /** TIMEOUT_MS unless given. */
+  readonly timeoutMs?: number;
+}
+
+/** The API answered with a status other than 200. */
+export class AdminRefusal extends CliError {
+  override readonly name = 'AdminRefusal';
+  readonly status: number;
+  /** The parsed body. Any program may have sent it. */
+  readonly answer: unknown;
+  constructor(status: number, answer: unknown, line: string) {
+    super(EXIT.failure, [line]);
+    this.status = status;
+    this.answer = answer;
+  }
+}
+
+/** Resolves with the parsed body of a 200. Rejects with an AdminRefusal for any other status, and with a CliError if the request fails. */
+export async function callAdmin(call: AdminCall): Promise<unknown> {
+  const signal = AbortSignal.timeout(Math.max(1, Math.round(call.timeoutMs ?? TIMEOUT_MS)));
+  const tokens = validTokens(call.token);
+  for (const token of tokens.slice(0, -1)) {
+    try {
+      return await callOnce(call, token, signal);
+    } catch (error) {
+      if (whyUnanswered(error) !== WRONG_TOKEN) throw error;
+    }
+  }
+  return callOnce(call, tokens.at(-1) ?? '', signal);
+}
+
+async function callOnce(call: AdminCall, token: string, signal: AbortSignal): Promise<unknown> {
+  const url = targetOf(call);
+  const headers = new Headers({ accept: 'application/json' });
+  const { signs = false, timeoutMs = TIMEOUT_MS } = call;
+  const body = call.body === undefined ? undefined : JSON.stringify(call.body);
+  if (token !== '') headers.set('authorization', signs ? signBody(token, body ?? '', Date.now()) : `Bearer ${token}`);
+  if (body !== undefined) headers.set('content-type', 'application/json');
+  const init: RequestInit = { headers, redirect: 'error', signal };
+  if (body !== undefined) Object.assign(init, { method: 'POST', body });
+  try {
+    const response = await fetch(url, init);
+    const answer = parse(await readBounded(response));
+    if (response.status === 200) return answer;
+    const reason = (answer as { error?: unknown } | null)?.error;
+    const why = typeof reason === 'string' ? reason : `answered ${response.status}`;
+    throw new AdminRefusal(response.status, answer, lineOf(url, why));
+  } catch (error) {
+    if (error instanceof CliError) throw error;
+    throw fail(url, reasonOf(error, timeoutMs), error);
+  }
+}
+
+/** Calls a route that answers in plain text, as a kubelet's probe does. Resolves with the reason for a failure, or undefined on success. */
+export async function probeAdmin(call: Pick<AdminCall, 'admin' | 'path'>): Promise<string | undefined> {
+  const url = targetOf(call);
+  try {
+    const response = await fetch(url, { redirect: 'error', signal: AbortSignal.timeout(TIMEOUT_MS) });
+    const lines = (await readBounded(response)).trim().split('\n');
+    if (response.status === 200) return undefined;
+    return response.status === 503 ? lines.join('; ') : `${url.pathname} answered ${response.status}`;
+  } catch (error) {
+    return reasonOf(error, TIMEOUT_MS);
+  }
+}
+
+/** The message of an error from `callAdmin`, without the URL. */
+export function whyUnanswered(error: unknown): string {
+  return (error as Error).message.replace(/^ringfence: \S+: /, '');
+}
+
+/** The URL of the admin API at `address`, assuming that it uses the same port as `admin`. */
+export function adminAt(address: string, admin: string): string {
+  return `http://${formatEndpoint({ address, port: Number(new URL(admin).port || 80) })}`;
+}
+
+/** How many admin APIs are asked at once. It stays below the default limit on open files. */
+const LANES = 256;
+
+export async function askEach<Target>(
+  targets: Iterable<Target>,
+  ask: (target: Target) => Promise<void>,
+): Promise<void> {
+  await inLanes(targets, LANES, ask);
+}
+
+/** Throws a CliError where `admin` is no URL. */
+export function targetOf({ admin, path }: AdminCall): URL {
+  const base = URL.canParse(admin) ? new URL(admin) : undefined;
+  if (base === undefined || !/^https?:$/.test(base.protocol)) {
+    throw new CliError(EXIT.usage, [`ringfence: --admin must be an http URL such as ${DEFAULT_ADMIN}`]);
+  }
+  return new URL(path, base);
+}
+
+export function fail(url: URL, why: string, cause?: unknown): CliError {
+  return new CliError(EXIT.failure, [lineOf(url, why)], { cause });
+}
+
+function lineOf(url: URL, why: string): string {
+  return `ringfence: ${url.origin}${url.pathname}: ${oneLine(why)}`;
+}
+
+async function readBounded(response: Response): Promise<string> {
+  const chunks: Uint8Array[] = [];
+  let size = 0;
+  for await (const chunk of (response.body ?? []) as AsyncIterable<Uint8Array>) {
+    size += chunk.length;
+    if (size > ANSWER_MAX_BYTES) throw new Error(`the answer is longer than ${ANSWER_MAX_BYTES} bytes`);
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks).toString('utf8');
+}
+
+function parse(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    throw new Error('the answer is not JSON: is this the admin API of a fence?');
+  }
+}
+
+export function reasonOf(error: unknown, timeoutMs: number): string {
+  if (!(error instanceof Error)) return String(error);
+  if (error.name === 'TimeoutError') return `no answer within ${Math.round(timeoutMs)} ms`;
+  const { cause } = error;
+  if (!(cause instanceof Error)) return error.message;
+  const code = (cause as NodeJS.ErrnoException).code;
+  return code === 'ECONNREFUSED' ? 'connection refused: is the fence running?' : cause.message || String(code);
+}
+
+/** The most rows that are read from one list; a fence sends fewer. Answers are read field by field, because another version or program may have sent them. */
+const ROWS_MAX = 2_000;
+
+export type Fields = Readonly<Record<string, unknown>>;
+
+export function fieldsOf(value: unknown): Fields {
+  return typeof value === 'object' && value !== null && !Array.isArray(value) ? (value as Fields) : {};
+}
+
+export function listOf(value: unknown): readonly unknown[] {
+  return Array.isArray(value) ? value.slice(0, ROWS_MAX) : [];
+}
+
+/** Text fit for a terminal; undefined where there is none. */
+export function textOf(value: unknown): string | undefined {
+  return typeof value === 'string' || typeof value === 'number' ? oneLine(String(value)) : undefined;
+}
+
+/** One obstacle to a step. */
+interface AgainstLine {
+  /** Whether the step would cut the member off. Undefined if the answer does not say. */
+  readonly cuts: boolean | undefined;
+  readonly text: string;
+}
+
+/**
+ * Turns the rows of `against` into lines such as "tempo-ingester-3 10.0.3.7: drops labelled pings". /api/v1/status sends ready-made strings. Other rows
+ * are dropped.
+ */
+export function againstLines(rows: unknown): readonly AgainstLine[] {
+  return listOf(rows).flatMap((value): AgainstLine[] => {
+    if (typeof value === 'string') return [{ cuts: undefined, text: oneLine(value) }];
+    const { cuts, name, address, text } = fieldsOf(value);
+    const who = [textOf(name), textOf(address)].filter((part) => part !== undefined).join(' ');
+    const what = textOf(text);
+    if (what === undefined) return [];
+    return [{ cuts: cuts === true, text: who === '' ? what : `${who}: ${what}` }];
+  });
+}
+
+export function noSuchFence(fence: string, names: readonly string[]): CliError {
+  return new CliError(EXIT.failure, [oneLine(`ringfence: no fence named ${fence}; there are: ${names.join(', ')}`)]);
+}
+
+/** `rings`: the existing labels, as the API shows them. `notes`: further lines of the error. */
+export function noSuchRing(ring: string, rings: readonly unknown[], notes: readonly string[] = []): CliError {
+  const names = [...new Set(rings.map(String))].join(', ') || 'none';
+  return new CliError(EXIT.failure, [oneLine(`ringfence: no ring named ${ring} here; there are: ${names}`), ...notes]);
+}
+
+/** Asks for only one fence if one is named, because an answer lists up to a thousand members for each fence. */
+export function adoptionPath(fence: string | undefined): string {
+  return `/api/v1/adoption${fence === undefined ? '' : `?fence=${encodeURIComponent(fence)}`}`;
+}
+
+/** The fences in an answer of /api/v1/adoption, or only the one named `only`. Undefined if the answer has another shape. */
+export function adoptionFences(answer: unknown, only: string | undefined): readonly Fields[] | undefined {
+  const { fences } = fieldsOf(answer);
+  if (!Array.isArray(fences)) return undefined;
+  const read = listOf(fences).map(fieldsOf);
+  if (read.some(({ name, stage }) => typeof name !== 'string' || typeof stage !== 'string')) return undefined;
+  return read.filter(({ name }) => only === undefined || name === only);
+}
+
+/** An answer of /api/v1/adoption, with its fences, or the one named `only`. Rejects with a CliError. */
+export async function askAdoption(
+  call: AdminCall,
+  only?: string,
+): Promise<{ readonly answer: Fields; readonly fences: readonly Fields[] }> {
+  const answer = await callAdmin(call);
+  const fences = adoptionFences(answer, only);
+  if (fences === undefined)
+    throw new CliError(EXIT.failure, ['ringfence: the answer to /api/v1/adoption is not that of a fence']);
+  return { answer: fieldsOf(answer), fences };
+}
+
+/** A sort order for fences. A fence whose app has not gossiped yet knows no members, so it comes last. */
+export function informedFirst(a: Fields, b: Fields): number {
+  return Number(a['member'] === null) - Number(b['member'] === null);
+}

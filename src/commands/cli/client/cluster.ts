@@ -1,0 +1,36 @@
+/** The rings of all nodes, as `status` and `watch` print them at a gateway. */
+
+import { type Block, paragraph } from '../../../base/terminal/layout.ts';
+import { table } from '../../../base/terminal/table.ts';
+import { count, toned } from '../../../base/terminal/text.ts';
+import type { ClusterRow, Overview } from '../../../report/admin/overview/model.ts';
+import { shortOf } from './overview.ts';
+
+const ROWS_MAX = 12;
+
+/** All rings, or the one named. None where no gateway leads, and in an earlier release. */
+export function clusterRows(overview: Overview | undefined, ring?: string): readonly ClusterRow[] {
+  return (overview?.gateway?.cluster?.rings.rows ?? []).filter(({ id }) => ring === undefined || id === ring);
+}
+
+export function clusterLines(overview: Overview, ring?: string): Block[] {
+  const { note, rings } = overview.gateway?.cluster ?? {};
+  if (note) return [paragraph('', [toned('dim', 'Note: '), note], 2)];
+  const rows = clusterRows(overview, ring).slice(0, ROWS_MAX);
+  if (rows.length === 0) return [];
+  const more = ring === undefined ? (rings?.total ?? 0) - rows.length : 0;
+  const cells = rows.map(({ id, app, members, fenced, stage, goal, verdict }) => [
+    id,
+    app,
+    `${fenced} of ${members}`,
+    stage ?? '-',
+    goal ?? '-',
+    shortOf(verdict),
+  ]);
+  return [
+    toned('strong', 'On all nodes:'),
+    table({ heads: ['RING', 'APP', 'FENCED', 'STAGE', 'GOAL', 'VERDICT'], keys: ['RING', 'VERDICT'], rows: cells }),
+    ...(more > 0 ? [`  and ${count(more, 'more ring')}; see kubectl get gossiprings -A`] : []),
+    ...(ring === undefined ? [] : rows.flatMap(({ progress }) => (progress === null ? [] : paragraph('  ', progress)))),
+  ];
+}

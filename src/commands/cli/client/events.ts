@@ -1,0 +1,114 @@
+/** Follows the server-sent events of the admin API, and connects again when they end. */
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Clock, SYSTEM_CLOCK } from '../../../base/process/clock.ts';
+import { oneLine } from '../../../base/process/exit.ts';
+import { validTokens, type WriteToken } from '../../../report/admin/auth.ts';
+import type { Overview } from '../../../report/admin/overview/model.ts';
+import { ANSWER_MAX_BYTES, fail, fieldsOf, reasonOf, targetOf } from './admin.ts';
+import { isOverview } from './overview.ts';
+
+export type Update =
+  | { readonly kind: 'overview'; readonly overview: Overview }
+  | { readonly kind: 'time'; readonly nowMs: number }
+  | { readonly kind: 'lost'; readonly why: string };
+
+/** The server sends its time every 5 s. Silence is the only sign of a port-forward that hangs. */
+export const SILENCE_MAX_MS = 15_000;
+const RETRY_MS = 1_000;
+const NO_FENCE = 'is this the admin API of a fence?';
+
+const REFUSALS: Readonly<Record<number, string>> = {
+  404: 'answered 404: this fence is too old for watch, or it is not a fence; try ringfence status',
+  503: 'answered 503: too many pages and watches are open',
+};
+
+interface Source {
+  readonly admin: string;
+  readonly token?: WriteToken | undefined;
+}
+
+/** Ends with `signal`. Throws a CliError when the first connection brings no overview, as the address may be wrong. */
+export async function* followEvents(
+  { admin, token }: Source,
+  signal: AbortSignal,
+  clock: Clock = SYSTEM_CLOCK,
+): AsyncGenerator<Update> {
+  const url = targetOf({ admin, path: '/api/v1/events' });
+  let hasWorked = false;
+  while (!signal.aborted) {
+    let why = 'the fence closed the connection';
+    try {
+      for await (const event of splitEvents(readStream(url, validTokens(token)[0] ?? '', signal, clock))) {
+        const update = updateOf(event);
+        hasWorked ||= update?.kind === 'overview';
+        if (update !== undefined) yield update;
+      }
+    } catch (error) {
+      why = oneLine(reasonOf(error, SILENCE_MAX_MS));
+    }
+    if (signal.aborted) return;
+    if (!hasWorked) throw fail(url, why);
+    yield { kind: 'lost', why };
+    await sleep(RETRY_MS, undefined, { signal }).catch(() => {});
+  }
+}
+
+async function* readStream(url: URL, token: string, signal: AbortSignal, clock: Clock): AsyncGenerator<string> {
+  const ending = new AbortController();
+  const end = () => ending.abort();
+  const expectMore = () =>
+    clock.after(SILENCE_MAX_MS, () => ending.abort(new Error(`silent for ${SILENCE_MAX_MS / 1_000} s`)));
+  let cancel = expectMore();
+  signal.addEventListener('abort', end);
+  try {
+    const headers = { accept: 'text/event-stream', ...(token === '' ? {} : { authorization: `Bearer ${token}` }) };
+    const response = await fetch(url, { headers, redirect: 'error', signal: ending.signal });
+    if (response.status !== 200) throw new Error(REFUSALS[response.status] ?? `answered ${response.status}`);
+    if (response.body === null || !response.headers.get('content-type')?.startsWith(headers.accept)) {
+      throw new Error(`the answer is not an event stream: ${NO_FENCE}`);
+    }
+    for await (const chunk of response.body.pipeThrough(new TextDecoderStream(), { signal: ending.signal })) {
+      cancel();
+      yield chunk;
+      cancel = expectMore();
+    }
+  } finally {
+    cancel();
+    signal.removeEventListener('abort', end);
+    end();
+  }
+}
+
+/** An empty line ends an event. */
+async function* splitEvents(chunks: AsyncIterable<string>): AsyncGenerator<string> {
+  let start = '';
+  let lastChar = '';
+  for await (const chunk of chunks) {
+    const parts = (lastChar + chunk).split('\n\n');
+    const open = parts.pop() ?? '';
+    for (const part of parts) {
+      yield start + part;
+      start = '';
+    }
+    start += open.slice(0, -1);
+    lastChar = open.slice(-1);
+    if (start.length > ANSWER_MAX_BYTES) throw new Error(`an event is longer than ${ANSWER_MAX_BYTES} bytes`);
+  }
+}
+
+/** Undefined for events that a later version may add. */
+function updateOf(event: string): Update | undefined {
+  const lines = event.split('\n');
+  const field = (name: string) =>
+    lines
+      .find((line) => line.startsWith(name))
+      ?.slice(name.length)
+      .trim() ?? '';
+  const kind = field('event:');
+  if (kind !== 'time' && kind !== 'overview') return undefined;
+  const data: unknown = JSON.parse(field('data:'));
+  if (kind === 'time') return { kind, nowMs: Date.parse(String(fieldsOf(data)['now'])) };
+  if (!isOverview(data)) throw new Error(`the event is not an overview: ${NO_FENCE}`);
+  return { kind, overview: data };
+}

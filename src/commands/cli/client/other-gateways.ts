@@ -1,0 +1,170 @@
+/** Finds the gateways of the other nodes, for `--fleet`: `kubectl exec` lands on any node, and a ring may have no pod there. */
+
+import { isIP } from 'node:net';
+import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
+import { oneLine } from '../../../base/process/exit.ts';
+import { ADOPTION_PATH } from '../../../control/probe/fleet.ts';
+import { ApiError } from '../../../inputs/kubernetes/api-error.ts';
+import { openSelection } from '../../../inputs/kubernetes/pod-selection.ts';
+import { listPods } from '../../../inputs/kubernetes/pod-watch.ts';
+import type { WriteToken } from '../../../report/admin/auth.ts';
+import {
+  adminAt,
+  adoptionFences,
+  adoptionPath,
+  askAdoption,
+  askEach,
+  callAdmin,
+  type Fields,
+  fieldsOf,
+  informedFirst,
+  listOf,
+  noSuchRing,
+  textOf,
+  whyUnanswered,
+} from './admin.ts';
+
+/** The label that the chart gives gateway pods. Only the gateway's own namespace is searched, because anybody may use this label in another one. */
+const GATEWAY_PODS = { selector: ['app.kubernetes.io/name=ringfence'], namespaces: [] };
+
+/** How long the API server may take to list the gateways where nothing is urgent, in ms. */
+const LIST_MAX_MS = 10_000;
+
+/** The gateway of another node. */
+export interface GatewayAt {
+  readonly node: string;
+  /** The name of its pod, or its address where that is not known. */
+  readonly name: string;
+  /** The URL of its admin API. Undefined while its pod has no address. */
+  readonly admin: string | undefined;
+}
+
+export interface GatewayFences {
+  /** The URL of the gateway's admin API. */
+  readonly admin: string;
+  /** In the brief form of /api/v1/adoption. */
+  readonly fences: readonly Fields[];
+}
+
+export interface OtherGateways {
+  readonly answered: readonly GatewayFences[];
+  /** A line for each node without an answer, or one that says why no node was asked. */
+  readonly missing: readonly string[];
+}
+
+/** The flags that say which admin API is asked, and about which ring. */
+export interface RingChoice {
+  readonly admin: string;
+  readonly token?: WriteToken | undefined;
+  readonly ring?: string | undefined;
+}
+
+/** The process at --admin. If that is a gateway without a pod of the ring, the gateway of a node that has one. */
+export async function findRing({ admin, token, ring }: RingChoice): Promise<GatewayFences> {
+  const { answer, fences } = await askAdoption({ admin, token, path: ADOPTION_PATH });
+  const isOfRing = ({ cluster }: Fields) => cluster === ring;
+  if (ring === undefined || answer['node'] === undefined || fences.some(isOfRing)) return { admin, fences };
+  // Only the full answer names gateways, and that of one fence is the shortest.
+  const [one] = fences;
+  const full = await askAdoption({ admin, token, path: adoptionPath(one && String(one['name'])) });
+  const { answered, missing } = await askOtherGateways(admin, answer['node'], {
+    told: toldGateways(admin, full.answer),
+    isEnough: (gateway) => gateway.fences.some((fence) => isOfRing(fence) && fence['member'] !== null),
+  });
+  const all = fencesOf([{ admin, fences }, ...answered]);
+  const found = all.find(({ fence }) => isOfRing(fence));
+  if (found !== undefined) return found.gateway;
+  throw noSuchRing(
+    ring,
+    all.map(({ fence }) => fence['cluster']),
+    missing,
+  );
+}
+
+/** The other nodes' gateways in a full answer of /api/v1/adoption from `admin`: all of them, or those with pods of `ring`. */
+export function toldGateways(admin: string, answer: Fields, ring?: unknown): readonly GatewayAt[] {
+  return listOf(answer['gateways'])
+    .map(fieldsOf)
+    .filter(({ node, rings }) => node !== answer['node'] && (ring === undefined || listOf(rings).includes(ring)))
+    .map(({ node, address }) => ({ node: textOf(node) ?? '-', name: String(address) }))
+    .filter(({ name }) => isIP(name) !== 0)
+    .map((gateway) => ({ ...gateway, admin: adminAt(gateway.name, admin) }));
+}
+
+/** The other nodes' gateways as the API server lists them, or why it does not. `admin` and `node` belong to the local gateway. */
+export async function listGateways(
+  admin: string,
+  node: unknown,
+  timeoutMs: number,
+): Promise<readonly GatewayAt[] | string> {
+  const selection = openSelection(GATEWAY_PODS, SYSTEM_CLOCK);
+  if ('why' in selection) return "run this in a gateway's pod (kubectl exec) to ask them";
+  const signal = AbortSignal.timeout(timeoutMs);
+  try {
+    const pods = await listPods(selection.api, GATEWAY_PODS.selector, selection.namespaces, signal);
+    return pods.flatMap(({ node: its, name, finished, addresses: [address] }) =>
+      its === undefined || its === node || finished
+        ? []
+        : { node: its, name, admin: address && adminAt(address, admin) },
+    );
+  } catch (error) {
+    if (signal.aborted) return `the API server gave no answer within ${timeoutMs} ms`;
+    if (error instanceof ApiError) return error.message;
+    throw error;
+  }
+}
+
+interface Search {
+  /** Gateways that are asked without waiting for the API server. */
+  readonly told?: readonly GatewayAt[];
+  /** Whether the others need not be waited for once this gateway has answered. */
+  isEnough?(gateway: GatewayFences): boolean;
+}
+
+/** `admin` and `node` belong to the local gateway. */
+export async function askOtherGateways(
+  admin: string,
+  node: unknown,
+  { told = [], isEnough }: Search = {},
+): Promise<OtherGateways> {
+  const answered = new Map<string, GatewayFences>();
+  const failed = new Map<string, string>();
+  const notAsked: string[] = [];
+  await new Promise<unknown>((resolve, reject) => {
+    const ask = async (gateway: GatewayAt) => {
+      const answer = gateway.admin === undefined ? 'has no address yet' : await askGateway(gateway.admin);
+      if (typeof answer === 'string') {
+        failed.set(gateway.node, oneLine(`NO ANSWER from ${gateway.node} (${gateway.name}): ${answer}`));
+        return;
+      }
+      // During an update a node has two gateways, and one of them is still opening or closing its fences.
+      if (answer.fences.length >= (answered.get(gateway.node)?.fences.length ?? 0)) answered.set(gateway.node, answer);
+      if (isEnough?.(answer)) resolve(undefined);
+    };
+    const askListed = async () => {
+      const listed = await listGateways(admin, node, LIST_MAX_MS);
+      if (typeof listed === 'string') notAsked.push(oneLine(`Other nodes were not asked: ${listed}`));
+      else await askEach(listed, ask);
+    };
+    Promise.all([askEach(told, ask), askListed()]).then(resolve, reject);
+  });
+  const missing = [...failed].flatMap(([name, line]) => (answered.has(name) ? [] : line));
+  return { answered: [...answered.values()], missing: [...missing.sort(), ...notAsked] };
+}
+
+/** Every fence with its gateway; those that know members come first. */
+export function fencesOf(gateways: readonly GatewayFences[]): readonly { gateway: GatewayFences; fence: Fields }[] {
+  return gateways
+    .flatMap((gateway) => gateway.fences.map((fence) => ({ gateway, fence })))
+    .sort((a, b) => informedFirst(a.fence, b.fence));
+}
+
+/** Resolves with the gateway's fences, or with the reason why it did not answer. */
+async function askGateway(admin: string): Promise<GatewayFences | string> {
+  try {
+    const fences = adoptionFences(await callAdmin({ admin, path: ADOPTION_PATH }), undefined);
+    return fences === undefined ? 'the process at that address is not a gateway' : { admin, fences };
+  } catch (error) {
+    return whyUnanswered(error);
+  }
+}

@@ -1,0 +1,79 @@
+/** The overview as `status` and `watch` read it. The server has judged and worded it; this only chooses rings and tones. */
+
+import { type Text, type Tone, toned } from '../../../base/terminal/text.ts';
+import type { WriteToken } from '../../../report/admin/auth.ts';
+import type { Advice, Knocks, Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
+import { callAdmin, fieldsOf } from './admin.ts';
+
+/** The flags that select a fence or a ring. */
+export interface Choice {
+  readonly fence?: string;
+  readonly ring?: string;
+}
+
+/** Undefined if the request fails, as it does at a fence of an older version. */
+export async function askOverview(admin: string, token: WriteToken | undefined): Promise<Overview | undefined> {
+  const answer = await callAdmin({ admin, token, path: '/api/v1/overview' }).catch(() => undefined);
+  return isOverview(answer) ? answer : undefined;
+}
+
+/** Checks enough fields to tell an overview from another program's answer. */
+export function isOverview(value: unknown): value is Overview {
+  const { verdict, rings } = fieldsOf(value);
+  return isAnswer(verdict) && Array.isArray(rings) && rings.every(isRing);
+}
+
+function isAnswer(value: unknown): boolean {
+  return ['head', 'text', 'short'].every((key) => typeof fieldsOf(value)[key] === 'string');
+}
+
+function isRing(value: unknown): boolean {
+  const { verdict, knocks, ladder, fences, living, members, outsiders, problems, notes } = fieldsOf(value);
+  return (
+    [verdict, knocks, fieldsOf(ladder)['advice']].every(isAnswer) &&
+    [fences, problems, notes, fieldsOf(ladder)['rungs'], fieldsOf(members)['rows'], fieldsOf(outsiders)['rows']].every(
+      Array.isArray,
+    ) &&
+    typeof fieldsOf(living)['total'] === 'number'
+  );
+}
+
+export function chosenRings(overview: Overview | undefined, { fence, ring }: Choice): readonly RingOverview[] {
+  return (overview?.rings ?? []).filter(
+    ({ id, fences }) => (ring === undefined || id === ring) && (fence === undefined || fences.includes(fence)),
+  );
+}
+
+/** The verdict on the chosen ring, or on all rings if none is chosen. */
+export function chosenVerdict(overview: Overview | undefined, choice: Choice): Verdict | undefined {
+  return (choice.fence ?? choice.ring) === undefined ? overview?.verdict : chosenRings(overview, choice)[0]?.verdict;
+}
+
+type AnyAnswer = Verdict | Knocks | Advice;
+
+const TONES: Readonly<Record<AnyAnswer['kind'], Tone>> = {
+  ...{ own: 'good', no_merge_seen: 'good', unsure: 'warn', split: 'bad', merged: 'bad' },
+  ...{ none: 'strong', rejected: 'warn', let_in: 'bad' },
+  ...{ safe: 'good', unsafe: 'bad', unknown: 'warn', top: 'strong' },
+};
+
+export function headOf({ kind, head }: AnyAnswer): Text {
+  return toned(TONES[kind], `${head}.`);
+}
+
+export function shortOf({ kind, short }: AnyAnswer): Text {
+  return toned(TONES[kind], short);
+}
+
+export function sentenceOf(answer: AnyAnswer): Text {
+  return [headOf(answer), answer.text === '' ? '' : ` ${answer.text}`];
+}
+
+export function belongsText(belongs: string): Text {
+  return belongs === 'foreign' ? toned('bad', 'FOREIGN') : toned(belongs === 'own' ? 'good' : 'warn', belongs);
+}
+
+/** "own 5, foreign 3, unknown 0". */
+export function livingText({ living: { own, foreign, unknown } }: RingOverview): Text {
+  return [`own ${own}, `, toned(foreign > 0 ? 'bad' : undefined, `foreign ${foreign}`), `, unknown ${unknown}`];
+}

@@ -1,0 +1,77 @@
+/** `ringfence check-config` and `ringfence schema`, and how every sub-command reads its configuration file: errors end with exit code 78. */
+
+import { CliError, EXIT } from '../../base/process/exit.ts';
+import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import { ConfigError, loadConfig, parseConfig, readConfigText } from '../../inputs/config/load.ts';
+import type { Config, FenceConfig } from '../../inputs/config/resolve.ts';
+import { configJsonSchema } from '../../inputs/config/schema.ts';
+import { findUnusableFiles } from '../../inputs/config/secrets/unusable-files.ts';
+import { summarizeConfig } from '../../inputs/config/summary.ts';
+
+/** Prints warnings and a summary of what would run. Rejects with a CliError if the file is invalid. */
+export async function checkConfig(file: string): Promise<number> {
+  const config = readConfigFile(file);
+  for (const { level, text } of config.notes) process.stderr.write(`${text}${level === 'warn' ? ' (warning)' : ''}\n`);
+  const unusable = (await Promise.all(config.fences.map(fileWarnings))).flat();
+  for (const problem of unusable) process.stderr.write(`${file}: ${problem} (warning)\n`);
+  const warnings = config.notes.filter(({ level }) => level === 'warn').length + unusable.length;
+  process.stdout.write(`${file}: ${summarizeConfig(config, warnings).join('\n')}\n`);
+  return EXIT.ok;
+}
+
+/** Finds keys and certificates that `run` could not use. These are only warnings, because a file is often checked on one machine and run on another. */
+async function fileWarnings(fence: FenceConfig): Promise<string[]> {
+  const errors = await findUnusableFiles(fence);
+  return errors.map(({ message }) => `the fence ${fence.name} would not start on this machine: ${message}`);
+}
+
+/** For commands that need `fences`. Throws a CliError if `file` configures a gateway. */
+export function expectFences(file: string, { gateway }: Config): void {
+  if (gateway === undefined) return;
+  throw new CliError(EXIT.config, [`${file}: configures a gateway: run it with ringfence gateway -c ${file}`]);
+}
+
+/** Loads `file` with this process's environment. Throws a CliError with one line for each problem. */
+export function readConfigFile(file: string): Config {
+  return orExit(() => loadConfig(file, process.env));
+}
+
+/** Loads a gateway's file. Throws a CliError if it configures fences. */
+export function readGatewayFile(file: string): GatewayFile {
+  return expectGateway(file, readConfigFile(file));
+}
+
+/** The gateway's settings in `config`. Throws a CliError where `file` configures fences. */
+export function expectGateway(file: string, { gateway }: Config): GatewayFile {
+  if (gateway !== undefined) return gateway;
+  throw new CliError(EXIT.config, [
+    `${file}: configures fences: run them with ringfence run -c ${file}, or write gateway in place of fences`,
+  ]);
+}
+
+/** Like readConfigFile, and also returns the text of the file. */
+export function readConfigWithText(file: string): { readonly config: Config; readonly text: string } {
+  return orExit(() => {
+    const text = readConfigText(file);
+    return { text, config: parseConfig(text, file, process.env) };
+  });
+}
+
+function orExit<T>(read: () => T): T {
+  try {
+    return read();
+  } catch (error) {
+    if (error instanceof ConfigError) throw new CliError(EXIT.config, error.lines, { cause: error });
+    throw error;
+  }
+}
+
+/** The schema as text, as config/schema.json holds it. */
+export function renderSchema(): string {
+  return `${JSON.stringify(configJsonSchema(), null, 2)}\n`;
+}
+
+export function printSchema(): number {
+  process.stdout.write(renderSchema());
+  return EXIT.ok;
+}

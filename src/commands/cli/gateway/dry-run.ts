@@ -1,0 +1,123 @@
+/** `ringfence gateway --dry-run`: which pods a gateway would fence under which cluster label, and which not and why. */
+
+import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
+import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
+import { count } from '../../../base/terminal/text.ts';
+import type { GatewayFile } from '../../../inputs/config/gateway-schema.ts';
+import type { FenceConfig } from '../../../inputs/config/resolve.ts';
+import { createApi, type KubernetesApi, settingsInPod, type WritableApi } from '../../../inputs/kubernetes/api.ts';
+import { ApiError } from '../../../inputs/kubernetes/api-error.ts';
+import { listNamespaces } from '../../../inputs/kubernetes/namespace-watch.ts';
+import { MEMBER_LABEL } from '../../../modes/gateway/known-apps.ts';
+import { listMembers } from '../../../modes/gateway/member-watch.ts';
+import type { KnownPod } from '../../../modes/gateway/plan.ts';
+import { type Member, nameOf, type Survey, surveyPods } from '../../../modes/gateway/survey.ts';
+import { readGatewayFile } from '../config.ts';
+
+export interface DryRunFlags {
+  readonly json?: boolean;
+  readonly node?: string;
+}
+
+/** Rejects with a CliError: 78 when `file` is not a gateway's configuration, 1 when the API server does not answer. */
+export async function dryRun(file: string, flags: DryRunFlags): Promise<number> {
+  const gateway = readGatewayFile(file);
+  const pods = await readPods(openApi(file, gateway), gateway);
+  const { node } = flags;
+  const survey = surveyPods(pods, gateway, node);
+  const text = flags.json === true ? JSON.stringify(toJson(survey), null, 2) : formatSurvey(survey, gateway, node);
+  process.stdout.write(`${text}\n`);
+  return EXIT.ok;
+}
+
+/** Throws a CliError where neither the settings nor a pod's environment say where the API server is. */
+export function openApi(file: string, { api }: GatewayFile): WritableApi {
+  const settings = api ?? settingsInPod(process.env);
+  if (settings !== undefined) return createApi(settings, SYSTEM_CLOCK);
+  const how = 'set gateway.api.server, for example to http://127.0.0.1:8001 beside kubectl proxy';
+  throw new CliError(EXIT.config, [`${file}: outside of a pod no API server is known: ${how}`]);
+}
+
+/** The pods that may be members now. Rejects with a CliError. */
+export async function readPods(
+  api: KubernetesApi,
+  { selector, namespaces }: GatewayFile,
+): Promise<readonly KnownPod[]> {
+  try {
+    const pods = await listMembers(api, { selector, namespaces });
+    const annotations = new Map((await listNamespaces(api, namespaces)).map((one) => [one.name, one.annotations]));
+    return pods.map((pod) => ({ pod, ofNamespace: annotations.get(pod.namespace) ?? {} }));
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error;
+    throw new CliError(EXIT.failure, [`ringfence: ${oneLine(error.message)}`], { cause: error });
+  }
+}
+
+function toJson({ rings, others }: Survey): object {
+  const about = ({ pod, plan }: Survey['others'][number]) => ({
+    namespace: pod.namespace,
+    name: pod.name,
+    node: pod.node ?? null,
+    why: plan.alone?.why ?? null,
+    warnings: plan.warnings,
+  });
+  return {
+    rings: rings.map(({ cluster, members, siblings, doubt }) => ({
+      cluster,
+      doubt: doubt ?? null,
+      pods: members.map((member) => ({
+        ...about(member),
+        port: member.port,
+        fenced: member.fence !== undefined,
+        stage: member.fence === undefined ? null : stageOf(member.fence),
+      })),
+      siblings: siblings.map((sibling) => ({ ...about(sibling), port: sibling.port })),
+    })),
+    others: others.map(about),
+  };
+}
+
+/** Null where the fence finds it out at its start. */
+function stageOf({ stage, auto, goal }: FenceConfig): string | null {
+  return stage ?? (auto || goal !== undefined ? 'auto' : null);
+}
+
+function formatSurvey({ rings, others }: Survey, { selector, namespaces }: GatewayFile, node?: string): string {
+  const pods = new Set([...rings.flatMap(({ members }) => members), ...others].map(({ pod }) => pod));
+  const siblingPods = new Set(rings.flatMap(({ siblings }) => siblings.map(({ pod }) => pod)));
+  if (pods.size + siblingPods.size === 0) {
+    const where = `${namespaces.length === 0 ? 'any namespace' : namespaces.join(', ')}${node === undefined ? '' : ` on the node ${node}`}`;
+    const labels = selector?.join(' or ') ?? `${MEMBER_LABEL.key}=${MEMBER_LABEL.value} or those of a known app`;
+    return `No pod in ${where} has the labels ${labels}: set gateway.selector to those of the members.`;
+  }
+  const fenced = new Set(rings.flatMap(({ members }) => members.filter(({ fence }) => fence).map(({ pod }) => pod)));
+  const width = Math.max(...[...pods, ...siblingPods].map((pod) => nameOf(pod).length));
+  const line = ({ pod }: Pick<Member, 'pod'>, text: string) => `  ${nameOf(pod).padEnd(width)}  ${text}`;
+  const parts = [
+    [`${fenced.size} of ${count(pods.size, 'pod')} would be fenced, in ${count(rings.length, 'ring')}`],
+    ...rings.map(({ cluster, members, siblings, doubt }) => [
+      `${cluster}: ${members.filter(({ fence }) => fence).length} of ${count(members.length, 'member')}`,
+      ...(doubt === undefined ? [] : [`  DOUBTFUL: ${doubt}`]),
+      ...members.flatMap((member) => [
+        line(member, memberText(member)),
+        ...member.plan.warnings.map((warning) => line(member, `WARNING: ${warning}`)),
+      ]),
+      ...siblings.map((sibling) => line(sibling, siblingText(sibling))),
+    ]),
+    ...(others.length === 0
+      ? []
+      : [['In no ring that is known:', ...others.map((one) => line(one, `NO FENCE: ${one.plan.alone?.why}`))]]),
+  ];
+  return parts.map((lines) => lines.map((text) => text.replace(/[^\x20-\x7e]/g, '?')).join('\n')).join('\n\n');
+}
+
+function memberText({ pod, port, fence, plan }: Member): string {
+  if (fence === undefined) return `NO FENCE: ${plan.alone?.why}`;
+  const upTo = (fence.goal ?? 'enforce') === 'enforce' ? '' : ` up to ${fence.goal}`;
+  return `port ${port}, stage ${stageOf(fence) ?? 'found out at the start'}${upTo}, on ${pod.node}`;
+}
+
+function siblingText({ pod, port, fence, plan }: Member): string {
+  const then = fence === undefined ? `without a fence: it ${plan.alone?.why}` : `with a fence, on ${pod.node}`;
+  return `a member if it listens on port ${port}, then ${then}`;
+}

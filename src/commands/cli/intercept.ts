@@ -1,0 +1,76 @@
+/** `ringfence intercept`: installs, prints or removes the kernel rules of a configuration's transparent fences. */
+
+import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
+import { firstStage } from '../../control/adoption/starter.ts';
+import { openStateFile, type StateFile } from '../../control/adoption/state-file.ts';
+import type { Config } from '../../inputs/config/resolve.ts';
+import { interceptOptionsOf, transparentFences } from '../../modes/run/intercept-options.ts';
+import { StartError } from '../../proxy/contract.ts';
+import { OWN_NETWORK } from '../../proxy/network.ts';
+import { type InterceptResult, installRules, removeRules } from '../../proxy/transparent/kernel/intercept.ts';
+import { HOST_LAYOUT, POD_LAYOUT } from '../../proxy/transparent/kernel/layout.ts';
+import { renderRules } from '../../proxy/transparent/kernel/rules.ts';
+import { expectFences, readConfigFile } from './config.ts';
+
+export interface InterceptFlags {
+  readonly print?: boolean;
+  readonly remove?: boolean;
+  readonly failOpen?: boolean;
+}
+
+/** Rejects with a CliError: 78 when no fence is transparent, 1 with the reason when the host refuses. */
+export async function intercept(file: string, flags: InterceptFlags): Promise<number> {
+  if (flags.print === true && flags.remove === true) {
+    throw new CliError(EXIT.usage, ['ringfence: --print and --remove exclude each other']);
+  }
+  const config = readConfigFile(file);
+  expectFences(file, config);
+  const state = await readState(config);
+  if (transparentFences(config).length === 0) {
+    throw new CliError(EXIT.config, [
+      `${file}:1: fences: none of them is transparent, so there is nothing to intercept`,
+    ]);
+  }
+  const options = () => interceptOptionsOf(config, (fence) => firstStage(fence, state).stage, flags.failOpen);
+  try {
+    if (flags.print === true) process.stdout.write(renderRules(await options()));
+    else report(flags.remove === true ? await remove(config) : await installRules(await options()));
+    return EXIT.ok;
+  } catch (error) {
+    if (!(error instanceof StartError)) throw error;
+    throw new CliError(EXIT.failure, [`ringfence: intercept: ${oneLine(error.message)}`], { cause: error });
+  }
+}
+
+/** The fence itself reports what is wrong with its state file. */
+async function readState({ stateFile: file }: Config): Promise<StateFile | undefined> {
+  if (file === undefined) return undefined;
+  return openStateFile({ file, clock: SYSTEM_CLOCK, wallNow: Date.now, onProblem() {} });
+}
+
+/** It looks up no user, because the app and its user may have been removed already. */
+async function remove(config: Config): Promise<InterceptResult> {
+  const fences = transparentFences(config);
+  const onHost = fences.find(({ mode }) => mode.host !== undefined)?.mode;
+  if (onHost !== undefined) {
+    const { listenerUids } = await import('../../proxy/transparent/transparent.ts');
+    if ((await listenerUids(OWN_NETWORK, onHost.proxyPort)).includes(onHost.uid)) {
+      throw new StartError('fence_runs', 'the fence is running, and would install its rules again: stop it first');
+    }
+  }
+  const names = fences.map(({ name }) => ({ fence: name }));
+  return removeRules(names, undefined, { layout: onHost === undefined ? POD_LAYOUT : HOST_LAYOUT });
+}
+
+function report({ done, unchecked, limit, clash }: InterceptResult): void {
+  process.stdout.write(done.map((line) => `${line}\n`).join(''));
+  for (const warning of [limit, clash])
+    if (warning !== undefined) process.stdout.write(`WARNING: ${oneLine(warning)}\n`);
+  if (unchecked !== undefined) {
+    const what = 'WARNING: could not read the legacy iptables rules, so a mesh proxy there would go unseen';
+    process.stdout.write(
+      `${what}: ${oneLine(unchecked)}. Fix that and run this again, or make sure that the pod is in no mesh\n`,
+    );
+  }
+}

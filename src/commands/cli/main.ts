@@ -1,0 +1,250 @@
+/** The command line. Each sub-command has its own file, which is loaded when it is called. */
+
+import { Command, CommanderError } from 'commander';
+import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
+import { COMMIT, VERSION } from '../../base/process/version.ts';
+import { print, Refusal } from '../../base/terminal/print.ts';
+import { DEFAULT_ADMIN } from '../../report/admin/http.ts';
+import type { DemoFlags } from '../demo/demo.ts';
+import type { InspectFlags } from '../inspect/inspect.ts';
+import type { AwaitFlags } from './await.ts';
+import type { CheckFlags } from './check.ts';
+import type { RingChoice } from './client/other-gateways.ts';
+import { withToken } from './client/token.ts';
+import type { DryRunFlags } from './gateway/dry-run.ts';
+import type { GatewayFlags } from './gateway/run.ts';
+import { addExamples } from './help/examples.ts';
+import type { InterceptFlags } from './intercept.ts';
+import { addSidecarFlags } from './sidecar/flags.ts';
+import type { InjectFlags } from './sidecar/inject.ts';
+import { addWebhookCommand } from './sidecar/webhook-command.ts';
+import type { StageFlags } from './stage/stage.ts';
+import type { StatusFlags } from './status/status.ts';
+import type { WatchFlags } from './watch/watch.ts';
+
+/** Parses `argv` (without node and script) and carries it out; resolves with the exit code. */
+async function main(argv: readonly string[]): Promise<number> {
+  let exitCode: number = EXIT.ok;
+  const finish = async (code: Promise<number> | number) => {
+    exitCode = await code;
+  };
+  try {
+    await createProgram(finish).parseAsync(argv, { from: 'user' });
+    return exitCode;
+  } catch (error) {
+    if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
+    if (error instanceof CliError) {
+      if (error instanceof Refusal) print(error.blocks, process.stderr);
+      else for (const line of error.lines) process.stderr.write(`${line}\n`);
+      return error.exitCode;
+    }
+    process.stderr.write(
+      `ringfence: ${oneLine(error instanceof Error ? (error.stack ?? error.message) : String(error))}\n`,
+    );
+    return EXIT.failure;
+  }
+}
+
+type Finish = (code: Promise<number> | number) => Promise<void>;
+
+/** Collects the values of a flag that may be repeated. */
+const more = (value: string, before: readonly string[] = []): readonly string[] => [...before, value];
+
+function createProgram(finish: Finish): Command {
+  const program = new Command('ringfence')
+    .description('A firewall in front of a memberlist gossip port, which keeps a ring to its own cluster.')
+    .exitOverride()
+    .showHelpAfterError('(ringfence --help says more)')
+    .version(`ringfence ${VERSION}`, '-V, --version');
+  program
+    .command('check')
+    .description('say which rings of a Kubernetes cluster are merged, split or unprotected; it only reads')
+    .option('--context <name>', 'the context of the kubeconfig (default: the current one)')
+    .option('-n, --namespace <name>', 'check only this namespace (may be repeated)', more)
+    .option('-c, --config <file>', "a gateway's configuration, where the defaults do not find the rings")
+    .option('--json', 'print JSON')
+    .action(async (flags: CheckFlags) => finish((await import('./check.ts')).check(flags)));
+  addOffline(program, finish);
+  program
+    .command('run')
+    .description('run the fences of a configuration')
+    .requiredOption('-c, --config <file>', 'configuration file')
+    .action(async ({ config }: { config: string }) => {
+      const engines = (await import('../../control/fence/engines.ts')).createEngines();
+      await engines.prepare(config);
+      try {
+        await finish((await import('./run.ts')).run(config, engines));
+      } finally {
+        await engines.settled();
+      }
+    });
+  program
+    .command('demo')
+    .description('run two small clusters on loopback, and show what a fence does about a recycled IP')
+    .option('--no-fence', 'run the same clusters without fences, so that they merge')
+    .option('--merge', 'force the fences back to observe, and show the merge on the page')
+    .option('--no-open', 'do not open the page in a browser (or BROWSER=none)')
+    .option('--port <port>', 'port of the admin API on 127.0.0.1', '9746')
+    .option('--net <net>', "first three numbers of the members' addresses", '127.0.71')
+    .option('--gossip-port <port>', "the members' gossip port; the next port is used too", '7946')
+    .action(async (flags: DemoFlags) => finish((await import('../demo/demo.ts')).demoCommand(flags)));
+  program
+    .command('intercept')
+    .description('install the kernel rules of a transparent fence (needs NET_ADMIN, once)')
+    .requiredOption('-c, --config <file>', 'configuration file')
+    .option('--print', 'print what would be installed')
+    .option('--remove', 'remove what was installed')
+    .option('--fail-open', 'let gossip pass unfenced while the fence is down')
+    .action(async ({ config, ...flags }: InterceptFlags & { config: string }) =>
+      finish((await import('./intercept.ts')).intercept(config, flags)),
+    );
+  program
+    .command('gateway')
+    .description('guard the memberlist pods of a Kubernetes node from outside')
+    .option('-c, --config <file>', 'configuration file')
+    .option('--node <name>', 'the name of this node (or NODE_NAME); with --dry-run, list only its pods')
+    .option('--netns <dir>', 'where the container runtime keeps network namespaces', '/run/netns')
+    .option(
+      '--cni-results <dir>',
+      'where the container runtime keeps CNI results, which hold the pod IPs',
+      '/var/lib/cni/results',
+    )
+    .option('--dry-run', 'only list the pods that would be fenced, and why others are skipped')
+    .option('--json', 'print the dry run as JSON')
+    .option('--remove', 'remove all kernel rules that gateways left on this node; needs no configuration')
+    .action(async (flags: GatewayCommandFlags) => finish(gatewayCommand(flags)));
+  program
+    .command('network-policy')
+    .description('print Kubernetes NetworkPolicies that restrict the gossip of each ring to its own pods')
+    .requiredOption('-c, --config <file>', 'configuration file')
+    .action(async ({ config }: { config: string }) =>
+      finish((await import('./gateway/network-policy.ts')).printNetworkPolicies(config)),
+    );
+  addWebhookCommand(program, finish);
+  addOnline(program, finish);
+  addExamples(program);
+  return program;
+}
+
+type GatewayCommandFlags = DryRunFlags &
+  GatewayFlags & { readonly config?: string; readonly dryRun?: boolean; readonly remove?: boolean };
+
+async function gatewayCommand({ config, dryRun, remove, ...flags }: GatewayCommandFlags): Promise<number> {
+  if (remove === true) return (await import('./gateway/remove-rules.ts')).removeNodeRules(flags.netns);
+  if (config === undefined) throw new CliError(EXIT.usage, ['ringfence: gateway needs a configuration: -c FILE']);
+  if (dryRun === true) return (await import('./gateway/dry-run.ts')).dryRun(config, flags);
+  return (await import('./gateway/run.ts')).runGateway(config, flags);
+}
+
+/** Sub-commands that need nothing but files. */
+function addOffline(program: Command, finish: Finish): void {
+  program
+    .command('check-config')
+    .description('check a configuration file, and print what it would run')
+    .argument('<file>', 'configuration file')
+    .action(async (file: string) => finish(await (await import('./config.ts')).checkConfig(file)));
+  program
+    .command('schema')
+    .description('print the JSON Schema of the configuration')
+    .action(async () => finish((await import('./config.ts')).printSchema()));
+  program
+    .command('inspect')
+    .description('show who talks to a ring, from a packet capture (pcap, pcapng, hex text; - for standard input)')
+    .argument('<file>', 'capture, FIFO or -')
+    .option('--json', 'print JSON; with --follow, one line for each event')
+    .option('--follow', 'print findings as they come, and wait for more at the end of a file')
+    .option('-v, --frames', 'also print every decoded packet and TCP exchange')
+    .option('--label <text>', 'show only frames with this label ("" for none)')
+    .option('--key-file <file>', 'gossip keys, for encrypted gossip (may be repeated)', more)
+    .option('--port <port>', 'gossip port, several, or any (default 7946)', more)
+    .action(async (file: string, flags: InspectFlags) =>
+      finish((await import('../inspect/inspect.ts')).inspect(file, flags)),
+    );
+  addSidecarFlags(program.command('inject'), 'deny')
+    .description('add the sidecar to the ring members in Kubernetes manifests, and print all manifests')
+    .argument('[files...]', 'YAML or JSON (default: standard input)')
+    .option('--set <name=value>', 'an annotation for pods that lack it, such as stage=auto (may be repeated)', more)
+    .option('--all', 'treat every pod as a ring member')
+    .option('--pod-security <level>', "the namespace's level: privileged, baseline or restricted")
+    .option('--uninject', 'remove what inject added')
+    .action(async (files: string[], flags: InjectFlags, command: Command) =>
+      finish(
+        (await import('./sidecar/inject.ts')).inject(files, flags, command.getOptionValueSource('image') === 'default'),
+      ),
+    );
+  program
+    .command('completion')
+    .description('print the completion script for a shell')
+    .argument('<shell>', 'bash, zsh or fish')
+    .action(async (shell: string) => finish((await import('./help/completion.ts')).printCompletion(program, shell)));
+  program
+    .command('version')
+    .description('print the version and the commit')
+    .option('--json', 'print JSON')
+    .action(async (flags: { readonly json?: boolean }) => {
+      if (flags.json) {
+        process.stdout.write(`${JSON.stringify({ version: VERSION, commit: COMMIT })}\n`);
+      } else {
+        process.stdout.write(`ringfence ${VERSION}\n`);
+        // Scripts take the version from the one line of standard output.
+        process.stderr.write(`commit ${COMMIT}\n`);
+      }
+      await finish(EXIT.ok);
+    });
+}
+
+/** Sub-commands that ask a running fence. */
+function addOnline(program: Command, finish: Finish): void {
+  const online = (name: string) =>
+    program
+      .command(name)
+      .option('--fence <name>', 'the name of the fence, if the process has several')
+      .option('--ring <name>', 'the name of the ring, if the process has several')
+      .option('--admin <url>', 'admin API of the fence', DEFAULT_ADMIN)
+      .option('--token <token>', 'write token (or RINGFENCE_TOKEN)');
+  program
+    .command('await')
+    .description('wait until the fences forward, so that the app can start')
+    .option('--admin <url>', 'admin API of the fence', DEFAULT_ADMIN)
+    .option('--timeout <duration>', 'fail after this long', '2m')
+    .action(async (flags: AwaitFlags) => finish((await import('./await.ts')).awaitFences(flags)));
+  online('stage')
+    .description('change the stage of a running fence: observe, accept, label or enforce')
+    .argument('<stage>', 'the stage to go to')
+    .option('--force', 'take a step that is not known to be safe, or several at once')
+    .option('--fleet', 'move every fence of the ring, or none; with observe --force, open all that answer')
+    .action(async (stage: string, flags: StageFlags) =>
+      finish((await import('./stage/stage.ts')).setStage(stage, withToken(flags))),
+    );
+  program
+    .command('rejoin')
+    .description('join the halves of a split ring, unless either has a foreigner in it')
+    .option('--ring <name>', 'the name of the ring, if the process has several')
+    .option('--admin <url>', 'admin API of the fence', DEFAULT_ADMIN)
+    .option('--token <token>', 'write token (or RINGFENCE_TOKEN)')
+    .action(async (flags: RingChoice) => finish((await import('./rejoin.ts')).rejoin(withToken(flags))));
+  online('status')
+    .description('show the verdict on each ring, what needs attention, and what to do next')
+    .option('-v, --verbose', 'print every detail: counters, settings, and each alarm and note')
+    .option('--json', 'as JSON')
+    .option('--fleet', 'list the members and the stage of their fences; a gateway asks all nodes')
+    .action(async (flags: StatusFlags) =>
+      finish(
+        flags.fleet === true
+          ? (await import('./status/fleet.ts')).printFleet(withToken(flags))
+          : (await import('./status/status.ts')).printStatus(withToken(flags)),
+      ),
+    );
+  online('watch')
+    .description('show a ring live: its members, denied frames, and whether the next stage is safe')
+    .action(async (flags: WatchFlags) => finish((await import('./watch/watch.ts')).watch(withToken(flags))));
+}
+
+// A reader that went away (`ringfence status | head`) is no failure of ours.
+process.stdout.on('error', () => {});
+
+void main(process.argv.slice(2)).then((code) => {
+  process.exitCode = code;
+  // Idle keep-alive sockets and the like must not hold up the end, but output that a pipe has not taken yet must get out.
+  process.stdout.write('', () => process.exit());
+});

@@ -1,0 +1,41 @@
+/** `ringfence rejoin`: has a fence join the halves of a split ring, and prints what became of each member. */
+import { CliError, EXIT } from '../../base/process/exit.ts';
+import { groupBy } from '../../base/process/group-by.ts';
+import { paragraph } from '../../base/terminal/layout.ts';
+import { print, Refusal } from '../../base/terminal/print.ts';
+import { toned } from '../../base/terminal/text.ts';
+import { callAdmin, type Fields, fieldsOf, listOf, textOf } from './client/admin.ts';
+import { findRing, type RingChoice } from './client/other-gateways.ts';
+
+/** The fence starts nothing new after 40 s, and the push/pulls that are under way then take some 10 s each at worst. */
+const TIMEOUT_MS = 90_000;
+
+/** Rejects with a CliError unless every listed member is in the ring afterwards. */
+export async function rejoin(flags: RingChoice): Promise<number> {
+  const { admin } = await findRing(flags);
+  const call = { admin, token: flags.token, signs: admin !== flags.admin, timeoutMs: TIMEOUT_MS };
+  const { ring, fence, members } = fieldsOf(
+    await callAdmin({ ...call, path: '/api/v1/rejoin', body: { ring: flags.ring } }),
+  );
+  if (!Array.isArray(members)) throw new CliError(EXIT.failure, ['ringfence: the answer is not that of a fence']);
+  const rows = listOf(members).map(fieldsOf);
+  const joined = rows.filter(({ outcome }) => outcome === 'joined');
+  if (rows.length === 0) print([`${textOf(ring)}: every listed member is in the ring of ${textOf(fence)} already`]);
+  print(joined.map((row) => toned('good', `${whoText(row)}: joined`)));
+  if (joined.length === rows.length) return EXIT.ok;
+  const reasons = groupBy(
+    rows.filter(({ outcome }) => outcome !== 'joined'),
+    ({ outcome, why }) => `${textOf(outcome)}: ${textOf(why)}`,
+  );
+  throw new Refusal([
+    toned(
+      'bad',
+      `ringfence: ${textOf(ring)}: ${joined.length} of ${rows.length} missing members joined the half of ${textOf(fence)}`,
+    ),
+    ...[...reasons].map(([why, some]) => paragraph('  ', `${some.map(whoText).join(', ')}: ${why}`, 4)),
+  ]);
+}
+
+function whoText({ name, address }: Fields): string {
+  return [textOf(name), textOf(address)].filter((part) => part !== undefined).join(' ');
+}

@@ -1,0 +1,174 @@
+/** `ringfence run`: the composition root. */
+
+import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
+import { limitHeapGrowth } from '../../base/process/heap.ts';
+import { type Signals, takeSignals } from '../../base/process/signals.ts';
+import { VERSION } from '../../base/process/version.ts';
+import { openStateFile, type StateFile } from '../../control/adoption/state-file.ts';
+import { createEngines, type Engines } from '../../control/fence/engines.ts';
+import { Fence } from '../../control/fence/fence.ts';
+import { Rings } from '../../control/ring/rings.ts';
+import { createLog, type Log } from '../../control/telemetry/log/log.ts';
+import { peerTextOf } from '../../control/telemetry/peer-text.ts';
+import { formatEndpoint } from '../../core/protocol/address.ts';
+import { type Config, type FenceConfig, TAKE_APP_LABEL_VARIABLE } from '../../inputs/config/resolve.ts';
+import { FileError } from '../../inputs/config/secrets/watched-files.ts';
+import { openSelection } from '../../inputs/kubernetes/pod-selection.ts';
+import { openFilesWarning } from '../../modes/run/open-files.ts';
+import { logSink, type RunningFences, startFences } from '../../modes/run/process.ts';
+import { type ConfigWatch, type ConfigWatchOptions, reconfigureFences, watchConfig } from '../../modes/run/reload.ts';
+import { SidecarLabels } from '../../modes/run/ring-label.ts';
+import { StartError } from '../../proxy/contract.ts';
+import { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
+import { OWN_NETWORK } from '../../proxy/network.ts';
+import { AdminStartError } from '../../report/admin/server.ts';
+import { expectFences, readConfigWithText } from './config.ts';
+
+/** Runs the fences of `file` until a signal ends them. Resolves with the exit code; a start that fails rejects with a CliError. */
+export async function run(file: string, engines = createEngines()): Promise<number> {
+  const { config, text } = readConfigWithText(file);
+  expectFences(file, config);
+  expectPodsKnown(file, config);
+  const rings = new Rings<Fence>();
+  const configOf = (name: string) => rings.fences.find((fence) => fence.config.name === name)?.config;
+  const log = createLog({
+    ...config.log,
+    ownLabel: (name) => configOf(name)?.label,
+    peerText: (name) => peerTextOf(configOf(name)?.sources ?? []),
+  });
+  // A data path whose worker died ends the process at once (transparent.ts), and its last log lines must still be written.
+  process.once('exit', () => log.close());
+  const crashed = watchCrashes(log);
+  const signals = takeSignals();
+  try {
+    log.info({ version: VERSION, node: process.versions.node, pid: process.pid }, 'ringfence starts');
+    for (const { level, text } of config.notes) log[level]({}, text);
+    const tooFew = openFilesWarning(config.fences);
+    if (tooFew !== undefined) log.warn({}, tooFew);
+    const running = await open({ file, config, text, log }, rings, engines);
+    const { address } = running.fences.admin;
+    // A reader of the next log line may send SIGHUP at once.
+    running.watch.start();
+    if (config.fences.some(({ mode }) => mode.kind === 'transparent' && mode.host !== undefined)) {
+      await (await import('../../modes/run/host-rules.ts')).keepHostRules(config, rings.fences, log);
+    }
+    limitHeapGrowth();
+    log.info({ admin: formatEndpoint(address) }, `admin API on http://${formatEndpoint(address)}`);
+    return await Promise.race([untilSignalled(running, signals, log), crashed]);
+  } finally {
+    log.close();
+  }
+}
+
+/** Throws a CliError where `admit.pods` can never work here. `check-config` does not ask this, because it runs anywhere. */
+function expectPodsKnown(file: string, { fences }: Config): void {
+  for (const [i, { pods }] of fences.entries()) {
+    const opened = pods === undefined ? {} : openSelection(pods, SYSTEM_CLOCK);
+    if ('why' in opened) throw new CliError(EXIT.config, [`${file}: fences[${i}].admit.pods: ${opened.why}`]);
+  }
+}
+
+/** What runs, and the files that it watches and keeps. */
+interface Running {
+  readonly fences: RunningFences;
+  readonly watch: ConfigWatch;
+  readonly labels: SidecarLabels | undefined;
+  readonly stateFile: StateFile | undefined;
+}
+
+/** Adds each fence to its ring before it starts. */
+async function open(start: Omit<ConfigWatchOptions, 'take'>, rings: Rings<Fence>, engines: Engines): Promise<Running> {
+  const { config, log } = start;
+  const stateFile = await openState(config, log);
+  const env = {
+    sink: logSink(log),
+    scheduler: new InspectionScheduler(),
+    clock: SYSTEM_CLOCK,
+    engines,
+    stateFile,
+    adminPort: config.admin.address.port,
+    network: OWN_NETWORK,
+  };
+  const labels = process.env[TAKE_APP_LABEL_VARIABLE] === 'true' ? new SidecarLabels(rings, env, log) : undefined;
+  try {
+    const fences = await Promise.all(config.fences.map((fence) => labels?.first(fence) ?? fence));
+    for (const fence of fences) {
+      rings.add(await Fence.create(fence, rings.of(fence), { ...env, foundRunning: await isRunningOnHost(fence) }));
+    }
+    const watch = await watchConfig({ ...start, take: (next) => reconfigureFences(next, rings.fences) });
+    const running = await startFences(rings, config.admin, log, { config: watch.last, stateFile: stateFile?.problem });
+    labels?.start();
+    return { fences: running, watch, labels, stateFile };
+  } catch (error) {
+    if (error instanceof FileError) {
+      throw new CliError(EXIT.config, [`ringfence: ${error.setting}: ${oneLine(error.message)}`], { cause: error });
+    }
+    if (error instanceof StartError || error instanceof AdminStartError) {
+      throw new CliError(EXIT.failure, [`ringfence: cannot start: ${oneLine(error.message)}${wayOut(error)}`], {
+        cause: error,
+      });
+    }
+    throw error;
+  }
+}
+
+/** On a host the fence is usually added to an app that gossips already, and whose frames must not wait long for a stage. */
+async function isRunningOnHost({ mode }: FenceConfig): Promise<boolean> {
+  if (mode.kind !== 'transparent' || mode.host === undefined) return false;
+  const { listenerUids } = await import('../../proxy/transparent/transparent.ts');
+  return (await listenerUids(OWN_NETWORK, mode.port)).length > 0;
+}
+
+/** What to do about an address that cannot be bound, to follow the error's message. */
+function wayOut(error: StartError | AdminStartError): string {
+  const { code, address = '', port } = (error.cause ?? {}) as { code?: string; address?: string; port?: number };
+  if (error instanceof StartError && error.code === 'port_in_use') return '. Stop it, or change transparent.proxyPort';
+  const setting = error instanceof AdminStartError ? 'admin.address' : 'listen';
+  if (code === 'EADDRINUSE') return `. Stop what \`lsof -i :${port}\` shows, or change the setting ${setting}`;
+  if (code !== 'EADDRNOTAVAIL' || !address.startsWith('127.')) return '';
+  return `. On macOS, add it: sudo ifconfig lo0 alias ${address}/32`;
+}
+
+export function openState({ stateFile }: Config, log: Log): Promise<StateFile | undefined> {
+  if (stateFile === undefined) return Promise.resolve(undefined);
+  return openStateFile({
+    file: stateFile,
+    clock: SYSTEM_CLOCK,
+    wallNow: Date.now,
+    onProblem(why) {
+      if (why === undefined) log.info({}, 'the state file was written again');
+      else log.warn({}, `the state file: ${oneLine(why)}`);
+    },
+  });
+}
+
+/** First signal: drain, then stop. Second: stop at once. */
+async function untilSignalled(
+  { fences, watch, labels, stateFile }: Running,
+  signals: Signals,
+  log: Log,
+): Promise<number> {
+  const first = await signals.next();
+  watch.stop();
+  log.info({ signal: first }, `${first}: forwarding goes on until the app is gone or the grace ends`);
+  await labels?.stop();
+  const drained = fences.drain().then(() => undefined);
+  const hurry = await Promise.race([drained, signals.next()]);
+  if (hurry !== undefined) log.warn({ signal: hurry }, `second signal (${hurry}): stopping at once`);
+  await fences.stop();
+  await stateFile?.stop();
+  return EXIT.ok;
+}
+
+/** Resolves with the exit code once something unforeseen happened, which is logged: going on could mean going on wrongly. */
+export function watchCrashes(log: Log): Promise<number> {
+  return new Promise((resolve) => {
+    const crash = (kind: string) => (error: unknown) => {
+      log.error({ error: error instanceof Error ? (error.stack ?? error.message) : String(error) }, kind);
+      resolve(EXIT.failure);
+    };
+    process.on('uncaughtException', crash('uncaught exception'));
+    process.on('unhandledRejection', crash('unhandled rejection'));
+  });
+}

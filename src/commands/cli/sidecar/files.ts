@@ -1,0 +1,58 @@
+/** Reads the input of `ringfence inject`, and encodes its output in the same way. */
+import { createReadStream } from 'node:fs';
+import { decodeTextFile, type TextEncoding } from '../../../core/protocol/codec/text-file.ts';
+import { readError } from '../../../inputs/config/load.ts';
+import { ManifestError } from '../../../modes/sidecar/manifests/documents.ts';
+import type { ManifestFile } from '../../../modes/sidecar/manifests/manifests.ts';
+
+/** The limit for all files together. Large charts with their CRDs have a few MiB. */
+export const INPUT_MAX_MIB = 32;
+
+/** The encodings that Kubernetes reads. */
+const ENCODERS: Partial<Record<TextEncoding, (text: string) => Buffer>> = {
+  'utf-8': (text) => Buffer.from(text),
+  'utf-16le': (text) => Buffer.from(text, 'utf16le'),
+  'utf-16be': (text) => Buffer.from(text, 'utf16le').swap16(),
+};
+
+export interface Input extends ManifestFile {
+  /** Gives `text` the file's encoding and byte-order mark. */
+  encode(text: string): Buffer;
+}
+
+/** `-` is standard input. Rejects with a ManifestError. */
+export async function readInputs(files: readonly string[]): Promise<Input[]> {
+  const inputs: Input[] = [];
+  let room = INPUT_MAX_MIB * 1024 * 1024;
+  for (const file of files) {
+    const name = file === '-' ? 'standard input' : file;
+    const chunks: Buffer[] = [];
+    try {
+      for await (const chunk of file === '-' ? process.stdin : createReadStream(file)) {
+        room -= chunk.length;
+        if (room < 0) throw new Error(`the input has more than ${INPUT_MAX_MIB} MiB`);
+        chunks.push(chunk);
+      }
+    } catch (cause) {
+      throw new ManifestError(`${name}: cannot be read: ${readError(cause)}`, { cause });
+    }
+    inputs.push(decode(name, Buffer.concat(chunks)));
+  }
+  if (inputs.every(({ text }) => text.trim() === '')) throw new ManifestError('the input is empty');
+  return inputs;
+}
+
+function decode(name: string, bytes: Buffer): Input {
+  const file = decodeTextFile(bytes);
+  if (file === null)
+    throw new ManifestError(`${name}: is not text; if it is a packed chart, render it with helm template`);
+  const encode = ENCODERS[file.encoding];
+  if (encode === undefined) throw new ManifestError(`${name}: is neither UTF-8 nor UTF-16: save it as UTF-8`);
+  const mark = bytes.subarray(0, bytes.length - encode(file.text).length);
+  return { name, text: file.text, encode: (text) => Buffer.concat([mark, encode(text)]) };
+}
+
+/** The output has the encoding of the input file, or UTF-8 if there are several. */
+export function encodeLike([first, second]: readonly Input[], text: string): Buffer {
+  return first !== undefined && second === undefined ? first.encode(text) : Buffer.from(text);
+}

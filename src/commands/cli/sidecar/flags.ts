@@ -1,0 +1,37 @@
+/** The flags that `ringfence inject` and `ringfence webhook` share. */
+import { type Command, InvalidArgumentError, Option } from 'commander';
+import { VERSION } from '../../../base/process/version.ts';
+import type { SidecarOptions } from '../../../modes/sidecar/target.ts';
+
+export interface SidecarFlags extends SidecarOptions {
+  /** What becomes of a member that cannot have a sidecar. */
+  readonly unfit: 'deny' | 'skip';
+}
+
+export const DEFAULT_IMAGE = `ringfence:${VERSION}`;
+
+/** `unfit`: the command's default. */
+export function addSidecarFlags(command: Command, unfit: SidecarFlags['unfit']): Command {
+  return command
+    .addOption(
+      new Option('--image <image>', "the sidecar's image")
+        .env('RINGFENCE_IMAGE')
+        .default(DEFAULT_IMAGE)
+        .argParser(parseImage),
+    )
+    .option('--plain-container', 'an ordinary container in place of a native sidecar, for Kubernetes before 1.29')
+    .option(
+      '--admit-pods',
+      "admit a ring's pods through the API server if no annotation gives an admission rule (needs a Role)",
+    )
+    .addOption(
+      new Option('--unfit <action>', 'what to do with a member that cannot have a sidecar')
+        .choices(['deny', 'skip'])
+        .default(unfit),
+    );
+}
+
+function parseImage(text: string): string {
+  if (/^[\w[][\w.:/@[\]-]{0,511}$/.test(text) && !/[:/@]$/.test(text)) return text;
+  throw new InvalidArgumentError(`Name an image, such as registry.example/${DEFAULT_IMAGE}.`);
+}

@@ -1,0 +1,102 @@
+/** What `ringfence inject` tells its user: a line for each workload, then what to know before applying. */
+
+import { oneLine } from '../../../base/process/exit.ts';
+import { ANNOTATION_PREFIX } from '../../../inputs/kubernetes/pod.ts';
+import type { FencedRing } from '../../../modes/sidecar/configuration.ts';
+import type { ManifestOptions, Outcome, Rewritten } from '../../../modes/sidecar/manifests/manifests.ts';
+import { titleOf } from '../../../modes/sidecar/manifests/objects.ts';
+import { POD_SECURITY_LABEL } from '../../../modes/sidecar/obstacles.ts';
+import { injectedWith } from '../../../modes/sidecar/placement.ts';
+import { isListenMode, SOME_NAMESPACE } from '../../../modes/sidecar/target.ts';
+import { DEFAULT_IMAGE } from './flags.ts';
+
+function line(word: string, text: string): string {
+  return `${word.padEnd(10)} ${oneLine(text)}`;
+}
+
+export function refusalLines(unfit: readonly Outcome[]): string[] {
+  return [
+    ...grouped(unfit, ({ why = '' }) => [why]).map((text) => line('REFUSED', text)),
+    'ringfence: inject: nothing was written. With --unfit skip, such workloads stay as they are and the others get their sidecars',
+  ];
+}
+
+export function reportLines({ outcomes, missed, roles }: Rewritten, options: ManifestOptions): string[] {
+  return [
+    ...outcomes.map((outcome) => line(outcome.action === 'unfit' ? 'SKIPPED' : outcome.action, outcomeText(outcome))),
+    ...roles.added.map((role) =>
+      line('added', `${titleOf(role)}, so that the service account may read the namespace's pods`),
+    ),
+    ...roles.removed.map((role) =>
+      line('removed', `${titleOf(role)}; kubectl apply does not delete it from a cluster`),
+    ),
+    ...grouped(outcomes, ({ warnings = [] }) => warnings).map((text) => line('WARNING', text)),
+    ...missed.map((text) => line('WARNING', text)),
+    ...notes(outcomes, options).map((text) => line('note', text)),
+  ];
+}
+
+/** Workloads with the same message share one line. */
+function grouped(outcomes: readonly Outcome[], wordsOf: (outcome: Outcome) => readonly string[]): string[] {
+  const titles = new Map<string, string[]>();
+  for (const outcome of outcomes) {
+    for (const words of new Set(wordsOf(outcome)))
+      titles.set(words, [...(titles.get(words) ?? []), titleOf(outcome.workload.object)]);
+  }
+  return [...titles].map(
+    ([words, [first, ...more]]) => `${first}${more.length > 0 ? ` (and ${more.length} more)` : ''} ${words}`,
+  );
+}
+
+function outcomeText({ workload: { object, target }, sidecar, why }: Outcome): string {
+  const title = titleOf(object);
+  if (sidecar === undefined) return why === undefined ? `the sidecar of ${title}` : `${title} ${why}`;
+  const { stage, 'config-map': configMap } = target.values;
+  if (configMap !== undefined) return `${title}: configured by the ConfigMap ${configMap}`;
+  return `${title}: ${sidecar.rings.map(ringText).join('; ')}${stage === undefined ? '' : `; stage ${stage}`}`;
+}
+
+function ringText({ cluster, port, admit: { dns = [], cidrs = [], pods } = {} }: FencedRing): string {
+  const rules = [...dns, ...cidrs, ...(pods === undefined ? [] : [`pods with ${pods.selector.join(' or ')}`])];
+  return `ring ${cluster}, port ${port}, admits ${rules.join(' and ') || 'everyone'}`;
+}
+
+function notes(outcomes: readonly Outcome[], { uninject }: ManifestOptions): string[] {
+  const fenced = outcomes.filter(({ sidecar }) => sidecar !== undefined).map(({ workload }) => workload.target);
+  const removes = outcomes.some(({ action }) => action === 'removed');
+  const all: [applies: boolean | undefined, text: string][] = [
+    [
+      removes,
+      'Take the ring down to observe, one stage at a time, before you apply this: fences at label or enforce cut off a member without a label.',
+    ],
+    [
+      outcomes.some(({ action, workload }) => action === 'removed' && workload.object.metadata['uid'] !== undefined),
+      'Use kubectl replace: kubectl apply removes only what an earlier apply added.',
+    ],
+    [
+      fenced.some(({ around }) => around.namespace === undefined),
+      `${SOME_NAMESPACE} stands for the namespace in which the pod will run.`,
+    ],
+    [uninject && !removes, 'No sidecar was there to remove.'],
+    [
+      !uninject && outcomes.every(({ action }) => action === 'untouched'),
+      `NOTHING WAS INJECTED. Annotate the members' pod templates ${ANNOTATION_PREFIX}inject: enabled, or use --all. Pods that an operator makes need the webhook.`,
+    ],
+    [
+      fenced.some(({ values }) => values.stage === undefined && values['config-map'] === undefined),
+      "No stage is set: a fence follows its ring's other fences, and the first ones only observe. With --set stage=auto they advance when it is safe.",
+    ],
+    [
+      fenced.some(
+        (target) => !isListenMode(target) && target.around.namespaceLabels?.[POD_SECURITY_LABEL] === undefined,
+      ),
+      'Pod Security baseline and restricted refuse these pods (NET_ADMIN, NET_RAW), which shows only in the events of their ReplicaSet or other owner. Check first: kubectl get namespaces -L ' +
+        POD_SECURITY_LABEL,
+    ],
+    [
+      outcomes.some(({ sidecar }) => injectedWith(sidecar?.pod)?.image === DEFAULT_IMAGE),
+      `The image ${DEFAULT_IMAGE} names no registry. Unless your nodes have it, the pods cannot start: set --image.`,
+    ],
+  ];
+  return all.filter(([applies]) => applies).map(([, text]) => text);
+}

@@ -1,0 +1,96 @@
+/** `ringfence webhook`: answers the API server's reviews of new pods, until a signal ends it. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
+import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
+import { limitHeapGrowth } from '../../../base/process/heap.ts';
+import { type Signals, takeSignals } from '../../../base/process/signals.ts';
+import { VERSION } from '../../../base/process/version.ts';
+import { createLog, type Log, type LogOptions } from '../../../control/telemetry/log/log.ts';
+import { formatEndpoint } from '../../../core/protocol/address.ts';
+import { api as apiSchema } from '../../../inputs/config/pods-schema.ts';
+import { FileError } from '../../../inputs/config/secrets/watched-files.ts';
+import { parseEndpoint } from '../../../inputs/config/units.ts';
+import { type ApiSettings, createApi, settingsInPod } from '../../../inputs/kubernetes/api.ts';
+import { startWebhook, type Webhook, type WebhookOptions } from '../../../modes/webhook/webhook.ts';
+import type { Endpoint } from '../../../proxy/contract.ts';
+import { AdminStartError } from '../../../report/admin/server.ts';
+import { readGatewayFile } from '../config.ts';
+import { watchCrashes } from '../run.ts';
+import type { SidecarFlags } from './flags.ts';
+
+export interface WebhookFlags extends SidecarFlags {
+  readonly certFile: string;
+  readonly keyFile: string;
+  readonly listen: string;
+  readonly adminAddress: string;
+  readonly apiServer?: string;
+  readonly gatewayConfig?: string;
+  readonly logLevel: LogOptions['level'];
+  readonly logFormat: LogOptions['format'];
+}
+
+/** How long reviews are still answered after a signal, ms: the Service drops a pod only after the pod was told to end. */
+const DRAIN_MS = 5_000;
+
+/** Resolves with the exit code; a start that fails rejects with a CliError. */
+export async function runWebhook({ logLevel, logFormat, ...flags }: WebhookFlags): Promise<number> {
+  const { certFile, keyFile, listen, adminAddress, apiServer, gatewayConfig, ...sidecar } = flags;
+  const options = {
+    certFile,
+    keyFile,
+    listen: endpointOf('--listen', listen),
+    adminAddress: endpointOf('--admin-address', adminAddress),
+    api: createApi(apiSettingsOf(apiServer), SYSTEM_CLOCK),
+    policy: { ...sidecar, gateway: gatewayConfig === undefined ? undefined : readGatewayFile(gatewayConfig) },
+  };
+  const log = createLog({ level: logLevel, format: logFormat, ownLabel: () => undefined });
+  const crashed = watchCrashes(log);
+  const signals = takeSignals();
+  try {
+    const webhook = await open({ ...options, log });
+    limitHeapGrowth();
+    const fields = { version: VERSION, admin: formatEndpoint(webhook.adminAddress), ...sidecar };
+    log.info(fields, `ringfence reviews pods at https://${formatEndpoint(webhook.address)}/inject`);
+    return await Promise.race([untilSignalled(webhook, signals, log), crashed]);
+  } finally {
+    log.close();
+  }
+}
+
+function endpointOf(flag: string, text: string): Endpoint {
+  const endpoint = parseEndpoint(text);
+  if (endpoint !== undefined) return endpoint;
+  throw new CliError(EXIT.usage, [
+    `ringfence: ${flag} must be an IP address and a port, such as 127.0.0.1:9443 or [::]:9443`,
+  ]);
+}
+
+function apiSettingsOf(server: string | undefined): ApiSettings {
+  const settings = server === undefined ? settingsInPod(process.env) : { server };
+  if (settings === undefined) {
+    const how = 'run kubectl proxy, and add --api-server http://127.0.0.1:8001';
+    throw new CliError(EXIT.usage, [`ringfence: outside of a pod no API server is known: ${how}`]);
+  }
+  const issue = apiSchema.safeParse(settings).error?.issues[0];
+  if (issue !== undefined) throw new CliError(EXIT.usage, [`ringfence: --api-server ${issue.message}`]);
+  return settings;
+}
+
+async function open(options: WebhookOptions): Promise<Webhook> {
+  try {
+    return await startWebhook(options);
+  } catch (error) {
+    if (!(error instanceof FileError || error instanceof AdminStartError)) throw error;
+    const code = error instanceof FileError ? EXIT.config : EXIT.failure;
+    throw new CliError(code, [`ringfence: cannot start: ${oneLine(error.message)}`], { cause: error });
+  }
+}
+
+/** First signal: drain, then stop. Second: end at once. */
+async function untilSignalled(webhook: Webhook, signals: Signals, log: Log): Promise<number> {
+  const signal = await signals.next();
+  webhook.drain();
+  log.info({ signal }, `${signal}: reviews are answered for ${DRAIN_MS / 1_000} s more`);
+  await Promise.race([sleep(DRAIN_MS).then(webhook.stop), signals.next()]);
+  return EXIT.ok;
+}

@@ -1,0 +1,17 @@
+/** A line under the result of `ringfence stage`. */
+import { type Block, paragraph } from '../../../base/terminal/layout.ts';
+import { toned } from '../../../base/terminal/text.ts';
+import { type Fields, textOf } from '../client/admin.ts';
+
+const TONES = { cuts: 'bad', 'would cut': 'bad', unknown: 'warn', warning: 'warn', note: 'dim' } as const;
+
+export type RemarkKind = keyof typeof TONES;
+
+export function remark(kind: RemarkKind, text: string): Block {
+  return paragraph(toned(TONES[kind], `  ${kind}: `), text, 4);
+}
+
+/** How a restart would undo the step of these fences, once for each cause. */
+export function restartWarnings(fences: readonly Fields[]): readonly Block[] {
+  return [...new Set(fences.flatMap(({ restart }) => textOf(restart) ?? []))].map((text) => remark('warning', text));
+}

@@ -1,0 +1,62 @@
+/** Prints the result of `ringfence stage --ring`: which fences changed their stage, and which refused and why. */
+
+import { EXIT } from '../../../base/process/exit.ts';
+import { groupBy } from '../../../base/process/group-by.ts';
+import { type Block, paragraph } from '../../../base/terminal/layout.ts';
+import { print, Refusal } from '../../../base/terminal/print.ts';
+import { toned } from '../../../base/terminal/text.ts';
+import { againstLines, type Fields, fieldsOf, listOf, textOf } from '../client/admin.ts';
+import { type RemarkKind, remark, restartWarnings } from './remark.ts';
+
+/** Fences that one line names, and members that are listed; the rest is counted. */
+const NAMES_MAX = 3;
+const LINES_MAX = 20;
+
+/** `rows`: the fences in the answer of /api/v1/stage. Throws a CliError if a fence refused. */
+export function sayRing(stage: string, rows: readonly Fields[]): number {
+  const ring = textOf(rows[0]?.['cluster']) ?? 'the ring';
+  const went = rows.filter(({ error }) => error === undefined);
+  const refused = rows.filter(({ error }) => error !== undefined);
+  const ways = groupBy(went, ({ from, stage: now }) =>
+    from === now ? `already at ${textOf(now)}` : `${textOf(from)} -> ${textOf(now)}`,
+  );
+  const said = [...ways].map(([way, ours]) => `${ring}: ${way}, ${ours.length} of ${rows.length} fences on this node`);
+  print([...said.map((line) => toned('good', line)), ...namedMembers('cuts', went), ...restartWarnings(went)]);
+  if (refused.length === 0) return EXIT.ok;
+  const reasons = groupBy(refused, reasonOf);
+  throw new Refusal([
+    toned('bad', `ringfence: ${ring}: ${refused.length} of ${rows.length} fences did not go to ${stage}`),
+    ...[...reasons].map(([why, ours]) => paragraph('  ', `${namesOf(ours)}: ${why}`, 4)),
+    ...namedMembers('would cut', refused),
+  ]);
+}
+
+/** Why a fence refused, without the members that its message names. Those are listed once for all fences. */
+function reasonOf({ error, cuts, unknown }: Fields): string {
+  const why = textOf(error) ?? '';
+  const [first] = [...againstLines(cuts), ...againstLines(unknown)];
+  const at = first === undefined ? -1 : why.indexOf(first.text);
+  return at < 0 ? why : why.slice(0, at).replace(/[:;] $/, '');
+}
+
+/** Lists each member once, however many fences name it. Those that the step would cut off come first. */
+export function namedMembers(what: RemarkKind, rows: readonly Fields[]): readonly Block[] {
+  const lines = (key: string, head: RemarkKind) =>
+    rows
+      .flatMap((row) => listOf(row[key]))
+      .map((objection) => {
+        const { code, name, address, port } = fieldsOf(objection);
+        const [line] = againstLines([objection]);
+        return [JSON.stringify([code, name, address, port]), remark(head, line?.text ?? '')] as const;
+      });
+  // The figures in their texts differ from fence to fence.
+  const all = [...new Map([...lines('cuts', what), ...lines('unknown', 'unknown')]).values()];
+  const more = all.length - LINES_MAX;
+  return [...all.slice(0, LINES_MAX), ...(more > 0 ? [`  and ${more} more`] : [])];
+}
+
+function namesOf(rows: readonly Fields[]): string {
+  const more = rows.length - NAMES_MAX;
+  const names = rows.slice(0, NAMES_MAX).map(({ fence }) => textOf(fence) ?? '-');
+  return `${names.join(', ')}${more > 0 ? ` and ${more} more` : ''}`;
+}

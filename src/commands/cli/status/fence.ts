@@ -1,0 +1,159 @@
+/** `ringfence status --verbose` of one fence: what is wrong, the next step, then figures, settings and notes. */
+
+import { type Block, field } from '../../../base/terminal/layout.ts';
+import { count, type Text, type Tone, toned } from '../../../base/terminal/text.ts';
+import { isPodsText } from '../../../core/policy/source.ts';
+import type { RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
+import type { FenceStatus } from '../../../report/admin/status.ts';
+import { fieldsOf, listOf, textOf } from '../client/admin.ts';
+import { belongingLines, NOTE_TITLE, noteText, readinessTone, stepLines } from './findings.ts';
+
+const NAME_WIDTH = 14;
+
+/** What the other routes say about a fence, if they answered. */
+interface Context {
+  /** The next step with all its obstacles. /api/v1/status has only the first few. */
+  readonly step: unknown;
+  readonly ring: RingOverview | undefined;
+  /** The verdict on top of the output. */
+  readonly verdict: Verdict | undefined;
+}
+
+export function fenceLines(fence: FenceStatus, { step, ring, verdict }: Context): Block[] {
+  const ceiling = fence.ceiling === null ? '' : ` (at most ${fence.ceiling})`;
+  const ready = fence.ready ? toned('good', 'ready') : toned('bad', 'NOT READY');
+  const notes = fence.notes.map(String);
+  return [
+    [toned('strong', `${fence.name}: ${fence.stage}`), `${ceiling}, `, ready],
+    row('cluster', `${fence.cluster}`),
+    ...fence.notReady.map((reason) => row(toned('bad', 'not ready'), `${reason}`)),
+    ...belongingLines(ring, verdict, NAME_WIDTH),
+    ...mergeLines(fence, true),
+    ...notes.filter((note) => NOTE_TITLE.test(note)).map(noteLine),
+    ...fence.foreignLabels.map((one) => row(toned('warn', 'foreign label'), `${one?.label} (${one?.count} frames)`)),
+    ...adoptionLines(fence.adoption, step, ring),
+    ...figureLines(fence),
+    ...holdLines(fence),
+    ...mergeLines(fence, false),
+    ...settingLines(fence),
+    ...notes.filter((note) => !NOTE_TITLE.test(note)).map(noteLine),
+  ];
+}
+
+function row(name: Text, value: Text): Block {
+  return field(name, value, NAME_WIDTH);
+}
+
+function noteLine(note: string): Block {
+  return row('note', noteText(note));
+}
+
+function counts(record: object): string {
+  const pairs = Object.entries(record).map(([key, count]) => `${key} ${String(count)}`);
+  return pairs.join(', ') || 'none';
+}
+
+/** The rows for merge alarms and merge warnings. `areFound` selects the kinds whose count is above zero, or those whose count is zero. */
+function mergeLines({ ring }: FenceStatus, areFound: boolean): Block[] {
+  if (ring === null) return [];
+  const lines = (name: string, tone: Tone, { total, shown }: typeof ring.mergeAlarms) => {
+    if (total > 0 !== areFound) return [];
+    const found = shown.map(({ since, text }) => row('', [toned('dim', `${since}`), ` ${text}`]));
+    return [row(toned(areFound ? tone : undefined, name), `${total}`), ...found];
+  };
+  return [...lines('merge alarms', 'bad', ring.mergeAlarms), ...lines('merge warnings', 'warn', ring.mergeWarnings)];
+}
+
+function figureLines(fence: FenceStatus): Block[] {
+  const { frames, streams, ring, inspectionSkipped } = fence;
+  const states = Object.entries(frames).map(([state, total]) => `${state} ${total?.pass}/${total?.reject}`);
+  const lines = [
+    row('frames', `${states.join(', ')} (passed/rejected)`),
+    row('rejected', counts(fence.rejected)),
+    row('would reject', `${counts(fence.wouldReject)} (at a later stage)`),
+    row('would cut off', `${counts(fence.wouldStrand)} (at a later stage)`),
+    row('fall-backs', `${fence.fallbacks}`),
+    row('dropped', counts(fence.dropped)),
+    row('open', `${fence.sessions} sessions, streams ${streams.inbound} in, ${streams.outbound} out`),
+    row('foreign peers', `${fence.foreignPeers}`),
+  ];
+  if (Object.keys(inspectionSkipped).length > 0) lines.push(row('not inspected', counts(inspectionSkipped)));
+  if (ring === null) return lines;
+  const seen = `foreign sightings ${ring.foreignSightings}, KV keys ${ring.kvKeys}, ring instances ${ring.instances}`;
+  return [...lines, row('members', `${counts(ring.members)}; ${seen}`)];
+}
+
+/** An absence gets a row when its note has expired. An earlier release reports neither absences nor marks. */
+function holdLines({ away, marks }: FenceStatus): Block[] {
+  const { seconds, passed, dropped, note } = fieldsOf(away);
+  const { arriving, missing } = fieldsOf(marks);
+  const members = Number(arriving) + Number(fieldsOf(missing)['total']);
+  const frames = `the kernel passed ${textOf(passed)}, dropped ${textOf(dropped)}`;
+  return [
+    ...(typeof seconds === 'number' && note === null
+      ? [row('away', `${Math.round(seconds)} s in the last hour; ${frames}`)]
+      : []),
+    ...(members > 0 ? [row('DSCP marks', `arrive from ${textOf(arriving)} of ${count(members, 'member')}`)] : []),
+  ];
+}
+
+function settingLines({ app, quarantine, encryption, ...fence }: FenceStatus): Block[] {
+  const health = app.up === null ? 'not tried yet' : app.up ? 'up' : toned('bad', 'DOWN');
+  const lines = [
+    row('path', `${fence.mode} (${fence.engine}: ${fence.engineReason})`),
+    row('app', [health, `; sends ${app.sends}, takes ${app.takes}; wire ${fence.wire}`]),
+    row('admission', fence.admissionRules ? 'by rules' : toned('warn', 'NO RULES: everyone')),
+  ];
+  const { on, foreigners, stripped, dropped } = quarantine;
+  if (on)
+    lines.push(row('quarantine', `on: ${foreigners} foreigners, ${stripped} entries stripped, ${dropped} dropped`));
+  const { keys, reseal, problem } = encryption;
+  if (keys > 0) lines.push(row('encryption', [`${keys} keys, reseal ${reseal ? 'on' : 'off'}`, problemText(problem)]));
+  return lines;
+}
+
+function problemText(problem: unknown): Text {
+  return problem === null ? '' : ['; ', toned('warn', `${textOf(problem)}`)];
+}
+
+function adoptionLines(adoption: unknown, step: unknown, ring: RingOverview | undefined): Block[] {
+  const { origin, since, starting, auto, waitsFor, next, fallbacks, ambiguous, removable, dns } = fieldsOf(adoption);
+  if (textOf(origin) === undefined) return [row('adoption', 'not reported: the fence runs another version')];
+  const { yes, why } = fieldsOf(removable);
+  const unknown = starting === true ? ['; ', toned('warn', 'STARTING: the stage is not known yet')] : '';
+  return [
+    ...listOf(fallbacks).map(fallbackLine),
+    ...(next === null ? [] : nextLines(next, step, ring)),
+    ...(auto === true ? [row('auto', waitsFor === null ? 'on' : `waits: ${textOf(waitsFor)}`)] : []),
+    row('since', [`${textOf(since)} (${textOf(origin)})`, unknown]),
+    ...listOf(dns).map(dnsLine),
+    ...(ambiguous === 0 ? [] : [row('ambiguous', `${textOf(ambiguous)} addresses with several members`)]),
+    row('removable', `${yes === true ? 'yes' : 'no'}: ${textOf(why)}`),
+  ];
+}
+
+const READINESS: Readonly<Record<string, string>> = { safe: 'safe', unsafe: 'NOT SAFE', unknown: 'UNKNOWN' };
+
+function nextLines(next: unknown, step: unknown, ring: RingOverview | undefined): Block[] {
+  const { to, readiness } = fieldsOf(next);
+  const offered = ring?.ladder.advice.kind === 'safe' && readiness === 'safe' ? ring.ladder.next : null;
+  const isDue = offered !== null && offered.to === to && !offered.auto;
+  return [
+    row('next', toned(readinessTone(readiness), `${textOf(to)} is ${READINESS[String(readiness)] ?? 'unknown'}`)),
+    ...stepLines(step ?? next, NAME_WIDTH + 3),
+    ...(isDue ? [row('', [`${offered.lead} `, toned('command', offered.command)])] : []),
+  ];
+}
+
+function fallbackLine(entry: unknown): Block {
+  const { name, address, last } = fieldsOf(entry);
+  const who = [textOf(name), textOf(address)].filter((part) => part !== undefined).join(' ');
+  return row(toned('bad', 'FELL BACK'), `${who}, last without the label ${textOf(last)}`);
+}
+
+function dnsLine(entry: unknown): Block {
+  const { name, lastSuccess, problem, addresses } = fieldsOf(entry);
+  const head = isPodsText(String(name)) ? 'API server' : 'DNS';
+  const when = lastSuccess === null ? 'never answered' : `last answered ${textOf(lastSuccess)}`;
+  return row(head, [`${textOf(name)}: ${textOf(addresses)} addresses, ${when}`, problemText(problem)]);
+}

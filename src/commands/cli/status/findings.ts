@@ -1,0 +1,94 @@
+/** What the forms of `ringfence status` share: the verdict on top, bounded lists, who belongs, and the obstacles to a step. */
+
+import { type Block, field, paragraph, render } from '../../../base/terminal/layout.ts';
+import { withReminder } from '../../../base/terminal/print.ts';
+import { styleOf } from '../../../base/terminal/style.ts';
+import { type Text, type Tone, toned } from '../../../base/terminal/text.ts';
+import { isLiving } from '../../../core/gossip/members.ts';
+import { formatEndpoint } from '../../../core/protocol/address.ts';
+import type { RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
+import { againstLines, fieldsOf, listOf, textOf } from '../client/admin.ts';
+import { headOf, livingText, sentenceOf } from '../client/overview.ts';
+
+/** Prints the verdict and then the parts, with an empty line between them. */
+export function printReport(verdict: Verdict | undefined, parts: readonly (readonly Block[])[]): void {
+  const out = process.stdout;
+  const all = verdict === undefined ? parts : [[sentenceOf(verdict)], ...parts];
+  const text = all
+    .filter((blocks) => blocks.length > 0)
+    .map((blocks) => render(blocks, styleOf(out)))
+    .join('\n\n');
+  out.write(`${withReminder(text, verdict === undefined ? '' : headOf(verdict), out)}\n`);
+}
+
+/** The first `max` lines, and one more that counts the rest. `total` includes those that the server left out. */
+export function firstOf(
+  lines: readonly Block[],
+  max: number,
+  moreLine: (more: number) => Block,
+  total = lines.length,
+): Block[] {
+  const shown = lines.slice(0, max);
+  return total > shown.length ? [...shown, moreLine(total - shown.length)] : shown;
+}
+
+/** A member's name takes one line at most. A pod's name with the suffix that dskit adds is shorter. */
+export const NAME_MAX_CHARS = 78;
+const NAMES_MAX = 3;
+
+/** "a, b, c and 4 more". */
+export function namesText(names: readonly string[], total = names.length): string {
+  const shown = names.slice(0, NAMES_MAX);
+  return `${shown.join(', ')}${total > shown.length ? ` and ${total - shown.length} more` : ''}`;
+}
+
+/** Whether the verdict at the top of the output, `said`, already contains a ring's verdict. */
+export function isSaid(verdict: Verdict, said: Verdict | undefined): boolean {
+  return said?.head === verdict.head && said.text.startsWith(verdict.text);
+}
+
+/** A note that needs an operator starts with a title in capitals: "WRONG GOSSIP KEYS: ...". */
+export const NOTE_TITLE = /^[A-Z][A-Z -]+(?=:)/;
+
+export function noteText(note: string): Text {
+  const [title = ''] = NOTE_TITLE.exec(note) ?? [];
+  return [toned('warn', title), note.slice(title.length)];
+}
+
+/** Foreign members that are named; `--fleet --verbose` has all. */
+const FOREIGNERS_MAX = 5;
+
+/** The ring's verdict unless it is `said` on top, then who belongs. `width`: as for `field`. */
+export function belongingLines(ring: RingOverview | undefined, said: Verdict | undefined, width: number): Block[] {
+  if (ring === undefined) return [];
+  const named = ring.members.rows
+    .filter((member) => member.belongs === 'foreign' && isLiving(member))
+    .slice(0, FOREIGNERS_MAX);
+  const more = ring.living.foreign - named.length;
+  return [
+    ...(isSaid(ring.verdict, said) ? [] : [field('verdict', sentenceOf(ring.verdict), width)]),
+    ...(ring.living.total === 0 ? [] : [field('belongs', livingText(ring), width)]),
+    ...named.map((one) => field(toned('bad', 'FOREIGN'), `${one.name} ${formatEndpoint(one)}: ${one.evidence}`, width)),
+    ...(more > 0 ? [field('', `and ${more} more; --fleet --verbose has all`, width)] : []),
+  ];
+}
+
+export function readinessTone(readiness: unknown): Tone {
+  return readiness === 'safe' ? 'good' : readiness === 'unsafe' ? 'bad' : 'warn';
+}
+
+/** The members that a step would cut off, then those about which evidence is missing, then the notes on the step. */
+export function stepLines(step: unknown, indent: number): Block[] {
+  const { against, againstTotal, notes } = fieldsOf(step);
+  const line = (head: Text, text: string) => paragraph([' '.repeat(indent), head], text);
+  const lines = againstLines(against).map(({ cuts, text }) =>
+    line(cuts ? toned('bad', 'cuts     ') : toned('warn', cuts === undefined ? 'against  ' : 'unknown  '), text),
+  );
+  const more = typeof againstTotal === 'number' ? againstTotal - lines.length : 0;
+  const said = listOf(notes).flatMap((note) => textOf(note) ?? []);
+  return [
+    ...lines,
+    ...(more > 0 ? [line('', `and ${more} more`)] : []),
+    ...said.map((text) => line(toned('dim', 'note     '), text)),
+  ];
+}

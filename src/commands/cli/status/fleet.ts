@@ -1,0 +1,229 @@
+/** `ringfence status --fleet`: the members of each ring, whether they belong, and the stage of their fences. A gateway asks the other nodes too. */
+
+import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
+import { type Block, paragraph } from '../../../base/terminal/layout.ts';
+import { table } from '../../../base/terminal/table.ts';
+import { clipped, count, type Text, toned } from '../../../base/terminal/text.ts';
+import { ADOPTION_PATH } from '../../../control/probe/fleet.ts';
+import { isPodsText } from '../../../core/policy/source.ts';
+import type { Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
+import {
+  type AdminCall,
+  adoptionPath,
+  askAdoption,
+  type Fields,
+  fieldsOf,
+  listOf,
+  noSuchRing,
+  textOf,
+} from '../client/admin.ts';
+import { askOtherGateways, fencesOf, type GatewayFences } from '../client/other-gateways.ts';
+import { askOverview, belongsText, chosenRings, chosenVerdict, sentenceOf } from '../client/overview.ts';
+import { firstOf, NAME_MAX_CHARS, printReport, readinessTone, stepLines } from './findings.ts';
+import type { StatusFlags } from './status.ts';
+import { awayLines, summaryParts } from './summary.ts';
+
+/** Bounds of the summary: rows in the table of members, and nodes that did not answer. */
+const MEMBERS_MAX = 12;
+const MISSING_MAX = 3;
+
+/** A fence's answer is shown with its age once it is older than this, in ms. */
+const FENCE_FRESH_MS = 5_000;
+
+const HEADS = ['NAME', 'ADDRESS', 'STATE', 'BELONGS', 'FENCE', 'PINGS', 'SENT LABEL', 'SENT WITHOUT', 'WHY'];
+const KEYS = ['NAME', 'STATE', 'BELONGS', 'FENCE'];
+
+/** Rejects with a CliError when there is no answer, no fence of that name, or the fence's version lacks the route. */
+export async function printFleet(flags: StatusFlags): Promise<number> {
+  const { admin, token, fence: only, ring } = flags;
+  if (flags.json !== true && only === undefined) {
+    const { answer, fences } = await askAdoption({ admin, token, path: ADOPTION_PATH });
+    if (answer['node'] !== undefined) return printRings(flags, { admin, fences }, answer['node']);
+  }
+  const { answer, fences: all } = await askAdoption({ admin, token, path: adoptionPath(only) }, only);
+  if (all.length === 0) throw new CliError(EXIT.failure, [oneLine(`ringfence: no fence named ${only}`)]);
+  const fences = all.filter(({ cluster }) => ring === undefined || cluster === ring);
+  if (ring !== undefined && fences.length === 0)
+    throw noSuchRing(
+      ring,
+      all.map(({ cluster }) => cluster),
+    );
+  if (flags.json === true) {
+    process.stdout.write(`${JSON.stringify({ ...answer, fences }, null, 2)}\n`);
+    return EXIT.ok;
+  }
+  const overview = await askOverview(admin, token);
+  const verdict = chosenVerdict(overview, flags);
+  printReport(
+    verdict,
+    flags.verbose === true || verdict === undefined
+      ? fences.map((fence) => fleetLines(fence))
+      : [awayLines(overview?.away, Date.now()), ...fleetSummary(chosenRings(overview, flags), verdict)],
+  );
+  return EXIT.ok;
+}
+
+function fleetSummary(rings: readonly RingOverview[], verdict: Verdict | undefined): Block[][] {
+  const shown = rings.map((ring) => {
+    const stages = ring.ladder.rungs.flatMap(({ stage, fences }) => (fences === 0 ? [] : `${fences} at ${stage}`));
+    const subtitle = `${count(ring.living.total, 'living member')}; known fences: ${stages.join(', ')}`;
+    return { ring, fences: [], subtitle, detailFlags: '--verbose' };
+  });
+  return summaryParts(shown, { verdict, membersMax: MEMBERS_MAX });
+}
+
+/** Prints the rings of all gateways. Each ring stands once, because its fences know the same members. */
+async function printRings({ ring, token, verbose }: StatusFlags, here: GatewayFences, node: unknown): Promise<number> {
+  const { answered, missing } = await askOtherGateways(here.admin, node);
+  const all = fencesOf([here, ...answered]);
+  const rings = [...new Set(all.map(({ fence }) => String(fence['cluster'])))].sort();
+  if (ring !== undefined && !rings.includes(ring)) throw noSuchRing(ring, rings, missing);
+  const overviews = new Map<string, Overview | undefined>();
+  const asked: AskedRing[] = [];
+  for (const name of ring === undefined ? rings : [ring]) {
+    const ours = all
+      .filter(({ fence }) => fence['cluster'] === name)
+      .map(({ gateway, fence }) => ({
+        ...{ admin: gateway.admin, token: gateway === here ? token : undefined },
+        path: adoptionPath(String(fence['name'])),
+      }));
+    asked.push(await askRing(name, ours, overviews));
+  }
+  asked.sort((a, b) => Number(b.judged?.verdict.kind === 'merged') - Number(a.judged?.verdict.kind === 'merged'));
+  const figures = `${count(all.length, 'fence')} in ${count(rings.length, 'ring')} on ${count(answered.length + 1, 'node')}`;
+  const silent = missing.map((line) => toned('warn', line));
+  const judged = asked.flatMap((one) => one.judged ?? []);
+  // A gateway of an earlier release has no overview.
+  if (verbose === true || judged.length < asked.length) {
+    const parts = asked.map((one) => fleetLines(ringOf(one.told), one.judged?.verdict));
+    printReport(undefined, [[figures, ...silent], ...parts]);
+    return EXIT.ok;
+  }
+  const verdict = judged.length === 1 ? judged[0]?.verdict : undefined;
+  const head = [figures, ...firstOf(silent, MISSING_MAX, (more) => `and ${more} more; see --verbose`)];
+  printReport(verdict, [head, ...fleetSummary(judged, verdict)]);
+  return EXIT.ok;
+}
+
+interface AskedRing {
+  readonly told: readonly Fields[];
+  /** The ring in the overview of its first fence's gateway. */
+  readonly judged: RingOverview | undefined;
+}
+
+/** `calls`: one for each fence of the ring. `overviews`: by admin API, so that each is asked once. */
+async function askRing(
+  ring: string,
+  calls: readonly AdminCall[],
+  overviews: Map<string, Overview | undefined>,
+): Promise<AskedRing> {
+  const told: Fields[] = [];
+  // A fence lists all members except its own, so a second fence is asked too.
+  for (const call of calls.slice(0, 2)) told.push(...(await askAdoption(call)).fences);
+  const { admin = '', token } = calls[0] ?? {};
+  if (!overviews.has(admin)) overviews.set(admin, await askOverview(admin, token));
+  return { told, judged: chosenRings(overviews.get(admin), { ring })[0] };
+}
+
+/** The first fence's answer, plus the members that only the other fences list. */
+function ringOf([first = {}, ...others]: readonly Fields[]): Fields {
+  const all = [first, ...others].flatMap(({ members }) => listOf(members).map(fieldsOf));
+  const named = new Set(all.flatMap(({ name, address }) => (name === null ? [] : address)));
+  const found = new Map<string, Fields>();
+  for (const member of all) {
+    const { name, address, port } = member;
+    const key = JSON.stringify([name, address, port]);
+    if (!found.has(key) && (name !== null || !named.has(address))) found.set(key, member);
+  }
+  const members = [...found.values()];
+  const more = Number(first['membersTotal']) - listOf(first['members']).length;
+  const name = `${textOf(first['cluster'])}, as ${textOf(first['name'])} sees it`;
+  return { ...first, name, members, membersTotal: members.length + Math.max(0, more) };
+}
+
+/** One fence: its stage, the obstacles to the next stage, and the table of members, foreign ones first. */
+function fleetLines(fence: Fields, verdict?: Verdict): Block[] {
+  const atMs = Date.parse(textOf(fence['at']) ?? '');
+  const members = listOf(fence['members'])
+    .map(fieldsOf)
+    .sort((a, b) => Number(b['belongs'] === 'foreign') - Number(a['belongs'] === 'foreign'));
+  const knowsPods = listOf(fence['dns']).some((entry) => isPodsText(String(fieldsOf(entry)['name'])));
+  const listed = knowsPods ? 'not in gossip' : 'in DNS only';
+  const total = fence['membersTotal'];
+  const more = typeof total === 'number' ? total - members.length : 0;
+  const step = listOf(fence['steps']).find((one) => fieldsOf(one)['to'] === fence['next']);
+  const { readiness } = fieldsOf(step);
+  const next =
+    step === undefined
+      ? 'no higher stage'
+      : toned(readinessTone(readiness), `${textOf(fence['next'])} is ${textOf(readiness) ?? 'unknown'}`);
+  return [
+    [toned('strong', `${textOf(fence['name'])}: ${textOf(fence['stage'])}`), '; ', next],
+    ...(verdict === undefined ? [] : [paragraph('  ', sentenceOf(verdict))]),
+    ...stepLines(step, 2),
+    members.length === 0
+      ? '  No other member is known yet.'
+      : table({ heads: HEADS, keys: KEYS, rows: members.map((member) => rowOf(member, atMs, listed)) }),
+    ...(more > 0 ? [`and ${more} more members`] : []),
+  ];
+}
+
+function rowOf(member: Fields, atMs: number, listed: string): readonly Text[] {
+  const { name, address, port, state, inDns, lastOwn, unlabelled, probe, fence, foreignLabel, belongs } = member;
+  const foreign = textOf(foreignLabel);
+  const { outcome, problem } = fieldsOf(fence);
+  const why = [
+    belongs === 'foreign' ? textOf(member['evidence']) : undefined,
+    outcome === 'unknown' ? `Its fence is unknown: ${textOf(problem) ?? '?'}.` : undefined,
+  ];
+  return [
+    clipped(textOf(name) ?? '-', NAME_MAX_CHARS),
+    endpoint(textOf(address) ?? '-', textOf(port)),
+    toned(state === 'alive' ? undefined : 'warn', textOf(state) ?? (inDns === true ? listed : '-')),
+    belongsText(textOf(belongs) ?? '-'),
+    fenceText(fence, atMs),
+    pingText(probe, atMs),
+    foreign === undefined ? (ago(lastOwn, atMs) ?? 'never') : toned('bad', `FOREIGN ${foreign}`),
+    ago(fieldsOf(unlabelled)['last'], atMs) ?? 'never',
+    why.filter((part) => part !== undefined).join(' '),
+  ];
+}
+
+function endpoint(address: string, port: string | undefined): string {
+  if (port === undefined) return address;
+  return address.includes(':') ? `[${address}]:${port}` : `${address}:${port}`;
+}
+
+/** "12 s ago"; undefined for no time. */
+function ago(value: unknown, atMs: number): string | undefined {
+  const ms = typeof value === 'string' ? Date.parse(value) : Number.NaN;
+  if (Number.isNaN(ms) || Number.isNaN(atMs)) return undefined;
+  return `${Math.max(0, Math.round((atMs - ms) / 1_000))} s ago`;
+}
+
+/** Labelled pings; UDP and TCP are told apart only where they differ. */
+function pingText(probe: unknown, atMs: number): Text {
+  if (probe === null || probe === undefined) return 'not asked';
+  const { packet, stream } = fieldsOf(probe);
+  const [udp, tcp] = [leg(packet, atMs), leg(stream, atMs)];
+  const text = udp === tcp || udp === '-' ? tcp : `UDP ${udp}, TCP ${tcp}`;
+  return toned(text.includes('SILENT') ? 'bad' : undefined, text);
+}
+
+function leg(value: unknown, atMs: number): string {
+  if (value === null || value === undefined) return '-';
+  const { answered, asked, silentSince } = fieldsOf(value);
+  const silent = ago(silentSince, atMs);
+  if (silent !== undefined) return `SILENT since ${silent.replace(/ ago$/, '')}`;
+  return ago(answered, atMs) === undefined ? (textOf(asked) === undefined ? 'not asked' : 'asked') : 'answers';
+}
+
+function fenceText(value: unknown, atMs: number): string {
+  const { outcome, stage, at } = fieldsOf(value);
+  if (outcome === 'fence') {
+    const isOld = typeof at === 'string' && atMs - Date.parse(at) > FENCE_FRESH_MS;
+    return `${textOf(stage) ?? '?'}${isOld ? `, ${ago(at, atMs)}` : ''}`;
+  }
+  if (outcome === 'none') return 'none answers';
+  return outcome === undefined ? 'not asked' : 'unknown';
+}

@@ -1,0 +1,225 @@
+/** `ringfence status --verbose` of a gateway: the pods that have a problem or no fence, then each ring with its next step, merged rings first. */
+
+import { groupBy } from '../../../base/process/group-by.ts';
+import { type Block, field, paragraph } from '../../../base/terminal/layout.ts';
+import { count, type Text, toned } from '../../../base/terminal/text.ts';
+import { STAGES } from '../../../core/policy/stage.ts';
+import { shellWord } from '../../../core/protocol/codec/text.ts';
+import type { Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
+import { type Fields, fieldsOf, listOf, noSuchRing, textOf } from '../client/admin.ts';
+import { type Choice, chosenRings, chosenVerdict } from '../client/overview.ts';
+import { belongingLines, firstOf, namesText, noteText, readinessTone } from './findings.ts';
+
+/** Lines in a list of pods. The rest is counted; --json has all. */
+const POD_LINES = { max: 12, flag: '--json' };
+/** Obstacles to the next step that are listed. `ringfence stage` lists all. */
+const AGAINST_MAX = 2;
+/** Rejected peers of a ring; /api/v1/rejections has all. */
+const PEERS_MAX = 3;
+const NAME_WIDTH = 9;
+
+/** `gateway`: of the answer of /api/v1/status. Throws a CliError when there is no such ring. */
+export function gatewayParts(
+  gateway: Fields,
+  overview: Overview | undefined,
+  choice: Choice,
+  nowMs: number,
+): (readonly Block[])[] {
+  const { ring } = choice;
+  const isMeant = (name: unknown) => ring === undefined || name === ring;
+  const all = listOf(gateway['rings']).map(fieldsOf);
+  const rings = all.filter(({ name }) => isMeant(name)).sort((a, b) => Number(hasAlarms(b)) - Number(hasAlarms(a)));
+  if (ring !== undefined && rings.length === 0) {
+    throw noSuchRing(
+      ring,
+      all.map(({ name }) => name),
+    );
+  }
+  const away = textOf(fieldsOf(gateway['away'])['note']);
+  const judged = ({ name }: Fields) => chosenRings(overview, { ring: String(name) })[0];
+  return [
+    [
+      nodeHeading(gateway, ring),
+      apiServerLine(fieldsOf(gateway['apiServer']), nowMs),
+      ...(away === undefined ? [] : [paragraph('', noteText(away), 2)]),
+    ],
+    ...podParts(gateway, ring, POD_LINES),
+    ...rings.map((one) => ringLines(one, judged(one), chosenVerdict(overview, choice))),
+  ];
+}
+
+/** The pods of `ring`, or all. */
+function podsOf(gateway: Fields, ring: string | undefined): readonly Fields[] {
+  return listOf(gateway['pods'])
+    .map(fieldsOf)
+    .filter((pod) => ring === undefined || listOf(pod['rings']).includes(ring));
+}
+
+export function nodeHeading(gateway: Fields, ring: string | undefined): Text {
+  const pods = podsOf(gateway, ring);
+  const fenced = pods.filter(({ state }) => state === 'fenced').length;
+  const rings = ring === undefined ? listOf(gateway['rings']).length : 1;
+  const figures = `${fenced} of ${count(pods.length, 'pod')} fenced, in ${count(rings, 'ring')}`;
+  return toned('strong', `node ${textOf(gateway['node'])}: ${figures}`);
+}
+
+/** How long a list of pods may be, and the flag that shows more. */
+interface PodLines {
+  readonly max: number;
+  readonly flag: string;
+}
+
+/** The pods that have a problem, and those without a fence. */
+export function podParts(gateway: Fields, ring: string | undefined, bound: PodLines): (readonly Block[])[] {
+  const pods = podsOf(gateway, ring);
+  const troubled = pods
+    .filter(({ state }) => state === 'fenced')
+    .flatMap((pod) => listOf(pod['problems']).map((what) => [pod['name'], what] as const));
+  const without = pods.filter(({ state }) => state !== 'fenced').map(({ name, why }) => [name, why] as const);
+  return [
+    ...(pods.length === 0 && fieldsOf(gateway['apiServer'])['isKnown'] === true ? [[NO_PODS]] : []),
+    ...podList('Fenced, but with a problem:', troubled, bound),
+    ...podList('Without a fence:', without, bound),
+  ];
+}
+
+const NO_PODS = [
+  'No pod here has the labels of gateway.selector or of a known app: ',
+  toned('command', 'ringfence gateway --dry-run -c FILE'),
+  ' lists the members in the cluster.',
+];
+
+function hasAlarms({ mergeAlarms }: Fields): boolean {
+  return Number(fieldsOf(mergeAlarms)['total']) > 0;
+}
+
+/** `judged`: the same ring in the overview. `said`: the verdict on top of the output. */
+function ringLines(ring: Fields, judged: RingOverview | undefined, said: Verdict | undefined): readonly Block[] {
+  const { total, fenced } = fieldsOf(ring['pods']);
+  const alarms = fieldsOf(ring['mergeAlarms']);
+  const warnings = fieldsOf(ring['mergeWarnings']);
+  const doubt = textOf(ring['doubt']);
+  const rejected = fieldsOf(ring['rejected']);
+  const peers = listOf(rejected['shown']).slice(0, PEERS_MAX);
+  return [
+    [
+      toned('strong', `${textOf(ring['name'])}: ${stageText(fieldsOf(ring['stages']))}`),
+      `; ${textOf(fenced)} of ${count(Number(total), 'pod')} fenced`,
+    ],
+    ...belongingLines(judged, said, NAME_WIDTH),
+    ...findings(toned('bad', 'ALARM'), alarms),
+    ...findings(toned('warn', 'warning'), warnings),
+    ...(hasAlarms(ring) ? [line('to do', SPLIT_ADVICE)] : []),
+    ...(doubt === undefined ? [] : [line(toned('warn', 'DOUBTFUL'), doubt)]),
+    ...nextLines(ring, judged),
+    ...noteLines('', fieldsOf(ring['next'])['marksNote']),
+    ...peers.map((row) => rejectedLine(fieldsOf(row))),
+    ...moreLine({ total: rejected['total'], shown: peers }),
+    ...noteLines('note', fieldsOf(ring['marks'])['note']),
+  ];
+}
+
+function noteLines(head: string, note: unknown): readonly Block[] {
+  const text = textOf(note);
+  return text === undefined ? [] : [line(head, text)];
+}
+
+/** A gateway needs no admission rules for this, because it knows the pods of each ring. */
+const SPLIT_ADVICE =
+  'annotate the pods or their namespace with ringfence.dev/quarantine=on, and go to accept (docs/merged-rings.md)';
+
+function line(head: Text, text: Text): Block {
+  return field(head, text, NAME_WIDTH);
+}
+
+/** "accept", or "observe to accept (3 at observe, 7 at accept)". */
+function stageText(stages: Fields): string {
+  const found = STAGES.filter((stage) => typeof stages[stage] === 'number');
+  const [lowest, second] = found;
+  if (lowest === undefined) return 'no fence';
+  if (second === undefined) return lowest === 'observe' ? 'observe (rejects nothing yet)' : lowest;
+  return `${lowest} to ${found.at(-1)} (${found.map((stage) => `${textOf(stages[stage])} at ${stage}`).join(', ')})`;
+}
+
+function findings(head: Text, found: Fields): readonly Block[] {
+  return [...listOf(found['shown']).map((text) => line(head, textOf(text) ?? '')), ...moreLine(found)];
+}
+
+function moreLine({ total, shown }: Fields): readonly Block[] {
+  const more = typeof total === 'number' ? total - listOf(shown).length : 0;
+  return more > 0 ? [line('', `and ${more} more`)] : [];
+}
+
+/** What can be done next, or what it waits for. */
+function nextLines(ring: Fields, judged: RingOverview | undefined): readonly Block[] {
+  const next = fieldsOf(ring['next']);
+  const to = textOf(next['to']);
+  if (to === undefined) return [];
+  const waitsFor = textOf(next['waitsFor']);
+  if (next['auto'] === true)
+    return [line('next', `advances by itself${waitsFor === undefined ? '' : `; ${waitsFor}`}`)];
+  if (next['readiness'] === 'safe') {
+    const offered = judged?.ladder.next;
+    const command =
+      offered?.to === to ? offered.command : `ringfence stage ${to} --ring ${shellWord(textOf(ring['name']) ?? '')}`;
+    return [line('next', [toned('good', `${to} is safe`), ': ', toned('command', command)])];
+  }
+  const what = next['readiness'] === 'unsafe' ? 'NOT SAFE' : 'not known to be safe';
+  const { fences, safe, againstTotal } = next;
+  const against = listOf(next['against']).slice(0, AGAINST_MAX);
+  const some = safe === 0 ? '' : ` for ${Number(fences) - Number(safe)} of ${textOf(fences)} fences`;
+  const [first, ...others] = against.map((row) => objectionLine(fieldsOf(row), fences));
+  return [
+    line('next', [
+      toned(readinessTone(next['readiness']), `${to} is ${what}`),
+      some,
+      first === undefined ? '' : `: ${first}`,
+    ]),
+    ...others.map((text) => line('', text)),
+    ...moreLine({ total: againstTotal, shown: against }),
+  ];
+}
+
+/** Names the fences that object, if only one or two do. */
+function objectionLine({ text, fences }: Fields, total: unknown): string {
+  const names = listOf(fences).map(textOf);
+  const who = names.length <= 2 && names.length !== total ? ` (says the fence of ${names.join(' and ')})` : '';
+  return `${textOf(text)}${who}`;
+}
+
+function rejectedLine({ address, why, directions, reason, label, wouldRejectAt, count: frames }: Fields): Block {
+  const stage = textOf(wouldRejectAt);
+  const head = stage === undefined ? 'rejected' : toned('warn', 'passes');
+  const until = stage === undefined ? '' : `; ${stage} will reject it`;
+  const sent = textOf(label) === '' ? '' : ` with the label "${textOf(label)}"`;
+  const ways = listOf(directions).map((direction) => (direction === 'outbound' ? 'to' : 'from'));
+  return line(
+    head,
+    `${textOf(why) ?? textOf(address)}: ${count(Number(frames), 'frame')} ${ways.join(' and ')} it${sent}, ${textOf(reason)}${until}`,
+  );
+}
+
+/** Pods with the same problem share a line. */
+function podList(title: string, rows: readonly (readonly [unknown, unknown])[], { max, flag }: PodLines): Block[][] {
+  if (rows.length === 0) return [];
+  const lines = [...groupBy(rows, ([, what]) => textOf(what) ?? '')].map(([what, pods]) =>
+    paragraph('  ', `${namesText(pods.map(([name]) => textOf(name) ?? '-'))}: ${what}`, 4),
+  );
+  return [[toned('warn', title), ...firstOf(lines, max, (more) => `  and ${more} more; see ${flag}`)]];
+}
+
+function apiServerLine({ isKnown, lastAnswer, problem }: Fields, nowMs: number): Text {
+  const why = textOf(problem);
+  const at = textOf(lastAnswer);
+  const heard =
+    at === undefined
+      ? 'not heard yet'
+      : `last heard ${Math.max(0, Math.round((nowMs - Date.parse(at)) / 1_000))} s ago`;
+  if (isKnown !== true)
+    return toned('warn', `API server: has not listed the pods yet${why === undefined ? '' : `: ${why}`}`);
+  if (why === undefined) return `API server: ok, ${heard}`;
+  return [
+    toned('bad', 'API server: PROBLEM'),
+    `, ${heard}: ${why}. Admitted pods stay admitted; new pods on other nodes are not known`,
+  ];
+}

@@ -1,0 +1,165 @@
+/** One ring in the default form of `ringfence status`: what needs an operator, then what to do next. */
+
+import { type Block, field, paragraph } from '../../../base/terminal/layout.ts';
+import { count, type Text, toned } from '../../../base/terminal/text.ts';
+import { isLiving } from '../../../core/gossip/members.ts';
+import type {
+  Arrival,
+  Merge,
+  NextStep,
+  Outsider,
+  RingOverview,
+  Verdict,
+} from '../../../report/admin/overview/model.ts';
+import type { FenceStatus } from '../../../report/admin/status.ts';
+import { againstLines, fieldsOf, listOf, textOf } from '../client/admin.ts';
+import { sentenceOf } from '../client/overview.ts';
+import { firstOf, isSaid, namesText, readinessTone } from './findings.ts';
+
+const NAME_WIDTH = 9;
+/** Lines of one kind: alarms, warnings, problems, obstacles or notes on the step. */
+const LINES_MAX = 3;
+
+export const READINESS: Readonly<Record<string, string>> = { safe: 'safe', unsafe: 'NOT SAFE', unknown: 'unknown' };
+
+export interface ShownRing {
+  readonly ring: RingOverview;
+  /** What the status says of the chosen fences of the ring. Empty with `--fleet`, which does not ask for it. */
+  readonly fences: readonly FenceStatus[];
+  /** Follows the ring's name and stage in the heading. */
+  readonly subtitle: Text;
+  /** The flags that print every note and every obstacle of the ring. */
+  readonly detailFlags: string;
+  /** A gateway lists problems by pod, above the rings. */
+  readonly areProblemsListed?: boolean;
+}
+
+/** `said`: the verdict at the top of the output. `isOnly`: no other ring is shown, so there is room for the notes on the step. */
+export function ringLines(shown: ShownRing, said: Verdict | undefined, isOnly: boolean): Block[] {
+  const { ring, fences, subtitle, areProblemsListed = false } = shown;
+  const { verdict, merge, ladder } = ring;
+  const hasAlarms = fences.some((fence) => (fence.ring?.mergeAlarms.total ?? 0) > 0);
+  const isInDoubt = hasAlarms || ['merged', 'split', 'unsure'].includes(verdict.kind);
+  const problems = areProblemsListed ? [] : ring.problems;
+  return [
+    [toned('strong', `${ring.cluster}: ${ladder.stage}`), '; ', subtitle],
+    ...(isInDoubt && !isSaid(verdict, said) ? [line('verdict', sentenceOf(verdict))] : []),
+    ...(merge === null ? [] : mergeLines(merge)),
+    ...bounded(problems.map((text) => line(toned('bad', 'PROBLEM'), text))),
+    ...memberLines(shown),
+    ...deniedLines(ring),
+    ...nextLines(shown, isInDoubt || ring.problems.length > 0, isOnly),
+  ];
+}
+
+function line(name: Text, text: Text): Block {
+  return field(name, text, NAME_WIDTH);
+}
+
+function bounded(lines: readonly Block[], total = lines.length, flags = '--verbose'): Block[] {
+  return firstOf(lines, LINES_MAX, (more) => line('', `and ${more} more; see ${flags}`), total);
+}
+
+function mergeLines({ arrivals, warnings }: Merge): Block[] {
+  return [
+    ...bounded(arrivals.rows.map(alarmLine), arrivals.total),
+    ...bounded(
+      warnings.rows.map((text) => line(toned('warn', 'warning'), text)),
+      warnings.total,
+    ),
+  ];
+}
+
+function alarmLine({ cluster, members, at, text }: Arrival): Block {
+  const names = members.rows.map(({ name }) => name).sort();
+  const time = `${at.slice(0, 19).replace('T', ' ')} UTC`;
+  return line(toned('bad', 'ALARM'), `${namesText(names, members.total)} came in from ${cluster} at ${time}. ${text}`);
+}
+
+/** Members of this ring that have no fence, or have stopped sending the label. */
+function memberLines({ ring, fences }: ShownRing): Block[] {
+  const unfenced = ring.members.rows
+    .filter((member) => member.fence === 'none' && member.belongs !== 'foreign' && isLiving(member))
+    .map(({ name }) => name);
+  const fellBack = fences
+    .flatMap(({ adoption }) => listOf(fieldsOf(adoption)['fallbacks']).map(fieldsOf))
+    .flatMap(({ name, address }) => textOf(name) ?? textOf(address) ?? []);
+  const names = namesText([...new Set(fellBack)].sort());
+  return [
+    ...(unfenced.length === 0 ? [] : [line(toned('warn', 'no fence'), `No fence answers at ${namesText(unfenced)}.`)]),
+    ...(names === '' ? [] : [line(toned('bad', 'FELL BACK'), `${names} sent the label, and then frames without it.`)]),
+  ];
+}
+
+function deniedLines({ outsiders, knocks }: RingOverview): Block[] {
+  if (outsiders.total === 0) return [];
+  const who = ({ name, address, cluster }: Outsider) =>
+    `${name === null ? '' : `${name} `}${address} (${cluster === null ? 'no label' : `label ${cluster}`})`;
+  const senders = `Frames from ${namesText(outsiders.rows.map(who), outsiders.total)}`;
+  if (outsiders.rows.every(({ letIn }) => letIn === 0)) return [line('rejected', `${senders}.`)];
+  return knocks.kind === 'let_in'
+    ? [line(toned('warn', 'let in'), `${senders}. Some passed at observe; accept rejects them.`)]
+    : [line('rejected', `${senders}. Some passed while the ring was at observe.`)];
+}
+
+/** `isTroubled`: something above needs an operator, so a safe step must not read as if all were well. */
+function nextLines(shown: ShownRing, isTroubled: boolean, isOnly: boolean): Block[] {
+  const { ring, fences, detailFlags } = shown;
+  const { next, advice } = ring.ladder;
+  if (ring.merge !== null) return remedyLines(shown, ring.merge);
+  if (next === null) {
+    const removable = fences.map(({ adoption }) => fieldsOf(fieldsOf(adoption)['removable'])['yes']);
+    const isRemovable = removable.length > 0 && removable.every((yes) => yes === true);
+    return [
+      ...(ring.ladder.stage === 'enforce' ? [] : [line('next', sentenceOf(advice))]),
+      ...(isRemovable ? [line('removable', 'Every member sends the label itself, so the fence can be removed.')] : []),
+    ];
+  }
+  const [waitsFor] = fences.flatMap(({ adoption }) => textOf(fieldsOf(adoption)['waitsFor']) ?? []);
+  const isDue = advice.kind === 'safe' && !next.auto;
+  const notes = next.notes.map((note) => line('', [toned('dim', 'note: '), note]));
+  return [
+    line('next', [
+      stepText(next.to, advice.kind, isTroubled),
+      isDue ? [` ${next.lead} `, toned('command', next.command)] : '',
+    ]),
+    ...obstacleLines(next, detailFlags),
+    ...(isOnly ? bounded(notes, notes.length, detailFlags) : notesPointer(next, detailFlags)),
+    ...(next.auto ? [line('auto', waitsFor === undefined ? 'advances by itself' : `waits: ${waitsFor}`)] : []),
+  ];
+}
+
+function notesPointer({ to, notes }: NextStep, flags: string): Block[] {
+  return notes.length === 0 ? [] : [line('', `The step to ${to} has ${count(notes.length, 'note')}; see ${flags}`)];
+}
+
+function stepText(to: string, readiness: string, isTroubled: boolean): Text {
+  if (readiness === 'safe' && isTroubled) return `Check the findings above. The step to ${to} would cut off no member.`;
+  const what = readiness === 'unknown' ? 'not known to be safe' : READINESS[readiness];
+  return toned(readinessTone(readiness), `${to} is ${what}.`);
+}
+
+function obstacleLines({ against }: NextStep, flags: string): Block[] {
+  const lines = againstLines(against.rows).map(({ cuts, text }) =>
+    line('', [cuts ? toned('bad', 'would cut off ') : toned('warn', 'unknown: '), text]),
+  );
+  return bounded(lines, against.total, flags);
+}
+
+/** After a merge the next step is the remedy. The next stage is mentioned only with what speaks against it. */
+function remedyLines({ ring: { ladder }, detailFlags }: ShownRing, { remedy }: Merge): Block[] {
+  const indent = ' '.repeat(NAME_WIDTH + 3);
+  const steps = remedy.steps.flatMap(({ text, code }, i) => [
+    paragraph(`${indent}${i + 1}. `, text),
+    ...(code?.split('\n') ?? []).map((one) => () => [[`${indent}   `, toned('command', one)]]),
+  ]);
+  const lines = [line('next', [toned('strong', `${remedy.head}.`), ` ${remedy.text}`]), ...steps];
+  const { next, advice } = ladder;
+  if (next === null) return lines;
+  return [
+    ...lines,
+    ...(advice.kind === 'safe' ? [] : [line('', stepText(next.to, advice.kind, true))]),
+    ...obstacleLines(next, detailFlags),
+    ...notesPointer(next, detailFlags),
+  ];
+}

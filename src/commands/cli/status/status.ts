@@ -1,0 +1,162 @@
+/** `ringfence status`: asks a running process about its fences, and prints a summary, every detail, or JSON. */
+
+import { CliError, EXIT } from '../../../base/process/exit.ts';
+import { groupBy } from '../../../base/process/group-by.ts';
+import { type Block, paragraph } from '../../../base/terminal/layout.ts';
+import { count, type Text, toned } from '../../../base/terminal/text.ts';
+import { shellWord } from '../../../core/protocol/codec/text.ts';
+import type { WriteToken } from '../../../report/admin/auth.ts';
+import type { Overview, RingOverview } from '../../../report/admin/overview/model.ts';
+import type { FenceStatus, Status } from '../../../report/admin/status.ts';
+import { adoptionFences, adoptionPath, callAdmin, fieldsOf, listOf, noSuchFence, noSuchRing } from '../client/admin.ts';
+import { clusterLines, clusterRows } from '../client/cluster.ts';
+import { askOverview, chosenRings, chosenVerdict } from '../client/overview.ts';
+import { fenceLines } from './fence.ts';
+import { printReport } from './findings.ts';
+import { gatewayParts, nodeHeading, podParts } from './gateway.ts';
+import { awayLines, summaryParts } from './summary.ts';
+
+/** Bounds of the summary: rows in the table of members, and lines in a list of pods. */
+const MEMBERS_MAX = 6;
+const POD_LINES = { max: 3, flag: '--verbose' };
+
+export interface StatusFlags {
+  readonly admin: string;
+  readonly json?: boolean;
+  readonly verbose?: boolean;
+  readonly fleet?: boolean;
+  readonly fence?: string;
+  readonly ring?: string;
+  readonly token?: WriteToken;
+}
+
+/** Rejects with a CliError when there is no answer, or no fence of that name. */
+export async function printStatus(flags: StatusFlags): Promise<number> {
+  const answer = await callAdmin({ admin: flags.admin, path: '/api/v1/status', token: flags.token });
+  if (!isStatus(answer)) throw new CliError(EXIT.failure, ['ringfence: the answer is not the status of a fence']);
+  if (flags.json === true) {
+    process.stdout.write(`${JSON.stringify({ ...answer, fences: pickFences(answer.fences, flags) }, null, 2)}\n`);
+    return EXIT.ok;
+  }
+  const overview = await askOverview(flags.admin, flags.token);
+  const verdict = chosenVerdict(overview, flags);
+  const [elsewhere] = verdict === undefined && flags.fence === undefined ? clusterRows(overview, flags.ring) : [];
+  if (overview !== undefined && elsewhere !== undefined) {
+    printReport(elsewhere.verdict, [
+      clusterLines(overview, flags.ring),
+      ['This node has no fence in the ring; --fleet lists its members.'],
+    ]);
+    return EXIT.ok;
+  }
+  // An earlier release has no overview, and a ring without a fence has no verdict. Then the details are all there is.
+  if (flags.verbose !== true && overview !== undefined && verdict !== undefined) {
+    printReport(verdict, summaryOf(answer, overview, flags));
+    return EXIT.ok;
+  }
+  if (answer.gateway !== undefined && flags.fence === undefined) {
+    printReport(verdict, gatewayParts(fieldsOf(answer.gateway), overview, flags, Date.now()));
+    return EXIT.ok;
+  }
+  const fences = pickFences(answer.fences, flags);
+  const more = callAdmin({ admin: flags.admin, path: adoptionPath(flags.fence), token: flags.token });
+  const steps = nextSteps(await more.catch(() => undefined));
+  const parts = fences
+    .toSorted((a, b) => urgencyOf(b) - urgencyOf(a))
+    .map((fence) => {
+      const [ring] = chosenRings(overview, { fence: fence.name });
+      return fenceLines(fence, { step: steps.get(fence.name), ring, verdict });
+    });
+  printReport(verdict, parts);
+  return EXIT.ok;
+}
+
+function summaryOf(status: Status, overview: Overview, flags: StatusFlags): (readonly Block[])[] {
+  const chosen = pickFences(status.fences, flags);
+  const node = status.gateway === undefined || flags.fence !== undefined ? undefined : fieldsOf(status.gateway);
+  const rings = chosenRings(overview, flags).map((ring) => {
+    const fences = chosen.filter(({ name }) => ring.fences.includes(name));
+    // For a whole gateway, --verbose does not print the notes of each fence.
+    const detailFlags = node === undefined ? '--verbose' : `--verbose --fence ${shellWord(ring.fences[0] ?? '')}`;
+    return { ring, fences, subtitle: fencesText(ring, fences), detailFlags, areProblemsListed: node !== undefined };
+  });
+  // With --fence, or one ring that has all its fences here, the table would say nothing new.
+  const rows = clusterRows(overview, flags.ring);
+  const isAllHere =
+    rows.length === 1 && rows[0]?.progress === null && !rows[0].goal && rows[0].members === chosen.length;
+  return [
+    node === undefined || isAllHere ? [] : clusterLines(overview, flags.ring),
+    [
+      ...(node === undefined ? [] : [nodeHeading(node, flags.ring)]),
+      ...(overview.gateway?.problems ?? []).map((text) => paragraph('', [toned('bad', 'PROBLEM'), `: ${text}`], 2)),
+      ...awayLines(overview.away, Date.now()),
+    ],
+    ...(node === undefined ? [] : podParts(node, flags.ring, POD_LINES)),
+    ...summaryParts(rings, { verdict: chosenVerdict(overview, flags), membersMax: MEMBERS_MAX }),
+  ];
+}
+
+/** "fence traces, ready", or "3 fences (1 at accept), 2 NOT READY". The heading already has the lowest stage. */
+function fencesText({ ladder }: RingOverview, fences: readonly FenceStatus[]): Text {
+  const [only] = fences.length === 1 ? fences : [];
+  const some = (part: readonly FenceStatus[]) => (only === undefined ? `${part.length} ` : '');
+  const ahead = [...groupBy(fences, ({ stage }) => stage)]
+    .filter(([stage]) => stage !== ladder.stage)
+    .map(([stage, part]) => `${some(part)}at ${stage}`);
+  const notReady = fences.filter(({ ready }) => !ready);
+  const starting = fences.filter(({ adoption }) => fieldsOf(adoption)['starting'] === true);
+  return [
+    only === undefined ? count(fences.length, 'fence') : `fence ${only.name}`,
+    ahead.length === 0 ? ', ' : ` (${ahead.join(', ')}), `,
+    notReady.length === 0 ? 'ready' : toned('bad', `${some(notReady)}NOT READY`),
+    starting.length === 0 ? '' : [', ', toned('warn', `${some(starting)}STARTING (stage not known yet)`)],
+  ];
+}
+
+/** A merge comes first, then a fence that is not ready. */
+function urgencyOf({ ring, ready }: FenceStatus): number {
+  return (ring?.mergeAlarms.total ?? 0) > 0 ? 2 : Number(!ready);
+}
+
+/** The fences that --fence and --ring select. A gateway may have none yet. Throws a CliError when nothing fits. */
+function pickFences(fences: readonly FenceStatus[], { fence, ring }: StatusFlags): readonly FenceStatus[] {
+  const named = fences.filter(({ name }) => fence === undefined || name === fence);
+  if (fence !== undefined && named.length === 0) {
+    throw noSuchFence(
+      fence,
+      fences.map(({ name }) => name),
+    );
+  }
+  const ours = named.filter(({ cluster }) => ring === undefined || cluster === ring);
+  if (ring !== undefined && ours.length === 0) {
+    throw noSuchRing(
+      ring,
+      fences.map(({ cluster }) => cluster),
+    );
+  }
+  return ours;
+}
+
+/** Checks the fields that the output relies on, because another version, or another program, may have answered. */
+function isStatus(value: unknown): value is Status {
+  if (value === null || typeof value !== 'object' || !Array.isArray((value as Status).fences)) return false;
+  return (value as Status).fences.every((fence: FenceStatus | null) => {
+    if (fence === null || typeof fence !== 'object' || typeof fence.name !== 'string') return false;
+    const { app, frames, rejected, wouldReject, wouldStrand, dropped, streams, notReady, foreignLabels, notes } = fence;
+    const { inspectionSkipped, quarantine, encryption } = fence;
+    const counted = [frames, rejected, wouldReject, wouldStrand, dropped, inspectionSkipped];
+    const objects: readonly object[] = [...counted, app, streams, quarantine, encryption];
+
+    return (
+      objects.every((part) => part !== null && typeof part === 'object') &&
+      [notReady, foreignLabels, notes].every((part) => Array.isArray(part))
+    );
+  });
+}
+
+/** The next step of each fence with all its obstacles, from /api/v1/adoption. /api/v1/status has only the first few. */
+function nextSteps(answer: unknown): ReadonlyMap<string, unknown> {
+  const fences = adoptionFences(answer, undefined) ?? [];
+  return new Map(
+    fences.map(({ name, next, steps }) => [String(name), listOf(steps).find((step) => fieldsOf(step)['to'] === next)]),
+  );
+}

@@ -1,0 +1,131 @@
+/**
+ * The default form of `ringfence status`, which fits a screen: the rings that need an operator most, a short table, and notes. The server's
+ * overview has judged and worded all of it. Every list is bounded, and says where the rest is.
+ */
+
+import { groupBy } from '../../../base/process/group-by.ts';
+import { type Block, paragraph } from '../../../base/terminal/layout.ts';
+import { table } from '../../../base/terminal/table.ts';
+import { clipped, count, type Text, toned } from '../../../base/terminal/text.ts';
+import { formatEndpoint } from '../../../core/protocol/address.ts';
+import type { AwayOverview, MemberRow, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
+import { belongsText, shortOf } from '../client/overview.ts';
+import { firstOf, NAME_MAX_CHARS, NOTE_TITLE, namesText, noteText, readinessTone } from './findings.ts';
+import { READINESS, ringLines, type ShownRing } from './ring-summary.ts';
+
+/** Rings that get a paragraph. The others have only their row in the table. */
+const PARAGRAPHS_MAX = 3;
+const RING_ROWS_MAX = 12;
+const NOTES_MAX = 5;
+
+interface SummaryOptions {
+  /** The verdict at the top of the output, which is not repeated. */
+  readonly verdict: Verdict | undefined;
+  /** Rows in the table of members, which takes the place of the table of rings if there is only one ring. */
+  readonly membersMax: number;
+}
+
+export function summaryParts(all: readonly ShownRing[], { verdict, membersMax }: SummaryOptions): Block[][] {
+  const rings = all.toSorted((a, b) => urgencyOf(b.ring) - urgencyOf(a.ring));
+  const [first, second] = rings;
+  if (first === undefined) return [];
+  if (second === undefined)
+    return [ringLines(first, verdict, true), memberTable(first.ring, membersMax), noteLines(rings)];
+  // A ring whose paragraph would be only a heading has nothing to report.
+  const paragraphs = rings.map((ring) => ringLines(ring, verdict, false)).filter((lines) => lines.length > 1);
+  return [...paragraphs.slice(0, PARAGRAPHS_MAX), ringTable(rings), noteLines(rings)];
+}
+
+function urgencyOf({ verdict, merge, problems, ladder }: RingOverview): number {
+  const findings = [
+    ladder.advice.kind === 'unknown',
+    ladder.advice.kind === 'unsafe',
+    verdict.kind === 'unsure',
+    problems.length > 0,
+    merge !== null,
+    verdict.kind === 'split',
+    verdict.kind === 'merged',
+  ];
+  return findings.lastIndexOf(true);
+}
+
+/** An earlier release does not report absences. */
+export function awayLines(away: AwayOverview | null | undefined, nowMs: number): Block[] {
+  if (away === null || away === undefined) return [];
+  const seconds = Math.max(0, Math.round((nowMs - Date.parse(away.until)) / 1_000));
+  const ago = seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`;
+  return [paragraph('', [toned('warn', 'WAS AWAY'), `: ${away.head}, until ${ago} ago. ${away.text}`], 2)];
+}
+
+function ringTable(rings: readonly ShownRing[]): Block[] {
+  const rows = rings.map(({ ring }) => [
+    ring.cluster,
+    shortOf(ring.verdict),
+    ring.ladder.stage,
+    nextCell(ring),
+    ring.problems.length === 0 ? '' : toned('bad', `${ring.problems.length}`),
+  ]);
+  const heads = ['RING', 'VERDICT', 'STAGE', 'NEXT', 'PROBLEMS'];
+  const more = rings.length - RING_ROWS_MAX;
+  return [
+    table({ heads, keys: ['RING', 'VERDICT'], rows: rows.slice(0, RING_ROWS_MAX) }),
+    ...(more > 0 ? [`  and ${count(more, 'more ring')}; see --verbose`] : []),
+    toned('dim', '  --ring NAME shows one ring with its members.'),
+  ];
+}
+
+function nextCell({ merge, problems, verdict, ladder: { next, advice } }: RingOverview): Text {
+  if (merge !== null) return toned('bad', merge.certain ? 'split the rings' : 'check the warning');
+  if (verdict.kind === 'split') return toned('bad', 'rejoin');
+  if (next === null) return '-';
+  if (advice.kind === 'safe' && (problems.length > 0 || verdict.kind === 'unsure')) return next.to;
+  return toned(readinessTone(advice.kind), `${next.to}: ${READINESS[advice.kind]}`);
+}
+
+/** The server puts foreign and doubtful members first, and those that block the next step. */
+function memberTable({ members }: RingOverview, rowsMax: number): Block[] {
+  const rows = members.rows.slice(0, rowsMax).map(memberRow);
+  if (rows.length === 0) return [];
+  const more = members.total - rows.length;
+  const heads = ['MEMBER', 'ADDRESS', 'STATE', 'BELONGS', 'FENCE'];
+  return [
+    table({ heads, keys: heads.filter((head) => head !== 'ADDRESS'), rows }),
+    ...(more > 0 ? [`  and ${count(more, 'more member')}; see --fleet --verbose`] : []),
+  ];
+}
+
+function memberRow(member: MemberRow): Text[] {
+  const { name, state, belongs, fence } = member;
+  return [
+    clipped(name, NAME_MAX_CHARS),
+    formatEndpoint(member),
+    toned(state === 'alive' ? undefined : 'warn', state),
+    belongsText(belongs),
+    fence,
+  ];
+}
+
+/** Each note stands once, with its rings unless all have it. Those with a title in capitals come first. */
+function noteLines(rings: readonly ShownRing[]): Block[] {
+  const noted = rings.flatMap((shown) => notesOf(shown).map((note) => ({ note, shown })));
+  const groups = [...groupBy(noted, ({ note }) => note)].sort(
+    ([a], [b]) => Number(NOTE_TITLE.test(b)) - Number(NOTE_TITLE.test(a)),
+  );
+  const lines = groups.map(([note, rows]) => {
+    const where = rows.length === rings.length ? '' : ` (${namesText(rows.map(({ shown }) => shown.ring.cluster))})`;
+    return paragraph('', [toned('dim', `Note${where}: `), noteText(note)], 2);
+  });
+  const flags = groups[NOTES_MAX]?.[1][0]?.shown.detailFlags;
+  return firstOf(lines, NOTES_MAX, (more) => `and ${count(more, 'more note')}; see ${flags}`);
+}
+
+/** The overview has the notes of one fence for each stage. A titled note that only another fence has is added, once for each title. */
+function notesOf({ ring, fences }: ShownRing): readonly string[] {
+  if (fences.length === 0) return [];
+  const notes = [...ring.notes];
+  for (const note of fences.flatMap(({ notes, away }) => notes.filter((one) => one !== away?.note))) {
+    const [title] = NOTE_TITLE.exec(note) ?? [];
+    if (title !== undefined && ![...notes, ...ring.problems].some((said) => said.includes(title))) notes.push(note);
+  }
+  return notes;
+}

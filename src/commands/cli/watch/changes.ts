@@ -1,0 +1,124 @@
+/** `ringfence watch` without a terminal: a line for everything that is known, and from then on a line for each change. */
+
+import { styleOf, type Terminal } from '../../../base/terminal/style.ts';
+import { draw, type Text, toned } from '../../../base/terminal/text.ts';
+import { formatEndpoint } from '../../../core/protocol/address.ts';
+import type { AwayOverview, Bounded, Overview, RingOverview } from '../../../report/admin/overview/model.ts';
+import type { Update } from '../client/events.ts';
+import { belongsText, headOf, livingText, sentenceOf } from '../client/overview.ts';
+import { awayText, podText, rejectionText, whoText } from './lists.ts';
+
+export async function printChanges(
+  source: AsyncIterable<Update>,
+  out: Terminal & NodeJS.WritableStream,
+): Promise<void> {
+  const { hasColour } = styleOf(out);
+  const linesOf = createChanges();
+  for await (const update of source) {
+    const time = new Date().toISOString();
+    const text = linesOf(update)
+      .map((line) => `${time} ${draw(line, hasColour)}\n`)
+      .join('');
+    // Waiting for the write lets a slow reader hold up the events, so that they do not pile up in memory.
+    if (text !== '') await new Promise((resolve) => out.write(text, resolve));
+  }
+}
+
+interface Fact {
+  readonly key: string;
+  readonly text: Text;
+  /** The fact is printed again when this changes. The default is `text`, but counts and durations in it would change too often. */
+  readonly version?: string;
+  /** The line to print when the fact no longer holds. */
+  readonly end?: string | undefined;
+}
+
+/** Returns a function that turns each event into the lines to print. */
+export function createChanges(): (update: Update) => Text[] {
+  let before = new Map<string, Fact>();
+  let isLost = false;
+  return (update) => {
+    if (update.kind === 'time') return [];
+    const wasLost = isLost;
+    isLost = update.kind === 'lost';
+    if (update.kind === 'lost')
+      return wasLost ? [] : [[toned('bad', 'CONNECTION LOST'), `, trying again: ${update.why}`]];
+    const now = new Map(factsOf(update.overview).map((fact) => [fact.key, fact]));
+    const changed = [...now.values()].filter((fact) => versionOf(fact) !== versionOf(before.get(fact.key)));
+    const ended = [...before.values()].flatMap(({ key, end }) => (now.has(key) ? [] : (end ?? [])));
+    before = now;
+    return [...(wasLost ? ['connected again'] : []), ...changed.map(({ text }) => text), ...ended];
+  };
+}
+
+function versionOf(fact: Fact | undefined): string | undefined {
+  return fact === undefined ? undefined : (fact.version ?? draw(fact.text));
+}
+
+function factsOf({ verdict, rings, gateway, away }: Overview): Fact[] {
+  const ofRings = rings.flatMap((ring) =>
+    ringFacts(ring).map(({ key, text, end, ...rest }) => ({
+      ...rest,
+      key: JSON.stringify([ring.id, key]),
+      text: [`${ring.id}: `, text],
+      end: end === undefined ? end : `${ring.id}: ${end}`,
+    })),
+  );
+  const elsewhere = (gateway?.cluster?.rings.rows ?? []).filter(({ id }) => !rings.some((ring) => ring.id === id));
+  const facts = [
+    ...(rings.length === 1 && elsewhere.length === 0 ? [] : [{ key: 'verdict', text: headOf(verdict) }]),
+    ...elsewhere.map(({ id, verdict }) => ({ key: `elsewhere ${id}`, text: [`${id}: `, headOf(verdict)] })),
+    ...ofRings,
+    ...(away ? [awayFact(away)] : []),
+  ];
+  if (gateway === null) return facts;
+  const pods = rowFacts(gateway.pods, (pod) => ({ key: `pod ${pod.name}`, text: ['pod ', podText(pod)] }));
+  return [...facts, ...gateway.problems.map(problemFact), ...pods];
+}
+
+function ringFacts(ring: RingOverview): Fact[] {
+  const { verdict, ladder, problems, members, rejections } = ring;
+  return [
+    { key: 'verdict', text: sentenceOf(verdict), version: verdict.head, end: 'has no fence here any more' },
+    ...problems.map(problemFact),
+    { key: 'stage', text: [`stage ${ladder.stage}. `, headOf(ladder.advice)] },
+    ...(ladder.next?.against.rows ?? []).map((one) => {
+      const text = `against ${ladder.next?.to}: ${whoText(one) || 'the ring'}: ${one.text}`;
+      return { key: `${whoText(one)} ${withoutFigures(text)}`, text, version: '' };
+    }),
+    { key: 'living', text: ['members: ', livingText(ring)] },
+    ...rowFacts(members, (one) => {
+      const key = `member ${one.name} ${formatEndpoint(one)}`;
+      const text = [`${key}: ${one.state}, `, belongsText(one.belongs)];
+      return { key, text: [text, `. ${one.evidence}`], version: draw(text) };
+    }),
+    ...rejections.rows.toReversed().map((row) => ({
+      key: `rejection ${row.id}`,
+      text: rejectionText(row),
+      // Printed again each time the count doubles, so that a flood takes only a few lines.
+      version: `${Math.floor(Math.log2(row.count))}`,
+    })),
+  ];
+}
+
+/** Only a complete list shows that a row is gone. In a truncated list, the row may have moved past the limit. */
+function rowFacts<Row>({ total, rows }: Bounded<Row>, factOf: (row: Row) => Fact): Fact[] {
+  return rows
+    .map(factOf)
+    .map((fact) => (total > rows.length ? fact : { ...fact, end: `${fact.key}: no longer listed` }));
+}
+
+/** Printed again after each new absence, but not when an old one drops out of the last hour's sum. */
+function awayFact(away: AwayOverview): Fact {
+  return { key: 'away', text: [away.isLong ? toned('bad', 'PROBLEM: ') : '', awayText(away)], version: away.until };
+}
+
+function problemFact(problem: string): Fact {
+  const text = [toned('bad', 'PROBLEM: '), problem];
+  return { key: `problem ${withoutFigures(problem)}`, text, version: '', end: `problem ended: ${problem}` };
+}
+
+/** Removes numbers that stand alone, and keeps those in names and addresses. */
+function withoutFigures(text: string): string {
+  return text.replace(/(?<= )\d+(?= )/g, '');
+}

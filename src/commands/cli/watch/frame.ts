@@ -1,0 +1,124 @@
+/** Lays out one screen of `ringfence watch`, and handles key presses. The verdict and the list of keys stay in place; the view between them scrolls. */
+
+import { linesOf } from '../../../base/terminal/layout.ts';
+import { heightOf, type Size } from '../../../base/terminal/screen.ts';
+import { clipped, joined, padded, type Text, timeOfDay, toned, widthOf } from '../../../base/terminal/text.ts';
+import type { Overview, RingOverview } from '../../../report/admin/overview/model.ts';
+import { headOf, sentenceOf } from '../client/overview.ts';
+import { allView, membersView, rejectionsView } from './lists.ts';
+import { ringView } from './ring.ts';
+
+/** The latest state from the server. */
+export interface Known {
+  readonly overview: Overview;
+  /** The server's clock. */
+  readonly nowMs: number;
+  /** Why there is no connection. */
+  readonly lost: string | undefined;
+}
+
+const VIEWS = ['ring', 'members', 'rejections', 'all'] as const;
+
+/** The user's position: view, ring and scroll offset. */
+export interface Place {
+  readonly view: (typeof VIEWS)[number];
+  /** Undefined until the user has chosen a view or a ring. Until then the worst ring is shown. */
+  readonly ring: string | undefined;
+  /** The view's first line on the screen. */
+  readonly top: number;
+}
+
+export const START: Place = { view: 'ring', ring: undefined, top: 0 };
+
+/** The most rows for the verdict, and for everything except the view. */
+const VERDICT_ROWS_MAX = 3;
+const FIXED_ROWS_MAX = VERDICT_ROWS_MAX + 6;
+
+/** `key`: as node:readline names it. `frameOf` keeps `top` within the view. */
+export function afterKey(key: string, place: Place, overview: Overview, { rows }: Size): Place {
+  const { rings } = overview;
+  const ring = shownRing(overview, place)?.id;
+  const view = VIEWS[key === 'tab' ? (VIEWS.indexOf(place.view) + 1) % VIEWS.length : Number(key) - 1];
+  if (view !== undefined) return { view, ring, top: 0 };
+  const turn = { left: -1, h: -1, right: 1, l: 1 }[key];
+  if (turn !== undefined) {
+    return { ...place, top: 0, ring: rings.at((rings.findIndex(({ id }) => id === ring) + turn) % rings.length)?.id };
+  }
+  const [page, all] = [Math.max(1, rows - FIXED_ROWS_MAX), Number.MAX_SAFE_INTEGER];
+  const step = { up: -1, k: -1, down: 1, j: 1, pageup: -page, pagedown: page, space: page, home: -all, end: all }[key];
+  return { ...place, top: Math.max(0, place.top + (step ?? 0)) };
+}
+
+function shownRing({ rings, worst }: Overview, { ring }: Place): RingOverview | undefined {
+  return rings.find(({ id }) => id === ring) ?? rings.find(({ id }) => id === worst) ?? rings[0];
+}
+
+/** Returns lines that fill `size`, and the position clamped to the length of the view. */
+export function frameOf(known: Known, place: Place, { columns, rows }: Size): { lines: Text[]; place: Place } {
+  const ring = shownRing(known.overview, place);
+  const head = headLines(known, place.view === 'all' ? undefined : ring, columns).slice(0, rows - 1);
+  const room = rows - head.length - 1;
+  const body = bodyLines(known.overview, ring, place.view, columns);
+  const top = Math.min(place.top, Math.max(0, body.length - Math.max(1, fill(body.toReversed(), room, columns).taken)));
+  const { lines, taken } = fill(body.slice(top), room, columns);
+  const range = taken < body.length ? `up/down ${top + 1}-${top + taken}/${body.length}  ` : '';
+  const tabs = VIEWS.map((view, i) =>
+    view === place.view ? toned('chosen', `[${i + 1} ${view}]`) : ` ${i + 1} ${view} `,
+  );
+  const foot = spread(joined(tabs, ' '), toned('dim', `${range}q quit`), columns);
+  return { lines: [...head, ...lines, foot], place: { ...place, top } };
+}
+
+/** Caches the last layout of an overview. Laying out 1,000 members takes longer than a held key takes to repeat. */
+const laidOut = new WeakMap<Overview, { readonly key: string; readonly lines: Text[] }>();
+
+function bodyLines(overview: Overview, ring: RingOverview | undefined, view: Place['view'], columns: number): Text[] {
+  const key = `${view} ${columns} ${ring?.id}`;
+  const kept = laidOut.get(overview);
+  const lines = kept?.key === key ? kept.lines : viewLines(overview, ring, view, columns);
+  laidOut.set(overview, { key, lines });
+  return lines;
+}
+
+function viewLines(overview: Overview, ring: RingOverview | undefined, view: Place['view'], columns: number): Text[] {
+  if (ring === undefined || view === 'all') return linesOf(allView(overview, ring), columns);
+  if (view === 'ring') return linesOf(ringView(ring, overview), columns);
+  return linesOf(view === 'members' ? membersView(ring) : rejectionsView(ring), columns);
+}
+
+/** The first lines that fit into `room` rows, padded with empty lines. */
+function fill(all: readonly Text[], room: number, columns: number): { lines: Text[]; taken: number } {
+  const lines: Text[] = [];
+  let left = room;
+  for (const line of all) {
+    const height = heightOf(line, columns);
+    if (height > left) break;
+    lines.push(line);
+    left -= height;
+  }
+  return { lines: [...lines, ...Array<Text>(left).fill('')], taken: lines.length };
+}
+
+function headLines({ overview, nowMs, lost }: Known, ring: RingOverview | undefined, columns: number): Text[] {
+  const { title, rings, verdict } = overview;
+  const state =
+    lost === undefined ? toned('dim', `live ${timeOfDay(nowMs)}`) : toned('bad', `as of ${timeOfDay(nowMs)}`);
+  const which = `left/right: ring ${rings.findIndex(({ id }) => id === ring?.id) + 1} of ${rings.length}`;
+  const said = linesOf([sentenceOf(ring?.verdict ?? verdict)], columns);
+  return [
+    spread(toned('dim', title), state, columns),
+    ...(lost === undefined ? [] : [[toned('bad', 'CONNECTION LOST'), `, trying again: ${lost}`]]),
+    ...(ring !== undefined && rings.length > 1
+      ? [spread(verdict.head === ring.verdict.head ? '' : headOf(verdict), toned('dim', which), columns), '']
+      : []),
+    ...said.slice(0, VERDICT_ROWS_MAX - 1),
+    ...(said.length < VERDICT_ROWS_MAX ? [] : [joined(said.slice(VERDICT_ROWS_MAX - 1), ' ')]),
+    '',
+  ].map((line) => clipped(line, columns));
+}
+
+/** One line with a text at each end. */
+function spread(left: Text, right: Text, columns: number): Text {
+  const room = columns - widthOf(right) - 1;
+  return clipped([padded(clipped(left, room), room), ' ', right], columns);
+}

@@ -1,0 +1,108 @@
+/** The first view of `ringfence watch`: problems, the ring and the senders outside it, a merge with its remedy, and the next stage. */
+
+import { type Block, linesOf, paragraph } from '../../../base/terminal/layout.ts';
+import { clipped, count, joined, padded, type Text, toned } from '../../../base/terminal/text.ts';
+import type {
+  GatewayOverview,
+  Ladder,
+  Merge,
+  OutsideCluster,
+  Overview,
+  RingOverview,
+} from '../../../report/admin/overview/model.ts';
+import { headOf, sentenceOf } from '../client/overview.ts';
+import { DRAWING_WIDTH, drawRing, MARKS } from './drawing.ts';
+import { awayLines, listed, membersView, problemLine, whoText } from './lists.ts';
+
+/** Rows of a list that this view shows; the other views have more. */
+const CLUSTERS_MAX = 3;
+const ROWS_MAX = 10;
+/** Columns that the text beside the drawing needs. */
+const BESIDE_MIN = 30;
+
+export function ringView(ring: RingOverview, { gateway, away }: Overview): Block[] {
+  const parts = [
+    [...awayLines(away), ...gatewayLines(gateway), ...ring.problems.map(problemLine)],
+    [picture(ring)],
+    ring.merge === null ? [] : mergeLines(ring.merge),
+    ladderLines(ring.ladder),
+    membersView(ring, ROWS_MAX),
+    ring.notes.map((note) => paragraph(toned('dim', 'note: '), note)),
+  ];
+  return parts.flatMap((part) => (part.length === 0 ? [] : ['', ...part])).slice(1);
+}
+
+function gatewayLines(gateway: GatewayOverview | null): Block[] {
+  if (gateway === null) return [];
+  const without = gateway.counts.waiting + gateway.counts.alone;
+  const hint = toned('warn', `This node has ${count(without, 'pod')} without a fence: press 4.`);
+  return [...gateway.problems.map(problemLine), ...(without > 0 ? [hint] : [])];
+}
+
+function picture(ring: RingOverview): Block {
+  const legend = (['own', 'foreign', 'unknown'] as const).map((kind) => [MARKS[kind], ` ${kind} ${ring.living[kind]}`]);
+  const words = [
+    joined(legend, '   '),
+    '',
+    headOf(ring.knocks),
+    ...listed(ring.outsideClusters, knockLine, CLUSTERS_MAX),
+  ];
+  return (columns) => {
+    const left = DRAWING_WIDTH + 5;
+    if (columns - left < BESIDE_MIN) return linesOf(words, columns);
+    const [drawing, beside] = [drawRing(ring), linesOf(words, columns - left)];
+    const length = Math.max(drawing.length, beside.length);
+    return Array.from({ length }, (_, i) => [padded([' ', drawing[i] ?? ''], left), beside[i] ?? '']);
+  };
+}
+
+function knockLine({ cluster, members, rejected, letIn }: OutsideCluster): Block {
+  const passed = letIn === 0 ? '' : [', ', toned('bad', `${letIn} let in`)];
+  const figures = `: ${count(members, 'sender')}, ${count(rejected, 'frame')} rejected`;
+  return paragraph(toned('warn', '<- '), [clipped(cluster ?? 'no label', BESIDE_MIN), figures, passed]);
+}
+
+function mergeLines({ certain, head, arrivals, warnings, remedy }: Merge): Block[] {
+  return [
+    toned(certain ? 'bad' : 'warn', `${head}.`),
+    ...listed(
+      arrivals,
+      ({ cluster, members, text }) => paragraph('  ', `${members.total} of ${cluster}. ${text}`),
+      CLUSTERS_MAX,
+    ),
+    ...listed(warnings, (warning) => paragraph('  ', warning), CLUSTERS_MAX),
+    [toned('strong', `${remedy.head}.`), ` ${remedy.text}`],
+    ...remedy.steps.flatMap(({ text, code }, i) => [
+      paragraph(`  ${i + 1}. `, text),
+      ...(code?.split('\n') ?? []).map((line) => paragraph('     ', toned('command', line))),
+    ]),
+  ];
+}
+
+function ladderLines({ stage, rungs, advice, next }: Ladder): Block[] {
+  const steps = rungs.map((rung): Text => {
+    const text = rung.fences === 0 ? rung.stage : `${rung.stage}: ${count(rung.fences, 'fence')}`;
+    return rung.stage === stage ? toned('strong', `[${text}]`) : toned('dim', text);
+  });
+  const lines = [joined(steps, ' > '), sentenceOf(advice)];
+  if (next === null) return lines;
+  const against = listed(
+    next.against,
+    (one) => {
+      const who = whoText(one);
+      return paragraph(
+        one.cuts ? toned('bad', '  cuts     ') : toned('warn', '  unknown  '),
+        who === '' ? one.text : `${who}: ${one.text}`,
+      );
+    },
+    ROWS_MAX,
+  );
+  const notes = next.notes.map((note) => paragraph(toned('dim', '  note     '), note));
+  const isDue = advice.kind === 'safe' && !next.auto;
+  return [
+    ...lines,
+    ...against,
+    ...notes,
+    ...(isDue ? [paragraph('', [`${next.lead} `, toned('command', next.command)], 2)] : []),
+  ];
+}

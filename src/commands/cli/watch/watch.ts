@@ -1,0 +1,54 @@
+/** `ringfence watch`: the overview of a running process, live. A terminal gets a screen, anything else a line for each change. */
+
+import { EXIT } from '../../../base/process/exit.ts';
+import { styleOf } from '../../../base/terminal/style.ts';
+import type { WriteToken } from '../../../report/admin/auth.ts';
+import type { Overview } from '../../../report/admin/overview/model.ts';
+import { noSuchFence, noSuchRing } from '../client/admin.ts';
+import { followEvents, type Update } from '../client/events.ts';
+import { type Choice, chosenRings } from '../client/overview.ts';
+import { printChanges } from './changes.ts';
+import { showLive } from './live.ts';
+
+export interface WatchFlags extends Choice {
+  readonly admin: string;
+  readonly token?: WriteToken;
+}
+
+/**
+ * Runs until q is pressed, a signal arrives or the reader closes the pipe. Rejects with a CliError if no fence answers at the start, or the chosen one
+ * is missing.
+ */
+export async function watch(flags: WatchFlags): Promise<number> {
+  const ending = new AbortController();
+  const quit = () => ending.abort();
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT']) process.on(signal, quit);
+  process.stdout.on('error', quit);
+  const updates = chosenUpdates(followEvents(flags, ending.signal), flags);
+  await (styleOf(process.stdout).canRedraw ? showLive(updates, quit) : printChanges(updates, process.stdout));
+  return EXIT.ok;
+}
+
+/** Only the first overview must have the chosen ring: the pods of a gateway come and go. */
+async function* chosenUpdates(all: AsyncIterable<Update>, choice: Choice): AsyncGenerator<Update> {
+  let isFirst = true;
+  for await (const update of all) {
+    if (update.kind !== 'overview' || (choice.fence ?? choice.ring) === undefined) {
+      yield update;
+      continue;
+    }
+    const rings = chosenRings(update.overview, choice);
+    if (isFirst && rings.length === 0) throw notFound(update.overview, choice);
+    isFirst = false;
+    const head = `${choice.fence ?? choice.ring} has no fence here any more`;
+    const verdict = rings[0]?.verdict ?? { kind: 'unsure', head, text: '', short: '' };
+    yield { ...update, overview: { ...update.overview, verdict, rings } };
+  }
+}
+
+function notFound({ rings }: Overview, { fence = '', ring }: Choice): Error {
+  const ids = rings.map(({ id }) => id);
+  if (ring !== undefined && !ids.includes(ring)) return noSuchRing(ring, ids);
+  const names = rings.flatMap(({ id, fences }) => (ring === undefined || id === ring ? fences : []));
+  return noSuchFence(fence, names);
+}

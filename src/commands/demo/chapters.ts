@@ -1,0 +1,18 @@
+/** The story as the page tells it: a few sentences, each added once it has happened. The terminal tells every event. */
+import type { Story } from '../../report/admin/overview/model.ts';
+
+export interface Chapters {
+  add(text: string): void;
+  /** Adds the last one. */
+  end(text: string, command?: string): void;
+  story(): Story;
+}
+
+export function createChapters(): Chapters {
+  let story: Story = { title: 'The demo: two Tempo clusters and a recycled address', steps: [], ended: false };
+  const add = (text: string, ended: boolean, command?: string) => {
+    const step = { at: new Date().toISOString(), text, ...(command === undefined ? {} : { command }) };
+    story = { ...story, steps: [...story.steps, step], ended };
+  };
+  return { add: (text) => add(text, false), end: (text, command) => add(text, true, command), story: () => story };
+}

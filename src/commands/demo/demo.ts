@@ -1,0 +1,159 @@
+/** `ringfence demo`: two small clusters on loopback, with fences or without, and one story told about them. */
+
+import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
+import type { Terminal } from '../../base/terminal/style.ts';
+import { parseAddress } from '../../core/protocol/address.ts';
+import { StartError } from '../../proxy/contract.ts';
+import { AdminStartError } from '../../report/admin/server.ts';
+import { openBrowser } from './browser.ts';
+import { createChapters } from './chapters.ts';
+import { openDemoFences } from './fences.ts';
+import { createNarrator } from './narrator.ts';
+import { demoCommandLine, expectFree, type Place, partCommandLine } from './place.ts';
+import {
+  type ConnectPod,
+  createPods,
+  type Play,
+  type PodSpec,
+  playBare,
+  playFenced,
+  playMerge,
+  playOpening,
+  podSpecs,
+} from './story.ts';
+import { createBareTransport } from './transport.ts';
+
+/** The time for all members to leave, so that the demo ends within three seconds. */
+const LEAVE_TIMEOUT_MS = 1_000;
+
+export interface DemoFlags {
+  readonly fence: boolean;
+  readonly merge?: boolean;
+  readonly open?: boolean;
+  readonly port: string;
+  readonly net: string;
+  readonly gossipPort: string;
+}
+
+/** Runs the demo; throws a CliError when a flag is wrong. */
+export function demoCommand({ fence, merge = false, open = false, port, net, gossipPort }: DemoFlags): Promise<number> {
+  if (merge && !fence) {
+    throw new CliError(EXIT.usage, ['ringfence demo: --merge shows a merge as fences see it; leave out --no-fence']);
+  }
+  if (!/^127\.\d{1,3}\.\d{1,3}$/.test(net) || parseAddress(`${net}.1`) === undefined) {
+    throw new CliError(EXIT.usage, [`ringfence demo: --net ${oneLine(net)}: must be loopback, such as 127.0.71`]);
+  }
+  return demo({
+    fenced: fence,
+    merges: merge,
+    opensBrowser: open && process.stdout.isTTY,
+    net,
+    adminPort: parsePort('--port', port, 0, 65_535),
+    gossipPort: parsePort('--gossip-port', gossipPort, 1, 65_534),
+  });
+}
+
+function parsePort(flag: string, text: string, min: number, max: number): number {
+  if (/^\d{1,5}$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text);
+  throw new CliError(EXIT.usage, [
+    `ringfence demo: ${flag} ${oneLine(text)}: a port is a number from ${min} to ${max}`,
+  ]);
+}
+
+interface DemoOptions extends Place {
+  readonly opensBrowser?: boolean;
+  readonly out?: Terminal;
+  /** Ends the demo, as SIGINT and SIGTERM do. */
+  readonly signal?: AbortSignal;
+  /** For tests: how many times faster the story is told. */
+  readonly speed?: number;
+}
+
+/** Runs the demo until a signal ends it, or until rings without fences have merged; resolves with the exit code. */
+export async function demo(options: DemoOptions): Promise<number> {
+  const { fenced, net, gossipPort, out = process.stdout, speed = 1 } = options;
+  const narrator = createNarrator(out);
+  const ending = new AbortController();
+  const end = () => ending.abort();
+  options.signal?.addEventListener('abort', end, { once: true });
+  process.on('SIGINT', end).on('SIGTERM', end);
+  try {
+    await expectFree(options);
+    const specs = podSpecs(net, gossipPort);
+    const setting = { narrator, chapters: createChapters(), signal: ending.signal, speed };
+    return await (fenced ? playWithFences(specs, options, setting) : playWithoutFences(specs, setting));
+  } catch (error) {
+    if (ending.signal.aborted) return EXIT.ok;
+    throw explain(error);
+  } finally {
+    process.off('SIGINT', end).off('SIGTERM', end);
+  }
+}
+
+async function playWithFences(
+  specs: readonly PodSpec[],
+  options: DemoOptions,
+  setting: Omit<Play, 'pods'>,
+): Promise<number> {
+  const { narrator, chapters, signal } = setting;
+  const fences = await openDemoFences(specs, options.adminPort, narrator, chapters.story);
+  const pods = createPods(specs, fences.connect);
+  try {
+    narrator.print('Two Tempo clusters gossip side by side on this machine. Their members predate');
+    narrator.print('labels; a fence in front of each labels what leaves, and lets in only its own.');
+    narrator.print(`\n    Watch it at  ${fences.url}\n`);
+    narrator.print('Programs read /metrics, /api/v1/status and /api/v1/rejections there.\nCtrl-C ends the demo.\n');
+    if (options.opensBrowser) openBrowser(fences.url);
+    const play = { pods, ...setting };
+    const story = playOpening(play).then(() =>
+      options.merges
+        ? playMerge(play, fences, partCommandLine(fences.url))
+        : playFenced(play, fences, `${demoCommandLine()} --merge`),
+    );
+    return await Promise.race([story, aborted(signal)]);
+  } finally {
+    await pods.leaveAll(LEAVE_TIMEOUT_MS);
+    const { packets, streams } = fences.rejected();
+    await fences.stop();
+    const what = `all members have left; the fences had rejected ${packets} packets and ${streams} connections`;
+    if (signal.aborted) narrator.say('plain', 'end', what);
+  }
+}
+
+async function playWithoutFences(specs: readonly PodSpec[], setting: Omit<Play, 'pods'>): Promise<number> {
+  const { narrator, signal } = setting;
+  const connect: ConnectPod = async ({ endpoint }) => ({
+    transport: (arrivals) => createBareTransport(endpoint, arrivals),
+    close: async () => undefined,
+  });
+  const pods = createPods(specs, connect);
+  try {
+    narrator.print('The same two clusters, without fences.\n');
+    const play = { pods, ...setting };
+    const merged = await Promise.race([playOpening(play).then(() => playBare(play)), aborted(signal)]);
+    narrator.print(
+      merged
+        ? '\nThe two rings are one: traces of one tenant now land in the store of the other. `ringfence demo` shows the same with fences.'
+        : '\nThe rings did not merge in time; run it again.',
+    );
+    return merged ? EXIT.ok : EXIT.failure;
+  } finally {
+    await pods.leaveAll(LEAVE_TIMEOUT_MS);
+  }
+}
+
+/** Rejects when `signal` aborts, so that a dial that hangs does not delay the end. */
+function aborted(signal: AbortSignal): Promise<never> {
+  return new Promise((_, reject) => {
+    const end = () => reject(signal.reason as Error);
+    if (signal.aborted) end();
+    else signal.addEventListener('abort', end, { once: true });
+  });
+}
+
+/** A port can be taken after it was found free. Report that in one line, without a stack trace. */
+function explain(error: unknown): unknown {
+  const isTaken = (error as NodeJS.ErrnoException | undefined)?.code === 'EADDRINUSE';
+  if (!(isTaken || error instanceof StartError || error instanceof AdminStartError)) return error;
+  return new CliError(EXIT.failure, [`ringfence demo: ${(error as Error).message}`]);
+}

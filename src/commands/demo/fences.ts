@@ -1,0 +1,244 @@
+/** The fences of the demo, one for each pod, and their admin API. */
+
+import { once } from 'node:events';
+import { connect, createServer, Socket } from 'node:net';
+import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import { VERSION } from '../../base/process/version.ts';
+import { createEngines } from '../../control/fence/engines.ts';
+import { Fence } from '../../control/fence/fence.ts';
+import type { FenceSink } from '../../control/fence/parts.ts';
+import { Rings } from '../../control/ring/rings.ts';
+import { readCounters } from '../../core/policy/counters.ts';
+import { REASON_SENTENCES } from '../../core/policy/reason.ts';
+import { formatEndpoint } from '../../core/protocol/address.ts';
+import { escapeBytes } from '../../core/protocol/codec/text.ts';
+import { type FenceConfig, type ListenMode, resolveFence } from '../../inputs/config/resolve.ts';
+import { configSchema } from '../../inputs/config/schema.ts';
+import { processState } from '../../modes/run/process.ts';
+import { createReadyChecks } from '../../modes/run/ready-checks.ts';
+import type { Endpoint, Rejection } from '../../proxy/contract.ts';
+import { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
+import type { ListenPath } from '../../proxy/listen/listen.ts';
+import { OWN_NETWORK } from '../../proxy/network.ts';
+import type { Story } from '../../report/admin/overview/model.ts';
+import { startAdmin } from '../../report/admin/server.ts';
+import { createMetrics } from '../../report/metrics/fence-metrics.ts';
+import type { Narrator } from './narrator.ts';
+import { STREAMS_MAX } from './settings.ts';
+import type { ConnectPod, PodSpec, Rejected, StoryFences } from './story.ts';
+import { type Arrivals, createBareTransport, type Transport } from './transport.ts';
+
+/** Where a member listens, behind its fence. */
+export const appOf = ({ address, port }: Endpoint): Endpoint => ({ address, port: port + 1 });
+
+export interface DemoFences extends StoryFences {
+  readonly url: string;
+  /** Starts the fence of a pod. */
+  readonly connect: ConnectPod;
+  stop(): Promise<void>;
+}
+
+type ListenFence = Fence<ListenPath>;
+
+/** Makes a fence for each pod and starts the admin API. */
+export async function openDemoFences(
+  pods: readonly PodSpec[],
+  adminPort: number,
+  narrator: Narrator,
+  story: () => Story,
+): Promise<DemoFences> {
+  // Once they were forced down, each fence warns of every member, which would bury the story.
+  let isQuiet = false;
+  const sink: FenceSink = {
+    rejection: tellFirst(pods, narrator),
+    fault: () => undefined,
+    findings: () => undefined,
+    absence: () => undefined,
+    say: (fence, _level, message) => {
+      if (!isQuiet) narrator.say('fence', `${fence} fence`, message);
+    },
+  };
+  const shared = { sink, scheduler: new InspectionScheduler(), clock: SYSTEM_CLOCK, engines: createEngines() };
+  const env = { ...shared, stateFile: undefined, adminPort: 0, network: OWN_NETWORK };
+  const rings = new Rings<Fence>();
+  const fences = new Map<string, ListenFence>();
+  for (const config of pods.map(configOf))
+    fences.set(config.name, await Fence.createInside(config, rings.of(config), env));
+  const all = [...fences.values()];
+  // Only metrics keep the others: the fence of a dead pod is not ready, and would list its last members for ever.
+  const running = rings.fences;
+  const readiness = createReadyChecks(running, { info: () => undefined, warn: () => undefined });
+  const page = createMetrics(all, VERSION);
+  const metrics = async () => ({ contentType: page.contentType, body: await page.render() });
+  const state = { ...processState(rings, readiness.of), metrics };
+  const admin = await startAdmin(state, { address: { address: '127.0.0.1', port: adminPort }, writeToken: '', story });
+  readiness.start();
+  return {
+    url: `http://${formatEndpoint(admin.address)}`,
+    async connect({ name, endpoint }) {
+      const fence = fences.get(name);
+      if (fence === undefined) throw new Error(`no fence is named ${name}`);
+      return {
+        async transport(arrivals) {
+          const transport = await createFencedTransport(fence.path, appOf(endpoint), arrivals);
+          // Only now, or the fence would begin by finding its app unreachable.
+          await fence.path.start().catch(async (error) => {
+            await transport.stop();
+            throw error;
+          });
+          rings.add(fence);
+          return transport;
+        },
+        async close() {
+          rings.remove(fence);
+          await fence.path.stop();
+        },
+      };
+    },
+    rejected: () => sumRejected(all),
+    async observe() {
+      isQuiet = true;
+      const request = { stage: 'observe', force: true, origin: 'api', by: 'the demo' } as const;
+      await Promise.all(running.map(({ adoption }) => adoption.machine.request(request)));
+    },
+    async stop() {
+      readiness.end('stopping');
+      await admin.stop();
+    },
+  };
+}
+
+/**
+ * The stage is `enforce`. A configuration file may not have that for a listen fence and an app without labels, whose own packets would leave
+ * past the fence, unlabelled. Members of the demo give all that they send to their fence, and each has one from its first frame on.
+ */
+function configOf({ name, cluster, endpoint }: PodSpec): FenceConfig & { readonly mode: ListenMode } {
+  const app = appOf(endpoint);
+  // The whole story is shorter than the usual warm-up.
+  const limits = { mergeWarmUp: '1s' };
+  const file = configSchema.parse({
+    fences: [
+      {
+        name,
+        cluster,
+        listen: formatEndpoint(endpoint),
+        app: { address: formatEndpoint(app), transport: 'native' },
+        limits,
+      },
+    ],
+  });
+  const [fence] = file.fences;
+  if (fence === undefined) throw new TypeError('one fence was written');
+  const mode = { kind: 'listen', listen: endpoint, app, appInside: true } as const;
+  return { ...resolveFence(fence), stage: 'enforce', ceiling: undefined, mode };
+}
+
+/** Tells the first rejection of each direction, kind and reason at each fence. */
+function tellFirst(pods: readonly PodSpec[], narrator: Narrator): (fence: string, rejection: Rejection) => void {
+  const told = new Set<string>();
+  return (fence, { direction, kind, reason, peer, label, wouldRejectAt }) => {
+    const key = `${fence} ${direction} ${kind} ${reason}`;
+    if (wouldRejectAt !== undefined || told.has(key)) return;
+    told.add(key);
+    const who = pods.find(({ endpoint }) => endpoint.address === peer.address)?.name ?? 'an unknown peer';
+    const shown = label.length === 0 ? '' : ` "${escapeBytes(label)}"`;
+    const [what, way] = [kind === 'packet' ? 'packets' : 'connections', direction === 'inbound' ? 'from' : 'to'];
+    narrator.say('fence', `${fence} fence`, `rejects ${what} ${way} ${peer.address} (${who}): ${reason}${shown}`);
+    narrator.say('dim', '', REASON_SENTENCES[reason]);
+  };
+}
+
+function sumRejected(fences: readonly ListenFence[]): Rejected {
+  const { rejected } = readCounters(fences.flatMap((fence) => [...fence.counterBuffers()]));
+  const sum = (wanted: 'packet' | 'stream') =>
+    rejected.filter(({ kind }) => kind === wanted).reduce((total, { value }) => total + value, 0);
+  return { packets: sum('packet'), streams: sum('stream') };
+}
+
+/**
+ * The transport of a member behind its fence: it listens on `app`, where the fence expects its app, and gives all that it sends to the fence. A
+ * connection goes there through a gate on loopback. Rejects with the system's error when `app` cannot be bound.
+ */
+export async function createFencedTransport(
+  path: Pick<ListenPath, 'outboundPacket' | 'outboundStream'>,
+  app: Endpoint,
+  arrivals: Arrivals,
+): Promise<Transport> {
+  const bare = await createBareTransport(app, arrivals);
+  const gate = await openGate(app.address, (socket, to) => path.outboundStream(socket, to)).catch(async (error) => {
+    await bare.stop();
+    throw error;
+  });
+  return {
+    sendPacket: (to, packet) => path.outboundPacket(packet, to),
+    // The fence has a socket for each peer, and takes what comes back there as outbound.
+    answerPacket: bare.answerPacket,
+    dial: gate.dial,
+    async stop() {
+      await Promise.all([bare.stop(), gate.stop()]);
+    },
+  };
+}
+
+/** How long one end of a connection to the gate waits for the other. */
+const GATE_TIMEOUT_MS = 2_000;
+
+interface Gate {
+  dial(to: Endpoint): Socket;
+  stop(): Promise<void>;
+}
+
+/** The member dials the gate; `forward` gets the other end of that connection, found by the dialler's port. Connections of others are dropped. */
+async function openGate(address: string, forward: (socket: Socket, to: Endpoint) => void): Promise<Gate> {
+  const targets = new Map<number, Endpoint>();
+  const arrived = new Map<number, Socket>();
+  const open = new Set<Socket>();
+  let stopped = false;
+  const match = (port: number) => {
+    const to = targets.get(port);
+    const socket = arrived.get(port);
+    if (to === undefined || socket === undefined) return;
+    targets.delete(port);
+    arrived.delete(port);
+    forward(socket, to);
+  };
+  const server = createServer({ allowHalfOpen: true, pauseOnConnect: true }, (socket) => {
+    const port = socket.remotePort ?? 0;
+    socket.on('error', () => socket.destroy());
+    arrived.set(port, socket);
+    setTimeout(() => {
+      // The member has not dialled it.
+      if (arrived.get(port) === socket) arrived.delete(port) && socket.destroy();
+    }, GATE_TIMEOUT_MS).unref();
+    match(port);
+  });
+  server.maxConnections = STREAMS_MAX;
+  server.listen(0, address);
+  await once(server, 'listening');
+  const bound = server.address();
+  const gatePort = typeof bound === 'object' && bound !== null ? bound.port : 0;
+  return {
+    dial(to) {
+      if (stopped) return new Socket().destroy(new Error('the member has stopped'));
+      const socket = connect({ port: gatePort, host: address, localAddress: address, allowHalfOpen: true });
+      open.add(socket);
+      let port = 0;
+      socket.once('connect', () => {
+        port = socket.localPort ?? 0;
+        targets.set(port, to);
+        match(port);
+      });
+      socket.on('close', () => {
+        open.delete(socket);
+        if (targets.get(port) === to) targets.delete(port);
+      });
+      return socket;
+    },
+    async stop() {
+      if (stopped) return;
+      stopped = true;
+      for (const socket of [...open, ...arrived.values()]) socket.destroy();
+      server.close();
+    },
+  };
+}

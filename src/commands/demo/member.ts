@@ -1,0 +1,335 @@
+/**
+ * A small memberlist member. It joins, gossips, probes, refutes, syncs and leaves like a stock one, as far as a ring of stock members needs.
+ * It is older than labels: a labelled frame is an unknown message to it. It has no encryption, no delegates, and no awareness (the longer
+ * probe times of a member that doubts its own health).
+ */
+
+import type { Socket } from 'node:net';
+import { COMPOUND_PARTS_MAX } from '../../core/protocol/limits.ts';
+import { encodeMessage, type Message, type MessageOf } from '../../core/protocol/messages.ts';
+import { addCrc, compoundBytes, decodePacket, encodeCompound } from '../../core/protocol/packet.ts';
+import type { Endpoint } from '../../proxy/contract.ts';
+import { type ExchangeHost, pingOverTcp, pushPull, serveStream } from './exchange.ts';
+import {
+  addressBytes,
+  endpointOf,
+  GOSSIP_NODES,
+  INDIRECT_CHECKS,
+  type MemberSettings,
+  PACKET_MAX_BYTES,
+  PENDING_ACKS_MAX,
+  RETRANSMIT_MULT,
+  STREAMS_MAX,
+} from './settings.ts';
+import { type Member, MemberTable, type TableEvent } from './table.ts';
+import type { Arrivals, Transport } from './transport.ts';
+
+/** Makes the transport of a member, which gives `arrivals` what arrives. */
+export type TransportMaker = (arrivals: Arrivals) => Promise<Transport>;
+
+/** Starts a member. Rejects with the transport's error when that cannot start. */
+export async function startMember(
+  settings: MemberSettings,
+  makeTransport: TransportMaker,
+  onEvent: (event: TableEvent) => void = () => undefined,
+): Promise<EmbeddedMember> {
+  // Anything that arrives before the member exists is dropped, as it would be before a process starts.
+  let member: EmbeddedMember | undefined;
+  const transport = await makeTransport({
+    packet: (packet, from) => member?.receivePacket(packet, from),
+    stream: (socket) => (member === undefined ? void socket.destroy() : member.receiveStream(socket)),
+  });
+  member = new EmbeddedMember(settings, transport, onEvent);
+  return member;
+}
+
+const NO_BYTES = new Uint8Array(0);
+
+export class EmbeddedMember implements ExchangeHost {
+  readonly name: string;
+  readonly endpoint: Endpoint;
+  readonly table: MemberTable;
+  readonly streamTimeoutMs: number;
+  readonly #settings: MemberSettings;
+  readonly #transport: Transport;
+  readonly #broadcasts = createBroadcasts(() => this.table.size);
+  readonly #acks = createAcks();
+  readonly #timers: readonly NodeJS.Timeout[];
+  /** Members that are still to be probed in this round. */
+  #round: Member[] = [];
+  #streams = 0;
+
+  /** Starts gossiping, probing and syncing at once (state.go `schedule`). */
+  constructor(settings: MemberSettings, transport: Transport, onEvent: (event: TableEvent) => void) {
+    const { name, advertise, timing } = settings;
+    this.name = name;
+    this.endpoint = advertise;
+    this.streamTimeoutMs = timing.streamTimeoutMs;
+    this.#settings = settings;
+    this.#transport = transport;
+    this.table = new MemberTable({ settings, broadcast: this.#broadcasts.queue, onEvent });
+    this.#timers = [
+      setInterval(() => this.#gossip(), timing.gossipIntervalMs),
+      setInterval(() => this.#probeNext(), timing.probeIntervalMs),
+      setInterval(() => this.#sync(), timing.pushPullIntervalMs),
+    ];
+  }
+
+  /** All known members, itself and dead ones included: live objects, to be read only. */
+  members(): readonly Member[] {
+    return this.table.all();
+  }
+
+  /** Exchanges tables with the member at `to`; resolves with how many states it sent. Rejects with an ExchangeError. */
+  join(to: Endpoint): Promise<number> {
+    return pushPull(to, true, this);
+  }
+
+  /** Broadcasts its leave for at most `timeoutMs`, then stops. */
+  async leave(timeoutMs: number): Promise<void> {
+    await within(this.table.leave(), timeoutMs);
+    await this.stop();
+  }
+
+  /** Stops at once, like a killed process. */
+  async stop(): Promise<void> {
+    for (const timer of this.#timers) clearInterval(timer);
+    this.table.stop();
+    this.#acks.stop();
+    await this.#transport.stop();
+  }
+
+  dial(to: Endpoint): Socket {
+    return this.#transport.dial(to);
+  }
+
+  receiveStream(socket: Socket): void {
+    if (this.#streams >= STREAMS_MAX) {
+      socket.destroy();
+      return;
+    }
+    this.#streams++;
+    socket.on('close', () => this.#streams--);
+    void serveStream(socket, this);
+  }
+
+  /** Handles all readable messages of a packet (net.go `handleCommand`). */
+  receivePacket(packet: Uint8Array, from: Endpoint): void {
+    for (const message of decodePacket(packet).messages) {
+      // Other messages are ignored. Nacks only inform a member about its own health.
+      if (message.type === 'ping') this.#answerPing(message, from);
+      else if (message.type === 'indirectPing') this.#relayPing(message, from);
+      else if (message.type === 'ackResp') this.#acks.acked(message.SeqNo);
+      else if (message.type === 'alive') this.table.alive(message);
+      else if (message.type === 'suspect') this.table.suspect(message);
+      else if (message.type === 'dead') this.table.dead(message);
+    }
+  }
+
+  #answerPing(ping: MessageOf<'ping'>, from: Endpoint): void {
+    if (ping.Node !== '' && !this.table.isSelf(ping.Node)) return;
+    this.#answer(ping, from, { type: 'ackResp', SeqNo: ping.SeqNo, Payload: NO_BYTES });
+  }
+
+  /** Pings the target for a member that cannot reach it, and passes the ack on, or a nack if one is wanted. */
+  #relayPing(request: MessageOf<'indirectPing'>, from: Endpoint): void {
+    const { SeqNo, Node, Nack, Target, Port } = request;
+    const target = endpointOf(Target, Port === 0 ? this.endpoint.port : Port);
+    if (target === undefined) return;
+    const seq = this.#acks.next();
+    void this.#acks.wait(seq, this.#settings.timing.probeTimeoutMs).then((isAcked) => {
+      if (isAcked) this.#answer(request, from, { type: 'ackResp', SeqNo, Payload: NO_BYTES });
+      else if (Nack) this.#answer(request, from, { type: 'nackResp', SeqNo });
+    });
+    this.#send(target, this.#ping(seq, Node));
+  }
+
+  /** Answers at the address that the request names, or where it came from. */
+  #answer(request: MessageOf<'ping' | 'indirectPing'>, from: Endpoint, message: Message): void {
+    const named = endpointOf(request.SourceAddr, request.SourcePort);
+    if (named !== undefined) this.#send(named, message);
+    else this.#transport.answerPacket(from, this.#withGossip(encodeMessage(message)));
+  }
+
+  #ping(seq: number, name: string): MessageOf<'ping'> {
+    return { type: 'ping', SeqNo: seq, Node: name, ...this.#source() };
+  }
+
+  /** Where acks are to go. */
+  #source() {
+    const { address, port } = this.endpoint;
+    return { SourceAddr: addressBytes(address), SourcePort: port, SourceNode: this.name };
+  }
+
+  #send(to: Endpoint, message: Message): void {
+    this.#transport.sendPacket(to, this.#withGossip(encodeMessage(message)));
+  }
+
+  /** The message with as much waiting gossip as fits beside it (net.go `sendMsg`). */
+  #withGossip(message: Uint8Array): Uint8Array {
+    const gossip = this.#broadcasts.take(PACKET_MAX_BYTES - compoundBytes([message]));
+    return gossip.length === 0 ? message : encodeCompound([message, ...gossip]);
+  }
+
+  /** Sends waiting gossip to some members, with a checksum for those that know it (net.go `rawSendMsgPacket`). */
+  #gossip(): void {
+    const { gossipToTheDeadMs } = this.#settings.timing;
+    const isListener = ({ name, state, changedMs }: Member) =>
+      !this.table.isSelf(name) &&
+      state !== 'left' &&
+      (state !== 'dead' || performance.now() - changedMs <= gossipToTheDeadMs);
+    for (const { endpoint, versions } of pickRandom(this.members(), GOSSIP_NODES, isListener)) {
+      const messages = this.#broadcasts.take(PACKET_MAX_BYTES - 2);
+      const [first] = messages;
+      if (first === undefined) return;
+      const packet = messages.length === 1 ? first : encodeCompound(messages);
+      this.#transport.sendPacket(endpoint, (versions[1] ?? 0) >= 5 ? addCrc(packet) : packet);
+    }
+  }
+
+  /** Syncs with one member. A failed sync is not repeated: the next one has another partner, and probes find out who is dead. */
+  #sync(): void {
+    const [partner] = this.#pickAlive(1, this.name);
+    if (partner !== undefined) pushPull(partner.endpoint, false, this).catch(() => undefined);
+  }
+
+  /** Probes the next member of the round (state.go `probe`). */
+  #probeNext(): void {
+    if (this.#round.length === 0) {
+      this.table.reap(this.#settings.timing.gossipToTheDeadMs);
+      this.#round = pickRandom(this.members(), this.table.size, ({ name }) => !this.table.isSelf(name));
+    }
+    // Members of the round may have died or gone by now.
+    while (this.#round.length > 0) {
+      const target = this.table.get(this.#round.pop()?.name ?? '');
+      if (target?.state !== 'alive' && target?.state !== 'suspect') continue;
+      void this.#probe(target);
+      return;
+    }
+  }
+
+  /** Pings a member, then through others and over TCP; suspects it if nothing answers within the probe interval (state.go `probeNode`). */
+  async #probe(target: Member): Promise<void> {
+    const { probeIntervalMs, probeTimeoutMs } = this.#settings.timing;
+    const { name, endpoint } = target;
+    const startedMs = performance.now();
+    const seq = this.#acks.next();
+    const ping = this.#ping(seq, name);
+    const acked = this.#acks.wait(seq, probeIntervalMs);
+    this.#send(endpoint, ping);
+    const accusation = () => ({ Node: name, Incarnation: target.incarnation, From: this.name });
+    // A suspect that lives can refute at once.
+    if (target.state === 'suspect') this.#send(endpoint, { type: 'suspect', ...accusation() });
+    if (await within(acked, probeTimeoutMs)) return;
+
+    const place = { Target: addressBytes(endpoint.address), Port: endpoint.port, Node: name };
+    for (const helper of this.#pickAlive(INDIRECT_CHECKS, name)) {
+      const Nack = (helper.versions[1] ?? 0) >= 4;
+      this.#send(helper.endpoint, { type: 'indirectPing', SeqNo: seq, Nack, ...place, ...this.#source() });
+    }
+    const leftMs = Math.max(1, probeIntervalMs - (performance.now() - startedMs));
+    const answers = await Promise.all([acked, pingOverTcp(endpoint, ping, leftMs, this)]);
+    if (!answers.includes(true)) this.table.suspect(accusation());
+  }
+
+  /** Up to `count` living members other than this one and the one named `except`. */
+  #pickAlive(count: number, except: string): Member[] {
+    const isWanted = ({ name, state }: Member) => state === 'alive' && name !== except && !this.table.isSelf(name);
+    return pickRandom(this.members(), count, isWanted);
+  }
+}
+
+function pickRandom(members: readonly Member[], count: number, isWanted: (member: Member) => boolean): Member[] {
+  const pool = members.filter(isWanted);
+  for (let i = pool.length - 1; i > 0; i--) {
+    const j = Math.floor(Math.random() * (i + 1));
+    [pool[i], pool[j]] = [pool[j] as Member, pool[i] as Member];
+  }
+  return pool.slice(0, count);
+}
+
+/** What `promise` resolves with; undefined after `timeoutMs`. */
+async function within<T>(promise: Promise<T>, timeoutMs: number): Promise<T | undefined> {
+  let timer: NodeJS.Timeout | undefined;
+  const timeout = new Promise<undefined>((resolve) => {
+    timer = setTimeout(resolve, timeoutMs, undefined);
+  });
+  const value = await Promise.race([promise, timeout]);
+  clearTimeout(timer);
+  return value;
+}
+
+/** Pings that wait for their ack, by sequence number (state.go `setProbeChannels`, `invokeAckHandler`). */
+interface Acks {
+  /** A new sequence number. */
+  next(): number;
+  /** Resolves with whether the ack for `seq` came within `timeoutMs`; at once with false when too many wait already. */
+  wait(seq: number, timeoutMs: number): Promise<boolean>;
+  acked(seq: number): void;
+  /** Ends all waiting, with false. */
+  stop(): void;
+}
+
+function createAcks(): Acks {
+  const waiting = new Map<number, (isAcked: boolean) => void>();
+  let last = Math.floor(Math.random() * 2 ** 16);
+  return {
+    next() {
+      last = (last + 1) % 2 ** 32;
+      return last;
+    },
+    wait(seq, timeoutMs) {
+      if (waiting.size >= PENDING_ACKS_MAX) return Promise.resolve(false);
+      return new Promise((resolve) => {
+        const settle = (isAcked: boolean) => {
+          clearTimeout(timer);
+          waiting.delete(seq);
+          resolve(isAcked);
+        };
+        const timer = setTimeout(settle, timeoutMs, false);
+        waiting.set(seq, settle);
+      });
+    },
+    acked: (seq) => waiting.get(seq)?.(true),
+    stop() {
+      for (const settle of [...waiting.values()]) settle(false);
+    },
+  };
+}
+
+/** Gossip that waits to be sent, one message for each member (queue.go `TransmitLimitedQueue`). */
+interface Broadcasts {
+  /** Replaces an older broadcast about the member. `done` is called once this one was sent often enough, or is replaced. */
+  queue(name: string, message: Uint8Array, done?: () => void): void;
+  /** Messages that fit into `maxBytes` with their two length bytes, the least often sent first. */
+  take(maxBytes: number): Uint8Array[];
+}
+
+/** `members` gives how many members there are, which decides how often each message is sent. */
+export function createBroadcasts(members: () => number): Broadcasts {
+  const waiting = new Map<string, { readonly message: Uint8Array; sent: number; readonly done: () => void }>();
+  return {
+    queue(name, message, done = () => undefined) {
+      waiting.get(name)?.done();
+      // Deleted first, so that the newest is last in the map.
+      waiting.delete(name);
+      waiting.set(name, { message, sent: 0, done });
+    },
+    take(maxBytes) {
+      const limit = RETRANSMIT_MULT * Math.ceil(Math.log10(members() + 1));
+      const taken: Uint8Array[] = [];
+      let left = maxBytes;
+      for (const [name, entry] of [...waiting].reverse().sort(([, a], [, b]) => a.sent - b.sent)) {
+        // One part of the compound is left for the message that carries the gossip.
+        if (taken.length === COMPOUND_PARTS_MAX - 1) break;
+        if (entry.message.length + 2 > left) continue;
+        left -= entry.message.length + 2;
+        taken.push(entry.message);
+        if (++entry.sent < limit) continue;
+        waiting.delete(name);
+        entry.done();
+      }
+      return taken;
+    },
+  };
+}

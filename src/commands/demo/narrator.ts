@@ -1,0 +1,30 @@
+/** Prints the demo's events in the terminal, one line each. */
+
+import { paragraph } from '../../base/terminal/layout.ts';
+import { print } from '../../base/terminal/print.ts';
+import type { Terminal } from '../../base/terminal/style.ts';
+import { clipped, timeOfDay, toned } from '../../base/terminal/text.ts';
+
+const TONES = { blue: 'blue', green: 'good', fence: 'warn', alarm: 'bad', dim: 'dim', plain: undefined } as const;
+export type Tone = keyof typeof TONES;
+
+/** A line can quote text that came from another member, so its length is limited. */
+const LINE_CHARS_MAX = 200;
+
+export interface Narrator {
+  /** A line without a time: headings and hints. */
+  print(line: string): void;
+  /** An event: the time, who, what. */
+  say(tone: Tone, who: string, what: string): void;
+}
+
+export function createNarrator(out: Terminal): Narrator {
+  return {
+    print: (line) => void out.write(`${line}\n`),
+    say(tone, who, what) {
+      const time = timeOfDay(Date.now());
+      const head = [toned('dim', time), '  ', toned(TONES[tone], who.padEnd(12)), '  '];
+      print([paragraph(head, clipped(what, LINE_CHARS_MAX))], out);
+    },
+  };
+}

@@ -1,0 +1,106 @@
+/** Checks that the demo's addresses and ports are free, and finds the command that works where they are not. */
+
+import { CliError, EXIT } from '../../base/process/exit.ts';
+import { type Endpoint, StartError } from '../../proxy/contract.ts';
+import { bindBoth } from '../../proxy/listen/sockets.ts';
+import { DEFAULT_ADMIN } from '../../report/admin/http.ts';
+import { appOf } from './fences.ts';
+import { GOSSIP_PORT, podSpecs } from './story.ts';
+
+/** How many other networks and ports are tried. */
+const TRIES_MAX = 16;
+const FIRST_OTHER_ADMIN_PORT = 9747;
+
+export interface Place {
+  readonly fenced: boolean;
+  /** The fences go back to observe, so that the rings merge. */
+  readonly merges?: boolean;
+  /** The first three bytes of the members' addresses. */
+  readonly net: string;
+  readonly gossipPort: number;
+  /** Port of the admin API on 127.0.0.1; 0 takes a free one. */
+  readonly adminPort: number;
+}
+
+/** Rejects with a CliError whose one line ends with the way out. */
+export async function expectFree(place: Place): Promise<void> {
+  const error = await bindError([...members(place), ...admin(place)]);
+  if (error === undefined) return;
+  const wayOut = error.code === 'EADDRNOTAVAIL' ? addAliases(place) : await runElsewhere(place);
+  const guess = error.code === 'EADDRINUSE' ? ', perhaps another demo' : '';
+  throw new CliError(EXIT.failure, [`ringfence demo: ${error.message}${guess}. ${wayOut}`]);
+}
+
+function members({ net, gossipPort, fenced }: Place): Endpoint[] {
+  return podSpecs(net, gossipPort).flatMap(({ endpoint }) => (fenced ? [endpoint, appOf(endpoint)] : [endpoint]));
+}
+
+function admin({ adminPort, fenced }: Place): Endpoint[] {
+  return fenced ? [{ address: '127.0.0.1', port: adminPort }] : [];
+}
+
+async function bindError(endpoints: readonly Endpoint[]): Promise<StartError | undefined> {
+  try {
+    for (const endpoint of endpoints) {
+      const { tcp, udp } = await bindBoth(endpoint);
+      tcp.close();
+      udp.close();
+    }
+    return undefined;
+  } catch (error) {
+    if (error instanceof StartError) return error;
+    throw error;
+  }
+}
+
+function addAliases(place: Place): string {
+  const hosts = [...new Set(members(place).map(({ address }) => address.split('.')[3]))].sort().join(' ');
+  const command = `for n in ${hosts}; do sudo ifconfig lo0 alias ${place.net}.$n/32; done`;
+  return `Each member needs its own loopback address. On macOS, this adds them until the next reboot: ${command}`;
+}
+
+async function runElsewhere(place: Place): Promise<string> {
+  const steps = Array.from({ length: TRIES_MAX }, (_, i) => i);
+  const nets = steps.map((i) => ({ net: place.net.replace(/\d+$/, (last) => `${(Number(last) + i) % 256}`) }));
+  // No other network helps against a program that listens on every address, as Docker Swarm does on 7946.
+  const gossipPorts = steps.map((i) => ({ gossipPort: GOSSIP_PORT + 10 * i }));
+  const adminPorts = steps.map((i) => ({ adminPort: FIRST_OTHER_ADMIN_PORT + i }));
+  const moved = await firstFree(place, [...nets, ...gossipPorts], members);
+  const free = moved && (await firstFree(moved, [{}, ...adminPorts], admin));
+  return free === undefined ? 'Choose others with --net, --gossip-port and --port' : `Run: ${commandFor(free)}`;
+}
+
+async function firstFree(
+  place: Place,
+  changes: readonly Partial<Place>[],
+  endpointsOf: (place: Place) => Endpoint[],
+): Promise<Place | undefined> {
+  for (const change of changes) {
+    const changed = { ...place, ...change };
+    if ((await bindError(endpointsOf(changed))) === undefined) return changed;
+  }
+  return undefined;
+}
+
+/** Begins as the user's own command did: in a checkout, or under npx, `ringfence` is not on the PATH. */
+export function demoCommandLine(): string {
+  const { npm_lifecycle_event: script } = process.env;
+  return script === 'start' ? 'npm start --' : `${script === 'npx' ? 'npx ' : ''}ringfence demo`;
+}
+
+/** What parts the merged rings of the demo at `url`. After `npm start`, `ringfence` is not on the PATH. */
+export function partCommandLine(url: string): string {
+  const { npm_lifecycle_event: script } = process.env;
+  const program = script === 'start' ? 'dist/ringfence.js' : `${script === 'npx' ? 'npx ' : ''}ringfence`;
+  return `${program} stage enforce --ring tempo-blue --force${url === DEFAULT_ADMIN ? '' : ` --admin ${url}`}`;
+}
+
+function commandFor({ fenced, merges, net, gossipPort, adminPort }: Place): string {
+  return [
+    demoCommandLine(),
+    ...(merges ? ['--merge'] : []),
+    fenced ? `--port ${adminPort}` : '--no-fence',
+    `--net ${net}`,
+    ...(gossipPort === GOSSIP_PORT ? [] : [`--gossip-port ${gossipPort}`]),
+  ].join(' ');
+}

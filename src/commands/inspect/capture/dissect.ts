@@ -1,0 +1,182 @@
+/** Takes captured frames apart, from the link layer to UDP datagrams and TCP connections, and counts all that it leaves out. */
+
+import { UDP_HEADER_BYTES } from '../../../core/protocol/limits.ts';
+import { u16be } from './bytes.ts';
+import type { CapturedFrame } from './format.ts';
+import { createReassembler, decodeIp, type IpPacket, PROTOCOL } from './ip.ts';
+import { findIp, LINK } from './link.ts';
+import { type Connection, type ConnectionSink, createTcpTable, decodeTcp, type Endpoint, type Moment } from './tcp.ts';
+import { type InnerFrame, isEncryptedTunnel, openTunnel } from './tunnel.ts';
+
+export interface Datagram extends Moment {
+  /** Undefined for a packet out of hex text, which has no addresses. */
+  readonly source: Endpoint | undefined;
+  readonly destination: Endpoint | undefined;
+  /** A view that is valid until the call returns. */
+  readonly payload: Uint8Array;
+  /** Bytes of the payload that a snapshot length left out. */
+  readonly missing: number;
+}
+
+interface DissectOptions {
+  /** Packets with such a port on either side are read, the others only counted. */
+  readonly isGossipPort: (port: number) => boolean;
+  datagram(datagram: Datagram): void;
+  /** Called for each new connection; the returned sink receives its events. */
+  connection(connection: Connection): ConnectionSink;
+}
+
+/** What became of the frames. Each frame is counted once, in the first category that applies. `cut` and the tunnel counts are additional. */
+export interface DissectCounts {
+  frames: number;
+  bytes: number;
+  /** A snapshot length cut the frame. */
+  cut: number;
+  /** The frame was taken out of a tunnel. */
+  tunnelled: number;
+  /** WireGuard or IPsec. */
+  encryptedTunnel: number;
+  notIp: number;
+  /** The link type is not read. */
+  linkUnknown: number;
+  /** Headers are cut or contradict themselves. */
+  malformed: number;
+  fragments: number;
+  /** Neither UDP nor TCP. */
+  otherProtocols: number;
+  otherPorts: number;
+  udp: number;
+  tcp: number;
+}
+
+export interface Dissector {
+  frame(frame: CapturedFrame): void;
+  /** The capture has ended, and with it all open connections. */
+  end(): void;
+  counts(): Readonly<DissectCounts>;
+  /** The `top` other ports with the most frames. A frame counts for the lower of its two ports, which is more often the server's. */
+  otherPorts(top: number): readonly { readonly port: number; readonly frames: number }[];
+  /** Link types that were not read. */
+  unknownLinks(): readonly number[];
+  /** Datagrams that lack fragments. */
+  lostDatagrams(): number;
+  /** Connections that were abandoned to limit memory use. */
+  evictedConnections(): number;
+}
+
+/** Other ports that are counted. They tell the reader of an empty report where the traffic was. */
+export const OTHER_PORTS_MAX = 1_024;
+
+/** Tunnels in tunnels: a mirrored port of a cloud network with an overlay has three. */
+export const TUNNEL_DEPTH_MAX = 4;
+
+export function createDissector({ isGossipPort, datagram, connection }: DissectOptions): Dissector {
+  const counts: DissectCounts = {
+    frames: 0,
+    bytes: 0,
+    cut: 0,
+    tunnelled: 0,
+    encryptedTunnel: 0,
+    notIp: 0,
+    linkUnknown: 0,
+    malformed: 0,
+    fragments: 0,
+    otherProtocols: 0,
+    otherPorts: 0,
+    udp: 0,
+    tcp: 0,
+  };
+  const ports = new Map<number, number>();
+  const links = new Set<number>();
+  const reassembler = createReassembler();
+  const tcp = createTcpTable(connection, isGossipPort);
+  let moment: Moment = { number: 0, atMs: undefined };
+
+  /** Whether one of the two ports at the start of `bytes` is a gossip port. Counts the packet if neither is. */
+  const hasGossipPort = (bytes: Uint8Array): boolean => {
+    const source = u16be(bytes, 0);
+    const destination = u16be(bytes, 2);
+    if (isGossipPort(source) || isGossipPort(destination)) return true;
+    counts.otherPorts++;
+    const port = Math.min(source, destination);
+    const seen = ports.get(port) ?? 0;
+    if (seen > 0 || ports.size < OTHER_PORTS_MAX) ports.set(port, seen + 1);
+    return false;
+  };
+  const takeUdp = ({ source, destination, payload: bytes, missing }: IpPacket): void => {
+    if (bytes.length < UDP_HEADER_BYTES) {
+      counts.malformed++;
+      return;
+    }
+    if (!hasGossipPort(bytes)) return;
+    counts.udp++;
+    // The length is 0 in a jumbogram, and where the network device is yet to cut the packet into segments.
+    const size = (u16be(bytes, 4) || bytes.length + missing) - UDP_HEADER_BYTES;
+    const payload = bytes.subarray(UDP_HEADER_BYTES, UDP_HEADER_BYTES + Math.max(0, size));
+    datagram({
+      ...moment,
+      source: { address: source, port: u16be(bytes, 0) },
+      destination: { address: destination, port: u16be(bytes, 2) },
+      payload,
+      missing: Math.max(0, size) - payload.length,
+    });
+  };
+  const takeTcp = ({ source, destination, payload, missing }: IpPacket): void => {
+    const segment = decodeTcp(payload, missing, source, destination);
+    if (segment === undefined) counts.malformed++;
+    else if (hasGossipPort(payload)) {
+      counts.tcp++;
+      tcp.segment(segment, moment);
+    }
+  };
+  const takePacket = (packet: IpPacket, depth: number): void => {
+    if (packet.fragment !== undefined) {
+      counts.fragments++;
+      const whole = reassembler.add(packet, packet.fragment, moment.atMs ?? 0);
+      if (whole !== undefined) takePacket(whole, depth);
+      return;
+    }
+    if (isEncryptedTunnel(packet)) counts.encryptedTunnel++;
+    const inner = depth < TUNNEL_DEPTH_MAX ? openTunnel(packet, isGossipPort) : undefined;
+    if (inner !== undefined) {
+      if (depth === 0) counts.tunnelled++;
+      takeLink(inner, depth + 1);
+    } else if (packet.protocol === PROTOCOL.udp) takeUdp(packet);
+    else if (packet.protocol === PROTOCOL.tcp) takeTcp(packet);
+    else counts.otherProtocols++;
+  };
+  const takeLink = ({ linkType, bytes }: InnerFrame, depth: number): void => {
+    const at = findIp(linkType, bytes);
+    if (at === 'not_ip') counts.notIp++;
+    else if (at === 'link_unknown') {
+      counts.linkUnknown++;
+      if (links.size < OTHER_PORTS_MAX) links.add(linkType);
+    } else {
+      const packet = at === 'cut' ? at : decodeIp(bytes, at);
+      if (typeof packet === 'string') counts.malformed++;
+      else takePacket(packet, depth);
+    }
+  };
+
+  return {
+    frame(frame) {
+      const { number, atMs, bytes, wireBytes, linkType } = frame;
+      moment = { number, atMs };
+      counts.frames++;
+      counts.bytes += wireBytes;
+      if (bytes.length < wireBytes) counts.cut++;
+      if (linkType !== LINK.gossip) takeLink(frame, 0);
+      else datagram({ ...moment, source: undefined, destination: undefined, payload: bytes, missing: 0 });
+    },
+    end: () => tcp.end(moment),
+    counts: () => counts,
+    otherPorts: (top) =>
+      [...ports]
+        .map(([port, frames]) => ({ port, frames }))
+        .toSorted((a, b) => b.frames - a.frames)
+        .slice(0, top),
+    unknownLinks: () => [...links],
+    lostDatagrams: () => reassembler.lost() + reassembler.waiting(),
+    evictedConnections: tcp.evicted,
+  };
+}

@@ -1,0 +1,101 @@
+/** Splits text into lines as it arrives, in any encoding and with any line ends that an editor or a shell saves. */
+
+import { decodeTextFile, type TextEncoding } from '../../../../core/protocol/codec/text-file.ts';
+import type { ByteQueue } from '../bytes.ts';
+import type { CaptureFailure } from '../format.ts';
+import { isPcap } from '../pcap.ts';
+
+/** Two digits and a separator for each byte of the largest datagram, with room for an offset and the text beside it. */
+export const HEX_LINE_MAX_CHARS = 256 * 1024;
+
+export interface Position {
+  /** Offset in the file. */
+  readonly at: number;
+  /** Counted from 1. */
+  readonly line: number;
+}
+
+export interface Line {
+  readonly text: string;
+  readonly position: Position;
+}
+
+const LF = 0x0a;
+const CR = 0x0d;
+
+/** The encoding of a file that starts with `start`; undefined if it is not text. */
+export function encodingOf(start: Uint8Array): TextEncoding | undefined {
+  const file = decodeTextFile(start);
+  return file === null || /[^\P{Cc}\s]/u.test(file.text.replace('\x1b', '')) ? undefined : file.encoding;
+}
+
+export class Lines {
+  readonly #queue: ByteQueue;
+  readonly #unitBytes: number;
+  readonly #isBigEndian: boolean;
+  #line = 1;
+  /** Unread bytes that are known to hold no line end. */
+  #searched = 0;
+  #isAfterCr = false;
+
+  constructor(queue: ByteQueue, encoding: TextEncoding) {
+    this.#queue = queue;
+    this.#unitBytes = Number(/^utf-(\d+)/.exec(encoding)?.[1] ?? 8) / 8;
+    this.#isBigEndian = encoding.endsWith('be');
+  }
+
+  /** The next line; undefined until it is complete. With `isEnd`, the last line needs no line end. */
+  next(isEnd: boolean): Line | CaptureFailure | undefined {
+    for (;;) {
+      const bytes = this.#queue.peek(this.#queue.size) as Uint8Array;
+      const ending = this.#search(bytes);
+      const size = this.#searched;
+      const position = { at: this.#queue.offset, line: this.#line };
+      if (size > HEX_LINE_MAX_CHARS * this.#unitBytes) return { reason: 'hex_length', ...position };
+      if (ending === undefined && (!isEnd || size === 0)) return undefined;
+      this.#queue.skip(size + this.#unitBytes);
+      this.#searched = 0;
+      // CR LF is one line end, and so is the CR CR LF of text that passed two terminals.
+      const isSameEnd = this.#isAfterCr && size === 0;
+      this.#isAfterCr = ending === CR;
+      if (isSameEnd) continue;
+      this.#line++;
+      return this.#decode(bytes.subarray(0, size), position);
+    }
+  }
+
+  /** Searches on to the next line end, and returns which it is. */
+  #search(bytes: Uint8Array): number | undefined {
+    const width = this.#unitBytes;
+    for (; this.#searched + width <= bytes.length; this.#searched += width) {
+      let unit = 0;
+      for (let i = 0; i < width; i++) {
+        unit = (unit << 8) | (bytes[this.#searched + (this.#isBigEndian ? i : width - 1 - i)] as number);
+      }
+      if (unit === LF || unit === CR) return unit;
+    }
+    return undefined;
+  }
+
+  #decode(bytes: Uint8Array, position: Position): Line | CaptureFailure {
+    const file = decodeTextFile(bytes);
+    if (file !== null) return { text: tidy(file.text), position };
+    // A line of UTF-16 with little ASCII in it cannot be decoded alone, and holds no hex.
+    if (this.#unitBytes > 1) return { text: '', position };
+    if (isPcap(bytes)) return { reason: 'log_in_pcap', at: position.at };
+    const text = Buffer.from(bytes).toString('latin1');
+    // A tar archive starts with a file's name, which is text.
+    if (text.includes('\0ustar')) return { reason: 'tar', at: position.at };
+    // A log that was truncated while it was written has NULs in its text.
+    const rest = text.replaceAll('\0', '');
+    return /[^\t -~]/.test(rest) ? { reason: 'not_a_capture', at: position.at } : { text: tidy(rest), position };
+  }
+}
+
+/** Takes off what terminals, mail and chat add: colours, invisible characters, special blanks, and the marks of a quoted reply. */
+function tidy(text: string): string {
+  const plain = /[^\t -~]/.test(text)
+    ? text.replace(/\p{Cf}|[^\P{Cc}\t](?:\[[\d;]*[mK])?/gu, '').replace(/\p{Zs}/gu, ' ')
+    : text;
+  return plain.replace(/^(?:> ?)+/, '').trimEnd();
+}

@@ -1,0 +1,150 @@
+/**
+ * Captures as hex text: dumps with offsets (dump.ts) and bare digits (digits.ts), which may be mixed, among any other text. Bytes become a
+ * frame only if they are a packet (recognise.ts). Damaged hex ends the reading, because a typing mistake must not hide or invent a frame.
+ */
+
+import type { TextEncoding } from '../../../../core/protocol/codec/text-file.ts';
+import type { ByteQueue } from '../bytes.ts';
+import type { CaptureFailure, CaptureReason, FormatReader, OnFrame, Skipped } from '../format.ts';
+import { RECORD_MAX_BYTES } from '../pcap.ts';
+import { digitsOf, isMistyped, WrappedDigits } from './digits.ts';
+import { Dump, parseRow, type Row } from './dump.ts';
+import { type Line, Lines, type Position } from './lines.ts';
+import { isWhole, recognise } from './recognise.ts';
+
+/** The time of `tcpdump -tt` and `tshark -t e`. Their other forms lack the date or the zone. */
+const EPOCH = /^\s*(?:\d+\s+)?(\d{9,10}\.\d+)\s/;
+
+/** After a frame, tshark dumps what it has reassembled or decompressed, under such a title. */
+const DERIVED_TITLE = /^(?!Frame |Packet )\w.* \(\d+ bytes?\):$/;
+
+/** The characters that `od -c` prints under a row. */
+const OD_CHARACTERS = /^ {6}(?: +\S{1,3})+$/;
+
+/** PowerShell's Format-Hex numbers its columns. */
+const COLUMN_HEADS = /^\s+00 01 02 03 04 05 06 07 08 09 0A 0B 0C 0D 0E 0F$/;
+
+/** Recognises other kinds of text by a single line, to explain why a file has no hex. */
+const OTHER_TEXT: readonly (readonly [RegExp, CaptureReason])[] = [
+  [/\S > \S+: |\s\u2192\s|^Frame \d+: |^"?No\.\W+Time/, 'summaries_only'],
+  [/^[A-Za-z0-9+/]{40,}={0,2}$/, 'base64'],
+];
+
+/** The packet whose lines are being read. */
+interface Pending {
+  readonly hex: Dump | WrappedDigits;
+  readonly position: Position;
+  readonly atMs: number | undefined;
+  readonly isDerived: boolean;
+}
+
+export class HexReader implements FormatReader {
+  readonly #lines: Lines;
+  readonly #onFrame: OnFrame;
+  readonly #skipped = new Map<CaptureReason, Skipped>();
+  #pending: Pending | undefined;
+  #frames = 0;
+  #withoutHex: CaptureReason = 'no_hex';
+  /** What the text since the last packet says of the next one. */
+  #atMs: number | undefined;
+  #isDerived = false;
+
+  constructor(queue: ByteQueue, encoding: TextEncoding, onFrame: OnFrame) {
+    this.#lines = new Lines(queue, encoding);
+    this.#onFrame = onFrame;
+  }
+
+  step(isEnd = false): boolean | CaptureFailure {
+    const line = this.#lines.next(isEnd);
+    if (line === undefined) return false;
+    if ('reason' in line) return line;
+    const reason = this.#readLine(line);
+    if (reason === undefined) return true;
+    if (this.#pending?.hex instanceof Dump && isWhole(recognise(this.#pending.hex.bytes()))) this.#endPacket();
+    return { reason, ...line.position };
+  }
+
+  end(): CaptureFailure | undefined {
+    const last = this.step(true);
+    if (typeof last === 'object') return last;
+    this.#endPacket();
+    if (this.#frames > 0) return undefined;
+    const failures = this.skipped().map(({ first }) => first);
+    const known = failures.find(({ reason }) => reason !== 'hex_unknown');
+    return known ?? (this.#withoutHex === 'no_hex' ? failures[0] : undefined) ?? { reason: this.#withoutHex, at: 0 };
+  }
+
+  skipped(): readonly Skipped[] {
+    return [...this.#skipped.values()];
+  }
+
+  #readLine({ text, position }: Line): CaptureReason | undefined {
+    const hex = this.#pending?.hex;
+    const trimmed = text.trimStart();
+    if (trimmed.startsWith('#')) return this.#readText('');
+    // Each layer and each field would count as a packet of its own.
+    if (trimmed.startsWith('"frame_raw":')) return 'hex_of_fields';
+    const row = parseRow(text, hex instanceof Dump);
+    if (row !== undefined) return this.#readRow(row, position);
+    if (trimmed === '*' && hex !== undefined) return hex instanceof Dump ? void hex.repeat() : 'hex_repeat';
+    if (hex instanceof Dump && hex.close(trimmed)) return void this.#endPacket();
+    if (COLUMN_HEADS.test(text) || (hex instanceof Dump && OD_CHARACTERS.test(text))) return undefined;
+    const digits = digitsOf(text);
+    return digits === undefined ? this.#readText(text) : this.#readDigits(digits, position);
+  }
+
+  #readRow(row: Row, position: Position): CaptureReason | undefined {
+    if (/^0+$/.test(row.offset)) this.#startPacket(new Dump(row), position);
+    const hex = this.#pending?.hex;
+    if (hex instanceof Dump) return hex.add(row);
+    // The tail of a log starts in the middle of a packet.
+    this.#skip('hex_offset', position);
+    return undefined;
+  }
+
+  #readDigits(digits: string, position: Position): CaptureReason | undefined {
+    const before = this.#pending?.hex;
+    const hex = before instanceof WrappedDigits && before.continuesWith(digits) ? before : new WrappedDigits();
+    if (hex !== before) this.#startPacket(hex, position);
+    hex.add(digits);
+    if (hex.digits.length > 2 * RECORD_MAX_BYTES) return 'hex_length';
+    if (hex.isWhole()) this.#endPacket();
+    return undefined;
+  }
+
+  /** Text may appear in the middle of a packet. Offsets show where a dump continues, and bare digits may show that they are incomplete. */
+  #readText(text: string): CaptureReason | undefined {
+    if (isMistyped(text)) return 'hex_line';
+    if (this.#pending?.hex instanceof WrappedDigits && !this.#pending.hex.isCut()) this.#endPacket();
+    const epoch = EPOCH.exec(text)?.[1];
+    if (epoch !== undefined) this.#atMs = Number(epoch) * 1e3;
+    this.#isDerived = this.#pending?.hex instanceof Dump && DERIVED_TITLE.test(text);
+    if (this.#withoutHex === 'no_hex') this.#withoutHex = OTHER_TEXT.find(([form]) => form.test(text))?.[1] ?? 'no_hex';
+    return undefined;
+  }
+
+  #startPacket(hex: Pending['hex'], position: Position): void {
+    this.#endPacket();
+    this.#pending = { hex, position, atMs: this.#atMs, isDerived: this.#isDerived };
+    this.#atMs = undefined;
+    this.#isDerived = false;
+  }
+
+  #endPacket(): void {
+    const pending = this.#pending;
+    this.#pending = undefined;
+    if (pending === undefined || pending.isDerived) return;
+    const { hex, position, atMs } = pending;
+    const bytes = hex.bytes();
+    const found = recognise(bytes);
+    const isOdd = hex instanceof WrappedDigits && hex.digits.length % 2 !== 0;
+    if (isOdd && found !== 'hex_unknown') this.#skip('hex_odd', position);
+    else if (typeof found === 'string') this.#skip(found, position);
+    else this.#onFrame({ number: ++this.#frames, atMs, linkType: found.linkType, bytes, wireBytes: bytes.length });
+  }
+
+  #skip(reason: CaptureReason, position: Position): void {
+    const { first = { reason, ...position }, count = 0 } = this.#skipped.get(reason) ?? {};
+    this.#skipped.set(reason, { first, count: count + 1 });
+  }
+}

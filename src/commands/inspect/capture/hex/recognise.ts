@@ -1,0 +1,92 @@
+/**
+ * Hex text does not say where its bytes start: at a link header, at the IP header, at the gossip, or at something else. This file works
+ * that out from the bytes.
+ */
+
+import { looksEncrypted } from '../../../../core/protocol/encryption.ts';
+import { peekPacketLabel } from '../../../../core/protocol/label.ts';
+import { MESSAGE_TYPE } from '../../../../core/protocol/message-type.ts';
+import { decodePacket } from '../../../../core/protocol/packet.ts';
+import { u16be } from '../bytes.ts';
+import { startsLikeGossip, withoutChecksum } from '../gossip-start.ts';
+import { decodeIp, PROTOCOL } from '../ip.ts';
+import { findIp, LINK } from '../link.ts';
+import { isPcap, isPcapng } from '../pcap.ts';
+
+interface Packet {
+  readonly linkType: number;
+  /** The packet surely ends here. Encrypted gossip, for one, does not show where it ends. */
+  readonly isWhole: boolean;
+}
+
+/** Why bytes are not a packet. */
+export type NoPacket = 'hex_cut' | 'hex_of_file' | 'hex_of_stream' | 'hex_unknown';
+
+export function recognise(bytes: Buffer): Packet | NoPacket {
+  if (isPcap(bytes) || isPcapng(bytes)) return 'hex_of_file';
+  return recogniseFrame(bytes) ?? recogniseGossip(bytes);
+}
+
+export function isWhole(found: Packet | NoPacket): boolean {
+  return typeof found !== 'string' && found.isWhole;
+}
+
+/** Whether `next`, though it starts as a packet does, may be the payload of a frame or a part of a compound packet that lacks its end. */
+export function mayBePartOf(start: Buffer, next: Buffer): boolean {
+  if (recogniseFrame(start) !== undefined) return recogniseFrame(next) === undefined;
+  const label = peekPacketLabel(start);
+  const [type] = withoutChecksum(start.subarray(label.ok ? label.value.bodyAt : 0));
+  const isOutermost = next[0] === MESSAGE_TYPE.hasLabel || next[0] === MESSAGE_TYPE.hasCrc;
+  return type === MESSAGE_TYPE.compound && !isOutermost && recognise(start) === 'hex_cut';
+}
+
+const LINKS = [LINK.ethernet, LINK.cooked2, LINK.cooked, LINK.null, LINK.raw];
+
+/** In hex: ARP behind any link header, and the address of bridge protocols (STP, LLDP). Both start as encrypted gossip may. */
+const NOT_IP = /^(?:..){0,20}000108000604|^0180c20000/;
+
+function recogniseFrame(bytes: Buffer): Packet | undefined {
+  let likely: Packet | undefined;
+  for (const linkType of LINKS) {
+    const at = findIp(linkType, bytes);
+    const packet = typeof at === 'string' ? at : decodeIp(bytes, at);
+    if (typeof packet === 'string') continue;
+    const { payload, missing, protocol } = packet;
+    const endsHere = missing === 0 && payload.byteOffset + payload.length === bytes.byteOffset + bytes.length;
+    const isTransport = protocol === PROTOCOL.udp || protocol === PROTOCOL.tcp;
+    if (endsHere) return { linkType, isWhole: true };
+    // The four bits of the IP version alone are too little evidence.
+    if (linkType !== LINK.raw || isTransport) likely ??= { linkType, isWhole: false };
+  }
+  return (
+    likely ?? (NOT_IP.test(bytes.toString('hex', 0, 26)) ? { linkType: LINK.ethernet, isWhole: false } : undefined)
+  );
+}
+
+/** The shortest message, a nack, with version, nonce and tag. */
+const SEALED_MIN_BYTES = 38;
+
+function recogniseGossip(bytes: Buffer): Packet | NoPacket {
+  const open = { linkType: LINK.gossip, isWhole: false };
+  if (isDskit(bytes)) return 'hex_of_stream';
+  const label = peekPacketLabel(bytes);
+  const body = bytes.subarray(label.ok ? label.value.bodyAt : 0);
+  if (looksEncrypted(bytes) && bytes.length >= SEALED_MIN_BYTES && !startsLikeGossip(bytes)) return open;
+  if (body[0] === MESSAGE_TYPE.encrypt && u16be(body, 1) === 0) return 'hex_of_stream';
+  if (!startsLikeGossip(bytes)) return 'hex_unknown';
+  if (body[0] === MESSAGE_TYPE.pushPull) return 'hex_of_stream';
+  if (!label.ok) return label.reason === 'label_empty' ? open : 'hex_cut';
+  if (looksEncrypted(body) && !startsLikeGossip(body)) return open;
+  const { failures, truncatedParts } = decodePacket(body);
+  const reasons = failures.map(({ reason }) => reason);
+  if (body.length === 0 || truncatedParts > 0 || reasons.includes('truncated') || reasons.includes('crc_mismatch'))
+    return 'hex_cut';
+  if (body[0] === MESSAGE_TYPE.compress && reasons.includes('type_unexpected')) return 'hex_of_stream';
+  return { ...open, isWhole: failures.length === 0 && body[0] !== MESSAGE_TYPE.user };
+}
+
+/** dskit starts a connection with 1 and the sender's address for a packet, and with 2 for a stream. */
+function isDskit(bytes: Buffer): boolean {
+  if (bytes[0] === 2) return startsLikeGossip(bytes.subarray(1));
+  return bytes[0] === 1 && /^[\w.:[\]-]+:\d+$/.test(bytes.toString('latin1', 2, 2 + (u16be(bytes, 0) & 0xff)));
+}

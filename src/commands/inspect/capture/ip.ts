@@ -1,0 +1,220 @@
+/**
+ * IPv4 and IPv6: headers down to the payload, and datagrams put together from their fragments. Checksums are not checked, because captures
+ * of a host's own traffic rarely have right ones.
+ */
+
+import { formatAddress } from '../../../core/protocol/address.ts';
+import { u16be, u32be } from './bytes.ts';
+
+export const PROTOCOL = { tcp: 6, udp: 17 } as const;
+
+export interface IpPacket {
+  readonly source: string;
+  readonly destination: string;
+  readonly protocol: number;
+  /** What was captured of the payload, without padding of the link: a view. */
+  readonly payload: Uint8Array;
+  /** Bytes of the payload that a snapshot length left out. */
+  readonly missing: number;
+  /** Undefined for a whole datagram. */
+  readonly fragment: Fragment | undefined;
+}
+
+interface Fragment {
+  readonly id: number;
+  /** The offset of the fragment's payload within the datagram's payload. */
+  readonly offset: number;
+  readonly more: boolean;
+}
+
+/** `cut`: the capture ends inside the headers. */
+type IpFault = 'cut' | 'ip_malformed';
+
+const V4_HEADER_BYTES = 20;
+const V6_HEADER_BYTES = 40;
+
+/** The extension headers of IPv6 that are read. */
+const EXTENSION = { hopByHop: 0, routing: 43, fragment: 44, authentication: 51, destination: 60 } as const;
+const EXTENSIONS: ReadonlySet<number> = new Set(Object.values(EXTENSION));
+const EXTENSION_MIN_BYTES = 8;
+
+/** Extension headers of one packet: each may appear once, one twice (RFC 8200). */
+const EXTENSIONS_MAX = 16;
+
+/** Reads the IP packet at `at`; any bytes give a packet or a fault. */
+export function decodeIp(bytes: Uint8Array, at: number): IpPacket | IpFault {
+  const first = bytes[at];
+  if (first === undefined) return 'cut';
+  if (first >> 4 === 4) return decodeV4(bytes, at, first);
+  return first >> 4 === 6 ? decodeV6(bytes, at) : 'ip_malformed';
+}
+
+function decodeV4(bytes: Uint8Array, at: number, first: number): IpPacket | IpFault {
+  if (bytes.length < at + V4_HEADER_BYTES) return 'cut';
+  const headerBytes = (first & 0xf) * 4;
+  // The length is 0 where the network device is yet to cut the packet into segments.
+  const total = u16be(bytes, at + 2) || bytes.length - at;
+  if (headerBytes < V4_HEADER_BYTES || total < headerBytes) return 'ip_malformed';
+  if (bytes.length < at + headerBytes) return 'cut';
+  const flags = u16be(bytes, at + 6);
+  const more = (flags & 0x2000) !== 0;
+  const offset = (flags & 0x1fff) * 8;
+  return {
+    source: v4Text(bytes, at + 12),
+    destination: v4Text(bytes, at + 16),
+    protocol: bytes[at + 9] ?? 0,
+    ...cutTo(bytes, at + headerBytes, total - headerBytes),
+    fragment: more || offset > 0 ? { id: u16be(bytes, at + 4), offset, more } : undefined,
+  };
+}
+
+function decodeV6(bytes: Uint8Array, at: number): IpPacket | IpFault {
+  if (bytes.length < at + V6_HEADER_BYTES) return 'cut';
+  const payloadBytes = u16be(bytes, at + 4);
+  const end = payloadBytes === 0 ? bytes.length : at + V6_HEADER_BYTES + payloadBytes;
+  let next = bytes[at + 6] ?? 0;
+  let payloadAt = at + V6_HEADER_BYTES;
+  let fragment: Fragment | undefined;
+  for (let i = 0; i < EXTENSIONS_MAX && EXTENSIONS.has(next); i++) {
+    if (end < payloadAt + EXTENSION_MIN_BYTES) return 'ip_malformed';
+    if (bytes.length < payloadAt + EXTENSION_MIN_BYTES) return 'cut';
+    const length = bytes[payloadAt + 1] ?? 0;
+    let size = next === EXTENSION.authentication ? (length + 2) * 4 : (length + 1) * 8;
+    if (next === EXTENSION.fragment) {
+      size = EXTENSION_MIN_BYTES;
+      const flags = u16be(bytes, payloadAt + 2);
+      fragment = { id: u32be(bytes, payloadAt + 4), offset: flags & 0xfff8, more: (flags & 1) !== 0 };
+    }
+    next = bytes[payloadAt] ?? 0;
+    payloadAt += size;
+    // All that follows the fragment header of a later fragment is payload, even if `next` names an extension.
+    if (fragment !== undefined && fragment.offset > 0) break;
+  }
+  if (payloadAt > end) return 'ip_malformed';
+  if (payloadAt > bytes.length) return 'cut';
+  // A datagram may have a fragment header and still be whole (RFC 6946).
+  const isWhole = fragment !== undefined && !fragment.more && fragment.offset === 0;
+  return {
+    source: formatAddress(bytes, at + 8),
+    destination: formatAddress(bytes, at + 24),
+    protocol: next,
+    ...cutTo(bytes, payloadAt, end - payloadAt),
+    fragment: isWhole ? undefined : fragment,
+  };
+}
+
+function cutTo(bytes: Uint8Array, at: number, size: number): Pick<IpPacket, 'payload' | 'missing'> {
+  const payload = bytes.subarray(at, at + size);
+  return { payload, missing: size - payload.length };
+}
+
+function v4Text(bytes: Uint8Array, at: number): string {
+  return `${bytes[at]}.${bytes[at + 1]}.${bytes[at + 2]}.${bytes[at + 3]}`;
+}
+
+/** Datagrams that wait for fragments, the memory that they take together, and how long they wait (RFC 8200: 60 s). */
+export const FRAGMENTED_MAX = 1_024;
+export const FRAGMENTED_TOTAL_MAX_BYTES = 16 * 1024 * 1024;
+export const FRAGMENTED_TIMEOUT_MS = 60_000;
+
+/** Fragments of one datagram: 65,535 bytes in pieces of at least 68 (RFC 791) less the header, rounded up. */
+export const FRAGMENTS_MAX = 1_366;
+
+/** The largest IP payload. */
+export const IP_PAYLOAD_MAX_BYTES = 65_535;
+
+/** A datagram of which fragments are missing. */
+interface Partial {
+  /** By offset, without overlaps. */
+  readonly pieces: { readonly offset: number; readonly bytes: Uint8Array }[];
+  readonly startedMs: number;
+  /** The protocol of the first fragment. IPv6 has one in every fragment, but it may be wrong in the others. */
+  protocol: number;
+  bytes: number;
+  /** Known once the last fragment is there. */
+  total: number | undefined;
+}
+
+interface Reassembler {
+  /** Copies a fragment, and gives the datagram that it completes. `nowMs` is the capture's time. */
+  add(packet: IpPacket, fragment: Fragment, nowMs: number): IpPacket | undefined;
+  /** Datagrams given up so far: too old, too many, overlapping, too long, or cut by a snapshot length. */
+  lost(): number;
+  waiting(): number;
+}
+
+/** Puts datagrams together from fragments in any order. */
+export function createReassembler(): Reassembler {
+  const partials = new Map<string, Partial>();
+  let heldBytes = 0;
+  let lost = 0;
+
+  const drop = (key: string, partial: Partial): void => {
+    partials.delete(key);
+    heldBytes -= partial.bytes;
+  };
+  const lose = (key: string, partial: Partial): undefined => {
+    drop(key, partial);
+    lost++;
+    return undefined;
+  };
+  /** Gives up the oldest datagrams, which a Map has first. */
+  const makeRoom = (nowMs: number): void => {
+    for (const [key, partial] of partials) {
+      const old = nowMs - partial.startedMs > FRAGMENTED_TIMEOUT_MS;
+      if (!old && partials.size < FRAGMENTED_MAX && heldBytes < FRAGMENTED_TOTAL_MAX_BYTES) return;
+      lose(key, partial);
+    }
+  };
+  const open = (key: string, packet: IpPacket, nowMs: number): Partial => {
+    makeRoom(nowMs);
+    const partial = { pieces: [], startedMs: nowMs, protocol: packet.protocol, bytes: 0, total: undefined };
+    partials.set(key, partial);
+    return partial;
+  };
+
+  return {
+    lost: () => lost,
+    waiting: () => partials.size,
+    add(packet, fragment, nowMs) {
+      const v4 = packet.source.includes('.');
+      // The protocol is part of an IPv4 datagram's identity (RFC 791), not of an IPv6 one's (RFC 8200).
+      const key = `${packet.source} ${packet.destination} ${fragment.id} ${v4 ? packet.protocol : ''}`;
+      const partial = partials.get(key) ?? open(key, packet, nowMs);
+      if (fragment.offset === 0) partial.protocol = packet.protocol;
+      const addedBytes = packet.missing === 0 && insert(partial, fragment, packet.payload);
+      if (addedBytes === false) return lose(key, partial);
+      heldBytes += addedBytes;
+      if (partial.total === undefined || partial.bytes < partial.total) return undefined;
+      drop(key, partial);
+      const payload = Buffer.concat(partial.pieces.map(({ bytes }) => bytes));
+      return { ...packet, protocol: partial.protocol, payload, missing: 0, fragment: undefined };
+    },
+  };
+}
+
+/**
+ * Puts a fragment in its place; gives how many bytes were new, or false when the datagram must be discarded. Fragments that overlap discard it
+ * unless one repeats the other (RFC 5722; the same for IPv4, as no honest sender overlaps).
+ */
+function insert(partial: Partial, { offset, more }: Fragment, payload: Uint8Array): number | false {
+  const { pieces } = partial;
+  const end = offset + payload.length;
+  if (payload.length === 0 || end > IP_PAYLOAD_MAX_BYTES || pieces.length === FRAGMENTS_MAX) return false;
+  let at = pieces.length;
+  while (at > 0 && (pieces[at - 1]?.offset ?? 0) >= offset) at--;
+  const before = pieces[at - 1];
+  const after = pieces[at];
+  if (before !== undefined && before.offset + before.bytes.length > offset) return false;
+  if (after !== undefined && after.offset < end) {
+    // Networks repeat fragments, and so does a capture on several interfaces.
+    return after.offset === offset && after.bytes.length === payload.length ? 0 : false;
+  }
+  const last = pieces.at(-1);
+  if (!more && (partial.total !== undefined || (last !== undefined && last.offset > offset))) return false;
+  if (partial.total !== undefined && end > partial.total) return false;
+  if (!more) partial.total = end;
+  pieces.splice(at, 0, { offset, bytes: Uint8Array.from(payload) });
+  partial.bytes += payload.length;
+  return payload.length;
+}

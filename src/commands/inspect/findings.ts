@@ -1,0 +1,192 @@
+/** Findings: what the frames of a capture prove about contact between rings. */
+
+import type { Tuple } from '../../core/gossip/gossip.ts';
+import { tupleKey } from '../../core/gossip/gossip.ts';
+import { formatEndpoint } from '../../core/protocol/address.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import type { Evidence, Finding, LabelText, Observation } from './report.ts';
+
+/** Senders whose labels are remembered, and labels of one sender. */
+const SENDERS_MAX = 50_000;
+const SENDER_LABELS_MAX = 8;
+
+/** (name, address, port) that are remembered, each with the labels that it was gossiped under. */
+const TUPLES_MAX = 100_000;
+
+const FINDINGS_MAX = 10_000;
+
+/** The first evidence of each label. */
+type FirstSeen = Map<LabelText, Evidence>;
+
+/** Where a name is alive. */
+interface Place {
+  /** `address:port`. */
+  now: string;
+  /** The first evidence for each `address:port` so far. */
+  readonly seen: Map<string, Evidence>;
+  /** Whether two members are known to have the name. */
+  isShared: boolean;
+}
+
+export class Findings {
+  /** Findings, tuples and senders that the bounds left out. */
+  leftOut = 0;
+  readonly #onFinding: (finding: Finding) => void;
+  /** By sentence. */
+  readonly #found = new Map<string, Finding>();
+  /** By what they are about. */
+  readonly #observed = new Map<string, Observation>();
+  /** The labels that a member sends with, by `address:port`. */
+  readonly #senders = new Map<string, FirstSeen>();
+  /** The labels that reached a member, and that it answered, before it was seen to send anything itself. */
+  readonly #reached = new Map<string, FirstSeen>();
+  readonly #answered = new Map<string, FirstSeen>();
+  /** The labels that a tuple was gossiped alive under. */
+  readonly #tuples = new Map<string, FirstSeen>();
+  /** By label and name. */
+  readonly #places = new Map<string, Place>();
+
+  /** `onFinding` gets each finding once, as soon as it is proven. */
+  constructor(onFinding: (finding: Finding) => void) {
+    this.#onFinding = onFinding;
+  }
+
+  list(): readonly Finding[] {
+    return [...this.#found.values()];
+  }
+
+  /** `groups_met` observations come first, because a rolling restart may add many about changed names. */
+  observations(): readonly Observation[] {
+    return [...this.#observed.values()].sort(
+      (a, b) => Number(b.kind === 'groups_met') - Number(a.kind === 'groups_met'),
+    );
+  }
+
+  observe(subject: string, observation: Observation): void {
+    if (this.#observed.size < FINDINGS_MAX) this.#observed.set(subject, observation);
+    else this.leftOut++;
+  }
+
+  /** Removes an observation that a finding has replaced. */
+  withdraw(subject: string): void {
+    this.#observed.delete(subject);
+  }
+
+  /** Labels that a tuple was gossiped alive under. */
+  labelsOf(tuple: Tuple): readonly LabelText[] {
+    return [...(this.#tuples.get(tupleKey(tuple))?.keys() ?? [])];
+  }
+
+  /** The member at `from` sent a frame to the one at `to`. */
+  sent(from: string, to: string, evidence: Evidence): void {
+    const labels = this.#senders.get(from);
+    if (labels?.has(evidence.label) !== true) {
+      if (!remember(this.#senders, from, evidence)) this.leftOut++;
+      else if (labels === undefined) this.#compareEarlier(from);
+      else this.#addTwoLabels(from, [...labels.values()].slice(-2));
+    }
+    this.#compareReached(to, evidence);
+  }
+
+  /** The member at `from` answered a push/pull with its own; `evidence` has the label of the request, as answers carry none. */
+  answered(from: string, evidence: Evidence): void {
+    const own = this.#senders.get(from);
+    if (own === undefined) remember(this.#answered, from, evidence);
+    const [first] = own?.values() ?? [];
+    if (first === undefined || own?.has(evidence.label) === true) return;
+    const sentence = `${from}, which sends with ${labelName(first.label)}, answered a push/pull with ${labelName(evidence.label)}: its members are now known there`;
+    this.add('answered_across_labels', sentence, [evidence, first]);
+  }
+
+  /** Gossip says that a member is alive. */
+  alive(tuple: Tuple, evidence: Evidence): void {
+    const key = tupleKey(tuple);
+    const labels = this.#tuples.get(key) ?? new Map<LabelText, Evidence>();
+    if (labels.size === 0) {
+      if (this.#tuples.size === TUPLES_MAX) {
+        this.leftOut++;
+        return;
+      }
+      this.#tuples.set(key, labels);
+    }
+    this.#comparePlaces(tuple, evidence);
+    if (labels.has(evidence.label) || labels.size === SENDER_LABELS_MAX) return;
+    labels.set(evidence.label, evidence);
+    if (labels.size === 1) return;
+    const names = [...labels.keys()].map(labelName).join(' and ');
+    const sentence = `${escapeText(tuple.name)} at ${formatEndpoint(tuple)} is gossiped alive with ${names}: the rings have merged, or one member serves both`;
+    this.add('merged_tuple', sentence, [...labels.values()]);
+  }
+
+  /** `member` has sent its first frame: what reached it and what it answered before can be judged now. */
+  #compareEarlier(member: string): void {
+    for (const evidence of this.#reached.get(member)?.values() ?? []) this.#compareReached(member, evidence);
+    for (const evidence of this.#answered.get(member)?.values() ?? []) this.answered(member, evidence);
+  }
+
+  #compareReached(to: string, evidence: Evidence): void {
+    const own = this.#senders.get(to);
+    if (own === undefined) remember(this.#reached, to, evidence);
+    const [first] = own?.values() ?? [];
+    if (first === undefined || own?.has(evidence.label) === true || evidence.from === to) return;
+    const sentence = `frames with ${labelName(evidence.label)} from ${evidence.from} reach ${to}, which sends with ${labelName(first.label)}`;
+    this.add('crosses_labels', sentence, [evidence, first]);
+  }
+
+  #addTwoLabels(from: string, evidence: readonly Evidence[]): void {
+    const kind = evidence.some(({ label }) => label === null) ? 'labelled_and_not' : 'two_labels';
+    const names = evidence.map(({ label }) => `with ${labelName(label)}`).join(' and ');
+    this.add(kind, `${from} sends ${names}`, evidence);
+  }
+
+  /** Detects two members with one name. A restart moves a name to another address once, but two members make it alternate. */
+  #comparePlaces(tuple: Tuple, evidence: Evidence): void {
+    const where = formatEndpoint(tuple);
+    const key = `${labelName(evidence.label)} ${tuple.name}`;
+    let place = this.#places.get(key);
+    if (place === undefined) {
+      if (this.#places.size === TUPLES_MAX) return;
+      place = { now: where, seen: new Map(), isShared: false };
+      this.#places.set(key, place);
+    }
+    const before = place.seen.get(where);
+    const other = place.seen.get(place.now);
+    if (before !== undefined && other !== undefined && place.now !== where && !place.isShared) {
+      place.isShared = true;
+      const sentence = `${escapeText(tuple.name)} is alive at ${where} and at ${place.now} alternately, under ${labelName(evidence.label)}: two members have one name`;
+      this.add('name_at_two_addresses', sentence, [before, other, evidence]);
+    }
+    place.now = where;
+    if (before === undefined && place.seen.size < SENDER_LABELS_MAX) place.seen.set(where, evidence);
+  }
+
+  add(kind: Finding['kind'], sentence: string, evidence: readonly Evidence[]): void {
+    if (this.#found.has(sentence)) return;
+    if (this.#found.size === FINDINGS_MAX) {
+      this.leftOut++;
+      return;
+    }
+    const finding = { kind, sentence, evidence };
+    this.#found.set(sentence, finding);
+    this.#onFinding(finding);
+  }
+}
+
+/** How a sentence names a label. */
+export function labelName(label: LabelText): string {
+  return label === null ? 'no label' : `label "${label}"`;
+}
+
+/** Keeps the first evidence of each label, within the bounds; false when there was no room. */
+function remember(table: Map<string, FirstSeen>, key: string, evidence: Evidence): boolean {
+  const labels = table.get(key);
+  if (labels === undefined) {
+    if (table.size === SENDERS_MAX) return false;
+    table.set(key, new Map([[evidence.label, evidence]]));
+    return true;
+  }
+  if (labels.has(evidence.label)) return true;
+  if (labels.size === SENDER_LABELS_MAX) return false;
+  labels.set(evidence.label, evidence);
+  return true;
+}

@@ -1,0 +1,113 @@
+/** The bytes of a capture: out of a file, a FIFO or standard input, and out of gzip. */
+
+import { constants, open as openFile } from 'node:fs';
+import { open, stat } from 'node:fs/promises';
+import { Socket } from 'node:net';
+import { addAbortSignal, pipeline } from 'node:stream';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import { createGunzip } from 'node:zlib';
+import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
+import { u16be } from './capture/bytes.ts';
+
+const CHUNK_BYTES = 1024 * 1024;
+
+/** The interval between polls of a growing file. */
+const GROWTH_POLL_MS = 250;
+
+const READ_ERRORS: Readonly<Record<string, string>> = {
+  ENOENT: 'no such file',
+  EACCES: 'permission denied',
+  EISDIR: 'it is a directory',
+  Z_DATA_ERROR: 'its gzip data is damaged: copy the file again',
+  Z_BUF_ERROR: 'its gzip data is cut short: copy the file again, or pipe it in with gzip -dc',
+};
+
+interface InputOptions {
+  /** Waits for more at the end of a file. */
+  readonly follow: boolean;
+  /** Ends the input. */
+  readonly signal: AbortSignal;
+  /** Gets the size of each chunk as it is stored, and that of the file, which is 0 for a pipe. */
+  onRead(bytes: number, totalBytes: number): void;
+}
+
+/** The bytes of `file`, or of standard input for `-`, in chunks that the caller may keep. Throws a CliError when they cannot be read. */
+export async function* readInput(file: string, options: InputOptions): AsyncGenerator<Uint8Array> {
+  const { signal } = options;
+  try {
+    for await (const chunk of decompressed(readStored(file, options))) {
+      yield chunk;
+      if (signal.aborted) return;
+    }
+  } catch (error) {
+    if (signal.aborted) return;
+    const { code = '', message } = error as NodeJS.ErrnoException;
+    throw new CliError(EXIT.failure, [oneLine(`ringfence: ${file}: ${READ_ERRORS[code] ?? message}`)], {
+      cause: error,
+    });
+  }
+}
+
+async function* readStored(file: string, { follow, signal, onRead }: InputOptions): AsyncGenerator<Uint8Array> {
+  const stats = file === '-' ? undefined : await stat(file);
+  let chunks: AsyncIterable<Uint8Array>;
+  if (stats === undefined) chunks = addAbortSignal(signal, process.stdin);
+  else if (stats.isFIFO()) chunks = addAbortSignal(signal, await openFifo(file, signal));
+  else chunks = readFile(file, follow, signal);
+  for await (const chunk of chunks) {
+    onRead(chunk.length, stats?.size ?? 0);
+    yield chunk;
+  }
+}
+
+const GZIP_MAGIC = 0x1f8b;
+
+/** Decompresses gzip as far as the reader has come, so that memory stays bounded. Other bytes pass as they are. */
+async function* decompressed(chunks: AsyncGenerator<Uint8Array>): AsyncGenerator<Uint8Array> {
+  let start = Buffer.alloc(0);
+  while (start.length < 2) {
+    const { done, value } = await chunks.next();
+    if (done === true) break;
+    start = Buffer.concat([start, value]);
+  }
+  async function* all(): AsyncGenerator<Uint8Array> {
+    try {
+      yield start;
+      yield* chunks;
+    } finally {
+      await chunks.return(undefined);
+    }
+  }
+  // An error of the pipeline is thrown by its last stream.
+  yield* u16be(start, 0) === GZIP_MAGIC ? pipeline(all(), createGunzip(), () => {}) : all();
+}
+
+/** Opening a FIFO blocks until there is a writer, and the process cannot exit meanwhile. So on `signal` the process opens it for writing itself. */
+async function openFifo(file: string, signal: AbortSignal): Promise<Socket> {
+  const write = () =>
+    void open(file, constants.O_WRONLY | constants.O_NONBLOCK).then(
+      (handle) => handle.close(),
+      () => {},
+    );
+  signal.throwIfAborted();
+  signal.addEventListener('abort', write);
+  // A bare descriptor: garbage collection would close that of a FileHandle under the socket.
+  const fd = await promisify(openFile)(file, 'r');
+  signal.removeEventListener('abort', write);
+  return new Socket({ fd, readable: true, writable: false });
+}
+
+async function* readFile(file: string, follow: boolean, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  const handle = await open(file);
+  try {
+    while (!signal.aborted) {
+      const { buffer, bytesRead } = await handle.read(Buffer.allocUnsafeSlow(CHUNK_BYTES), 0, CHUNK_BYTES);
+      if (bytesRead > 0) yield buffer.subarray(0, bytesRead);
+      else if (follow) await sleep(GROWTH_POLL_MS, undefined, { signal });
+      else return;
+    }
+  } finally {
+    await handle.close();
+  }
+}

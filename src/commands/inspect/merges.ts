@@ -1,0 +1,192 @@
+/**
+ * Finds merges that no label shows. A push/pull holds all members that each side knows, so tables without a common name come from two
+ * separate groups. Two groups also meet when a partition heals, or when members start together. It is a merge when an address passed from
+ * one to the other.
+ */
+
+import type { Tuple } from '../../core/gossip/gossip.ts';
+import { formatEndpoint } from '../../core/protocol/address.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import { type Findings, labelName } from './findings.ts';
+import type { Evidence } from './report.ts';
+
+export interface TableRow extends Tuple {
+  /** Alive or suspect. */
+  readonly isLiving: boolean;
+}
+
+/** All members that one side of a push/pull knows. */
+export interface Table {
+  readonly rows: readonly TableRow[];
+  readonly evidence: Evidence;
+}
+
+interface Sighting {
+  /** Escaped. */
+  readonly name: string;
+  /** `address:port`. */
+  readonly place: string;
+  readonly evidence: Evidence;
+}
+
+interface Member extends Sighting {
+  /** All members that tables have connected with this one, itself included. They share this array. */
+  group: Member[];
+}
+
+/** Two members that had one address. */
+type Handover = readonly [Sighting, Sighting];
+
+/** Names that are remembered, and addresses. */
+const REMEMBERED_MAX = 100_000;
+
+/** A group of one is a newcomer, not a ring. */
+const RING_MIN_MEMBERS = 2;
+const NAMES_SHOWN = 4;
+
+export class Merges {
+  readonly #findings: Findings;
+  /** By label and name. */
+  readonly #members = new Map<string, Member>();
+  /** The first member at an address, by label and address; null once a second one was reported. */
+  readonly #owners = new Map<string, Sighting | null>();
+
+  constructor(findings: Findings) {
+    this.#findings = findings;
+  }
+
+  /** Gossip names a member at an address. */
+  named(tuple: Tuple, evidence: Evidence): void {
+    const now = sightingOf(tuple, evidence);
+    const key = `${labelName(evidence.label)} ${now.place}`;
+    const first = this.#owners.get(key);
+    if (first === undefined && this.#owners.size < REMEMBERED_MAX) this.#owners.set(key, now);
+    if (!first || first.name === now.name) return;
+    this.#owners.set(key, null);
+    const sentence = `${handoverText([first, now])}: a restart under a new name, or a recycled address`;
+    this.#findings.observe(now.place, { kind: 'address_changed_name', sentence, evidence: [first.evidence, evidence] });
+  }
+
+  /** The complete tables of one push/pull: the request, and the answer if there was one. */
+  exchanged(tables: readonly Table[]): void {
+    const sides = tables.map(({ rows, evidence }) => rows.flatMap((row) => this.#memberOf(row, evidence) ?? []));
+    const [asked = [], answered = []] = sides;
+    const groups = groupsOf(sides.flat());
+    if (groups.length < 2) return;
+    // A later table shows groups that met where the capture did not see it.
+    const [one, other] = separateGroups(asked, answered) ?? groups.filter(isRing);
+    if (one !== undefined && other !== undefined) this.#met(one, other, tables);
+    unite(groups);
+  }
+
+  #memberOf(row: TableRow, evidence: Evidence): Member | undefined {
+    const sighting = sightingOf(row, evidence);
+    const key = `${labelName(evidence.label)} ${sighting.name}`;
+    let member = this.#members.get(key);
+    if (member === undefined && this.#members.size < REMEMBERED_MAX) {
+      member = { ...sighting, group: [] };
+      member.group.push(member);
+      this.#members.set(key, member);
+    }
+    if (member === undefined) this.#findings.leftOut++;
+    else if (member.place !== sighting.place) Object.assign(member, sighting);
+    return member;
+  }
+
+  #met(one: readonly Member[], other: readonly Member[], tables: readonly Table[]): void {
+    // A ring whose members restart at the same addresses under new names only seems to meet another ring.
+    if (!hasOwnPlace(one, other) || !hasOwnPlace(other, one)) return;
+    const evidence = tables.map((table) => table.evidence);
+    const both = `${namesText(one)} and ${namesText(other)}`;
+    const handover = handoverBetween(one, other) ?? tables.map(handoverAtSender).find(Boolean);
+    if (handover === undefined) {
+      const sentence = `two groups that did not know each other became one ring: ${both}. If they are two clusters, this is a merge; a partition that heals, or members that start together, look the same`;
+      this.#findings.observe(both, { kind: 'groups_met', sentence, evidence });
+      return;
+    }
+    const [{ place, evidence: seen }] = handover;
+    const why = seen.label === null ? 'No label kept them apart' : `They met under ${labelName(seen.label)}`;
+    this.#findings.add(
+      'rings_merged',
+      `two rings merged into one through the address ${place}: ${both}. ${why}`,
+      evidence,
+    );
+    const sentence = `${handoverText(handover)}: the address went to a member of another ring`;
+    this.#findings.add(
+      'address_recycled',
+      sentence,
+      handover.map((sighting) => sighting.evidence),
+    );
+    this.#findings.withdraw(place);
+  }
+}
+
+function sightingOf(tuple: Tuple, evidence: Evidence): Sighting {
+  return { name: escapeText(tuple.name), place: formatEndpoint(tuple), evidence };
+}
+
+function isRing(members: readonly Member[]): boolean {
+  return members.length >= RING_MIN_MEMBERS;
+}
+
+/** The largest first. */
+function groupsOf(members: readonly Member[]): Member[][] {
+  return [...new Set(members.map(({ group }) => group))].sort((a, b) => b.length - a.length);
+}
+
+function unite([largest = [], ...others]: readonly Member[][]): void {
+  for (const member of others.flat()) {
+    member.group = largest;
+    largest.push(member);
+  }
+}
+
+/** The groups behind two tables, if both are rings that hardly know each other: packets may have carried a few names across already. */
+function separateGroups(asked: readonly Member[], answered: readonly Member[]): readonly Member[][] | undefined {
+  const [mine, theirs] = [without(asked, answered), without(answered, asked)];
+  const common = asked.length - mine.length;
+  const [one, other] = [groupsOf(mine).flat(), groupsOf(theirs).flat()];
+  const wereApart = without(one, other).length === one.length;
+  return wereApart && isRing(one) && isRing(other) && common < Math.min(mine.length, theirs.length)
+    ? [one, other]
+    : undefined;
+}
+
+function without(members: readonly Member[], others: readonly Member[]): Member[] {
+  const unwanted = new Set(others);
+  return members.filter((member) => !unwanted.has(member));
+}
+
+function hasOwnPlace(group: readonly Member[], other: readonly Member[]): boolean {
+  const places = new Set(other.map(({ place }) => place));
+  return group.some(({ place }) => !places.has(place));
+}
+
+function handoverBetween(one: readonly Member[], other: readonly Member[]): Handover | undefined {
+  const places = new Map(one.map((member) => [member.place, member]));
+  for (const member of other) {
+    const rival = places.get(member.place);
+    if (rival !== undefined) return rival.evidence.frame <= member.evidence.frame ? [rival, member] : [member, rival];
+  }
+  return undefined;
+}
+
+/**
+ * The old owner's ring may reach the new owner before the new owner has joined its own ring. The new owner's table then has two living
+ * members at its address.
+ */
+function handoverAtSender({ rows, evidence }: Table): Handover | undefined {
+  const [one, other] = rows.filter((row) => row.isLiving && formatEndpoint(row) === evidence.from);
+  return one && other && [sightingOf(one, evidence), sightingOf(other, evidence)];
+}
+
+/** Gossip about the old member may come after that about the new one, so the sentence gives no order. */
+function handoverText([one, other]: Handover): string {
+  return `${one.place} changed its member's name (${one.name}, ${other.name})`;
+}
+
+function namesText(members: readonly Member[]): string {
+  const names = members.map(({ name }) => name).sort();
+  const more = names.length > NAMES_SHOWN ? ` and ${names.length - NAMES_SHOWN} more` : '';
+  return `[${names.slice(0, NAMES_SHOWN).join(', ')}${more}]`;
+}

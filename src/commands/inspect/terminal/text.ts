@@ -1,0 +1,203 @@
+/** The report as text for people: findings first, then what was read, then the tables. */
+
+import { type Block, paragraph, render } from '../../../base/terminal/layout.ts';
+import { withReminder } from '../../../base/terminal/print.ts';
+import { styleOf, type Terminal, widthOr80 } from '../../../base/terminal/style.ts';
+import { table } from '../../../base/terminal/table.ts';
+import { type Text, toned } from '../../../base/terminal/text.ts';
+import { labelName } from '../findings.ts';
+import type { Evidence, Finding, FlowRow, FrameLine, LabelText, Observation, Report } from '../report.ts';
+
+const OBSERVATIONS_SHOWN = 5;
+/** Rows of one table or list; `--json` gives all of them. */
+const ROWS_MAX = 200;
+
+export function reportText(report: Report, out: Terminal): string {
+  const text = laidOut([...verdictLines(report), '', ...captureLines(report), ...tableLines(report)], out);
+  return withReminder(text, [headline(report), ' (see the top)'], out);
+}
+
+export function findingText(finding: Finding, out: Terminal): string {
+  return laidOut(findingLines(finding, '! '), out);
+}
+
+/** A report is saved and passed on, so its sentences are wrapped in a pipe too. */
+function laidOut(blocks: readonly Block[], out: Terminal): string {
+  const style = styleOf(out);
+  return render(blocks, { ...style, columns: widthOr80(style.columns) });
+}
+
+function moreLines(count: number, shown = ROWS_MAX): Block[] {
+  return count > shown ? [`  and ${count - shown} more: --json lists them all`] : [];
+}
+
+/** The first `keys` columns say what a row is about. */
+function section(title: string, keys: number, heads: readonly string[], rows: readonly (readonly Text[])[]): Block[] {
+  if (rows.length === 0) return [];
+  return [
+    '',
+    toned('strong', `${title} (${rows.length})`),
+    table({ heads, keys: heads.slice(0, keys), rows, rowsMax: ROWS_MAX }),
+    ...moreLines(rows.length),
+  ];
+}
+
+function verdictLines(report: Report): Block[] {
+  const { findings, observations, labels } = report;
+  const unlabelled =
+    'No labels: nothing in this gossip tells one ring from another. Give each ring a label (docs/adoption.md).';
+  const hasMerged = findings.some(({ kind }) => kind === 'rings_merged' || kind === 'merged_tuple');
+  return [
+    headline(report),
+    ...findings.slice(0, ROWS_MAX).flatMap((finding) => findingLines(finding, '  ! ')),
+    ...moreLines(findings.length),
+    ...observations.slice(0, OBSERVATIONS_SHOWN).flatMap((observation) => findingLines(observation, '  ? ')),
+    ...moreLines(observations.length, OBSERVATIONS_SHOWN),
+    ...(labels.length === 1 && labels[0]?.label === null ? [paragraph('  ', unlabelled)] : []),
+    ...(hasMerged ? ['  docs/merged-rings.md explains how to split the rings.'] : []),
+  ];
+}
+
+/** The headline says "none" only if gossip could be read. */
+function headline({ findings, observations, flows, problems }: Report): Text {
+  if (findings.length > 0) return toned('bad', `Findings (${findings.length})`);
+  if (observations.length > 0) return toned('warn', `Findings: ${observations.length} to check`);
+  if (problems.some(({ reason }) => reason === 'cut'))
+    return toned('warn', 'Findings: unknown, as the capture cut packets short (use tcpdump -s 0)');
+  const hasMessages = flows.some(({ kinds }) => Object.keys(kinds).some((kind) => kind !== 'unreadable'));
+  return hasMessages
+    ? toned('good', 'Findings: none')
+    : toned('warn', 'Findings: unknown, as no gossip message could be read');
+}
+
+function captureLines({ capture }: Report): Block[] {
+  const { file, format, counts, firstAt, lastAt, notes } = capture;
+  const parts = Object.entries({
+    'UDP datagrams': counts.udp,
+    'TCP segments': counts.tcp,
+    'other ports': counts.otherPorts,
+    'other protocols': counts.otherProtocols,
+    'not IP': counts.notIp,
+    'taken out of tunnels': counts.tunnelled,
+  }).flatMap(([what, count]) => (count === 0 ? [] : `${what}: ${count}`));
+  const frames = counts.frames === 1 ? '1 frame' : `${counts.frames} frames`;
+  return [
+    paragraph('', `${file}: ${format ?? 'no capture'}, ${frames}, ${counts.bytes} bytes`, 2),
+    ...(firstAt === null ? [] : [`  ${time(firstAt)} to ${time(lastAt)} UTC`]),
+    ...(parts.length === 0 ? [] : [paragraph('  ', parts.join(', '))]),
+    ...notes.map((note) => paragraph(toned('warn', '  note: '), note)),
+  ];
+}
+
+function tableLines({ capture, labels, flows, members, keys, instances, problems }: Report): Block[] {
+  // The date is printed above the tables.
+  const day = capture.firstAt?.slice(0, 10);
+  const when = (at: string | null): string => (at !== null && at.slice(0, 10) === day ? at.slice(11, 19) : time(at));
+  return [
+    ...section(
+      'Labels',
+      1,
+      ['label', 'frames', 'bytes', 'members', 'first', 'last', 'senders'],
+      labels.map((row) => [
+        ...[
+          label(row.label),
+          String(row.frames),
+          String(row.bytes),
+          String(row.members),
+          when(row.firstAt),
+          when(row.lastAt),
+        ],
+        `${row.senders.slice(0, 3).join(' ')}${row.senders.length > 3 ? ` and ${row.senders.length - 3} more` : ''}`,
+      ]),
+    ),
+    ...section(
+      'Members',
+      4,
+      ['name', 'address', 'port', 'state', 'incarnation', 'versions', 'zone', 'label', 'alive with', 'last seen'],
+      members.map((row) => [
+        ...[
+          row.name,
+          row.address,
+          String(row.port),
+          toned(row.state === 'alive' ? undefined : 'warn', row.state),
+          String(row.incarnation),
+          row.versions ?? '-',
+        ],
+        ...[row.zone ?? '-', label(row.label), row.labels.map(label).join(', '), when(row.lastAt)],
+      ]),
+    ),
+    ...section(
+      'Keys',
+      1,
+      ['key', 'codec', 'label', 'bytes', 'last seen'],
+      keys.map((row) => [row.key, row.codec, label(row.label), String(row.bytes), when(row.lastAt)]),
+    ),
+    ...section(
+      'Ring instances',
+      3,
+      ['key', 'id', 'address', 'zone', 'state', 'label', 'heartbeat'],
+      instances.map((row) => [
+        ...[row.key, row.id, row.address, row.zone, row.state, label(row.label), when(row.heartbeatAt)],
+      ]),
+    ),
+    ...section(
+      'Malformed, harmful or unreadable frames',
+      4,
+      ['reason', 'from', 'to', 'count', 'first frame', 'what it means'],
+      problems.map((row) => [
+        ...[
+          toned('warn', row.reason),
+          row.source,
+          row.destination,
+          String(row.count),
+          String(row.first.frame),
+          row.sentence,
+        ],
+      ]),
+    ),
+    ...section(
+      'Flows',
+      2,
+      ['from', 'to', 'by', 'label', 'frames', 'bytes', 'encrypted', 'messages'],
+      flows.map((row) => [
+        ...[row.source, row.destination, `${row.protocol} ${row.transport}`, label(row.label), String(row.frames)],
+        ...[String(row.bytes), row.encrypted, kindsText(row.kinds)],
+      ]),
+    ),
+  ];
+}
+
+/** The sentence behind `mark`, then its evidence. */
+function findingLines({ sentence, evidence }: Finding | Observation, mark: string): Block[] {
+  const indent = ' '.repeat(mark.length + 2);
+  return [
+    paragraph(toned(mark.includes('!') ? 'bad' : 'warn', mark), toned('strong', sentence)),
+    ...evidence.map((one) => paragraph(indent, evidenceText(one), indent.length + 2)),
+  ];
+}
+
+export function frameText({ frame, at, protocol, source, destination, transport, label: text, text: said }: FrameLine) {
+  return `#${frame} ${timeOfDay(at)} ${protocol} ${transport} ${source} > ${destination} [${label(text)}] ${said}`;
+}
+
+/** The one-line summary of `--follow`. */
+export function summaryText({ capture, labels, members, findings, problems }: Report): string {
+  const { counts } = capture;
+  const names = labels.map((row) => label(row.label)).join(', ') || 'none';
+  return `${counts.frames} frames, ${counts.udp + counts.tcp} of gossip; labels: ${names}; ${members.length} members, ${findings.length} findings, ${problems.length} problems`;
+}
+
+const label = (text: LabelText): string => text ?? '(none)';
+const time = (at: string | null): string => at?.replace('T', ' ').replace('Z', '') ?? '-';
+const timeOfDay = (at: string | null): string => at?.slice(11, 23) ?? '-';
+
+function kindsText(kinds: FlowRow['kinds']): string {
+  return Object.entries(kinds)
+    .toSorted(([, a], [, b]) => b - a)
+    .map(([kind, count]) => `${kind} ${count}`)
+    .join(', ');
+}
+
+function evidenceText({ frame, at, from, label: text, what }: Evidence): string {
+  return `frame ${frame}${at === null ? '' : `, ${timeOfDay(at)}`}: ${what} from ${from ?? 'hex text'} with ${labelName(text)}`;
+}

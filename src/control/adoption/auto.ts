@@ -1,0 +1,176 @@
+/** The steps that a fence takes by itself: up by `stage: auto`, and towards its ring's goal while no gateway leads. */
+
+import { type Clock, every } from '../../base/process/clock.ts';
+import { isBelow, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
+import type { Step } from './readiness/readiness.ts';
+import {
+  describeStep,
+  impossible,
+  nearestPossible,
+  type StageAnswer,
+  type StageBounds,
+  stageAbove,
+  stageBelow,
+} from './stage-guard.ts';
+
+/** How often auto judges the next step, ms. */
+export const LOOK_INTERVAL_MS = 1_000;
+
+/** After a longer pause between two judgements, ms, nobody knows whether the step was safe all the time. */
+export const LOOK_GAP_MAX_MS = 10_000;
+
+/** What auto waits for is logged at most this often, ms, because members come and go. */
+export const SAY_INTERVAL_MS = 10_000;
+
+interface AutoOptions {
+  readonly clock: Clock;
+  readonly on: boolean;
+  /** From before the restart. */
+  readonly heldFrom: Stage | undefined;
+  settleMs(): number;
+  random(): number;
+  stage(): Stage;
+  /** Where the fence goes while auto is off. */
+  goal(): Stage | undefined;
+  /** False while the stage is changing or not known. */
+  mayLook(): boolean;
+  isLed(): boolean;
+  commandInstead(to: Stage): string | undefined;
+  bounds(): StageBounds;
+  step(stage: Stage): Step;
+  advance(to: Stage): Promise<StageAnswer>;
+  onWaits(text: string | undefined): void;
+}
+
+export interface Auto {
+  on(): boolean;
+  heldFrom(): Stage | undefined;
+  set(on: boolean, keepsHold: boolean): void;
+  waitsFor(): string | undefined;
+  /**
+   * Notes that an operator set the stage. Auto does not undo a step down, nor leave the lowest stage if the fence was forced there, until an operator
+   * advances the fence.
+   */
+  noteHand(from: Stage, to: Stage): void;
+  start(): void;
+  stop(): void;
+}
+
+/** What auto waits for. It is logged when `key` changes. */
+interface Finding {
+  readonly key: string;
+  readonly text: string | undefined;
+}
+
+const NOTHING: Finding = { key: '', text: undefined };
+
+/** Auto takes one step at a time, up to the last stage or towards a goal, once the next step has been safe for long enough. Otherwise it waits, and says for what. */
+export function createAuto(options: AutoOptions): Auto {
+  const { clock } = options;
+  let { on } = options;
+  /** Set while auto must not advance: the stage from which an operator stepped down, or the lowest stage if the fence was forced to it. */
+  let { heldFrom } = options;
+  /** Since when the next step has been safe without a break, and the random factor on how long that must last. */
+  let safe: { readonly to: Stage; readonly sinceMs: number; readonly factor: number } | undefined;
+  let waitMs = 0;
+  let lookedMs = Number.NEGATIVE_INFINITY;
+  let found = NOTHING;
+  let said = NOTHING;
+  let saidMs = Number.NEGATIVE_INFINITY;
+  let cancel: (() => void) | undefined;
+
+  const lowest = (): Stage => nearestPossible('observe', options.bounds());
+
+  const nextStage = (): Stage | undefined => {
+    const [stage, goal] = [options.stage(), on ? 'enforce' : options.goal()];
+    if (goal === undefined || goal === stage) return undefined;
+    if (isBelow(stage, goal)) return stageAbove(stage);
+    return options.isLed() || stage === lowest() ? undefined : stageBelow(stage);
+  };
+
+  const look = (nowMs: number): Finding => {
+    const gap = nowMs - lookedMs > LOOK_GAP_MAX_MS;
+    lookedMs = nowMs;
+    const to = nextStage();
+    const before = gap ? undefined : safe;
+    safe = undefined;
+    if (to === undefined) return NOTHING;
+    const isUp = isBelow(options.stage(), to);
+    const never = impossible(to, options.bounds());
+    if (never !== undefined) return { key: `${to} never`, text: never };
+    if (isUp && heldFrom !== undefined) {
+      const what = heldFrom === lowest() ? `forced to ${heldFrom}` : `taken down from ${heldFrom}`;
+      const text = `${to}: this fence was ${what} by hand, and auto does not undo that; advance it by hand to resume`;
+      return { key: `${to} held`, text };
+    }
+    const step = options.step(to);
+    if (step.readiness !== 'safe') return { key: keyOf(step), text: waitText(step) };
+    if (options.isLed())
+      return { key: `${to} led`, text: `${to}: safe here; the whole ring advances once it is safe on every node` };
+    const command = isUp ? options.commandInstead(to) : undefined;
+    if (command !== undefined) {
+      const text = `${to}: safe, but the ring has merged, so its fences must advance together: run ${command}`;
+      return { key: `${to} merged`, text };
+    }
+    safe = before?.to === to ? before : { to, sinceMs: nowMs, factor: 1 + options.random() / 2 };
+    waitMs = Math.round(options.settleMs() * safe.factor);
+    const text = `${to}: safe; ${isUp ? 'auto advances' : 'the fence steps down'} once it has stayed safe for ${Math.ceil(waitMs / 1000)} s`;
+    return { key: `${to} safe`, text };
+  };
+
+  const say = (nowMs: number) => {
+    if (found.key === said.key || nowMs - saidMs < SAY_INTERVAL_MS) return;
+    said = found;
+    saidMs = nowMs;
+    options.onWaits(found.text);
+  };
+
+  const tick = () => {
+    if (!options.mayLook()) {
+      safe = undefined;
+      return;
+    }
+    const nowMs = clock.now();
+    found = look(nowMs);
+    say(nowMs);
+    if (safe === undefined || nowMs - safe.sinceMs < waitMs) return;
+    const { to } = safe;
+    safe = undefined;
+    void options.advance(to);
+  };
+
+  return {
+    on: () => on,
+    // A configuration may have put the fence at the last stage, from which no operator could advance it.
+    heldFrom: () => (options.stage() === 'enforce' ? undefined : heldFrom),
+    set(wanted, keepsHold) {
+      if (wanted && !on && !keepsHold) heldFrom = undefined;
+      on = wanted;
+      safe = undefined;
+    },
+    waitsFor: () => (on || options.goal() !== undefined ? found.text : undefined),
+    noteHand(from, to) {
+      if (to !== from) heldFrom = STAGE_INDEX[to] < STAGE_INDEX[from] ? from : undefined;
+      else if (to === lowest()) heldFrom ??= from;
+    },
+    start() {
+      cancel ??= every(clock, LOOK_INTERVAL_MS, tick);
+    },
+    stop() {
+      cancel?.();
+      cancel = undefined;
+    },
+  };
+}
+
+/** The objections without their figures, which change by themselves. */
+function keyOf({ to, readiness, against }: Step): string {
+  const who = against.map(({ code, name, address }) => JSON.stringify([code, name, address])).sort();
+  return `${to} ${readiness} ${who.join()}`;
+}
+
+function waitText(step: Step): string {
+  const what = step.readiness === 'unsafe' ? 'not safe' : 'not known to be safe';
+  const line = describeStep(step);
+  return `${step.to}: ${what}${line === '' ? '' : `: ${line}`}`;
+}

@@ -1,0 +1,70 @@
+/** Whether connections between members may bypass the fence (docs/kernel-path.md). Pure. */
+
+import { isLiving } from '../../../core/gossip/members.ts';
+import { type WhenDown, wireLabelMode } from '../../../core/policy/stage.ts';
+import { hasForeignFence, isForeigner } from './evidence.ts';
+import { lately, type Situation } from './situation.ts';
+import { membersText } from './texts.ts';
+
+/** How long the path stays closed after the fence has rejected a frame, ms. */
+export const CLOSED_AFTER_REJECTION_MS = 60_000;
+
+/** An open path has the app's member table read more often. So an older one means that the app does not answer as it did, ms. */
+export const TABLE_MAX_AGE_MS = 30_000;
+
+/** What counts besides the situation of the ring. */
+export interface KernelPathFacts {
+  readonly whenDown?: WhenDown | undefined;
+  readonly dscpMarks: boolean;
+  /** Whether the app speaks dskit's transport, without TLS. */
+  readonly isDskit: boolean;
+  readonly isAppUp: boolean;
+  readonly hasSecondLabel: boolean;
+  /** Whether `auto` or the ring's spec wants a higher stage. */
+  readonly isAdvancing: boolean;
+  /** Whether a merge alarm or warning stands, or quarantine has a foreign instance to remove. */
+  readonly hasMergeFindings: boolean;
+  /** When the fence last rejected a frame, or stripped a foreigner from one; 0: never. */
+  readonly rejectedMs: number;
+}
+
+/** The first reason against the path, escaped, as words that follow "because". Undefined if there is none. */
+export function whyKernelPathIsClosed(situation: Situation, facts: KernelPathFacts): string | undefined {
+  return againstSettings(situation, facts) ?? againstLabels(situation, facts) ?? againstRing(situation, facts);
+}
+
+function againstSettings({ inspects }: Situation, facts: KernelPathFacts): string | undefined {
+  if (!facts.dscpMarks || facts.whenDown === 'closed')
+    return 'the fence sends no DSCP marks (transparent.dscpMarks, transparent.whenDown)';
+  if (!inspects) return 'inspection is off';
+  if (!facts.isAppUp) return 'the app does not run';
+  if (!facts.isDskit) return "the app has not gossiped by dskit's transport without TLS";
+  return facts.isAdvancing ? 'the ring waits to advance, and the fence gathers evidence for that' : undefined;
+}
+
+function againstLabels({ stage, labelModes, isLabelShared }: Situation, facts: KernelPathFacts): string | undefined {
+  const { sends, takes, wire, appLabel, takesAny } = labelModes;
+  if (stage === 'observe') return 'the stage is observe';
+  if (wireLabelMode(stage, wire) !== sends || appLabel !== undefined || (sends === 'none' && takes === 'own'))
+    return 'the fence adds, strips or replaces the label for the app';
+  if (facts.hasSecondLabel) return "the ring's label is changing";
+  if (sends === 'own' && (takes !== 'own' || takesAny)) return 'the app does not verify the label, so the fence has to';
+  return isLabelShared ? 'another ring may have the same label' : undefined;
+}
+
+function againstRing(situation: Situation, facts: KernelPathFacts): string | undefined {
+  const { nowMs, tableMs, evidence } = situation;
+  if (!lately(tableMs, situation) || nowMs - tableMs > TABLE_MAX_AGE_MS)
+    return 'the fence has not read a member table lately';
+  const living = evidence.filter(isLiving);
+  if (facts.hasMergeFindings || living.some((row) => isForeigner(row) || hasForeignFence(row)))
+    return 'foreign members may be in the ring';
+  if (facts.rejectedMs > 0 && nowMs - facts.rejectedMs < CLOSED_AFTER_REJECTION_MS)
+    return 'the fence has rejected a frame, or stripped foreigners from one, within the last minute';
+  // A sample does not show who comes and goes, so the sources have to.
+  const unlisted = living.filter(({ inDns }) => !inDns);
+  if (unlisted.length > 0) return `neither DNS nor the list of pods has ${membersText(unlisted)}`;
+  const taken = new Set(living.map(({ address }) => address));
+  const missing = evidence.filter(({ inDns, address }) => inDns && !taken.has(address));
+  return missing.length > 0 ? `the ring lacks ${membersText(missing)}` : undefined;
+}

@@ -1,0 +1,545 @@
+/**
+ * Whether a step of adoption is safe, by the evidence: pure functions. Missing evidence makes a step `unknown`, never safe. The order here: what
+ * a step is judged by and the verdict, the ring as a whole, then each member.
+ */
+
+import { appLabelMismatch } from '../../../core/gossip/app-label.ts';
+import { endpointKey } from '../../../core/gossip/gossip.ts';
+import { isLiving } from '../../../core/gossip/members.ts';
+import {
+  type LabelModes,
+  needsTranslation,
+  STAGE_INDEX,
+  type Stage,
+  wireLabelMode,
+} from '../../../core/policy/stage.ts';
+import { type Evidence, hasForeignFence, isForeigner, type ProbeLeg } from './evidence.ts';
+import { isFullyFenced, QUIET_MS, withoutEarlierFrames } from './fully-fenced.ts';
+import { exposedByStep } from './marks.ts';
+import { lossAt, rejectedText } from './rejected-traffic.ts';
+import { lately, type Situation, whyUnreadable } from './situation.ts';
+import { FENCE_PROBLEM_TEXTS, fenceSuffix, membersText, quotedLabel, spanText, whoText, withAge } from './texts.ts';
+
+/** `unknown`: evidence is missing. It never counts as safe. */
+export type Readiness = 'safe' | 'unsafe' | 'unknown';
+
+/** What can stand against a step. A closed list. Each is evidence that the step cuts somebody, or the lack of evidence. */
+export const OBJECTION_CODES = [
+  /** The admission rules do not name it: its unlabelled frames would be rejected. */
+  'not_admitted',
+  /** It did not answer labelled pings, on UDP or TCP. */
+  'drops_labelled',
+  /** It was not asked by a ping yet, or not often enough. */
+  'not_asked_yet',
+  /** DNS lists it, and gossip does not know it. */
+  'never_seen',
+  /** It sent unlabelled frames within the window. */
+  'sends_unlabelled',
+  /** It sent nothing with the own label within the window. */
+  'not_heard',
+  /** The step would cut its fence, which is at a lower stage. */
+  'fence_behind',
+  /** Going down: its fence is at a stage that would cut us. */
+  'fence_ahead',
+  /** Going down: it sends the own label and no fence answers there, so it may take no unlabelled frames. */
+  'bare_labelled',
+  /** What answers at its admin port does not prove to be its fence, or was not asked yet. */
+  'fence_unknown',
+  /** Several members share its address, so that what the address shows proves nothing. */
+  'ambiguous',
+  /** The ring: no full member table was seen yet. */
+  'members_unknown',
+  /** The ring: the fence has not watched for a whole window yet. */
+  'window_short',
+  /** The ring: a table was full within the window, and forgot something. */
+  'memory_evicted',
+  /** The ring: gossip is encrypted, and there are no keys to ping with. */
+  'sealed_without_keys',
+  /** The ring: DNS has not answered yet. */
+  'dns_unknown',
+  /** The app's own frames do not carry the label that the settings say. */
+  'app_label',
+  /** The stage would have rejected some of its traffic within the window, or sent it in fragments that may not arrive. */
+  'would_reject',
+] as const;
+export type ObjectionCode = (typeof OBJECTION_CODES)[number];
+
+export interface Objection {
+  readonly code: ObjectionCode;
+  /** Whether it is evidence that the step cuts somebody. Otherwise evidence is missing. */
+  readonly cuts: boolean;
+  /** The member's name. Undefined where gossip gave none, and where the ring is meant. Anybody may have chosen it: escape it before showing it. */
+  readonly name: string | undefined;
+  readonly address: string | undefined;
+  readonly port: number | undefined;
+  /** One line without the member's name: "drops labelled pings (its fence is at observe)". */
+  readonly text: string;
+}
+
+/** What is known of going from the present stage to `to`, up or down. */
+export interface Step {
+  readonly to: Stage;
+  readonly readiness: Readiness;
+  /** At most OBJECTIONS_MAX, those that cut first. */
+  readonly against: readonly Objection[];
+  /** How many there are in all. */
+  readonly againstTotal: number;
+  /** What does not stand against the step, but should be said: no admission rules, a half-labelled ring, foreigners that it cuts. */
+  readonly notes: readonly string[];
+  /** The members that `unmarkedNote` is about, if the step has that note. */
+  readonly unmarked?: readonly Evidence[];
+}
+
+/** Objections of one step that are kept; the rest is counted. */
+export const OBJECTIONS_MAX = 200;
+
+/** Foreigners, and dead members, that the notes spell out; the rest is counted. */
+const NOTED_MAX = 5;
+
+export const NO_RULES_NOTE =
+  'No admission rules: every unlabelled peer counts as a member, so foreigners are not kept out before enforce.';
+
+/** Whether the fence can go to `to` from where it is. Several steps at once must meet the conditions of each. */
+export function readiness(to: Stage, situation: Situation): Step {
+  const { stage, evidence } = situation;
+  const superseded = supersededRows(evidence);
+  const ours = evidence.filter((row) => !isForeigner(row) && !superseded.has(row));
+  const up = STAGE_INDEX[to] > STAGE_INDEX[stage];
+  const steps = UPPER_STAGES.filter(
+    (step) => STAGE_INDEX[step] > STAGE_INDEX[stage] && STAGE_INDEX[step] <= STAGE_INDEX[to],
+  );
+  const rows = up
+    ? [
+        ...ringAgainst(steps, situation),
+        ...trafficAgainst(to, situation),
+        ...steps.flatMap((step) => upAgainst(step, ours, situation)),
+      ]
+    : to === stage
+      ? []
+      : [...downRingAgainst(to, situation), ...downAgainst(to, ours, situation)];
+  const against = distinct(rows).sort(mostCertainFirst);
+  const unmarked = exposedByStep(to, situation);
+  return {
+    to,
+    readiness: verdictOf(against),
+    against: against.slice(0, OBJECTIONS_MAX),
+    againstTotal: against.length,
+    notes: up ? [...unmarkedNote(unmarked), ...upNotes(to, situation, ours, superseded)] : [],
+    ...(unmarked.length > 0 && { unmarked }),
+  };
+}
+
+function verdictOf(against: readonly Objection[]): Readiness {
+  if (against.length === 0) return 'safe';
+  return against.some(({ cuts }) => cuts) ? 'unsafe' : 'unknown';
+}
+
+/** Two steps may say the same of a member. */
+function distinct(rows: readonly Objection[]): Objection[] {
+  return [
+    ...new Map(
+      rows.map((row) => [JSON.stringify([row.code, row.name, row.address, row.port, row.text]), row]),
+    ).values(),
+  ];
+}
+
+function mostCertainFirst(a: Objection, b: Objection): number {
+  const rank = ({ cuts, address }: Objection) => (cuts ? 0 : address === undefined ? 1 : 2);
+  const who = ({ name, address, port }: Objection) => `${name ?? ''} ${address ?? ''} ${port ?? 0}`;
+  return rank(a) - rank(b) || (who(a) < who(b) ? -1 : who(a) > who(b) ? 1 : 0);
+}
+
+function unknown(code: ObjectionCode, text: string): Objection {
+  return { code, cuts: false, name: undefined, address: undefined, port: undefined, text };
+}
+
+const WRITTEN_MODES_TEXT = 'the app sets the label itself, but app.takes or wire is written as none: remove that';
+
+/** What keeps `steps`, all of them up, from being safe although no single member does. */
+function ringAgainst(steps: readonly Stage[], situation: Situation): Objection[] {
+  const { nowMs, windowMs, watchedSinceMs } = situation;
+  const rows = memberTableAgainst(situation);
+  const mismatch = appLabelMismatch(situation.appLabel, situation.labelModes.sends);
+  if (steps.includes('accept') && mismatch !== undefined) rows.push({ ...unknown('app_label', mismatch), cuts: true });
+  else if (steps.includes('accept') && needsTranslation(situation.labelModes))
+    rows.push({ ...unknown('app_label', WRITTEN_MODES_TEXT), cuts: true });
+  if (steps.includes('label') && situation.sealedWithoutKeys) {
+    rows.push(
+      unknown(
+        'sealed_without_keys',
+        'gossip is encrypted and there are no keys: no member can be asked by a labelled ping',
+      ),
+    );
+  }
+  if (!steps.includes('enforce')) return rows;
+  const isShort = QUIET_MS < windowMs && isFullyFenced(situation);
+  const missingMs = watchedSinceMs + (isShort ? QUIET_MS : windowMs) - nowMs;
+  if (missingMs > 0) {
+    const span = isShort ? spanText(QUIET_MS) : `${spanText(windowMs)} (memory.window)`;
+    rows.push(unknown('window_short', `the fence has to watch for ${span}, ${spanText(missingMs)} more`));
+  }
+  if (lately(situation.peersEvictedMs, situation)) {
+    rows.push(unknown('memory_evicted', 'the peer table was full recently and evicted entries early (memory.peers)'));
+  }
+  return rows;
+}
+
+/** What one stage would reject, every stage above it would reject too. */
+function trafficAgainst(to: Stage, { rejected, nowMs }: Situation): Objection[] {
+  return rejected.flatMap((traffic): Objection[] => {
+    const loss = lossAt(to, traffic);
+    if (loss === 'none') return [];
+    const { name, address, port } = traffic.member;
+    const text = rejectedText(traffic, spanText(nowMs - traffic.frames.lastMs));
+    return [{ code: 'would_reject', cuts: loss === 'lost', name, address, port, text }];
+  });
+}
+
+function memberTableAgainst(situation: Situation): Objection[] {
+  const { inspects, tableMs, windowMs, membersEvictedMs, dnsUnknown } = situation;
+  const rows: Objection[] = [];
+  if (!inspects) {
+    rows.push(unknown('members_unknown', 'inspection is off (limits.inspectBytesPerSecond: 0): members are unknown'));
+  } else if (!lately(tableMs, situation) && !situation.alone) {
+    const since = tableMs === 0 ? 'yet' : `in the last ${spanText(windowMs)}`;
+    const notYet = `no full member table was seen ${since}: it comes with the next push/pull`;
+    rows.push(unknown('members_unknown', whyUnreadable(situation) ?? notYet));
+  }
+  if (lately(membersEvictedMs, situation)) {
+    rows.push(unknown('memory_evicted', 'the member table was full recently and evicted entries early'));
+  }
+  for (const { kind, name } of dnsUnknown) {
+    const text =
+      kind === 'pods' ? `the API server has listed no pods of ${name} yet` : `DNS has not answered for ${name} yet`;
+    rows.push(unknown('dns_unknown', text));
+  }
+  return rows;
+}
+
+/** Going down, unknown members matter only where our unlabelled frames may meet one that takes none. */
+function downRingAgainst(to: Stage, situation: Situation): Objection[] {
+  if (to === 'observe' && situation.labelModes.appLabel !== undefined) {
+    const text =
+      "the app sets another label than the ring's, which observe does not replace: open all fences at once, with --fleet --force";
+    return [{ ...unknown('app_label', text), cuts: true }];
+  }
+  const cutsNobody = to === 'label' || situation.labelModes.wire === 'own';
+  return cutsNobody ? [] : memberTableAgainst(situation);
+}
+
+/**
+ * Dead members who cannot come back at their address. A living member of ours has it now, whom a ping there would ask; or it is outside of the admission
+ * rules and behind another cluster's fence.
+ */
+function supersededRows(evidence: readonly Evidence[]): ReadonlySet<Evidence> {
+  const living = new Set(
+    evidence.filter((row) => isLiving(row) && !isForeigner(row)).map(({ address, port }) => endpointKey(address, port)),
+  );
+  const isTaken = (row: Evidence): boolean =>
+    living.has(endpointKey(row.address, row.port)) || (hasForeignFence(row) && !row.admitted && !row.ambiguous);
+  return new Set(evidence.filter((row) => row.state === 'dead' && isTaken(row)));
+}
+
+function upNotes(
+  to: Stage,
+  situation: Situation,
+  ours: readonly Evidence[],
+  superseded: ReadonlySet<Evidence>,
+): string[] {
+  const foreigners = situation.evidence.flatMap((row) => {
+    if (row.foreignLabel === undefined) {
+      return row.quarantined ? [`${whoText(row)} is quarantined as a foreigner: the step cuts it off`] : [];
+    }
+    const stays = to === 'accept' && row.admitted && row.unlabelled !== undefined;
+    const what = stays
+      ? 'its unlabelled frames are admitted, so it is cut off only from label on'
+      : 'the step cuts it off, as it should';
+    return [`foreign ${whoText(row)} ${quotedLabel(row.foreignLabel)}: ${what}`];
+  });
+  const dead = Array.from(superseded, (row) => `${whoText(row)} is dead, and another member has its address now`);
+  const notes = [...(situation.hasRules ? [] : [NO_RULES_NOTE]), ...few(foreigners), ...few(dead)];
+  if (to !== 'enforce') return notes;
+  const members = ours.filter(isLiving);
+  const labelled = members.filter(({ ownMs }) => lately(ownMs, situation)).length;
+  if (labelled > 0 && labelled < members.length) {
+    notes.push(
+      `Half-labelled ring: ${labelled} of ${members.length} members sent the label in the last ${spanText(situation.windowMs)}.`,
+    );
+  }
+  const silent = members.filter(({ fence }) => fence?.outcome === 'none').length;
+  if (silent > 0)
+    notes.push(`${silent} members answer at no admin API: they have no fence, or their fences cannot be asked.`);
+  return notes;
+}
+
+/** For the step that puts the label on the wire of an app that cannot speak it. Empty without members. */
+export function unmarkedNote(members: readonly Evidence[]): string[] {
+  if (members.length === 0) return [];
+  const them = members.length === 1 ? 'that member' : 'those members';
+  return [
+    `No DSCP marks arrive from ${membersText(members)}. From label on, gossip with ${them} would stop while the fence at either end is away, because the app cannot speak the label. That does not block the step.`,
+  ];
+}
+
+function few(lines: readonly string[]): string[] {
+  const more = lines.length - NOTED_MAX;
+  return more > 0 ? [...lines.slice(0, NOTED_MAX), `and ${more} more like the last`] : [...lines];
+}
+
+/** The stages that a fence can advance to. */
+const UPPER_STAGES = ['accept', 'label', 'enforce'] as const satisfies readonly Stage[];
+type UpperStage = (typeof UPPER_STAGES)[number];
+
+/** What stands against entering `to` from the stage below it, by member. */
+function upAgainst(to: UpperStage, rows: readonly Evidence[], situation: Situation): Objection[] {
+  const find = UP[to];
+  const judged = isFullyFenced(situation) ? rows.map((row) => withoutEarlierFrames(row, situation)) : rows;
+  return judged.flatMap((row) => find(row, situation) ?? []);
+}
+
+/** What stands against going down to `to`, by member. */
+function downAgainst(to: Stage, rows: readonly Evidence[], situation: Situation): Objection[] {
+  return rows.filter(isMember).flatMap((row) => downRow(to, row, situation) ?? []);
+}
+
+type Condition = (row: Evidence, situation: Situation) => Objection | undefined;
+
+const UP: Readonly<Record<UpperStage, Condition>> = {
+  accept: namedByRules,
+  label: (row, situation) => namedByRules(row, situation) ?? takesLabelled(row, situation),
+  enforce: sendsLabelled,
+};
+
+function against(row: Evidence, code: ObjectionCode, cuts: boolean, text: string): Objection {
+  const { name, address, port } = row;
+  return { code, cuts, name, address, port, text };
+}
+
+/** Whether gossip or DNS names it. Other rows are addresses that sent unlabelled frames. */
+function isMember({ state, inDns }: Evidence): boolean {
+  return state !== undefined || inDns;
+}
+
+function listingWords({ listing = 'dns' }: Situation): { readonly listed: string; readonly left: string } {
+  return {
+    dns: { listed: 'in DNS', left: 'left DNS' },
+    pods: { listed: 'a pod of the ring', left: 'is not listed as a pod of the ring' },
+    both: { listed: 'in DNS or a pod of the ring', left: 'is neither in DNS nor a pod of the ring' },
+  }[listing];
+}
+
+function namedByRules(row: Evidence, situation: Situation): Objection | undefined {
+  if (row.leaving && isLiving(row) && !lately(row.ownMs, situation)) {
+    const { left } = listingWords(situation);
+    return against(row, 'not_admitted', false, `${left}, and is admitted only for the grace period (admit.grace)`);
+  }
+  if (row.admitted || !isMember(row)) return undefined;
+  const text =
+    'not named by the admission rules: its unlabelled frames, and what the app sends it, would be rejected unless its fence vouches for it';
+  // The label that it showed admits a member while that is remembered.
+  return against(row, 'not_admitted', !lately(row.ownMs, situation), text);
+}
+
+function takesLabelled(row: Evidence, situation: Situation): Objection | undefined {
+  if (!isMember(row)) return undefined;
+  const { probe } = row;
+  const legs = legsOf(row);
+  const answered = (leg: ProbeLeg) =>
+    leg.silentSinceMs === 0 && leg.answeredMs > 0 && situation.nowMs - leg.answeredMs <= situation.answerLifeMs;
+  if (legs.length > 0 && legs.every(answered)) return farBehind(row, situation);
+  if (!isLiving(row)) return notThere(row, situation);
+  // One objection for the whole ring says it.
+  if (situation.sealedWithoutKeys) return undefined;
+  const silent = legs.filter(({ silentSinceMs }) => silentSinceMs > 0);
+  const suffix = fenceSuffix(row, situation.nowMs);
+  if (silent.length === 0 && row.fence !== undefined && dropsUnasked(row, situation)) {
+    const text = 'its fence is at observe and hands labelled frames to an app that drops them';
+    return against(row, 'fence_behind', true, withAge(text, row.fence, situation.nowMs));
+  }
+  if (silent.length === 0) {
+    const lastMs = Math.max(0, ...legs.map(({ answeredMs }) => answeredMs));
+    const last = lastMs === 0 ? '' : `, last answered ${spanText(situation.nowMs - lastMs)} ago`;
+    return against(row, 'not_asked_yet', false, `not asked by a labelled ping yet${last}${suffix}`);
+  }
+  const only = silent.length === legs.length ? '' : silent[0] === probe?.packet ? ' on UDP' : ' on TCP';
+  return against(row, 'drops_labelled', only === '', `drops labelled pings${only}${suffix}`);
+}
+
+function legsOf({ probe }: Evidence): readonly ProbeLeg[] {
+  if (probe === undefined) return [];
+  return probe.packet === undefined ? [probe.stream] : [probe.packet, probe.stream];
+}
+
+/**
+ * Whether a ping would tell nothing new: the member's fence is at observe, in a ring whose apps take no label. A memberlist that predates labels
+ * logs an error for each such ping.
+ */
+export function dropsUnasked({ fence }: Evidence, { labelModes }: Pick<Situation, 'labelModes'>): boolean {
+  return (
+    fence?.outcome === 'fence' &&
+    fence.stage === 'observe' &&
+    !fence.starting &&
+    labelModes.takes === 'none' &&
+    labelModes.wire === 'none'
+  );
+}
+
+/** A fence at observe translates nothing, so its app itself answers labelled pings. Still, fences may be one stage apart at most. */
+function farBehind(row: Evidence, { nowMs }: Situation): Objection | undefined {
+  const { fence } = row;
+  if (fence?.outcome !== 'fence' || fence.stage !== 'observe' || fence.starting) return undefined;
+  const text = 'answers labelled pings, but its fence is at observe, two stages below';
+  return against(row, 'fence_behind', false, withAge(text, fence, nowMs));
+}
+
+/** For a member that should be there and is not, as far as gossip knows. */
+function notThere(row: Evidence, situation: Situation): Objection {
+  const { listed } = listingWords(situation);
+  if (row.state === undefined) return against(row, 'never_seen', false, `${listed}, never seen`);
+  if (row.state === 'left') return against(row, 'never_seen', false, `${listed}, though it left the ring`);
+  return against(
+    row,
+    'not_asked_yet',
+    false,
+    'gossip lists it as dead, so it cannot be asked: it may come back unready for this stage',
+  );
+}
+
+function sendsLabelled(row: Evidence, situation: Situation): Objection | undefined {
+  if (row.unlabelled !== undefined) return sentUnlabelled(row, row.unlabelled, situation);
+  if (!isMember(row)) return undefined;
+  const { fence } = row;
+  if (fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] < STAGE_INDEX.label) {
+    const text = withAge(`its fence is at ${fence.stage}`, fence, situation.nowMs);
+    // If the ring's wire carries the label already, a lower fence sends it too.
+    return against(row, 'fence_behind', situation.labelModes.wire === 'none', text);
+  }
+  if (!lately(row.ownMs, situation)) return notHeard(row, situation);
+  return changedSince(row) ?? fenceUnknown(row);
+}
+
+/** A member that was rolled back, or lost its fence, may be silent for long. What it sent before proves nothing then. */
+function changedSince(row: Evidence): Objection | undefined {
+  const silent = legsOf(row).map(({ silentSinceMs }) => silentSinceMs);
+  if (!isLiving(row) || silent.includes(0) || Math.max(0, ...silent) <= row.ownMs) return undefined;
+  return against(row, 'drops_labelled', false, 'sent the label, and has dropped labelled pings since');
+}
+
+function sentUnlabelled(
+  row: Evidence,
+  { count, sinceMs, lastMs }: NonNullable<Evidence['unlabelled']>,
+  { nowMs }: Situation,
+): Objection {
+  const { fence } = row;
+  const sent = `${count} unlabelled ${count === 1 ? 'packet' : 'packets'} in the last ${spanText(nowMs - sinceMs)}`;
+  if (row.ambiguous && row.name !== undefined) {
+    return against(row, 'ambiguous', false, `shares its address with others, and that address sent ${sent}`);
+  }
+  const labels = fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] >= STAGE_INDEX.label;
+  const changed = row.ownMs > lastMs || (labels && fence.atMs > lastMs);
+  const text = `sent ${sent}${changed ? `, none for ${spanText(nowMs - lastMs)}` : ''}${fenceSuffix(row, nowMs)}`;
+  return against(row, 'sends_unlabelled', !changed, text);
+}
+
+function notHeard(row: Evidence, situation: Situation): Objection {
+  const { windowMs, nowMs } = situation;
+  const text = `sent nothing with the label in the last ${spanText(windowMs)}`;
+  if (!isLiving(row))
+    return row.state === 'dead'
+      ? against(row, 'not_heard', false, `dead by gossip, ${text}`)
+      : notThere(row, situation);
+  if (row.ambiguous) {
+    return against(
+      row,
+      'ambiguous',
+      false,
+      'shares its address with others, so that what is seen there proves nothing',
+    );
+  }
+  return against(row, 'not_heard', false, `${text}${fenceSuffix(row, nowMs)}`);
+}
+
+/** For a member whose fence is starting, cannot be asked, or does not prove to be its fence. */
+function fenceUnknown(row: Evidence): Objection | undefined {
+  const { fence, admitted } = row;
+  if (fence?.outcome === 'none' || (fence?.outcome === 'fence' && !fence.starting)) return undefined;
+  if (fence?.outcome === 'fence') return against(row, 'fence_unknown', false, 'its fence is starting');
+  const why = fence === undefined ? undefined : FENCE_PROBLEM_TEXTS[fence.problem];
+  const asked = admitted ? 'it was not asked yet' : 'it is not admitted, so it is not asked';
+  return against(row, 'fence_unknown', false, `its fence is unknown: ${why ?? asked}`);
+}
+
+function downRow(to: Stage, row: Evidence, situation: Situation): Objection | undefined {
+  const { labelModes, nowMs } = situation;
+  const { fence, unlabelled } = row;
+  if (to === 'observe' && labelModes.takes === 'own' && unlabelled !== undefined) {
+    const text = `sent unlabelled packets, the last ${spanText(nowMs - unlabelled.lastMs)} ago: the app itself drops them`;
+    return against(row, 'sends_unlabelled', true, text);
+  }
+  if (fence?.outcome === 'fence' && !fence.starting) {
+    const cuts = wouldCut(to, fence.stage, labelModes);
+    if (!cuts && STAGE_INDEX[fence.stage] - STAGE_INDEX[to] <= 1) return undefined;
+    const text = `its fence is at ${fence.stage}, more than one stage above ${to}`;
+    return against(row, 'fence_ahead', cuts, withAge(text, fence, nowMs));
+  }
+  // At label, and in a ring whose wire carries the label, neither side loses a frame of the other.
+  if (to === 'label' || labelModes.wire === 'own') return undefined;
+  return fence?.outcome === 'none' ? bareRow(row, situation) : fenceUnknown(row);
+}
+
+/** For a member at whose address no fence answers: it has none, or one whose admin API cannot be reached. */
+function bareRow(row: Evidence, situation: Situation): Objection | undefined {
+  const { stage, labelModes, windowMs } = situation;
+  if (row.fenced) return against(row, 'fence_unknown', false, 'its fence is unknown: its admin API cannot be reached');
+  // At accept the fence sends no label yet, and an app that takes both kinds loses nothing at observe.
+  if (stage === 'accept' && labelModes.takes === 'any') return undefined;
+  if (lately(row.ownMs, situation)) {
+    const text =
+      'sends the label and has no fence that answers: it may drop unlabelled frames, and the app may drop its labelled ones';
+    return against(row, 'bare_labelled', true, text);
+  }
+  if (row.unlabelled !== undefined) return undefined;
+  return against(row, 'not_heard', false, `not heard in the last ${spanText(windowMs)}: it may drop unlabelled frames`);
+}
+
+/** Whether two fences that admit each other, ours and theirs, would lose frames at these stages. */
+function wouldCut(ours: Stage, theirs: Stage, { sends, takes, wire }: LabelModes): boolean {
+  const weSend = ours === 'observe' ? sends : wireLabelMode(ours, wire);
+  const theySend = theirs === 'observe' ? wire : wireLabelMode(theirs, wire);
+  return (weSend === 'none' && theirs === 'enforce') || (theySend === 'own' && ours === 'observe' && takes === 'none');
+}
+/** Whether the fence could be taken away without anybody noticing, because every member speaks the label itself. */
+export interface Removable {
+  readonly yes: boolean;
+  /** One line, escaped. */
+  readonly why: string;
+}
+
+/** Judged as a step to enforce: without the fence the app sends what it sends itself, and takes whatever comes. */
+export function removable(situation: Situation): Removable {
+  const { stage, labelModes } = situation;
+  const no = (why: string) => ({ yes: false, why });
+  if (labelModes.sends !== 'own') return no('the app does not send the label itself (app.sends)');
+  if (labelModes.appLabel !== undefined) return no("the app sets another label than the ring's");
+  if (situation.isLabelShared) return no('another ring may have the label too, and only the fences keep the two apart');
+  if (labelModes.takes === 'none') return no('the app does not take the label itself (app.takes)');
+  if (stage !== 'enforce' && labelModes.wire !== 'own') return no(`the fence is at ${stage}, and not at enforce yet`);
+  // A fence that goes from accept to enforce meets what the bare app would meet: its own label out, and nothing else in.
+  // The other fences may be taken away too, so that the ring does not count as fully fenced.
+  const bare = { ...situation, stage: 'accept', rejected: [], admitsOnlyPods: false } as const;
+  const { against, againstTotal } = readiness('enforce', bare);
+  const [first] = against;
+  if (first !== undefined) {
+    const more = againstTotal > 1 ? `, and ${againstTotal - 1} more` : '';
+    return no(`not every member is known to speak the label: ${objectionText(first)}${more}`);
+  }
+  return {
+    yes: true,
+    why: 'the app and every member speak the label themselves; without the fence, only its shield and its metrics are lost',
+  };
+}
+
+/** The whole line: "tempo-ingester-3 10.0.3.7: drops labelled pings". Escaped. */
+export function objectionText({ name, address, text }: Objection): string {
+  return address === undefined ? text : `${whoText({ name, address })}: ${text}`;
+}

@@ -1,0 +1,84 @@
+/** Everything that a step to another stage is judged by. */
+
+import type { AppLabel } from '../../../core/gossip/app-label.ts';
+import type { AppModes } from '../../../core/policy/learned-label.ts';
+import type { Listing, Source } from '../../../core/policy/source.ts';
+import type { Stage, WhenDown } from '../../../core/policy/stage.ts';
+import type { Evidence } from './evidence.ts';
+import type { RejectedTraffic } from './rejected-traffic.ts';
+
+/** What readiness is judged by. Times in ms, 0 = never. */
+export interface Situation {
+  readonly nowMs: number;
+  /** The present stage of the fence. */
+  readonly stage: Stage;
+  readonly labelModes: AppModes;
+  /** As in PolicySettings. */
+  readonly isLabelShared?: boolean | undefined;
+  /** Undefined until a frame of the app was seen. */
+  readonly appLabel?: AppLabel | undefined;
+  readonly hasRules: boolean;
+  /** memory.window: how long evidence stays valid. */
+  readonly windowMs: number;
+  readonly answerLifeMs: number;
+  readonly evidence: readonly Evidence[];
+  readonly rejected: readonly RejectedTraffic[];
+  readonly watchedSinceMs: number;
+  readonly inspects: boolean;
+  /** When a full member table was last seen. */
+  readonly tableMs: number;
+  /** The app is known to be a ring of one (alone.ts), so that no table will come. */
+  readonly alone: boolean;
+  /** When the memory of peers, or the table of members, was last full and forgot something. */
+  readonly peersEvictedMs: number;
+  readonly membersEvictedMs: number;
+  /** Gossip is encrypted, and there are no keys. */
+  readonly sealedWithoutKeys: boolean;
+  /** There are keys, and none of them decrypts the gossip. */
+  readonly hasWrongKeys?: boolean | undefined;
+  /** The app dials with TLS, and there are no certificates. */
+  readonly tlsWithoutCertificates?: boolean | undefined;
+  /** The kinds of sources that list the members. The default is DNS. */
+  readonly listing?: Listing;
+  /** Whether only the ring's pods are admitted, by a current list, and gossip with them uses no other port than the app's own. Default: no. */
+  readonly admitsOnlyPods?: boolean;
+  /** The result of `labellingSince` in fully-fenced.ts. */
+  readonly labellingSinceMs?: ReadonlyMap<string, number>;
+  /** The sources that have never answered, with escaped names. */
+  readonly dnsUnknown: readonly Source[];
+  /** Undefined without the hold, and until it has found out whose marks arrive. */
+  readonly marks?: MarksReport | undefined;
+}
+
+/** How old the answer to a labelled ping may be, ms: a few rounds, so that one lost ping changes nothing. */
+export function answerLifeMs(probeIntervalMs: number): number {
+  return Math.max(3 * probeIntervalMs, 30_000);
+}
+
+/** Whether something happened within the window, so that it still proves something. */
+export function lately(atMs: number, { nowMs, windowMs }: Situation): boolean {
+  return atMs > 0 && nowMs - atMs <= windowMs;
+}
+
+/** Why no member table can be read however long the fence waits, and what it needs. Undefined if nothing is known to hide the table. */
+export function whyUnreadable({
+  sealedWithoutKeys,
+  hasWrongKeys,
+  tlsWithoutCertificates,
+}: Situation): string | undefined {
+  if (tlsWithoutCertificates)
+    return 'gossip uses TLS, and the fence needs certificates to read the members: set app.transport, tls.certFile, tls.keyFile and tls.caFile (docs/encryption.md)';
+  if (sealedWithoutKeys)
+    return 'gossip is encrypted, and the fence needs the gossip key to read the members: set encryption.keyFiles (docs/encryption.md)';
+  return hasWrongKeys
+    ? "no key in encryption.keyFiles decrypts the gossip, and the fence needs the app's key to read the members"
+    : undefined;
+}
+
+/** What the kernel has found out about marks. */
+export interface MarksReport {
+  /** As written in the configuration. */
+  readonly whenDown: WhenDown | undefined;
+  /** The addresses from which no marks have come. */
+  readonly unmarked: ReadonlySet<string>;
+}

@@ -1,0 +1,69 @@
+/** Words for members, their fences and lengths of time, as messages use them. */
+import { escapeBytes, escapeText } from '../../../core/protocol/codec/text.ts';
+import type { Evidence, FenceProblem } from './evidence.ts';
+
+const SECOND_MS = 1_000;
+const MINUTE_MS = 60_000;
+const HOUR_MS = 60 * MINUTE_MS;
+
+/** A length of time for people, rounded up: "40 s", "10 min", "3 h". */
+export function spanText(ms: number): string {
+  if (ms >= 2 * HOUR_MS) return `${Math.ceil(ms / HOUR_MS)} h`;
+  if (ms >= 2 * MINUTE_MS) return `${Math.ceil(ms / MINUTE_MS)} min`;
+  return `${Math.max(1, Math.ceil(ms / SECOND_MS))} s`;
+}
+
+/** "tempo-ingester-3 10.0.3.7", or the address alone. Escaped. */
+export function whoText({ name, address }: Pick<Evidence, 'name' | 'address'>): string {
+  return name === undefined ? address : `${escapeText(name)} ${address}`;
+}
+
+/** Members that one sentence names. */
+const NAMED_MAX = 3;
+
+/** "a 10.0.0.1, b 10.0.0.2, c 10.0.0.3 and 4 more". Escaped. */
+export function membersText(members: readonly Evidence[]): string {
+  const more = members.length - NAMED_MAX;
+  const parts = [...members.slice(0, NAMED_MAX).map(whoText), ...(more > 0 ? [`${more} more`] : [])];
+  return [parts.slice(0, -1).join(', '), ...parts.slice(-1)].filter(Boolean).join(' and ');
+}
+
+export function quotedLabel(label: Uint8Array): string {
+  return `label "${escapeBytes(label)}"`;
+}
+
+/** Why nothing is known of a fence; stands after "its fence is unknown: ". */
+export const FENCE_PROBLEM_TEXTS = {
+  timeout: 'its admin API does not answer in time',
+  unreachable: 'its admin API cannot be reached',
+  too_large: 'the answer from its admin port is too large to come from a fence',
+  redirected: 'its admin API redirects',
+  http_error: 'its admin API answers with an error',
+  not_json: 'what answers at its admin port is not JSON',
+  not_a_fence: 'what answers at its admin port is no fence',
+  other_cluster: 'the fence at its address guards another cluster',
+  other_member: 'the fence at its address guards a member of another name',
+  member_unknown: 'the fence at its address does not know its member yet',
+} as const satisfies Record<FenceProblem, string>;
+
+/** For so long, ms, what a fence said is told without its age. */
+const SAID_FRESH_MS = 5 * SECOND_MS;
+
+/** "said 40 s ago"; undefined for what was said just now. */
+function saidText({ atMs }: { readonly atMs: number }, nowMs: number): string | undefined {
+  return nowMs - atMs > SAID_FRESH_MS ? `said ${spanText(nowMs - atMs)} ago` : undefined;
+}
+
+/** `text` tells what a fence said. */
+export function withAge(text: string, fence: { readonly atMs: number }, nowMs: number): string {
+  const said = saidText(fence, nowMs);
+  return said === undefined ? text : `${text} (${said})`;
+}
+
+/** " (its fence is at accept, said 40 s ago)"; empty where the stage is not known. */
+export function fenceSuffix({ fence }: Pick<Evidence, 'fence'>, nowMs: number): string {
+  if (fence?.outcome !== 'fence') return '';
+  const is = fence.starting ? 'its fence is starting' : `its fence is at ${fence.stage}`;
+  const said = saidText(fence, nowMs);
+  return said === undefined ? ` (${is})` : ` (${is}, ${said})`;
+}

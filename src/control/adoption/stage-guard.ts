@@ -1,0 +1,177 @@
+/** Judges requests for another stage, and words the refusals. Pure: what is known of the ring comes as a `Step` of readiness. */
+
+import { isLiving } from '../../core/gossip/members.ts';
+import {
+  type LabelModes,
+  needsTranslation,
+  STAGE_INDEX,
+  STAGES,
+  type Stage,
+  whyNotObserve,
+} from '../../core/policy/stage.ts';
+import { isForeigner } from './readiness/evidence.ts';
+import { objectionText, type Step } from './readiness/readiness.ts';
+import type { Situation } from './readiness/situation.ts';
+
+/** What set a stage. The list is closed, because it is a metric label. */
+const STAGE_ORIGINS = ['config', 'state_file', 'peers', 'default', 'api', 'auto', 'ring'] as const;
+export type StageOrigin = (typeof STAGE_ORIGINS)[number];
+
+export interface StageRequest {
+  readonly stage: Stage;
+  /** Take the step even if it is not known to be safe, or is more than one. */
+  readonly force: boolean;
+  /** `ring`: the elected gateway has judged the step for the whole ring, so the fence does not judge it again. */
+  readonly origin: Extract<StageOrigin, 'config' | 'api' | 'auto' | 'ring'>;
+  /** Who asked, for the log. */
+  readonly by: string;
+  /** The caller has just awaited `refresh`, so the other fences are not asked again. */
+  readonly isRefreshed?: boolean;
+  /** Set where an operator has asked the whole ring: as `FleetStep.atMs`. */
+  readonly fleetMs?: number | undefined;
+}
+
+/** A step down that an operator has asked of the whole ring. */
+export interface FleetStep {
+  readonly stage: Stage;
+  /** When the command was given, by its own wall clock. */
+  readonly atMs: number;
+}
+
+export type StageAnswer =
+  /** The stage is in force in every thread. `step` says which members a forced change cuts off. */
+  | { readonly ok: true; readonly from: Stage; readonly to: Stage; readonly step: Step | undefined }
+  /** The request is refused. `why` is one line. `step` holds the objections, if they are the reason. `final` means that force does not help. */
+  | {
+      readonly ok: false;
+      readonly from: Stage;
+      readonly why: string;
+      readonly step: Step | undefined;
+      readonly final: boolean;
+    };
+
+export interface StageMachine {
+  stage(): Stage;
+  origin(): StageOrigin;
+  sinceMs(): number;
+  /** Whether the stage is not known yet, because the fences of the first peers are being asked. */
+  starting(): boolean;
+  auto(): boolean;
+  /** Set after an operator took the fence down or forced it open: only an operator advances it then. */
+  heldFrom(): Stage | undefined;
+  /** When an operator last set the stage in this process, ms since the epoch; 0 for never. */
+  movedByHandMs(): number;
+  /** Whether an operator has advanced the fence to its present stage, and its goal has not changed since. */
+  isRaised(): boolean;
+  /** The step of the whole ring that holds the fence down. */
+  fleetStep(): FleetStep | undefined;
+  /** What auto waits for, in one escaped line. Undefined while auto is off, and at the highest stage. */
+  waitsFor(): string | undefined;
+  /** Asks the other members' fences again, if their answers matter to the request. Ends within a bounded time. */
+  refresh(wanted: StageRequest): Promise<void>;
+  /** How a request would be refused now; undefined: it would be granted. */
+  refusal(wanted: StageRequest): (StageAnswer & { readonly ok: false }) | undefined;
+  request(wanted: StageRequest): Promise<StageAnswer>;
+  /** Changes since the start, by stage and origin. */
+  changes(): readonly { readonly to: Stage; readonly origin: StageOrigin; readonly count: number }[];
+}
+
+/** The stages that a fence can be at. */
+export interface StageBounds {
+  readonly labelModes: LabelModes;
+  /** The highest stage that its mode can carry out, and why it ends there. */
+  readonly ceiling: { readonly stage: Stage; readonly why: string } | undefined;
+}
+
+interface Refusal {
+  /** One escaped line. */
+  readonly why: string;
+  /** Whether force does not help. */
+  readonly final: boolean;
+}
+
+export const STARTING_WHY =
+  'the stage is not known yet: once the app gossips, the fences of the first peers are asked; force sets it now';
+
+/** Objections that one line names; the others are only counted. */
+const AGAINST_SAID_MAX = 3;
+
+export function stageAbove(stage: Stage): Stage | undefined {
+  return STAGES[STAGE_INDEX[stage] + 1];
+}
+
+export function stageBelow(stage: Stage): Stage | undefined {
+  return STAGES[STAGE_INDEX[stage] - 1];
+}
+
+/** Why a fence can never be at `stage`; undefined when it can. */
+export function impossible(stage: Stage, { labelModes, ceiling }: StageBounds): string | undefined {
+  if (ceiling !== undefined && STAGE_INDEX[stage] > STAGE_INDEX[ceiling.stage])
+    return `${stage} is not possible: ${ceiling.why}`;
+  return stage === 'observe' ? whyNotObserve(labelModes) : undefined;
+}
+
+/** The possible stage nearest to `stage`. */
+export function nearestPossible(stage: Stage, bounds: StageBounds): Stage {
+  const { ceiling } = bounds;
+  const top = ceiling !== undefined && STAGE_INDEX[stage] > STAGE_INDEX[ceiling.stage] ? ceiling.stage : stage;
+  return top === 'observe' && needsTranslation(bounds.labelModes) ? 'accept' : top;
+}
+
+/**
+ * Why a request is refused; undefined: it is granted. There are four reasons: the fence can never be at that stage, which force does not change; the stage
+ * is more than one step away; a step up is not known to be safe; a step down is known to be unsafe.
+ */
+export function refusalOf(
+  from: Stage,
+  { stage: to, force, origin }: Pick<StageRequest, 'stage' | 'force' | 'origin'>,
+  step: Step,
+  bounds: StageBounds,
+): Refusal | undefined {
+  const never = impossible(to, bounds);
+  if (never !== undefined) return { why: never, final: true };
+  if (force || origin === 'ring') return undefined;
+  const steps = STAGE_INDEX[to] - STAGE_INDEX[from];
+  if (Math.abs(steps) > 1) {
+    // A configuration cannot force a step, and auto only advances.
+    const otherWay = origin !== 'config' ? ', or force it' : steps > 0 ? ', or write auto as the stage' : '';
+    const why = `from ${from} to ${to} is ${Math.abs(steps)} steps at once: fenced members may be one stage apart at most, so go step by step${otherWay}${asLine('; ', step)}`;
+    return { why, final: false };
+  }
+  const refused = steps > 0 ? step.readiness !== 'safe' : steps < 0 && step.readiness === 'unsafe';
+  return refused ? { why: `${to} is ${NOT_SAFE[step.readiness]}${asLine(': ', step)}`, final: false } : undefined;
+}
+
+/**
+ * Whether the fence would be the first of a merged ring to enter `to`, and leave other members behind. Foreigners accuse the members that they no longer
+ * reach, and a fence that stayed behind would let that into the ring. Once another fence is at `to`, to wait would only prolong that. A ring's only member
+ * waits too, before it cuts off a foreigner that it may have been joined with on purpose: `isUnasked` says that the table of known apps has made either ring.
+ */
+export function wouldStepAlone(
+  to: Stage,
+  { evidence }: Pick<Situation, 'evidence'>,
+  isUnasked: (foreignAddress: string) => boolean = () => false,
+): boolean {
+  const living = evidence.filter(isLiving);
+  const ours = living.filter((row) => !isForeigner(row));
+  const isAnyThere = ours.some(
+    ({ fence }) => fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] >= STAGE_INDEX[to],
+  );
+  const mayBeJoined = to === 'accept' && living.some((row) => isForeigner(row) && isUnasked(row.address));
+  return (ours.length > 0 || mayBeJoined) && ours.length < living.length && !isAnyThere;
+}
+
+const NOT_SAFE = { safe: 'safe', unsafe: 'not safe', unknown: 'not known to be safe' } as const;
+
+function asLine(joint: string, step: Step): string {
+  const line = describeStep(step);
+  return line === '' ? '' : `${joint}${line}`;
+}
+
+/** The objections to a step in one escaped line; empty when there are none. */
+export function describeStep({ against, againstTotal }: Step): string {
+  if (againstTotal === 0) return '';
+  const shown = against.slice(0, AGAINST_SAID_MAX).map(objectionText);
+  const more = againstTotal - shown.length;
+  return [...shown, ...(more > 0 ? [`and ${more} more`] : [])].join('; ');
+}

@@ -1,0 +1,315 @@
+/** Builds the adoption of one fence: its admission rules, the questions to other members, and the stage machine, which judges steps by their answers. */
+
+import { hasOutboundTls } from '../../core/policy/counters.ts';
+import { listingOf } from '../../core/policy/source.ts';
+import type { Stage } from '../../core/policy/stage.ts';
+import { parseAddress } from '../../core/protocol/address.ts';
+import { shellWord } from '../../core/protocol/codec/text.ts';
+import { type FenceConfig, ringIdOf } from '../../inputs/config/resolve.ts';
+import { FenceAdmission } from '../../inputs/discovery/admission.ts';
+import { appSeals } from '../../proxy/app.ts';
+import type { UnclearPeer } from '../../proxy/contract.ts';
+import { namesOthers } from '../adoption/readiness/alone.ts';
+import { autoWaitMs } from '../adoption/readiness/fully-fenced.ts';
+import type { MarksReport } from '../adoption/readiness/situation.ts';
+import { type StageOrigin, stageAbove, wouldStepAlone } from '../adoption/stage-guard.ts';
+import { changeText, createStageMachine, type OwnedStageMachine } from '../adoption/stages.ts';
+import { createStarter, type Starter } from '../adoption/starter.ts';
+import { NO_RING } from '../adoption/state-file.ts';
+import type { MissingMember } from '../identity/missing-members.ts';
+import type { Rejoined } from '../identity/rejoin.ts';
+import type { Fleet } from '../probe/fleet.ts';
+import { createPeerLog, FELL_BACK, LEFT } from '../telemetry/log/ring-log.ts';
+import { composeEvidence, type FenceEvidence } from './evidence.ts';
+import { keepHoldCurrent } from './held-members.ts';
+import { composeIdentity } from './identity.ts';
+import { KernelPath } from './kernel-path.ts';
+import { createOwnAddresses, type OwnAddresses } from './own-addresses.ts';
+import type { FenceParts } from './parts.ts';
+import { askIntervalMs, createProbes } from './probes.ts';
+import { createReadyWatch } from './ready-watch.ts';
+import { policyOf } from './rules.ts';
+
+export interface FenceAdoption {
+  readonly machine: OwnedStageMachine;
+  readonly admission: FenceAdmission;
+  readonly evidence: FenceEvidence;
+  readonly kernelPath: KernelPath;
+  /** Finds out who an unknown peer is, while its frames wait. Calls `answered` at the end. */
+  ask(peer: UnclearPeer): void;
+  /**
+   * Called every few seconds: logs peers that fell back, tells the hold its members, opens or closes the kernel path, pings missing members, and checks members that may belong to another cluster, by pings and
+   * through their fences. All use the same evidence, so they come together. Resolves when all have answered or time is over.
+   */
+  watchPeers(): Promise<void>;
+  /** Asks the fences of a few listed peers for their stages. Ends within a bound and never rejects. */
+  peerStages(): Promise<readonly Stage[]>;
+  /** The listed addresses that no living member has. */
+  missing(): readonly MissingMember[];
+  /** Joins the halves of a split ring. Never rejects. Text says why nothing was tried. */
+  rejoin(): Promise<readonly Rejoined[] | string>;
+  /** Addresses of members whose failed join cannot be made up without the gossip keys. */
+  joinsWithoutKeys(): readonly string[];
+  start(): void;
+  stop(): void;
+}
+
+const ORIGIN_TEXT: Readonly<Record<StageOrigin, string>> = {
+  config: 'the configuration',
+  state_file: 'the state file',
+  peers: 'the fences of the first peers',
+  default: 'nowhere else, the lowest',
+  api: 'the admin API',
+  auto: 'auto',
+  ring: 'the elected gateway',
+};
+
+export function composeAdoption(fence: FenceParts): FenceAdoption {
+  const { context, env } = fence;
+  const { clock, stateFile } = env;
+  const { gossip } = fence.inspection;
+  const { memory, adoption, name, label, mode } = fence.config;
+  const before = stateFile?.ringOf(name, label) ?? NO_RING;
+  const own = createOwnAddresses(mode, env.network, clock.now);
+  const admission = admissionOf(fence);
+  const intervalMs = () => askIntervalMs(adoption.probeIntervalMs, machine.stage(), fence.incoming, gossip?.size());
+  const probes = createProbes(fence, {
+    transportBefore: before.transport,
+    intervalMs,
+    targets: () => evidence.targets(),
+    pingTargets: () => evidence.pingTargets(),
+  });
+  const ready = createReadyWatch(fence, clock.now);
+  const evidence = composeEvidence({
+    memory,
+    probeIntervalMs: intervalMs,
+    stage: () => machine.stage(),
+    // A reload may change the stage and the label modes together. The new stage is judged by the new label modes.
+    labelModes: () => fence.app.of(fence.incoming),
+    settings: () => ({ ...incomingPolicy(fence), quarantine: fence.incoming.quarantine }),
+    readySinceMs: ready.sinceMs,
+    admission: context.admission,
+    now: clock.now,
+    gossip,
+    peers: context.peers,
+    dns: admission,
+    probe: probes.prober.report,
+    fence: ({ address, name }) => probes.fleet.report(address, name),
+    fenceAsked: (address) => env.adminPort === 0 || probes.fleet.asked(address),
+    local: own,
+    marks: () => marksReport(mode, fence.path.unmarked?.(), own),
+    sealedWithoutKeys: () => appSeals(context) === true && context.payload.keyring() === undefined,
+    hasWrongKeys: fence.inspection.keysMismatch,
+    tlsWithoutCertificates: () => fence.config.tls === undefined && hasOutboundTls(fence.counterBuffers()),
+  });
+  const identity = composeIdentity(fence, {
+    before,
+    admission,
+    evidence,
+    probes,
+    own,
+    stage: () => machine.stage(),
+  });
+  const logFallbacks = watchFallbacks(fence, evidence);
+  const tellHold = keepHoldCurrent(fence, evidence, before, identity.readTable);
+  const machine = createMachine(fence, evidence, probes.fleet);
+  const kernelPath = new KernelPath(fence, { evidence, machine, readTable: identity.readTable });
+  const starter = fence.firstStage.starting ? startFromPeers(fence, machine, admission, probes.fleet, own) : undefined;
+  /** Open questions about each address. `answered` ends the wait of all its frames, so it is called after the last answer. */
+  const asking = new Map<string, number>();
+  return {
+    machine,
+    admission,
+    evidence,
+    kernelPath,
+    ask(peer) {
+      starter?.seen(peer);
+      const { address } = peer;
+      asking.set(address, (asking.get(address) ?? 0) + 1);
+      void Promise.all([identity.ask(peer), starter?.ended()]).then(() => {
+        starter?.look();
+        const others = (asking.get(address) ?? 1) - 1;
+        if (others > 0) asking.set(address, others);
+        else {
+          asking.delete(address);
+          fence.path.answered(address);
+        }
+      });
+    },
+    peerStages: () => probes.fleet.first(admission.expected().filter((address) => !own.has(address))),
+    missing: identity.missing.all,
+    rejoin: identity.rejoin,
+    joinsWithoutKeys: identity.joinsWithoutKeys,
+    watchPeers() {
+      logFallbacks();
+      tellHold();
+      kernelPath.look();
+      void identity.missing.look();
+      void ready.look(stageAbove(machine.stage()) !== undefined && !namesOthers(evidence.evidence()));
+      if (machine.advancedAlone()) {
+        // The app may only have been slow to join a ring that is at another stage. So the fences of its first peers are still asked.
+        const dialled = context.peers
+          .records(clock.now())
+          .filter(({ lastSentMs, address }) => lastSentMs > 0 && !own.has(address));
+        for (const { address } of dialled) starter?.seen({ address, reached: true });
+      }
+      return identity.findForeigners();
+    },
+    start() {
+      logStart(fence, machine);
+      if (!machine.starting()) void stateFile?.save(name, label, machine.stage(), machine.heldFrom());
+      admission.start((rules) => {
+        void fence.setRules({ admission: rules });
+        starter?.look();
+      });
+      identity.start();
+      probes.prober.start();
+      probes.fleet.start();
+      machine.start();
+    },
+    stop() {
+      identity.stop();
+      machine.stop();
+      starter?.stop();
+      probes.prober.stop();
+      probes.fleet.stop();
+      admission.stop();
+    },
+  };
+}
+
+/** Members at the app's own address are reached over lo, where nothing is marked or held. */
+function marksReport(
+  mode: FenceConfig['mode'],
+  unmarked: readonly string[] | undefined,
+  own: OwnAddresses,
+): MarksReport | undefined {
+  if (mode.kind !== 'transparent' || unmarked === undefined) return undefined;
+  return { whenDown: mode.whenDown, unmarked: new Set(unmarked.filter((address) => !own.has(address))) };
+}
+
+function admissionOf({ config, ring, env: { clock }, inspection: { gossip }, context }: FenceParts): FenceAdmission {
+  return new FenceAdmission({
+    config,
+    refreshMs: config.adoption.dnsRefreshMs,
+    // Members are asked before the app's frames leave for them, which only a transparent fence sees, and by the names that only inspection knows.
+    asksMembers: config.mode.kind === 'transparent' && gossip !== undefined,
+    gossip,
+    discovery: ring.discovery,
+    clock,
+    absolve(address) {
+      const bytes = parseAddress(address);
+      if (bytes !== undefined) context.peers.clearForeign(bytes, context.now());
+    },
+    onFault: context.onFault,
+  });
+}
+
+function createMachine(fence: FenceParts, evidence: FenceEvidence, fleet: Fleet): OwnedStageMachine {
+  const { firstStage: first } = fence;
+  const { clock, stateFile } = fence.env;
+  const { name, label, auto, adoption } = fence.config;
+  return createStageMachine({
+    clock,
+    start: first,
+    starting: first.starting,
+    auto,
+    goal: () => fence.config.goal,
+    settleMs: () => autoWaitMs(evidence.situation(), adoption.settleMs),
+    random: Math.random,
+    bounds: () => fence.incoming,
+    step: (to) => evidence.step(to),
+    isAlone: () => evidence.situation().alone,
+    isLed: () => fence.ring.leader.decides(fence.config.ownStage),
+    commandInstead: (to) =>
+      wouldStepAlone(
+        to,
+        evidence.situation(),
+        (address) => fence.env.isUnasked?.(fence.config.cluster, address) ?? false,
+      )
+        ? `ringfence stage ${to} --fleet --ring ${shellWord(ringIdOf(fence.config))}`
+        : undefined,
+    async refresh() {
+      await fleet.refresh();
+      evidence.renew();
+    },
+    // Stage and policy change together, so that no frame is judged by the new stage and the old label modes.
+    apply(stage) {
+      fence.app.enter(stage);
+      return fence.setRules({ stage, starting: false, policy: incomingPolicy(fence) });
+    },
+    keep: (stage, heldFrom) => stateFile?.save(name, label, stage, heldFrom) ?? Promise.resolve(),
+    onChange(change) {
+      const { from, to, origin, force, by } = change;
+      fence.say('warn', changeText(change), { from, to, origin, force, by, readiness: change.step?.readiness });
+      warnWithoutRules(fence, to);
+    },
+    onWaits: (text) => fence.say('info', text === undefined ? 'auto is no longer waiting' : `auto waits: ${text}`),
+  });
+}
+
+function incomingPolicy({ incoming, app }: FenceParts): ReturnType<typeof policyOf> {
+  return policyOf(incoming, app.of(incoming));
+}
+
+function warnWithoutRules(fence: FenceParts, stage: Stage): void {
+  if (stage === 'observe' || fence.context.admission().hasRules) return;
+  fence.say('warn', `NO ADMISSION RULES at stage ${stage}: everyone is admitted`);
+}
+
+function logStart(fence: FenceParts, machine: OwnedStageMachine): void {
+  const first = fence.firstStage;
+  const stage = machine.stage();
+  if (machine.starting()) {
+    fence.say('info', 'stage not known yet: once the app gossips, the fences of the first peers are asked', {
+      starting: true,
+    });
+    return;
+  }
+  const replaced = first.wanted === stage ? '' : `, which says ${first.wanted}: this fence cannot be at that stage`;
+  fence.say('info', `stage ${stage} from ${ORIGIN_TEXT[machine.origin()]}${replaced}`, {
+    stage,
+    origin: machine.origin(),
+  });
+  warnWithoutRules(fence, stage);
+}
+
+function startFromPeers(
+  fence: FenceParts,
+  machine: OwnedStageMachine,
+  admission: FenceAdmission,
+  fleet: Fleet,
+  own: OwnAddresses,
+): Starter {
+  return createStarter({
+    clock: fence.env.clock,
+    waitMs: fence.config.adoption.strangerWaitMs,
+    foundRunning: fence.env.foundRunning ?? false,
+    bounds: () => ({ ...fence.incoming, defaultStage: fence.ring.leader.reached() ?? fence.firstStage.stage }),
+    listed: () => admission.expected(),
+    mayAsk: (address) => !own.has(address) && fence.context.admission().admits(address),
+    first: fleet.first,
+    begin: machine.begin,
+  });
+}
+
+/**
+ * Makes a function that logs peers that fell back from the own label to none, and stale destinations. A fall-back stays visible until the peer sends the
+ * label again, so none is missed.
+ */
+function watchFallbacks(fence: FenceParts, evidence: FenceEvidence): () => void {
+  const { name } = fence.config;
+  const { clock } = fence.env;
+  const words = () => LEFT[listingOf(fence.config.sources)];
+  const fallen = createPeerLog(
+    name,
+    () => FELL_BACK,
+    (fields, message) => fence.say('warn', message, fields),
+  );
+  // No warning, because every restart of a pod looks like this for a while.
+  const left = createPeerLog(name, words, (fields, message) => fence.say('info', message, fields));
+  return () => {
+    fallen.look(evidence.fallbacks(), clock.now());
+    left.look(evidence.leftDns(), clock.now());
+  };
+}

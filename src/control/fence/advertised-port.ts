@@ -1,0 +1,69 @@
+/**
+ * Asks a listen fence's app for its member table while no gossip reaches the fence. The app may be alone, or it may advertise a port that leads past the
+ * fence (gossip/advertised-port.ts), and then no table passes by itself.
+ */
+
+import type { AdvertisedPort } from '../../core/gossip/advertised-port.ts';
+import type { ListenMode } from '../../inputs/config/resolve.ts';
+import { appSeals } from '../../proxy/app.ts';
+import { SILENCE_MS } from '../adoption/readiness/alone.ts';
+import type { MemberTransport } from '../probe/member-stream.ts';
+import { spokenTransport } from '../probe/ping.ts';
+import { type AppConnectionParts, keyringInUse, pushPullWithApp } from './app-connection.ts';
+import type { FenceParts } from './parts.ts';
+
+/** The wait between questions, ms. It doubles after each one without an answer, because the app logs what it cannot read. */
+export const ASK_WAIT_MS = { min: 60_000, max: 60 * 60_000 } as const;
+
+type Parts = AppConnectionParts &
+  Pick<FenceParts, 'inspection' | 'counterBuffers'> & { readonly path: Pick<FenceParts['path'], 'appUp'> };
+
+export class AdvertisedPortCheck {
+  readonly #fence: Parts;
+  /** Undefined while the app is down. */
+  #dueMs: number | undefined;
+  #waitMs: number = ASK_WAIT_MS.min;
+  /** The transport on which the app last answered. */
+  #transport: MemberTransport | undefined;
+
+  constructor(fence: Parts) {
+    this.#fence = fence;
+  }
+
+  /** Called every few seconds. Never rejects. */
+  async look(): Promise<void> {
+    const { config, context, inspection, path } = this.#fence;
+    const advertised = inspection.gossip?.advertisedPort;
+    if (config.mode.kind !== 'listen' || advertised === undefined) return;
+    const nowMs = context.now();
+    this.#dueMs = path.appUp() === true ? (this.#dueMs ?? nowMs + SILENCE_MS) : undefined;
+    if (this.#dueMs === undefined || nowMs < this.#dueMs || advertised.isReached(nowMs)) return;
+    if (appSeals(context) === true && keyringInUse(context) === undefined) return;
+    this.#dueMs = nowMs + this.#waitMs;
+    const hasAnswered = await this.#ask(advertised, config.mode).catch(() => false);
+    this.#waitMs = hasAnswered ? ASK_WAIT_MS.min : Math.min(2 * this.#waitMs, ASK_WAIT_MS.max);
+    this.#dueMs = nowMs + this.#waitMs;
+  }
+
+  /** The answer does not feed the gossip view: a table that did not pass the fence must not make a step look safe. */
+  async #ask(advertised: AdvertisedPort, { app }: ListenMode): Promise<boolean> {
+    const fence = this.#fence;
+    for (const transport of this.#transports()) {
+      const answer = await pushPullWithApp(fence, { address: app.address, transport }, []);
+      if (answer.outcome === 'failed') continue;
+      this.#transport = transport;
+      if (answer.outcome !== 'table') return false;
+      const table = advertised.readTable();
+      for (const row of answer.rows) table.row(row);
+      table.end(fence.context.now());
+      return true;
+    }
+    return false;
+  }
+
+  #transports(): readonly MemberTransport[] {
+    const { transport } = this.#fence.tls.streams;
+    const known = transport === 'auto' ? (this.#transport ?? spokenTransport(this.#fence.counterBuffers())) : transport;
+    return known === undefined ? ['native', 'dskit'] : [known];
+  }
+}

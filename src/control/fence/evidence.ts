@@ -1,0 +1,339 @@
+/** Gathers what is known of the other members of a fence's ring, about once a second, and judges each step to another stage by it. */
+
+import { isOtherPod, NO_QUARANTINE_RULES } from '../../core/gossip/merge/quarantine.ts';
+import type { PeerRecord, PeerTable } from '../../core/gossip/peers.ts';
+import type { GossipView } from '../../core/gossip/view.ts';
+import type { Admission } from '../../core/policy/admission.ts';
+import type { PolicySettings } from '../../core/policy/decide.ts';
+import { listingOf, type Source } from '../../core/policy/source.ts';
+import type { Stage } from '../../core/policy/stage.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import type { FenceConfig } from '../../inputs/config/resolve.ts';
+import type { KnownAddresses } from '../../proxy/contract.ts';
+import { isAlone } from '../adoption/readiness/alone.ts';
+import {
+  createDnsLeavers,
+  type Evidence,
+  type Fallback,
+  type FenceReport,
+  fallbacksOf,
+  gatherEvidence,
+  type LeftDns,
+  type ProbeReport,
+  type Target,
+} from '../adoption/readiness/evidence.ts';
+import { labellingSince } from '../adoption/readiness/fully-fenced.ts';
+import { markQuarantined } from '../adoption/readiness/quarantined.ts';
+import { dropsUnasked, type Removable, readiness, removable, type Step } from '../adoption/readiness/readiness.ts';
+import {
+  type NotedFrame,
+  paddedPingBytes,
+  type RejectedFrames,
+  RejectionMemory,
+  rejectedTraffic,
+} from '../adoption/readiness/rejected-traffic.ts';
+import { answerLifeMs, type Situation } from '../adoption/readiness/situation.ts';
+import type { ProbeTarget } from '../probe/prober.ts';
+import { knownAddresses } from './known-addresses.ts';
+import type { AdoptionEvidence } from './state.ts';
+
+/** How long gathered evidence is used again, ms. To gather it anew means walking every table: some 20 ms for 10,000 members. */
+const FRESH_MS = 1_000;
+
+/** How many sources without an answer are listed. If there are more, they have a common cause. */
+const DNS_UNKNOWN_MAX = 8;
+
+export interface EvidenceParts {
+  readonly memory: FenceConfig['memory'];
+  /** How often members are asked now, ms. */
+  probeIntervalMs(): number;
+  /** `stage`, `labelModes` and `admission` may change while the fence runs. Each returns the same value until it does. */
+  stage(): Stage;
+  labelModes(): Situation['labelModes'];
+  admission(): Admission;
+  /** The other settings that a step is judged by. They change together with `labelModes`. */
+  settings(): Pick<PolicySettings, 'shield' | 'shieldLimits' | 'unterminatedTls' | 'isLabelShared'> &
+    Pick<FenceConfig, 'quarantine'>;
+  /** Since when the app is known to listen and the data path to work, ms; 0: that is not known. */
+  readySinceMs(): number;
+  now(): number;
+  /** Undefined while inspection is off. */
+  readonly gossip:
+    | Pick<GossipView, 'members' | 'tableMs' | 'appLabel' | 'evictions' | 'secondAddress' | 'quarantineRules'>
+    | undefined;
+  readonly peers: Pick<PeerTable, 'records' | 'lastLossMs'>;
+  /** What the sources say (discovery/admission.ts): the addresses that should be members, and the health of each source. */
+  readonly dns: {
+    listed(): readonly string[];
+    optional?(): ReadonlySet<string>;
+    hosts(): readonly (readonly string[])[];
+    isLeaving(address: string): boolean;
+    admitsOnlyPods?(): boolean;
+    sources(): readonly (Source & { readonly lastSuccessMs: number })[];
+  };
+  probe(target: Target): ProbeReport | undefined;
+  fence(target: Target): FenceReport | undefined;
+  /** Whether the admin API at the address was asked for its fence. True also where this fence asks no admin API at all. */
+  fenceAsked(address: string): boolean;
+  /** Our own app's addresses, as formatAddress writes them, and its gossip port. */
+  readonly local: { has(address: string): boolean; readonly port: number };
+  /** Whether gossip was seen to be encrypted, and there are no keys. */
+  sealedWithoutKeys(): boolean;
+  hasWrongKeys?(): Situation['hasWrongKeys'];
+  tlsWithoutCertificates?(): boolean;
+  marks?(): Situation['marks'];
+}
+
+export interface FenceEvidence extends AdoptionEvidence {
+  /** Takes note of a frame that was rejected, or that a later stage would have rejected or fragmented. */
+  noteRejection(rejection: NotedFrame): void;
+  /** Drops what was gathered, so that the next call gathers it anew. */
+  renew(): void;
+  /** Members whose fences are asked: all that gossip or DNS names. Those that seem to be another cluster's are among them, because they may turn out to be ours. */
+  targets(): readonly Target[];
+  /**
+   * Members to ping with the label. At `observe` there are none, because the next step does not need their answers. Later, these are the admitted members
+   * that gossip does not call dead or gone, each once its fence was asked, and unless that fence is known to drop the ping.
+   */
+  pingTargets(): readonly ProbeTarget[];
+  /** The addresses that the kernel passes while the fence is away, and those that it must not pass. */
+  knownAddresses(): KnownAddresses;
+}
+
+/** The time for which the fence has watched its ring counts from this call. Uses no timers. */
+export function composeEvidence(parts: EvidenceParts): FenceEvidence {
+  const watchedSinceMs = parts.now();
+  const membersEvictedMs = watchGrowth(() => parts.gossip?.evictions().members ?? 0, parts.now);
+  const leavers = createDnsLeavers(parts.memory.windowMs);
+  const rejections = new MemberRejections(parts);
+  let last: EvidenceSnapshot | undefined;
+  let labellingSinceMs: Situation['labellingSinceMs'];
+
+  const look = (): EvidenceSnapshot => {
+    const nowMs = parts.now();
+    leavers.note(parts.dns.listed(), nowMs);
+    const given = { stage: parts.stage(), labelModes: parts.labelModes(), admission: parts.admission() };
+    // After a change of the stage, the label modes or the rules, older evidence would judge the wrong step.
+    const same =
+      last?.situation.stage === given.stage &&
+      last.situation.labelModes === given.labelModes &&
+      last.admission === given.admission;
+    const fresh = last !== undefined && same && nowMs - last.situation.nowMs < FRESH_MS;
+    if (!fresh || last === undefined) {
+      const past = { watchedSinceMs, membersEvictedMs: membersEvictedMs(), labellingSinceMs };
+      last = takeSnapshot(parts, nowMs, given, past, rejections);
+      ({ labellingSinceMs } = last.situation);
+    }
+    return last;
+  };
+  return {
+    situation: () => look().situation,
+    evidence: () => look().situation.evidence,
+    step(to) {
+      const { steps, situation } = look();
+      const known = steps.get(to) ?? readiness(to, situation);
+      steps.set(to, known);
+      return known;
+    },
+    noteRejection: (rejection) => rejections.note(rejection),
+    renew() {
+      last = undefined;
+    },
+    fallbacks() {
+      const seen = look();
+      const { records, situation, admission } = seen;
+      seen.fallbacks ??= fallbacksOf(records, situation.evidence, (address) => admission.shared(address), situation);
+      return seen.fallbacks;
+    },
+    leftDns() {
+      const seen = look();
+      const { evidence, nowMs } = seen.situation;
+      seen.leftDns ??= leavers.isEmpty() ? [] : leavers.sentTo(parts.peers.records(nowMs), evidence, nowMs);
+      return seen.leftDns;
+    },
+    ambiguous() {
+      const { records, situation } = look();
+      const rows = [...records, ...situation.evidence].filter(({ ambiguous }) => ambiguous);
+      return new Set(rows.map(({ address }) => address)).size;
+    },
+    removable() {
+      const seen = look();
+      seen.removable ??= removable(seen.situation);
+      return seen.removable;
+    },
+    knownAddresses() {
+      const { situation, records } = look();
+      return knownAddresses(situation.evidence, records, situation.stage);
+    },
+    targets: () => members(look().situation).map(targetOf),
+    pingTargets() {
+      const { situation } = look();
+      if (situation.stage === 'observe') return [];
+      // An app gossips at one address of a dual-stack pod. A ping to the other is refused, and its fence would report the app as down.
+      const dualStack = new Set(parts.dns.hosts().flat());
+      const paddings = paddedPingBytes(situation.rejected);
+      return (
+        members(situation)
+          .filter(({ foreignLabel, state }) => foreignLabel === undefined && isThere(state))
+          .filter(({ name, address }) => name !== undefined || !dualStack.has(address))
+          .filter(({ admitted, address }) => admitted && parts.fenceAsked(address))
+          // The fence may have answered since the evidence was gathered.
+          .map((row) => ({ ...row, fence: parts.fence(targetOf(row)) }))
+          .filter((row) => !dropsUnasked(row, situation))
+          .map((row) => ({
+            name: row.name,
+            address: row.address,
+            port: row.port,
+            promising: row.fence?.outcome === 'fence',
+            ...(paddings.has(row.address) && { paddedBytes: paddings.get(row.address) }),
+          }))
+      );
+    },
+  };
+}
+
+function members({ evidence }: Pick<Situation, 'evidence'>): readonly Evidence[] {
+  return evidence.filter(({ state, inDns }) => state !== undefined || inDns);
+}
+
+/** Whether a member may still be at its address. If it died or left, the address may have a new owner, which must not be pinged. */
+function isThere(state: Evidence['state']): boolean {
+  return state !== 'dead' && state !== 'left';
+}
+
+function targetOf({ name, address, port }: Evidence): Target {
+  return { name, address, port };
+}
+
+/** The memory of rejections. It protects the rows of the members in the last snapshot, and of their second addresses. */
+class MemberRejections {
+  readonly #parts: EvidenceParts;
+  readonly #memory = new RejectionMemory();
+  #addresses: ReadonlySet<string> = new Set();
+  readonly #isMember = (address: string): boolean =>
+    this.#addresses.has(address) || this.#parts.gossip?.secondAddress(address) !== undefined;
+
+  constructor(parts: EvidenceParts) {
+    this.#parts = parts;
+  }
+
+  note(rejection: NotedFrame): void {
+    this.#memory.note(rejection, this.#isMember(rejection.peer.address), this.#parts.settings().shieldLimits);
+  }
+
+  lately(nowMs: number, evidence: readonly Evidence[]): RejectedFrames[] {
+    this.#addresses = new Set(members({ evidence }).map(({ address }) => address));
+    return this.#memory.since(nowMs - this.#parts.memory.windowMs, this.#isMember);
+  }
+}
+
+/** The evidence at one moment, and what was computed from it. */
+interface EvidenceSnapshot {
+  readonly situation: Situation;
+  readonly admission: Admission;
+  readonly records: readonly PeerRecord[];
+  readonly steps: Map<Stage, Step>;
+  /** These are computed when they are first asked for, and kept, because anybody may read the admin API as often as they like. */
+  fallbacks?: readonly Fallback[];
+  leftDns?: readonly LeftDns[];
+  removable?: Removable;
+}
+
+function takeSnapshot(
+  parts: EvidenceParts,
+  nowMs: number,
+  { stage, labelModes, admission }: Pick<Situation, 'stage' | 'labelModes'> & Pick<EvidenceSnapshot, 'admission'>,
+  past: Pick<Situation, 'watchedSinceMs' | 'membersEvictedMs'> & {
+    readonly labellingSinceMs: Situation['labellingSinceMs'];
+  },
+  rejections: MemberRejections,
+): EvidenceSnapshot {
+  const { watchedSinceMs, membersEvictedMs } = past;
+  const { gossip, peers, dns, local, probe, fence } = parts;
+  const { windowMs } = parts.memory;
+  const records = peers.records(nowMs, 'addresses');
+  const tableMs = gossip?.tableMs() ?? 0;
+  const { quarantine, ...settings } = parts.settings();
+  const known = {
+    nowMs,
+    windowMs,
+    members: gossip?.members(nowMs) ?? [],
+    records,
+    admission,
+    isLabelShared: settings.isLabelShared,
+    secondAddress: (address: string) => gossip?.secondAddress(address),
+  };
+  const gathered = gatherEvidence({
+    ...known,
+    tableMs,
+    listed: dns.listed(),
+    optional: dns.optional?.(),
+    hosts: dns.hosts(),
+    isLeaving: (address) => dns.isLeaving(address),
+    local,
+    probe,
+    fence,
+  });
+  const { foreign, pods } = gossip?.quarantineRules(nowMs) ?? NO_QUARANTINE_RULES;
+  const otherPods =
+    pods === undefined ? [] : known.members.filter(({ name, address }) => isOtherPod(pods, name, address));
+  const stripped = [...(quarantine ? foreign : []), ...otherPods];
+  const evidence = markQuarantined(gathered, { ...known, stripped });
+  const rejected = rejectedTraffic({
+    ...known,
+    evidence,
+    rejected: rejections.lately(nowMs, evidence),
+    policy: { ...labelModes, ...settings, stage },
+  });
+  const situation = {
+    nowMs,
+    stage,
+    labelModes,
+    isLabelShared: settings.isLabelShared,
+    appLabel: gossip?.appLabel(),
+    hasRules: admission.hasRules,
+    windowMs,
+    answerLifeMs: answerLifeMs(parts.probeIntervalMs()),
+    evidence,
+    rejected,
+    watchedSinceMs,
+    inspects: gossip !== undefined,
+    tableMs,
+    alone: isAlone({
+      ...known,
+      evidence,
+      local,
+      readySinceMs: parts.readySinceMs(),
+      traffic: () => peers.records(nowMs),
+    }),
+    peersEvictedMs: peers.lastLossMs(),
+    membersEvictedMs,
+    sealedWithoutKeys: parts.sealedWithoutKeys(),
+    hasWrongKeys: parts.hasWrongKeys?.(),
+    tlsWithoutCertificates: parts.tlsWithoutCertificates?.(),
+    marks: parts.marks?.(),
+    listing: listingOf(dns.sources()),
+    // What an app sends to another port may bypass its fence, and a join through a Service is too rare to be seen soon.
+    admitsOnlyPods:
+      dns.admitsOnlyPods?.() === true &&
+      [...evidence.filter(({ inDns }) => inDns), ...admission.services].every(({ port }) => port === local.port),
+    labellingSinceMs: labellingSince(past.labellingSinceMs, evidence),
+    dnsUnknown: dns
+      .sources()
+      .filter(({ lastSuccessMs }) => lastSuccessMs === 0)
+      .slice(0, DNS_UNKNOWN_MAX)
+      .map(({ kind, name }) => ({ kind, name: escapeText(name) })),
+  };
+  return { situation, admission, records, steps: new Map() };
+}
+
+/** Returns when the counter was last seen to grow, ms; 0: never. To see it late is safe: the loss that it counts matters for longer. */
+function watchGrowth(count: () => number, now: () => number): () => number {
+  let known = count();
+  let grownMs = 0;
+  return () => {
+    const current = count();
+    if (current !== known) [known, grownMs] = [current, now()];
+    return grownMs;
+  };
+}

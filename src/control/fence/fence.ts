@@ -1,0 +1,330 @@
+/** One fence: the rules for frames, the data path that carries them, inspection and adoption. */
+
+import { isDeepStrictEqual } from 'node:util';
+import { monotonicNow } from '../../base/process/clock.ts';
+import { NO_PODS_LISTED, trackOtherPods } from '../../core/gossip/merge/other-pods.ts';
+import { createPeerTable, type PeerTable, peerTableBytes } from '../../core/gossip/peers.ts';
+import { COUNTER_BYTES, createCounters } from '../../core/policy/counters.ts';
+import type { AppModes } from '../../core/policy/learned-label.ts';
+import type { FenceConfig, ListenMode } from '../../inputs/config/resolve.ts';
+import { type FenceTls, openCertificates } from '../../inputs/config/secrets/certificates.ts';
+import { type GossipKeys, openGossipKeys } from '../../inputs/config/secrets/keys.ts';
+import type { Cut, DataPath, Fault, FenceContext, Rejection, WorkerOptions } from '../../proxy/contract.ts';
+import { isAboutPeer } from '../../proxy/judge.ts';
+import type { ListenPath } from '../../proxy/listen/listen.ts';
+import { OWN_NETWORK } from '../../proxy/network.ts';
+import { canAsk, createTimedPendingFrames, type TimedPendingFrames } from '../../proxy/pending-frames.ts';
+import { type FirstStage, firstStage } from '../adoption/starter.ts';
+import { createRecentRejections, type RecentRejections } from '../telemetry/recent-rejections.ts';
+import { composeAdoption, type FenceAdoption } from './adoption.ts';
+import { AdvertisedPortCheck } from './advertised-port.ts';
+import { AppLabelWatch } from './app-modes.ts';
+import { composeInspection, type FenceInspection } from './inspection.ts';
+import { NO_LEADER } from './leader.ts';
+import type { FenceEnv, FenceParts, FenceRing } from './parts.ts';
+import { createLabelProofs, type LabelProofs } from './peer-memory.ts';
+import { admissionSettings, stageRequestFor } from './reconfigure.ts';
+import { FenceRuleSet, policyOf, type RulesChange } from './rules.ts';
+import { type FenceState, otherPortsNote } from './state.ts';
+
+/** How often ports that are not fenced are logged while there are any, ms. */
+const OTHER_PORTS_EVERY_MS = 10 * 60_000;
+
+interface Secrets {
+  readonly keys: GossipKeys;
+  readonly tls: FenceTls;
+}
+
+export class Fence<Path extends DataPath = DataPath> implements FenceState, FenceParts {
+  readonly ring: FenceRing;
+  readonly env: FenceEnv;
+  readonly firstStage: FirstStage;
+  readonly app: AppLabelWatch;
+  readonly rules: FenceRuleSet;
+  readonly rejections: RecentRejections;
+  readonly proofs: LabelProofs;
+  readonly tls: FenceTls;
+  readonly inspection: FenceInspection;
+  readonly context: FenceContext;
+  readonly adoption: FenceAdoption;
+  readonly path: Path;
+  readonly engineReason: string;
+  readonly #counterBuffer = new SharedArrayBuffer(COUNTER_BYTES);
+  readonly #peersBuffer: SharedArrayBuffer;
+  readonly #pendingFrames: TimedPendingFrames;
+  readonly #advertisedPort = new AdvertisedPortCheck(this);
+  #config: FenceConfig;
+  #incoming: FenceConfig | undefined;
+  #otherPortsDueMs = 0;
+
+  /**
+   * Creates the fence that `config` describes; its sockets stay closed until `start`. Rejects with a FileError when its files cannot be read, and with a
+   * StartError when this process cannot run its engine.
+   */
+  static async create(config: FenceConfig, ring: FenceRing, env: FenceEnv): Promise<Fence> {
+    // The files are read while the engine's thread starts, which takes a while.
+    const [secrets, { linux, why }] = await Promise.all([openSecrets(config, env), env.engines.choose(config)]);
+    const { mode, floodPacketsPerSecond: packetsPerSecond } = config;
+    const { streams } = secrets.tls;
+    if (mode.kind === 'listen') {
+      const { ListenPath } = await import('../../proxy/listen/listen.ts');
+      return new Fence(config, ring, env, secrets, why, (fence): DataPath => {
+        const flood = { packetsPerSecond, rules: () => fence.rules.current, counterBuffer: fence.#counterBuffer };
+        return new ListenPath(fence.context, { listen: mode.listen, app: mode.app, streams, flood });
+      });
+    }
+    if (linux === undefined) throw new TypeError('a transparent fence needs the Linux engine');
+    const { createTransparentPath, hostOptions } = await import('../../proxy/transparent/transparent.ts');
+    const { kind: _kind, kernelPath: _kernelPath, whenDown, dscpMarks, host, ...settings } = mode;
+    const ports = { ...settings, ...(host && (await hostOptions(host.user))) };
+    const { network } = env;
+    // A pod has not asked for a gateway's fence, so at `observe` that fence never cuts the pod off.
+    const hold = { whenDown, dscpMarks, opensAtObserve: whenDown !== 'closed' || network !== OWN_NETWORK };
+    return new Fence(config, ring, env, secrets, why, (fence) =>
+      createTransparentPath(fence.context, { ...ports, hold, network, streams, worker: fence.#workerOptions() }, linux),
+    );
+  }
+
+  /** Creates a listen fence for an app of this process, which also sends through the fence (`outboundPacket`, `outboundStream`). */
+  static async createInside(
+    config: FenceConfig & { readonly mode: ListenMode },
+    ring: FenceRing,
+    env: FenceEnv,
+  ): Promise<Fence<ListenPath>> {
+    const secrets = await openSecrets(config, env);
+    const { ListenPath } = await import('../../proxy/listen/listen.ts');
+    const options = { listen: config.mode.listen, app: config.mode.app, streams: secrets.tls.streams };
+    const createPath = ({ context }: Fence) => new ListenPath(context, options);
+    return new Fence(config, ring, env, secrets, 'the app runs in this process', createPath);
+  }
+
+  private constructor(
+    config: FenceConfig,
+    ring: FenceRing,
+    env: FenceEnv,
+    { keys, tls }: Secrets,
+    engineReason: string,
+    createPath: (fence: Fence) => Path,
+  ) {
+    this.#config = config;
+    this.ring = ring;
+    this.env = env;
+    this.tls = tls;
+    this.engineReason = engineReason;
+    this.firstStage = firstStage(config, env.stateFile, env.held?.get(config.cluster));
+    this.app = new AppLabelWatch(this, () => this.#applyPolicy());
+    this.rules = new FenceRuleSet(config, this.labelModes, this.firstStage);
+    this.rejections = createRecentRejections({ windowMs: config.memory.windowMs });
+    this.#peersBuffer = new SharedArrayBuffer(peerTableBytes(config.memory.peers));
+    const peers = createPeerTable(this.#peersBuffer, config.memory);
+    this.proofs = createLabelProofs(peers, () => this.#config.isLabelShared);
+    this.#pendingFrames = createTimedPendingFrames({
+      canAsk: () => canAsk(this.rules.current.admission),
+      starting: () => this.rules.current.starting,
+      ask: (peer) => this.adoption.ask(peer),
+      now: monotonicNow,
+      ...waitLimitsOf(config),
+    });
+    this.inspection = this.#createInspection(keys);
+    this.context = this.#createContext(peers);
+    this.adoption = composeAdoption(this);
+    this.rules.change({ admission: this.adoption.admission.rules() });
+    this.inspection.start(
+      () => this.path.payloadRulesChanged(),
+      () => void this.#reportFindings(),
+    );
+    this.path = createPath(this);
+    tls.start();
+  }
+
+  get config(): FenceConfig {
+    return this.#config;
+  }
+
+  get incoming(): FenceConfig {
+    return this.#incoming ?? this.#config;
+  }
+
+  get labelModes(): AppModes {
+    return this.app.of(this.#config);
+  }
+
+  /** Opens the sockets. Rejects with a StartError; the caller stops the fence then. */
+  async start(): Promise<void> {
+    // Adoption starts first, so that DNS has been asked when the first frame arrives.
+    this.adoption.start();
+    await this.path.start();
+  }
+
+  /** Stops all parts of the fence. Returns how many streams and sessions that cut. */
+  async stop(): Promise<Cut> {
+    this.adoption.stop();
+    this.inspection.stop();
+    this.tls.stop();
+    const cut = await this.path.stop();
+    this.#pendingFrames.stop();
+    return cut;
+  }
+
+  /**
+   * Puts `next` in force, or returns why its stage cannot be entered now. What it says about who is let in applies in any case and first, because a change of stage is
+   * judged by them. With `onlyCheck` the other settings stay as they are even if they could change.
+   */
+  async reconfigure(next: FenceConfig, { onlyCheck = false } = {}): Promise<string | undefined> {
+    const { admission, machine } = this.adoption;
+    const admitted = admissionSettings(next);
+    if (!isDeepStrictEqual(admitted, admissionSettings(this.#config))) {
+      this.#config = { ...this.#config, ...admitted };
+      admission.change(admitted);
+      await this.setRules({ admission: admission.rules() });
+    }
+    const labels = { secondLabel: next.secondLabel, isLabelShared: next.isLabelShared };
+    if (!isDeepStrictEqual(Object.values(labels), [this.#config.secondLabel, this.#config.isLabelShared])) {
+      this.#config = { ...this.#config, ...labels };
+      await this.#applyPolicy();
+    }
+    const request = stageRequestFor(next, this.#config, machine);
+    this.#incoming = next;
+    try {
+      if (onlyCheck) return request && machine.refusal(request)?.why;
+      const answer = request && (await machine.request(request));
+      if (answer?.ok === false) return answer.why;
+      this.#config = next;
+    } finally {
+      this.#incoming = undefined;
+    }
+    // The chart's values are meant for many rings, and must not close one that an operator has opened.
+    machine.setAuto(next.auto, this.ring.leader !== NO_LEADER);
+    await this.#applyPolicy();
+    return undefined;
+  }
+
+  setRules(change: RulesChange): Promise<void> {
+    this.rules.change(change);
+    return this.path.rulesChanged();
+  }
+
+  counterBuffers(): readonly ArrayBufferLike[] {
+    return [this.#counterBuffer, ...this.path.counterBuffers()];
+  }
+
+  say(level: 'info' | 'warn', message: string, fields?: object): void {
+    this.env.sink.say(this.#config.name, level, message, fields);
+  }
+
+  #applyPolicy(): Promise<void> {
+    return this.setRules({ policy: policyOf(this.#config, this.labelModes) });
+  }
+
+  #createInspection(keys: GossipKeys): FenceInspection {
+    const { config, env, rules, proofs } = this;
+    const isObserving = () => rules.current.policy.stage === 'observe';
+    const otherPods = trackOtherPods({
+      listed: () => (this.config.stripsOtherRings && env.podsOfOtherRings?.(config.cluster)) || NO_PODS_LISTED,
+      isObserving,
+      revision: () => rules.admission.revision,
+      namedBy: (address) => this.adoption.admission.namedBy(address),
+      hasCidrs: () => this.config.cidrs.length > 0,
+      ownLabelMs: proofs.ownLabelMs,
+    });
+    return composeInspection({
+      config,
+      keys,
+      scheduler: env.scheduler,
+      network: env.network,
+      foundRunning: env.foundRunning,
+      now: monotonicNow,
+      proven: proofs.isProven,
+      // At observe quarantine changes nothing, and a reload that turns it on together with accept must be judged with it.
+      quarantine: () => (isObserving() ? this.incoming : this.config).quarantine,
+      otherPods: () => otherPods(monotonicNow()),
+      graceMs: () => this.config.graceMs,
+      mayChange: () => !isObserving(),
+      replacedLabel: () => rules.snapshot.app?.label,
+      onExcerpt: (source, text) => {
+        this.app.noteFrame(source);
+        this.rejections.excerpt(source, text);
+      },
+      onFault: (fault) => env.sink.fault(config.name, fault),
+    });
+  }
+
+  #createContext(peers: PeerTable): FenceContext {
+    const { name, label } = this.config;
+    const { rules, env } = this;
+    return {
+      name,
+      label,
+      snapshot: () => rules.snapshot,
+      admission: () => rules.admission,
+      starting: () => rules.current.starting,
+      pendingFrames: this.#pendingFrames,
+      peers,
+      counters: createCounters(this.#counterBuffer),
+      payload: this.inspection.payload,
+      now: monotonicNow,
+      onRejection: (rejection) => this.#noteRejection(rejection),
+      onLabelOverMtu: (datagram) =>
+        this.adoption.evidence.noteRejection({
+          ...datagram,
+          direction: 'outbound',
+          labelState: 'none',
+          reason: 'label_over_mtu',
+        }),
+      onAbsence: (absence) => env.sink.absence(name, absence),
+      onFault: (fault) => env.sink.fault(name, fault),
+    };
+  }
+
+  #workerOptions(): WorkerOptions {
+    const { config, inspection } = this;
+    return {
+      label: config.label,
+      peersBuffer: this.#peersBuffer,
+      peers: config.memory,
+      rules: () => this.rules.current,
+      ask: (peer) => this.adoption.ask(peer),
+      waits: waitLimitsOf(config),
+      floodPacketsPerSecond: config.floodPacketsPerSecond,
+      payload: inspection.rules,
+      queues: inspection.queues,
+      inspect: inspection.inspect,
+    };
+  }
+
+  #noteRejection(rejection: Rejection): void {
+    // Gossip may have shown meanwhile that several members share the address.
+    if (isAboutPeer(rejection.reason)) this.adoption.admission.readGossip();
+    const unlisted = rejection.reason === 'peer_not_admitted' && this.rules.admission.awaitsDns(rejection.peer.address);
+    const noted = unlisted ? { ...rejection, unlisted } : rejection;
+    this.rejections.note(noted);
+    if (noted.wouldRejectAt === undefined) this.adoption.kernelPath.noteRejection(noted.atMs);
+    this.adoption.evidence.noteRejection(noted);
+    this.env.sink.rejection(this.config.name, noted);
+  }
+
+  async #reportFindings(): Promise<void> {
+    void this.#advertisedPort.look();
+    for (const note of monotonicNow() < this.#otherPortsDueMs ? [] : otherPortsNote(this)) {
+      this.#otherPortsDueMs = monotonicNow() + OTHER_PORTS_EVERY_MS;
+      this.say('warn', note, { finding: 'port_not_fenced' });
+    }
+    const { gossip } = this.inspection;
+    const unanswered = gossip?.openJoins.takeUnanswered();
+    if (unanswered !== undefined) this.app.noteUnansweredJoin(unanswered);
+    await this.adoption.watchPeers();
+    if (gossip !== undefined) this.env.sink.findings(this.config.name, gossip, monotonicNow());
+  }
+}
+
+/** Rejects with a FileError when a file cannot be read. */
+async function openSecrets(config: FenceConfig, { sink, lastGoodFiles }: FenceEnv): Promise<Secrets> {
+  const onFault = (fault: Fault) => sink.fault(config.name, fault);
+  const keys = await openGossipKeys(config.encryption.keyFiles, onFault, lastGoodFiles);
+  return { keys, tls: await openCertificates(config, monotonicNow, onFault, lastGoodFiles) };
+}
+
+/** How long frames of unknown peers may wait, and how many bytes of them. */
+function waitLimitsOf({ adoption }: FenceConfig): WorkerOptions['waits'] {
+  return { waitMs: adoption.strangerWaitMs, bytesMax: adoption.strangerWaitBytes };
+}

@@ -1,0 +1,283 @@
+/**
+ * Finds out who has an address: whether the member that gossip names there still does, whether a member from before the fence's restart does, and which
+ * members belong to another cluster. Each is asked by its name, because a member answers to no other.
+ */
+
+import { isIPv6 } from 'node:net';
+import { STAGE_INDEX, type Stage, wireLabelMode } from '../../core/policy/stage.ts';
+import { parseAddress } from '../../core/protocol/address.ts';
+import type { FenceAdmission } from '../../inputs/discovery/admission.ts';
+import type { UnclearPeer } from '../../proxy/contract.ts';
+import { lately } from '../adoption/readiness/situation.ts';
+import type { RingMemory } from '../adoption/state-file.ts';
+import { createAddressOwners, createForeignerWatch } from '../identity/address-owners.ts';
+import { type MissingMembers, watchMissingMembers } from '../identity/missing-members.ts';
+import type { Rejoined } from '../identity/rejoin.ts';
+import { createRememberedMembers, type RememberedMembers } from '../identity/remembered-members.ts';
+import { createLabelCheck, createTemporaryAdmission } from '../identity/temporary-admission.ts';
+import { type AnsweredFence, isOfRing } from '../probe/fleet.ts';
+import { createIdentityProbe, type IdentityProbe } from '../probe/identity-probe.ts';
+import { spokenTransport } from '../probe/ping.ts';
+import type { ProbeTarget } from '../probe/prober.ts';
+import type { FenceEvidence } from './evidence.ts';
+import type { OwnAddresses } from './own-addresses.ts';
+import type { FenceParts } from './parts.ts';
+import type { Probes } from './probes.ts';
+import { ownMembers, rejoinFacts } from './rejoin-facts.ts';
+import { composeRepairs } from './repairs.ts';
+
+interface IdentityParts {
+  /** What the state file remembers of the ring. */
+  readonly before: RingMemory;
+  readonly admission: FenceAdmission;
+  readonly evidence: FenceEvidence;
+  readonly probes: Probes;
+  /** The app's addresses and gossip port. A member that is known only by its address is taken to have the same port. */
+  readonly own: OwnAddresses;
+  stage(): Stage;
+}
+
+interface FenceIdentity {
+  /** Resolves once the admission rules hold all that can be found out about `peer`. Never rejects. */
+  ask(peer: UnclearPeer): Promise<void>;
+  /** Asks members that look like another cluster's; resolves when all have answered or time is over. Never rejects. */
+  findForeigners(): Promise<void>;
+  readonly missing: MissingMembers;
+  /** Joins the halves of a split ring. Never rejects. Text says why nothing was tried. */
+  rejoin(): Promise<readonly Rejoined[] | string>;
+  /** Addresses of members whose failed join cannot be made up without the gossip keys. */
+  joinsWithoutKeys(): readonly string[];
+  /** Asks the app for its member table, and resolves to whether it was read. Never rejects. */
+  readTable(): Promise<boolean>;
+  start(): void;
+  stop(): void;
+}
+
+export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceIdentity {
+  const { context } = fence;
+  const { clock, adminPort } = fence.env;
+  const { gossip } = fence.inspection;
+  const { admission, evidence, probes, own, stage } = parts;
+  const { ownLabelMs } = fence.proofs;
+  const isOurs = (other: AnsweredFence) => isOfRing(other, fence.config);
+  /** The label mode of the app's frames when they leave the fence. */
+  const labelMode = () => {
+    const { wire } = fence.labelModes;
+    const now = stage();
+    return now === 'observe' ? wire : wireLabelMode(now, wire);
+  };
+  let isStopped = false;
+  // A question may come up after a pause, when the pod's network is closed already.
+  const round = () => (isStopped ? undefined : probes.pinger.round(labelMode()));
+  const isFenced = async (address: string) => {
+    if (adminPort === 0 || isStopped) return false;
+    const answer = await probes.askAdmin(address);
+    return answer.outcome === 'fences' && answer.fences.some(isOurs);
+  };
+  const showsLabel = createLabelCheck({
+    round: () => (labelMode() === 'own' && !fence.config.isLabelShared ? round() : undefined),
+    port: own.port,
+    ownLabelMs,
+    now: context.now,
+  });
+  const share = fence.ring.answers.paced;
+  const callAnybody = createIdentityProbe({ clock, round, secondaryChecks: [showsLabel, isFenced], share });
+  // Gossip may have named another ring's pod before the API server did. That it answers to its name does not make it a member.
+  const isOtherPod = ({ name = '', address, port }: ProbeTarget) =>
+    gossip?.isOtherPod({ name, address, port }, context.now());
+  const call: IdentityProbe = (address, members, isPatient) =>
+    callAnybody(
+      address,
+      members.filter((member) => !isOtherPod(member)),
+      isPatient,
+    );
+  const known = composeKnownMembers(fence, parts, call);
+  const owners = createAddressOwners({
+    clock,
+    at: (address) => (stage() === 'observe' ? [] : known.at(address)),
+    call,
+    ownLabelMs,
+    isNamed: (address, sinceMs) =>
+      !admission.isLeaving(address) &&
+      context.admission().admits(address) &&
+      admission.sources().every(({ lastSuccessMs }) => lastSuccessMs >= sinceMs),
+    onChange: (changed) => admission.learn({ changed }),
+  });
+  const findForeigners =
+    gossip === undefined
+      ? async () => {}
+      : createForeignerWatch({
+          gossip,
+          fleet: probes.fleet,
+          members: evidence.targets,
+          now: context.now,
+          // There are no secondary checks, because they only recognise members of this cluster.
+          call: createIdentityProbe({ clock, round, secondaryChecks: [] }),
+        });
+  /** An app gossips at one address of a dual-stack pod. A ping to the other is refused, and its fence would report the app as down. */
+  const isGossipAddress = (address: string) =>
+    !admission.hosts().some((host) => host.length > 1 && host.includes(address)) ||
+    isIPv6(address) === isIPv6(gossip?.appAddress() ?? '');
+  const missing = watchMissingMembers({
+    clock,
+    round,
+    isLabelled: () => labelMode() === 'own',
+    evidence() {
+      const situation = evidence.situation();
+      return lately(situation.tableMs, situation) ? situation.evidence : [];
+    },
+    mayPing(address) {
+      if (!isGossipAddress(address)) return false;
+      const hasNewOwner = context.admission().hasNewOwner(address);
+      // After a long partition the app sends nothing there any more, so no frame would have the owner asked again.
+      if (hasNewOwner) void owners.ask(address);
+      return !hasNewOwner;
+    },
+  });
+  const isProven = async (address: string) => !own.has(address) && (await call(address, [])) === 'answered';
+  const repairs = composeRepairs(fence, {
+    port: own.port,
+    labelMode,
+    // At observe this fence has cost no join, and changes nothing.
+    listed: () => (stage() === 'observe' ? [] : admission.listed()),
+    isProven,
+    mayBeOurs: (address) => own.has(address) || context.admission().admits(address) || ownLabelMs(address) > 0,
+    isLocal: own.has,
+    ringAddresses: () => admission.expected(),
+    ringNow() {
+      if (fence.config.sources.length === 0) return 'no source lists the members: set admit.dns or admit.pods';
+      if (!admission.answered()) return 'the sources have not listed the members yet';
+      return {
+        addresses: admission.expected().filter((address) => !own.has(address) && isGossipAddress(address)),
+        known: ownMembers(fence, evidence.situation()),
+        facts: () => rejoinFacts(fence, admission, own),
+        async stageConflict(address) {
+          const answer =
+            fence.ring.leader.fencesAt(address) ?? (adminPort === 0 ? undefined : await probes.askAdmin(address));
+          const ours = answer?.outcome === 'fences' ? answer.fences.filter((one) => isOurs(one) && !one.starting) : [];
+          const far = ours.find((one) => Math.abs(STAGE_INDEX[one.stage] - STAGE_INDEX[stage()]) > 1);
+          return (
+            far &&
+            `its fence is at ${far.stage} and this one at ${stage()}, so they would cut each other off; bring them within one stage first`
+          );
+        },
+        async proves({ name, address }, sinceMs) {
+          const told = fence.ring.leader.fencesAt(address);
+          const isGuarded = told?.outcome === 'fences' && told.fences.some((one) => isOurs(one) && one.member === name);
+          const pingMs = fence.config.isLabelShared ? 0 : (gossip?.labelledPingMs(address) ?? 0);
+          const labelMs = Math.max(ownLabelMs(address), pingMs);
+          return isGuarded || labelMs >= sinceMs || isProven(address);
+        },
+      };
+    },
+  });
+  return {
+    async ask(peer) {
+      const { address, appFrame } = peer;
+      if (appFrame !== undefined) await fence.app.ask(appFrame.label, { address, transport: appFrame.transport });
+      else await Promise.all([known.ask(peer), owners.ask(peer.address)]);
+    },
+    findForeigners,
+    missing,
+    rejoin: repairs.rejoin,
+    readTable: repairs.readTable,
+    joinsWithoutKeys: repairs.withoutKeys,
+    start() {
+      known.start();
+      repairs.start();
+    },
+    stop() {
+      isStopped = true;
+      repairs.stop();
+      known.stop();
+    },
+  };
+}
+
+interface KnownMembers {
+  /** Resolves once the admission rules name `peer`, a member or fence vouches for it, or neither will. Never rejects. */
+  ask(peer: UnclearPeer): Promise<void>;
+  /** The members that gossip names at `address`. While it names none, those remembered from before the restart. */
+  at(address: string): readonly ProbeTarget[];
+  start(): void;
+  stop(): void;
+}
+
+/** Knows members that the admission rules do not name: those from before the restart, and those that another member or fence vouches for. */
+function composeKnownMembers(
+  fence: FenceParts,
+  { before, admission, evidence, stage }: IdentityParts,
+  call: IdentityProbe,
+): KnownMembers {
+  const { context } = fence;
+  const { clock, stateFile } = fence.env;
+  const { gossip } = fence.inspection;
+  const { name, label, memory } = fence.config;
+  const { windowMs } = memory;
+  const remembering: RememberedMembers = createRememberedMembers({
+    clock,
+    windowMs,
+    before,
+    answered: () => admission.answered(),
+    now() {
+      const shared = new Set(gossip?.addressRules(context.now()).shared);
+      return {
+        evidence: evidence.evidence(),
+        isShared: (address) => shared.has(address) || recall(address)?.ambiguous === true,
+        ownMs: (address) => (recall(address)?.proven === true ? fence.proofs.ownLabelMs(address) : 0),
+      };
+    },
+    transport: () => spokenTransport(fence.counterBuffers()),
+    app: () => fence.app.learned,
+    save: (known) => void stateFile?.remember(name, label, known),
+  });
+  const recall = (address: string) => {
+    const bytes = parseAddress(address);
+    return bytes === undefined ? undefined : context.peers.recall(bytes, context.now());
+  };
+  const temporary = createTemporaryAdmission({
+    clock,
+    windowMs,
+    remembering,
+    isNamed: (address) => stage() === 'observe' || context.admission().admits(address),
+    byDns: () => fence.config.sources.length > 0,
+    answeredMs: () => admission.answeredMs(),
+    call,
+    onChange: (temporary) => admission.learn({ temporary }),
+  });
+  let forgetShared = () => {};
+  return {
+    async ask(peer) {
+      // DNS has nothing to add about a peer that the rules admit already.
+      if (peer.mayHaveLeft === true) return;
+      const byDns = admission.ask(peer);
+      const byOthers = temporary.ask(peer);
+      await Promise.race([byDns, byOthers.then((isOurs) => (isOurs ? undefined : byDns))]);
+      if (!context.admission().admits(peer.address)) await byOthers;
+    },
+    at(address) {
+      const members = gossip?.at(address, context.now()) ?? [];
+      if (members.length > 0) return members;
+      return remembering.of(address)?.members.map((member) => ({ ...member, address })) ?? [];
+    },
+    start() {
+      const nowMs = context.now();
+      const known = remembering.all();
+      for (const { address, ownMs } of known) {
+        const bytes = parseAddress(address);
+        if (ownMs > 0 && bytes !== undefined) context.peers.restore(bytes, ownMs, nowMs);
+      }
+      const shared = known.filter(({ sharedMs }) => nowMs - sharedMs <= windowMs).map(({ address }) => address);
+      if (shared.length > 0) {
+        admission.learn({ shared });
+        forgetShared = clock.after(windowMs, () => admission.learn({ shared: [] }));
+      }
+      remembering.start();
+    },
+    stop() {
+      forgetShared();
+      remembering.stop();
+      temporary.stop();
+    },
+  };
+}

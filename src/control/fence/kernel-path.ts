@@ -1,0 +1,89 @@
+/** Opens and closes the kernel path of one fence. While it is open the fence sees only a sample of the gossip, so it asks the app for its members. */
+
+import { readStripped } from '../../core/policy/counters.ts';
+import { STAGE_INDEX } from '../../core/policy/stage.ts';
+import { whyKernelPathIsClosed } from '../adoption/readiness/kernel-path.ts';
+import { impossible, type StageMachine, stageAbove } from '../adoption/stage-guard.ts';
+import { spokenTransport } from '../probe/ping.ts';
+import type { FenceEvidence } from './evidence.ts';
+import type { FenceParts } from './parts.ts';
+import type { KernelPathState } from './state.ts';
+
+/** How old the last member table may get while the path is open, ms. The app may forget a member 30 s after it has left, and the fence must see that it has. */
+export const TABLE_EVERY_MS = 20_000;
+
+export interface KernelPathParts {
+  readonly evidence: Pick<FenceEvidence, 'situation'>;
+  readonly machine: Pick<StageMachine, 'stage' | 'auto' | 'heldFrom'>;
+  /** Asks the app for its member table, and resolves to whether it was read. Never rejects. */
+  readTable(): Promise<boolean>;
+}
+
+export class KernelPath {
+  readonly #fence: FenceParts;
+  readonly #parts: KernelPathParts;
+  #why: string | undefined = 'the fence has just started';
+  #rejectedMs = 0;
+  #stripped = 0;
+  /** Whether the path has been open since the last time that a table was read with the path closed. */
+  #hasMissedGossip = false;
+  #isReading = false;
+
+  constructor(fence: FenceParts, parts: KernelPathParts) {
+    this.#fence = fence;
+    this.#parts = parts;
+  }
+
+  /** Undefined unless `transparent.kernelPath` is set. */
+  state(): KernelPathState | undefined {
+    const { config, rules } = this.#fence;
+    if (config.mode.kind !== 'transparent' || !config.mode.kernelPath) return undefined;
+    return { whyClosed: rules.current.isKernelPathOpen ? undefined : (this.#why ?? 'its rules have just changed') };
+  }
+
+  noteRejection(atMs: number): void {
+    this.#rejectedMs = atMs;
+  }
+
+  /** Call it every few seconds. */
+  look(): void {
+    const { config, rules } = this.#fence;
+    if (config.mode.kind !== 'transparent' || !config.mode.kernelPath) return;
+    const situation = this.#parts.evidence.situation();
+    const { nowMs, tableMs, windowMs } = situation;
+    const stripped = readStripped(this.#fence.counterBuffers());
+    if (stripped > this.#stripped) this.noteRejection(nowMs);
+    this.#stripped = stripped;
+    this.#why = whyKernelPathIsClosed(situation, { ...config.mode, ...this.#facts(nowMs) });
+    const isOpen = this.#why === undefined;
+    if (isOpen !== (rules.current.isKernelPathOpen ?? false)) void this.#fence.setRules({ isKernelPathOpen: isOpen });
+    // Without a new table at the closing, a member whose join the sample has missed would look split off.
+    const isDue = isOpen ? nowMs - tableMs > Math.min(TABLE_EVERY_MS, windowMs / 2) : this.#hasMissedGossip;
+    this.#hasMissedGossip ||= isOpen;
+    if (isDue && !this.#isReading) void this.#readTable();
+  }
+
+  async #readTable(): Promise<void> {
+    this.#isReading = true;
+    if ((await this.#parts.readTable()) && this.#why !== undefined) this.#hasMissedGossip = false;
+    this.#isReading = false;
+  }
+
+  #facts(nowMs: number) {
+    const { config, inspection, path, ring, tls } = this.#fence;
+    const { machine } = this.#parts;
+    const { gossip } = inspection;
+    const [stage, goal] = [machine.stage(), ring.leader.goal() ?? config.goal];
+    const next = stageAbove(stage);
+    const wantsMore = goal === undefined ? machine.auto() : STAGE_INDEX[goal] > STAGE_INDEX[stage];
+    const findings = gossip && [gossip.alarms(nowMs), gossip.warnings(nowMs), gossip.quarantineRules(nowMs).instances];
+    return {
+      isDskit: tls.streams.tls === undefined && spokenTransport(this.#fence.counterBuffers()) === 'dskit',
+      isAppUp: path.appUp() === true,
+      hasSecondLabel: config.secondLabel !== undefined,
+      isAdvancing: wantsMore && next !== undefined && !impossible(next, config) && machine.heldFrom() === undefined,
+      hasMergeFindings: findings?.some((found = []) => found.length > 0) ?? false,
+      rejectedMs: this.#rejectedMs,
+    };
+  }
+}

@@ -1,0 +1,103 @@
+/** What a fence gets from its ring and its process, and what its parts get from the fence. */
+
+import type { Clock } from '../../base/process/clock.ts';
+import type { OtherPod } from '../../core/gossip/merge/other-pods.ts';
+import type { Contact } from '../../core/gossip/open-joins.ts';
+import type { GossipView } from '../../core/gossip/view.ts';
+import type { AppModes, LearnedLabel } from '../../core/policy/learned-label.ts';
+import type { Stage } from '../../core/policy/stage.ts';
+import type { FenceConfig } from '../../inputs/config/resolve.ts';
+import type { FenceTls } from '../../inputs/config/secrets/certificates.ts';
+import type { LastGoodFiles } from '../../inputs/config/secrets/watched-files.ts';
+import type { Discovery } from '../../inputs/discovery/discovery.ts';
+import type { Absence, DataPath, Fault, FenceContext, FenceRules, Rejection } from '../../proxy/contract.ts';
+import type { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
+import type { Network } from '../../proxy/network.ts';
+import type { FirstStage, HeldStage } from '../adoption/starter.ts';
+import type { StateFile } from '../adoption/state-file.ts';
+import type { SharedAnswers } from '../probe/shared-answers.ts';
+import type { Engines } from './engines.ts';
+import type { FenceInspection } from './inspection.ts';
+import type { RingLeader } from './leader.ts';
+import type { LabelProofs } from './peer-memory.ts';
+import type { RulesChange } from './rules.ts';
+
+/** What the fences of one ring share. */
+export interface FenceRing {
+  readonly discovery: Discovery;
+  readonly answers: SharedAnswers;
+  readonly leader: RingLeader;
+}
+
+/** Where a fence reports what happens, usually the log. Texts are one line, escaped. */
+export interface FenceSink {
+  rejection(fence: string, rejection: Rejection): void;
+  fault(fence: string, fault: Fault): void;
+  absence(fence: string, absence: Absence): void;
+  /** Reports what a fence does by itself, such as a change of its stage. */
+  say(fence: string, level: 'info' | 'warn', message: string, fields?: object): void;
+  /** Called every few seconds while inspection is on. `gossip` has the present merge findings. */
+  findings(fence: string, gossip: GossipView, nowMs: number): void;
+}
+
+/** What a fence gets from its process. */
+export interface FenceEnv {
+  readonly sink: FenceSink;
+  readonly scheduler: InspectionScheduler;
+  readonly clock: Clock;
+  readonly engines: Engines;
+  readonly lastGoodFiles?: LastGoodFiles;
+  /** Keeps stages across restarts. */
+  readonly stateFile: StateFile | undefined;
+  /** The port of the admin API, here and at every other member. With 0 no other fence is asked. */
+  readonly adminPort: number;
+  /** The network namespace of the app. */
+  readonly network: Network;
+  /** Whether the API server lists the address for a member of any ring. The fence there is asked for its label, even if it is not admitted. */
+  readonly isPod?: (address: string) => boolean;
+  /** The pods of all rings but `cluster`, according to the API server. The same array until they change. */
+  readonly podsOfOtherRings?: (cluster: string) => readonly OtherPod[];
+  /** Whether only the table of known apps has found the ring `cluster`, or the pod at `address`. */
+  readonly isUnasked?: (cluster: string, address: string) => boolean;
+  /** Whether the app was gossiping before the fence started. By default the app is taken to be new. */
+  readonly foundRunning?: boolean;
+  /** The app's former fences that an operator had taken down, by ring. */
+  readonly held?: ReadonlyMap<string, HeldStage>;
+}
+
+/** What a fence has learned of its app's label (app-modes.ts). */
+export interface LearnedModes {
+  /** Undefined until the app has shown its label, and where the fence learns nothing. */
+  readonly learned: LearnedLabel | undefined;
+  /** The label modes under a configuration, as the same object until they change. */
+  of(config: FenceConfig): AppModes;
+  /** Call it before the rules get a new stage. */
+  enter(stage: Stage): void;
+  /** Asks the app whether it has the label of an outbound frame. Resolves once the answer is in force. Never rejects. */
+  ask(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<void>;
+}
+
+/** The fence as its parts see it. `path` does not exist yet while they are created. */
+export interface FenceParts {
+  readonly ring: FenceRing;
+  readonly env: FenceEnv;
+  /** The configuration in force. */
+  readonly config: FenceConfig;
+  /** The configuration that `reconfigure` is putting in force, and otherwise `config`. A new stage is judged by its label modes and its ceiling. */
+  readonly incoming: FenceConfig;
+  readonly firstStage: FirstStage;
+  /** The label modes in force: the written ones, and those that were learned from the app. */
+  readonly labelModes: AppModes;
+  readonly app: LearnedModes;
+  readonly rules: { readonly current: FenceRules };
+  readonly context: FenceContext;
+  readonly proofs: LabelProofs;
+  readonly inspection: FenceInspection;
+  readonly tls: FenceTls;
+  readonly path: DataPath;
+  counterBuffers(): readonly ArrayBufferLike[];
+  /** Changes the rules from the next frame on. Resolves once the engine's thread uses them too. The caller judges whether the change is safe. */
+  setRules(change: RulesChange): Promise<void>;
+  /** Logs what the fence does by itself. `message` is one line, escaped. */
+  say(level: 'info' | 'warn', message: string, fields?: object): void;
+}

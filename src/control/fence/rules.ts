@@ -1,0 +1,82 @@
+/** The rules by which one fence judges frames. They are one value, which is replaced as a whole. */
+
+import {
+  type Admission,
+  type AdmissionRules,
+  createAdmission,
+  NO_ADMISSION_RULES,
+} from '../../core/policy/admission.ts';
+import { createSnapshot, type PolicySettings, type Snapshot } from '../../core/policy/decide.ts';
+import type { AppModes } from '../../core/policy/learned-label.ts';
+import type { Stage } from '../../core/policy/stage.ts';
+import type { FenceConfig } from '../../inputs/config/resolve.ts';
+import type { FenceRules, KnownAddresses } from '../../proxy/contract.ts';
+
+/** A change of the rules while the fence runs. What it leaves out stays as it is. */
+export interface RulesChange {
+  readonly stage?: Stage;
+  readonly starting?: boolean;
+  readonly admission?: AdmissionRules;
+  readonly addresses?: KnownAddresses;
+  /** A change of the stage or the policy closes the path, until it is judged anew. */
+  readonly isKernelPathOpen?: boolean;
+  readonly policy?: Partial<Omit<PolicySettings, 'stage'>>;
+}
+
+/** The policy settings of a configuration, without the stage. */
+export function policyOf(
+  { unterminatedTls, shield, streams, secondLabel, isLabelShared }: FenceConfig,
+  modes: AppModes,
+): Omit<PolicySettings, 'stage'> {
+  const { pushPullNodes, userStateBytes, decompressedBytes } = streams.limits;
+  // A change of the rules keeps what it leaves out.
+  const labelModes = { learnsLabel: undefined, appLabel: undefined, takesAny: undefined, ...modes };
+  const shieldLimits = { pushPullNodes, userStateBytes, decompressedBytes };
+  return { ...labelModes, secondLabel, isLabelShared, unterminatedTls, shield, shieldLimits };
+}
+
+/** Holds the present rules, and the look-up tables that the main thread makes of them. */
+export class FenceRuleSet {
+  #current: FenceRules;
+  #snapshot: Snapshot;
+  #admission: Admission;
+
+  constructor(config: FenceConfig, modes: AppModes, first: { readonly stage: Stage; readonly starting: boolean }) {
+    this.#current = {
+      policy: { stage: first.stage, ...policyOf(config, modes) },
+      admission: { ...NO_ADMISSION_RULES, cidrs: config.cidrs },
+      starting: first.starting,
+    };
+    this.#snapshot = createSnapshot(this.#current.policy);
+    this.#admission = createAdmission(this.#current.admission);
+  }
+
+  get current(): FenceRules {
+    return this.#current;
+  }
+
+  get snapshot(): Snapshot {
+    return this.#snapshot;
+  }
+
+  get admission(): Admission {
+    return this.#admission;
+  }
+
+  /** Takes effect with the next frame of this thread. */
+  change(change: RulesChange): void {
+    const before = this.#current;
+    const { stage, policy, admission, starting, addresses = before.addresses } = change;
+    const hasNewPolicy = stage !== undefined || policy !== undefined;
+    const { isKernelPathOpen = before.isKernelPathOpen && !hasNewPolicy } = change;
+    this.#current = {
+      policy: { ...before.policy, ...policy, ...(stage === undefined ? {} : { stage }) },
+      admission: admission ?? before.admission,
+      starting: starting ?? before.starting,
+      ...(addresses && { addresses }),
+      ...(isKernelPathOpen && { isKernelPathOpen }),
+    };
+    if (hasNewPolicy) this.#snapshot = createSnapshot(this.#current.policy);
+    if (admission !== undefined) this.#admission = createAdmission(admission);
+  }
+}

@@ -1,0 +1,74 @@
+/**
+ * Tells the app that other rings' pods have left, if it accepted them before it had its fence. The fence cuts them off, but dskit would go on listing them
+ * for up to two minutes.
+ */
+
+import { type Clock, untilMultiple } from '../../base/process/clock.ts';
+import { type Tuple, tupleKey, tupleOf } from '../../core/gossip/gossip.ts';
+import type { Contact } from '../../core/gossip/open-joins.ts';
+import { NODE_STATE, type PushPullNode } from '../../core/protocol/messages.ts';
+import type { PushPullAnswer } from '../probe/push-pull.ts';
+
+const LOOK_EVERY_MS = 1_000;
+/**
+ * A member must count as foreign in two of the app's tables that are this far apart, ms. A pod of ours that got the address of another ring's pod of the
+ * same name looks foreign until the API server lists it anew.
+ */
+export const CERTAIN_AFTER_MS = 10_000;
+
+export interface ForeignRemovalOptions {
+  readonly clock: Clock;
+  /** The app's last frame that named another ring's pod as a living member. */
+  sighting(): Contact | undefined;
+  isOtherPod(member: Tuple): boolean;
+  toApp(contact: Contact, rows: readonly PushPullNode[]): Promise<PushPullAnswer>;
+  /** Gets the foreigners in each of the app's member tables, at least CERTAIN_AFTER_MS before the app is told that they left. */
+  onFound(members: readonly Tuple[]): void;
+  onRemoved(members: readonly Tuple[]): void;
+}
+
+export interface ForeignRemoval {
+  start(): void;
+  stop(): void;
+}
+
+export function createForeignRemoval(options: ForeignRemovalOptions): ForeignRemoval {
+  const { clock } = options;
+  /** The keys of the foreigners in the app's last table. */
+  let seen: ReadonlySet<string> = new Set();
+  let handled: Contact | undefined;
+  let isStopped = false;
+  let cancel = () => {};
+
+  const isForeigner = (row: PushPullNode) =>
+    (row.State === NODE_STATE.alive || row.State === NODE_STATE.suspect) && options.isOtherPod(tupleOf(row.Name, row));
+  const keyOf = (row: PushPullNode) => tupleKey(tupleOf(row.Name, row));
+  const remove = async (contact: Contact) => {
+    const table = await options.toApp(contact, []);
+    const foreigners = table.outcome === 'table' ? table.rows.filter(isForeigner) : [];
+    const certain = foreigners.filter((row) => seen.has(keyOf(row)));
+    seen = new Set(foreigners.map(keyOf));
+    options.onFound(foreigners.map((row) => tupleOf(row.Name, row)));
+    if (certain.length === 0 || isStopped) return;
+    // The incarnation stays the member's own, so that it could refute this.
+    const left = certain.map((row) => ({ ...row, State: NODE_STATE.left }));
+    const answer = await options.toApp(contact, left);
+    if (answer.outcome === 'table') options.onRemoved(certain.map((row) => tupleOf(row.Name, row)));
+  };
+  const look = async () => {
+    const contact = options.sighting();
+    const isDue = contact !== undefined && (contact !== handled || seen.size > 0);
+    handled = contact;
+    // The pod's network namespace may disappear while its addresses are read.
+    if (isDue) await remove(contact).catch(() => {});
+    if (!isStopped)
+      cancel = clock.after(isDue ? CERTAIN_AFTER_MS : untilMultiple(clock, LOOK_EVERY_MS), () => void look());
+  };
+  return {
+    start: () => void look(),
+    stop() {
+      isStopped = true;
+      cancel();
+    },
+  };
+}

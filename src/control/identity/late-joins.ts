@@ -1,0 +1,153 @@
+/**
+ * Makes up for a join that failed because one of the two members had no fence yet (gossip/open-joins.ts). Once the peer proves to be of this ring, the fence
+ * introduces the app and the peer to each other by push/pulls. Each gets the other's own row and nothing else of its table or state, so nothing foreign
+ * can come with it. They learn the rest by their own gossip, which passes their fences.
+ */
+
+import { type Clock, untilMultiple } from '../../base/process/clock.ts';
+import { addressText } from '../../core/gossip/gossip.ts';
+import type { OpenJoin, OpenJoins } from '../../core/gossip/open-joins.ts';
+import { NODE_STATE, type PushPullNode } from '../../core/protocol/messages.ts';
+import type { PushPullAnswer } from '../probe/push-pull.ts';
+
+/** How often unanswered joins are checked, ms. An ordinary join has its answer by then. */
+const LOOK_EVERY_MS = 1_000;
+/** The pause after a try doubles up to this, ms. */
+const PAUSE_MAX_MS = 8_000;
+/** Each try that reaches a member makes both apps write their whole state. After so many of them, the pause is a minute. */
+const QUICK_TRIES = 10;
+const SLOW_PAUSE_MS = 60_000;
+/** Joins that are tried at a time. */
+const TRIED_AT_ONCE = 4;
+
+type Rows = readonly PushPullNode[];
+
+export interface LateJoinsOptions {
+  readonly clock: Clock;
+  readonly joins: Pick<OpenJoins, 'all' | 'close'>;
+  /** The gossip port. */
+  readonly port: number;
+  /** The addresses that are worth a try, because DNS or the API server lists them for the ring. That does not prove who has them. */
+  listed(): readonly string[];
+  /** Whether the present owner of the address shows this ring's label, or has a fence that does. Never rejects. */
+  isProven(address: string): Promise<boolean>;
+  /** Whether a member of this ring may have the address. */
+  mayBeOurs(address: string): boolean;
+  isLocal(address: string): boolean;
+  toPeer(join: OpenJoin, rows: Rows): Promise<PushPullAnswer>;
+  toApp(join: OpenJoin, rows: Rows): Promise<PushPullAnswer>;
+  onJoined(name: string, address: string): void;
+}
+
+export interface LateJoins {
+  /** Addresses of members whose join cannot be made up, because gossip is encrypted and the fence lacks the keys. */
+  withoutKeys(): readonly string[];
+  start(): void;
+  stop(): void;
+}
+
+/** `unproven`: the peer has not shown that it is of this ring. `told`: both were sent the other's row; the next try shows whether they took it. */
+type Outcome = 'joined' | 'told' | 'unproven' | 'later' | 'encrypted';
+
+interface Attempt {
+  isRunning: boolean;
+  /** Tries that reached a member. */
+  tries: number;
+  pauseMs: number;
+  dueMs: number;
+  outcome: Outcome;
+}
+
+export function createLateJoins(options: LateJoinsOptions): LateJoins {
+  const { clock, joins } = options;
+  const attempts = new Map<string, Attempt>();
+  let running = 0;
+  let isStopped = false;
+  let cancel = () => {};
+
+  const run = async (join: OpenJoin, attempt: Attempt) => {
+    attempt.isRunning = true;
+    running++;
+    const unlessStopped =
+      (send: LateJoinsOptions['toApp']): LateJoinsOptions['toApp'] =>
+      async (...what) =>
+        isStopped ? { outcome: 'failed' } : send(...what);
+    const sides = { toApp: unlessStopped(options.toApp), toPeer: unlessStopped(options.toPeer) };
+    const tried = introduce({ ...options, ...sides }, join, attempt.outcome === 'told');
+    // The pod's network namespace may disappear while its addresses are read.
+    attempt.outcome = await tried.catch((): Outcome => 'later');
+    running--;
+    attempt.isRunning = false;
+    if (attempt.outcome !== 'unproven') attempt.tries++;
+    attempt.dueMs = clock.now() + (attempt.tries < QUICK_TRIES ? attempt.pauseMs : SLOW_PAUSE_MS);
+    attempt.pauseMs = Math.min(PAUSE_MAX_MS, 2 * attempt.pauseMs);
+    if (attempt.outcome === 'joined') joins.close(join.address);
+  };
+  const look = () => {
+    cancel = clock.after(untilMultiple(clock, LOOK_EVERY_MS), look);
+    const nowMs = clock.now();
+    const open = joins.all(nowMs);
+    if (open.length === 0 && attempts.size === 0) return;
+    const listed = new Set(options.listed());
+    const wanted = new Map(open.filter(({ address }) => listed.has(address)).map((join) => [join.address, join]));
+    for (const [address, { isRunning }] of attempts) if (!isRunning && !wanted.has(address)) attempts.delete(address);
+    for (const address of wanted.keys()) {
+      if (attempts.has(address)) continue;
+      attempts.set(address, { isRunning: false, tries: 0, pauseMs: LOOK_EVERY_MS, dueMs: nowMs + 1, outcome: 'later' });
+    }
+    // The longest wait comes first, so that peers which never answer cannot take every turn.
+    const due = [...attempts].filter(([, { isRunning, dueMs }]) => !isRunning && dueMs <= nowMs);
+    for (const [address, attempt] of due.sort(([, a], [, b]) => a.dueMs - b.dueMs).slice(0, TRIED_AT_ONCE - running)) {
+      void run(wanted.get(address) as OpenJoin, attempt);
+    }
+  };
+  return {
+    withoutKeys: () => [...attempts].flatMap(([address, { outcome }]) => (outcome === 'encrypted' ? address : [])),
+    start: look,
+    stop() {
+      isStopped = true;
+      cancel();
+    },
+  };
+}
+
+/** `wasTold` says that the last try sent each side the other's row. */
+async function introduce(options: LateJoinsOptions, join: OpenJoin, wasTold: boolean): Promise<Outcome> {
+  if (!(await options.isProven(join.address))) return 'unproven';
+  const ofPeer = await options.toPeer(join, []);
+  const ofApp = ofPeer.outcome === 'table' ? await options.toApp(join, []) : ofPeer;
+  if (ofPeer.outcome !== 'table' || ofApp.outcome !== 'table')
+    return ofApp.outcome === 'encrypted' ? 'encrypted' : 'later';
+  const peer = writerOf(ofPeer.rows, options.port, (address) => address === join.address);
+  const app = writerOf(ofApp.rows, options.port, options.isLocal);
+  if (peer === undefined || app === undefined) return 'later';
+  if (knows(ofApp.rows, peer) && knows(ofPeer.rows, app)) {
+    if (wasTold) options.onJoined(peer.Name, join.address);
+    return 'joined';
+  }
+  // A member that ran without a fence may have met another ring. Its fence cuts those members off, and they are declared dead within a minute.
+  const isForeign = (row: PushPullNode) => isAlive(row) && !options.mayBeOurs(addressText(row.Addr));
+  if (ofPeer.rows.some(isForeign) || ofApp.rows.some(isForeign)) return 'later';
+  await options.toPeer(join, [app, ...accusations(ofApp.rows, peer)]);
+  await options.toApp(join, [peer, ...accusations(ofPeer.rows, app)]);
+  return 'told';
+}
+
+/** The row of the member that wrote the table. Undefined also while a former owner of its address still counts as alive there. */
+export function writerOf(rows: Rows, port: number, isAt: (address: string) => boolean): PushPullNode | undefined {
+  const there = rows.filter((row) => isAlive(row) && row.Port === port && isAt(addressText(row.Addr)));
+  return there.length === 1 ? there[0] : undefined;
+}
+
+function knows(rows: Rows, { Name, Addr }: PushPullNode): boolean {
+  return rows.some((row) => isAlive(row) && row.Name === Name && addressText(row.Addr) === addressText(Addr));
+}
+
+/** A member that restarted under its old name must hear that it was declared dead, because it is only accepted again once it refutes that. */
+export function accusations(rows: Rows, { Name }: PushPullNode): Rows {
+  return rows.filter((row) => row.Name === Name && !isAlive(row));
+}
+
+export function isAlive({ State }: PushPullNode): boolean {
+  return State === NODE_STATE.alive;
+}

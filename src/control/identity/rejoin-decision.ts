@@ -1,0 +1,73 @@
+/**
+ * Decides whether two halves of a ring may be joined. A join spreads everything that either half knows to the other, so one foreigner in either would make
+ * it a merge. What is not known to be ours counts against the join. Pure.
+ */
+
+import { instanceIds, type Tuple } from '../../core/gossip/gossip.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+
+/** What a member's answer to a push/pull says of its half. */
+export interface Half {
+  /** Those that are alive or suspect. Dead and left ones are not taken over in a join. */
+  readonly members: readonly Tuple[];
+  /** The instances in dskit's rings that have not left. Undefined if some could not be read. */
+  readonly instances: readonly HalfInstance[] | undefined;
+}
+
+export interface HalfInstance {
+  readonly key: string;
+  readonly id: string;
+  /** Undefined where the instance has a host name. */
+  readonly ip: string | undefined;
+}
+
+export interface RejoinFacts {
+  /** Whether the member or instance is known to be another ring's, or its name breaks admit.names. */
+  isForeign(name: string, address: string | undefined): boolean;
+  /** Whether a source lists the address now. */
+  isListed(address: string): boolean;
+  /** Whether a source or a CIDR names the address now, or the fence's own app has it. That does not prove who has it. */
+  isAdmitted(address: string): boolean;
+  /** Whether this very member has shown the ring's label, or has a fence of the ring. */
+  isProven(member: Tuple): boolean;
+}
+
+/** Why `here` and `there` must not be joined, escaped; undefined if they may be. `others` are further halves, whose members may explain an instance. */
+export function refusalOfRejoin(
+  here: Half,
+  there: Half,
+  others: readonly Half[],
+  facts: RejoinFacts,
+): string | undefined {
+  const ours = [here, there, ...others].flatMap(({ members }) => members).filter((one) => !doubtOf(one, facts));
+  const ids = new Set(ours.flatMap(({ name }) => instanceIds(name)));
+  const addresses = new Set(ours.map(({ address }) => address));
+  // A member that restarted has left its instance at its old address, and a member that is down has its instance at a listed one.
+  const isOurs = ({ id, ip }: HalfInstance) =>
+    ids.has(id) || (ip !== undefined && (addresses.has(ip) || facts.isListed(ip)));
+  for (const [which, { members, instances }] of [
+    ['this half', here],
+    ['its half', there],
+  ] as const) {
+    for (const member of members) {
+      const doubt = doubtOf(member, facts);
+      if (doubt !== undefined)
+        return `${which} has the member ${escapeText(member.name)} (${member.address}), ${doubt}`;
+    }
+    if (instances === undefined) return `the dskit rings of ${which} cannot be read`;
+    const odd = instances.find((one) => facts.isForeign(one.id, one.ip) || !isOurs(one));
+    if (odd !== undefined) {
+      return `${which} has the instance ${escapeText(odd.id)} in ${escapeText(odd.key)}, which is not known to be this ring's; forget it on the app's ring page first`;
+    }
+  }
+  const addressOf = new Map(here.members.map(({ name, address }) => [name, address]));
+  const twin = there.members.find(({ name, address }) => (addressOf.get(name) ?? address) !== address);
+  return twin && `both halves have a member named ${escapeText(twin.name)}, at different addresses`;
+}
+
+function doubtOf(member: Tuple, facts: RejoinFacts): string | undefined {
+  if (facts.isForeign(member.name, member.address)) return 'which belongs to another ring';
+  if (!facts.isAdmitted(member.address))
+    return 'which the admission rules do not name; if it has just crashed, wait until it is declared dead';
+  return facts.isProven(member) ? undefined : "which has shown neither this ring's label nor a fence";
+}

@@ -1,0 +1,388 @@
+/** Asks the admin APIs at the members' addresses what their fences guard, and at which stage they are. */
+
+import { type IncomingMessage, request } from 'node:http';
+import type { Clock } from '../../base/process/clock.ts';
+import { inLanes } from '../../base/process/lanes.ts';
+import { STAGES, type Stage } from '../../core/policy/stage.ts';
+import { type FenceConfig, ringIdOf } from '../../inputs/config/resolve.ts';
+import type { Network } from '../../proxy/network.ts';
+import type { FenceProblem, FenceReport } from '../adoption/readiness/evidence.ts';
+import { answerLifeMs } from '../adoption/readiness/situation.ts';
+import { createRounds, ROUND_TARGETS_MAX } from './rounds.ts';
+import { askAlone, type Share } from './shared-answers.ts';
+
+/** Addresses that are asked at the same time. */
+export const FLEET_IN_FLIGHT_MAX = 16;
+
+/** Addresses that a starting fence asks at once. */
+export const FIRST_ASKED_MAX = 8;
+/** How long a starting fence waits for them, ms. */
+export const FIRST_WAIT_MS = 2_000;
+
+/** The same where the leader has told the ring's stages, ms. The fences' own answers are newer, but a NetworkPolicy may block them. */
+export const FIRST_WAIT_LED_MS = 200;
+
+/** How long a change of stage waits for the fences to be asked anew, ms. */
+export const REFRESH_WAIT_MS = 2_000;
+
+type OwnRing = Pick<FenceConfig, 'cluster' | 'label' | 'isLabelShared' | 'takesAppLabel'>;
+
+interface FleetOptions {
+  readonly clock: Clock;
+  /** How often each address is asked. */
+  intervalMs(): number;
+  /** Asks the admin API at an address. Ends within a bound and never rejects. */
+  ask(address: string): Promise<AdminAnswer>;
+  /** What the elected gateway has gathered. It spares the periodic questions, and stands in for a fence that cannot be reached. */
+  readonly leader?: { stages(): readonly Stage[]; fencesAt(address: string): AdminAnswer | undefined };
+  /** Whether a starting fence must not wait long for answers, although the leader has told no stage. */
+  isHurried?(): boolean;
+  /** Without it every member's fence is asked for this one alone. */
+  readonly share?: Share;
+  ring(): OwnRing;
+  /** The other members; asked for at the start of a round, once a second while there are none. */
+  targets(): readonly { readonly address: string }[];
+  /** Whether the address is admitted now. Nobody else is asked. */
+  admits(address: string): boolean;
+}
+
+export interface Fleet {
+  /** What the fence of `name` at `address` last said. Undefined where it was not asked, not lately (answerLifeMs), or is no target any more. */
+  report(address: string, name: string | undefined): FenceReport | undefined;
+  /** Whether `address` was asked and the question has ended, however long ago. False once it is no target any more. */
+  asked(address: string): boolean;
+  /**
+   * For a fence that starts: the stages of our cluster's fences at `addresses`, without those that are starting themselves, within FIRST_WAIT_MS. It
+   * asks the first FIRST_ASKED_MAX that are admitted, and does not check the members' names.
+   */
+  first(addresses: readonly string[]): Promise<readonly Stage[]>;
+  /** Asks those of `addresses` that were not asked yet, at most FLEET_IN_FLIGHT_MAX. Resolves when they have answered. Never rejects. */
+  meet(addresses: readonly string[]): Promise<void>;
+  /** The members that the fences guard, by their last answers. */
+  guarded(): readonly Guarded[];
+  /** Asks all addresses again where a fence answered. Resolves when that is done, or after REFRESH_WAIT_MS. Never rejects. */
+  refresh(): Promise<void>;
+  start(): void;
+  stop(): void;
+}
+
+/** A member behind a fence, as its fence says. */
+export interface Guarded {
+  readonly member: string;
+  readonly address: string;
+  /** The label of its cluster; undefined for our own. */
+  readonly label: Uint8Array | undefined;
+  readonly atMs: number;
+}
+
+interface Answered {
+  readonly answer: AdminAnswer;
+  readonly atMs: number;
+  /** The next question got no answer in time. */
+  readonly missed: boolean;
+}
+
+/** Keeps at most ROUND_TARGETS_MAX answers. */
+export function createFleet(options: FleetOptions): Fleet {
+  const { clock, intervalMs, ask, leader, share = askAlone, ring, targets, admits } = options;
+  let answers = new Map<string, Answered>();
+
+  const visit = async (address: string, mayShare = false): Promise<void> => {
+    // The rules may have changed since the round began.
+    if (!admits(address)) return;
+    const told = leader?.fencesAt(address);
+    const asked = mayShare ? (told ?? (await share(`fence ${address}`, () => ask(address)))) : await ask(address);
+    const answer = asked.outcome === 'fences' ? asked : (told ?? asked);
+    const before = answers.get(address);
+    const late = answer.outcome === 'unknown' && answer.problem === 'timeout';
+    // A busy machine may be late once. Until a second loss in a row, the last answer stays, with its age.
+    const keeps = late && before?.answer.outcome === 'fences' && !before.missed;
+    answers.set(address, keeps ? { ...before, missed: true } : { answer, atMs: clock.now(), missed: false });
+  };
+
+  const rounds = createRounds<string>({
+    clock,
+    intervalMs,
+    inFlightMax: FLEET_IN_FLIGHT_MAX,
+    begin() {
+      const addresses = [...new Set(targets().map(({ address }) => address))]
+        .filter(admits)
+        .slice(0, ROUND_TARGETS_MAX);
+      const kept = addresses.map((address) => [address, answers.get(address)] as const);
+      answers = new Map(kept.filter((entry): entry is readonly [string, Answered] => entry[1] !== undefined));
+      return addresses;
+    },
+    visit: (address) => visit(address, true),
+    end() {},
+  });
+
+  return {
+    report(address, name) {
+      const answered = answers.get(address);
+      // Where many addresses hang, a round takes minutes, and an old answer proves nothing of now.
+      if (answered === undefined || clock.now() - answered.atMs > answerLifeMs(intervalMs())) return undefined;
+      const { answer, atMs } = answered;
+      if (answer.outcome !== 'fences') return { atMs, ...answer };
+      const found = fenceOf(answer.fences, ring(), name);
+      if ('problem' in found) return { outcome: 'unknown', ...found, atMs };
+      const { stage, starting } = found.fence;
+      return { outcome: 'fence', stage, starting, atMs };
+    },
+    asked: (address) => answers.has(address),
+    first(addresses) {
+      const asked = [...new Set(addresses)].filter(admits).slice(0, FIRST_ASKED_MAX);
+      const stages: Stage[] = [];
+      const told = leader?.stages() ?? [];
+      return new Promise((resolve) => {
+        const end = () => resolve(stages.length > 0 ? [...stages] : told);
+        const cancel = clock.after(told.length > 0 || options.isHurried?.() ? FIRST_WAIT_LED_MS : FIRST_WAIT_MS, end);
+        const each = asked.map(async (address) => {
+          const answer = await ask(address);
+          if (answer.outcome !== 'fences') return;
+          const ours = answer.fences.filter((fence) => isOfRing(fence, ring()) && !fence.starting);
+          stages.push(...ours.map(({ stage }) => stage));
+        });
+        void Promise.allSettled(each).then(() => {
+          cancel();
+          end();
+        });
+      });
+    },
+    async meet(addresses) {
+      const fresh = [...new Set(addresses)].filter((address) => !answers.has(address) && admits(address));
+      await Promise.all(fresh.slice(0, FLEET_IN_FLIGHT_MAX).map((address) => visit(address)));
+    },
+    guarded() {
+      return [...answers].flatMap(([address, { answer, atMs }]) =>
+        answer.outcome === 'fences' ? guardedBy(answer.fences, ring()).map((row) => ({ address, atMs, ...row })) : [],
+      );
+    },
+    async refresh() {
+      const showed = [...answers].filter(([, { answer }]) => answer.outcome === 'fences').map(([address]) => address);
+      let isLate = false;
+      let cancel = () => {};
+      const late = new Promise<void>((resolve) => {
+        cancel = clock.after(REFRESH_WAIT_MS, () => {
+          // An address that was not asked yet keeps its last answer.
+          isLate = true;
+          resolve();
+        });
+      });
+      const ask = async (address: string) => isLate || visit(address).catch(() => {});
+      await Promise.race([late, inLanes(showed, FLEET_IN_FLIGHT_MAX, ask)]);
+      cancel();
+    },
+    start: () => rounds.start(),
+    stop: () => rounds.stop(),
+  };
+}
+
+/** The question to an admin API. The answer: `{version, fences: [{cluster, label (hex), member (string or null), stage, starting, …}]}`. */
+export const ADOPTION_PATH = '/api/v1/adoption?brief=true';
+
+/** Bytes of an answer: twice what 64 fences with the longest names need. */
+export const ADMIN_ANSWER_MAX_BYTES = 256 * 1024;
+
+/** Fences of one answer; a configuration holds fewer. */
+const FENCES_MAX = 1_024;
+
+/** memberlist has no limit for names; a longer one is refused to save memory. */
+const MEMBER_MAX_CHARS = 1_024;
+
+/** What a fence says about itself. */
+export interface AnsweredFence {
+  /** The name of its ring, escaped. */
+  readonly cluster?: string | undefined;
+  /** The label's bytes in hex. */
+  readonly label: string;
+  /** The label that it proposes for its ring (`wantedLabelOf` in fence/state.ts). */
+  readonly wantedLabel?: string | null | undefined;
+  /** As in FenceConfig. */
+  readonly isLabelConfirmed?: boolean | undefined;
+  /** The name of its app in gossip; null while it does not know it. */
+  readonly member: string | null;
+  readonly stage: Stage;
+  /** Whether its stage is not known yet. */
+  readonly starting: boolean;
+}
+
+/** What came of asking one address. */
+export type AdminAnswer =
+  | { readonly outcome: 'fences'; readonly fences: readonly AnsweredFence[] }
+  /** The connection was refused. */
+  | { readonly outcome: 'none' }
+  | { readonly outcome: 'unknown'; readonly problem: FenceProblem };
+
+/** Reads the body of a 200. It is checked field by field, because any owner of the address may have written it. */
+export function readAdminAnswer(body: string): AdminAnswer {
+  let value: unknown;
+  try {
+    value = JSON.parse(body);
+  } catch {
+    return { outcome: 'unknown', problem: 'not_json' };
+  }
+  const { fences } = fieldsOf(value);
+  if (!Array.isArray(fences) || fences.length === 0 || fences.length > FENCES_MAX) return NOT_A_FENCE;
+  const read = fences.map(readFence).filter((fence) => fence !== undefined);
+  return read.length === fences.length ? { outcome: 'fences', fences: read } : NOT_A_FENCE;
+}
+
+const NOT_A_FENCE: AdminAnswer = { outcome: 'unknown', problem: 'not_a_fence' };
+
+function fieldsOf(value: unknown): Readonly<Record<string, unknown>> {
+  return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {};
+}
+
+function readFence(value: unknown): AnsweredFence | undefined {
+  const { cluster, label, wantedLabel, isLabelConfirmed, member, stage: named, starting } = fieldsOf(value);
+  const stage = STAGES.find((known) => known === named);
+  if (!isHexLabel(label)) return undefined;
+  if (member !== null && (typeof member !== 'string' || member.length > MEMBER_MAX_CHARS)) return undefined;
+  if (stage === undefined || typeof starting !== 'boolean') return undefined;
+  const isNamed = typeof cluster === 'string' && cluster !== '' && cluster.length <= MEMBER_MAX_CHARS;
+  const proposes = wantedLabel === null || isHexLabel(wantedLabel);
+  return {
+    ...(isNamed && { cluster }),
+    label,
+    ...(proposes && { wantedLabel }),
+    ...(isLabelConfirmed === true && { isLabelConfirmed }),
+    member,
+    stage,
+    starting,
+  };
+}
+
+function isHexLabel(value: unknown): value is string {
+  return typeof value === 'string' && /^(?:[0-9a-f]{2}){1,255}$/.test(value);
+}
+
+/** The ring's name says so also while its label changes. The label says so for a member whose fence has another name for the ring, unless it is shared. */
+export function isOfRing({ cluster, label }: AnsweredFence, ring: OwnRing): boolean {
+  // No leader tells a sidecar that its label was copied.
+  const goesByLabel = !ring.isLabelShared && !ring.takesAppLabel;
+  return cluster === ringIdOf(ring) || (goesByLabel && label === Buffer.from(ring.label).toString('hex'));
+}
+
+/** The fence of the member `name` among those of one answer, or why none is known to be its. */
+function fenceOf(
+  fences: readonly AnsweredFence[],
+  ring: OwnRing,
+  name: string | undefined,
+): { readonly fence: AnsweredFence } | { readonly problem: FenceProblem; readonly member?: string } {
+  const ours = fences.filter((fence) => isOfRing(fence, ring));
+  if (ours.length === 0) return { problem: 'other_cluster' };
+  const [fence, ...more] = ours.filter(({ member }) => member !== null && member === name);
+  if (fence === undefined) {
+    const mayBe = name === undefined || ours.some(({ member }) => member === null);
+    const member = ours.length === 1 ? ours[0]?.member : undefined;
+    return { problem: mayBe ? 'member_unknown' : 'other_member', ...(member ? { member } : {}) };
+  }
+  // Two fences of one app that disagree are made up, or broken.
+  const agree = more.every(({ stage, starting }) => stage === fence.stage && starting === fence.starting);
+  return agree ? { fence } : { problem: 'not_a_fence' };
+}
+
+/** The members that one answer names, each with its cluster's label; undefined for ours, which counts if two fences name the same member. */
+function guardedBy(
+  fences: readonly AnsweredFence[],
+  ring: OwnRing,
+): readonly { readonly member: string; readonly label: Uint8Array | undefined }[] {
+  const ours = new Set(fences.filter((fence) => isOfRing(fence, ring)).map(({ member }) => member));
+  return fences.flatMap((fence) => {
+    const { member, cluster } = fence;
+    const isOurs = isOfRing(fence, ring);
+    if (member === null || (!isOurs && ours.has(member))) return [];
+    const label = Buffer.from(fence.label, 'hex');
+    // People tell a ring with our label from ours by its name.
+    const shown = cluster !== undefined && label.equals(ring.label) ? Buffer.from(cluster) : label;
+    return [{ member, label: isOurs ? undefined : shown }];
+  });
+}
+
+/** From dialling to the last byte of the answer, ms. */
+const ASK_TIMEOUT_MS = 2_000;
+
+const HEADERS_MAX_BYTES = 8 * 1024;
+
+interface AskOptions {
+  readonly network: Network;
+  /** The admin port of the peers, which is our own. */
+  readonly port: number;
+  /** Shorter in tests. */
+  readonly timeoutMs?: number;
+}
+
+/**
+ * Makes a function that asks the admin API at one address (text, without a zone), and never rejects. Any owner of the address may answer, so time, bytes and
+ * headers are limited, no redirect is followed, and nothing secret is sent.
+ */
+export function createAdminAsker({
+  network,
+  port,
+  timeoutMs = ASK_TIMEOUT_MS,
+}: AskOptions): (address: string) => Promise<AdminAnswer> {
+  return (address) =>
+    new Promise((resolve) => {
+      const socket = network.connect({ address, port });
+      const settle = (answer: AdminAnswer) => {
+        clearTimeout(timer);
+        resolve(answer);
+        socket.destroy();
+      };
+      const unknown = (problem: FenceProblem) => settle({ outcome: 'unknown', problem });
+      const timer = setTimeout(unknown, timeoutMs, 'timeout');
+      const fail = (error: NodeJS.ErrnoException) => settle(answerOfError(error));
+      socket.on('error', fail);
+      // Most members have no fence yet, and to make a request costs more than to find nobody.
+      socket.once('connect', () => {
+        const asked = request({
+          host: address,
+          port,
+          path: ADOPTION_PATH,
+          headers: { accept: 'application/json', connection: 'close' },
+          maxHeaderSize: HEADERS_MAX_BYTES,
+          createConnection: () => socket,
+        });
+        asked.on('error', fail);
+        asked.on('response', (response) => readResponse(response, settle, unknown));
+        // After a switch of protocols we would hold the bare connection.
+        asked.on('upgrade', () => unknown('http_error'));
+        asked.end();
+      });
+    });
+}
+
+function readResponse(
+  response: IncomingMessage,
+  settle: (answer: AdminAnswer) => void,
+  unknown: (problem: FenceProblem) => void,
+): void {
+  const status = response.statusCode ?? 0;
+  if (status !== 200) {
+    unknown(status >= 300 && status < 400 ? 'redirected' : 'http_error');
+    return;
+  }
+  const chunks: Buffer[] = [];
+  let size = 0;
+  response.on('data', (chunk: Buffer) => {
+    size += chunk.length;
+    if (size > ADMIN_ANSWER_MAX_BYTES) unknown('too_large');
+    else chunks.push(chunk);
+  });
+  response.on('end', () => settle(readAdminAnswer(Buffer.concat(chunks).toString('utf8'))));
+  // The answer was cut off.
+  response.on('error', () => unknown('http_error'));
+}
+
+function answerOfError(error: NodeJS.ErrnoException): AdminAnswer {
+  const { code = '' } = error;
+  if (code === 'ECONNREFUSED') return { outcome: 'none' };
+  return { outcome: 'unknown', problem: problemOf(code) };
+}
+
+function problemOf(code: string): FenceProblem {
+  if (code === 'ETIMEDOUT') return 'timeout';
+  if (code === 'HPE_HEADER_OVERFLOW') return 'too_large';
+  // Something was reached that speaks another protocol, or hung up.
+  return code === 'ECONNRESET' || code === 'EPIPE' || code.startsWith('HPE_') ? 'http_error' : 'unreachable';
+}

@@ -1,0 +1,134 @@
+/**
+ * The identity probe: asks whether a member of ours is at an address, by pings that name it. A member answers only to its own name, so a new owner of its
+ * address stays silent.
+ */
+
+import type { Clock } from '../../base/process/clock.ts';
+import { answerTimeout } from './ping.ts';
+import type { PingResult, PingRound, ProbeTarget } from './prober.ts';
+import { askAlone, type Share, shareAnswers } from './shared-answers.ts';
+
+/** How long an answer may take, ms: a little less than frames wait for it by default. */
+const ANSWER_WAIT_MS = 1_800;
+/** How long a member may take to answer, ms. By then it is also known whether anybody takes connections there. */
+const MEMBER_WAIT_MS = 1_700;
+/**
+ * How much longer a member may take once it has accepted the connection, ms. With MEMBER_WAIT_MS it is less than push/pulls and broadcasts wait for the
+ * answer.
+ */
+const SLOW_WAIT_MS = 7_000;
+/** When the next way of asking is tried beside one that has not answered yet, ms. An answer takes a few. */
+const STEP_MS = 250;
+/** The same where a slow member is waited for, ms. It is often slow because the machine is busy, and then more questions make it slower. */
+const PATIENT_STEP_MS = 1_500;
+/** Members of one address that are asked. */
+const NAMES_MAX = 4;
+
+/**
+ * `silent`: somebody is there, and no member answered. `nobody`: nobody takes connections there. `unable`: we cannot ask. `late`: this process had no time
+ * to hear an answer.
+ */
+export type Outcome = PingResult['outcome'] | 'nobody' | 'late';
+
+export interface IdentityProbeOptions {
+  readonly clock: Clock;
+  /** Opens a round of pings in the label mode of the app's own frames. Undefined while nobody can be pinged. */
+  round(): PingRound | undefined;
+  /** Other ways to find out that a member of ours is there, the cheapest first. They never reject. */
+  readonly secondaryChecks: readonly ((address: string) => Promise<boolean>)[];
+  /** For patient calls, which come often: shares them with the other fences of the ring in this process. */
+  readonly share?: Share | undefined;
+}
+
+/** Whether one of `members` answers at `address`, or a secondary check vouches for it. Never rejects. With `isPatient` it waits for a slow member. */
+export type IdentityProbe = (address: string, members: readonly ProbeTarget[], isPatient?: boolean) => Promise<Outcome>;
+
+export function createIdentityProbe({
+  clock,
+  round: open,
+  secondaryChecks,
+  share = askAlone,
+}: IdentityProbeOptions): IdentityProbe {
+  const callNow = (address: string, named: readonly ProbeTarget[], isPatient: boolean): Promise<Outcome> => {
+    const callAll = async (): Promise<Outcome> => {
+      // It uses only connections, because memberlist puts broadcasts into its answer to a datagram, and counts them as sent.
+      const round = open();
+      if (round === undefined) return 'unable';
+      const slowMs = isPatient ? SLOW_WAIT_MS : 0;
+      const results = await Promise.all(named.map((member) => round.stream(member, MEMBER_WAIT_MS, slowMs)));
+      round.close();
+      return outcomeOf(results.map(outcomeOfPing)) ?? 'unable';
+    };
+    const others = secondaryChecks.map((knows) => async (): Promise<Outcome | undefined> => {
+      return (await knows(address)) ? 'answered' : undefined;
+    });
+    if (named.length === 0) return firstAnswer(clock, others, 'silent');
+    return firstAnswer(clock, [callAll, ...others], 'late', isPatient);
+  };
+  const once = shareAnswers<Outcome>();
+  return (address, members, isPatient = false) => {
+    const named = members.slice(0, NAMES_MAX);
+    const key = JSON.stringify([address, named.map(({ name, port }) => [name, port]), isPatient]);
+    if (!isPatient) return once(key, () => callNow(address, named, false));
+    return once(key, async () => {
+      let own: Promise<Outcome> | undefined;
+      const ask = () => (own ??= callNow(address, named, true));
+      // Another fence's silence proves nothing, because its pod may have lost its network.
+      return (await share(key, ask, (outcome) => outcome === 'answered')) === 'answered' ? 'answered' : ask();
+    });
+  };
+}
+
+/**
+ * Tries `steps` in order, each once the one before has no answer or took STEP_MS. The first answer counts; `otherwise`: there was none in time. If
+ * `isPatient`, the first step is waited for beyond that time.
+ */
+function firstAnswer(
+  clock: Clock,
+  steps: readonly (() => Promise<Outcome | undefined>)[],
+  otherwise: Outcome,
+  isPatient = false,
+): Promise<Outcome> {
+  return new Promise((resolve) => {
+    const outcomes: (Outcome | undefined)[] = [];
+    let taken = 0;
+    let isFirstOpen = true;
+    let isOverdue = false;
+    let cancelStep = () => {};
+    /** `heard`: whether an answer would have been heard. */
+    const settle = (heard = true) => {
+      cancelStep();
+      cancelWait();
+      resolve(outcomeOf(outcomes) ?? (heard ? otherwise : 'late'));
+    };
+    const cancelWait = answerTimeout(clock, ANSWER_WAIT_MS, (heard) => {
+      isOverdue = true;
+      if (!isPatient || !isFirstOpen) settle(heard);
+    });
+    const step = () => {
+      cancelStep();
+      const ask = steps[taken++];
+      if (ask === undefined) return;
+      cancelStep = clock.after(isPatient && taken === 1 ? PATIENT_STEP_MS : STEP_MS, step);
+      void ask().then((outcome) => {
+        outcomes.push(outcome);
+        if (ask === steps[0]) isFirstOpen = false;
+        if (outcome === 'answered' || outcomes.length === steps.length || (isOverdue && !isFirstOpen)) settle();
+        else if (outcomes.length === taken) step();
+      });
+    };
+    step();
+  });
+}
+
+function outcomeOfPing({ outcome, because }: PingResult & { readonly because?: string }): Outcome {
+  if (because === 'late') return 'late';
+  if (because === 'absent') return 'nobody';
+  // A peer that encrypts with a key that we lack may be a member that got the ring's new key before us. No other peer could read our gossip anyway.
+  return because === 'sealed' ? 'unable' : outcome;
+}
+
+/** One answer decides. Without any, one that could not be asked makes the silence of the others worthless. */
+function outcomeOf(outcomes: readonly (Outcome | undefined)[]): Outcome | undefined {
+  return (['answered', 'unable', 'late', 'nobody', 'silent'] as const).find((outcome) => outcomes.includes(outcome));
+}

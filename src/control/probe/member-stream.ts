@@ -1,0 +1,70 @@
+/** Opens a connection to a member as memberlist does, and sends one message on it: for the fence's own pings and push/pulls. */
+import { isIPv6, type Socket } from 'node:net';
+import type { LabelMode } from '../../core/policy/stage.ts';
+import { encodeAlertmanagerFrame } from '../../core/protocol/alertmanager.ts';
+import { type Keyring, sealStream } from '../../core/protocol/encryption.ts';
+import { encodeLabelHeader } from '../../core/protocol/label.ts';
+import { DSKIT_STREAM } from '../../core/protocol/stream-header.ts';
+import { keyOfRing } from '../../proxy/app.ts';
+import type { Endpoint } from '../../proxy/contract.ts';
+import type { Network } from '../../proxy/network.ts';
+import { dialTls, type TlsTerms } from '../../proxy/tls/tls-socket.ts';
+
+const NO_BYTES = new Uint8Array(0);
+
+/** What every release encrypts with since protocol 2 (memberlist security.go). */
+export const ENCRYPTION_VERSION = 1;
+
+export type MemberTransport = 'native' | 'dskit' | 'alertmanager';
+
+/** How gossip is encrypted. */
+export interface Seal {
+  readonly keyring: Keyring;
+  /** The associated data: the label's bytes, or none. */
+  readonly aad: Uint8Array;
+}
+
+export interface MemberStreamOptions {
+  readonly network: Network;
+  readonly transport: MemberTransport;
+  /** Undefined without TLS. */
+  readonly tls: TlsTerms | undefined;
+  /** The address to dial from, for its family; undefined: the system's choice. */
+  readonly localAddress: string | undefined;
+}
+
+/** The bytes of `plain` on a connection, without the framing of the transport. `seal`: undefined in a ring without encryption. */
+export function streamBytes(
+  plain: Uint8Array,
+  label: Uint8Array,
+  labelMode: LabelMode,
+  seal: Seal | undefined,
+): Uint8Array {
+  const body =
+    seal === undefined ? plain : sealStream(seal.keyring, plain, seal.aad, ENCRYPTION_VERSION, keyOfRing(seal.keyring));
+  return Buffer.concat([labelMode === 'own' ? encodeLabelHeader(label) : NO_BYTES, body]);
+}
+
+/** Dials the member and sends `message`, which `streamBytes` made, once it is connected. The caller reads the answer and closes the socket. */
+export function sendToMember(options: MemberStreamOptions, member: Endpoint, message: Uint8Array): Socket {
+  const { transport } = options;
+  const socket = dial(options, member);
+  socket.once('connect', () => {
+    if (transport === 'dskit') socket.write(Buffer.concat([Uint8Array.of(DSKIT_STREAM), message]));
+    else if (transport === 'native') socket.write(message);
+    else {
+      // The frame needs a record of its own (protocol/alertmanager.ts), so the message waits until it is written.
+      const frame = encodeAlertmanagerFrame({ kind: 'stream', from: '', msg: NO_BYTES });
+      socket.write(frame, () => socket.write(message));
+    }
+  });
+  return socket;
+}
+
+function dial({ network, tls, localAddress }: MemberStreamOptions, { address, port }: Endpoint): Socket {
+  const isOurs = localAddress !== undefined && isIPv6(localAddress) === isIPv6(address);
+  const raw = network.connect({ address, port }, isOurs ? localAddress : undefined);
+  if (tls === undefined) return raw;
+  const name = tls.verifyServer === 'name' ? tls.serverName || address : undefined;
+  return dialTls(raw, tls, { sni: tls.serverName, name });
+}

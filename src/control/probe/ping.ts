@@ -1,0 +1,481 @@
+/** Pings other members in memberlist's own way, by datagram and by connection, with the fence's label, transport, keys and certificates. */
+import { randomInt } from 'node:crypto';
+import type { Socket as DatagramSocket, RemoteInfo } from 'node:dgram';
+import { isIPv6 } from 'node:net';
+import type { Clock } from '../../base/process/clock.ts';
+import { readFrames } from '../../core/policy/counters.ts';
+import { appSealForm, wireSealForm } from '../../core/policy/decide.ts';
+import type { LabelMode } from '../../core/policy/stage.ts';
+import { parseAddress } from '../../core/protocol/address.ts';
+import { type Keyring, openSealedPacket, openSealedStream, sealPacket } from '../../core/protocol/encryption.ts';
+import { encodeLabelHeader, peekPacketLabel, sameBytes } from '../../core/protocol/label.ts';
+import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
+import { decodeMessage, decompressStream, encodeFencePing, type FencePing } from '../../core/protocol/messages.ts';
+import { decodePacket } from '../../core/protocol/packet.ts';
+import type { FenceConfig } from '../../inputs/config/resolve.ts';
+import { endpointOf } from '../../proxy/addresses.ts';
+import { appSeals, keyOfRing, noteSealOfMember } from '../../proxy/app.ts';
+import type { Endpoint, FenceContext, StreamSettings } from '../../proxy/contract.ts';
+import type { Network } from '../../proxy/network.ts';
+import type { RingMemory } from '../adoption/state-file.ts';
+import {
+  ENCRYPTION_VERSION,
+  type MemberStreamOptions,
+  type MemberTransport,
+  type Seal,
+  sendToMember,
+  streamBytes,
+} from './member-stream.ts';
+import type { Pinger, PingResult, ProbeTarget } from './prober.ts';
+
+const SEQ_NO_END = 2 ** 32;
+/** How long the ring's transport is cached, ms. Finding it out means reading thousands of counters. */
+const SPOKEN_MS = 10_000;
+const NO_BYTES = new Uint8Array(0);
+
+export interface PingerOptions {
+  readonly config: Pick<FenceConfig, 'mode' | 'labelModes' | 'encryption'>;
+  readonly context: FenceContext;
+  /** With the fence's certificates. */
+  readonly streams: Pick<StreamSettings, 'transport' | 'tls'>;
+  readonly clock: Clock;
+  readonly network: Network;
+  /** The fence's counters. They tell what the ring speaks, where the configuration does not. */
+  counterBuffers(): readonly ArrayBufferLike[];
+  /** The transport before a restart. */
+  readonly transportBefore?: RingMemory['transport'];
+}
+
+/** Keys, certificates and transport are looked up for each round. */
+export function createPinger(options: PingerOptions): Pinger {
+  const { config, context, streams, clock, network } = options;
+  const localAddress = config.mode.kind === 'listen' ? concrete(config.mode.listen.address) : undefined;
+  // In transparent mode, an answer from a gossip port passes the engine's thread, which may strip its label.
+  const seesLabel = ({ port }: ProbeTarget) => config.mode.kind === 'listen' || port !== config.mode.port;
+  const openSocket = keepPorts(network);
+  let spoken: { readonly transport: MemberTransport | undefined; readonly atMs: number } | undefined;
+  const transportNow = (): MemberTransport | undefined => {
+    if (streams.transport !== 'auto') return streams.transport;
+    if (spoken?.transport === undefined || clock.now() - spoken.atMs > SPOKEN_MS)
+      spoken = { transport: spokenTransport(options.counterBuffers()), atMs: clock.now() };
+    return spoken.transport ?? options.transportBefore;
+  };
+  return {
+    round(labelMode) {
+      const transport = transportNow();
+      const keyring = context.payload.keyring();
+      const sealed = appSeals(context);
+      if (transport === undefined || (sealed === true && keyring === undefined)) return undefined;
+      const seal = keyring === undefined || sealed === false ? undefined : sealOf(options, keyring, labelMode);
+      const frames = createPingFrames(context.label, seal, labelMode, otherOwnLabels(context));
+      const packets = createPacketPings({
+        clock,
+        openSocket,
+        frames,
+        localAddress,
+        nextSeqNo,
+        seesLabel,
+        sent(target) {
+          const address = seesLabel(target) ? undefined : parseAddress(target.address);
+          // The engine's thread takes a labelled answer for proof only if it knows that something was sent.
+          if (address !== undefined) context.peers.sent(address, target.port, context.now());
+        },
+      });
+      const stream = { clock, network, frames, transport, tls: streams.tls, localAddress };
+      // If gossip gave a name, it could be read. Without one, the ring may be encrypted, and we have no keys.
+      const mayAsk = ({ name, port }: ProbeTarget) =>
+        port > 0 && (keyring !== undefined || sealed === false || name !== undefined);
+      const datagrams = transport === 'native' && streams.tls === undefined;
+      return {
+        packet: datagrams ? async (target) => (mayAsk(target) ? packets.ping(target) : UNABLE) : undefined,
+        stream: async (target, waitMs, slowMs) =>
+          mayAsk(target) ? pingStream(stream, target, nextSeqNo(), waitMs, slowMs) : UNABLE,
+        close: () => packets.close(),
+      };
+    },
+  };
+}
+
+type OpenSocket = (family: 4 | 6, from: string | undefined) => DatagramSocket;
+
+/**
+ * Opens each socket on the port of the last one, if that is free. A member's fence keeps a record and two flows for each port that pings it, so a new port
+ * in each round would fill its tables.
+ */
+function keepPorts(network: Network): OpenSocket {
+  const ports = { 4: 0, 6: 0 };
+  return (family, from) => {
+    let socket: DatagramSocket;
+    try {
+      socket = network.datagrams(family, from, ports[family]);
+    } catch {
+      socket = network.datagrams(family, from);
+    }
+    ports[family] = socket.address().port;
+    return socket;
+  };
+}
+
+function nextSeqNo(): number {
+  return randomInt(1, SEQ_NO_END);
+}
+
+/** Undefined for an address that stands for all of the machine's. */
+function concrete(address: string): string | undefined {
+  return address === '0.0.0.0' || address === '::' ? undefined : address;
+}
+
+/** Encrypts in the same way as the app's own frames are encrypted when they leave this fence. */
+export function sealOf(
+  { config, context }: Pick<PingerOptions, 'config' | 'context'>,
+  keyring: Keyring,
+  labelMode: LabelMode = 'own',
+): Seal {
+  const { labelModes, encryption } = config;
+  const form = encryption.reseal ? wireSealForm(labelMode === 'own') : appSealForm(labelModes, false);
+  return { keyring, aad: form === 'label' ? context.label : NO_BYTES };
+}
+
+/** The transport of most frames that the app sent or took; undefined while there are none. */
+export function spokenTransport(counterBuffers: readonly ArrayBufferLike[]): RingMemory['transport'] {
+  const seen = { native: 0, dskit: 0 };
+  for (const { direction, transport, verdict, value } of readFrames(counterBuffers)) {
+    const isOurs = verdict === 'pass' || direction === 'outbound';
+    if (isOurs && (transport === 'native' || transport === 'dskit')) seen[transport] += value;
+  }
+  if (seen.native === 0 && seen.dskit === 0) return undefined;
+  return seen.dskit > seen.native ? 'dskit' : 'native';
+}
+
+/** The answer to a datagram passes the fence's own data path, which may put the app's label on it. */
+function otherOwnLabels(context: PingerOptions['context']): readonly Uint8Array[] {
+  const { app, settings } = context.snapshot();
+  return [app?.label, settings.secondLabel].flatMap((label) => (label === undefined ? [] : [label]));
+}
+
+/** Makes pings, and recognises their answers. Any bytes may be given as an answer. */
+interface PingFrames {
+  /** A datagram: label header and probe. Zeros behind the probe, which members do not read, make it at least `paddedBytes` long. */
+  packet(probe: FencePing, paddedBytes?: number): Uint8Array;
+  /** The bytes on a connection, without the framing of the transport: label header and probe. */
+  stream(probe: FencePing): Uint8Array;
+  /** The label state of a datagram that answers the ping `seqNo`; undefined for any other datagram. */
+  packetAnswer(datagram: Uint8Array, seqNo: number): 'own' | 'none' | undefined;
+  /** Whether `bytes`, the beginning of what a connection sent, answer the ping `seqNo`. `sealed`: no key of ours opens them. */
+  streamAnswer(bytes: Uint8Array, seqNo: number): 'answer' | 'more' | 'other' | 'sealed';
+}
+
+/** Bytes that an answer may unpack to. It holds a number; a datagram may hold some gossip besides. */
+const EXPANDED_MAX_BYTES = 64 * 1024;
+
+/** `seal` is undefined in a ring without encryption. `labelMode` says whether the pings carry the label. An answer may have one of `others`. */
+function createPingFrames(
+  label: Uint8Array,
+  seal: Seal | undefined,
+  labelMode: LabelMode = 'own',
+  others: readonly Uint8Array[] = [],
+): PingFrames {
+  const header = labelMode === 'own' ? encodeLabelHeader(label) : NO_BYTES;
+  const isAnswer = (message: Uint8Array, seqNo: number): boolean =>
+    decodePacket(message, EXPANDED_MAX_BYTES).messages.some((part) => part.type === 'ackResp' && part.SeqNo === seqNo);
+  const datagramOf = (plain: Uint8Array): Uint8Array => {
+    const body =
+      seal === undefined
+        ? plain
+        : sealPacket(seal.keyring, plain, seal.aad, ENCRYPTION_VERSION, keyOfRing(seal.keyring));
+    return Buffer.concat([header, body]);
+  };
+  return {
+    packet(probe, paddedBytes = 0) {
+      const plain = encodeFencePing(probe);
+      const datagram = datagramOf(plain);
+      const missing = paddedBytes - datagram.length;
+      return missing > 0 ? datagramOf(Buffer.concat([plain, Buffer.alloc(missing)])) : datagram;
+    },
+    stream: (probe) => streamBytes(encodeFencePing(probe), label, labelMode, seal),
+    packetAnswer(datagram, seqNo) {
+      const peeked = peekPacketLabel(datagram);
+      if (!peeked.ok) return undefined;
+      const { label: carried, bodyAt } = peeked.value;
+      if (carried.length > 0 && ![label, ...others].some((own) => sameBytes(carried, own))) return undefined;
+      const body = datagram.subarray(bodyAt);
+      const opened =
+        seal === undefined ? undefined : openSealedPacket(seal.keyring, body, carried.length > 0 ? carried : label);
+      // If no key decrypts it, it may be plain text, as members answer while encryption is being turned on.
+      if (!isAnswer(opened?.ok === true ? opened.value.plain : body, seqNo)) return undefined;
+      if (seal !== undefined && opened?.ok === true) noteSealOfMember({ keyring: seal.keyring, key: opened.value.key });
+      return carried.length > 0 ? 'own' : 'none';
+    },
+    streamAnswer(bytes, seqNo) {
+      if (bytes.length === 0) return 'more';
+      let message = bytes;
+      let key: number | undefined;
+      const sealed = bytes[0] === MESSAGE_TYPE.encrypt;
+      if (sealed) {
+        if (seal === undefined) return 'sealed';
+        const opened = openSealedStream(seal.keyring, bytes, label);
+        if (!opened.ok) return opened.reason === 'truncated' ? 'more' : 'sealed';
+        message = opened.value.plain;
+        key = opened.value.key;
+      }
+      const unpacked = decompressStream(message, EXPANDED_MAX_BYTES);
+      if (!unpacked.ok) return unpacked.reason === 'truncated' && !sealed ? 'more' : 'other';
+      const answer = decodeMessage(unpacked.value.message);
+      const whole = sealed || unpacked.value.compressed;
+      if (!answer.ok) return answer.reason === 'truncated' && !whole ? 'more' : 'other';
+      if (answer.value.type !== 'ackResp' || answer.value.SeqNo !== seqNo) return 'other';
+      if (seal !== undefined && key !== undefined) noteSealOfMember({ keyring: seal.keyring, key });
+      return 'answer';
+    },
+  };
+}
+
+/** How long the answer to a datagram may take, ms. */
+export const PACKET_WAIT_MS = 1_000;
+
+/** Datagrams of the target that are read for one answer: gossip may come before it. */
+const READ_MAX = 8;
+
+interface PacketPingsOptions {
+  readonly clock: Clock;
+  readonly openSocket: OpenSocket;
+  readonly frames: PingFrames;
+  /** The address to bind to, for its family; undefined: the system's choice. */
+  readonly localAddress: string | undefined;
+  nextSeqNo(): number;
+  /** Called before a datagram leaves. */
+  sent(target: ProbeTarget): void;
+  /** Whether answers of the target reach us with their label. */
+  seesLabel(target: ProbeTarget): boolean;
+}
+
+interface PacketPings {
+  /** Ends within a few times PACKET_WAIT_MS, and never rejects. A second ping at a time to one address and port is `unable`. */
+  ping(target: ProbeTarget): Promise<PingResult>;
+  close(): void;
+}
+
+interface Waiting {
+  readonly seqNo: number;
+  readonly socket: DatagramSocket;
+  /** Takes a datagram of the target. */
+  take(datagram: Uint8Array): void;
+  settle(result: PingResult): void;
+}
+
+/** One socket for each family and round, opened by the first ping. A late answer counts for no later ping, because each has a random number. */
+function createPacketPings(options: PacketPingsOptions): PacketPings {
+  const { clock, openSocket, frames, localAddress, nextSeqNo, sent, seesLabel } = options;
+  const sockets = new Map<4 | 6, DatagramSocket | undefined>();
+  const waiting = new Map<string, Waiting>();
+  let closed = false;
+
+  /** Undefined when it cannot be bound. Some failures come only later. */
+  const open = (family: 4 | 6): DatagramSocket | undefined => {
+    const isOurs = localAddress !== undefined && isIPv6(localAddress) === (family === 6);
+    let socket: DatagramSocket;
+    try {
+      socket = openSocket(family, isOurs ? localAddress : undefined);
+    } catch {
+      sockets.set(family, undefined);
+      return undefined;
+    }
+    sockets.set(family, socket);
+    socket.on('message', (datagram: Uint8Array, from: RemoteInfo) => {
+      // memberlist answers from its gossip port, where the ping went.
+      const { address, port } = endpointOf(from.address, from.port);
+      waiting.get(`${address} ${port}`)?.take(datagram);
+    });
+    socket.on('error', () => {
+      if (sockets.get(family) !== socket) return;
+      sockets.set(family, undefined);
+      for (const each of [...waiting.values()]) if (each.socket === socket) each.settle(UNABLE);
+      socket.close();
+    });
+    return socket;
+  };
+
+  return {
+    ping(target) {
+      const key = `${target.address} ${target.port}`;
+      const family = isIPv6(target.address) ? 6 : 4;
+      // A family whose socket failed is not tried again in this round.
+      const socket = sockets.has(family) || closed ? sockets.get(family) : open(family);
+      if (socket === undefined || waiting.has(key)) return Promise.resolve(UNABLE);
+      return new Promise((resolve) => {
+        const seqNo = nextSeqNo();
+        let left = READ_MAX;
+        const settle = (result: PingResult) => {
+          cancel();
+          waiting.delete(key);
+          resolve(result);
+        };
+        const cancel = answerTimeout(clock, PACKET_WAIT_MS, (heard) => settle(heard ? SILENT : UNABLE));
+        const take = (datagram: Uint8Array) => {
+          if (left-- <= 0) return;
+          const label = frames.packetAnswer(datagram, seqNo);
+          if (label !== undefined) settle({ outcome: 'answered', label: seesLabel(target) ? label : undefined });
+        };
+        waiting.set(key, { seqNo, socket, take, settle });
+        sent(target);
+        const datagram = frames.packet({ seqNo, node: target.name ?? '' }, target.paddedBytes);
+        try {
+          socket.send(datagram, target.port, target.address, (error) => {
+            if (error !== null && waiting.get(key)?.seqNo === seqNo) settle(resultOfError(error));
+          });
+        } catch {
+          // The socket failed meanwhile.
+          settle(UNABLE);
+        }
+      });
+    },
+    close() {
+      closed = true;
+      for (const each of [...waiting.values()]) each.settle(UNABLE);
+      for (const socket of sockets.values()) socket?.close();
+      sockets.clear();
+    },
+  };
+}
+
+/** From dialling to the answer, ms. */
+const STREAM_WAIT_MS = 3_000;
+
+/** Bytes that are read for an answer. It has a dozen, or about fifty when it is encrypted. */
+const READ_MAX_BYTES = 4 * 1024;
+
+/** Whether the member answers a ping on a connection that carries `label`, which is empty for none. Never rejects. */
+export async function answersToLabel(
+  options: MemberStreamOptions & { readonly clock: Clock; readonly keyring: Keyring | undefined },
+  member: Endpoint,
+  label: Uint8Array,
+): Promise<boolean> {
+  const { keyring } = options;
+  const frames = createPingFrames(label, keyring && { keyring, aad: label }, label.length > 0 ? 'own' : 'none');
+  const { outcome } = await pingStream({ ...options, frames }, { ...member, name: undefined }, nextSeqNo());
+  return outcome === 'answered';
+}
+
+interface StreamPingOptions extends MemberStreamOptions {
+  readonly clock: Clock;
+  readonly frames: PingFrames;
+}
+
+/**
+ * Pings on a new connection, as memberlist does over TCP (net.go `sendPingAndWaitForAck`). Ends within a few times `waitMs` and `slowMs`, never rejects, and leaves
+ * nothing open.
+ */
+function pingStream(
+  options: StreamPingOptions,
+  target: ProbeTarget,
+  seqNo: number,
+  waitMs = STREAM_WAIT_MS,
+  slowMs = 0,
+): Promise<PingResult> {
+  const { clock, frames } = options;
+  return new Promise((resolve) => {
+    const socket = sendToMember(options, target, frames.stream({ seqNo, node: target.name ?? '' }));
+    let settled = false;
+    let isThere = false;
+    const settle = (result: PingResult) => {
+      if (settled) return;
+      settled = true;
+      cancel();
+      // After an answer the connection ends in order, so that the member logs no error.
+      if (result.outcome === 'answered') socket.destroySoon();
+      else socket.destroy();
+      resolve(result);
+    };
+    const giveUp = (heard: boolean) => settle(heard ? (isThere ? SILENT : ABSENT) : LATE);
+    let cancel = answerTimeout(clock, waitMs, (heard) => {
+      // A member that is asked for another name hangs up at once. A connection that stays open has a slow member behind it.
+      if (isThere && slowMs > 0) cancel = answerTimeout(clock, slowMs, giveUp);
+      else giveUp(heard);
+    });
+    let seen: Uint8Array = NO_BYTES;
+    socket.on('data', (chunk: Buffer) => {
+      if (settled) return;
+      seen = seen.length === 0 ? chunk : Buffer.concat([seen, chunk]);
+      const answer = frames.streamAnswer(seen, seqNo);
+      if (answer === 'answer') settle({ outcome: 'answered', label: undefined });
+      else if (answer === 'sealed') settle(SEALED);
+      else if (answer === 'other' || seen.length > READ_MAX_BYTES) settle(SILENT);
+    });
+    socket.on('end', () => settle(SILENT));
+    socket.on('error', (error) => settle(resultOfError(error)));
+    socket.on('close', () => settle(SILENT));
+    socket.once('connect', () => {
+      isThere = true;
+    });
+  });
+}
+
+/**
+ * Failures of our own, which say nothing about the member: descriptors, memory, permissions and routes of this machine. A certificate without the name that
+ * we ask for is one too, because the app may ask for another name.
+ */
+const OWN_FAULTS: ReadonlySet<string> = new Set([
+  'EMFILE',
+  'ENFILE',
+  'ENOMEM',
+  'ENOBUFS',
+  'EAGAIN',
+  'EACCES',
+  'EPERM',
+  'EINVAL',
+  'EMSGSIZE',
+  'EADDRINUSE',
+  'EADDRNOTAVAIL',
+  'EAFNOSUPPORT',
+  'ENETUNREACH',
+  'ENETDOWN',
+  'ERR_TLS_CERT_ALTNAME_INVALID',
+]);
+
+const SILENT: PingResult = Object.freeze({ outcome: 'silent' });
+const ABSENT: PingResult = Object.freeze({ outcome: 'silent', because: 'absent' });
+const LATE: PingResult = Object.freeze({ outcome: 'unable', because: 'late' });
+const SEALED: PingResult = Object.freeze({ outcome: 'silent', because: 'sealed' });
+const UNABLE: PingResult = Object.freeze({ outcome: 'unable' });
+
+function resultOfError(error: unknown): PingResult {
+  const { code = '' } = error as NodeJS.ErrnoException;
+  if (['ECONNREFUSED', 'EHOSTUNREACH', 'ETIMEDOUT'].includes(code)) return ABSENT;
+  return OWN_FAULTS.has(code) ? UNABLE : SILENT;
+}
+
+/** A timer that fires this much too late, ms, shows that the process was busy or stopped, or that its clock jumped. */
+const LATE_MS = 250;
+
+/** How often a wait that ended late is repeated. */
+const RENEWALS_MAX = 3;
+
+/**
+ * Calls `onOver` once `waitMs` have passed in which an answer would have been heard, so that our own lateness is not taken for silence. `heard` is false if
+ * every try ended late: then silence means nothing. The returned function cancels the wait.
+ */
+export function answerTimeout(clock: Clock, waitMs: number, onOver: (heard: boolean) => void): () => void {
+  let renewals = 0;
+  let cancelled = false;
+  let cancelTimer = () => {};
+  const wait = (): void => {
+    const dueMs = clock.now() + waitMs;
+    cancelTimer = clock.after(waitMs, () => {
+      const late = clock.now() - dueMs > LATE_MS;
+      if (late && renewals < RENEWALS_MAX) {
+        renewals++;
+        wait();
+        return;
+      }
+      // Timers run before sockets are read, and an answer may be there already.
+      setImmediate(() => {
+        if (!cancelled) onOver(!late);
+      });
+    });
+  };
+  wait();
+  return () => {
+    cancelled = true;
+    cancelTimer();
+  };
+}

@@ -1,0 +1,130 @@
+/** One push/pull of the fence itself with a member: it sends some rows without user state, and reads the member's table from the answer. */
+
+import type { Clock } from '../../base/process/clock.ts';
+import type { LabelMode } from '../../core/policy/stage.ts';
+import { ByteQueue } from '../../core/protocol/codec/byte-queue.ts';
+import { createKvReader, decodeRingDesc, RING_CODEC, type RingInstance } from '../../core/protocol/dskit-ring.ts';
+import { openSealedStream } from '../../core/protocol/encryption.ts';
+import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
+import { encodePushPull, type PushPullNode } from '../../core/protocol/messages.ts';
+import { createStreamReader } from '../../core/protocol/stream-message.ts';
+import type { Endpoint, PathLimits } from '../../proxy/contract.ts';
+import { type MemberStreamOptions, type Seal, sendToMember, streamBytes } from './member-stream.ts';
+
+/** How long a push/pull may take, ms: memberlist's own TCPTimeout. */
+const PUSH_PULL_MS = 10_000;
+
+/** Rows of an answer that are kept: five times the largest ring that is known. A larger table counts as no answer. */
+const ROWS_MAX = 50_000;
+
+export interface PushPullOptions extends MemberStreamOptions {
+  readonly clock: Clock;
+  readonly label: Uint8Array;
+  /** Whether the request carries the label. */
+  readonly labelMode: LabelMode;
+  readonly seal: Seal | undefined;
+  /** How large a member's state may be. */
+  readonly limits: Pick<PathLimits, 'userStateBytes' | 'decompressedBytes'>;
+  /** Whether dskit's rings in the answer are read. */
+  readonly readsInstances?: boolean;
+}
+
+/** `key` names its ring. */
+type KeyedInstance = RingInstance & { readonly key: string };
+
+export type PushPullAnswer =
+  /** `instances` is undefined unless all of dskit's rings were read. Other transports have none. */
+  | {
+      readonly outcome: 'table';
+      readonly rows: readonly PushPullNode[];
+      readonly instances?: readonly KeyedInstance[] | undefined;
+    }
+  /** `encrypted`: no key of the fence opens the answer. */
+  | { readonly outcome: 'failed' | 'encrypted' };
+
+/** Sends `rows` as a join, so that the member's own checks of a merge apply. Never rejects, and leaves nothing open. */
+export function pushPull(
+  options: PushPullOptions,
+  member: Endpoint,
+  rows: readonly PushPullNode[],
+): Promise<PushPullAnswer> {
+  const { clock, label, labelMode, seal } = options;
+  const request = encodePushPull({ join: true, nodes: rows, userState: new Uint8Array(0) });
+  return new Promise((resolve) => {
+    const socket = sendToMember(options, member, streamBytes(request, label, labelMode, seal));
+    const read = createAnswerReader(options);
+    const settle = (answer: PushPullAnswer) => {
+      cancel();
+      socket.destroy();
+      resolve(answer);
+    };
+    const fail = () => settle({ outcome: 'failed' });
+    const cancel = clock.after(PUSH_PULL_MS, fail);
+    socket.on('data', (chunk: Buffer) => {
+      const answer = read(chunk);
+      if (answer !== undefined) settle(answer);
+    });
+    for (const event of ['end', 'error', 'close']) socket.on(event, fail);
+  });
+}
+
+/**
+ * Returns a function that takes the answer's chunks, and returns the outcome once it is known. The user state is always read to its end, because a
+ * member merges the request only after it has sent all of its answer.
+ */
+function createAnswerReader(options: PushPullOptions): (chunk: Buffer) => PushPullAnswer | undefined {
+  const { label, seal, limits, transport, readsInstances } = options;
+  const instances = readsInstances ? createInstanceReader() : undefined;
+  let rows: PushPullNode[] | undefined;
+  const reader = createStreamReader(
+    {
+      pushPull: () => {
+        rows = [];
+      },
+      // The row's bytes are views into a buffer that is used again.
+      node: (row) => rows?.push({ ...row, Addr: copy(row.Addr), Meta: copy(row.Meta), Vsn: copy(row.Vsn) }),
+      userData: (piece) => (transport === 'dskit' ? instances?.push(piece) : undefined),
+    },
+    { nodes: ROWS_MAX, userBytes: limits.userStateBytes, expandedBytes: limits.decompressedBytes },
+  );
+  const readPlain = (bytes: Uint8Array): PushPullAnswer | undefined => {
+    const { state } = reader.push(bytes);
+    if (state !== 'done' && state !== 'failed') return undefined;
+    return state === 'done' && rows !== undefined
+      ? { outcome: 'table', rows, instances: instances?.end() }
+      : { outcome: 'failed' };
+  };
+  const encrypted = new ByteQueue();
+  let isEncrypted: boolean | undefined;
+  return (chunk) => {
+    isEncrypted ??= chunk[0] === MESSAGE_TYPE.encrypt;
+    if (!isEncrypted) return readPlain(chunk);
+    if (seal === undefined) return { outcome: 'encrypted' };
+    encrypted.append(chunk);
+    const opened = openSealedStream(seal.keyring, encrypted.view(), label);
+    if (opened.ok) return readPlain(opened.value.plain) ?? { outcome: 'failed' };
+    return opened.reason === 'truncated' ? undefined : { outcome: opened.reason === 'no_key' ? 'encrypted' : 'failed' };
+  };
+}
+
+/** Reads a user state of dskit. `end` gives undefined if a ring in it is unreadable or too large. */
+function createInstanceReader(): { push(piece: Uint8Array): void; end(): KeyedInstance[] | undefined } {
+  let all: KeyedInstance[] | undefined = [];
+  const pairs = createKvReader(({ key, codec, value }) => {
+    if (codec !== RING_CODEC || value.length === 0 || all === undefined) return;
+    const read = decodeRingDesc(codec, value);
+    if (!read.ok || all.length + read.value.length > ROWS_MAX) all = undefined;
+    else for (const instance of read.value) all.push({ ...instance, key });
+  });
+  return {
+    push: pairs.push,
+    end() {
+      const { oversize, failure } = pairs.end();
+      return oversize === 0 && failure === undefined ? all : undefined;
+    },
+  };
+}
+
+function copy(bytes: Uint8Array): Uint8Array {
+  return Uint8Array.from(bytes);
+}

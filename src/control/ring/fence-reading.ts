@@ -1,0 +1,97 @@
+import type { Bypass } from '../../core/gossip/advertised-port.ts';
+import type { MergeAlarm, MergeWarning } from '../../core/gossip/merge/merged-rings.ts';
+import type { Admission } from '../../core/policy/admission.ts';
+import { STAGES, type Stage } from '../../core/policy/stage.ts';
+import type { FenceConfig } from '../../inputs/config/resolve.ts';
+import type { Absences } from '../../proxy/contract.ts';
+import { autoWaitMs } from '../adoption/readiness/fully-fenced.ts';
+import type { Step } from '../adoption/readiness/readiness.ts';
+import { lately, whyUnreadable } from '../adoption/readiness/situation.ts';
+import { bypassOf, type FenceState, type KernelPathState, nextStage, readyToAdvance } from '../fence/state.ts';
+import type { KnockReading } from '../telemetry/knock-counts.ts';
+import { REJECTION_ROWS_MAX, type RejectionRow } from '../telemetry/recent-rejections.ts';
+import { hasOddApp } from './findings.ts';
+
+export interface FenceReading {
+  readonly config: FenceConfig;
+  /** The name of its app in gossip. */
+  readonly app: string | undefined;
+  /** Whether it reached its app the last time that it tried. */
+  readonly isAppUp: boolean;
+  readonly startedMs: number;
+  readonly stage: Stage;
+  readonly stageSinceMs: number;
+  /** Whether its stage is not known yet. */
+  readonly starting: boolean;
+  /** Whether an operator has taken it down or forced it open. */
+  readonly isHeld: boolean;
+  readonly auto: boolean;
+  /** How long the next step must stay safe before `auto` takes it, ms. */
+  readonly settleMs: number;
+  /** What `auto` waits for. */
+  readonly waitsFor: string | undefined;
+  /** The step to the next stage, if there is one. */
+  readonly step: Step | undefined;
+  /** The higher stages that it could safely enter. */
+  readonly safeStages: readonly Stage[];
+  readonly admission: Admission;
+  readonly inspects: boolean;
+  /** Whether it has gossip keys, and none of them decrypts the ring's gossip. */
+  readonly hasWrongKeys: boolean;
+  /** Whether those keys decrypt a peer's gossip, so that the app's own key is the wrong one. */
+  readonly hasOddApp: boolean;
+  /** Set if its app advertises a port that leads past it. */
+  readonly bypass: Bypass | undefined;
+  /** Whether it lately saw a full member table. */
+  readonly knowsMembers: boolean;
+  /** What it needs to read one, if waiting does not help. */
+  readonly whyUnreadable: string | undefined;
+  /** Whether rules say who belongs. Without them, only clusters whose label was seen can be recognised. */
+  readonly hasIdentityRules: boolean;
+  readonly warmingUp: boolean;
+  readonly alarms: readonly MergeAlarm[];
+  readonly warnings: readonly MergeWarning[];
+  readonly knocks: KnockReading;
+  readonly rejections: readonly RejectionRow[];
+  /** Undefined where the fence has no hold. */
+  readonly absences: Absences | undefined;
+  /** Undefined unless `transparent.kernelPath` is set. */
+  readonly kernelPath: KernelPathState | undefined;
+}
+
+export function readFence(fence: FenceState, nowMs: number): FenceReading {
+  const { gossip } = fence.inspection;
+  const { machine, evidence } = fence.adoption;
+  const situation = evidence.situation();
+  const next = nextStage(fence);
+  return {
+    config: fence.config,
+    app: gossip?.app(),
+    isAppUp: fence.path.appUp() === true,
+    startedMs: situation.watchedSinceMs,
+    stage: machine.stage(),
+    stageSinceMs: machine.sinceMs(),
+    starting: machine.starting(),
+    isHeld: machine.heldFrom() !== undefined,
+    auto: machine.auto(),
+    settleMs: autoWaitMs(situation, fence.config.adoption.settleMs),
+    waitsFor: machine.waitsFor(),
+    step: next === undefined ? undefined : evidence.step(next),
+    safeStages: STAGES.filter((to) => readyToAdvance(fence, to)),
+    admission: fence.context.admission(),
+    inspects: gossip !== undefined,
+    hasWrongKeys: fence.inspection.keysMismatch() === true,
+    hasOddApp: hasOddApp(fence),
+    bypass: bypassOf(fence),
+    knowsMembers: lately(situation.tableMs, situation),
+    whyUnreadable: whyUnreadable(situation),
+    hasIdentityRules: gossip?.hasIdentityRules() ?? false,
+    warmingUp: gossip?.warmingUp(nowMs) ?? true,
+    alarms: gossip?.alarms(nowMs) ?? [],
+    warnings: gossip?.warnings(nowMs) ?? [],
+    knocks: fence.rejections.knocks(nowMs),
+    rejections: fence.rejections.rejections(REJECTION_ROWS_MAX),
+    absences: fence.path.absences?.(),
+    kernelPath: fence.adoption.kernelPath.state(),
+  };
+}

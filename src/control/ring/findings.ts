@@ -1,0 +1,123 @@
+/** How a ring differs from what it should be, apart from foreign members: who is missing, who has another key, and odd instances in dskit's rings. */
+
+import { instanceIds, tupleKey } from '../../core/gossip/gossip.ts';
+import type { KvInstance } from '../../core/gossip/instances.ts';
+import { isLiving } from '../../core/gossip/members.ts';
+import type { MergeWarning } from '../../core/gossip/merge/merged-rings.ts';
+import { escapeBytes } from '../../core/protocol/codec/text.ts';
+import { hasForeignFence } from '../adoption/readiness/evidence.ts';
+import { knownForeigners } from '../fence/known-foreigners.ts';
+import type { FenceState } from '../fence/state.ts';
+import { type JudgedMember, judgedMembers } from './members.ts';
+
+/** Names are as gossip has them, and not escaped. */
+export interface Split {
+  /** The living members of this half. */
+  readonly here: readonly string[];
+  /** Listed members that run, and are not in this half. They may form several rings. */
+  readonly apart: readonly { readonly name?: string; readonly address: string }[];
+}
+
+/** Undefined unless the fence's app runs, and listed members run apart from it. */
+export function splitOf({ adoption, inspection, context, path }: FenceState): Split | undefined {
+  const apart = adoption.missing().filter(({ isApart }) => isApart);
+  if (apart.length === 0 || path.appUp() === false) return undefined;
+  const living = inspection.gossip?.members(context.now()).filter(isLiving) ?? [];
+  return {
+    here: living.map(({ name }) => name).sort(),
+    apart: apart.map(({ name, address }) => (name === undefined ? { address } : { name, address })),
+  };
+}
+
+/** An instance in one of dskit's rings that is not clearly a member's. Its texts are not escaped. */
+export interface OddInstance extends Pick<KvInstance, 'key' | 'id' | 'ip'> {
+  /** `foreign`: it has the name and address of another ring's member. `outside`: it breaks the admission rules. `no_member`: no living member has its name or its address. */
+  readonly kind: 'foreign' | 'outside' | 'no_member';
+  /** The label of a foreign instance's cluster, where gossip showed it. */
+  readonly label: Uint8Array | undefined;
+}
+
+export function oddInstancesOf({ inspection: { gossip }, context }: FenceState): OddInstance[] {
+  const nowMs = context.now();
+  const instances = gossip?.instances(nowMs).instances.filter(({ state }) => state !== 'LEFT') ?? [];
+  if (gossip === undefined || instances.length === 0) return [];
+  const foreignerAt = knownForeigners(gossip, nowMs);
+  const living = gossip.members(nowMs).filter(isLiving);
+  const addresses = new Set(living.map(({ address }) => address));
+  const ids = new Set(living.flatMap(({ name }) => instanceIds(name)));
+  return instances.flatMap(({ key, id, ip, outside }): OddInstance[] => {
+    const foreigner = ip === undefined ? undefined : foreignerAt(id, ip);
+    const found = { key, id, ip, label: foreigner?.label };
+    if (foreigner !== undefined) return [{ ...found, kind: 'foreign' }];
+    if (outside !== undefined) return [{ ...found, kind: 'outside' }];
+    return ip === undefined || addresses.has(ip) || ids.has(id) ? [] : [{ ...found, kind: 'no_member' }];
+  });
+}
+
+export function foreignAmong(instances: readonly OddInstance[]): OddInstance[] {
+  return instances.filter(({ kind }) => kind === 'foreign');
+}
+
+/** Whether the fence's keys decrypt a peer's gossip, but not that of its app. */
+export function hasOddApp({ inspection }: FenceState): boolean {
+  return inspection.keysMismatch() === true && inspection.peerWithFittingKey() !== undefined;
+}
+
+/**
+ * Addresses of would-be members that cannot exchange encrypted gossip with the app. Another ring's key differs too, so an address counts only if a source
+ * lists it or it sends this ring's label. A member that is alive in the ring has got over it.
+ */
+export function otherKeysOf(fence: FenceState): string[] {
+  const { inspection, adoption, context } = fence;
+  const apart = inspection.seals?.peers(context.now()).filter(({ state }) => state === 'apart') ?? [];
+  if (apart.length === 0 || hasOddApp(fence)) return [];
+  const rows = new Map(adoption.evidence.situation().evidence.map((row) => [row.address, row]));
+  return apart
+    .filter(({ address, frames }) => {
+      const row = rows.get(address);
+      return row?.state !== 'alive' && (row?.inDns === true || frames === 'labelled' || frames === 'both');
+    })
+    .map(({ address }) => address);
+}
+
+/**
+ * Living members of unknown belonging that another cluster names too, with that cluster's label, escaped. They have no alarm, because it is not known which
+ * cluster had them first. `claims` are foreign labels by `tupleKey`.
+ */
+export function disputedAmong(
+  members: readonly JudgedMember[],
+  claims: ReadonlyMap<string, Uint8Array>,
+): ReadonlyMap<JudgedMember, string> {
+  const disputed = new Map<JudgedMember, string>();
+  for (const judged of members) {
+    if (judged.belongs !== 'unknown' || !isLiving(judged.member)) continue;
+    const label = claims.get(tupleKey(judged.member));
+    if (label !== undefined) disputed.set(judged, escapeBytes(label));
+  }
+  return disputed;
+}
+
+interface Suspicions {
+  readonly members: readonly JudgedMember[];
+  readonly warnings: readonly MergeWarning[];
+  readonly disputed: ReadonlyMap<JudgedMember, string>;
+}
+
+/** How many members and instances the verdict "Foreign members may be in" names. */
+export function countSuspects({ members, warnings, disputed }: Suspicions): number {
+  const guarded = members.filter(
+    ({ member, belongs, shown }) => belongs !== 'foreign' && isLiving(member) && hasForeignFence(shown),
+  );
+  const doubted = [...guarded, ...disputed.keys()].map(({ member }) => member);
+  return new Set([...warnings, ...doubted].map(({ name }) => name)).size;
+}
+
+/** The same for one fence. Undefined while inspection is off. */
+export function countSuspectsOf(fence: FenceState): number | undefined {
+  const { gossip } = fence.inspection;
+  if (gossip === undefined) return undefined;
+  const [nowMs, members] = [fence.context.now(), judgedMembers(fence)];
+  const claimed = gossip.foreignTuples(nowMs).filter(({ own }) => own);
+  const claims = new Map(claimed.map((tuple) => [tupleKey(tuple), tuple.label]));
+  return countSuspects({ members, warnings: gossip.warnings(nowMs), disputed: disputedAmong(members, claims) });
+}

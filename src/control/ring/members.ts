@@ -1,0 +1,73 @@
+/** The members of a ring and whether each belongs to it, as one fence knows them, or several fences of the ring together. */
+
+import { tupleKey } from '../../core/gossip/gossip.ts';
+import { isLiving, type MemberView } from '../../core/gossip/members.ts';
+import { type Belonging, belongingOf } from '../adoption/readiness/belonging.ts';
+import type { Evidence } from '../adoption/readiness/evidence.ts';
+import { hasForeignFence } from '../adoption/readiness/evidence.ts';
+import type { FenceState } from '../fence/state.ts';
+
+export interface JudgedMember extends Belonging {
+  readonly member: MemberView;
+  /** Undefined for the fence's own app, and for a member that gossip has not named lately. */
+  readonly shown: Evidence | undefined;
+}
+
+/** Every member that one fence knows; none while inspection is off. */
+export function judgedMembers({ inspection: { gossip }, adoption, context }: FenceState): JudgedMember[] {
+  if (gossip === undefined) return [];
+  const situation = adoption.evidence.situation();
+  const rows = new Map(situation.evidence.map((row) => [row.name, row]));
+  return gossip.members(context.now()).map((member) => {
+    const row = rows.get(member.name);
+    // The evidence may be a second older, and the member may have moved.
+    const shown = row?.address === member.address ? row : undefined;
+    const { belongs, evidence } = belongingOf(member, shown, situation);
+    return { member, shown, belongs, evidence };
+  });
+}
+
+/** Fences of one ring whose members are read. All know much the same, and a gateway may have a hundred with a thousand members each. */
+export const INFORMED_FENCES_MAX = 3;
+
+/** The fences that know most: those with foreigners first, so that no merge is missed. Without an app a fence only knows the past. */
+export function informedFences(fences: readonly FenceState[]): FenceState[] {
+  const inspecting = fences.filter(({ inspection }) => inspection.gossip !== undefined);
+  const up = inspecting.filter(({ path }) => path.appUp() !== false);
+  return (up.length > 0 ? up : inspecting)
+    .map((fence) => ({ fence, foreigners: livingForeigners(fence), size: fence.inspection.gossip?.size() ?? 0 }))
+    .sort((a, b) => b.foreigners - a.foreigners || b.size - a.size)
+    .slice(0, INFORMED_FENCES_MAX)
+    .map(({ fence }) => fence);
+}
+
+function livingForeigners({ inspection: { gossip }, context }: FenceState): number {
+  if (gossip === undefined || gossip.alarmsRaised() === 0) return 0;
+  return gossip.alarms(context.now()).filter(({ name }) => isLiving({ state: gossip.stateOf(name) })).length;
+}
+
+/** Each member once. Where fences differ, what speaks against a member counts most, and then what speaks for it. */
+export function joinMembers(lists: readonly (readonly JudgedMember[])[]): readonly JudgedMember[] {
+  if (lists.length === 1) return lists.flat();
+  const joined = new Map<string, JudgedMember>();
+  for (const judged of lists.flat()) {
+    const key = tupleKey(judged.member);
+    const known = joined.get(key);
+    if (known === undefined || weightOf(judged) > weightOf(known)) joined.set(key, judged);
+  }
+  return [...joined.values()];
+}
+
+function weightOf({ belongs, member, shown }: JudgedMember): number {
+  if (belongs === 'foreign') return isLiving(member) ? 5 : 4;
+  if (member.outside !== undefined || hasForeignFence(shown)) return 3;
+  // Only other fences see the label that a member's own fence puts on.
+  if (member.app) return 1;
+  return belongs === 'own' ? 2 : 0;
+}
+
+export function countLiving(members: readonly JudgedMember[]): Record<Belonging['belongs'], number> {
+  const counts = { own: 0, foreign: 0, unknown: 0 };
+  for (const { member, belongs } of members) if (isLiving(member)) counts[belongs]++;
+  return counts;
+}

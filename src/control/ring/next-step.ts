@@ -1,0 +1,73 @@
+/** Whether a ring's next stage is safe: the verdicts of its fences, joined. */
+
+import type { Stage } from '../../core/policy/stage.ts';
+import { onceEach } from '../adoption/readiness/marks.ts';
+import { type Objection, type Readiness, type Step, unmarkedNote } from '../adoption/readiness/readiness.ts';
+import type { FenceReading } from './fence-reading.ts';
+
+export interface RingStep {
+  readonly to: Stage;
+  /** The worst verdict of any fence. */
+  readonly readiness: Readiness;
+  /** How many fences have the step ahead of them, and for how many of those it is safe. */
+  readonly fences: number;
+  readonly safe: number;
+  /** Each objection once. Those that would cut a member off come first. */
+  readonly against: readonly RingObjection[];
+  /** It can exceed the list, because a fence keeps only its first objections. */
+  readonly againstTotal: number;
+  /** What the step would cost where DSCP marks do not arrive. It does not block the step. */
+  readonly marksNote: string | undefined;
+  /** The other remarks on the step. */
+  readonly notes: readonly string[];
+  /** Whether all of these fences advance by themselves, and what the first of them waits for. */
+  readonly auto: boolean;
+  readonly waitsFor: string | undefined;
+}
+
+export interface RingObjection {
+  readonly objection: Objection;
+  /** The names of the fences that raise it. */
+  readonly fences: readonly string[];
+}
+
+type FenceStep = Step & { readonly fence: string };
+
+/** The next step of the fences that are at the lowest stage of the ring. Undefined if they cannot advance. */
+export function nextStepOf(behind: readonly FenceReading[]): RingStep | undefined {
+  const steps = behind.flatMap(({ step, config }) => (step === undefined ? [] : { ...step, fence: config.name }));
+  const [first] = steps;
+  if (first === undefined) return undefined;
+  const against = joinObjections(steps);
+  const verdicts = new Set(steps.map(({ readiness }) => readiness));
+  const [firstMarksNote] = unmarkedNote(first.unmarked ?? []);
+  return {
+    to: first.to,
+    readiness: verdicts.has('unsafe') ? 'unsafe' : verdicts.has('unknown') ? 'unknown' : 'safe',
+    fences: steps.length,
+    safe: steps.filter(({ readiness }) => readiness === 'safe').length,
+    against,
+    againstTotal: Math.max(against.length, ...steps.map(({ againstTotal }) => againstTotal)),
+    marksNote: unmarkedNote(onceEach(steps.flatMap(({ unmarked = [] }) => unmarked)))[0],
+    notes: first.notes.filter((note) => note !== firstMarksNote),
+    auto: behind.every(({ auto }) => auto),
+    waitsFor: behind.find(({ waitsFor }) => waitsFor !== undefined)?.waitsFor,
+  };
+}
+
+function joinObjections(steps: readonly FenceStep[]): readonly RingObjection[] {
+  const objections = new Map<string, { objection: Objection; readonly fences: string[] }>();
+  for (const { fence, against } of steps) {
+    for (const objection of against) {
+      // Most fences object to the same member for the same reason, and only the figures in their texts differ.
+      const key = JSON.stringify([objection.code, objection.name, objection.address, objection.port]);
+      const known = objections.get(key) ?? { objection, fences: [] };
+      if (objection.cuts && !known.objection.cuts) known.objection = objection;
+      if (!known.fences.includes(fence)) known.fences.push(fence);
+      objections.set(key, known);
+    }
+  }
+  return [...objections.values()].sort(
+    (a, b) => Number(b.objection.cuts) - Number(a.objection.cuts) || b.fences.length - a.fences.length,
+  );
+}

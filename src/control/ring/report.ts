@@ -1,0 +1,166 @@
+/** The report of a ring: what its fences know, joined into plain values. The status, the page, `ringfence watch` and a gateway's metrics format it. */
+
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { groups } from '../../base/process/group-by.ts';
+import { tupleKey } from '../../core/gossip/gossip.ts';
+import type { ForeignTuple } from '../../core/gossip/merge/foreigners.ts';
+import type { MergeAlarm, MergeWarning } from '../../core/gossip/merge/merged-rings.ts';
+import type { PeerRecord } from '../../core/gossip/peers.ts';
+import type { GossipView } from '../../core/gossip/view.ts';
+import type { CounterReading } from '../../core/policy/counters.ts';
+import { STAGE_INDEX } from '../../core/policy/stage.ts';
+import { escapeBytes, escapeText } from '../../core/protocol/codec/text.ts';
+import { joinMarks, type Marks, marksOf } from '../adoption/readiness/marks.ts';
+import { type FenceState, foreignAddresses, peerRecords } from '../fence/state.ts';
+import type { MissingMember } from '../identity/missing-members.ts';
+import type { LabelCount } from '../telemetry/foreign-labels.ts';
+import { alarmKey, warningKey } from '../telemetry/log/ring-log.ts';
+import { type FenceReading, readFence } from './fence-reading.ts';
+import { disputedAmong, type OddInstance, oddInstancesOf, otherKeysOf, type Split, splitOf } from './findings.ts';
+import { informedFences, type JudgedMember, joinMembers, judgedMembers } from './members.ts';
+import { nextStepOf, type RingStep } from './next-step.ts';
+
+export interface RingReport extends JoinedFences {
+  /** The ring's name, escaped. */
+  readonly id: string;
+  /** The totals of all fences that the ring has had in this process. */
+  readonly counters: CounterReading;
+  readonly foreignLabels: readonly LabelCount[];
+}
+
+interface JoinedFences {
+  readonly nowMs: number;
+  /** When the first of the fences started. */
+  readonly startedMs: number;
+  /** Sorted by stage, so that the first is `lowest`. */
+  readonly fences: readonly FenceReading[];
+  readonly lowest: FenceReading;
+  readonly next: RingStep | undefined;
+  /** Whether any fence reads gossip. Otherwise members and merges are unknown. */
+  readonly inspects: boolean;
+  readonly members: readonly JudgedMember[];
+  /** Members by state, according to the fence that knows most living ones. */
+  readonly memberStates: ReturnType<GossipView['memberCounts']> | undefined;
+  /** Living members of unknown belonging that another cluster names too, with that cluster's label, escaped. */
+  readonly disputed: ReadonlyMap<JudgedMember, string>;
+  /** Oldest first. Each comes from the fence that met the foreigner first, because that one knows who brought it. */
+  readonly alarms: readonly MergeAlarm[];
+  readonly warnings: readonly MergeWarning[];
+  /** The listed addresses that the app of some fence has no living member at. */
+  readonly missing: readonly MissingMember[];
+  /** As the fence in the largest half sees it. */
+  readonly split: Split | undefined;
+  readonly oddInstances: readonly OddInstance[];
+  /** Addresses of members that cannot exchange encrypted gossip with an app. */
+  readonly otherKeys: readonly string[];
+  /** For each address, the record of the fence that heard from it last. */
+  readonly peers: readonly PeerRecord[];
+  /** Addresses that showed a foreign label within the memory window. */
+  readonly foreignPeers: ReadonlySet<string>;
+  /** The escaped names of rejected foreigners, by `foreignNameKey`. Null where several names were seen. */
+  readonly foreignNames: ReadonlyMap<string, string | null>;
+  /** The zones of dskit's instances, by address. */
+  readonly zones: ReadonlyMap<string | undefined, string>;
+  readonly marks: Marks | undefined;
+}
+
+/** Reads one fence at a time, so that frames and probes are served in between. Undefined without fences. */
+export async function joinFences(ring: { readonly fences: readonly FenceState[] }): Promise<JoinedFences | undefined> {
+  const states = ring.fences;
+  const informed = informedFences(states);
+  const fences: FenceReading[] = [];
+  const memberLists: JudgedMember[][] = [];
+  const memberStates: NonNullable<JoinedFences['memberStates']>[] = [];
+  const peers = new Map<string, PeerRecord>();
+  const foreignPeers = new Set<string>();
+  const foreignNames = new Map<string, string | null>();
+  const claims = new Map<string, Uint8Array>();
+  const missing = new Map<string, MissingMember>();
+  const oddInstances: OddInstance[] = [];
+  const otherKeys = new Set<string>();
+  let split: Split | undefined;
+  let marks: Marks | undefined;
+  let nowMs = 0;
+  for (const fence of states) {
+    // Its pod may have gone since the last turn, and with it the network namespace.
+    if (!ring.fences.includes(fence)) continue;
+    const { gossip } = fence.inspection;
+    nowMs = fence.context.now();
+    const reading = readFence(fence, nowMs);
+    fences.push(reading);
+    if (informed.includes(fence)) memberLists[informed.indexOf(fence)] = judgedMembers(fence);
+    if (informed.includes(fence)) oddInstances.push(...oddInstancesOf(fence));
+    if (fence.path.appUp() !== false) for (const one of fence.adoption.missing()) missing.set(one.address, one);
+    const half = splitOf(fence);
+    if (half !== undefined && half.here.length > (split?.here.length ?? -1)) split = half;
+    for (const address of otherKeysOf(fence)) otherKeys.add(address);
+    if (gossip !== undefined) memberStates.push(gossip.memberCounts(nowMs));
+    const records = peerRecords(fence, nowMs, 'addresses');
+    addPeers(peers, records);
+    for (const address of foreignAddresses(fence, nowMs, records)) foreignPeers.add(address);
+    const sighted = gossip?.foreignTuples(nowMs) ?? [];
+    addForeignNames(foreignNames, sighted, reading);
+    for (const tuple of sighted) if (tuple.own) claims.set(tupleKey(tuple), tuple.label);
+    marks = joinMarks([marks ?? [], marksOf(fence.adoption.evidence.situation()) ?? []].flat());
+    await nextTurn();
+  }
+  const [lowest] = fences.sort((a, b) => STAGE_INDEX[a.stage] - STAGE_INDEX[b.stage]);
+  if (lowest === undefined) return undefined;
+  const alarms = fences.flatMap((fence) => fence.alarms).sort((a, b) => a.broughtBy.atMs - b.broughtBy.atMs);
+  const warnings = fences.flatMap((fence) => fence.warnings);
+  const instances = informed[0]?.inspection.gossip?.instances(nowMs).instances ?? [];
+  const members = joinMembers(memberLists);
+  return {
+    nowMs,
+    startedMs: Math.min(...fences.map(({ startedMs }) => startedMs)),
+    fences,
+    lowest,
+    next: nextStepOf(fences.filter(({ stage }) => stage === lowest.stage)),
+    inspects: informed.length > 0,
+    members,
+    memberStates: memberStates.sort((a, b) => b.alive - a.alive)[0],
+    disputed: disputedAmong(members, claims),
+    alarms: groups(alarms, alarmKey).map(([first]) => first),
+    warnings: groups(warnings, warningKey).map(([first]) => first),
+    missing: [...missing.values()],
+    split,
+    oddInstances: groups(oddInstances, ({ key, id }) => JSON.stringify([key, id])).map(([first]) => first),
+    otherKeys: [...otherKeys].sort(),
+    peers: [...peers.values()],
+    foreignPeers,
+    foreignNames,
+    zones: new Map(instances.filter(({ zone }) => zone !== '').map(({ ip, zone }) => [ip, zone])),
+    marks,
+  };
+}
+
+/** When a frame last came from the address; 0 if none did. */
+export function heardMs({ lastOwnMs, lastNoneMs, lastForeignMs, unlabelled }: PeerRecord): number {
+  return Math.max(lastOwnMs, lastNoneMs, lastForeignMs, unlabelled?.lastMs ?? 0);
+}
+
+function addPeers(peers: Map<string, PeerRecord>, records: readonly PeerRecord[]): void {
+  for (const record of records) {
+    const known = peers.get(record.address);
+    if (known === undefined || heardMs(record) > heardMs(known)) peers.set(record.address, record);
+  }
+}
+
+/** `label` is escaped. */
+export function foreignNameKey(address: string, label: string): string {
+  return `${address} ${label}`;
+}
+
+/** Takes only the names of rejected peers, because one foreign member table may name thousands. */
+function addForeignNames(
+  names: Map<string, string | null>,
+  sighted: readonly ForeignTuple[],
+  { rejections }: FenceReading,
+): void {
+  const rejected = new Set(rejections.map(({ peer }) => peer.address));
+  for (const { name, address, label, own } of sighted) {
+    if (own || !rejected.has(address)) continue;
+    const [key, shown] = [foreignNameKey(address, escapeBytes(label)), escapeText(name)];
+    names.set(key, names.has(key) && names.get(key) !== shown ? null : shown);
+  }
+}

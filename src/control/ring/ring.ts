@@ -1,0 +1,126 @@
+/**
+ * One ring, as far as this process guards it. A sidecar's ring has one fence, and a gateway's has one for each of the ring's pods on the node. Each fence
+ * keeps its own stage, gossip view and memory of peers, because two apps can disagree, and a peer is proven by its answers to one app.
+ */
+
+import type { Clock } from '../../base/process/clock.ts';
+import { addCounters, COUNTER_BYTES, readCounters } from '../../core/policy/counters.ts';
+import { STAGE_INDEX } from '../../core/policy/stage.ts';
+import { type FenceConfig, ringIdOf } from '../../inputs/config/resolve.ts';
+import type { Discovery } from '../../inputs/discovery/discovery.ts';
+import { STARTING_WHY, type StageAnswer, type StageRequest } from '../adoption/stage-guard.ts';
+import { type GatewayAddress, NO_LEADER, type RingLeader } from '../fence/leader.ts';
+import type { FenceRing } from '../fence/parts.ts';
+import type { FenceState } from '../fence/state.ts';
+import { createSharedAnswers, type SharedAnswers } from '../probe/shared-answers.ts';
+import { ForeignLabelCounters } from '../telemetry/foreign-labels.ts';
+import { joinFences, type RingReport } from './report.ts';
+
+/** Foreign labels that are counted by name at a time. A gateway's metrics have room for no more series. */
+export const RING_FOREIGN_LABELS_MAX = 3;
+
+const TOGETHER_WHY = 'the fences of a ring advance together, and another one refuses';
+
+interface FenceAnswer {
+  readonly fence: FenceState;
+  readonly answer: StageAnswer;
+}
+
+export class Ring implements FenceRing {
+  /** What identifies the ring in this process. At a gateway it stands for the ring's pods. */
+  readonly name: string;
+  /** The name as people and the admin API see it, escaped. */
+  readonly id: string;
+  /** Who should be a member. */
+  readonly discovery: Discovery;
+  /** What members have answered, so that one fence's question serves the others. */
+  readonly answers: SharedAnswers;
+  readonly leader: RingLeader;
+  #fences: readonly FenceState[] = [];
+  /** What the fences that are gone have counted, so that the ring's counters never run backwards. */
+  readonly #formerCounters = new ArrayBuffer(COUNTER_BYTES);
+  readonly #foreignLabels = new ForeignLabelCounters(RING_FOREIGN_LABELS_MAX);
+
+  constructor({ cluster }: Pick<FenceConfig, 'cluster'>, discovery: Discovery, clock: Clock, leader = NO_LEADER) {
+    this.name = cluster;
+    this.id = ringIdOf({ cluster });
+    this.discovery = discovery;
+    this.leader = leader;
+    this.answers = createSharedAnswers(clock, () => this.#fences.length > 1);
+  }
+
+  /** The running fences. A change replaces the array. */
+  get fences(): readonly FenceState[] {
+    return this.#fences;
+  }
+
+  /** The gateways of the nodes that have pods of the ring, as the leader last told. */
+  gateways(): readonly GatewayAddress[] {
+    return this.leader.gateways();
+  }
+
+  add(fence: FenceState): void {
+    this.#fences = [...this.#fences, fence];
+  }
+
+  /** Call it before the fence stops, while its counters can still be read. */
+  remove(fence: FenceState): void {
+    this.#fences = this.#fences.filter((other) => other !== fence);
+    addCounters(this.#formerCounters, fence.counterBuffers());
+    if (this.#fences.length <= 1) this.answers.clear();
+  }
+
+  /** Whether each of the ring's fences, or of those `among` the given ones, would grant the request. It changes nothing. */
+  async checkStage(request: StageRequest, among = this.#fences): Promise<readonly FenceAnswer[]> {
+    await this.#refresh(request, among);
+    return this.#requestsOf(request, among).map(({ fence, machine, wanted }) => {
+      const from = machine.stage();
+      return { fence, answer: machine.refusal(wanted) ?? { ok: true, from, to: from, step: undefined } };
+    });
+  }
+
+  /**
+   * Asks the ring's fences for a stage, or those of them that are `among` the given ones. The stage guard judges each step. They advance all together or not
+   * at all. Going down, each takes its own step, so that one fence cannot keep the others closed.
+   */
+  async requestStage(request: StageRequest, among = this.#fences): Promise<readonly FenceAnswer[]> {
+    await this.#refresh(request, among);
+    // There is no await from here to the changes, so that every fence judges as it did in the check.
+    const requests = this.#requestsOf({ ...request, isRefreshed: true }, among);
+    const refusals = requests.map(({ machine, wanted }) => machine.refusal(wanted));
+    // A fence whose app does not gossip yet will take the stage of the others.
+    const isRefused = refusals.some((refusal) => refusal !== undefined && refusal.why !== STARTING_WHY);
+    return Promise.all(
+      requests.map(async ({ fence, machine, wanted }, i) => {
+        const from = machine.stage();
+        if (!isRefused || STAGE_INDEX[wanted.stage] <= STAGE_INDEX[from])
+          return { fence, answer: await machine.request(wanted) };
+        return { fence, answer: refusals[i] ?? { ok: false, from, why: TOGETHER_WHY, step: undefined, final: false } };
+      }),
+    );
+  }
+
+  async #refresh(request: StageRequest, among: readonly FenceState[]): Promise<void> {
+    await Promise.all(this.#requestsOf(request, among).map(({ machine, wanted }) => machine.refresh(wanted)));
+  }
+
+  #requestsOf(request: StageRequest, among: readonly FenceState[]) {
+    return this.#fences
+      .filter((fence) => among.includes(fence))
+      .map((fence) => {
+        // A fence that translates labels cannot be at observe, so it goes as far down as it can.
+        const stage = request.stage === 'observe' ? fence.config.floor : request.stage;
+        return { fence, machine: fence.adoption.machine, wanted: { ...request, stage } };
+      });
+  }
+
+  /** Undefined while the ring has no fence. */
+  async report(): Promise<RingReport | undefined> {
+    const joined = await joinFences(this);
+    if (joined === undefined) return undefined;
+    // The totals are read in one go, because a fence may have gone while the others were read.
+    const counters = readCounters([this.#formerCounters, ...this.#fences.flatMap((fence) => fence.counterBuffers())]);
+    const foreignLabels = this.#foreignLabels.read(this.#fences, joined.nowMs);
+    return { ...joined, id: this.id, counters, foreignLabels };
+  }
+}

@@ -1,0 +1,82 @@
+/** The rings of this process, by name. This is the only place where fences are grouped. */
+
+import { type Clock, SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import type { FenceConfig } from '../../inputs/config/resolve.ts';
+import { Discovery } from '../../inputs/discovery/discovery.ts';
+import { createDnsLookup, type DnsLookup } from '../../inputs/discovery/dns.ts';
+import type { PodLists } from '../../inputs/discovery/pod-lists.ts';
+import type { RingLeader } from '../fence/leader.ts';
+import type { FenceState } from '../fence/state.ts';
+import type { RingReport } from './report.ts';
+import { Ring } from './ring.ts';
+
+/** Rings without a fence that are kept for their counters, 35 kB each. A node has far fewer rings, but names come and go for as long as the process runs. */
+export const IDLE_RINGS_MAX = 256;
+
+interface RingsOptions {
+  readonly clock?: Clock;
+  readonly dns?: DnsLookup;
+  /** The pods of each ring, which only a gateway knows. */
+  readonly pods?: Pick<PodLists, 'of'>;
+  /** What the elected gateway says of each ring. */
+  readonly leaderOf?: (ring: string) => RingLeader;
+}
+
+export class Rings<Fence extends FenceState = FenceState> {
+  /** The ring that was used longest ago comes first. */
+  readonly #rings = new Map<string, Ring>();
+  readonly #fences: Fence[] = [];
+  readonly #clock: Clock;
+  readonly #dns: DnsLookup;
+  readonly #pods: RingsOptions['pods'];
+  readonly #leaderOf: RingsOptions['leaderOf'];
+
+  constructor({ clock = SYSTEM_CLOCK, dns = createDnsLookup(), pods, leaderOf }: RingsOptions = {}) {
+    this.#clock = clock;
+    this.#dns = dns;
+    this.#pods = pods;
+    this.#leaderOf = leaderOf;
+  }
+
+  /** The fences of all rings, in the order in which they were added. It is always the same array. */
+  get fences(): readonly Fence[] {
+    return this.#fences;
+  }
+
+  /** The ring of the fence that `config` describes. It is created if there is none yet. */
+  of(config: Pick<FenceConfig, 'cluster' | 'label'>): Ring {
+    const { cluster } = config;
+    const ring =
+      this.#rings.get(cluster) ??
+      new Ring(config, new Discovery(this.#dns, this.#pods?.of(cluster)), this.#clock, this.#leaderOf?.(cluster));
+    this.#rings.delete(cluster);
+    const idle = [...this.#rings.values()].filter(({ fences }) => fences.length === 0);
+    for (const { name } of idle.slice(0, -IDLE_RINGS_MAX)) this.#rings.delete(name);
+    this.#rings.set(cluster, ring);
+    return ring;
+  }
+
+  add(fence: Fence): void {
+    this.#fences.push(fence);
+    this.of(fence.config).add(fence);
+  }
+
+  /** Call it before the fence stops. Does nothing for a fence that was not added. */
+  remove(fence: Fence): void {
+    if (!this.#fences.includes(fence)) return;
+    this.#fences.splice(this.#fences.indexOf(fence), 1);
+    this.of(fence.config).remove(fence);
+  }
+
+  /** The rings that have a fence, sorted by name. */
+  list(): readonly Ring[] {
+    return [...this.#rings.values()].filter(({ fences }) => fences.length > 0).sort((a, b) => (a.id < b.id ? -1 : 1));
+  }
+
+  /** The report of each ring in `list`. */
+  async reports(): Promise<readonly RingReport[]> {
+    const reports: (RingReport | undefined)[] = [];
+    for (const ring of this.list()) reports.push(await ring.report());
+    return reports.filter((report) => report !== undefined);
+  }
+}

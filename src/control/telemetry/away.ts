@@ -1,0 +1,78 @@
+/** Reports once for all fences that they were away. The fences of a process share a thread, so they are away together. */
+
+import type { Absences, DataPath, FenceContext } from '../../proxy/contract.ts';
+import { spanText } from '../adoption/readiness/texts.ts';
+
+/**
+ * More absence than this within an hour needs an operator, ms. A restart or a busy node causes less: after even the shortest lapse, the kernel holds a ring
+ * for three more seconds.
+ */
+export const LONG_AWAY_MS = 30_000;
+/** For how long a shorter absence is told in words, ms. Its figures stay for the hour. */
+export const BRIEF_TOLD_MS = 5 * 60_000;
+
+interface HeldFence {
+  readonly path: Pick<DataPath, 'absences'>;
+  readonly context: Pick<FenceContext, 'now'>;
+}
+
+/** `count` and `ms` are those of the fence that was away longest. The frames are those of all. */
+export interface Away extends Absences {
+  /** How many fences were away. */
+  readonly fences: number;
+}
+
+/** Takes the absences of each fence. Undefined where none was away. */
+export function joinAbsences(all: readonly Absences[]): Away | undefined {
+  const away = all.filter(({ count }) => count > 0).sort((a, b) => b.ms - a.ms);
+  const [longest] = away;
+  if (longest === undefined) return undefined;
+  const sum = (key: 'passed' | 'dropped') => away.reduce((total, one) => total + one[key], 0);
+  const endMs = Math.max(...away.map((one) => one.endMs));
+  return { ...longest, fences: away.length, endMs, passed: sum('passed'), dropped: sum('dropped') };
+}
+
+/** Within the last hour. */
+export function awayOf(fences: readonly HeldFence[]): Away | undefined {
+  return joinAbsences(fences.flatMap(({ path }) => path.absences?.() ?? []));
+}
+
+export function isLong({ ms }: Away): boolean {
+  return ms > LONG_AWAY_MS;
+}
+
+/** The absences that are still worth a sentence. */
+export function awayToTell(fences: readonly HeldFence[]): Away | undefined {
+  const away = awayOf(fences);
+  if (away === undefined) return undefined;
+  return isLong(away) || agoMs(away, fences) <= BRIEF_TOLD_MS ? away : undefined;
+}
+
+export function agoMs({ endMs }: Away, [fence]: readonly HeldFence[]): number {
+  return (fence?.context.now() ?? endMs) - endMs;
+}
+
+/** Up to here a length is told in seconds, ms. */
+const SECONDS_MAX_MS = 10 * 60_000;
+
+/** "for 125 s", or "3 times, for 12 s in all". */
+export function lengthText({ ms, count }: Pick<Away, 'ms' | 'count'>): string {
+  const length = ms < SECONDS_MAX_MS ? `${Math.max(1, Math.round(ms / 1_000))} s` : spanText(ms);
+  return count === 1 ? `for ${length}` : `${count} times, for ${length} in all`;
+}
+
+/** `total`: how many fences there are, if that is known. */
+export function whoWasText({ fences }: Away, total = fences): string {
+  if (total === 1) return 'the fence was';
+  if (fences === total) return `${total} fences were`;
+  return `${fences} of ${total} fences ${fences === 1 ? 'was' : 'were'}`;
+}
+
+export function kernelText({ passed, dropped }: Away, figure: (count: number) => string = String): string {
+  const frames = passed === 1 ? 'datagram or connection' : 'datagrams and connections';
+  return `the kernel passed ${figure(passed)} ${frames} unread, and dropped ${figure(dropped)}`;
+}
+
+export function awayText(away: Away, total?: number): string {
+  return `${whoWasText(away, total)} down, frozen or short of CPU ${lengthText(away)}; meanwhile ${kernelText(away)}`;
+}

@@ -1,0 +1,74 @@
+/** What a gateway knows besides its fences, as the metrics and the admin API read it. */
+
+import type { Stage } from '../../core/policy/stage.ts';
+import type { PeerText } from './peer-text.ts';
+
+export interface GatewayState {
+  /** The name of its node. */
+  readonly node: string;
+  /** The selected pods of this node. */
+  pods(): readonly LocalPodState[];
+  /** The addresses of the pod that the fence of that name guards. */
+  addressesOf(fence: string): readonly string[];
+  apiServer(): ApiServerState;
+  cluster(): ClusterState;
+  /** For each ring that may really be several, the reason. The keys are escaped. */
+  doubts(): ReadonlyMap<string, string>;
+  readonly peerText: PeerText;
+  /** The pod that has the address now, and its rings, escaped. Undefined where none has it, or several. */
+  podAt(address: string): { readonly name: string; readonly rings: readonly string[] } | undefined;
+}
+
+export interface LocalPodState {
+  /** `namespace/name`, escaped. */
+  readonly name: string;
+  readonly state: PodState;
+  /** The labels of the rings that it is known to be a member of, escaped. */
+  readonly rings: readonly string[];
+  /** Why it has no fence, as escaped words that follow its name; undefined where it has. */
+  readonly why: string | undefined;
+  /** What is wrong with its settings, in the same form. */
+  readonly faults: readonly string[];
+}
+
+/** Whether a pod has a fence, is waiting for one, or is skipped (`alone`), be it for a good reason or for a mistake in its settings. */
+export const POD_STATES = ['fenced', 'waiting', 'alone'] as const;
+export type PodState = (typeof POD_STATES)[number];
+
+export interface ApiServerState {
+  /** Whether all pods are known, from the API server or from the previous gateway's file. */
+  readonly isKnown: boolean;
+  /** When the watches were last known to be up to date, ms since the epoch; 0 if they never were. */
+  readonly lastAnswerMs: number;
+  /** Why the API server cannot be watched, in one line. Undefined while it can. */
+  readonly problem: string | undefined;
+}
+
+/** All rings of the cluster as the elected gateway has joined them, or why no gateway does that, escaped. */
+export type ClusterState =
+  | { readonly leader: string; readonly isLeader: boolean; readonly rings: readonly ClusterRing[] }
+  | { readonly why: string };
+
+/** A ring over all nodes. Its texts are escaped. */
+export interface ClusterRing {
+  readonly id: string;
+  readonly app: string;
+  /** Its pods, those of them with a fence, and the members of other rings that are alive in it. */
+  readonly members: number;
+  readonly fenced: number;
+  readonly foreign: number;
+  readonly stage: Stage | undefined;
+  /** The stage that it should have, with its source. */
+  readonly goal?: string | undefined;
+  readonly verdict: WordedAnswer;
+  /** Undefined where nobody was denied. */
+  readonly knocks: WordedAnswer | undefined;
+  readonly silentNodes: readonly string[];
+  /** Why it is not at the stage that it should go to, or why its spec is refused, as a sentence. */
+  readonly progress: string | undefined;
+  /** Whether that lasts until an operator acts. */
+  readonly isStalled: boolean;
+}
+
+/** As `Answer` of the overview. */
+type WordedAnswer = Readonly<Record<'kind' | 'head' | 'text' | 'short', string>>;

@@ -1,0 +1,37 @@
+/** Logs that fences were away, in one line for all that report it at about the same time. */
+import type { Clock } from '../../../base/process/clock.ts';
+import { sumAbsences } from '../../../proxy/absences.ts';
+import type { Absence } from '../../../proxy/contract.ts';
+import { awayText, joinAbsences } from '../away.ts';
+import type { Log } from './log.ts';
+
+/** A gateway that is back starts its fences one after another. So the line waits until none has reported for a while, but not for ever, ms. */
+export const GATHER_MS = { quiet: 2_000, max: 30_000 } as const;
+/** From this length on the line is a warning, ms. A fence that stays late reports as often (lease.ts). */
+export const WARN_FROM_MS = 10_000;
+
+/** Returns the function that takes each report. */
+export function createAwayLog(
+  log: Pick<Log, 'info' | 'warn'>,
+  clock: Clock,
+): (fence: string, absence: Absence) => void {
+  const reports = new Map<string, Absence[]>();
+  let firstMs = 0;
+  let cancel = () => {};
+  const write = () => {
+    const [fence] = reports.keys();
+    const away = joinAbsences([...reports.values()].map(sumAbsences));
+    reports.clear();
+    if (away === undefined) return;
+    const { fences, ms, passed, dropped } = away;
+    const who = fences === 1 ? { fence } : { fences };
+    const fields = { ...who, code: 'fence_was_away', seconds: Math.round(ms) / 1_000, passed, dropped };
+    log[ms >= WARN_FROM_MS ? 'warn' : 'info'](fields, awayText(away));
+  };
+  return (fence, absence) => {
+    if (reports.size === 0) firstMs = clock.now();
+    reports.set(fence, [...(reports.get(fence) ?? []), absence]);
+    cancel();
+    cancel = clock.after(Math.min(GATHER_MS.quiet, firstMs + GATHER_MS.max - clock.now()), write);
+  };
+}

@@ -1,0 +1,271 @@
+/** The log, on standard output. Rejections and faults that repeat are summed up, and text from the network is escaped. */
+
+import { type DestinationStream, type Logger, pino } from 'pino';
+import { styleOf, type Terminal } from '../../../base/terminal/style.ts';
+import { formatEndpoint } from '../../../core/protocol/address.ts';
+import { escapeBytes } from '../../../core/protocol/codec/text.ts';
+import type { Fault, Rejection } from '../../../proxy/contract.ts';
+import { dnsText, type PeerText } from '../peer-text.ts';
+import { otelLine } from './otel.ts';
+import type { LogLevel, LogRecord } from './record.ts';
+import { textLine } from './text.ts';
+
+/** How often rejections and faults that repeat are summed up, ms. */
+const SUMMARY_INTERVAL_MS = 10_000;
+
+/** Log text that is kept for a slow reader. More than that is dropped, because a log must not delay gossip. */
+const LOG_BUFFER_MAX_BYTES = 1024 * 1024;
+
+interface LogSettings {
+  readonly level: LogLevel;
+  readonly format: 'auto' | 'json' | 'text' | 'otel';
+}
+
+export interface Log {
+  debug(fields: object, message: string): void;
+  info(fields: object, message: string): void;
+  warn(fields: object, message: string): void;
+  error(fields: object, message: string): void;
+  rejection(fence: string, rejection: Rejection): void;
+  fault(fence: string, fault: Fault): void;
+  /** From now on writes only lines of this level and above. */
+  setLevel(level: LogSettings['level']): void;
+  /** Writes the summaries that are due, and then the buffer. */
+  close(): void;
+}
+
+export interface LogOptions extends LogSettings {
+  /** The own label of a fence, for the lines about its rejections. */
+  ownLabel(fence: string): Uint8Array | undefined;
+  /** What a fence's lines about rejections say of the peer; dnsText unless given. */
+  readonly peerText?: (fence: string) => PeerText;
+  /** The Kubernetes node of a gateway. */
+  readonly nodeName?: string;
+  /** Instead of standard output. */
+  readonly destination?: Terminal;
+  readonly summaryIntervalMs?: number;
+}
+
+/** Creates the log; `close` it before the process ends. */
+export function createLog(options: LogOptions): Log {
+  const stdout =
+    options.destination === undefined
+      ? pino.destination({ dest: 1, sync: false, maxLength: LOG_BUFFER_MAX_BYTES })
+      : undefined;
+  // A reader that went away (EPIPE) is no reason to stop guarding.
+  stdout?.on('error', () => {});
+  const sink = options.destination ?? (stdout as DestinationStream);
+  const logger = pino(
+    {
+      level: options.level,
+      base: null,
+      timestamp: pino.stdTimeFunctions.isoTime,
+      formatters: { level: (level) => ({ level }) },
+    },
+    formatted(sink, options),
+  );
+  const sampler = createSampler();
+  const faults = createFaultLog(logger);
+  const { peerText = () => dnsText } = options;
+  const write = (line: SampleLine) => writeSample(logger, line, options.ownLabel(line.fence), peerText(line.fence));
+  const flush = () => {
+    for (const line of sampler.flush()) write(line);
+    faults.flush();
+  };
+  const timer = setInterval(flush, options.summaryIntervalMs ?? SUMMARY_INTERVAL_MS);
+  timer.unref();
+  return {
+    debug: (fields, message) => logger.debug(fields, message),
+    info: (fields, message) => logger.info(fields, message),
+    warn: (fields, message) => logger.warn(fields, message),
+    error: (fields, message) => logger.error(fields, message),
+    rejection(fence, rejection) {
+      const line = sampler.note(fence, rejection);
+      if (line !== undefined) write(line);
+    },
+    fault: (fence, fault) => faults.note(fence, fault),
+    setLevel(level) {
+      logger.level = level;
+    },
+    close() {
+      clearInterval(timer);
+      flush();
+      try {
+        stdout?.flushSync();
+      } catch {
+        // Nobody reads any more, or the stream is not open yet: there is nowhere left to say it.
+      }
+    },
+  };
+}
+
+/** Takes pino's lines of JSON, and writes them to `sink` in the format of the options. */
+function formatted(sink: DestinationStream, options: LogOptions): DestinationStream {
+  const { format, nodeName, destination: out = process.stdout } = options;
+  if (format === 'json' || (format === 'auto' && out.isTTY !== true)) return sink;
+  return {
+    write(line) {
+      const record = JSON.parse(line) as LogRecord;
+      sink.write(format === 'otel' ? otelLine(record, nodeName) : textLine(record, styleOf(out)));
+    },
+  };
+}
+
+function writeSample(logger: Logger, line: SampleLine, ownLabel: Uint8Array | undefined, peerText: PeerText): void {
+  const { fence, rejection, reason, wouldRejectAt, count, first } = line;
+  const stage = wouldRejectAt === undefined ? {} : { wouldRejectAt };
+  const what = wouldRejectAt === undefined ? 'rejected' : 'passed, but would be rejected at the next stage';
+  if (rejection === undefined) {
+    logger.warn({ fence, reason, ...stage, count }, `${what}, many peers counted together`);
+    return;
+  }
+  const { peer, direction, transport, kind, labelState } = rejection;
+  const who = peerText(rejection);
+  logger.warn(
+    {
+      fence,
+      peer: formatEndpoint(peer),
+      direction,
+      transport,
+      kind,
+      reason,
+      ...stage,
+      labelState,
+      label: escapeBytes(rejection.label),
+      ownLabel: escapeBytes(ownLabel ?? new Uint8Array(0)),
+      count,
+    },
+    `${what}${first ? '' : ' again since the last summary'}${who === undefined ? '' : `: ${who}`}`,
+  );
+}
+
+/** Faults that are told apart. Fences, codes and what faults are about are all few, so this is never reached. */
+const FAULT_KEYS_MAX = 10_000;
+
+interface FaultLog {
+  note(fence: string, fault: Fault): void;
+  /** Ends an interval: writes one line for each fault that repeated. */
+  flush(): void;
+}
+
+/** Logs the first fault of a kind at once, and its repetitions as one line for each interval. */
+function createFaultLog(logger: Pick<Logger, 'warn'>): FaultLog {
+  const faults = new Map<string, Fault & { readonly fence: string; readonly count: number }>();
+  return {
+    note(fence, { code, message, about = '' }) {
+      const key = `${fence} ${code} ${about}`;
+      const held = faults.get(key);
+      if (held !== undefined) faults.set(key, { ...held, message, count: held.count + 1 });
+      else if (faults.size < FAULT_KEYS_MAX) {
+        faults.set(key, { fence, code, message, count: 0 });
+        logger.warn({ fence, code }, message);
+      }
+    },
+    flush() {
+      for (const { fence, code, message, count } of faults.values()) {
+        if (count > 0) logger.warn({ fence, code, count }, `${message} (the last of ${count} more)`);
+      }
+      faults.clear();
+    },
+  };
+}
+
+/** Combinations of fence, reason and peer that are told apart. Rejections of further peers are counted together by fence and reason. */
+export const SAMPLED_KEYS_MAX = 4_096;
+
+/** How many first rejections, and how many summaries, are logged in an interval. Those beyond are counted together. */
+export const SAMPLED_LINES_MAX = 100;
+
+/** Lines of each kind that a fence has in an interval even when the others have used up SAMPLED_LINES_MAX. */
+const FENCE_LINES_MIN = 3;
+
+/** Returns a function that takes one of an interval's lines for a fence, and tells whether there was one. `isFull`: only the fence's own are left. */
+function createLineBudget(): (fence: string, isFull?: boolean) => boolean {
+  const used = new Map<string, number>();
+  let total = 0;
+  return (fence, isFull = false) => {
+    const own = used.get(fence) ?? 0;
+    if ((isFull || total >= SAMPLED_LINES_MAX) && own >= FENCE_LINES_MIN) return false;
+    used.set(fence, own + 1);
+    total++;
+    return true;
+  };
+}
+
+/** One line for the log. */
+interface SampleLine {
+  readonly fence: string;
+  /** The latest rejection; undefined when many peers are counted together. */
+  readonly rejection: Rejection | undefined;
+  readonly reason: Rejection['reason'];
+  readonly wouldRejectAt: Rejection['wouldRejectAt'] | undefined;
+  /** Rejections since the previous line about the same. */
+  readonly count: number;
+  readonly first: boolean;
+}
+
+interface Entry {
+  readonly fence: string;
+  last: Rejection;
+  /** Rejections that are not logged yet. */
+  pending: number;
+}
+
+interface Sampler {
+  /** The line to log now, if it is the first of its kind. */
+  note(fence: string, rejection: Rejection): SampleLine | undefined;
+  /** Ends an interval and returns its summaries. Peers without a rejection in it are forgotten, so that their next one is logged at once. */
+  flush(): SampleLine[];
+}
+
+/**
+ * Samples rejections for the log: the first of a (fence, peer, reason) at once, then a summary with the count at the end of each interval in
+ * which there were more. Memory and lines are bounded, because the sender chooses how many addresses it has.
+ */
+export function createSampler(): Sampler {
+  const entries = new Map<string, Entry>();
+  let rest = new Map<string, SampleLine>();
+  let takeFirstLine = createLineBudget();
+  const addToRest = (fence: string, { reason, wouldRejectAt }: Rejection, count: number) => {
+    const key = `${fence} ${reason} ${wouldRejectAt ?? ''}`;
+    const total = (rest.get(key)?.count ?? 0) + count;
+    rest.set(key, { fence, rejection: undefined, reason, wouldRejectAt, count: total, first: false });
+  };
+  return {
+    note(fence, rejection) {
+      const { reason, wouldRejectAt } = rejection;
+      const key = `${fence} ${reason} ${wouldRejectAt ?? ''} ${rejection.peer.address}`;
+      const entry = entries.get(key);
+      if (entry !== undefined) {
+        entry.last = rejection;
+        entry.pending++;
+        return undefined;
+      }
+      const isFull = entries.size >= SAMPLED_KEYS_MAX;
+      if (!takeFirstLine(fence, isFull)) {
+        addToRest(fence, rejection, 1);
+        return undefined;
+      }
+      if (!isFull) entries.set(key, { fence, last: rejection, pending: 0 });
+      return { fence, rejection, reason, wouldRejectAt, count: 1, first: true };
+    },
+    flush() {
+      takeFirstLine = createLineBudget();
+      const takeSummary = createLineBudget();
+      const active = [...entries].filter(([key, { pending }]) => pending > 0 || !entries.delete(key));
+      active.sort(([, a], [, b]) => b.pending - a.pending);
+      const lines: SampleLine[] = [];
+      for (const [, entry] of active) {
+        const { fence, last, pending } = entry;
+        entry.pending = 0;
+        if (takeSummary(fence)) {
+          const { reason, wouldRejectAt } = last;
+          lines.push({ fence, rejection: last, reason, wouldRejectAt, count: pending, first: false });
+        } else addToRest(fence, last, pending);
+      }
+      const together = [...rest.values()];
+      rest = new Map();
+      return [...lines, ...together];
+    },
+  };
+}

@@ -1,0 +1,69 @@
+/**
+ * A line of the log for OpenTelemetry: one LogsData in OTLP's JSON encoding, which a collector reads without parsing rules. Fields take their
+ * names from the semantic conventions where those have one, and are under `ringfence.` otherwise.
+ */
+import { VERSION } from '../../../base/process/version.ts';
+import type { LogRecord } from './record.ts';
+
+type Attributes = Readonly<Record<string, unknown>>;
+
+/** The lowest number of each range in the log data model. */
+const SEVERITY: Readonly<Record<LogRecord['level'], number>> = { debug: 5, info: 9, warn: 13, error: 17 };
+
+/** `nodeName`: the Kubernetes node of a gateway. */
+export function otelLine({ time, level, msg, ...fields }: LogRecord, nodeName: string | undefined): string {
+  const resource = keyValues({
+    'service.name': 'ringfence',
+    'service.version': VERSION,
+    'k8s.node.name': nodeName,
+  });
+  const record = {
+    timeUnixNano: `${Date.parse(time)}000000`,
+    severityNumber: SEVERITY[level],
+    severityText: level.toUpperCase(),
+    body: anyValue(msg),
+    attributes: Object.entries(fields).flatMap(([key, value]) => keyValues(attributesOf(key, value))),
+  };
+  const scopeLogs = [{ scope: { name: 'ringfence' }, logRecords: [record] }];
+  return `${JSON.stringify({ resourceLogs: [{ resource: { attributes: resource }, scopeLogs }] })}\n`;
+}
+
+function attributesOf(key: string, value: unknown): Attributes {
+  switch (key) {
+    case 'peer':
+      return peerAttributes(String(value));
+    case 'direction':
+      return { 'network.io.direction': value === 'inbound' ? 'receive' : 'transmit' };
+    case 'code':
+      return { 'error.type': value };
+    case 'error':
+      return { 'exception.message': String(value).split('\n', 1)[0], 'exception.stacktrace': value };
+    case 'pid':
+      return { 'process.pid': value };
+    case 'node':
+      return { 'process.runtime.version': value };
+    default:
+      return { [`ringfence.${key.replace(/[A-Z]/g, '_$&').toLowerCase()}`]: value };
+  }
+}
+
+/** `peer`: an address, with or without a port. */
+function peerAttributes(peer: string): Attributes {
+  const [, v6, v4, port] = /^(?:\[(.+)\]|([^:]+)):(\d+)$/.exec(peer) ?? [];
+  return { 'network.peer.address': v6 ?? v4 ?? peer, 'network.peer.port': port === undefined ? port : Number(port) };
+}
+
+function keyValues(attributes: object): object[] {
+  return Object.entries(attributes).flatMap(([key, value]) =>
+    value === undefined || value === null ? [] : { key, value: anyValue(value) },
+  );
+}
+
+function anyValue(value: unknown): object {
+  if (typeof value === 'string') return { stringValue: value };
+  if (typeof value === 'boolean') return { boolValue: value };
+  // OTLP writes integers of 64 bits as strings.
+  if (typeof value === 'number') return Number.isSafeInteger(value) ? { intValue: `${value}` } : { doubleValue: value };
+  if (Array.isArray(value)) return { arrayValue: { values: value.map(anyValue) } };
+  return typeof value === 'object' && value !== null ? { kvlistValue: { values: keyValues(value) } } : {};
+}

@@ -1,0 +1,198 @@
+/** Keeps the recent rejections and foreign labels for people to read, in bounded tables. The exact counts are in the counters (policy/counters.ts). */
+
+import type { FrameSource } from '../../core/gossip/gossip.ts';
+import { escapeBytes } from '../../core/protocol/codec/text.ts';
+import type { Endpoint, Rejection } from '../../proxy/contract.ts';
+import { KnockCounts, type KnockReading } from './knock-counts.ts';
+
+/** Rows of rejections; the one seen longest ago goes first. */
+export const REJECTION_ROWS_MAX = 500;
+
+/** Foreign labels that are told apart; the one seen longest ago goes first. */
+export const FOREIGN_LABELS_MAX = 1_000;
+
+/** Peers with a foreign label that are told apart. */
+export const FOREIGN_PEERS_MAX = 10_000;
+
+/** Rejections that are recorded in one second. In a flood the others are left out here; the counters still count them. */
+export const REJECTIONS_PER_SECOND_MAX = 1_000;
+
+/** The rejections of one peer address for one reason, direction, transport and kind. */
+export interface RejectionRow extends Pick<Rejection, 'direction' | 'transport' | 'kind' | 'reason' | 'labelState'> {
+  /** Undefined when the rejection was carried out; in `observe` the stage that would carry it out. */
+  readonly wouldRejectAt: Rejection['wouldRejectAt'] | undefined;
+  /** Rejection.unlisted, as last seen. */
+  readonly unlisted: boolean;
+  /** The peer as last seen; its port changes. */
+  readonly peer: Endpoint;
+  /** The sender's label as last seen, escaped. */
+  readonly label: string;
+  readonly count: number;
+  readonly firstMs: number;
+  readonly lastMs: number;
+  /** What the last inspected frame of this row held, escaped; empty until one was. */
+  readonly excerpt: string;
+}
+
+export interface ForeignLabel {
+  /** Escaped. */
+  readonly label: string;
+  readonly count: number;
+  readonly lastMs: number;
+}
+
+export interface Evictions {
+  readonly rejections: number;
+  readonly foreignLabels: number;
+  readonly foreignPeers: number;
+}
+
+export interface RecentRejections {
+  note(rejection: Rejection): void;
+  /** Adds what a frame held to its row; inspection calls this some time after the rejection. `text` returns it escaped and bounded, and is only called for frames that have a row. */
+  excerpt(source: FrameSource, text: () => string): void;
+  /** The newest rows first. */
+  rejections(limit: number): RejectionRow[];
+  /** Labels seen within the window, the most frequent first. */
+  foreignLabels(nowMs: number, limit: number): ForeignLabel[];
+  /** Addresses that showed a foreign label within the window. */
+  foreignPeers(nowMs: number): ReadonlySet<string>;
+  /** Who knocked in the last hour. */
+  knocks(nowMs: number): KnockReading;
+  evictions(): Evictions;
+  /** Rejections that came too fast to be recorded. The counts here are too low by this number. */
+  leftOut(): number;
+}
+
+/** A table that keeps the `max` entries touched last. */
+class RecentTable<Value> {
+  readonly #entries = new Map<string, Value>();
+  readonly #max: number;
+  evicted = 0;
+  constructor(max: number) {
+    this.#max = max;
+  }
+  /** Replaces the entry of `key` by what `change` makes of it, and makes it the newest. */
+  touch(key: string, change: (old: Value | undefined) => Value): void {
+    const value = change(this.#entries.get(key));
+    this.#entries.delete(key);
+    this.#entries.set(key, value);
+    if (this.#entries.size <= this.#max) return;
+    for (const oldest of this.#entries.keys()) {
+      this.#entries.delete(oldest);
+      this.evicted++;
+      return;
+    }
+  }
+  get size(): number {
+    return this.#entries.size;
+  }
+  get(key: string): Value | undefined {
+    return this.#entries.get(key);
+  }
+  /** Replaces an entry that is there, without making it newer. */
+  replace(key: string, value: Value): void {
+    if (this.#entries.has(key)) this.#entries.set(key, value);
+  }
+  entries(): [string, Value][] {
+    return [...this.#entries];
+  }
+}
+
+/** Lets `max` through in each second, and counts the rest. */
+class RateGate {
+  readonly #max: number;
+  #startMs = Number.NEGATIVE_INFINITY;
+  #count = 0;
+  refused = 0;
+  constructor(max: number) {
+    this.#max = max;
+  }
+  admits(nowMs: number): boolean {
+    if (nowMs - this.#startMs >= 1_000) {
+      this.#startMs = nowMs;
+      this.#count = 0;
+    }
+    if (++this.#count <= this.#max) return true;
+    this.refused++;
+    return false;
+  }
+}
+
+/** Creates the tables; `windowMs` is the memory window of the fence. */
+export function createRecentRejections({ windowMs }: { readonly windowMs: number }): RecentRejections {
+  const rows = new RecentTable<RejectionRow>(REJECTION_ROWS_MAX);
+  const labels = new RecentTable<ForeignLabel>(FOREIGN_LABELS_MAX);
+  const peers = new RecentTable<number>(FOREIGN_PEERS_MAX);
+  /** By frameKey: the row of the latest such frame. Inspection does not know why a frame was rejected, so it cannot name the row itself. */
+  const rowOf = new RecentTable<string>(REJECTION_ROWS_MAX);
+  const knocks = new KnockCounts();
+  const rate = new RateGate(REJECTIONS_PER_SECOND_MAX);
+  const foreignLabels = (nowMs: number, limit: number): ForeignLabel[] =>
+    labels
+      .entries()
+      .map(([, label]) => label)
+      .filter(({ lastMs }) => nowMs - lastMs <= windowMs)
+      .sort((a, b) => b.count - a.count || b.lastMs - a.lastMs)
+      .slice(0, limit);
+  return {
+    note(rejection) {
+      if (!rate.admits(rejection.atMs)) return;
+      const { peer, direction, transport, kind, reason, labelState, wouldRejectAt, unlisted = false, atMs } = rejection;
+      const label = escapeBytes(rejection.label);
+      const key = `${peer.address} ${direction} ${transport} ${kind} ${reason} ${wouldRejectAt ?? ''}`;
+      rowOf.touch(frameKey(rejection, wouldRejectAt === undefined), () => key);
+      rows.touch(key, (old) => ({
+        peer,
+        direction,
+        transport,
+        kind,
+        reason,
+        labelState,
+        wouldRejectAt,
+        unlisted,
+        label,
+        count: (old?.count ?? 0) + 1,
+        firstMs: old?.firstMs ?? atMs,
+        lastMs: atMs,
+        excerpt: old?.excerpt ?? '',
+      }));
+      knocks.note(rejection, label);
+      if (labelState !== 'foreign') return;
+      labels.touch(label, (old) => ({ label, count: (old?.count ?? 0) + 1, lastMs: atMs }));
+      if (direction === 'inbound') peers.touch(peer.address, () => atMs);
+    },
+    excerpt(source, text) {
+      // Called for every inspected frame, and most fences have rejected nothing.
+      if (rowOf.size === 0) return;
+      const key = rowOf.get(frameKey(source, source.rejected));
+      const row = key === undefined ? undefined : rows.get(key);
+      if (key !== undefined && row !== undefined) rows.replace(key, { ...row, excerpt: text() });
+    },
+    rejections: (limit) =>
+      rows
+        .entries()
+        .slice(-limit)
+        .map(([, row]) => row)
+        .reverse(),
+    foreignLabels,
+    foreignPeers: (nowMs) =>
+      new Set(
+        peers
+          .entries()
+          .filter(([, lastMs]) => nowMs - lastMs <= windowMs)
+          .map(([address]) => address),
+      ),
+    knocks: (nowMs) => knocks.read(nowMs),
+    evictions: () => ({ rejections: rows.evicted, foreignLabels: labels.evicted, foreignPeers: peers.evicted }),
+    leftOut: () => rate.refused,
+  };
+}
+
+function frameKey(
+  frame: Pick<FrameSource, 'peer' | 'direction' | 'transport' | 'kind' | 'labelState'>,
+  rejected: boolean,
+) {
+  const { peer, direction, transport, kind, labelState } = frame;
+  return `${peer.address} ${direction} ${transport} ${kind} ${labelState} ${rejected}`;
+}

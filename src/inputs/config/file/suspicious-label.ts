@@ -1,0 +1,155 @@
+/**
+ * Labels that a template, a variable or an editor got wrong. Such a label is neither corrected nor refused: other members run with the same bytes,
+ * and a fence that read it differently would split their ring. This only works out what to tell the operator.
+ */
+import { LABEL_MAX_BYTES } from '../../../core/protocol/limits.ts';
+import { show } from '../issues.ts';
+import { type Env, lookUp } from './variables.ts';
+
+/** A gateway's `cluster` has pod labels in braces. */
+type Owner = 'fence' | 'gateway';
+
+export interface Suspicion {
+  readonly causes: readonly string[];
+  /** The label that was probably meant, with `<NAME>` for a part that is not known. */
+  readonly meant: string;
+  /** What to do to get that label. */
+  readonly steps: readonly string[];
+}
+
+/** A label in a file is searched up to this length. */
+const WRITTEN_MAX_CHARACTERS = 1_024;
+const NESTING_MAX = 8;
+
+const VARIABLE = /\$\{(\w+)(?::-([^}]*))?\}/g;
+const NESTED_VARIABLE = /\$\{(\w+):-([^{}]*(?:\$\{[^{}]*\}[^{}]*)+)\}/g;
+/** The notations of shells, Kubernetes, PowerShell and cmd.exe, and Compose's escape. */
+const OTHER_VARIABLE = /\$\$\{\w+\}|\$(?:env:)?[a-z_]\w*|\$\(\w+\)|%[a-z_]\w+%/gi;
+/** Those of Helm, Jinja, ERB, sed scripts and manuals. */
+const PLACEHOLDER = /\{\{.*?\}\}|\[\[.*?\]\]|<%.*?%>|<(?!nil>)[\w.-]+>|__[A-Z][A-Z_]*__|@[A-Z_]+@/g;
+const POD_LABEL = /(?<!\$)\{[\w./-]+\}/g;
+const OWN_NAMESPACE = /\$\{(?:POD_)?NAMESPACE(?::-[^}]*)?\}/g;
+const EMPTY_PART = /^(?=[-._:/])|(?<=[-._:/])(?<!\.local\.)$|(?<=[-._])(?=\.)|(?<=\.)(?=-)/g;
+const MISSING = '<MISSING>';
+
+/** Text that does not belong in a label: its pattern, its description, and its replacement. */
+const STRAY: readonly (readonly [RegExp, string, string])[] = [
+  [
+    /%!\w\([^)]*\)|<no value>|<nil>|(?<![^.])(?:null|undefined)(?![^.])/g,
+    "a template's word for a missing value",
+    MISSING,
+  ],
+  [/[\r\n]+|(?:\\[rn])+$/g, 'a line break', ''],
+  [/ [a-z]+[:=]\S.*/gi, 'the next line of the file in it', ''],
+  [/\s+#.*/g, 'a comment', ''],
+  [/\\?["`\u201c\u201d\u201e\u00ab\u00bb]|(?<!\w)['\u2018\u2019]|['\u2018\u2019](?!\w)/g, 'quotes', ''],
+  [/^\s+|\s+$|\s+(?=\.)|(?<=\.)\s+/g, 'a stray space', ''],
+  [/[\p{Cc}\p{Cf}]/gu, 'an invisible character', ''],
+  [/(?! )\p{Zs}/gu, 'a non-breaking space', ' '],
+  [/[\u2010-\u2015\u2212]/g, 'a typographic dash', '-'],
+  [/[,;]$/g, 'a separator at its end', ''],
+  [/\ufffd+/g, 'bytes that are not UTF-8', MISSING],
+];
+
+/** A gateway takes these from each pod, not from its own environment. */
+const OF_POD: Env = { NAMESPACE: '{namespace}', POD_NAMESPACE: '{namespace}', RELEASE: '{app.kubernetes.io/instance}' };
+
+interface Inquiry {
+  readonly env: Env;
+  readonly owner: Owner;
+  readonly causes: Set<string>;
+  readonly steps: Set<string>;
+}
+
+/** `written`: the label before its variables were filled in. Undefined where it looks right. */
+export function suspectLabel(written: string, env: Env, owner: Owner): Suspicion | undefined {
+  const inquiry: Inquiry = { env, owner, causes: new Set(), steps: new Set() };
+  const { causes, steps } = inquiry;
+  const spelling = repair(unnest(written.slice(0, WRITTEN_MAX_CHARACTERS), inquiry), 'it', inquiry);
+  if (causes.size > 0) steps.add(`write cluster: ${quote(spelling)}`);
+  const filled = spelling.replace(VARIABLE, (_, name: string, fallback?: string) =>
+    meantValue(name, fallback, inquiry),
+  );
+  const meant = filled === '' ? MISSING : filled.replace(EMPTY_PART, MISSING);
+  if (meant !== filled) causes.add('a part of it is empty, as an empty variable leaves it');
+  if (written.includes('\ufffd')) steps.add('save the file as UTF-8');
+  if (meant.includes(MISSING)) steps.add('fill in the missing part');
+  return causes.size === 0 ? undefined : { causes: [...causes], meant, steps: [...steps] };
+}
+
+/** For the log, `check-config` and the status; in printable ASCII. */
+export function suspicionText(label: string, { causes, meant, steps }: Suspicion): string {
+  return [
+    `SUSPICIOUS LABEL ${quote(label)}: ${causes.join('; ')}.`,
+    `You probably meant ${quote(meant)}: ${steps.join(', and ')}.`,
+    'It is used as it is: a ring with the same mistake shares it, and members without the mistake are foreign.',
+    'Correct it on all members together.',
+  ].join(' ');
+}
+
+function quote(text: string): string {
+  return show(text, LABEL_MAX_BYTES);
+}
+
+/** Replaces `${A:-${B}}` with the variable that a shell would use. */
+function unnest(written: string, { env, causes }: Inquiry): string {
+  let text = written;
+  for (let depth = 0; depth < NESTING_MAX; depth++) {
+    text = text.replace(NESTED_VARIABLE, (_, name: string, fallback: string) =>
+      lookUp(env, name) ? `\${${name}}` : fallback,
+    );
+  }
+  if (text !== written) causes.add('a variable inside a default is not filled in');
+  return text;
+}
+
+/** Removes stray text, and turns every placeholder into a variable. `subject` names the text in messages. */
+function repair(text: string, subject: string, { owner, causes }: Inquiry): string {
+  let repaired = text;
+  const replace = (pattern: RegExp, what: string, by: (found: string) => string) => {
+    repaired = repaired.replace(pattern, (found) => {
+      causes.add(`${subject} has ${what}`);
+      return by(found);
+    });
+  };
+  const variable = (name: string) => (owner === 'gateway' ? lookUp(OF_POD, name) : undefined) ?? `\${${name}}`;
+  replace(PLACEHOLDER, 'a template that was not rendered', (found) => variable(nameFor(found)));
+  replace(OTHER_VARIABLE, `a variable that is not written \${NAME}`, (found) =>
+    variable(found.replace(/env:|\W/gi, '')),
+  );
+  if (owner === 'fence') replace(POD_LABEL, 'braces that only a gateway fills in', (found) => variable(nameFor(found)));
+  else if (!text.includes('{namespace}'))
+    replace(OWN_NAMESPACE, "the gateway's own namespace, not that of each pod", () => '{namespace}');
+  if (repaired !== repaired.normalize())
+    replace(/.+/gs, 'an accent as a separate character', (found) => found.normalize());
+  for (const [pattern, what, by] of STRAY) replace(pattern, what, () => by);
+  return repaired;
+}
+
+/** A variable's name for a placeholder: NAMESPACE for `{{ .Release.Namespace | quote }}`. */
+function nameFor(placeholder: string): string {
+  if (/Release\.Name\b|\/instance/.test(placeholder)) return 'RELEASE';
+  const words = placeholder.replace(/\|.*/, '').match(/[a-z][a-z\d]*(?:_[a-z\d]+)*/gi);
+  return words?.at(-1)?.toUpperCase() ?? 'NAME';
+}
+
+/** The value that a variable was probably meant to have. */
+function meantValue(name: string, fallback: string | undefined, inquiry: Inquiry): string {
+  const { env, causes, steps } = inquiry;
+  const value = lookUp(env, name)?.slice(0, WRITTEN_MAX_CHARACTERS);
+  if (!value) {
+    if (fallback !== undefined) return fallback;
+    if (value === '') causes.add(`the variable ${name} is empty`);
+    steps.add(`give ${name} a value`);
+    return `<${name}>`;
+  }
+  if (value.includes('${')) causes.add(`the variable ${name} holds another variable, which is not filled in`);
+  const repaired = repair(value, `the variable ${name}`, inquiry);
+  const meant =
+    repaired.replace(
+      VARIABLE,
+      (_, inner: string, or?: string) => (inner !== name && lookUp(env, inner)) || or || `<${inner}>`,
+    ) || `<${name}>`;
+  if (meant !== value) steps.add(`set ${name}=${quote(meant).slice(1, -1)}`);
+  return meant;
+}

@@ -1,0 +1,131 @@
+/** The schema of `gateway`: which pods are members of which ring, and the settings of a fence for all of them, for a ring, or for a pod. */
+import * as z from 'zod';
+import { NAME_PATTERN_MAX_CHARS } from '../../core/policy/admission.ts';
+import type { FenceShape } from './fence-schema.ts';
+import { api, LABEL_KEY, namespaces, selectors } from './pods-schema.ts';
+
+const TEMPLATE = new RegExp(`^([^{}]|\\{${LABEL_KEY}\\})+$`);
+
+/** The name of a ring, made of a pod's labels. */
+export const clusterTemplate = z.string().max(1_024).regex(TEMPLATE, {
+  error: 'must be text with the names of pod labels in braces, such as {app.kubernetes.io/instance}.{namespace}',
+});
+
+const portNumber = z.int().min(1).max(65_535);
+const PORT_WORDS = 'must be a port from 1 to 65535, or the name of a container port (* and ?)';
+
+/** The label that Grafana's charts set, where they set one. */
+export const DEFAULT_CLUSTER = '{app.kubernetes.io/instance}.{namespace}';
+
+/** The port names in the charts of Tempo, Loki, Mimir, Alertmanager and Consul, and memberlist's default port. */
+const GOSSIP_PORTS = ['*memberlist*', 'gossip*', 'clusterpeer-*', 'mesh', 'mesh-tcp', 'mesh-udp', 'serf*', 7946];
+
+const gossipPort = z.union(
+  [
+    portNumber,
+    z
+      .string()
+      .regex(/^[a-z0-9*?-]{1,15}$/)
+      // A variable gives a number as text; the name of a port has a letter.
+      .transform((text) => (/^\d+$/.test(text) ? Number(text) : text))
+      .refine((one) => typeof one === 'string' || portNumber.safeParse(one).success, { error: PORT_WORDS }),
+  ],
+  { error: PORT_WORDS },
+);
+
+/** A deep Partial of T. Lists stay whole. */
+export type Parts<T> = T extends readonly unknown[]
+  ? T
+  : T extends object
+    ? { readonly [Key in keyof T]?: Parts<T[Key]> | undefined }
+    : T;
+
+type OpenShape<Shape extends z.ZodRawShape> = {
+  [Key in keyof Shape]: z.ZodOptional<z.ZodType<Parts<z.output<Shape[Key]>>, Parts<z.input<Shape[Key]>>>>;
+};
+
+/** The same settings without defaults, so that an unset one does not override a value from another place. */
+function open<Shape extends z.ZodRawShape>(shape: Shape): OpenShape<Shape> {
+  const parts = Object.entries(shape).map(([key, field]) => [key, openField(field as z.ZodType)]);
+  return Object.fromEntries(parts) as OpenShape<Shape>;
+}
+
+function openField(field: z.ZodType): z.ZodType {
+  const hasDefault = field instanceof z.ZodDefault || field instanceof z.ZodPrefault || field instanceof z.ZodOptional;
+  const inner = hasDefault ? (field.unwrap() as z.ZodType) : field;
+  const bare = inner instanceof z.ZodObject ? z.strictObject(open(inner.shape)) : inner;
+  return bare.optional().describe(field.description ?? '');
+}
+
+/** The settings of a fence that can be the same for many pods. The gateway finds a free proxy port in each. */
+function manyPods(fence: FenceShape) {
+  const { name, cluster, listen, engine, local, transparent, app, ...same } = fence;
+  return {
+    ...same,
+    admit: same.admit
+      .unwrap()
+      .omit({ pods: true })
+      .prefault({})
+      .describe("Admission rules in addition to the ring's pods."),
+    transparent: transparent
+      .unwrap()
+      .omit({ port: true, proxyPort: true, host: true })
+      .describe('How the kernel intercepts gossip.'),
+    app: app.unwrap().omit({ address: true }).prefault({}).describe('The label modes and the transport of the apps.'),
+  };
+}
+
+/** What may be set for one ring, and by annotations for one pod. The process has one user id for all. */
+export function ringSettings(fence: FenceShape) {
+  const { transparent, ...same } = manyPods(fence);
+  return open({ ...same, transparent: transparent.omit({ uid: true }).describe(transparent.description ?? '') });
+}
+
+export function gatewaySchema(fence: FenceShape) {
+  return z
+    .strictObject({
+      selector: selectors
+        .optional()
+        .describe(
+          'Which pods are members of a ring: a label selector, as `kubectl get pods -l` takes it, or a list of several, of which one must match. Without it: the pods with `app.kubernetes.io/part-of=memberlist`, those of known apps, and the other pods of their releases that listen on the gossip port.',
+        ),
+      namespaces: namespaces.describe('The namespaces whose pods are watched. Empty: all namespaces.'),
+      ports: z
+        .array(gossipPort)
+        .min(1)
+        .max(16)
+        .prefault(GOSSIP_PORTS)
+        .describe(
+          "The gossip ports: names (* and ?) and numbers of container ports. Each of them is a ring, and gets a fence. If a pod's containers list none of them, the numbers in this list are used. Known apps have their own.",
+        ),
+      cluster: clusterTemplate
+        .default(DEFAULT_CLUSTER)
+        .describe(
+          'The name of the ring that a pod belongs to, which is its cluster label: text with pod labels in braces, {namespace}, and {port}, which pods with several gossip ports need. Known apps have their own.',
+        ),
+      api,
+      ...open(manyPods(fence)),
+      rings: z
+        .array(
+          z.strictObject({
+            ring: z
+              .string()
+              .min(1)
+              .max(NAME_PATTERN_MAX_CHARS)
+              .describe('The name that `gateway.cluster` gives the ring, or a pattern of it (* and ?).'),
+            cluster: clusterTemplate.optional().describe('Another cluster label in place of that name.'),
+            ...ringSettings(fence),
+          }),
+        )
+        .max(256)
+        .default([])
+        .describe('Settings of single rings. If several entries match a ring, the later ones win.'),
+    })
+    .describe(
+      'Guard the memberlist pods of a Kubernetes node from outside, with `ringfence gateway`. Fence settings given here apply to all pods, and those in `rings` to one ring. The exceptions are the settings that differ for each pod: `name`, `listen`, `app.address`, and the ports.',
+    );
+}
+
+export type GatewayFile = z.output<ReturnType<typeof gatewaySchema>>;
+/** The settings that an entry of `gateway.rings`, or a pod's annotations, give its fence. */
+export type RingSettings = z.output<z.ZodObject<ReturnType<typeof ringSettings>>>;

@@ -1,0 +1,81 @@
+/** Derives the settings of one fence from those of a gateway. Where several places set the same thing, the one closest to the pod wins. */
+import { matchesName } from '../../core/policy/admission.ts';
+import { fenceSchema } from './fence-schema.ts';
+import type { GatewayFile, Parts, RingSettings } from './gateway-schema.ts';
+import type { Problem } from './problem.ts';
+import type { FenceFile } from './schema.ts';
+
+const SAMPLE: OwnSettings = { name: 'pod', cluster: 'ring', port: 7946 };
+const FENCE = fenceSchema.parse({ name: SAMPLE.name, cluster: SAMPLE.cluster, transparent: {} });
+
+/** The settings that differ for each pod. */
+export interface OwnSettings {
+  readonly name: string;
+  /** The cluster label. */
+  readonly cluster: string;
+  readonly port: number;
+}
+
+/** Whether an entry of `gateway.rings` is about the ring of this name. */
+export function isAbout({ ring: pattern }: GatewayFile['rings'][number], ring: string): boolean {
+  return matchesName(pattern, ring);
+}
+
+/** Whether an entry of `gateway.rings` may be about several rings. */
+export function isPattern({ ring }: GatewayFile['rings'][number]): boolean {
+  return /[*?]/.test(ring);
+}
+
+/**
+ * The settings of a pod's fence, as a file would have them; findFenceProblems checks that they fit together. `rings`: the matching entries of
+ * `gateway.rings`. `closer`: the settings from annotations and from the ring's object, of which the later ones win.
+ */
+export function fenceFileOf(
+  gateway: GatewayFile,
+  rings: GatewayFile['rings'],
+  closer: readonly RingSettings[],
+  { name, cluster, port }: OwnSettings,
+): FenceFile {
+  const { selector, namespaces, ports, cluster: template, api, rings: all, ...same } = gateway;
+  const ofRings = rings.map(({ ring, cluster: label, ...settings }) => settings);
+  const own = { name, cluster, transparent: { port } };
+  const places: readonly Parts<FenceFile>[] = [same, ...ofRings, ...closer, own];
+  return places.reduce<FenceFile>(replaceParts, FENCE);
+}
+
+/** The fence of a pod without annotations. */
+export function sampleFence(gateway: GatewayFile, rings: GatewayFile['rings']): FenceFile {
+  return fenceFileOf(gateway, rings, [], SAMPLE);
+}
+
+/**
+ * Checks a gateway's settings without a pod: runs `find` on a sample fence, and then on one for each entry of `rings`, keeping only new findings. Paths
+ * begin at `gateway`.
+ */
+export function ofSamples<Found extends Problem>(
+  gateway: GatewayFile,
+  find: (fence: FenceFile) => readonly Found[],
+): readonly Found[] {
+  const sample = (rings: GatewayFile['rings']) => find(sampleFence(gateway, rings));
+  const general = sample([]);
+  const known = new Set(general.map((one) => JSON.stringify(one)));
+  const ofRings = gateway.rings.flatMap((ring, i) =>
+    sample([ring])
+      .filter((one) => !known.has(JSON.stringify(one)))
+      .map((one) => ({ ...one, path: ['rings', i, ...one.path] })),
+  );
+  return [...general, ...ofRings];
+}
+
+/** `whole`, overridden by the values in `parts`. A list is replaced as a whole. */
+function replaceParts<T>(whole: T, parts: unknown): T {
+  if (!isRecord(whole) || !isRecord(parts)) return parts as T;
+  const changed = Object.entries(parts)
+    .filter(([, value]) => value !== undefined)
+    .map(([key, value]) => [key, replaceParts(whole[key], value)]);
+  return { ...whole, ...Object.fromEntries(changed) };
+}
+
+function isRecord(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}

@@ -1,0 +1,214 @@
+/** Reloads the configuration while the fences run. A new one applies as a whole or not at all; until then the old one stays in force. */
+import type { Clock } from '../../base/process/clock.ts';
+import type { Config } from './resolve.ts';
+import type { FenceFile } from './schema.ts';
+
+/** The retry interval for a configuration whose stage cannot be entered yet, in ms. */
+export const TRY_AGAIN_MS = 5_000;
+
+/** The shortest interval between two reports of why an unchanged file waits, in ms. The figures in that text change all the time. */
+export const WAIT_SAID_MS = 60_000;
+
+interface ReloadOptions {
+  readonly clock: Clock;
+  /** The configuration in force. */
+  readonly running: Config;
+  /** The text that `running` came from. */
+  readonly text: string;
+  /** Throws an Error whose message has a line for each thing that is wrong. */
+  parse(text: string): Config;
+  /** Puts `next` in force in place of `before`, or says in one line why that cannot be yet. Never rejects. */
+  take(next: Config, before: Config): Promise<string | undefined>;
+  /** Called when the outcome changes. */
+  onResult(result: ReloadResult): void;
+}
+
+export type ReloadResult =
+  | { readonly outcome: 'in_force' }
+  /** The file is unreadable or invalid, or changes a setting that needs a restart. */
+  | { readonly outcome: 'rejected'; readonly why: readonly string[] }
+  /** Its stage cannot be entered yet. */
+  | { readonly outcome: 'waits'; readonly why: string };
+
+export interface LastReload {
+  /** Whether the file's last content is in force. */
+  readonly successful: boolean;
+  /** When a configuration was last put in force, by the clock. */
+  readonly successMs: number;
+  /** Why the last content is not in force, in one line. */
+  readonly problem: string | undefined;
+}
+
+export interface Reload {
+  /** Takes the new content of the file. Resolves when it is in force, rejected or waiting. A later text replaces one that is under way. */
+  take(text: string): Promise<void>;
+  /** Whether `text` is the latest text passed to `take`, whatever the outcome. */
+  has(text: string): boolean;
+  /** Reports that the file cannot be read. */
+  unreadable(why: string): void;
+  last(): LastReload;
+  stop(): void;
+}
+
+export function createReload(options: ReloadOptions): Reload {
+  const { clock } = options;
+  let running = options.running;
+  /** The file's last content; undefined while it cannot be read. */
+  let latest: string | undefined = options.text;
+  let result: ReloadResult = { outcome: 'in_force' };
+  let successMs = clock.now();
+  let working: Promise<void> | undefined;
+  /** A new text arrived while another was being applied. */
+  let again = false;
+  let stopped = false;
+  let cancel = () => {};
+  /** A waiting configuration is in force in part: its admission rules. */
+  let partlyTaken = false;
+  /** The last report. */
+  let told: { readonly text: string | undefined; readonly atMs: number } | undefined;
+
+  const settle = (found: ReloadResult) => {
+    const nowMs = clock.now();
+    if (found.outcome === 'in_force') successMs = nowMs;
+    const same = JSON.stringify(found) === JSON.stringify(result);
+    const stillWaits = found.outcome === 'waits' && result.outcome === 'waits' && told?.text === latest;
+    result = found;
+    if (same && found.outcome !== 'in_force') return;
+    if (stillWaits && nowMs - (told?.atMs ?? 0) < WAIT_SAID_MS) return;
+    told = { text: latest, atMs: nowMs };
+    options.onResult(found);
+  };
+  const tryOne = async (text: string): Promise<ReloadResult> => {
+    let next: Config;
+    try {
+      next = options.parse(text);
+    } catch (error) {
+      return { outcome: 'rejected', why: (error as Error).message.split('\n') };
+    }
+    const fixed = fixedChanges(running.file, next.file);
+    if (fixed.length > 0) {
+      const more = fixed.length > NAMED_MAX ? ` and ${fixed.length - NAMED_MAX} more` : '';
+      return { outcome: 'rejected', why: [`only a restart can change ${fixed.slice(0, NAMED_MAX).join(', ')}${more}`] };
+    }
+    const why = await options.take(next, running);
+    partlyTaken = why !== undefined;
+    if (why !== undefined) return { outcome: 'waits', why };
+    running = next;
+    return { outcome: 'in_force' };
+  };
+  const work = async () => {
+    do {
+      again = false;
+      cancel();
+      const found = latest === undefined ? undefined : await tryOne(latest);
+      if (partlyTaken && found?.outcome !== 'waits') {
+        partlyTaken = false;
+        await options.take(running, running);
+      }
+      if (found !== undefined && latest !== undefined) settle(found);
+    } while (again);
+    if (result.outcome === 'waits' && latest !== undefined && !stopped)
+      cancel = clock.after(TRY_AGAIN_MS, () => void begin());
+  };
+  const begin = (): Promise<void> => {
+    again = true;
+    working ??= work().finally(() => {
+      working = undefined;
+    });
+    return working;
+  };
+  return {
+    take(text) {
+      latest = text;
+      return stopped ? Promise.resolve() : begin();
+    },
+    has: (text) => text === latest,
+    unreadable(why) {
+      latest = undefined;
+      cancel();
+      settle({ outcome: 'rejected', why: [why] });
+      if (partlyTaken && !stopped) void begin();
+    },
+    last: () => ({ successful: result.outcome === 'in_force', successMs, problem: problemOf(result) }),
+    stop() {
+      stopped = true;
+      cancel();
+    },
+  };
+}
+
+/** Settings that a rejection names; the rest is counted. */
+const NAMED_MAX = 10;
+
+/** Settings that may change while a fence runs; `*` stands for the name of a fence. */
+export const RELOADABLE: readonly string[] = [
+  'fences.*.stage',
+  'fences.*.wire',
+  'fences.*.app.sends',
+  'fences.*.app.takes',
+  'fences.*.admit',
+  'fences.*.shield',
+  'fences.*.limits.pushPullNodes',
+  'fences.*.limits.userStateBytes',
+  'fences.*.limits.decompressedBytes',
+  'fences.*.quarantine',
+  'fences.*.tls.unterminated',
+  'log.level',
+];
+
+/** The settings in which two files differ and which only a restart can change. Fences are compared by name. */
+export function fixedChanges(before: Config['file'], after: Config['file']): readonly string[] {
+  const found: string[] = [];
+  compare(fixedPartOf(before), fixedPartOf(after), [], found);
+  return found;
+}
+
+/** The settings of a fence that only a restart can change, as text to compare. */
+export function fixedSettingsOf(fence: FenceFile): string {
+  return JSON.stringify(withoutLive(fence, 'fences.*'));
+}
+
+/** Leaves out what RELOADABLE names, and the groups that have nothing else. */
+function withoutLive(settings: object, path: string): Record<string, unknown> {
+  const entries = Object.entries(settings).flatMap(([key, value]) => {
+    const here = path === '' ? key : `${path}.${key}`;
+    if (value === undefined || RELOADABLE.includes(here)) return [];
+    const kept = isRecord(value) ? withoutLive(value, here) : value;
+    return isRecord(kept) && Object.keys(kept).length === 0 ? [] : [[key, kept]];
+  });
+  return Object.fromEntries(entries);
+}
+
+/** A gateway's settings are live where those of a fence are. The chart's checksum of the file follows the same rule. */
+function fixedPartOf({ fences, gateway, ...rest }: Config['file']): unknown {
+  const ofFence = (settings: object) => withoutLive(settings, 'fences.*');
+  const hasSettings = (entry: object) => Object.keys(entry).some((key) => key !== 'ring');
+  return {
+    ...withoutLive(rest, ''),
+    fences: Object.fromEntries(fences.map((fence) => [fence.name, ofFence(fence)])),
+    gateway: gateway && { ...ofFence(gateway), rings: gateway.rings.map(ofFence).filter(hasSettings) },
+  };
+}
+
+function compare(a: unknown, b: unknown, path: readonly string[], found: string[]): void {
+  if (isRecord(a) && isRecord(b)) {
+    for (const key of new Set([...Object.keys(a), ...Object.keys(b)])) compare(a[key], b[key], [...path, key], found);
+    return;
+  }
+  if (JSON.stringify(a) !== JSON.stringify(b)) found.push(path.join('.'));
+}
+
+function isRecord(value: unknown): value is Record<string, unknown> {
+  return value !== null && typeof value === 'object' && !Array.isArray(value);
+}
+
+function problemOf(result: ReloadResult): string | undefined {
+  switch (result.outcome) {
+    case 'in_force':
+      return undefined;
+    case 'waits':
+      return `the new configuration waits: ${result.why}`;
+    case 'rejected':
+      return `the new configuration is rejected: ${result.why.join('; ')}`;
+  }
+}

@@ -1,0 +1,182 @@
+/** Checks across settings: finds what makes a file invalid although each of its fields fits the schema. */
+import { type LabelModes, whyNotObserve } from '../../core/policy/stage.ts';
+import { findClash } from '../../proxy/transparent/kernel/rules.ts';
+import { ofSamples } from './gateway.ts';
+import type { Path, Problem } from './problem.ts';
+import type { ConfigFile, FenceFile } from './schema.ts';
+import { parseEndpoint } from './units.ts';
+
+type Report = (message: string, ...path: Path) => void;
+
+/** Istio's sidecar runs under this user id, and its rules let that user's traffic past everything. */
+const ISTIO_UID = 1337;
+
+/** Everything that is wrong with a file that fits the schema. */
+export function findProblems(file: ConfigFile): Problem[] {
+  const problems: Problem[] = [];
+  const report: Report = (message, ...path) => problems.push({ path, message });
+  const addAll = (found: readonly Problem[], ...place: Path) =>
+    problems.push(...found.map(({ path, message }) => ({ path: [...place, ...path], message })));
+  if (file.fences.length === 0 && file.gateway === undefined) report('is missing', 'fences');
+  if (file.fences.length > 0 && file.gateway !== undefined) {
+    report(
+      'fences and gateway exclude each other: a process runs either the fences listed here or those of a Kubernetes node',
+      'gateway',
+    );
+  }
+  for (const [i, fence] of file.fences.entries()) addAll(findFenceProblems(fence), 'fences', i);
+  if (file.gateway !== undefined) addAll(ofSamples(file.gateway, findFenceProblems), 'gateway');
+  for (const [i, fence] of file.fences.entries()) checkAgainstEarlier(fence, file.fences.slice(0, i), i, report);
+  checkAdminPort(file, report);
+  return problems;
+}
+
+/** Everything that is wrong with one fence by itself; paths begin at the fence. */
+export function findFenceProblems(fence: FenceFile): Problem[] {
+  const problems: Problem[] = [];
+  const report: Report = (message, ...path) => problems.push({ path, message });
+  checkMode(fence, report);
+  checkStage(fence, report);
+  if (fence.quarantine && fence.limits.inspectBytesPerSecond === 0) {
+    const why = 'needs inspection, which limits.inspectBytesPerSecond: 0 turns off: no foreigner would be known';
+    report(why, 'quarantine');
+  }
+  checkEncryption(fence, report);
+  checkTls(fence, report);
+  if (fence.local.cidrs.length > 0) report(LOCAL_WHY, 'local', 'cidrs');
+  if (fence.local.file !== '') report(LOCAL_WHY, 'local', 'file');
+  return problems;
+}
+
+/** A setting that has no effect must not seem to have one. */
+const LOCAL_WHY = 'has no effect: a gateway is configured under gateway, in place of fences';
+
+function checkMode({ transparent, listen, app, engine }: FenceFile, report: Report): void {
+  if (transparent !== undefined && listen !== undefined) {
+    report('listen and transparent exclude each other: keep one of them', 'listen');
+  } else if (transparent !== undefined) {
+    if (app.address !== '') {
+      report('is for listen: a transparent fence finds the app at its own address', 'app', 'address');
+    }
+    if (engine === 'portable') {
+      report('a transparent fence has no portable engine: leave it out, or use listen', 'engine');
+    }
+    if ([transparent.port, ...transparent.peerPorts].includes(transparent.proxyPort)) {
+      report('must differ from the gossip ports that are redirected to it', 'transparent', 'proxyPort');
+    }
+    if (transparent.uid === ISTIO_UID) {
+      const why = `${ISTIO_UID} is Istio's proxy, whose traffic passes every rule: give the fence a uid of its own`;
+      report(why, 'transparent', 'uid');
+    }
+  } else if (listen === undefined) {
+    report('one of listen and transparent must be set');
+  } else if (app.address === '') {
+    report('listen needs app.address, the address and port where the app itself listens', 'app', 'address');
+  } else if (isOwnApp(listen, app.address)) {
+    report('is the address that the fence listens on', 'app', 'address');
+  }
+}
+
+/** Whether a fence that listens at `listen` would forward to itself. */
+function isOwnApp(listen: string, app: string): boolean {
+  const [fence, target] = [parseEndpoint(listen), parseEndpoint(app)];
+  if (fence === undefined || target === undefined || fence.port !== target.port) return false;
+  return fence.address === target.address || (isWildcard(fence.address) && /^(127\.|::1$)/.test(target.address));
+}
+
+function isWildcard(address: string): boolean {
+  return address === '0.0.0.0' || address === '::';
+}
+
+/** Why a listen fence cannot go beyond accept for an app that sends no label. */
+export const LISTEN_CEILING_WHY =
+  'a listen fence sees inbound gossip only, so an app that sends no label (app.sends: none) would stay unlabelled on the wire and be cut off; its ceiling is accept, use transparent to go further';
+
+function checkStage(fence: FenceFile, report: Report): void {
+  const { stage, listen } = fence;
+  const { sends, takes, wire } = labelModesOf(fence);
+  if (listen !== undefined && sends === 'none' && (stage === 'label' || stage === 'enforce')) {
+    report(`${stage} is not possible: ${LISTEN_CEILING_WHY}`, 'stage');
+  }
+  const why = stage === 'observe' ? whyNotObserve({ sends, takes, wire }) : undefined;
+  if (why !== undefined) report(`${why}; start at accept`, 'stage');
+}
+
+function checkEncryption({ encryption: { keyFiles, reseal } }: FenceFile, report: Report): void {
+  if (reseal === 'on' && keyFiles.length === 0) {
+    report('needs the gossip keys: name them in keyFiles', 'encryption', 'reseal');
+  }
+  keyFiles.forEach((file, i) => {
+    if (keyFiles.indexOf(file) !== i) report('this file is listed twice', 'encryption', 'keyFiles', i);
+  });
+}
+
+/** Without a TLS transport certificates would have no effect, and with one it needs them all. */
+function checkTls({ app: { transport }, tls }: FenceFile, report: Report): void {
+  if (!transport.endsWith('-tls')) {
+    for (const key of ['certFile', 'keyFile', 'caFile', 'serverName'] as const) {
+      if (tls[key] === '') continue;
+      report(`is for app.transport dskit-tls or alertmanager-tls; ${transport} does not terminate TLS`, 'tls', key);
+    }
+    return;
+  }
+  const need = (key: 'certFile' | 'keyFile' | 'caFile', why: string) => {
+    if (tls[key] === '') report(`is missing: ${why}`, 'tls', key);
+  };
+  need('certFile', `app.transport ${transport} terminates TLS with it`);
+  need('keyFile', `app.transport ${transport} terminates TLS with it`);
+  if (tls.clientAuth) need('caFile', 'clientAuth verifies certificates against it');
+  else if (tls.verifyServer !== 'none')
+    need('caFile', `verifyServer: ${tls.verifyServer} verifies certificates against it`);
+}
+
+function checkAgainstEarlier(fence: FenceFile, earlier: readonly FenceFile[], i: number, report: Report): void {
+  if (earlier.some(({ name }) => name === fence.name)) {
+    report(`a fence named ${fence.name} is already defined`, 'fences', i, 'name');
+  }
+  if (fence.listen !== undefined && earlier.some(({ listen }) => listen === fence.listen)) {
+    report(`another fence listens on ${fence.listen}`, 'fences', i, 'listen');
+  }
+  for (const { path, message } of findNamespaceProblems(fence, earlier)) report(message, 'fences', i, ...path);
+}
+
+/** Finds what keeps a transparent fence from sharing a network namespace, one process and one rule table with `others`. Paths begin at the fence. */
+export function findNamespaceProblems({ transparent: own }: FenceFile, others: readonly FenceFile[]): Problem[] {
+  const taken = others.flatMap(({ name, transparent }) => (transparent ? [{ ...transparent, fence: name }] : []));
+  const [first] = taken;
+  if (own === undefined || first === undefined) return [];
+  const problems: Problem[] = [];
+  const report: Report = (message, ...path) => problems.push({ path: ['transparent', ...path], message });
+  const clash = findClash(own, taken);
+  if (clash !== undefined) report(clash.why, clash.setting);
+  if (own.uid !== first.uid) {
+    report(`must be ${first.uid}, as for the fence ${first.fence}: one process and one rule table serve both`, 'uid');
+  }
+  if ((own.host === undefined) !== (first.host === undefined)) {
+    report(
+      `must be set for both this fence and the fence ${first.fence}, or for neither: one rule table serves both`,
+      'host',
+    );
+  }
+  return problems;
+}
+
+/** On a port that gossip uses, the admin API would take it from the fence, or be intercepted and never reached. */
+function checkAdminPort({ fences, admin }: ConfigFile, report: Report): void {
+  const own = parseEndpoint(admin.address);
+  if (own === undefined || own.port === 0) return;
+  const clash = fences.find(({ listen, transparent }) => {
+    if (transparent !== undefined) {
+      return [transparent.port, transparent.proxyPort, ...transparent.peerPorts].includes(own.port);
+    }
+    const other = parseEndpoint(listen ?? '');
+    if (other === undefined || other.port !== own.port) return false;
+    return [own.address, other.address].some(isWildcard) || own.address === other.address;
+  });
+  if (clash !== undefined) report(`port ${own.port} is a port of the fence ${clash.name} already`, 'admin', 'address');
+}
+
+/** The label modes before anything is learned. */
+export function labelModesOf({ app: { sends = 'none', takes = 'none' }, wire = 'none' }: FenceFile): LabelModes {
+  return { sends, takes, wire };
+}

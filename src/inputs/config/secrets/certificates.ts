@@ -1,0 +1,129 @@
+/** A fence's certificate, its key and the CA, reloaded when their files change. No log line or error from here contains key material. */
+import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
+import { createSecureContext, type SecureContext } from 'node:tls';
+import type { Fault, StreamSettings } from '../../../proxy/contract.ts';
+import type { FenceConfig } from '../resolve.ts';
+import { type LastGoodFiles, loadFiles, openWatchedFiles, sameContents, type WatchedFiles } from './watched-files.ts';
+
+/** Chains with a few intermediate certificates have some KiB, bundles of all public roots about 250. */
+const CERT_FILE_MAX_BYTES = 1024 * 1024;
+
+/** How long before a certificate expires the warning starts, in ms. */
+const EXPIRY_WARNING_MS = 24 * 3_600_000;
+
+/** One context serves every connection, and a session can be resumed only within it. */
+const SESSION_CONTEXT = 'ringfence';
+
+export interface FenceTls extends Pick<WatchedFiles<unknown>, 'problem' | 'check' | 'start' | 'stop'> {
+  /** The fence's stream settings, with its certificates where it terminates TLS. Open connections keep what they were opened with. */
+  readonly streams: StreamSettings;
+  /** When the certificate in use expires, in ms since the epoch; undefined without TLS. */
+  notAfterMs(): number | undefined;
+}
+
+/** `caFile` is empty where there is none. */
+type CertificateFiles = Pick<NonNullable<FenceConfig['tls']>, 'certFile' | 'keyFile' | 'caFile'>;
+
+export interface Certificates {
+  /** The certificate, the key, and the CA if there is one. */
+  readonly contents: readonly Uint8Array[];
+  readonly context: SecureContext;
+  readonly certificate: X509Certificate;
+}
+
+/** Reads the certificate files once. Rejects with a FileError when one cannot be used. */
+export async function openCertificates(
+  { streams, tls }: Pick<FenceConfig, 'streams' | 'tls'>,
+  now: () => number,
+  onFault: (fault: Fault) => void,
+  lastGood?: LastGoodFiles,
+): Promise<FenceTls> {
+  if (tls === undefined) {
+    const check = () => Promise.resolve();
+    return { streams, notAfterMs: () => undefined, problem: () => undefined, check, start: () => {}, stop: () => {} };
+  }
+  const { clientAuth, verifyServer, serverName } = tls;
+  const { value, ...watched } = await watchCertificates(tls, now, onFault, lastGood);
+  return {
+    ...watched,
+    streams: { ...streams, tls: { context: () => value().context, clientAuth, verifyServer, serverName } },
+    notAfterMs: () => notAfter(value().certificate),
+  };
+}
+
+/** Follows the files; while the key does not fit the certificate, the last good pair stays. Rejects with a FileError when there is none at first. */
+export function watchCertificates(
+  tls: CertificateFiles,
+  now: () => number,
+  onFault: (fault: Fault) => void,
+  lastGood?: LastGoodFiles,
+): Promise<WatchedFiles<Certificates>> {
+  const { certFile, keyFile, caFile } = tls;
+  const files = caFile === '' ? [certFile, keyFile] : [certFile, keyFile, caFile];
+  return openWatchedFiles<Certificates>({
+    setting: 'tls',
+    files,
+    lastGood,
+    load: () => loadFiles(files, CERT_FILE_MAX_BYTES, (contents) => parseCertificates(contents, tls)),
+    same: (a, b) => sameContents(a.contents, b.contents),
+    onChange({ certificate }) {
+      const message = `new certificates are in use, valid until ${new Date(notAfter(certificate)).toISOString()}`;
+      onFault({ code: 'tls_files_changed', message });
+    },
+    // An expired certificate is used with a warning, because the operator may be about to rotate it. Peers refuse it themselves.
+    fault: ({ certificate }) => ageProblem(certFile, certificate, now()),
+    broken: (why) => `the last good certificate stays in use: ${why}`,
+    onProblem(why) {
+      if (why === undefined) onFault({ code: 'tls_files_good', message: 'the certificate files are valid again' });
+      else onFault({ code: 'tls_files_bad', message: why });
+    },
+  });
+}
+
+function parseCertificates(
+  contents: readonly Uint8Array[],
+  { certFile, keyFile, caFile }: CertificateFiles,
+): Certificates | string {
+  const [cert, key, ca] = contents.map((bytes) => Buffer.from(bytes)) as [Buffer, Buffer, Buffer | undefined];
+  const certificate = attempt(() => new X509Certificate(cert));
+  if (certificate === undefined) return `${certFile}: it holds no PEM certificate`;
+  const privateKey = attempt<KeyObject>(() => createPrivateKey(key));
+  if (privateKey === undefined) return `${keyFile}: it holds no PEM private key, or one that asks for a passphrase`;
+  if (!certificate.checkPrivateKey(privateKey))
+    return `${keyFile}: it is not the key of the certificate in ${certFile}`;
+  if (ca !== undefined && attempt(() => new X509Certificate(ca)) === undefined) {
+    return `${caFile}: it holds no PEM certificate`;
+  }
+  const context = attempt(() =>
+    createSecureContext({
+      cert,
+      key,
+      ...(ca === undefined ? {} : { ca }),
+      minVersion: 'TLSv1.2',
+      sessionIdContext: SESSION_CONTEXT,
+    }),
+  );
+  if (context === undefined) return `${certFile}: it cannot be used for TLS with ${[keyFile, caFile].join(' and ')}`;
+  return { contents, context, certificate };
+}
+
+/** The result of `make`, or undefined if it throws. OpenSSL's error is dropped because it may quote from the file. */
+function attempt<T>(make: () => T): T | undefined {
+  try {
+    return make();
+  } catch {
+    return undefined;
+  }
+}
+
+export function notAfter(certificate: X509Certificate): number {
+  return Date.parse(certificate.validTo);
+}
+
+function ageProblem(file: string, certificate: X509Certificate, nowMs: number): string | undefined {
+  const { validFrom, validTo } = certificate;
+  const leftMs = notAfter(certificate) - nowMs;
+  if (leftMs <= 0) return `${file}: the certificate has expired (${validTo})`;
+  if (Date.parse(validFrom) > nowMs) return `${file}: the certificate is not valid yet (from ${validFrom})`;
+  return leftMs < EXPIRY_WARNING_MS ? `${file}: the certificate expires soon (${validTo})` : undefined;
+}

@@ -1,0 +1,119 @@
+/**
+ * Reads gossip keys in the forms that tools write and apps take:
+ *
+ *   lines      base64 (`serf keygen`, `consul keygen`) or hex (`openssl rand -hex`, a key log), one key a line; `#` starts a comment
+ *   keyring    a JSON array (serf's `keyring_file`, Consul's and Nomad's `serf/*.keyring`: agent.go `loadKeyringFile`)
+ *   raw        memberlist's `Config.SecretKey` as it is, printable or not
+ *
+ * The forms overlap: 32 hex digits are 16 bytes as hex, 24 as base64 and 32 as they stand. Only gossip shows which was meant, so a key is a list
+ * of readings. No reason for a refusal holds anything of the file.
+ */
+import { isUtf8 } from 'node:buffer';
+import { decodeTextFile } from '../../../core/protocol/codec/text-file.ts';
+import { sameBytes } from '../../../core/protocol/label.ts';
+import { KEY_READINGS_MAX } from '../../../core/protocol/limits.ts';
+
+/** What one key of a file may mean, the most likely first. */
+export type KeyReadings = readonly Uint8Array[];
+
+/** AES-128, AES-192, AES-256 (memberlist keyring.go `ValidateKey`). */
+const KEY_BYTES: ReadonlySet<number> = new Set([16, 24, 32]);
+
+// biome-ignore lint/suspicious/noControlCharactersInRegex: they are what tells a raw key from text
+const CONTROL = /[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]/;
+
+/** The keys that one file holds, or why it holds none. */
+export function parseKeyFile(content: Uint8Array): readonly KeyReadings[] | string {
+  const bytes = Buffer.from(content).toString('latin1');
+  if (!isUtf8(content) || CONTROL.test(bytes)) {
+    const raw = keysAmong(
+      [bytes, bytes.replace(/\n$/, ''), bytes.replace(/\r\n$/, '')].map((one) => Buffer.from(one, 'latin1')),
+    );
+    if (raw.length > 0) return [raw];
+  }
+  const text = decodeTextFile(content)?.text;
+  if (text === undefined || CONTROL.test(text))
+    return `it is not text, and a raw key has 16, 24 or 32 bytes, not ${content.length}`;
+  const keys = parseText(text);
+  // Dumps of xxd and od spread one key over two lines.
+  const whole = keysAmong([fromHex(text), rawLine(text)]);
+  if (typeof keys === 'string') return whole.length > 0 && !isBrokenText(text) ? [whole] : keys;
+  return keys.map((readings, i) => (i === 0 ? keysAmong([...readings, ...whole]) : readings));
+}
+
+/** The bytes of a text of one line, without its end. */
+function rawLine(text: string): Buffer | undefined {
+  const line = text.replace(/\r?\n$/, '');
+  return line.includes('\n') ? undefined : Buffer.from(line);
+}
+
+/** Whether text that has a key's length by chance is plainly something else: blank, a comment, JSON, a template, or base64 that is damaged or among other text. */
+function isBrokenText(text: string): boolean {
+  return /^$|^# |^[[{]\s*"|^(\$\{|\{\{).*\}$|==$|[\w+/]{22}==/.test(text.trim());
+}
+
+function parseText(text: string): readonly KeyReadings[] | string {
+  if (/^\s*\{\s*"/.test(text))
+    return "it is a JSON object; of an agent's configuration, give only the value of encrypt or encrypt_key";
+  if (/^-----BEGIN /m.test(text))
+    return 'it is a PEM file, which belongs under tls; a gossip key has 16, 24 or 32 bytes';
+  if (text.trimStart().startsWith('[')) return parseKeyring(text);
+  const lines = text.split(/\r\n?|\n/).map((line, i): Entry => [`line ${i + 1}`, line.replace(/#.*/, '').trim()]);
+  return decodeKeys(lines.filter(([, line]) => line !== ''));
+}
+
+function parseKeyring(text: string): readonly KeyReadings[] | string {
+  let list: readonly unknown[];
+  try {
+    list = JSON.parse(text);
+  } catch {
+    return 'it starts like a JSON array but is not valid JSON';
+  }
+  return decodeKeys(list.map((key, i) => [`key ${i + 1} of the array`, typeof key === 'string' ? key.trim() : '']));
+}
+
+type Entry = readonly [where: string, text: string];
+
+function decodeKeys(entries: readonly Entry[]): readonly KeyReadings[] | string {
+  if (entries.length === 0) return 'it holds no key';
+  const keys: KeyReadings[] = [];
+  for (const [where, quoted] of entries) {
+    const text = quoted.replace(/^(["'])(.*)\1$/, '$2');
+    const base64 = fromBase64(text);
+    // The `data` of a Kubernetes Secret is base64 of the key's text.
+    const inner = base64?.toString('latin1').trim() ?? '';
+    const decoded = keysAmong([fromHex(text), base64, fromHex(inner), fromBase64(inner)]);
+    if (decoded.length === 0) return `${where} ${whyNoKey(text)}`;
+    keys.push(text.endsWith('=') ? decoded : keysAmong([...decoded, Buffer.from(text)]));
+  }
+  return keys;
+}
+
+function whyNoKey(text: string): string {
+  if (/^[0-9a-f]+$/i.test(text)) return `has ${text.length} hex digits; a key has 32, 48 or 64`;
+  if (/^[\w+/]{22,43}={0,2}[\s,;]/.test(text)) return 'has more text after its key; give each key alone on a line';
+  if (/^(export )?\w+ *[=:] *[^=]{16}/.test(text)) return 'looks like a setting with its name; give only the value';
+  const bytes = fromBase64(text)?.length;
+  if (bytes !== undefined) return `has ${bytes} bytes as base64; a key has 16, 24 or 32`;
+  return 'is not base64 or hex, and the file is not a raw key of 16, 24 or 32 bytes';
+}
+
+function fromHex(text: string): Buffer | undefined {
+  const digits = text.replace(/\b0x|\\x|[\s:,-]/gi, '');
+  return /^([0-9a-f]{2})+$/i.test(digits) ? Buffer.from(digits, 'hex') : undefined;
+}
+
+/** Standard or URL-safe, padded or not. As in Go, the spare bits of the last character do not count. */
+function fromBase64(text: string): Buffer | undefined {
+  return /^[\w+/-]+={0,2}$/.test(text) && text.length % 4 !== 1 ? Buffer.from(text, 'base64') : undefined;
+}
+
+/** The distinct candidates that have the length of a key, each copied into its own memory. */
+function keysAmong(candidates: readonly (Uint8Array | undefined)[]): KeyReadings {
+  const keys: Uint8Array[] = [];
+  for (const one of candidates) {
+    if (one !== undefined && KEY_BYTES.has(one.length) && !keys.some((key) => sameBytes(key, one)))
+      keys.push(Uint8Array.from(one));
+  }
+  return keys.slice(0, KEY_READINGS_MAX);
+}

@@ -1,0 +1,120 @@
+/** A fence's gossip keys, reloaded when their files change. No log line or error from here contains key material. */
+import { createKeyring, type Keyring } from '../../../core/protocol/encryption.ts';
+import { sameBytes } from '../../../core/protocol/label.ts';
+import { KEYRING_KEYS_MAX } from '../../../core/protocol/limits.ts';
+import type { Fault } from '../../../proxy/contract.ts';
+import { type KeyReadings, parseKeyFile } from './key-file.ts';
+import { type LastGoodFiles, loadFiles, openWatchedFiles, sameContents, type WatchedFiles } from './watched-files.ts';
+
+/** Far more than a full keyring in base64 with a comment for each key. */
+const KEY_FILE_MAX_BYTES = 64 * 1024;
+
+export interface GossipKeys extends Pick<WatchedFiles<unknown>, 'problem' | 'check' | 'stop'> {
+  /** Undefined where no files are configured. */
+  keyring(): Keyring | undefined;
+  /** What the keyring holds, the primary key first: for the engine's thread. Never log or show one. */
+  bytes(): readonly Uint8Array[];
+  /** How many keys the files hold. The keyring is larger while a key has several readings. */
+  count(): number;
+  /** The app encrypts with the key at `position` of the present keyring: drops the other readings of that key. If that makes a new keyring, returns the key's place in it. */
+  confirm(position: number): { readonly keyring: Keyring; readonly key: number } | undefined;
+  /** Follows the files from now on. */
+  start(onChange: () => void): void;
+}
+
+const NO_KEYS: GossipKeys = {
+  keyring: () => undefined,
+  bytes: () => [],
+  count: () => 0,
+  confirm: () => undefined,
+  problem: () => undefined,
+  check: () => Promise.resolve(),
+  start: () => {},
+  stop: () => {},
+};
+
+/** Reads the files once. Rejects with a FileError when one cannot be used. The first key of the first file is the primary one. */
+export async function openGossipKeys(
+  files: readonly string[],
+  onFault: (fault: Fault) => void,
+  lastGood?: LastGoodFiles,
+): Promise<GossipKeys> {
+  if (files.length === 0) return NO_KEYS;
+  let changed = () => {};
+  let confirmed: Uint8Array[] = [];
+  const use = (readings: readonly Uint8Array[]): void => {
+    bytes = readings;
+    keyring = createKeyring(bytes);
+    changed();
+  };
+  const { value, start, ...watched } = await openWatchedFiles<readonly KeyReadings[]>({
+    setting: 'encryption.keyFiles',
+    files,
+    lastGood,
+    load: () => loadFiles(files, KEY_FILE_MAX_BYTES, (contents) => parseKeyFiles(files, contents)),
+    same: (a, b) => sameContents(a.flat(), b.flat()),
+    onChange(keys) {
+      confirmed = confirmed.filter((key) => isAmong(keys.flat(), key));
+      // The engine thread gets the keys before the line is logged, because an operator who sees that line may continue the rotation.
+      use(readingsInUse(keys, confirmed));
+      onFault({ code: 'gossip_keys_changed', message: `the gossip keys changed: ${keys.length} are in use` });
+    },
+    fault: () => undefined,
+    broken: (why) => why,
+    onProblem(why) {
+      const message = why === undefined ? 'the key files can be read again' : `the last good keys stay in use: ${why}`;
+      onFault({ code: why === undefined ? 'key_files_readable' : 'key_files_unreadable', message });
+    },
+  });
+  let bytes = readingsInUse(value(), confirmed);
+  let keyring = createKeyring(bytes);
+  return {
+    ...watched,
+    keyring: () => keyring,
+    bytes: () => bytes,
+    count: () => value().length,
+    confirm(position) {
+      const key = bytes[position];
+      if (key === undefined || isAmong(confirmed, key)) return undefined;
+      confirmed.push(key);
+      const left = readingsInUse(value(), confirmed);
+      if (left.length === bytes.length) return undefined;
+      use(left);
+      return { keyring, key: left.findIndex((other) => sameBytes(key, other)) };
+    },
+    start(onChange) {
+      changed = onChange;
+      start();
+    },
+  };
+}
+
+function parseKeyFiles(files: readonly string[], contents: readonly Uint8Array[]): readonly KeyReadings[] | string {
+  const keys: KeyReadings[] = [];
+  for (const [i, content] of contents.entries()) {
+    const parsed = parseKeyFile(content);
+    if (typeof parsed === 'string') return `${files[i]}: ${parsed}`;
+    for (const key of parsed) {
+      if (!keys.some((other) => sameContents(key.slice(0, 1), other.slice(0, 1)))) keys.push(key);
+      if (keys.length > KEYRING_KEYS_MAX)
+        return `${files[i]}: the key files hold more than ${KEYRING_KEYS_MAX} keys together`;
+    }
+  }
+  return keys;
+}
+
+/**
+ * For each key, its confirmed reading, or all readings if none is confirmed. The most likely readings of all keys come first, because each try costs a
+ * decryption.
+ */
+function readingsInUse(keys: readonly KeyReadings[], confirmed: readonly Uint8Array[]): readonly Uint8Array[] {
+  const left = keys.map((readings) => {
+    const known = readings.filter((reading) => isAmong(confirmed, reading));
+    return known.length > 0 ? known : readings;
+  });
+  return [...left.flatMap((readings) => readings.slice(0, 1)), ...left.flatMap((readings) => readings.slice(1))];
+}
+
+function isAmong(keys: readonly Uint8Array[], key: Uint8Array): boolean {
+  return keys.some((other) => sameBytes(key, other));
+}

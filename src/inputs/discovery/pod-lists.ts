@@ -1,0 +1,172 @@
+/** The addresses of each ring's pods, as the Kubernetes API server lists them. */
+
+import { isDeepStrictEqual } from 'node:util';
+import type { Clock } from '../../base/process/clock.ts';
+import type { RingService } from '../../core/policy/ring-services.ts';
+import type { Pod } from '../kubernetes/pod.ts';
+import type { SourceAnswer } from './resolver.ts';
+
+/** How long a look-up waits for the first list of pods, or for a pod's address, ms. It is less than the frames of an unknown peer wait. */
+const EXPECT_MS = 1_500;
+
+/** How long a sibling on a node is expected to get an address, ms. Most siblings never gossip, and one may stay pending for good. */
+export const SIBLING_EXPECTED_MS = 60_000;
+
+export interface RingMember {
+  readonly pod: Pick<Pod, 'addresses'> & Partial<Pick<Pod, 'uid' | 'node'>>;
+  /** Undefined while the pod's rings are not known. */
+  readonly rings: readonly { readonly cluster: string }[] | undefined;
+  /** A sibling is a member only if it listens, which only its own node can see. */
+  readonly origin?: { readonly siblingOf?: unknown };
+}
+
+export interface PodLists {
+  /** Replaces all pods, and the Services of each ring. Tells the watchers of the rings whose addresses or Services changed. */
+  take(members: Iterable<RingMember>, services?: ReadonlyMap<string, readonly RingService[]>): void;
+  /** Sets why the API server cannot be watched, in one line. Undefined means that it can. */
+  setProblem(why: string | undefined): void;
+  of(ring: string): PodList;
+}
+
+/** The pods of one ring. */
+export interface PodList {
+  watch(onChange: () => void): WatchedPods;
+}
+
+export interface WatchedPods {
+  /** Rejects until the API server has listed the pods once. With `atOnce` it does not wait for a pod that has no address yet. */
+  lookup(signal: AbortSignal, atOnce: boolean): Promise<SourceAnswer>;
+  stop(): void;
+}
+
+interface RingPods {
+  readonly addresses: readonly string[];
+  /** The addresses of each pod that has several. */
+  readonly hosts: readonly (readonly string[])[];
+  /** As in SourceAnswer. */
+  readonly optional?: readonly string[];
+  /** Until when a pod that has no address yet is expected to get one, ms. */
+  readonly expectsUntilMs: number;
+  /** The same array until the Services change. */
+  readonly services?: readonly RingService[] | undefined;
+}
+
+const NO_PODS: RingPods = { addresses: [], hosts: [], expectsUntilMs: 0 };
+
+export function createPodLists(clock: Clock): PodLists {
+  /** Undefined until the first `take`. */
+  let rings: ReadonlyMap<string, RingPods> | undefined;
+  let failure: { readonly problem: string; readonly asOfMs: number } | undefined;
+  /** Until when each sibling without an address is expected, by uid. */
+  let expected: ReadonlyMap<string | undefined, number> = new Map();
+  /** Called after each change, for the look-ups that wait. */
+  const waiting = new Set<() => void>();
+  const watchers = new Set<{ readonly ring: string; onChange(): void }>();
+  const podsOf = (ring: string, all = rings) => all?.get(ring) ?? NO_PODS;
+
+  const lookUp = async (ring: string, signal: AbortSignal, atOnce: boolean): Promise<SourceAnswer> => {
+    const isExpecting = () => clock.now() < podsOf(ring).expectsUntilMs;
+    const canAnswer = () => failure !== undefined || (rings !== undefined && (atOnce || !isExpecting()));
+    if (!canAnswer()) await waitUntil(canAnswer, waiting, clock, signal);
+    if (rings === undefined) throw new Error(failure?.problem ?? 'the API server has not listed the pods yet');
+    const { addresses, hosts, optional, services } = podsOf(ring);
+    return {
+      addresses,
+      hosts,
+      isExact: true,
+      ...(optional && { optional }),
+      ...(services && { services }),
+      ...failure,
+    };
+  };
+
+  return {
+    take(members, services) {
+      const before = rings ?? new Map<string, RingPods>();
+      const servicesOf = (ring: string): RingPods['services'] => {
+        const [old, now] = [podsOf(ring, before).services, services?.get(ring)];
+        return isDeepStrictEqual(old, now) ? old : now;
+      };
+      const stillExpected = new Map<string | undefined, number>();
+      const untilMs = ({ pod: { uid, node }, origin }: RingMember): number => {
+        if (origin?.siblingOf === undefined) return Number.POSITIVE_INFINITY;
+        if (node !== undefined) stillExpected.set(uid, expected.get(uid) ?? clock.now() + SIBLING_EXPECTED_MS);
+        return stillExpected.get(uid) ?? 0;
+      };
+      rings = new Map(
+        [...collect(members, untilMs)].map(([ring, found]) => [ring, { ...listOf(found), services: servicesOf(ring) }]),
+      );
+      expected = stillExpected;
+      for (const check of waiting) check();
+      const watched = new Set([...watchers].map(({ ring }) => ring));
+      const changed = new Set([...watched].filter((ring) => differ(podsOf(ring), podsOf(ring, before))));
+      for (const { ring, onChange } of watchers) if (changed.has(ring)) onChange();
+    },
+    setProblem(problem) {
+      failure = problem === undefined ? undefined : { problem, asOfMs: failure?.asOfMs ?? clock.now() };
+      for (const check of waiting) check();
+    },
+    of: (ring) => ({
+      watch(onChange) {
+        const watcher = { ring, onChange };
+        watchers.add(watcher);
+        return { lookup: (signal, atOnce) => lookUp(ring, signal, atOnce), stop: () => void watchers.delete(watcher) };
+      },
+    }),
+  };
+}
+
+function differ(a: RingPods, b: RingPods): boolean {
+  return (
+    a.addresses.join() !== b.addresses.join() || a.optional?.join() !== b.optional?.join() || a.services !== b.services
+  );
+}
+
+function listOf({ hosts, required, expectsUntilMs }: Found): RingPods {
+  const addresses = [...new Set(hosts.flat())].sort();
+  const optional = addresses.filter((address) => !required.has(address));
+  const several = hosts.filter(({ length }) => length > 1);
+  return { addresses, hosts: several, ...(optional.length > 0 && { optional }), expectsUntilMs };
+}
+
+interface Found {
+  /** The addresses of each member. */
+  readonly hosts: (readonly string[])[];
+  /** The addresses of the pods that are no siblings. */
+  readonly required: Set<string>;
+  expectsUntilMs: number;
+}
+
+/** `untilMs` says until when a member without an address is expected to get one. */
+function collect(members: Iterable<RingMember>, untilMs: (member: RingMember) => number): ReadonlyMap<string, Found> {
+  const found = new Map<string, Found>();
+  for (const member of members) {
+    const { pod, rings, origin } = member;
+    for (const { cluster } of rings ?? []) {
+      const ring = found.get(cluster) ?? { hosts: [], required: new Set(), expectsUntilMs: 0 };
+      found.set(cluster, ring);
+      if (origin?.siblingOf === undefined) for (const address of pod.addresses) ring.required.add(address);
+      if (pod.addresses.length > 0) ring.hosts.push(pod.addresses);
+      else ring.expectsUntilMs = Math.max(ring.expectsUntilMs, untilMs(member));
+    }
+  }
+  return found;
+}
+
+/** Resolves once `isDone`, after EXPECT_MS, or with `signal`. */
+function waitUntil(isDone: () => boolean, waiting: Set<() => void>, clock: Clock, signal: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const check = () => {
+      if (isDone()) end();
+    };
+    const end = () => {
+      waiting.delete(check);
+      signal.removeEventListener('abort', end);
+      cancel();
+      resolve();
+    };
+    const cancel = clock.after(EXPECT_MS, end);
+    waiting.add(check);
+    signal.addEventListener('abort', end);
+  });
+}

@@ -1,0 +1,63 @@
+/** `admit.pods`: watches the pods that a sidecar selects, and lists their addresses as a gateway does for its rings. */
+
+import type { Clock } from '../../base/process/clock.ts';
+import { sourceText } from '../../core/policy/source.ts';
+import type { Fault } from '../../proxy/contract.ts';
+import { openSelection, type PodSelection, selectionText } from '../kubernetes/pod-selection.ts';
+import { createPodWatch, type PodWatch } from '../kubernetes/pod-watch.ts';
+import { createPodLists, type WatchedPods } from './pod-lists.ts';
+
+const NO_POD = 'no pod with an address fits the selector';
+
+export interface SelectedPodsOptions {
+  readonly clock: Clock;
+  /** Called when a look-up would have a new answer. */
+  onChange(): void;
+  onFault(fault: Fault): void;
+}
+
+/** Starts at once, and never throws: a selection that cannot be watched is a look-up that fails. */
+export function watchSelectedPods(
+  selection: PodSelection,
+  { clock, onChange, onFault }: SelectedPodsOptions,
+): WatchedPods {
+  const cluster = selectionText(selection);
+  const about = sourceText({ kind: 'pods', name: cluster });
+  const lists = createPodLists(clock);
+  // `onChange` is also called where the addresses stay the same, because that makes the answer fresh.
+  const pods = lists.of(cluster).watch(() => {});
+  const report = (code: string, text: string) => onFault({ code, about, message: `admit.pods (${cluster}): ${text}` });
+  let watch: PodWatch | undefined;
+  let wasEmpty = false;
+
+  const takePods = () => {
+    // A fence that knows half of its ring would cut the other half.
+    if (watch?.synced() !== true) return;
+    // The addresses of a finished pod may belong to another pod by now.
+    const living = watch.pods().filter(({ finished }) => !finished);
+    lists.take(living.map((pod) => ({ pod, rings: [{ cluster }] })));
+    if (living.length === 0 && !wasEmpty) report('pods_empty', `${NO_POD}, so it admits nobody`);
+    wasEmpty = living.length === 0;
+    onChange();
+  };
+  const onProblem = (why: string | undefined) => {
+    lists.setProblem(why);
+    const until = watch?.synced() ? 'the known pods stay admitted' : 'it admits nobody until the API server answers';
+    if (why === undefined) report('pods_answers', 'the API server answers again');
+    else report('pods_failing', `${why}; ${until}`);
+    onChange();
+  };
+
+  const opened = openSelection(selection, clock);
+  if ('why' in opened) onProblem(opened.why);
+  else watch = createPodWatch({ ...opened, selector: selection.selector, clock, onChange: takePods, onProblem });
+  watch?.start();
+  return {
+    async lookup(...question) {
+      const answer = await pods.lookup(...question);
+      // Like a name that DNS does not know: a mistyped selector must not end the rules that were in force before it.
+      return answer.addresses.length > 0 ? answer : { ...answer, isAbsent: true, problem: answer.problem ?? NO_POD };
+    },
+    stop: () => watch?.stop(),
+  };
+}

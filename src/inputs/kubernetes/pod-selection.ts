@@ -1,0 +1,45 @@
+/** The pods that a sidecar admits (`admit.pods`). Missing settings default to the API server and namespace of its own pod. */
+import { readFileSync } from 'node:fs';
+import type { Clock } from '../../base/process/clock.ts';
+import { ACCOUNT_FOLDER, type ApiSettings, createApi, type KubernetesApi, settingsInPod } from './api.ts';
+
+export interface PodSelection {
+  /** Label selectors, of which one must match. */
+  readonly selector: readonly string[];
+  /** Empty: the namespace of this pod. */
+  readonly namespaces: readonly string[];
+  readonly api?: ApiSettings | undefined;
+}
+
+/** Describes a selection, as in "app=tempo in traces". */
+export function selectionText({ selector, namespaces }: PodSelection): string {
+  const where = namespaces.length === 0 ? 'its own namespace' : namespaces.join(', ');
+  // A list in a selector may hold any character.
+  return `${selector.join(' or ')} in ${where}`.replace(/[^\x20-\x7e]/g, '?');
+}
+
+/** Returns the API client and the namespaces for a selection, or why they cannot be determined. Sends no request. */
+export function openSelection(
+  selection: PodSelection,
+  clock: Clock,
+  env: NodeJS.ProcessEnv = process.env,
+  folder: string = ACCOUNT_FOLDER,
+): { readonly api: KubernetesApi; readonly namespaces: readonly string[] } | { readonly why: string } {
+  const settings = selection.api ?? settingsInPod(env, folder);
+  if (settings === undefined) return { why: 'outside of a pod no API server is known: set admit.pods.api.server' };
+  const api = createApi(settings, clock);
+  if (selection.namespaces.length > 0) return { api, namespaces: selection.namespaces };
+  const file = `${folder}/namespace`;
+  const own = readOrEmpty(file).trim();
+  if (own !== '') return { api, namespaces: [own] };
+  const how = selection.api === undefined ? 'set automountServiceAccountToken: true' : 'set admit.pods.namespaces';
+  return { why: `the namespace of this pod cannot be read from ${file}: ${how}` };
+}
+
+function readOrEmpty(file: string): string {
+  try {
+    return readFileSync(file, 'utf8');
+  } catch {
+    return '';
+  }
+}

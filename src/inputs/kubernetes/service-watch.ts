@@ -1,0 +1,61 @@
+/** The Services that have a ClusterIP and select pods: an app may join its ring through one. */
+import { formatAddress, parseAddress } from '../../core/protocol/address.ts';
+import { fieldsOf, listOf, textOf, textsOf } from './pod.ts';
+import { createWatch, type Watch, type WatchOptions } from './watch.ts';
+
+export interface Service {
+  readonly uid: string;
+  readonly namespace: string;
+  readonly name: string;
+  /** Its ClusterIPs, one for each family, as formatAddress writes them. */
+  readonly addresses: readonly string[];
+  /** The labels that its pods have. */
+  readonly selector: Readonly<Record<string, string>>;
+  /** Its TCP ports. */
+  readonly ports: readonly ServicePort[];
+}
+
+export interface ServicePort {
+  readonly port: number;
+  /** The pods' port: a number, or the name of a container port. */
+  readonly target: number | string;
+}
+
+interface ServiceWatchOptions extends WatchOptions {
+  /** Empty: the whole cluster. */
+  readonly namespaces: readonly string[];
+}
+
+export function createServiceWatch({ namespaces, ...options }: ServiceWatchOptions): Watch<Service> {
+  const named = [...new Set(namespaces)].map((name) => `/api/v1/namespaces/${encodeURIComponent(name)}/services`);
+  const paths = named.length === 0 ? ['/api/v1/services'] : named;
+  return createWatch(
+    paths.map((path) => ({ path, query: {}, read: readService })),
+    options,
+  );
+}
+
+/**
+ * Reads an object of `/api/v1/services`; undefined when it is not a Service. A Service without a ClusterIP or a selector is read without
+ * addresses and ports, so that the watch sees it when a change takes them away.
+ */
+export function readService(object: unknown): Service | undefined {
+  const { metadata, spec } = fieldsOf(object);
+  const { uid, namespace, name } = fieldsOf(metadata);
+  if (typeof uid !== 'string' || typeof namespace !== 'string' || typeof name !== 'string') return undefined;
+  const { clusterIP, clusterIPs, selector: labels, ports } = fieldsOf(spec);
+  const selector = textsOf(labels);
+  const addresses = [clusterIP, ...listOf(clusterIPs)].flatMap((text) => {
+    const bytes = parseAddress(textOf(text));
+    return bytes === undefined ? [] : [formatAddress(bytes)];
+  });
+  if (addresses.length === 0 || Object.keys(selector).length === 0)
+    return { uid, namespace, name, addresses: [], selector: {}, ports: [] };
+  return { uid, namespace, name, addresses: [...new Set(addresses)], selector, ports: listOf(ports).flatMap(readPort) };
+}
+
+function readPort(entry: unknown): readonly ServicePort[] {
+  const { port, targetPort, protocol = 'TCP' } = fieldsOf(entry);
+  if (typeof port !== 'number' || protocol !== 'TCP') return [];
+  return [{ port, target: typeof targetPort === 'number' || typeof targetPort === 'string' ? targetPort : port }];
+}

@@ -1,0 +1,262 @@
+/** Keeps a local copy of all objects of one kind: it lists them first, and then watches for changes. */
+import { isDeepStrictEqual } from 'node:util';
+import type { Clock } from '../../base/process/clock.ts';
+import { type KubernetesApi, type Query, WATCH_SECONDS } from './api.ts';
+import { ApiError } from './api-error.ts';
+import { fieldsOf } from './pod.ts';
+
+/** The page size of a list. */
+const PAGE_OBJECTS = 200;
+
+/** The most objects that are tracked, which bounds memory. It is far above the largest gossip rings. */
+export const OBJECTS_MAX = 50_000;
+
+/** How long a watch with too many objects pauses before it lists again, in ms. Such a list is expensive for the server. */
+const TOO_MANY_PAUSE_MS = 600_000;
+
+/** The longest pause after failures, in ms. */
+export const PAUSE_MAX_MS = 30_000;
+
+/** The pause after the first failure is up to this, ms; each further one doubles it. */
+const PAUSE_FIRST_MS = 1_000;
+
+/** A watch that brings nothing for so long, ms, is not trusted: when nothing changes the server sends a bookmark each minute. */
+const SILENCE_MAX_MS = 90_000;
+
+/** After a round that lasted this long, in ms, the count of failures is reset. */
+const SETTLED_MS = 10_000;
+
+/** Which objects to request, and how to parse one. */
+export interface Collection<T> {
+  readonly path: string;
+  readonly query: Query;
+  /** Returns undefined for anything that is not such an object. */
+  read(object: unknown): T | undefined;
+}
+
+export interface WatchOptions {
+  readonly api: KubernetesApi;
+  readonly clock: Clock;
+  /** Called when a parsed field of an object changes, and when a list is complete. A list comes in several pages. */
+  onChange(): void;
+  /** Called with a one-line reason when updates fail or the reason changes, and with undefined on recovery. The known objects are kept meanwhile. */
+  onProblem(why: string | undefined): void;
+}
+
+export interface Watch<T> {
+  start(): void;
+  /** Stops watching. The known objects are kept. */
+  stop(): void;
+  /** The current objects, as last reported by the server. */
+  objects(): readonly T[];
+  /** Whether a first list has been read completely. */
+  synced(): boolean;
+  /** When the server last answered, so that the objects were up to date, in ms; 0: never. On a healthy watch that is at most some two minutes ago. */
+  lastAnswerMs(): number;
+  /** What onProblem was last called with. */
+  problem(): string | undefined;
+  /** Whether the last request failed for lack of permission (403). */
+  isForbidden(): boolean;
+  /** Whether it failed because the server does not know this kind of object (404). */
+  isMissing(): boolean;
+}
+
+interface Page<T> {
+  readonly items: readonly T[];
+  /** The resource version of the whole list, from which a watch can continue. */
+  readonly version: string;
+}
+
+/** Lists the objects once. Rejects with an ApiError. */
+export async function listAll<T extends { readonly uid: string }>(
+  api: KubernetesApi,
+  collections: readonly Collection<T>[],
+  signal?: AbortSignal,
+): Promise<readonly T[]> {
+  const found: T[] = [];
+  for (const collection of collections) {
+    for await (const { items } of listPages(api, collection, signal)) found.push(...items);
+  }
+  return withoutDuplicates(found);
+}
+
+/** All objects of a collection, page by page. */
+async function* listPages<T>(
+  api: KubernetesApi,
+  { path, query, read }: Collection<T>,
+  signal?: AbortSignal,
+): AsyncGenerator<Page<T>, void> {
+  let next = '';
+  do {
+    const page: Query = { ...query, limit: String(PAGE_OBJECTS), ...(next === '' ? {} : { continue: next }) };
+    const found: T[] = [];
+    const take = (object: unknown): void => {
+      const item = read(object);
+      if (item !== undefined) found.push(item);
+    };
+    const { metadata, items } = fieldsOf(await api.get(path, page, take, signal));
+    const { resourceVersion, continue: more } = fieldsOf(metadata);
+    if (!Array.isArray(items) || typeof resourceVersion !== 'string')
+      throw new ApiError(`${path} did not return a list`);
+    yield { items: found, version: resourceVersion };
+    next = typeof more === 'string' ? more : '';
+  } while (next !== '');
+}
+
+/** Watches one collection. */
+function createSingleWatch<T extends { readonly uid: string }>(
+  collection: Collection<T>,
+  { api, clock, onChange, onProblem }: WatchOptions,
+): Watch<T> {
+  const known = new Map<string, T>();
+  /** Where the next watch begins. Undefined when a list must come first. */
+  let version: string | undefined;
+  let isSynced = false;
+  let lastAnswerMs = 0;
+  let problem: string | undefined;
+  /** The HTTP status of the last failure, until a watch works again. */
+  let failedWith: number | undefined;
+  let failures = 0;
+  let isRunning = false;
+  /** Ends the round under way, or the pause before the next one. */
+  let cancel = () => {};
+
+  const setProblem = (why: string | undefined): void => {
+    if (why === problem) return;
+    problem = why;
+    onProblem(why);
+  };
+
+  const take = (items: readonly T[]): void => {
+    const changed = items.filter((item) => !isDeepStrictEqual(known.get(item.uid), item));
+    for (const item of changed) known.set(item.uid, item);
+    if (changed.length > 0) onChange();
+    if (known.size > OBJECTS_MAX) {
+      const why = `${collection.path}: more than ${OBJECTS_MAX} objects match; a narrower selection is needed`;
+      throw new ApiError(why, { retryAfterMs: TOO_MANY_PAUSE_MS });
+    }
+  };
+
+  /** Deleted objects show only once the list is complete. Until then all known objects are kept. */
+  const list = async (signal: AbortSignal): Promise<string> => {
+    const listed = new Set<string>();
+    let latest = '';
+    for await (const { items, version: listVersion } of listPages(api, collection, signal)) {
+      signal.throwIfAborted();
+      lastAnswerMs = clock.now();
+      for (const { uid } of items) listed.add(uid);
+      take(items);
+      latest = listVersion;
+    }
+    for (const uid of known.keys()) if (!listed.has(uid)) known.delete(uid);
+    isSynced = true;
+    onChange();
+    return latest;
+  };
+
+  const follow = async (from: string, signal: AbortSignal): Promise<void> => {
+    const events = await api.watch(collection.path, { ...collection.query, resourceVersion: from }, signal);
+    signal.throwIfAborted();
+    lastAnswerMs = clock.now();
+    failedWith = undefined;
+    setProblem(undefined);
+    for await (const { type, object } of events) {
+      signal.throwIfAborted();
+      lastAnswerMs = clock.now();
+      const item = type === 'BOOKMARK' ? undefined : collection.read(object);
+      if (item !== undefined && type !== 'DELETED') take([item]);
+      else if (item !== undefined && known.delete(item.uid)) onChange();
+      const { resourceVersion } = fieldsOf(fieldsOf(object)['metadata']);
+      if (typeof resourceVersion === 'string') version = resourceVersion;
+    }
+    // A server that was restored from a backup counts its versions from there, and sends nothing until it reaches ours.
+    if (clock.now() - lastAnswerMs > SILENCE_MAX_MS) version = undefined;
+  };
+
+  const round = async (): Promise<void> => {
+    const controller = new AbortController();
+    const { signal } = controller;
+    cancel = () => controller.abort();
+    const startMs = clock.now();
+    let waitMs = 0;
+    try {
+      version ??= await list(signal);
+      await follow(version, signal);
+    } catch (error) {
+      if (signal.aborted) return;
+      const { status, retryAfterMs } = error instanceof ApiError ? error : { status: undefined, retryAfterMs: 0 };
+      waitMs = retryAfterMs;
+      failedWith = status;
+      // The server no longer has the changes since our version. A new list shows their result.
+      if (status === 410 && version !== undefined) version = undefined;
+      else setProblem(error instanceof Error ? error.message : String(error));
+    }
+    if (signal.aborted) return;
+    const lastedMs = clock.now() - startMs;
+    if (lastedMs >= SETTLED_MS) failures = 0;
+    // Reconnect at once only after a watch that ran its full time. Otherwise back off with jitter, because after a
+    // restart of the server all clients come back at the same moment.
+    const pauseMs = lastedMs >= WATCH_SECONDS * 1_000 ? 0 : Math.min(PAUSE_MAX_MS, PAUSE_FIRST_MS * 2 ** failures);
+    failures++;
+    cancel = clock.after(waitMs + Math.random() * pauseMs, () => void round());
+  };
+
+  return {
+    start() {
+      if (isRunning) return;
+      isRunning = true;
+      void round();
+    },
+    stop() {
+      isRunning = false;
+      cancel();
+    },
+    objects: () => [...known.values()],
+    synced: () => isSynced,
+    lastAnswerMs: () => lastAnswerMs,
+    isForbidden: () => failedWith === 403,
+    isMissing: () => failedWith === 404,
+    problem: () => problem,
+  };
+}
+
+/** Watches several collections as one. An object may be in more than one of them. */
+export function createWatch<T extends { readonly uid: string }>(
+  collections: readonly Collection<T>[],
+  { onProblem, ...options }: WatchOptions,
+): Watch<T> {
+  const problems = new Map<Collection<T>, string>();
+  let problem: string | undefined;
+  const watches = collections.map((collection) =>
+    createSingleWatch(collection, {
+      ...options,
+      onProblem(why) {
+        if (why === undefined) problems.delete(collection);
+        else problems.set(collection, why);
+        const [first] = problems.values();
+        if (first === problem) return;
+        problem = first;
+        onProblem(first);
+      },
+    }),
+  );
+  return {
+    start() {
+      for (const watch of watches) watch.start();
+    },
+    stop() {
+      for (const watch of watches) watch.stop();
+    },
+    objects: () => withoutDuplicates(watches.flatMap((watch) => watch.objects())),
+    synced: () => watches.every((watch) => watch.synced()),
+    isForbidden: () => watches.some((watch) => watch.isForbidden()),
+    isMissing: () => watches.some((watch) => watch.isMissing()),
+    lastAnswerMs: () => Math.min(...watches.map((watch) => watch.lastAnswerMs())),
+    problem: () => problem,
+  };
+}
+
+/** An object may be in several collections. */
+function withoutDuplicates<T extends { readonly uid: string }>(objects: readonly T[]): readonly T[] {
+  return [...new Map(objects.map((object) => [object.uid, object])).values()];
+}

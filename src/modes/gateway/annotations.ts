@@ -1,0 +1,150 @@
+/** Annotations by which people tell a gateway or the sidecar injector about one pod, or all pods of a namespace. */
+import * as z from 'zod';
+import { fenceSchema } from '../../inputs/config/fence-schema.ts';
+import { clusterTemplate, type RingSettings } from '../../inputs/config/gateway-schema.ts';
+import { describeIssue } from '../../inputs/config/issues.ts';
+import { selectors } from '../../inputs/config/pods-schema.ts';
+import { ANNOTATION_PREFIX } from '../../inputs/kubernetes/pod.ts';
+
+const onOrOff = z.enum(['on', 'off', 'true', 'false']).transform((word) => word === 'on' || word === 'true');
+
+const ports = z
+  .string()
+  .regex(/^\d{1,5}( *, *\d{1,5}){0,15}$/, { error: 'must be a port, or several with commas between them' })
+  .transform((text) => [...new Set(text.split(',').map(Number))])
+  .refine((numbers) => numbers.every((one) => one >= 1 && one <= 65_535), { error: 'must be 1 to 65535' });
+
+const wholeNumber = (max: number) =>
+  z
+    .string()
+    .refine((text) => /^[1-9]\d*$/.test(text) && Number(text) <= max, { error: `must be a number from 1 to ${max}` })
+    .transform(Number);
+
+const list = z
+  .string()
+  .max(16_384)
+  .transform((text) => text.split(/[\s,]+/).filter((entry) => entry !== ''))
+  .refine((entries) => entries.length > 0, { error: 'is empty' });
+
+const objectName = z
+  .string()
+  .regex(/^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$/, { error: 'must be the name of an object' });
+const cpu = z.string().regex(/^\d{1,6}(m|\.\d{1,3})?$/, { error: 'must be an amount of CPU, such as 100m or 1.5' });
+const memory = z.string().regex(/^\d{1,6}(\.\d{1,3})?[MG]i?$/, { error: 'must be an amount of memory, such as 256Mi' });
+
+const { stage, wire, shield } = fenceSchema.shape;
+const { sends, takes, transport } = fenceSchema.shape.app.unwrap().shape;
+const { whenDown } = fenceSchema.shape.transparent.unwrap().shape;
+
+/** A gateway ignores these. */
+export const SIDECAR_ANNOTATIONS = {
+  inject: z
+    .enum(['enabled', 'disabled', 'on', 'off', 'true', 'false'])
+    .transform((word) => ['enabled', 'on', 'true'].includes(word))
+    .describe('Whether the pod gets a sidecar.'),
+  'admit-dns': list.describe('`admit.dns`, with commas. Braces are filled in as in `cluster`.'),
+  'admit-cidrs': list.describe('`admit.cidrs`, with commas.'),
+  'admit-pods': z
+    .string()
+    .refine((text) => selectors.safeParse(text).success, { error: 'must be on, off or a label selector' })
+    .transform((text) => onOrOff.safeParse(text).data ?? text)
+    .describe("`admit.pods.selector`; `on` selects by the labels in the ring's name, `off` never asks the API server."),
+  'app-port': ports.describe(
+    'Chooses listen mode: the port that the app binds while it advertises `port`; one for each.',
+  ),
+  'admin-port': wholeNumber(65_535).describe(
+    'The port of the admin API, in place of 9746; the same in the whole ring.',
+  ),
+  uid: wholeNumber(2 ** 31 - 1).describe('The user id of the fence, in place of 7946.'),
+  'config-map': objectName.describe('A ConfigMap whose `ringfence.yaml` replaces the generated configuration.'),
+  secret: objectName.describe(
+    'A Secret to mount at `/etc/ringfence-secret`. A TLS transport uses its tls.crt, tls.key and ca.crt.',
+  ),
+  'token-secret': objectName.describe('A Secret whose key `token` is `admin.writeToken`.'),
+  'cpu-request': cpu.describe('In place of 50m.'),
+  'cpu-limit': cpu.describe('None by default, because a throttled fence delays gossip.'),
+  'memory-request': memory.describe('In place of 128Mi.'),
+  'memory-limit': memory.describe('In place of 512Mi.'),
+  config: z.string().describe('Written by the injector: the configuration that the fence reads.'),
+  injected: z.string().describe('Written by the injector: what it needs to update or remove the sidecar.'),
+  skipped: z.string().describe('Written by the webhook: why the pod has no sidecar.'),
+} as const satisfies Readonly<Record<string, z.ZodType>>;
+
+/** Every annotation, without its prefix. Each value is text. */
+export const ANNOTATIONS = {
+  fence: onOrOff.describe('`off` skips the pod; `on` is for a pod whose namespace says off.'),
+  cluster: clusterTemplate.describe('The name of its ring, in place of `gateway.cluster`.'),
+  port: ports.describe('Its gossip port, in place of `gateway.ports`; several with commas between them.'),
+  stage: stage.unwrap().describe('As `gateway.stage`.'),
+  sends: sends.unwrap().describe('As `gateway.app.sends`.'),
+  takes: takes.unwrap().describe('As `gateway.app.takes`.'),
+  transport: transport.unwrap().describe('As `gateway.app.transport`.'),
+  wire: wire.unwrap().describe('As `gateway.wire`.'),
+  shield: onOrOff.describe(`As \`gateway.shield\`, which is ${shield.def.defaultValue ? 'on' : 'off'} by default.`),
+  quarantine: onOrOff.describe('As `gateway.quarantine`.'),
+  'when-down': whenDown.unwrap().describe('As `gateway.transparent.whenDown`.'),
+  'dscp-marks': onOrOff.describe('As `gateway.transparent.dscpMarks`, which is on by default.'),
+  'kernel-path': onOrOff.describe('As `gateway.transparent.kernelPath`, which is off by default.'),
+  ...SIDECAR_ANNOTATIONS,
+} as const satisfies Readonly<Record<string, z.ZodType>>;
+
+type Name = keyof typeof ANNOTATIONS;
+
+/** The annotations that say what the pod's app is, where a guess could cut the pod off. The others have a safe default. */
+const ESSENTIAL: ReadonlySet<string> = new Set<Name>([
+  ...(['fence', 'cluster', 'port'] as const),
+  ...(['sends', 'takes', 'transport', 'wire'] as const),
+]);
+
+export type AnnotationValues = { readonly [Key in Name]?: z.output<(typeof ANNOTATIONS)[Key]> };
+
+/** What the annotations of a pod and of its namespace say together. */
+export interface PodAnnotations {
+  readonly values: AnnotationValues;
+  /** What is wrong with each faulty annotation, as words that follow the pod's name. */
+  readonly faults: ReadonlyMap<string, string>;
+}
+
+/** Annotations without their prefix, as `Pod.annotations` has them. Those of the pod win, also over a wrong one of the namespace. */
+export function readAnnotated(
+  ofPod: Readonly<Record<string, string>>,
+  ofNamespace: Readonly<Record<string, string>>,
+): PodAnnotations {
+  const values: Record<string, unknown> = {};
+  const faults = new Map<string, string>();
+  for (const [name, text] of Object.entries({ ...ofNamespace, ...ofPod })) {
+    const read = parseAnnotation(name, text);
+    if ('value' in read) values[name] = read.value;
+    else {
+      const where = Object.hasOwn(ofPod, name) ? '' : ' in its namespace';
+      faults.set(name, `has a wrong annotation${where}: ${ANNOTATION_PREFIX}${name} ${read.fault}`);
+    }
+  }
+  return { values, faults };
+}
+
+export function parseAnnotation(name: string, text: string): { readonly value: unknown } | { readonly fault: string } {
+  if (!Object.hasOwn(ANNOTATIONS, name)) {
+    return { fault: `is unknown; there are: ${Object.keys(ANNOTATIONS).join(', ')}` };
+  }
+  const read = ANNOTATIONS[name as Name].safeParse(text, { reportInput: true });
+  if (read.success) return { value: read.data };
+  const problems = read.error.issues.flatMap(describeIssue);
+  return { fault: problems.map(({ message }) => message).join('; ') };
+}
+
+/** The fault for which a pod must be skipped. */
+export function essentialFault({ faults }: PodAnnotations): string | undefined {
+  return [...faults].find(([name]) => ESSENTIAL.has(name))?.[1];
+}
+
+/** The settings that the annotations give the pod's fence. */
+export function settingsOf({ values }: PodAnnotations): RingSettings {
+  const { stage, wire, shield, quarantine, sends, takes, transport } = values;
+  const transparent = {
+    whenDown: values['when-down'],
+    dscpMarks: values['dscp-marks'],
+    kernelPath: values['kernel-path'],
+  };
+  return { stage, wire, shield, quarantine, app: { sends, takes, transport }, transparent };
+}

@@ -1,0 +1,230 @@
+/** The member pods of the whole cluster, from the API server. While that is unreachable, they come from the file of the previous gateway. */
+
+import type { Clock } from '../../base/process/clock.ts';
+import type { Log } from '../../control/telemetry/log/log.ts';
+import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
+import { createEndpointWatch } from '../../inputs/kubernetes/endpoint-watch.ts';
+import { createNamespaceWatch, type NamespaceWatch } from '../../inputs/kubernetes/namespace-watch.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import type { PodWatch } from '../../inputs/kubernetes/pod-watch.ts';
+import { createServiceWatch, type Service } from '../../inputs/kubernetes/service-watch.ts';
+import type { Watch } from '../../inputs/kubernetes/watch.ts';
+import type { KeptApp, KeptApps } from './kept-apps.ts';
+import { appIdOf, hasMemberLabel } from './known-apps.ts';
+import { createMemberWatch } from './member-watch.ts';
+import { isGossipPort } from './membership.ts';
+import { watchOtherGateways } from './other-gateways.ts';
+import type { OtherRings } from './other-rings.ts';
+import { type KnownCluster, openPodFile, type PodFile } from './pod-file.ts';
+import { isSelected } from './selection.ts';
+
+/** How long the gateway waits for the API server before it uses the previous gateway's pods, ms. */
+const API_WAIT_MS = 5_000;
+
+/** The GossipRing objects. */
+export interface RingObjects {
+  /** Whether their first list is still under way. */
+  isListing(): boolean;
+  /** As `KnownCluster.specs`. Undefined while they are not known. */
+  ringSettings(): KnownCluster['specs'];
+  /** What they say of the apps of their rings. */
+  keptApps(): readonly KeptApp[];
+}
+
+interface ClusterOptions {
+  readonly api: KubernetesApi;
+  readonly settings: Pick<GatewayFile, 'selector' | 'namespaces' | 'ports'>;
+  readonly clock: Clock;
+  readonly log: Pick<Log, 'info' | 'warn'>;
+  /** The file that keeps the pods across a restart, if there is one. */
+  readonly file: string | undefined;
+  /** The pods' previous addresses, which the file keeps too. */
+  readonly history: Pick<OtherRings, 'remember' | 'previous'>;
+  /** The file keeps this too. */
+  readonly kept: Pick<KeptApps, 'remember' | 'tell' | 'list' | 'hasAdvanced'>;
+  /** The Helm release of this gateway. Undefined outside of the chart, like `ringObjects`. */
+  readonly installation?: { readonly namespace: string; readonly release: string } | undefined;
+  readonly ringObjects?: RingObjects | undefined;
+  /** Called when the result of `known` may have changed. */
+  onChange(): void;
+  /** Called with why the pods cannot be watched, in one line, and with undefined once they can. */
+  onProblem(why: string | undefined): void;
+}
+
+export interface Cluster {
+  /** Undefined until the pods and namespaces have been listed completely. */
+  known(): KnownCluster | undefined;
+  /** Whether `known` is what the API server says now. */
+  isCurrent(): boolean;
+  /** To be called when `ringObjects` or `kept` has changed. */
+  changed(): void;
+  /** The pods that the last gateway knew. */
+  readonly former: KnownCluster['pods'];
+  readonly watches: readonly [PodWatch, NamespaceWatch];
+  start(): void;
+  stop(): Promise<void>;
+}
+
+export async function createCluster(options: ClusterOptions): Promise<Cluster> {
+  const { api, clock, log, settings, ringObjects, history, kept, installation } = options;
+  let isStopped = false;
+  let hasTold = false;
+  let hasWaited = false;
+  const onChange = () => {
+    options.onChange();
+    memory?.changed();
+  };
+  const watched = { api, clock, onChange, namespaces: settings.namespaces };
+  const sayPods = sayProblem(log, 'the API server');
+  const pods = createMemberWatch(settings, {
+    ...watched,
+    onProblem(why) {
+      options.onProblem(why);
+      sayPods(why);
+    },
+  });
+  const namespaces = createNamespaceWatch({
+    ...watched,
+    onProblem: sayProblem(log, 'the namespaces of the API server'),
+  });
+  // Nothing waits for this watch, and readiness does not depend on it: a ClusterRole of an earlier release does not allow it.
+  const services = createServiceWatch({ ...watched, onProblem: sayServicesProblem(log) });
+  /** Until the API server has listed or refused them, those of the last gateway count. */
+  const knownServices = (): readonly Service[] =>
+    hasAnswered(services)
+      ? services.objects().filter(({ ports }) => ports.length > 0)
+      : (memory?.atStart?.services ?? []);
+  // Nothing waits for this watch. Without it, only selected pods are recognised as other rings' pods.
+  const endpoints = createEndpointWatch({
+    ...watched,
+    isGossipPort: (port) => isGossipPort(port, settings.ports),
+    onProblem: sayProblem(log, 'the EndpointSlices of the API server, which list rings outside of the selector'),
+  });
+  const gateways =
+    installation &&
+    watchOtherGateways(installation, { ...watched, onProblem: sayProblem(log, 'the pods of other gateways') });
+  /** With a written selector, the pods that were found before it. Rings above `observe` keep them. */
+  let found: PodWatch | undefined;
+  const allPods = (): readonly Pod[] | undefined => {
+    if (found === undefined && settings.selector !== undefined && kept.hasAdvanced() && !isStopped) {
+      const onProblem = sayProblem(log, 'the pods outside of the selector');
+      found = createMemberWatch({ namespaces: settings.namespaces }, { ...watched, onProblem });
+      found.start();
+    }
+    if (found === undefined) return pods.pods();
+    if (!found.synced()) return hasTold ? pods.pods() : undefined;
+    return [...new Map([...found.pods(), ...pods.pods()].map((pod) => [pod.uid, pod])).values()];
+  };
+  const told = (): KnownCluster | undefined => {
+    // A fence that started without its ring's settings could cut its member off.
+    if (!pods.synced() || !namespaces.synced() || (!hasWaited && ringObjects?.isListing() === true)) return undefined;
+    kept.tell(ringObjects?.keptApps() ?? []);
+    const all = allPods();
+    const otherGateways =
+      gateways && (gateways.known() ?? (hasWaited ? (memory?.atStart?.otherGateways ?? {}) : undefined));
+    if (all === undefined || (gateways !== undefined && otherGateways === undefined)) return undefined;
+    hasTold = true;
+    const specs = ringObjects && (ringObjects.ringSettings() ?? memory?.atStart?.specs);
+    const annotations = new Map(namespaces.namespaces().map((one) => [one.name, one.annotations]));
+    const slices = hasAnswered(endpoints)
+      ? endpoints.objects().filter(({ pods }) => pods.length > 0)
+      : (memory?.atStart?.slices ?? []);
+    return {
+      pods: all,
+      annotations,
+      services: knownServices(),
+      slices,
+      ...(specs && { specs }),
+      ...(otherGateways && { otherGateways }),
+    };
+  };
+  const memory: PodFile | undefined =
+    options.file === undefined
+      ? undefined
+      : await openPodFile({
+          file: options.file,
+          clock,
+          wallNow: Date.now,
+          known() {
+            const cluster = told();
+            return cluster && { ...cluster, previous: history.previous(), kept: kept.list() };
+          },
+          isSelected: (pod) => isSelected(pod, settings),
+          onProblem: sayProblem(log, 'the file of known pods'),
+        });
+  const { previous = [], pods: former = [], slices: formerSlices = [] } = memory?.atStart ?? {};
+  kept.remember(memory?.atStart?.kept ?? keptByEarlierRelease(former));
+  history.remember(previous);
+  history.remember([...former, ...formerSlices.flatMap((slice) => slice.pods)]);
+  let remembered: KnownCluster | undefined;
+  let cancel = () => {};
+  const remember = () => {
+    remembered = memory?.atStart;
+    hasWaited = true;
+    if (ringObjects?.isListing() === true || (gateways && gateways.known() === undefined)) options.onChange();
+    if (told() !== undefined || remembered === undefined) return;
+    const count = remembered.pods.length;
+    log.warn({}, `the API server has not answered yet: using the ${count} pods that the previous gateway knew`);
+    options.onChange();
+  };
+  return {
+    // The file's list is from the start, and lacks every pod that the API server has listed since.
+    known: () => told() ?? (hasTold ? undefined : remembered),
+    isCurrent: () => pods.synced() && namespaces.synced() && pods.problem() === undefined,
+    changed: onChange,
+    former,
+    watches: [pods, namespaces],
+    start() {
+      pods.start();
+      namespaces.start();
+      services.start();
+      endpoints.start();
+      gateways?.start();
+      cancel = clock.after(API_WAIT_MS, remember);
+    },
+    async stop() {
+      isStopped = true;
+      cancel();
+      pods.stop();
+      found?.stop();
+      gateways?.stop();
+      namespaces.stop();
+      services.stop();
+      endpoints.stop();
+      await memory?.stop();
+    },
+  };
+}
+
+/** An earlier release has named every ring by its release. */
+function keptByEarlierRelease(pods: readonly Pod[]): readonly KeptApp[] {
+  const ids = pods.filter(hasMemberLabel).flatMap((pod) => appIdOf(pod) ?? []);
+  return ids.map((id) => ({ id, naming: 'release', isAdvanced: false }));
+}
+
+/** Logs once that Services cannot be watched, whatever the later reasons are, and once when they can again. */
+function sayServicesProblem(log: Pick<Log, 'info' | 'warn'>): (why: string | undefined) => void {
+  const say = sayProblem(log, 'the Services of the API server');
+  let first: string | undefined;
+  return (why) => {
+    first = why === undefined ? undefined : (first ?? why);
+    say(first && `${first}. From accept on, a join through a ClusterIP that the gateway does not know is rejected`);
+  };
+}
+
+/** Whether the API server has listed the objects, or has forbidden that. While it is only unreachable, the previous gateway's list still counts. */
+function hasAnswered(watch: Watch<unknown>): boolean {
+  return watch.synced() || watch.isForbidden();
+}
+
+/** Logs when `about` fails, and when it works again. */
+export function sayProblem(log: Pick<Log, 'info' | 'warn'>, about: string): (why: string | undefined) => void {
+  let said: string | undefined;
+  return (why) => {
+    if (why === said) return;
+    said = why;
+    if (why === undefined) log.info({}, `${about}: all is well again`);
+    else log.warn({}, `${about}: ${why}`);
+  };
+}

@@ -1,0 +1,233 @@
+/** Guards one pod of this node from outside: its fences, with their sockets in the pod's network namespace, and the kernel rules there. */
+
+import { oneLine } from '../../base/process/exit.ts';
+import { VERSION } from '../../base/process/version.ts';
+import { Fence } from '../../control/fence/fence.ts';
+import type { FenceEnv } from '../../control/fence/parts.ts';
+import type { Rings } from '../../control/ring/rings.ts';
+import type { Log } from '../../control/telemetry/log/log.ts';
+import type { FenceConfig, TransparentMode } from '../../inputs/config/resolve.ts';
+import { StartError } from '../../proxy/contract.ts';
+import { installRules, type RulesPlace, removeRules } from '../../proxy/transparent/kernel/intercept.ts';
+import type { FencePorts, InterceptOptions } from '../../proxy/transparent/kernel/rules.ts';
+import { openPodNetwork, type PodNetwork } from '../../proxy/transparent/pod-network.ts';
+import type { Family, Syscalls } from '../../proxy/transparent/syscalls.ts';
+import type { WriteToken } from '../../report/admin/auth.ts';
+import { type AdminServer, startAdmin } from '../../report/admin/server.ts';
+import type { ProcessState } from '../../report/admin/state.ts';
+import { startFence } from '../run/process.ts';
+import { withCapability } from './node/capabilities.ts';
+import { openToolShell } from './node/tool-shell.ts';
+import { hasRingReached, isObserving, proveFences, type RulesWatch, watchRules } from './rules-watch.ts';
+
+/** The name that the rules of every gateway carry: a later one may replace them, and a sidecar may not. */
+const OWNER = { fence: 'ringfence-gateway' };
+
+/** The least time between two installations of a pod's rules, ms. It doubles while they bring no hold, as on a kernel that lacks its modules. */
+const RENEW_GAP_MS = 30_000;
+
+export interface GuardEnv extends Omit<FenceEnv, 'network'> {
+  readonly rings: Rings<Fence>;
+  /** The token with which `--fleet` may change stages. If it is empty, `--fleet` may not. */
+  readonly writeToken: WriteToken;
+  /** Answers other gateways at the pod's address. */
+  readonly report?: ProcessState['report'];
+  /** Called as soon as a fence runs. The rules of an earlier gateway bring it gossip from then on, and its stored stage may be out of date. */
+  onStarted?(fence: Fence): void;
+  readonly log: Log;
+  readonly calls: Syscalls;
+  /** The pod lost its rules because gossip did not get through them. At `observe` it gets them back only after a trial. */
+  readonly needsTrial?: boolean;
+  /** The address families in which the rules are tested until the fences have seen gossip. Default: both. */
+  readonly families?: readonly Family[];
+}
+
+export interface Guard {
+  readonly fences: readonly Fence[];
+  /**
+   * Installs the rules again if they have lost the hold, because during an update the gateway of an earlier release may have replaced them with its own. Does
+   * nothing while an earlier call is running. Rejects with a StartError.
+   */
+  renewRules(): Promise<void>;
+  /** Why the rules block gossip at `observe`, so that they must be removed. Undefined while they work. */
+  blockage(): StartError | undefined;
+  /** Stops the fences and releases the namespace. The rules stay. */
+  leave(): Promise<void>;
+  /** Like `leave`, but removes the rules first, so that the app goes on gossiping without a fence. */
+  remove(): Promise<void>;
+}
+
+/** `file` stands for the pod's network namespace. Rejects with an Error that says why the pod cannot be guarded; then nothing is left in it. */
+export async function guardPod(file: string, configs: readonly FenceConfig[], env: GuardEnv): Promise<Guard> {
+  const network = openPodNetwork(env.calls, file);
+  const { families = [4, 6] } = env;
+  const fences: Fence[] = [];
+  let answers: AdminServer | undefined;
+  let watch: RulesWatch | undefined;
+  /** The change of the rules that is under way. It must end before the rules are removed, or the namespace's descriptor is closed. */
+  let changing: Promise<void> | undefined;
+  let isLeft = false;
+  const endChanges = async () => {
+    isLeft = true;
+    await changing?.catch(() => {});
+  };
+  const leave = async () => {
+    watch?.stop();
+    await endChanges();
+    await answers?.stop();
+    await Promise.all(fences.map((fence) => fence.stop()));
+    network.close();
+  };
+  let renewAtMs = 0;
+  let renewGapMs = RENEW_GAP_MS;
+  const install = async () => {
+    renewAtMs = env.clock.now() + renewGapMs;
+    renewGapMs *= 2;
+    const { unchecked, limit } = await changeRules(network, (place) => installRules(rulesFor(fences), place));
+    if (unchecked !== undefined) warnOnce(env.log, uncheckedText(unchecked));
+    if (limit !== undefined) warnOnce(env.log, `in some pods ${oneLine(limit)}`);
+  };
+  const renewRules = async () => {
+    const hasHold = fences.every(({ path }) => path.hasHold?.());
+    if (hasHold) renewGapMs = RENEW_GAP_MS;
+    if (hasHold || isLeft || changing !== undefined || env.clock.now() < renewAtMs) return;
+    // In a rollback the other gateway is the one that stays.
+    changing = hasSecondGateway(fences).then((isShared) => (isShared ? undefined : install()));
+    await changing.finally(() => {
+      changing = undefined;
+    });
+  };
+  try {
+    for (const config of configs) {
+      const fence = await Fence.create(config, env.rings.of(config), { ...env, network });
+      fences.push(fence);
+      await startFence(fence, env.log);
+      env.onStarted?.(fence);
+    }
+    if (env.needsTrial && isObserving(fences)) await tryRules(network, fences, families);
+    // The sockets come first, so that redirected gossip finds them open.
+    await install();
+    answers = await answerFences(network, fences, env);
+  } catch (error) {
+    await leave();
+    throw error;
+  }
+  watch = watchRules(fences, families, env.clock, env.log);
+  return {
+    fences,
+    renewRules,
+    blockage() {
+      const why = watch.whyBroken();
+      return why === undefined ? undefined : blockedError(why);
+    },
+    leave,
+    async remove() {
+      await endChanges();
+      // Nobody keeps this guard afterwards, so it must let go of the namespace in any case.
+      await changeRules(network, (place) => removeRules([OWNER], place)).finally(leave);
+    },
+  };
+}
+
+/** Proves the rules without sending any gossip through them. Resolves when the pod is to get its full rules. Otherwise it leaves none of its own, and rejects with a StartError. */
+async function tryRules(network: PodNetwork, fences: readonly Fence[], families: readonly Family[]): Promise<void> {
+  // From `label` on, a pod without a fence is cut off, so the rules can only help it.
+  if (await hasRingReached('label', fences)) return;
+  // All gateways write the same table, and the other one would not notice that its rules are gone.
+  if (await hasSecondGateway(fences))
+    throw new StartError('other_fence', 'is left to another gateway, which has the same ports open');
+  await changeRules(network, (place) => installRules({ ...rulesFor(fences), isTrial: true }, place));
+  const why = await proveFences(fences, families).catch(
+    (error: Error) => `the rules cannot be tested again now: ${error.message}`,
+  );
+  if (why === undefined) return;
+  await changeRules(network, (place) => removeRules([OWNER], place));
+  // A gateway that came during the trial may have lost its rules to it. The full rules replace them.
+  if (!(await hasSecondGateway(fences))) throw blockedError(why);
+}
+
+async function hasSecondGateway(fences: readonly Fence[]): Promise<boolean> {
+  return (await Promise.all(fences.map(({ path }) => path.hasSecondGateway?.()))).includes(true);
+}
+
+function blockedError(why: string): StartError {
+  const advice = "look for a firewall or routing rules of the pod's own";
+  return new StartError(
+    'rules_harm',
+    `gossips without a fence, because its gossip did not get through the kernel rules (${why}): ${advice}`,
+  );
+}
+
+/** The causes are the same for many pods, so each log gets each warning once. */
+const warnings = new WeakMap<Log, Set<string>>();
+
+function warnOnce(log: Log, text: string): void {
+  const given = warnings.get(log) ?? new Set();
+  if (!given.has(text)) log.warn({}, text);
+  warnings.set(log, given.add(text));
+}
+
+function uncheckedText(why: string): string {
+  const effect = 'a mesh that uses them is recognised only by the name of its proxy container';
+  return `could not read the legacy iptables rules of pods (${oneLine(why)}): ${effect}`;
+}
+
+/** Gives `change` a shell with NET_ADMIN in the pod's namespace, for as long as it takes. */
+async function changeRules<T>({ inside }: PodNetwork, change: (place: RulesPlace) => Promise<T>): Promise<T> {
+  const { run, close } = inside(() => openToolShell(withCapability('net_admin')));
+  return change({ inside, run }).finally(close);
+}
+
+/** Removes a gateway's rules from the namespace that `file` stands for. Resolves to whether there were any. Rejects with a StartError. */
+export async function removeGatewayRules(calls: Syscalls, file: string): Promise<boolean> {
+  const network = openPodNetwork(calls, file);
+  try {
+    // The init container of a sidecar may be installing its rules right now.
+    const { done } = await changeRules(network, (place) => removeRules([OWNER], place, { needsTable: true }));
+    return done.some((line) => line.startsWith('removed'));
+  } catch (error) {
+    // A sidecar's rules are its own. Docker keeps the node's namespace beside those of the pods, and no gateway installs rules there.
+    if (error instanceof StartError && ['other_fence', 'host_network'].includes(error.code)) return false;
+    throw error;
+  } finally {
+    network.close();
+  }
+}
+
+/**
+ * Answers other fences' questions at the pod's address, as a sidecar would. Undefined if the port cannot be opened; the others then judge by the gossip
+ * alone.
+ */
+async function answerFences(
+  network: PodNetwork,
+  fences: readonly Fence[],
+  { adminPort: port, writeToken, log, rings, report }: GuardEnv,
+): Promise<AdminServer | undefined> {
+  if (port === 0) return undefined;
+  const nothing = () => [];
+  const view = { version: VERSION, rings, fences, notReady: nothing, fileProblems: nothing, metrics: noMetrics };
+  try {
+    const socket = network.bindStream(port);
+    return await startAdmin(
+      { ...view, report },
+      { address: { address: '::', port }, socket, writeToken, isForPeers: true },
+    );
+  } catch (error) {
+    const fence = fences[0]?.config.name;
+    log.warn({ fence }, `other fences cannot ask this one: port ${port}: ${oneLine((error as Error).message)}`);
+    return undefined;
+  }
+}
+
+/** Not served here (AdminOptions.isForPeers). */
+const noMetrics = async () => ({ contentType: 'text/plain', body: '' });
+
+function rulesFor(fences: readonly Fence[]): InterceptOptions {
+  const portsOf = ({ config, adoption }: Fence): FencePorts => {
+    const { port, peerPorts, proxyPort, whenDown } = config.mode as TransparentMode;
+    const isObserving = adoption.machine.stage() === 'observe';
+    return { ...OWNER, port, peerPorts, proxyPort, whenDown, isObserving, ringTag: config.streams.ringTag };
+  };
+  const uid = (fences[0]?.config.mode as TransparentMode | undefined)?.uid ?? 0;
+  return { fences: fences.map(portsOf), uid, marksSockets: true };
+}

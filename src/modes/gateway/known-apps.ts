@@ -1,0 +1,90 @@
+/**
+ * The apps whose members are found without a setting, although their pods lack the label of Grafana's charts. docs/kubernetes.md names the charts and
+ * versions that the table was checked against. No I/O.
+ */
+import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { matchesSelector } from '../../inputs/kubernetes/selector.ts';
+import { fillIn, gossipPorts } from './membership.ts';
+
+export const APP_LABEL = 'app.kubernetes.io/name';
+export const RELEASE_LABEL = 'app.kubernetes.io/instance';
+export const COMPONENT_LABEL = 'app.kubernetes.io/component';
+
+/** The charts of Tempo, Loki, Mimir and Cortex put it on most of their members. */
+export const MEMBER_LABEL = { key: 'app.kubernetes.io/part-of', value: 'memberlist' } as const;
+
+export interface KnownApp extends Pick<GatewayFile, 'ports' | 'cluster'> {
+  /** Its pods' value of APP_LABEL. Rows with a name share one watch, and each of the others needs its own. */
+  readonly name?: string;
+  /** The other labels of its members. It demands every label that `cluster` is made of. */
+  readonly selector: string;
+}
+
+/** It has the app's name in it, so that two apps of one release are two rings, and neither takes the name of a ring with MEMBER_LABEL. */
+export const OF_RELEASE = `{${APP_LABEL}}.{${RELEASE_LABEL}}.{namespace}`;
+
+/** The first row that fits a pod counts. A row whose `ports` has only names fits only pods that list such a port. */
+export const KNOWN_APPS: readonly KnownApp[] = [
+  // Tempo's operator.
+  { name: 'tempo', selector: `${RELEASE_LABEL},tempo-gossip-member`, ports: ['http-memberlist'], cluster: OF_RELEASE },
+  // Tempo as one binary, which lists no gossip port. Every pod of tempo-distributed has a component.
+  { name: 'tempo', selector: `${RELEASE_LABEL},!${COMPONENT_LABEL}`, ports: [7946], cluster: OF_RELEASE },
+  // Loki's operator.
+  {
+    name: 'lokistack',
+    selector: `${RELEASE_LABEL},loki.grafana.com/gossip`,
+    ports: ['gossip-ring'],
+    cluster: OF_RELEASE,
+  },
+  { name: 'pyroscope', selector: RELEASE_LABEL, ports: ['*memberlist*'], cluster: OF_RELEASE },
+  {
+    selector: 'alertmanager,app.kubernetes.io/managed-by=prometheus-operator',
+    ports: ['mesh-*'],
+    cluster: 'alertmanager.{alertmanager}.{namespace}',
+  },
+  { name: 'alertmanager', selector: RELEASE_LABEL, ports: ['clusterpeer-*'], cluster: OF_RELEASE },
+  // Its chart lists no gossip port, has no label for the release, and allows one release in a namespace.
+  { name: 'weaviate', selector: 'app=weaviate', ports: [7000], cluster: 'weaviate.{namespace}' },
+  // Only the ring of the datacenter. The one between datacenters has members in other clusters.
+  { selector: 'app=consul,release', ports: ['serflan-*'], cluster: 'consul.{release}.{namespace}' },
+  // Grafana's jsonnet, whose members join the Service gossip-ring of their namespace.
+  { selector: 'gossip_ring_member=true', ports: ['gossip-ring'], cluster: 'gossip-ring.{namespace}' },
+  { selector: 'loki_gossip_member=true', ports: ['gossip-ring'], cluster: 'loki.gossip-ring.{namespace}' },
+];
+
+/** The values of APP_LABEL in the charts that set MEMBER_LABEL, and in the table. */
+export const KNOWN_NAMES: readonly string[] = [
+  ...new Set(['cortex', 'loki', 'mimir', ...KNOWN_APPS.flatMap(({ name }) => name ?? [])]),
+].sort();
+
+export function hasMemberLabel({ labels }: Pick<Pod, 'labels'>): boolean {
+  return labels[MEMBER_LABEL.key] === MEMBER_LABEL.value;
+}
+
+/** A gateway asks about all pods at every change of one. */
+const rows = new WeakMap<Pod, KnownApp | undefined>();
+
+/** The row of the table that fits the pod. */
+export function knownAppOf(pod: Pod): KnownApp | undefined {
+  const fits = ({ name, selector, ports }: KnownApp) =>
+    (name === undefined || pod.labels[APP_LABEL] === name) &&
+    matchesSelector(selector, pod.labels) &&
+    gossipPorts(pod, ports).length > 0;
+  if (!rows.has(pod)) rows.set(pod, KNOWN_APPS.find(fits));
+  return rows.get(pod);
+}
+
+/** The same text for pods of one app in one release and namespace. Undefined for a pod that names no release. */
+export function installationOf({ namespace, labels }: Pick<Pod, 'namespace' | 'labels'>): string | undefined {
+  const release = labels[RELEASE_LABEL];
+  return release ? `${namespace}/${release}/${labels[APP_LABEL] ?? ''}` : undefined;
+}
+
+/** Like `installationOf`, but also for the known apps that name no release. Undefined for other pods without one. */
+export function appIdOf(pod: Pod): string | undefined {
+  const installation = installationOf(pod);
+  const app = installation === undefined ? knownAppOf(pod) : undefined;
+  const ring = app && fillIn(app.cluster, pod, 0);
+  return typeof ring === 'string' ? ring : installation;
+}

@@ -1,0 +1,106 @@
+/** Which rings a pod is a member of: its gossip ports, and the cluster label of each. No I/O. */
+
+import { matchesName } from '../../core/policy/admission.ts';
+import { fenceSchema } from '../../inputs/config/fence-schema.ts';
+import { isAbout } from '../../inputs/config/gateway.ts';
+import { DEFAULT_CLUSTER, type GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import { ANNOTATION_PREFIX, type ContainerPort, type Pod } from '../../inputs/kubernetes/pod.ts';
+import type { PodAnnotations } from './annotations.ts';
+
+/** One gossip port is one ring. */
+export interface Membership {
+  readonly port: number;
+  /** The ring's name. */
+  readonly cluster: string;
+  /** Set where people chose the name. It is the ring's label then, whatever label the apps set. */
+  readonly isWritten?: boolean;
+  /** The entries of `gateway.rings` that are about the ring. */
+  readonly entries: GatewayFile['rings'];
+}
+
+/** Why a fact about a pod is not known, as words that follow the pod's name. */
+export interface Unknown {
+  readonly why: string;
+}
+
+/** `settings` has the names by which messages refer to the two settings. */
+export function findMemberships(
+  pod: Pod,
+  { values: annotated, faults }: PodAnnotations,
+  gateway: Pick<GatewayFile, 'ports' | 'cluster' | 'rings'> & { readonly isKnownApp?: boolean },
+  settings = { cluster: 'gateway.cluster', ports: 'gateway.ports' },
+): readonly Membership[] | Unknown {
+  const fault = faults.get('cluster') ?? faults.get('port');
+  if (fault !== undefined) return { why: fault };
+  const named = annotated.port ?? gossipPorts(pod, gateway.ports);
+  // From `accept` on a fence would reject all HTTP there, also the probes, so that the kubelet would take the pod out of service.
+  const ports = named.filter((port) => !pod.httpPorts?.includes(port));
+  if (ports.length === 0 && named.length > 0) {
+    return {
+      why: `serves HTTP on port ${named.join(' and ')}, as its probes show: gossip inside HTTP/2, such as Alloy's, cannot be fenced`,
+    };
+  }
+  if (ports.length === 0) {
+    return {
+      why: `lists no port that gateway.ports names: name its gossip port there, or by ${ANNOTATION_PREFIX}port`,
+    };
+  }
+  const found: Membership[] = [];
+  for (const port of ports) {
+    const name = fillIn(annotated.cluster ?? gateway.cluster, pod, port);
+    if (typeof name !== 'string') return name;
+    const entries = gateway.rings.filter((entry) => isAbout(entry, name));
+    const renamed = entries.findLast((entry) => entry.cluster !== undefined)?.cluster;
+    const cluster = renamed === undefined ? name : fillIn(renamed, pod, port);
+    if (typeof cluster !== 'string') return cluster;
+    const problem = fenceSchema.shape.cluster.safeParse(cluster).error?.issues[0];
+    if (problem !== undefined) return { why: `has a ring whose name is not a valid cluster label: ${problem.message}` };
+    const same = found.find((one) => one.cluster === cluster);
+    if (same !== undefined) {
+      const rings = `two rings of one name (${cluster}), on the ports ${same.port} and ${port}`;
+      return {
+        why: `is a member of ${rings}: put {port} into ${settings.cluster}, or one port into ${settings.ports}`,
+      };
+    }
+    const isWritten =
+      (annotated.cluster ?? renamed) !== undefined || (!gateway.isKnownApp && gateway.cluster !== DEFAULT_CLUSTER);
+    found.push({ port, cluster, entries, ...(isWritten && { isWritten }) });
+  }
+  return found;
+}
+
+/** A pod need not list its ports. So if none matches, a port that the settings give by number is used anyway. */
+export function gossipPorts(pod: Pod, wanted: GatewayFile['ports']): readonly number[] {
+  const listed = listedPorts(pod, wanted);
+  return listed.length > 0 ? listed : [...new Set(wanted.filter((one) => typeof one === 'number'))];
+}
+
+/** The container ports that `wanted` names. */
+export function listedPorts(pod: Pod, wanted: GatewayFile['ports']): readonly number[] {
+  const listed = pod.containers.flatMap(({ ports }) =>
+    ports.filter((one) => isGossipPort(one, wanted)).map(({ port }) => port),
+  );
+  return [...new Set(listed)];
+}
+
+/** Whether `wanted` names the port of a container or a Service. */
+export function isGossipPort({ name, port }: ContainerPort, wanted: GatewayFile['ports']): boolean {
+  return wanted.some((one) => (typeof one === 'number' ? one === port : matchesName(one, name)));
+}
+
+/** A template with the pod's values. */
+export function fillIn(template: string, pod: Pod, port: number): string | Unknown {
+  const missing: string[] = [];
+  const text = template.replace(/\{([^}]+)\}/g, (_, key: string) => {
+    if (key === 'namespace') return pod.namespace;
+    if (key === 'port') return `${port}`;
+    const value = Object.hasOwn(pod.labels, key) ? pod.labels[key] : undefined;
+    if (value === undefined || value === '') missing.push(key);
+    return value ?? '';
+  });
+  if (missing.length === 0) return text;
+  const labels = `the label${missing.length === 1 ? '' : 's'} ${missing.join(' and ')}`;
+  return {
+    why: `lacks ${labels}, of which its ring's name is made (${template}): name it by ${ANNOTATION_PREFIX}cluster`,
+  };
+}

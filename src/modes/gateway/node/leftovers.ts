@@ -1,0 +1,39 @@
+/** Removes the previous gateway's rules from pods that are no longer selected. Left there, the rules would keep blocking gossip. */
+
+import { oneLine } from '../../../base/process/exit.ts';
+import type { Log } from '../../../control/telemetry/log/log.ts';
+import type { Pod } from '../../../inputs/kubernetes/pod.ts';
+import { nameOf } from '../survey.ts';
+import type { Namespaces } from './namespaces.ts';
+
+export interface FormerPods {
+  /** The pods of this node that the last gateway knew. */
+  readonly pods: readonly Pod[];
+  /** Whether the network namespace that `file` stands for had rules of a gateway. */
+  removeRules(file: string): Promise<boolean>;
+}
+
+/** Starts to remove them, except in the namespaces of `guarded`. Returns the namespaces that are not done yet, where no rules may be installed. */
+export function removeLeftovers(
+  { pods, removeRules }: FormerPods,
+  guarded: readonly (string | undefined)[],
+  { namespaces, log }: { readonly namespaces: Pick<Namespaces, 'find'>; readonly log: Pick<Log, 'info' | 'warn'> },
+): Pick<ReadonlySet<string>, 'has'> {
+  const left = new Map<string, string>();
+  for (const pod of pods) {
+    const file = pod.finished || pod.hostNetwork ? undefined : namespaces.find(pod.addresses);
+    if (file !== undefined && !guarded.includes(file)) left.set(file, nameOf(pod));
+  }
+  const removeEach = async () => {
+    for (const [file, pod] of left) {
+      try {
+        if (await removeRules(file)) log.info({ pod }, `removed the rules of ${pod}, which is no longer to be fenced`);
+      } catch (error) {
+        log.warn({ pod }, `cannot remove the rules of ${pod}: ${oneLine((error as Error).message)}`);
+      }
+      left.delete(file);
+    }
+  };
+  void removeEach();
+  return left;
+}

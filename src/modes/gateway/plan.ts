@@ -1,0 +1,223 @@
+/** Judges a pod: which rings it is a member of, and which fences guard it, or why none does. No I/O. */
+
+import { suspectLabel } from '../../inputs/config/file/suspicious-label.ts';
+import { fenceFileOf, isPattern } from '../../inputs/config/gateway.ts';
+import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import { formatPath } from '../../inputs/config/issues.ts';
+import { chooseProxyPorts } from '../../inputs/config/proxy-ports.ts';
+import { fixedSettingsOf } from '../../inputs/config/reload.ts';
+import { type FenceConfig, resolveFence } from '../../inputs/config/resolve.ts';
+import type { RingSpec } from '../../inputs/config/ring-spec.ts';
+import { findFenceProblems, findNamespaceProblems } from '../../inputs/config/rules.ts';
+import type { FenceFile } from '../../inputs/config/schema.ts';
+import { ANNOTATION_PREFIX, type Pod } from '../../inputs/kubernetes/pod.ts';
+import { essentialFault, type PodAnnotations, readAnnotated, settingsOf } from './annotations.ts';
+import { type KnownApp, OF_RELEASE } from './known-apps.ts';
+import { findMemberships, type Membership, type Unknown } from './membership.ts';
+import { fenceLabelsOf, type RingLabels, withoutLabels } from './ring-labels.ts';
+import { generalSettings } from './unasked-rings.ts';
+import { stageSettings, type WrittenStage, writtenStageOf } from './written-stage.ts';
+
+/** How a pod was found (selection.ts). Empty for a pod that the selector fits, or that has the members' label. */
+export interface Origin {
+  /** The known app whose row of the table names the pod's ring. */
+  readonly app?: KnownApp;
+  /** Set where another app of the pod's release has the ring with the default name (umbrella.ts). A written name still counts. */
+  readonly hasAppName?: true;
+  /** Why the pod of a known app gets no ring, as words that follow its name. */
+  readonly whySkipped?: string;
+  /** Set for a sibling: a pod of the same app, release and namespace as members of these rings. It is a member of those on whose port it listens. */
+  readonly siblingOf?: readonly Membership[];
+}
+
+/** What is known of a pod that is or may be a member. */
+export interface KnownPod {
+  /** Its addresses may come from the node, before the API server has them. */
+  readonly pod: Pod;
+  /** The annotations of its namespace, as `Pod.annotations` has them. */
+  readonly ofNamespace: Readonly<Record<string, string>>;
+  readonly origin?: Origin;
+}
+
+export interface PodPlan {
+  /**
+   * The rings that it is a member of, fenced or not. Its addresses belong to them. A finished pod has none, because its addresses may have been reused.
+   * Undefined if a ring's name is not known, so that the pod counts as neither foreign nor own.
+   */
+  readonly rings: readonly Membership[] | undefined;
+  /** The fences to run for it, one for each ring. */
+  readonly fences: readonly FenceConfig[];
+  /** The settings that cannot change while the fences run, as text. A plan with another text needs new fences. */
+  readonly fixedSettings: string;
+  /** The stage that the gateway's settings or the annotations name for each of `fences`, whatever the ring's spec says. */
+  readonly written?: readonly (WrittenStage | undefined)[];
+  /** Whether an annotation names the fences' own stage. */
+  readonly isStageAnnotated?: boolean;
+  /** Why the spec of one of its rings does not fit it. Only that spec's stage counts then. */
+  readonly specConflict?: string;
+  /** Undefined where it has fences. */
+  readonly alone: Skipped | undefined;
+  /** What is wrong, and stops nothing: words that follow the pod's name. */
+  readonly warnings: readonly string[];
+}
+
+export interface Skipped {
+  /** Words that follow the pod's name. */
+  readonly why: string;
+  /** Whether an operator has to correct a mistake. Until then the pod's running fences stay as they are, because without them it could lose its ring. */
+  readonly isMistake: boolean;
+}
+
+/** The name of the container in which a sidecar's fence runs (docs/sidecar.md). */
+export const FENCE_CONTAINER = 'ringfence';
+
+/** Proxies whose rules in the pod's network namespace take its traffic before a fence could. */
+export const MESHES: ReadonlyMap<string, string> = new Map([
+  ['istio-proxy', 'Istio'],
+  ['linkerd-proxy', 'Linkerd'],
+  ['kuma-sidecar', 'Kuma'],
+  ['consul-dataplane', 'Consul'],
+]);
+
+/** The accepted spec of the GossipRing object of a ring, and the labels in its status. */
+export type SpecOf = (ring: string) => (RingSpec & RingLabels) | undefined;
+
+/** `isCoordinated`: the gateway is one of the chart's, which elect a leader. */
+export function planPod(
+  known: KnownPod,
+  gateway: GatewayFile,
+  specOf: SpecOf = () => undefined,
+  isCoordinated = false,
+): PodPlan {
+  const { pod, ofNamespace, origin = {} } = known;
+  const leave = (why: string, isMistake: boolean, rings?: readonly Membership[]): PodPlan => {
+    return { rings, fences: [], fixedSettings: '', alone: { why, isMistake }, warnings: [] };
+  };
+  if (pod.finished) return leave('has finished', false, []);
+  if (origin.whySkipped !== undefined) return leave(origin.whySkipped, false, []);
+  const annotations = readAnnotated(pod.annotations, ofNamespace);
+  const found = ringsOf(known, annotations, gateway);
+  const rings = 'why' in found ? undefined : found;
+  const unfit = whyUnfit(known, annotations);
+  if (unfit !== undefined) return leave(unfit, false, rings);
+  const fault = essentialFault(annotations);
+  if (fault !== undefined) return leave(fault, true, rings);
+  if ('why' in found) return leave(found.why, true);
+  if (pod.addresses.length === 0) return leave('has no address yet', false, rings);
+
+  const isUnasked =
+    origin.app !== undefined || (origin.hasAppName === true && !found.some(({ isWritten }) => isWritten));
+  const fencesBy = (spec: SpecOf) => fencesOf(pod, found, annotations, gateway, spec, isUnasked);
+  const specified = fencesBy(specOf);
+  const specConflict = conflictIn(specified);
+  // A pod that does not fit its ring's spec is still better off with a fence than without.
+  const stageOnly: SpecOf = (ring) => ({ stage: specOf(ring)?.stage });
+  const fences = specConflict === undefined ? specified : fencesBy(stageOnly);
+  const conflict = specConflict && conflictIn(fences);
+  if (conflict !== undefined) return leave(`has conflicting settings: ${conflict}`, true, rings);
+  const warnings = [
+    ...found.flatMap(labelWarnings),
+    ...annotations.faults.values(),
+    ...(specConflict === undefined
+      ? []
+      : [`runs without the spec of its ring, which does not fit it: ${specConflict}`]),
+  ];
+  const labels = found.map(({ cluster }) => specOf(cluster)?.label ?? cluster);
+  const fixedSettings = [...fences.map(fixedSettingsOf), JSON.stringify(labels)].join();
+  const written = found.map((ring) => writtenStageOf(pod, annotations, ring, gateway));
+  const configs = fences.map(
+    (fence, i): FenceConfig => ({
+      ...resolveFence(fence),
+      ...(fence.stage && written[i] && stageSettings(written[i], { isCoordinated, isUnasked })),
+      ...fenceLabelsOf(fence.cluster, specOf(fence.cluster)),
+    }),
+  );
+  return {
+    rings,
+    fences: configs,
+    fixedSettings,
+    written,
+    isStageAnnotated: annotations.values.stage !== undefined && configs.some(({ ownStage }) => ownStage !== undefined),
+    ...(specConflict && { specConflict }),
+    alone: undefined,
+    warnings,
+  };
+}
+
+function ringsOf(
+  { pod, origin: { app, hasAppName, siblingOf } = {} }: KnownPod,
+  annotations: PodAnnotations,
+  gateway: GatewayFile,
+): readonly Membership[] | Unknown {
+  if (siblingOf !== undefined) return siblingOf;
+  if (app === undefined) {
+    const found = findMemberships(pod, annotations, gateway);
+    if (!hasAppName || 'why' in found || found.some(({ isWritten }) => isWritten)) return found;
+    return findMemberships(pod, annotations, { ...gateway, cluster: OF_RELEASE, isKnownApp: true });
+  }
+  // A name or port that is written for many rings would put this pod into a ring that it has nothing to do with.
+  const rings = gateway.rings.map((entry) => (isPattern(entry) ? { ...entry, cluster: undefined } : entry));
+  return findMemberships(pod, readAnnotated(pod.annotations, {}), { ...app, rings, isKnownApp: true });
+}
+
+function conflictIn(fences: readonly FenceFile[]): string | undefined {
+  const [problem] = fences.flatMap((fence, i) => [
+    ...findFenceProblems(fence),
+    ...findNamespaceProblems(fence, fences.slice(0, i)),
+  ]);
+  return problem && `${formatPath(problem.path)} ${problem.message}`;
+}
+
+/** The label may come from an annotation, so the gateway's own variables stay out of it. */
+function labelWarnings({ cluster }: Membership): string[] {
+  const found = suspectLabel(cluster, {}, 'gateway');
+  if (found === undefined) return [];
+  const where = `gateway.cluster, gateway.rings or ${ANNOTATION_PREFIX}cluster`;
+  return [
+    `has a SUSPICIOUS LABEL '${cluster}': ${found.causes.join('; ')}. You probably meant '${found.meant}': correct ${where}`,
+  ];
+}
+
+/** Why a gateway skips the pod whatever its settings are: the pod cannot be fenced, or has opted out. */
+function whyUnfit({ pod }: KnownPod, { values }: PodAnnotations): string | undefined {
+  if (pod.hostNetwork) {
+    return 'is on the network of its node (hostNetwork), where a gateway installs no rules: run a fence on that node (docs/hosts.md)';
+  }
+  if (values.fence === false) return `has opted out (${ANNOTATION_PREFIX}fence: off)`;
+  if (hasSidecar(pod)) return 'has a fence of its own, in a sidecar';
+  const mesh = pod.containers.map(({ name }) => MESHES.get(name)).find((one) => one !== undefined);
+  if (mesh !== undefined)
+    return `has a proxy of ${mesh}, whose rules conflict with a fence: take the pod out of the mesh`;
+  return undefined;
+}
+
+export function hasSidecar({ containers }: Pod): boolean {
+  return containers.some(({ name }) => name === FENCE_CONTAINER);
+}
+
+/** One for each ring, as a file would have them. `isUnasked`: the rings have their names from the table of known apps. */
+function fencesOf(
+  pod: Pod,
+  rings: readonly Membership[],
+  annotations: PodAnnotations,
+  gateway: GatewayFile,
+  specOf: SpecOf,
+  isUnasked: boolean,
+): readonly FenceFile[] {
+  // A ring's object outranks the annotations of its namespace, and those of the pod outrank both.
+  const ofPod = settingsOf(readAnnotated(pod.annotations, {}));
+  const fences = rings.map((ring) => {
+    const { port, cluster, entries } = ring;
+    const name = `${pod.namespace}/${pod.name}${rings.length > 1 ? `:${port}` : ''}`;
+    const spec = withoutLabels(specOf(cluster) ?? {});
+    const written = { gateway, entries, annotated: settingsOf(annotations) };
+    const general = isUnasked ? generalSettings(written) : written;
+    const closer = [general.annotated, spec, ofPod];
+    const fence = fenceFileOf(general.gateway, general.entries, closer, { name, cluster, port });
+    // The elected gateway takes the whole ring to that stage, so no fence may start at one of its own, or advance by itself.
+    if (spec.stage !== undefined) return { ...fence, stage: undefined };
+    return { ...fence, stage: writtenStageOf(pod, annotations, ring, gateway)?.stage };
+  });
+  const listed = pod.containers.flatMap(({ ports }) => ports.map(({ port }) => port));
+  return chooseProxyPorts(fences, new Set(fences.keys()), listed);
+}

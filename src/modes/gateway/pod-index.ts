@@ -1,0 +1,97 @@
+/** Which pod has an address, according to the API server, and which rings may really be several. It words that for the log and the status. */
+
+import { groupBy } from '../../base/process/group-by.ts';
+import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
+import type { Log } from '../../control/telemetry/log/log.ts';
+import type { PeerText } from '../../control/telemetry/peer-text.ts';
+import { canonicalAddress } from '../../core/policy/admission.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import { ringIdOf } from '../../inputs/config/resolve.ts';
+import type { EndpointSlice } from '../../inputs/kubernetes/endpoint-watch.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import type { Membership } from './membership.ts';
+import { createOtherRings, type OtherRings } from './other-rings.ts';
+import { doubtOf, nameOf } from './survey.ts';
+
+interface IndexedPod {
+  readonly pod: Pick<Pod, 'namespace' | 'name' | 'addresses' | 'labels' | 'finished'>;
+  readonly origin?: { readonly app?: unknown };
+  /** As in PodPlan. */
+  readonly rings: readonly Pick<Membership, 'cluster'>[] | undefined;
+}
+
+export interface PodIndex {
+  /** Replaces all selected pods, and the slices of the Services that have a gossip port. */
+  take(members: readonly IndexedPod[], slices?: readonly EndpointSlice[]): void;
+  /** "10.0.0.3 is default/loki-0 of the ring loki.default", escaped. */
+  readonly peerText: PeerText;
+  readonly podAt: GatewayState['podAt'];
+  /** Whether a pod of a ring has the address. */
+  isPod(address: string): boolean;
+  /** Whether only the table of known apps has found the ring `cluster`, or the pod at `address`. */
+  isUnasked(cluster: string, address: string): boolean;
+  readonly podsOfOtherRings: OtherRings['podsOf'];
+  readonly history: Pick<OtherRings, 'remember' | 'previous'>;
+  /** Whether `take` was called. */
+  isKnown(): boolean;
+  /** For each ring that may really be several, the reason in one line. */
+  doubts(): ReadonlyMap<string, string>;
+}
+
+export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
+  let owners: ReadonlyMap<string, readonly IndexedPod[]> = new Map();
+  let doubts: ReadonlyMap<string, string> = new Map();
+  let rings: ReadonlyMap<string, readonly IndexedPod[]> = new Map();
+  let isKnown = false;
+  const otherRings = createOtherRings();
+  return {
+    take(members, slices = []) {
+      isKnown = true;
+      // The addresses of a finished pod may belong to another pod by now.
+      const living = members.filter(({ pod }) => !pod.finished);
+      owners = groupBy(living, ({ pod }) => pod.addresses);
+      otherRings.take(
+        living.map(({ pod, rings = [] }) => ({ ...pod, rings: rings.map(({ cluster }) => cluster) })),
+        slices,
+      );
+      const before = doubts;
+      rings = groupBy(living, (member) => (member.rings ?? []).map(({ cluster }) => cluster));
+      doubts = new Map(
+        [...rings].flatMap(([cluster, ours]) => {
+          const doubt = doubtOf(ours.map(({ pod }) => pod));
+          return doubt === undefined ? [] : [[cluster, escapeText(doubt, DOUBT_BYTES)] as const];
+        }),
+      );
+      for (const [cluster, doubt] of doubts) {
+        if (before.get(cluster) !== doubt)
+          log.warn({}, `the ring ${escapeText(cluster)} may be several rings under one name: ${doubt}`);
+      }
+    },
+    peerText({ peer, unlisted }) {
+      const [first, ...others] = owners.get(canonicalAddress(peer.address) ?? '') ?? [];
+      if (first === undefined) return unlisted === true ? `${peer.address} is not a known pod yet` : undefined;
+      const more = others.length === 0 ? '' : `, or one of ${others.length} more pods with this address`;
+      return `${peer.address} is ${escapeText(nameOf(first.pod))}${ringText(first.rings)}${more}`;
+    },
+    podAt(address) {
+      const [only, ...others] = owners.get(address) ?? [];
+      if (only === undefined || others.length > 0) return undefined;
+      return { name: escapeText(only.pod.name), rings: (only.rings ?? []).map(ringIdOf) };
+    },
+    podsOfOtherRings: otherRings.podsOf,
+    history: otherRings,
+    isKnown: () => isKnown,
+    isPod: (address) => owners.has(address),
+    isUnasked: (cluster, address) =>
+      [rings.get(cluster), owners.get(address)].some((pods) => pods?.some(({ origin }) => origin?.app !== undefined)),
+    doubts: () => doubts,
+  };
+}
+
+const DOUBT_BYTES = 500;
+
+function ringText(rings: IndexedPod['rings']): string {
+  const names = (rings ?? []).map(({ cluster }) => escapeText(cluster));
+  if (names.length === 0) return ', whose ring is not known';
+  return ` of the ring${names.length === 1 ? '' : 's'} ${names.join(' and ')}`;
+}

@@ -1,0 +1,65 @@
+/** The labels that the elected gateway has decided for a ring (leader/ring-label.ts), on their way from the ring's object into the fences. No I/O. */
+
+import { LABEL_MAX_BYTES } from '../../core/protocol/limits.ts';
+import type { FenceConfig } from '../../inputs/config/resolve.ts';
+
+/** As in the object's status. */
+export interface RingLabels {
+  readonly label?: string | undefined;
+  readonly secondLabel?: string | undefined;
+  readonly isLabelShared?: boolean | undefined;
+}
+
+type FenceLabels = Pick<FenceConfig, 'label' | 'secondLabel' | 'isLabelShared'>;
+
+/** Reads them from a status or from the pod file, and leaves out what is missing or unusable. */
+export function readRingLabels({
+  label,
+  secondLabel,
+  isLabelShared,
+}: { readonly [Key in keyof RingLabels]?: unknown }): RingLabels {
+  return {
+    ...(isLabel(label) && { label }),
+    ...(isLabel(secondLabel) && { secondLabel }),
+    ...(isLabelShared === true && { isLabelShared }),
+  };
+}
+
+function isLabel(value: unknown): value is string {
+  return typeof value === 'string' && value !== '' && Buffer.byteLength(value) <= LABEL_MAX_BYTES;
+}
+
+/** The other fields of a value that also holds a ring's labels. */
+export function withoutLabels<Fields extends { readonly [Key in keyof RingLabels]?: unknown }>(
+  fields: Fields,
+): Omit<Fields, keyof RingLabels> {
+  const { label: _label, secondLabel: _second, isLabelShared: _isShared, ...others } = fields;
+  return others;
+}
+
+export function fenceLabelsOf(
+  ring: string,
+  { label = ring, secondLabel, isLabelShared }: RingLabels = {},
+): FenceLabels {
+  const encoder = new TextEncoder();
+  return {
+    label: encoder.encode(label),
+    ...(secondLabel !== undefined && { secondLabel: encoder.encode(secondLabel) }),
+    ...(isLabelShared && { isLabelShared }),
+  };
+}
+
+/** The reverse of `fenceLabelsOf`. */
+export function ringLabelsOf({
+  cluster,
+  label,
+  secondLabel,
+  isLabelShared,
+}: FenceLabels & Pick<FenceConfig, 'cluster'>): RingLabels {
+  const text = Buffer.from(label).toString();
+  return readRingLabels({
+    label: text === cluster ? undefined : text,
+    secondLabel: secondLabel && Buffer.from(secondLabel).toString(),
+    isLabelShared,
+  });
+}

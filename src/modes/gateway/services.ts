@@ -1,0 +1,94 @@
+/** Which Services lead to the gossip port of which ring. No I/O. */
+
+import type { RingService } from '../../core/policy/ring-services.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import type { Service, ServicePort } from '../../inputs/kubernetes/service-watch.ts';
+import type { Membership } from './membership.ts';
+
+/** Pods of one Service that a join may go to. Any one of them will do, and every fence of the ring keeps the list. */
+export const SERVICE_PODS_MAX = 32;
+/** ClusterIPs and ports of one ring. A ring may have a Service for each pod. */
+export const RING_SERVICES_MAX = 1_024;
+
+export interface ServedPod {
+  readonly pod: Pod;
+  /** As in PodPlan. */
+  readonly rings: readonly Pick<Membership, 'cluster' | 'port'>[] | undefined;
+}
+
+/** The Services of each ring, by the ring's name. A Service that also selects a pod of another ring belongs to no ring. */
+export function findRingServices(
+  services: readonly Service[],
+  members: Iterable<ServedPod>,
+): ReadonlyMap<string, readonly RingService[]> {
+  const byNamespace = new Map<string, { readonly pods: ServedPod[]; readonly gossipPorts: Set<number | string> }>();
+  for (const member of members) {
+    const { pod, rings = [] } = member;
+    if (rings.length === 0) continue;
+    const here = byNamespace.get(pod.namespace) ?? { pods: [] as ServedPod[], gossipPorts: new Set() };
+    byNamespace.set(pod.namespace, here);
+    here.pods.push(member);
+    for (const { port } of rings) here.gossipPorts.add(port);
+    for (const { name, port } of portsOf(pod)) if (rings.some((ring) => ring.port === port)) here.gossipPorts.add(name);
+  }
+  const found = new Map<string, RingService[]>();
+  for (const service of services) {
+    const here = byNamespace.get(service.namespace);
+    // Most Services have nothing to do with gossip, and are not compared with every pod.
+    for (const port of service.ports.filter(({ target }) => here?.gossipPorts.has(target))) {
+      const selected = here?.pods.filter(({ pod }) => selects(service, pod)) ?? [];
+      const ring = ringBehind(port, selected);
+      if (ring === undefined) continue;
+      const ofRing = found.get(ring.cluster) ?? [];
+      found.set(ring.cluster, ofRing);
+      ofRing.push(...entriesOf(service, port, ring.targets).slice(0, RING_SERVICES_MAX - ofRing.length));
+    }
+  }
+  return found;
+}
+
+function selects({ selector }: Service, { labels }: Pod): boolean {
+  return Object.entries(selector).every(([key, value]) => labels[key] === value);
+}
+
+function portsOf({ containers }: Pod): Pod['containers'][number]['ports'] {
+  return containers.flatMap(({ ports }) => ports);
+}
+
+/** A pod, and its gossip port. */
+interface Target {
+  readonly pod: Pod;
+  readonly port: number;
+}
+
+/** The one ring that a Service's port leads to. A pod may be in several rings, one for each port. */
+function ringBehind(
+  { target }: ServicePort,
+  selected: readonly ServedPod[],
+): { readonly cluster: string; readonly targets: readonly Target[] } | undefined {
+  const reached = selected.flatMap(({ pod, rings }) => {
+    const port = typeof target === 'number' ? target : portsOf(pod).find(({ name }) => name === target)?.port;
+    const ring = rings?.find((one) => one.port === port);
+    return ring === undefined ? [] : [{ pod, port: ring.port, cluster: ring.cluster }];
+  });
+  const cluster = reached[0]?.cluster;
+  if (cluster === undefined || reached.some((one) => one.cluster !== cluster)) return undefined;
+  const isAlone = selected.every(({ rings }) => rings?.some((ring) => ring.cluster === cluster));
+  return isAlone ? { cluster, targets: reached } : undefined;
+}
+
+/** One for each ClusterIP that has pods of its family. It leads to the ready pods; while there are none, to those that run, or else to any. */
+function entriesOf(service: Service, { port }: ServicePort, targets: readonly Target[]): readonly RingService[] {
+  const ready = targets.filter(({ pod }) => pod.ready === true && !pod.leaving);
+  const running = targets.filter(({ pod }) => pod.running && !pod.leaving);
+  return service.addresses.flatMap((address) => {
+    const isOfFamily = (other: string): boolean => other.includes(':') === address.includes(':');
+    const pods = [ready, running, targets]
+      .map((some) =>
+        some.flatMap((one) => one.pod.addresses.filter(isOfFamily).map((at) => ({ address: at, port: one.port }))),
+      )
+      .find(({ length }) => length > 0);
+    const name = `${service.namespace}/${service.name}`;
+    return pods === undefined ? [] : [{ name, address, port, pods: pods.slice(0, SERVICE_PODS_MAX) }];
+  });
+}

@@ -1,0 +1,85 @@
+/** The selected pods by ring: which have a fence, and why the others have none. No I/O. */
+import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import type { FenceConfig } from '../../inputs/config/resolve.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { APP_LABEL } from './known-apps.ts';
+import { type KnownPod, type Origin, type PodPlan, planPod } from './plan.ts';
+import { selectPods } from './selection.ts';
+
+export interface Survey {
+  /** By name. */
+  readonly rings: readonly RingSurvey[];
+  /** Pods of no ring, or of one whose name is not known. */
+  readonly others: readonly PlannedPod[];
+}
+
+export interface RingSurvey {
+  /** The cluster label. */
+  readonly cluster: string;
+  /** Those without a fence first. */
+  readonly members: readonly Member[];
+  /** The pods that are members if they listen on the port, which only the gateway of their node sees. */
+  readonly siblings: readonly Member[];
+  /** Why this may really be several rings, in one line. */
+  readonly doubt: string | undefined;
+}
+
+interface PlannedPod {
+  readonly pod: Pod;
+  readonly origin: Origin;
+  readonly plan: PodPlan;
+}
+
+/** A pod, by one of its gossip ports. */
+export interface Member extends PlannedPod {
+  readonly port: number;
+  readonly fence: FenceConfig | undefined;
+}
+
+/** `pods` are those that the gateway's watches list. With `node` the survey has only the pods of that node. */
+export function surveyPods(pods: readonly KnownPod[], gateway: GatewayFile, node?: string): Survey {
+  const annotations = new Map(pods.map(({ pod, ofNamespace }) => [pod, ofNamespace]));
+  const planned = selectPods([...annotations.keys()], gateway, (pod, origin) => {
+    const plan = planPod({ pod, origin, ofNamespace: annotations.get(pod) ?? {} }, gateway);
+    return { pod, origin, plan, rings: plan.rings };
+  })
+    .filter(({ pod }) => !pod.finished && (node === undefined || pod.node === node))
+    .sort((a, b) => compare(nameOf(a.pod), nameOf(b.pod)));
+  const rings = new Map<string, Member[]>();
+  for (const { pod, origin, plan } of planned) {
+    for (const { cluster, port } of plan.rings ?? []) {
+      const fence = plan.fences.find((one) => one.cluster === cluster);
+      rings.set(cluster, [...(rings.get(cluster) ?? []), { pod, origin, plan, port, fence }]);
+    }
+  }
+  return {
+    rings: [...rings]
+      .sort(([a], [b]) => compare(a, b))
+      .map(([cluster, all]) => {
+        const members = all.filter(({ origin }) => origin.siblingOf === undefined);
+        return {
+          cluster,
+          members: [...members.filter(({ fence }) => !fence), ...members.filter(({ fence }) => fence)],
+          siblings: all.filter(({ origin }) => origin.siblingOf !== undefined),
+          doubt: doubtOf(members.map(({ pod }) => pod)),
+        };
+      }),
+    others: planned.filter(({ plan }) => (plan.rings ?? []).length === 0),
+  };
+}
+
+export function nameOf({ namespace, name }: Pick<Pod, 'namespace' | 'name'>): string {
+  return `${namespace}/${name}`;
+}
+
+/** Charts that one release installs share its name, so by default their rings do too. */
+export function doubtOf(members: readonly Pick<Pod, 'labels'>[]): string | undefined {
+  const apps = new Set(members.flatMap(({ labels }) => labels[APP_LABEL] ?? []));
+  if (apps.size < 2) return undefined;
+  const names = [...apps].sort(compare).join(', ');
+  return `its members are of several apps (${names}): if these are rings of their own, put {${APP_LABEL}} into gateway.cluster`;
+}
+
+function compare(a: string, b: string): number {
+  return a < b ? -1 : Number(a > b);
+}

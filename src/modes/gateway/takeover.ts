@@ -1,0 +1,98 @@
+/**
+ * When a gateway is ready. An update ends a node's old gateway as soon as the new one is ready, so ready means that the node loses nothing by that. A pod
+ * that the old gateway does not guard either is no reason to wait.
+ */
+
+import type { Clock } from '../../base/process/clock.ts';
+import { oneLine } from '../../base/process/exit.ts';
+import type { ApiServerState } from '../../control/telemetry/gateway-state.ts';
+import type { Log } from '../../control/telemetry/log/log.ts';
+import { sampleFence } from '../../inputs/config/gateway.ts';
+import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import { resolveFence } from '../../inputs/config/resolve.ts';
+import { findUnusableFiles } from '../../inputs/config/secrets/unusable-files.ts';
+import type { LocalPod } from './gateway.ts';
+import type { Predecessor } from './predecessors.ts';
+import { nameOf } from './survey.ts';
+
+/** For this long after the first probe that finds the pods listed, every pod is waited for, ms. So after `helm install --wait` the fences are there. */
+export const FIRST_FENCES_MS = 15_000;
+
+export interface TakeoverOptions {
+  readonly clock: Clock;
+  readonly log: Pick<Log, 'warn'>;
+  readonly settings: GatewayFile;
+  /** Why this gateway is not expected to find the network namespace of any pod. */
+  readonly namespacesFault: string | undefined;
+  apiServer(): ApiServerState;
+  pods(): readonly LocalPod[];
+  /** Never rejects. */
+  predecessors(): Promise<readonly Predecessor[]>;
+}
+
+/** Returns the readiness probe, which resolves with the reasons against, one line each. Probes that overlap share one answer. */
+export function createTakeover(options: TakeoverOptions): () => Promise<readonly string[]> {
+  const { clock, log } = options;
+  let answer: Promise<readonly string[]> | undefined;
+  let listedMs: number | undefined;
+  let logged: string | undefined;
+
+  const probe = async (): Promise<readonly string[]> => {
+    const { isKnown, problem } = options.apiServer();
+    if (!isKnown) return [`the API server has not listed the pods yet${problem === undefined ? '' : `: ${problem}`}`];
+    listedMs ??= clock.now();
+    const waiting = options.pods().filter(isWaiting);
+    if (waiting.length > 0 && clock.now() - listedMs < FIRST_FENCES_MS)
+      return waiting.map(({ pod, why }) => oneLine(`${nameOf(pod)} ${why}`));
+    const reasons = (await findLosses(options)).map((reason) => oneLine(reason));
+    if (reasons[0] !== undefined && reasons[0] !== logged) log.warn({}, `this gateway is not ready: ${reasons[0]}`);
+    [logged] = reasons;
+    return reasons;
+  };
+
+  return async () => {
+    answer ??= probe();
+    const reasons = await answer;
+    // A gateway that was ready stays so: during an update Kubernetes ends an unready old gateway at once, however far the new one is.
+    if (reasons.length > 0) answer = undefined;
+    return reasons;
+  };
+}
+
+async function findLosses({
+  settings,
+  namespacesFault,
+  pods,
+  predecessors,
+}: TakeoverOptions): Promise<readonly string[]> {
+  const fileFaults = await findFileFaults(settings);
+  const hasFences = pods().some(({ why }) => why === undefined);
+  const ownFaults = hasFences || namespacesFault === undefined ? fileFaults : [namespacesFault, ...fileFaults];
+  // A pod whose settings have become wrong keeps its fence, but gets none from a new gateway.
+  const unfenced = pods().filter((one) => isWaiting(one) || (one.why !== undefined && one.plan.alone?.isMistake));
+  if (ownFaults.length === 0 && unfenced.length === 0) return [];
+  const others = await predecessors();
+  const losses = unfenced.flatMap(({ pod, why }) =>
+    others.flatMap(({ name, guards }) => {
+      if (typeof guards === 'string')
+        return `${name} may guard ${nameOf(pod)} (${guards}), which has no fence here: ${why}`;
+      return guards.has(nameOf(pod)) ? `${name} guards ${nameOf(pod)}, which has no fence here: ${why}` : [];
+    }),
+  );
+  // The gateway's own faults would also hit the pods that come to this node later.
+  const areFaultsFelt = others.length > 0 || (!hasFences && unfenced.length > 0);
+  return areFaultsFelt ? [...ownFaults, ...losses] : losses;
+}
+
+function isWaiting({ why, plan }: LocalPod): boolean {
+  return why !== undefined && plan.fences.length > 0;
+}
+
+/** The keys and certificates of all rings that cannot be used, whether or not a pod of this node needs them now. */
+async function findFileFaults(settings: GatewayFile): Promise<readonly string[]> {
+  const samples = [[], ...settings.rings.map((entry) => [entry])].map((rings) =>
+    resolveFence(sampleFence(settings, rings)),
+  );
+  const errors = (await Promise.all(samples.map(findUnusableFiles))).flat();
+  return [...new Set(errors.map(({ setting, message }) => `${setting}: ${message}`))];
+}

@@ -1,0 +1,331 @@
+/** A gateway's part in the cluster as a whole: it watches the rings' objects, follows the leader, and leads while it holds the Lease. */
+
+import { type Clock, every } from '../../base/process/clock.ts';
+import type { ClusterRing, ClusterState } from '../../control/telemetry/gateway-state.ts';
+import type { Log } from '../../control/telemetry/log/log.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import type { WritableApi } from '../../inputs/kubernetes/api.ts';
+import { Election } from '../../inputs/kubernetes/election.ts';
+import { createRingWatch, objectNameOf, oldestFirst, type RingObject } from '../../inputs/kubernetes/gossip-ring.ts';
+import { createPodWatch, type PodWatch } from '../../inputs/kubernetes/pod-watch.ts';
+import type { Watch } from '../../inputs/kubernetes/watch.ts';
+import { hasToken, type WriteToken } from '../../report/admin/auth.ts';
+import { type AdminResponse, failure } from '../../report/admin/http.ts';
+import type { RingObjects } from '../gateway/cluster.ts';
+import type { KnownMember } from '../gateway/gateway.ts';
+import { BY_SELECTOR, type KeptApp, NAMINGS } from '../gateway/kept-apps.ts';
+import { pendingGateways } from '../gateway/pending-gateways.ts';
+import { readRingLabels, ringLabelsOf } from '../gateway/ring-labels.ts';
+import { Follower, type FollowerOptions } from './follower.ts';
+import { Leader } from './leader.ts';
+import { digestOf, type RingStatus, readStatus } from './status.ts';
+
+/** How often it is checked who leads, and steps are offered to fences that were busy or are new, ms. */
+const LOOK_MS = 1_000;
+/** How long a gateway that ends tries to free the Lease, ms. */
+const RESIGN_WITHIN_MS = 2_000;
+/** The log stays quiet about a missing leader for this long after the start, ms, because the first election is still under way. */
+const START_MS = 10_000;
+/** Until then the specs that the last gateway knew count, ms. */
+const WITHOUT_CRD_MS = 120_000;
+const WHY_MAX_BYTES = 700;
+
+/** Where the chart has put a gateway. */
+export interface Installation {
+  readonly namespace: string;
+  /** The name of the Helm release, and of its Lease. */
+  readonly release: string;
+  /** The name of this gateway's pod. */
+  readonly pod: string;
+}
+
+export interface CoordinationOptions extends Omit<FollowerOptions, 'statusOf' | 'isLed' | 'isNew'> {
+  readonly api: WritableApi;
+  readonly clock: Clock;
+  readonly log: Pick<Log, 'info' | 'warn'>;
+  settings(): GatewayFile;
+  /** Why the gateway's file is not in force. */
+  settingsProblem(): string | undefined;
+  readonly installation: Installation;
+  readonly token: WriteToken;
+  /** All selected pods. Undefined while the gateway's list may be out of date. */
+  members(): readonly KnownMember[] | undefined;
+  /** Called when `ringSettings`, `keptApps` or `isListing` may have changed. */
+  onSettings(): void;
+}
+
+export class Coordination implements RingObjects {
+  readonly follower: Follower;
+  readonly #options: CoordinationOptions;
+  readonly #objects: Watch<RingObject>;
+  readonly #election: Election;
+  /** Each object's status is checked once, and not at every change of another object. */
+  readonly #read = new WeakMap<RingObject, RingStatus | undefined>();
+  /** By the name of the object, for those that stand for a ring. */
+  #statuses: ReadonlyMap<string, RingStatus> = new Map();
+  /** The same for rings that have no pods now, and keep their stage for the next ones. */
+  #resting: ReadonlyMap<string, RingStatus> = new Map();
+  #settings: { readonly digest: string; readonly byName: Readonly<Record<string, unknown>> } | undefined;
+  #keptApps: readonly KeptApp[] = [];
+  /** The Lease's uid that `#keptApps` were chosen by. */
+  #keptUid: string | undefined;
+  #term: { readonly leader: Leader; readonly gateways: PodWatch; readonly installation: string } | undefined;
+  /** Whether the CRD has been missing since the start, for longer than an API server needs to start. */
+  #isWithoutCrd = false;
+  #isChanged = false;
+  #isStopped = false;
+  #startedMs = 0;
+  #said: string | undefined;
+  #cancel = () => {};
+
+  constructor(options: CoordinationOptions) {
+    const { api, clock, settings, installation, token } = options;
+    this.#options = options;
+    const onChange = () => this.#changed();
+    this.#objects = createRingWatch(settings().namespaces, { api, clock, onChange, onProblem: options.onSettings });
+    this.#election = new Election({
+      ...{ api, clock, namespace: installation.namespace, name: installation.release, identity: installation.pod },
+      mayLead: () =>
+        hasToken(token) &&
+        this.#objects.synced() &&
+        this.#objects.problem() === undefined &&
+        options.members() !== undefined,
+      problem: () => this.#term?.leader.problem(),
+    });
+    this.follower = new Follower({
+      ...options,
+      statusOf: (ring) => this.#own(this.#statuses.get(objectNameOf(ring)) ?? this.#resting.get(objectNameOf(ring))),
+      isNew: (ring) =>
+        hasToken(token) && this.#objects.synced() && !this.#statuses.get(objectNameOf(ring))?.stages?.length,
+      isLed: () => 'holder' in this.#leader(),
+    });
+  }
+
+  /** Answers the leader's question. A gateway that has retired guards nothing, and must not make its node look well. */
+  readonly answer = async (question: string, token: string): Promise<AdminResponse> =>
+    this.#isStopped ? failure(503, 'it has retired, or is ending') : this.follower.answer(question, token);
+
+  isListing(): boolean {
+    return !this.#objects.synced() && this.#objects.problem() === undefined;
+  }
+
+  ringSettings(): Readonly<Record<string, unknown>> | undefined {
+    return this.#settings?.byName ?? (this.#isWithoutCrd ? {} : undefined);
+  }
+
+  keptApps(): readonly KeptApp[] {
+    return this.#keptApps;
+  }
+
+  /** The whole cluster, as the leader has written it. */
+  cluster(): ClusterState {
+    const leader = this.#leader();
+    if ('why' in leader) return { why: escapeText(leader.why, WHY_MAX_BYTES) };
+    const rings = [...this.#statuses.values()].flatMap((status) => clusterRingOf(this.#own(status)) ?? []);
+    return {
+      leader: escapeText(leader.holder, 253),
+      isLeader: this.#term !== undefined,
+      rings: rings.sort((a, b) => (a.id < b.id ? -1 : 1)),
+    };
+  }
+
+  start(): void {
+    const { clock } = this.#options;
+    this.#startedMs = clock.now();
+    this.#objects.start();
+    this.#election.start();
+    this.#cancel = every(clock, LOOK_MS, () => this.#look());
+  }
+
+  /** Hands the Lease over. Never rejects. */
+  async stop(): Promise<void> {
+    if (this.#isStopped) return;
+    this.#isStopped = true;
+    this.#cancel();
+    this.#objects.stop();
+    this.#endTerm();
+    await this.#election.stop(AbortSignal.timeout(RESIGN_WITHIN_MS));
+  }
+
+  #leader(): ReturnType<Election['leader']> {
+    if (this.#isStopped) return { why: 'this gateway has retired' };
+    if (!hasToken(this.#options.token))
+      return { why: 'there is no write token, with which gateways sign their reports' };
+    if (this.#objects.isMissing()) return { why: 'the CRD gossiprings.ringfence.dev is not installed' };
+    const problem = this.#objects.problem();
+    return problem === undefined ? this.#election.leader() : { why: problem };
+  }
+
+  /** A status that an earlier installation has left must move no fence. */
+  #own(status: RingStatus | undefined): RingStatus | undefined {
+    return status?.installation === this.#election.uid() ? status : undefined;
+  }
+
+  #changed(): void {
+    if (this.#isChanged) return;
+    this.#isChanged = true;
+    // Changes come in bursts.
+    queueMicrotask(() => {
+      this.#isChanged = false;
+      if (this.#objects.synced()) this.#takeObjects();
+    });
+  }
+
+  #takeObjects(): void {
+    const statuses = new Map<string, RingStatus>();
+    const resting = new Map<string, RingStatus>();
+    const byName = new Map<string, unknown>();
+    let hasNewSpec = false;
+    for (const object of this.#objects.objects().toSorted(oldestFirst)) {
+      const isNew = !this.#read.has(object);
+      if (isNew) this.#read.set(object, readStatus(object.status));
+      const status = this.#read.get(object);
+      hasNewSpec ||= isNew && status?.observedGeneration !== object.generation;
+      if (status?.ring !== undefined && !statuses.has(object.name)) statuses.set(object.name, status);
+      if (status?.ring === undefined && status?.stages !== undefined) resting.set(object.name, status);
+      const settings = { ...status?.settings, ...readRingLabels(status ?? {}) };
+      if (Object.keys(settings).length > 0 && !byName.has(object.name)) byName.set(object.name, settings);
+    }
+    // If somebody deletes the object of a running ring, its fences keep their labels, and the leader writes them anew.
+    for (const { name, fences } of this.#options.rings()) {
+      const [key, newest] = [objectNameOf(name), fences.at(-1)];
+      const labels = newest === undefined ? {} : ringLabelsOf(newest.config);
+      if (!statuses.has(key) && !byName.has(key) && Object.keys(labels).length > 0) byName.set(key, labels);
+    }
+    this.#statuses = statuses;
+    this.#resting = resting;
+    const settings = Object.fromEntries(byName);
+    const { release } = this.#options.installation;
+    // An uninstalled installation may have had the same release name. After a deletion of the Lease, the gateways' own memory keeps the rings' names.
+    this.#keptUid = this.#election.uid();
+    const isOurs = (status: RingStatus) =>
+      status.release === release && (this.#keptUid === undefined || status.installation === this.#keptUid);
+    this.#keptApps = [...statuses.values()].filter(isOurs).flatMap(keptAppsOf);
+    const digest = digestOf([settings, this.#keptApps]);
+    if (digest !== this.#settings?.digest) {
+      this.#settings = { digest, byName: settings };
+      this.#options.onSettings();
+    }
+    this.follower.takeSteps();
+    if (hasNewSpec) this.#term?.leader.wake();
+  }
+
+  #look(): void {
+    const { clock, log } = this.#options;
+    if (!this.#isWithoutCrd && this.#objects.isMissing() && clock.now() - this.#startedMs > WITHOUT_CRD_MS) {
+      this.#isWithoutCrd = true;
+      this.#options.onSettings();
+    }
+    if (this.#keptUid !== this.#election.uid()) this.#changed();
+    const installation = this.#election.isLeader() ? this.#election.uid() : undefined;
+    if (this.#term?.installation !== installation) this.#endTerm();
+    if (installation !== undefined) this.#term ??= this.#beginTerm(installation);
+    this.follower.takeSteps();
+    const leader = this.#leader();
+    const why = 'why' in leader ? escapeText(leader.why, WHY_MAX_BYTES) : undefined;
+    if (why === this.#said || clock.now() - this.#startedMs < START_MS) return;
+    this.#said = why;
+    if (why === undefined) log.info({}, 'a gateway leads again, and rings take their steps as a whole');
+    else log.warn({}, `no gateway leads, so each node judges alone and the GossipRing objects are not kept: ${why}`);
+  }
+
+  #beginTerm(uid: string) {
+    const { api, clock, log, settings, ask, members, installation } = this.#options;
+    log.info({}, 'this gateway leads: it gathers what all nodes see, and writes the GossipRing objects');
+    let wasSynced = false;
+    const gateways = createPodWatch({
+      ...{ api, clock, namespaces: [installation.namespace] },
+      selector: [`app.kubernetes.io/name=ringfence,app.kubernetes.io/instance=${installation.release}`],
+      onChange() {
+        if (!wasSynced && gateways.synced()) leader.wake();
+        wasSynced = gateways.synced();
+      },
+      onProblem() {},
+    });
+    const leader = new Leader({
+      ...{
+        api,
+        clock,
+        log,
+        settings,
+        ask,
+        identity: installation.pod,
+        installation: uid,
+        release: installation.release,
+      },
+      isLeader: () => this.#election.isLeader(),
+      pods: members,
+      objects: () => this.#objects.objects(),
+      gatewayProblems: (nodes) => {
+        const refusal = this.#options.settingsProblem();
+        const pending = pendingGateways(gateways.pods()).toSorted(
+          (a, b) => Number(nodes.includes(b.node)) - Number(nodes.includes(a.node)),
+        );
+        const refused =
+          refusal === undefined
+            ? []
+            : [`The gateways keep their former values, because ${escapeText(refusal, WHY_MAX_BYTES)}.`];
+        return [...pending.map(({ text }) => text), ...refused];
+      },
+      gateways: () =>
+        gateways
+          .pods()
+          .flatMap(({ node, addresses: [address], finished }) =>
+            node === undefined || address === undefined || finished ? [] : { node, address },
+          ),
+    });
+    gateways.start();
+    return { leader, gateways, installation: uid };
+  }
+
+  #endTerm(): void {
+    if (this.#term === undefined) return;
+    this.#term.leader.stop();
+    this.#term.gateways.stop();
+    this.#term = undefined;
+    this.#options.log.info({}, 'this gateway no longer leads');
+  }
+}
+
+function keptAppsOf({ namings = {}, stages = [], step }: RingStatus): readonly KeptApp[] {
+  const isAdvanced = step !== undefined || stages.some((stage) => stage !== 'observe');
+  return Object.entries(namings).flatMap(([id, written]): KeptApp | [] => {
+    if (written === BY_SELECTOR) return { id, naming: 'release', isAdvanced, isBySelector: true };
+    const naming = NAMINGS.find((one) => one === written);
+    return naming === undefined ? [] : { id, naming, isAdvanced };
+  });
+}
+
+function clusterRingOf(status: RingStatus | undefined): ClusterRing | undefined {
+  if (status?.ring === undefined || status.findings === undefined) return undefined;
+  const {
+    ring: id,
+    app = '',
+    members = 0,
+    fenced = 0,
+    foreign = 0,
+    stage,
+    findings,
+    silentNodes = [],
+    conditions,
+  } = status;
+  const stop = conditions.find(
+    ({ type, status }) => (type === 'Stalled' || type === 'Reconciling') && status === 'True',
+  );
+  return {
+    id,
+    app,
+    members,
+    fenced,
+    foreign,
+    stage,
+    goal:
+      status.goal && `${status.goal}${status.goalSource === undefined ? '' : ` (${escapeText(status.goalSource)})`}`,
+    verdict: findings,
+    knocks: status.knocks,
+    silentNodes,
+    progress: stop?.message,
+    isStalled: stop?.type === 'Stalled',
+  };
+}

@@ -1,0 +1,291 @@
+/** What every gateway does for the leader, the leader's own included: it reports its fences, keeps the rosters, and takes the steps that were decided. */
+
+import type { Clock } from '../../base/process/clock.ts';
+import { groupBy } from '../../base/process/group-by.ts';
+import { isForeigner } from '../../control/adoption/readiness/evidence.ts';
+import { nearestPossible } from '../../control/adoption/stage-guard.ts';
+import type { GatewayAddress, RingLeader } from '../../control/fence/leader.ts';
+import type { FenceState } from '../../control/fence/state.ts';
+import type { RingReport } from '../../control/ring/report.ts';
+import type { Ring } from '../../control/ring/ring.ts';
+import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
+import { isLiving } from '../../core/gossip/members.ts';
+import { lowestOf, STAGES } from '../../core/policy/stage.ts';
+import { escapeText, hexOf } from '../../core/protocol/codec/text.ts';
+import { sayObjection } from '../../report/admin/gateway-status.ts';
+import { type AdminResponse, failure, JSON_TYPE } from '../../report/admin/http.ts';
+import { knocksOf } from '../../report/admin/overview/knocks.ts';
+import { foreignersIn } from '../../report/admin/overview/merge.ts';
+import { readingOf } from '../../report/admin/overview/reading.ts';
+import { ringVerdict } from '../../report/admin/overview/verdict.ts';
+import type { LocalPod } from '../gateway/gateway.ts';
+import { nameOf } from '../gateway/survey.ts';
+import { askForFleetStep, fleetStepOf, followFleetStep, type RingFences } from './fleet-steps.ts';
+import type { AskGateway } from './gather.ts';
+import {
+  LISTED_MAX,
+  type NodeReport,
+  type Question,
+  questionSchema,
+  type ReportedRing,
+  type RosterFence,
+  SIGNATURE_HEADER,
+  signReport,
+} from './messages.ts';
+import { digestOf, type RingStatus } from './status.ts';
+import { mustTake } from './step.ts';
+
+/** A roster that the leader has not confirmed for this long is not used, ms. The fences ask each other again then. */
+export const ROSTER_LIFE_MS = 20_000;
+
+/** When the leader has not asked about a ring for this long, the gateway asks other members' gateways for a step that it may have missed, at this interval, ms. */
+const UNLED_MS = { after: 10_000, askEvery: 3_000 } as const;
+
+const WAITING_MAX_BYTES = 500;
+
+export interface FollowerOptions {
+  readonly clock: Clock;
+  readonly node: string;
+  readonly ask: AskGateway;
+  rings(): readonly Ring[];
+  gateway(): GatewayState;
+  localPods(): readonly LocalPod[];
+  /** The status of the ring's object, if a leader of this installation wrote it. */
+  statusOf(ring: string): RingStatus | undefined;
+  /** As in RingLeader. */
+  isNew(ring: string): boolean;
+  /** Whether there is a leader that can do its work. */
+  isLed(): boolean;
+}
+
+interface KeptRoster {
+  readonly digest: string;
+  readonly fences: ReadonlyMap<string, readonly RosterFence[]>;
+  readonly gateways: readonly GatewayAddress[];
+  readonly confirmedMs: number;
+}
+
+export class Follower {
+  readonly #options: FollowerOptions;
+  #rosters: ReadonlyMap<string, KeptRoster> = new Map();
+  readonly #askedMs = new WeakMap<RingFences, number>();
+
+  constructor(options: FollowerOptions) {
+    this.#options = options;
+  }
+
+  leaderOf(ring: string): RingLeader {
+    const { clock, statusOf, isLed } = this.#options;
+    return {
+      decides(ownStage) {
+        const status = statusOf(ring);
+        if (status === undefined) return false;
+        // What an operator has set stands also while nobody leads.
+        if (status.heldAt !== undefined || (status.raisedTo !== undefined && ownStage === undefined)) return true;
+        return isLed() && (ownStage === undefined || ownStage === status.goal);
+      },
+      reached() {
+        const { step, stages = [], fleetStep } = statusOf(ring) ?? {};
+        return lowestOf([step?.to ?? stages[0], fleetStep?.stage]);
+      },
+      stages() {
+        const { step, stages = [] } = (isLed() && statusOf(ring)) || {};
+        return step === undefined ? stages : [step.to];
+      },
+      goal: () => (isLed() ? statusOf(ring)?.goal : undefined),
+      isNew: () => this.#options.isNew(ring),
+      fencesAt: (address) => {
+        const roster = this.#rosters.get(ring);
+        const fences = roster && clock.now() - roster.confirmedMs <= ROSTER_LIFE_MS && roster.fences.get(address);
+        return fences ? { outcome: 'fences', fences } : undefined;
+      },
+      appLabelsAt: (address) =>
+        (this.#rosters.get(ring)?.fences.get(address) ?? [])
+          .flatMap(({ appLabel, refusedLabels = [] }) => [appLabel || [], refusedLabels].flat())
+          .map((label) => Buffer.from(label, 'hex')),
+      gateways: () => this.#rosters.get(ring)?.gateways ?? [],
+    };
+  }
+
+  /** Moves the fences that have yet to take their ring's step. A fence that is busy takes it at the next call. */
+  takeSteps(rings: readonly RingFences[] = this.#options.rings()): void {
+    for (const ring of rings) {
+      const { step, fleetStep } = this.#options.statusOf(ring.name) ?? {};
+      followFleetStep(ring, fleetStep);
+      this.#askWhileUnled(ring);
+      if (step === undefined) continue;
+      for (const {
+        config,
+        adoption: { machine },
+      } of ring.fences) {
+        if (!mustTake(step, { stage: machine.stage(), floor: config.floor, ownStage: config.ownStage })) continue;
+        const stage = nearestPossible(step.to, config);
+        void machine.request({ stage, force: false, origin: 'ring', by: 'the elected gateway' });
+      }
+    }
+  }
+
+  #askWhileUnled(ring: RingFences): void {
+    const { clock, localPods, ask } = this.#options;
+    const since = (ms = Number.NEGATIVE_INFINITY) => clock.now() - ms;
+    if (since(this.#rosters.get(ring.name)?.confirmedMs) < UNLED_MS.after) return;
+    if (since(this.#askedMs.get(ring)) < UNLED_MS.askEvery) return;
+    this.#askedMs.set(ring, clock.now());
+    askForFleetStep(ring, new Set(localPods().flatMap(({ pod }) => pod.addresses)), ask);
+  }
+
+  /** Answers another gateway at a member's address. It names no node, so that a leader that dials a recycled address cannot take it for a node's report. */
+  readonly answerInPod = async (body: string, token: string): Promise<AdminResponse> => {
+    const question = readQuestion(body);
+    if (question === undefined) return failure(400, 'the body is not a question of a gateway');
+    return this.#signed({ node: '', rings: [], waiting: [] }, question, token);
+  };
+
+  /** Answers the leader's question, which was signed with `token`. The leader may know no other token, so the answer is signed with the same. */
+  async answer(body: string, token: string): Promise<AdminResponse> {
+    const question = readQuestion(body);
+    if (question === undefined) return failure(400, 'the body is not a question of the elected gateway');
+    const { node, rings, gateway, localPods } = this.#options;
+    if (!gateway().apiServer().isKnown) return failure(503, 'it has not listed the pods yet');
+    this.#keep(question.rosters);
+    const reported: ReportedRing[] = [];
+    const addresses = new Map(
+      localPods().flatMap(({ pod, plan }) => plan.fences.map(({ name }) => [name, pod.addresses])),
+    );
+    const unused = new Set(
+      localPods().flatMap(({ plan, unused }) => (unused ? plan.fences.map(({ name }) => name) : [])),
+    );
+    for (const ring of rings()) {
+      // Read first, so that settings which change meanwhile are not taken for those that the fences judged by.
+      const settings = digestOf(this.#options.statusOf(ring.name)?.settings);
+      const report = await ring.report();
+      if (report !== undefined)
+        reported.push({
+          ...reportOf(ring, report, gateway(), addresses, unused),
+          settings,
+          roster: this.#rosters.get(ring.name)?.digest,
+        });
+    }
+    const waiting = localPods().flatMap(({ pod, plan, why, waits }) => {
+      const reason = plan.fences.length > 0 ? (why ?? waits) : undefined;
+      const rings = plan.fences.map(({ cluster }) => cluster);
+      return reason === undefined ? [] : { rings, text: escapeText(`${nameOf(pod)} ${reason}`, WAITING_MAX_BYTES) };
+    });
+    return this.#signed({ node, rings: reported, waiting }, question, token);
+  }
+
+  #signed(report: NodeReport, question: Question, token: string): AdminResponse {
+    const fleetSteps = this.#options.rings().flatMap((ring) => {
+      const step = fleetStepOf(ring);
+      return step === undefined ? [] : { ring: ring.name, ...step };
+    });
+    const text = JSON.stringify({ ...report, fleetSteps } satisfies NodeReport);
+    const headers = { [SIGNATURE_HEADER]: signReport(token, question.nonce, text) };
+    return { status: 200, contentType: JSON_TYPE, body: text, headers };
+  }
+
+  /** A new leader has no rosters in its first round, so those of rings that are still here stay until they expire. */
+  #keep(told: Question['rosters']): void {
+    const confirmedMs = this.#options.clock.now();
+    const here = new Set(this.#options.rings().map(({ name }) => name));
+    const rosters = new Map([...this.#rosters].filter(([ring]) => here.has(ring)));
+    for (const { ring, digest, roster } of told) {
+      const kept = rosters.get(ring);
+      if (roster !== undefined) {
+        const fences = groupBy(roster.fences, ({ addresses }) => addresses);
+        rosters.set(ring, { digest, fences, gateways: roster.gateways, confirmedMs });
+      } else if (kept?.digest === digest) rosters.set(ring, { ...kept, confirmedMs });
+    }
+    this.#rosters = rosters;
+  }
+}
+
+function readQuestion(body: string): Question | undefined {
+  try {
+    return questionSchema.safeParse(JSON.parse(body)).data;
+  } catch {
+    return undefined;
+  }
+}
+
+function refusedLabelsOf({ inspection, context }: FenceState): Pick<RosterFence, 'refusedLabels'> {
+  const joins = inspection.gossip?.openJoins.all(context.now()) ?? [];
+  const labels = joins.flatMap(({ address, otherLabel }) =>
+    otherLabel && context.admission().admits(address) ? otherLabel : [],
+  );
+  return labels.length === 0 ? {} : { refusedLabels: [...new Set(labels)].slice(-LISTED_MAX.refusedLabels).sort() };
+}
+
+function reportOf(
+  ring: Ring,
+  report: RingReport,
+  gateway: GatewayState,
+  addresses: ReadonlyMap<string, readonly string[]>,
+  unused: ReadonlySet<string>,
+): Omit<ReportedRing, 'settings'> {
+  const reading = readingOf(report, gateway);
+  const { knocks } = knocksOf(reading);
+  const { next } = report;
+  const apps = new Map(
+    ring.fences.map((fence) => {
+      const { config, app, inspection, adoption } = fence;
+      const appLabel = app.learned && hexOf(app.learned.label);
+      const stageFacts = { ownStage: config.ownStage, isRaised: adoption.machine.isRaised() };
+      return [
+        config.name,
+        { ...stageFacts, appLabel, hasKeys: inspection.keys.count() > 0, ...refusedLabelsOf(fence) },
+      ];
+    }),
+  );
+  const knowsMembers = ring.fences.some(({ adoption }) => {
+    const { tableMs, alone } = adoption.evidence.situation();
+    return tableMs > 0 || alone;
+  });
+  const unadmitted = report.members.flatMap(({ member, shown }) =>
+    isLiving(member) && shown?.admitted === false && !isForeigner(shown) ? member.address : [],
+  );
+  const outsiders = report.members.filter(({ member, shown }) => isLiving(member) && shown?.inDns === false);
+  const others = report.members.flatMap(({ member, shown }) =>
+    isLiving(member) &&
+    shown?.fence?.outcome === 'fence' &&
+    !shown.fence.starting &&
+    !ring.leader.fencesAt(member.address)
+      ? shown.fence.stage
+      : [],
+  );
+  return {
+    ring: ring.name,
+    otherStages: STAGES.filter((stage) => others.includes(stage)),
+    fences: report.fences
+      .map(({ config, app, stage, starting, auto, isHeld, step, settleMs }) => ({
+        ...{
+          name: config.name,
+          addresses: [...(addresses.get(config.name) ?? [])],
+          cluster: ring.id,
+          label: hexOf(config.label),
+          secondLabel: config.secondLabel && hexOf(config.secondLabel),
+          isLabelShared: config.isLabelShared,
+          member: app ?? null,
+        },
+        ...apps.get(config.name),
+        ...{ stage, starting, auto, isHeld, floor: config.floor, isSafe: step?.readiness === 'safe', settleMs },
+        ...(unused.has(config.name) && { isUnused: true }),
+      }))
+      .sort((a, b) => (a.name < b.name ? -1 : 1)),
+    verdict: ringVerdict(reading, knocks),
+    knocks,
+    foreigners: foreignersIn(reading)
+      .slice(0, LISTED_MAX.foreigners)
+      .map(({ member }) => escapeText(member.name)),
+    outsiders: outsiders.slice(0, LISTED_MAX.outsiders).map(({ member }) => member.address),
+    unadmitted: knowsMembers ? unadmitted.slice(0, LISTED_MAX.outsiders) : undefined,
+    next: next && {
+      to: next.to,
+      isUnsafe: next.readiness === 'unsafe',
+      against: next.against
+        .slice(0, LISTED_MAX.against)
+        .map(({ objection }) => sayObjection(objection, gateway.peerText)),
+      againstTotal: next.againstTotal,
+    },
+  };
+}

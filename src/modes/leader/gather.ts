@@ -1,0 +1,153 @@
+/** The leader's questions to the gateways of all nodes that have members. They go from pod to pod, so they cost the API server nothing. */
+
+import { randomUUID } from 'node:crypto';
+import { request } from 'node:http';
+import type { Clock } from '../../base/process/clock.ts';
+import { inLanes } from '../../base/process/lanes.ts';
+import type { GatewayAddress } from '../../control/fence/leader.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import { fieldsOf } from '../../inputs/kubernetes/pod.ts';
+import { signBody, validTokens, WRONG_TOKEN, type WriteToken } from '../../report/admin/auth.ts';
+import { QUESTION_MAX_BYTES, REPORT_PATH } from '../../report/admin/http.ts';
+import { readBody } from '../../report/admin/server.ts';
+import { isSigned, type NodeReport, type Question, type Roster, reportSchema, SIGNATURE_HEADER } from './messages.ts';
+
+/** From dialling a gateway to the end of its report, ms. */
+const ASK_WITHIN_MS = 3_000;
+/** A report has some 300 bytes for each fence. */
+const REPORT_MAX_BYTES = 4 * 1024 * 1024;
+/** Gateways that are asked at a time. With a tenth of 500 nodes hanging, a round takes two timeouts. */
+const ASKED_AT_ONCE = 32;
+/** A gateway that misses a question may be busy or being replaced. Its node counts as silent after this time, ms. */
+export const SILENT_AFTER_MS = 15_000;
+
+/** Resolves with the report of the gateway at `address`, or with why there is none, escaped. Never rejects. */
+export type AskGateway = (address: string, rosters: Question['rosters']) => Promise<NodeReport | string>;
+
+/** A gateway that does not know the newest token is asked again with each former one that is still valid. */
+export function createGatewayAsker(port: number, writeToken: WriteToken): AskGateway {
+  return async (host, rosters) => {
+    const signal = AbortSignal.timeout(ASK_WITHIN_MS);
+    let answer: NodeReport | string = 'there is no write token to sign the question with';
+    for (const token of validTokens(writeToken)) {
+      answer = await askOnce({ host, port, signal }, token, rosters);
+      if (answer !== `${REFUSES}${WRONG_TOKEN}`) break;
+    }
+    return answer;
+  };
+}
+
+const REFUSES = 'its gateway refuses: ';
+
+async function askOnce(
+  { host, port, signal }: { readonly host: string; readonly port: number; readonly signal: AbortSignal },
+  token: string,
+  rosters: Question['rosters'],
+): ReturnType<AskGateway> {
+  const nonce = randomUUID();
+  const question = JSON.stringify({ nonce, rosters } satisfies Question);
+  const headers = { 'content-type': 'application/json', authorization: signBody(token, question, Date.now()) };
+  const asked = request({ host, port, method: 'POST', path: REPORT_PATH, headers, signal, agent: false });
+  try {
+    const response = await new Promise<Parameters<typeof readBody>[0]>((resolve, reject) => {
+      asked.on('response', resolve).on('error', reject).on('close', reject).end(question);
+    });
+    const body = (await readBody(response, REPORT_MAX_BYTES)) ?? '';
+    if (response.statusCode === 404) return 'its gateway is of an earlier release';
+    if (response.statusCode !== 200) return `${REFUSES}${errorOf(body)}`;
+    if (!isSigned(token, nonce, body, String(response.headers[SIGNATURE_HEADER])))
+      return "the answer at its gateway's address is not signed with the write token";
+    return reportSchema.safeParse(JSON.parse(body)).data ?? "its gateway's report cannot be read";
+  } catch (error) {
+    if (signal.aborted) return `its gateway did not answer within ${ASK_WITHIN_MS / 1_000} s`;
+    return `its gateway cannot be reached: ${(error as NodeJS.ErrnoException | undefined)?.code ?? 'no answer'}`;
+  } finally {
+    asked.destroy();
+  }
+}
+
+function errorOf(body: string): string {
+  try {
+    return escapeText(String(fieldsOf(JSON.parse(body))['error']), 200);
+  } catch {
+    return 'no reason given';
+  }
+}
+
+/** What one node has answered. */
+export interface NodeAnswer {
+  /** Its last report, and the gateway that gave it. Undefined once the node is silent. */
+  readonly last: { readonly report: NodeReport; readonly address: string } | undefined;
+  readonly isFresh: boolean;
+  /** Why it is silent. */
+  readonly silence: string | undefined;
+  /** When it last answered, or was first asked. */
+  readonly sinceMs: number;
+}
+
+export interface DigestedRoster {
+  readonly digest: string;
+  readonly bytes: number;
+  readonly roster: Roster;
+}
+
+export interface Round {
+  readonly ask: AskGateway;
+  readonly clock: Clock;
+  /** The rings that have pods on each node. */
+  readonly nodes: ReadonlyMap<string, readonly string[]>;
+  readonly gateways: ReadonlyMap<string, readonly GatewayAddress[]>;
+  readonly rosters: ReadonlyMap<string, DigestedRoster>;
+  readonly before: ReadonlyMap<string, NodeAnswer>;
+}
+
+/** Asks every node once. */
+export async function gather(round: Round): Promise<ReadonlyMap<string, NodeAnswer>> {
+  const answers = new Map<string, NodeAnswer>();
+  await inLanes(round.nodes.keys(), ASKED_AT_ONCE, async (node) => answers.set(node, await askNode(node, round)));
+  return answers;
+}
+
+async function askNode(node: string, round: Round): Promise<NodeAnswer> {
+  const { ask, clock, gateways } = round;
+  const before = round.before.get(node);
+  const rosters = rostersFor(round.nodes.get(node) ?? [], round.rosters, before?.last?.report);
+  const asked = (gateways.get(node) ?? []).map(async ({ address }) => ({
+    address,
+    report: await ask(address, rosters),
+  }));
+  const all = await Promise.all(asked);
+  // After a power cut the listed address may be that of another node's gateway. During an update a node has two gateways, and one is still opening or closing its fences.
+  const [last] = all
+    .flatMap(({ address, report }) => (typeof report !== 'string' && report.node === node ? { address, report } : []))
+    .sort((a, b) => fencesIn(b.report) - fencesIn(a.report));
+  const nowMs = clock.now();
+  if (last !== undefined) return { last, isFresh: true, silence: undefined, sinceMs: nowMs };
+  const sinceMs = before?.sinceMs ?? nowMs;
+  if (before?.last !== undefined && nowMs - sinceMs < SILENT_AFTER_MS) return { ...before, isFresh: false };
+  const why = all[0]?.report ?? 'no gateway runs there';
+  const silence = typeof why === 'string' ? why : "another node's gateway answers at the address of its gateway";
+  return { last: undefined, isFresh: false, silence, sinceMs };
+}
+
+/** Rosters that the node has already are only confirmed. Those that do not fit into one question follow with the next. */
+function rostersFor(
+  rings: readonly string[],
+  all: Round['rosters'],
+  report: NodeReport | undefined,
+): Question['rosters'] {
+  const has = new Map(report?.rings.map(({ ring, roster }) => [ring, roster]));
+  let room = QUESTION_MAX_BYTES * 0.9;
+  return rings.flatMap((ring) => {
+    const known = all.get(ring);
+    if (known === undefined) return [];
+    const { digest, bytes, roster } = known;
+    if (has.get(ring) === digest || bytes > room) return { ring, digest };
+    room -= bytes;
+    return { ring, digest, roster };
+  });
+}
+
+function fencesIn({ rings }: NodeReport): number {
+  return rings.reduce((sum, { fences }) => sum + fences.length, 0);
+}

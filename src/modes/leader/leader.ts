@@ -1,0 +1,345 @@
+/** The work of the elected gateway: it asks all nodes, and writes what follows into the rings' objects. It is the only writer. */
+
+import type { Clock } from '../../base/process/clock.ts';
+import { groupBy } from '../../base/process/group-by.ts';
+import { inLanes } from '../../base/process/lanes.ts';
+import type { GatewayAddress } from '../../control/fence/leader.ts';
+import type { Log } from '../../control/telemetry/log/log.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import type { WritableApi } from '../../inputs/kubernetes/api.ts';
+import { ApiError } from '../../inputs/kubernetes/api-error.ts';
+import {
+  objectNameOf,
+  RING_KIND,
+  type RingObject,
+  readRingObject,
+  ringsPath,
+} from '../../inputs/kubernetes/gossip-ring.ts';
+import type { KnownMember } from '../gateway/gateway.ts';
+import { type AskGateway, type DigestedRoster, gather, type NodeAnswer } from './gather.ts';
+import { labelUsers } from './ring-label.ts';
+import {
+  acceptSpec,
+  appOf,
+  countMembers,
+  type ListedRing,
+  labelFactsOf,
+  listRings,
+  namingsOf,
+  selectedAddresses,
+  siblingNodesOf,
+  unaskedAddresses,
+  writtenStagesOf,
+} from './ring-objects.ts';
+import { differs, eventsOf, idleStatusOf, type NodeFacts, ringStatusOf } from './ring-status.ts';
+import { rostersOf } from './rosters.ts';
+import { digestOf, type RingStatus, readStatus } from './status.ts';
+import type { Settling } from './step.ts';
+
+/** The pause between two rounds of questions, ms: at rest, while a step is near or under way, and after a change of a spec. */
+const PAUSE_MS = { rest: 5_000, step: 1_000, due: 250 } as const;
+/** In a large cluster the pause is this much for each node, ms, so that the leader's own fences keep their CPU. */
+const PAUSE_PER_NODE_MS = 10;
+/** A status in which only figures have changed is written this often, ms. */
+const FIGURES_EVERY_MS = 300_000;
+/** An object without a spec is deleted once its ring has had no pods for this long, ms. */
+export const DELETE_AFTER_MS = 600_000;
+/** The same for a ring above `observe`, whose object keeps its stage while it is scaled to zero. */
+const DELETE_ADVANCED_AFTER_MS = 30 * 24 * 3_600_000;
+/** Objects that are written at a time. */
+const WRITTEN_AT_ONCE = 4;
+/** The pause after the API server has refused to write an object, ms. */
+const REFUSED_PAUSE_MS = 30_000;
+
+export interface LeaderOptions {
+  readonly api: WritableApi;
+  readonly clock: Clock;
+  readonly log: Pick<Log, 'info' | 'warn'>;
+  settings(): GatewayFile;
+  /** The name of this gateway's pod. */
+  readonly identity: string;
+  readonly installation: string;
+  /** The Helm release of the gateways. */
+  readonly release: string;
+  readonly ask: AskGateway;
+  /** Whether this gateway still holds the Lease. */
+  isLeader(): boolean;
+  /** Undefined while the list may be out of date. */
+  pods(): readonly KnownMember[] | undefined;
+  objects(): readonly RingObject[];
+  gateways(): readonly GatewayAddress[];
+  /** As in a ring's status. Those of the given nodes come first. */
+  gatewayProblems(nodes: readonly string[]): readonly string[];
+}
+
+/** What one round finds out once for all rings. */
+interface ClusterFacts {
+  readonly unasked: ReadonlySet<string>;
+  readonly selected: ReadonlySet<string>;
+  readonly usersOf: ReturnType<typeof labelUsers>;
+}
+
+/** What the leader remembers of an object between rounds. */
+interface Memory {
+  settling?: Settling | undefined;
+  writtenMs?: number;
+  notBeforeMs?: number;
+  /** Whether the API server forbade the last write of its status, and in which words. */
+  forbidden?: string | undefined;
+}
+
+/** One term of office. A new leader needs nothing of the last one but the objects. */
+export class Leader {
+  readonly #options: LeaderOptions;
+  readonly #stopped = new AbortController();
+  #answers: ReadonlyMap<string, NodeAnswer> = new Map();
+  #rosters: ReadonlyMap<string, DigestedRoster> = new Map();
+  /** By `namespace/name`. */
+  #memories = new Map<string, Memory>();
+  #isStepping = false;
+  #isWorking = false;
+  #endedMs = 0;
+  #isDue = false;
+  #cancel = () => {};
+
+  constructor(options: LeaderOptions) {
+    this.#options = options;
+  }
+
+  /** Why the last write of any status was forbidden. */
+  problem(): string | undefined {
+    const [last] = [...this.#memories.values()].sort((a, b) => (b.writtenMs ?? 0) - (a.writtenMs ?? 0));
+    return last?.forbidden;
+  }
+
+  /** Starts a round soon, because a spec has changed. */
+  wake(): void {
+    this.#isDue = true;
+    if (!this.#isWorking) this.#plan();
+  }
+
+  stop(): void {
+    this.#stopped.abort();
+    this.#cancel();
+  }
+
+  #plan(): void {
+    const { clock } = this.#options;
+    const leastMs = this.#answers.size * PAUSE_PER_NODE_MS;
+    const pauseMs = this.#isDue
+      ? Math.max(PAUSE_MS.due, leastMs / 5)
+      : Math.max(PAUSE_MS[this.#isStepping ? 'step' : 'rest'], leastMs);
+    this.#cancel();
+    if (!this.#stopped.signal.aborted)
+      this.#cancel = clock.after(this.#endedMs + pauseMs - clock.now(), () => void this.#round());
+  }
+
+  async #round(): Promise<void> {
+    const { clock, log } = this.#options;
+    [this.#isWorking, this.#isDue] = [true, false];
+    await this.#work().catch((error: Error) =>
+      log.warn({}, `the leader's round failed: ${escapeText(error.message, 500)}`),
+    );
+    [this.#isWorking, this.#endedMs] = [false, clock.now()];
+    this.#plan();
+  }
+
+  async #work(): Promise<void> {
+    const { ask, clock, pods, objects } = this.#options;
+    const gateways = this.#options.gateways();
+    const placed = listRings(pods() ?? [], []).flatMap((listed) =>
+      [...listed.nodes, ...siblingNodesOf(listed)].map((node) => ({ ring: listed.ring, node })),
+    );
+    const nodes = new Map(
+      [...groupBy(placed, ({ node }) => node)].map(([node, all]) => [node, all.map(({ ring }) => ring)]),
+    );
+    const [rosters, before] = [this.#rosters, this.#answers];
+    this.#answers = await gather({
+      ask,
+      clock,
+      nodes,
+      rosters,
+      before,
+      gateways: groupBy(gateways, ({ node }) => node),
+    });
+    this.#rosters = rostersOf(this.#answers);
+
+    // Pods and specs are read anew, because they may have changed while the nodes were asked.
+    const [members, all] = [pods(), objects()];
+    if (members === undefined) return;
+    const rings = listRings(members, all);
+    const cluster = {
+      unasked: unaskedAddresses(members),
+      selected: selectedAddresses(members),
+      usersOf: labelUsers(all),
+    };
+    const used = new Map(rings.map((ring) => [objectNameOf(ring.ring), ring]));
+    const work = new Map<string, (memory: Memory) => Promise<void>>();
+    for (const object of all)
+      work.set(keyOf(object), (memory) => this.#tendIdle(object, used.get(object.name), memory));
+    for (const [name, ring] of used) work.set(keyOf({ ...ring, name }), (memory) => this.#tend(ring, cluster, memory));
+    this.#memories = new Map([...work.keys()].map((key) => [key, this.#memories.get(key) ?? {}]));
+    // Until the nodes have the new rosters, they judge the next step by the other fences' former stages.
+    this.#isStepping = [...this.#rosters].some(([ring, { digest }]) => rosters.get(ring)?.digest !== digest);
+    await inLanes(work, WRITTEN_AT_ONCE, ([key, tend]) => this.#guarded(key, tend));
+  }
+
+  /** One object that cannot be written must not hold up the others. */
+  async #guarded(key: string, tend: (memory: Memory) => Promise<void>): Promise<void> {
+    const { clock, log, isLeader } = this.#options;
+    const memory = this.#memories.get(key) as Memory;
+    if (this.#stopped.signal.aborted || !isLeader() || clock.now() < (memory.notBeforeMs ?? 0)) return;
+    try {
+      await tend(memory);
+    } catch (error) {
+      // Somebody has written meanwhile. The watch brings that, and the next round judges anew.
+      if (error instanceof ApiError && error.status === 409) this.#isDue = true;
+      else if (!this.#stopped.signal.aborted) {
+        memory.notBeforeMs = clock.now() + REFUSED_PAUSE_MS;
+        log.warn({}, `cannot write the GossipRing ${key}: ${escapeText((error as Error).message, 1_000)}`);
+      }
+    }
+  }
+
+  async #tend(ring: ListedRing, { unasked, selected, usersOf }: ClusterFacts, memory: Memory): Promise<void> {
+    const { api } = this.#options;
+    const settings = this.#options.settings();
+    const made = () =>
+      api.send(
+        'POST',
+        ringsPath(ring.namespace),
+        { ...RING_KIND, metadata: { name: objectNameOf(ring.ring) } },
+        this.#stopped.signal,
+      );
+    const object = ring.object ?? (readRingObject(await made()) as RingObject);
+    const factsOf = (node: string) => this.#nodeFacts(node, ring.ring);
+    const withSiblings = siblingNodesOf(ring)
+      .map(factsOf)
+      .filter(({ report, waiting }) => report !== undefined || waiting.length > 0);
+    const nodes = [...ring.nodes.map(factsOf), ...withSiblings];
+    const reports = nodes.flatMap(({ report }) => report ?? []);
+    const { status, settling, isRelabelling } = ringStatusOf({
+      ...this.#frameOf(object),
+      ...acceptSpec(object, ring, settings),
+      ring: escapeText(ring.ring, Buffer.byteLength(ring.ring)),
+      labelFacts: {
+        ...labelFactsOf(ring),
+        before: readStatus(object.status),
+        othersWith: (label) => usersOf(ring.ring, label),
+      },
+      selectedAddresses: selected,
+      app: appOf(ring),
+      pods: countMembers(
+        ring,
+        reports.flatMap(({ fences }) => fences),
+      ),
+      nodes,
+      ofPods: writtenStagesOf(ring),
+      gatewayProblems: this.#options.gatewayProblems(ring.nodes),
+      hasUnaskedPods:
+        ring.pods.some(({ origin }) => origin?.app !== undefined) ||
+        reports.some(({ outsiders }) => outsiders.some((address) => unasked.has(address))),
+      settling: memory.settling,
+    });
+    memory.settling = settling;
+    const hasNewSettings = digestOf(status.settings) !== digestOf(object.status['settings']);
+    const isNear = settling !== undefined || (status.step !== undefined && status.silentNodes?.length === 0);
+    this.#isStepping ||= isNear || hasNewSettings || isRelabelling;
+    const namings = namingsOf(ring, settings, nodes, status);
+    await this.#write(object, { ...status, ...(namings && { release: this.#options.release, namings }) }, memory);
+  }
+
+  /** An object that stands for no ring. `used` is the ring of its name, whose object is another one. */
+  async #tendIdle(object: RingObject, used: ListedRing | undefined, memory: Memory): Promise<void> {
+    const frame = this.#frameOf(object);
+    // It may stand for a ring of another release of the chart.
+    if (used === undefined && frame.before === undefined && readStatus(object.status) !== undefined) return;
+    const isDuplicate = used?.pods.some(({ pod }) => pod.namespace === object.namespace) === true;
+    const status = isDuplicate
+      ? idleStatusOf(frame, 'Duplicate', `The ring's object is the one in ${used?.namespace}.`)
+      : idleStatusOf(
+          frame,
+          'NoPods',
+          'No selected pod in this namespace is a member of a ring of this name.',
+          used === undefined,
+        );
+    const sinceMs = Date.parse(
+      frame.before?.verdict === status.verdict ? (status.conditions[0]?.lastTransitionTime ?? '') : '',
+    );
+    const keptMs = status.stages?.some((stage) => stage !== 'observe') ? DELETE_ADVANCED_AFTER_MS : DELETE_AFTER_MS;
+    const isOver = frame.nowMs - Math.max(sinceMs, memory.writtenMs ?? 0) > keptMs;
+    if (!isOver || Object.keys(object.spec).length > 0) return this.#write(object, status, memory);
+    // The version makes this fail if somebody has just written a spec.
+    const preconditions = { uid: object.uid, resourceVersion: object.version };
+    await this.#options.api.send('DELETE', pathOf(object), { preconditions }, this.#stopped.signal);
+  }
+
+  #frameOf({ status, generation }: RingObject) {
+    const { clock, installation } = this.#options;
+    const written = readStatus(status);
+    return {
+      nowMs: clock.now(),
+      installation,
+      generation,
+      before: written?.installation === installation ? written : undefined,
+    };
+  }
+
+  #nodeFacts(node: string, ring: string): NodeFacts {
+    const { last, isFresh = false, silence } = this.#answers.get(node) ?? {};
+    const waiting = last?.report.waiting.flatMap(({ rings, text }) => (rings.includes(ring) ? text : [])) ?? [];
+    return {
+      node: escapeText(node, 253),
+      waiting,
+      report: last?.report.rings.find((one) => one.ring === ring),
+      isFresh,
+      silence,
+      fleetStep: last?.report.fleetSteps?.find((one) => one.ring === ring),
+    };
+  }
+
+  async #write(object: RingObject, status: RingStatus, memory: Memory): Promise<void> {
+    const { api, log, identity } = this.#options;
+    const { nowMs, before } = this.#frameOf(object);
+    const areFiguresDue = nowMs - (memory.writtenMs ?? 0) >= FIGURES_EVERY_MS;
+    if (!differs(before, status) && !(areFiguresDue && digestOf(before) !== digestOf(status))) return;
+    const { uid, namespace, name, version: resourceVersion } = object;
+    const { signal } = this.#stopped;
+    memory.writtenMs = nowMs;
+    try {
+      await api.send(
+        'PUT',
+        `${pathOf(object)}/status`,
+        { ...RING_KIND, metadata: { name, namespace, resourceVersion }, status },
+        signal,
+      );
+      memory.forbidden = undefined;
+    } catch (error) {
+      memory.forbidden = error instanceof ApiError && error.status === 403 ? error.message : undefined;
+      throw error;
+    }
+    for (const event of eventsOf(before, status)) {
+      log[event.type === 'Warning' ? 'warn' : 'info']({ ring: status.ring }, `${status.ring}: ${event.message}`);
+      const at = new Date(nowMs).toISOString();
+      const told = {
+        ...event,
+        metadata: { generateName: `${name}.` },
+        involvedObject: { ...RING_KIND, uid, namespace, name },
+        source: { component: 'ringfence', host: identity },
+        ...{ count: 1, firstTimestamp: at, lastTimestamp: at },
+      };
+      await api
+        .send('POST', `/api/v1/namespaces/${namespace}/events`, told, signal)
+        .catch((error: Error) => log.warn({}, `cannot write an Event: ${escapeText(error.message, 1_000)}`));
+    }
+  }
+}
+
+function keyOf({ namespace, name }: Pick<RingObject, 'namespace' | 'name'>): string {
+  return `${namespace}/${name}`;
+}
+
+function pathOf({ namespace, name }: RingObject): string {
+  return `${ringsPath(namespace)}/${name}`;
+}

@@ -1,0 +1,161 @@
+/**
+ * Decides which label a ring has on the wire: its name, or the label that its apps set themselves. Pure.
+ *
+ * At `observe` no fence adds or demands a label, so it changes at once. Above that it takes three steps, each once all fences have taken the one before:
+ * they accept the new label too, they send it, and they stop accepting the former one.
+ */
+
+import { groupBy } from '../../base/process/group-by.ts';
+import type { Stage } from '../../core/policy/stage.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import { objectNameOf, type RingObject } from '../../inputs/kubernetes/gossip-ring.ts';
+import { nameList } from '../../report/admin/overview/words.ts';
+import type { ReportedFence } from './messages.ts';
+import { type RingStatus, readStatus } from './status.ts';
+
+/** The apps' labels that a status lists. A ring has two during a rolling update. */
+const APP_LABELS_MAX = 4;
+
+type Fence = Pick<
+  ReportedFence,
+  'stage' | 'starting' | 'isUnused' | 'label' | 'secondLabel' | 'isLabelShared' | 'appLabel' | 'hasKeys'
+>;
+
+export type LabelStatus = Pick<RingStatus, 'label' | 'secondLabel' | 'isLabelShared' | 'appLabels' | 'labelProblem'>;
+
+export interface LabelFacts {
+  /** The ring's name. */
+  readonly ring: string;
+  /** Whether people have named the ring, so that its name is its label. */
+  readonly isWritten: boolean;
+  /** The stages that values or annotations name for its fences. A fence that is replaced starts there. */
+  readonly configuredStages: readonly Stage[];
+  readonly fences: readonly Fence[];
+  /** Whether every node has answered just now, and all members' fences are among `fences`. */
+  readonly isComplete: boolean;
+  /** Whether every member has one of `fences`. */
+  readonly isFullyFenced: boolean;
+  /** The addresses of members that nothing but the label admits. Undefined while no fence knows the members. */
+  readonly admittedByLabel: readonly string[] | undefined;
+  /** The last status. Undefined where the object is new, as after somebody has deleted it. */
+  readonly before: LabelStatus | undefined;
+  /** The other rings whose fences or apps have the label, escaped. */
+  othersWith(label: string): readonly string[];
+}
+
+interface WireLabels {
+  readonly label: string;
+  readonly second?: string | undefined;
+}
+
+/** `isInForce`: all fences go by `status` already. */
+export function decideLabel(facts: LabelFacts): { readonly status: LabelStatus; readonly isInForce: boolean } {
+  const { ring, fences, admittedByLabel, othersWith } = facts;
+  const [first] = fences;
+  const before: LabelStatus = facts.before ?? (first === undefined ? {} : labelsOf(first));
+  const kept = { label: before.label ?? ring, second: before.secondLabel };
+  const { label, second } = nextLabels(facts, kept);
+  // Members that only the label admits would be cut off. At observe they stand against the next step instead.
+  const cutsNobody = before.isLabelShared || isObserving(facts) || admittedByLabel?.length === 0;
+  const isShared = othersWith(label).length > 0 ? cutsNobody : second !== undefined && before.isLabelShared === true;
+  const shown = fences.flatMap(({ appLabel }) => appLabel ?? []);
+  const appLabels = shown.length === 0 ? before.appLabels : [...new Set(shown.flatMap((hex) => textOf(hex) || []))];
+  const status = {
+    label: label === ring ? undefined : label,
+    secondLabel: second,
+    isLabelShared: isShared || undefined,
+    appLabels: appLabels?.length ? appLabels.toSorted().slice(0, APP_LABELS_MAX) : undefined,
+  };
+  return {
+    status: { ...status, labelProblem: problemOf(facts, label, status) },
+    isInForce: fences.every((fence) => goesBy(fence, { label, second }) && (fence.isLabelShared ?? false) === isShared),
+  };
+}
+
+function nextLabels(facts: LabelFacts, kept: WireLabels): WireLabels {
+  const { fences, isComplete, configuredStages, isFullyFenced, othersWith } = facts;
+  const { label, second } = kept;
+  const wanted = wantedLabel(facts) ?? label;
+  // A new label replaces the fences, and must not move them to another stage.
+  const keepsStages = fences.every(({ stage }) => configuredStages.every((one) => one === stage));
+  if (keepsStages && isObserving(facts)) return { label: wanted };
+  if (!isComplete || !fences.every((fence) => goesBy(fence, kept))) return kept;
+  const mayChange = keepsStages && isFullyFenced && fences.every(mayChangeLabel) && othersWith(wanted).length === 0;
+  if (wanted === label || !mayChange) return { label };
+  return second === wanted ? { label: wanted, second: label } : { label, second: wanted };
+}
+
+/** Undefined while the apps do not agree on one. */
+function wantedLabel({ ring, isWritten, fences }: LabelFacts): string | undefined {
+  const [agreed, ...others] = new Set(fences.flatMap(({ appLabel }) => appLabel ?? []));
+  if (isWritten) return ring;
+  if (agreed === undefined || others.length > 0) return undefined;
+  return agreed === '' ? ring : textOf(agreed);
+}
+
+/** Encrypted frames are bound to their label, and a fence decrypts those of peers only under the ring's. */
+function mayChangeLabel({ stage, starting, isUnused, appLabel, hasKeys }: Fence): boolean {
+  return isUnused === true || (stage !== 'observe' && !starting && appLabel !== undefined && !hasKeys);
+}
+
+/** Whether the whole ring is known to be at `observe`. A fence that is starting does not know its stage yet. */
+function isObserving({ fences, isComplete }: LabelFacts): boolean {
+  const started = fences.filter(({ starting }) => !starting);
+  return isComplete && started.length > 0 && started.every(({ stage }) => stage === 'observe');
+}
+
+function labelsOf({ label, secondLabel, isLabelShared }: Fence): LabelStatus {
+  const text = (hex: string) => Buffer.from(hex, 'hex').toString();
+  return { label: text(label), secondLabel: secondLabel && text(secondLabel), isLabelShared };
+}
+
+function goesBy(fence: Fence, { label, second }: WireLabels): boolean {
+  const labels = labelsOf(fence);
+  return labels.label === label && labels.secondLabel === second;
+}
+
+/** Undefined for a label that an object cannot hold as text. */
+function textOf(hex: string): string | undefined {
+  const text = Buffer.from(hex, 'hex').toString();
+  return /[\p{C}\uFFFD]/u.test(text) ? undefined : text;
+}
+
+function problemOf(
+  { othersWith, admittedByLabel = [] }: LabelFacts,
+  label: string,
+  status: LabelStatus,
+): string | undefined {
+  const shared = [label, ...(status.appLabels ?? [])].find((one) => othersWith(one).length > 0);
+  if (shared === undefined) return undefined;
+  const others = othersWith(shared);
+  const who = `${nameList(others)} ${others.length === 1 ? 'has' : 'have'} the label "${escapeText(shared)}" too`;
+  const remedy = 'Give each ring a label of its own, or none.';
+  if (shared !== label) return `${who}, which this ring's apps set. ${remedy}`;
+  if (status.isLabelShared)
+    return `${who}. From accept on, the fences keep the rings apart by their pods alone. ${remedy}`;
+  if (admittedByLabel.length === 0) return `${who}, so the rings can merge. ${remedy}`;
+  return `${who}, so the rings can merge. The fences still trust it, because nothing else admits ${nameList(admittedByLabel)}: name those members in admit.cidrs.`;
+}
+
+/**
+ * Finds the rings that have a label, except for `ring`. It reads the objects and not the nodes' reports, because addresses change hands when nodes reboot,
+ * and then the reports are missing.
+ */
+export function labelUsers(objects: readonly RingObject[]): (ring: string, label: string) => readonly string[] {
+  const rows = objects.map(({ name, status }) => {
+    const { ring, label, secondLabel, appLabels = [] } = readStatus(status) ?? {};
+    const labels = [label, secondLabel, ...appLabels].flatMap((one) => (one === undefined ? [] : escaped(one)));
+    return {
+      name,
+      shown: ring ?? name,
+      labels: label === undefined && ring !== undefined ? [ring, ...labels] : labels,
+    };
+  });
+  const users = groupBy(rows, ({ labels }) => [...new Set(labels)]);
+  return (ring, label) =>
+    (users.get(escaped(label)) ?? []).flatMap(({ name, shown }) => (name === objectNameOf(ring) ? [] : shown)).sort();
+}
+
+function escaped(text: string): string {
+  return escapeText(text, Buffer.byteLength(text));
+}

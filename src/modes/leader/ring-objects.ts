@@ -1,0 +1,164 @@
+/** Which object stands for which ring, and whether its spec is accepted. Pure. */
+
+import { groupBy, groups } from '../../base/process/group-by.ts';
+import { STAGES } from '../../core/policy/stage.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import { isPattern } from '../../inputs/config/gateway.ts';
+import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import { type RingSpec, readRingSpec } from '../../inputs/config/ring-spec.ts';
+import { objectNameOf, oldestFirst, type RingObject } from '../../inputs/kubernetes/gossip-ring.ts';
+import type { KnownMember } from '../gateway/gateway.ts';
+import { BY_SELECTOR, isBySelector, membersByApp, namingOf } from '../gateway/kept-apps.ts';
+import { planPod } from '../gateway/plan.ts';
+import { nameOf } from '../gateway/survey.ts';
+import { appsToSetApart } from '../gateway/umbrella.ts';
+import type { LabelFacts } from './ring-label.ts';
+import type { NodeFacts, RingFacts } from './ring-status.ts';
+import { type RingStatus, readStatus } from './status.ts';
+
+const APP_MAX_BYTES = 63;
+/** Every gateway watches every object. A ring with more apps has a written name, which needs no memory. */
+const NAMINGS_MAX = 20;
+const REFUSAL_MAX_BYTES = 500;
+
+/** A ring of the cluster, by its pods. */
+export interface ListedRing {
+  readonly ring: string;
+  /** Without the siblings. */
+  readonly pods: readonly KnownMember[];
+  /** The pods that are members if they listen, which only their own gateways see. */
+  readonly siblings: readonly KnownMember[];
+  /** The nodes whose gateways should have fences in it. */
+  readonly nodes: readonly string[];
+  /** Where its object is, or is to be made. */
+  readonly namespace: string;
+  readonly object: RingObject | undefined;
+}
+
+/**
+ * Anybody may make an object of any name in their own namespace. So an object is chosen only in a namespace that has pods of the ring. It stays the ring's
+ * while the ring has pods anywhere, because its own namespace may have none for a moment.
+ */
+export function listRings(pods: readonly KnownMember[], objects: readonly RingObject[]): readonly ListedRing[] {
+  const byName = groupBy(objects.toSorted(oldestFirst), ({ name }) => name);
+  const rings = groupBy(pods, ({ rings = [] }) => rings.map(({ cluster }) => cluster));
+  return [...rings].map(([ring, all]) => {
+    const members = all.filter(({ origin }) => origin?.siblingOf === undefined);
+    const siblings = all.filter(({ origin }) => origin?.siblingOf !== undefined);
+    const namespaces = all.map(({ pod }) => pod.namespace);
+    const named = byName.get(objectNameOf(ring));
+    const object =
+      named?.find(({ status }) => 'ring' in status) ?? named?.find(({ namespace }) => namespaces.includes(namespace));
+    // A pod with a mistake in its settings keeps the fence that it has.
+    const guarded = members.filter(({ plan }) => plan.fences.length > 0 || plan.alone?.isMistake === true);
+    const nodes = [...new Set(guarded.flatMap(({ pod }) => pod.node ?? []))].sort();
+    return { ring, pods: members, siblings, nodes, namespace: object?.namespace ?? commonest(namespaces), object };
+  });
+}
+
+/** The nodes that have only siblings of the ring, and so may have no fence in it. */
+export function siblingNodesOf({ siblings, nodes }: ListedRing): readonly string[] {
+  const all = new Set(siblings.flatMap(({ pod }) => pod.node ?? []));
+  return [...all].filter((node) => !nodes.includes(node)).sort();
+}
+
+/** The number of the ring's pods. A sibling counts once its gateway reports a fence for it. */
+export function countMembers({ pods, siblings }: ListedRing, fences: readonly { readonly name: string }[]): number {
+  // A fence is named as its pod, with a port after a colon where the pod has several.
+  const fenced = new Set(fences.map(({ name }) => name.split(':')[0]));
+  return pods.length + siblings.filter(({ pod }) => fenced.has(nameOf(pod))).length;
+}
+
+/** As `GoalFacts.ofPods`. */
+export function writtenStagesOf({ ring, pods, siblings }: ListedRing): RingFacts['ofPods'] {
+  return (pods.length > 0 ? pods : siblings).flatMap(({ plan }) =>
+    plan.fences.flatMap(({ cluster }, i) => (cluster === ring ? [plan.written?.[i]] : [])),
+  );
+}
+
+/** The addresses of the pods that only the table of known apps has found. */
+export function unaskedAddresses(pods: readonly KnownMember[]): ReadonlySet<string> {
+  return new Set(pods.flatMap(({ pod, origin }) => (origin?.app === undefined ? [] : pod.addresses)));
+}
+
+/** The addresses of the other pods. */
+export function selectedAddresses(pods: readonly KnownMember[]): ReadonlySet<string> {
+  return new Set(
+    pods.flatMap(({ pod, origin, rings }) => (origin?.app === undefined && rings?.length ? pod.addresses : [])),
+  );
+}
+
+/**
+ * How the ring got its name, for each of its apps (gateway/kept-apps.ts). Apps of an umbrella release that an earlier release has put into one ring are set
+ * apart here, once all fences are known to be at `observe`, where a new name cuts nobody. A ring with a hold or with settings of its own stays whole,
+ * because they would not apply to the new rings.
+ */
+export function namingsOf(
+  { pods, siblings }: ListedRing,
+  gateway: Pick<GatewayFile, 'selector'>,
+  nodes: readonly NodeFacts[],
+  { stages = [], step, heldAt, settings = {} }: Pick<RingStatus, 'stages' | 'step' | 'heldAt' | 'settings'>,
+): RingStatus['namings'] {
+  const apps = [...membersByApp([...pods, ...siblings])];
+  const isKnown = nodes.every(({ isFresh, report }) => isFresh && report?.otherStages.length === 0);
+  const isOpen = isKnown && step === undefined && stages.join() === 'observe';
+  const isWritten = pods.some(({ rings = [] }) => rings.some((ring) => ring.isWritten));
+  const hasEntry = pods.some(({ rings = [] }) => rings.some(({ entries }) => !entries.every(isPattern)));
+  const hasSettings = hasEntry || heldAt !== undefined || Object.keys(settings).length > 0;
+  const rivals = isOpen && !isWritten && !hasSettings && gateway.selector === undefined ? apps : [];
+  const apart = appsToSetApart(
+    new Map(rivals.map(([id, members]) => [id, members.map(({ pod }) => pod)])),
+    () => undefined,
+  );
+  const namings = apps.map(([id, members]) => {
+    const naming = isBySelector(members, gateway) ? BY_SELECTOR : namingOf(members);
+    return [id, apart.has(id) ? 'app' : naming] as const;
+  });
+  return namings.length === 0 ? undefined : Object.fromEntries(namings.sort().slice(0, NAMINGS_MAX));
+}
+
+export function appOf({ pods }: ListedRing): string {
+  const names = pods.map(
+    ({ pod }) => pod.labels['app.kubernetes.io/name'] ?? pod.labels['app'] ?? pod.containers.at(-1)?.name ?? '',
+  );
+  return escapeText(commonest(names), APP_MAX_BYTES);
+}
+
+export function labelFactsOf({ ring, pods }: ListedRing): Pick<LabelFacts, 'ring' | 'isWritten' | 'configuredStages'> {
+  const fences = pods.flatMap(({ plan }) => plan.fences).filter(({ cluster }) => cluster === ring);
+  return {
+    ring,
+    isWritten: pods.some(({ rings = [] }) => rings.some(({ cluster, isWritten }) => cluster === ring && isWritten)),
+    configuredStages: STAGES.filter((stage) => fences.some((fence) => fence.stage === stage)),
+  };
+}
+
+function commonest(texts: readonly string[]): string {
+  return groups(texts.toSorted(), (text) => text).sort((a, b) => b.length - a.length)[0]?.[0] ?? '';
+}
+
+/** The spec that the ring goes by. Where the present one is wrong, that is the last one that was accepted. */
+export function acceptSpec(
+  { spec, status }: RingObject,
+  { pods }: ListedRing,
+  gateway: GatewayFile,
+): Pick<RingFacts, 'written' | 'spec' | 'refusal'> {
+  const read = readRingSpec(spec);
+  const why = 'why' in read ? read.why : conflictOf(read.settings, pods, gateway);
+  if ('settings' in read && why === undefined) return { written: spec, spec: read.settings, refusal: undefined };
+  const written = readStatus(status)?.settings;
+  const kept = readRingSpec(written);
+  return { written, spec: 'settings' in kept ? kept.settings : {}, refusal: escapeText(why ?? '', REFUSAL_MAX_BYTES) };
+}
+
+/** Tries the spec on one pod of each kind, because it must fit their annotations and the gateway's own settings. */
+function conflictOf(spec: RingSpec, pods: readonly KnownMember[], gateway: GatewayFile): string | undefined {
+  if (Object.keys(spec).length === 0) return undefined;
+  for (const [known] of groups(pods, ({ pod }) => JSON.stringify([pod.namespace, pod.annotations]))) {
+    // A pod without an address would not be planned.
+    const pod = { ...known.pod, addresses: ['192.0.2.1'] };
+    const { specConflict } = planPod({ ...known, pod }, gateway, () => spec);
+    if (specConflict !== undefined) return `it does not fit ${nameOf(pod)}: ${specConflict}`;
+  }
+  return undefined;
+}

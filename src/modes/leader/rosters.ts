@@ -1,0 +1,38 @@
+/** The roster of each ring: which fence is at which address. It answers what fences would otherwise each ask at port 9746 of every member. Pure. */
+import { groupBy } from '../../base/process/group-by.ts';
+import type { DigestedRoster, NodeAnswer } from './gather.ts';
+import type { Roster, RosterFence } from './messages.ts';
+import { digestOf } from './status.ts';
+
+/** A node that has just missed a question may have lost its power, and its addresses with it. So only fresh reports count. */
+export function rostersOf(answers: ReadonlyMap<string, NodeAnswer>): ReadonlyMap<string, DigestedRoster> {
+  const parts = [...answers]
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .flatMap(([node, { last, isFresh }]) =>
+      (last?.report.rings ?? []).map(({ ring, outsiders, fences }) => ({
+        ring,
+        outsiders,
+        gateway: { node, address: last?.address ?? '' },
+        fences: isFresh ? fences.map(rosterFenceOf) : [],
+      })),
+    );
+  const byAddress = groupBy(
+    parts.flatMap(({ fences }) => fences),
+    ({ addresses }) => addresses,
+  );
+  const rosters = new Map<string, DigestedRoster>();
+  for (const [ring, nodes] of groupBy(parts, (part) => part.ring)) {
+    // The fence of a member outside of the ring's pods shows whose that member is.
+    const outside = [...new Set(nodes.flatMap(({ outsiders }) => outsiders))].sort();
+    const fences = [...nodes.flatMap((node) => node.fences), ...outside.flatMap((one) => byAddress.get(one) ?? [])];
+    const roster: Roster = { fences: [...new Set(fences)], gateways: nodes.map(({ gateway }) => gateway) };
+    const text = JSON.stringify(roster);
+    rosters.set(ring, { roster, digest: digestOf(text), bytes: Buffer.byteLength(text) });
+  }
+  return rosters;
+}
+
+function rosterFenceOf(fence: RosterFence): RosterFence {
+  const { addresses, cluster, label, member, appLabel, refusedLabels, stage, starting } = fence;
+  return { addresses, cluster, label, member, appLabel, ...(refusedLabels && { refusedLabels }), stage, starting };
+}

@@ -1,0 +1,126 @@
+/** The `status` of a GossipRing object. The CRD's schema is made from this one, and the leader alone writes it. */
+import { createHash } from 'node:crypto';
+import * as z from 'zod';
+import { STAGES } from '../../core/policy/stage.ts';
+
+const stage = z.enum(STAGES);
+const count = z.int().min(0);
+
+const condition = z.object({
+  type: z.string(),
+  status: z.enum(['True', 'False', 'Unknown']),
+  reason: z.string(),
+  message: z.string(),
+  observedGeneration: count,
+  lastTransitionTime: z.string(),
+});
+export type Condition = z.output<typeof condition>;
+
+/** An answer of the overview. `kind` is open, because a later release may have more kinds. */
+export const answerSchema = z.object({ kind: z.string(), head: z.string(), text: z.string(), short: z.string() });
+
+export const fleetStepSchema = z.object({ stage, atMs: count });
+
+export const statusSchema = z.object({
+  observedGeneration: count,
+  installation: z.string().describe("The UID of the gateways' Lease. Gateways follow no step of another installation."),
+  conditions: z.array(condition).describe('Ready, Isolated, Reconciling and Stalled.'),
+  ring: z.string().optional().describe("The ring's name, escaped. Absent where the object stands for no ring."),
+  settings: z
+    .record(z.string(), z.unknown())
+    .optional()
+    .describe('The last spec that was accepted. The gateways go by this.'),
+  label: z
+    .string()
+    .optional()
+    .describe("The label that the ring's apps set, where the fences go by it and not by the ring's name."),
+  secondLabel: z
+    .string()
+    .optional()
+    .describe('While the label changes: the coming or the former one, which the fences accept too.'),
+  isLabelShared: z.boolean().optional().describe('Another ring has the label too, so it admits nobody by itself.'),
+  appLabels: z.array(z.string()).optional().describe("The labels that the ring's apps set."),
+  labelProblem: z
+    .string()
+    .optional()
+    .describe("Set where the ring's label, or that of its apps, is another ring's too."),
+  app: z.string().optional().describe('What most of the pods call their app.'),
+  release: z.string().optional().describe('The Helm release of the gateways that go by `namings`.'),
+  namings: z
+    .record(z.string(), z.string())
+    .optional()
+    .describe(
+      'How the ring got its name, for each of its apps: release, app, table or selector. They keep it while they have pods.',
+    ),
+  members: count.optional().describe('The pods of the ring.'),
+  fenced: count.optional().describe('How many of them have a fence of a gateway that answers.'),
+  foreign: count.optional().describe('Members of other rings that are alive in this one.'),
+  stage: stage.optional().describe('The lowest stage of any fence.'),
+  stages: z
+    .array(stage)
+    .optional()
+    .describe('Every stage at which there are fences whose app has gossiped. New fences start there.'),
+  goal: stage.optional().describe('The stage that the ring should have.'),
+  goalSource: z
+    .string()
+    .optional()
+    .describe('Who says so: operator, spec, pod annotation, namespace annotation, gateway.rings or gateway.stage.'),
+  configured: z
+    .object({ stage: z.enum([...STAGES, 'auto']), source: z.string() })
+    .optional()
+    .describe(
+      'The stage that is written for the ring, and where. It is the goal unless an operator or the annotation of a pod outranks it.',
+    ),
+  verdict: z.string().optional().describe('The reason of the condition Isolated.'),
+  findings: answerSchema.optional().describe('The verdict as the page and ringfence status word it.'),
+  knocks: answerSchema.optional().describe('Who was denied in the last hour, on one of the nodes.'),
+  silentNodes: z.array(z.string()).optional().describe('Nodes with pods of the ring whose gateways do not answer.'),
+  gatewayProblems: z
+    .array(z.string())
+    .optional()
+    .describe('Nodes whose gateway waits for room, and values that the gateways refuse.'),
+  next: z
+    .object({
+      stage,
+      readiness: z.enum(['safe', 'unsafe', 'unknown']),
+      against: z.array(z.string()),
+      againstTotal: count,
+    })
+    .optional()
+    .describe('The next step up, and who stands against it.'),
+  step: z
+    .object({
+      from: stage,
+      to: stage,
+      closesGap: z.boolean().optional().describe('Fences are two stages apart or more, and this step ends that.'),
+    })
+    .optional()
+    .describe('The step that was decided. It stands until every fence has taken it.'),
+  fleetStep: fleetStepSchema
+    .optional()
+    .describe('A step down by ringfence stage --fleet, and its time. Fences that missed it take it from here.'),
+  raisedTo: stage
+    .optional()
+    .describe(
+      'Set while an operator has advanced fences above the configured stage: the stage that all of them were taken to.',
+    ),
+  heldAt: stage.optional().describe('An operator took the ring down to this stage. Only an operator advances it.'),
+});
+export type RingStatus = z.output<typeof statusSchema>;
+
+/** Undefined for an object that no leader has written yet. */
+export function readStatus(status: unknown): RingStatus | undefined {
+  return statusSchema.safeParse(status).data;
+}
+
+/** Stands for a value in comparisons, whatever the order of its keys: the API server sorts them. */
+export function digestOf(value: unknown): string {
+  const sorted = (_key: string, part: unknown) =>
+    typeof part === 'object' && part !== null && !Array.isArray(part)
+      ? Object.fromEntries(Object.entries(part).sort(([a], [b]) => (a < b ? -1 : 1)))
+      : part;
+  return createHash('sha256')
+    .update(JSON.stringify(value ?? {}, sorted))
+    .digest('base64url')
+    .slice(0, 22);
+}

@@ -1,0 +1,88 @@
+/**
+ * Installs a host's kernel rules again when another program has removed them or got before them, as `nft flush ruleset` and `wg-quick up` do.
+ * That needs CAP_NET_ADMIN. Without it, the log says what is wrong.
+ */
+
+import { type Clock, every, SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import { oneLine } from '../../base/process/exit.ts';
+import type { Fence } from '../../control/fence/fence.ts';
+import type { Log } from '../../control/telemetry/log/log.ts';
+import type { Config, FenceConfig } from '../../inputs/config/resolve.ts';
+import type { DataPath, StartError } from '../../proxy/contract.ts';
+import { findHostClash, type InterceptResult, installRules } from '../../proxy/transparent/kernel/intercept.ts';
+import { watchRoutingRules } from '../../proxy/transparent/kernel/rule-changes.ts';
+import { loadSyscalls } from '../../proxy/transparent/syscalls.ts';
+import { interceptOptionsOf } from './intercept-options.ts';
+
+/** How often the signs that cost nothing are read, ms: a lease that the rules no longer take, and a changed routing rule. */
+export const LOOK_MS = 100;
+/** How often a self-test looks for other damage, ms. After a failed repair, the next one waits as long. */
+export const TEST_MS = 2_000;
+/** How often other programs' rules and sysctls are read, ms. A new one of those gives no sign, and the self-test does not pass it. */
+export const CLASH_MS = 60_000;
+
+/** Goes on until the process ends. */
+export async function keepHostRules(config: Config, fences: readonly Fence[], log: Log): Promise<void> {
+  const stageOf = ({ name, floor }: FenceConfig) =>
+    fences.find((fence) => fence.config.name === name)?.adoption.machine.stage() ?? floor;
+  const { path } = fences.find((fence) => fence.config.mode.kind === 'transparent') as Fence;
+  const hasRoutingChanged = watchRoutingRules(await loadSyscalls());
+  const install = async () => installRules(await interceptOptionsOf(config, stageOf));
+  const findClash = async () => findHostClash(await interceptOptionsOf(config, stageOf));
+  keepRules({ path, hasRoutingChanged, install, findClash, log, clock: SYSTEM_CLOCK });
+}
+
+export interface KeeperOptions {
+  /** Any transparent fence's, because all share one table. */
+  readonly path: Pick<DataPath, 'hasHold' | 'notReady'>;
+  hasRoutingChanged(): boolean;
+  install(): Promise<InterceptResult>;
+  findClash(): Promise<string | undefined>;
+  readonly log: Pick<Log, 'warn' | 'error'>;
+  readonly clock: Clock;
+}
+
+export function keepRules({ path, hasRoutingChanged, install, findClash, log, clock }: KeeperOptions): void {
+  let hadHold = false;
+  let isDue = false;
+  let isRepairing = false;
+  let notBeforeMs = 0;
+  let lastProblem: string | undefined;
+
+  const repair = async () => {
+    let problem: string | undefined;
+    try {
+      const { done, clash } = await install();
+      const installed = done.filter((line) => line.startsWith('installed '));
+      if (installed.length > 0) {
+        log.warn({ code: 'rules_restored' }, `another program changed the kernel rules: ${installed.join('; ')}`);
+      }
+      problem = clash && `the kernel rules clash: ${clash}`;
+    } catch (error) {
+      const { code, message } = error as StartError;
+      const why =
+        code === 'no_net_admin' ? 'the fence lacks CAP_NET_ADMIN. Run `ringfence intercept` as root' : message;
+      problem = `the kernel rules may have changed, and cannot be restored: ${why}`;
+      notBeforeMs = clock.now() + TEST_MS;
+    }
+    if (problem !== undefined && problem !== lastProblem) log.error({ code: 'rules_at_risk' }, oneLine(problem));
+    lastProblem = problem;
+    isRepairing = false;
+  };
+  every(clock, LOOK_MS, () => {
+    const hasHold = path.hasHold?.() === true;
+    if (hasRoutingChanged() || (hadHold && !hasHold)) isDue = true;
+    hadHold = hasHold;
+    if (!isDue || isRepairing || clock.now() < notBeforeMs) return;
+    [isDue, isRepairing] = [false, true];
+    void repair();
+  });
+  every(clock, CLASH_MS, async () => {
+    // The repair reports the clash. Without NET_ADMIN the rules of others cannot be read.
+    if ((await findClash().catch(() => undefined)) !== undefined) isDue = true;
+  });
+  every(clock, TEST_MS, async () => {
+    const why = await path.notReady().catch(() => undefined);
+    if (why?.path.length !== 0) isDue = true;
+  });
+}

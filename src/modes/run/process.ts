@@ -1,0 +1,170 @@
+/** Starts, drains and stops the fences of a process together with their admin API. */
+
+import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import { VERSION } from '../../base/process/version.ts';
+import type { Fence } from '../../control/fence/fence.ts';
+import type { FenceSink } from '../../control/fence/parts.ts';
+import type { Rings } from '../../control/ring/rings.ts';
+import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
+import { createAwayLog } from '../../control/telemetry/log/away-log.ts';
+import type { Log } from '../../control/telemetry/log/log.ts';
+import { createMergeLog } from '../../control/telemetry/log/ring-log.ts';
+import { formatEndpoint } from '../../core/protocol/address.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import type { LastReload } from '../../inputs/config/reload.ts';
+import type { Config } from '../../inputs/config/resolve.ts';
+import type { Cut } from '../../proxy/contract.ts';
+import { type AdminServer, startAdmin } from '../../report/admin/server.ts';
+import type { ProcessState } from '../../report/admin/state.ts';
+import { createMetrics } from '../../report/metrics/fence-metrics.ts';
+import { createRingMetrics } from '../../report/metrics/ring-metrics.ts';
+import { createReadyChecks, type ReadyChecks } from './ready-checks.ts';
+
+export interface RunningFences {
+  readonly admin: AdminServer;
+  /** Keeps forwarding until each app is gone or its fence's drainGrace has passed. */
+  drain(): Promise<void>;
+  /** Closes everything, and logs which connections that cut. */
+  stop(): Promise<void>;
+}
+
+/** How often a fence's path is checked, ms. A check opens six sockets and wakes both threads, so it is rarer while the fence is ready. */
+const CHECK_MS = { notReady: 1_000, ready: 5_000 };
+
+/** Starts the admin API, then the fences. When one cannot start, those before it are stopped again, and this rejects with its error. */
+export async function startFences(
+  rings: Rings<Fence>,
+  adminConfig: Config['admin'],
+  log: Log,
+  files: ProcessFiles,
+): Promise<RunningFences> {
+  const { fences } = rings;
+  const readiness = createReadyChecks(fences, log, CHECK_MS.notReady, CHECK_MS.ready);
+  const state = { ...processState(rings, readiness.of, files), notForwarding: readiness.notForwarding };
+  const admin = await startAdmin(state, adminConfig);
+  const started: Fence[] = [];
+  try {
+    for (const fence of fences) {
+      started.push(fence);
+      await startFence(fence, log);
+    }
+  } catch (error) {
+    await Promise.all(started.map((fence) => withStopTimeout(fence.stop())));
+    await admin.stop();
+    throw error;
+  }
+  await readiness.check();
+  readiness.start();
+  return {
+    admin,
+    async drain() {
+      readiness.end('stopping');
+      await Promise.all(fences.map(({ path, config }) => path.drain(config.drainGraceMs)));
+    },
+    async stop() {
+      readiness.end('stopping');
+      await Promise.all(
+        fences.map(async (running) => {
+          const cut = await withStopTimeout(running.stop());
+          const fence = running.config.name;
+          if (cut === undefined) log.error({ fence }, `the data path did not stop within ${STOP_TIMEOUT_MS} ms`);
+          else log.info({ fence, ...cut }, `stopped; cut ${cut.streams} streams and ${cut.sessions} sessions`);
+        }),
+      );
+      await admin.stop();
+    },
+  };
+}
+
+/** Opens the sockets of a fence. Rejects with a StartError; the caller stops the fence then. */
+export async function startFence(fence: Fence, log: Pick<Log, 'info'>): Promise<void> {
+  await fence.start();
+  log.info(describe(fence), 'fence started');
+}
+
+/** The files that the fences of a process share. Undefined: the process has none. */
+export interface ProcessFiles {
+  /** How the last read of the configuration file went, once it is watched. */
+  readonly config?: () => LastReload;
+  /** Why the state file cannot be written. */
+  readonly stateFile?: (() => string | undefined) | undefined;
+}
+
+/** How much of a file's problem the status shows. */
+const PROBLEM_BYTES = 500;
+
+/** What the admin API reads. `gateway`: of `ringfence gateway`. */
+export function processState(
+  rings: Rings<Fence>,
+  notReady: ReadyChecks['of'],
+  { config, stateFile }: ProcessFiles = {},
+  gateway?: GatewayState,
+): ProcessState {
+  const { fences } = rings;
+  const page =
+    gateway === undefined ? createMetrics(fences, VERSION, config) : createRingMetrics(rings, gateway, VERSION, config);
+  return {
+    version: VERSION,
+    rings,
+    fences,
+    gateway,
+    notReady,
+    fileProblems: () =>
+      [config?.().problem, stateFile?.()].flatMap((problem) =>
+        problem === undefined ? [] : escapeText(problem, PROBLEM_BYTES),
+      ),
+    metrics: async () => ({ contentType: page.contentType, body: await page.render() }),
+  };
+}
+
+/** Sends what fences report to the log. `ringOf`: as in createMergeLog. */
+export function logSink(log: Log, ringOf?: (fence: string) => string): FenceSink {
+  return {
+    findings: createMergeLog(log, ringOf).look,
+    absence: createAwayLog(log, SYSTEM_CLOCK),
+    say: (fence, level, message, fields = {}) => log[level]({ fence, ...fields }, message),
+    rejection: (fence, rejection) => log.rejection(fence, rejection),
+    fault(fence, fault) {
+      // The checks of the data paths log these already.
+      if (REACHABILITY_FAULTS.has(fault.code)) log.debug({ fence, code: fault.code }, fault.message);
+      else log.fault(fence, fault);
+    },
+  };
+}
+
+const REACHABILITY_FAULTS: ReadonlySet<string> = new Set(['app_unreachable', 'app_reachable']);
+
+/** A data path that hangs must not keep the process from ending. Normally it stops within milliseconds. */
+const STOP_TIMEOUT_MS = 5_000;
+
+/** Undefined when the data path does not stop in time. */
+async function withStopTimeout(stop: Promise<Cut>): Promise<Cut | undefined> {
+  let timer: NodeJS.Timeout | undefined;
+  const late = new Promise<undefined>((resolve) => {
+    timer = setTimeout(() => resolve(undefined), STOP_TIMEOUT_MS);
+  });
+  try {
+    return await Promise.race([stop, late]);
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/** The fields of the log line about a fence that has started. */
+function describe({ config, path, engineReason, context, adoption, labelModes }: Fence): object {
+  const { name, mode } = config;
+  const { sends, takes, wire } = labelModes;
+  const { kind, ...where } =
+    mode.kind === 'listen' ? { ...mode, listen: formatEndpoint(mode.listen), app: formatEndpoint(mode.app) } : mode;
+  return {
+    fence: name,
+    cluster: config.cluster,
+    stage: adoption.machine.stage(),
+    engine: path.engine,
+    engineReason,
+    mode: kind,
+    ...where,
+    ...{ sends, takes, wire },
+    admissionRules: context.admission().hasRules,
+  };
+}

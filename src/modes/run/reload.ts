@@ -1,0 +1,130 @@
+/** Reads the configuration file again while the fences run: on SIGHUP, and when its content changes. */
+
+import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import { oneLine } from '../../base/process/exit.ts';
+import type { Fence } from '../../control/fence/fence.ts';
+import { reconfigureAll } from '../../control/fence/reconfigure.ts';
+import type { Log } from '../../control/telemetry/log/log.ts';
+import { ConfigError, parseConfig, readConfigText } from '../../inputs/config/load.ts';
+import { createReload, type Reload, type ReloadResult } from '../../inputs/config/reload.ts';
+import type { Config } from '../../inputs/config/resolve.ts';
+import { openWatchedFiles, type WatchedFiles } from '../../inputs/config/secrets/watched-files.ts';
+import { withLabelOf } from './ring-label.ts';
+
+export interface ConfigWatch {
+  last: Reload['last'];
+  /** From now on handles SIGHUP and watches the file. */
+  start(): void;
+  stop(): void;
+}
+
+export interface ConfigWatchOptions {
+  readonly file: string;
+  /** The configuration in force, and the text that it came from. */
+  readonly config: Config;
+  readonly text: string;
+  /** Puts a new configuration in force, or says why it has to wait. */
+  take(next: Config): Promise<string | undefined>;
+  readonly log: Log;
+}
+
+/** Nothing is read before `start`. */
+export async function watchConfig(options: ConfigWatchOptions): Promise<ConfigWatch> {
+  const { file, log } = options;
+  const reload = createReload({
+    clock: SYSTEM_CLOCK,
+    running: options.config,
+    text: options.text,
+    parse: (text) => parseConfig(text, file, process.env),
+    async take(next, before) {
+      const why = await options.take(next);
+      if (why !== undefined) return why;
+      log.setLevel(next.log.level);
+      const known = new Set(before.notes.map(({ text }) => text));
+      for (const { level, text } of next.notes) if (!known.has(text)) log[level]({}, text);
+      return undefined;
+    },
+    onResult: (result) => logResult(result, log),
+  });
+  const watched = await watchText(options, reload);
+  const onSignal = () => {
+    log.info({ signal: 'SIGHUP' }, 'SIGHUP: the configuration is read again');
+    const text = readText(file);
+    if (typeof text === 'string') reload.unreadable(text);
+    else void reload.take(text.text);
+  };
+  return {
+    last: reload.last,
+    start() {
+      process.on('SIGHUP', onSignal);
+      watched.start();
+    },
+    stop() {
+      process.off('SIGHUP', onSignal);
+      watched.stop();
+      reload.stop();
+    },
+  };
+}
+
+interface Text {
+  readonly text: string;
+}
+
+async function watchText({ file, text }: ConfigWatchOptions, reload: Reload): Promise<WatchedFiles<Text>> {
+  // The first look gets the text that is in force, not the file. If the file has changed since the process read it, the second look sees that.
+  let first: Text | undefined = { text };
+  let last = text;
+  return openWatchedFiles<Text>({
+    setting: 'config',
+    async load() {
+      const found = first ?? readText(file);
+      first = undefined;
+      return found;
+    },
+    same: (a, b) => a.text === b.text,
+    onChange(value) {
+      last = value.text;
+      if (!reload.has(last)) void reload.take(last);
+    },
+    fault: () => undefined,
+    broken: (why) => why,
+    onProblem(why) {
+      if (why !== undefined) reload.unreadable(why);
+      else if (!reload.has(last)) void reload.take(last);
+    },
+  });
+}
+
+/** The file's text, or why there is none. */
+function readText(file: string): Text | string {
+  try {
+    return { text: readConfigText(file) };
+  } catch (error) {
+    if (error instanceof ConfigError) return oneLine(error.message);
+    throw error;
+  }
+}
+
+function logResult(result: ReloadResult, log: Log): void {
+  switch (result.outcome) {
+    case 'in_force':
+      log.info({}, 'the configuration was read again and is in force');
+      break;
+    case 'rejected':
+      for (const why of result.why)
+        log.error({}, `the new configuration is rejected, the old one stays: ${oneLine(why)}`);
+      break;
+    case 'waits':
+      log.warn({}, `the new configuration is not in force yet: ${oneLine(result.why)}; it is tried again`);
+  }
+}
+
+/** Puts `next` in force in all fences, or returns why it has to wait. */
+export function reconfigureFences(next: Config, fences: readonly Fence[]): Promise<string | undefined> {
+  const pairs = fences.flatMap((fence) => {
+    const to = next.fences.find(({ name }) => name === fence.config.name);
+    return to === undefined ? [] : [{ fence, to: withLabelOf(to, fence.config) }];
+  });
+  return reconfigureAll(pairs);
+}

@@ -1,0 +1,244 @@
+/** The configuration file of a sidecar, from the pod's annotations. It is checked as `ringfence run` will check it. */
+import { stringify } from 'yaml';
+import { valueAt } from '../../inputs/config/file/fields.ts';
+import { suspectLabel } from '../../inputs/config/file/suspicious-label.ts';
+import { ConfigError, parseConfig } from '../../inputs/config/load.ts';
+import { ANNOTATION_PREFIX, fieldsOf, listOf } from '../../inputs/kubernetes/pod.ts';
+import { fillIn, type Membership, type Unknown } from '../gateway/membership.ts';
+import type { Fields } from './changes.ts';
+import { MOUNTS } from './containers.ts';
+import {
+  adminPortOf,
+  isListenMode,
+  ringLabels,
+  ringsOf,
+  type SidecarOptions,
+  selectorOf,
+  type Target,
+  uidOf,
+} from './target.ts';
+
+/** The pod fills in its own namespace: manifests often name none, or get another one later. */
+const OWN_NAMESPACE = `\${NAMESPACE}`;
+const FIRST_PROXY_PORT = 17946;
+/** The fence ends this long before the kubelet would kill it. */
+const DRAIN_MARGIN_SECONDS = 2;
+const DRAIN_MAX_SECONDS = 3_600;
+
+/** Annotations whose only effect is on the generated file. */
+const FILE_ANNOTATIONS = [
+  'cluster',
+  'stage',
+  'sends',
+  'takes',
+  'transport',
+  'wire',
+  'shield',
+  'quarantine',
+  'when-down',
+  'dscp-marks',
+  'kernel-path',
+  'admit-dns',
+  'admit-cidrs',
+];
+
+export interface Admit {
+  readonly cidrs?: readonly string[] | undefined;
+  readonly dns?: readonly string[] | undefined;
+  readonly pods?: { readonly selector: readonly string[] } | undefined;
+}
+
+export interface FencedRing {
+  readonly port: number;
+  readonly cluster: string;
+  /** Undefined without a rule. */
+  readonly admit: Admit | undefined;
+}
+
+export interface Configuration {
+  /** Undefined if the configuration comes from a ConfigMap; `rings` is then empty. */
+  readonly text: string | undefined;
+  readonly rings: readonly FencedRing[];
+  /** Whether the fence asks the API server, and so needs a token and a Role. */
+  readonly readsPods: boolean;
+  readonly warnings: readonly string[];
+}
+
+export function configure(target: Target, options: SidecarOptions): Configuration | Unknown {
+  if (target.values['config-map'] !== undefined) return byConfigMap(target);
+  const rings = planRings(target, options, target.pod.namespace);
+  if ('why' in rings) return rings;
+  const written = planRings(target, options, OWN_NAMESPACE);
+  if ('why' in written) return written;
+  const text = stringify(fileOf(target, written), { lineWidth: 0, aliasDuplicateObjects: false });
+  const why = findMistake(target, rings) ?? whyInvalid(text, target);
+  if (why !== undefined) return { why };
+  const readsPods = rings.some(({ admit }) => admit?.pods !== undefined);
+  return { text, rings, readsPods, warnings: findWarnings(target, rings) };
+}
+
+function byConfigMap({ values }: Target): Configuration {
+  const unused = FILE_ANNOTATIONS.filter((name) => name in values).map((name) => `${ANNOTATION_PREFIX}${name}`);
+  const warnings = unused.length === 0 ? [] : [`takes its settings from a ConfigMap, and ignores ${unused.join(', ')}`];
+  return { text: undefined, rings: [], readsPods: Boolean(values['admit-pods']), warnings };
+}
+
+/** Without the cluster's domain, which the pod's search list supplies. */
+export function serviceDnsName(service: string, namespace: string = OWN_NAMESPACE): string {
+  return `${service}.${namespace}.svc`;
+}
+
+/** The pod's rings, with `namespace` written wherever its namespace belongs. */
+function planRings(target: Target, options: SidecarOptions, namespace: string): readonly FencedRing[] | Unknown {
+  const moved = { ...target, pod: { ...target.pod, namespace } };
+  const [real, written] = [ringsOf(target), ringsOf(moved)];
+  if ('why' in real) return real;
+  if ('why' in written) return written;
+  const rings: FencedRing[] = [];
+  for (const [i, { port, cluster }] of written.entries()) {
+    const admit = admissionOf(moved, real[i] as Membership, options);
+    if (admit !== undefined && 'why' in admit) return admit;
+    rings.push({ port, cluster, admit });
+  }
+  return rings;
+}
+
+/** The admission rule: from annotations if there are any, otherwise the ring's Service, otherwise its pods. */
+function admissionOf(target: Target, ring: Membership, options: SidecarOptions): Admit | Unknown | undefined {
+  const { pod, values, around } = target;
+  const { 'admit-cidrs': cidrs, 'admit-dns': names, 'admit-pods': byPods } = values;
+  const { service, selectors } = around.identify?.(ring.cluster) ?? {};
+  const labels = ringLabels(target);
+  const selector = typeof byPods === 'string' ? [byPods] : (selectors ?? (labels && [selectorOf(labels)]));
+  const pods = selector && byPods !== false ? { selector } : undefined;
+  if (cidrs === undefined && names === undefined && !byPods) {
+    if (pods && options.admitPods) return { pods };
+    if (service !== undefined) return { dns: [serviceDnsName(service, pod.namespace)] };
+    return pods && selectors && { pods };
+  }
+  if (byPods && pods === undefined) {
+    return {
+      why: `has no label in its ring's name to select pods by: write a selector in ${ANNOTATION_PREFIX}admit-pods`,
+    };
+  }
+  const dns = names?.map((name) => fillIn(name, pod, ring.port));
+  if (dns === undefined || dns.every((name) => typeof name === 'string'))
+    return { cidrs, dns, pods: byPods ? pods : undefined };
+  return { why: `lacks a label that ${ANNOTATION_PREFIX}admit-dns has in braces: write the name out` };
+}
+
+function fileOf(target: Target, rings: readonly FencedRing[]): Fields {
+  const { stage, wire, shield, quarantine, sends, takes, transport, 'app-port': appPorts } = target.values;
+  const { 'when-down': whenDown, 'dscp-marks': dscpMarks, 'kernel-path': kernelPath } = target.values;
+  const proxyPorts = freePorts(target, rings);
+  const fences = rings.map(({ port, cluster, admit }, i) => {
+    const app = { address: appPorts && podEndpoint(appPorts[i]), sends, takes, transport };
+    const transparent = { port, proxyPort: proxyPorts[i], uid: uidOf(target), whenDown, dscpMarks, kernelPath };
+    return {
+      name: rings.length === 1 ? 'gossip' : `gossip-${port}`,
+      ...{ cluster, stage, wire, shield, quarantine },
+      ...(isListenMode(target) ? { listen: podEndpoint(port) } : { transparent }),
+      app: Object.values(app).some(Boolean) ? app : undefined,
+      admit,
+      tls: transport?.endsWith('-tls') ? certificateFiles(MOUNTS.secret.mountPath) : undefined,
+      limits: { drainGrace: `${drainSeconds(target)}s` },
+    };
+  });
+  const writeToken = target.values['token-secret'] && `\${RINGFENCE_TOKEN:-}`;
+  const admin = { address: `[::]:${adminPortOf(target)}`, writeToken };
+  return { fences, admin, stateFile: `${MOUNTS.state.mountPath}/state.json` };
+}
+
+/** The pod's address in brackets, which the configuration accepts for IPv4 and IPv6. */
+function podEndpoint(port: number | undefined): string {
+  return `[\${POD_IP}]:${port}`;
+}
+
+function certificateFiles(folder: string): Fields {
+  return { certFile: `${folder}/tls.crt`, keyFile: `${folder}/tls.key`, caFile: `${folder}/ca.crt` };
+}
+
+function drainSeconds({ spec: { terminationGracePeriodSeconds: grace } }: Target): number {
+  const seconds = (typeof grace === 'number' ? grace : 30) - DRAIN_MARGIN_SECONDS;
+  return Math.min(Math.max(seconds, 0), DRAIN_MAX_SECONDS);
+}
+
+/** One proxy port for each ring. */
+function freePorts(target: Target, rings: readonly FencedRing[]): number[] {
+  const listed = [...target.pod.containers.flatMap(({ ports }) => ports), ...rings].map(({ port }) => port);
+  const taken = new Set([...listed, adminPortOf(target)]);
+  const free: number[] = [];
+  for (let port = FIRST_PROXY_PORT; free.length < rings.length; port++) if (!taken.has(port)) free.push(port);
+  return free;
+}
+
+function findMistake({ values }: Target, rings: readonly FencedRing[]): string | undefined {
+  const { transport, secret, 'app-port': appPorts } = values;
+  const ports = rings.map(({ port }) => port);
+  if (JSON.stringify(rings).includes('${')) {
+    return `has \${ in its ring's name or admission rules, which the fence would take for a variable: fill it in first`;
+  }
+  if (appPorts !== undefined && (appPorts.length !== ports.length || appPorts.some((port) => ports.includes(port)))) {
+    return `has its fence listen on ${ports.join(', ')}: bind the app to another port for each, and name those in ${ANNOTATION_PREFIX}app-port`;
+  }
+  if (transport?.endsWith('-tls') && secret === undefined) {
+    return `needs certificates for ${transport}: name a Secret with tls.crt, tls.key and ca.crt in ${ANNOTATION_PREFIX}secret`;
+  }
+  return undefined;
+}
+
+function whyInvalid(text: string, { pod }: Target): string | undefined {
+  try {
+    parseConfig(text, '', { NAMESPACE: pod.namespace, POD_IP: '192.0.2.1' });
+    return undefined;
+  } catch (error) {
+    if (!(error instanceof ConfigError)) throw error;
+    return `has annotations that no fence can run with: ${error.lines[0]?.replace(/^:\d+: (fences\[\d+\]\.)?/, '')}`;
+  }
+}
+
+function findWarnings(target: Target, rings: readonly FencedRing[]): string[] {
+  const warnings = rings.flatMap(({ cluster }) => {
+    const causes = suspectLabel(cluster, {}, 'gateway')?.causes.join('; ');
+    return causes === undefined
+      ? []
+      : [`has a SUSPICIOUS LABEL '${cluster}': ${causes}. Correct ${ANNOTATION_PREFIX}cluster`];
+  });
+  if (rings.some(({ admit }) => admit === undefined)) {
+    warnings.push(
+      `has no admission rule, so anyone may gossip without a label until enforce: set ${ANNOTATION_PREFIX}admit-dns or ${ANNOTATION_PREFIX}admit-pods`,
+    );
+  }
+  if (isListenMode(target)) {
+    const ceiling = target.values.sends === 'own' ? '' : ', and cannot go beyond accept';
+    const ports = `bind port ${target.values['app-port']?.join(', ')} and advertise ${rings.map(({ port }) => port).join(', ')}`;
+    warnings.push(`is in listen mode, which guards inbound gossip only${ceiling}: the app must ${ports}`);
+  }
+  return [...warnings, ...hostPortWarnings(target, rings), ...strayKeyWarnings(target)];
+}
+
+function hostPortWarnings({ containers }: Target, rings: readonly FencedRing[]): string[] {
+  const onHost = containers.flatMap(({ ports }) => listOf(ports).map(fieldsOf)).filter(({ hostPort }) => hostPort);
+  return rings
+    .filter(({ port, admit }) => admit && !admit.cidrs && onHost.some(({ containerPort }) => containerPort === port))
+    .map(
+      ({ port }) =>
+        `has a hostPort for ${port}. If it advertises its node's address, the ring does not admit it: name the networks of nodes and pods in ${ANNOTATION_PREFIX}admit-cidrs, at every member`,
+    );
+}
+
+/** Settings that were written as labels, or under another domain. */
+function strayKeyWarnings({ object, pod }: Target): string[] {
+  const isLikeOurs = (key: string) => /^ringfence(\.\w+)?\//.test(key);
+  const annotations = Object.keys(fieldsOf(valueAt(object, ['metadata', 'annotations'])));
+  const [stray] = [
+    ...Object.keys(pod.labels)
+      .filter(isLikeOurs)
+      .map((key) => `label ${key}`),
+    ...annotations
+      .filter((key) => isLikeOurs(key) && !key.startsWith(ANNOTATION_PREFIX))
+      .map((key) => `annotation ${key}`),
+  ];
+  if (stray === undefined) return [];
+  return [`has the ${stray}, which has no effect: settings are annotations that begin with ${ANNOTATION_PREFIX}`];
+}

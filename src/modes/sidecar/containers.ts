@@ -1,0 +1,159 @@
+/** The containers and volumes that a pod gets. */
+import { TAKE_APP_LABEL_VARIABLE } from '../../inputs/config/resolve.ts';
+import { ACCOUNT_FOLDER } from '../../inputs/kubernetes/api.ts';
+import { ANNOTATION_PREFIX } from '../../inputs/kubernetes/pod.ts';
+import { RELEASE_LABEL } from '../gateway/known-apps.ts';
+import { FENCE_CONTAINER } from '../gateway/plan.ts';
+import type { Fields } from './changes.ts';
+import { adminPortOf, hasDefaultName, isListenMode, type SidecarOptions, type Target, uidOf } from './target.ts';
+
+const RULES_CONTAINER = 'ringfence-rules';
+export const CONTAINER_NAMES: readonly unknown[] = [RULES_CONTAINER, FENCE_CONTAINER];
+
+export const MOUNTS = {
+  config: { name: 'ringfence-config', mountPath: '/etc/ringfence', readOnly: true },
+  state: { name: 'ringfence-state', mountPath: '/var/lib/ringfence' },
+  secret: { name: 'ringfence-secret', mountPath: '/etc/ringfence-secret', readOnly: true },
+  account: { name: 'ringfence-account', mountPath: ACCOUNT_FOLDER, readOnly: true },
+} as const;
+export const VOLUME_NAMES: readonly unknown[] = Object.values(MOUNTS).map(({ name }) => name);
+
+export const CONFIG_ANNOTATION = `${ANNOTATION_PREFIX}config`;
+const CONFIG_KEY = 'ringfence.yaml';
+const CONFIG_FILE = `${MOUNTS.config.mountPath}/${CONFIG_KEY}`;
+
+/** How long a fence may take to start on a busy node. */
+const STARTUP_MAX_SECONDS = 120;
+
+export interface SidecarParts {
+  /** Undefined in listen mode. */
+  readonly rules: Fields | undefined;
+  readonly fence: Fields;
+  readonly volumes: readonly Fields[];
+}
+
+export function sidecarParts(target: Target, options: SidecarOptions, readsPods: boolean): SidecarParts {
+  const volumes = volumesOf(target, readsPods);
+  const volumeMounts = Object.values(MOUNTS).filter(({ name }) => volumes.some((one) => one['name'] === name));
+  return {
+    rules: isListenMode(target) ? undefined : rulesContainer(target, options),
+    fence: { ...fenceContainer(target, options), volumeMounts },
+    volumes,
+  };
+}
+
+function container(name: string, command: string, target: Target, { image }: SidecarOptions): Fields {
+  return {
+    name,
+    image,
+    args: [command, '-c', CONFIG_FILE],
+    env: environmentOf(target),
+    resources: resourcesOf(target),
+    // `kubectl describe` then shows why it ended.
+    terminationMessagePolicy: 'FallbackToLogsOnError',
+  };
+}
+
+function rulesContainer(target: Target, options: SidecarOptions): Fields {
+  return {
+    ...container(RULES_CONTAINER, 'intercept', target, options),
+    securityContext: securityContext(0, ['NET_ADMIN', 'NET_RAW']),
+    volumeMounts: [MOUNTS.config],
+  };
+}
+
+/** No probe uses /readyz: it asks the app, and would take a pod out of service whose app serves without gossip. */
+function fenceContainer(target: Target, options: SidecarOptions): Fields {
+  const port = adminPortOf(target);
+  const probe = (path: string, periodSeconds: number, failureThreshold: number) => ({
+    httpGet: { path, port },
+    periodSeconds,
+    timeoutSeconds: 5,
+    failureThreshold,
+  });
+  return {
+    ...container(FENCE_CONTAINER, 'run', target, options),
+    ...(hasDefaultName(target) && {
+      env: [...environmentOf(target), { name: TAKE_APP_LABEL_VARIABLE, value: 'true' }],
+    }),
+    ...(options.plainContainer ? { lifecycle: { postStart: awaitStartup(port) } } : { restartPolicy: 'Always' }),
+    ports: [{ name: 'ringfence', containerPort: port, protocol: 'TCP' }],
+    startupProbe: probe('/startupz', 1, STARTUP_MAX_SECONDS),
+    readinessProbe: probe('/startupz', 5, 6),
+    livenessProbe: probe('/healthz', 10, 6),
+    securityContext: securityContext(uidOf(target), isListenMode(target) ? [] : ['NET_RAW']),
+  };
+}
+
+/** The kubelet starts the next container when this hook has ended. An httpGet hook would try only once. */
+function awaitStartup(port: number): Fields {
+  return { exec: { command: ['ringfence', 'await', '--admin', `http://127.0.0.1:${port}`] } };
+}
+
+/** Sets every field explicitly, so that none is inherited from the pod's securityContext. */
+function securityContext(uid: number, add: readonly string[]): Fields {
+  return {
+    runAsUser: uid,
+    runAsGroup: uid,
+    runAsNonRoot: uid !== 0,
+    // A user other than root gets its capability from the image's file capability, which counts as an escalation.
+    allowPrivilegeEscalation: uid !== 0 && add.length > 0,
+    readOnlyRootFilesystem: true,
+    capabilities: { drop: ['ALL'], ...(add.length > 0 && { add }) },
+    seccompProfile: { type: 'RuntimeDefault' },
+  };
+}
+
+/** References only: Kubernetes would expand `$(NAME)` in a literal value. */
+function environmentOf(target: Target): Fields[] {
+  const { 'config-map': configMap, 'token-secret': secret } = target.values;
+  const field = (name: string, fieldPath: string) => ({ name, valueFrom: { fieldRef: { fieldPath } } });
+  const env: Fields[] = [field('NAMESPACE', 'metadata.namespace')];
+  if (isListenMode(target) || configMap !== undefined) env.push(field('POD_IP', 'status.podIP'));
+  if (configMap !== undefined) env.push(field('RELEASE', `metadata.labels['${RELEASE_LABEL}']`));
+  if (secret !== undefined) {
+    // A missing Secret must not keep the member from starting.
+    env.push({ name: 'RINGFENCE_TOKEN', valueFrom: { secretKeyRef: { name: secret, key: 'token', optional: true } } });
+  }
+  return env;
+}
+
+type Amounts = { readonly cpu?: string; readonly memory?: string };
+
+/** A pod with resources for all its containers gets no defaults, which could exceed them. */
+export function resourcesOf({ values, spec }: Target): { readonly requests: Amounts; readonly limits: Amounts } {
+  const usual = (amount: string) => (spec['resources'] ? undefined : amount);
+  const amounts = (cpu?: string, memory?: string) => ({ ...(cpu && { cpu }), ...(memory && { memory }) });
+  return {
+    requests: amounts(values['cpu-request'] ?? usual('50m'), values['memory-request'] ?? usual('128Mi')),
+    limits: amounts(values['cpu-limit'], values['memory-limit'] ?? usual('512Mi')),
+  };
+}
+
+function volumesOf({ values: { 'config-map': configMap, secret } }: Target, readsPods: boolean): Fields[] {
+  const config =
+    configMap === undefined
+      ? downwardFile(CONFIG_KEY, `metadata.annotations['${CONFIG_ANNOTATION}']`)
+      : { configMap: { name: configMap } };
+  return [
+    { name: MOUNTS.config.name, ...config },
+    // In memory, because the cluster autoscaler does not move a pod with an emptyDir on disk.
+    { name: MOUNTS.state.name, emptyDir: { medium: 'Memory', sizeLimit: '16Mi' } },
+    ...(secret === undefined ? [] : [{ name: MOUNTS.secret.name, secret: { secretName: secret } }]),
+    ...(readsPods ? [accountVolume()] : []),
+  ];
+}
+
+/** The token for the fence alone, whatever automountServiceAccountToken says on the pod or on its account. */
+function accountVolume(): Fields {
+  const sources = [
+    { serviceAccountToken: { path: 'token' } },
+    { configMap: { name: 'kube-root-ca.crt', items: [{ key: 'ca.crt', path: 'ca.crt' }] } },
+    downwardFile('namespace', 'metadata.namespace'),
+  ];
+  return { name: MOUNTS.account.name, projected: { sources } };
+}
+
+function downwardFile(path: string, fieldPath: string): Fields {
+  return { downwardAPI: { items: [{ path, fieldRef: { fieldPath } }] } };
+}

@@ -1,0 +1,116 @@
+/** Finds how to identify the members of each ring in the input: by a headless Service, or by label selectors. */
+import { parse } from 'yaml';
+import { valueAt } from '../../../inputs/config/file/fields.ts';
+import { fieldsOf, listOf, textOf, textsOf } from '../../../inputs/kubernetes/pod.ts';
+import type { Fields } from '../changes.ts';
+import { serviceDnsName } from '../configuration.ts';
+import { CONFIG_ANNOTATION } from '../containers.ts';
+import { annotationOf } from '../placement.ts';
+import { type RingIdentity, ringLabels, ringsOf, SOME_NAMESPACE, selectorOf, whyNoMember } from '../target.ts';
+import { type KubernetesObject, ownerOf } from './objects.ts';
+import type { Workload } from './workloads.ts';
+
+interface Member extends Workload {
+  readonly port: number;
+}
+
+export interface Identity extends RingIdentity {
+  /** A Service that fits, but lists a pod only once it is ready. */
+  readonly lateService?: string | undefined;
+}
+
+/** Gives a look-up by cluster label. Members without a sidecar count too, because the others must admit them. */
+export function identifyRings(
+  workloads: readonly Workload[],
+  objects: readonly KubernetesObject[],
+): (cluster: string) => Identity {
+  const all = workloads.filter(({ object }) => !ownerOf(object));
+  const members = all.filter(({ target }) => !whyNoMember(target));
+  // Charts name the namespace on some objects only; the others go to the same one.
+  const named = new Set(members.flatMap(({ object }) => object.namespace ?? []));
+  const [usual = SOME_NAMESPACE] = named.size === 1 ? named : [];
+  const keyOf = (cluster: string) => cluster.replaceAll(SOME_NAMESPACE, () => usual);
+  const rings = new Map<string, Member[]>();
+  for (const member of members) {
+    const found = ringsOf(member.target);
+    for (const { cluster, port } of 'why' in found ? [] : found) {
+      rings.set(keyOf(cluster), [...(rings.get(keyOf(cluster)) ?? []), { ...member, port }]);
+    }
+  }
+  const services = objects.filter(({ type }) => type === 'Service');
+  const identities = new Map([...rings].map(([key, ring]) => [key, identify(ring, all, services)]));
+  return (cluster) => identities.get(keyOf(cluster)) ?? {};
+}
+
+function identify(ring: readonly Member[], all: readonly Workload[], services: readonly KubernetesObject[]): Identity {
+  // Neither a Service nor a Role reaches into another namespace.
+  if (new Set(ring.flatMap(({ object }) => object.namespace ?? [])).size > 1) return {};
+  const own = new Set(ring.map(({ object }) => object));
+  const others = all.filter(({ object }) => !own.has(object));
+  const selectors = [...new Set(ring.flatMap((member) => selectorsFor(member, others)))].sort();
+  const byPods = { selectors: selectors.includes('') ? undefined : selectors };
+  if (ring.some(({ target }) => ['Default', 'None'].includes(textOf(target.spec['dnsPolicy'])))) return byPods;
+  const fitting = services
+    .filter((service) => ring.every((member) => listsMember(service, member)))
+    .filter((service) => !others.some((other) => selects(service, ['selector'], other)));
+  const early = fitting.find(({ value }) => valueAt(value, ['spec', 'publishNotReadyAddresses']) === true);
+  if (early !== undefined) return { ...byPods, service: early.name };
+  return { ...byPods, service: earlierService(ring, services), lateService: fitting[0]?.name };
+}
+
+/** Prefers the labels in the ring's name, which also match members outside the input. If they match `others` too, the workload's own selector is used. */
+function selectorsFor(member: Member, others: readonly Workload[]): string[] {
+  const { target, object } = member;
+  const labels = ringLabels(target);
+  const own = selectorOf(textsOf(valueAt(object.value, ['spec', 'selector', 'matchLabels']) ?? target.pod.labels));
+  const chosen = labels === undefined || others.some((other) => fits(labels, object, other)) ? own : selectorOf(labels);
+  // An earlier run may have seen more of the ring than this one.
+  const earlier = listOf(valueAt(earlierFence(member), ['admit', 'pods', 'selector'])).map(textOf);
+  return earlier.includes(own) || earlier.includes(chosen) ? earlier : [chosen];
+}
+
+/** A Service without the gossip port may cover only one component of a ring whose other components are not in the input. */
+function listsMember(service: KubernetesObject, member: Member): boolean {
+  const { clusterIP, selector, ports } = fieldsOf(valueAt(service.value, ['spec']));
+  if (clusterIP !== 'None' || selectorOf(textsOf(selector)) === '' || !selects(service, ['selector'], member))
+    return false;
+  const listed = member.target.pod.containers.flatMap((one) => one.ports).filter(({ port }) => port === member.port);
+  const names: unknown[] = [member.port, ...listed.map(({ name }) => name)];
+  const offered = listOf(ports)
+    .map(fieldsOf)
+    .flatMap(({ port, targetPort }) => [port, targetPort]);
+  return offered.length === 0 || offered.some((one) => names.includes(one));
+}
+
+/** Whether the labels at `path` in the spec of `selecting` fit the workload's pods. */
+export function selects(selecting: KubernetesObject, path: readonly string[], workload: Workload): boolean {
+  return fits(fieldsOf(valueAt(selecting.value, ['spec', ...path])), selecting, workload);
+}
+
+function fits(labels: Fields, { namespace }: KubernetesObject, { object, target }: Workload): boolean {
+  if (namespace && object.namespace && namespace !== object.namespace) return false;
+  return Object.entries(labels).every(([key, value]) => target.pod.labels[key] === value);
+}
+
+/** The Service that an earlier run found, where this input lacks it. */
+function earlierService(ring: readonly Member[], services: readonly KubernetesObject[]): string | undefined {
+  return ring
+    .map((member) => textOf(valueAt(earlierFence(member), ['admit', 'dns', 0])))
+    .map((name) => ({ name, service: name.split('.', 1).join() }))
+    .find(({ name, service }) => name === serviceDnsName(service) && services.every((one) => one.name !== service))
+    ?.service;
+}
+
+/** The fences in the configuration that `pod` carries. */
+export function fencesIn(pod: unknown): readonly unknown[] {
+  try {
+    return listOf(valueAt(parse(textOf(annotationOf(pod, CONFIG_ANNOTATION)), { logLevel: 'error' }), ['fences']));
+  } catch {
+    return [];
+  }
+}
+
+function earlierFence({ given, port }: Member): unknown {
+  const fences = fencesIn(given);
+  return fences.length === 1 ? fences[0] : fences.find((one) => textOf(valueAt(one, ['name'])).endsWith(`-${port}`));
+}

@@ -1,0 +1,61 @@
+/** The Kubernetes objects in documents, and the pods that they describe. */
+import { valueAt } from '../../../inputs/config/file/fields.ts';
+import type { Path } from '../../../inputs/config/problem.ts';
+import { fieldsOf, listOf, textOf } from '../../../inputs/kubernetes/pod.ts';
+import type { Fields } from '../changes.ts';
+
+export interface KubernetesObject {
+  /** The index of its document, and its path there. */
+  readonly document: number;
+  readonly path: Path;
+  readonly value: unknown;
+  readonly kind: string;
+  /** The kind after its API group, if it has one: `apps/Deployment`, `Pod`. */
+  readonly type: string;
+  readonly name: string;
+  readonly namespace: string | undefined;
+  readonly metadata: Fields;
+}
+
+const TEMPLATE = ['spec', 'template'];
+
+export const POD_PATHS: ReadonlyMap<string, Path> = new Map([
+  ['Pod', []],
+  ['ReplicationController', TEMPLATE],
+  ['apps/Deployment', TEMPLATE],
+  ['apps/StatefulSet', TEMPLATE],
+  ['apps/DaemonSet', TEMPLATE],
+  ['apps/ReplicaSet', TEMPLATE],
+  ['batch/Job', TEMPLATE],
+  ['batch/CronJob', ['spec', 'jobTemplate', ...TEMPLATE]],
+]);
+
+/** A List comes before its items. `implied`: the type that a typed list such as PodList gives its items. */
+export function objectsIn(value: unknown, document: number, path: Path = [], implied: Fields = {}): KubernetesObject[] {
+  const { apiVersion, kind, metadata, items } = { ...implied, ...fieldsOf(value) };
+  if (typeof kind !== 'string') return [];
+  const { name, generateName, namespace } = fieldsOf(metadata);
+  const group = textOf(apiVersion).slice(0, textOf(apiVersion).indexOf('/') + 1);
+  const names = {
+    kind,
+    type: group + kind,
+    name: textOf(name ?? generateName),
+    namespace: textOf(namespace) || undefined,
+  };
+  const inner = (kind.endsWith('List') ? listOf(items) : []).flatMap((item, i) =>
+    objectsIn(item, document, [...path, 'items', i], { apiVersion, kind: kind.replace(/List$/, '') }),
+  );
+  return [{ document, path, value, ...names, metadata: fieldsOf(metadata) }, ...inner];
+}
+
+/** `StatefulSet traces/tempo-ingester`. */
+export function titleOf({ kind, namespace, name }: Pick<KubernetesObject, 'kind' | 'namespace' | 'name'>): string {
+  return `${kind} ${namespace === undefined ? '' : `${namespace}/`}${name}`;
+}
+
+/** The title of the controller that would undo a change of `object`. */
+export function ownerOf({ metadata }: KubernetesObject): string | undefined {
+  const owner = listOf(metadata['ownerReferences']).find((one) => valueAt(one, ['controller']) === true);
+  const { kind, name } = fieldsOf(owner);
+  return owner === undefined ? undefined : `${textOf(kind)} ${textOf(name)}`;
+}

@@ -1,0 +1,107 @@
+/** Where the values of a document stand in its text. */
+import {
+  type Document,
+  isAlias,
+  isCollection,
+  isMap,
+  isNode,
+  isPair,
+  isScalar,
+  isSeq,
+  type Node,
+  type Pair,
+} from 'yaml';
+import type { Path } from '../../../inputs/config/problem.ts';
+
+/** Starts a comment that keeps what an edit replaced, so that the reverse edit can put it back. */
+export const WAS = '# before ringfence inject: ';
+
+export interface Source {
+  /** It ends with a line end. */
+  readonly text: string;
+  readonly document: Document;
+}
+
+/** `text` takes the place of the characters from `from` up to `to`. */
+export interface Splice {
+  readonly from: number;
+  readonly to: number;
+  readonly text: string;
+}
+
+export function insertion(at: number, text: string): Splice {
+  return { from: at, to: at, text };
+}
+
+export function removal(from: number, to: number): Splice {
+  return { from, to, text: '' };
+}
+
+/** Insertions at one place keep their order. */
+export function applySplices(text: string, splices: readonly Splice[]): string {
+  let [result, at] = ['', 0];
+  for (const splice of splices.toSorted((a, b) => a.from - b.from || a.to - b.to)) {
+    result += text.slice(at, splice.from) + splice.text;
+    at = Math.max(at, splice.to);
+  }
+  return result + text.slice(at);
+}
+
+/** The nodes and pairs from the root to the value at `path`, through merge keys. It ends early at an alias. */
+export function trailTo(document: Document, path: Path): unknown[] {
+  const trail: unknown[] = [document.contents];
+  for (const key of path) {
+    const node = trail.at(-1);
+    if (isAlias(node)) break;
+    trail.push(...(isSeq(node) ? [node.items[Number(key)]] : (stepsTo(document, node, key) ?? [])));
+  }
+  return trail;
+}
+
+function stepsTo(document: Document, node: unknown, key: unknown): unknown[] | undefined {
+  if (isAlias(node)) return stepsTo(document, node.resolve(document), key) && [];
+  if (!isCollection(node)) return undefined;
+  const own = isMap(node) ? node.items.findLast((pair) => keyOf(pair) === key) : undefined;
+  if (own !== undefined) return [own, own.value];
+  const merged = isMap(node) ? node.items.filter((pair) => keyOf(pair) === '<<').map(({ value }) => value) : node.items;
+  for (const one of merged) {
+    const steps = stepsTo(document, one, key);
+    if (steps !== undefined) return [one, ...steps];
+  }
+  return undefined;
+}
+
+export function keyOf({ key }: Pair): string | undefined {
+  return isScalar(key) ? key.source : undefined;
+}
+
+export function isFlow(node: unknown): boolean {
+  return isCollection(node) && node.flow === true;
+}
+
+export function startOf(node: unknown): number {
+  return isPair(node) ? startOf(node.key) : ((node as Node).range?.[0] ?? 0);
+}
+
+/** Where its last value ends, before the comments and blank lines that follow. */
+export function endOf(node: unknown): number {
+  if (isPair(node)) return endOf(isNode(node.value) ? node.value : node.key);
+  return isCollection(node) && !node.flow ? endOf(node.items.at(-1)) : ((node as Node).range?.[1] ?? 0);
+}
+
+export function lineStart(text: string, at: number): number {
+  return at <= 0 ? 0 : text.lastIndexOf('\n', at - 1) + 1;
+}
+
+/** The start of the line after the last one of `node`. */
+export function lineAfter(text: string, node: unknown): number {
+  return text.indexOf('\n', endOf(node) - 1) + 1;
+}
+
+export function columnOf(text: string, node: unknown): number {
+  return startOf(node) - lineStart(text, startOf(node));
+}
+
+export function lineEndOf(text: string): string {
+  return /\r?\n/.exec(text)?.[0] ?? '\n';
+}

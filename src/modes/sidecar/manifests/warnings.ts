@@ -1,0 +1,240 @@
+/** Warnings that need the whole input, and not only one pod. Each continues a sentence that starts with the workload's name. */
+
+import { STAGES } from '../../../core/policy/stage.ts';
+import { shellWord } from '../../../core/protocol/codec/text.ts';
+import { valueAt } from '../../../inputs/config/file/fields.ts';
+import {
+  ANNOTATION_PREFIX,
+  fieldsOf,
+  listOf,
+  readAnnotations,
+  textOf,
+  textsOf,
+} from '../../../inputs/kubernetes/pod.ts';
+import { installationOf, knownAppOf } from '../../gateway/known-apps.ts';
+import type { FencedRing } from '../configuration.ts';
+import type { Patched } from '../inject.ts';
+import { isInjected } from '../placement.ts';
+import {
+  adminPortOf,
+  hasDefaultName,
+  imageNames,
+  optOut,
+  readTarget,
+  ringsOf,
+  SOME_NAMESPACE,
+  whyFenceIsNeeded,
+  whyNoMember,
+} from '../target.ts';
+import { fencesIn, type Identity, selects } from './identity.ts';
+import { type KubernetesObject, ownerOf, POD_PATHS, titleOf } from './objects.ts';
+import type { Workload } from './workloads.ts';
+
+export function misplacedAnnotations({ object }: Workload): string[] {
+  const [name] = Object.keys(readAnnotations(object.metadata['annotations']));
+  if (name === undefined || object.type === 'Pod') return [];
+  return [`has ${ANNOTATION_PREFIX}${name} in its own metadata, where it has no effect: move it to the pod template`];
+}
+
+export function rolloutWarnings(workload: Workload, sidecar: Patched, objects: readonly KubernetesObject[]): string[] {
+  const found = [
+    overriddenSetting(workload),
+    highStage(workload),
+    stageJump(workload),
+    lostLabelModes(workload, sidecar.pod),
+    newLabel(workload, sidecar.pod),
+    appLabel(workload, sidecar, objects),
+    fixedPod(workload),
+    closedAdminPort(workload, objects),
+  ];
+  return found.filter((warning) => warning !== undefined);
+}
+
+export function removalWarnings({ target }: Workload): string[] {
+  const why = whyFenceIsNeeded(target);
+  return why === undefined ? [] : [`IS CUT OFF without its fence: ${why}`];
+}
+
+/** Custom resources whose operators make members. */
+const OPERATED = ['monitoring.coreos.com/Alertmanager', 'loki.grafana.com/LokiStack', 'tempo.grafana.com/TempoStack'];
+
+/** Objects that seem to gossip but get no sidecar. These warnings are whole sentences, because not every such object is a workload. */
+export function missedMembers(workloads: readonly Workload[], objects: readonly KubernetesObject[]): string[] {
+  const custom = objects
+    .filter(({ type, value }) => OPERATED.includes(type) || (!POD_PATHS.has(type) && hasMemberTemplate(value)))
+    .map((one) => `${titleOf(one)} GETS NO FENCE, because inject does not change this kind: use the webhook`);
+  const free = workloads.filter(({ object }) => !ownerOf(object));
+  return [...custom, ...byPortNumber(free), ...leftOut(free)];
+}
+
+/** A gateway sees whether a sibling listens on the gossip port. A manifest shows only whether it runs the members' program. */
+function leftOut(workloads: readonly Workload[]): string[] {
+  const keysOf = ({ target }: Workload) => {
+    const installation = installationOf({ ...target.pod, namespace: '' });
+    return installation === undefined
+      ? []
+      : imageNames(target)
+          .slice(0, 1)
+          .map((image) => `${installation} ${image}`);
+  };
+  const programs = new Set(workloads.filter(({ target }) => !whyNoMember(target)).flatMap(keysOf));
+  const inject = `${ANNOTATION_PREFIX}inject: enabled`;
+  return workloads
+    .filter(({ object, target }) => !object.type.startsWith('batch/') && whyNoMember(target) && !optOut(target))
+    .flatMap((workload) => {
+      const start = `${titleOf(workload.object)} GETS NO FENCE, but`;
+      if (keysOf(workload).some((key) => programs.has(key)))
+        return `${start} runs the image of its release's members: if it gossips, annotate it ${inject}`;
+      const app = knownAppOf(workload.target.pod);
+      if (app === undefined) return [];
+      return `${start} is a ring of its own in a release with another: annotate it ${inject} and ${ANNOTATION_PREFIX}cluster: "${app.cluster}"`;
+    });
+}
+
+function hasMemberTemplate(value: unknown): boolean {
+  const target = readTarget(valueAt(value, ['spec', 'template']), { members: 'listing' });
+  return !optOut(target) && !whyNoMember(target);
+}
+
+/** Workloads that list a member's gossip port under an unknown name. If a release labels its members, the port proves nothing. */
+function byPortNumber(workloads: readonly Workload[]): string[] {
+  const rings = workloads.filter(({ target }) => !whyNoMember(target)).map(({ target }) => ringsOf(target));
+  const ports = new Set(rings.flatMap((found) => ('why' in found ? [] : found.map(({ port }) => port))));
+  return workloads
+    .filter(({ target }) => target.around.members === 'listing' && whyNoMember(target) && !optOut(target))
+    .flatMap(({ object, target }) => {
+      const port = target.pod.containers.flatMap((one) => one.ports).find((one) => ports.has(one.port))?.port;
+      if (port === undefined) return [];
+      return `${titleOf(object)} GETS NO FENCE, but lists port ${port}, on which others gossip: if it does too, annotate it ${ANNOTATION_PREFIX}port: "${port}"`;
+    });
+}
+
+export function serviceWarnings(
+  { target }: Workload,
+  { admit }: FencedRing,
+  { service, lateService }: Identity,
+): string[] {
+  const found = service ?? lateService;
+  if (found === undefined || target.values['admit-pods']) return [];
+  if (admit?.pods !== undefined) {
+    return [
+      `does not admit by the Service ${found}, which lists a pod only once it is ready: set publishNotReadyAddresses: true there, or name it in ${ANNOTATION_PREFIX}admit-dns`,
+    ];
+  }
+  if (admit?.dns === undefined || admit.dns.some((name) => name.split(/[.+:]/).includes(found))) return [];
+  return [
+    `admits ${admit.dns.join(', ')}, but the Service of its ring is ${found}: check ${ANNOTATION_PREFIX}admit-dns`,
+  ];
+}
+
+function overriddenSetting({ target: { pod, around } }: Workload): string | undefined {
+  const lost = Object.entries(around.settings ?? {}).filter(([name, text]) => (pod.annotations[name] ?? text) !== text);
+  if (lost.length === 0) return undefined;
+  return `has annotations that win over --set: change ${lost.map(([name]) => ANNOTATION_PREFIX + name).join(', ')} on its pod template`;
+}
+
+function highStage({ given, target: { values } }: Workload): string | undefined {
+  if (isInjected(given) || values.wire === 'own' || (values.stage !== 'label' && values.stage !== 'enforce'))
+    return undefined;
+  return `starts at ${values.stage}, which CUTS IT OFF from members that have no fence yet: to bring fences into a running ring, use the stage auto`;
+}
+
+/** A stage in the configuration passes no safety check, and during a rollout old and new fences share the ring. */
+function stageJump({ given, target: { values } }: Workload): string | undefined {
+  const [fence] = fencesIn(given);
+  const before = valueAt(fence, ['stage']);
+  const indexOf = (stage: unknown) => (STAGES as readonly unknown[]).indexOf(stage);
+  const [from, to] = [indexOf(before), indexOf(values.stage)];
+  if (fence === undefined || to < 0 || values.wire === 'own') return undefined;
+  if (from < 0) {
+    return `goes to ${values.stage} unchecked, which CUTS IT OFF from fences more than one stage away: see ringfence status --fleet first`;
+  }
+  if (Math.abs(to - from) <= 1) return undefined;
+  return `goes from ${before} to ${values.stage}, which CUTS OFF new pods from old ones: go to ${STAGES[from + Math.sign(to - from)]} first`;
+}
+
+/** Warns if label modes get lost. The first run may have read them from a Namespace that this input lacks. */
+function lostLabelModes({ given }: Workload, pod: unknown): string | undefined {
+  const [before, after] = [given, pod].map((one) => fencesIn(one)[0]);
+  const lost = [['app', 'sends'], ['app', 'takes'], ['app', 'transport'], ['wire']]
+    .filter((path) => valueAt(before, path) !== undefined && valueAt(after, path) === undefined)
+    .map((path) => `--set ${path.at(-1)}=${shellWord(textOf(valueAt(before, path)))}`);
+  if (after === undefined || lost.length === 0) return undefined;
+  return `LOSES SETTINGS that declare its app's label mode: unless the app has changed, add ${lost.join(' ')}`;
+}
+
+function newLabel({ given }: Workload, pod: unknown): string | undefined {
+  const [before, after] = [given, pod].map((one) =>
+    fencesIn(one)
+      .map((fence) => textOf(valueAt(fence, ['cluster'])))
+      .join(', '),
+  );
+  if (!before || !after || before === after) return undefined;
+  return `CHANGES ITS LABEL from ${before} to ${after}, so old and new pods are foreign to each other: take the ring to observe first`;
+}
+
+/** The setting of dskit and the flags of dskit and Alertmanager. */
+const APP_LABEL = /^(?: *cluster_label: +|--?(?:memberlist\.cluster-|cluster\.)label=)["']?([^\s"'#]+)/m;
+
+/** Only a warning: the pods that run now may have been started without that label. */
+function appLabel(
+  workload: Workload,
+  { rings: [ring] }: Patched,
+  objects: readonly KubernetesObject[],
+): string | undefined {
+  const label = APP_LABEL.exec(appSettings(workload, objects))?.[1];
+  if (label === undefined || ring === undefined) return undefined;
+  const isSame = label === ring.cluster || label.includes('$') || ring.cluster.includes(SOME_NAMESPACE);
+  const { sends, 'app-port': listensBehind } = workload.target.values;
+  const learns = sends === undefined && listensBehind === undefined;
+  const isListed = ring.admit !== undefined && !ring.admit.cidrs?.length;
+  if (learns && isListed && hasDefaultName(workload.target)) return undefined;
+  const labelModes = sends === 'own' || learns ? [] : ['sends=own', 'takes=own', 'wire=own'];
+  const settings = [...(isSame ? [] : [`cluster=${shellWord(label)}`]), ...labelModes].map((one) => `--set ${one}`);
+  if (settings.length === 0) return undefined;
+  const effect = learns
+    ? 'Its ring stays at observe until its fences have that label too'
+    : 'From accept on, a fence that is not told so CUTS IT OFF';
+  return `sets the cluster label ${label} itself. ${effect}: add ${settings.join(' ')}`;
+}
+
+/** The arguments of its containers and the files that it mounts, as lines. */
+function appSettings({ object, target }: Workload, objects: readonly KubernetesObject[]): string {
+  const mounted = listOf(target.spec['volumes']).map((one) => valueAt(one, ['configMap', 'name']));
+  const files = objects
+    .filter(
+      ({ type, name, namespace = object.namespace }) =>
+        type === 'ConfigMap' && mounted.includes(name) && namespace === object.namespace,
+    )
+    .flatMap(({ value }) => Object.values(textsOf(valueAt(value, ['data']))));
+  return [...target.containers.flatMap(({ args }) => listOf(args).map(textOf)), ...files].join('\n');
+}
+
+function fixedPod({ object: { type, metadata } }: Workload): string | undefined {
+  if (metadata['uid'] === undefined || (type !== 'Pod' && type !== 'batch/Job')) return undefined;
+  return 'exists already, and Kubernetes lets nobody add containers to it: delete it and create it again';
+}
+
+function closedAdminPort(workload: Workload, objects: readonly KubernetesObject[]): string | undefined {
+  const wanted = adminPortOf(workload.target);
+  const specOf = ({ value }: KubernetesObject, ...path: string[]) => valueAt(value, ['spec', ...path]);
+  const policies = objects
+    .filter(
+      (one) => one.type === 'networking.k8s.io/NetworkPolicy' && selects(one, ['podSelector', 'matchLabels'], workload),
+    )
+    .filter((one) => listOf(specOf(one, 'policyTypes') ?? ['Ingress']).includes('Ingress'));
+  const rules = policies.flatMap((one) => listOf(specOf(one, 'ingress')));
+  if (policies[0] === undefined || rules.some((rule) => opensPort(rule, wanted))) return undefined;
+  return `may have port ${wanted} closed by the NetworkPolicy ${policies[0].name}: open it between members, whose fences ask each other there for the stage`;
+}
+
+function opensPort(rule: unknown, wanted: number): boolean {
+  const ports = listOf(valueAt(rule, ['ports'])).map(fieldsOf);
+  return (
+    ports.length === 0 ||
+    ports.some(
+      ({ port = wanted, endPort = port }) =>
+        port === 'ringfence' || (Number(port) <= wanted && wanted <= Number(endPort)),
+    )
+  );
+}

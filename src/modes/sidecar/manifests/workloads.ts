@@ -1,0 +1,72 @@
+/** The workloads among the objects, each with what the other objects say of its namespace and release. */
+
+import { valueAt } from '../../../inputs/config/file/fields.ts';
+import type { Path } from '../../../inputs/config/problem.ts';
+import { readAnnotations, textsOf } from '../../../inputs/kubernetes/pod.ts';
+import { hasMemberLabel, RELEASE_LABEL } from '../../gateway/known-apps.ts';
+import { POD_SECURITY_LABEL } from '../obstacles.ts';
+import { recordOf, withoutSidecar } from '../placement.ts';
+import { readTarget, type Surroundings, type Target, type Texts } from '../target.ts';
+import { ManifestError } from './documents.ts';
+import { type KubernetesObject, POD_PATHS } from './objects.ts';
+
+/** Bounded, because each workload is compared with every Service of its namespace. */
+export const WORKLOADS_MAX = 2_000;
+
+export interface WorkloadOptions {
+  /** Annotations without their prefix. An empty value drops one that a pod remembers. */
+  readonly settings?: Texts;
+  readonly all?: boolean;
+  readonly podSecurity?: string;
+}
+
+export interface Workload {
+  readonly object: KubernetesObject;
+  /** The path of its pod in its document. */
+  readonly path: Path;
+  /** Its pod as it was in the input. */
+  readonly given: unknown;
+  /** Its pod without a sidecar. */
+  readonly target: Target;
+}
+
+export function findWorkloads(objects: readonly KubernetesObject[], options: WorkloadOptions): Workload[] {
+  const found = objects.filter(({ type }) => POD_PATHS.has(type));
+  if (found.length > WORKLOADS_MAX)
+    throw new ManifestError(`the input has more than ${WORKLOADS_MAX} workloads: inject it in parts`);
+  const namespaces = new Map(objects.filter(({ type }) => type === 'Namespace').map((one) => [one.name, one]));
+  const workloads = found.map((object): Workload => {
+    const inner = POD_PATHS.get(object.type) ?? [];
+    const given = valueAt(object.value, inner);
+    const settings = Object.entries({ ...recordOf(given).settings, ...options.settings }).filter(
+      ([, text]) => text !== '',
+    );
+    const around = {
+      namespace: object.namespace,
+      ...namespaceFacts(namespaces.get(object.namespace ?? ''), options),
+      settings: Object.fromEntries(settings),
+    };
+    return { object, path: [...object.path, ...inner], given, target: readTarget(withoutSidecar(given), around) };
+  });
+  // If a release labels some pods as members, only those are members.
+  const labelled = new Set(workloads.filter(({ target }) => hasMemberLabel(target.pod)).map(releaseOf));
+  return workloads.map((workload) => {
+    const { target, given } = workload;
+    const isChosen = options.all || target.object !== given;
+    const members = isChosen ? 'all' : labelled.has(releaseOf(workload)) ? 'labelled' : 'listing';
+    return { ...workload, target: readTarget(target.object, { ...target.around, members }) };
+  });
+}
+
+function releaseOf({ target: { pod } }: Workload): string | undefined {
+  return pod.labels[RELEASE_LABEL];
+}
+
+function namespaceFacts(namespace: KubernetesObject | undefined, { podSecurity }: WorkloadOptions): Surroundings {
+  const { labels, annotations } = namespace?.metadata ?? {};
+  return {
+    namespaceLabels: { ...textsOf(labels), ...(podSecurity && { [POD_SECURITY_LABEL]: podSecurity }) },
+    namespaceAnnotations: readAnnotations(annotations),
+    linkerdInject: textsOf(annotations)['linkerd.io/inject'],
+  };
+}

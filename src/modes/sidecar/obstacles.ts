@@ -1,0 +1,134 @@
+/** Why a member cannot have a sidecar. Each check returns undefined, or text that follows the pod's name and ends with the fix. */
+import { valueAt } from '../../inputs/config/file/fields.ts';
+import { ANNOTATION_PREFIX, listOf, textOf, textsOf } from '../../inputs/kubernetes/pod.ts';
+import { MESHES } from '../gateway/plan.ts';
+import { isFields } from './changes.ts';
+import { CONTAINER_NAMES, resourcesOf, VOLUME_NAMES } from './containers.ts';
+import { adminPortOf, appUids, isListenMode, type SidecarOptions, type Target, uidOf } from './target.ts';
+
+export const POD_SECURITY_LABEL = 'pod-security.kubernetes.io/enforce';
+
+type Check = (target: Target, options: SidecarOptions) => string | undefined;
+
+export function findObstacle(target: Target, options: SidecarOptions): string | undefined {
+  const checks: Check[] = [
+    shape,
+    host,
+    mesh,
+    annotations,
+    otherFence,
+    podSecurity,
+    adminPort,
+    uid,
+    plainContainer,
+    resources,
+  ];
+  return checks.map((check) => check(target, options)).find((why) => why !== undefined);
+}
+
+function shape({ object, spec }: Target): string | undefined {
+  const list = ['containers', 'initContainers', 'volumes'].find((key) => !Array.isArray(spec[key] ?? []));
+  if (list !== undefined) return `is not a valid pod: spec.${list} must be a list`;
+  const map = [['metadata'], ['metadata', 'annotations']].find((path) => !isFields(valueAt(object, path) ?? {}));
+  if (map !== undefined) return `is not a valid pod: ${map.join('.')} must be a mapping`;
+  return listOf(spec['containers']).length === 0 ? 'has no containers: inject the complete manifest' : undefined;
+}
+
+function host({ pod, spec }: Target): string | undefined {
+  if (pod.hostNetwork) {
+    return "is on the network of its node (hostNetwork), where a fence would catch the whole node's gossip: turn hostNetwork off, or run a fence on the node (docs/hosts.md)";
+  }
+  const systems = [valueAt(spec, ['os', 'name']), valueAt(spec, ['nodeSelector', 'kubernetes.io/os'])];
+  return systems.includes('windows')
+    ? 'runs on Windows, and the sidecar needs Linux: move it to a Linux node'
+    : undefined;
+}
+
+const MESH_CONTAINERS = new Map([...MESHES, ['istio-init', 'Istio'], ['linkerd-init', 'Linkerd']]);
+
+const MESH_EXITS: Readonly<Record<string, string>> = {
+  Istio: 'the label sidecar.istio.io/inject: "false"',
+  'Istio ambient': 'the label istio.io/dataplane-mode: none',
+  Linkerd: 'the annotation linkerd.io/inject: disabled',
+  Kuma: 'the label kuma.io/sidecar-injection: disabled',
+  Consul: 'the annotation consul.hashicorp.com/connect-inject: "false"',
+};
+
+function mesh(target: Target): string | undefined {
+  const present = target.containers.map(({ name }) => MESH_CONTAINERS.get(textOf(name))).find(Boolean);
+  const name = present ?? requestedMesh(target);
+  if (name === undefined) return undefined;
+  return `is in a mesh (${name}), whose rules take its traffic before a fence could: take it out with ${MESH_EXITS[name]}`;
+}
+
+/** A mesh whose own webhook or node agent has yet to act on the pod. */
+function requestedMesh({ object, pod, around }: Target): string | undefined {
+  const own = { ...textsOf(valueAt(object, ['metadata', 'annotations'])), ...pod.labels };
+  const ofNamespace = around.namespaceLabels ?? {};
+  const either = (key: string) => own[key] ?? ofNamespace[key];
+  const [istioPod, istioNamespace] = [own['sidecar.istio.io/inject'], ofNamespace['istio-injection']];
+  const asksIstio = istioPod === 'true' || istioNamespace === 'enabled' || either('istio.io/rev') !== undefined;
+  if (asksIstio && istioPod !== 'false' && istioNamespace !== 'disabled') return 'Istio';
+  if (either('istio.io/dataplane-mode') === 'ambient') return 'Istio ambient';
+  if (/^(enabled|ingress)$/.test(own['linkerd.io/inject'] ?? around.linkerdInject ?? '')) return 'Linkerd';
+  if (/^(enabled|true)$/.test(either('kuma.io/sidecar-injection') ?? '')) return 'Kuma';
+  return own['consul.hashicorp.com/connect-inject'] === 'true' ? 'Consul' : undefined;
+}
+
+/** A wrong annotation is an obstacle and not guessed at, because a sidecar keeps its settings for the life of the pod. */
+function annotations({ faults }: Target): string | undefined {
+  return [...faults.values()][0];
+}
+
+function otherFence({ containers, spec, values }: Target): string | undefined {
+  const container = containers.find(({ name }) => CONTAINER_NAMES.includes(name));
+  if (container !== undefined) {
+    return `has a container named ${container['name']} that was not injected: remove it, or annotate the pod ${ANNOTATION_PREFIX}inject: disabled`;
+  }
+  const volume = listOf(spec['volumes'])
+    .map((one) => valueAt(one, ['name']))
+    .find((name) => VOLUME_NAMES.includes(name));
+  if (volume !== undefined) return `has a volume named ${volume}, as the sidecar does: rename it`;
+  if (values.fence !== true || values.inject === true) return undefined;
+  return `asks a gateway to guard it (${ANNOTATION_PREFIX}fence: on): choose with ${ANNOTATION_PREFIX}inject, enabled for a sidecar or disabled for the gateway`;
+}
+
+function podSecurity(target: Target): string | undefined {
+  const level = target.around.namespaceLabels?.[POD_SECURITY_LABEL] ?? 'privileged';
+  if (level === 'privileged' || isListenMode(target)) return undefined;
+  return [
+    `is under Pod Security ${level}, which forbids the sidecar's NET_ADMIN and NET_RAW; a refused pod shows only in the events of its ReplicaSet or other owner:`,
+    `label the namespace ${POD_SECURITY_LABEL}=privileged, or use listen mode (${ANNOTATION_PREFIX}app-port), which cannot go beyond accept`,
+  ].join(' ');
+}
+
+function adminPort(target: Target): string | undefined {
+  const wanted = adminPortOf(target);
+  const holder = target.pod.containers.find(({ ports }) => ports.some(({ port }) => port === wanted));
+  if (holder === undefined && !target.values['app-port']?.includes(wanted)) return undefined;
+  const by = holder === undefined ? 'the app' : `its container ${holder.name}`;
+  return `has port ${wanted} taken by ${by}, and the fence's admin API needs it: give the whole ring another port with ${ANNOTATION_PREFIX}admin-port`;
+}
+
+function uid(target: Target): string | undefined {
+  const own = uidOf(target);
+  if (isListenMode(target) || !appUids(target).includes(own)) return undefined;
+  const also = target.values['config-map'] === undefined ? '' : ', and the same as transparent.uid in its ConfigMap';
+  return `runs as user ${own} like the fence, so its gossip would pass unfenced: set another user id with ${ANNOTATION_PREFIX}uid${also}`;
+}
+
+function plainContainer({ spec }: Target, options: SidecarOptions): string | undefined {
+  const policy = spec['restartPolicy'];
+  if (!options.plainContainer || (policy !== 'Never' && policy !== 'OnFailure')) return undefined;
+  return `runs to completion (restartPolicy: ${policy}), and would never end with the fence as a plain container: leave out --plain-container`;
+}
+
+const UNITS: Readonly<Record<string, number>> = { m: 1e-3, M: 1e6, G: 1e9, Mi: 2 ** 20, Gi: 2 ** 30 };
+
+function resources(target: Target): string | undefined {
+  const { requests, limits } = resourcesOf(target);
+  const amount = (text = '') => Number.parseFloat(text) * (UNITS[text.replace(/[\d.]+/, '')] ?? 1);
+  const kind = (['cpu', 'memory'] as const).find((one) => amount(requests[one]) > amount(limits[one]));
+  if (kind === undefined) return undefined;
+  return `requests more ${kind} for the fence (${requests[kind]}) than its limit (${limits[kind]}): set ${ANNOTATION_PREFIX}${kind}-request and ${ANNOTATION_PREFIX}${kind}-limit`;
+}

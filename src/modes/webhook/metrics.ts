@@ -1,0 +1,53 @@
+/** The webhook's metrics. */
+
+import { VERSION } from '../../base/process/version.ts';
+import {
+  addProcessMetrics,
+  createPage,
+  type MetricSpec,
+  type MetricsPage,
+  one,
+} from '../../report/metrics/metrics-page.ts';
+import { OUTCOMES, type Outcome } from './review.ts';
+
+export interface WebhookState {
+  readonly reviews: Map<Outcome, number>;
+  failures: number;
+  certificateEndMs(): number;
+  /** When the namespace watch last heard from the API server; 0: never. */
+  lastAnswerMs(): number;
+}
+
+export const WEBHOOK_METRICS: readonly MetricSpec<WebhookState>[] = [
+  {
+    name: 'ringfence_webhook_reviews_total',
+    type: 'counter',
+    help: 'Reviews of pods by their outcome, without dry runs.',
+    read: ({ reviews }) => OUTCOMES.map((outcome) => one(reviews.get(outcome) ?? 0, { outcome })),
+  },
+  {
+    name: 'ringfence_webhook_failures_total',
+    type: 'counter',
+    help: 'Requests that were answered with an error, and failed TLS handshakes.',
+    read: ({ failures }) => [one(failures)],
+  },
+  {
+    name: 'ringfence_webhook_certificate_expiry_timestamp_seconds',
+    type: 'gauge',
+    help: 'When the certificate in use expires.',
+    read: (state) => [one(state.certificateEndMs() / 1_000)],
+  },
+  {
+    name: 'ringfence_webhook_namespaces_last_answer_timestamp_seconds',
+    type: 'gauge',
+    help: 'When the namespace watch last heard from the API server; 0: never.',
+    read: (state) => [one(state.lastAnswerMs() / 1_000)],
+  },
+];
+
+export function createWebhookMetrics(state: WebhookState): MetricsPage {
+  const page = createPage();
+  for (const metric of WEBHOOK_METRICS) page.add(metric, () => [...metric.read(state)]);
+  addProcessMetrics(page, VERSION);
+  return page;
+}

@@ -1,0 +1,37 @@
+/** Finds the namespace of a pod under review. */
+import { ApiError } from '../../inputs/kubernetes/api-error.ts';
+import {
+  createNamespaceWatch,
+  listNamespaces,
+  type Namespace,
+  type NamespaceWatch,
+} from '../../inputs/kubernetes/namespace-watch.ts';
+import type { WatchOptions } from '../../inputs/kubernetes/watch.ts';
+
+/** The timeout of one request to the API server, in ms. It is well below the 10 s that the API server waits for the review. */
+export const LOOKUP_MAX_MS = 3_000;
+
+export interface Namespaces extends Omit<NamespaceWatch, 'namespaces'> {
+  /**
+   * A namespace is often created or labelled a moment before its pods, and the watch may lag. So the API server is asked unless the watch has the
+   * namespace and `isCurrent` accepts it. Rejects with an ApiError.
+   */
+  find(name: string, isCurrent: (known: Namespace) => boolean): Promise<Namespace>;
+}
+
+export function followNamespaces(options: Omit<WatchOptions, 'onChange'>): Namespaces {
+  const { namespaces, ...watch } = createNamespaceWatch({ ...options, namespaces: [], onChange() {} });
+  return {
+    ...watch,
+    async find(name, isCurrent) {
+      const known = namespaces().find((one) => one.name === name);
+      if (known !== undefined && isCurrent(known)) return known;
+      const limit = new AbortController();
+      const late = `the API server did not return the namespace ${name} within ${LOOKUP_MAX_MS / 1_000} s`;
+      const cancel = options.clock.after(LOOKUP_MAX_MS, () => limit.abort(new ApiError(late)));
+      const [found] = await listNamespaces(options.api, [name], limit.signal).finally(cancel);
+      if (found === undefined) throw new ApiError(`the API server knows no namespace ${name}`);
+      return found;
+    },
+  };
+}

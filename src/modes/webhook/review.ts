@@ -1,0 +1,85 @@
+/** Reads and answers an AdmissionReview of admission.k8s.io/v1. No I/O. */
+import * as z from 'zod';
+import { formatPath } from '../../inputs/config/issues.ts';
+import { fieldsOf, type Pod, textOf } from '../../inputs/kubernetes/pod.ts';
+import { isFields, type PatchOperation } from '../sidecar/changes.ts';
+import { readTarget } from '../sidecar/target.ts';
+
+const HEAD = { apiVersion: 'admission.k8s.io/v1', kind: 'AdmissionReview' } as const;
+
+const reviewSchema = z.object({
+  apiVersion: z.literal(HEAD.apiVersion),
+  kind: z.literal(HEAD.kind),
+  request: z.object({
+    uid: z.string().min(1).max(256),
+    kind: z.object({ group: z.string(), kind: z.string() }),
+    operation: z.string(),
+    namespace: z
+      .string()
+      .regex(/^[a-z0-9-]{0,63}$/)
+      .default(''),
+    dryRun: z.boolean().default(false),
+    object: z.unknown().optional(),
+  }),
+});
+
+export interface NewPod {
+  /** As the API server sent it. */
+  readonly object: unknown;
+  /** Where the API server has yet to complete the name, it ends with `*`. */
+  readonly summary: Pod;
+}
+
+interface Review {
+  readonly uid: string;
+  readonly isDryRun: boolean;
+  /** Undefined for anything but the creation of a pod: containers cannot be added later. */
+  readonly pod: NewPod | undefined;
+}
+
+/** `present`: the pod has its sidecar already. `ignored`: it did not opt in, or is no member of a ring. */
+export const OUTCOMES = ['injected', 'present', 'ignored', 'skipped', 'denied'] as const;
+export type Outcome = (typeof OUTCOMES)[number];
+
+export interface Decision {
+  readonly outcome: Outcome;
+  readonly patch?: readonly PatchOperation[];
+  /** Why the pod gets no sidecar, in one printable line. */
+  readonly why?: string;
+  readonly warnings?: readonly string[];
+}
+
+/** The review, or a message that says what is wrong with the body. The message quotes nothing, because a pod may hold secrets. */
+export function readReview(body: string): Review | string {
+  let value: unknown;
+  try {
+    value = JSON.parse(body);
+  } catch {
+    return 'the body is not JSON';
+  }
+  const { data, error } = reviewSchema.safeParse(value);
+  if (data === undefined) {
+    const path = error.issues[0]?.path.map(String) ?? [];
+    return `the body is not an ${HEAD.kind} of ${HEAD.apiVersion}${path.length === 0 ? '' : `: ${formatPath(path)} is missing or wrong`}`;
+  }
+  const { uid, kind, operation, namespace, dryRun: isDryRun, object } = data.request;
+  if (kind.group !== '' || kind.kind !== 'Pod' || operation !== 'CREATE') return { uid, isDryRun, pod: undefined };
+  if (namespace === '' || !isFields(object)) return 'the review of a pod needs request.namespace and request.object';
+  const { name, generateName } = fieldsOf(object['metadata']);
+  const summary = { ...readTarget(object, { namespace }).pod, name: textOf(name) || `${textOf(generateName)}*` };
+  return { uid, isDryRun, pod: { object, summary } };
+}
+
+export function answerReview(uid: string, { outcome, patch = [], why, warnings = [] }: Decision): object {
+  if (outcome === 'denied') {
+    return { ...HEAD, response: { uid, allowed: false, status: { code: 403, reason: 'Forbidden', message: why } } };
+  }
+  const told = outcome === 'skipped' ? [`no sidecar was injected: ${why}`] : warnings;
+  const response = {
+    uid,
+    allowed: true,
+    ...(patch.length > 0 && { patchType: 'JSONPatch', patch: Buffer.from(JSON.stringify(patch)).toString('base64') }),
+    ...(told.length > 0 && { warnings: told.map((warning) => `ringfence: ${warning}`) }),
+  };
+  return { ...HEAD, response };
+}

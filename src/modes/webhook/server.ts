@@ -1,0 +1,136 @@
+/** The webhook's listeners: HTTPS for the API server, and plain HTTP for probes and metrics. Every bound is named here. */
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
+import { createServer as createTlsServer, type Server as TlsServer } from 'node:https';
+import type { AddressInfo } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Certificates } from '../../inputs/config/secrets/certificates.ts';
+import type { Endpoint } from '../../proxy/contract.ts';
+import { type AdminResponse, failure } from '../../report/admin/http.ts';
+import { listen, readBody } from '../../report/admin/server.ts';
+
+/** The API server takes objects of up to 3 MiB, and a review adds little. */
+export const REVIEW_MAX_BYTES = 4 * 1024 * 1024;
+/** The limit for all request bodies in memory at once. */
+export const BODIES_MAX_BYTES = 32 * 1024 * 1024;
+/** The API server opens a connection for each pod under review, and a ReplicaSet creates up to 500 at once. */
+const CONNECTIONS_MAX = 1_024;
+/** For a TLS handshake, and for a request to arrive, ms. The API server has given up by then. */
+const REQUEST_TIMEOUT_MS = 10_000;
+/** In ms. Longer than the API server's 90 s, because it does not repeat a review that it sent on a connection that was just closing. */
+const KEEP_ALIVE_MS = 120_000;
+
+const HTTP_OPTIONS = {
+  headersTimeout: REQUEST_TIMEOUT_MS,
+  requestTimeout: REQUEST_TIMEOUT_MS,
+  keepAliveTimeout: KEEP_ALIVE_MS,
+  connectionsCheckingInterval: 1_000,
+} as const;
+
+/** By method and path, such as `GET /healthz`. */
+export type Routes = Readonly<Record<string, (body: string) => AdminResponse | Promise<AdminResponse>>>;
+
+interface ListenerOptions {
+  /** The listener's name in error messages. */
+  readonly name: string;
+  readonly address: Endpoint;
+  readonly routes: Routes;
+  /** The pair for the next connection. Without it the listener speaks plain HTTP. */
+  readonly certificates?: () => Certificates;
+  /** Called for each error status and failed TLS handshake. */
+  readonly onFailure?: (why: string) => void;
+}
+
+export interface Listener {
+  readonly address: Endpoint;
+  /** From now on each answer closes its connection, so that clients move to another replica. */
+  drain(): void;
+  /** Takes no more connections, and gives open requests REQUEST_TIMEOUT_MS to finish. */
+  stop(): Promise<void>;
+}
+
+/** Thrown by a route, to answer with an error. */
+export class HttpError extends Error {
+  override readonly name = 'HttpError';
+  readonly status: number;
+  constructor(status: number, message: string) {
+    super(message);
+    this.status = status;
+  }
+}
+
+/** Rejects with an AdminStartError that names the address. */
+export async function startListener({
+  name,
+  address,
+  routes,
+  certificates,
+  onFailure = () => {},
+}: ListenerOptions): Promise<Listener> {
+  const server =
+    certificates === undefined ? createServer(HTTP_OPTIONS) : createRotatingServer(certificates, onFailure);
+  const route = createRouter(routes);
+  let isDraining = false;
+  server.maxConnections = CONNECTIONS_MAX;
+  server.on('request', async (request: IncomingMessage, response: ServerResponse) => {
+    const { status, contentType, body } = await route(request).catch((error: Error) => {
+      onFailure(error.message);
+      return failure(error instanceof HttpError ? error.status : 500, error.message);
+    });
+    const close = isDraining || !request.complete ? { connection: 'close' } : {};
+    response.writeHead(status, { 'content-type': contentType, ...close }).end(body);
+  });
+  await listen(server, name, { address });
+  return {
+    address: { ...address, port: (server.address() as AddressInfo).port },
+    drain() {
+      isDraining = true;
+    },
+    async stop() {
+      isDraining = true;
+      const closed = new Promise((resolve) => server.close(resolve));
+      await Promise.race([closed, sleep(REQUEST_TIMEOUT_MS, undefined, { ref: false })]);
+      server.closeAllConnections();
+    },
+  };
+}
+
+function createRotatingServer(certificates: () => Certificates, onFailure: (why: string) => void): TlsServer {
+  const server = createTlsServer({ ...HTTP_OPTIONS, handshakeTimeout: REQUEST_TIMEOUT_MS });
+  let used: Certificates | undefined;
+  // Not SNICallback: a client that dials an address sends no name.
+  server.prependListener('connection', () => {
+    if (used === certificates()) return;
+    used = certificates();
+    const [cert, key] = used.contents.map((bytes) => Buffer.from(bytes));
+    server.setSecureContext({ cert, key });
+  });
+  server.on('tlsClientError', ({ code }: NodeJS.ErrnoException) => {
+    // A TCP health check closes the connection without sending anything.
+    if (code !== 'ECONNRESET')
+      onFailure(`a TLS handshake failed (${code}): check that the caBundle signs the certificate`);
+  });
+  return server;
+}
+
+function createRouter(routes: Routes): (request: IncomingMessage) => Promise<AdminResponse> {
+  const tooLong = () => new HttpError(413, `a body has at most ${REVIEW_MAX_BYTES} bytes`);
+  let reservedBytes = 0;
+  return async (request) => {
+    const { method, url = '', headers } = request;
+    const route = routes[`${method} ${url.split('?')[0]}`];
+    if (route === undefined) throw new HttpError(404, `no such route; there are: ${Object.keys(routes).join(', ')}`);
+    if (method === 'GET') return route('');
+    const bytes = Number(headers['content-length'] ?? REVIEW_MAX_BYTES);
+    if (bytes > REVIEW_MAX_BYTES) throw tooLong();
+    if (reservedBytes + bytes > BODIES_MAX_BYTES)
+      throw new HttpError(503, `open requests exceed ${BODIES_MAX_BYTES} bytes`);
+    reservedBytes += bytes;
+    try {
+      const body = await readBody(request, bytes);
+      if (body === undefined) throw tooLong();
+      return await route(body);
+    } finally {
+      reservedBytes -= bytes;
+    }
+  };
+}

@@ -1,0 +1,144 @@
+/** Puts the webhook together: certificates, namespaces, routes and listeners. */
+
+import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import { oneLine } from '../../base/process/exit.ts';
+import type { Log } from '../../control/telemetry/log/log.ts';
+import { notAfter, watchCertificates } from '../../inputs/config/secrets/certificates.ts';
+import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
+import type { Endpoint } from '../../proxy/contract.ts';
+import { type AdminResponse, json, text } from '../../report/admin/http.ts';
+import type { MetricsPage } from '../../report/metrics/metrics-page.ts';
+import { sayProblem } from '../gateway/cluster.ts';
+import { awaitGatewayPatch } from './await-gateway.ts';
+import { decide, isSelected, type Policy } from './decide.ts';
+import { createWebhookMetrics, type WebhookState } from './metrics.ts';
+import { followNamespaces, type Namespaces } from './namespaces.ts';
+import { answerReview, type Decision, type NewPod, readReview } from './review.ts';
+import { HttpError, type Listener, type Routes, startListener } from './server.ts';
+
+export interface WebhookOptions {
+  readonly listen: Endpoint;
+  readonly adminAddress: Endpoint;
+  readonly certFile: string;
+  readonly keyFile: string;
+  readonly policy: Policy;
+  readonly api: KubernetesApi;
+  readonly log: Log;
+}
+
+export interface Webhook extends Listener {
+  readonly adminAddress: Endpoint;
+}
+
+/** Rejects with a FileError or an AdminStartError. */
+export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
+  const { certFile, keyFile, api, log } = options;
+  const certificates = await watchCertificates({ certFile, keyFile, caFile: '' }, Date.now, ({ code, message }) =>
+    log[code === 'tls_files_bad' ? 'warn' : 'info']({ code }, message),
+  );
+  const namespaces = followNamespaces({ api, clock: SYSTEM_CLOCK, onProblem: sayProblem(log, 'namespaces') });
+  const state: WebhookState = {
+    reviews: new Map(),
+    failures: 0,
+    certificateEndMs: () => notAfter(certificates.value().certificate),
+    lastAnswerMs: namespaces.lastAnswerMs,
+  };
+  const reviews = await startListener({
+    name: 'the webhook',
+    address: options.listen,
+    certificates: certificates.value,
+    routes: {
+      'POST /inject': (body) =>
+        review(body, (pod, isDryRun) => decideSidecar(pod, isDryRun, namespaces, state, options)),
+      'POST /await-gateway': (body) => review(body, (pod, isDryRun) => decideWait(pod, isDryRun, namespaces, options)),
+    },
+    onFailure(why) {
+      state.failures++;
+      log.fault('webhook', { code: 'review_failed', message: oneLine(why) });
+    },
+  });
+  let isDraining = false;
+  const routes = adminRoutes(createWebhookMetrics(state), () => (isDraining ? 'stopping' : whyNotSynced(namespaces)));
+  const admin = await startListener({ name: 'the admin API', address: options.adminAddress, routes });
+  certificates.start();
+  namespaces.start();
+  return {
+    address: reviews.address,
+    adminAddress: admin.address,
+    drain() {
+      isDraining = true;
+      reviews.drain();
+    },
+    async stop() {
+      await Promise.all([reviews.stop(), admin.stop()]);
+      certificates.stop();
+      namespaces.stop();
+    },
+  };
+}
+
+/** A watch that breaks later leaves the webhook ready: it would break at all replicas at once. */
+function whyNotSynced({ synced, problem }: Namespaces): string | undefined {
+  return synced() ? undefined : (problem() ?? 'the namespaces are not listed yet');
+}
+
+function adminRoutes(metrics: MetricsPage, whyNotReady: () => string | undefined): Routes {
+  return {
+    'GET /healthz': () => text(200, 'ok\n'),
+    'GET /readyz': () => {
+      const why = whyNotReady();
+      return why === undefined ? text(200, 'ok\n') : text(503, `${why}\n`);
+    },
+    'GET /metrics': async () => ({ status: 200, contentType: metrics.contentType, body: await metrics.render() }),
+  };
+}
+
+/** An error in place of a decision leaves the pod to the failurePolicy. */
+async function review(
+  body: string,
+  decidePod: (pod: NewPod, isDryRun: boolean) => Promise<Decision>,
+): Promise<AdminResponse> {
+  const request = readReview(body);
+  if (typeof request === 'string') throw new HttpError(400, request);
+  const { uid, pod, isDryRun } = request;
+  return json(200, answerReview(uid, pod === undefined ? { outcome: 'ignored' } : await decidePod(pod, isDryRun)));
+}
+
+async function decideSidecar(
+  pod: NewPod,
+  isDryRun: boolean,
+  namespaces: Namespaces,
+  { reviews }: WebhookState,
+  { policy, log }: WebhookOptions,
+): Promise<Decision> {
+  // The API server sends only selected pods, so a namespace that does not select this one is out of date.
+  const namespace = await namespaces.find(pod.summary.namespace, (known) => isSelected(pod, known));
+  const decision = decide(pod, namespace, policy);
+  if (!isDryRun) {
+    reviews.set(decision.outcome, (reviews.get(decision.outcome) ?? 0) + 1);
+    logDecision(log, pod, decision);
+  }
+  return decision;
+}
+
+/** Never denies a pod: the init container only saves it some seconds without a fence. */
+async function decideWait(
+  pod: NewPod,
+  isDryRun: boolean,
+  namespaces: Namespaces,
+  { policy, log }: WebhookOptions,
+): Promise<Decision> {
+  const { namespace, name } = pod.summary;
+  const patch = awaitGatewayPatch(pod, await namespaces.find(namespace, () => true), policy);
+  const who = oneLine(`${namespace}/${name}`);
+  if (patch.length > 0 && !isDryRun) log.info({ pod: who }, `the app of ${who} will wait for its fence`);
+  return { outcome: patch.length > 0 ? 'injected' : 'ignored', patch };
+}
+
+const LEVELS = { injected: 'info', present: 'debug', ignored: 'debug', skipped: 'warn', denied: 'warn' } as const;
+
+function logDecision(log: Log, { summary }: NewPod, { outcome, why, warnings = [] }: Decision): void {
+  const pod = oneLine(`${summary.namespace}/${summary.name}`);
+  log[LEVELS[outcome]]({ pod, outcome }, `${outcome} ${pod}${why === undefined ? '' : `: ${why}`}`);
+  for (const warning of warnings) log.warn({ pod }, `${pod}: ${warning}`);
+}

@@ -1,0 +1,176 @@
+/** `/api/v1/adoption` as a value: a fence's stage, which step is safe next, and which members block each step. Text from the network is escaped. */
+
+import { groups } from '../../base/process/group-by.ts';
+import type { Belonging } from '../../control/adoption/readiness/belonging.ts';
+import type { Evidence, ProbeLeg } from '../../control/adoption/readiness/evidence.ts';
+import { marksOf } from '../../control/adoption/readiness/marks.ts';
+import type { Step } from '../../control/adoption/readiness/readiness.ts';
+import type { FenceState } from '../../control/fence/state.ts';
+import { nextStage, readyToAdvance, wantedLabelOf } from '../../control/fence/state.ts';
+import { judgedMembers } from '../../control/ring/members.ts';
+import { sourceText } from '../../core/policy/source.ts';
+import { STAGE_INDEX, STAGES, type Stage } from '../../core/policy/stage.ts';
+import { escapeBytes, escapeText, hexOf } from '../../core/protocol/codec/text.ts';
+import { ringIdOf, ringKeyOf } from '../../inputs/config/resolve.ts';
+import { time, timeOrNull } from './http.ts';
+import { showUnlabelled } from './peers.ts';
+import { showAgainst } from './stage-change.ts';
+import type { ProcessState } from './state.ts';
+
+/** Rows of members and of fall-backs that one answer holds. */
+export const ADOPTION_ROWS_MAX = 1_000;
+
+/** `brief`: only what other fences ask for. */
+export function adoptionOf(
+  { version, gateway, rings }: Pick<ProcessState, 'version' | 'gateway' | 'rings'>,
+  fences: readonly FenceState[],
+  brief: boolean,
+): unknown {
+  const node = gateway === undefined ? {} : { node: gateway.node, ...(!brief && { gateways: showGateways(rings) }) };
+  return {
+    version,
+    ...node,
+    fences: fences.map((fence) => (brief ? briefOf(fence) : { ...briefOf(fence), ...fullOf(fence) })),
+  };
+}
+
+/** The gateways that have pods of this gateway's rings, as the elected one last told. `--fleet` finds them here without the API server. */
+function showGateways(rings: ProcessState['rings']) {
+  const rows = rings.list().flatMap((ring) => ring.gateways().map((gateway) => ({ ...gateway, ring: ring.id })));
+  return groups(rows, ({ address }) => address).map((ours) => ({
+    node: escapeText(ours[0].node),
+    address: ours[0].address,
+    rings: ours.map(({ ring }) => ring),
+  }));
+}
+
+/** What a fence says of itself to other fences. They compare `member` with the name in gossip, so it is not escaped. */
+function briefOf(fence: FenceState) {
+  const { config, adoption, inspection } = fence;
+  const { machine } = adoption;
+  const wantedLabel = wantedLabelOf(fence);
+  return {
+    name: config.name,
+    cluster: ringIdOf(config),
+    label: hexOf(config.label),
+    ringKey: ringKeyOf(config),
+    ...(wantedLabel !== undefined && { wantedLabel }),
+    ...(config.isLabelConfirmed && { isLabelConfirmed: true }),
+    member: inspection.gossip?.app() ?? null,
+    stage: machine.stage(),
+    origin: machine.origin(),
+    since: time(machine.sinceMs()),
+    auto: machine.auto(),
+    waitsFor: machine.waitsFor() ?? null,
+    starting: machine.starting(),
+  };
+}
+
+function fullOf(fence: FenceState) {
+  const { evidence } = fence.adoption;
+  const rows = [...evidence.evidence()].sort(livingFirst);
+  const judged = new Map<string | undefined, Belonging>(judgedMembers(fence).map((one) => [one.member.name, one]));
+  const { arriving = [], missing = [] } = marksOf(evidence.situation()) ?? {};
+  const marks = new Map([
+    ...arriving.map((row) => [row.address, 'arrive'] as const),
+    ...missing.map((row) => [row.address, 'missing'] as const),
+  ]);
+  return {
+    at: time(fence.context.now()),
+    next: nextStage(fence) ?? null,
+    readyToAdvance: readyToAdvance(fence),
+    steps: possibleSteps(fence).map((to) => showStep(evidence.step(to))),
+    membersTotal: rows.length,
+    members: rows
+      .slice(0, ADOPTION_ROWS_MAX)
+      .map((row) => ({ ...showMember(row, judged.get(row.name)), marks: marks.get(row.address) ?? null })),
+    fallbacks: showFallbacks(fence, ADOPTION_ROWS_MAX),
+    removable: evidence.removable(),
+    dns: showDns(fence),
+  };
+}
+
+/** Every other stage that the fence can be at, in order. */
+function possibleSteps({ config, adoption }: FenceState): readonly Stage[] {
+  const top = STAGE_INDEX[config.ceiling?.stage ?? 'enforce'];
+  const bottom = STAGE_INDEX[config.floor];
+  const present = adoption.machine.stage();
+  return STAGES.filter((to) => to !== present && STAGE_INDEX[to] <= top && STAGE_INDEX[to] >= bottom);
+}
+
+function showStep({ to, readiness, againstTotal, against, notes }: Step) {
+  return { to, readiness, againstTotal, against: against.map(showAgainst), notes };
+}
+
+/** The first `limit` fall-backs of a fence. */
+export function showFallbacks({ adoption }: FenceState, limit: number) {
+  return adoption.evidence
+    .fallbacks()
+    .slice(0, limit)
+    .map(({ name, address, lastMs }) => ({
+      name: name === undefined ? null : escapeText(name),
+      address,
+      last: time(lastMs),
+    }));
+}
+
+/** Each source of the fence, and what it last answered. */
+export function showDns({ adoption }: FenceState) {
+  return adoption.admission.sources().map(({ lastSuccessMs, problem, addresses, ...source }) => ({
+    name: escapeText(sourceText(source)),
+    lastSuccess: timeOrNull(lastSuccessMs),
+    problem: problem ?? null,
+    addresses,
+  }));
+}
+
+function livingFirst(a: Evidence, b: Evidence): number {
+  const rank = ({ state }: Evidence) => (state === 'alive' || state === 'suspect' ? 0 : state === undefined ? 1 : 2);
+  const who = ({ name, address, port }: Evidence) => `${name ?? ''} ${address} ${port}`;
+  return rank(a) - rank(b) || (who(a) < who(b) ? -1 : 1);
+}
+
+/** `belonging`: undefined where gossip names nobody at the address. */
+function showMember(row: Evidence, belonging: Belonging | undefined) {
+  const { probe, fence, unlabelled } = row;
+  const { name, address, port, state, inDns, admitted, ambiguous, foreignLabel, ownMs } = row;
+  return {
+    name: name === undefined ? null : escapeText(name),
+    address,
+    port,
+    state: state ?? null,
+    inDns,
+    admitted,
+    ambiguous,
+    foreignLabel: foreignLabel === undefined ? null : escapeBytes(foreignLabel),
+    quarantined: row.quarantined === true,
+    lastOwn: timeOrNull(ownMs),
+    unlabelled: showUnlabelled(unlabelled),
+    probe: probe === undefined ? null : { packet: showLeg(probe.packet), stream: showLeg(probe.stream) },
+    fence:
+      fence === undefined
+        ? null
+        : {
+            outcome: fence.outcome,
+            stage: fence.outcome === 'fence' ? fence.stage : null,
+            problem: fence.outcome === 'unknown' ? fence.problem : null,
+            at: time(fence.atMs),
+          },
+    belongs: belonging?.belongs ?? null,
+    evidence: belonging?.evidence ?? null,
+  };
+}
+
+function showLeg(leg: ProbeLeg | undefined) {
+  if (leg === undefined) return null;
+  const { askedMs, answeredMs, answer, silentSinceMs } = leg;
+  return {
+    asked: timeOrNull(askedMs),
+    answered: timeOrNull(answeredMs),
+    answer: answer ?? null,
+    silentSince: timeOrNull(silentSinceMs),
+  };
+}
+
+/** One fence of the full answer. */
+export type AdoptionFence = ReturnType<typeof briefOf> & ReturnType<typeof fullOf>;

@@ -1,0 +1,141 @@
+/** What `/api/v1/status` of a gateway says besides its fences: rings first, then pods by name, then the API server. Keys are part of the API. */
+
+import { type Objection, objectionText } from '../../control/adoption/readiness/readiness.ts';
+import { type FenceState, otherPortsNote } from '../../control/fence/state.ts';
+import type { FenceReading } from '../../control/ring/fence-reading.ts';
+import type { RingStep } from '../../control/ring/next-step.ts';
+import type { RingReport } from '../../control/ring/report.ts';
+import type { GatewayState, LocalPodState } from '../../control/telemetry/gateway-state.ts';
+import type { PeerText } from '../../control/telemetry/peer-text.ts';
+import type { RejectionRow } from '../../control/telemetry/recent-rejections.ts';
+import { mismatchText } from '../../core/gossip/key-fit.ts';
+import { alarmText, warningText } from '../../core/gossip/merge/merged-rings.ts';
+import { STAGES, type Stage } from '../../core/policy/stage.ts';
+import { awayStatus, marksStatus } from './hold.ts';
+import { time, timeOrNull } from './http.ts';
+import { appLabelNote, failedJoinsNote } from './notes.ts';
+import type { ProcessState } from './state.ts';
+
+/** Findings, objections and rejected peers that are listed for a ring. */
+const ROWS_MAX = 5;
+/** How old a listed rejection may be, ms. */
+const LATELY_MS = 600_000;
+
+export async function gatewayStatus(gateway: GatewayState, state: ProcessState) {
+  const reports = new Map((await state.rings.reports()).map((report) => [report.id, report]));
+  const pods = gateway.pods();
+  const { isKnown, lastAnswerMs, problem } = gateway.apiServer();
+  // A ring whose pods on this node have no fence is shown too.
+  const names = [...new Set([...reports.keys(), ...pods.flatMap(({ rings }) => rings)])].sort();
+  return {
+    node: gateway.node,
+    rings: names.map((name) => ringStatus(name, reports.get(name), pods, gateway)),
+    pods: podsStatus(pods, state),
+    apiServer: { isKnown, lastAnswer: timeOrNull(lastAnswerMs), problem: problem ?? null },
+    away: awayStatus(state.fences),
+  };
+}
+
+export function podsStatus(pods: readonly LocalPodState[], { fences, notReady }: ProcessState) {
+  return pods.map(({ name, state, rings, why, faults }) => ({
+    name,
+    rings,
+    state,
+    why: why ?? null,
+    problems: [...faults, ...fencesOf(name, fences).flatMap((fence) => problemsOf(fence, notReady))],
+  }));
+}
+
+function fencesOf(pod: string, fences: readonly FenceState[]): readonly FenceState[] {
+  // One for each gossip port; a pod's name has no colon.
+  return fences.filter(({ config: { name } }) => name === pod || name.startsWith(`${pod}:`));
+}
+
+/** The problems of one fence that need an operator. */
+export function problemsOf(fence: FenceState, notReady: ProcessState['notReady']): readonly string[] {
+  const { config, tls, inspection } = fence;
+  const files = [tls.problem(), inspection.keys.problem()].filter((problem) => problem !== undefined);
+  const keys = inspection.keysMismatch() === true ? [mismatchText(inspection.peerWithFittingKey())] : [];
+  return [
+    ...notReady(config.name),
+    ...otherPortsNote(fence),
+    ...files,
+    ...keys,
+    ...appLabelNote(fence),
+    ...failedJoinsNote(fence),
+  ];
+}
+
+function ringStatus(
+  cluster: string,
+  report: RingReport | undefined,
+  pods: readonly LocalPodState[],
+  gateway: GatewayState,
+) {
+  const { fences = [], alarms = [], warnings = [], nowMs = 0, next, marks } = report ?? {};
+  const ours = pods.filter(({ rings }) => rings.includes(cluster));
+  return {
+    name: cluster,
+    pods: { total: ours.length, fenced: ours.filter(({ state }) => state === 'fenced').length },
+    stages: Object.fromEntries(
+      STAGES.flatMap((stage) => {
+        const count = fences.filter((fence) => fence.stage === stage).length;
+        return count === 0 ? [] : [[stage, count]];
+      }),
+    ) as Partial<Record<Stage, number>>,
+    mergeAlarms: { total: alarms.length, shown: alarms.slice(-ROWS_MAX).reverse().map(alarmText) },
+    mergeWarnings: { total: warnings.length, shown: warnings.slice(0, ROWS_MAX).map(warningText) },
+    doubt: gateway.doubts().get(cluster) ?? null,
+    next: next === undefined ? null : nextStatus(next, gateway),
+    rejected: rejectedPeers(fences, nowMs, gateway),
+    marks: marksStatus(marks, fences.length),
+  };
+}
+
+function nextStatus(
+  { to, readiness, fences, safe, againstTotal, against, auto, waitsFor, marksNote }: RingStep,
+  { peerText }: GatewayState,
+) {
+  return {
+    ...{ to, readiness, fences, safe, againstTotal },
+    against: against
+      .slice(0, ROWS_MAX)
+      .map(({ objection, fences }) => ({ text: sayObjection(objection, peerText), cuts: objection.cuts, fences })),
+    auto,
+    waitsFor: waitsFor ?? null,
+    marksNote: marksNote ?? null,
+  };
+}
+
+/** A peer that gossip or the admission rules do not name may still be known as a pod. */
+export function sayObjection(row: Objection, peerText: PeerText): string {
+  const { code, name, address, text } = row;
+  const isUnclear = name === undefined || code === 'not_admitted';
+  const pod = isUnclear && address !== undefined ? peerText({ peer: { address } }) : undefined;
+  return pod === undefined ? objectionText(row) : `${pod}: ${text}`;
+}
+
+/** The peers that a ring's fences rejected lately, or would reject at the next stage. Each is listed once for each reason. */
+function rejectedPeers(fences: readonly FenceReading[], nowMs: number, { peerText }: GatewayState) {
+  const peers = new Map<string, RejectionRow[]>();
+  for (const row of fences.flatMap(({ rejections }) => rejections)) {
+    if (nowMs - row.lastMs > LATELY_MS) continue;
+    const key = `${row.peer.address} ${row.reason} ${row.wouldRejectAt ?? ''}`;
+    peers.set(key, [...(peers.get(key) ?? []), row]);
+  }
+  const found = [...peers.values()].map((rows) => {
+    const latest = rows.reduce((a, b) => (b.lastMs > a.lastMs ? b : a));
+    const { peer, reason, label, wouldRejectAt, unlisted, lastMs } = latest;
+    return {
+      address: peer.address,
+      why: peerText({ peer, unlisted }) ?? null,
+      directions: [...new Set(rows.map(({ direction }) => direction))].sort(),
+      reason,
+      label,
+      wouldRejectAt: wouldRejectAt ?? null,
+      count: rows.reduce((sum, { count }) => sum + count, 0),
+      lastSeen: time(lastMs),
+    };
+  });
+  return { total: found.length, shown: found.sort((a, b) => b.count - a.count).slice(0, ROWS_MAX) };
+}

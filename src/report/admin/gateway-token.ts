@@ -1,0 +1,117 @@
+/**
+ * A gateway's write token, which follows the chart's Secret. The Secret is watched and not mounted: kubelets update mounted files up to 90 s apart, and for
+ * that long a gateway that has just started would have no token in common with the others.
+ */
+import { renameSync, writeFileSync } from 'node:fs';
+import type { Clock } from '../../base/process/clock.ts';
+import type { Log } from '../../control/telemetry/log/log.ts';
+import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
+import { fieldsOf } from '../../inputs/kubernetes/pod.ts';
+import { createWatch, type Watch } from '../../inputs/kubernetes/watch.ts';
+
+/** How long a token stays valid after another has replaced it, ms. */
+export const FORMER_TOKEN_LIFE_MS = 600_000;
+/** Former tokens that are valid at a time. Each may cost a client one more request. */
+export const FORMER_TOKENS_MAX = 8;
+/** A token must fit an HTTP header. */
+const TOKEN_MAX_CHARACTERS = 4_096;
+
+export interface GatewayTokenOptions {
+  /** The chart's DaemonSet sets the variables that name the Secret, and the file for commands that run in the gateway's pod. */
+  readonly env: NodeJS.ProcessEnv;
+  readonly api: KubernetesApi;
+  readonly clock: Clock;
+  readonly log: Pick<Log, 'info' | 'warn'>;
+}
+
+export class GatewayToken {
+  readonly #options: GatewayTokenOptions;
+  readonly #watch: Watch<{ readonly token: string }> | undefined;
+  #current: string;
+  /** The newest first. */
+  #former: readonly { readonly token: string }[] = [];
+
+  constructor(configured: string, options: GatewayTokenOptions) {
+    const { env, api, clock, log } = options;
+    const { POD_NAMESPACE: namespace, TOKEN_SECRET_NAME: name, TOKEN_SECRET_KEY: key, RINGFENCE_TOKEN = '' } = env;
+    this.#options = options;
+    this.#current = configured;
+    // An `admin.writeToken` that did not come from the Secret stays as it was written.
+    if (!namespace || !name || !key || configured !== RINGFENCE_TOKEN.trim()) return;
+    const source = `the key ${key} of the Secret ${namespace}/${name}`;
+    const read = (object: unknown) => {
+      const { metadata, data } = fieldsOf(object);
+      const token = Buffer.from(String(fieldsOf(data)[key] ?? ''), 'base64')
+        .toString()
+        .trim();
+      return { uid: String(fieldsOf(metadata)['uid']), token };
+    };
+    const path = `/api/v1/namespaces/${namespace}/secrets`;
+    this.#watch = createWatch([{ path, query: { fieldSelector: `metadata.name=${name}` }, read }], {
+      api,
+      clock,
+      onChange: () => {
+        if (this.#watch?.synced()) this.#take(this.#watch.objects().at(-1)?.token ?? '', source);
+      },
+      onProblem(why) {
+        if (why === undefined) log.info({}, `${source} can be read again`);
+        else log.warn({}, `the write token stays as it is, because ${source} cannot be read: ${why}`);
+      },
+    });
+  }
+
+  start(): void {
+    this.#share();
+    this.#watch?.start();
+  }
+
+  stop(): void {
+    this.#watch?.stop();
+  }
+
+  valid(): readonly string[] {
+    return [this.#current, ...this.#former.map(({ token }) => token)];
+  }
+
+  #take(token: string, source: string): void {
+    const { clock, log } = this.#options;
+    const fault = faultOf(token);
+    if (fault !== undefined) {
+      const outcome = this.#current === '' ? 'there is no write token' : 'the write token stays as it is';
+      log.warn({}, `${outcome}, because ${source} ${fault}`);
+    }
+    if (fault !== undefined || token === this.#current) return;
+    const replaced = { token: this.#current };
+    this.#current = token;
+    const former = [replaced, ...this.#former].filter((one) => one.token !== '' && one.token !== token);
+    // The oldest is kept, because a gateway of an earlier release knows only the token that it started with.
+    this.#former = former.length > FORMER_TOKENS_MAX ? former.toSpliced(-2, 1) : former;
+    this.#share();
+    clock.after(FORMER_TOKEN_LIFE_MS, () => {
+      this.#former = this.#former.filter((one) => one !== replaced);
+      this.#share();
+    });
+    const rest =
+      replaced.token === '' ? '' : `; the former one works for ${FORMER_TOKEN_LIFE_MS / 60_000} more minutes`;
+    log.info({}, `took a new write token from ${source}${rest}`);
+  }
+
+  /** A command that `kubectl exec` runs has the environment of the pod's start, so it reads the valid tokens from this file. */
+  #share(): void {
+    const { env, log } = this.#options;
+    const file = env['GATEWAY_TOKENS_FILE'];
+    if (!file) return;
+    try {
+      writeFileSync(`${file}.new`, this.valid().join('\n'), { mode: 0o600 });
+      renameSync(`${file}.new`, file);
+    } catch (error) {
+      log.warn({}, `commands in this pod need --token once the write token has changed: ${(error as Error).message}`);
+    }
+  }
+}
+
+function faultOf(token: string): string | undefined {
+  if (token === '') return 'is missing or empty';
+  if (token.length > TOKEN_MAX_CHARACTERS) return `has more than ${TOKEN_MAX_CHARACTERS} characters`;
+  return /^[!-~]+$/.test(token) ? undefined : 'is not printable ASCII without spaces';
+}

@@ -1,0 +1,179 @@
+/** `/api/v1/members` as a value: the ring as its gossip shows it. Text from the network is escaped. */
+
+import type { FenceState } from '../../control/fence/state.ts';
+import { type JudgedMember, judgedMembers } from '../../control/ring/members.ts';
+import type { KvInstance, KvKey } from '../../core/gossip/instances.ts';
+import type { MemberView } from '../../core/gossip/members.ts';
+import {
+  alarmText,
+  type ForeignSighting,
+  type Mention,
+  type MergeAlarm,
+  type MergeWarning,
+  mentionText,
+  warningText,
+} from '../../core/gossip/merge/merged-rings.ts';
+import { formatEndpoint } from '../../core/protocol/address.ts';
+import { escapeBytes, escapeText } from '../../core/protocol/codec/text.ts';
+import { decodeNodeMeta } from '../../core/protocol/dskit.ts';
+import { NODE_META_MAX_BYTES } from '../../core/protocol/limits.ts';
+import { time, timeOrNull } from './http.ts';
+
+/** Rows that one answer holds of each list of a fence. */
+export const MEMBERS_LIMIT = { fallback: 1_000, max: 10_000 } as const;
+
+/** The rings of `fences`, at most `limit` rows of each list; a fence without inspection has `ring: null`. */
+export function membersOf(fences: readonly FenceState[], limit: number): unknown {
+  return { fences: fences.map((fence) => ({ name: fence.config.name, ring: ringOf(fence, limit) })) };
+}
+
+function ringOf(fence: FenceState, limit: number): unknown {
+  const { gossip } = fence.inspection;
+  if (gossip === undefined) return null;
+  const nowMs = fence.context.now();
+  const list = <Row>(rows: readonly Row[], show: (row: Row) => unknown) => ({
+    total: rows.length,
+    rows: rows.slice(0, limit).map(show),
+  });
+  const { keys, instances } = gossip.instances(nowMs);
+  return {
+    canTellMerges: gossip.canTellMerges(),
+    warmingUp: gossip.warmingUp(nowMs),
+    members: list(judgedMembers(fence).sort(liveFirst), showMember),
+    foreign: list(
+      gossip.foreignTuples(nowMs).sort((a, b) => b.lastMs - a.lastMs),
+      showForeign,
+    ),
+    kvKeys: list(keys, showKey),
+    instances: list(instances, showInstance),
+    alarms: list(gossip.alarms(nowMs), showAlarm),
+    warnings: list(gossip.warnings(nowMs), showWarning),
+  };
+}
+
+function isGone({ state }: MemberView): boolean {
+  return state === 'dead' || state === 'left';
+}
+
+function liveFirst({ member: a }: JudgedMember, { member: b }: JudgedMember): number {
+  if (isGone(a) !== isGone(b)) return isGone(a) ? 1 : -1;
+  return a.name < b.name ? -1 : a.name > b.name ? 1 : 0;
+}
+
+function showMember({ member, shown, belongs, evidence }: JudgedMember): unknown {
+  const { protocol, delegate, meta, labelState, sealForm, fenced, outside, foreignLabel } = member;
+  const nodeMeta = decodeNodeMeta(meta);
+  return {
+    name: escapeText(member.name),
+    address: member.address,
+    port: member.port,
+    state: member.state,
+    stateSince: time(member.stateSinceMs),
+    incarnation: member.incarnation,
+    protocol: protocol ?? null,
+    delegate: delegate ?? null,
+    meta: escapeBytes(meta, NODE_META_MAX_BYTES),
+    zone: nodeMeta === undefined ? null : escapeText(nodeMeta.zone),
+    role: nodeMeta?.role ?? null,
+    firstSeen: time(member.firstSeenMs),
+    lastSeen: time(member.lastSeenMs),
+    lastHeard: timeOrNull(member.lastHeardMs),
+    labelState: labelState ?? null,
+    sealForm: sealForm ?? null,
+    app: member.app,
+    fenced: shown?.fence?.outcome === 'fence' || fenced || null,
+    outside: outside ?? null,
+    foreignLabel: foreignLabel === undefined ? null : escapeBytes(foreignLabel),
+    belongs,
+    evidence,
+  };
+}
+
+function showForeign(sighting: ForeignSighting & { readonly own: boolean }): unknown {
+  const { name, address, port, label, firstMs, lastMs, broughtBy, own } = sighting;
+  return {
+    name: escapeText(name),
+    address,
+    port,
+    label: escapeBytes(label),
+    own,
+    firstSeen: time(firstMs),
+    lastSeen: time(lastMs),
+    broughtBy: showBringer(broughtBy),
+  };
+}
+
+function showBringer(bringer: Mention): unknown {
+  const { atMs, message, by, peer, direction, transport, kind, answer, rejected } = bringer;
+  return {
+    at: time(atMs),
+    text: mentionText(bringer),
+    message,
+    by,
+    peer: formatEndpoint(peer),
+    direction,
+    transport,
+    kind,
+    answer,
+    rejected,
+  };
+}
+
+function showKey({ key, codec, bytes, deleted, firstSeenMs, lastSeenMs, unreadable }: KvKey): unknown {
+  return {
+    key: escapeText(key),
+    codec: escapeText(codec),
+    bytes,
+    deleted,
+    unreadable,
+    firstSeen: time(firstSeenMs),
+    lastSeen: time(lastSeenMs),
+  };
+}
+
+function showInstance(instance: KvInstance): unknown {
+  const { key, id, address, zone, state, timestamp, tokens, firstSeenMs, lastSeenMs, outside } = instance;
+  return {
+    key: escapeText(key),
+    id: escapeText(id),
+    address: escapeText(address),
+    zone: escapeText(zone),
+    state,
+    // Seconds since the epoch as the instance wrote it: any number, so no date is made of it.
+    heartbeat: timestamp,
+    tokens,
+    outside: outside ?? null,
+    firstSeen: time(firstSeenMs),
+    lastSeen: time(lastSeenMs),
+  };
+}
+
+function showAlarm(alarm: MergeAlarm): unknown {
+  const { name, address, port, atMs, broughtBy, foreign, lastOwnMs } = alarm;
+  return {
+    text: alarmText(alarm),
+    name: escapeText(name),
+    address,
+    port,
+    since: time(atMs),
+    lastSeen: time(lastOwnMs),
+    label: escapeBytes(foreign.label),
+    broughtBy: showBringer(broughtBy),
+    foreignSighting: showBringer(foreign.broughtBy),
+  };
+}
+
+function showWarning(warning: MergeWarning): unknown {
+  const { kind, outside, name, address, key, leaving, sinceMs, broughtBy } = warning;
+  return {
+    text: warningText(warning),
+    kind,
+    outside: outside ?? null,
+    name: escapeText(name),
+    address: escapeText(address),
+    key: key === undefined ? null : escapeText(key),
+    leaving,
+    broughtBy: broughtBy === undefined ? null : formatEndpoint(broughtBy),
+    since: time(sinceMs),
+  };
+}

@@ -1,0 +1,145 @@
+/** Makes the overview once for all who ask, and sends it to listeners as server-sent events. While nobody asks, it has no timer and keeps nothing. */
+import type { Writable } from 'node:stream';
+import { type Clock, every } from '../../../base/process/clock.ts';
+import { time } from '../http.ts';
+import type { Overview, ServerTime } from './model.ts';
+
+/** A quarter of the server's connections and half of one client's (server.ts), so that probes and scrapes always find one. */
+export const LISTENERS_MAX = 32;
+export const LISTENERS_PER_CLIENT_MAX = 16;
+
+/** Between two `time` events, ms. They keep proxies from closing the stream. */
+export const HEARTBEAT_MS = 5_000;
+
+/** A listener that has not taken an event after so long is dropped, ms. Until then nothing more is queued for it. */
+export const STALLED_MS = 30_000;
+
+/** How long an overview is used, ms. */
+export const PAUSE_MS = { min: 1_000, max: 30_000 } as const;
+
+/** The pause is so many times as long as the making took, so that pages get a small share of the main thread however many they are. */
+export const PAUSE_PER_WORK = 30;
+
+/** And so long that a listener gets at most 100 kB a second. */
+export const BYTES_PER_MS = 100;
+
+interface Edition {
+  readonly json: string;
+  /** One buffer for all listeners. */
+  readonly event: Buffer;
+}
+
+interface Listener {
+  readonly client: string;
+  readonly out: Writable;
+  /** The last one that was written to it. */
+  edition: Edition | undefined;
+  writtenMs: number;
+}
+
+export class OverviewFeed {
+  readonly #make: () => Promise<Overview>;
+  readonly #clock: Clock;
+  readonly #listeners = new Set<Listener>();
+  /** From when the making begins until the pause ends. */
+  #current: Promise<Edition> | undefined;
+  #last: Edition | undefined;
+  #stopHeartbeat = () => {};
+
+  constructor(make: () => Promise<Overview>, clock: Clock) {
+    this.#make = make;
+    this.#clock = clock;
+  }
+
+  /** The overview as one line of JSON, at most one pause old. */
+  async json(): Promise<string> {
+    return (await this.#edition()).json;
+  }
+
+  /** Whether the client at this address may listen. */
+  hasRoom(client: string): boolean {
+    const ofClient = [...this.#listeners].filter((listener) => listener.client === client);
+    return this.#listeners.size < LISTENERS_MAX && ofClient.length < LISTENERS_PER_CLIENT_MAX;
+  }
+
+  /** Writes events to `out` until it closes. Ends it if there is no room. */
+  listen(client: string, out: Writable): void {
+    if (!this.hasRoom(client)) {
+      out.destroy();
+      return;
+    }
+    const listener: Listener = { client, out, edition: undefined, writtenMs: 0 };
+    if (this.#listeners.size === 0) this.#stopHeartbeat = every(this.#clock, HEARTBEAT_MS, () => this.#beat());
+    this.#listeners.add(listener);
+    out.once('close', () => this.#drop(listener));
+    out.on('drain', () => this.#catchUp(listener));
+    this.#write(listener, this.#timeEvent());
+    void this.#publish();
+  }
+
+  #edition(): Promise<Edition> {
+    this.#current ??= this.#makeEdition();
+    return this.#current;
+  }
+
+  async #makeEdition(): Promise<Edition> {
+    const startMs = this.#clock.now();
+    try {
+      const json = JSON.stringify(await this.#make());
+      if (json !== this.#last?.json) this.#last = { json, event: Buffer.from(eventOf('overview', json)) };
+      return this.#last;
+    } finally {
+      const forWorkMs = (this.#clock.now() - startMs) * PAUSE_PER_WORK;
+      const forSizeMs = (this.#last?.event.length ?? 0) / BYTES_PER_MS;
+      this.#clock.after(Math.min(PAUSE_MS.max, Math.max(PAUSE_MS.min, forWorkMs, forSizeMs)), () => this.#endPause());
+    }
+  }
+
+  #endPause(): void {
+    this.#current = undefined;
+    if (this.#listeners.size > 0) void this.#publish();
+    else this.#last = undefined;
+  }
+
+  async #publish(): Promise<void> {
+    try {
+      await this.#edition();
+      for (const listener of this.#listeners) this.#catchUp(listener);
+    } catch {
+      // A page must not go on showing an old overview as the present one.
+      for (const listener of this.#listeners) this.#drop(listener);
+    }
+  }
+
+  #catchUp(listener: Listener): void {
+    if (this.#last === undefined || listener.edition === this.#last || listener.out.writableNeedDrain) return;
+    listener.edition = this.#last;
+    this.#write(listener, this.#last.event);
+  }
+
+  #beat(): void {
+    for (const listener of this.#listeners) {
+      if (!listener.out.writableNeedDrain) this.#write(listener, this.#timeEvent());
+      else if (this.#clock.now() - listener.writtenMs >= STALLED_MS) this.#drop(listener);
+    }
+  }
+
+  #write(listener: Listener, event: Buffer | string): void {
+    listener.writtenMs = this.#clock.now();
+    listener.out.write(event);
+  }
+
+  #drop(listener: Listener): void {
+    if (!this.#listeners.delete(listener)) return;
+    listener.out.destroy();
+    if (this.#listeners.size === 0) this.#stopHeartbeat();
+  }
+
+  #timeEvent(): string {
+    return eventOf('time', JSON.stringify({ now: time(this.#clock.now()) } satisfies ServerTime));
+  }
+}
+
+function eventOf(name: 'time' | 'overview', json: string): string {
+  return `event: ${name}\ndata: ${json}\n\n`;
+}

@@ -1,0 +1,144 @@
+/** What the overview says of the fences themselves, and of a gateway's pods: problems, notes and facts. */
+
+import { groups } from '../../../base/process/group-by.ts';
+import type { Marks } from '../../../control/adoption/readiness/marks.ts';
+import type { FenceState } from '../../../control/fence/state.ts';
+import { awayOf, awayToTell, isLong, kernelText, lengthText, whoWasText } from '../../../control/telemetry/away.ts';
+import type { GatewayState } from '../../../control/telemetry/gateway-state.ts';
+import { SPLIT_RINGS_TEXT } from '../../../core/gossip/merge/merged-rings.ts';
+import { escapeText } from '../../../core/protocol/codec/text.ts';
+import { encryptionStatus } from '../encryption.ts';
+import { podsStatus, problemsOf } from '../gateway-status.ts';
+import { marksNote } from '../hold.ts';
+import { time } from '../http.ts';
+import { notesOf } from '../notes.ts';
+import type { ProcessState } from '../state.ts';
+import { clusterProblems } from './cluster.ts';
+import type { AwayOverview, GatewayOverview, PodRow, RingOverview } from './model.ts';
+import type { RingReading } from './reading.ts';
+import { bounded, capitalised, compareText, figure, nameList, sentences, some, withFullStop } from './words.ts';
+
+/** Problems, and notes, of one ring. */
+const LINES_MAX = 20;
+
+/** Kubernetes puts 110 on a node by default. */
+const PODS_MAX = 256;
+
+export function aboutFences(
+  fences: readonly FenceState[],
+  state: ProcessState,
+  { peerText, marks }: RingReading,
+): Pick<RingOverview, 'problems' | 'notes' | 'facts'> {
+  const found = fences.flatMap((fence) =>
+    problemsOf(fence, state.notReady).map((text) => ({ fence: fence.config.name, text })),
+  );
+  const problems = groups(found, ({ text }) => text).map(
+    (rows) => `${nameList(rows.map(({ fence }) => fence))}: ${rows[0].text}`,
+  );
+  // Fences of one ring at one stage have the same notes, apart from their figures. One that can detect merges stands for all.
+  const canTell = ({ inspection }: FenceState) => Number(inspection.gossip?.canTellMerges() ?? false);
+  const notes = groups(
+    fences.toSorted((a, b) => canTell(b) - canTell(a)),
+    ({ adoption }) => adoption.machine.stage(),
+  )
+    .flatMap(([fence]) =>
+      notesOf(fence, encryptionStatus(fence), [], peerText).filter((note) => !isToldElsewhere(note, fence)),
+    )
+    .filter((note) => !found.some(({ text }) => note.includes(text)));
+  return {
+    problems: lines([...(state.gateway === undefined ? state.fileProblems() : []), ...problems]),
+    notes: lines([...notes, ...marksNote(marks, fences.length)]),
+    facts: [...factsOf(fences), ...holdFacts(fences, marks)],
+  };
+}
+
+/** The overview shows the remedy for a merge, and why the rollout ends at this stage, in other places. */
+function isToldElsewhere(note: string, { config: { ceiling }, adoption }: FenceState): boolean {
+  return note === SPLIT_RINGS_TEXT || (note === ceiling?.why && adoption.machine.stage() === ceiling.stage);
+}
+
+function lines(texts: readonly string[]): string[] {
+  const all = [...new Set(texts)].map(withFullStop);
+  return all.length > LINES_MAX ? [...all.slice(0, LINES_MAX), `And ${all.length - LINES_MAX} more.`] : all;
+}
+
+/** Where fences differ, a fact has the values of all. */
+function factsOf(fences: readonly FenceState[]): RingOverview['facts'] {
+  const fact = (name: string, valuesOf: (fence: FenceState) => readonly string[]) => ({
+    name,
+    value: nameList(fences.flatMap(valuesOf)),
+  });
+  return [
+    fact(fences.length === 1 ? 'Fence' : 'Fences', ({ config }) => [config.name]),
+    appFact(fences.map(({ path }) => path.appUp())),
+    fact('Mode', ({ config, path }) => [`${config.mode.kind}, ${path.engine} engine`]),
+    fact('Admitted addresses', admittedAddresses),
+    fact('Admitted names', ({ config: { names } }) =>
+      names.length === 0 ? ['any'] : names.map((name) => escapeText(name)),
+    ),
+    fact('Quarantine', ({ config }) => [config.quarantine ? 'on' : 'off']),
+  ];
+}
+
+/** The figures of the hold, which stay when they are not worth a sentence. */
+function holdFacts(fences: readonly FenceState[], marks: Marks | undefined): RingOverview['facts'] {
+  const away = awayOf(fences);
+  const arriving = marks?.arriving.length ?? 0;
+  const members = arriving + (marks?.missing.length ?? 0);
+  return [
+    ...(away === undefined ? [] : [{ name: 'Away in the last hour', value: lengthText(away) }]),
+    ...(members === 0
+      ? []
+      : [{ name: 'DSCP marks', value: `arrive from ${figure(arriving)} of ${some(members, 'member')}` }]),
+  ];
+}
+
+/** Of all fences of the process. */
+export function aboutAbsences(fences: readonly FenceState[]): AwayOverview | null {
+  const away = awayToTell(fences);
+  if (away === undefined) return null;
+  return {
+    isLong: isLong(away),
+    head: capitalised(`${whoWasText(away, fences.length)} away ${lengthText(away)}`),
+    text: sentences(
+      `The process was down, frozen or short of CPU. Meanwhile ${kernelText(away, figure)}.`,
+      isLong(away) && 'Look for restarts, and for limits on memory and CPU.',
+    ),
+    until: time(away.endMs),
+  };
+}
+
+function appFact(up: readonly (boolean | undefined)[]): RingOverview['facts'][number] {
+  if (up.length > 1) return { name: 'Apps', value: `${up.filter(Boolean).length} of ${up.length} answer` };
+  return { name: 'App', value: up[0] === undefined ? 'not tried yet' : up[0] ? 'answers' : 'does not answer' };
+}
+
+function admittedAddresses({ config, adoption }: FenceState): string[] {
+  const listed = adoption.admission
+    .sources()
+    .map(
+      ({ kind, name, addresses }) =>
+        `${some(addresses, 'address', 'addresses')} of ${kind === 'pods' ? "the ring's pods" : escapeText(name)}`,
+    );
+  const rules = [...listed, ...config.cidrs.map(({ address, prefix }) => `${address}/${prefix}`)];
+  return rules.length === 0 ? ['any'] : rules;
+}
+
+export function aboutGateway(gateway: GatewayState, state: ProcessState): GatewayOverview {
+  const isWell = (pod: PodRow) => Number(pod.state === 'fenced' && pod.problems.length === 0);
+  const pods = podsStatus(gateway.pods(), state).sort((a, b) => isWell(a) - isWell(b) || compareText(a.name, b.name));
+  const counts = { fenced: 0, waiting: 0, alone: 0 };
+  for (const pod of pods) counts[pod.state]++;
+  const { isKnown, problem } = gateway.apiServer();
+  return {
+    node: gateway.node,
+    counts,
+    pods: bounded(pods, PODS_MAX, (pod) => pod),
+    problems: lines([
+      ...(isKnown ? [] : ['The API server has not listed the pods yet']),
+      ...(problem === undefined ? [] : [`The API server cannot be watched: ${problem}`]),
+      ...state.fileProblems(),
+      ...clusterProblems(gateway.cluster()),
+    ]),
+  };
+}

@@ -1,0 +1,162 @@
+/** The senders whose frames were denied in the last hour (knocks), and the sentences about them. */
+
+import { groups } from '../../../base/process/group-by.ts';
+import { isKnock, KNOCKS_WINDOW_MS, type Knocker } from '../../../control/telemetry/knock-counts.ts';
+import { isLiving } from '../../../core/gossip/members.ts';
+import { escapeBytes } from '../../../core/protocol/codec/text.ts';
+import { time } from '../http.ts';
+import { foreignersIn } from './merge.ts';
+import type { Knocks, RingOverview } from './model.ts';
+import type { RingReading } from './reading.ts';
+import {
+  andList,
+  bounded,
+  compareText,
+  figure,
+  NAMED_MAX,
+  nameList,
+  sentences,
+  shortName,
+  some,
+  sum,
+} from './words.ts';
+
+const OUTSIDERS_MAX = 100;
+const CLUSTERS_MAX = 20;
+
+/** The knocks of several senders, summed. */
+type Total = Pick<Knocker, 'rejected' | 'letIn' | 'lastMs'>;
+
+interface Cluster extends Total {
+  /** Empty for senders that showed no label. */
+  readonly label: string;
+  readonly members: number;
+}
+
+export function knocksOf(ring: RingReading): Pick<RingOverview, 'knocks' | 'outsiders' | 'outsideClusters'> {
+  // The label of each living member's cluster, by address; empty for all but foreigners.
+  const inside = new Map(
+    ring.members
+      .filter(({ member }) => isLiving(member))
+      .map(({ member: { address, foreignLabel } }) => [address, foreignLabel ? escapeBytes(foreignLabel) : '']),
+  );
+  const knockers = joinKnockers(ring, inside);
+  const isInside = ({ address, label }: Knocker) => inside.get(address) === label;
+  const isMember = (knocker: Knocker) => knocker.label === '' && isInside(knocker);
+  const outsiders = knockers.filter((knocker) => !isInside(knocker));
+  const outside = clustersOf(knockers.filter((knocker) => !isMember(knocker)));
+  return {
+    knocks: answerOf(ring, outside, knockers.filter(isMember)),
+    outsiders: bounded(outsiders, OUTSIDERS_MAX, (row) => ({
+      name: ring.foreignName(row.address, row.label),
+      address: row.address,
+      ...showTotal(row),
+    })),
+    outsideClusters: bounded(clustersOf(outsiders), CLUSTERS_MAX, (row) => ({
+      ...showTotal(row),
+      members: row.members,
+    })),
+  };
+}
+
+function showTotal({ label, rejected, letIn, lastMs }: Knocker | Cluster) {
+  return { cluster: label || null, rejected, letIn, last: time(lastMs) };
+}
+
+/** Each address and label once. Unlabelled frames count for the cluster that their address is known by. */
+function joinKnockers({ fences, otherRingAt }: RingReading, inside: ReadonlyMap<string, string>): Knocker[] {
+  const all = fences.flatMap(({ knocks }) => knocks.knockers);
+  const labels = new Map(all.filter(({ label }) => label !== '').map(({ address, label }) => [address, label]));
+  const labelOf = ({ address, label }: Knocker) =>
+    label || (inside.get(address) ?? labels.get(address) ?? otherRingAt(address) ?? '');
+  return groups(all, (row) => `${row.address} ${labelOf(row)}`)
+    .map((rows) => ({ address: rows[0].address, label: labelOf(rows[0]), ...totalOf(rows) }))
+    .sort((a, b) => compareText(a.label, b.label) || compareText(a.address, b.address));
+}
+
+function totalOf(rows: readonly Total[]): Total {
+  return {
+    rejected: sum(rows, ({ rejected }) => rejected),
+    letIn: sum(rows, ({ letIn }) => letIn),
+    lastMs: rows.reduce((latest, { lastMs }) => Math.max(latest, lastMs), 0),
+  };
+}
+
+/** The most frequent first. */
+function clustersOf(knockers: readonly Knocker[]): Cluster[] {
+  return groups(knockers, ({ label }) => label)
+    .map((rows) => ({ label: rows[0].label, members: rows.length, ...totalOf(rows) }))
+    .sort((a, b) => b.rejected + b.letIn - (a.rejected + a.letIn));
+}
+
+/** `members` are living members of the ring whose unlabelled frames were rejected. They may be ours, so they are not called foreigners. */
+function answerOf(ring: RingReading, outside: readonly Cluster[], members: readonly Knocker[]): Knocks {
+  const { rejected, letIn } = totalOf([...outside, ...members]);
+  if (rejected + letIn === 0) return nobody(ring);
+  const isLetIn = letIn > 0 && (rejected === 0 || ring.lowest.stage === 'observe');
+  const outcome = isLetIn ? 'let in' : 'turned away';
+  const inRing = members.length === 0 ? [] : [`${some(members.length, 'member')} of this ring`];
+  const labels = outside.map(({ label }) => label).filter((label) => label !== '');
+  const who = andList([...outsidersText(outside), ...inRing]);
+  const name = labels.length > 0 ? nameList(labels) : who;
+  const isOne = (labels.length || sum(outside, (cluster) => cluster.members) + members.length) === 1;
+  const atLeast = ring.fences.every(({ knocks }) => knocks.isComplete) ? '' : 'at least ';
+  const times = rejected + letIn === 1 ? 'once' : `${figure(rejected + letIn)} times`;
+  return {
+    kind: isLetIn ? 'let_in' : 'rejected',
+    head: `${name} knocked and ${isOne ? 'was' : 'were'} ${outcome}`,
+    text: sentences(
+      `${who} knocked ${atLeast}${times} ${periodOf(ring)}.`,
+      letIn > 0 &&
+        `${some(letIn, 'frame')} passed${isLetIn ? ', because observe rejects nobody' : ' while the ring was at observe'}.`,
+    ),
+    short: `${name}, ${outcome}`,
+  };
+}
+
+function nobody(ring: RingReading): Knocks {
+  if (foreignersIn(ring).length > 0) {
+    const head = 'Nobody was turned away';
+    return {
+      kind: 'none',
+      head,
+      text: `Foreign members are in the ring, and none was rejected here ${periodOf(ring)}.`,
+      short: head,
+    };
+  }
+  const others = ring.fences
+    .flatMap(({ rejections }) => rejections)
+    .filter((row) => !isKnock(row) && row.wouldRejectAt === undefined && ring.nowMs - row.lastMs <= KNOCKS_WINDOW_MS);
+  // Where the member that dials a recycled address has a fence, the attempt ends there and never knocks anywhere.
+  const dialled = others
+    .filter(({ reason }) => reason === 'peer_not_admitted' || reason === 'peer_foreign')
+    .map(({ peer: { address } }) => ring.otherRingAt(address) ?? address);
+  const text = sentences(
+    `Nobody knocked ${periodOf(ring)}.`,
+    dialled.length > 0 && `Gossip from this ring to ${nameList(dialled.sort())} was stopped.`,
+    others.length > dialled.length && 'Some frames were rejected for other reasons.',
+  );
+  return { kind: 'none', head: 'Nobody knocks', text, short: 'Nobody knocks' };
+}
+
+/** "3 members of tempo.dev", "2 addresses without a label". */
+function outsidersText(outside: readonly Cluster[]): string[] {
+  const labelled = outside.filter(({ label }) => label !== '');
+  const bare = outside.filter(({ label }) => label === '');
+  return [
+    ...(labelled.length > NAMED_MAX
+      ? [
+          `${some(
+            sum(labelled, ({ members }) => members),
+            'member',
+          )} of ${figure(labelled.length)} other clusters`,
+        ]
+      : labelled.map(({ label, members }) => `${some(members, 'member')} of ${shortName(label)}`)),
+    ...bare.map(({ members }) => `${some(members, 'address', 'addresses')} without a label`),
+  ];
+}
+
+function periodOf({ nowMs, startedMs, fences }: RingReading): string {
+  if (nowMs - startedMs >= KNOCKS_WINDOW_MS) return 'in the last hour';
+  return `since the ${fences.length === 1 ? 'fence' : 'fences'} started`;
+}

@@ -1,0 +1,148 @@
+/** A merge as the overview tells it: which foreigners came in, which member brought them, and the steps of docs/merged-rings.md that split the rings. */
+
+import { groups } from '../../../base/process/group-by.ts';
+import { foreignAmong, type OddInstance } from '../../../control/ring/findings.ts';
+import type { JudgedMember } from '../../../control/ring/members.ts';
+import { tupleKey } from '../../../core/gossip/gossip.ts';
+import { isLiving } from '../../../core/gossip/members.ts';
+import { type MergeAlarm, mentionText, warningText } from '../../../core/gossip/merge/merged-rings.ts';
+import { escapeBytes, escapeText } from '../../../core/protocol/codec/text.ts';
+import { ANNOTATION_PREFIX } from '../../../inputs/kubernetes/pod.ts';
+import { time } from '../http.ts';
+import type { Arrival, Merge, NextStep, RemedyStep } from './model.ts';
+import type { RingReading } from './reading.ts';
+import { bounded, nameList, some, withFullStop } from './words.ts';
+
+/** Arrivals, members of each, and warnings that are listed. */
+const ROWS_MAX = 10;
+
+const DOUBT_REMEDY: Merge['remedy'] = {
+  head: 'Find out which cluster they belong to',
+  text: 'A warning is a suspicion, and no proof of a merge.',
+  steps: [
+    { text: 'If they are yours, name them in the admission rules (admit).', code: null },
+    { text: 'If they are not, split the rings as docs/merged-rings.md says.', code: null },
+  ],
+};
+
+/** Members of other clusters that are alive in the ring. */
+export function foreignersIn({ members }: RingReading): readonly JudgedMember[] {
+  return members.filter(({ member, belongs }) => belongs === 'foreign' && isLiving(member));
+}
+
+/** "tempo.dev and tempo.staging". */
+export function clustersOf(foreigners: readonly JudgedMember[]): string {
+  return nameList(
+    foreigners.flatMap(({ member }) => (member.foreignLabel ? escapeBytes(member.foreignLabel) : [])).sort(),
+  );
+}
+
+export function clustersOfInstances({ otherRingAt }: RingReading, instances: readonly OddInstance[]): string {
+  const names = instances.map(({ label, ip = '' }) =>
+    label ? escapeBytes(label) : (otherRingAt(ip) ?? 'another ring'),
+  );
+  return nameList(names.sort());
+}
+
+export function mergeOf(ring: RingReading, next: NextStep | null, isGateway: boolean): Merge | null {
+  const foreigners = foreignersIn(ring);
+  const keys = new Set(foreigners.map(({ member }) => tupleKey(member)));
+  const alarms = ring.alarms.filter((alarm) => keys.has(tupleKey(alarm)));
+  const together = groups(
+    alarms,
+    ({ broughtBy, foreign }) => `${mentionText(broughtBy)} ${escapeBytes(foreign.label)}`,
+  );
+  const arrivals = bounded(together, ROWS_MAX, showArrival);
+  const warnings = bounded(ring.warnings, ROWS_MAX, (warning) => withFullStop(warningText(warning)));
+  const instances = foreignAmong(ring.oddInstances);
+  if (foreigners.length === 0 && instances.length > 0) {
+    const forget = { text: "Forget those that remain on the app's ring page, such as /ingester/ring.", code: null };
+    return {
+      certain: true,
+      head: `${some(instances.length, 'foreign instance')} came in from ${clustersOfInstances(ring, instances)}`,
+      arrivals,
+      warnings,
+      remedy: {
+        head: 'Remove the foreign instances',
+        text: 'From accept on, quarantine removes them within minutes.',
+        steps: [quarantineStep(ring, isGateway), ...advanceStep(next), forget],
+      },
+    };
+  }
+  if (foreigners.length === 0) {
+    if (warnings.total === 0) return null;
+    return { certain: false, head: some(warnings.total, 'merge warning'), arrivals, warnings, remedy: DOUBT_REMEDY };
+  }
+  return {
+    certain: true,
+    head: `${some(foreigners.length, 'foreign member')} came in from ${clustersOf(foreigners)}`,
+    arrivals,
+    warnings,
+    remedy: {
+      head: 'Split the rings again',
+      text: 'No app is restarted. Your members list the foreigners as failed within a minute or two.',
+      steps: [quarantineStep(ring, isGateway), ...advanceStep(next), causeStep(ring, alarms)],
+    },
+  };
+}
+
+function showArrival(alarms: readonly [MergeAlarm, ...MergeAlarm[]]): Arrival {
+  const [{ broughtBy, foreign }] = alarms;
+  return {
+    cluster: escapeBytes(foreign.label),
+    members: bounded(alarms, ROWS_MAX, ({ name, address }) => ({ name: escapeText(name), address })),
+    at: time(broughtBy.atMs),
+    text: `Brought by ${mentionText(broughtBy)}.`,
+  };
+}
+
+function quarantineStep({ cluster, fences, lowest, members }: RingReading, isGateway: boolean): RemedyStep {
+  if (fences.every(({ config }) => config.quarantine)) {
+    return { text: `Quarantine is on here. See that it is on at every other fence of ${cluster}.`, code: null };
+  }
+  if (isGateway) {
+    const text = `Turn quarantine on: put this annotation on the pods of ${cluster}, or on their namespace (kubectl annotate).`;
+    return { text, code: `${ANNOTATION_PREFIX}quarantine=on` };
+  }
+  const add = `Add this to the configuration of every fence of ${cluster}, which reads it again by itself.`;
+  const namesOf = (isForeign: boolean) =>
+    members.filter(({ belongs }) => (belongs === 'foreign') === isForeign).map(({ member }) => member.name);
+  const pattern = lowest.config.names.length > 0 ? undefined : namePattern(namesOf(false), namesOf(true));
+  if (pattern === undefined) {
+    return { text: `${add} See that admit.cidrs or admit.names fits your members alone.`, code: 'quarantine: true' };
+  }
+  return {
+    text: `${add} If the file already has an admit section, add names to that section. Check first that the pattern fits every name that you use.`,
+    code: `admit:\n  names: ["${pattern}"]\nquarantine: true`,
+  };
+}
+
+/**
+ * A pattern that fits all of `ours` and none of `theirs`. It is the widest that ends at a separator, so that it cuts off as few of our future
+ * members as it can, and it holds nothing that means something in YAML or in a pattern.
+ */
+export function namePattern(ours: readonly string[], theirs: readonly string[]): string | undefined {
+  const [plain = ''] = /^[\w.-]*/.exec(ours[0] ?? '') ?? [];
+  const prefix = Array.from(plain.matchAll(/[-._]/g), ({ index }) => plain.slice(0, index + 1)).find(
+    (start) => !theirs.some((name) => name.startsWith(start)),
+  );
+  return prefix !== undefined && ours.every((name) => name.startsWith(prefix)) ? `${prefix}*` : undefined;
+}
+
+function advanceStep(next: NextStep | null): RemedyStep[] {
+  if (next === null || next.to === 'enforce') return [];
+  return [{ text: 'Then take every fence to label, one stage at a time.', code: next.command }];
+}
+
+/** If our own app or a member of ours named the foreigners first, they had come in elsewhere. */
+function causeStep({ members }: RingReading, alarms: readonly MergeAlarm[]): RemedyStep {
+  const ours = new Set(members.filter(({ belongs }) => belongs === 'own').map(({ member }) => member.address));
+  const bringers = alarms
+    .filter(({ broughtBy: { by, peer } }) => by === 'peer' && !ours.has(peer.address))
+    .map(({ broughtBy }) => broughtBy.peer.address);
+  const text =
+    bringers.length > 0
+      ? `Fence the members that brought them, or raise their stage: ${nameList(bringers)}.`
+      : 'Find who let them in: the fence with the oldest alarm saw it.';
+  return { text, code: null };
+}

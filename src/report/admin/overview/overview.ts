@@ -1,0 +1,94 @@
+/** Puts the overview (model.ts) together from its parts. */
+
+import type { FenceState } from '../../../control/fence/state.ts';
+import { countLiving } from '../../../control/ring/members.ts';
+import { escapeText } from '../../../core/protocol/codec/text.ts';
+import type { Endpoint } from '../../../proxy/contract.ts';
+import { time } from '../http.ts';
+import type { ProcessState } from '../state.ts';
+import { clusterOverview, ringsOverCluster, verdictOverCluster } from './cluster.ts';
+import { aboutAbsences, aboutFences, aboutGateway } from './fences.ts';
+import { knocksOf } from './knocks.ts';
+import { mergeOf } from './merge.ts';
+import type { Overview, RingOverview, Story } from './model.ts';
+import { type RingReading, readingOf } from './reading.ts';
+import { type CommandTarget, rolloutOf } from './rollout.ts';
+import { tablesOf } from './tables.ts';
+import { overallVerdict, ringVerdict, worstRing } from './verdict.ts';
+import { shortName, some } from './words.ts';
+
+/** Rows of members, and of peers: of one ring, and of all rings together, which get equal shares. */
+export const ROWS_MAX = { ring: 2_000, all: 10_000 } as const;
+
+export interface OverviewOptions {
+  /** Where the admin API listens. */
+  readonly admin: Endpoint;
+  readonly takesToken: boolean;
+  readonly story?: Story | undefined;
+}
+
+export async function overviewOf(
+  state: ProcessState,
+  { admin, takesToken, story }: OverviewOptions,
+): Promise<Overview> {
+  const target = { admin, takesToken, isGateway: state.gateway !== undefined, fences: state.fences.length };
+  const local = state.rings.list();
+  const rowsMax = Math.min(ROWS_MAX.ring, Math.floor(ROWS_MAX.all / local.length));
+  const rings: RingOverview[] = [];
+  for (const ring of local) {
+    const report = await ring.report();
+    // The ring's last fence may have gone while the report was made.
+    if (report !== undefined && ring.fences.length > 0)
+      rings.push(ringOverview(readingOf(report, state.gateway), ring.fences, state, target, rowsMax));
+  }
+  const cluster = state.gateway?.cluster();
+  const gateway =
+    state.gateway && cluster
+      ? { ...aboutGateway(state.gateway, state), cluster: clusterOverview(rings, cluster) }
+      : null;
+  return {
+    version: state.version,
+    title: titleOf(state, rings),
+    verdict: overallVerdict(ringsOverCluster(rings, cluster), gateway),
+    rings,
+    worst: worstRing(rings)?.id ?? null,
+    gateway,
+    away: aboutAbsences(state.fences),
+    takesToken,
+    ...(story === undefined ? {} : { story }),
+  };
+}
+
+function ringOverview(
+  ring: RingReading,
+  fences: readonly FenceState[],
+  state: ProcessState,
+  target: CommandTarget,
+  rowsMax: number,
+): RingOverview {
+  const ladder = rolloutOf(ring, target);
+  const knocked = knocksOf(ring);
+  const living = countLiving(ring.members);
+  return {
+    id: ring.id,
+    fences: fences.map(({ config }) => config.name),
+    cluster: ring.cluster,
+    verdict: verdictOverCluster(ringVerdict(ring, knocked.knocks), ring.id, state.gateway?.cluster()),
+    ...knocked,
+    ladder,
+    merge: mergeOf(ring, ladder.next, target.isGateway),
+    living: { ...living, total: living.own + living.foreign + living.unknown },
+    ...tablesOf(ring, ring.next?.against.map(({ objection }) => objection) ?? [], rowsMax),
+    ...aboutFences(fences, state, ring),
+    since: time(ring.startedMs),
+  };
+}
+
+function titleOf({ gateway, fences }: ProcessState, [ring, ...others]: readonly RingOverview[]): string {
+  if (gateway !== undefined) return `gateway of ${gateway.node}`;
+  const count = some(fences.length, 'fence');
+  if (ring === undefined) return count;
+  if (others.length > 0) return `${count} in ${others.length + 1} rings`;
+  const app = fences.length === 1 ? fences[0]?.inspection.gossip?.app() : undefined;
+  return `${ring.cluster}, ${app === undefined ? count : `fence of ${shortName(escapeText(app))}`}`;
+}

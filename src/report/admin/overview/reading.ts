@@ -1,0 +1,37 @@
+/** A ring's report, with what a gateway knows about the addresses in it. */
+import { foreignNameKey, type RingReport } from '../../../control/ring/report.ts';
+import type { GatewayState } from '../../../control/telemetry/gateway-state.ts';
+import { type PeerText, peerTextOf } from '../../../control/telemetry/peer-text.ts';
+import { shortName } from './words.ts';
+
+export interface RingReading extends RingReport {
+  /** The ring's name for use in sentences. */
+  readonly cluster: string;
+  /** Why a gateway doubts that its pods are one ring. */
+  readonly doubt: string | undefined;
+  readonly peerText: PeerText;
+  /** The ring of the pod at `address`, escaped, if a gateway knows that it is another ring. */
+  otherRingAt(address: string): string | undefined;
+  /** The escaped name of the pod at `address`, if a gateway knows it. */
+  podNameAt(address: string): string | undefined;
+  /** The escaped name of the member at `address`, from its frames with `label` or else from its pod. Null if it is not known. */
+  foreignName(address: string, label: string): string | null;
+}
+
+export function readingOf(report: RingReport, gateway: GatewayState | undefined): RingReading {
+  return {
+    ...report,
+    cluster: shortName(report.id),
+    doubt: gateway?.doubts().get(report.id),
+    peerText: gateway?.peerText ?? peerTextOf(report.lowest.config.sources),
+    otherRingAt(address) {
+      const rings = gateway?.podAt(address)?.rings ?? [];
+      return rings.includes(report.id) ? undefined : rings[0];
+    },
+    podNameAt: (address) => gateway?.podAt(address)?.name,
+    foreignName(address, label) {
+      const pod = gateway?.podAt(address);
+      return report.foreignNames.get(foreignNameKey(address, label)) ?? (pod?.rings.includes(label) ? pod.name : null);
+    },
+  };
+}

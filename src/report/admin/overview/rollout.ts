@@ -1,0 +1,160 @@
+/** The stages of a ring: where its fences are, whether the next step is safe, and the command that takes it. */
+
+import type { Objection } from '../../../control/adoption/readiness/readiness.ts';
+import type { RingStep } from '../../../control/ring/next-step.ts';
+import { isLiving } from '../../../core/gossip/members.ts';
+import { STAGE_INDEX, STAGES, type Stage } from '../../../core/policy/stage.ts';
+import { formatEndpoint } from '../../../core/protocol/address.ts';
+import { escapeText, shellWord } from '../../../core/protocol/codec/text.ts';
+import { ringKeyOf } from '../../../inputs/config/resolve.ts';
+import type { Endpoint } from '../../../proxy/contract.ts';
+import { isLoopback } from '../auth.ts';
+import { DEFAULT_ADMIN, time } from '../http.ts';
+import type { Advice, Ladder, NextStep, Obstacle, Rung } from './model.ts';
+import type { RingReading } from './reading.ts';
+import { andList, asSentence, nameList } from './words.ts';
+
+/** Objections and notes that are listed; `ringfence stage` names more. */
+const ROWS_MAX = 20;
+
+const DOES: Readonly<Record<Stage, string>> = {
+  observe: 'Counts, and rejects nobody.',
+  accept: 'Rejects other labels and addresses that are not admitted.',
+  label: "Adds the ring's label to every outbound frame.",
+  enforce: "Rejects every frame without the ring's label.",
+};
+
+/** What a command has to know of the process. */
+export interface CommandTarget {
+  /** Where the admin API listens. */
+  readonly admin: Endpoint;
+  readonly isGateway: boolean;
+  /** Whether it has a write token, which `--fleet` needs. */
+  readonly takesToken: boolean;
+  /** How many fences the process has, in all rings. */
+  readonly fences: number;
+}
+
+export function rolloutOf(ring: RingReading, target: CommandTarget): Ladder {
+  const step = ring.next;
+  return {
+    stage: ring.lowest.stage,
+    since: time(ring.lowest.stageSinceMs),
+    advice: step === undefined ? topAdvice(ring) : stepAdvice(ring.lowest.stage, step),
+    rungs: stagesOf(ring),
+    next: step === undefined ? null : nextOf(ring, step, target),
+  };
+}
+
+function stagesOf({ fences, members }: RingReading): Rung[] {
+  const local = new Set(fences.map(({ app }) => app));
+  const others = members
+    .filter(({ member }) => isLiving(member) && !local.has(member.name))
+    .flatMap(({ shown }) => (shown?.fence?.outcome === 'fence' ? shown.fence : []));
+  const all = [...fences, ...others];
+  return STAGES.map((stage) => ({ stage, does: DOES[stage], fences: all.filter((one) => one.stage === stage).length }));
+}
+
+function topAdvice({ cluster, lowest: { stage, config } }: RingReading): Advice {
+  if (stage === 'enforce') {
+    const text = `Only frames with the label ${cluster} get in.`;
+    return { kind: 'top', head: 'At enforce, the last stage', text, short: 'enforce, the last stage' };
+  }
+  const head = `This fence cannot go beyond ${stage}`;
+  return {
+    kind: 'top',
+    head,
+    text: config.ceiling === undefined ? '' : asSentence(config.ceiling.why),
+    short: `${stage}, as far as it can go`,
+  };
+}
+
+function stepAdvice(stage: Stage, { to, readiness: kind, against, againstTotal }: RingStep): Advice {
+  if (kind === 'safe') {
+    const text = 'It cuts off no member of yours.';
+    return { kind, head: `Safe to advance to ${to}`, text, short: `${stage}, safe to advance` };
+  }
+  if (kind === 'unknown') {
+    const text = 'Evidence is missing, and that never counts as safe.';
+    return { kind, head: `Not known yet whether ${to} is safe`, text, short: `${stage}, ${to} not known to be safe` };
+  }
+  const cut = against.map(({ objection }) => objection).filter(({ cuts }) => cuts);
+  const names = nameList(cut.map(({ name, address }) => escapeText(name ?? address ?? 'the app behind the fence')));
+  // A step keeps only its first objections, and those that cut come first.
+  const atLeast = cut.length === against.length && againstTotal > cut.length ? 'at least ' : '';
+  const text = `It would cut off ${atLeast}${names}.`;
+  return { kind, head: `Do not advance to ${to} yet`, text, short: `${stage}, ${to} is not safe` };
+}
+
+function nextOf(ring: RingReading, step: RingStep, target: CommandTarget): NextStep {
+  const { to, against, againstTotal, marksNote, notes, auto } = step;
+  const { flags, ...whom } = whomToAsk(ring, to, target);
+  const admin = localEndpoint(target.admin);
+  const url = `http://${formatEndpoint(admin)}`;
+  // `--fleet` would move a fence down that is above the step, and refuses while a member has no fence.
+  const isFleet =
+    target.takesToken &&
+    !ring.members.some(
+      ({ member, belongs, shown }) => isLiving(member) && belongs !== 'foreign' && shown?.fence?.outcome === 'none',
+    ) &&
+    stagesOf(ring).every(({ stage, fences }) => fences === 0 || STAGE_INDEX[stage] <= STAGE_INDEX[to]);
+  const fleetFlags = ['--fleet', ...(target.isGateway || target.fences > 1 ? ['--ring', ring.id] : [])];
+  const words = [
+    'ringfence',
+    'stage',
+    to,
+    ...(isFleet ? fleetFlags : flags),
+    ...(url === DEFAULT_ADMIN ? [] : ['--admin', url]),
+  ];
+  return {
+    to,
+    against: {
+      total: againstTotal,
+      rows: against.slice(0, ROWS_MAX).map(({ objection }) => showObstacle(objection, ring)),
+    },
+    notes: [marksNote ?? [], notes].flat().slice(0, ROWS_MAX),
+    auto,
+    lead: leadOf(step, target.isGateway, isFleet, admin),
+    command: words.map(shellWord).join(' '),
+    request: { stage: to, ...whom },
+  };
+}
+
+function whomToAsk({ id, fences, lowest: { config } }: RingReading, to: Stage, target: CommandTarget) {
+  // A request to the whole ring would move such a fence down.
+  const isAnyAbove = fences.some(({ stage }) => STAGE_INDEX[stage] > STAGE_INDEX[to]);
+  if (!isAnyAbove && (target.isGateway || fences.length > 1)) {
+    return { flags: ['--ring', id], label: ringKeyOf(config) };
+  }
+  return { flags: target.fences > 1 ? ['--fence', config.name] : [], fence: config.name };
+}
+
+/** Where a command beside the fence reaches the admin API. */
+function localEndpoint({ address, port }: Endpoint): Endpoint {
+  return { address: address === '0.0.0.0' || address === '::' ? '127.0.0.1' : address, port };
+}
+
+function leadOf({ auto, readiness }: RingStep, isGateway: boolean, isFleet: boolean, { address }: Endpoint): string {
+  const once = isGateway ? "in any gateway's pod" : 'at one member';
+  const where = isFleet ? once : isGateway ? "in the gateway's pod on every node of the ring" : 'at every member';
+  // A gateway's pod has the token in its environment.
+  const needsToken = !isLoopback(address) || (isFleet && !isGateway);
+  const needs = [
+    ...(address === '127.0.0.1' || address === '::1' ? [] : ['its own address']),
+    ...(needsToken ? ['the write token in RINGFENCE_TOKEN'] : []),
+  ];
+  const how = `this ${where}${needs.length > 0 ? `, with ${andList(needs)}` : ''}:`;
+  if (auto) return `The step is taken by itself once it is safe. To take it by hand, run ${how}`;
+  return readiness === 'safe' ? `Run ${how}` : `Once that is settled, run ${how}`;
+}
+
+/** A peer that gossip does not name may still be known as a pod. */
+function showObstacle({ name, address, cuts, text }: Objection, { peerText }: RingReading): Obstacle {
+  const pod = name === undefined && address !== undefined ? peerText({ peer: { address } }) : undefined;
+  return {
+    name: name === undefined ? null : escapeText(name),
+    address: address ?? null,
+    cuts,
+    text: pod === undefined ? text : `${text} (${pod})`,
+  };
+}

@@ -1,0 +1,161 @@
+/** The tables of a ring: members, peers and rejections. */
+
+import { groups } from '../../../base/process/group-by.ts';
+import { hasForeignFence } from '../../../control/adoption/readiness/evidence.ts';
+import type { Objection } from '../../../control/adoption/readiness/readiness.ts';
+import type { JudgedMember } from '../../../control/ring/members.ts';
+import { heardMs } from '../../../control/ring/report.ts';
+import type { RejectionRow as Rejected } from '../../../control/telemetry/recent-rejections.ts';
+import { isLiving } from '../../../core/gossip/members.ts';
+import type { PeerRecord } from '../../../core/gossip/peers.ts';
+import { REASON_SENTENCES } from '../../../core/policy/reason.ts';
+import { escapeBytes, escapeText } from '../../../core/protocol/codec/text.ts';
+import { decodeNodeMeta } from '../../../core/protocol/dskit.ts';
+import { time } from '../http.ts';
+import type { Bounded, LastTime, MemberRow, PeerRow, RejectionRow, RingOverview } from './model.ts';
+import type { RingReading } from './reading.ts';
+import { bounded, compareText, naturalKey, sum } from './words.ts';
+
+const REJECTIONS_MAX = 50;
+
+/** As LastTime says. */
+const LATELY_MS = 120_000;
+
+/** The living member at an address, escaped. */
+type NameAt = (address: string) => string | null;
+
+/** `against`: what stands against the next step. `rowsMax`: of members, and of peers. */
+export function tablesOf(
+  ring: RingReading,
+  against: readonly Objection[],
+  rowsMax: number,
+): Pick<RingOverview, 'members' | 'peers' | 'rejections'> {
+  const names = new Map<string, string | null>();
+  for (const { member } of ring.members) {
+    if (isLiving(member)) names.set(member.address, names.has(member.address) ? null : escapeText(member.name));
+  }
+  const nameAt: NameAt = (address) => names.get(address) ?? null;
+  return {
+    members: membersOf(ring, against, rowsMax),
+    peers: peersOf(ring, nameAt, rowsMax),
+    rejections: rejectionsOf(ring, nameAt),
+  };
+}
+
+interface MarkedMember extends Pick<MemberRow, 'doubtful' | 'inTheWay'> {
+  readonly judged: JudgedMember;
+  readonly order: string;
+}
+
+function membersOf(ring: RingReading, against: readonly Objection[], rowsMax: number): Bounded<MemberRow> {
+  const keyOf = ({ name, address }: Pick<Objection, 'name' | 'address'>) => `${name} ${address}`;
+  const warned = new Set(ring.warnings.filter(({ kind }) => kind === 'member').map(keyOf));
+  const cut = new Set(against.filter(({ cuts }) => cuts).map(keyOf));
+  const objected = new Set(against.map(keyOf));
+  const marked = ring.members.map((judged): MarkedMember => {
+    const key = keyOf(judged.member);
+    const doubtful =
+      warned.has(key) || ring.disputed.has(judged) || (isLiving(judged.member) && hasForeignFence(judged.shown));
+    const inTheWay = cut.has(key) ? 'cut' : objected.has(key) ? 'unknown' : null;
+    return { judged, order: naturalKey(key), doubtful: doubtful && judged.belongs !== 'foreign', inTheWay };
+  });
+  marked.sort((a, b) => rankOf(a) - rankOf(b) || compareText(a.order, b.order));
+  return bounded(marked, rowsMax, (row) => showMember(row, ring));
+}
+
+function rankOf({ judged, doubtful, inTheWay }: MarkedMember): number {
+  if (!isLiving(judged.member)) return 5;
+  if (judged.belongs === 'foreign') return 0;
+  if (doubtful) return 1;
+  return inTheWay === 'cut' ? 2 : inTheWay === 'unknown' ? 3 : 4;
+}
+
+function showMember({ judged, doubtful, inTheWay }: MarkedMember, { fences, zones, nowMs }: RingReading): MemberRow {
+  const { member, belongs, evidence } = judged;
+  const { name, address, port, state, labelState, foreignLabel } = member;
+  const local = belongs === 'own' ? fences.find(({ app }) => app === name) : undefined;
+  const zone = decodeNodeMeta(member.meta)?.zone || zones.get(address);
+  return {
+    name: escapeText(name),
+    address,
+    port,
+    zone: zone === undefined ? null : escapeText(zone),
+    state,
+    local: local !== undefined,
+    labelState: labelState === 'own' || labelState === 'none' || labelState === 'foreign' ? labelState : null,
+    belongs,
+    evidence,
+    cluster: foreignLabel === undefined ? null : escapeBytes(foreignLabel),
+    doubtful,
+    inTheWay,
+    fence: local?.stage ?? fenceOf(judged),
+    heard: lastTime(member.lastHeardMs ?? 0, nowMs),
+  };
+}
+
+function fenceOf({ shown }: JudgedMember): MemberRow['fence'] {
+  if (hasForeignFence(shown)) return 'foreign';
+  return shown?.fence?.outcome === 'fence' ? shown.fence.stage : (shown?.fence?.outcome ?? 'unknown');
+}
+
+function lastTime(atMs: number, nowMs: number): LastTime {
+  if (atMs === 0) return null;
+  return nowMs - atMs <= LATELY_MS ? 'lately' : time(atMs);
+}
+
+function peersOf(ring: RingReading, nameAt: NameAt, rowsMax: number): Bounded<PeerRow> {
+  const knockers = ring.fences.flatMap(({ knocks }) => knocks.knockers).filter(({ label }) => label !== '');
+  const labels = new Map(knockers.map(({ address, label }) => [address, label]));
+  const peers = ring.peers.map((record) => ({
+    record,
+    order: naturalKey(record.address),
+    labelState: labelStateOf(record),
+  }));
+  peers.sort(
+    (a, b) => Number(b.labelState === 'foreign') - Number(a.labelState === 'foreign') || compareText(a.order, b.order),
+  );
+  return bounded(peers, rowsMax, ({ record, labelState }) => {
+    const { address } = record;
+    return {
+      address,
+      name: labelState === 'foreign' ? ring.foreignName(address, labels.get(address) ?? '') : nameAt(address),
+      labelState,
+      admitted: ring.lowest.admission.admits(address),
+      heard: lastTime(heardMs(record), ring.nowMs),
+    };
+  });
+}
+
+function labelStateOf(record: PeerRecord): PeerRow['labelState'] {
+  const lastMs = heardMs(record);
+  if (record.ambiguous) return 'mixed';
+  if (lastMs === 0) return null;
+  return lastMs === record.lastForeignMs ? 'foreign' : lastMs === record.lastOwnMs ? 'own' : 'none';
+}
+
+function rejectionsOf(ring: RingReading, nameAt: NameAt): Bounded<RejectionRow> {
+  const idOf = ({ peer, direction, kind, reason, wouldRejectAt }: Rejected) =>
+    `${peer.address} ${direction} ${kind} ${reason} ${wouldRejectAt ?? 'rejected'}`;
+  const newestFirst = ring.fences.flatMap(({ rejections }) => rejections).sort((a, b) => b.lastMs - a.lastMs);
+  return bounded(groups(newestFirst, idOf), REJECTIONS_MAX, (rows) => {
+    const [latest] = rows;
+    const { peer, label, labelState, direction, kind, reason } = latest;
+    return {
+      id: idOf(latest),
+      // A foreigner may have the address of a member of ours that died.
+      name: labelState === 'foreign' ? ring.foreignName(peer.address, label) : nameAt(peer.address),
+      address: peer.address,
+      label: label || null,
+      direction,
+      kind,
+      reason,
+      sentence: REASON_SENTENCES[reason],
+      why: ring.peerText(latest) ?? null,
+      excerpt: rows.find(({ excerpt }) => excerpt !== '')?.excerpt ?? '',
+      wouldRejectAt: latest.wouldRejectAt ?? null,
+      count: sum(rows, ({ count }) => count),
+      first: time(Math.min(...rows.map(({ firstMs }) => firstMs))),
+      last: time(latest.lastMs),
+    };
+  });
+}

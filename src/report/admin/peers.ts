@@ -1,0 +1,77 @@
+/** `/api/v1/peers` and `/api/v1/rejections` as values: what a fence remembers of peers, and which frames it rejected lately. */
+
+import { type FenceState, peerRecords } from '../../control/fence/state.ts';
+import { type PeerText, peerTextOf } from '../../control/telemetry/peer-text.ts';
+import type { PeerRecord } from '../../core/gossip/peers.ts';
+import type { SealedPeer } from '../../core/gossip/seals.ts';
+import { REASON_SENTENCES, REJECT_REASONS } from '../../core/policy/reason.ts';
+import { formatEndpoint } from '../../core/protocol/address.ts';
+import { time, timeOrNull } from './http.ts';
+
+/** Peers that one answer holds, the ones heard or sent to last. */
+const PEERS_MAX = 1_000;
+
+/** The peers that `fences` remember, the latest first. */
+export function peersOf(fences: readonly FenceState[]): unknown {
+  return {
+    fences: fences.map((fence) => {
+      const nowMs = fence.context.now();
+      const sealed = new Map(fence.inspection.seals?.peers(nowMs).map((peer) => [peer.address, peer]));
+      const records = peerRecords(fence, nowMs).sort((a, b) => latestMs(b) - latestMs(a));
+      return {
+        name: fence.config.name,
+        total: records.length,
+        peers: records.slice(0, PEERS_MAX).map((record) => showPeer(record, sealed.get(record.address))),
+      };
+    }),
+  };
+}
+
+function latestMs({ lastOwnMs, lastNoneMs, lastForeignMs, lastSentMs, unlabelled }: PeerRecord): number {
+  return Math.max(lastOwnMs, lastNoneMs, lastForeignMs, lastSentMs, unlabelled?.lastMs ?? 0);
+}
+
+function showPeer(record: PeerRecord, sealed: SealedPeer | undefined) {
+  return {
+    address: record.address,
+    port: record.port === 0 ? null : record.port,
+    proven: record.proven,
+    foreign: record.foreign,
+    ambiguous: record.ambiguous,
+    lastOwn: timeOrNull(record.lastOwnMs),
+    lastUnlabelled: timeOrNull(record.lastNoneMs),
+    lastForeign: timeOrNull(record.lastForeignMs),
+    lastSent: timeOrNull(record.lastSentMs),
+    unlabelled: showUnlabelled(record.unlabelled),
+    sealed: showSealed(sealed),
+  };
+}
+
+export function showUnlabelled(seen: PeerRecord['unlabelled']) {
+  return seen === undefined ? null : { count: seen.count, since: time(seen.sinceMs), last: time(seen.lastMs) };
+}
+
+/** Whether the app and this peer can decrypt each other's gossip. Null if no encrypted gossip was seen. */
+export function showSealed(peer: SealedPeer | undefined) {
+  if (peer === undefined) return null;
+  const { state, byApp, byPeer, frames } = peer;
+  return { state, byApp, byPeer, frames: frames ?? null };
+}
+
+/** What `fences` rejected lately, the newest first, and what each reason means. */
+export function rejectionsOf(fences: readonly FenceState[], limit: number, peerText?: PeerText): unknown {
+  const rows = fences.map(({ config, rejections }) => ({
+    name: config.name,
+    leftOut: rejections.leftOut(),
+    rejections: rejections.rejections(limit).map(({ peer, firstMs, lastMs, unlisted, ...row }) => ({
+      ...row,
+      peer: formatEndpoint(peer),
+      why: (peerText ?? peerTextOf(config.sources))({ peer, unlisted }) ?? null,
+      firstSeen: time(firstMs),
+      lastSeen: time(lastMs),
+    })),
+  }));
+  const used = new Set(rows.flatMap((row) => row.rejections.map(({ reason }) => reason)));
+  const reasons = REJECT_REASONS.filter((reason) => used.has(reason));
+  return { fences: rows, reasons: Object.fromEntries(reasons.map((reason) => [reason, REASON_SENTENCES[reason]])) };
+}

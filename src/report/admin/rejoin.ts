@@ -1,0 +1,54 @@
+/** `POST /api/v1/rejoin`: has one fence of a ring join its halves (identity/rejoin.ts). Clients are authorised as for a change of stage. */
+import type { FenceState } from '../../control/fence/state.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import { denyWrite, type WriteToken } from './auth.ts';
+import { type AdminRequest, type AdminResponse, failure, json } from './http.ts';
+import type { ProcessState } from './state.ts';
+
+export async function rejoinRing(
+  view: ProcessState,
+  request: AdminRequest,
+  writeToken: WriteToken,
+): Promise<AdminResponse> {
+  const denied = denyWrite(request, writeToken);
+  if (denied !== undefined) return denied;
+  const wanted = readBody(request.body);
+  if (wanted === undefined) return failure(400, 'the body must be a JSON object that holds nothing but ring, as text');
+  const rings = view.rings.list();
+  const [ring, second] = rings.filter(({ id }) => wanted.ring === undefined || id === wanted.ring);
+  const names = rings.map(({ id }) => id).join(', ') || 'none';
+  if (ring === undefined) return failure(404, `no such ring here; there are: ${names}`);
+  if (second !== undefined) return failure(400, `say which ring (--ring): ${names}`);
+  const doubt = view.gateway?.doubts().get(ring.id);
+  if (doubt !== undefined) return failure(409, `nothing was joined, because ${ring.id} may be several rings: ${doubt}`);
+  const [fence] = ring.fences.toSorted((a, b) => fitnessOf(b) - fitnessOf(a));
+  const members = (await fence?.adoption.rejoin()) ?? 'the ring has no fence here';
+  if (typeof members === 'string') return failure(409, `nothing was joined: ${members}`);
+  return json(200, {
+    ring: ring.id,
+    fence: fence?.config.name,
+    members: members.map(({ name, address, outcome, why }) => ({
+      name: name === undefined ? null : escapeText(name),
+      address,
+      outcome,
+      why: why ?? null,
+    })),
+  });
+}
+
+/** A running app in the largest half comes first. */
+function fitnessOf({ path, inspection, context }: FenceState): number {
+  return path.appUp() === false ? -1 : (inspection.gossip?.memberCounts(context.now()).alive ?? 0);
+}
+
+/** Other keys are refused, so that the signed body of a stage request cannot be replayed here. */
+function readBody(body: string): { readonly ring: string | undefined } | undefined {
+  try {
+    const value: unknown = JSON.parse(body);
+    if (typeof value !== 'object' || value === null || Array.isArray(value)) return undefined;
+    const { ring, ...rest } = value as Readonly<Record<string, unknown>>;
+    return (ring === undefined || typeof ring === 'string') && Object.keys(rest).length === 0 ? { ring } : undefined;
+  } catch {
+    return undefined;
+  }
+}

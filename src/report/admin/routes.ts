@@ -1,0 +1,208 @@
+/** The routes of the admin API, each from a request to a response, without a socket. */
+
+import type { FenceState } from '../../control/fence/state.ts';
+import { adoptionOf } from './adoption.ts';
+import { denyWrite, tokenUsedBy, type WriteToken } from './auth.ts';
+import { type AdminRequest, type AdminResponse, failure, JSON_TYPE, json, REPORT_PATH, text } from './http.ts';
+import { MEMBERS_LIMIT, membersOf } from './members.ts';
+import { LISTENERS_MAX, LISTENERS_PER_CLIENT_MAX, type OverviewFeed } from './overview/feed.ts';
+import { pageFile, wantsPage } from './page.ts';
+import { peersOf, rejectionsOf } from './peers.ts';
+import { rejoinRing } from './rejoin.ts';
+import { changeStage } from './stage-change.ts';
+import type { ProcessState } from './state.ts';
+import { statusOf } from './status.ts';
+
+/** Rows of rejections that one answer holds for a fence. */
+export const REJECTIONS_LIMIT = { fallback: 100, max: 500 } as const;
+
+interface Route {
+  readonly method: 'GET' | 'POST';
+  readonly what: string;
+  answer(
+    view: ProcessState,
+    request: AdminRequest,
+    writeToken: WriteToken,
+    feed?: OverviewFeed,
+  ): AdminResponse | Promise<AdminResponse>;
+}
+
+const ROUTES: Readonly<Record<string, Route>> = {
+  '/': {
+    method: 'GET',
+    what: 'this list; in a browser, the page',
+    answer: (_, request) => (wantsPage(request) ? pageFile('index.html', request) : text(200, endpoints())),
+  },
+  '/page.js': { method: 'GET', what: "the page's script", answer: (_, request) => pageFile('page.js', request) },
+  '/page.css': { method: 'GET', what: "the page's styles", answer: (_, request) => pageFile('page.css', request) },
+  '/healthz': { method: 'GET', what: 'the process is alive', answer: () => text(200, 'ok\n') },
+  '/startupz': { method: 'GET', what: 'rules in place, sockets open: the app may start', answer: forwarding },
+  '/readyz': {
+    method: 'GET',
+    what: 'rules in place, sockets open, app reachable; 503 says what is missing',
+    answer: ready,
+  },
+  '/metrics': { method: 'GET', what: 'Prometheus metrics', answer: metrics },
+  '/api/v1/status': { method: 'GET', what: 'every fence', answer: async (view) => json(200, await statusOf(view)) },
+  '/api/v1/overview': { method: 'GET', what: 'every ring, with its verdict and advice', answer: fromFeed(overview) },
+  '/api/v1/events': {
+    method: 'GET',
+    what: 'the overview whenever it changes, as server-sent events',
+    answer: fromFeed(events),
+  },
+  '/api/v1/peers': {
+    method: 'GET',
+    what: 'the memory of peers (?fence=)',
+    answer: (view, request) => ofFences(view, request, (fences) => json(200, peersOf(fences))),
+  },
+  '/api/v1/members': {
+    method: 'GET',
+    what: `the ring as gossip tells it (?fence=, ?limit=1..${MEMBERS_LIMIT.max})`,
+    answer: (view, request) => limited(view, request, MEMBERS_LIMIT, membersOf),
+  },
+  '/api/v1/adoption': {
+    method: 'GET',
+    what: 'which stage is safe next, and which members block it (?fence=, ?brief=true)',
+    answer: adoption,
+  },
+  '/api/v1/rejections': {
+    method: 'GET',
+    what: `recent rejections (?fence=, ?limit=1..${REJECTIONS_LIMIT.max})`,
+    answer: (view, request) => {
+      const peerText = view.gateway?.peerText;
+      return limited(view, request, REJECTIONS_LIMIT, (fences, limit) => rejectionsOf(fences, limit, peerText));
+    },
+  },
+  '/api/v1/stage': {
+    method: 'POST',
+    what: 'change a stage: {"fence": "", "stage": "", "force": false}; "label" (hex) in place of "fence": every fence of that cluster; with it, "check": true changes nothing',
+    answer: changeStage,
+  },
+  [REPORT_PATH]: {
+    method: 'POST',
+    what: 'a gateway reports its rings to the elected gateway',
+    answer: (view, request, writeToken) =>
+      denyWrite(request, writeToken) ??
+      view.report?.(request.body, tokenUsedBy(request, writeToken) ?? '') ??
+      failure(404, 'this is not a gateway of the chart'),
+  },
+  '/api/v1/rejoin': { method: 'POST', what: 'join the halves of a split ring: {"ring": ""}', answer: rejoinRing },
+  '/api/v1/retire': {
+    method: 'POST',
+    what: 'a gateway removes its rules from all pods of the node, and stops guarding them',
+    answer: retire,
+  },
+};
+
+/** What a gateway answers inside a pod: to other fences and gateways, to `--fleet`, and to the init container that waits for the fence. */
+export const PEER_PATHS: ReadonlySet<string> = new Set(['/api/v1/adoption', '/api/v1/stage', REPORT_PATH, '/startupz']);
+
+/** Answers one request. */
+export async function route(
+  view: ProcessState,
+  request: AdminRequest,
+  writeToken: WriteToken,
+  feed?: OverviewFeed,
+): Promise<AdminResponse> {
+  const found = Object.hasOwn(ROUTES, request.path) ? ROUTES[request.path] : undefined;
+  if (found === undefined) return failure(404, 'no such path; GET / lists them');
+  // HEAD is a GET whose body the server leaves out.
+  const method = request.method === 'HEAD' ? 'GET' : request.method;
+  if (method !== found.method) return failure(405, `use ${found.method}`, { allow: found.method });
+  return found.answer(view, request, writeToken, feed);
+}
+
+async function retire(view: ProcessState, request: AdminRequest, writeToken: WriteToken): Promise<AdminResponse> {
+  const denied = denyWrite(request, writeToken);
+  if (denied !== undefined) return denied;
+  // A signature covers the body and not the path, so whoever was sent a signed request could replay it here.
+  if (request.headers.authorization?.startsWith('Ringfence '))
+    return failure(403, 'retiring needs the write token itself');
+  if (view.retire === undefined) return failure(404, 'this is not a gateway');
+  const failed = await view.retire();
+  return json(failed.length === 0 ? 200 : 500, { failed });
+}
+
+function endpoints(): string {
+  const lines = Object.entries(ROUTES).map(
+    ([path, { method, what }]) => `${method.padEnd(4)} ${path.padEnd(20)} ${what}`,
+  );
+  return `ringfence admin API\n\n${lines.join('\n')}\n`;
+}
+
+function ready(view: ProcessState): Promise<AdminResponse> {
+  return probe(view, 'ready', view.notReady);
+}
+
+/** Leaves the app out: it starts only after this passes, so each would wait for the other. */
+function forwarding(view: ProcessState): Promise<AdminResponse> {
+  return probe(view, 'forwarding', view.notForwarding ?? view.notReady);
+}
+
+async function probe(view: ProcessState, state: string, whyNot: ProcessState['notReady']): Promise<AdminResponse> {
+  const reasons =
+    view.gatewayNotReady === undefined
+      ? view.fences.flatMap(({ config: { name } }) => whyNot(name).map((reason) => `${name}: ${reason}`))
+      : await view.gatewayNotReady();
+  return reasons.length === 0 ? text(200, `${state}\n`) : text(503, `not ${state}\n${reasons.join('\n')}\n`);
+}
+
+async function metrics(view: ProcessState): Promise<AdminResponse> {
+  const { contentType, body } = await view.metrics();
+  return { status: 200, contentType, body };
+}
+
+function fromFeed(answer: (feed: OverviewFeed, request: AdminRequest) => ReturnType<Route['answer']>): Route['answer'] {
+  return (_view, request, _writeToken, feed) =>
+    feed === undefined ? failure(404, 'there is no overview here') : answer(feed, request);
+}
+
+async function overview(feed: OverviewFeed): Promise<AdminResponse> {
+  return { status: 200, contentType: JSON_TYPE, body: `${await feed.json()}\n` };
+}
+
+function events(feed: OverviewFeed, { remoteAddress }: AdminRequest): AdminResponse {
+  if (!feed.hasRoom(remoteAddress)) {
+    const why = `too many listeners: at most ${LISTENERS_MAX}, and ${LISTENERS_PER_CLIENT_MAX} of one address`;
+    return failure(503, why, { 'retry-after': '10', connection: 'close' });
+  }
+  return {
+    status: 200,
+    contentType: 'text/event-stream; charset=utf-8',
+    body: '',
+    // Otherwise nginx holds events back until its buffer is full.
+    headers: { 'x-accel-buffering': 'no' },
+    stream: (out) => feed.listen(remoteAddress, out),
+  };
+}
+
+function adoption(view: ProcessState, request: AdminRequest): AdminResponse {
+  const brief = request.query.get('brief') ?? 'false';
+  if (brief !== 'true' && brief !== 'false') return failure(400, 'brief must be true or false');
+  return ofFences(view, request, (fences) => json(200, adoptionOf(view, fences, brief === 'true')));
+}
+
+/** An answer of at most `?limit=` rows. */
+function limited(
+  view: ProcessState,
+  request: AdminRequest,
+  { fallback, max }: { readonly fallback: number; readonly max: number },
+  answer: (fences: readonly FenceState[], limit: number) => unknown,
+): AdminResponse {
+  const given = request.query.get('limit');
+  const limit = given === null ? fallback : /^\d{1,5}$/.test(given) ? Number(given) : 0;
+  if (limit < 1 || limit > max) return failure(400, `limit must be 1 to ${max}`);
+  return ofFences(view, request, (fences) => json(200, answer(fences, limit)));
+}
+
+/** All fences, or the one that the query names. */
+function ofFences(
+  view: ProcessState,
+  request: AdminRequest,
+  answer: (fences: readonly FenceState[]) => AdminResponse,
+): AdminResponse {
+  const name = request.query.get('fence');
+  if (name === null) return answer(view.fences);
+  const fences = view.fences.filter(({ config }) => config.name === name);
+  return fences.length === 0 ? failure(404, 'no fence of that name') : answer(fences);
+}

@@ -1,0 +1,176 @@
+/** `/api/v1/status` as a value: each fence in figures, its next step, and notes (notes.ts). Keys and their order are part of the API. */
+
+import { marksOf } from '../../control/adoption/readiness/marks.ts';
+import { objectionText } from '../../control/adoption/readiness/readiness.ts';
+import { type FenceState, foreignAddresses, nextStage, readyToAdvance } from '../../control/fence/state.ts';
+import { peerTextOf } from '../../control/telemetry/peer-text.ts';
+import { alarmText, warningText } from '../../core/gossip/merge/merged-rings.ts';
+import { type CounterReading, readCounters } from '../../core/policy/counters.ts';
+import { LABEL_STATES, type LabelState } from '../../core/policy/decide.ts';
+import { escapeBytes } from '../../core/protocol/codec/text.ts';
+import { ringIdOf } from '../../inputs/config/resolve.ts';
+import { showDns, showFallbacks } from './adoption.ts';
+import { encryptionStatus } from './encryption.ts';
+import { gatewayStatus } from './gateway-status.ts';
+import { awayStatus, marksStatus } from './hold.ts';
+import { time } from './http.ts';
+import { notesOf } from './notes.ts';
+import type { ProcessState } from './state.ts';
+
+/** How many foreign labels, merge alarms, merge warnings and fall-backs are listed. Other routes, the metrics and the log have more. */
+const ROWS_MAX = 20;
+/** Lines on who stands against the next step; all are at /api/v1/adoption. */
+const AGAINST_MAX = 5;
+
+export type FenceStatus = ReturnType<typeof fenceStatus>;
+export type Status = Awaited<ReturnType<typeof statusOf>>;
+
+export async function statusOf(state: ProcessState) {
+  const gateway = state.gateway === undefined ? {} : { gateway: await gatewayStatus(state.gateway, state) };
+  return { version: state.version, ...gateway, fences: state.fences.map((fence) => fenceStatus(fence, state)) };
+}
+
+function fenceStatus(fence: FenceState, state: ProcessState) {
+  const { config, context, path, rejections, inspection } = fence;
+  const { labelModes } = fence;
+  const { learned } = fence.app;
+  const nowMs = context.now();
+  const counters = readCounters(fence.counterBuffers());
+  const open = path.counts();
+  const notReady = state.notReady(config.name);
+  const encryption = encryptionStatus(fence);
+  const [away, marks] = [awayStatus([fence]), marksStatus(marksOf(fence.adoption.evidence.situation()), 1)];
+  const peerText = state.gateway?.peerText ?? peerTextOf(config.sources);
+  return {
+    name: config.name,
+    cluster: ringIdOf(config),
+    label: escapeBytes(config.label, config.label.length),
+    stage: fence.adoption.machine.stage(),
+    ceiling: config.ceiling?.stage ?? null,
+    mode: config.mode.kind,
+    engine: path.engine,
+    engineReason: fence.engineReason,
+    app: {
+      sends: labelModes.sends,
+      takes: labelModes.takes,
+      label: learned ? escapeBytes(learned.label, learned.label.length) : null,
+      up: path.appUp() ?? null,
+    },
+    wire: labelModes.wire,
+    admissionRules: context.admission().hasRules,
+    ready: notReady.length === 0,
+    notReady,
+    frames: frameTotals(counters),
+    rejected: sumBy(counters.rejected, ({ reason }) => reason),
+    wouldReject: sumBy(counters.wouldReject, ({ stage }) => stage),
+    wouldStrand: sumBy(counters.wouldStrand, ({ stage }) => stage),
+    fallbacks: counters.fallbacks,
+    dropped: sumBy(counters.dropped, ({ reason }) => reason),
+    sessions: open.sessions,
+    streams: { inbound: open.streamsInbound, outbound: open.streamsOutbound },
+    foreignPeers: foreignAddresses(fence, nowMs, context.peers.records(nowMs, 'addresses')).size,
+    foreignLabels: rejections
+      .foreignLabels(nowMs, ROWS_MAX)
+      .map(({ label, count, lastMs }) => ({ label, count, lastSeen: time(lastMs) })),
+    ring: ringStatus(fence, nowMs),
+    inspectionSkipped: Object.fromEntries(Object.entries(inspection.skipped() ?? {}).filter(([, count]) => count > 0)),
+    quarantine: { on: config.quarantine, foreigners: quarantinedMembers(fence, nowMs), ...counters.quarantined },
+    encryption,
+    tls: tlsStatus(fence),
+    adoption: adoptionStatus(fence),
+    notes: [away?.note ?? [], marks?.note ?? [], notesOf(fence, encryption, state.fileProblems(), peerText)].flat(),
+    away,
+    marks,
+  };
+}
+
+/** Passing and rejected frames by what their label said, both directions together. */
+function frameTotals({ frames }: CounterReading) {
+  const total = (state: LabelState, verdict: 'pass' | 'reject') =>
+    frames
+      .filter((row) => row.labelState === state && row.verdict === verdict)
+      .reduce((sum, { value }) => sum + value, 0);
+  return Object.fromEntries(
+    LABEL_STATES.map((state) => [state, { pass: total(state, 'pass'), reject: total(state, 'reject') }]),
+  ) as Record<LabelState, { readonly pass: number; readonly reject: number }>;
+}
+
+/** Sums of the counts above zero by a key. */
+function sumBy<Row extends { readonly value: number }, Key extends string>(
+  rows: readonly Row[],
+  keyOf: (row: Row) => Key,
+): Partial<Record<Key, number>> {
+  const sums: Partial<Record<Key, number>> = {};
+  for (const row of rows) if (row.value > 0) sums[keyOf(row)] = (sums[keyOf(row)] ?? 0) + row.value;
+  return sums;
+}
+
+/** Null while inspection is off. */
+function ringStatus({ inspection: { gossip } }: FenceState, nowMs: number) {
+  if (gossip === undefined) return null;
+  const { keys, instances } = gossip.instances(nowMs);
+  const findings = <Row>(
+    rows: readonly Row[],
+    show: (row: Row) => { readonly since: string; readonly text: string },
+  ) => ({
+    total: rows.length,
+    shown: rows.slice(0, ROWS_MAX).map(show),
+  });
+  return {
+    members: gossip.memberCounts(nowMs),
+    foreignSightings: gossip.foreignTuples(nowMs).length,
+    kvKeys: keys.length,
+    instances: instances.length,
+    // The newest first.
+    mergeAlarms: findings(gossip.alarms(nowMs), (alarm) => ({ since: time(alarm.atMs), text: alarmText(alarm) })),
+    // Those that last longest first.
+    mergeWarnings: findings(gossip.warnings(nowMs), (warning) => ({
+      since: time(warning.sinceMs),
+      text: warningText(warning),
+    })),
+    canTellMerges: gossip.canTellMerges(),
+    warmingUp: gossip.warmingUp(nowMs),
+  };
+}
+
+/** How many members quarantine strips because they were seen under a foreign label; it also strips members outside the identity rules. */
+function quarantinedMembers({ config, inspection: { gossip } }: FenceState, nowMs: number): number {
+  const foreign = config.quarantine && gossip !== undefined ? gossip.quarantineRules(nowMs).foreign : [];
+  // A member that is also outside of the rules is listed twice.
+  return new Set(foreign.map(({ name, address, port }) => JSON.stringify([name, address, port]))).size;
+}
+
+/** Null where the fence opens no TLS. */
+function tlsStatus({ tls }: FenceState) {
+  const notAfterMs = tls.notAfterMs();
+  return notAfterMs === undefined ? null : { notAfter: time(notAfterMs), problem: tls.problem() ?? null };
+}
+
+function adoptionStatus(fence: FenceState) {
+  const { machine, evidence } = fence.adoption;
+  const to = nextStage(fence);
+  const step = to === undefined ? undefined : evidence.step(to);
+  return {
+    origin: machine.origin(),
+    since: time(machine.sinceMs()),
+    starting: machine.starting(),
+    auto: machine.auto(),
+    waitsFor: machine.waitsFor() ?? null,
+    // Null at the highest stage that the fence can be at.
+    next:
+      step === undefined
+        ? null
+        : {
+            to: step.to,
+            readiness: step.readiness,
+            againstTotal: step.againstTotal,
+            against: step.against.slice(0, AGAINST_MAX).map(objectionText),
+            notes: step.notes,
+          },
+    readyToAdvance: readyToAdvance(fence),
+    fallbacks: showFallbacks(fence, ROWS_MAX),
+    ambiguous: evidence.ambiguous(),
+    removable: evidence.removable(),
+    dns: showDns(fence),
+  };
+}

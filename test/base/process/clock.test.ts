@@ -1,0 +1,34 @@
+import t from 'tap';
+import { type Clock, every, untilMultiple } from '../../../src/base/process/clock.ts';
+import { createFakeClock } from './fake-clock.ts';
+
+t.test('what repeats is called at the same moments, whenever it began, until it is stopped', async (t) => {
+  const clock = createFakeClock(100);
+  const calls: string[] = [];
+  every(clock, 1_000, () => calls.push(`a ${clock.now()}`));
+  await clock.pass(600);
+  const stop = every(clock, 1_000, () => {
+    calls.push(`b ${clock.now()}`);
+    stop();
+  });
+  await clock.pass(2_000);
+  t.strictSame(calls, ['a 1000', 'b 1000', 'a 2000']);
+});
+
+t.test('an early timer makes no second call, and a late one no burst', async (t) => {
+  const callsWith = async (errorMs: number) => {
+    const fake = createFakeClock(0);
+    const clock: Clock = { now: fake.now, after: (ms, act) => fake.after(Math.max(1, ms + errorMs), act) };
+    const calls: number[] = [];
+    every(clock, 1_000, () => calls.push(clock.now()));
+    await fake.pass(4_500);
+    return calls;
+  };
+  t.strictSame(await callsWith(-1), [999, 1_999, 2_999, 3_999]);
+  t.strictSame(await callsWith(1_200), [2_200, 4_200]);
+});
+
+t.test('a timer that fires a little early waits for the multiple after the one that it was set for', async (t) => {
+  const waits = [5_000, 5_000.5, 5_400, 5_999.2].map((nowMs) => untilMultiple({ now: () => nowMs }, 1_000));
+  t.strictSame(waits, [1_000, 1_000, 600, 1_001]);
+});

@@ -1,0 +1,390 @@
+/** The check of a cluster, from the API server's answers to the verdict on each ring. */
+import t, { type Test } from 'tap';
+import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
+import { checkCluster, PAGES_MAX_MS, SECOND_LOOK_MS } from '../../../src/commands/check/check.ts';
+import { createApi } from '../../../src/inputs/kubernetes/api.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { matches } from '../../matches.ts';
+import {
+  alertmanagerPod,
+  consulClientPod,
+  gatewayPod,
+  lokiPod,
+  makePod,
+  pendingGatewayPod,
+} from '../../modes/gateway/pods.ts';
+import {
+  binding,
+  configOf,
+  gatewayOf,
+  gossip,
+  listOf,
+  node,
+  type Played,
+  played,
+  ring,
+  ringObject,
+  serveCluster,
+} from './played-cluster.ts';
+
+/** The second look comes at once. `endTime` uses up the time of the whole check. */
+async function start(t: Test, cluster: Played, settings = '') {
+  const { socketPath, asked } = await serveCluster(t, cluster);
+  let endTime = () => {};
+  const after = (ms: number, act: () => void) => {
+    if (ms === SECOND_LOOK_MS) act();
+    if (ms === PAGES_MAX_MS) endTime = act;
+    return () => {};
+  };
+  const progress: number[] = [];
+  const report = checkCluster({
+    // No request times out, however busy the machine is.
+    api: createApi({ server: 'http://localhost', socketPath }, createFakeClock()),
+    clock: { ...SYSTEM_CLOCK, after },
+    gateway: gatewayOf(settings),
+    context: undefined,
+    onProgress: (read) => progress.push(read),
+  });
+  return { report, asked, progress, endTime: () => endTime() };
+}
+
+const check = async (t: Test, cluster: Played, settings = '') => (await start(t, cluster, settings)).report;
+const verdicts = async (t: Test, cluster: Played) =>
+  (await check(t, cluster)).rings.map(({ ring, verdict }) => `${ring} ${verdict}`);
+const findings = async (t: Test, cluster: Played) =>
+  (await check(t, cluster)).rings.flatMap((one) => one.findings.map(({ kind, text }) => `${kind}: ${text}`));
+
+t.test('a whole ring with a label of its own is well, and nothing but GET is sent', async (t) => {
+  const { report, asked, progress } = await start(t, { pods: ring('a', 3) });
+  t.strictSame((await report).rings, [
+    {
+      ring: 'a.default',
+      verdict: 'well',
+      members: 3,
+      read: 3,
+      labels: ['a'],
+      stage: null,
+      mergedWith: [],
+      parts: [],
+      findings: [],
+    },
+  ]);
+  t.strictSame([...new Set(asked.map((line) => line.split(' ')[0]))], ['GET']);
+  t.strictSame(progress, [0, 1, 2, 3]);
+});
+
+t.test('merged rings name each other, and come first', async (t) => {
+  const [a, b, c] = [ring('a', 2), ring('b', 2, ''), ring('c', 1, '')];
+  gossip([...b, ...c]);
+  matches(t, (await check(t, { pods: [...a, ...b, ...c] })).rings, [
+    { ring: 'b.default', verdict: 'merged', mergedWith: ['c.default'] },
+    { ring: 'c.default', verdict: 'merged', mergedWith: ['b.default'] },
+    { ring: 'a.default', verdict: 'well' },
+  ]);
+});
+
+t.test('a dead member whose address another ring has now is no merge, also under the same pod name', async (t) => {
+  const [a, b] = [ring('a', 2), ring('b', 2)];
+  gossip(a, { ...b[0].self, Name: 'b-0-ffffffff' });
+  t.strictSame(await verdicts(t, { pods: [...a, ...b] }), ['a.default unknown', 'b.default well']);
+});
+
+t.test('a merge with pods that the check was not asked about', async (t) => {
+  const [a, b] = [ring('a', 2), ring('b', 2, 'a', { namespace: 'other' })];
+  gossip([...a, ...b]);
+  const pods = [...a, ...b];
+  matches(t, (await check(t, { pods }, 'namespaces: [default]')).rings, [
+    { verdict: 'merged', mergedWith: ['the pod other/b-0', 'the pod other/b-1'] },
+  ]);
+  const limited = await check(t, { pods, forbidden: /^\/api\/v1\/(pods|nodes|namespaces)$/ }, 'namespaces: [default]');
+  matches(t, limited, {
+    rings: [
+      { verdict: 'unknown', findings: [{ text: /none of its pods: b-0-0a1b2c3d at 10\.1\.\d+\.\d+:7946 and b-1/ }] },
+    ],
+    unread: [/^The namespaces.* your role may not list them/, /^The nodes/, /^The pods of gateways/],
+    gateway: { fit: 'unknown' },
+  });
+});
+
+t.test('a pod of the namespace that names no release may be an own one', async (t) => {
+  const a = ring('a', 2);
+  const plain = played(makePod('ruler-0', {}, [], {}));
+  gossip(a, plain.self);
+  t.strictSame(await verdicts(t, { pods: [...a, plain] }), ['a.default unknown']);
+});
+
+t.test('a split ring has its parts', async (t) => {
+  const a = ring('a', 3);
+  gossip([a[1], a[2]], { ...a[0].self, Name: 'a-0-ffffffff' });
+  gossip([a[0]]);
+  matches(t, (await check(t, { pods: a })).rings, [{ verdict: 'split', parts: [['a-1', 'a-2'], ['a-0']] }]);
+});
+
+t.test('a pod that joins meanwhile is no split', async (t) => {
+  const a = ring('a', 2);
+  for (const pod of a) {
+    const lists = [listOf([pod.self]), pod.pages['3200/memberlist'] as string];
+    pod.pages['3200/memberlist'] = () => lists.shift() ?? 500;
+  }
+  t.strictSame(await verdicts(t, { pods: a }), ['a.default well']);
+});
+
+t.test('a member that one other does not list is not well', async (t) => {
+  const a = ring('a', 3);
+  a[0].pages['3200/memberlist'] = listOf([a[0].self, a[1].self]);
+  matches(t, await findings(t, { pods: a }), [/^unknown: Not all of its members list each other/]);
+});
+
+t.test('labels that protect nothing', async (t) => {
+  const [a, b, c, d, e] = [ring('a', 2), ring('b', 2), ring('c', 1, 'copied'), ring('d', 1, 'copied'), ring('e', 1)];
+  a[1].pages['3200/status/config'] = configOf('join_members: [a]');
+  for (const pod of b)
+    pod.pages['3200/status/config'] = configOf('cluster_label: b', 'cluster_label_verification_disabled: true');
+  e[0].pages['3200/status/config'] = '<html>';
+  t.strictSame(await findings(t, { pods: [...a, ...b, ...c, ...d, ...e] }), [
+    'no_label: The cluster label is missing at a-1, so any other ring without one can merge with it.',
+    'verification_off: Label verification is off at all of its members, so other rings are not rejected.',
+    "shared_label: Its label 'copied' is also that of d.default, so it does not keep them apart.",
+    "shared_label: Its label 'copied' is also that of c.default, so it does not keep them apart.",
+    'unknown: The cluster label of all of its members could not be read.',
+  ]);
+});
+
+t.test('fences stand in for a label at enforce, if every pod has one', async (t) => {
+  const object = (name: string, stage: string, members: number, fenced: number) => ({
+    metadata: { uid: name, namespace: 'default', name },
+    status: {
+      observedGeneration: 1,
+      installation: 'x',
+      conditions: [],
+      ring: `${name}.default`,
+      stage,
+      members,
+      fenced,
+    },
+  });
+  const ready = { status: { conditions: [{ type: 'Ready', status: 'True' }] } };
+  const gateway = played(
+    makePod('gateway', { 'app.kubernetes.io/name': 'ringfence', 'pod-template-generation': '1' }, [], ready),
+  );
+  const pods = ['a', 'b', 'c', 'd'].flatMap((name) => ring(name, 2, ''));
+  const gossiprings = [
+    object('a', 'enforce', 2, 2),
+    object('b', 'accept', 2, 2),
+    object('c', 'enforce', 3, 2),
+    object('d', 'enforce', 1, 1),
+  ];
+  matches(t, await check(t, { pods: [...pods, gateway], gossiprings }), {
+    rings: [
+      { ring: 'b.default', verdict: 'no_label', stage: 'accept' },
+      { ring: 'c.default', verdict: 'no_label', stage: null },
+      { ring: 'd.default', verdict: 'no_label', stage: null },
+      { ring: 'a.default', verdict: 'well', stage: 'enforce' },
+    ],
+    gateway: { fit: 'installed', install: null },
+  });
+  const { rings, gateway: left } = await check(t, { pods, gossiprings });
+  t.strictSame(
+    [rings[0]?.findings.map(({ kind }) => kind), left.fit],
+    [['gateways_gone', 'no_label'], 'yes'],
+    'an object that outlasts its gateways excuses no missing label',
+  );
+});
+
+t.test('rings whose gateways are gone are named, also those that the check does not select', async (t) => {
+  const gossiprings = [ringObject('a', 'enforce'), ringObject('b', 'observe'), ringObject('unselected', 'accept')];
+  const evicted = played(gatewayPod('node-1', { status: { phase: 'Failed' } }));
+  matches(t, await check(t, { pods: [...ring('a', 2), ...ring('b', 2), evicted], gossiprings }), {
+    rings: [
+      {
+        ring: 'a.default',
+        verdict: 'gateways_gone',
+        stage: null,
+        findings: [{ text: /at enforce, and keep new members out/ }],
+      },
+      { ring: 'b.default', verdict: 'gateways_gone', findings: [{ text: /at observe, and let all gossip pass/ }] },
+      { ring: 'unselected.default', verdict: 'gateways_gone' },
+    ],
+    removal: { notes: [/RINGFENCE_IMAGE/, /RINGFENCE_NETNS_DIR/] },
+  });
+});
+
+t.test("where no gateway has led, the chart's binding is the sign; an uninstall leaves no sign", async (t) => {
+  const pods = ring('a', 2);
+  matches(t, await check(t, { pods, bindings: [binding()] }), {
+    rings: [{ verdict: 'unknown', findings: [{ text: /was not uninstalled/ }] }],
+    removal: { command: /^ns=ringfence$/m },
+  });
+  const cleared = { ...ringObject('a', 'enforce'), spec: { stage: 'enforce' }, status: undefined };
+  matches(t, await check(t, { pods, gossiprings: [cleared] }), { rings: [{ verdict: 'well' }], removal: null });
+});
+
+t.test('no removal is offered while a gateway runs, waits, or cannot be seen', async (t) => {
+  const [pods, gossiprings] = [ring('a', 2), [ringObject('a', 'enforce')]];
+  for (const [gateway, text] of [
+    [gatewayPod('node-2'), /members on node-1, where no gateway runs/],
+    [pendingGatewayPod('node-1'), /members on node-1, where no gateway runs/],
+    [
+      gatewayPod('node-1', { labels: { 'app.kubernetes.io/instance': 'other' } }),
+      /Install the release ringfence again/,
+    ],
+  ] as const) {
+    matches(t, await check(t, { pods: [...pods, played(gateway)], gossiprings }), {
+      rings: [{ verdict: 'gateways_gone', findings: [{ text }] }],
+      removal: null,
+    });
+  }
+  matches(t, await check(t, { pods, gossiprings, forbidden: /v1\/pods$/ }, 'namespaces: [default]'), {
+    rings: [{ verdict: 'unknown', findings: [{ text: /whether its gateways still run/ }] }],
+    removal: null,
+  });
+});
+
+t.test('the removal leaves out nodes where it cannot run, and text that a shell would act on', async (t) => {
+  const down = {
+    ...node('down'),
+    status: { ...node('down').status, conditions: [{ type: 'Ready', status: 'Unknown' }] },
+  };
+  const nodes = [node('node-1'), down, node('virtual', {}, { type: 'virtual-kubelet' })];
+  const bindings = [
+    binding({
+      'ringfence.dev/image': 'a $(odd)',
+      'ringfence.dev/netns-dir': '/a\nodd',
+      'ringfence.dev/pull-secrets': '`odd` pull ',
+    }),
+  ];
+  const cluster = { pods: ring('a', 2), gossiprings: [ringObject('a', 'enforce')], nodes, bindings };
+  const { command = '', notes } = (await check(t, cluster)).removal ?? {};
+  t.strictSame(command.match(/(?<=NotIn, values: \[")[\w-]+/g), ['down', 'virtual']);
+  t.equal(command.includes('odd'), false);
+  matches(t, notes, [/RINGFENCE_IMAGE/, /RINGFENCE_NETNS_DIR/, /pull secret pull\./, /left out: down\./]);
+  matches(t, await check(t, { ...cluster, forbidden: /clusterrolebindings/ }), {
+    unread: [/^The ClusterRoleBindings.*may not list/],
+    removal: { command: /RINGFENCE_IMAGE/ },
+  });
+});
+
+t.test('pods with sidecars are never passed over in silence', async (t) => {
+  const initContainers = [{ name: 'ringfence', restartPolicy: 'Always' }];
+  const pods = [
+    ...ring('a', 2, '', { spec: { initContainers } }),
+    played(alertmanagerPod({ spec: { initContainers } })),
+  ];
+  matches(t, await check(t, { pods }), {
+    rings: [{ verdict: 'unknown', findings: [{ text: /sidecars/ }] }],
+    unchecked: [/^default\/alertmanager-main-0: such a pod has a sidecar/],
+  });
+});
+
+t.test('members with two labels, or of two apps, are not well', async (t) => {
+  const a = ring('a', 2);
+  a[1].pages['3200/status/config'] = configOf('cluster_label: new');
+  matches(t, await findings(t, { pods: a }), [/^unknown: Its members have different labels/]);
+  const b = [...ring('b', 1), ...ring('b', 1, 'b', { name: 'own-0', labels: { 'app.kubernetes.io/name': 'own' } })];
+  gossip(b);
+  matches(t, await findings(t, { pods: b }), [/^unknown: It may be several rings that have merged.*\(own, tempo\)/]);
+});
+
+t.test('what was not read is said, and is not well', async (t) => {
+  const a = ring('a', 6);
+  for (const [i, page] of [403, 503, 401, '{"SortedMembers":[{"Name":"x"}]}', listOf([a[0].self])].entries())
+    Object.assign(a[i + 1]?.pages ?? {}, { '3200/memberlist': page });
+  const pending = ring('b', 1, 'b', { status: { phase: 'Pending' } });
+  t.strictSame(await findings(t, { pods: [...a, ...pending, played(consulClientPod())] }), [
+    'unknown: a-1 could not be read: /memberlist on port 3200 is forbidden: your role needs the verb get on pods/proxy.',
+    'unknown: a-2 could not be read: the API server cannot reach /memberlist on port 3200: the app is down, or a NetworkPolicy, a firewall or a mesh is in the way.',
+    'unknown: a-3 could not be read: /memberlist on port 3200 answers 401.',
+    'unknown: a-4 could not be read: /memberlist on port 3200 is not a member list.',
+    "unknown: a-5 could not be read: /memberlist on port 3200 does not list the pod's own address.",
+    'unknown: None of its pods runs.',
+    'unknown: consul-client-x7k2p could not be read: it has no /memberlist on port 8500.',
+  ]);
+});
+
+t.test('pods that never answer end with the time of the check, and leave time for other rings', async (t) => {
+  const [a, b] = [ring('a', 120), ring('b', 2)];
+  for (const pod of a) pod.pages['3200/memberlist'] = 'silent';
+  const { report, progress, endTime } = await start(t, { pods: [...a, ...b] });
+  for (let i = 0; i < 6_000 && progress.length < 3; i++) await new Promise((resolve) => setTimeout(resolve, 10));
+  endTime();
+  matches(t, (await report).rings, [
+    { verdict: 'unknown', members: 120, read: 0, findings: [{ text: /and 117 more could not be read: the time/ }] },
+    { verdict: 'well', read: 2 },
+  ]);
+});
+
+t.test('a page behind TLS', async (t) => {
+  const [pod] = ring('a', 1);
+  pod.pages = Object.fromEntries(Object.entries(pod.pages).map(([path, page]) => [`https:${path}`, page]));
+  pod.pages['3200/memberlist'] = 400;
+  t.strictSame(await verdicts(t, { pods: [pod] }), ['a.default well']);
+});
+
+t.test('siblings count if they gossip, and only HTTP ports are asked', async (t) => {
+  const a = ring('a', 2);
+  const labels = {
+    'app.kubernetes.io/name': 'tempo',
+    'app.kubernetes.io/instance': 'a',
+    'app.kubernetes.io/component': 'x',
+  };
+  const sibling = (name: string, port: readonly [string, number]) => played(makePod(name, labels, [port], {}));
+  const [cache, nginx, querier] = [
+    sibling('cache', ['client', 11211]),
+    sibling('nginx', ['http', 3200]),
+    sibling('querier', ['http', 3200]),
+  ];
+  gossip([...a, querier]);
+  querier.pages = nginx.pages = a[0].pages;
+  const pods = [...a, cache, nginx, querier];
+  const { report, asked } = await start(t, { pods });
+  matches(t, (await report).rings, [{ verdict: 'well', members: 3 }]);
+  t.strictSame(
+    asked.filter((line) => line.includes('cache')),
+    [],
+  );
+  querier.pages = {};
+  matches(t, await findings(t, { pods }), [/^unknown: querier could not be read/]);
+  gossip(a);
+  t.strictSame(await findings(t, { pods }), [], 'nobody lists it, and it has no page');
+  querier.pages = { '3200/memberlist': 503 };
+  matches(
+    t,
+    await findings(t, { pods }),
+    [/^unknown: querier could not be read/],
+    'it may be a member that is cut off',
+  );
+});
+
+t.test('Alertmanager by its status and its flags, and an app without memberlist', async (t) => {
+  const spec = {
+    containers: [
+      {
+        args: ['--cluster.label=ns/main'],
+        ports: [
+          { name: 'web', containerPort: 9093 },
+          { name: 'mesh-tcp', containerPort: 9094 },
+        ],
+      },
+    ],
+  };
+  const alertmanager = played(alertmanagerPod({ spec }));
+  const peers = [{ name: '01J', address: `${alertmanager.self.Addr}:9094` }];
+  alertmanager.pages['9093/api/v2/status'] = JSON.stringify({ cluster: { status: 'ready', peers } });
+  const loki = played(lokiPod());
+  loki.pages['3100/memberlist'] = "This instance doesn't use memberlist.";
+  matches(t, (await check(t, { pods: [alertmanager, loki] })).rings, [
+    { verdict: 'well', members: 1, labels: ['ns/main'] },
+    { verdict: 'well', members: 0 },
+  ]);
+});
+
+t.test('rings on the network of one node differ by their ports', async (t) => {
+  const onHost = { spec: { hostNetwork: true }, status: { podIP: '192.0.2.1', podIPs: [] } };
+  const [a] = ring('a', 1, 'a', onHost);
+  const [b] = ring('b', 1, 'b', { ...onHost, annotations: { 'ringfence.dev/port': '7947' } });
+  b.self.Port = 7947;
+  gossip([b]);
+  t.strictSame(await verdicts(t, { pods: [a, b] }), ['a.default well', 'b.default well']);
+  gossip([a, b]);
+  matches(t, (await check(t, { pods: [a, b] })).rings, [{ mergedWith: ['b.default'] }, { mergedWith: ['a.default'] }]);
+});

@@ -1,0 +1,136 @@
+/** `ringfence check` as its user sees it, with a kubectl that leads to a played cluster. test/long/nodes-check.test.ts has the real ones. */
+import { chmodSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import t, { type Test } from 'tap';
+import { matches } from '../../matches.ts';
+import { lokiPod, pendingGatewayPod } from '../../modes/gateway/pods.ts';
+import { gossip, type Played, played, ring, ringObject, serveCluster } from '../check/played-cluster.ts';
+import { eventually, ringfence, start } from './fence-process.ts';
+
+const KUBECTL = `#!/bin/sh
+echo "$*" >>"$FOLDER/calls"
+case "$*" in
+  --context=wrong*) echo 'error: context "wrong" does not exist' >&2; exit 1 ;;
+  *current-context) echo prod ;;
+  *proxy*)
+    for word; do case $word in --unix-socket=*) ln -s "$SOCKET" "\${word#*=}" ;; esac; done
+    echo $$ >"$FOLDER/pid"; echo Starting to serve; exec sleep 120 ;;
+  *) echo '{}' ;;
+esac
+`;
+
+async function prepare(t: Test, cluster: Played) {
+  const { socketPath, asked } = await serveCluster(t, cluster);
+  const folder = t.testdir({ kubectl: KUBECTL });
+  // The path of a socket must be short.
+  const temporary = join(dirname(socketPath), 'tmp');
+  mkdirSync(temporary);
+  chmodSync(join(folder, 'kubectl'), 0o755);
+  const env = {
+    PATH: `${folder}:${process.env['PATH']}`,
+    FOLDER: folder,
+    SOCKET: socketPath,
+    TMPDIR: temporary,
+  };
+  const read = (name: string) => readFileSync(join(folder, name), 'utf8');
+  const isProxyGone = () => {
+    try {
+      return /\) Z /.test(readFileSync(`/proc/${read('pid').trim()}/stat`, 'utf8'));
+    } catch {
+      return true;
+    }
+  };
+  return { env, asked, read, isProxyGone, check: (...flags: string[]) => ringfence(['check', ...flags], env) };
+}
+
+t.test('findings first, a line for each ring, and then the command', async (t) => {
+  const [a, b, c] = [ring('a', 2, 'a\\e[2J'), ring('b', 1, ''), ring('c', 1, '')];
+  gossip([...b, ...c]);
+  const { check, read, isProxyGone, env } = await prepare(t, { pods: [...a, ...b, ...c] });
+  const { code, stdout } = await check();
+  t.equal(code, 2);
+  t.equal(
+    stdout,
+    `2 of 3 rings in prod need attention.
+
+MERGED  b.default  1 member
+  - It has merged with c.default, and lists 1 foreign member: c-0-0a1b2c3d at ${c[0].self.Addr}:7946.
+  - The cluster label is missing at all of its members, so any other ring without one can merge with it.
+MERGED  c.default  1 member
+  - It has merged with b.default, and lists 1 foreign member: b-0-0a1b2c3d at ${b[0].self.Addr}:7946.
+  - The cluster label is missing at all of its members, so any other ring without one can merge with it.
+well    a.default  2 members, label 'a?[2J'
+
+docs/check.md says what to do about each verdict.
+
+Gateways could run on this cluster.
+  - A gateway needs the Pod Security level privileged, and is as good as root on its node. Kernel modules and admission policies cannot be read from here.
+To install them at observe, where they only count, push the image as $IMAGE and run this in the checkout:
+  kubectl create namespace ringfence && kubectl label --overwrite namespace ringfence pod-security.kubernetes.io/enforce=privileged && helm install ringfence deploy/chart -n ringfence --wait --set image.repository="$IMAGE"
+`,
+  );
+  matches(t, read('calls'), /proxy --unix-socket=\S+ --reject-methods=\^\(POST\|PUT\|PATCH\|DELETE/);
+  await eventually('the proxy has ended', async () => isProxyGone());
+  t.strictSame(readdirSync(env.TMPDIR), []);
+});
+
+t.test('the exit code is that of the worst ring, also with --json', async (t) => {
+  const cluster: Played = { pods: [] };
+  const { check } = await prepare(t, cluster);
+  const nameless = played(lokiPod({ labels: { 'app.kubernetes.io/instance': '' } }));
+  for (const [pods, code, verdicts] of [
+    [ring('a', 1), 0, ['well']],
+    [[...ring('a', 1), ...ring('b', 1, '')], 3, ['no_label', 'well']],
+    [[played(lokiPod())], 4, ['unknown']],
+    [[...ring('a', 1), nameless], 4, ['well']],
+    [[], 4, []],
+  ] as const) {
+    cluster.pods = pods;
+    const result = await check('--json');
+    t.equal(result.code, code);
+    matches(t, JSON.parse(result.stdout), { context: 'prod', rings: verdicts.map((verdict) => ({ verdict })) });
+  }
+});
+
+t.test('a check that cannot run says why', async (t) => {
+  const { check, env } = await prepare(t, { pods: ring('a', 1), forbidden: /^\/api\/v1\/pods$/ });
+  matches(t, await check(), { code: 1, stdout: '', stderr: /may not list the pods.*--namespace\n$/ });
+  matches(t, await check('-n', 'default'), { code: 0, stdout: /^The one ring in prod is well/ });
+  matches(t, await check('-n', 'a,b'), { code: 64, stderr: /"a,b" is not the name of a namespace/ });
+  matches(t, await check('--context', 'wrong'), {
+    code: 1,
+    stderr: /does not exist\n.*kubectl could not reach the cluster/,
+  });
+  matches(t, await ringfence(['check'], { PATH: env.TMPDIR }), { code: 1, stderr: /kubectl is not on the PATH/ });
+});
+
+t.test('a check that is stopped leaves no proxy behind', async (t) => {
+  const pods = ring('a', 1);
+  pods[0].pages['3200/memberlist'] = 'silent';
+  const { env, asked, isProxyGone } = await prepare(t, { pods });
+  const { child, finished } = start(['check'], env);
+  await eventually('a page is asked for', async () => asked.some((line) => line.includes('/memberlist')));
+  child.kill('SIGTERM');
+  await finished;
+  await eventually('the proxy has ended', async () => isProxyGone());
+  t.strictSame(readdirSync(env.TMPDIR), []);
+});
+
+t.test('a gateway that waits for room is named, also when none runs yet', async (t) => {
+  const { check } = await prepare(t, { pods: [...ring('a', 2), played(pendingGatewayPod('node-1'))] });
+  matches(
+    t,
+    (await check()).stdout,
+    /cannot start on 1 node\.\n {2}- The gateway for the node node-1 waits for room.*resources\.requests/,
+  );
+});
+
+t.test('where the gateways are gone, the report ends in the removal, for the context that was named', async (t) => {
+  const { check } = await prepare(t, { pods: ring('a', 2), gossiprings: [ringObject('a', 'enforce')] });
+  const { code, stdout } = await check('--context', 'my prod');
+  t.equal(code, 2);
+  matches(t, stdout, /^GATEWAYS GONE {2}a\.default/m);
+  const { command } = JSON.parse((await check('--context', 'my prod', '--json')).stdout).removal;
+  t.ok(stdout.endsWith(`\n\n${command}\n`));
+  t.equal(command.match(/kubectl (?!--context 'my prod')/), null);
+});

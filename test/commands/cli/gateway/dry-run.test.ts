@@ -1,0 +1,183 @@
+/** `ringfence gateway --dry-run`, beside an API server whose answers the test chooses: what users read, and what is refused. */
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import t, { type Test } from 'tap';
+import { containing, matches } from '../../../matches.ts';
+import { alertmanagerPod, consulClientPod, consulServerPod, lokiPod, tempoPod } from '../../../modes/gateway/pods.ts';
+import { ringfence } from '../fence-process.ts';
+
+const TRACES = { metadata: { uid: 'n-1', name: 'traces', annotations: { 'ringfence.dev/stage': 'accept' } } };
+
+/** As beside `kubectl proxy`. `file`: a gateway's, with `settings`. */
+async function serve(t: Test, pods: readonly object[], settings = '', status = 200) {
+  const asked: string[] = [];
+  const server = createServer((request, response) => {
+    const { pathname, searchParams } = new URL(request.url ?? '', 'http://localhost');
+    asked.push(`${pathname} ${searchParams.get('labelSelector') ?? ''}`.trim());
+    const items = pathname.endsWith('/pods') ? pods : [TRACES];
+    const refusal = { kind: 'Status', message: 'pods is forbidden' };
+    response
+      .writeHead(status)
+      .end(JSON.stringify(status === 200 ? { metadata: { resourceVersion: '7' }, items } : refusal));
+  });
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+  t.teardown(() => {
+    server.closeAllConnections();
+    server.close();
+  });
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const file = join(t.testdir({ 'g.yaml': `gateway: { api: { server: "${url}" }, ${settings} }` }), 'g.yaml');
+  return {
+    asked,
+    look: (...flags: string[]) => ringfence(['gateway', '--dry-run', '-c', file, ...flags]),
+    policies: () => ringfence(['network-policy', '-c', file]),
+  };
+}
+
+const PODS = [
+  tempoPod({ namespace: 'traces' }),
+  tempoPod({ namespace: 'traces', name: 'tempo-querier-1', spec: { nodeName: 'node-2', hostNetwork: true } }),
+  alertmanagerPod({ namespace: 'monitoring', annotations: { 'ringfence.dev/shield': 'maybe' } }),
+  lokiPod({ labels: { 'app.kubernetes.io/instance': '' } }),
+];
+
+t.test('rings first, with the reason of each pod that would have no fence', async (t) => {
+  const { asked, look } = await serve(t, PODS, 'stage: auto');
+  const { code, stdout, stderr } = await look();
+  t.strictSame({ code, stderr }, { code: 0, stderr: '' });
+  t.equal(
+    stdout,
+    `2 of 4 pods would be fenced, in 2 rings
+
+alertmanager.main.monitoring: 1 of 1 member
+  monitoring/alertmanager-main-0  port 9094, stage auto, on node-1
+  monitoring/alertmanager-main-0  WARNING: has a wrong annotation: ringfence.dev/shield must be one of on, off, true, false, not "maybe"
+
+tempo.traces: 1 of 2 members
+  traces/tempo-querier-1          NO FENCE: is on the network of its node (hostNetwork), where a gateway installs no rules: run a fence on that node (docs/hosts.md)
+  traces/tempo-ingester-0         port 7946, stage accept, on node-1
+
+In no ring that is known:
+  default/loki-backend-0          NO FENCE: lacks the label app.kubernetes.io/instance, of which its ring's name is made ({app.kubernetes.io/instance}.{namespace}): name it by ringfence.dev/cluster
+`,
+  );
+  t.equal(asked[0], '/api/v1/pods app.kubernetes.io/part-of=memberlist');
+  t.equal(asked.at(-1), '/api/v1/namespaces');
+  t.equal(asked.includes('/api/v1/pods'), false, 'it never lists all pods');
+});
+
+t.test('a pod without the label is named with its ring, and a known app with the stage that it stops at', async (t) => {
+  const reader = tempoPod({ name: 'reader', labels: { 'app.kubernetes.io/part-of': 'shop' } });
+  const { look } = await serve(t, [tempoPod(), reader, alertmanagerPod()], 'stage: label');
+  t.equal(
+    (await look()).stdout,
+    `2 of 2 pods would be fenced, in 2 rings
+
+alertmanager.main.default: 1 of 1 member
+  default/alertmanager-main-0  port 9094, stage auto up to label, on node-1
+
+tempo.default: 1 of 1 member
+  default/tempo-ingester-0     port 7946, stage label, on node-1
+  default/reader               a member if it listens on port 7946, then with a fence, on node-1
+`,
+  );
+});
+
+t.test('one node, as JSON', async (t) => {
+  const { look } = await serve(t, PODS);
+  const { code, stdout } = await look('--json', '--node', 'node-2');
+  t.equal(code, 0);
+  t.strictSame(JSON.parse(stdout), {
+    rings: [
+      {
+        cluster: 'tempo.traces',
+        doubt: null,
+        pods: [
+          {
+            namespace: 'traces',
+            name: 'tempo-querier-1',
+            node: 'node-2',
+            why: 'is on the network of its node (hostNetwork), where a gateway installs no rules: run a fence on that node (docs/hosts.md)',
+            warnings: [],
+            port: 7946,
+            fenced: false,
+            stage: null,
+          },
+        ],
+        siblings: [],
+      },
+    ],
+    others: [],
+  });
+});
+
+t.test('a pod of two rings stands in both, and counts once', async (t) => {
+  const settings = 'selector: app=consul, namespaces: [default], cluster: "{release}.{namespace}:{port}"';
+  const { asked, look } = await serve(t, [consulServerPod(), consulClientPod()], settings);
+  const { stdout } = await look();
+  matches(t, stdout, /^2 of 2 pods would be fenced, in 2 rings\n/);
+  matches(t, stdout, /\nconsul\.default:8301: 2 of 2 members\n/);
+  matches(
+    t,
+    stdout,
+    /\nconsul\.default:8302: 1 of 1 member\n.*consul-server-0 +port 8302, stage found out at the start,/,
+  );
+  t.equal(asked[0], '/api/v1/namespaces/default/pods app=consul');
+});
+
+t.test('no pod at all: what to set', async (t) => {
+  const { look } = await serve(t, []);
+  matches(t, await look(), {
+    code: 0,
+    stdout:
+      'No pod in any namespace has the labels app.kubernetes.io/part-of=memberlist or those of a known app: set gateway.selector to those of the members.\n',
+  });
+  matches(t, (await look('--node', 'n')).stdout, /^No pod in any namespace on the node n has the labels/);
+});
+
+t.test('an API server that refuses, and none at all', async (t) => {
+  const { look } = await serve(t, [], '', 403);
+  matches(t, await look(), {
+    code: 1,
+    stdout: '',
+    stderr: /^ringfence: http.* 403.*pods is forbidden\n$/,
+  });
+  const file = join(t.testdir({ 'g.yaml': 'gateway: {}' }), 'g.yaml');
+  const outside = await ringfence(['gateway', '--dry-run', '-c', file], { KUBERNETES_SERVICE_HOST: '' });
+  matches(t, outside, { code: 78, stderr: /outside of a pod no API server is known: set gateway\.api\.server/ });
+});
+
+t.test('files with gateway and with fences are for different commands', async (t) => {
+  const dir = t.testdir({ 'g.yaml': 'gateway: {}', 'f.yaml': 'fences: [{ name: a, cluster: b, transparent: {} }]' });
+  const [gateway, fences] = [join(dir, 'g.yaml'), join(dir, 'f.yaml')];
+  for (const command of ['run', 'intercept']) {
+    t.strictSame(await ringfence([command, '-c', gateway]), {
+      code: 78,
+      stdout: '',
+      stderr: `${gateway}: configures a gateway: run it with ringfence gateway -c ${gateway}\n`,
+    });
+  }
+  matches(t, await ringfence(['gateway', '--dry-run', '-c', fences]), {
+    code: 78,
+    stderr: `${fences}: configures fences: run them with ringfence run -c ${fences}, or write gateway in place of fences\n`,
+  });
+  matches(t, await ringfence(['check-config', gateway]), {
+    code: 0,
+    stdout: containing(
+      `${gateway}: ok, a gateway\n  pods app.kubernetes.io/part-of=memberlist in all namespaces: cluster {app.kubernetes.io/instance}.{namespace}, stage found out at the start\n`,
+    ),
+  });
+});
+
+t.test('network policies, as kubectl takes them', async (t) => {
+  const { policies } = await serve(t, PODS);
+  const { code, stdout, stderr } = await policies();
+  t.equal(code, 0);
+  t.equal(stderr, 'no policy: tempo.traces has members on the network of their node, which no policy can name\n');
+  matches(
+    t,
+    stdout,
+    /^---\napiVersion: networking\.k8s\.io\/v1\nkind: NetworkPolicy\n[\s\S]*podSelector:\n {4}matchLabels:\n {6}alertmanager: main\n/,
+  );
+});

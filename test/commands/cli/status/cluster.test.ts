@@ -1,0 +1,68 @@
+/** A gateway speaks of the rings of all nodes, in its status, its overview and its metrics. */
+import t, { type Test } from 'tap';
+import type { ClusterRing, ClusterState } from '../../../../src/control/telemetry/gateway-state.ts';
+import type { Overview } from '../../../../src/report/admin/overview/model.ts';
+import { startAdmin } from '../../../../src/report/admin/server.ts';
+import { createRingMetrics } from '../../../../src/report/metrics/ring-metrics.ts';
+import { lacks, matches } from '../../../matches.ts';
+import { gatewayState } from '../../../report/admin/gateway-state.ts';
+import { processOf } from '../../../report/admin/helpers.ts';
+import { fedFence } from '../../../report/admin/overview/fed-fence.ts';
+import { ringfence } from '../fence-process.ts';
+
+const ring = (id: string, kind: string, head: string, change: Partial<ClusterRing> = {}): ClusterRing => ({
+  ...{ id, app: 'app', members: 9, fenced: 8, foreign: 0, stage: 'accept', goal: 'label (spec)', knocks: undefined },
+  ...{ verdict: { kind, head, text: '', short: head }, silentNodes: [], progress: undefined, isStalled: false },
+  ...change,
+});
+const RINGS = [
+  ring('loki.logs', 'merged', 'loki.logs has merged', { progress: 'The spec is refused.', isStalled: true }),
+  ring('tempo.prod', 'unsure', 'A part cannot be seen', { silentNodes: ['node-7'] }),
+];
+const LED = { leader: 'ringfence-a', isLeader: false, rings: RINGS };
+
+/** The node has one fence, which finds tempo.prod isolated. */
+async function serve(t: Test, cluster: ClusterState) {
+  const fence = fedFence();
+  fence.pass(60_000);
+  const state = { ...processOf(fence), gateway: gatewayState({ cluster: () => cluster }) };
+  const admin = await startAdmin(state, { address: { address: '127.0.0.1', port: 0 }, writeToken: '' });
+  t.teardown(() => admin.stop());
+  const url = `http://127.0.0.1:${admin.address.port}`;
+  return {
+    status: async (...args: string[]) => (await ringfence(['status', ...args, '--admin', url])).stdout,
+    overview: async () => (await (await fetch(`${url}/api/v1/overview`)).json()) as Overview,
+    metrics: () => createRingMetrics(state.rings, state.gateway, '').render(),
+  };
+}
+
+t.test("the verdict is the cluster's, also for a ring that has no pod on this node", async (t) => {
+  const { status, overview } = await serve(t, LED);
+  matches(t, await overview(), {
+    verdict: { kind: 'merged' },
+    rings: [{ id: 'tempo.prod', verdict: { kind: 'unsure' } }],
+  });
+  const text = await status();
+  matches(t, text, /^loki\.logs has merged\./);
+  matches(t, text, /loki\.logs +app +8 of 9 +accept +label \(spec\) +loki\.logs has merged\n +tempo\.prod /);
+  matches(t, text, /PROBLEM: No answer from node-7.*\nPROBLEM: loki\.logs: The spec is refused\./);
+  matches(t, await status('--ring', 'loki.logs'), /^loki\.logs has merged\..*This node has no fence in the ring/s);
+});
+
+t.test("without a leader the verdict is this node's, and says so", async (t) => {
+  const { status, metrics } = await serve(t, { why: 'no gateway holds the Lease' });
+  matches(t, await status(), /^tempo\.prod is isolated\..*This shows only this node.*no gateway holds the Lease\./s);
+  matches(t, await metrics(), /^ringfence_gateway_has_leader 0$/m);
+});
+
+t.test('only the leader has the series of all rings', async (t) => {
+  lacks(t, await (await serve(t, LED)).metrics(), /^ringfence_ring_verdict\{/m);
+  const page = await (await serve(t, { ...LED, isLeader: true })).metrics();
+  t.strictSame(page.match(/^ringfence_(ring_(verdict|silent_nodes|stalled)\{.*|gateway_has_leader) 1$/gm), [
+    'ringfence_gateway_has_leader 1',
+    'ringfence_ring_verdict{ring="loki.logs",verdict="merged"} 1',
+    'ringfence_ring_verdict{ring="tempo.prod",verdict="unsure"} 1',
+    'ringfence_ring_silent_nodes{ring="tempo.prod"} 1',
+    'ringfence_ring_stalled{ring="loki.logs"} 1',
+  ]);
+});

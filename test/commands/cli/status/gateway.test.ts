@@ -1,0 +1,171 @@
+/** status, status --fleet and stage of a gateway as users call them. */
+import type { Test } from 'tap';
+import t from 'tap';
+import { render } from '../../../../src/base/terminal/layout.ts';
+import type { Fields } from '../../../../src/commands/cli/client/admin.ts';
+import { gatewayParts } from '../../../../src/commands/cli/status/gateway.ts';
+import { startAdmin } from '../../../../src/report/admin/server.ts';
+import { matches } from '../../../matches.ts';
+import { fenceOf, gatewayState, podState } from '../../../report/admin/gateway-state.ts';
+import { processOf } from '../../../report/admin/helpers.ts';
+import { ringfence } from '../fence-process.ts';
+
+async function serve(t: Test, ...fences: ReturnType<typeof fenceOf>[]) {
+  const gateway = gatewayState({
+    pods: () => [
+      ...fences.map(({ config: { name, cluster } }) => podState({ name, rings: [cluster] })),
+      podState({ name: 'default/x', state: 'alone', why: 'has finished' }),
+    ],
+    peerText: ({ peer }) => `${peer.address} is default/z of the ring z`,
+  });
+  const state = { ...processOf(...fences), gateway, notReady: () => ['the app is down'] };
+  const admin = await startAdmin(state, { address: { address: '127.0.0.1', port: 0 }, writeToken: '' });
+  t.teardown(() => admin.stop());
+  return (...args: string[]) => ringfence([...args, '--admin', `http://127.0.0.1:${admin.address.port}`]);
+}
+
+const formatGateway = (gateway: Fields, nowMs: number) =>
+  render(gatewayParts(gateway, undefined, {}, nowMs).flatMap((part) => [...part, '']));
+
+const A: readonly [string, string] = ['a', '10.0.0.1'];
+const B: readonly [string, string] = ['b', '10.0.0.2'];
+const C: readonly [string, string] = ['c', '10.0.0.3'];
+
+t.test('the verdict, what is off, then rings with what to do next', async (t) => {
+  const call = await serve(
+    t,
+    fenceOf('a', 'one', [B, C]),
+    fenceOf('b', 'one', [A, C]),
+    fenceOf('g', "it's", [C], false),
+  );
+  const { code, stdout } = await call('status', '--verbose');
+  t.equal(code, 0);
+  matches(t, stdout, /^2 of 2 rings are in doubt\..*\n {2}verdict {3}The members of one /s);
+  const lines = stdout
+    .replace(/\d+ s ago/, 'N s ago')
+    .replace(/http:\S+/, 'URL')
+    .replace(/ {2}verdict.*\n/g, '')
+    .split('\n')
+    .slice(2);
+  t.strictSame(lines, [
+    'node node-1: 3 of 4 pods fenced, in 2 rings',
+    'API server: ok, last heard N s ago',
+    '',
+    'Fenced, but with a problem:',
+    '  default/a, default/b, default/g: the app is down',
+    '',
+    'Without a fence:',
+    '  default/x: has finished',
+    '',
+    "it's: observe (rejects nothing yet); 1 of 1 pod fenced",
+    '  next      accept is NOT SAFE: 10.0.0.3 is default/z of the ring z: not named by the admission rules: its unlabelled frames, and what the app sends it, would be rejected unless its fence vouches for it',
+    '  passes    10.0.0.9 is default/z of the ring z: 1 frame from it, peer_not_admitted; accept will reject it',
+    '',
+    'one: observe (rejects nothing yet); 2 of 2 pods fenced',
+    '  next      accept is safe: ringfence stage accept --ring one --admin URL',
+    '  passes    10.0.0.9 is default/z of the ring z: 2 frames from it, peer_not_admitted; accept will reject it',
+    '',
+  ]);
+  matches(
+    t,
+    (await call('status', '--verbose', '--ring', 'one')).stdout,
+    /^The members of one .*\nnode node-1: 2 of 2 pods fenced, in 1 ring\n.*\none: observe/s,
+  );
+  matches(t, await call('status', '--verbose', '--ring', 'two'), {
+    code: 1,
+    stderr: "ringfence: no ring named two here; there are: it's, one\n",
+  });
+  matches(
+    t,
+    (await call('status', '--verbose', '--fence', 'default/a')).stdout,
+    /^default\/a: observe, NOT READY\n {2}cluster {8}one\n/m,
+  );
+  matches(t, JSON.parse((await call('status', '--json', '--ring', 'one')).stdout), {
+    gateway: { node: 'node-1' },
+    fences: [{ name: 'default/a' }, { name: 'default/b' }],
+  });
+});
+
+t.test('every member of each ring once', async (t) => {
+  const call = await serve(t, fenceOf('a', 'one', [B, C]), fenceOf('b', 'one', [A, C]), fenceOf('g', 'two', [C]));
+  const names = async (...args: string[]) => {
+    const { stdout } = await call('status', '--verbose', '--fleet', ...args);
+    return stdout
+      .replace(/^3 fences in 2 rings on 1 node\nOther nodes were not asked: run this in a gateway's pod.*/, '')
+      .split('\n')
+      .map((line) => /^\S.*|^ {2}\S+(?= +10\.)/.exec(line)?.[0].trim())
+      .filter(Boolean);
+  };
+  const one = ['one, as default/a sees it: observe; accept is safe', 'b', 'c', 'a'];
+  t.strictSame(await names(), [...one, 'two, as default/g sees it: observe; accept is safe', 'c']);
+  t.strictSame(await names('--ring', 'one'), one);
+  t.strictSame((await names('--fence', 'default/b')).slice(1), ['default/b: observe; accept is safe', 'a', 'c']);
+  matches(t, await call('status', '--verbose', '--fleet', '--ring', 'x'), {
+    code: 1,
+    stderr: /no ring named x here; there are: one, two/,
+  });
+});
+
+t.test('all fences of a ring advance together, or none does', async (t) => {
+  const [a, b, g] = [fenceOf('a', 'one', [B, C]), fenceOf('b', 'one', [A, C], false), fenceOf('g', 'two', [C])];
+  const call = await serve(t, a, b, g);
+  matches(t, await call('stage', 'accept'), { code: 1, stderr: /say which ring \(--ring\): one, two\n$/ });
+  const some = await call('stage', 'accept', '--ring', 'one');
+  matches(t, some, { code: 1, stdout: '' });
+  const why = 'not named by the admission rules: .*';
+  matches(
+    t,
+    some.stderr,
+    /^ringfence: one: 2 of 2 fences did not go to accept\n {2}default\/a: .* another one refuses\n {2}default\/b: accept is not safe\n/,
+  );
+  matches(
+    t,
+    some.stderr,
+    new RegExp(`^  would cut: a 10\\.0\\.0\\.1: ${why}\\n  would cut: c 10\\.0\\.0\\.3: ${why}$`, 'm'),
+  );
+  const forced = await call('stage', 'accept', '--ring', 'one', '--force');
+  matches(t, forced, { code: 0, stderr: '' });
+  matches(t, forced.stdout, /^one: observe -> accept, 2 of 2 fences on this node\n {2}cuts: a 10/);
+  t.strictSame(
+    [a, b, g].map((fence) => fence.stage()),
+    ['accept', 'accept', 'observe'],
+  );
+  matches(t, await call('stage', 'accept', '--ring', 'x'), { code: 1, stderr: /no ring named x here/ });
+});
+
+t.test('a node full of pods fits a screen, and what is odd is said at all', async (t) => {
+  const pods = Array.from({ length: 60 }, (_, i) => ({
+    ...{ name: `default/pod-${i}`, rings: [`ring-${i % 6}`], state: 'fenced', why: null },
+    problems: i % 2 === 0 ? ['the app is down'] : [`trouble ${i}`],
+  }));
+  const next = {
+    to: 'label',
+    readiness: 'unknown',
+    fences: 10,
+    safe: 0,
+    againstTotal: 9,
+    against: [{ text: 'x' }, {}, {}],
+  };
+  const rings = Array.from({ length: 6 }, (_, i) => ({
+    ...{ name: `ring-${i}`, pods: { total: 10, fenced: 10 }, stages: { observe: 1, accept: 9 }, next },
+    ...{ mergeAlarms: { total: 0, shown: [] }, mergeWarnings: { total: 0, shown: [] }, rejected: {} },
+  }));
+  const apiServer = { isKnown: true, lastAnswer: '1970-01-01T00:00:00.000Z', problem: 'connection refused' };
+  const shown = formatGateway({ node: 'n', rings, pods, apiServer }, 60_000);
+  t.ok(shown.split('\n').length <= 60, `${shown.split('\n').length} lines`);
+  matches(t, shown, /^ring-0: observe to accept \(1 at observe, 9 at accept\); 10 of 10 pods fenced$/m);
+  matches(t, shown, /^ {2}default\/pod-0, default\/pod-2, default\/pod-4 and 27 more: the app is down$/m);
+  matches(t, shown, /^ {2}and 19 more; see --json$/m);
+  matches(t, shown, /^API server: PROBLEM, last heard 60 s ago: connection refused\. /m);
+  matches(t, formatGateway({ apiServer: { isKnown: true } }, 0), /^No pod here has the labels of gateway\.selector/m);
+  const [ring = {}] = rings;
+  const merged = {
+    mergeAlarms: { total: 7, shown: ['RINGS MERGE: x\u001b'] },
+    doubt: 'two apps',
+    next: { auto: true, to: 'label', waitsFor: 'w' },
+  };
+  const odd = formatGateway({ rings: [{ ...ring, ...merged }, 7, null], pods: [null] }, 0);
+  matches(t, odd, /^ {2}ALARM {5}RINGS MERGE: x\?\n {12}and 6 more\n {2}to do {5}annotate the pods/m);
+  matches(t, odd, /^ {2}DOUBTFUL {2}two apps\n {2}next {6}advances by itself; w$/m);
+  matches(t, odd, /^API server: has not listed the pods yet$/m);
+});

@@ -1,0 +1,189 @@
+/** status, status --fleet and stage as users call them, against an admin API whose answers are known, and against ones that lie. */
+
+import { createServer } from 'node:http';
+import type { Test } from 'tap';
+import t from 'tap';
+import { readiness } from '../../../../src/control/adoption/readiness/readiness.ts';
+import { startAdmin } from '../../../../src/report/admin/server.ts';
+import {
+  dnsRow,
+  fenceAt,
+  LEG,
+  NOW_MS,
+  probe,
+  row,
+  SECOND_MS,
+  situation,
+} from '../../../control/adoption/readiness/evidence-rows.ts';
+import { containing, matches } from '../../../matches.ts';
+import { adminFence, processOf } from '../../../report/admin/helpers.ts';
+import { freePort, ringfence } from '../fence-process.ts';
+
+const known = situation([
+  row({ name: 'tempo-ingester-3', address: '10.0.3.7', probe: probe(LEG.silent), fence: fenceAt('observe'), ownMs: 0 }),
+  row({ name: 'b\u001b[31m', address: '10.0.0.2', probe: { packet: undefined, stream: LEG.answered } }),
+  row({
+    ...{ name: 'x', address: '10.0.0.3', foreignLabel: new TextEncoder().encode('green') },
+    fence: fenceAt('label', { atMs: NOW_MS - 40 * SECOND_MS }),
+  }),
+  dnsRow({
+    address: '10.0.0.9',
+    unlabelled: { count: 2, sinceMs: NOW_MS - 9 * SECOND_MS, lastMs: NOW_MS - 9 * SECOND_MS },
+  }),
+]);
+
+async function openAdmin(t: Test) {
+  const fence = adminFence(
+    { context: { now: () => NOW_MS } },
+    { situation: known, step: (to) => readiness(to, known) },
+  );
+  const admin = await startAdmin(processOf(fence), { address: { address: '127.0.0.1', port: 0 }, writeToken: '' });
+  t.teardown(() => admin.stop());
+  return ['--admin', `http://127.0.0.1:${admin.address.port}`];
+}
+
+t.test('status: the next step and every line that stands against it', async (t) => {
+  const admin = await openAdmin(t);
+  const { code, stdout } = await ringfence(['status', '--verbose', ...admin]);
+  t.equal(code, 0);
+  matches(t, stdout, /^ {2}next {11}label is NOT SAFE$/m);
+  matches(t, stdout, /^ {17}cuts {5}tempo-ingester-3 10\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m);
+  matches(t, stdout, /^ {17}unknown {2}10\.0\.0\.9: in DNS, never seen$/m);
+  matches(t, stdout, /^ {17}note {5}foreign x 10\.0\.0\.3 label .*green.*: the step cuts it off, as it should$/m);
+  matches(t, stdout, /^ {2}removable {6}no: the app does not send the label itself/m);
+  matches(t, stdout, /^ {2}note {11}NOT PROTECTED YET: at accept/m);
+  matches(t, JSON.parse((await ringfence(['status', '--json', ...admin])).stdout), {
+    fences: [{ adoption: { next: { to: 'label', readiness: 'unsafe' } } }],
+  });
+});
+
+t.test('status --fleet: a table of every member', async (t) => {
+  const admin = await openAdmin(t);
+  const { code, stdout } = await ringfence(['status', '--verbose', '--fleet', ...admin]);
+  t.equal(code, 0);
+  t.strictSame(
+    stdout
+      .split('\n')
+      .slice(2)
+      .map((line) => line.replace(/ {2,}/g, ' | ').trim()),
+    [
+      'traces: accept; label is unsafe',
+      '| cuts | tempo-ingester-3 10.0.3.7: drops labelled pings (its fence is at observe)',
+      '| unknown | 10.0.0.9: in DNS, never seen',
+      '| note | foreign x 10.0.0.3 label "green": the step cuts it off, as it should',
+      '| NAME | ADDRESS | STATE | BELONGS | FENCE',
+      '| b\\x1b[31m | 10.0.0.2:7946 | alive | - | label',
+      '| pings: answers; sent label: 1 s ago; sent without: never',
+      '| tempo-ingester-3 | 10.0.3.7:7946 | alive | - | observe',
+      '| pings: SILENT since 5 s; sent label: never; sent without: never',
+      '| x | 10.0.0.3:7946 | alive | - | label, 40 s ago',
+      '| pings: answers; sent label: FOREIGN green; sent without: never',
+      '| - | 10.0.0.9:7946 | in DNS only | - | not asked',
+      '| pings: not asked; sent label: never; sent without: 9 s ago',
+      '',
+    ],
+  );
+  matches(t, JSON.parse((await ringfence(['status', '--fleet', '--json', ...admin])).stdout), {
+    version: '1.2.3',
+    fences: [{ name: 'traces', membersTotal: 4 }],
+  });
+  matches(t, await ringfence(['status', '--verbose', '--fleet', '--fence', 'other', ...admin]), {
+    code: 1,
+    stderr: /no fence of that name/,
+  });
+});
+
+t.test('stage: a refusal names whom it would cut, force says whom it cuts', async (t) => {
+  const admin = await openAdmin(t);
+  const refused = await ringfence(['stage', 'label', ...admin]);
+  matches(t, refused, { code: 1, stdout: '', stderr: /^ringfence: http:\S+\/api\/v1\/stage: label is not safe/ });
+  matches(
+    t,
+    refused.stderr,
+    /^ {2}would cut: tempo-ingester-3 10\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m,
+  );
+  matches(t, refused.stderr, /^ {2}unknown: 10\.0\.0\.9: in DNS, never seen$/m);
+  const outsider = '  note: foreign x 10.0.0.3 label "green": the step cuts it off, as it should';
+  matches(t, refused.stderr, containing(outsider), 'who does not stand against it');
+  t.strictSame(await ringfence(['stage', 'label', '--force', ...admin]), {
+    code: 0,
+    stderr: '',
+    stdout: [
+      'traces: accept -> label',
+      '  cuts: tempo-ingester-3 10.0.3.7: drops labelled pings (its fence is at observe)',
+      '  unknown: 10.0.0.9: in DNS, never seen',
+      outsider,
+      '',
+    ].join('\n'),
+  });
+  matches(t, await ringfence(['stage', 'label', ...admin]), { code: 0, stdout: 'traces: already at label\n' });
+});
+
+t.test('answers of other versions and of other programs', async (t) => {
+  const port = await freePort();
+  const good = (await (await fetch(`${(await openAdmin(t))[1]}/api/v1/status`)).json()) as { fences: object[] };
+  const [fence] = good.fences;
+  const old = { fences: [{ ...fence, adoption: undefined }] };
+  const odd = {
+    fences: [
+      { ...fence, adoption: { origin: 'api', next: 7, dns: [null, 7], fallbacks: ['x', null], removable: 'no' } },
+    ],
+  };
+  let answer: unknown = old;
+  let adoption: unknown = { error: 'no such path' };
+  const server = createServer((request, response) => {
+    const asked = request.url?.startsWith('/api/v1/adoption') === true;
+    response.statusCode = asked && adoption === undefined ? 404 : 200;
+    response.end(JSON.stringify(asked ? (adoption ?? {}) : answer));
+  });
+  await new Promise<void>((resolve) => server.listen(port, '127.0.0.1', resolve));
+  t.teardown(() => server.close());
+  const call = (...args: string[]) => ringfence([...args, '--admin', `http://127.0.0.1:${port}`]);
+  matches(t, await call('status'), { code: 0, stdout: /adoption {7}not reported: the fence runs another version/ });
+  adoption = undefined;
+  matches(t, await call('status'), { code: 0, stdout: /not reported/ });
+  matches(t, await call('status', '--fleet'), { code: 1, stderr: /answered 404/ });
+  answer = odd;
+  matches(t, await call('status'), { code: 0, stdout: /^ {2}next {11}undefined is unknown$/m });
+  for (const wrong of [null, [], { fences: 7 }, { fences: [null] }, { fences: [{ name: 1, stage: 'label' }] }]) {
+    adoption = wrong;
+    matches(t, await call('status', '--fleet'), {
+      code: 1,
+      stderr: 'ringfence: the answer to /api/v1/adoption is not that of a fence\n',
+    });
+  }
+  adoption = { fences: [] };
+  matches(t, await call('status', '--fleet'), { code: 1, stderr: /no fence named/ });
+  adoption = {
+    fences: [
+      {
+        name: 'a\u001b',
+        stage: 'label',
+        next: 'enforce',
+        membersTotal: 9,
+        steps: [
+          7,
+          {
+            to: 'enforce',
+            readiness: 'safe',
+            against: [null, { text: 'x\n' }, { cuts: 1 }],
+            againstTotal: 4,
+            notes: [7, 'n', {}],
+          },
+        ],
+        members: [
+          null,
+          'x',
+          { name: 'm'.repeat(600), address: 'fd00::1', port: 7946, probe: {}, fence: { outcome: 'odd' } },
+        ],
+      },
+    ],
+  };
+  const { code, stdout } = await call('status', '--fleet');
+  t.equal(code, 0);
+  matches(t, stdout, /^a\?: label; enforce is safe$/m);
+  matches(t, stdout, /^ {2}unknown {2}x $/m);
+  matches(t, stdout, /^ {2}and 3 more$/m);
+  matches(t, stdout, /^ {2}m{75}\.\.\.\n +address: \[fd00::1\]:7946;/m);
+  matches(t, stdout, /^and 6 more members$/m);
+});

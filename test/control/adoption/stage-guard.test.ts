@@ -1,0 +1,38 @@
+import t from 'tap';
+import type { Evidence } from '../../../src/control/adoption/readiness/evidence.ts';
+import type { Step } from '../../../src/control/adoption/readiness/readiness.ts';
+import {
+  refusalOf,
+  type StageBounds,
+  type StageRequest,
+  wouldStepAlone,
+} from '../../../src/control/adoption/stage-guard.ts';
+import type { Stage } from '../../../src/core/policy/stage.ts';
+import { fenceAt, row } from './readiness/evidence-rows.ts';
+
+t.test('the refusal of a jump names a way that is open to whoever asked', async (t) => {
+  const bounds: StageBounds = { labelModes: { sends: 'none', takes: 'none', wire: 'none' }, ceiling: undefined };
+  const step = { readiness: 'safe', against: [], againstTotal: 0 } as unknown as Step;
+  const advice = (from: Stage, stage: Stage, origin: StageRequest['origin']) =>
+    refusalOf(from, { stage, force: false, origin }, step, bounds)?.why.split(', so ')[1];
+  t.equal(advice('observe', 'label', 'api'), 'go step by step, or force it');
+  t.equal(advice('observe', 'label', 'config'), 'go step by step, or write auto as the stage');
+  t.equal(advice('enforce', 'accept', 'config'), 'go step by step');
+});
+
+t.test('a fence steps alone if it is the first of several in a ring with living foreigners', async (t) => {
+  const isAlone = (...evidence: Evidence[]) => wouldStepAlone('accept', { evidence });
+  const behind = row({ fence: fenceAt('observe') });
+  const foreigner = row({ name: 'x', foreignLabel: Uint8Array.of(1) });
+  t.equal(isAlone(behind, foreigner), true);
+  t.equal(isAlone(behind, row({ quarantined: true })), true);
+  t.equal(isAlone(row({ fence: fenceAt('accept', { starting: true }) }), foreigner), true);
+  t.equal(isAlone(behind), false, 'not merged');
+  t.equal(isAlone(behind, { ...foreigner, state: 'dead' }), false, 'no longer merged');
+  t.equal(isAlone(foreigner), false, 'it is the whole ring');
+  const isJoined = (to: 'accept' | 'label', one: Evidence) => wouldStepAlone(to, { evidence: [one] }, () => true);
+  t.equal(isJoined('accept', foreigner), true, 'it may have been joined with a known app on purpose');
+  t.equal(isJoined('accept', { ...foreigner, state: 'dead' }), false, 'no longer joined');
+  t.equal(isJoined('label', foreigner), false, 'people have split them');
+  t.equal(isAlone(behind, row({ fence: fenceAt('accept') }), foreigner), false, 'it follows another fence');
+});

@@ -1,0 +1,291 @@
+/** Stages and rings in a file: whatever is wrong with it is said, stops nothing and loses nothing. */
+
+import { execFileSync } from 'node:child_process';
+import { chmodSync, createReadStream, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import {
+  openStateFile,
+  RETRY_MS,
+  STATE_FILE_MAX_BYTES,
+  temporaryOf,
+  WRITE_WAIT_MS,
+} from '../../../src/control/adoption/state-file.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { matches } from '../../matches.ts';
+
+const BLUE = Buffer.from('blue');
+const WALL_MS = Date.UTC(2026, 0, 2, 3, 4, 5);
+
+async function opened(file: string) {
+  const said: (string | undefined)[] = [];
+  const clock = createFakeClock();
+  const state = await openStateFile({ file, clock, wallNow: () => WALL_MS, onProblem: (why) => said.push(why) });
+  return { state, said, clock };
+}
+
+const entry = (change: object = {}) => ({
+  stage: 'label',
+  label: '626c7565',
+  at: '2026-01-02T03:04:05.000Z',
+  ring: { addresses: [] },
+  ...change,
+});
+const text = (fences: object, version = 2) => JSON.stringify({ version, fences });
+
+t.test('a learned label is kept, and a release that cannot learn finds observe', async (t) => {
+  const file = join(t.testdir({}), 'state.json');
+  const { state } = await opened(file);
+  const app = { label: Uint8Array.from(BLUE), wire: 'own' } as const;
+  await state.save('traces', BLUE, 'enforce');
+  await state.remember('traces', BLUE, { transport: 'dskit', addresses: [], app });
+  const next = (await opened(file)).state;
+  t.strictSame([next.stageOf('traces', BLUE), next.ringOf('traces', BLUE).app], ['enforce', app]);
+  matches(t, JSON.parse(readFileSync(file, 'utf8')), { version: 2, fences: { traces: { stage: 'observe' } } });
+});
+
+t.test('what was kept is there after a restart, for the same label alone', async (t) => {
+  const file = join(t.testdir({}), 'state.json');
+  const first = await opened(file);
+  t.equal(first.state.stageOf('traces', BLUE), undefined, 'no file is no problem');
+  await first.state.save('traces', BLUE, 'accept');
+  await Promise.all([first.state.save('traces', BLUE, 'label'), first.state.save('logs', BLUE, 'enforce')]);
+  await first.state.stop();
+  t.strictSame(JSON.parse(readFileSync(file, 'utf8')), {
+    version: 2,
+    fences: { traces: entry(), logs: entry({ stage: 'enforce' }) },
+  });
+  t.strictSame(readdirSync(join(file, '..')), ['state.json'], 'nothing else is left');
+  const second = await opened(file);
+  t.equal(second.state.stageOf('traces', BLUE), 'label');
+  t.equal(second.state.stageOf('logs', BLUE), 'enforce');
+  t.equal(second.state.stageOf('traces', Buffer.from('green')), undefined, 'another label is another cluster');
+  t.equal(second.state.stageOf('other', BLUE), undefined);
+  await second.state.save('logs', BLUE, 'label');
+  matches(
+    t,
+    JSON.parse(readFileSync(file, 'utf8')),
+    { fences: { traces: { stage: 'label' } } },
+    'the others stay in it',
+  );
+  t.strictSame([first.said, second.said], [[], []]);
+});
+
+t.test('a hold is one more key of a version 2 file, and a replaced fence gets the latest stage', async (t) => {
+  const file = join(t.testdir({ 'state.json': text({ traces: entry(), logs: entry({ heldFrom: 7 }) }) }), 'state.json');
+  const known = ({ state }: Awaited<ReturnType<typeof opened>>, name = 'traces') => [
+    state.stageOf(name, BLUE),
+    state.heldFromOf(name, BLUE),
+  ];
+  const first = await opened(file);
+  t.strictSame([known(first), known(first, 'logs'), first.said], [['label', undefined], ['label', undefined], []]);
+  await first.state.save('traces', BLUE, 'observe');
+  await first.state.save('traces', BLUE, 'observe', 'observe');
+  t.strictSame(known(first), ['observe', 'observe']);
+  const fences = { logs: entry(), traces: entry({ stage: 'observe', heldFrom: 'observe' }) };
+  t.strictSame(JSON.parse(readFileSync(file, 'utf8')), { version: 2, fences });
+  const second = await opened(file);
+  t.strictSame(known(second), ['observe', 'observe']);
+  await second.state.save('traces', BLUE, 'accept');
+  t.strictSame(known(await opened(file)), ['accept', undefined]);
+});
+
+t.test('files that are none', async (t) => {
+  const dir = t.testdir({});
+  const contents: readonly [string, string | Buffer, RegExp][] = [
+    ['empty', '', /it is not JSON/],
+    ['cut short', text({ traces: entry() }).slice(0, -10), /it is not JSON/],
+    ['bytes', Buffer.from([0, 255, 254]), /it is not JSON/],
+    ['null', 'null', /it holds no object/],
+    ['a list', '[]', /it holds no object/],
+    ['a newer version', '{"version":3,"fences":{}}', /a newer release wrote it \(version 3, and this one knows 2\)/],
+    ['somebody else’s', '{"name":"ringfence","version":"0.1.0"}', /it is not a state file/],
+    ['no version', '{"fences":{}}', /it is not a state file/],
+    ['no fences', '{"version":2}', /its fences are not an object/],
+    ['a stage that does not exist', text({ traces: entry({ stage: 'strict' }) }), /its fence 1 is no/],
+    ['a stage of the prototype', text({ traces: entry({ stage: 'toString' }) }), /its fence 1 is no/],
+    ['a label that is no hex', text({ traces: entry({ label: 'blue' }) }), /its fence 1 is no/],
+    ['a label too long', text({ traces: entry({ label: '00'.repeat(256) }) }), /its fence 1 is no/],
+    ['no entry', text({ traces: 7 }), /its fence 1 is no/],
+    ['too many', text(Object.fromEntries(Array.from({ length: 81 }, (_, i) => [`f${i}`, entry()]))), /more than 80/],
+    ['too long', `${text({ traces: entry() })}${' '.repeat(STATE_FILE_MAX_BYTES)}`, /more than 4194304 bytes/],
+    ['__proto__', '{"version":1,"fences":{"__proto__":{"stage":"label"}}}', /its fence 1 is no/],
+  ];
+  for (const [name, content, why] of contents) {
+    const file = join(dir, 'state.json');
+    writeFileSync(file, content);
+    const { state, said } = await opened(file);
+    matches(t, said, [why], name);
+    matches(t, state.problem(), why);
+    t.equal(state.stageOf('traces', BLUE), undefined, `${name}: no stage is taken from it`);
+    await state.save('traces', BLUE, 'accept');
+    t.equal(said.at(-1), undefined, `${name}: it is replaced by one that is right, and that is said`);
+    t.equal((await opened(file)).state.stageOf('traces', BLUE), 'accept');
+    t.strictSame(readFileSync(`${file}.unread`), Buffer.from(content), `${name}: nothing is lost`);
+  }
+});
+
+t.test('a file of version 1 opens whole, and is of version 2 from the next write on', async (t) => {
+  const { ring: _ring, ...old } = entry();
+  const file = join(
+    t.testdir({ 'state.json': text({ traces: old, logs: { ...old, stage: 'enforce' } }, 1) }),
+    'state.json',
+  );
+  const { state, said } = await opened(file);
+  t.equal(state.stageOf('traces', BLUE), 'label');
+  t.strictSame(state.ringOf('traces', BLUE), { transport: undefined, addresses: [] });
+  await state.save('logs', BLUE, 'label');
+  t.strictSame(JSON.parse(readFileSync(file, 'utf8')), { version: 2, fences: { traces: entry(), logs: entry() } });
+  t.strictSame([said, readdirSync(join(file, '..'))], [[], ['state.json']]);
+});
+
+const member = (i: number, change: object = {}) => ({
+  address: `10.${i >> 16}.${(i >> 8) & 255}.${i & 255}`,
+  atMs: WALL_MS,
+  ownMs: 0,
+  sharedMs: 0,
+  members: [{ name: `m-${i}`, port: 7946 }],
+  ...change,
+});
+
+t.test('what is remembered of a ring keeps its times, whatever the clocks of both runs show', async (t) => {
+  const file = join(t.testdir({}), 'state.json');
+  const first = await opened(file);
+  const nowMs = first.clock.now();
+  const ring = { transport: 'dskit', addresses: [member(1, { atMs: nowMs - 7_000, ownMs: nowMs - 60_000 })] } as const;
+  await first.state.remember('traces', BLUE, ring);
+  t.strictSame(readdirSync(join(file, '..')), [], 'not before its stage is known');
+  await first.state.save('traces', BLUE, 'accept');
+  await first.state.remember('traces', BLUE, ring);
+  await first.state.save('traces', BLUE, 'label');
+  const kept = JSON.parse(readFileSync(file, 'utf8')) as { fences: { traces: { ring: object } } };
+  matches(t, kept.fences.traces.ring, {
+    transport: 'dskit',
+    addresses: [{ atMs: WALL_MS - 7_000, ownMs: WALL_MS - 60_000 }],
+  });
+  const second = await opened(file);
+  await second.clock.pass(5_000);
+  const found = second.state.ringOf('traces', BLUE);
+  t.strictSame(found.addresses, [member(1, { atMs: nowMs - 7_000 + 5_000, ownMs: nowMs - 60_000 + 5_000 })]);
+  t.strictSame(second.state.ringOf('traces', Buffer.from('green')).addresses, [], 'another label is another ring');
+  await second.state.save('traces', Buffer.from('green'), 'label');
+  matches(t, JSON.parse(readFileSync(file, 'utf8')), { fences: { traces: { ring: { addresses: [] } } } });
+});
+
+t.test('a ring that is damaged costs no stage', async (t) => {
+  const rows: readonly unknown[] = [
+    7,
+    member(1, { address: 'localhost' }),
+    member(1, { address: '::ffff:10.0.0.1' }),
+    member(1, { atMs: '1' }),
+    member(1, { ownMs: -1 }),
+    member(1, { members: {} }),
+    member(1, { members: [{ name: 'a', port: 70_000 }] }),
+    member(1, { members: [{ name: 'a'.repeat(513), port: 1 }] }),
+    member(1, { members: [null] }),
+    member(1, { members: Array.from({ length: 17 }, () => ({ name: 'a', port: 1 })) }),
+  ];
+  const rings: readonly unknown[] = [
+    undefined,
+    [],
+    { addresses: {} },
+    ...rows.map((row) => ({ addresses: [member(2), row] })),
+  ];
+  const file = join(t.testdir({}), 'state.json');
+  for (const ring of rings) {
+    writeFileSync(file, text({ logs: entry(), traces: entry({ ring }) }));
+    const { state, said } = await opened(file);
+    matches(t, said, [/the ring of its fence 2 is damaged: only the stages are taken from it/], JSON.stringify(ring));
+    t.strictSame([state.stageOf('traces', BLUE), state.ringOf('traces', BLUE).addresses], ['label', []]);
+  }
+});
+
+t.test('rings of thousands: the latest of each, and never more than can be read again', async (t) => {
+  const file = join(t.testdir({}), 'state.json');
+  const { state, clock } = await opened(file);
+  const addresses = Array.from({ length: 40_000 }, (_, i) => member(i, { atMs: clock.now() + i }));
+  for (const fence of ['traces', 'logs']) {
+    await state.save(fence, BLUE, 'accept');
+    await state.remember(fence, BLUE, { transport: undefined, addresses });
+  }
+  t.ok(readFileSync(file).length <= STATE_FILE_MAX_BYTES);
+  const again = await opened(file);
+  t.strictSame(again.said, []);
+  for (const fence of ['traces', 'logs']) {
+    const kept = again.state.ringOf(fence, BLUE).addresses;
+    t.ok(kept.length > 10_000, `${kept.length} addresses`);
+    t.equal(kept[0]?.address, member(39_999).address);
+  }
+});
+
+t.test('places that cannot be written: said once, tried again, right once they can be', async (t) => {
+  const dir = t.testdir({});
+  const file = join(dir, 'missing', 'state.json');
+  const { state, said, clock } = await opened(file);
+  await state.save('traces', BLUE, 'accept');
+  await state.save('traces', BLUE, 'label');
+  matches(t, said, [/its directory does not exist: the stage is not kept/]);
+  t.equal(said.length, 1);
+  await clock.pass(RETRY_MS);
+  await state.save('traces', BLUE, 'label');
+  t.equal(said.length, 1);
+  mkdirSync(join(dir, 'missing'));
+  await clock.pass(RETRY_MS);
+  await state.stop();
+  t.equal(said.at(-1), undefined, 'without anybody changing a stage');
+  t.equal((await opened(file)).state.stageOf('traces', BLUE), 'label');
+});
+
+t.test('a disk that hangs holds nobody up for long', async (t) => {
+  const dir = t.testdir({});
+  const next = temporaryOf(join(dir, 'state.json'));
+  execFileSync('mkfifo', [next]);
+  const { state, clock } = await opened(join(dir, 'state.json'));
+  let isOver = false;
+  const saved = state.save('traces', BLUE, 'accept').then(() => {
+    isOver = true;
+  });
+  await clock.pass(WRITE_WAIT_MS - 1);
+  t.equal(isOver, false);
+  await clock.pass(1);
+  await saved;
+  createReadStream(next).resume();
+  await state.stop();
+});
+
+t.test('read-only: its stage is taken, and that the next is not kept is said', async (t) => {
+  const dir = t.testdir({ 'state.json': text({ traces: entry() }) });
+  const file = join(dir, 'state.json');
+  chmodSync(file, 0o444);
+  chmodSync(dir, 0o555);
+  const isRoot = process.geteuid?.() === 0;
+  // Root writes everywhere.
+  if (isRoot) process.seteuid?.(65_534);
+  try {
+    const { state, said } = await opened(file);
+    t.equal(state.stageOf('traces', BLUE), 'label');
+    await state.save('traces', BLUE, 'enforce');
+    matches(t, said, [/it cannot be written: permission denied: the stage is not kept/]);
+    await state.stop();
+    t.equal((await opened(file)).state.stageOf('traces', BLUE), 'label', 'it is as it was');
+  } finally {
+    if (isRoot) process.seteuid?.(0);
+    chmodSync(dir, 0o755);
+  }
+});
+
+t.test('a directory, a FIFO and a device in its place', async (t) => {
+  const dir = t.testdir({ directory: {} });
+  execFileSync('mkfifo', [join(dir, 'fifo')]);
+  const files = [
+    [join(dir, 'directory'), /it is a directory/, /it is a directory/],
+    [join(dir, 'fifo'), /it is not a regular file/, undefined],
+  ] as const;
+  for (const [file, unread, unwritten] of files) {
+    const { state, said } = await opened(file);
+    matches(t, said, [unread], file);
+    await state.save('traces', BLUE, 'accept');
+    if (unwritten !== undefined) matches(t, state.problem(), unwritten);
+    await state.stop();
+  }
+});

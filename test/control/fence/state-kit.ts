@@ -1,0 +1,124 @@
+/** A fence as the metrics and the admin API read it, for the tests of both. */
+
+import type { AdoptionEvidence, FenceState } from '../../../src/control/fence/state.ts';
+import { createRecentRejections } from '../../../src/control/telemetry/recent-rejections.ts';
+import { createAdmission, NO_ADMISSION_RULES } from '../../../src/core/policy/admission.ts';
+import { COUNTER_BYTES, type Counters, createCounters } from '../../../src/core/policy/counters.ts';
+import { situation } from '../adoption/readiness/evidence-rows.ts';
+import { configOf } from './config-kit.ts';
+
+type Adoption = FenceState['adoption'];
+
+/** What is other than in `fenceState`, part by part. */
+export interface StateChange {
+  readonly config?: Partial<FenceState['config']>;
+  readonly context?: Partial<FenceState['context']>;
+  readonly path?: Partial<FenceState['path']>;
+  readonly rejections?: Partial<FenceState['rejections']>;
+  readonly inspection?: Partial<FenceState['inspection']>;
+  readonly tls?: FenceState['tls'];
+  readonly adoption?: {
+    readonly machine?: Partial<Adoption['machine']>;
+    readonly admission?: Partial<Adoption['admission']>;
+    readonly evidence?: Partial<AdoptionEvidence>;
+    readonly rejoin?: Adoption['rejoin'];
+    readonly missing?: Adoption['missing'];
+    readonly joinsWithoutKeys?: Adoption['joinsWithoutKeys'];
+    readonly kernelPath?: Adoption['kernelPath'];
+  };
+}
+
+/** `fence` with the change. */
+export function changed(fence: FenceState, change: StateChange): FenceState {
+  const { machine, admission, evidence } = fence.adoption;
+  return {
+    ...fence,
+    config: { ...fence.config, ...change.config },
+    context: { ...fence.context, ...change.context },
+    path: { ...fence.path, ...change.path },
+    rejections: { ...fence.rejections, ...change.rejections },
+    inspection: { ...fence.inspection, ...change.inspection },
+    tls: change.tls ?? fence.tls,
+    adoption: {
+      rejoin: change.adoption?.rejoin ?? fence.adoption.rejoin,
+      missing: change.adoption?.missing ?? fence.adoption.missing,
+      joinsWithoutKeys: change.adoption?.joinsWithoutKeys ?? fence.adoption.joinsWithoutKeys,
+      kernelPath: change.adoption?.kernelPath ?? fence.adoption.kernelPath,
+      machine: { ...machine, ...change.adoption?.machine },
+      admission: { ...admission, ...change.adoption?.admission },
+      evidence: { ...evidence, ...change.adoption?.evidence },
+    },
+  };
+}
+
+/** A transparent fence at accept that admits 10.0.0.0/8 and has seen nothing, with the change; and the counters that it counts in. */
+export function fenceState(change: StateChange = {}): { readonly fence: FenceState; readonly counters: Counters } {
+  const buffer = new SharedArrayBuffer(COUNTER_BYTES);
+  const config = configOf({ admit: { cidrs: ['10.0.0.0/8'] } });
+  const admission = createAdmission({ ...NO_ADMISSION_RULES, cidrs: config.cidrs });
+  const unknown = () => {
+    throw new Error('the test did not say what is known of other members');
+  };
+  const fence: FenceState = {
+    config,
+    labelModes: config.labelModes,
+    env: { stateFile: { problem: () => undefined } },
+    app: { learned: undefined },
+    context: {
+      now: () => 1_000_000,
+      admission: () => admission,
+      peers: { records: () => [], evictions: () => 0 },
+    },
+    path: {
+      engine: 'linux',
+      counts: () => ({ sessions: 0, streamsInbound: 0, streamsOutbound: 0, sessionEvictions: 0, waitingFrames: 0 }),
+      appUp: () => true,
+      floodGuard: () => undefined,
+    },
+    engineReason: 'transparent mode always uses the Linux engine',
+    rejections: createRecentRejections({ windowMs: config.memory.windowMs }),
+    inspection: {
+      gossip: undefined,
+      seals: undefined,
+      keysMismatch: () => undefined,
+      peerWithFittingKey: () => undefined,
+      keys: { count: () => 0, problem: () => undefined },
+      skipped: () => undefined,
+    },
+    tls: { notAfterMs: () => undefined, problem: () => undefined },
+    adoption: {
+      machine: {
+        stage: () => 'accept',
+        origin: () => 'config',
+        sinceMs: () => 0,
+        starting: () => false,
+        auto: () => false,
+        heldFrom: () => undefined,
+        movedByHandMs: () => 0,
+        isRaised: () => false,
+        fleetStep: () => undefined,
+        waitsFor: () => undefined,
+        refresh: unknown,
+        refusal: unknown,
+        request: unknown,
+        changes: () => [],
+      },
+      admission: { expected: () => [], sources: () => [] },
+      missing: () => [],
+      rejoin: async () => [],
+      joinsWithoutKeys: () => [],
+      kernelPath: { state: () => undefined },
+      evidence: {
+        situation: () => situation([]),
+        evidence: unknown,
+        step: (to) => ({ to, readiness: 'safe', against: [], againstTotal: 0, notes: [] }),
+        fallbacks: () => [],
+        leftDns: () => [],
+        ambiguous: () => 0,
+        removable: unknown,
+      },
+    },
+    counterBuffers: () => [buffer],
+  };
+  return { fence: changed(fence, change), counters: createCounters(buffer) };
+}

@@ -1,0 +1,59 @@
+import t from 'tap';
+import { createLabelTrial, REFUSED_MS, TRIALS_MAX } from '../../../src/control/identity/app-label.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
+
+const CONTACT = { address: '10.0.0.2', transport: 'native' } as const;
+
+function scene(label: string) {
+  const clock = createFakeClock();
+  const app = { label, asked: [] as string[], learned: [] as string[] };
+  const tryLabels = createLabelTrial({
+    clock,
+    async answersTo(asked) {
+      app.asked.push(`${asked}`);
+      return `${asked}` === app.label;
+    },
+    onLearned: async (learned) => void app.learned.push(`${learned}`),
+  });
+  return {
+    clock,
+    app,
+    suggest: (...labels: string[]) =>
+      tryLabels(
+        labels.map((one) => Buffer.from(one)),
+        CONTACT,
+      ),
+  };
+}
+
+t.test('the first label that the app answers to is learned', async (t) => {
+  const { app, suggest } = scene('b');
+  await Promise.all([suggest('a', 'b', 'c'), suggest('a', 'b', 'c')]);
+  t.strictSame([app.asked, app.learned], [['a', 'b'], ['b']]);
+});
+
+t.test("another process's label is never learned, and the app is seldom asked about it", async (t) => {
+  const { clock, app, suggest } = scene('own');
+  await suggest('other');
+  await suggest('other');
+  t.strictSame([app.asked, app.learned], [['other'], []]);
+  app.label = 'other';
+  await clock.pass(REFUSED_MS);
+  await suggest('other');
+  t.strictSame(app.learned, ['other']);
+});
+
+t.test('a label that comes while the app is asked about another one gets its turn', async (t) => {
+  const { app, suggest } = scene('own');
+  void suggest('other');
+  await suggest('own');
+  t.strictSame([app.asked, app.learned], [['other', 'own'], ['own']]);
+});
+
+t.test('only so many labels wait', async (t) => {
+  const { app, suggest } = scene('own');
+  await Promise.all(Array.from({ length: 3 * TRIALS_MAX }, (_, i) => suggest(`other-${i}`)));
+  t.equal(app.asked.length, TRIALS_MAX);
+  await suggest('own');
+  t.strictSame(app.learned, ['own']);
+});

@@ -1,0 +1,100 @@
+/** When a ring is written to the state file, and what is taken from it. */
+import t from 'tap';
+import type { Remembered } from '../../../src/control/adoption/readiness/remembered.ts';
+import type { RingMemory } from '../../../src/control/adoption/state-file.ts';
+import { createRememberedMembers, LOOK_EVERY_MS } from '../../../src/control/identity/remembered-members.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { matches } from '../../matches.ts';
+import { row } from '../adoption/readiness/evidence-rows.ts';
+
+const WINDOW_MS = 600_000;
+const A = '10.0.0.1';
+
+function stand(...aged: readonly number[]) {
+  const clock = createFakeClock();
+  const startMs = clock.now();
+  const addresses = aged.map(
+    (ageMs, i): Remembered => ({
+      address: `10.0.0.${i + 1}`,
+      atMs: startMs - ageMs,
+      ownMs: 0,
+      sharedMs: 0,
+      members: [],
+    }),
+  );
+  const now = { evidence: [] as ReturnType<typeof row>[], dns: true };
+  const saved: RingMemory[] = [];
+  const remembering = createRememberedMembers({
+    clock,
+    windowMs: WINDOW_MS,
+    before: { transport: 'dskit', addresses },
+    now: () => ({ evidence: now.evidence, isShared: () => false, ownMs: () => 0 }),
+    answered: () => now.dns,
+    transport: () => undefined,
+    app: () => undefined,
+    save: (ring) => saved.push(ring),
+  });
+  return { clock, startMs, now, saved, remembering };
+}
+
+t.test('written when members came or went, and a few times in the window', async (t) => {
+  const { clock, now, saved, remembering } = stand();
+  remembering.start();
+  now.evidence = [row()];
+  await clock.pass(LOOK_EVERY_MS);
+  matches(t, saved, [{ transport: 'dskit', addresses: [{ address: A, members: [{ name: 'm-1' }] }] }]);
+  await clock.pass(WINDOW_MS / 10 - LOOK_EVERY_MS);
+  t.equal(saved.length, 1);
+  await clock.pass(LOOK_EVERY_MS);
+  t.equal(saved.length, 2, 'because its times grow old');
+  now.evidence = [row(), row({ name: 'm-2', address: '10.0.0.2' })];
+  await clock.pass(LOOK_EVERY_MS);
+  t.equal(saved.length, 3);
+  remembering.stop();
+  t.equal(saved.length, 4, 'at the end once more');
+  await clock.pass(WINDOW_MS);
+  t.equal(saved.length, 4);
+});
+
+t.test('nothing is known for longer than the window, nor by a clock that was put back', async (t) => {
+  const { clock, startMs, remembering } = stand(0, WINDOW_MS, WINDOW_MS + 1, -1_000, -WINDOW_MS - 1);
+  t.strictSame(
+    remembering.all().map(({ address, atMs }) => `${address} ${startMs - atMs}`),
+    ['10.0.0.1 0', `10.0.0.2 ${WINDOW_MS}`, '10.0.0.4 0'],
+  );
+  await clock.pass(1);
+  t.strictSame([remembering.of('10.0.0.2'), remembering.of('10.0.0.1')?.address], [undefined, A]);
+});
+
+t.test('without DNS only an answer of the member itself makes what is remembered younger', async (t) => {
+  const { clock, startMs, now, saved, remembering } = stand(60_000, 60_000);
+  now.dns = false;
+  now.evidence = [row({ address: A }), row({ address: '10.0.0.2' })];
+  remembering.start();
+  remembering.confirm(A);
+  remembering.confirm('10.0.0.9');
+  await clock.pass(LOOK_EVERY_MS);
+  t.strictSame(
+    saved[0]?.addresses.map(({ address, atMs }) => `${address} ${startMs - atMs}`),
+    [`${A} 0`, '10.0.0.2 60000'],
+  );
+  now.dns = true;
+  await clock.pass(WINDOW_MS / 10);
+  t.strictSame(
+    saved.at(-1)?.addresses.map(({ atMs }) => atMs > startMs),
+    [true, true],
+  );
+});
+
+t.test('fences that started at different times write at the same moment', async (t) => {
+  const counts = [1_000, 7_000].map(async (laterMs) => {
+    const { clock, startMs, saved, remembering } = stand();
+    await clock.pass(LOOK_EVERY_MS - (startMs % LOOK_EVERY_MS) + laterMs);
+    remembering.start();
+    await clock.pass(LOOK_EVERY_MS - laterMs - 1);
+    const before = saved.length;
+    await clock.pass(1);
+    return [before, saved.length];
+  });
+  for (const count of counts) t.strictSame(await count, [0, 1]);
+});

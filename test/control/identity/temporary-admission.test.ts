@@ -1,0 +1,182 @@
+/** Who is let in while DNS is silent or behind. */
+import t from 'tap';
+import type { Remembered } from '../../../src/control/adoption/readiness/remembered.ts';
+import { createLabelCheck, createTemporaryAdmission } from '../../../src/control/identity/temporary-admission.ts';
+import type { PingResult, ProbeTarget } from '../../../src/control/probe/prober.ts';
+import { DNS_AGE_MS } from '../../../src/core/policy/admission.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
+
+const ADDRESS = '10.0.0.3';
+const WINDOW_MS = 600_000;
+const CALLED = { address: ADDRESS, reached: true };
+const MADE_UP = { address: ADDRESS, reached: false };
+
+/** One address, at which `blue-3` was before the restart; nobody answers there until a test says so. */
+function stand() {
+  const clock = createFakeClock();
+  const known: Remembered = {
+    ...{ address: ADDRESS, atMs: clock.now() - 1_000, ownMs: 0, sharedMs: 0 },
+    members: [{ name: 'blue-3', port: 7946 }],
+  };
+  const now = {
+    known: known as Remembered | undefined,
+    named: false,
+    byDns: true,
+    dnsMs: undefined as number | undefined,
+    outcome: 'silent' as PingResult['outcome'],
+    fenced: false,
+    isLate: false,
+  };
+  const asked: string[] = [];
+  const confirmed: string[] = [];
+  let letIn: readonly string[] = [];
+  const temporary = createTemporaryAdmission({
+    clock,
+    windowMs: WINDOW_MS,
+    remembering: { of: () => now.known, confirm: (address) => confirmed.push(address) },
+    isNamed: () => now.named,
+    byDns: () => now.byDns,
+    answeredMs: () => now.dnsMs,
+    async call(address, members) {
+      asked.push(`call ${address}`, ...members.map(({ name, port }) => `${name} ${port}`));
+      if (now.fenced) return 'answered';
+      if (now.isLate) return 'late';
+      return members.length > 0 ? now.outcome : 'silent';
+    },
+    onChange: (addresses) => {
+      letIn = addresses;
+    },
+  });
+  return { clock, now, known, asked, confirmed, letIn: () => letIn, ...temporary };
+}
+
+t.test('a member from before the restart that answers to its name is let in, a new tenant is not', async (t) => {
+  const it = stand();
+  t.equal(await it.ask(MADE_UP), false);
+  t.strictSame([it.letIn(), it.confirmed], [[], []]);
+  it.now.outcome = 'answered';
+  t.equal(await it.ask(MADE_UP), true);
+  t.strictSame([it.letIn(), it.confirmed], [[ADDRESS], [ADDRESS]]);
+  t.ok(it.asked.includes('blue-3 7946'));
+});
+
+t.test('it is asked for again before it is too old to be asked for by name', async (t) => {
+  const it = stand();
+  it.now.outcome = 'answered';
+  await it.ask(CALLED);
+  await it.clock.pass(WINDOW_MS / 2 - 1);
+  t.strictSame(it.letIn(), [ADDRESS]);
+  await it.clock.pass(1_001);
+  t.strictSame(it.letIn(), []);
+});
+
+t.test('DNS has the word once its answer cannot be an old one', async (t) => {
+  const it = stand();
+  it.now.outcome = 'answered';
+  await it.ask(CALLED);
+  it.now.dnsMs = it.clock.now();
+  await it.clock.pass(DNS_AGE_MS - 1_000);
+  t.strictSame([it.letIn(), await it.ask(CALLED)], [[ADDRESS], true]);
+  await it.clock.pass(DNS_AGE_MS + 2_000);
+  t.strictSame([it.letIn(), await it.ask(CALLED)], [[], false]);
+  it.now.fenced = true;
+  t.equal(await it.ask(CALLED), true, 'a new member is there before DNS lists it: its fence speaks for it');
+  await it.clock.pass(DNS_AGE_MS + 1_000);
+  t.strictSame(it.letIn(), [], 'until DNS could');
+});
+
+t.test('without memory a fence speaks for a peer; no single datagram has it asked', async (t) => {
+  const it = stand();
+  it.now.known = undefined;
+  it.now.fenced = true;
+  t.equal(await it.ask(MADE_UP), false);
+  t.strictSame(it.asked, []);
+  t.equal(await it.ask(CALLED), true);
+  t.strictSame(it.letIn(), [ADDRESS]);
+});
+
+t.test('where DNS admits nobody, nobody is asked', async (t) => {
+  const it = stand();
+  it.now.byDns = false;
+  t.equal(await it.ask(CALLED), false);
+  t.strictSame([it.asked, it.letIn()], [[], []]);
+});
+
+t.test('who cannot be asked for is let in while it is remembered', async (t) => {
+  const it = stand();
+  it.now.outcome = 'unable';
+  t.equal(await it.ask(MADE_UP), true);
+  t.strictSame([it.letIn(), it.confirmed], [[ADDRESS], []]);
+  await it.clock.pass(5_000);
+  t.strictSame(it.letIn(), [], 'for a moment: then it may be possible');
+  const nameless = stand();
+  nameless.now.known = { ...nameless.known, members: [] };
+  t.equal(await nameless.ask(MADE_UP), true);
+  t.strictSame(nameless.asked, []);
+  await nameless.clock.pass(WINDOW_MS - 1_001);
+  t.strictSame(nameless.letIn(), [ADDRESS]);
+  await nameless.clock.pass(1_001);
+  t.strictSame(nameless.letIn(), []);
+});
+
+t.test('an address that is remembered without a name gets in only until DNS has answered', async (t) => {
+  const it = stand();
+  it.now.known = { ...it.known, members: [] };
+  t.equal(await it.ask(MADE_UP), true);
+  it.now.dnsMs = it.clock.now();
+  await it.clock.pass(1_000);
+  t.strictSame([it.letIn(), await it.ask(MADE_UP), await it.ask(CALLED)], [[], false, false]);
+  it.now.fenced = true;
+  t.equal(await it.ask(CALLED), true, 'or if a fence speaks for it');
+});
+
+t.test('an outsider does not get in because the fence was too busy to hear an answer', async (t) => {
+  const it = stand();
+  it.now.known = undefined;
+  it.now.isLate = true;
+  t.strictSame([await it.ask(CALLED), it.letIn()], [false, []]);
+});
+
+t.test('nobody is asked about whom the rules name, and nobody twice at once', async (t) => {
+  const it = stand();
+  it.now.named = true;
+  t.equal(await it.ask(CALLED), false);
+  t.strictSame(it.asked, []);
+  it.now.named = false;
+  await Promise.all([it.ask(CALLED), it.ask(CALLED)]);
+  t.equal(it.asked.length, 2);
+  it.stop();
+});
+
+t.test('an answer counts that carried the label, or whose label the fence took off', async (t) => {
+  const asked: ProbeTarget[] = [];
+  let closed = 0;
+  const ask = (answer: PingResult, ownMs = 0) =>
+    createLabelCheck({
+      round: () => ({
+        async packet(target) {
+          asked.push(target);
+          return answer;
+        },
+        stream: async () => t.fail('a connection') as never,
+        close: () => void closed++,
+      }),
+      port: 7946,
+      ownLabelMs: (address) => (address === ADDRESS ? ownMs : 0),
+      now: () => 1_000,
+    })(ADDRESS);
+  t.equal(await ask({ outcome: 'answered', label: 'own' }), true);
+  t.equal(await ask({ outcome: 'answered', label: undefined }, 1_000), true);
+  t.equal(await ask({ outcome: 'answered', label: undefined }, 999), false, 'it showed the label before, and not now');
+  t.equal(await ask({ outcome: 'answered', label: 'none' }), false);
+  t.equal(await ask({ outcome: 'silent' }, 1_000), false, 'a datagram with the label came, and no answer');
+  t.strictSame(asked[0], { name: undefined, address: ADDRESS, port: 7946 });
+  t.equal(closed, asked.length);
+});
+
+t.test('without datagrams, or without a label of ours on the way, nobody is asked', async (t) => {
+  const rest = { port: 7946, ownLabelMs: () => 2_000, now: () => 1_000 };
+  t.equal(await createLabelCheck({ ...rest, round: () => undefined })(ADDRESS), false);
+  const round = () => ({ packet: undefined, stream: async () => t.fail('a connection') as never, close() {} });
+  t.equal(await createLabelCheck({ ...rest, round })(ADDRESS), false);
+});

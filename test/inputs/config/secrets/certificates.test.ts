@@ -1,0 +1,206 @@
+import { X509Certificate } from 'node:crypto';
+import { mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Test } from 'tap';
+import t from 'tap';
+import { type FenceTls, openCertificates } from '../../../../src/inputs/config/secrets/certificates.ts';
+import type { Fault, StreamSettings } from '../../../../src/proxy/contract.ts';
+import { hurried } from '../../../base/process/fake-clock.ts';
+import { eventually, freePort, start } from '../../../commands/cli/fence-process.ts';
+import { createAuthority } from '../../../lab/certificates.ts';
+import { lacks, matches } from '../../../matches.ts';
+import { until } from '../../../proxy/sockets.ts';
+
+const dir = mkdtempSync(join(tmpdir(), 'ringfence-certs-'));
+t.teardown(() => rmSync(dir, { recursive: true, force: true }));
+const authority = createAuthority(dir, 'ca');
+const first = authority.issue('first', ['first.test']);
+const second = authority.issue('second', ['second.test']);
+const DAY_MS = 24 * 3_600_000;
+
+const rules = { clientAuth: true, verifyServer: 'name', serverName: '' } as const;
+
+interface Opened {
+  readonly files: FenceTls;
+  /** What was said, without the directory of the files. */
+  readonly said: string[];
+  context(): unknown;
+  write(name: string, text: string): void;
+  remove(name: string): void;
+  clock(nowMs: number): void;
+}
+
+async function open(t: Test, content: Readonly<Record<string, string>> = {}, caFile = 'ca'): Promise<Opened> {
+  const dir = t.testdir({ cert: first.cert, key: first.key, ca: authority.cert, ...content });
+  const at = (name: string) => (name === '' ? '' : join(dir, name));
+  const tls = { certFile: at('cert'), keyFile: at('key'), caFile: at(caFile), ...rules };
+  const said: string[] = [];
+  let nowMs = Date.now();
+  const streams = {} as StreamSettings;
+  const onFault = ({ message }: Fault) => said.push(message.replaceAll(`${dir}/`, ''));
+  const files = await openCertificates({ streams, tls }, () => nowMs, onFault);
+  t.teardown(() => files.stop());
+  return {
+    files,
+    said,
+    context: () => files.streams.tls?.context(),
+    write: (name, text) => writeFileSync(at(name), text),
+    remove: (name) => rmSync(at(name)),
+    clock: (ms) => {
+      nowMs = ms;
+    },
+  };
+}
+
+const secondEnds = new Date(new X509Certificate(second.cert).validTo).toISOString();
+
+t.test('a rotation is taken up once two looks agree, and the last good files stay', async (t) => {
+  const { files, said, context, write, remove } = await open(t);
+  const before = context();
+  await files.check();
+  t.equal(context(), before, 'nothing changed');
+  write('cert', second.cert);
+  await files.check();
+  await files.check();
+  t.strictSame(said, ['the last good certificate stays in use: key: it is not the key of the certificate in cert']);
+  matches(t, files.problem(), /key: it is not the key of the certificate in .*cert$/);
+  t.equal(context(), before);
+  write('key', second.key);
+  await files.check();
+  t.equal(context(), before, 'one look may fall between two writes');
+  await Promise.all([files.check(), files.check()]);
+  t.not(context(), before);
+  t.strictSame(said.slice(1), [
+    `new certificates are in use, valid until ${secondEnds}`,
+    'the certificate files are valid again',
+  ]);
+  t.equal(files.problem(), undefined);
+  remove('ca');
+  await files.check();
+  await files.check();
+  await files.check();
+  t.strictSame(said.slice(3), ['the last good certificate stays in use: ca: no such file'], 'said once');
+  lacks(t, said.join(), /PRIVATE|BEGIN/);
+});
+
+const broken: Readonly<Record<string, readonly [Readonly<Record<string, string>>, string]>> = {
+  'no certificate': [{ cert: 'hello' }, 'cert: it holds no PEM certificate'],
+  'no key': [{ key: first.cert }, 'key: it holds no PEM private key, or one that asks for a passphrase'],
+  "another's key": [{ key: second.key }, 'key: it is not the key of the certificate in cert'],
+  'no CA': [{ ca: '' }, 'ca: it holds no PEM certificate'],
+  'half a chain': [
+    { cert: `${first.cert}-----BEGIN CERTIFICATE-----\nbm90IG9uZQ==\n-----END CERTIFICATE-----\n` },
+    'cert: it cannot be used for TLS with key and ca',
+  ],
+};
+for (const [what, [content, message]] of Object.entries(broken)) {
+  t.test(`${what}: a start is refused, naming the file`, async (t) => {
+    const said = open(t, content).catch((error: Error) => {
+      return { ...error, message: error.message.replaceAll(`${t.testdirName}/`, '') };
+    });
+    matches(t, await said, { name: 'FileError', setting: 'tls', message });
+  });
+}
+
+t.test('without a CA, and a certificate that ages', async (t) => {
+  const { files, said, context, clock } = await open(t, { ca: 'not read' }, '');
+  t.ok(context());
+  const endsMs = files.notAfterMs() ?? 0;
+  t.ok(endsMs > Date.now() + DAY_MS);
+  clock(endsMs - DAY_MS / 2);
+  await files.check();
+  clock(endsMs + 1);
+  await files.check();
+  clock(0);
+  await files.check();
+  matches(t, said, [
+    /^cert: the certificate expires soon/,
+    /^cert: the certificate has expired/,
+    /^cert: the certificate is not valid yet/,
+  ]);
+});
+
+t.test('looks by itself, and follows a symlink that is swapped', async (t) => {
+  const link = join(dir, 'current');
+  symlinkSync(first.certFile, `${link}.crt`);
+  symlinkSync(first.keyFile, `${link}.key`);
+  const tls = { certFile: `${link}.crt`, keyFile: `${link}.key`, caFile: authority.certFile, ...rules };
+  const codes: string[] = [];
+  const streams = {} as StreamSettings;
+  const files = await openCertificates({ streams, tls }, Date.now, ({ code }) => codes.push(code));
+  t.teardown(() => files.stop());
+  hurried(() => {
+    files.start();
+    files.start();
+  });
+  for (const kind of ['crt', 'key'] as const) {
+    symlinkSync(kind === 'crt' ? second.certFile : second.keyFile, `${link}.${kind}.new`);
+    renameSync(`${link}.${kind}.new`, `${link}.${kind}`);
+  }
+  await until('the change', () => codes.includes('tls_files_changed'));
+  t.equal(readFileSync(`${link}.crt`, 'utf8'), second.cert);
+});
+
+// Certificate files at the start of `ringfence run`: what cannot be used ends it, by name and without a word of the key.
+
+t.jobs = 3;
+
+const tlsDir = mkdtempSync(join(tmpdir(), 'ringfence-tls-cli-'));
+t.teardown(() => rmSync(tlsDir, { recursive: true, force: true }));
+
+t.test('certificate files that cannot be used: exit code 78, naming the file', async (t) => {
+  const authority = createAuthority(tlsDir, 'ca');
+  const one = authority.issue('one', ['127.0.0.1']);
+  const other = authority.issue('other', ['127.0.0.1']);
+  const cases: readonly (readonly [string, string, RegExp])[] = [
+    [join(tlsDir, 'gone.crt'), one.keyFile, /tls: .*gone\.crt: no such file$/m],
+    [one.certFile, other.keyFile, /tls: .*other\.key: it is not the key of the certificate in .*one\.crt$/m],
+  ];
+  for (const [certFile, keyFile, message] of cases) {
+    const fence = {
+      name: 'a',
+      cluster: 'b',
+      listen: '127.0.0.1:1',
+      app: { address: '127.0.0.1:2', transport: 'dskit-tls' },
+      tls: { certFile, keyFile, caFile: authority.certFile },
+    };
+    const file = join(tlsDir, 'ringfence.yaml');
+    writeFileSync(file, JSON.stringify({ admin: { address: '127.0.0.1:0' }, fences: [fence] }));
+    const { code, stdout, stderr } = await start(['run', '-c', file]).finished;
+    t.equal(code, 78);
+    matches(t, stderr, message);
+    lacks(t, stdout + stderr, /PRIVATE KEY/);
+  }
+});
+
+t.test('a certificate file that breaks is seen in the status and the metrics, and the fence stays', async (t) => {
+  const authority = createAuthority(tlsDir, 'second');
+  const { certFile, keyFile } = authority.issue('breaks', ['127.0.0.1']);
+  const [listen, app, admin] = [await freePort(), await freePort(), await freePort()];
+  const fence = {
+    name: 'a',
+    cluster: 'b',
+    listen: `127.0.0.1:${listen}`,
+    app: { address: `127.0.0.1:${app}`, transport: 'dskit-tls' },
+    tls: { certFile, keyFile, caFile: authority.certFile },
+  };
+  const file = join(tlsDir, 'fence.yaml');
+  const config = { admin: { address: `127.0.0.1:${admin}` }, fences: [fence] };
+  writeFileSync(file, JSON.stringify(config));
+  const { child, finished } = start(['run', '-c', file]);
+  t.teardown(() => child.kill('SIGKILL'));
+  const get = async (path: string) => (await fetch(`http://127.0.0.1:${admin}${path}`)).text();
+  matches(t, await eventually('metrics', () => get('/metrics')), /^ringfence_tls_problem\{fence="a"\} 0$/m);
+  matches(t, await get('/metrics'), /^ringfence_tls_certificate_not_after_seconds\{fence="a"\} 1\d{9}$/m);
+  writeFileSync(certFile, 'broken');
+  const broken = async () => /tls_problem\{fence="a"\} 1$/m.test(await get('/metrics'));
+  t.ok(await eventually('the problem', broken));
+  matches(
+    t,
+    await get('/api/v1/status'),
+    /TLS: the last good certificate stays in use: .*breaks\.crt: it holds no PEM/,
+  );
+  child.kill('SIGKILL');
+  await finished;
+});

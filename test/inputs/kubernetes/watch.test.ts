@@ -1,0 +1,295 @@
+/** How a watch learns and keeps what it knows, against an API that the test answers by hand. */
+import t from 'tap';
+import { type KubernetesApi, type Query, WATCH_SECONDS, type WatchEvent } from '../../../src/inputs/kubernetes/api.ts';
+import { ApiError } from '../../../src/inputs/kubernetes/api-error.ts';
+import { createNamespaceWatch } from '../../../src/inputs/kubernetes/namespace-watch.ts';
+import { createPodWatch, listPods } from '../../../src/inputs/kubernetes/pod-watch.ts';
+import { OBJECTS_MAX, PAUSE_MAX_MS } from '../../../src/inputs/kubernetes/watch.ts';
+import { createFakeClock, settle } from '../../base/process/fake-clock.ts';
+import { matches, rejects } from '../../matches.ts';
+
+interface Asked {
+  readonly path: string;
+  readonly query: Query;
+  /** Answers the request: a list, or the events of a watch until `end`. */
+  answer(value: unknown): void;
+  fail(error: unknown): void;
+}
+
+/** An open watch. */
+function createEvents() {
+  const waiting: (WatchEvent | Error | undefined)[] = [];
+  let wake = () => {};
+  const push = (event: WatchEvent | Error | undefined) => {
+    waiting.push(event);
+    wake();
+    return settle();
+  };
+  async function* events(): AsyncGenerator<WatchEvent, void> {
+    for (;;) {
+      while (waiting.length === 0) await new Promise<void>((resolve) => (wake = resolve));
+      const event = waiting.shift();
+      if (event === undefined) return;
+      if (event instanceof Error) throw event;
+      yield event;
+    }
+  }
+  return {
+    events: events(),
+    tell: (type: string, object: unknown) => push({ type, object }),
+    fail: (error: Error) => push(error),
+    end: () => push(undefined),
+  };
+}
+
+function createHandApi() {
+  const asked: Asked[] = [];
+  const ask = <T>(path: string, query: Query) =>
+    new Promise<T>((resolve, reject) => {
+      asked.push({ path, query, answer: (value) => resolve(value as T), fail: reject });
+    });
+  const api: KubernetesApi = {
+    async get(path, query, take) {
+      const answer = await ask<{ readonly items?: readonly unknown[] }>(path, query);
+      answer.items?.forEach(take);
+      return answer;
+    },
+    watch: ask,
+  };
+  /** The next request that nobody has answered. */
+  const next = async (): Promise<Asked> => {
+    await settle();
+    const request = asked.shift();
+    if (request === undefined) throw new Error('nothing is asked');
+    return request;
+  };
+  const isQuiet = async (): Promise<boolean> => {
+    await settle();
+    return asked.length === 0;
+  };
+  return { api, next, isQuiet };
+}
+
+const pod = (name: string, version = '1', more: object = {}) => ({
+  metadata: { uid: `uid-${name}`, namespace: 'traces', name, resourceVersion: version },
+  status: { podIP: '10.0.0.1', ...more },
+});
+const list = (items: readonly unknown[], resourceVersion: string, next?: string) => ({
+  metadata: { resourceVersion, ...(next === undefined ? {} : { continue: next }) },
+  items,
+});
+
+function startWatch(namespaces: readonly string[] = [], selector: readonly string[] = ['app=tempo']) {
+  const hand = createHandApi();
+  const clock = createFakeClock();
+  const changes: string[] = [];
+  const problems: (string | undefined)[] = [];
+  const watch = createPodWatch({
+    api: hand.api,
+    clock,
+    selector,
+    namespaces,
+    onChange: () => changes.push(`${known()}${watch.synced() ? '' : '...'}`),
+    onProblem: (why) => problems.push(why),
+  });
+  watch.start();
+  const known = () =>
+    watch
+      .pods()
+      .map(({ name }) => name)
+      .join();
+  return { ...hand, clock, changes, problems, watch, known };
+}
+
+t.test('a list comes in pages, and the changes after it', async (t) => {
+  const { next, watch, changes, known, problems, clock } = startWatch();
+  const first = await next();
+  matches(t, first, { path: '/api/v1/pods', query: { labelSelector: 'app=tempo', limit: '200' } });
+  first.answer(list([pod('a'), pod('b')], '7', 'more'));
+  const second = await next();
+  matches(t, second.query, { labelSelector: 'app=tempo', continue: 'more' });
+  t.notOk(watch.synced());
+  second.answer(list([pod('c'), { no: 'pod' }], '7'));
+  const follow = await next();
+  matches(t, follow.query, { resourceVersion: '7' });
+  t.ok(watch.synced());
+  t.strictSame(changes.splice(0), ['a,b...', 'a,b,c...', 'a,b,c']);
+
+  const events = createEvents();
+  follow.answer(events.events);
+  await events.tell('ADDED', pod('d', '8'));
+  await events.tell('MODIFIED', pod('a', '9'));
+  await events.tell('MODIFIED', pod('a', '10', { podIP: '10.0.0.2' }));
+  await events.tell('DELETED', pod('b', '11'));
+  await events.tell('DELETED', pod('never-seen', '12'));
+  t.strictSame(changes, ['a,b,c,d', 'a,b,c,d', 'a,c,d'], 'only what changed of what is read is told');
+  matches(t, watch.pods()[0], { name: 'a', addresses: ['10.0.0.2'] });
+  t.equal(known(), 'a,c,d');
+
+  await clock.pass(WATCH_SECONDS * 1_000);
+  await events.tell('BOOKMARK', { metadata: { resourceVersion: '99' } });
+  t.equal(watch.lastAnswerMs(), clock.now());
+  await events.end();
+  await clock.pass(0);
+  matches(t, (await next()).query, { resourceVersion: '99' }, 'the next watch follows at once, from the last bookmark');
+  t.strictSame(problems, []);
+});
+
+t.test('what the server has forgotten is listed again, and who left meanwhile is told', async (t) => {
+  const { next, clock, changes, problems, known } = startWatch();
+  const tooOld = new ApiError('too old', { status: 410 });
+  (await next()).answer(list([pod('a'), pod('b')], '1'));
+  (await next()).fail(tooOld);
+  await clock.pass(1_000);
+  const again = await next();
+  t.equal(again.query['limit'], '200');
+  again.answer(list([pod('b')], '50', 'more'));
+  await settle();
+  t.equal(known(), 'a,b', 'nobody is gone until the list is whole');
+  (await next()).answer(list([pod('c')], '50'));
+  const events = createEvents();
+  (await next()).answer(events.events);
+  t.strictSame(changes, ['a,b...', 'a,b', 'a,b,c', 'b,c']);
+  await events.fail(tooOld);
+  await clock.pass(2_000);
+  const third = await next();
+  t.equal(third.query['limit'], '200', 'also when the server says so during the watch');
+  t.strictSame(problems, [], 'that is usual');
+
+  third.fail(tooOld);
+  await settle();
+  t.strictSame(problems, ['too old'], 'but a list that is never had is a problem');
+});
+
+t.test('a watch without even a bookmark is not trusted', async (t) => {
+  const { next, clock, problems, known } = startWatch();
+  (await next()).answer(list([pod('a')], '1000'));
+  const events = createEvents();
+  (await next()).answer(events.events);
+  await clock.pass(WATCH_SECONDS * 1_000);
+  await events.end();
+  await clock.pass(0);
+  const again = await next();
+  t.equal(again.query['limit'], '200');
+  again.answer(list([pod('b')], '7'));
+  t.equal((await next()).query['resourceVersion'], '7');
+  t.equal(known(), 'b');
+  t.strictSame(problems, []);
+});
+
+t.test('while the server is away, what is known stays, and it is asked less and less often', async (t) => {
+  const { next, isQuiet, clock, changes, problems, watch, known } = startWatch();
+  (await next()).answer(list([pod('a')], '1'));
+  await settle();
+  const lastMs = watch.lastAnswerMs();
+  t.equal(lastMs, clock.now());
+  for (let failures = 0; failures < 8; failures++) {
+    (await next()).fail(new ApiError('refuses connections'));
+    await settle();
+    await clock.pass(Math.min(PAUSE_MAX_MS, 1_000 * 2 ** failures));
+  }
+  t.strictSame(problems.splice(0), ['refuses connections'], 'the same problem is told once');
+  t.equal(known(), 'a');
+  t.equal(watch.lastAnswerMs(), lastMs);
+
+  (await next()).fail(new ApiError('too much to do', { status: 429, retryAfterMs: 50_000 }));
+  await clock.pass(49_999);
+  t.ok(await isQuiet(), 'the server is left alone as long as it wants');
+  await clock.pass(1 + PAUSE_MAX_MS);
+  const events = createEvents();
+  (await next()).answer(events.events);
+  await settle();
+  t.strictSame(problems, ['too much to do', undefined]);
+  t.strictSame(changes, ['a...', 'a']);
+});
+
+t.test('a watch that is stopped asks nothing more, and may be started again', async (t) => {
+  const { next, isQuiet, clock, watch, known } = startWatch();
+  (await next()).answer(list([pod('a')], '1'));
+  const events = createEvents();
+  (await next()).answer(events.events);
+  watch.stop();
+  await events.tell('DELETED', pod('a'));
+  await clock.pass(PAUSE_MAX_MS);
+  t.ok(await isQuiet());
+  t.equal(known(), 'a');
+  watch.start();
+  watch.start();
+  t.equal((await next()).query['resourceVersion'], '1');
+  t.ok(await isQuiet());
+});
+
+t.test('several namespaces are watched as one', async (t) => {
+  const { next, watch, problems, known } = startWatch(['traces', 'logs', 'traces']);
+  const [traces, logs] = [await next(), await next()];
+  t.equal(traces.path, '/api/v1/namespaces/traces/pods');
+  t.equal(logs.path, '/api/v1/namespaces/logs/pods');
+  traces.answer(list([pod('a')], '1'));
+  logs.fail(new ApiError('may not'));
+  await settle();
+  t.equal(known(), 'a');
+  t.notOk(watch.synced());
+  t.equal(watch.lastAnswerMs(), 0, 'of one of them nothing is known yet');
+  t.strictSame(problems, ['may not']);
+});
+
+t.test('a pod that two selectors fit is known once, and stays until neither does', async (t) => {
+  const { next, watch, known } = startWatch([], ['app=tempo', 'part-of=ring']);
+  const [tempo, ring] = [await next(), await next()];
+  t.strictSame([tempo.query['labelSelector'], ring.query['labelSelector']], ['app=tempo', 'part-of=ring']);
+  tempo.answer(list([pod('a'), pod('b')], '1'));
+  await settle();
+  ring.answer(list([pod('b'), pod('c')], '1'));
+  const events = [createEvents(), createEvents()] as const;
+  (await next()).answer(events[0].events);
+  (await next()).answer(events[1].events);
+  t.equal(known(), 'a,b,c');
+  await events[0].tell('DELETED', pod('b', '2'));
+  t.equal(known(), 'a,b,c');
+  await events[1].tell('DELETED', pod('b', '3'));
+  t.equal(known(), 'a,c');
+  t.ok(watch.synced());
+});
+
+t.test('there is an end to how many objects are followed', async (t) => {
+  const { next, isQuiet, clock, problems, watch } = startWatch();
+  const many = Array.from({ length: OBJECTS_MAX + 1 }, (_, index) => pod(String(index)));
+  (await next()).answer(list(many, '1', 'more'));
+  await settle();
+  matches(t, problems, [/^\/api\/v1\/pods: more than 50000 objects match/]);
+  t.equal(watch.pods().length, OBJECTS_MAX + 1);
+  await clock.pass(500_000);
+  t.ok(await isQuiet());
+});
+
+t.test('a single look lists the pods of all namespaces, or says why it cannot', async (t) => {
+  const { api, next } = createHandApi();
+  const found = listPods(api, ['x=y'], ['a', 'b']);
+  const first = await next();
+  t.strictSame(first.query, { labelSelector: 'x=y', limit: '200' });
+  first.answer(list([pod('x')], '1', 'more'));
+  (await next()).answer(list([pod('y')], '1'));
+  (await next()).answer(list([pod('z')], '1'));
+  matches(t, await found, [{ name: 'x' }, { name: 'y' }, { name: 'z' }]);
+
+  const refused = listPods(api, ['x=y'], []);
+  (await next()).answer({ kind: 'Pod' });
+  await rejects(t, refused, { message: '/api/v1/pods did not return a list' });
+});
+
+t.test('of namespaces their labels and annotations are known', async (t) => {
+  const { api, next } = createHandApi();
+  const clock = createFakeClock();
+  const watch = createNamespaceWatch({ api, clock, namespaces: ['traces'], onChange() {}, onProblem() {} });
+  watch.start();
+  const asked = await next();
+  matches(t, asked, { path: '/api/v1/namespaces', query: { fieldSelector: 'metadata.name=traces' } });
+  const annotations = { 'ringfence.dev/stage': 'accept', other: 'x' };
+  asked.answer(
+    list([{ metadata: { uid: 'u', name: 'traces', labels: { a: 'b' }, annotations } }, { metadata: {} }], '1'),
+  );
+  await settle();
+  t.strictSame(watch.namespaces(), [
+    { uid: 'u', name: 'traces', labels: { a: 'b' }, annotations: { stage: 'accept' } },
+  ]);
+});

@@ -1,0 +1,42 @@
+import t from 'tap';
+import type { FenceState } from '../../../src/control/fence/state.ts';
+import { describeNotGossip } from '../../../src/core/protocol/not-gossip.ts';
+import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
+import { parseConfig } from '../../../src/inputs/config/load.ts';
+import { AppPorts, START_WITHIN_MS } from '../../../src/modes/gateway/app-ports.ts';
+import { planPod } from '../../../src/modes/gateway/plan.ts';
+import { matches } from '../../matches.ts';
+import { podOf, tempoPod } from './pods.ts';
+
+const GATEWAY = parseConfig('gateway: {}', 'g.yaml', {}).gateway as GatewayFile;
+const HTTP2 = describeNotGossip(Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'));
+
+/** The plan of a running pod whose fence has seen one connection. */
+function planAfter({ direction = 'outbound', excerpt = HTTP2, stage = 'observe', members = 0, listens = true }) {
+  const known = { pod: podOf(tempoPod()), ofNamespace: {} };
+  const planned = { ...known, plan: planPod(known, GATEWAY) };
+  const fence = {
+    config: planned.plan.fences[0],
+    adoption: { machine: { starting: () => false, stage: () => stage } },
+    inspection: { gossip: { size: () => members } },
+    rejections: { rejections: () => [{ direction, excerpt }] },
+  } as unknown as FenceState;
+  const ports = new AppPorts('ns', () => listens, 0);
+  for (const nowMs of [0, START_WITHIN_MS]) ports.check(planned, [fence], nowMs);
+  return ports.narrow(planned);
+}
+
+t.test('an app that dials its peers with HTTP/2, and shows no gossip, is skipped', async (t) => {
+  matches(t, planAfter({}), { fences: [], alone: { why: /^speaks HTTP\/2 on port 7946/, isMistake: false } });
+});
+
+t.test('nothing else takes a fence away', async (t) => {
+  const others = [
+    { direction: 'inbound' },
+    { excerpt: 'HTTP request GET /' },
+    { stage: 'accept' },
+    { members: 1 },
+    { listens: false },
+  ];
+  for (const other of others) t.equal(planAfter(other).fences.length, 1, JSON.stringify(other));
+});

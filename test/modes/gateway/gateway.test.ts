@@ -1,0 +1,307 @@
+import t from 'tap';
+import type { Fence } from '../../../src/control/fence/fence.ts';
+import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
+import { CHECK_EVERY_MS, START_WITHIN_MS } from '../../../src/modes/gateway/app-ports.ts';
+import { ringLabelsOf } from '../../../src/modes/gateway/ring-labels.ts';
+import { wish } from '../../control/adoption/stages.ts';
+import { matches } from '../../matches.ts';
+import { LEARNED, setUp } from './played-gateway.ts';
+import { alertmanagerPod, podOf, tempoPod } from './pods.ts';
+
+/** A member of the ring tempo.default. `uid`: a later pod of the same name has another. */
+const pod = (uid: string, address?: string, parts: Partial<Pod> = {}): Pod => ({
+  ...podOf(tempoPod()),
+  uid,
+  name: uid,
+  addresses: address === undefined ? [] : [address],
+  ...parts,
+});
+
+t.test('the life of a pod', async (t) => {
+  const { after, world, spaces, gateway, fences } = setUp(t);
+  spaces.set('ns-a', '10.0.0.1').set('ns-b', '10.0.0.2').set('ns-other', '10.0.0.3');
+  t.strictSame(await after(() => {}), [], 'nothing happens before all pods are known');
+  t.strictSame(
+    await after(() => {
+      world.pods = [pod('a', '10.0.0.1'), pod('b'), pod('far', '10.0.0.3', { node: 'node-2' })];
+    }),
+    ['open ns-a tempo.default'],
+    'a pod of another node is left to that one',
+  );
+  matches(t, [...fences], [{ config: { name: 'default/a', sources: [{ kind: 'pods', name: 'tempo.default' }] } }]);
+  matches(t, gateway.pods(), [
+    { pod: { name: 'a' }, why: undefined },
+    { pod: { name: 'b' }, why: 'has no address yet' },
+  ]);
+  t.strictSame(
+    await after(() => {
+      world.pods = [pod('a', '10.0.0.1'), pod('b', '10.0.0.2')];
+    }),
+    ['refresh default/a', 'open ns-b tempo.default'],
+    'the ring hears of its new member',
+  );
+  t.strictSame(
+    await after(() => {
+      world.pods = [pod('a'), pod('b', '10.0.0.2')];
+    }),
+    [],
+    'an address that the API leaves out for a while stays',
+  );
+  t.strictSame(
+    await after(() => {
+      world.pods = [pod('a', '10.0.0.1', { finished: true }), pod('b', '10.0.0.2')];
+    }),
+    ['refresh default/a', 'refresh default/b', 'leave ns-a'],
+  );
+  t.strictSame(
+    await after(() => {
+      world.pods = [pod('b', '10.0.0.2', { annotations: { fence: 'off' } })];
+    }),
+    ['remove ns-b'],
+    'a pod that goes on without a fence loses the rules too',
+  );
+  t.strictSame([...fences], []);
+});
+
+t.test('a new pod gets its fence before the API server has its address', async (t) => {
+  const { after, world, spaces } = setUp(t);
+  spaces.set('ns-a', '10.0.0.1');
+  const starts = () => {
+    world.pods = [pod('a'), pod('far', undefined, { node: 'node-2' })];
+  };
+  t.strictSame(await after(starts), []);
+  t.strictSame(world.asked, ['a']);
+  world.addresses.set('a', ['10.0.0.1']);
+  t.strictSame(await after(starts), ['open ns-a tempo.default']);
+  t.strictSame(world.asked, ['a'], 'it has one now');
+  const arrives = () => {
+    world.pods = [pod('a', '10.0.0.1'), pod('far', '10.0.0.3', { node: 'node-2' })];
+  };
+  t.strictSame(await after(arrives), ['refresh default/a'], 'only the other one is news');
+});
+
+t.test('many pods at once', async (t) => {
+  const { after, world, spaces } = setUp(t);
+  const names = Array.from({ length: 9 }, (_, i) => `p${i}`);
+  for (const [i, name] of names.entries()) spaces.set(`ns-${name}`, `10.0.0.${i}`);
+  const opened = await after(() => {
+    world.pods = names.map((name, i) => pod(name, `10.0.0.${i}`));
+  });
+  t.strictSame(
+    opened.sort(),
+    names.map((name) => `open ns-${name} tempo.default`),
+  );
+});
+
+t.test('settings of a pod', async (t) => {
+  const { after, world, spaces } = setUp(t);
+  spaces.set('ns-a', '10.0.0.1');
+  const annotate = (annotations: Record<string, string>) =>
+    after(() => {
+      world.pods = [pod('a', '10.0.0.1', { annotations })];
+    });
+  await annotate({});
+  t.strictSame(await annotate({ cluster: 'mine' }), ['refresh default/a', 'leave ns-a', 'open ns-a mine']);
+  t.strictSame(await annotate({ cluster: '{nothing}' }), [], 'a mistake changes nothing for a pod that has a fence');
+  t.strictSame(await annotate({ cluster: 'mine' }), []);
+  t.strictSame(
+    await after(() => world.annotations.set('default', { fence: 'off' })),
+    ['remove ns-a'],
+    'those of its namespace',
+  );
+});
+
+t.test("a pod's next fence is told that an operator opened the former one", async (t) => {
+  const { after, world, spaces, fences } = setUp(t);
+  spaces.set('ns-a', '10.0.0.1');
+  const replace = async (whenDown: string) => {
+    await after(() => {
+      world.pods = [pod('a', '10.0.0.1', { annotations: { 'when-down': whenDown } })];
+    });
+    return [...(world.held ?? [])];
+  };
+  await replace('closed');
+  t.strictSame(await replace('open'), []);
+  for (const { adoption } of fences) await adoption.machine.request(wish('observe', { force: true }));
+  t.strictSame(await replace('closed'), [['tempo.default', { stage: 'observe', heldFrom: 'label' }]]);
+});
+
+t.test('a pod that cannot be guarded is tried again, ever more seldom', async (t) => {
+  const { after, world, spaces, clock, lines, gateway, done } = setUp(t);
+  spaces.set('ns-a', '10.0.0.1');
+  gateway.start();
+  world.fails = 'a mesh is in the pod';
+  await after(() => {
+    world.pods = [pod('a', '10.0.0.1')];
+  });
+  matches(t, gateway.pods(), [{ why: 'a mesh is in the pod' }]);
+  await clock.pass(60_000);
+  t.strictSame(lines, ['cannot guard default/a: a mesh is in the pod'], 'said once');
+  world.fails = undefined;
+  await clock.pass(31_000);
+  t.strictSame(done, ['open ns-a tempo.default']);
+  matches(t, gateway.pods(), [{ why: undefined }]);
+});
+
+t.test("a pod with a mesh's rules is left alone, while another failure keeps it waiting", async (t) => {
+  for (const [code, planned] of [
+    ['mesh_proxy', 0],
+    ['tool_failed', 1],
+  ] as const) {
+    const { after, world, spaces, gateway } = setUp(t);
+    spaces.set('ns-a', '10.0.0.1');
+    await after(() => Object.assign(world, { code, fails: 'no', pods: [pod('a', '10.0.0.1')] }));
+    t.strictSame(
+      gateway.pods().map(({ plan, why }) => [plan.fences.length, why]),
+      [[planned, 'no']],
+    );
+  }
+});
+
+t.test('after a power cut the API server names an address that the node has given to another pod', async (t) => {
+  const { after, world, spaces, gateway } = setUp(t);
+  spaces.set('ns-of-other', '10.0.0.1').set('ns-a', '10.0.0.2');
+  world.addresses.set('other', ['10.0.0.1']).set('a', ['10.0.0.2']);
+  const listAt = (address: string) => after(() => Object.assign(world, { pods: [pod('a', address)] }));
+  t.strictSame(await listAt('10.0.0.1'), []);
+  t.strictSame(
+    gateway.pods().map(({ why }) => why),
+    ['is listed at 10.0.0.1, which the node has given to another pod'],
+  );
+  t.strictSame(await listAt('10.0.0.2'), ['open ns-a tempo.default']);
+});
+
+t.test("a fence in another pod's namespace moves once the pod's true address is known", async (t) => {
+  const { after, world, spaces } = setUp(t);
+  spaces.set('ns-of-other', '10.0.0.1').set('ns-a', '10.0.0.2');
+  const listAt = (address: string) => after(() => Object.assign(world, { pods: [pod('a', address)] }));
+  t.strictSame(
+    await listAt('10.0.0.1'),
+    ['open ns-of-other tempo.default'],
+    "the network plugin's results are missing",
+  );
+  t.strictSame(await listAt('10.0.0.2'), ['refresh default/a', 'remove ns-of-other', 'open ns-a tempo.default']);
+});
+
+t.test('a finished pod lacks no fence', async (t) => {
+  const { after, world, gateway } = setUp(t);
+  await after(() => Object.assign(world, { pods: [pod('a', '10.0.0.1', { finished: true })] }));
+  t.strictSame(gateway.pods(), []);
+});
+
+t.test("a result that the network plugin writes late takes the fence out of the other pod's namespace", async (t) => {
+  const { after, world, spaces, gateway, clock, done } = setUp(t);
+  spaces.set('ns-b', '10.0.0.1');
+  gateway.start();
+  const pods = [pod('a', '10.0.0.1'), pod('b', '10.0.0.1', { annotations: { cluster: 'other' } })];
+  t.strictSame(await after(() => Object.assign(world, { pods })), ['open ns-b tempo.default'], 'one guard at a time');
+  world.addresses.set('b', ['10.0.0.1']);
+  await clock.pass(10_000);
+  t.strictSame(done.slice(1), ['remove ns-b', 'open ns-b other']);
+});
+
+t.test("a ring's spec reaches its own pods alone", async (t) => {
+  const { after, world, spaces, fences } = setUp(t);
+  spaces.set('ns-a', '10.0.0.1').set('ns-b', '10.0.0.2');
+  await after(() => {
+    world.pods = [pod('a', '10.0.0.1'), pod('b', '10.0.0.2', { namespace: 'other' })];
+  });
+  const done = await after(() => {
+    world.specs = { 'tempo.default': { transparent: { dscpMarks: false } }, 'tempo.other': { of: 'a later release' } };
+  });
+  t.strictSame(done, ['leave ns-a', 'open ns-a tempo.default']);
+  matches(t, [...fences].at(-1), { config: { name: 'default/a', mode: { dscpMarks: false } } });
+});
+
+t.test("a ring's new label replaces its fences, which keep their stage and their app's label", async (t) => {
+  const { after, world, spaces, fences } = setUp(t);
+  spaces.set('ns-a', '10.0.0.1');
+  await after(() => {
+    world.pods = [pod('a', '10.0.0.1')];
+  });
+  const labels = { label: 'made', secondLabel: 'tempo.default', isLabelShared: true };
+  const done = await after(() => {
+    world.specs = { 'tempo.default': { ...labels, stage: 'enforce' } };
+  });
+  t.strictSame(done, ['leave ns-a', 'open ns-a tempo.default']);
+  const [{ config }] = [...fences] as [Fence];
+  t.strictSame([ringLabelsOf(config), config.stage, config.learned], [labels, 'label', LEARNED]);
+});
+
+t.test('of many pods whose fences are replaced, only a few are without one at a time', async (t) => {
+  const { after, world, spaces, clock, done } = setUp(t);
+  const addresses = Array.from({ length: 20 }, (_, i) => `10.0.0.${i + 1}`);
+  for (const address of addresses) spaces.set(`ns-${address}`, address);
+  await after(() => {
+    world.pods = addresses.map((address) => pod(address, address));
+  });
+  await after(() => {
+    world.specs = { 'tempo.default': { label: 'made' } };
+  });
+  for (let i = 0; i < 10; i++) await clock.pass(1);
+  let without = 0;
+  const counts = done.map((line) => (line.startsWith('leave') ? ++without : --without));
+  t.strictSame([done.length, Math.max(...counts), without], [40, 4, 0]);
+});
+
+const at = (podIP: string, more = {}) => ({ status: { podIP, podIPs: undefined, ...more } });
+
+t.test('a pod without the label is admitted at once, and fenced from when it listens', async (t) => {
+  const { clock, gateway, spaces, world, after, done, podLists, states } = setUp(t);
+  const labels = { 'app.kubernetes.io/part-of': 'traces' };
+  spaces.set('a', '10.0.0.1').set('b', '10.0.0.2').set('c', '10.0.0.3');
+  const pods = [
+    tempoPod(at('10.0.0.1')),
+    tempoPod({ name: 'querier', labels, ...at('10.0.0.2') }),
+    tempoPod({ name: 'memcached', labels, ...at('10.0.0.3') }),
+  ];
+  world.listening.add('a 7946');
+  gateway.start();
+  t.strictSame(await after(() => (world.pods = pods.map(podOf))), ['open a tempo.default']);
+  t.strictSame(states(), ['default/tempo-ingester-0 fenced']);
+  const listed = podLists.of('tempo.default').watch(() => {});
+  matches(t, await listed.lookup(new AbortController().signal, true), {
+    addresses: ['10.0.0.1', '10.0.0.2', '10.0.0.3'],
+    optional: ['10.0.0.2', '10.0.0.3'],
+  });
+
+  done.length = 0;
+  world.listening.add('b 7946').add('c 11211');
+  await clock.pass(2_000);
+  t.strictSame(done, ['open b tempo.default']);
+  world.listening.delete('b 7946');
+  await clock.pass(10 * START_WITHIN_MS);
+  t.strictSame(done, ['open b tempo.default'], 'a restart of its app costs it no fence');
+  t.strictSame(states(), ['default/tempo-ingester-0 fenced', 'default/querier fenced']);
+});
+
+t.test('a pod that opens no gossip port is not called fenced, and a known app loses its fence', async (t) => {
+  const { clock, gateway, spaces, world, after, done, states } = setUp(t);
+  const ready = { conditions: [{ type: 'Ready', status: 'True' }] };
+  spaces.set('a', '10.0.0.1').set('b', '10.0.0.2').set('c', '10.0.0.3');
+  const pods = [
+    tempoPod(at('10.0.0.1', ready)),
+    alertmanagerPod(at('10.0.0.2', ready)),
+    alertmanagerPod({ name: 'slow', ...at('10.0.0.3') }),
+  ];
+  gateway.start();
+  world.stage = 'observe';
+  t.equal((await after(() => (world.pods = pods.map(podOf)))).length, 3, 'all are fenced before their apps listen');
+  done.length = 0;
+  await clock.pass(START_WITHIN_MS + 1_000);
+  t.strictSame(done, ['remove b']);
+  t.strictSame(states(), [
+    'default/tempo-ingester-0 alone: does not gossip: nothing listens on port 7946',
+    'default/alertmanager-main-0 alone: does not gossip: nothing listens on port 9094',
+    'default/slow alone: does not gossip: nothing listens on port 9094',
+  ]);
+  await clock.pass(10 * START_WITHIN_MS);
+  world.listening.add('a 7946').add('b 9094').add('c 9094');
+  await clock.pass(CHECK_EVERY_MS + 1_000);
+  t.strictSame(done, ['remove b', 'open b alertmanager.main.default']);
+  t.strictSame(states(), [
+    'default/tempo-ingester-0 fenced',
+    'default/alertmanager-main-0 fenced',
+    'default/slow fenced',
+  ]);
+});

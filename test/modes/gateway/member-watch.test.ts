@@ -1,0 +1,115 @@
+import { setImmediate } from 'node:timers/promises';
+import t, { type Test } from 'tap';
+import type { KubernetesApi, WatchEvent } from '../../../src/inputs/kubernetes/api.ts';
+import { matchesSelector } from '../../../src/inputs/kubernetes/selector.ts';
+import { createMemberWatch, SIBLING_VALUES_MAX } from '../../../src/modes/gateway/member-watch.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { alertmanagerPod, makePod, podOf, tempoPod } from './pods.ts';
+
+const MEMBER = { 'app.kubernetes.io/part-of': 'memberlist' };
+const pod = (podName: string, name: string | undefined, more = {}) =>
+  makePod(
+    podName,
+    { 'app.kubernetes.io/instance': 'r', ...(name && { 'app.kubernetes.io/name': name }), ...more },
+    [],
+    {},
+  );
+
+/** A watch beside an API server that filters `pods` by their labels. A list whose selector has `world.slow` in it waits for `answer`. */
+function setUp(t: Test, pods: object[], selector?: string[], slow = 'nothing') {
+  const clock = createFakeClock();
+  const world = { lists: [] as string[], slow };
+  const watchers = new Set<{ readonly selector: string; tell(event: WatchEvent): void }>();
+  const waiting: (() => void)[] = [];
+  const api: KubernetesApi = {
+    async get(_, { labelSelector = '' }, take) {
+      world.lists.push(labelSelector);
+      if (labelSelector.includes(world.slow)) await new Promise<void>((resolve) => waiting.push(resolve));
+      for (const one of pods) if (matchesSelector(labelSelector, podOf(one).labels)) take(one);
+      return { metadata: { resourceVersion: '1' }, items: [] };
+    },
+    async watch(_, { labelSelector = '' }, signal) {
+      const events: WatchEvent[] = [];
+      let wake = () => {};
+      const tell = (event: WatchEvent) => {
+        events.push(event);
+        wake();
+      };
+      const watcher = { selector: labelSelector, tell };
+      watchers.add(watcher);
+      signal?.addEventListener('abort', () => watchers.delete(watcher));
+      return (async function* () {
+        for (;;) {
+          while (events.length === 0) await new Promise<void>((resolve) => (wake = resolve));
+          yield events.shift() as WatchEvent;
+        }
+      })();
+    },
+  };
+  const watch = createMemberWatch({ selector, namespaces: [] }, { api, clock, onChange() {}, onProblem() {} });
+  watch.start();
+  t.teardown(() => watch.stop());
+  return {
+    ...{ world, watch, watchers },
+    async names() {
+      await setImmediate();
+      return watch
+        .pods()
+        .map(({ name }) => name)
+        .sort();
+    },
+    add(object: object) {
+      pods.push(object);
+      for (const one of watchers)
+        if (matchesSelector(one.selector, podOf(object).labels)) one.tell({ type: 'ADDED', object });
+    },
+    answer() {
+      for (const resolve of waiting.splice(0)) resolve();
+    },
+  };
+}
+
+t.test('known apps and their siblings come by six watches, and no other pod', async (t) => {
+  const canary = pod('canary', 'loki', { 'app.kubernetes.io/component': 'canary' });
+  const pods = [tempoPod({ name: 'a' }), alertmanagerPod({ name: 'b' }), pod('c', 'cortex'), canary, pod('x', 'web')];
+  const { names, watch, watchers } = setUp(t, pods);
+  t.strictSame(await names(), ['a', 'b', 'c']);
+  t.strictSame([watch.synced(), watchers.size], [true, 6]);
+});
+
+t.test('a written selector is the only watch', async (t) => {
+  const { names, world } = setUp(t, [tempoPod({ name: 'a' }), alertmanagerPod({ name: 'b' })], ['alertmanager']);
+  t.strictSame([await names(), world.lists], [['b'], ['alertmanager']]);
+});
+
+t.test(
+  'the siblings of other apps are listed before the gateway acts, and stay known when an app is added',
+  async (t) => {
+    const pods = [pod('a', 'shop', MEMBER), pod('b', 'shop'), pod('d', 'cart'), pod('f', undefined)];
+    const { names, watch, watchers, world, add, answer } = setUp(t, pods, undefined, 'shop');
+    t.strictSame([await names(), watch.synced()], [['a'], false]);
+    answer();
+    t.strictSame([await names(), watch.synced()], [['a', 'b'], true]);
+
+    add(pod('c', 'cart', MEMBER));
+    await names();
+    add(pod('e', undefined, MEMBER));
+    t.strictSame([await names(), watch.synced()], [['a', 'b', 'c', 'e'], true]);
+    world.slow = 'nothing';
+    answer();
+    t.strictSame([await names(), watchers.size], [['a', 'b', 'c', 'd', 'e', 'f'], 8]);
+
+    const lists = world.lists.length;
+    add(pod('g', 'shop', MEMBER));
+    await names();
+    t.equal(world.lists.length, lists, 'a further pod of an app causes no list');
+  },
+);
+
+t.test('many new apps push none out that is watched', async (t) => {
+  const { names, world, add } = setUp(t, [pod('a', 'shop', MEMBER), pod('sibling', 'shop')]);
+  await names();
+  for (let i = 0; i < SIBLING_VALUES_MAX + 10; i++) add(pod(`p${i}`, `app${i}`, MEMBER));
+  t.equal((await names()).includes('sibling'), true);
+  t.equal(/\((.*)\)/.exec(world.lists.at(-1) ?? '')?.[1]?.split(',').length, SIBLING_VALUES_MAX);
+});

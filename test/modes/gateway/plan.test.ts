@@ -1,0 +1,152 @@
+import t from 'tap';
+import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
+import { parseConfig } from '../../../src/inputs/config/load.ts';
+import { planPod } from '../../../src/modes/gateway/plan.ts';
+import { matches } from '../../matches.ts';
+import {
+  alertmanagerPod,
+  consulClientPod,
+  consulServerPod,
+  legacyMimirPod,
+  lokiPod,
+  mimirPod,
+  podOf,
+  tempoPod,
+} from './pods.ts';
+
+function gateway(settings = ''): GatewayFile {
+  const { gateway: parsed } = parseConfig(`gateway: { ${settings} }`, 'g.yaml', {});
+  if (parsed === undefined) throw new TypeError('the file has no gateway');
+  return parsed;
+}
+
+const plan = (pod: object, settings = '', ofNamespace = {}) =>
+  planPod({ pod: podOf(pod), ofNamespace }, gateway(settings));
+
+/** What its fences guard: `NAME LABEL PORT`. */
+const guarded = (pod: object, settings = '') =>
+  plan(pod, settings).fences.map(
+    ({ name, cluster, mode }) => `${name} ${cluster} ${mode.kind === 'transparent' ? mode.port : ''}`,
+  );
+
+/** Settings for the chart of Consul, which has labels of its own. */
+const CONSUL = 'selector: app=consul, cluster: "{release}.{namespace}:{port}"';
+
+t.test('pods of the charts get a fence for each of their rings', async (t) => {
+  const namespace = 'traces';
+  t.strictSame(guarded(tempoPod({ namespace })), ['traces/tempo-ingester-0 tempo.traces 7946']);
+  t.strictSame(guarded(lokiPod()), ['default/loki-backend-0 loki.default 7946']);
+  t.strictSame(guarded(mimirPod()), ['default/mimir-ingester-zone-a-0 mimir.default 7946']);
+  t.strictSame(guarded(alertmanagerPod()), ['default/alertmanager-main-0 main.default 9094']);
+  t.strictSame(guarded(legacyMimirPod(), 'cluster: "{release}.{namespace}"'), [
+    'default/gem-ingester-0 gem.default 7946',
+  ]);
+  t.strictSame(guarded(consulClientPod(), CONSUL), ['default/consul-client-x7k2p consul.default:8301 8301']);
+  t.strictSame(guarded(consulServerPod(), CONSUL), [
+    'default/consul-server-0:8301 consul.default:8301 8301',
+    'default/consul-server-0:8302 consul.default:8302 8302',
+  ]);
+});
+
+t.test('fences of one pod have a proxy port each, which no container lists', async (t) => {
+  const containers = [{ name: 'a', ports: [8301, 8302, 17_947].map((containerPort) => ({ containerPort })) }];
+  const { fences } = plan(consulServerPod({ spec: { containers } }), `${CONSUL}, ports: [8301, 8302]`);
+  matches(t, fences, [{ mode: { proxyPort: 17_946 } }, { mode: { proxyPort: 17_948 } }]);
+});
+
+t.test('a port that no container lists is taken by its number', async (t) => {
+  const bare = { spec: { containers: [{ name: 'tempo' }] } };
+  t.strictSame(guarded(tempoPod(bare)), ['default/tempo-ingester-0 tempo.default 7946']);
+  matches(t, plan(tempoPod(bare), 'ports: [gossip]'), {
+    rings: undefined,
+    alone: { why: /^lists no port that gateway\.ports names/, isMistake: true },
+  });
+});
+
+t.test('settings: those of the ring before those of all, the last entry first; annotations before both', async (t) => {
+  const settings =
+    'stage: auto, shield: false, limits: { idle: 5m }, ' +
+    'rings: [{ ring: "tempo.*", stage: accept, limits: { header: 1s } }, { ring: tempo.traces, stage: label, cluster: "{app.kubernetes.io/name}-{namespace}" }]';
+  matches(t, plan(lokiPod(), settings).fences, [{ auto: true, stage: undefined, shield: false }]);
+  const [fence] = plan(tempoPod({ namespace: 'traces' }), settings).fences;
+  matches(t, fence, { cluster: 'tempo-traces', auto: false, stage: 'label', shield: false });
+  matches(t, fence?.streams.limits, { idleTimeoutMs: 300_000, headerTimeoutMs: 1_000, connectTimeoutMs: 5_000 });
+
+  const annotated = { annotations: { 'ringfence.dev/stage': 'enforce', 'ringfence.dev/shield': 'on' } };
+  const ofNamespace = { stage: 'observe', 'when-down': 'open', cluster: 'all.{namespace}', port: '7946, 9094' };
+  const both = plan(tempoPod(annotated), settings, ofNamespace);
+  matches(t, both.alone, { why: /two rings of one name \(all\.default\), on the ports 7946 and 9094: put \{port\}/ });
+  matches(t, plan(tempoPod(annotated), settings, { ...ofNamespace, port: '9094' }).fences, [
+    { cluster: 'all.default', stage: 'enforce', shield: true, mode: { port: 9094, whenDown: 'open' } },
+  ]);
+});
+
+t.test('a pod without a fence: why, whose mistake that is, and whether its addresses belong to a ring', async (t) => {
+  const rings = [{ port: 7946, cluster: 'tempo.default' }];
+  const spec = (more: object) => ({ spec: { containers: [{ name: 'tempo' }], ...more } });
+  const sidecar = (name: string) => spec({ initContainers: [{ name, restartPolicy: 'Always' }] });
+  const annotation = (name: string, value: string) => ({ annotations: { [`ringfence.dev/${name}`]: value } });
+  const cases: readonly (readonly [object, RegExp, boolean, unknown])[] = [
+    [{ status: { phase: 'Succeeded' } }, /^has finished$/, false, []],
+    [{ status: { podIP: undefined, podIPs: undefined } }, /^has no address yet$/, false, rings],
+    [spec({ hostNetwork: true }), /^is on the network of its node \(hostNetwork\)/, false, rings],
+    [sidecar('ringfence'), /^has a fence of its own, in a sidecar$/, false, rings],
+    [sidecar('istio-proxy'), /^has a proxy of Istio/, false, rings],
+    [annotation('fence', 'off'), /^has opted out \(ringfence\.dev\/fence: off\)$/, false, rings],
+    [annotation('fence', 'no'), /ringfence\.dev\/fence must be one of on, off, true, false, not "no"$/, true, rings],
+    [annotation('sends', 'x'), /ringfence\.dev\/sends must be one of none, own, not "x"$/, true, rings],
+    [annotation('port', '0'), /^has a wrong annotation: ringfence\.dev\/port must be 1 to 65535/, true, undefined],
+    [annotation('cluster', '{'), /ringfence\.dev\/cluster must be text with/, true, undefined],
+    [
+      { labels: { 'app.kubernetes.io/instance': '' } },
+      /^lacks the label app\.kubernetes\.io\/instance, of which its ring's name is made \(\{app.*\}\): name it by ringfence\.dev\/cluster$/,
+      true,
+      undefined,
+    ],
+  ];
+  for (const [parts, why, isMistake, expected] of cases) {
+    const found = plan(tempoPod(parts));
+    matches(t, found, { fences: [], alone: { why, isMistake }, rings: expected }, why.source);
+    t.equal(found.rings?.length, (expected as unknown[] | undefined)?.length, why.source);
+  }
+});
+
+t.test('a wrong annotation that need not be guessed costs a pod no fence: its ring may have climbed', async (t) => {
+  const annotations = { 'ringfence.dev/stage': 'enforec', 'ringfence.dev/stge': 'x' };
+  const { fences, alone, warnings } = plan(tempoPod({ annotations }), 'stage: enforce', { shield: 'maybe' });
+  t.equal(alone, undefined);
+  matches(t, fences, [{ stage: undefined, auto: false, shield: true }], 'the stage is that of its ring');
+  matches(t, warnings, [
+    /^has a wrong annotation in its namespace: ringfence\.dev\/shield must be one of/,
+    /^has a wrong annotation: ringfence\.dev\/stage must be one of observe, .* not "enforec"$/,
+    /^has a wrong annotation: ringfence\.dev\/stge is unknown; there are: fence, cluster/,
+  ]);
+});
+
+t.test('an annotation of the pod stands in for a wrong one of its namespace', async (t) => {
+  const annotations = { 'ringfence.dev/fence': 'on' };
+  matches(t, plan(tempoPod({ annotations }), '', { fence: 'off' }), { alone: undefined });
+  matches(t, plan(tempoPod({ annotations }), '', { fence: 'maybe' }), { alone: undefined, warnings: [] });
+});
+
+t.test('settings that exclude each other are named', async (t) => {
+  const annotations = { 'ringfence.dev/stage': 'observe', 'ringfence.dev/sends': 'own' };
+  matches(t, plan(tempoPod({ annotations })).alone, {
+    why: /^has conflicting settings: stage observe is not possible: the app \(sends own/,
+    isMistake: true,
+  });
+  const rings = 'rings: [{ ring: "*:8302", transparent: { peerPorts: [8301] } }]';
+  matches(t, plan(consulServerPod(), `${CONSUL}, ${rings}`).alone, {
+    why: /transparent\.peerPorts 8301 is taken: the fence default\/consul-server-0:8301/,
+  });
+});
+
+t.test('a label of a name that every object has is missing all the same', async (t) => {
+  matches(t, plan(tempoPod(), 'cluster: "{constructor}"').alone, { why: /^lacks the label constructor/ });
+});
+
+t.test('a pod with a suspicious label gets its fence under that label, and a warning', async (t) => {
+  const { fences, warnings } = plan(tempoPod(), '', { cluster: 'tempo.$NAMESPACE' });
+  t.equal(fences[0]?.cluster, 'tempo.$NAMESPACE');
+  matches(t, warnings, [/^has a SUSPICIOUS LABEL .* meant 'tempo.{namespace}'/]);
+});

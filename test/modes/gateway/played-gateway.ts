@@ -1,0 +1,126 @@
+/** A gateway beside a cluster and a node that the test plays. */
+
+import type { Test } from 'tap';
+import type { Fence } from '../../../src/control/fence/fence.ts';
+import type { Log } from '../../../src/control/telemetry/log/log.ts';
+import type { Stage } from '../../../src/core/policy/stage.ts';
+import { parseConfig } from '../../../src/inputs/config/load.ts';
+import type { FenceConfig } from '../../../src/inputs/config/resolve.ts';
+import { createPodLists, type PodLists } from '../../../src/inputs/discovery/pod-lists.ts';
+import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
+import { createGateway, type PodPast } from '../../../src/modes/gateway/gateway.ts';
+import type { Guard } from '../../../src/modes/gateway/guard.ts';
+import { KeptApps } from '../../../src/modes/gateway/kept-apps.ts';
+import type { OtherGateways } from '../../../src/modes/gateway/other-gateways.ts';
+import { createPodIndex } from '../../../src/modes/gateway/pod-index.ts';
+import { createGatewayView } from '../../../src/modes/gateway/view.ts';
+import { StartError } from '../../../src/proxy/contract.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { machineAt } from '../../control/adoption/stages.ts';
+
+/** A gateway on node-1 whose guards do nothing, and what it did. */
+export function setUp(t: Test, written = '', kept = new KeptApps(), leader?: { reached(): Stage | undefined }) {
+  const clock = createFakeClock();
+  const { gateway: settings } = parseConfig(`gateway: { ${written} }`, 'g.yaml', {});
+  if (settings === undefined) throw new TypeError('the file has no gateway');
+  const done: string[] = [];
+  const lines: string[] = [];
+  const say = (_: object, line: string) => lines.push(line);
+  /** Addresses by the file of their namespace. */
+  const spaces = new Map<string, string>();
+  const world = {
+    pods: undefined as Pod[] | undefined,
+    annotations: new Map<string, Record<string, string>>(),
+    /** What the node knows of its pods' addresses, by uid, and for whom it was asked. */
+    addresses: new Map<string, string[]>(),
+    asked: [] as string[],
+    specs: {} as Record<string, unknown>,
+    /** The open ports, as `FILE PORT`. */
+    listening: new Set<string>(),
+    otherGateways: {} as OtherGateways,
+    /** The stage at which new fences are. */
+    stage: 'label' as Stage,
+    code: 'tool_failed',
+    /** What the last guard was told. */
+    held: undefined as PodPast['held'] | undefined,
+    wasNotAdvanced: false,
+    fails: undefined as string | undefined,
+  };
+  const podLists = createPodLists(clock);
+  const fences = new Set<Fence>();
+  const gateway = createGateway({
+    settings: () => settings,
+    leaderOf: leader && (() => leader),
+    node: 'node-1',
+    kept,
+    cluster: () =>
+      world.pods === undefined
+        ? undefined
+        : { pods: world.pods, annotations: world.annotations, specs: world.specs, otherGateways: world.otherGateways },
+    namespaces: {
+      find: (addresses) => [...spaces].find(([, address]) => addresses.includes(address))?.[0],
+      has: (file) => spaces.has(file),
+    },
+    addresses: {
+      of: (uid) => world.addresses.get(uid) ?? [],
+      find: (uids) => world.asked.push(...uids),
+      ownersOf: async ({ addresses }) =>
+        [...world.addresses].flatMap(([uid, given]) => (given.some((one) => addresses.includes(one)) ? uid : [])),
+    },
+    listens: (file, port) => world.listening.has(`${file} ${port}`),
+    podLists,
+    rings: { add: (fence) => fences.add(fence), remove: (fence) => fences.delete(fence) },
+    clock,
+    log: { info: say, warn: say } as unknown as Log,
+    async guard(file, fences, { held, wasNotAdvanced }) {
+      Object.assign(world, { held, wasNotAdvanced });
+      if (world.fails !== undefined) throw new StartError(world.code, world.fails);
+      done.push(`open ${file} ${fences.map(({ cluster }) => cluster).join()}`);
+      return fakeGuard(file, fences, done, podLists, world.stage);
+    },
+  });
+  t.teardown(() => gateway.stop());
+  /** What was done because of a change. */
+  const after = async (change: () => void) => {
+    done.length = 0;
+    change();
+    gateway.refresh();
+    await clock.pass(1);
+    return [...done];
+  };
+  const podIndex = createPodIndex({ warn: say } as unknown as Log);
+  const view = createGatewayView({ node: 'node-1', gateway, podIndex, watches: [], cluster: () => ({ why: '' }) });
+  const states = () => view.pods().map(({ name, state, why }) => `${name} ${state}${why ? `: ${why}` : ''}`);
+  return { clock, gateway, fences, spaces, world, lines, after, done, podLists, states, kept };
+}
+
+export const LEARNED = { label: Uint8Array.of(1), wire: 'own' } as const;
+
+function fakeGuard(
+  file: string,
+  configs: readonly FenceConfig[],
+  done: string[],
+  podLists: PodLists,
+  stage: Stage,
+): Guard {
+  const watches = configs.map(({ name, cluster }) => podLists.of(cluster).watch(() => done.push(`refresh ${name}`)));
+  const end = (how: string) => async () => {
+    for (const watch of watches) watch.stop();
+    done.push(`${how} ${file}`);
+  };
+  return {
+    fences: configs.map(
+      (config) =>
+        ({
+          config,
+          inspection: {},
+          app: { learned: LEARNED },
+          adoption: { machine: machineAt(stage).machine },
+        }) as Fence,
+    ),
+    renewRules: async () => {},
+    blockage: () => undefined,
+    leave: end('leave'),
+    remove: end('remove'),
+  };
+}

@@ -1,0 +1,141 @@
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t, { type Test } from 'tap';
+import { hasMemberLabel } from '../../../src/modes/gateway/known-apps.ts';
+import { type KnownCluster, openPodFile } from '../../../src/modes/gateway/pod-file.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { matches } from '../../matches.ts';
+import { alertmanagerPod, podOf, tempoPod } from './pods.ts';
+
+const DAY_MS = 24 * 60 * 60 * 1_000;
+const NAME = 'state.json.pods';
+const cluster: KnownCluster = { pods: [podOf(tempoPod())], annotations: new Map([['default', { stage: 'accept' }]]) };
+
+function setUp(t: Test, text?: string) {
+  const file = join(t.testdir(text === undefined ? {} : { [NAME]: text }), NAME);
+  const clock = createFakeClock();
+  const world = { nowMs: 1_800_000_000_000, known: undefined as KnownCluster | undefined };
+  const problems: (string | undefined)[] = [];
+  const open = () =>
+    openPodFile({
+      file,
+      clock,
+      wallNow: () => world.nowMs,
+      known: () => world.known,
+      isSelected: hasMemberLabel,
+      onProblem: (why) => problems.push(why),
+    });
+  return { file, clock, world, problems, open };
+}
+
+t.test('what was known is there after a restart', async (t) => {
+  const { clock, world, problems, open, file } = setUp(t);
+  const first = await open();
+  t.equal(first.atStart, undefined);
+  first.changed();
+  await clock.pass(10_000);
+  t.strictSame(problems, [], 'nothing is known: nothing is written');
+  world.known = cluster;
+  first.changed();
+  first.changed();
+  await first.stop();
+  t.strictSame(problems, [undefined], 'written once, and before the end');
+  t.strictSame((await open()).atStart, cluster);
+  t.equal(JSON.parse(readFileSync(file, 'utf8')).version, 1);
+  world.nowMs += DAY_MS + 1;
+  t.equal((await open()).atStart, undefined, 'but not for ever');
+});
+
+t.test('Services are kept in a file of version 1, and one that cannot be read costs no pod', async (t) => {
+  const { world, open, file } = setUp(t);
+  const ports = [{ port: 7946, target: 'memberlist' }];
+  const service = {
+    uid: 's',
+    namespace: 'default',
+    name: 'join',
+    addresses: ['10.96.0.5'],
+    selector: { a: 'b' },
+    ports,
+  };
+  world.known = { ...cluster, services: [service] };
+  const memory = await open();
+  memory.changed();
+  await memory.stop();
+  t.strictSame((await open()).atStart, world.known);
+  const written = JSON.parse(readFileSync(file, 'utf8'));
+  t.equal(written.version, 1, 'so that a rollback opens it');
+  const broken = [null, { ...service, addresses: [1] }, { ...service, ports: [null] }, { ...service, selector: {} }];
+  writeFileSync(file, JSON.stringify({ ...written, services: [...broken, service] }));
+  t.strictSame((await open()).atStart, world.known);
+});
+
+t.test("the pods' previous addresses are kept, without entries that cannot be read", async (t) => {
+  const { world, open, file } = setUp(t);
+  const previous = [{ namespace: 'default', name: 'loki-0', addresses: ['10.0.0.3'] }];
+  world.known = { ...cluster, previous };
+  const memory = await open();
+  memory.changed();
+  await memory.stop();
+  const written = JSON.parse(readFileSync(file, 'utf8'));
+  writeFileSync(file, JSON.stringify({ ...written, previous: [null, { name: 'x' }, ...written.previous] }));
+  t.strictSame((await open()).atStart, world.known);
+});
+
+t.test("the rings' accepted specs are kept too", async (t) => {
+  const { world, open } = setUp(t);
+  world.known = { ...cluster, specs: { 'tempo.default': { wire: 'own' } } };
+  const memory = await open();
+  memory.changed();
+  await memory.stop();
+  t.strictSame((await open()).atStart, world.known);
+});
+
+t.test('the pods behind Services are kept too', async (t) => {
+  const { world, open } = setUp(t);
+  const pods = [{ namespace: 'logs', name: 'loki-0', addresses: ['10.0.0.3'] }];
+  world.known = { ...cluster, slices: [{ uid: 's', service: 'logs/loki', pods }] };
+  const first = await open();
+  first.changed();
+  await first.stop();
+  t.strictSame((await open()).atStart, world.known);
+});
+
+t.test('a file that is not ours says so and stops nothing', async (t) => {
+  for (const text of ['', '{', '[]', '{"version":2,"pods":[]}', '{"version":1,"pods":[{"uid":1}]}', '{"version":1}']) {
+    const { problems, open } = setUp(t, text);
+    t.equal((await open()).atStart, undefined, text);
+    matches(t, problems, [/state\.json\.pods is not used: /]);
+  }
+  const { file, world, problems, open } = setUp(t);
+  writeFileSync(file, 'x');
+  world.known = cluster;
+  const memory = await open();
+  memory.changed();
+  await memory.stop();
+  matches(t, problems, [/is not used/, undefined], 'and it is replaced');
+});
+
+t.test('the file of a cluster in which nothing changes does not get too old', async (t) => {
+  const { clock, world, open } = setUp(t);
+  world.known = cluster;
+  const memory = await open();
+  world.nowMs += DAY_MS;
+  await clock.pass(3_600_000);
+  await memory.stop();
+  t.strictSame((await open()).atStart, cluster);
+});
+
+t.test('to an earlier release, the pods that it would not select have opted out', async (t) => {
+  const { world, open, file } = setUp(t);
+  const pods = [tempoPod(), alertmanagerPod({ annotations: { 'ringfence.dev/stage': 'accept' } })].map(podOf);
+  const kept = [{ id: 'default/main/alertmanager', naming: 'table', isAdvanced: true }] as const;
+  world.known = { ...cluster, pods, kept, otherGateways: { ofEarlierRelease: 'ringfence/old' } };
+  const first = await open();
+  first.changed();
+  await first.stop();
+  t.strictSame(
+    JSON.parse(readFileSync(file, 'utf8')).pods.map(({ annotations }: { annotations: object }) => annotations),
+    [{}, { stage: 'accept', fence: 'off' }],
+  );
+  t.strictSame((await open()).atStart, world.known, 'this release reads them as they were');
+});

@@ -1,0 +1,67 @@
+import t from 'tap';
+import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
+import { createPodIndex } from '../../../src/modes/gateway/pod-index.ts';
+import { matches } from '../../matches.ts';
+import { podOf, tempoPod } from './pods.ts';
+
+function setUp() {
+  const lines: string[] = [];
+  return { lines, podIndex: createPodIndex({ warn: (_, line) => lines.push(line) }) };
+}
+
+const member = (name: string, parts: Partial<Pod>, ...rings: string[]) => ({
+  pod: { ...podOf(tempoPod()), name, ...parts },
+  rings: rings.map((cluster) => ({ cluster })),
+});
+
+t.test('whose an address is', async (t) => {
+  const { podIndex } = setUp();
+  const say = (address: string, unlisted = false) => podIndex.peerText({ peer: { address }, unlisted });
+  t.equal(say('10.0.0.3', true), '10.0.0.3 is not a known pod yet');
+  t.equal(say('10.0.0.3'), undefined, 'it was rejected for something else');
+  podIndex.take([
+    member('loki-0', { addresses: ['10.0.0.3', 'fd00::3'] }, 'loki.default'),
+    member('old-0', { addresses: ['10.0.0.3'], finished: true }),
+    member('consul-0', { addresses: ['10.0.0.4'] }, 'dc1', 'wan'),
+    { ...member('odd-0', { addresses: ['10.0.0.5'] }), rings: undefined },
+    ...['a', 'b', 'c'].map((name) => member(name, { addresses: ['10.9.0.1'] }, 'hosts')),
+    member('x'.repeat(300), { addresses: ['10.0.0.6'] }, 'a"\n'),
+  ]);
+  t.equal(say('10.0.0.3'), '10.0.0.3 is default/loki-0 of the ring loki.default');
+  t.equal(say('::ffff:10.0.0.3'), '::ffff:10.0.0.3 is default/loki-0 of the ring loki.default');
+  t.equal(say('fd00::3', true), 'fd00::3 is default/loki-0 of the ring loki.default');
+  t.equal(say('10.0.0.4'), '10.0.0.4 is default/consul-0 of the rings dc1 and wan');
+  t.equal(say('10.0.0.5'), '10.0.0.5 is default/odd-0, whose ring is not known');
+  t.equal(say('10.9.0.1'), '10.9.0.1 is default/a of the ring hosts, or one of 2 more pods with this address');
+  matches(t, say('10.0.0.6'), /^10\.0\.0\.6 is default\/x{120}\.\.\. of the ring a\\x22\\x0a$/);
+});
+
+t.test('a ring that may be several is said once', async (t) => {
+  const { podIndex, lines } = setUp();
+  const app = (name: string) => member(name, { labels: { 'app.kubernetes.io/name': name } }, 'one');
+  podIndex.take([app('loki')]);
+  t.strictSame([...podIndex.doubts()], []);
+  podIndex.take([app('loki'), app('tempo')]);
+  podIndex.take([app('loki'), app('tempo')]);
+  matches(t, [...podIndex.doubts()], [['one', /^its members are of several apps \(loki, tempo\)/]]);
+  matches(t, lines, [/^the ring one may be several rings under one name: its members are of several apps/]);
+  t.equal(lines.length, 1);
+});
+
+t.test('a ring or a pod is unasked if only the table of known apps has found it', async (t) => {
+  const podIndex = createPodIndex({ warn() {} });
+  const at = (address: string) => ({
+    namespace: 'n',
+    name: address,
+    addresses: [address],
+    labels: {},
+    finished: false,
+  });
+  podIndex.take([
+    { pod: at('10.0.0.1'), rings: [{ cluster: 'labelled' }] },
+    { pod: at('10.0.0.2'), rings: [{ cluster: 'known' }], origin: { app: {} } },
+  ]);
+  t.equal(podIndex.isUnasked('labelled', '10.0.0.2'), true);
+  t.equal(podIndex.isUnasked('known', '10.0.0.1'), true);
+  t.equal(podIndex.isUnasked('labelled', '10.0.0.1'), false);
+});

@@ -1,0 +1,48 @@
+import t from 'tap';
+import { parseConfig } from '../../../src/inputs/config/load.ts';
+import { nameOf, surveyPods } from '../../../src/modes/gateway/survey.ts';
+import { matches } from '../../matches.ts';
+import { lokiPod, podOf, tempoPod } from './pods.ts';
+
+function survey(...pods: readonly object[]) {
+  const { gateway } = parseConfig('gateway: {}', 'g.yaml', {});
+  if (gateway === undefined) throw new TypeError('the file has no gateway');
+  return surveyPods(
+    pods.map((pod) => ({ pod: podOf(pod), ofNamespace: {} })),
+    gateway,
+  );
+}
+
+t.test('rings by name, in each those without a fence first; then pods of no known ring', async (t) => {
+  const { rings, others } = survey(
+    tempoPod({ name: 'b' }),
+    tempoPod({ name: 'a' }),
+    tempoPod({ name: 'c', spec: { hostNetwork: true } }),
+    lokiPod({ name: 'd' }),
+    tempoPod({ name: 'f', labels: { 'app.kubernetes.io/instance': '' } }),
+    tempoPod({ name: 'e', status: { phase: 'Failed' } }),
+  );
+  t.strictSame(
+    rings.map(({ cluster, members, doubt }) => [cluster, members.map(({ pod }) => nameOf(pod)), doubt]),
+    [
+      ['loki.default', ['default/d'], undefined],
+      ['tempo.default', ['default/c', 'default/a', 'default/b'], undefined],
+    ],
+  );
+  t.strictSame(
+    others.map(({ pod }) => pod.name),
+    ['f'],
+  );
+});
+
+t.test(
+  'an unknown app shares the name of its release: that its members are one ring with the others is in doubt',
+  async (t) => {
+    const labels = { 'app.kubernetes.io/instance': 'lgtm' };
+    matches(
+      t,
+      survey(lokiPod({ labels }), tempoPod({ labels: { ...labels, 'app.kubernetes.io/name': 'shop' } })).rings,
+      [{ cluster: 'lgtm.default', doubt: /^its members are of several apps \(loki, shop\)/ }],
+    );
+  },
+);

@@ -1,0 +1,56 @@
+import t from 'tap';
+import type { LocalPod } from '../../../src/modes/gateway/gateway.ts';
+import { createGatewayView } from '../../../src/modes/gateway/view.ts';
+import { fenceState } from '../../control/fence/state-kit.ts';
+import { podOf, tempoPod } from './pods.ts';
+
+const pod = podOf(tempoPod());
+const PLAN = {
+  fixedSettings: '',
+  rings: [{ port: 1, cluster: 'tempo', entries: [] }],
+  fences: [],
+  alone: undefined,
+  warnings: [],
+};
+const FENCED = { ...PLAN, fences: [fenceState().fence.config] };
+
+const viewOf = (pods: readonly LocalPod[], problem?: string) =>
+  createGatewayView({
+    node: 'node-1',
+    gateway: { pods: () => pods },
+    podIndex: {
+      isKnown: () => problem === undefined,
+      doubts: () => new Map([['a"', 'why']]),
+      podAt: () => undefined,
+      peerText: () => undefined,
+    },
+    cluster: () => ({ why: '' }),
+    watches: [
+      { lastAnswerMs: () => 7_000, problem: () => undefined },
+      { lastAnswerMs: () => 5_000, problem: () => problem },
+    ],
+  });
+
+t.test('pods that have a fence, are to get one, and are left alone', async (t) => {
+  const alone = { why: 'has a wrong annotation\n', isMistake: true };
+  const view = viewOf([
+    { pod, waits: undefined, plan: { ...FENCED, warnings: ['has a wrong annotation'] }, why: undefined },
+    { pod, waits: undefined, plan: { ...PLAN, alone }, why: undefined },
+    { pod, waits: undefined, plan: FENCED, why: 'gets its fence now' },
+    { pod, waits: undefined, plan: { ...PLAN, rings: undefined, alone }, why: alone.why },
+  ]);
+  const name = `${pod.namespace}/${pod.name}`;
+  const escaped = 'has a wrong annotation\\x0a';
+  t.strictSame(view.pods(), [
+    { name, rings: ['tempo'], state: 'fenced', why: undefined, faults: ['has a wrong annotation'] },
+    { name, rings: ['tempo'], state: 'fenced', why: undefined, faults: [escaped] },
+    { name, rings: ['tempo'], state: 'waiting', why: 'gets its fence now', faults: [] },
+    { name, rings: [], state: 'alone', why: escaped, faults: [] },
+  ]);
+  t.strictSame([...view.doubts()], [['a\\x22', 'why']]);
+});
+
+t.test('the API server is as well as the worst of what it is asked for', async (t) => {
+  t.strictSame(viewOf([]).apiServer(), { isKnown: true, lastAnswerMs: 5_000, problem: undefined });
+  t.strictSame(viewOf([], 'refused\n').apiServer(), { isKnown: false, lastAnswerMs: 5_000, problem: 'refused\\x0a' });
+});

@@ -1,0 +1,63 @@
+import t from 'tap';
+import type { Stage } from '../../../src/core/policy/stage.ts';
+import { type GoalFacts, goalOf } from '../../../src/modes/leader/goal.ts';
+
+const values = (stage: Stage | 'auto') => ({ stage, source: 'gateway.stage' }) as const;
+const ofPod = (stage: Stage | 'auto') => ({ stage, source: 'pod annotation' }) as const;
+
+function goal(facts: Partial<GoalFacts>) {
+  const none = { specified: undefined, ofPods: [undefined], fences: [], heldAt: undefined, before: undefined };
+  const found = goalOf({ ...none, ...facts });
+  return found && `${found.stage} by ${found.source}, ${found.atLeast} to ${found.atMost}`;
+}
+
+t.test('the sources in the order of their rank', async (t) => {
+  const ofPods = [values('auto')];
+  t.equal(goal({}), undefined);
+  t.equal(goal({ ofPods }), 'enforce by gateway.stage, enforce to enforce');
+  t.equal(goal({ ofPods, specified: 'label' }), 'label by spec, label to label');
+  t.equal(goal({ ofPods, specified: 'label', heldAt: 'accept' }), 'accept by operator, accept to label');
+  t.equal(goal({ specified: 'observe', heldAt: 'accept' }), 'observe by spec, observe to observe');
+  t.equal(goal({ heldAt: 'accept' }), 'accept by operator, observe to enforce');
+});
+
+t.test('pods that differ', async (t) => {
+  const ofNamespace = { stage: 'accept', source: 'namespace annotation' } as const;
+  t.equal(goal({ ofPods: [values('observe'), ofNamespace] }), 'accept by namespace annotation, accept to accept');
+  t.equal(goal({ ofPods: [undefined, ofPod('auto')] }), undefined, 'one pod does not advance the others');
+  t.equal(goal({ ofPods: [ofPod('auto'), ofPod('label')] }), 'label by pod annotation, label to label');
+  t.equal(
+    goal({ ofPods: [values('auto'), ofPod('observe')], fences: [{ stage: 'observe', ownStage: 'observe' }] }),
+    'accept by pod annotation, accept to accept',
+    'the ring stays within one stage of an annotated pod',
+  );
+});
+
+t.test('a step up by hand outranks the values until they change, and never a spec', async (t) => {
+  const before = { configured: values('observe'), stages: ['observe' as const] };
+  const raised = { ofPods: [values('observe')], fences: [{ stage: 'label', isRaised: true }], before } as const;
+  t.equal(goal(raised), 'label by operator, label to enforce');
+  t.equal(goal({ ...raised, before: undefined }), goal(raised), 'also if the object was deleted');
+  const half = [{ stage: 'accept', isRaised: true }, { stage: 'observe' }] as const;
+  t.equal(goal({ ...raised, fences: half }), 'accept by operator, observe to enforce', 'one gateway moves no other');
+  t.equal(
+    goalOf({ ...raised, specified: undefined, fences: half, heldAt: 'observe' })?.raisedTo,
+    'observe',
+    'it is noted while a hold still stands',
+  );
+  t.equal(
+    goal({ fences: [{ stage: 'accept' }], before: { raisedTo: 'enforce' } }),
+    'enforce by operator, enforce to enforce',
+    'a ring that an annotated pod had lowered climbs again',
+  );
+  t.equal(goal({ ...raised, specified: 'observe' }), 'observe by spec, observe to observe');
+  const later = { ...before, stages: ['label' as const], raisedTo: 'label' as const };
+  t.equal(goal({ ...raised, fences: [{ stage: 'label' }], before: later }), goal(raised), 'over restarts');
+  t.equal(goal({ ofPods: [], before: later }), goal(raised), 'and while the pods have no addresses');
+  t.equal(goal({ ...raised, ofPods: [values('accept')], before: later }), 'accept by gateway.stage, accept to accept');
+  t.equal(
+    goal({ ...raised, before: { ...before, stages: ['label'] } }),
+    'observe by gateway.stage, observe to observe',
+    'a step from before the values does not stop the way down',
+  );
+});

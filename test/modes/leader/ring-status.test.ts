@@ -1,0 +1,210 @@
+import t from 'tap';
+import type { ReportedRing } from '../../../src/modes/leader/messages.ts';
+import {
+  differs,
+  eventsOf,
+  idleStatusOf,
+  type NodeFacts,
+  type RingFacts,
+  ringStatusOf,
+} from '../../../src/modes/leader/ring-status.ts';
+import { digestOf, type RingStatus, readStatus } from '../../../src/modes/leader/status.ts';
+import { matches } from '../../matches.ts';
+import { ISOLATED, reportedFence, reportedRing } from './reports.ts';
+
+const node = (name: string, change: Partial<ReportedRing> = {}): NodeFacts => ({
+  ...{ node: name, waiting: [], isFresh: true, silence: undefined },
+  report: reportedRing([reportedFence(name)], change),
+});
+const SILENT = { node: 'n3', waiting: [], report: undefined, isFresh: false, silence: 'no gateway runs there' };
+const MERGED = {
+  kind: 'merged',
+  head: 'tempo has merged with loki',
+  text: '2 of its 5 members belong to loki.',
+  short: 'Merged',
+};
+const ACCEPT = { written: { stage: 'accept' }, spec: { stage: 'accept' } } as const;
+const ACCEPTING = { settings: digestOf(ACCEPT.written) };
+
+function statusOf(nodes: readonly NodeFacts[], change: Partial<RingFacts> = {}): RingStatus {
+  const ring = { ring: 'tempo', app: 'tempo', pods: nodes.length, nodes, written: {}, spec: {}, refusal: undefined };
+  return ringStatusOf({
+    nowMs: 0,
+    ofPods: [undefined],
+    installation: 'a',
+    generation: 1,
+    before: undefined,
+    settling: undefined,
+    labelFacts: { ring: 'tempo', isWritten: false, configuredStages: [], before: {}, othersWith: () => [] },
+    ...ring,
+    ...change,
+  }).status;
+}
+const conditionsOf = ({ conditions }: RingStatus) =>
+  conditions.map(({ type, status, reason }) => `${type} ${status} ${reason}`);
+const messageOf = ({ conditions }: RingStatus) => conditions[0]?.message;
+
+t.test('a ring of which every node says so is isolated and ready', async (t) => {
+  const status = statusOf([node('n1'), node('n2')]);
+  matches(t, status, {
+    members: 2,
+    fenced: 2,
+    foreign: 0,
+    stage: 'observe',
+    verdict: 'Isolated',
+    next: { readiness: 'safe' },
+  });
+  t.strictSame(conditionsOf(status), [
+    'Ready True AtStage',
+    'Isolated True Isolated',
+    'Reconciling False None',
+    'Stalled False None',
+  ]);
+  t.equal(digestOf(readStatus(JSON.parse(JSON.stringify(status)))), digestOf(status), 'it is read back whole');
+});
+
+t.test('the worst verdict of any node counts, and each foreigner once', async (t) => {
+  const status = statusOf([
+    node('n1'),
+    node('n2', { verdict: MERGED, foreigners: ['a', 'b'] }),
+    node('n4', { foreigners: ['b'] }),
+    SILENT,
+  ]);
+  matches(t, status, { verdict: 'Merged', foreign: 2, silentNodes: ['n3'] });
+  t.equal(
+    messageOf(status),
+    'tempo has merged with loki. 2 of its 5 members belong to loki. No answer from n3 (no gateway runs there).',
+  );
+  t.equal(
+    statusOf([node('n1', { verdict: { ...ISOLATED, kind: 'of a later release' } }), node('n2')]).verdict,
+    'Unsure',
+  );
+});
+
+t.test('a silent node is named, and keeps the ring from being isolated and from advancing', async (t) => {
+  const status = statusOf([node('n1', ACCEPTING), SILENT], ACCEPT);
+  t.strictSame([status.verdict, status.step], ['Unsure', undefined]);
+  t.equal(messageOf(status), 'The step to accept is not known to be safe: No answer from n3 (no gateway runs there).');
+});
+
+t.test('a step needs the word of every fence, under the present settings', async (t) => {
+  const ready = node('n1', ACCEPTING);
+  t.strictSame(statusOf([ready, node('n2', ACCEPTING)], ACCEPT).step, { from: 'observe', to: 'accept' });
+  t.equal(statusOf([ready, node('n2')], ACCEPT).step, undefined, 'a node has judged by the former settings');
+  t.equal(statusOf([ready, { ...ready, isFresh: false }], ACCEPT).step, undefined, 'a node has missed one question');
+  const opening = statusOf([ready, { ...ready, report: undefined, waiting: ['traces/b gets its fence now'] }], ACCEPT);
+  t.strictSame([opening.step, opening.next?.against], [undefined, ['traces/b gets its fence now']]);
+});
+
+t.test('who stands against a step is named once, within bounds, and changing figures are no change', async (t) => {
+  const objecting = (seconds: number, ...more: string[]) => ({
+    next: {
+      to: 'accept' as const,
+      isUnsafe: true,
+      against: [`vm-1 10.0.0.1: sent 1,204 packets, ${seconds} s ago`, ...more],
+      againstTotal: 9,
+    },
+  });
+  const status = statusOf([
+    node('n1', objecting(3)),
+    node('n2', objecting(4, 'vm-1 10.0.0.2: sent 1,204 packets, 3 s ago')),
+  ]);
+  matches(t, status.next, { readiness: 'unsafe', against: [/10\.0\.0\.1/, /10\.0\.0\.2/], againstTotal: 9 });
+  t.equal(differs(statusOf([node('n1', objecting(3))]), statusOf([node('n1', objecting(50))])), false);
+  t.equal(differs(statusOf([node('n1', objecting(3))]), statusOf([node('n1', objecting(3, 'vm-2'))])), true);
+  const long = [...'abcdefgh'].map((letter) => letter.repeat(50_000));
+  const flooded = statusOf([node('n1', { ...objecting(1, ...long), verdict: { ...MERGED, text: long.join() } })]);
+  t.ok(JSON.stringify(flooded).length < 10_000);
+});
+
+t.test('a refused spec and a forced opening stall the ring', async (t) => {
+  t.equal(conditionsOf(statusOf([node('n1')], { refusal: 'spec.wire is wrong' }))[3], 'Stalled True InvalidSpec');
+  const held = statusOf([node('n1', { fences: [reportedFence('a', { isHeld: true })] })], ACCEPT);
+  t.equal(conditionsOf(held)[0], 'Ready False Held');
+  matches(t, messageOf(held), /run ringfence stage accept --fleet --ring /);
+});
+
+t.test('while no app gossips, the ring is where it was', async (t) => {
+  const before = statusOf([node('n1', { fences: [reportedFence('a', { stage: 'enforce' })] })]);
+  t.strictSame(statusOf([node('n1', { fences: [reportedFence('a', { starting: true })] })], { before }).stages, [
+    'enforce',
+  ]);
+});
+
+t.test('a ring is not ready with fences two stages apart, and not isolated while a pod has no fence', async (t) => {
+  const apart = statusOf([node('n1'), node('n2', { fences: [reportedFence('a', { stage: 'label' })] })]);
+  t.equal(conditionsOf(apart)[0], 'Ready False StagesApart');
+  t.equal(statusOf([node('n1'), { ...node('n2'), waiting: ['traces/b gets its fence now'] }]).verdict, 'NoMergeSeen');
+  const unfenced = statusOf([{ ...node('n1'), report: undefined, waiting: ['traces/b cannot be entered'] }]);
+  matches(t, unfenced.conditions[1]?.message, /The pod traces\/b cannot be entered\.$/, 'also without a next step');
+  const starting = statusOf([node('n1', { fences: [reportedFence('a', { starting: true })] })]);
+  t.strictSame([starting.stage, starting.stages], ['observe', []], 'new fences do not start by a stand-in');
+});
+
+t.test('merges, their ends and steps are Events, once each', async (t) => {
+  const well = statusOf([node('n1')]);
+  const merged = statusOf([node('n1', { verdict: MERGED })], { before: well, nowMs: 60_000 });
+  const stepping = statusOf([node('n1', ACCEPTING)], ACCEPT);
+  const told = (before: RingStatus | undefined, after: RingStatus) =>
+    eventsOf(before, after).map(({ type, reason }) => `${type} ${reason}`);
+  t.strictSame(
+    [told(undefined, well), told(well, merged), told(merged, merged), told(merged, stepping), told(stepping, stepping)],
+    [[], ['Warning Merged'], [], ['Normal Isolated', 'Normal Step'], []],
+  );
+  t.strictSame(
+    merged.conditions.map(({ lastTransitionTime }) => lastTransitionTime.slice(14)),
+    ['01:00Z', '01:00Z', '00:00Z', '00:00Z'],
+  );
+});
+
+t.test(
+  'a ring that only the table found stops at its configured stage, and splits no releases by itself',
+  async (t) => {
+    const fence = { ...reportedFence('a'), auto: true, settleMs: 0 };
+    const on = (change: Partial<ReportedRing> = {}) => [{ ...node('n1'), report: reportedRing([fence], change) }];
+    matches(t, statusOf(on(), { hasUnaskedPods: true, ofPods: [{ stage: 'label', source: 'gateway.stage' }] }), {
+      goal: 'label',
+      step: { to: 'accept' },
+    });
+    const merged = { verdict: MERGED, foreigners: ['b'] };
+    const ofPods = [{ stage: 'auto', source: 'gateway.stage' }] as const;
+    matches(t, statusOf(on(merged), { ofPods }), { step: { to: 'accept' } });
+    const waiting = statusOf(on(merged), { ofPods, hasUnaskedPods: true });
+    t.equal(waiting.step, undefined);
+    matches(t, waiting.next?.against, [/^It gossips with another release, perhaps on purpose/]);
+    matches(t, statusOf(on({ ...merged, ...ACCEPTING }), { hasUnaskedPods: true, ...ACCEPT }), {
+      step: { to: 'accept' },
+    });
+  },
+);
+
+t.test('a fence in front of a port on which nothing listens is not counted', async (t) => {
+  const report = reportedRing([reportedFence('a'), { ...reportedFence('b'), isUnused: true }]);
+  t.equal(statusOf([{ ...node('n1'), report }]).fenced, 1);
+});
+
+t.test('a ring that is scaled to zero keeps its stage', async (t) => {
+  const running = statusOf([node('n1', { fences: [reportedFence('a', { stage: 'enforce' })] })]);
+  const before = idleStatusOf({ nowMs: 0, installation: 'a', generation: 1, before: running }, 'NoPods', '', true);
+  t.strictSame([before.stages, statusOf([], { before }).stages], [['enforce'], ['enforce']]);
+});
+
+t.test('a gateway that waits for room is named, and the ring stays ready', async (t) => {
+  const message = 'The gateway for the node n1 waits for room.';
+  const [before, after] = [statusOf([node('n1')]), statusOf([node('n1')], { gatewayProblems: [message] })];
+  matches(t, after.conditions[0], { status: 'True', message: `The ring is at observe. ${message}` });
+  t.strictSame(
+    [eventsOf(before, after), eventsOf(after, after)],
+    [[{ type: 'Warning', reason: 'Gateways', message }], []],
+  );
+});
+
+t.test('a ring with an annotated pod does not advance beside a gateway of an earlier release', async (t) => {
+  const ofPods = [
+    { stage: 'auto', source: 'gateway.stage' },
+    { stage: 'observe', source: 'pod annotation' },
+  ] as const;
+  const stepOf = (fence: object) =>
+    statusOf([node('n1', { fences: [reportedFence('a', fence)] })], { ofPods }).step?.to;
+  t.strictSame([stepOf({}), stepOf({ isRaised: false })], [undefined, 'accept']);
+});

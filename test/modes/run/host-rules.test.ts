@@ -1,0 +1,80 @@
+import t from 'tap';
+import { CLASH_MS, keepRules, LOOK_MS, TEST_MS } from '../../../src/modes/run/host-rules.ts';
+import { StartError } from '../../../src/proxy/contract.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { matches } from '../../matches.ts';
+
+function keep() {
+  const clock = createFakeClock();
+  const host = {
+    hasTable: true,
+    hasRoute: true,
+    hasChanged: false,
+    isAllowed: true,
+    installs: 0,
+    clash: undefined as string | undefined,
+  };
+  const logged: string[] = [];
+  const say = (_fields: object, message: string) => void logged.push(message);
+  keepRules({
+    clock,
+    log: { warn: say, error: say },
+    path: {
+      hasHold: () => host.hasTable,
+      notReady: async () => ({ path: host.hasTable && host.hasRoute ? [] : ['missing'], app: ['no app'] }),
+    },
+    hasRoutingChanged() {
+      const { hasChanged } = host;
+      host.hasChanged = false;
+      return hasChanged;
+    },
+    findClash: async () => host.clash,
+    async install() {
+      host.installs++;
+      if (!host.isAllowed) throw new StartError('no_net_admin', 'refused');
+      const done = [host.hasTable && host.hasRoute ? 'kept table' : 'installed table'];
+      Object.assign(host, { hasTable: true, hasRoute: true });
+      return { done, clash: host.clash };
+    },
+  });
+  return { clock, host, logged };
+}
+
+t.test('rules are restored at the next look after a flush, and at the next test after other damage', async (t) => {
+  const { clock, host, logged } = keep();
+  await clock.pass(10 * TEST_MS);
+  t.equal(host.installs, 0, 'no tool runs while all is well');
+  host.hasTable = false;
+  await clock.pass(LOOK_MS);
+  t.equal(host.hasTable, true);
+  host.hasRoute = false;
+  await clock.pass(TEST_MS + LOOK_MS);
+  t.equal(host.hasRoute, true);
+  host.hasChanged = true;
+  await clock.pass(LOOK_MS);
+  t.equal(host.installs, 3);
+  matches(t, logged, [/changed the kernel rules/, /changed the kernel rules/], 'a harmless routing rule is not logged');
+});
+
+t.test('a repair that fails is logged once, and tried again', async (t) => {
+  const { clock, host, logged } = keep();
+  await clock.pass(LOOK_MS);
+  Object.assign(host, { hasTable: false, isAllowed: false });
+  await clock.pass(10 * TEST_MS);
+  t.ok(host.installs > 1 && host.installs <= 11, `${host.installs} tries`);
+  matches(t, logged, [/lacks CAP_NET_ADMIN/]);
+  host.isAllowed = true;
+  await clock.pass(2 * TEST_MS);
+  t.equal(host.hasTable, true);
+});
+
+t.test('a clash that breaks no self-test is logged within a minute, and once', async (t) => {
+  const { clock, host, logged } = keep();
+  await clock.pass(2 * CLASH_MS);
+  t.equal(host.installs, 0);
+  host.clash = 'the uplink is a bridge';
+  await clock.pass(CLASH_MS + LOOK_MS);
+  t.strictSame(logged, ['the kernel rules clash: the uplink is a bridge']);
+  await clock.pass(2 * CLASH_MS);
+  t.equal(logged.length, 1);
+});

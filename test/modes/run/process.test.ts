@@ -1,0 +1,188 @@
+/** Whether fences are ready: the answers are kept, each change is logged once, and a path that hangs delays nobody. */
+
+import { spawnSync } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
+import { join } from 'node:path';
+import t, { type Test } from 'tap';
+import { resolveFence } from '../../../src/inputs/config/resolve.ts';
+import { configSchema } from '../../../src/inputs/config/schema.ts';
+import { openFilesLimit, openFilesNeeded } from '../../../src/modes/run/open-files.ts';
+import { createReadyChecks, MISSES_MAX, SILENT_TICKS_MAX } from '../../../src/modes/run/ready-checks.ts';
+import { settle } from '../../base/process/fake-clock.ts';
+import { DIST } from '../../commands/cli/fence-process.ts';
+import { lacks, matches } from '../../matches.ts';
+import { PATIENCE_MS } from '../../proxy/sockets.ts';
+
+type Fences = Parameters<typeof createReadyChecks>[0];
+
+/** A fence of which only notReady is asked. */
+function fence(name: string, path: () => Promise<readonly string[]>, app: readonly string[] = []): Fences[number] {
+  const notReady = async () => ({ path: await path(), app });
+  return { config: { name }, path: { notReady } } as unknown as Fences[number];
+}
+
+function recorder() {
+  const lines: string[] = [];
+  const write = (level: string) => (fields: object, message: string) =>
+    void lines.push(`${level} ${(fields as { fence: string }).fence} ${message}`);
+  return { lines, log: { info: write('info'), warn: write('warn') } };
+}
+
+t.test('changes are logged once', async (t) => {
+  let answer: readonly string[] = ['the app is not there'];
+  const { lines, log } = recorder();
+  const readiness = createReadyChecks([fence('a', async () => answer)], log);
+  t.strictSame(readiness.of('a'), ['not started yet']);
+  await readiness.check();
+  await readiness.check();
+  t.strictSame(readiness.of('a'), ['the app is not there']);
+  answer = [];
+  await readiness.check();
+  await readiness.check();
+  t.strictSame(readiness.of('a'), []);
+  t.strictSame(lines, ['warn a not ready: the app is not there', 'info a ready']);
+});
+
+t.test('after the end nothing is ready', async (t) => {
+  const { lines, log } = recorder();
+  const readiness = createReadyChecks([fence('a', async () => [])], log);
+  readiness.start();
+  await readiness.check();
+  readiness.end('stopping');
+  await readiness.check();
+  t.strictSame(readiness.of('a'), ['stopping']);
+  t.strictSame(lines, ['info a ready'], 'what is asked afterwards is not logged');
+});
+
+t.test('forwarding needs no app, outlasts single misses, and goes on after the end', async (t) => {
+  let answer: readonly string[] = [];
+  const checks = createReadyChecks([fence('a', async () => answer, ['no app'])], recorder().log);
+  const seen = [checks.notForwarding('a').join()];
+  for (answer of [['no rules'], [], ['lost'], ['lost'], ['gone'], []]) {
+    await checks.check();
+    seen.push(checks.notForwarding('a').join());
+  }
+  t.strictSame(seen, ['not started yet', 'no rules', '', '', '', 'gone', '']);
+  t.strictSame(checks.of('a'), ['no app']);
+  checks.end('stopping');
+  t.strictSame(checks.notForwarding('a'), []);
+});
+
+/** Starts the checks; the result lets so many of their ticks pass. */
+function startByHand(t: Test, readiness: ReturnType<typeof createReadyChecks>): (ticks: number) => Promise<void> {
+  const calls = t.capture(globalThis, 'setInterval');
+  readiness.start();
+  const tick = calls()[0]?.args[0] as () => void;
+  calls.restore();
+  return async (ticks) => {
+    for (let i = 0; i < ticks; i++) {
+      tick();
+      await settle();
+    }
+  };
+}
+
+t.test('readiness falls after several misses in a row, which do not wait for a long interval', async (t) => {
+  let answer: readonly string[] = [];
+  const { lines, log } = recorder();
+  const readiness = createReadyChecks([fence('a', async () => answer)], log, 10_000);
+  for (answer of [[], ['lost'], ['lost'], [], ['gone']]) await readiness.check();
+  t.strictSame(lines, ['info a ready']);
+  await startByHand(t, readiness)(MISSES_MAX - 1);
+  t.strictSame(readiness.of('a'), ['gone']);
+});
+
+t.test('a fence is checked at the longer interval only while it is ready', async (t) => {
+  let [asked, answer] = [0, ['no rules']];
+  const path = async () => {
+    asked++;
+    return answer;
+  };
+  const pass = startByHand(t, createReadyChecks([fence('a', path)], recorder().log, 1_000, 5_000));
+  await pass(4);
+  answer = [];
+  await pass(1);
+  t.equal(asked, 5);
+  await pass(10);
+  t.equal(asked, 7);
+});
+
+t.test('a path that is slow stays ready; one that fails or hangs does not, and holds up no other', async (t) => {
+  const answers: ((reasons: readonly string[]) => void)[] = [];
+  let asked = 0;
+  const failing = fence('a', () => Promise.reject(new Error(`EMFILE ${++asked}`)));
+  const slow = fence('b', () => new Promise((resolve) => answers.push(resolve)));
+  const readiness = createReadyChecks([failing, slow], recorder().log);
+  const pass = startByHand(t, readiness);
+  await pass(2);
+  t.strictSame(readiness.of('a'), ['readiness cannot be told: EMFILE 2']);
+  t.strictSame(readiness.of('b'), ['not started yet']);
+  answers.pop()?.([]);
+  await settle();
+  await pass(SILENT_TICKS_MAX);
+  t.strictSame(readiness.of('b'), []);
+  await pass(1);
+  t.strictSame(readiness.of('b'), ['the data path does not answer']);
+  t.equal(answers.length, 1, 'checks do not pile up');
+  answers.pop()?.([]);
+  await settle();
+  t.strictSame(readiness.of('b'), [], 'a late answer counts');
+});
+
+// Files that the bounds may open, against what the process may.
+
+const needed = (...fences: object[]) => {
+  const file = configSchema.parse({ fences: fences.map((fence, i) => ({ name: `f${i}`, cluster: 'c', ...fence })) });
+  return openFilesNeeded(file.fences.map(resolveFence));
+};
+const listen = { listen: '127.0.0.1:1', app: { address: '127.0.0.1:2' } };
+
+t.test('two a stream, in each direction that is fenced; one a session in listen mode', async (t) => {
+  const limits = { streams: 10, sessions: 1_000 };
+  const bare = needed({ transparent: {}, limits: { ...limits, streams: 1 } }) - 4;
+  t.ok(bare > 128, 'the admin API has its share');
+  t.equal(needed({ transparent: {}, limits }), bare + 40);
+  t.equal(needed({ ...listen, limits }), bare + 1_020);
+  t.equal(needed({ ...listen, limits }, { transparent: {}, limits }), bare + 1_060);
+});
+
+t.test('the limit is read from the kernel', async (t) => {
+  const line = (soft: string) =>
+    `Limit\nMax open files            ${soft}                 4096                 files     \n`;
+  t.equal(openFilesLimit(line('1024')), 1024);
+  t.equal(openFilesLimit(line('unlimited')), undefined);
+  t.equal(openFilesLimit(''), undefined);
+});
+
+t.test(
+  'run warns when there are too few',
+  { skip: process.platform !== 'linux' && 'LEFT OUT: needs Linux' },
+  async (t) => {
+    // The admin port is taken, so that it ends by itself after its first lines.
+    const taken = createServer().listen(0, '127.0.0.1');
+    await new Promise((resolve) => taken.once('listening', resolve));
+    t.teardown(() => taken.close());
+    const { port } = taken.address() as { port: number };
+    const file = join(t.testdir({}), 'f.yaml');
+    const run = (limits: string) => {
+      const fence = `{ name: a, cluster: b, stage: observe, listen: "127.0.0.1:1", app: { address: "127.0.0.1:2" }, limits: { ${limits} } }`;
+      writeFileSync(file, `fences: [${fence}]\nadmin: { address: "127.0.0.1:${port}" }\n`);
+      const script = 'ulimit -n 1000 && exec "$0" "$@"';
+      return spawnSync('sh', ['-c', script, process.execPath, DIST, 'run', '-c', file], {
+        encoding: 'utf8',
+        timeout: PATIENCE_MS,
+      });
+    };
+    const many = run('streams: 100, sessions: 1000');
+    t.equal(many.status, 1, many.stderr);
+    matches(
+      t,
+      many.stdout,
+      /"level":"warn".*this process may open 1000 files, and the limits of its fences add up to 1392: raise/,
+    );
+    const few = run('streams: 100, sessions: 100');
+    matches(t, [few.status, few.stdout], [1, /ringfence starts/]);
+    lacks(t, few.stdout, /may open/);
+  },
+);

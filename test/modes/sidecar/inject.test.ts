@@ -1,0 +1,225 @@
+/** What a pod gets, and why it gets nothing. */
+import { deepStrictEqual } from 'node:assert';
+import fc from 'fast-check';
+import t from 'tap';
+import { jsonPatch } from '../../../src/modes/sidecar/changes.ts';
+import { injectPod, uninjectPod } from '../../../src/modes/sidecar/inject.ts';
+import type { Surroundings } from '../../../src/modes/sidecar/target.ts';
+import { lacks, matches } from '../../matches.ts';
+import { PROPERTY } from '../../property.ts';
+import { APP, applyPatch, configOf, type Json, LABELS, member, OPTIONS } from './pods.ts';
+
+/** The patched pod. Also checks that a second injection does nothing, and that the way back leads to `pod`. */
+function injected(pod: Json, options: object = {}, around: Surroundings = {}): Json {
+  const result = injectPod(pod, { ...OPTIONS, ...options }, around);
+  if (result.kind !== 'patched') throw new Error(JSON.stringify(result));
+  const patched = applyPatch(pod, result.patch);
+  deepStrictEqual(injectPod(patched, OPTIONS), { kind: 'already-injected' });
+  deepStrictEqual(applyPatch(patched, uninjectPod(patched).patch), pod);
+  return patched;
+}
+
+const names = (list: Json[]): string[] => list.map(({ name }) => name);
+const fenceOf = (annotations: object, spec: object = {}) => configOf(injected(member(annotations, spec))).fences[0];
+const withPorts = (ports: Record<string, number>) => ({
+  containers: [{ ...APP, ports: Object.entries(ports).map(([name, containerPort]) => ({ name, containerPort })) }],
+});
+const level = (name: string) => ({ namespaceLabels: { 'pod-security.kubernetes.io/enforce': name } });
+
+t.test('a patch leads from any value to any other', async () => {
+  const { value } = fc.letrec((tie) => ({
+    value: fc.oneof(
+      { maxDepth: 3 },
+      fc.constantFrom(null, 1, 2),
+      fc.array(tie('value'), { maxLength: 4 }),
+      fc.dictionary(fc.constantFrom('a/b', '~1', 'c'), tie('value'), { noNullPrototype: true }),
+    ),
+  }));
+  fc.assert(
+    fc.property(value, value, (a, b) => deepStrictEqual(applyPatch(a, jsonPatch(a, b)), b)),
+    PROPERTY,
+  );
+});
+
+t.test(
+  'the fence starts after ordinary init containers and before other sidecars, with rights of its own',
+  async (t) => {
+    const initContainers = [{ name: 'chown' }, { name: 'agent', restartPolicy: 'Always' }];
+    const { spec } = injected(member({}, { initContainers, securityContext: { runAsNonRoot: true, runAsUser: 1000 } }));
+    t.strictSame(names(spec.initContainers), ['chown', 'ringfence-rules', 'ringfence', 'agent']);
+    t.strictSame(spec.containers, [APP]);
+    const [, rules, fence] = spec.initContainers;
+    matches(t, rules.securityContext, { runAsUser: 0, runAsNonRoot: false });
+    t.strictSame(fence.securityContext.capabilities, { drop: ['ALL'], add: ['NET_RAW'] });
+    matches(t, fence, { restartPolicy: 'Always', startupProbe: { httpGet: { path: '/startupz' } } });
+    lacks(t, JSON.stringify(fence), '/readyz');
+  },
+);
+
+t.test('a plain container comes first and holds the app back; kubectl still takes the app', async (t) => {
+  const { spec, metadata } = injected(member({ 'admin-port': '9000' }), { plainContainer: true });
+  t.strictSame(names(spec.containers), ['ringfence', 'app']);
+  matches(t, spec.containers[0].lifecycle.postStart.exec.command.join(' '), /await .*:9000$/);
+  t.equal(metadata.annotations['kubectl.kubernetes.io/default-container'], 'app');
+  const job = injectPod(member({}, { restartPolicy: 'OnFailure' }), { ...OPTIONS, plainContainer: true });
+  matches(t, job, { kind: 'unfit', why: /would never end/ });
+});
+
+t.test('by default the fence has no stage, keeps the one it gets, and leaves whenDown out', async (t) => {
+  const pod = injected(member(), {}, { namespace: 'elsewhere' });
+  const { fences, stateFile, admin } = configOf(pod);
+  matches(t, fences[0], {
+    cluster: 'tempo.traces',
+    stage: undefined,
+    transparent: { port: 7946, whenDown: undefined },
+  });
+  t.equal(stateFile, `${pod.spec.initContainers[1].volumeMounts[1].mountPath}/state.json`);
+  t.equal(admin.address, '[::]:9746');
+  t.equal(fenceOf({ 'dscp-marks': 'off' })?.transparent?.dscpMarks, false);
+  t.equal(fenceOf({ stage: 'auto', 'when-down': 'open' })?.transparent?.whenDown, 'open');
+});
+
+t.test("the fence makes way for the app's user, ports and time to stop", async (t) => {
+  const pod = injected(member({}, { securityContext: { runAsUser: 7946 }, ...withPorts({ other: 17946 }) }));
+  t.equal(pod.spec.initContainers[1].securityContext.runAsUser, 7947);
+  matches(t, configOf(pod).fences[0]?.transparent, { uid: 7947, proxyPort: 17947 });
+  const drains = [0, 1_200, 4_800].map(
+    (seconds) => fenceOf({}, { terminationGracePeriodSeconds: seconds })?.limits.drainGrace,
+  );
+  t.strictSame(drains, [0, 1_198_000, 3_600_000]);
+  const shared = injected(member({}, { resources: { limits: { memory: '300Mi' } } }));
+  t.strictSame(shared.spec.initContainers[1].resources, { requests: {}, limits: {} });
+});
+
+t.test('each gossip port gets a fence', async (t) => {
+  const pod = injected(member({ cluster: 'consul.{namespace}:{port}' }, withPorts({ serflan: 8301, serfwan: 8302 })));
+  t.strictSame(
+    configOf(pod).fences.map(({ cluster }) => cluster),
+    ['consul.traces:8301', 'consul.traces:8302'],
+  );
+});
+
+t.test('admission follows the annotations, and only admit.pods brings a token', async (t) => {
+  const admit = fenceOf({
+    'admit-dns': '{app.kubernetes.io/instance}-ring.{namespace}.svc, b',
+    'admit-cidrs': 'fd00::/8',
+  })?.admit;
+  matches(t, admit, { dns: ['tempo-ring.traces.svc', 'b'], cidrs: ['fd00::/8'], pods: undefined });
+  const pod = injected(member({ 'admit-pods': 'on' }, { automountServiceAccountToken: false }));
+  t.strictSame(configOf(pod).fences[0]?.admit.pods?.selector, [
+    'app.kubernetes.io/instance=tempo,app.kubernetes.io/part-of=memberlist',
+  ]);
+  t.ok(names(pod.spec.initContainers[1].volumeMounts).includes('ringfence-account'));
+  lacks(t, JSON.stringify(injected(member({ 'admit-pods': 'off' }), { admitPods: true })), 'serviceAccountToken');
+  matches(t, injectPod(member(), OPTIONS), { warnings: [/has no admission rule/] });
+});
+
+t.test('listen mode needs no rights, on either address family', async (t) => {
+  const pod = injected(member({ 'app-port': '7947' }, withPorts({ gossip: 7947 })), {}, level('restricted'));
+  t.strictSame(names(pod.spec.initContainers), ['ringfence']);
+  matches(t, pod.spec.initContainers[0].securityContext, {
+    allowPrivilegeEscalation: false,
+    capabilities: { add: undefined },
+  });
+  matches(t, configOf(pod, { POD_IP: '10.0.0.1' }).fences[0], {
+    listen: '10.0.0.1:7946',
+    app: { address: '10.0.0.1:7947' },
+  });
+  t.equal(configOf(pod, { POD_IP: 'fd00::1' }).fences[0]?.listen, '[fd00::1]:7946');
+});
+
+t.test('a ConfigMap replaces the generated file, and Secrets bring certificates and the token', async (t) => {
+  const pod = member({ 'config-map': 'mine', stage: 'auto' });
+  t.strictSame(injected(pod).spec.volumes[0].configMap, { name: 'mine' });
+  matches(t, injectPod(pod, OPTIONS), { warnings: [/ignores ringfence.dev\/stage$/] });
+  const tls = injected(member({ transport: 'dskit-tls', secret: 'certs', 'token-secret': 'token' }));
+  matches(t, configOf(tls, { RINGFENCE_TOKEN: 'word' }), {
+    fences: [{ tls: { caFile: '/etc/ringfence-secret/ca.crt' } }],
+    admin: { writeToken: 'word' },
+  });
+});
+
+t.test('any label reaches the fence as it was written, and never the arguments or the environment', async () => {
+  const unit = fc.constantFrom(
+    '$(HOME)',
+    '$',
+    '"',
+    "'",
+    '\n',
+    ' ',
+    '#',
+    ': ',
+    '\\',
+    'on',
+    '0644',
+    'é',
+    '\u2028',
+    '{namespace}',
+  );
+  const usual = injected(member({ cluster: 'ring' })).spec;
+  const property = fc.property(fc.string({ unit, minLength: 1 }), (cluster) => {
+    const pod = injected(member({ cluster }));
+    deepStrictEqual(configOf(pod).fences[0]?.cluster, cluster.replaceAll('{namespace}', 'traces'));
+    deepStrictEqual(pod.spec, usual);
+  });
+  fc.assert(property, PROPERTY);
+});
+
+t.test("only a sidecar whose ring nobody has named may take its app's label", async (t) => {
+  const takes = (annotations: object, around?: Surroundings) =>
+    JSON.stringify(injected(member(annotations), {}, around).spec).includes('RINGFENCE_TAKE_APP_LABEL');
+  t.equal(takes({}), true);
+  t.equal(takes({ cluster: 'logs.{namespace}' }), false);
+  t.equal(takes({}, { namespaceAnnotations: { cluster: 'ring' } }), false);
+  t.equal(takes({ 'config-map': 'mine' }), false);
+});
+
+t.test('who is a member', async (t) => {
+  const kind = (pod: Json, around: Surroundings = {}) => injectPod(pod, OPTIONS, around).kind;
+  const unlabelled = (annotations: object, spec = {}) => member({ cluster: 'ring', ...annotations }, spec, {});
+  t.equal(kind(unlabelled({})), 'no-member');
+  t.equal(kind(unlabelled({}), { members: 'listing' }), 'patched');
+  t.equal(kind(unlabelled({}, withPorts({})), { namespaceAnnotations: { inject: 'enabled' } }), 'no-member');
+  t.equal(kind(unlabelled({ inject: 'enabled' }, withPorts({}))), 'patched');
+  t.equal(kind(member({ inject: 'disabled' }), { members: 'all' }), 'opted-out');
+  t.equal(kind(member({ fence: 'off' })), 'opted-out');
+  t.equal(kind(member({ fence: 'off', inject: 'enabled' })), 'patched');
+  t.equal(
+    kind(member({ 'sidecar.istio.io/inject': 'false' }), { namespaceLabels: { 'istio.io/rev': 'a' } }),
+    'patched',
+  );
+});
+
+t.test('a member that cannot have a sidecar is told why, and the way out', async (t) => {
+  const cases: [Json, RegExp, Surroundings?][] = [
+    [member({}, { hostNetwork: true }), /turn hostNetwork off/],
+    [member({}, { os: { name: 'windows' } }), /needs Linux/],
+    [member({}, { initContainers: [{ name: 'istio-init' }] }), /Istio.*sidecar.istio.io\/inject: "false"/],
+    [member({ 'linkerd.io/inject': 'enabled' }), /Linkerd.*disabled/],
+    [member(), /Istio/, { namespaceLabels: { 'istio-injection': 'enabled' } }],
+    [member(), /dataplane-mode: none/, { namespaceLabels: { 'istio.io/dataplane-mode': 'ambient' } }],
+    [member(), /baseline.*ReplicaSet.*listen mode.*cannot go beyond accept/, level('baseline')],
+    [member({ 'app-port': '7947', stage: 'enforce' }), /ceiling is accept/],
+    [member({ 'app-port': '7946' }), /bind the app to another port/],
+    [member({}, withPorts({ web: 9746 })), /9746 taken by its container app.*admin-port/],
+    [member({ fence: 'on' }), /asks a gateway/],
+    [member({}, { containers: [APP, { name: 'ringfence' }] }), /was not injected/],
+    [member({}, { volumes: [{ name: 'ringfence-state' }] }), /rename it/],
+    [member({ uid: '5' }, { securityContext: { runAsUser: 5 } }), /would pass unfenced/],
+    [member({}, withPorts({ serflan: 8301, serfwan: 8302 })), /put \{port\} into ringfence.dev\/cluster/],
+    [member({ inject: 'on' }, {}, {}), /lacks the label app.kubernetes.io\/instance/],
+    [member({ stage: 'strict' }), /stage must be one of/],
+    [member({ inject: true }, {}, {}), /in quotes/],
+    [member({ 'admit-dns': '10.0.0.1' }), /is an address/],
+    [member({ 'admit-dns': '{zone}.ring' }), /lacks a label/],
+    [member({ cluster: 'ring', 'admit-pods': 'on' }), /write a selector/],
+    [member({ 'admit-pods': `a in (\${RINGFENCE_TOKEN:-x})` }), /take for a variable/],
+    [member({}, {}, { ...LABELS, 'app.kubernetes.io/instance': `\${HOME:-x}` }), /take for a variable/],
+    [member({ transport: 'dskit-tls' }), /ringfence.dev\/secret/],
+    [member({ 'memory-request': '1Gi' }), /more memory.*512Mi/],
+    [member({}, { volumes: { name: 'data' } }), /spec.volumes must be a list/],
+    [null, /has no containers/, { members: 'all' }],
+  ];
+  for (const [pod, why, around] of cases)
+    matches(t, injectPod(pod, OPTIONS, around), { kind: 'unfit', why }, why.source);
+});

@@ -1,0 +1,43 @@
+/** A gateway on node-1 without pods, as the admin API reads it, and pods of it. */
+import { readiness } from '../../../src/control/adoption/readiness/readiness.ts';
+import type { GatewayState, LocalPodState } from '../../../src/control/telemetry/gateway-state.ts';
+import { row, situation } from '../../control/adoption/readiness/evidence-rows.ts';
+import { adminFence, REJECTION } from './helpers.ts';
+
+export const gatewayState = (change: Partial<GatewayState> = {}): GatewayState => ({
+  node: 'node-1',
+  pods: () => [],
+  addressesOf: () => [],
+  apiServer: () => ({ isKnown: true, lastAnswerMs: 5_000, problem: undefined }),
+  cluster: () => ({ why: 'the chart has not installed this gateway' }),
+  doubts: () => new Map(),
+  podAt: () => undefined,
+  peerText: () => undefined,
+  ...change,
+});
+
+export const podState = (change: Partial<LocalPodState> = {}): LocalPodState => ({
+  ...{ name: 'default/a', rings: [], state: 'fenced', why: undefined, faults: [] },
+  ...change,
+});
+
+const text = new TextEncoder();
+const UNLABELLED = { ...REJECTION, label: '', reason: 'peer_not_admitted', wouldRejectAt: 'accept' } as const;
+
+/** A member of `cluster` that knows the others by name and address. */
+export function fenceOf(
+  name: string,
+  cluster: string,
+  others: readonly (readonly [string, string])[],
+  isAdmitted = true,
+) {
+  const rows = others.map(([other, address]) => row({ name: other, address, admitted: isAdmitted, ownMs: 0 }));
+  const known = situation(rows, { stage: 'observe' });
+  return adminFence(
+    {
+      config: { name: `default/${name}`, cluster, label: text.encode(cluster) },
+      rejections: { rejections: () => [UNLABELLED] },
+    },
+    { stage: 'observe', situation: known, step: (to) => readiness(to, known) },
+  );
+}

@@ -1,0 +1,109 @@
+/** A gateway's token beside a played Secret, and clients that hold several tokens. */
+import { readFileSync, statSync } from 'node:fs';
+import { PassThrough } from 'node:stream';
+import t, { type Test } from 'tap';
+import { callAdmin, whyUnanswered } from '../../../src/commands/cli/client/admin.ts';
+import { createGatewayAsker } from '../../../src/modes/leader/gather.ts';
+import { SIGNATURE_HEADER, signReport } from '../../../src/modes/leader/messages.ts';
+import { validTokens, type WriteToken } from '../../../src/report/admin/auth.ts';
+import { FORMER_TOKEN_LIFE_MS, FORMER_TOKENS_MAX, GatewayToken } from '../../../src/report/admin/gateway-token.ts';
+import { JSON_TYPE } from '../../../src/report/admin/http.ts';
+import { startAdmin } from '../../../src/report/admin/server.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { lacks, matches } from '../../matches.ts';
+import { processOf } from './helpers.ts';
+
+async function open(t: Test, configured = 'first') {
+  const clock = createFakeClock();
+  const events = new PassThrough({ objectMode: true });
+  const file = `${t.testdir()}/valid`;
+  const lines: string[] = [];
+  const say = (_: object, line: string) => void lines.push(line);
+  const token = new GatewayToken(configured, {
+    env: {
+      POD_NAMESPACE: 'ns',
+      TOKEN_SECRET_NAME: 's',
+      TOKEN_SECRET_KEY: 'k',
+      RINGFENCE_TOKEN: 'first',
+      GATEWAY_TOKENS_FILE: file,
+    },
+    api: { get: async () => ({ metadata: { resourceVersion: '1' }, items: [] }), watch: async () => events },
+    clock,
+    log: { info: say, warn: say },
+  });
+  token.start();
+  t.teardown(() => token.stop());
+  const write = async (value: string, type = 'MODIFIED') => {
+    events.write({ type, object: { metadata: { uid: 'u' }, data: { k: Buffer.from(value).toString('base64') } } });
+    await new Promise(setImmediate);
+  };
+  return { token, write, clock, file, lines };
+}
+
+t.test('former tokens are bounded in time and in number', async (t) => {
+  const { token, write, clock, file } = await open(t);
+  await write('second\n');
+  await clock.pass(FORMER_TOKEN_LIFE_MS - 1);
+  await write('third');
+  t.strictSame(validTokens(token), ['third', 'second', 'first']);
+  await clock.pass(2);
+  t.equal(readFileSync(file, 'utf8'), 'third\nsecond');
+  t.equal(statSync(file).mode & 0o777, 0o600);
+  await write('second');
+  await clock.pass(FORMER_TOKEN_LIFE_MS + 1);
+  t.strictSame(validTokens(token), ['second'], 'a token that a rollback brings back does not expire');
+  for (let i = 0; i < 20; i++) await write(`sync-${i}`);
+  const valid = validTokens(token);
+  t.strictSame(
+    [valid.length, valid[0], valid[1], valid.at(-1)],
+    [FORMER_TOKENS_MAX + 1, 'sync-19', 'sync-18', 'second'],
+  );
+});
+
+t.test('an unusable or deleted Secret is named, and changes nothing', async (t) => {
+  const { token, write, lines } = await open(t);
+  for (const [value, type, why] of [
+    ['hidden words', 'ADDED', 'is not printable ASCII without spaces'],
+    ['hidden'.repeat(1_000), 'MODIFIED', 'has more than 4096 characters'],
+    ['hidden', 'DELETED', 'is missing or empty'],
+  ] as const) {
+    await write(value, type);
+    t.equal(lines.at(-1), `the write token stays as it is, because the key k of the Secret ns/s ${why}`);
+  }
+  t.strictSame(validTokens(token), ['first']);
+  lacks(t, lines.join(), 'hidden');
+});
+
+t.test('a written admin.writeToken outranks the Secret', async (t) => {
+  const { token, write } = await open(t, 'written');
+  await write('second');
+  t.strictSame(validTokens(token), ['written']);
+});
+
+t.test('a gateway with a fixed token is understood both ways, until that token expires', async (t) => {
+  const { token, write, clock } = await open(t);
+  const body = JSON.stringify({ node: 'n', rings: [], waiting: [] });
+  const report = async (question: string, used: string) => {
+    const headers = { [SIGNATURE_HEADER]: signReport(used, JSON.parse(question).nonce, body) };
+    return { status: 200, contentType: JSON_TYPE, body, headers };
+  };
+  const pair = async (client: WriteToken, writeToken: WriteToken) => {
+    const { address, stop } = await startAdmin(
+      { ...processOf(), report },
+      { address: { address: '127.0.0.1', port: 0 }, writeToken, isForPeers: true },
+    );
+    t.teardown(stop);
+    const ask = createGatewayAsker(address.port, client);
+    const call = { admin: `http://127.0.0.1:${address.port}`, path: '/api/v1/stage', token: client, signs: true };
+    return async () => [
+      await ask('127.0.0.1', []),
+      await callAdmin({ ...call, body: { stage: 'observe', label: '00' } }).catch(whyUnanswered),
+    ];
+  };
+  const pairs = [await pair(token, 'first'), await pair('first', token)];
+  await write('second');
+  await write('third');
+  for (const talk of pairs) matches(t, await talk(), [{ node: 'n' }, { fences: [] }]);
+  await clock.pass(FORMER_TOKEN_LIFE_MS + 1);
+  for (const talk of pairs) t.strictSame(await talk(), ['its gateway refuses: wrong token', 'wrong token']);
+});

@@ -1,0 +1,314 @@
+/** The page in Chromium, against the built program. */
+
+import { get, type IncomingMessage } from 'node:http';
+import { buffer } from 'node:stream/consumers';
+import { gunzipSync } from 'node:zlib';
+import type { Browser } from 'playwright-core';
+import t, { type Test } from 'tap';
+import { Rings } from '../../../src/control/ring/rings.ts';
+import { startAdmin } from '../../../src/report/admin/server.ts';
+import { FENCE_RADIUS, seatingOf } from '../../../src/report/page/ring/geometry.ts';
+import { eventually, freePort, start } from '../../commands/cli/fence-process.ts';
+import { changed } from '../../control/fence/state-kit.ts';
+import { requireTools } from '../../lab/tools.ts';
+import { lacks, matches } from '../../matches.ts';
+import { until } from '../../proxy/sockets.ts';
+import { fenceOf, gatewayState, podState } from '../admin/gateway-state.ts';
+import { heldGateway, heldSidecar, serve } from '../admin/held.ts';
+import { processOf, processWith } from '../admin/helpers.ts';
+import { fedFence } from '../admin/overview/fed-fence.ts';
+import { launch, type Visit, visit } from './browser.ts';
+import { membersOf, proxyTo, runFences, TOKEN } from './fences.ts';
+
+const SIZE_MAX_BYTES = 60_000;
+/** Until then a fence accuses nobody. */
+const WARMED_UP = 'No merge seen';
+const skip = requireTools(['chromium']);
+let browser: Promise<Browser> | undefined;
+t.teardown(async () => (await browser)?.close());
+// The demo mostly waits for its story.
+t.jobs = 2;
+
+async function open(t: Test, url: string): Promise<Visit> {
+  browser ??= launch();
+  return visit(t, await browser, url);
+}
+
+t.test('the demo tells its story, and a merge shows as it happens', { skip }, async (t) => {
+  const demo = start(['demo', '--merge', '--port', '0', '--net', '127.0.61', '--gossip-port', `${await freePort()}`]);
+  t.teardown(() => demo.child.kill('SIGKILL'));
+  const url = await eventually('the URL', async () => /Watch it at +(\S+)\n/.exec(demo.output())?.[1]);
+  const { page, sees, audit } = await open(t, url);
+  await sees('.story', 'The fence of blue-2 turns it away');
+  await sees('h1', /merged/);
+  await sees('.story', 'The two rings are one');
+  await page.click('.rings button:has(b:text("tempo-blue"))');
+  await sees('#arrivals', /tempo-green.*green-0.*Brought by/);
+  await sees('#remedy code', 'quarantine: true');
+  await sees('#knocks', /another cluster's label.*green-0.*labelled tempo-green/);
+  await sees('#members tr', /green-1.*foreign/);
+  await sees('figcaption', /[34] of another cluster, inside/);
+  await eventually('the tab says so too', async () => /merged/.test(await page.title()));
+  t.equal(await page.locator('form').count(), 0, 'without admin.writeToken there is nothing to change');
+  t.equal(await page.locator(':is(h1, h2)', { hasText: 'has merged with' }).count(), 1, 'the headline stands once');
+  await sees('.story .command', '--force');
+  const rowsOf = (selector: string) =>
+    page.evaluate(`new Set([...document.querySelectorAll('${selector}')].map((one) => one.offsetTop)).size`);
+  t.strictSame([await rowsOf('.story li'), await rowsOf('.story code span')], [1, 1], 'steps and command: a row each');
+  await audit('merge');
+});
+
+t.test('a split ring shows its halves, and the command that joins them', { skip }, async (t) => {
+  const missing = [2, 3].map((i) => ({ name: `prod-${i}`, address: `10.0.0.${i}`, isApart: true }));
+  const half = changed(fedFence({ members: 2 }), { adoption: { missing: () => missing } });
+  const starting = fedFence({ members: 0, settings: { name: 'logs', cluster: 'loki.prod' } });
+  const { sees, audit } = await open(t, await serve(t, processOf(half, starting)));
+  await sees('.banner', /tempo.prod is split.*prod-0 and prod-1.*prod-3 \(10.0.0.3\).*ringfence rejoin/);
+  await sees('.rings button', /loki.prod.*Still looking/);
+  await audit('split');
+});
+
+t.test('a climb: who is in the way, the refusal of the guard, and the step with a token', { skip }, async (t) => {
+  const fences = await runFences(t, { 'loki.prod': { stage: 'observe', admit: { cidrs: ['127.62.0.0/16'] } } });
+  const [own, straggler] = [membersOf('ingester', 62, 5), { name: 'querier-0', address: '127.63.0.1' }];
+  await fences.tell('loki.prod', [...own, straggler]);
+  const { page, sees, audit } = await open(t, (await proxyTo(t, fences.url)).url);
+  const stage = async () => /"stage": "(\w+)"/.exec(await (await fetch(`${fences.url}api/v1/status`)).text())?.[1];
+  const enter = async (token: string) => {
+    await page.getByLabel('Write token').fill(token);
+    await page.keyboard.press('Enter');
+  };
+  await sees('.ladder', /querier-0.*would be cut off/);
+  await sees('.drawing text', /ingester-1zone-b/);
+  await page.locator('.ladder .command button').press('Enter');
+  await sees('.ladder button', 'Copied');
+  matches(t, await page.evaluate('navigator.clipboard.readText()'), /^ringfence stage accept/);
+  t.ok(await page.isDisabled('[type=submit]'), 'no step without a token, not even on loopback');
+  await enter('a-guess');
+  await sees('.stage-form', 'wrong token');
+  await enter(TOKEN);
+  await sees('.stage-form', /Refused.*querier-0/s);
+  t.equal(await stage(), 'observe');
+  await audit('climb');
+
+  await fences.tell('loki.prod', [...own, { ...straggler, state: 'left' }]);
+  await sees('#members tr', /querier-0.*left/);
+  await sees('#stages h2', /^Safe/);
+  await enter(TOKEN);
+  await sees('[aria-current=step] b', 'accept');
+  await sees('.stage-form', 'Went to accept');
+  t.equal(await stage(), 'accept');
+  const kept = await page.evaluate<string>('JSON.stringify([localStorage, sessionStorage, document.cookie, location])');
+  lacks(t, kept + (await page.content()), TOKEN, 'the token is kept nowhere');
+});
+
+t.test('it is live behind a prefix, but not while paused or hidden, and says when it is not', { skip }, async (t) => {
+  const fences = await runFences(t, { 'tempo.prod': { admit: { cidrs: ['127.62.0.0/16'] } } });
+  const knock = () => fences.tell('tempo.prod', membersOf('dev', 63, 3), 'tempo.dev');
+  await fences.tell('tempo.prod', membersOf('ingester', 62, 8));
+  const proxy = await proxyTo(t, fences.url);
+  const { page, sees, audit } = await open(t, proxy.url);
+  await knock();
+  await sees('.drawing', 'tempo.devrejected 1×');
+  await sees('h1', WARMED_UP);
+  const announced = () => page.locator('[aria-live], [role=status]').allTextContents();
+  const before = await announced();
+  for (const key of ['Tab', 'Tab', 'Enter']) await page.keyboard.press(key);
+  await sees('header', 'Paused');
+  await until('a paused page has no stream', () => proxy.streams() === 0);
+  await knock();
+  await page.keyboard.press('Enter');
+  await sees('.drawing', 'rejected 2×');
+  t.strictSame(await announced(), before, 'counts are not read aloud');
+
+  // Headless Chromium hides no tab.
+  const hide = (value: boolean) =>
+    page.evaluate(
+      `Object.defineProperty(document, 'hidden', { value: ${value}, configurable: true }).dispatchEvent(new Event('visibilitychange'))`,
+    );
+  await hide(true);
+  await until('a hidden page has no stream', () => proxy.streams() === 0);
+  await eventually('its tab shows no verdict', async () => !(await page.title()).includes(WARMED_UP));
+  await hide(false);
+  await until('it has one again', () => proxy.streams() === 1);
+
+  proxy.become('cut');
+  await sees('.banner', /does not answer.*may be wrong by now/);
+  proxy.become('refusing');
+  await sees('.banner', 'Too many pages');
+  await knock();
+  proxy.become('open');
+  await sees('.drawing', 'rejected 3×');
+  await audit('knock');
+  for (const key of ['Tab', 'Enter']) await page.keyboard.press(key);
+  await sees('html.dark header', 'Light');
+
+  await page.clock.install();
+  await page.reload();
+  await sees('h1', 'tempo.prod');
+  process.kill(fences.pid, 'SIGSTOP');
+  await eventually('a stream that hangs counts as lost', async () => {
+    await page.clock.fastForward(20_000);
+    return (await page.innerText('h1')).includes('does not answer');
+  });
+  await page.clock.resume();
+  await audit('lost');
+});
+
+t.test('1,000 members are drawn, sorted and searched, and an update keeps focus and selection', { skip }, async (t) => {
+  const fences = await runFences(t, { 'mimir.prod': { admit: { cidrs: ['127.62.0.0/16'] } } });
+  const [own, outsiders] = [membersOf('ingester', 62, 880), membersOf('staging', 63, 120)];
+  await fences.tell('mimir.prod', own);
+  const { page, sees, audit } = await open(t, fences.url);
+  await sees('.drawing', '880');
+  await sees('h1', WARMED_UP);
+  await fences.tell('mimir.prod', outsiders, 'mimir.staging');
+  await sees('.excerpt', 'staging-0');
+  const search = page.getByLabel('Search members');
+  await page.focus('#members th button');
+  await page.evaluate(`getSelection().selectAllChildren(document.querySelector('#knocks bdi:last-child'))`);
+  await fences.tell('mimir.prod', [...own, ...outsiders]);
+  await sees('.drawing', '1,000');
+  await sees('figcaption', '120 of another cluster');
+  t.equal(await page.locator('[data-member]').count(), 1_000);
+  t.equal(await page.evaluate('String(getSelection())'), '127.63.0.1');
+  await audit('crowd');
+
+  const names = () => page.locator('#members td:first-child').allTextContents();
+  await page.keyboard.press('Enter');
+  t.strictSame(
+    (await names()).slice(9, 11),
+    ['ingester-9', 'ingester-10'],
+    'the heading still has the focus, and sorts',
+  );
+  await page.keyboard.press('Enter');
+  t.equal((await names())[0], 'staging-119');
+  await page.getByText('Show all 1,000').press('Enter');
+  t.equal((await names()).length, 1_000);
+  await search.fill('INGESTER-87 zone-b');
+  t.strictSame(await names(), ['ingester-877', 'ingester-874', 'ingester-871']);
+  await page.hover('[data-member^="ingester-500 "]');
+  await sees('.pointed', /ingester-500.*zone-c, alive/);
+  await page.click('[data-member^="ingester-500 "]');
+  t.strictSame(await names(), ['ingester-500'], 'a click on a dot finds its member');
+  await page.getByLabel('Search peers').fill('foreign');
+  t.strictSame(await page.locator('#peers td:first-child').allTextContents(), ['127.63.0.1']);
+});
+
+t.test('of many rings the worst is open, and hostile names and labels stay text', { skip }, async (t) => {
+  const clusters = ['loki', 'mimir', 'pyroscope', 'tempo'].flatMap((app) => [`${app}.dev`, `${app}.prod`]);
+  const settings = { admit: { cidrs: ['127.62.0.0/16'] } };
+  const fences = await runFences(t, Object.fromEntries(clusters.map((cluster) => [cluster, settings])));
+  const own = membersOf('ingester', 62, 4);
+  for (const cluster of clusters) await fences.tell(cluster, own);
+  const { page, sees, audit } = await open(t, fences.url);
+  const names = ['<img src=x onerror=alert(1)>', 'W'.repeat(255), '\u202e"><script>alert(1)</script>'];
+  const hostile = names.map((name, i) => ({ name, address: `127.63.0.${i + 1}`, zone: '<marquee>' }));
+  await sees('h1', WARMED_UP);
+  await fences.tell('tempo.dev', hostile, `</title><iframe>\n\ndata: ${'x'.repeat(200)}`);
+  await sees('.excerpt', '<img src=x');
+  await fences.tell('tempo.dev', [...own, ...hostile]);
+  await sees('#arrivals', '</title><iframe>');
+  await sees('#members tr', /<img src=x onerror=alert\(1\)>.*<marquee>/);
+  await sees('.ring-head h2', 'tempo.dev');
+  t.equal(await page.locator('body :is(img, script, iframe, marquee)').count(), 0);
+  lacks(t, await page.content(), '\u202e');
+  t.equal(await page.locator('.rings button').count(), clusters.length);
+  await audit('hostile');
+  await page.locator('.rings button', { hasText: 'mimir.prod' }).press('Enter');
+  await page.reload();
+  await sees('.ring-head h2', 'mimir.prod');
+  await t.rejects(page.evaluate(`document.body.innerHTML = '<b>'`), /TrustedHTML/, 'the policy forbids markup');
+});
+
+t.test("a gateway shows other nodes' rings, and their names stay text", { skip }, async (t) => {
+  const verdict = { kind: 'merged', head: 'loki has merged', text: 'With <b>tempo</b>.', short: 'Merged' };
+  const figures = { app: 'loki', members: 9, fenced: 8, foreign: 1, stage: 'accept' } as const;
+  const ring = {
+    id: 'loki',
+    ...figures,
+    verdict,
+    knocks: undefined,
+    silentNodes: ['n7'],
+    progress: undefined,
+    isStalled: false,
+  };
+  const cluster = () => ({ leader: 'ringfence-a', isLeader: false, rings: [ring] });
+  const rings = new Rings();
+  rings.add(fenceOf('a', 'tempo', []));
+  const state = { ...processWith(rings), gateway: gatewayState({ cluster }) };
+  const admin = await startAdmin(state, { address: { address: '127.0.0.1', port: 0 }, writeToken: '' });
+  t.teardown(admin.stop);
+  const { sees, audit } = await open(t, `http://127.0.0.1:${admin.address.port}/`);
+  await sees('h1', 'loki has merged');
+  await sees('.cluster tr', /loki.*8 of 9.*accept.*Merged.*With <b>tempo<\/b>/);
+  await sees('main', /No answer from n7/);
+  await audit('cluster');
+});
+
+t.test('a gateway shows its pods, also before it has a ring', { skip }, async (t) => {
+  const rings = new Rings();
+  const pods = [podState({ name: 'default/b', state: 'alone', why: 'uses the network of its node' })];
+  const state = { ...processWith(rings), gateway: gatewayState({ pods: () => pods }) };
+  const admin = await startAdmin(state, { address: { address: '127.0.0.1', port: 0 }, writeToken: TOKEN });
+  t.teardown(admin.stop);
+  const { page, sees, audit } = await open(t, `http://127.0.0.1:${admin.address.port}/`);
+  await sees('#pods tr', /default\/b.*skipped.*network of its node/);
+  rings.add(fenceOf('a', 'tempo', []));
+  rings.add(fenceOf('c', 'tempo', [['d', '10.0.0.4']], false));
+  await page.getByLabel('Write token').fill(TOKEN);
+  await page.keyboard.press('Enter');
+  await sees('.stage-form', /Refused by 2 of 2:\sdefault\/a: .*\sdefault\/c: accept is not safe/);
+  await audit('gateway');
+});
+
+t.test('that fences were away is said once, and missing marks stand beside the step', { skip }, async (t) => {
+  for (const [name, state, head] of [
+    ['away-sidecar', heldSidecar({ ms: 11_000, count: 3 }), 'The fence was away 3 times, for 11 s in all'],
+    ['away-gateway', heldGateway({ ms: 125_000 }), '60 fences were away for 125 s'],
+  ] as const) {
+    const { page, sees, audit } = await open(t, await serve(t, state));
+    await sees('#away h2', head);
+    await sees(
+      '#away p',
+      /^That ended \d+ (s|min) ago\..* passed [\d,]+ datagrams and connections unread, and dropped \d/,
+    );
+    await sees('.ladder li:has(b:text-is("label"))', 'No DSCP marks arrive from prod-1');
+    const text = await page.innerText('main');
+    t.strictSame([text.split('short of CPU').length, text.split('NO DSCP MARKS').length], [2, 2], `${name}: each once`);
+    await audit(name);
+  }
+});
+
+t.test('programs get the list of paths, and browsers a small page', async (t) => {
+  const admin = await startAdmin(processOf(), { address: { address: '127.0.0.1', port: 0 }, writeToken: '' });
+  t.teardown(admin.stop);
+  const read = async (path: string, headers: Record<string, string>) =>
+    buffer(
+      await new Promise<IncomingMessage>((resolve) =>
+        get({ host: '127.0.0.1', port: admin.address.port, path, headers }, resolve),
+      ),
+    );
+  for (const headers of [{}, { accept: '*/*' }, { accept: 'text/plain, text/html;q=0' }]) {
+    matches(t, String(await read('/', headers)), /^ringfence admin API\n/);
+  }
+  let bytes = 0;
+  for (const path of ['/', '/page.js', '/page.css']) {
+    const packed = await read(path, { accept: 'text/html', 'accept-encoding': 'br, gzip' });
+    t.ok(gunzipSync(packed).equals(await read(path, { accept: 'text/html' })), `${path} comes without gzip too`);
+    bytes += packed.length;
+  }
+  t.ok(bytes <= SIZE_MAX_BYTES, `${bytes} bytes`);
+});
+
+t.test('every member has a seat of its own inside of the fence', async (t) => {
+  for (const members of [0, 1, 12, 13, 48, 49, 70, 300, 1_000, 2_000]) {
+    const { seats, dotRadius } = seatingOf(members);
+    const misplaced = seats.filter(
+      (a) =>
+        Math.hypot(a.x, a.y) + dotRadius > FENCE_RADIUS ||
+        seats.some((b) => a !== b && Math.hypot(a.x - b.x, a.y - b.y) < 2 * dotRadius),
+    );
+    t.strictSame([seats.length, misplaced], [members, []], `${members} members`);
+  }
+});
