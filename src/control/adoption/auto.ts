@@ -3,6 +3,7 @@
 import { type Clock, every } from '../../base/process/clock.ts';
 import { isBelow, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 import type { Step } from './readiness/readiness.ts';
+import { type Settling, settle } from './settling.ts';
 import {
   describeStep,
   impossible,
@@ -15,9 +16,6 @@ import {
 
 /** How often auto judges the next step, ms. */
 export const LOOK_INTERVAL_MS = 1_000;
-
-/** After a longer pause between two judgements, ms, nobody knows whether the step was safe all the time. */
-export const LOOK_GAP_MAX_MS = 10_000;
 
 /** What auto waits for is logged at most this often, ms, because members come and go. */
 export const SAY_INTERVAL_MS = 10_000;
@@ -70,10 +68,10 @@ export function createAuto(options: AutoOptions): Auto {
   let { on } = options;
   /** Set while auto must not advance: the stage from which an operator stepped down, or the lowest stage if the fence was forced to it. */
   let { heldFrom } = options;
-  /** Since when the next step has been safe without a break, and the random factor on how long that must last. */
-  let safe: { readonly to: Stage; readonly sinceMs: number; readonly factor: number } | undefined;
+  let safe: Settling | undefined;
+  /** The random factor on how long the step must stay safe. */
+  let factor = 1;
   let waitMs = 0;
-  let lookedMs = Number.NEGATIVE_INFINITY;
   let found = NOTHING;
   let said = NOTHING;
   let saidMs = Number.NEGATIVE_INFINITY;
@@ -89,10 +87,8 @@ export function createAuto(options: AutoOptions): Auto {
   };
 
   const look = (nowMs: number): Finding => {
-    const gap = nowMs - lookedMs > LOOK_GAP_MAX_MS;
-    lookedMs = nowMs;
     const to = nextStage();
-    const before = gap ? undefined : safe;
+    const before = safe;
     safe = undefined;
     if (to === undefined) return NOTHING;
     const isUp = isBelow(options.stage(), to);
@@ -112,8 +108,9 @@ export function createAuto(options: AutoOptions): Auto {
       const text = `${to}: safe, but the ring has merged, so its fences must advance together: run ${command}`;
       return { key: `${to} merged`, text };
     }
-    safe = before?.to === to ? before : { to, sinceMs: nowMs, factor: 1 + options.random() / 2 };
-    waitMs = Math.round(options.settleMs() * safe.factor);
+    if (before?.to !== to) factor = 1 + options.random() / 2;
+    safe = settle(before, to, nowMs);
+    waitMs = Math.round(options.settleMs() * factor);
     const text = `${to}: safe; ${isUp ? 'auto advances' : 'the fence steps down'} once it has stayed safe for ${Math.ceil(waitMs / 1000)} s`;
     return { key: `${to} safe`, text };
   };
@@ -133,7 +130,7 @@ export function createAuto(options: AutoOptions): Auto {
     const nowMs = clock.now();
     found = look(nowMs);
     say(nowMs);
-    if (safe === undefined || nowMs - safe.sinceMs < waitMs) return;
+    if (safe === undefined || safe.safeMs < waitMs) return;
     const { to } = safe;
     safe = undefined;
     void options.advance(to);

@@ -145,20 +145,36 @@ export function refusalOf(
 /**
  * Whether the fence would be the first of a merged ring to enter `to`, and leave other members behind. Foreigners accuse the members that they no longer
  * reach, and a fence that stayed behind would let that into the ring. Once another fence is at `to`, to wait would only prolong that. A ring's only member
- * waits too, before it cuts off a foreigner that it may have been joined with on purpose: `isUnasked` says that the table of known apps has made either ring.
+ * waits too, if the step would part two releases.
  */
 export function wouldStepAlone(
   to: Stage,
   { evidence }: Pick<Situation, 'evidence'>,
   isUnasked: (foreignAddress: string) => boolean = () => false,
 ): boolean {
-  const living = evidence.filter(isLiving);
-  const ours = living.filter((row) => !isForeigner(row));
+  const foreigners = foreignAddressesIn(evidence);
+  const ours = evidence.filter((row) => isLiving(row) && !isForeigner(row));
   const isAnyThere = ours.some(
     ({ fence }) => fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] >= STAGE_INDEX[to],
   );
-  const mayBeJoined = to === 'accept' && living.some((row) => isForeigner(row) && isUnasked(row.address));
-  return (ours.length > 0 || mayBeJoined) && ours.length < living.length && !isAnyThere;
+  return !isAnyThere && ((ours.length > 0 && foreigners.length > 0) || wouldPartReleases(to, foreigners, isUnasked));
+}
+
+/** The addresses of the living members that a step cuts off without any objection, because they are another ring's. */
+export function foreignAddressesIn(evidence: Situation['evidence']): readonly string[] {
+  return evidence.filter((row) => isLiving(row) && isForeigner(row)).map(({ address }) => address);
+}
+
+/**
+ * The table of known apps makes a ring of each release. People may have joined two releases on purpose, so neither `auto` nor the elected gateway parts
+ * them. `isUnasked` says that the table has made this ring or the foreigner's.
+ */
+export function wouldPartReleases(
+  to: Stage | undefined,
+  foreigners: readonly string[],
+  isUnasked: (foreigner: string) => boolean,
+): boolean {
+  return to === 'accept' && foreigners.some(isUnasked);
 }
 
 const NOT_SAFE = { safe: 'safe', unsafe: 'not safe', unknown: 'not known to be safe' } as const;

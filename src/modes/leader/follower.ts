@@ -3,7 +3,7 @@
 import type { Clock } from '../../base/process/clock.ts';
 import { groupBy } from '../../base/process/group-by.ts';
 import { isForeigner } from '../../control/adoption/readiness/evidence.ts';
-import { nearestPossible } from '../../control/adoption/stage-guard.ts';
+import { foreignAddressesIn, nearestPossible } from '../../control/adoption/stage-guard.ts';
 import type { GatewayAddress, RingLeader } from '../../control/fence/leader.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import type { RingReport } from '../../control/ring/report.ts';
@@ -244,6 +244,7 @@ function reportOf(
   const unadmitted = report.members.flatMap(({ member, shown }) =>
     isLiving(member) && shown?.admitted === false && !isForeigner(shown) ? member.address : [],
   );
+  const foreign = new Set(ring.fences.flatMap(({ adoption }) => foreignAddressesIn(adoption.evidence.evidence())));
   const outsiders = report.members.filter(({ member, shown }) => isLiving(member) && shown?.inDns === false);
   const others = report.members.flatMap(({ member, shown }) =>
     isLiving(member) &&
@@ -277,6 +278,7 @@ function reportOf(
     foreigners: foreignersIn(reading)
       .slice(0, LISTED_MAX.foreigners)
       .map(({ member }) => escapeText(member.name)),
+    foreignAddresses: [...foreign].slice(0, LISTED_MAX.outsiders),
     outsiders: outsiders.slice(0, LISTED_MAX.outsiders).map(({ member }) => member.address),
     unadmitted: knowsMembers ? unadmitted.slice(0, LISTED_MAX.outsiders) : undefined,
     next: next && {

@@ -3,6 +3,7 @@
 import type { Clock } from '../../base/process/clock.ts';
 import { groupBy } from '../../base/process/group-by.ts';
 import { inLanes } from '../../base/process/lanes.ts';
+import type { Settling } from '../../control/adoption/settling.ts';
 import type { GatewayAddress } from '../../control/fence/leader.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -35,7 +36,6 @@ import {
 import { differs, eventsOf, idleStatusOf, type NodeFacts, ringStatusOf } from './ring-status.ts';
 import { rostersOf } from './rosters.ts';
 import { digestOf, type RingStatus, readStatus } from './status.ts';
-import type { Settling } from './step.ts';
 
 /** The pause between two rounds of questions, ms: at rest, while a step is near or under way, and after a change of a spec. */
 const PAUSE_MS = { rest: 5_000, step: 1_000, due: 250 } as const;

@@ -77,6 +77,8 @@ const reportedRing = z.object({
   knocks: answerSchema,
   /** The escaped names of the foreigners that are alive in the ring. */
   foreigners: z.array(z.string()),
+  /** As `foreignAddressesIn` gives them, so also of members that quarantine would strip. Earlier releases leave it out. */
+  foreignAddresses: z.array(z.string()).optional(),
   /** Addresses of living members that are not pods of the ring. */
   outsiders: z.array(z.string()),
   /** Addresses of living members that no admission rule names. Left out while no fence knows the members. */

@@ -1,8 +1,9 @@
 /** Joins what all nodes report of one ring into the status of its object, and finds the Events that a change is worth. Pure. */
 
 import { groups } from '../../base/process/group-by.ts';
-import { type FleetStep, stageAbove } from '../../control/adoption/stage-guard.ts';
-import { isBelow, STAGE_INDEX } from '../../core/policy/stage.ts';
+import type { Settling } from '../../control/adoption/settling.ts';
+import { type FleetStep, stageAbove, wouldPartReleases } from '../../control/adoption/stage-guard.ts';
+import { highestOf, isBelow, STAGE_INDEX } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { RingSpec } from '../../inputs/config/ring-spec.ts';
 import { verdictRank } from '../../report/admin/overview/verdict.ts';
@@ -12,7 +13,7 @@ import { endOf, type GoalFacts } from './goal.ts';
 import { LISTED_MAX, type ReportedRing } from './messages.ts';
 import { decideLabel, type LabelFacts } from './ring-label.ts';
 import { type Condition, digestOf, type RingStatus } from './status.ts';
-import { decideStep, type Settling, type StepDecision } from './step.ts';
+import { decideStep, type StepDecision } from './step.ts';
 
 /** Characters of a message, and silent nodes that are listed. Every gateway watches every object, so they must stay small. */
 const MESSAGE_MAX_CHARS = 1_000;
@@ -166,11 +167,19 @@ function admittedByLabel(
   return [...addresses].filter((address) => !selectedAddresses?.has(address)).map((address) => escapeText(address));
 }
 
-/** The table makes a ring of each release. People may have joined two releases on purpose, so only they may decide to split them. */
-function unaskedSplit({ hasUnaskedPods, spec }: RingFacts, reports: readonly ReportedRing[]): readonly string[] {
-  const isObserving = reports.every(({ fences }) => fences.every(({ stage }) => stage === 'observe'));
-  const isMerged = reports.some(({ foreigners }) => foreigners.length > 0);
-  if (hasUnaskedPods !== true || spec.stage !== undefined || !isObserving || !isMerged) return [];
+/** An earlier release reports a foreigner without a fence only as an outsider that `unadmitted` lacks. An admitted outsider looks the same, until the update. */
+function foreignersOf({ foreigners, foreignAddresses, outsiders, unadmitted }: ReportedRing): readonly string[] {
+  return [...foreigners, ...(foreignAddresses ?? outsiders.filter((address) => !unadmitted?.includes(address)))];
+}
+
+/** A stage in the spec is a person's decision to part two releases. */
+function unaskedSplit(
+  { hasUnaskedPods = false, spec }: RingFacts,
+  reports: readonly ReportedRing[],
+): readonly string[] {
+  const to = stageAbove(highestOf(reports.flatMap(({ fences }) => fences.map(({ stage }) => stage))) ?? 'observe');
+  if (spec.stage !== undefined || !wouldPartReleases(to, reports.flatMap(foreignersOf), () => hasUnaskedPods))
+    return [];
   return [
     'It gossips with another release, perhaps on purpose: give the pods of both one ringfence.dev/cluster, or split them by a stage in this spec',
   ];

@@ -1,4 +1,6 @@
 /** Decides the steps of a whole ring, on the evidence of all its nodes. Pure. */
+
+import { type Settling, settle } from '../../control/adoption/settling.ts';
 import { stageAbove, stageBelow } from '../../control/adoption/stage-guard.ts';
 import { highestOf, isBelow, lowestOf, STAGES, type Stage } from '../../core/policy/stage.ts';
 import { type Goal, type GoalFacts, goalOf } from './goal.ts';
@@ -10,12 +12,6 @@ type Fence = Pick<
   ReportedFence,
   'stage' | 'starting' | 'ownStage' | 'isRaised' | 'isHeld' | 'floor' | 'isSafe' | 'settleMs'
 >;
-
-/** Since when the step to a stage has been safe on every node. A new leader starts anew. */
-export interface Settling {
-  readonly to: Stage;
-  readonly sinceMs: number;
-}
 
 export interface StepFacts extends Pick<GoalFacts, 'specified' | 'ofPods'> {
   readonly nowMs: number;
@@ -74,10 +70,10 @@ export function decideStep(facts: StepFacts): StepDecision {
 
   if (goal === undefined || behindAt === undefined || !isBelow(behindAt, goal.atLeast) || !isSafe) return decided();
   const to = stageAbove(behindAt) as Stage;
-  const sinceMs = facts.settling?.to === to ? facts.settling.sinceMs : nowMs;
+  const settling = settle(facts.settling, to, nowMs);
   // A stage that people named is their decision, like a command.
   const waitMs = to === goal.configured?.stage ? 0 : Math.max(...behind.map(({ settleMs }) => settleMs));
-  return nowMs - sinceMs >= waitMs ? decided({ from: behindAt, to }) : decided(undefined, { to, sinceMs });
+  return settling.safeMs >= waitMs ? decided({ from: behindAt, to }) : decided(undefined, settling);
 }
 
 /** Whether the fence has yet to take a step. A fence that translates labels cannot go below its floor. */
@@ -131,7 +127,7 @@ function holdOf(
   before: Stage | undefined,
   isComplete: boolean,
 ): Stage | undefined {
-  const held = STAGES.find((stage) => fences.some((fence) => fence.isHeld && fence.stage === stage));
+  const held = lowestOf(fences.filter(({ isHeld }) => isHeld).map(({ stage }) => stage));
   const isTakenBack = isComplete && before !== undefined && lowest !== undefined && isBelow(before, lowest);
   return held ?? (isTakenBack ? undefined : before);
 }

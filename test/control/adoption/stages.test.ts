@@ -1,7 +1,8 @@
 /** Every change of a stage goes through one guard. */
 import t from 'tap';
-import { LOOK_GAP_MAX_MS, LOOK_INTERVAL_MS, SAY_INTERVAL_MS } from '../../../src/control/adoption/auto.ts';
+import { LOOK_INTERVAL_MS, SAY_INTERVAL_MS } from '../../../src/control/adoption/auto.ts';
 import type { Readiness } from '../../../src/control/adoption/readiness/readiness.ts';
+import { LOOK_GAP_MAX_MS } from '../../../src/control/adoption/settling.ts';
 import { changeText, type StageMachineOptions } from '../../../src/control/adoption/stages.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../../../src/core/policy/stage.ts';
 import { settle } from '../../base/process/fake-clock.ts';

@@ -32,7 +32,7 @@ t.test('whatever the nodes report, no step up is taken on missing evidence', asy
     for (const specified of [undefined, 'auto', ...STAGES] as const) {
       for (const [isComplete, heldAt] of [[true], [false], [true, 'label'], [false, 'observe']] as const) {
         const facts = { specified, isComplete, before: heldAt && { heldAt } };
-        const { step } = decide(pair, { ...facts, nowMs: 60_000, settling: decide(pair, facts).settling });
+        const { step } = decide(pair, { ...facts, nowMs: 10_000, settling: decide(pair, facts).settling });
         if (step === undefined || STAGE_INDEX[step.to] < STAGE_INDEX[step.from]) continue;
         steps++;
         const moved = pair.filter((one) => mustTake(step, one));
@@ -53,11 +53,11 @@ t.test('whatever the nodes report, no step up is taken on missing evidence', asy
 });
 
 t.test('a step must stay safe for the longest wait of any fence, unless the spec names its stage', async (t) => {
-  const fences = [fence('observe'), fence('observe', { settleMs: 30_000 })];
+  const fences = [fence('observe', { settleMs: 3_000 }), fence('observe')];
   const { step, settling } = decide(fences);
   t.equal(step, undefined);
-  t.equal(decide(fences, { nowMs: 29_999, settling }).step, undefined);
-  t.strictSame(decide(fences, { nowMs: 30_000, settling }).step, { from: 'observe', to: 'accept' });
+  t.equal(decide(fences, { nowMs: 9_999, settling }).step, undefined);
+  t.strictSame(decide(fences, { nowMs: 10_000, settling }).step, { from: 'observe', to: 'accept' });
   t.equal(
     decide(fences, { nowMs: 9_000, settling, isComplete: false }).settling,
     undefined,

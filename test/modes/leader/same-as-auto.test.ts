@@ -1,0 +1,152 @@
+/** The elected gateway and a fence's own `auto` get the same facts, and must take the same steps. */
+
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import t from 'tap';
+import { wouldStepAlone } from '../../../src/control/adoption/stage-guard.ts';
+import { composeEvidence } from '../../../src/control/fence/evidence.ts';
+import type { FenceState } from '../../../src/control/fence/state.ts';
+import { trackOtherPods } from '../../../src/core/gossip/merge/other-pods.ts';
+import { createGossipView } from '../../../src/core/gossip/view.ts';
+import { createAdmission, NO_ADMISSION_RULES } from '../../../src/core/policy/admission.ts';
+import { createPodIndex } from '../../../src/modes/gateway/pod-index.ts';
+import { Follower } from '../../../src/modes/leader/follower.ts';
+import { type ReportedRing, reportSchema } from '../../../src/modes/leader/messages.ts';
+import { ringStatusOf } from '../../../src/modes/leader/ring-status.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { machineAt } from '../../control/adoption/stages.ts';
+import { configOf } from '../../control/fence/config-kit.ts';
+import { fenceState } from '../../control/fence/state-kit.ts';
+import { ringsOf } from '../../control/ring/rings-kit.ts';
+import { appFrame, ping, row, START_MS } from '../../core/gossip/frames.ts';
+import { gatewayState } from '../../report/admin/gateway-state.ts';
+import { reportedFence, reportedRing } from './reports.ts';
+
+const [OURS, THEIRS] = ['10.0.0.1', '10.0.1.1'];
+const SETTLE_MS = 60_000;
+
+/** Gives a function that is one round of a leader whose only node sends `report`. */
+function startLeader(hasUnaskedPods = true) {
+  let last: ReturnType<typeof ringStatusOf> | undefined;
+  return (nowMs: number, report: ReportedRing) => {
+    const { ring } = report;
+    last = ringStatusOf({
+      ...{ nowMs, ring, installation: 'a', generation: 1, app: 'consul', pods: 1, hasUnaskedPods },
+      ...{ written: undefined, spec: {}, refusal: undefined, before: last?.status, settling: last?.settling },
+      ofPods: [{ stage: 'auto', source: 'gateway.stage' }],
+      nodes: [{ node: 'n1', report, waiting: [], isFresh: true, silence: undefined }],
+      labelFacts: { ring, isWritten: false, configuredStages: [], before: {}, othersWith: () => [] },
+    });
+    return last.status;
+  };
+}
+
+async function reportOf(fence: FenceState): Promise<ReportedRing> {
+  const rings = ringsOf([fence]);
+  const follower = new Follower({
+    ...{ clock: createFakeClock(), node: 'n1', rings: () => rings.list(), gateway: gatewayState, localPods: () => [] },
+    ...{ ask: async () => 'nobody answers', statusOf: () => undefined, isLed: () => true, isNew: () => false },
+  });
+  const { body } = await follower.answer('{"nonce":"n","rosters":[]}', 'token');
+  return reportSchema.parse(JSON.parse(body)).rings[0] as ReportedRing;
+}
+
+/** Two releases gossip together at observe for two minutes. `hasFence`: the other release's fence names its member. */
+async function joinedReleases({ hasFence, isUnasked }: { readonly hasFence: boolean; readonly isUnasked: boolean }) {
+  const [config, dns] = [configOf({ stage: 'auto' }), [OURS]];
+  const index = createPodIndex({ warn() {} });
+  const podOf = (name: string, address: string, cluster: string) => ({
+    pod: { namespace: 'default', name, addresses: [address], labels: {}, finished: false },
+    rings: [{ cluster }],
+  });
+  index.take([podOf('prod-0', OURS, config.cluster), podOf('dr-0', THEIRS, 'dr')]);
+  const admission = createAdmission({ ...NO_ADMISSION_RULES, byDns: true, dns });
+  let atMs = START_MS;
+  const pods = trackOtherPods({
+    ...{ isObserving: () => true, revision: () => 1, hasCidrs: () => false, ownLabelMs: () => 0 },
+    listed: () => index.podsOfOtherRings(config.cluster),
+    namedBy: (address) => (address === OURS ? 'listing' : undefined),
+  });
+  const gossip = createGossipView({
+    ...{ startedMs: atMs, identity: { cidrs: [], names: [], dns }, graceMs: 60_000, proven: () => false },
+    quarantineScope: () => ({ byGossip: false, pods: pods(atMs) }),
+  });
+  const context = { now: () => atMs, admission: () => admission };
+  const evidence = composeEvidence({
+    ...{ ...context, gossip, memory: config.memory, labelModes: () => config.labelModes, readySinceMs: () => 0 },
+    ...{
+      probeIntervalMs: () => 10_000,
+      probe: () => undefined,
+      fenceAsked: () => true,
+      sealedWithoutKeys: () => false,
+    },
+    settings: () => ({ shield: true, unterminatedTls: 'reject', quarantine: false }),
+    stage: () => 'observe',
+    peers: { records: () => [], lastLossMs: () => 0 },
+    dns: { listed: () => dns, hosts: () => [], isLeaving: () => false, sources: () => [] },
+    fence: () => (hasFence ? { outcome: 'unknown', problem: 'other_cluster', atMs } : { outcome: 'none', atMs }),
+    local: { has: (address) => address === OURS, port: 7946 },
+  });
+  const machine = { stage: () => 'observe' as const, auto: () => true };
+  const { fence } = fenceState({ config, context, inspection: { gossip }, adoption: { evidence, machine } });
+  gossip.message(appFrame(), ping('', 'prod-0'));
+  const lead = startLeader(isUnasked);
+  let leaderWaits = true;
+  for (; atMs < START_MS + 120_000; atMs += 5_000) {
+    const rows = [row('prod-0', 'alive', OURS), row('dr-0', 'alive', THEIRS)];
+    gossip.appTable({ address: THEIRS, transport: 'native', atMs }, rows);
+    if (hasFence) gossip.foreigners.guarded('dr-0', THEIRS, Buffer.from('dr'), atMs);
+    leaderWaits &&= lead(atMs, await reportOf(fence)).step === undefined;
+  }
+  return { leaderWaits, autoWaits: wouldStepAlone('accept', evidence.situation(), () => isUnasked) };
+}
+
+for (const hasFence of [true, false]) {
+  t.test(`neither parts two releases of a known app, ${hasFence ? 'both' : 'only one'} with fences`, async (t) => {
+    t.strictSame(await joinedReleases({ hasFence, isUnasked: true }), { leaderWaits: true, autoWaits: true });
+    const selected = await joinedReleases({ hasFence, isUnasked: false });
+    t.strictSame(selected, { leaderWaits: false, autoWaits: false }, 'rings that people have selected are parted');
+  });
+}
+
+t.test('the report of an earlier release shows an unfenced release only as outsiders', async (t) => {
+  const stepFor = (change: Partial<ReportedRing>) =>
+    startLeader()(0, reportedRing([reportedFence(OURS)], { outsiders: [THEIRS], ...change })).step?.to;
+  t.equal(stepFor({ unadmitted: [] }), undefined);
+  t.equal(stepFor({ unadmitted: [THEIRS] }), 'accept', 'that list holds no foreigner');
+  t.equal(stepFor({ unadmitted: [], foreignAddresses: [] }), 'accept', 'this release says who is foreign');
+});
+
+/** The step is safe at every look. Gives the number of pauses after which the leader and `auto` have taken it. */
+async function pausesUntilStep(pausesMs: readonly number[]) {
+  let [nowMs, look] = [0, () => {}];
+  const after = (_ms: number, act: () => void) => {
+    look = act;
+    return () => {};
+  };
+  const clock = { now: () => nowMs, after };
+  const { machine } = machineAt('observe', { auto: true, clock, settleMs: () => SETTLE_MS, random: () => 0 });
+  machine.start();
+  const [lead, report] = [startLeader(), reportedRing([reportedFence(OURS, { settleMs: SETTLE_MS })])];
+  const taken: { leader?: number; auto?: number } = {};
+  for (const [i, pauseMs] of [1_000, ...pausesMs].entries()) {
+    nowMs += pauseMs;
+    look();
+    await nextTurn();
+    if (lead(nowMs, report).step !== undefined) taken.leader ??= i;
+    if (machine.stage() !== 'observe') taken.auto ??= i;
+  }
+  return taken;
+}
+
+const pauses = (count: number, ...ms: number[]) => Array.from({ length: count }, () => ms).flat();
+
+t.test('both wait anew after a pause in which nobody looked', async (t) => {
+  t.strictSame(await pausesUntilStep(pauses(20, 5_000)), { leader: 12, auto: 12 });
+  t.strictSame(await pausesUntilStep([300_000]), {});
+  t.strictSame(await pausesUntilStep([...pauses(11, 5_000), 300_000, ...pauses(20, 5_000)]), { leader: 24, auto: 24 });
+});
+
+t.test('on a machine that is always slow, both still step', async (t) => {
+  t.strictSame(await pausesUntilStep(pauses(20, 300_000)), { leader: 7, auto: 7 });
+  t.strictSame(await pausesUntilStep(pauses(20, 1_000, 15_000, 40_000)), { leader: 12, auto: 12 });
+});
