@@ -1,5 +1,6 @@
 import type { Bypass } from '../../core/gossip/advertised-port.ts';
-import type { MergeAlarm, MergeWarning } from '../../core/gossip/merge/merged-rings.ts';
+import type { MergeAlarm } from '../../core/gossip/merge/alarms.ts';
+import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
 import type { Admission } from '../../core/policy/admission.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';

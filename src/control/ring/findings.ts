@@ -3,7 +3,7 @@
 import { instanceIds, tupleKey } from '../../core/gossip/gossip.ts';
 import type { KvInstance } from '../../core/gossip/instances.ts';
 import { isLiving } from '../../core/gossip/members.ts';
-import type { MergeWarning } from '../../core/gossip/merge/merged-rings.ts';
+import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
 import { escapeBytes } from '../../core/protocol/codec/text.ts';
 import { hasForeignFence } from '../adoption/readiness/evidence.ts';
 import { knownForeigners } from '../fence/known-foreigners.ts';

@@ -3,8 +3,9 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { groups } from '../../base/process/group-by.ts';
 import { tupleKey } from '../../core/gossip/gossip.ts';
+import type { MergeAlarm } from '../../core/gossip/merge/alarms.ts';
 import type { ForeignTuple } from '../../core/gossip/merge/foreigners.ts';
-import type { MergeAlarm, MergeWarning } from '../../core/gossip/merge/merged-rings.ts';
+import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
 import type { PeerRecord } from '../../core/gossip/peers.ts';
 import type { GossipView } from '../../core/gossip/view.ts';
 import type { CounterReading } from '../../core/policy/counters.ts';

@@ -2,7 +2,8 @@
 import { createIdentity, type IdentityRules } from '../policy/admission.ts';
 import { tupleKey } from './gossip.ts';
 import type { Members } from './members.ts';
-import type { ForeignTable, MergeWatch } from './merge/merged-rings.ts';
+import type { MergeWatch } from './merge/alarms.ts';
+import type { ForeignTable } from './merge/foreign-table.ts';
 
 /** What gossip says of addresses, for admission. Sorted. */
 export interface AddressRules {

@@ -28,15 +28,9 @@ import {
   memberViews,
   SILENT_MS,
 } from './members.ts';
+import { type MergeAlarm, MergeWatch, WARM_UP_MS } from './merge/alarms.ts';
+import { ForeignTable } from './merge/foreign-table.ts';
 import { Foreigners, type ForeignTuple } from './merge/foreigners.ts';
-import {
-  ForeignTable,
-  type MergeAlarm,
-  type MergeWarning,
-  MergeWatch,
-  mergeWarnings,
-  WARM_UP_MS,
-} from './merge/merged-rings.ts';
 import { NO_OTHER_PODS, type OtherPods } from './merge/other-pods.ts';
 import { foreignersIn } from './merge/other-rings-table.ts';
 import {
@@ -52,6 +46,7 @@ import {
   trackQuarantineRules,
 } from './merge/quarantine.ts';
 import { type NamedAddress, UnconfirmedPods } from './merge/unconfirmed-pods.ts';
+import { type MergeWarning, mergeWarnings } from './merge/warnings.ts';
 import { type Contact, contactOf, OpenJoins } from './open-joins.ts';
 import { type IsUnfenced, OtherPorts } from './other-ports.ts';
 import { SecondAddresses } from './second-addresses.ts';

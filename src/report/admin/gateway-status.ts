@@ -9,7 +9,7 @@ import type { GatewayState, LocalPodState } from '../../control/telemetry/gatewa
 import type { PeerText } from '../../control/telemetry/peer-text.ts';
 import type { RejectionRow } from '../../control/telemetry/recent-rejections.ts';
 import { mismatchText } from '../../core/gossip/key-fit.ts';
-import { alarmText, warningText } from '../../core/gossip/merge/merged-rings.ts';
+import { alarmText, warningText } from '../../core/gossip/merge/texts.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
 import { awayStatus, marksStatus } from './hold.ts';
 import { time, timeOrNull } from './http.ts';

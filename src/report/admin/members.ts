@@ -4,15 +4,10 @@ import type { FenceState } from '../../control/fence/state.ts';
 import { type JudgedMember, judgedMembers } from '../../control/ring/members.ts';
 import type { KvInstance, KvKey } from '../../core/gossip/instances.ts';
 import type { MemberView } from '../../core/gossip/members.ts';
-import {
-  alarmText,
-  type ForeignSighting,
-  type Mention,
-  type MergeAlarm,
-  type MergeWarning,
-  mentionText,
-  warningText,
-} from '../../core/gossip/merge/merged-rings.ts';
+import type { MergeAlarm } from '../../core/gossip/merge/alarms.ts';
+import type { ForeignSighting, Mention } from '../../core/gossip/merge/foreign-table.ts';
+import { alarmText, mentionText, warningText } from '../../core/gossip/merge/texts.ts';
+import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeBytes, escapeText } from '../../core/protocol/codec/text.ts';
 import { decodeNodeMeta } from '../../core/protocol/dskit.ts';

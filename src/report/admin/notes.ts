@@ -5,7 +5,7 @@ import { spanText, whoText } from '../../control/adoption/readiness/texts.ts';
 import { type FenceState, guardsOutbound, otherPortsNote } from '../../control/fence/state.ts';
 import { dnsText, type PeerText } from '../../control/telemetry/peer-text.ts';
 import { appLabelMismatch } from '../../core/gossip/app-label.ts';
-import { SPLIT_RINGS_TEXT } from '../../core/gossip/merge/merged-rings.ts';
+import { SPLIT_RINGS_TEXT } from '../../core/gossip/merge/texts.ts';
 import { readCounters } from '../../core/policy/counters.ts';
 import { NOT_LISTED_YET } from '../../core/policy/reason.ts';
 import { listingOf } from '../../core/policy/source.ts';

@@ -4,7 +4,7 @@ import { marksOf } from '../../control/adoption/readiness/marks.ts';
 import { objectionText } from '../../control/adoption/readiness/readiness.ts';
 import { type FenceState, foreignAddresses, nextStage, readyToAdvance } from '../../control/fence/state.ts';
 import { peerTextOf } from '../../control/telemetry/peer-text.ts';
-import { alarmText, warningText } from '../../core/gossip/merge/merged-rings.ts';
+import { alarmText, warningText } from '../../core/gossip/merge/texts.ts';
 import { type CounterReading, readCounters } from '../../core/policy/counters.ts';
 import { LABEL_STATES, type LabelState } from '../../core/policy/decide.ts';
 import { escapeBytes } from '../../core/protocol/codec/text.ts';

@@ -4,7 +4,7 @@ import t from 'tap';
 import { appLabelMismatch } from '../../../src/core/gossip/app-label.ts';
 import { KV_SILENT_MS } from '../../../src/core/gossip/instances.ts';
 import { SILENT_MS } from '../../../src/core/gossip/members.ts';
-import { warningText } from '../../../src/core/gossip/merge/merged-rings.ts';
+import { warningText } from '../../../src/core/gossip/merge/texts.ts';
 import { otherPortsText, PINGED_MS } from '../../../src/core/gossip/other-ports.ts';
 import { createGossipView, type GossipViewOptions } from '../../../src/core/gossip/view.ts';
 import { parseCidr } from '../../../src/core/policy/admission.ts';

@@ -3,13 +3,9 @@
  * bounded, and what is beyond is counted in one line. The whole lists are at /api/v1/members and /api/v1/adoption.
  */
 
-import {
-  alarmText,
-  type MergeAlarm,
-  type MergeWarning,
-  SPLIT_RINGS_TEXT,
-  warningText,
-} from '../../../core/gossip/merge/merged-rings.ts';
+import type { MergeAlarm } from '../../../core/gossip/merge/alarms.ts';
+import { alarmText, SPLIT_RINGS_TEXT, warningText } from '../../../core/gossip/merge/texts.ts';
+import type { MergeWarning } from '../../../core/gossip/merge/warnings.ts';
 import type { Listing } from '../../../core/policy/source.ts';
 import { whoText } from '../../adoption/readiness/texts.ts';
 import type { Log } from './log.ts';

@@ -8,14 +8,8 @@ import { BoundedTable } from '../bounded.ts';
 import { endpointKey, type FrameSource, isForeignGossip, type Tuple, tupleKey } from '../gossip.ts';
 import { isLiving, type Members } from '../members.ts';
 import { ANY_PORT, type SenderTable } from '../senders.ts';
-import {
-  type ForeignSighting,
-  type ForeignTable,
-  type Mention,
-  type MentionedBy,
-  type MergeWatch,
-  mentionIn,
-} from './merged-rings.ts';
+import type { MergeWatch } from './alarms.ts';
+import { type ForeignSighting, type ForeignTable, type Mention, type MentionedBy, mentionIn } from './foreign-table.ts';
 
 /** The last frame of an address under a foreign label. */
 interface ForeignLabel {

@@ -25,7 +25,8 @@ import {
 } from '../gossip.ts';
 import type { ForeignInstances, Instances } from '../instances.ts';
 import type { Member, Members } from '../members.ts';
-import type { ForeignTable, MergeWatch } from './merged-rings.ts';
+import type { MergeWatch } from './alarms.ts';
+import type { ForeignTable } from './foreign-table.ts';
 import { NO_OTHER_PODS, type PodAddresses } from './other-pods.ts';
 
 /** A foreigner's instance that our app has in a dskit ring. */

@@ -5,7 +5,7 @@ import type { Marks } from '../../../control/adoption/readiness/marks.ts';
 import type { FenceState } from '../../../control/fence/state.ts';
 import { awayOf, awayToTell, isLong, kernelText, lengthText, whoWasText } from '../../../control/telemetry/away.ts';
 import type { GatewayState } from '../../../control/telemetry/gateway-state.ts';
-import { SPLIT_RINGS_TEXT } from '../../../core/gossip/merge/merged-rings.ts';
+import { SPLIT_RINGS_TEXT } from '../../../core/gossip/merge/texts.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
 import { encryptionStatus } from '../encryption.ts';
 import { podsStatus, problemsOf } from '../gateway-status.ts';

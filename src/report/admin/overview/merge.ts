@@ -5,7 +5,8 @@ import { foreignAmong, type OddInstance } from '../../../control/ring/findings.t
 import type { JudgedMember } from '../../../control/ring/members.ts';
 import { tupleKey } from '../../../core/gossip/gossip.ts';
 import { isLiving } from '../../../core/gossip/members.ts';
-import { type MergeAlarm, mentionText, warningText } from '../../../core/gossip/merge/merged-rings.ts';
+import type { MergeAlarm } from '../../../core/gossip/merge/alarms.ts';
+import { mentionText, warningText } from '../../../core/gossip/merge/texts.ts';
 import { escapeBytes, escapeText } from '../../../core/protocol/codec/text.ts';
 import { ANNOTATION_PREFIX } from '../../../inputs/kubernetes/pod.ts';
 import { time } from '../http.ts';

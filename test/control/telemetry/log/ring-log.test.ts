@@ -10,7 +10,8 @@ import {
   PEER_LINE_EVERY_MS,
   PEER_LINES_MAX,
 } from '../../../../src/control/telemetry/log/ring-log.ts';
-import type { MergeAlarm, MergeWarning } from '../../../../src/core/gossip/merge/merged-rings.ts';
+import type { MergeAlarm } from '../../../../src/core/gossip/merge/alarms.ts';
+import type { MergeWarning } from '../../../../src/core/gossip/merge/warnings.ts';
 import { START_MS } from '../../../core/gossip/frames.ts';
 import { mergedRing } from '../../../core/gossip/merged-ring.ts';
 import { matches } from '../../../matches.ts';

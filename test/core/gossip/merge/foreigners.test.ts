@@ -1,6 +1,6 @@
 /** Who is taken for a foreigner in our own gossip, and who never is. */
 import t from 'tap';
-import { PROPAGATION_MS, WARM_UP_MS } from '../../../../src/core/gossip/merge/merged-rings.ts';
+import { PROPAGATION_MS, WARM_UP_MS } from '../../../../src/core/gossip/merge/alarms.ts';
 import { createGossipView, type GossipViewOptions } from '../../../../src/core/gossip/view.ts';
 import { matches } from '../../../matches.ts';
 import { alive, appFrame, foreignFrame, frame, row, START_MS } from '../frames.ts';

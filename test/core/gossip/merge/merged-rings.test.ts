@@ -1,16 +1,9 @@
 /** The merge alarm, case by case. */
 import t from 'tap';
 import { tupleKey } from '../../../../src/core/gossip/gossip.ts';
-import {
-  alarmText,
-  FOREIGN_TUPLE_MS,
-  ForeignTable,
-  type Mention,
-  mentionText,
-  OWN_TUPLE_MS,
-  WARM_UP_MS,
-  warningText,
-} from '../../../../src/core/gossip/merge/merged-rings.ts';
+import { OWN_TUPLE_MS, WARM_UP_MS } from '../../../../src/core/gossip/merge/alarms.ts';
+import { FOREIGN_TUPLE_MS, ForeignTable, type Mention } from '../../../../src/core/gossip/merge/foreign-table.ts';
+import { alarmText, mentionText, warningText } from '../../../../src/core/gossip/merge/texts.ts';
 import { createGossipView, type GossipViewOptions } from '../../../../src/core/gossip/view.ts';
 import { matches } from '../../../matches.ts';
 import { alive, appFrame, foreignFrame, frame, row, START_MS } from '../frames.ts';

@@ -4,7 +4,7 @@
  */
 import t from 'tap';
 import { REAPED_MS } from '../../../../src/core/gossip/members.ts';
-import { warningText } from '../../../../src/core/gossip/merge/merged-rings.ts';
+import { warningText } from '../../../../src/core/gossip/merge/texts.ts';
 import { createGossipView } from '../../../../src/core/gossip/view.ts';
 import type { NODE_STATE } from '../../../../src/core/protocol/messages.ts';
 import { appFrame, dead, frame, ping, row, START_MS } from '../frames.ts';

@@ -1,0 +1,286 @@
+/** Raises the merge alarm when a member that is alive in our own gossip belongs to another cluster. */
+import { BoundedTable } from '../bounded.ts';
+import { NAME_MAX_CHARS, type Tuple, tupleKey } from '../gossip.ts';
+import {
+  FOREIGN_TUPLE_MS,
+  type ForeignSighting,
+  type ForeignTable,
+  type KeptSighting,
+  type Mention,
+} from './foreign-table.ts';
+
+/** How long a member counts as ours after our own gossip last named it alive, in ms. */
+export const OWN_TUPLE_MS = 60 * 60_000;
+
+/** The warm-up lasts two push/pull intervals, so that our app's whole table is seen: memberlist config.go PushPullInterval is 30 s. */
+export const WARM_UP_MS = 60_000;
+
+/**
+ * Large rings exchange tables less often (util.go `pushPullScale`). The warm-up continues until a table was seen, up to this many times its
+ * length.
+ */
+const WARM_UP_STRETCH = 5;
+
+/** The warm-up lasts at least this long after the first table of our own gossip began, in ms, because its rows arrive after its header. */
+const FIRST_TABLE_MS = 10_000;
+
+/** A proven merge: this member is in our gossip and belongs to another cluster. */
+export interface MergeAlarm extends Tuple {
+  readonly atMs: number;
+  /** How it first got into our own gossip. */
+  readonly broughtBy: Mention;
+  /** Where it was named under its own cluster's label. */
+  readonly foreign: ForeignSighting;
+  /** When our own gossip last named it alive. */
+  readonly lastOwnMs: number;
+}
+
+interface MergeOptions {
+  readonly startedMs: number;
+  readonly warmUpMs: number;
+  readonly ownTuples: number;
+  readonly alarms: number;
+  /** Whether the address showed the own label after `sinceMs`, and lately. */
+  provenSince(address: string, sinceMs: number, nowMs: number): boolean;
+  /** As in MembersOptions. */
+  isConfirmed(address: string, nowMs: number): boolean;
+}
+
+/** A member that our own gossip named alive. */
+interface OwnTuple extends Tuple {
+  /** False when it belongs to another cluster. */
+  own: boolean;
+  /** The first frame that named it. */
+  broughtBy: Mention;
+  lastMs: number;
+}
+
+type Alarm = { -readonly [K in keyof MergeAlarm]: MergeAlarm[K] };
+
+/**
+ * Detects that a member in our gossip belongs to another cluster, by either of two signs:
+ *
+ * Order. Frames under a foreign label named the member before our own gossip did. Their times count, not the order in which they are read.
+ * This proves nothing if the member's address has shown the own label since, or if that cluster had heard of our members by then, because
+ * the member may be a newcomer of ours (InformedClusters). After a start the order is unknown. So whatever our own gossip lists during the
+ * warm-up counts as ours, and a restarted fence accuses nobody.
+ *
+ * Proof. The member answers a ping by name at an address that shows a foreign label, or its fence says that it guards it for another
+ * cluster (Foreigners). This holds until the address shows the own label, or the fence says that it guards the member for ours.
+ */
+export class MergeWatch {
+  readonly #options: MergeOptions;
+  readonly #foreign: ForeignTable;
+  readonly #own: BoundedTable<OwnTuple>;
+  readonly #alarms: BoundedTable<Alarm>;
+  readonly #informed = new InformedClusters();
+  #firstTableMs: number | undefined;
+  #raised = 0;
+  #changes = 0;
+
+  constructor(options: MergeOptions, foreign: ForeignTable) {
+    this.#options = options;
+    this.#foreign = foreign;
+    this.#own = new BoundedTable(options.ownTuples);
+    this.#alarms = new BoundedTable(options.alarms);
+  }
+
+  get ownEvictions(): number {
+    return this.#own.evictions;
+  }
+
+  /** How many alarms were ever raised. */
+  get raised(): number {
+    return this.#raised;
+  }
+
+  /** Grows whenever a member may have changed between ours and foreign. */
+  get changes(): number {
+    return this.#changes;
+  }
+
+  /** A push/pull of our own gossip begins, which lists the whole ring. */
+  ownTable(atMs: number): void {
+    this.#firstTableMs ??= atMs;
+  }
+
+  warmingUp(nowMs: number): boolean {
+    const { startedMs, warmUpMs } = this.#options;
+    if (nowMs < startedMs + warmUpMs) return true;
+    if (nowMs >= startedMs + warmUpMs * WARM_UP_STRETCH) return false;
+    return (
+      this.#firstTableMs === undefined ||
+      nowMs < Math.min(this.#firstTableMs + FIRST_TABLE_MS, startedMs + warmUpMs * WARM_UP_STRETCH)
+    );
+  }
+
+  /** Our own gossip names `tuple` alive. */
+  ownAlive(tuple: Tuple, broughtBy: Mention): void {
+    if (tuple.name.length > NAME_MAX_CHARS) return;
+    const { atMs } = broughtBy;
+    const key = tupleKey(tuple);
+    this.#foreign.touch(key, atMs);
+    const known = this.#own.get(key);
+    const kept = this.#options.isConfirmed(tuple.address, atMs);
+    if (known !== undefined) {
+      known.lastMs = Math.max(known.lastMs, atMs);
+      if (atMs < known.broughtBy.atMs) known.broughtBy = broughtBy;
+      this.#own.put(key, known, kept);
+      const alarm = this.#alarms.get(key);
+      if (alarm === undefined) return;
+      alarm.lastOwnMs = known.lastMs;
+      // Frames are not read in the order in which they came: the app's packet that repeats the alive message may be
+      // read before the table that brought it.
+      if (atMs < alarm.broughtBy.atMs) Object.assign(alarm, { atMs, broughtBy });
+      return;
+    }
+    const { name, address, port } = tuple;
+    const row = { name, address, port, own: true, broughtBy, lastMs: atMs };
+    const sighting = this.#foreign.get(key);
+    if (sighting !== undefined && sighting.firstMs <= atMs && this.#isForeign(row, sighting)) {
+      this.#accuse(key, row, sighting);
+      return;
+    }
+    this.#own.put(key, row, kept);
+    if (sighting !== undefined) this.#changes++;
+  }
+
+  /** A peer's foreign-labelled frame names `tuple` alive. */
+  foreignAlive(tuple: Tuple, label: Uint8Array, broughtBy: Mention): void {
+    if (this.#foreign.note(tuple, label, broughtBy)) this.#changes++;
+    const key = tupleKey(tuple);
+    const own = this.#own.get(key);
+    if (own?.own !== true) return;
+    const sighting = this.#foreign.get(key);
+    if (broughtBy.atMs >= own.broughtBy.atMs) this.#informed.note(label, broughtBy.atMs);
+    else if (sighting !== undefined && this.#isForeign(own, sighting)) this.#accuse(key, own, sighting);
+  }
+
+  /** `tuple` is proven to belong to the cluster with `label`. */
+  prove(tuple: Tuple, label: Uint8Array, by: Mention): void {
+    const key = tupleKey(tuple);
+    const sighting = this.#foreign.prove(tuple, label, by);
+    if (sighting === undefined) return;
+    this.#accuse(key, this.#own.get(key) ?? { ...tuple, own: false, broughtBy: by, lastMs: by.atMs }, sighting);
+  }
+
+  /** The member's fence says that it is ours. That revokes what a fence said before, and no other proof. */
+  clearFenceProof(tuple: Tuple): void {
+    const key = tupleKey(tuple);
+    if (this.#foreign.get(key)?.proof?.message !== 'fence') return;
+    this.#foreign.forget(key);
+    this.#alarms.delete(key);
+    const own = this.#own.get(key);
+    if (own !== undefined) own.own = true;
+    this.#changes++;
+  }
+
+  /** Whether a member (`key`: tupleKey) that was named under a foreign label belongs to that cluster. */
+  isForeigner(key: string, sighting: KeptSighting, nowMs: number): boolean {
+    return (sighting.proof !== undefined || this.#own.get(key)?.own !== true) && !this.#provenOwn(sighting, nowMs);
+  }
+
+  /** The label of a member's cluster; undefined for a member that is ours or was never named under a foreign label. */
+  foreignLabel(key: string, nowMs: number): Uint8Array | undefined {
+    const sighting = this.#foreign.get(key);
+    return sighting !== undefined && this.isForeigner(key, sighting, nowMs) ? sighting.label : undefined;
+  }
+
+  /** Members that count as ours. */
+  *ownTuples(): Generator<Tuple> {
+    for (const tuple of this.#own.values()) if (tuple.own) yield tuple;
+  }
+
+  /** The active alarms, the newest first. An alarm ends when neither side names its member any more. */
+  alarms(): MergeAlarm[] {
+    return [...this.#alarms.values()].sort((a, b) => b.atMs - a.atMs);
+  }
+
+  prune(nowMs: number): void {
+    this.#own.prune(({ lastMs }) => nowMs - lastMs > OWN_TUPLE_MS);
+    const before = this.#foreign.size;
+    this.#foreign.prune(nowMs);
+    if (this.#foreign.size !== before) this.#changes++;
+    this.#informed.prune(nowMs - FOREIGN_TUPLE_MS);
+    this.#alarms.prune((alarm) => {
+      const key = tupleKey(alarm);
+      return !this.#own.has(key) && !this.#foreign.has(key);
+    });
+  }
+
+  #provenOwn({ address, firstMs, proof }: KeptSighting, nowMs: number): boolean {
+    return this.#options.provenSince(address, proof?.atMs ?? firstMs, nowMs);
+  }
+
+  /** Whether a member that was named under a foreign label first belongs to that cluster. */
+  #isForeign({ broughtBy: { atMs } }: OwnTuple, sighting: KeptSighting): boolean {
+    const { label, firstMs, proof } = sighting;
+    if (this.#provenOwn(sighting, atMs)) return false;
+    if (proof !== undefined) return true;
+    return !this.warmingUp(atMs) && !this.#informed.mayBeNewcomer(label, firstMs, atMs);
+  }
+
+  #accuse(key: string, own: OwnTuple, sighting: KeptSighting): void {
+    // The alarm may still be active although our gossip has forgotten the member, because its foreign sighting is remembered longer.
+    const standing = this.#alarms.get(key);
+    if (own.own || standing === undefined) this.#changes++;
+    own.own = false;
+    this.#own.put(key, own, true);
+    if (standing !== undefined) {
+      standing.lastOwnMs = own.lastMs;
+      return;
+    }
+    const { name, address, port, broughtBy, lastMs: lastOwnMs } = own;
+    const { label, firstMs, lastMs } = sighting;
+    const foreign = { name, address, port, label, firstMs, lastMs, broughtBy: sighting.broughtBy };
+    this.#alarms.put(key, { name, address, port, atMs: broughtBy.atMs, broughtBy, foreign, lastOwnMs }, true);
+    this.#raised++;
+  }
+}
+
+/** The time in which every member of ours hears of a newcomer, in ms. Rings of a thousand exchange their tables every three minutes. */
+export const PROPAGATION_MS = 5 * 60_000;
+
+/** With more clusters than this, each counts as one that has heard of our members. */
+const LABELS_MAX = 64;
+
+interface Informed {
+  sinceMs: number;
+  lastMs: number;
+}
+
+/**
+ * Which clusters have heard of our members. Their frames may name a newcomer of ours before our own gossip does, so what they name proves nothing
+ * until it is older than PROPAGATION_MS.
+ */
+class InformedClusters {
+  readonly #labels = new BoundedTable<Informed>(LABELS_MAX);
+  /** Since when every cluster counts as informed. */
+  #allSinceMs = Number.POSITIVE_INFINITY;
+
+  /** A frame under `label` names a member of ours. */
+  note(label: Uint8Array, atMs: number): void {
+    const key = keyOf(label);
+    const known = this.#labels.get(key) ?? { sinceMs: atMs, lastMs: atMs };
+    known.sinceMs = Math.min(known.sinceMs, atMs);
+    known.lastMs = Math.max(known.lastMs, atMs);
+    if (this.#labels.size === LABELS_MAX && !this.#labels.has(key)) this.#allSinceMs = Math.min(this.#allSinceMs, atMs);
+    else this.#labels.put(key, known, true);
+  }
+
+  /** Whether a member that was first named under `label` at `firstMs` may be a newcomer of ours at `nowMs`. */
+  mayBeNewcomer(label: Uint8Array, firstMs: number, nowMs: number): boolean {
+    if (nowMs - firstMs > PROPAGATION_MS) return false;
+    const sinceMs = this.#labels.get(keyOf(label))?.sinceMs ?? Number.POSITIVE_INFINITY;
+    return firstMs >= Math.min(sinceMs, this.#allSinceMs);
+  }
+
+  prune(beforeMs: number): void {
+    this.#labels.prune(({ lastMs }) => lastMs < beforeMs);
+    if (this.#labels.size < LABELS_MAX && this.#allSinceMs < beforeMs) this.#allSinceMs = Number.POSITIVE_INFINITY;
+  }
+}
+
+function keyOf(label: Uint8Array): string {
+  return Buffer.from(label.buffer, label.byteOffset, label.length).toString('latin1');
+}

@@ -1,0 +1,217 @@
+/** Remembers the members that were named under a foreign label, and who named them. */
+import { LruMap } from '../bounded.ts';
+import { type FrameSource, isFromPeer, NAME_MAX_CHARS, type Tuple, tupleKey } from '../gossip.ts';
+
+/** How long a foreign member is remembered after it was last named, in ms: long enough for tables that are sent once an hour. */
+export const FOREIGN_TUPLE_MS = 2 * 60 * 60_000;
+
+/** The part of the table for members that were only named in packets. */
+const PACKET_SHARE = 1 / 4;
+
+/** What told us of a member: an alive message or push/pull row that names it, a frame of its own, or its fence. */
+export type MentionedBy = 'alive' | 'pushPull' | 'frame' | 'fence';
+
+/** Who told us of a member, and in which frame. */
+export interface Mention
+  extends Pick<FrameSource, 'atMs' | 'direction' | 'transport' | 'kind' | 'peer' | 'answer' | 'rejected'> {
+  readonly message: MentionedBy;
+  /** Whether the remote member wrote it, or our own app. */
+  readonly by: 'peer' | 'app';
+}
+
+export function mentionIn(source: FrameSource, message: MentionedBy): Mention {
+  const { atMs, direction, transport, kind, peer, answer, rejected } = source;
+  const by = isFromPeer(source) ? 'peer' : 'app';
+  return { atMs, direction, transport, kind, peer, answer, rejected, message, by };
+}
+
+/** A member that was named under a foreign label. */
+export interface ForeignSighting extends Tuple {
+  /** The first such label; a copy, chosen by its sender. */
+  readonly label: Uint8Array;
+  readonly firstMs: number;
+  /** When it was last named, under a foreign label or in our own gossip. */
+  readonly lastMs: number;
+  /** The first frame that named it so. */
+  readonly broughtBy: Mention;
+}
+
+export interface KeptSighting extends ForeignSighting {
+  /** When a connection from the member's own address last named it, which cannot be spoofed; 0: never. */
+  readonly spokeMs: number;
+  /** The last proof that it belongs to the other cluster. */
+  readonly proof: Mention | undefined;
+}
+
+interface ForeignLimits {
+  readonly foreignTuples: number;
+  readonly foreignTuplesPerSender: number;
+}
+
+type Row = { -readonly [K in keyof KeptSighting]: KeptSighting[K] } & { readonly key: string; sender: Sender };
+
+/** The members that one address named. */
+interface Sender {
+  readonly address: string;
+  readonly share: Share;
+  /** The one named longest ago comes first. */
+  readonly rows: LruMap<Row>;
+}
+
+interface Share {
+  readonly limit: number;
+  readonly senders: Map<string, Sender>;
+  size: number;
+}
+
+/**
+ * Members that were named alive under a foreign label, also in rejected frames.
+ *
+ * Anybody can invent any number of them, so a flood must displace only its own entries. Entries that came over TCP have a larger share of
+ * the table, because a connection cannot be spoofed. In each share a sender has a limit, and in a full share entries of the sender with the
+ * most members are evicted.
+ */
+export class ForeignTable {
+  readonly #limits: ForeignLimits;
+  readonly #rows = new Map<string, Row>();
+  readonly #packets: Share;
+  readonly #streams: Share;
+  #evictions = 0;
+
+  constructor(limits: ForeignLimits) {
+    this.#limits = limits;
+    const packets = Math.max(1, Math.floor(limits.foreignTuples * PACKET_SHARE));
+    this.#packets = { limit: packets, senders: new Map(), size: 0 };
+    this.#streams = { limit: Math.max(1, limits.foreignTuples - packets), senders: new Map(), size: 0 };
+  }
+
+  get size(): number {
+    return this.#rows.size;
+  }
+
+  get evictions(): number {
+    return this.#evictions;
+  }
+
+  get(key: string): KeptSighting | undefined {
+    return this.#rows.get(key);
+  }
+
+  has(key: string): boolean {
+    return this.#rows.has(key);
+  }
+
+  /** Returns the live rows, which the caller must not change. */
+  entries(): IterableIterator<[key: string, sighting: KeptSighting]> {
+    return this.#rows.entries();
+  }
+
+  /** Notes a member that was named under a foreign label. Returns whether it is new. */
+  note(tuple: Tuple, label: Uint8Array, broughtBy: Mention): boolean {
+    if (tuple.name.length > NAME_MAX_CHARS) {
+      this.#evictions++;
+      return false;
+    }
+    const key = tupleKey(tuple);
+    const { atMs, kind, peer, by } = broughtBy;
+    const share = kind === 'stream' ? this.#streams : this.#packets;
+    const spokeMs = kind === 'stream' && by === 'peer' && peer.address === tuple.address ? atMs : 0;
+    const known = this.#rows.get(key);
+    if (known === undefined) {
+      const first = {
+        label: Uint8Array.from(label),
+        firstMs: atMs,
+        lastMs: atMs,
+        broughtBy,
+        spokeMs,
+        proof: undefined,
+      };
+      this.#place({ ...tuple, ...first, key, sender: this.#sender(share, peer.address) });
+      return true;
+    }
+    known.lastMs = Math.max(known.lastMs, atMs);
+    // Frames are not read in the order in which they came.
+    if (atMs < known.firstMs) Object.assign(known, { firstMs: atMs, broughtBy, label: Uint8Array.from(label) });
+    known.spokeMs = Math.max(known.spokeMs, spokeMs);
+    if (share === this.#streams) this.#keep(known);
+    else known.sender.rows.set(key, known);
+    return false;
+  }
+
+  /** Notes a member that is proven to belong to the cluster with `label`; undefined when there is no room. */
+  prove(tuple: Tuple, label: Uint8Array, broughtBy: Mention): KeptSighting | undefined {
+    this.note(tuple, label, broughtBy);
+    const row = this.#rows.get(tupleKey(tuple));
+    if (row === undefined) return undefined;
+    row.label = Uint8Array.from(label);
+    row.proof = broughtBy;
+    this.#keep(row);
+    return row;
+  }
+
+  /** The member turned out to be ours. */
+  forget(key: string): void {
+    const row = this.#rows.get(key);
+    if (row !== undefined) this.#remove(row);
+  }
+
+  /** Our own gossip names the member too, so it is worth keeping even if a packet brought it. */
+  touch(key: string, atMs: number): void {
+    const known = this.#rows.get(key);
+    if (known === undefined) return;
+    known.lastMs = Math.max(known.lastMs, atMs);
+    this.#keep(known);
+  }
+
+  prune(nowMs: number): void {
+    for (const row of this.#rows.values()) if (nowMs - row.lastMs > FOREIGN_TUPLE_MS) this.#remove(row);
+  }
+
+  /** Marks a row as recently used, and moves it to the share for entries that came over TCP. */
+  #keep(row: Row): void {
+    if (row.sender.share === this.#streams) {
+      row.sender.rows.set(row.key, row);
+      return;
+    }
+    const { address } = row.sender;
+    this.#remove(row);
+    row.sender = this.#sender(this.#streams, address);
+    this.#place(row);
+  }
+
+  #sender(share: Share, address: string): Sender {
+    return share.senders.get(address) ?? { address, share, rows: new LruMap() };
+  }
+
+  #place(row: Row): void {
+    const { sender } = row;
+    const { share } = sender;
+    if (sender.rows.size >= this.#limits.foreignTuplesPerSender) this.#evictOldest(sender);
+    else if (share.size >= share.limit) this.#evictOldest(largest(share, sender));
+    share.senders.set(sender.address, sender);
+    sender.rows.set(row.key, row);
+    share.size++;
+    this.#rows.set(row.key, row);
+  }
+
+  #evictOldest({ rows }: Sender): void {
+    const row = rows.oldest();
+    if (row !== undefined) this.#remove(row);
+    this.#evictions++;
+  }
+
+  #remove(row: Row): void {
+    const { sender } = row;
+    this.#rows.delete(row.key);
+    sender.rows.delete(row.key);
+    sender.share.size--;
+    if (sender.rows.size === 0) sender.share.senders.delete(sender.address);
+  }
+}
+
+/** The sender with most rows in the share; `other` if none has more. */
+function largest({ senders }: Share, other: Sender): Sender {
+  let most = other;
+  for (const sender of senders.values()) if (sender.rows.size > most.rows.size) most = sender;
+  return most;
+}
