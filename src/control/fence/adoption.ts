@@ -15,18 +15,15 @@ import type { MarksReport } from '../adoption/readiness/situation.ts';
 import { type StageOrigin, stageAbove, wouldStepAlone } from '../adoption/stage-guard.ts';
 import { changeText, createStageMachine, type OwnedStageMachine } from '../adoption/stages.ts';
 import { createStarter, type Starter } from '../adoption/starter.ts';
-import { NO_RING } from '../adoption/state-file.ts';
+import type { RingMemory } from '../adoption/state-file.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
-import type { Rejoined } from '../identity/rejoin.ts';
 import type { Fleet } from '../probe/fleet.ts';
 import { createPeerLog, FELL_BACK, LEFT } from '../telemetry/log/ring-log.ts';
 import { composeEvidence, type FenceEvidence } from './evidence.ts';
-import { keepHoldCurrent } from './held-members.ts';
-import { composeIdentity } from './identity.ts';
-import { KernelPath } from './kernel-path.ts';
+import { composeIdentity, type FenceIdentity } from './identity.ts';
 import { createOwnAddresses, type OwnAddresses } from './own-addresses.ts';
 import type { FenceParts } from './parts.ts';
-import { askIntervalMs, createProbes } from './probes.ts';
+import { askIntervalMs, createProbes, type Probes } from './probes.ts';
 import { createReadyWatch } from './ready-watch.ts';
 import { policyOf } from './rules.ts';
 
@@ -34,22 +31,20 @@ export interface FenceAdoption {
   readonly machine: OwnedStageMachine;
   readonly admission: FenceAdmission;
   readonly evidence: FenceEvidence;
-  readonly kernelPath: KernelPath;
+  readonly identity: FenceIdentity;
+  readonly probes: Probes;
+  readonly own: OwnAddresses;
   /** Finds out who an unknown peer is, while its frames wait. Calls `answered` at the end. */
   ask(peer: UnclearPeer): void;
   /**
-   * Called every few seconds: logs peers that fell back, tells the hold its members, opens or closes the kernel path, pings missing members, and checks members that may belong to another cluster, by pings and
-   * through their fences. All use the same evidence, so they come together. Resolves when all have answered or time is over.
+   * Called every few seconds: logs peers that fell back, pings missing members, and checks members that may belong to another cluster, by pings and
+   * through their fences. Resolves when all have answered or time is over.
    */
   watchPeers(): Promise<void>;
   /** Asks the fences of a few listed peers for their stages. Ends within a bound and never rejects. */
   peerStages(): Promise<readonly Stage[]>;
   /** The listed addresses that no living member has. */
   missing(): readonly MissingMember[];
-  /** Joins the halves of a split ring. Never rejects. Text says why nothing was tried. */
-  rejoin(): Promise<readonly Rejoined[] | string>;
-  /** Addresses of members whose failed join cannot be made up without the gossip keys. */
-  joinsWithoutKeys(): readonly string[];
   start(): void;
   stop(): void;
 }
@@ -64,12 +59,12 @@ const ORIGIN_TEXT: Readonly<Record<StageOrigin, string>> = {
   ring: 'the elected gateway',
 };
 
-export function composeAdoption(fence: FenceParts): FenceAdoption {
+/** `before` is what the state file remembers of the ring. */
+export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdoption {
   const { context, env } = fence;
   const { clock, stateFile } = env;
   const { gossip } = fence.inspection;
   const { memory, adoption, name, label, mode } = fence.config;
-  const before = stateFile?.ringOf(name, label) ?? NO_RING;
   const own = createOwnAddresses(mode, env.network, clock.now);
   const admission = admissionOf(fence);
   const intervalMs = () => askIntervalMs(adoption.probeIntervalMs, machine.stage(), fence.incoming, gossip?.size());
@@ -85,7 +80,7 @@ export function composeAdoption(fence: FenceParts): FenceAdoption {
     probeIntervalMs: intervalMs,
     stage: () => machine.stage(),
     // A reload may change the stage and the label modes together. The new stage is judged by the new label modes.
-    labelModes: () => fence.app.of(fence.incoming),
+    labelModes: () => fence.appLabel.of(fence.incoming),
     settings: () => ({ ...incomingPolicy(fence), quarantine: fence.incoming.quarantine }),
     readySinceMs: ready.sinceMs,
     admission: context.admission,
@@ -111,9 +106,7 @@ export function composeAdoption(fence: FenceParts): FenceAdoption {
     stage: () => machine.stage(),
   });
   const logFallbacks = watchFallbacks(fence, evidence);
-  const tellHold = keepHoldCurrent(fence, evidence, before, identity.readTable);
   const machine = createMachine(fence, evidence, probes.fleet);
-  const kernelPath = new KernelPath(fence, { evidence, machine, readTable: identity.readTable });
   const starter = fence.firstStage.starting ? startFromPeers(fence, machine, admission, probes.fleet, own) : undefined;
   /** Open questions about each address. `answered` ends the wait of all its frames, so it is called after the last answer. */
   const asking = new Map<string, number>();
@@ -121,7 +114,9 @@ export function composeAdoption(fence: FenceParts): FenceAdoption {
     machine,
     admission,
     evidence,
-    kernelPath,
+    identity,
+    probes,
+    own,
     ask(peer) {
       starter?.seen(peer);
       const { address } = peer;
@@ -138,12 +133,8 @@ export function composeAdoption(fence: FenceParts): FenceAdoption {
     },
     peerStages: () => probes.fleet.first(admission.expected().filter((address) => !own.has(address))),
     missing: identity.missing.all,
-    rejoin: identity.rejoin,
-    joinsWithoutKeys: identity.joinsWithoutKeys,
     watchPeers() {
       logFallbacks();
-      tellHold();
-      kernelPath.look();
       void identity.missing.look();
       void ready.look(stageAbove(machine.stage()) !== undefined && !namesOthers(evidence.evidence()));
       if (machine.advancedAlone()) {
@@ -235,7 +226,7 @@ function createMachine(fence: FenceParts, evidence: FenceEvidence, fleet: Fleet)
     },
     // Stage and policy change together, so that no frame is judged by the new stage and the old label modes.
     apply(stage) {
-      fence.app.enter(stage);
+      fence.appLabel.enter(stage);
       return fence.setRules({ stage, starting: false, policy: incomingPolicy(fence) });
     },
     keep: (stage, heldFrom) => stateFile?.save(name, label, stage, heldFrom) ?? Promise.resolve(),
@@ -248,8 +239,8 @@ function createMachine(fence: FenceParts, evidence: FenceEvidence, fleet: Fleet)
   });
 }
 
-function incomingPolicy({ incoming, app }: FenceParts): ReturnType<typeof policyOf> {
-  return policyOf(incoming, app.of(incoming));
+function incomingPolicy({ incoming, appLabel }: FenceParts): ReturnType<typeof policyOf> {
+  return policyOf(incoming, appLabel.of(incoming));
 }
 
 function warnWithoutRules(fence: FenceParts, stage: Stage): void {

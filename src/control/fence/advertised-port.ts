@@ -8,15 +8,15 @@ import type { ListenMode } from '../../inputs/config/resolve.ts';
 import { appSeals } from '../../proxy/app.ts';
 import { SILENCE_MS } from '../adoption/readiness/alone.ts';
 import type { MemberTransport } from '../probe/member-stream.ts';
-import { spokenTransport } from '../probe/ping.ts';
-import { type AppConnectionParts, keyringInUse, pushPullWithApp } from './app-connection.ts';
+import { keyringInUse } from './app-connection.ts';
 import type { FenceParts } from './parts.ts';
 
 /** The wait between questions, ms. It doubles after each one without an answer, because the app logs what it cannot read. */
 export const ASK_WAIT_MS = { min: 60_000, max: 60 * 60_000 } as const;
 
-type Parts = AppConnectionParts &
-  Pick<FenceParts, 'inspection' | 'counterBuffers'> & { readonly path: Pick<FenceParts['path'], 'appUp'> };
+type Parts = Pick<FenceParts, 'config' | 'context' | 'inspection' | 'app'> & {
+  readonly path: Pick<FenceParts['path'], 'appUp'>;
+};
 
 export class AdvertisedPortCheck {
   readonly #fence: Parts;
@@ -49,7 +49,7 @@ export class AdvertisedPortCheck {
   async #ask(advertised: AdvertisedPort, { app }: ListenMode): Promise<boolean> {
     const fence = this.#fence;
     for (const transport of this.#transports()) {
-      const answer = await pushPullWithApp(fence, { address: app.address, transport }, []);
+      const answer = await fence.app.table({ address: app.address, transport });
       if (answer.outcome === 'failed') continue;
       this.#transport = transport;
       if (answer.outcome !== 'table') return false;
@@ -62,8 +62,7 @@ export class AdvertisedPortCheck {
   }
 
   #transports(): readonly MemberTransport[] {
-    const { transport } = this.#fence.tls.streams;
-    const known = transport === 'auto' ? (this.#transport ?? spokenTransport(this.#fence.counterBuffers())) : transport;
+    const known = this.#transport ?? this.#fence.app.transport();
     return known === undefined ? ['native', 'dskit'] : [known];
   }
 }

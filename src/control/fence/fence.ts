@@ -15,15 +15,20 @@ import type { ListenPath } from '../../proxy/listen/listen.ts';
 import { OWN_NETWORK } from '../../proxy/network.ts';
 import { canAsk, createTimedPendingFrames, type TimedPendingFrames } from '../../proxy/pending-frames.ts';
 import { type FirstStage, firstStage } from '../adoption/starter.ts';
+import { NO_RING } from '../adoption/state-file.ts';
 import { createRecentRejections, type RecentRejections } from '../telemetry/recent-rejections.ts';
 import { composeAdoption, type FenceAdoption } from './adoption.ts';
 import { AdvertisedPortCheck } from './advertised-port.ts';
+import { FenceApp } from './app.ts';
 import { AppLabelWatch } from './app-modes.ts';
+import { keepHoldCurrent } from './held-members.ts';
 import { composeInspection, type FenceInspection } from './inspection.ts';
+import { KernelPath } from './kernel-path.ts';
 import { NO_LEADER } from './leader.ts';
 import type { FenceEnv, FenceParts, FenceRing } from './parts.ts';
 import { createLabelProofs, type LabelProofs } from './peer-memory.ts';
 import { admissionSettings, stageRequestFor } from './reconfigure.ts';
+import { composeRepairs, type Repairs } from './repairs.ts';
 import { FenceRuleSet, policyOf, type RulesChange } from './rules.ts';
 import { type FenceState, otherPortsNote } from './state.ts';
 
@@ -39,20 +44,24 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   readonly ring: FenceRing;
   readonly env: FenceEnv;
   readonly firstStage: FirstStage;
-  readonly app: AppLabelWatch;
+  readonly appLabel: AppLabelWatch;
+  readonly app: FenceApp = new FenceApp(this, () => this.adoption.admission.expected());
   readonly rules: FenceRuleSet;
   readonly rejections: RecentRejections;
   readonly proofs: LabelProofs;
   readonly tls: FenceTls;
   readonly inspection: FenceInspection;
   readonly context: FenceContext;
-  readonly adoption: FenceAdoption;
+  readonly adoption: FenceAdoption & FenceState['adoption'];
   readonly path: Path;
   readonly engineReason: string;
   readonly #counterBuffer = new SharedArrayBuffer(COUNTER_BYTES);
   readonly #peersBuffer: SharedArrayBuffer;
   readonly #pendingFrames: TimedPendingFrames;
   readonly #advertisedPort = new AdvertisedPortCheck(this);
+  readonly #repairs: Repairs;
+  readonly #kernelPath: KernelPath;
+  readonly #tellHold: () => void;
   #config: FenceConfig;
   #incoming: FenceConfig | undefined;
   #otherPortsDueMs = 0;
@@ -112,7 +121,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     this.tls = tls;
     this.engineReason = engineReason;
     this.firstStage = firstStage(config, env.stateFile, env.held?.get(config.cluster));
-    this.app = new AppLabelWatch(this, () => this.#applyPolicy());
+    this.appLabel = new AppLabelWatch(this, () => this.#applyPolicy());
     this.rules = new FenceRuleSet(config, this.labelModes, this.firstStage);
     this.rejections = createRecentRejections({ windowMs: config.memory.windowMs });
     this.#peersBuffer = new SharedArrayBuffer(peerTableBytes(config.memory.peers));
@@ -127,11 +136,17 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     });
     this.inspection = this.#createInspection(keys);
     this.context = this.#createContext(peers);
-    this.adoption = composeAdoption(this);
+    const before = env.stateFile?.ringOf(config.name, config.label) ?? NO_RING;
+    const adoption = composeAdoption(this, before);
+    this.#repairs = composeRepairs(this, adoption);
+    this.#tellHold = keepHoldCurrent(this, adoption.evidence, before);
+    this.#kernelPath = new KernelPath(this, adoption);
+    const { rejoin, withoutKeys } = this.#repairs;
+    this.adoption = { ...adoption, rejoin, joinsWithoutKeys: withoutKeys, kernelPath: this.#kernelPath };
     this.rules.change({ admission: this.adoption.admission.rules() });
     this.inspection.start(
       () => this.path.payloadRulesChanged(),
-      () => void this.#reportFindings(),
+      () => void this.#tick(),
     );
     this.path = createPath(this);
     tls.start();
@@ -146,18 +161,22 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   }
 
   get labelModes(): AppModes {
-    return this.app.of(this.#config);
+    return this.appLabel.of(this.#config);
   }
 
   /** Opens the sockets. Rejects with a StartError; the caller stops the fence then. */
   async start(): Promise<void> {
     // Adoption starts first, so that DNS has been asked when the first frame arrives.
     this.adoption.start();
+    this.#repairs.start();
+    this.app.start();
     await this.path.start();
   }
 
   /** Stops all parts of the fence. Returns how many streams and sessions that cut. */
   async stop(): Promise<Cut> {
+    this.#repairs.stop();
+    this.app.stop();
     this.adoption.stop();
     this.inspection.stop();
     this.tls.stop();
@@ -242,7 +261,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       mayChange: () => !isObserving(),
       replacedLabel: () => rules.snapshot.app?.label,
       onExcerpt: (source, text) => {
-        this.app.noteFrame(source);
+        this.appLabel.noteFrame(source);
         this.rejections.excerpt(source, text);
       },
       onFault: (fault) => env.sink.fault(config.name, fault),
@@ -298,12 +317,13 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     const unlisted = rejection.reason === 'peer_not_admitted' && this.rules.admission.awaitsDns(rejection.peer.address);
     const noted = unlisted ? { ...rejection, unlisted } : rejection;
     this.rejections.note(noted);
-    if (noted.wouldRejectAt === undefined) this.adoption.kernelPath.noteRejection(noted.atMs);
+    if (noted.wouldRejectAt === undefined) this.#kernelPath.noteRejection(noted.atMs);
     this.adoption.evidence.noteRejection(noted);
     this.env.sink.rejection(this.config.name, noted);
   }
 
-  async #reportFindings(): Promise<void> {
+  /** Runs every few seconds. Its parts read the same evidence, so they come together. */
+  async #tick(): Promise<void> {
     void this.#advertisedPort.look();
     for (const note of monotonicNow() < this.#otherPortsDueMs ? [] : otherPortsNote(this)) {
       this.#otherPortsDueMs = monotonicNow() + OTHER_PORTS_EVERY_MS;
@@ -311,7 +331,9 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     }
     const { gossip } = this.inspection;
     const unanswered = gossip?.openJoins.takeUnanswered();
-    if (unanswered !== undefined) this.app.noteUnansweredJoin(unanswered);
+    if (unanswered !== undefined) this.appLabel.noteUnansweredJoin(unanswered);
+    this.#tellHold();
+    this.#kernelPath.look();
     await this.adoption.watchPeers();
     if (gossip !== undefined) this.env.sink.findings(this.config.name, gossip, monotonicNow());
   }

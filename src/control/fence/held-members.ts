@@ -6,15 +6,11 @@ import type { FenceEvidence } from './evidence.ts';
 import { TABLE_EVERY_MS } from './kernel-path.ts';
 import type { FenceParts } from './parts.ts';
 
-/**
- * Returns a function to call every few seconds. `before` is what the state file had at the start. `readTable` asks the app for its member table, and
- * never rejects.
- */
+/** Returns a function to call every few seconds. `before` is what the state file had at the start. */
 export function keepHoldCurrent(
-  fence: Pick<FenceParts, 'config' | 'path' | 'context' | 'setRules'>,
+  fence: Pick<FenceParts, 'app' | 'config' | 'path' | 'context' | 'setRules'>,
   evidence: Pick<FenceEvidence, 'knownAddresses'>,
   before: Pick<RingMemory, 'addresses'>,
-  readTable: () => Promise<boolean>,
 ): () => void {
   const { mode } = fence.config;
   let told: KnownAddresses | undefined;
@@ -35,7 +31,7 @@ export function keepHoldCurrent(
     if (hasHadMembers && !isBlocked) seen = known.members;
     if (isBlocked && fence.context.now() >= tableDueMs) {
       tableDueMs = fence.context.now() + TABLE_EVERY_MS;
-      void readTable();
+      void fence.app.refreshView();
     }
     const addresses = { ...known, members: [...new Set([...seen, ...known.members])] };
     if (!isDeepStrictEqual(addresses, told)) void fence.setRules({ addresses });

@@ -4,7 +4,7 @@
  */
 
 import { isIPv6 } from 'node:net';
-import { STAGE_INDEX, type Stage, wireLabelMode } from '../../core/policy/stage.ts';
+import { type LabelMode, type Stage, wireLabelMode } from '../../core/policy/stage.ts';
 import { parseAddress } from '../../core/protocol/address.ts';
 import type { FenceAdmission } from '../../inputs/discovery/admission.ts';
 import type { UnclearPeer } from '../../proxy/contract.ts';
@@ -12,10 +12,9 @@ import { lately } from '../adoption/readiness/situation.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
 import { createAddressOwners, createForeignerWatch } from '../identity/address-owners.ts';
 import { type MissingMembers, watchMissingMembers } from '../identity/missing-members.ts';
-import type { Rejoined } from '../identity/rejoin.ts';
 import { createRememberedMembers, type RememberedMembers } from '../identity/remembered-members.ts';
 import { createLabelCheck, createTemporaryAdmission } from '../identity/temporary-admission.ts';
-import { type AnsweredFence, isOfRing } from '../probe/fleet.ts';
+import { isOfRing } from '../probe/fleet.ts';
 import { createIdentityProbe, type IdentityProbe } from '../probe/identity-probe.ts';
 import { spokenTransport } from '../probe/ping.ts';
 import type { ProbeTarget } from '../probe/prober.ts';
@@ -23,8 +22,6 @@ import type { FenceEvidence } from './evidence.ts';
 import type { OwnAddresses } from './own-addresses.ts';
 import type { FenceParts } from './parts.ts';
 import type { Probes } from './probes.ts';
-import { ownMembers, rejoinFacts } from './rejoin-facts.ts';
-import { composeRepairs } from './repairs.ts';
 
 interface IdentityParts {
   /** What the state file remembers of the ring. */
@@ -37,18 +34,18 @@ interface IdentityParts {
   stage(): Stage;
 }
 
-interface FenceIdentity {
+export interface FenceIdentity {
   /** Resolves once the admission rules hold all that can be found out about `peer`. Never rejects. */
   ask(peer: UnclearPeer): Promise<void>;
   /** Asks members that look like another cluster's; resolves when all have answered or time is over. Never rejects. */
   findForeigners(): Promise<void>;
   readonly missing: MissingMembers;
-  /** Joins the halves of a split ring. Never rejects. Text says why nothing was tried. */
-  rejoin(): Promise<readonly Rejoined[] | string>;
-  /** Addresses of members whose failed join cannot be made up without the gossip keys. */
-  joinsWithoutKeys(): readonly string[];
-  /** Asks the app for its member table, and resolves to whether it was read. Never rejects. */
-  readTable(): Promise<boolean>;
+  /** The label mode of the app's frames when they leave the fence. */
+  labelMode(): LabelMode;
+  /** Whether another member at the address shows the ring's label or a fence of the ring. */
+  isProven(address: string): Promise<boolean>;
+  /** An app gossips at one address of a dual-stack pod. A ping to the other is refused, and its fence would report the app as down. */
+  isGossipAddress(address: string): boolean;
   start(): void;
   stop(): void;
 }
@@ -59,8 +56,6 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
   const { gossip } = fence.inspection;
   const { admission, evidence, probes, own, stage } = parts;
   const { ownLabelMs } = fence.proofs;
-  const isOurs = (other: AnsweredFence) => isOfRing(other, fence.config);
-  /** The label mode of the app's frames when they leave the fence. */
   const labelMode = () => {
     const { wire } = fence.labelModes;
     const now = stage();
@@ -72,7 +67,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
   const isFenced = async (address: string) => {
     if (adminPort === 0 || isStopped) return false;
     const answer = await probes.askAdmin(address);
-    return answer.outcome === 'fences' && answer.fences.some(isOurs);
+    return answer.outcome === 'fences' && answer.fences.some((other) => isOfRing(other, fence.config));
   };
   const showsLabel = createLabelCheck({
     round: () => (labelMode() === 'own' && !fence.config.isLabelShared ? round() : undefined),
@@ -114,7 +109,6 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
           // There are no secondary checks, because they only recognise members of this cluster.
           call: createIdentityProbe({ clock, round, secondaryChecks: [] }),
         });
-  /** An app gossips at one address of a dual-stack pod. A ping to the other is refused, and its fence would report the app as down. */
   const isGossipAddress = (address: string) =>
     !admission.hosts().some((host) => host.length > 1 && host.includes(address)) ||
     isIPv6(address) === isIPv6(gossip?.appAddress() ?? '');
@@ -135,60 +129,20 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     },
   });
   const isProven = async (address: string) => !own.has(address) && (await call(address, [])) === 'answered';
-  const repairs = composeRepairs(fence, {
-    port: own.port,
-    labelMode,
-    // At observe this fence has cost no join, and changes nothing.
-    listed: () => (stage() === 'observe' ? [] : admission.listed()),
-    isProven,
-    mayBeOurs: (address) => own.has(address) || context.admission().admits(address) || ownLabelMs(address) > 0,
-    isLocal: own.has,
-    ringAddresses: () => admission.expected(),
-    ringNow() {
-      if (fence.config.sources.length === 0) return 'no source lists the members: set admit.dns or admit.pods';
-      if (!admission.answered()) return 'the sources have not listed the members yet';
-      return {
-        addresses: admission.expected().filter((address) => !own.has(address) && isGossipAddress(address)),
-        known: ownMembers(fence, evidence.situation()),
-        facts: () => rejoinFacts(fence, admission, own),
-        async stageConflict(address) {
-          const answer =
-            fence.ring.leader.fencesAt(address) ?? (adminPort === 0 ? undefined : await probes.askAdmin(address));
-          const ours = answer?.outcome === 'fences' ? answer.fences.filter((one) => isOurs(one) && !one.starting) : [];
-          const far = ours.find((one) => Math.abs(STAGE_INDEX[one.stage] - STAGE_INDEX[stage()]) > 1);
-          return (
-            far &&
-            `its fence is at ${far.stage} and this one at ${stage()}, so they would cut each other off; bring them within one stage first`
-          );
-        },
-        async proves({ name, address }, sinceMs) {
-          const told = fence.ring.leader.fencesAt(address);
-          const isGuarded = told?.outcome === 'fences' && told.fences.some((one) => isOurs(one) && one.member === name);
-          const pingMs = fence.config.isLabelShared ? 0 : (gossip?.labelledPingMs(address) ?? 0);
-          const labelMs = Math.max(ownLabelMs(address), pingMs);
-          return isGuarded || labelMs >= sinceMs || isProven(address);
-        },
-      };
-    },
-  });
   return {
     async ask(peer) {
       const { address, appFrame } = peer;
-      if (appFrame !== undefined) await fence.app.ask(appFrame.label, { address, transport: appFrame.transport });
+      if (appFrame !== undefined) await fence.appLabel.ask(appFrame.label, { address, transport: appFrame.transport });
       else await Promise.all([known.ask(peer), owners.ask(peer.address)]);
     },
     findForeigners,
     missing,
-    rejoin: repairs.rejoin,
-    readTable: repairs.readTable,
-    joinsWithoutKeys: repairs.withoutKeys,
-    start() {
-      known.start();
-      repairs.start();
-    },
+    labelMode,
+    isProven,
+    isGossipAddress,
+    start: known.start,
     stop() {
       isStopped = true;
-      repairs.stop();
       known.stop();
     },
   };
@@ -228,7 +182,7 @@ function composeKnownMembers(
       };
     },
     transport: () => spokenTransport(fence.counterBuffers()),
-    app: () => fence.app.learned,
+    app: () => fence.appLabel.learned,
     save: (known) => void stateFile?.remember(name, label, known),
   });
   const recall = (address: string) => {

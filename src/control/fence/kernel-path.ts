@@ -15,8 +15,6 @@ export const TABLE_EVERY_MS = 20_000;
 export interface KernelPathParts {
   readonly evidence: Pick<FenceEvidence, 'situation'>;
   readonly machine: Pick<StageMachine, 'stage' | 'auto' | 'heldFrom'>;
-  /** Asks the app for its member table, and resolves to whether it was read. Never rejects. */
-  readTable(): Promise<boolean>;
 }
 
 export class KernelPath {
@@ -27,7 +25,6 @@ export class KernelPath {
   #stripped = 0;
   /** Whether the path has been open since the last time that a table was read with the path closed. */
   #hasMissedGossip = false;
-  #isReading = false;
 
   constructor(fence: FenceParts, parts: KernelPathParts) {
     this.#fence = fence;
@@ -60,13 +57,11 @@ export class KernelPath {
     // Without a new table at the closing, a member whose join the sample has missed would look split off.
     const isDue = isOpen ? nowMs - tableMs > Math.min(TABLE_EVERY_MS, windowMs / 2) : this.#hasMissedGossip;
     this.#hasMissedGossip ||= isOpen;
-    if (isDue && !this.#isReading) void this.#readTable();
+    if (isDue) void this.#readTable();
   }
 
   async #readTable(): Promise<void> {
-    this.#isReading = true;
-    if ((await this.#parts.readTable()) && this.#why !== undefined) this.#hasMissedGossip = false;
-    this.#isReading = false;
+    if ((await this.#fence.app.refreshView()) && this.#why !== undefined) this.#hasMissedGossip = false;
   }
 
   #facts(nowMs: number) {

@@ -6,6 +6,7 @@ import type { Contact } from '../../core/gossip/open-joins.ts';
 import type { GossipView } from '../../core/gossip/view.ts';
 import type { AppModes, LearnedLabel } from '../../core/policy/learned-label.ts';
 import type { Stage } from '../../core/policy/stage.ts';
+import type { PushPullNode } from '../../core/protocol/messages.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import type { FenceTls } from '../../inputs/config/secrets/certificates.ts';
 import type { LastGoodFiles } from '../../inputs/config/secrets/watched-files.ts';
@@ -15,6 +16,7 @@ import type { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
 import type { Network } from '../../proxy/network.ts';
 import type { FirstStage, HeldStage } from '../adoption/starter.ts';
 import type { StateFile } from '../adoption/state-file.ts';
+import type { PushPullAnswer } from '../probe/push-pull.ts';
 import type { SharedAnswers } from '../probe/shared-answers.ts';
 import type { Engines } from './engines.ts';
 import type { FenceInspection } from './inspection.ts';
@@ -65,6 +67,21 @@ export interface FenceEnv {
   readonly held?: ReadonlyMap<string, HeldStage>;
 }
 
+/** The transport to speak to the app, and an address whose family is tried first. */
+export type AppContact = Omit<Contact, 'atMs'>;
+
+/** The app behind a fence (app.ts). */
+export interface App {
+  /** As configured, or else as gossip has shown. */
+  transport(): Contact['transport'] | undefined;
+  /** Asks for the member table. The answer is always fresh, and feeds nothing. Rejects if the network namespace has disappeared. */
+  table(contact: AppContact): Promise<PushPullAnswer>;
+  /** The same, in a push/pull that brings `rows` to the app. */
+  tell(contact: AppContact, rows: readonly PushPullNode[], readsInstances?: boolean): Promise<PushPullAnswer>;
+  /** Feeds the member table to the gossip view, one question at a time. Resolves to whether it did. Never rejects. */
+  refreshView(): Promise<boolean>;
+}
+
 /** What a fence has learned of its app's label (app-modes.ts). */
 export interface LearnedModes {
   /** Undefined until the app has shown its label, and where the fence learns nothing. */
@@ -74,7 +91,7 @@ export interface LearnedModes {
   /** Call it before the rules get a new stage. */
   enter(stage: Stage): void;
   /** Asks the app whether it has the label of an outbound frame. Resolves once the answer is in force. Never rejects. */
-  ask(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<void>;
+  ask(label: Uint8Array, contact: AppContact): Promise<void>;
 }
 
 /** The fence as its parts see it. `path` does not exist yet while they are created. */
@@ -88,7 +105,8 @@ export interface FenceParts {
   readonly firstStage: FirstStage;
   /** The label modes in force: the written ones, and those that were learned from the app. */
   readonly labelModes: AppModes;
-  readonly app: LearnedModes;
+  readonly appLabel: LearnedModes;
+  readonly app: App;
   readonly rules: { readonly current: FenceRules };
   readonly context: FenceContext;
   readonly proofs: LabelProofs;

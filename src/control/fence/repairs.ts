@@ -1,37 +1,26 @@
 /**
  * Repairs what happened to an app in the seconds before its fence: a failed join (identity/late-joins.ts), and another ring's members in its table
- * (identity/foreign-removal.ts). On request it also joins the halves of a split ring (identity/rejoin.ts). This file gives them, and the
- * question for the app's member table (identity/app-table.ts), their connections to the app and its peers.
+ * (identity/foreign-removal.ts). On request it also joins the halves of a split ring (identity/rejoin.ts). This file gives them their
+ * connections to the app and its peers, and what the fence knows of the ring.
  */
 
-import { appLabelMismatch } from '../../core/gossip/app-label.ts';
 import type { Contact } from '../../core/gossip/open-joins.ts';
-import type { LabelMode } from '../../core/policy/stage.ts';
+import { STAGE_INDEX } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
-import { appSeals } from '../../proxy/app.ts';
-import { type AppTableOptions, askFirstTable, readAppTable } from '../identity/app-table.ts';
 import { createForeignRemoval } from '../identity/foreign-removal.ts';
-import { createLateJoins, type LateJoins, type LateJoinsOptions } from '../identity/late-joins.ts';
+import { createLateJoins, type LateJoins } from '../identity/late-joins.ts';
 import { type Rejoined, type RejoinOptions, rejoin } from '../identity/rejoin.ts';
-import { sealOf, spokenTransport } from '../probe/ping.ts';
+import { type AnsweredFence, isOfRing } from '../probe/fleet.ts';
+import { sealOf } from '../probe/ping.ts';
 import { type PushPullAnswer, pushPull } from '../probe/push-pull.ts';
 import { shareAnswers } from '../probe/shared-answers.ts';
-import { keyringInUse, pushPullWithApp } from './app-connection.ts';
+import type { FenceAdoption } from './adoption.ts';
+import { keyringInUse } from './app-connection.ts';
 import type { FenceParts } from './parts.ts';
+import { ownMembers, rejoinFacts } from './rejoin-facts.ts';
 
-interface RepairsParts extends Pick<LateJoinsOptions, 'listed' | 'isProven' | 'mayBeOurs' | 'isLocal' | 'port'> {
-  /** The label mode of the app's frames when they leave the fence. */
-  labelMode(): LabelMode;
-  /** The addresses that the sources list, at every stage. */
-  ringAddresses(): readonly string[];
-  /** What a rejoin must know of the ring, or why there can be none. */
-  ringNow(): Pick<RejoinOptions, 'addresses' | 'facts' | 'known' | 'proves' | 'stageConflict'> | string;
-}
-
-interface Repairs extends LateJoins {
-  /** As `readAppTable`. */
-  readTable(): Promise<boolean>;
+export interface Repairs extends LateJoins {
   /** Never rejects. Text says why nothing was tried. */
   rejoin(): Promise<readonly Rejoined[] | string>;
 }
@@ -46,31 +35,37 @@ const NAMES_LOGGED = 10;
 
 const NO_REPAIRS: Repairs = {
   withoutKeys: () => [],
-  readTable: async () => false,
   rejoin: async () => 'it takes a transparent fence with inspection',
   start() {},
   stop() {},
 };
 
 /** Does nothing in listen mode, where the app has no seconds without its fence, and while inspection is off. */
-export function composeRepairs(fence: FenceParts, parts: RepairsParts): Repairs {
+export function composeRepairs(fence: FenceParts, adoption: FenceAdoption): Repairs {
   const { context } = fence;
   const { clock, network } = fence.env;
   const { gossip } = fence.inspection;
   const { streams } = fence.tls;
   if (gossip === undefined || fence.config.mode.kind !== 'transparent') return NO_REPAIRS;
-  const { port } = parts;
+  const { admission, identity, machine, own } = adoption;
+  const { port } = own;
   const { label } = context;
   const common = { clock, network, label, tls: streams.tls, limits: streams.limits, localAddress: undefined };
-  const toApp: Send = (contact, rows, readsInstances) => pushPullWithApp(fence, contact, rows, readsInstances);
+  const toApp: Send = (contact, rows, readsInstances) => fence.app.tell(contact, rows, readsInstances);
   const toPeer: Send = ({ address, transport }, rows, readsInstances = false) => {
-    const [labelMode, keys] = [parts.labelMode(), keyringInUse(context)];
+    const [labelMode, keys] = [identity.labelMode(), keyringInUse(context)];
     const seal =
       keys && sealOf({ config: { ...fence.config, labelModes: fence.labelModes }, context }, keys, labelMode);
     return pushPull({ ...common, transport, labelMode, seal, readsInstances }, { address, port }, rows);
   };
   const lateJoins = createLateJoins({
-    ...parts,
+    port,
+    // At observe this fence has cost no join, and changes nothing.
+    listed: () => (machine.stage() === 'observe' ? [] : admission.listed()),
+    isProven: identity.isProven,
+    mayBeOurs: (address) =>
+      own.has(address) || context.admission().admits(address) || fence.proofs.ownLabelMs(address) > 0,
+    isLocal: own.has,
     clock,
     joins: gossip.openJoins,
     toPeer,
@@ -102,27 +97,13 @@ export function composeRepairs(fence: FenceParts, parts: RepairsParts): Repairs 
       );
     },
   });
-  const appTransport = () =>
-    streams.transport === 'auto' ? spokenTransport(fence.counterBuffers()) : streams.transport;
-  const appContact = () => {
-    const [transport, appLabel] = [appTransport(), gossip.appLabel()];
-    const address = gossip.appAddress() ?? parts.ringAddresses()[0];
-    const isUnderstood =
-      appLabel !== undefined &&
-      appLabelMismatch(appLabel, fence.labelModes.sends) === undefined &&
-      (appSeals(context) === false || keyringInUse(context) !== undefined);
-    return address !== undefined && transport !== undefined && isUnderstood ? { address, transport } : undefined;
-  };
-  const rowsMax = streams.limits.pushPullNodes;
-  const appTable: AppTableOptions = { clock, gossip, rowsMax, contact: appContact, toApp: (to) => toApp(to, []) };
-  let stopAsking = () => {};
   let isStopped = false;
   const rejoinNow: Repairs['rejoin'] = async () => {
-    const ring = parts.ringNow();
+    const ring = ringNow(fence, adoption);
     if (typeof ring === 'string') return ring;
     const [first] = ring.addresses;
     if (first === undefined) return [];
-    const transport = appTransport();
+    const transport = fence.app.transport();
     if (transport === undefined) return 'the fence has seen no gossip of its app yet; run this at another member';
     const send = async (to: Send, address: string, rows: readonly PushPullNode[]): Promise<PushPullAnswer> =>
       isStopped ? { outcome: 'failed' } : to({ address, transport }, rows, rows.length === 0);
@@ -130,7 +111,7 @@ export function composeRepairs(fence: FenceParts, parts: RepairsParts): Repairs 
       ...ring,
       clock,
       port,
-      isLocal: parts.isLocal,
+      isLocal: own.has,
       toPeer: (address, rows) => send(toPeer, address, rows),
       toApp: (rows) => send(toApp, gossip.appAddress() ?? first, rows),
     });
@@ -140,19 +121,51 @@ export function composeRepairs(fence: FenceParts, parts: RepairsParts): Repairs 
   const once = shareAnswers<readonly Rejoined[] | string>();
   return {
     withoutKeys: lateJoins.withoutKeys,
-    readTable: () => readAppTable(appTable),
     // The pod's network namespace may disappear while its addresses are read.
     rejoin: () => once('', rejoinNow).catch((error: Error) => escapeText(error.message)),
     start() {
       lateJoins.start();
       removal.start();
-      if (fence.env.foundRunning === true) stopAsking = askFirstTable(appTable);
     },
     stop() {
       isStopped = true;
       lateJoins.stop();
       removal.stop();
-      stopAsking();
+    },
+  };
+}
+
+/** What a rejoin must know of the ring, or why there can be none. */
+function ringNow(
+  fence: FenceParts,
+  { admission, evidence, identity, machine, own, probes }: FenceAdoption,
+): Pick<RejoinOptions, 'addresses' | 'facts' | 'known' | 'proves' | 'stageConflict'> | string {
+  const { adminPort } = fence.env;
+  const { gossip } = fence.inspection;
+  const { stage } = machine;
+  const isOurs = (other: AnsweredFence) => isOfRing(other, fence.config);
+  if (fence.config.sources.length === 0) return 'no source lists the members: set admit.dns or admit.pods';
+  if (!admission.answered()) return 'the sources have not listed the members yet';
+  return {
+    addresses: admission.expected().filter((address) => !own.has(address) && identity.isGossipAddress(address)),
+    known: ownMembers(fence, evidence.situation()),
+    facts: () => rejoinFacts(fence, admission, own),
+    async stageConflict(address) {
+      const answer =
+        fence.ring.leader.fencesAt(address) ?? (adminPort === 0 ? undefined : await probes.askAdmin(address));
+      const ours = answer?.outcome === 'fences' ? answer.fences.filter((one) => isOurs(one) && !one.starting) : [];
+      const far = ours.find((one) => Math.abs(STAGE_INDEX[one.stage] - STAGE_INDEX[stage()]) > 1);
+      return (
+        far &&
+        `its fence is at ${far.stage} and this one at ${stage()}, so they would cut each other off; bring them within one stage first`
+      );
+    },
+    async proves({ name, address }, sinceMs) {
+      const told = fence.ring.leader.fencesAt(address);
+      const isGuarded = told?.outcome === 'fences' && told.fences.some((one) => isOurs(one) && one.member === name);
+      const pingMs = fence.config.isLabelShared ? 0 : (gossip?.labelledPingMs(address) ?? 0);
+      const labelMs = Math.max(fence.proofs.ownLabelMs(address), pingMs);
+      return isGuarded || labelMs >= sinceMs || identity.isProven(address);
     },
   };
 }

@@ -10,13 +10,14 @@ function start(mode: object, remembered: string[] = []) {
   const told: string[] = [];
   const fence = {
     config: { mode },
+    app: { refreshView: async () => ++world.reads > 0 },
     path: { isBlocked: () => world.isBlocked },
     context: { now: () => world.nowMs },
     setRules: ({ addresses }: { addresses: { members: string[] } }) => told.push(addresses.members.join(' ')),
   };
   const evidence = { knownAddresses: () => ({ members: world.members, foreigners: [] }) };
   const before = { addresses: remembered.map((address) => ({ address })) };
-  const look = keepHoldCurrent(fence as never, evidence, before as never, async () => ++world.reads > 0);
+  const look = keepHoldCurrent(fence as never, evidence, before as never);
   return (change: Partial<typeof world>) => {
     Object.assign(world, change);
     look();

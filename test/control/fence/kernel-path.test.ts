@@ -36,12 +36,12 @@ function setUp(kernelPath = true) {
   const fence = {
     ...{ ...state, config, rules, tls: { streams: config.streams } },
     ring: { leader: { ...NO_LEADER, goal: () => world.goal } },
+    app: { refreshView: async () => ++world.asked > 0 && world.answers },
     setRules: async (change: RulesChange) => rules.change(change),
   };
   const path = new KernelPath(fence as unknown as FenceParts, {
     evidence: { situation: () => situation([row({ inDns: true })], world.change) },
     machine: { stage: () => 'accept', auto: () => world.auto, heldFrom: () => undefined },
-    readTable: async () => ++world.asked > 0 && world.answers,
   });
   /** Gives whether the rules have the path open afterwards. */
   const look = async () => {

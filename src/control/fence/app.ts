@@ -1,0 +1,108 @@
+/** The app behind one fence: all of the fence's own push/pulls with it start here. */
+
+import { appLabelMismatch } from '../../core/gossip/app-label.ts';
+import { appSealForm } from '../../core/policy/decide.ts';
+import type { LearnedLabel } from '../../core/policy/learned-label.ts';
+import type { PushPullNode } from '../../core/protocol/messages.ts';
+import { appSeals } from '../../proxy/app.ts';
+import type { MemberTransport } from '../probe/member-stream.ts';
+import { spokenTransport } from '../probe/ping.ts';
+import { type PushPullAnswer, pushPull } from '../probe/push-pull.ts';
+import { shareAnswers } from '../probe/shared-answers.ts';
+import { keyringInUse, sendToApp } from './app-connection.ts';
+import type { App, AppContact, FenceParts } from './parts.ts';
+
+/** How often the fence looks whether it can ask for the first table, and after how many looks it gives up. */
+const FIRST_TABLE = { everyMs: 1_000, looksMax: 30 } as const;
+
+type Parts = Pick<
+  FenceParts,
+  'config' | 'context' | 'env' | 'tls' | 'labelModes' | 'appLabel' | 'inspection' | 'counterBuffers'
+>;
+
+export class FenceApp implements App {
+  readonly #fence: Parts;
+  readonly #listed: () => readonly string[];
+  readonly #once = shareAnswers<boolean>();
+  #cancel = () => {};
+
+  /** `listed` gives the addresses that the ring's sources list. */
+  constructor(fence: Parts, listed: () => readonly string[]) {
+    this.#fence = fence;
+    this.#listed = listed;
+  }
+
+  get learned(): LearnedLabel | undefined {
+    return this.#fence.appLabel.learned;
+  }
+
+  transport(): MemberTransport | undefined {
+    const { transport } = this.#fence.tls.streams;
+    return transport === 'auto' ? spokenTransport(this.#fence.counterBuffers()) : transport;
+  }
+
+  table(contact: AppContact): Promise<PushPullAnswer> {
+    return this.tell(contact, []);
+  }
+
+  async tell(contact: AppContact, rows: readonly PushPullNode[], readsInstances = false): Promise<PushPullAnswer> {
+    const { labelModes, context, tls } = this.#fence;
+    const { appLabel: label = context.label } = labelModes;
+    const labelMode = labelModes.takes === 'own' ? 'own' : 'none';
+    const aad = appSealForm(labelModes, labelMode === 'own') === 'label' ? label : new Uint8Array(0);
+    const { limits } = tls.streams;
+    const table = await sendToApp(this.#fence, contact, async ({ keyring, ...how }, app) => {
+      const seal = keyring && { keyring, aad };
+      const answer = await pushPull({ ...how, limits, label, labelMode, seal, readsInstances }, app, rows);
+      return answer.outcome === 'failed' ? undefined : answer;
+    });
+    return table ?? { outcome: 'failed' };
+  }
+
+  async refreshView(): Promise<boolean> {
+    const { config, env, inspection, tls } = this.#fence;
+    // Gossip may go past a listen fence, and then the app's table must not make a step look safe.
+    const contact = config.mode.kind === 'transparent' ? this.#contact() : undefined;
+    if (contact === undefined) return false;
+    return this.#once('', async () => {
+      const answer = await this.table(contact).catch(() => undefined);
+      // A table above the shield's limit must pass through the fence, where it is recorded as an objection to `accept`.
+      if (answer?.outcome !== 'table' || answer.rows.length > tls.streams.limits.pushPullNodes) return false;
+      inspection.gossip?.appTable({ ...contact, atMs: env.clock.now() }, answer.rows);
+      return true;
+    });
+  }
+
+  /**
+   * Asks an app that was running before its fence for its table, at most once, because its next push/pull may be minutes away. Until a table was read, no
+   * step is safe, and no member is stripped for having the name of another ring's pod.
+   */
+  start(): void {
+    if (this.#fence.env.foundRunning === true) this.#awaitFirstTable(FIRST_TABLE.looksMax);
+  }
+
+  stop(): void {
+    this.#cancel();
+  }
+
+  #awaitFirstTable(looksLeft: number): void {
+    const { env, inspection } = this.#fence;
+    this.#cancel = env.clock.after(FIRST_TABLE.everyMs, () => {
+      if (inspection.gossip?.tableMs() !== 0 || looksLeft === 0) return;
+      if (this.#contact() === undefined) this.#awaitFirstTable(looksLeft - 1);
+      else void this.refreshView();
+    });
+  }
+
+  /** Undefined until the app's own frames have shown how to speak to it, so that it logs no error. */
+  #contact(): AppContact | undefined {
+    const { context, inspection, labelModes } = this.#fence;
+    const [transport, appLabel] = [this.transport(), inspection.gossip?.appLabel()];
+    const address = inspection.gossip?.appAddress() ?? this.#listed()[0];
+    const isUnderstood =
+      appLabel !== undefined &&
+      appLabelMismatch(appLabel, labelModes.sends) === undefined &&
+      (appSeals(context) === false || keyringInUse(context) !== undefined);
+    return address !== undefined && transport !== undefined && isUnderstood ? { address, transport } : undefined;
+  }
+}

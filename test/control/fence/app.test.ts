@@ -1,0 +1,79 @@
+import t from 'tap';
+import { FenceApp } from '../../../src/control/fence/app.ts';
+import { createGossipView } from '../../../src/core/gossip/view.ts';
+import { NO_IDENTITY_RULES } from '../../../src/core/policy/admission.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { configOf } from './config-kit.ts';
+import { fenceState } from './state-kit.ts';
+
+const row = (i: number) => ({
+  ...{ Name: `m-${i}`, Addr: Uint8Array.of(10, 0, 0, i), Port: 7946, Meta: new Uint8Array(0) },
+  ...{ Incarnation: 1, State: 0, Vsn: Uint8Array.of(1, 5, 2, 0, 0, 0) },
+});
+
+function scene(pushPullNodes = 2, kind = 'transparent') {
+  const clock = createFakeClock();
+  const gossip = createGossipView({ startedMs: 0, identity: NO_IDENTITY_RULES, graceMs: 0, proven: () => false });
+  const app = { hasGossiped: false, asked: 0 };
+  const fence = {
+    config: { mode: { kind } },
+    env: { clock, foundRunning: true },
+    labelModes: configOf().labelModes,
+    context: { ...fenceState().fence.context, payload: { keyring: () => ({}) } },
+    tls: { streams: { transport: 'native', limits: { pushPullNodes } } },
+    inspection: {
+      gossip: Object.assign(gossip, { appLabel: () => (app.hasGossiped ? { labelState: 'none' } : undefined) }),
+    },
+  };
+  const fenceApp = new FenceApp(fence as never, () => ['10.0.0.1']);
+  fenceApp.tell = async () => {
+    app.asked++;
+    return { outcome: 'table', rows: [row(1), row(2)] };
+  };
+  fenceApp.start();
+  return { clock, gossip, app, fenceApp, names: () => gossip.members(clock.now()).map(({ name }) => name) };
+}
+
+t.test('the app is asked once, after it has gossiped', async (t) => {
+  const { clock, gossip, app, names } = scene();
+  await clock.pass(5_000);
+  t.equal(app.asked, 0);
+  app.hasGossiped = true;
+  await clock.pass(5_000);
+  t.strictSame([app.asked, names(), gossip.tableMs() > 0], [1, ['m-1', 'm-2'], true]);
+});
+
+t.test("a table beyond the shield's limit makes no step safe", async (t) => {
+  const { clock, gossip, app } = scene(1);
+  app.hasGossiped = true;
+  await clock.pass(5_000);
+  t.strictSame([app.asked, gossip.tableMs()], [1, 0]);
+});
+
+t.test('it is not asked once a table was read, or the fence has stopped', async (t) => {
+  const [read, stopped] = [scene(), scene()];
+  read.gossip.appTable({ address: '10.0.0.1', transport: 'native', atMs: 1 }, [row(1)]);
+  stopped.fenceApp.stop();
+  for (const { clock, app } of [read, stopped]) {
+    app.hasGossiped = true;
+    await clock.pass(5_000);
+    t.equal(app.asked, 0);
+  }
+});
+
+t.test('two who refresh the view share one question, and who wants the table gets a fresh one', async (t) => {
+  const { app, fenceApp, names } = scene();
+  const table = () => fenceApp.table({ address: '10.0.0.1', transport: 'native' });
+  app.hasGossiped = true;
+  await table();
+  t.strictSame([app.asked, names()], [1, []]);
+  await Promise.all([fenceApp.refreshView(), fenceApp.refreshView(), table()]);
+  t.strictSame([app.asked, names()], [3, ['m-1', 'm-2']]);
+  t.strictSame([await fenceApp.refreshView(), app.asked], [true, 4]);
+});
+
+t.test("a listen fence's view is never fed", async (t) => {
+  const { app, fenceApp, names } = scene(2, 'listen');
+  app.hasGossiped = true;
+  t.strictSame([await fenceApp.refreshView(), names()], [false, []]);
+});
