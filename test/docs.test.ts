@@ -10,8 +10,8 @@ import { REASON_SENTENCES, REJECT_REASONS } from '../src/core/policy/reason.ts';
 import { parseConfig } from '../src/inputs/config/load.ts';
 import { WEBHOOK_METRICS } from '../src/modes/webhook/metrics.ts';
 import { INSPECTION_SKIP_REASONS } from '../src/proxy/inspection/queue.ts';
-import { METRICS } from '../src/report/metrics/fence-metrics.ts';
-import { GATEWAY_METRICS, RING_METRICS } from '../src/report/metrics/ring-metrics.ts';
+import { GATEWAY_METRICS } from '../src/report/metrics/gateway-metrics.ts';
+import { METRICS } from '../src/report/metrics/table.ts';
 import { containing, matches } from './matches.ts';
 
 const read = (file: string): string => readFileSync(file, 'utf8');
@@ -45,7 +45,7 @@ t.test(
 );
 
 t.test('every metric is explained, and no page names one that does not exist', async (t) => {
-  const tables = [...METRICS, ...RING_METRICS, ...GATEWAY_METRICS].map(({ name }) => name);
+  const tables = [...METRICS, ...GATEWAY_METRICS].map(({ name }) => name);
   for (const name of tables) matches(t, metrics, containing(`\`${name}`), name);
   const process = ['config_last_reload_successful', 'config_last_reload_success_timestamp_seconds', 'build_info'];
   const webhook = WEBHOOK_METRICS.map(({ name }) => name);

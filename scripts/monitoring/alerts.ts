@@ -187,13 +187,10 @@ export const ALERTS: readonly Alert[] = [
       'max',
       RING,
       [
-        'ringfence_fences',
-        `and on (${TARGET}, fence) (`,
-        '  ringfence_admission_dns_addresses == 0',
-        '  or time() - ringfence_admission_dns_last_success_timestamp_seconds > 300',
-        '  or time() - ringfence_admission_pods_last_success_timestamp_seconds > 300',
-        '  or ringfence_gateway_api_problem == 1',
-        ')',
+        `${block(withRing(EVERYWHERE, 'ringfence_admission_dns_addresses'))} == 0`,
+        `or time() - ${block(withRing(EVERYWHERE, 'ringfence_admission_dns_last_success_timestamp_seconds'))} > 300`,
+        `or time() - ${block(withRing(EVERYWHERE, 'ringfence_admission_pods_last_success_timestamp_seconds'))} > 300`,
+        `or ringfence_fences and on (${TARGET}) ringfence_gateway_api_problem == 1`,
       ].join('\n'),
     ),
     for: '5m',
@@ -213,7 +210,7 @@ export const ALERTS: readonly Alert[] = [
   {
     name: 'RingfenceCertificateProblem',
     severity: 'warning',
-    expr: `max by (${RING}) (ringfence_fences and on (${TARGET}, fence) ringfence_tls_problem == 1)`,
+    expr: `${aggregate('max', RING, withRing(EVERYWHERE, 'ringfence_tls_problem'))} > 0`,
     for: '5m',
     summary: `A fence of ring ${THE_RING} has a certificate that is unusable or expires within a day.`,
     description:

@@ -5,9 +5,7 @@ import { createRecentRejections, type RecentRejections } from '../../src/control
 import { createGossipView, type GossipView } from '../../src/core/gossip/view.ts';
 import type { Counters } from '../../src/core/policy/counters.ts';
 import type { Stage } from '../../src/core/policy/stage.ts';
-import { createMetrics } from '../../src/report/metrics/fence-metrics.ts';
 import type { MetricsPage } from '../../src/report/metrics/metrics-page.ts';
-import { createRingMetrics } from '../../src/report/metrics/ring-metrics.ts';
 import { row, situation } from '../control/adoption/readiness/evidence-rows.ts';
 import { changed, fenceState, type StateChange } from '../control/fence/state-kit.ts';
 import { ringsOf } from '../control/ring/rings-kit.ts';
@@ -15,6 +13,7 @@ import { START_MS } from '../core/gossip/frames.ts';
 import { alive, BASE } from '../core/gossip/merged-ring.ts';
 import { parseMetrics } from '../lab/metrics.ts';
 import { gatewayState } from '../report/admin/gateway-state.ts';
+import { gatewayMetrics, sidecarMetrics } from '../report/metrics/kit.ts';
 
 type Labels = Readonly<Record<string, string>>;
 export type Kind = 'sidecar' | 'gateway';
@@ -67,8 +66,14 @@ function member(name: string, cluster: string, stage: Stage, ring: GossipView, .
 
 function pageOf(kind: Kind, members: readonly ReturnType<typeof member>[], scene: Scene): MetricsPage {
   const fences = members.map(({ fence }) => fence);
-  if (kind === 'gateway') return createRingMetrics(ringsOf(fences), gatewayState(scene.gateway), '0');
-  return createMetrics(fences, '0', () => ({ successful: !scene.reloadFails, successMs: 0, problem: undefined }));
+  const lastReload = () => ({
+    successful: !scene.reloadFails,
+    successMs: 0,
+    problem: scene.reloadFails ? 'line 1 is wrong' : undefined,
+  });
+  return kind === 'gateway'
+    ? gatewayMetrics(ringsOf(fences), gatewayState(scene.gateway), lastReload)
+    : sidecarMetrics(fences, lastReload);
 }
 
 export function seriesName(name: string, labels: Labels): string {

@@ -262,13 +262,25 @@ groups:
       - alert: RingfenceAdmissionStale
         expr: |-
           max by (cluster, ring) (
-            ringfence_fences
-            and on (cluster, namespace, pod, job, instance, fence) (
-              ringfence_admission_dns_addresses == 0
-              or time() - ringfence_admission_dns_last_success_timestamp_seconds > 300
-              or time() - ringfence_admission_pods_last_success_timestamp_seconds > 300
-              or ringfence_gateway_api_problem == 1
-            )
+            (
+              ringfence_admission_dns_addresses{fence=""}
+              or ringfence_admission_dns_addresses
+                * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
+                group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
+            ) == 0
+            or time() - (
+              ringfence_admission_dns_last_success_timestamp_seconds{fence=""}
+              or ringfence_admission_dns_last_success_timestamp_seconds
+                * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
+                group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
+            ) > 300
+            or time() - (
+              ringfence_admission_pods_last_success_timestamp_seconds{fence=""}
+              or ringfence_admission_pods_last_success_timestamp_seconds
+                * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
+                group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
+            ) > 300
+            or ringfence_fences and on (cluster, namespace, pod, job, instance) ringfence_gateway_api_problem == 1
           )
         for: 5m
         labels:
@@ -287,7 +299,13 @@ groups:
           description: They run with their earlier settings. Run `ringfence status` to see why, and correct the file before they restart.
           runbook_url: docs/monitoring.md#ringfencereloadfailed
       - alert: RingfenceCertificateProblem
-        expr: max by (cluster, ring) (ringfence_fences and on (cluster, namespace, pod, job, instance, fence) ringfence_tls_problem == 1)
+        expr: |-
+          max by (cluster, ring) (
+            ringfence_tls_problem{fence=""}
+            or ringfence_tls_problem
+              * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
+              group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
+          ) > 0
         for: 5m
         labels:
           severity: warning

@@ -3,7 +3,6 @@
 import { once } from 'node:events';
 import { connect, createServer, Socket } from 'node:net';
 import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
-import { VERSION } from '../../base/process/version.ts';
 import { createEngines } from '../../control/fence/engines.ts';
 import { Fence } from '../../control/fence/fence.ts';
 import type { FenceSink } from '../../control/fence/parts.ts';
@@ -22,7 +21,7 @@ import type { ListenPath } from '../../proxy/listen/listen.ts';
 import { OWN_NETWORK } from '../../proxy/network.ts';
 import type { Story } from '../../report/admin/overview/model.ts';
 import { startAdmin } from '../../report/admin/server.ts';
-import { createMetrics } from '../../report/metrics/fence-metrics.ts';
+import { createMetrics } from '../../report/metrics/metrics.ts';
 import type { Narrator } from './narrator.ts';
 import { STREAMS_MAX } from './settings.ts';
 import type { ConnectPod, PodSpec, Rejected, StoryFences } from './story.ts';
@@ -68,7 +67,7 @@ export async function openDemoFences(
   // Only metrics keep the others: the fence of a dead pod is not ready, and would list its last members for ever.
   const running = rings.fences;
   const readiness = createReadyChecks(running, { info: () => undefined, warn: () => undefined });
-  const page = createMetrics(all, VERSION);
+  const page = createMetrics({ ...processState(rings, readiness.of), fences: all });
   const metrics = async () => ({ contentType: page.contentType, body: await page.render() });
   const state = { ...processState(rings, readiness.of), metrics };
   const admin = await startAdmin(state, { address: { address: '127.0.0.1', port: adminPort }, writeToken: '', story });

@@ -8,7 +8,7 @@ import { escapeBytes } from '../../core/protocol/codec/text.ts';
 import { hasForeignFence } from '../adoption/readiness/evidence.ts';
 import { knownForeigners } from '../fence/known-foreigners.ts';
 import type { FenceState } from '../fence/state.ts';
-import { type JudgedMember, judgedMembers } from './members.ts';
+import type { JudgedMember } from './members.ts';
 
 /** Names are as gossip has them, and not escaped. */
 export interface Split {
@@ -110,14 +110,4 @@ export function countSuspects({ members, warnings, disputed }: Suspicions): numb
   );
   const doubted = [...guarded, ...disputed.keys()].map(({ member }) => member);
   return new Set([...warnings, ...doubted].map(({ name }) => name)).size;
-}
-
-/** The same for one fence. Undefined while inspection is off. */
-export function countSuspectsOf(fence: FenceState): number | undefined {
-  const { gossip } = fence.inspection;
-  if (gossip === undefined) return undefined;
-  const [nowMs, members] = [fence.context.now(), judgedMembers(fence)];
-  const claimed = gossip.foreignTuples(nowMs).filter(({ own }) => own);
-  const claims = new Map(claimed.map((tuple) => [tupleKey(tuple), tuple.label]));
-  return countSuspects({ members, warnings: gossip.warnings(nowMs), disputed: disputedAmong(members, claims) });
 }

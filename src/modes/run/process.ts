@@ -16,8 +16,7 @@ import type { Config } from '../../inputs/config/resolve.ts';
 import type { Cut } from '../../proxy/contract.ts';
 import { type AdminServer, startAdmin } from '../../report/admin/server.ts';
 import type { ProcessState } from '../../report/admin/state.ts';
-import { createMetrics } from '../../report/metrics/fence-metrics.ts';
-import { createRingMetrics } from '../../report/metrics/ring-metrics.ts';
+import { createMetrics } from '../../report/metrics/metrics.ts';
 import { createReadyChecks, type ReadyChecks } from './ready-checks.ts';
 
 export interface RunningFences {
@@ -101,8 +100,7 @@ export function processState(
   gateway?: GatewayState,
 ): ProcessState {
   const { fences } = rings;
-  const page =
-    gateway === undefined ? createMetrics(fences, VERSION, config) : createRingMetrics(rings, gateway, VERSION, config);
+  const page = createMetrics({ version: VERSION, rings, fences, gateway }, config);
   return {
     version: VERSION,
     rings,

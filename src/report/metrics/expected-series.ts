@@ -1,6 +1,6 @@
 /**
  * Tells which series a fence can have. These are shown from the start, at zero; the others would only make the page longer. A series that is missing here is
- * still shown once it has counted anything (fence-metrics.ts).
+ * still shown once it has counted anything (table.ts).
  */
 
 import { canEnter, type FenceState, guardsOutbound } from '../../control/fence/state.ts';

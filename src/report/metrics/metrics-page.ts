@@ -17,7 +17,7 @@ export interface MetricValue {
   readonly metricName?: string;
 }
 
-interface MetricHead {
+export interface MetricHead {
   readonly name: string;
   readonly type: 'counter' | 'gauge' | 'histogram';
   readonly help: string;
@@ -30,7 +30,7 @@ export interface MetricSpec<Scrape> extends MetricHead {
 
 interface OpenPage extends MetricsPage {
   /** `values` is called with each `render`. */
-  add(head: MetricHead, values: () => MetricValue[]): void;
+  add(head: MetricHead, values: () => readonly MetricValue[]): void;
 }
 
 export function createPage(): OpenPage {

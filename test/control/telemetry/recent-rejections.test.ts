@@ -10,8 +10,8 @@ import {
   REJECTIONS_PER_SECOND_MAX,
 } from '../../../src/control/telemetry/recent-rejections.ts';
 import type { FrameSource } from '../../../src/core/gossip/gossip.ts';
-import { createMetrics } from '../../../src/report/metrics/fence-metrics.ts';
 import { matches } from '../../matches.ts';
+import { sidecarMetrics } from '../../report/metrics/kit.ts';
 import { changed, fenceState } from '../fence/state-kit.ts';
 import { parsePage, rejection } from './helpers.ts';
 
@@ -163,7 +163,7 @@ t.test('no label breaks the metrics page, whatever its bytes', async (t) => {
         const sightings = createRecentRejections({ windowMs: WINDOW_MS });
         for (const label of labels) sightings.note(rejection({ label }));
         const { fence } = fenceState({ context: { now: () => 1_000 }, rejections: sightings });
-        const page = parsePage(await createMetrics([fence], '0').render());
+        const page = parsePage(await sidecarMetrics([fence]).render());
         const infos = [...page.keys()].filter((name) => name.startsWith('ringfence_foreign_label_info'));
         return (
           infos.length <= 20 &&

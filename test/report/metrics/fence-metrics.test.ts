@@ -9,13 +9,14 @@ import { DROP_REASONS, frameCells, type TrafficClass } from '../../../src/core/p
 import { createSnapshot, decide, type Facts } from '../../../src/core/policy/decide.ts';
 import { REJECT_REASONS } from '../../../src/core/policy/reason.ts';
 import type { FenceConfig } from '../../../src/inputs/config/resolve.ts';
-import { createMetrics, METRICS } from '../../../src/report/metrics/fence-metrics.ts';
+import { METRICS } from '../../../src/report/metrics/table.ts';
 import { configOf } from '../../control/fence/config-kit.ts';
 import { changed, fenceState } from '../../control/fence/state-kit.ts';
 import { parsePage } from '../../control/telemetry/helpers.ts';
 import { START_MS } from '../../core/gossip/frames.ts';
 import { mergedRing } from '../../core/gossip/merged-ring.ts';
 import { containing, lacks, matches } from '../../matches.ts';
+import { sidecarMetrics } from './kit.ts';
 
 /** The design's list, labels in its order; what this version cannot fill is left out below, with the reason. */
 const DESIGN: Readonly<Record<string, readonly string[]>> = {
@@ -74,20 +75,20 @@ const DESIGN: Readonly<Record<string, readonly string[]>> = {
 };
 
 t.test('what the kernel dropped is absent where it cannot be read, and no zero', async (t) => {
-  const page = await createMetrics([fenceState({ path: { bypassDropped: () => undefined } }).fence], '1.2.3').render();
+  const page = await sidecarMetrics([fenceState({ path: { bypassDropped: () => undefined } }).fence]).render();
   lacks(t, page, /^ringfence_bypass_dropped_total\{/m);
   const path = { bypassDropped: () => ({ inbound: 4, outbound: 2 }) };
-  const readable = await createMetrics([fenceState({ path }).fence], '1.2.3').render();
+  const readable = await sidecarMetrics([fenceState({ path }).fence]).render();
   matches(t, readable, containing('ringfence_bypass_dropped_total{fence="traces",direction="inbound"} 4'));
 });
 
 t.test('the watched configuration is there where there is one', async (t) => {
   const { fence } = fenceState();
   const last = { successful: false, successMs: 5_000, problem: 'x' };
-  const page = parsePage(await createMetrics([fence], '1.2.3', () => last).render());
+  const page = parsePage(await sidecarMetrics([fence], () => last).render());
   t.equal(page.get('ringfence_config_last_reload_successful'), 0);
   t.equal(page.get('ringfence_config_last_reload_success_timestamp_seconds'), 5);
-  lacks(t, await createMetrics([fence], '1.2.3').render(), /reload/, 'the demo has none');
+  lacks(t, await sidecarMetrics([fence]).render(), /reload/, 'the demo has none');
 });
 
 const RING_NAME = { kind: 'dns', name: 'ring.test', lastSuccessMs: 1_500, problem: undefined, addresses: 7 } as const;
@@ -98,7 +99,7 @@ t.test('the kernel path is there only with its setting', async (t) => {
   const seriesOf = async (state: KernelPathState | undefined) => {
     const { fence, counters } = fenceState({ adoption: { kernelPath: { state: () => state } } });
     counters.inKernel(15);
-    const page = [...parsePage(await createMetrics([fence], '0').render())];
+    const page = [...parsePage(await sidecarMetrics([fence]).render())];
     return page.flatMap(([name, value]) => (name.includes('kernel_path') ? value : []));
   };
   t.strictSame(await seriesOf(undefined), []);
@@ -125,7 +126,7 @@ t.test('names and labels are those of the design', async (t) => {
     inspection: { gossip: ring, skipped },
     adoption: { admission: { sources: () => [RING_NAME] } },
   });
-  const page = await createMetrics([fence], '1.2.3').render();
+  const page = await sidecarMetrics([fence]).render();
   for (const series of parsePage(page).keys()) {
     const name = series.replace(/\{.*$/, '').replace(/^ringfence_/, '');
     if (name === 'build_info' || name.startsWith('process_')) continue;
@@ -144,11 +145,11 @@ const WITH_KEYS = { encryption: { keyFiles: ['gossip.key'], reseal: false } };
 
 t.test('every reason is there at zero from the start, and none that cannot occur', async (t) => {
   const { fence } = fenceState({ config: WITH_KEYS });
-  const series = [...parsePage(await createMetrics([fence], '0').render())];
+  const series = [...parsePage(await sidecarMetrics([fence]).render())];
   const streams = { ...fence.config.streams, transport: 'alertmanager' } as const;
   const tls = {} as NonNullable<FenceConfig['tls']>;
   const overTls = fenceState({ config: { ...WITH_KEYS, streams, tls } }).fence;
-  const both = [...series, ...parsePage(await createMetrics([overTls], '0').render())];
+  const both = [...series, ...parsePage(await sidecarMetrics([overTls]).render())];
   for (const reason of REJECT_REASONS) {
     const there = both.filter(
       ([name]) => name.startsWith('ringfence_rejected_total') && name.includes(`reason="${reason}"`),
@@ -186,7 +187,7 @@ t.test('a listen fence shows less: no outbound streams, nothing past its ceiling
     t.ok(decision.wouldReject.length + decision.wouldStrand.length > 0);
     counters.counted(frameCells({ direction, transport: 'native', kind: 'packet' }, 'none', decision), 0);
   }
-  const names = [...parsePage(await createMetrics([fence], '0').render()).keys()];
+  const names = [...parsePage(await sidecarMetrics([fence]).render()).keys()];
   t.notOk(names.some((name) => /direction="outbound".*kind="stream".*verdict/.test(name)));
   t.notOk(
     names.some((name) => /dskit|not_intercepted|peer_not_admitted|label_missing|stage="label",?.*would/.test(name)),
@@ -227,7 +228,7 @@ t.test('what counted is shown, expected or not', async (t) => {
   counters.limited({ direction: 'outbound', transport: 'tls', kind: 'packet' }, 'own', 'streams_limit');
   counters.forwarded('inbound', 'packet', 0.0002);
   counters.forwarded('inbound', 'packet', 3);
-  const series = parsePage(await createMetrics([fence], '0').render());
+  const series = parsePage(await sidecarMetrics([fence]).render());
   const at = (name: string, labels: string) => series.get(`ringfence_${name}{fence="traces",${labels}}`);
   const native = 'direction="inbound",transport="native",kind="packet"';
   t.equal(at('frames_total', `${native},label_state="foreign",verdict="reject"`), 1);
@@ -285,7 +286,7 @@ t.test('gauges', async (t) => {
       evictions: () => ({ rejections: 1, foreignLabels: 2, foreignPeers: 3 }),
     },
   });
-  const series = parsePage(await createMetrics([fence, changed(fence, { config: { name: 'other' } })], '0').render());
+  const series = parsePage(await sidecarMetrics([fence, changed(fence, { config: { name: 'other' } })]).render());
   const at = (name: string, labels = '') => series.get(`ringfence_${name}{fence="traces"${labels}}`);
   t.equal(at('peers', ',label_state="own"'), 1, 'what is older than the window no longer counts');
   t.equal(at('peers', ',label_state="none"'), 1);
@@ -316,7 +317,7 @@ t.test('what the ring says, and what was not looked at', async (t) => {
     inspection: { gossip: mergedRing(), skipped },
   });
   counters.quarantined(3, 2);
-  const series = parsePage(await createMetrics([fence], '0').render());
+  const series = parsePage(await sidecarMetrics([fence]).render());
   const at = (name: string, labels = '') => series.get(`ringfence_${name}{fence="traces"${labels}}`);
   t.equal(at('members', ',state="alive"'), 3);
   t.equal(at('members', ',state="dead"'), 1);
@@ -330,7 +331,7 @@ t.test('what the ring says, and what was not looked at', async (t) => {
   for (const table of ['members', 'own_tuples', 'foreign_tuples', 'addresses', 'kv_keys', 'instances']) {
     t.equal(at('table_evictions_total', `,table="${table}"`), 0, table);
   }
-  const blind = await createMetrics([fenceState().fence], '0').render();
+  const blind = await sidecarMetrics([fenceState().fence]).render();
   lacks(t, blind, /^ringfence_(members|merge_alarms|merge_warnings|inspection_skipped_total)\{/m, 'unknown is no zero');
 });
 
@@ -340,7 +341,7 @@ t.test('each name of admit.dns has its series from the start', async (t) => {
   const { fence } = fenceState({
     adoption: { admission: { sources: () => [never, RING_NAME] }, evidence: { leftDns: () => [left, left] } },
   });
-  const page = parsePage(await createMetrics([fence], '1').render());
+  const page = parsePage(await sidecarMetrics([fence]).render());
   const series = (metric: string, name: string) =>
     page.get(`ringfence_admission_dns_${metric}{fence="traces",name="${name}"}`);
   t.equal(series('last_success_timestamp_seconds', 'late.test'), 0);
@@ -367,7 +368,7 @@ t.test('encrypted gossip in figures', async (t) => {
   counters.sealed('inbound', 'packet', 'label');
   counters.sealed('outbound', 'stream', 'no_key');
   counters.resealed('outbound', 'packet');
-  const page = parsePage(await createMetrics([fence], '1.2.3').render());
+  const page = parsePage(await sidecarMetrics([fence]).render());
   const at = (name: string, labels: string) => page.get(`ringfence_${name}{fence="traces"${labels}}`);
   t.equal(at('gossip_keys', ''), 2);
   t.equal(at('sealed_frames_total', ',direction="inbound",kind="packet",outcome="label"'), 2);
@@ -381,14 +382,13 @@ t.test('encrypted gossip in figures', async (t) => {
 });
 
 t.test('without keys nothing was ever opened', async (t) => {
-  const page = await createMetrics([fenceState().fence], '1.2.3').render();
+  const page = await sidecarMetrics([fenceState().fence]).render();
   lacks(t, page, /^ringfence_(re)?sealed_frames_total\{/m);
   matches(t, page, /^ringfence_gossip_keys\{fence="traces"\} 0$/m);
 });
 
 t.test("the fence's certificate in figures, only where there is one", async (t) => {
-  const page = async (tls: FenceState['tls']) =>
-    parsePage(await createMetrics([fenceState({ tls }).fence], '1.2.3').render());
+  const page = async (tls: FenceState['tls']) => parsePage(await sidecarMetrics([fenceState({ tls }).fence]).render());
   const at = (name: string) => `ringfence_tls_${name}{fence="traces"}`;
   const good = await page({ notAfterMs: () => 5_000, problem: () => undefined });
   t.equal(good.get(at('certificate_not_after_seconds')), 5);

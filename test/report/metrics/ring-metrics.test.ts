@@ -4,13 +4,14 @@ import t from 'tap';
 import type { FenceState } from '../../../src/control/fence/state.ts';
 import { createRecentRejections } from '../../../src/control/telemetry/recent-rejections.ts';
 import { COUNTER_BYTES } from '../../../src/core/policy/counters.ts';
-import { createRingMetrics, RING_SERIES_MAX } from '../../../src/report/metrics/ring-metrics.ts';
+import { RING_SERIES_MAX } from '../../../src/report/metrics/table.ts';
 import { fenceState, type StateChange } from '../../control/fence/state-kit.ts';
 import { ringsOf } from '../../control/ring/rings-kit.ts';
 import { parsePage, rejection } from '../../control/telemetry/helpers.ts';
 import { START_MS } from '../../core/gossip/frames.ts';
 import { mergedRing } from '../../core/gossip/merged-ring.ts';
 import { gatewayState, podState } from '../admin/gateway-state.ts';
+import { gatewayMetrics } from './kit.ts';
 
 const text = new TextEncoder();
 const member = (name: string, cluster: string, change: StateChange = {}) =>
@@ -26,7 +27,7 @@ function knockedAt(now: () => number) {
 }
 
 const render = async (fences: readonly FenceState[], gateway = gatewayState()) =>
-  parsePage(await createRingMetrics(ringsOf(fences), gateway, '1.2.3').render());
+  parsePage(await gatewayMetrics(ringsOf(fences), gateway).render());
 
 t.test('the fences of a ring are counted together, and each ring for itself', async (t) => {
   const a = member('default/a', 'tempo');
@@ -87,7 +88,7 @@ t.test('a ring has few series even when every counter has counted', async (t) =>
 t.test('counters keep what gone fences counted', async (t) => {
   const [a, b] = [member('a', 'tempo'), member('b', 'tempo')];
   const rings = ringsOf([a.fence, b.fence]);
-  const metrics = createRingMetrics(rings, gatewayState(), '1.2.3');
+  const metrics = gatewayMetrics(rings, gatewayState());
   const dropped = async () =>
     parsePage(await metrics.render()).get('ringfence_overload_dropped_total{ring="tempo",reason="backlog_full"}');
   a.counters.dropped('backlog_full', 3);
@@ -105,7 +106,7 @@ t.test('frames by foreign label', async (t) => {
   let nowMs = START_MS;
   const [a, b] = [knockedAt(() => nowMs), knockedAt(() => nowMs)];
   const rings = ringsOf([a.fence, b.fence]);
-  const metrics = createRingMetrics(rings, gatewayState(), '1.2.3');
+  const metrics = gatewayMetrics(rings, gatewayState());
   const counts = async () =>
     [...(await metrics.render()).matchAll(/^ringfence_foreign_frames_total.*label="(.*)"\} (.*)/gm)]
       .map(([, label, count]) => `${label}=${count}`)

@@ -3,11 +3,11 @@ import t, { type Test } from 'tap';
 import type { ClusterRing, ClusterState } from '../../../../src/control/telemetry/gateway-state.ts';
 import type { Overview } from '../../../../src/report/admin/overview/model.ts';
 import { startAdmin } from '../../../../src/report/admin/server.ts';
-import { createRingMetrics } from '../../../../src/report/metrics/ring-metrics.ts';
 import { lacks, matches } from '../../../matches.ts';
 import { gatewayState } from '../../../report/admin/gateway-state.ts';
 import { processOf } from '../../../report/admin/helpers.ts';
 import { fedFence } from '../../../report/admin/overview/fed-fence.ts';
+import { gatewayMetrics } from '../../../report/metrics/kit.ts';
 import { ringfence } from '../fence-process.ts';
 
 const ring = (id: string, kind: string, head: string, change: Partial<ClusterRing> = {}): ClusterRing => ({
@@ -32,7 +32,7 @@ async function serve(t: Test, cluster: ClusterState) {
   return {
     status: async (...args: string[]) => (await ringfence(['status', ...args, '--admin', url])).stdout,
     overview: async () => (await (await fetch(`${url}/api/v1/overview`)).json()) as Overview,
-    metrics: () => createRingMetrics(state.rings, state.gateway, '').render(),
+    metrics: () => gatewayMetrics(state.rings, state.gateway).render(),
   };
 }
 

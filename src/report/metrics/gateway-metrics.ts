@@ -1,7 +1,8 @@
-/** The rings over all nodes. Only the elected gateway has their series, so that they do not multiply by the number of nodes. */
-import type { ClusterRing, GatewayState } from '../../control/telemetry/gateway-state.ts';
-import { type MetricSpec, type MetricValue, one } from './metrics-page.ts';
+/** The metrics of a gateway as a whole, and of the rings over all nodes. */
+import { type ClusterRing, type GatewayState, POD_STATES } from '../../control/telemetry/gateway-state.ts';
+import { countEach, type MetricSpec, type MetricValue, one } from './metrics-page.ts';
 
+/** Only the elected gateway has these series, so that they do not multiply by the number of nodes. */
 function ofRings(read: (ring: ClusterRing) => MetricValue): MetricSpec<GatewayState>['read'] {
   return (gateway) => {
     const cluster = gateway.cluster();
@@ -12,7 +13,30 @@ function ofRings(read: (ring: ClusterRing) => MetricValue): MetricSpec<GatewaySt
   };
 }
 
-export const CLUSTER_METRICS: readonly MetricSpec<GatewayState>[] = [
+export const GATEWAY_METRICS: readonly MetricSpec<GatewayState>[] = [
+  {
+    name: 'ringfence_gateway_pods',
+    type: 'gauge',
+    help: 'Selected pods of this node: fenced, waiting for their fence, or skipped (alone).',
+    read: (gateway) =>
+      countEach(
+        'state',
+        POD_STATES,
+        gateway.pods().map(({ state }) => state),
+      ),
+  },
+  {
+    name: 'ringfence_gateway_api_last_answer_timestamp_seconds',
+    type: 'gauge',
+    help: 'When the watches of the API server were last known to be up to date, in seconds since the epoch; 0 if never.',
+    read: (gateway) => [one(gateway.apiServer().lastAnswerMs / 1000)],
+  },
+  {
+    name: 'ringfence_gateway_api_problem',
+    type: 'gauge',
+    help: '1 while the API server cannot be watched. Admitted pods stay admitted.',
+    read: (gateway) => [one(gateway.apiServer().problem === undefined ? 0 : 1)],
+  },
   {
     name: 'ringfence_gateway_has_leader',
     type: 'gauge',
