@@ -11,7 +11,7 @@ import { sampleFence } from '../../inputs/config/gateway.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import { resolveFence } from '../../inputs/config/resolve.ts';
 import { findUnusableFiles } from '../../inputs/config/secrets/unusable-files.ts';
-import type { LocalPod } from './gateway.ts';
+import type { LocalPod } from './pod-keeper.ts';
 import type { Predecessor } from './predecessors.ts';
 import { nameOf } from './survey.ts';
 

@@ -3,8 +3,9 @@
 import type { GatewayState, LocalPodState } from '../../control/telemetry/gateway-state.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { Watch } from '../../inputs/kubernetes/watch.ts';
-import type { Gateway, LocalPod } from './gateway.ts';
+import type { Gateway } from './gateway.ts';
 import type { PodIndex } from './pod-index.ts';
+import type { LocalPod } from './pod-keeper.ts';
 import { nameOf } from './survey.ts';
 
 interface ViewOptions {

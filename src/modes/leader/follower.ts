@@ -18,7 +18,7 @@ import { knocksOf } from '../../report/admin/overview/knocks.ts';
 import { foreignersIn } from '../../report/admin/overview/merge.ts';
 import { readingOf } from '../../report/admin/overview/reading.ts';
 import { ringVerdict } from '../../report/admin/overview/verdict.ts';
-import type { LocalPod } from '../gateway/gateway.ts';
+import type { LocalPod } from '../gateway/pod-keeper.ts';
 import { nameOf } from '../gateway/survey.ts';
 import { askForFleetStep, fleetStepOf, followFleetStep, type RingFences } from './fleet-steps.ts';
 import type { AskGateway } from './gather.ts';

@@ -4,7 +4,7 @@ import t, { type Test } from 'tap';
 import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
 import type { KubernetesApi } from '../../../src/inputs/kubernetes/api.ts';
-import type { LocalPod } from '../../../src/modes/gateway/gateway.ts';
+import type { LocalPod } from '../../../src/modes/gateway/pod-keeper.ts';
 import { askPredecessors, type Predecessor } from '../../../src/modes/gateway/predecessors.ts';
 import { createTakeover, FIRST_FENCES_MS } from '../../../src/modes/gateway/takeover.ts';
 import { startAdmin } from '../../../src/report/admin/server.ts';
