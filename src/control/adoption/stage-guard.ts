@@ -46,6 +46,8 @@ export type StageAnswer =
       readonly ok: false;
       readonly from: Stage;
       readonly why: string;
+      /** `starting`: the fence does not know its stage yet, and will take that of its peers. */
+      readonly code?: 'starting';
       readonly step: Step | undefined;
       readonly final: boolean;
     };
@@ -90,6 +92,7 @@ interface Refusal {
   readonly final: boolean;
 }
 
+/** Earlier releases neither send nor read the code `starting`, and go by these exact words. */
 export const STARTING_WHY =
   'the stage is not known yet: once the app gossips, the fences of the first peers are asked; force sets it now';
 

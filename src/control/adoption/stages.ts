@@ -126,7 +126,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     // A stage that the configuration or the leader names is better than what peers would say.
     const isNamed = wanted.origin === 'config' || wanted.origin === 'ring' || wanted.force;
     if (waitsForPeers() || (starting && isNamed)) {
-      if (!isNamed) return { step: undefined, refused: no(STARTING_WHY, false) };
+      if (!isNamed) return { step: undefined, refused: { ...no(STARTING_WHY, false), code: 'starting' as const } };
       const never = impossible(wanted.stage, options.bounds());
       // With force, the answer still says which members the step cuts off.
       const step = wanted.force ? options.step(wanted.stage) : undefined;

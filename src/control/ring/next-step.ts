@@ -40,7 +40,6 @@ export function nextStepOf(behind: readonly FenceReading[]): RingStep | undefine
   if (first === undefined) return undefined;
   const against = joinObjections(steps);
   const verdicts = new Set(steps.map(({ readiness }) => readiness));
-  const [firstMarksNote] = unmarkedNote(first.unmarked ?? []);
   return {
     to: first.to,
     readiness: verdicts.has('unsafe') ? 'unsafe' : verdicts.has('unknown') ? 'unknown' : 'safe',
@@ -49,7 +48,8 @@ export function nextStepOf(behind: readonly FenceReading[]): RingStep | undefine
     against,
     againstTotal: Math.max(against.length, ...steps.map(({ againstTotal }) => againstTotal)),
     marksNote: unmarkedNote(onceEach(steps.flatMap(({ unmarked = [] }) => unmarked)))[0],
-    notes: first.notes.filter((note) => note !== firstMarksNote),
+    // A step's note on marks is its first.
+    notes: first.notes.slice(first.unmarked?.length ? 1 : 0),
     auto: behind.every(({ auto }) => auto),
     waitsFor: behind.find(({ waitsFor }) => waitsFor !== undefined)?.waitsFor,
   };

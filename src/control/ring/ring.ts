@@ -8,7 +8,7 @@ import { addCounters, COUNTER_BYTES, readCounters } from '../../core/policy/coun
 import { STAGE_INDEX } from '../../core/policy/stage.ts';
 import { type FenceConfig, ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Discovery } from '../../inputs/discovery/discovery.ts';
-import { STARTING_WHY, type StageAnswer, type StageRequest } from '../adoption/stage-guard.ts';
+import type { StageAnswer, StageRequest } from '../adoption/stage-guard.ts';
 import { type GatewayAddress, NO_LEADER, type RingLeader } from '../fence/leader.ts';
 import type { FenceRing } from '../fence/parts.ts';
 import type { FenceState } from '../fence/state.ts';
@@ -89,7 +89,7 @@ export class Ring implements FenceRing {
     const requests = this.#requestsOf({ ...request, isRefreshed: true }, among);
     const refusals = requests.map(({ machine, wanted }) => machine.refusal(wanted));
     // A fence whose app does not gossip yet will take the stage of the others.
-    const isRefused = refusals.some((refusal) => refusal !== undefined && refusal.why !== STARTING_WHY);
+    const isRefused = refusals.some((refusal) => refusal !== undefined && refusal.code !== 'starting');
     return Promise.all(
       requests.map(async ({ fence, machine, wanted }, i) => {
         const from = machine.stage();

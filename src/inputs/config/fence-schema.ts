@@ -61,8 +61,12 @@ const cluster = z
   .refine((text) => Buffer.byteLength(text) >= 1 && Buffer.byteLength(text) <= LABEL_MAX_BYTES, {
     error: (issue) =>
       `a label has 1 to ${LABEL_MAX_BYTES} bytes of UTF-8, this one has ${Buffer.byteLength(String(issue.input))}`,
+    params: { hidesValue: true },
   })
-  .refine((text) => !/\p{Surrogate}/u.test(text), { error: 'a label is UTF-8, and half a surrogate pair has none' })
+  .refine((text) => !/\p{Surrogate}/u.test(text), {
+    error: 'a label is UTF-8, and half a surrogate pair has none',
+    params: { hidesValue: true },
+  })
   .describe(
     'The cluster label: 1 to 255 bytes of UTF-8, not characters; <release>.<namespace> by convention. Every member of the ring has the same one.',
   );

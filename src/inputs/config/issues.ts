@@ -58,7 +58,8 @@ function sentence(issue: z.core.$ZodIssue, path: Path): string {
     case 'invalid_union':
       return `${issue.message}${given}`;
     default:
-      return `${issue.message}${typeof issue.input === 'string' && !issue.message.startsWith('a label') ? given : ''}`;
+      if (issue.code === 'custom' && issue.params?.['hidesValue']) return issue.message;
+      return `${issue.message}${typeof issue.input === 'string' ? given : ''}`;
   }
 }
 

@@ -183,8 +183,8 @@ export async function removeGatewayRules(calls: Syscalls, file: string): Promise
   const network = openPodNetwork(calls, file);
   try {
     // The init container of a sidecar may be installing its rules right now.
-    const { done } = await changeRules(network, (place) => removeRules([OWNER], place, { needsTable: true }));
-    return done.some((line) => line.startsWith('removed'));
+    const { changes } = await changeRules(network, (place) => removeRules([OWNER], place, { needsTable: true }));
+    return changes.length > 0;
   } catch (error) {
     // A sidecar's rules are its own. Docker keeps the node's namespace beside those of the pods, and no gateway installs rules there.
     if (error instanceof StartError && ['other_fence', 'host_network'].includes(error.code)) return false;

@@ -7,7 +7,7 @@ import { inLanes } from '../../base/process/lanes.ts';
 import type { GatewayAddress } from '../../control/fence/leader.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { fieldsOf } from '../../inputs/kubernetes/pod.ts';
-import { signBody, validTokens, WRONG_TOKEN, type WriteToken } from '../../report/admin/auth.ts';
+import { isWrongToken, signBody, validTokens, type WriteToken } from '../../report/admin/auth.ts';
 import { QUESTION_MAX_BYTES, REPORT_PATH } from '../../report/admin/http.ts';
 import { readBody } from '../../report/admin/server.ts';
 import { isSigned, type NodeReport, type Question, type Roster, reportSchema, SIGNATURE_HEADER } from './messages.ts';
@@ -26,24 +26,16 @@ export type AskGateway = (address: string, rosters: Question['rosters']) => Prom
 
 /** A gateway that does not know the newest token is asked again with each former one that is still valid. */
 export function createGatewayAsker(port: number, writeToken: WriteToken): AskGateway {
-  return async (host, rosters) => {
-    const signal = AbortSignal.timeout(ASK_WITHIN_MS);
-    let answer: NodeReport | string = 'there is no write token to sign the question with';
-    for (const token of validTokens(writeToken)) {
-      answer = await askOnce({ host, port, signal }, token, rosters);
-      if (answer !== `${REFUSES}${WRONG_TOKEN}`) break;
-    }
-    return answer;
-  };
+  return (host, rosters) =>
+    askWith(validTokens(writeToken), { host, port, signal: AbortSignal.timeout(ASK_WITHIN_MS) }, rosters);
 }
 
-const REFUSES = 'its gateway refuses: ';
-
-async function askOnce(
+async function askWith(
+  [token, ...former]: readonly string[],
   { host, port, signal }: { readonly host: string; readonly port: number; readonly signal: AbortSignal },
-  token: string,
   rosters: Question['rosters'],
 ): ReturnType<AskGateway> {
+  if (token === undefined) return 'there is no write token to sign the question with';
   const nonce = randomUUID();
   const question = JSON.stringify({ nonce, rosters } satisfies Question);
   const headers = { 'content-type': 'application/json', authorization: signBody(token, question, Date.now()) };
@@ -54,7 +46,11 @@ async function askOnce(
     });
     const body = (await readBody(response, REPORT_MAX_BYTES)) ?? '';
     if (response.statusCode === 404) return 'its gateway is of an earlier release';
-    if (response.statusCode !== 200) return `${REFUSES}${errorOf(body)}`;
+    if (response.statusCode !== 200) {
+      const refusal = readRefusal(body);
+      if (isWrongToken(refusal) && former.length > 0) return askWith(former, { host, port, signal }, rosters);
+      return `its gateway refuses: ${escapeText(String(refusal['error']), 200)}`;
+    }
     if (!isSigned(token, nonce, body, String(response.headers[SIGNATURE_HEADER])))
       return "the answer at its gateway's address is not signed with the write token";
     return reportSchema.safeParse(JSON.parse(body)).data ?? "its gateway's report cannot be read";
@@ -66,11 +62,11 @@ async function askOnce(
   }
 }
 
-function errorOf(body: string): string {
+function readRefusal(body: string): ReturnType<typeof fieldsOf> {
   try {
-    return escapeText(String(fieldsOf(JSON.parse(body))['error']), 200);
+    return fieldsOf(JSON.parse(body));
   } catch {
-    return 'no reason given';
+    return { error: 'no reason given' };
   }
 }
 

@@ -52,10 +52,9 @@ export function keepRules({ path, hasRoutingChanged, install, findClash, log, cl
   const repair = async () => {
     let problem: string | undefined;
     try {
-      const { done, clash } = await install();
-      const installed = done.filter((line) => line.startsWith('installed '));
-      if (installed.length > 0) {
-        log.warn({ code: 'rules_restored' }, `another program changed the kernel rules: ${installed.join('; ')}`);
+      const { changes, clash } = await install();
+      if (changes.length > 0) {
+        log.warn({ code: 'rules_restored' }, `another program changed the kernel rules: ${changes.join('; ')}`);
       }
       problem = clash && `the kernel rules clash: ${clash}`;
     } catch (error) {

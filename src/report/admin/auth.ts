@@ -1,13 +1,19 @@
 /** Which clients may change something, and how a request proves the write token. */
 import { createHash, createHmac, timingSafeEqual } from 'node:crypto';
 import { isIP } from 'node:net';
-import { type AdminRequest, type AdminResponse, failure } from './http.ts';
+import { type AdminRequest, type AdminResponse, failure, json } from './http.ts';
 
 /** A fixed token, which is empty if there is none, or one that can be replaced while the process runs. */
 export type WriteToken = string | { valid(): readonly string[] };
 
-/** The refusal after which a client tries its next token. Every release words it so. */
-export const WRONG_TOKEN = 'wrong token';
+/** Earlier releases neither send nor read the code, and go by these exact words. */
+const WRONG_TOKEN = { error: 'wrong token', code: 'wrong_token' } as const;
+
+/** Whether a parsed answer is the refusal after which a client tries its next token. */
+export function isWrongToken(answer: unknown): boolean {
+  const { code, error } = (answer ?? {}) as Readonly<Record<string, unknown>>;
+  return code === WRONG_TOKEN.code || error === WRONG_TOKEN.error;
+}
 
 /** The tokens that are valid now, the newest first. */
 export function validTokens(token: WriteToken = ''): readonly string[] {
@@ -38,7 +44,8 @@ export function denyWrite(request: AdminRequest, writeToken: WriteToken): AdminR
   const authorization = headers.authorization;
   if (authorization !== undefined) {
     if (!hasToken(writeToken)) return failure(403, 'no write token is configured');
-    const fault = tokenUsedBy(request, writeToken) === undefined ? WRONG_TOKEN : ageFault(authorization, Date.now());
+    if (tokenUsedBy(request, writeToken) === undefined) return json(403, WRONG_TOKEN);
+    const fault = ageFault(authorization, Date.now());
     return fault === undefined ? undefined : failure(403, fault);
   }
   if (!isLoopback(remoteAddress)) return failure(403, 'changing a stage needs loopback or the write token');

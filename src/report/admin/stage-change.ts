@@ -28,7 +28,8 @@ export async function changeStage(
   if (typeof fence === 'string') return failure(wanted.fence === undefined ? 400 : 404, fence);
   const answer = await fence.adoption.machine.request(asked);
   const { cuts, ...said } = showStep(answer);
-  if (!answer.ok) return json(409, { error: answer.why, final: answer.final, against: cuts, ...said });
+  if (!answer.ok)
+    return json(409, { error: answer.why, code: answer.code, final: answer.final, against: cuts, ...said });
   const { from, to } = answer;
   return json(200, {
     fence: fence.config.name,
@@ -100,7 +101,7 @@ async function changeRing(
     const said = { ...showStep(answer), addresses: gateway?.addressesOf(config.name) };
     return answer.ok
       ? { ...who, stage: answer.to, ...said, restart: restartNote(rings, fence, answer.to) }
-      : { ...who, stage: answer.from, error: answer.why, final: answer.final, ...said };
+      : { ...who, stage: answer.from, error: answer.why, code: answer.code, final: answer.final, ...said };
   });
 }
 

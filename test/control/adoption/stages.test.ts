@@ -123,7 +123,12 @@ t.test('an apply that fails does not lock the machine', async (t) => {
 t.test('a start: its end is taken once, whoever says it', async (t) => {
   const peers = machineAt('observe', { starting: true, start: { stage: 'observe', origin: 'default' } });
   t.ok(peers.machine.starting());
-  matches(t, await peers.machine.request(wish('observe')), { ok: false, why: /not known yet/, final: false });
+  matches(t, await peers.machine.request(wish('observe')), {
+    ok: false,
+    why: /not known yet/,
+    code: 'starting',
+    final: false,
+  });
   matches(t, await peers.machine.request(wish('label', { origin: 'auto' })), { ok: false });
   await peers.machine.begin('enforce', 'peers', 'three at enforce');
   matches(t, [peers.machine.starting(), peers.machine.stage(), peers.machine.origin()], [false, 'enforce', 'peers']);

@@ -32,9 +32,9 @@ function keep() {
     async install() {
       host.installs++;
       if (!host.isAllowed) throw new StartError('no_net_admin', 'refused');
-      const done = [host.hasTable && host.hasRoute ? 'kept table' : 'installed table'];
+      const changes = host.hasTable && host.hasRoute ? [] : ['installed table'];
       Object.assign(host, { hasTable: true, hasRoute: true });
-      return { done, clash: host.clash };
+      return { done: ['kept table'], changes, clash: host.clash };
     },
   });
   return { clock, host, logged };

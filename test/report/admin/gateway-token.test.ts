@@ -1,5 +1,8 @@
 /** A gateway's token beside a played Secret, and clients that hold several tokens. */
+import { once } from 'node:events';
 import { readFileSync, statSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { PassThrough } from 'node:stream';
 import t, { type Test } from 'tap';
 import { callAdmin, whyUnanswered } from '../../../src/commands/cli/client/admin.ts';
@@ -106,4 +109,26 @@ t.test('a gateway with a fixed token is understood both ways, until that token e
   for (const talk of pairs) matches(t, await talk(), [{ node: 'n' }, { fences: [] }]);
   await clock.pass(FORMER_TOKEN_LIFE_MS + 1);
   for (const talk of pairs) t.strictSame(await talk(), ['its gateway refuses: wrong token', 'wrong token']);
+});
+
+t.test("the next token is tried after the code wrong_token, or an earlier release's words for it", async (t) => {
+  const token = { valid: () => ['second', 'first'] };
+  for (const [refusal, tries] of [
+    [{ error: 'other words', code: 'wrong_token' }, 2],
+    [{ error: 'wrong token' }, 2],
+    [{ error: 'the signature is too old' }, 1],
+  ] as const) {
+    const paths: unknown[] = [];
+    const server = createServer(({ url }, response) => {
+      paths.push(url);
+      response.writeHead(403, { connection: 'close' }).end(JSON.stringify(refusal));
+    });
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    t.teardown(() => void server.close());
+    const { port } = server.address() as AddressInfo;
+    await createGatewayAsker(port, token)('127.0.0.1', []);
+    t.equal(paths.splice(0).length, tries, `the leader: ${refusal.error}`);
+    await callAdmin({ admin: `http://127.0.0.1:${port}`, path: '/api/v1/stage', token, body: {} }).catch(whyUnanswered);
+    t.equal(paths.length, tries, `a command: ${refusal.error}`);
+  }
 });

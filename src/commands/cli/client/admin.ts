@@ -3,7 +3,7 @@
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import { inLanes } from '../../../base/process/lanes.ts';
 import { formatEndpoint } from '../../../core/protocol/address.ts';
-import { signBody, validTokens, WRONG_TOKEN, type WriteToken } from '../../../report/admin/auth.ts';
+import { isWrongToken, signBody, validTokens, type WriteToken } from '../../../report/admin/auth.ts';
 import { DEFAULT_ADMIN } from '../../../report/admin/http.ts';
 
 /** The API answers from memory. */
@@ -46,7 +46,7 @@ export async function callAdmin(call: AdminCall): Promise<unknown> {
     try {
       return await callOnce(call, token, signal);
     } catch (error) {
-      if (whyUnanswered(error) !== WRONG_TOKEN) throw error;
+      if (!(error instanceof AdminRefusal && isWrongToken(error.answer))) throw error;
     }
   }
   return callOnce(call, tokens.at(-1) ?? '', signal);

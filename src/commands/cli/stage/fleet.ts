@@ -8,7 +8,7 @@ import { print, Refusal } from '../../../base/terminal/print.ts';
 import { type Text, toned } from '../../../base/terminal/text.ts';
 import { STARTING_WHY } from '../../../control/adoption/stage-guard.ts';
 import { STAGES } from '../../../core/policy/stage.ts';
-import { hasToken, WRONG_TOKEN } from '../../../report/admin/auth.ts';
+import { hasToken, isWrongToken } from '../../../report/admin/auth.ts';
 import {
   type AdminCall,
   AdminRefusal,
@@ -212,14 +212,15 @@ async function ask(call: AdminCall): Promise<Answer> {
     return { why: 'the process at that address is not a fence', isRefusal: false };
   } catch (error) {
     const why = whyUnanswered(error);
-    return { why: `${why}${versionHint(why, call)}`, isRefusal: error instanceof AdminRefusal };
+    const isRefusal = error instanceof AdminRefusal;
+    return { why: `${why}${isRefusal ? versionHint(fieldsOf(error.answer), call) : ''}`, isRefusal };
   }
 }
 
 /** Earlier releases mistake a signature for a wrong token, or refuse the key `check`. */
-function versionHint(why: string, { signs }: AdminCall): string {
-  if (why === WRONG_TOKEN && signs) return ', or a version that does not know --fleet';
-  return why.startsWith('the body may hold')
+function versionHint(answer: Fields, { signs }: AdminCall): string {
+  if (isWrongToken(answer) && signs) return ', or a version that does not know --fleet';
+  return textOf(answer['error'])?.startsWith('the body may hold')
     ? ' (this version cannot check a step: update it, or go fence by fence)'
     : '';
 }
@@ -233,7 +234,7 @@ async function insist(call: AdminCall, untilMs: number): Promise<Answer> {
     if ('why' in next) return 'why' in answer ? next : answer;
     answer = next;
     // Another change is under way there, or the evidence has changed since the check.
-    if (!answer.some(({ final, error }) => final === false && error !== STARTING_WHY)) break;
+    if (!answer.some((row) => row['final'] === false && !isStarting(row))) break;
     await sleep(AGAIN_MS);
   }
   return answer;
@@ -314,8 +315,13 @@ function sayMember(asked: Member, answer: Answer, goal: Goal): Said {
   return { isOk: isGone, text: `${who}: the fence there guards another member` };
 }
 
-function sayFence(who: string, { from, stage, error }: Fields, { stages }: Goal): Said {
-  if (error === STARTING_WHY)
+function isStarting({ code, error }: Fields): boolean {
+  return code === 'starting' || error === STARTING_WHY;
+}
+
+function sayFence(who: string, row: Fields, { stages }: Goal): Said {
+  const { from, stage, error } = row;
+  if (isStarting(row))
     return { isOk: true, text: `${who}: its app does not gossip yet, and it will take the ring's stage` };
   if (error !== undefined) return { isOk: false, text: `${who}: ${textOf(error)}` };
   if (!stages.includes(stage))

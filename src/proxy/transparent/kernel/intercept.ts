@@ -50,6 +50,8 @@ import { type RunTool, runTool, type ToolResult } from './tools.ts';
 export interface InterceptResult {
   /** What was done, in one line each for the operator. */
   readonly done: readonly string[];
+  /** Those of the lines that tell of something that was installed or removed. */
+  readonly changes: readonly string[];
   /** Why legacy iptables could not be searched for the rules of a mesh proxy. */
   readonly unchecked?: string | undefined;
   /** What the hold cannot do in this namespace, and why. */
@@ -76,7 +78,7 @@ export async function installRules(options: InterceptOptions, place = HERE): Pro
   refuse('other_fence', refuseOtherTable(state.ruleset, options.fences));
   const clash = layout === HOST_LAYOUT ? checkHost(state, options) : checkPod(state);
   // The nftables table comes last: it is one transaction, and without it the routes have no effect. So no gossip is lost between two steps, or where one fails.
-  const done = (await Promise.all(state.routing.map((routing) => addRouting(place, layout, routing)))).flat();
+  const routes = (await Promise.all(state.routing.map((routing) => addRouting(place, layout, routing)))).flat();
   const wasInstalled = isInstalled(options, state);
   let limit: string | undefined;
   try {
@@ -90,14 +92,13 @@ export async function installRules(options: InterceptOptions, place = HERE): Pro
     throw error;
   }
   const names = options.fences.map(({ fence }) => fence);
-  done.push(
-    `${wasInstalled ? 'kept' : 'installed'} table inet ${TABLE} for the fence${names.length === 1 ? '' : 's'} ${names.join(', ')}`,
-  );
+  const table = `${wasInstalled ? 'kept' : 'installed'} table inet ${TABLE} for the fence${names.length === 1 ? '' : 's'} ${names.join(', ')}`;
+  const done = [...routes, table];
   if (state.routing.length < FAMILY_FLAGS.length)
     done.push('IPv6 is off in this network namespace: no IPv6 routes were installed');
   if (options.fences.some(({ whenDown }) => whenDown === 'open'))
     done.push('fail open: while the fence is away, traffic passes unfenced');
-  return { done, unchecked: state.unreadLegacy, limit, clash };
+  return { done, changes: wasInstalled ? routes : [...routes, table], unchecked: state.unreadLegacy, limit, clash };
 }
 
 /** Throws a StartError where the rules would clash with others in a pod. */
@@ -142,7 +143,7 @@ export async function removeRules(
   { needsTable = false, layout = POD_LAYOUT } = {},
 ): Promise<InterceptResult> {
   const state = await readHost(place, layout);
-  if (needsTable && !hasOwnTable(state)) return { done: [] };
+  if (needsTable && !hasOwnTable(state)) return { done: [], changes: [] };
   refuse('other_fence', refuseOtherTable(state.ruleset, fences));
   const done: string[] = [];
   // The table goes first, because the packets that it marks would be lost without the routes.
@@ -158,7 +159,7 @@ export async function removeRules(
     done.push(`removed the routing rule and route of table ${layout.table} (ip ${family})`);
   });
   await Promise.all(removals);
-  return { done: done.length > 0 ? done : ['nothing to remove'] };
+  return { done: done.length > 0 ? done : ['nothing to remove'], changes: done };
 }
 
 function isInstalled(options: InterceptOptions, { ruleset }: HostState): boolean {
