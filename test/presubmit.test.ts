@@ -16,7 +16,7 @@ const MODULES = [
   'proxy',
   ...['inputs/kubernetes', 'inputs/config', 'inputs/discovery'],
   ...['control/adoption', 'control/probe', 'control/identity', 'control/telemetry', 'control/fence', 'control/ring'],
-  ...['report/metrics', 'report/admin', 'report/page'],
+  ...['report/findings', 'report/metrics', 'report/admin', 'report/page'],
   ...['modes/run', 'modes/gateway', 'modes/leader', 'modes/sidecar', 'modes/webhook'],
   ...['commands/check', 'commands/inspect', 'commands/demo', 'commands/cli'],
 ];

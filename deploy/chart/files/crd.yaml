@@ -299,6 +299,30 @@ spec:
                       type: string
                     short:
                       type: string
+                    code:
+                      type: string
+                allFindings:
+                  type: array
+                  description: The findings of all nodes with their codes, the worst first, without standing notes.
+                  items:
+                    type: object
+                    required:
+                      - code
+                      - level
+                      - text
+                    properties:
+                      code:
+                        type: string
+                      level:
+                        type: string
+                        enum:
+                          - problem
+                          - warning
+                          - note
+                      text:
+                        type: string
+                      subject:
+                        type: string
                 knocks:
                   type: object
                   description: Who was denied in the last hour, on one of the nodes.

@@ -30,10 +30,7 @@ import { createLabelProofs, type LabelProofs } from './peer-memory.ts';
 import { admissionSettings, stageRequestFor } from './reconfigure.ts';
 import { composeRepairs, type Repairs } from './repairs.ts';
 import { FenceRuleSet, policyOf, type RulesChange } from './rules.ts';
-import { type FenceState, otherPortsNote } from './state.ts';
-
-/** How often ports that are not fenced are logged while there are any, ms. */
-const OTHER_PORTS_EVERY_MS = 10 * 60_000;
+import type { FenceState } from './state.ts';
 
 interface Secrets {
   readonly keys: GossipKeys;
@@ -64,7 +61,6 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   readonly #tellHold: () => void;
   #config: FenceConfig;
   #incoming: FenceConfig | undefined;
-  #otherPortsDueMs = 0;
 
   /**
    * Creates the fence that `config` describes; its sockets stay closed until `start`. Rejects with a FileError when its files cannot be read, and with a
@@ -325,10 +321,6 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   /** Runs every few seconds. Its parts read the same evidence, so they come together. */
   async #tick(): Promise<void> {
     void this.#advertisedPort.look();
-    for (const note of monotonicNow() < this.#otherPortsDueMs ? [] : otherPortsNote(this)) {
-      this.#otherPortsDueMs = monotonicNow() + OTHER_PORTS_EVERY_MS;
-      this.say('warn', note, { finding: 'port_not_fenced' });
-    }
     const { gossip } = this.inspection;
     const unanswered = gossip?.openJoins.takeUnanswered();
     if (unanswered !== undefined) this.appLabel.noteUnansweredJoin(unanswered);

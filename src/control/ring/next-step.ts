@@ -55,12 +55,16 @@ export function nextStepOf(behind: readonly FenceReading[]): RingStep | undefine
   };
 }
 
+/** Most fences object to the same member for the same reason, and only the figures in their texts differ. */
+export function objectionKey({ code, name, address, port }: Objection): string {
+  return JSON.stringify([code, name, address, port]);
+}
+
 function joinObjections(steps: readonly FenceStep[]): readonly RingObjection[] {
   const objections = new Map<string, { objection: Objection; readonly fences: string[] }>();
   for (const { fence, against } of steps) {
     for (const objection of against) {
-      // Most fences object to the same member for the same reason, and only the figures in their texts differ.
-      const key = JSON.stringify([objection.code, objection.name, objection.address, objection.port]);
+      const key = objectionKey(objection);
       const known = objections.get(key) ?? { objection, fences: [] };
       if (objection.cuts && !known.objection.cuts) known.objection = objection;
       if (!known.fences.includes(fence)) known.fences.push(fence);

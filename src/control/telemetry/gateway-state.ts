@@ -1,6 +1,7 @@
 /** What a gateway knows besides its fences, as the metrics and the admin API read it. */
 
 import type { Stage } from '../../core/policy/stage.ts';
+import type { Readiness } from '../adoption/readiness/readiness.ts';
 import type { PeerText } from './peer-text.ts';
 
 export interface GatewayState {
@@ -47,7 +48,17 @@ export interface ApiServerState {
 /** All rings of the cluster as the elected gateway has joined them, or why no gateway does that, escaped. */
 export type ClusterState =
   | { readonly leader: string; readonly isLeader: boolean; readonly rings: readonly ClusterRing[] }
-  | { readonly why: string };
+  | {
+      readonly why: string;
+      /** The chart has not installed this gateway, so no leader is expected. */
+      readonly isStandalone?: true;
+    };
+
+/** None at a sidecar, and while no gateway leads. */
+export function clusterRings(gateway: GatewayState | undefined): readonly ClusterRing[] {
+  const cluster = gateway?.cluster();
+  return cluster !== undefined && 'rings' in cluster ? cluster.rings : [];
+}
 
 /** A ring over all nodes. Its texts are escaped. */
 export interface ClusterRing {
@@ -60,7 +71,11 @@ export interface ClusterRing {
   readonly stage: Stage | undefined;
   /** The stage that it should have, with its source. */
   readonly goal?: string | undefined;
-  readonly verdict: WordedAnswer;
+  readonly verdict: WordedAnswer & { readonly code?: string | undefined };
+  /** The worst first, without standing notes. A leader of an earlier release tells none. */
+  readonly findings?: readonly ToldFinding[] | undefined;
+  /** The next step up, and the sentences of those who stand against it. */
+  readonly next?: ClusterStep | undefined;
   /** Undefined where nobody was denied. */
   readonly knocks: WordedAnswer | undefined;
   readonly silentNodes: readonly string[];
@@ -72,3 +87,20 @@ export interface ClusterRing {
 
 /** As `Answer` of the overview. */
 type WordedAnswer = Readonly<Record<'kind' | 'head' | 'text' | 'short', string>>;
+
+interface ClusterStep {
+  readonly stage: Stage;
+  readonly readiness: Readiness;
+  readonly against: readonly string[];
+  readonly againstTotal: number;
+}
+
+/** A finding (report/findings/table.ts) as gateways tell it to each other. */
+export interface ToldFinding {
+  readonly code: string;
+  readonly level: 'problem' | 'warning' | 'note';
+  /** Whole sentences, escaped. */
+  readonly text: string;
+  /** What tells it from other findings of its code, if its text has figures that change. */
+  readonly subject?: string | undefined;
+}

@@ -55,5 +55,5 @@ export function otherPortsText(members: readonly Tuple[], peerPorts: readonly nu
     ports.length > PEER_PORTS_MAX
       ? `The ring has ${ports.length} other ports, and transparent.peerPorts takes at most ${PEER_PORTS_MAX}: publish the members on fewer ports`
       : `Set transparent.peerPorts: [${ports.join(', ')}], install the kernel rules again and restart the fence`;
-  return `PORT NOT FENCED: the app's connections to ${named.join(', ')}${more} do not pass the fence, so they get no label, and rings can merge through them. ${advice}.`;
+  return `the app's connections to ${named.join(', ')}${more} do not pass the fence, so they get no label, and rings can merge through them. ${advice}.`;
 }

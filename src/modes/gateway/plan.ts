@@ -191,6 +191,11 @@ function whyUnfit({ pod }: KnownPod, { values }: PodAnnotations): string | undef
   return undefined;
 }
 
+/** Whether the pod's owners want no gateway's fence in it. */
+export function hasOptedOut({ pod, ofNamespace }: KnownPod): boolean {
+  return readAnnotated(pod.annotations, ofNamespace).values.fence === false || hasSidecar(pod);
+}
+
 export function hasSidecar({ containers }: Pod): boolean {
   return containers.some(({ name }) => name === FENCE_CONTAINER);
 }

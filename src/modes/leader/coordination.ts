@@ -12,6 +12,7 @@ import { createPodWatch, type PodWatch } from '../../inputs/kubernetes/pod-watch
 import type { Watch } from '../../inputs/kubernetes/watch.ts';
 import { hasToken, type WriteToken } from '../../report/admin/auth.ts';
 import { type AdminResponse, failure } from '../../report/admin/http.ts';
+import { found } from '../../report/findings/finding.ts';
 import type { RingObjects } from '../gateway/cluster.ts';
 import type { KnownMember } from '../gateway/gateway.ts';
 import { BY_SELECTOR, type KeptApp, NAMINGS } from '../gateway/kept-apps.ts';
@@ -25,8 +26,6 @@ import { digestOf, type RingStatus, readStatus } from './status.ts';
 const LOOK_MS = 1_000;
 /** How long a gateway that ends tries to free the Lease, ms. */
 const RESIGN_WITHIN_MS = 2_000;
-/** The log stays quiet about a missing leader for this long after the start, ms, because the first election is still under way. */
-const START_MS = 10_000;
 /** Until then the specs that the last gateway knew count, ms. */
 const WITHOUT_CRD_MS = 120_000;
 const WHY_MAX_BYTES = 700;
@@ -76,7 +75,6 @@ export class Coordination implements RingObjects {
   #isChanged = false;
   #isStopped = false;
   #startedMs = 0;
-  #said: string | undefined;
   #cancel = () => {};
 
   constructor(options: CoordinationOptions) {
@@ -212,7 +210,7 @@ export class Coordination implements RingObjects {
   }
 
   #look(): void {
-    const { clock, log } = this.#options;
+    const { clock } = this.#options;
     if (!this.#isWithoutCrd && this.#objects.isMissing() && clock.now() - this.#startedMs > WITHOUT_CRD_MS) {
       this.#isWithoutCrd = true;
       this.#options.onSettings();
@@ -222,12 +220,6 @@ export class Coordination implements RingObjects {
     if (this.#term?.installation !== installation) this.#endTerm();
     if (installation !== undefined) this.#term ??= this.#beginTerm(installation);
     this.follower.takeSteps();
-    const leader = this.#leader();
-    const why = 'why' in leader ? escapeText(leader.why, WHY_MAX_BYTES) : undefined;
-    if (why === this.#said || clock.now() - this.#startedMs < START_MS) return;
-    this.#said = why;
-    if (why === undefined) log.info({}, 'a gateway leads again, and rings take their steps as a whole');
-    else log.warn({}, `no gateway leads, so each node judges alone and the GossipRing objects are not kept: ${why}`);
   }
 
   #beginTerm(uid: string) {
@@ -257,16 +249,12 @@ export class Coordination implements RingObjects {
       isLeader: () => this.#election.isLeader(),
       pods: members,
       objects: () => this.#objects.objects(),
-      gatewayProblems: (nodes) => {
+      gatewayProblems: () => {
         const refusal = this.#options.settingsProblem();
-        const pending = pendingGateways(gateways.pods()).toSorted(
-          (a, b) => Number(nodes.includes(b.node)) - Number(nodes.includes(a.node)),
-        );
-        const refused =
-          refusal === undefined
-            ? []
-            : [`The gateways keep their former values, because ${escapeText(refusal, WHY_MAX_BYTES)}.`];
-        return [...pending.map(({ text }) => text), ...refused];
+        return [
+          ...pendingGateways(gateways.pods()).map(({ node, text }) => found('gateway_pending', text, node)),
+          ...(refusal === undefined ? [] : [found('values_refused', escapeText(refusal, WHY_MAX_BYTES))]),
+        ];
       },
       gateways: () =>
         gateways
@@ -297,7 +285,7 @@ function keptAppsOf({ namings = {}, stages = [], step }: RingStatus): readonly K
   });
 }
 
-function clusterRingOf(status: RingStatus | undefined): ClusterRing | undefined {
+export function clusterRingOf(status: RingStatus | undefined): ClusterRing | undefined {
   if (status?.ring === undefined || status.findings === undefined) return undefined;
   const {
     ring: id,
@@ -323,6 +311,8 @@ function clusterRingOf(status: RingStatus | undefined): ClusterRing | undefined 
     goal:
       status.goal && `${status.goal}${status.goalSource === undefined ? '' : ` (${escapeText(status.goalSource)})`}`,
     verdict: findings,
+    findings: status.allFindings,
+    next: status.next,
     knocks: status.knocks,
     silentNodes,
     progress: stop?.message,

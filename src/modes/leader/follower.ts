@@ -6,6 +6,7 @@ import { isForeigner } from '../../control/adoption/readiness/evidence.ts';
 import { foreignAddressesIn, nearestPossible } from '../../control/adoption/stage-guard.ts';
 import type { GatewayAddress, RingLeader } from '../../control/fence/leader.ts';
 import type { FenceState } from '../../control/fence/state.ts';
+import { objectionKey } from '../../control/ring/next-step.ts';
 import type { RingReport } from '../../control/ring/report.ts';
 import type { Ring } from '../../control/ring/ring.ts';
 import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
@@ -15,9 +16,10 @@ import { escapeText, hexOf } from '../../core/protocol/codec/text.ts';
 import { sayObjection } from '../../report/admin/gateway-status.ts';
 import { type AdminResponse, failure, JSON_TYPE } from '../../report/admin/http.ts';
 import { knocksOf } from '../../report/admin/overview/knocks.ts';
-import { foreignersIn } from '../../report/admin/overview/merge.ts';
-import { readingOf } from '../../report/admin/overview/reading.ts';
 import { ringVerdict } from '../../report/admin/overview/verdict.ts';
+import { isNotable, oneOfEachCode, told } from '../../report/findings/finding.ts';
+import { ringFindings } from '../../report/findings/of-process.ts';
+import { foreignersIn, readingOf } from '../../report/findings/reading.ts';
 import type { LocalPod } from '../gateway/pod-keeper.ts';
 import { nameOf } from '../gateway/survey.ts';
 import { askForFleetStep, fleetStepOf, followFleetStep, type RingFences } from './fleet-steps.ts';
@@ -49,6 +51,8 @@ export interface FollowerOptions {
   readonly ask: AskGateway;
   rings(): readonly Ring[];
   gateway(): GatewayState;
+  /** Why the fence of that name is not ready. */
+  notReady(fence: string): readonly string[];
   localPods(): readonly LocalPod[];
   /** The status of the ring's object, if a leader of this installation wrote it. */
   statusOf(ring: string): RingStatus | undefined;
@@ -161,7 +165,7 @@ export class Follower {
       const report = await ring.report();
       if (report !== undefined)
         reported.push({
-          ...reportOf(ring, report, gateway(), addresses, unused),
+          ...reportOf(ring, report, this.#options, addresses, unused),
           settings,
           roster: this.#rosters.get(ring.name)?.digest,
         });
@@ -185,11 +189,11 @@ export class Follower {
   }
 
   /** A new leader has no rosters in its first round, so those of rings that are still here stay until they expire. */
-  #keep(told: Question['rosters']): void {
+  #keep(sent: Question['rosters']): void {
     const confirmedMs = this.#options.clock.now();
     const here = new Set(this.#options.rings().map(({ name }) => name));
     const rosters = new Map([...this.#rosters].filter(([ring]) => here.has(ring)));
-    for (const { ring, digest, roster } of told) {
+    for (const { ring, digest, roster } of sent) {
       const kept = rosters.get(ring);
       if (roster !== undefined) {
         const fences = groupBy(roster.fences, ({ addresses }) => addresses);
@@ -219,10 +223,12 @@ function refusedLabelsOf({ inspection, context }: FenceState): Pick<RosterFence,
 function reportOf(
   ring: Ring,
   report: RingReport,
-  gateway: GatewayState,
+  options: FollowerOptions,
   addresses: ReadonlyMap<string, readonly string[]>,
   unused: ReadonlySet<string>,
 ): Omit<ReportedRing, 'settings'> {
+  const gateway = options.gateway();
+  const findings = ringFindings(ring, report, { gateway, notReady: options.notReady });
   const reading = readingOf(report, gateway);
   const { knocks } = knocksOf(reading);
   const { next } = report;
@@ -273,7 +279,8 @@ function reportOf(
         ...(unused.has(config.name) && { isUnused: true }),
       }))
       .sort((a, b) => (a.name < b.name ? -1 : 1)),
-    verdict: ringVerdict(reading, knocks),
+    verdict: ringVerdict(findings, reading, knocks),
+    findings: oneOfEachCode(findings.filter(isNotable)).map(told),
     knocks,
     foreigners: foreignersIn(reading)
       .slice(0, LISTED_MAX.foreigners)
@@ -287,6 +294,7 @@ function reportOf(
       against: next.against
         .slice(0, LISTED_MAX.against)
         .map(({ objection }) => sayObjection(objection, gateway.peerText)),
+      keys: next.against.slice(0, LISTED_MAX.against).map(({ objection }) => digestOf(objectionKey(objection))),
       againstTotal: next.againstTotal,
     },
   };

@@ -17,8 +17,12 @@ import {
   readRingObject,
   ringsPath,
 } from '../../inputs/kubernetes/gossip-ring.ts';
+import type { Finding } from '../../report/findings/finding.ts';
 import type { KnownMember } from '../gateway/gateway.ts';
+import { hasOptedOut } from '../gateway/plan.ts';
+import { eventsOf } from './events.ts';
 import { type AskGateway, type DigestedRoster, gather, type NodeAnswer } from './gather.ts';
+import type { NodeFacts } from './ring-facts.ts';
 import { labelUsers } from './ring-label.ts';
 import {
   acceptSpec,
@@ -33,7 +37,7 @@ import {
   unaskedAddresses,
   writtenStagesOf,
 } from './ring-objects.ts';
-import { differs, eventsOf, idleStatusOf, type NodeFacts, ringStatusOf } from './ring-status.ts';
+import { differs, idleStatusOf, ringStatusOf } from './ring-status.ts';
 import { rostersOf } from './rosters.ts';
 import { digestOf, type RingStatus, readStatus } from './status.ts';
 
@@ -47,6 +51,8 @@ const FIGURES_EVERY_MS = 300_000;
 export const DELETE_AFTER_MS = 600_000;
 /** The same for a ring above `observe`, whose object keeps its stage while it is scaled to zero. */
 const DELETE_ADVANCED_AFTER_MS = 30 * 24 * 3_600_000;
+/** Problems of gateways that one ring's status names. Those of the ring's own nodes come first. */
+const GATEWAY_PROBLEMS_MAX = 3;
 /** Objects that are written at a time. */
 const WRITTEN_AT_ONCE = 4;
 /** The pause after the API server has refused to write an object, ms. */
@@ -69,8 +75,8 @@ export interface LeaderOptions {
   pods(): readonly KnownMember[] | undefined;
   objects(): readonly RingObject[];
   gateways(): readonly GatewayAddress[];
-  /** As in a ring's status. Those of the given nodes come first. */
-  gatewayProblems(nodes: readonly string[]): readonly string[];
+  /** What is wrong with the gateways themselves. The `subject` of such a finding is its node. */
+  gatewayProblems(): readonly Finding[];
 }
 
 /** What one round finds out once for all rings. */
@@ -78,12 +84,15 @@ interface ClusterFacts {
   readonly unasked: ReadonlySet<string>;
   readonly selected: ReadonlySet<string>;
   readonly usersOf: ReturnType<typeof labelUsers>;
+  readonly gatewayProblems: readonly Finding[];
 }
 
 /** What the leader remembers of an object between rounds. */
 interface Memory {
   settling?: Settling | undefined;
   writtenMs?: number;
+  /** Of the status that was last written, as `ringStatusOf` gives it. */
+  gist?: string;
   notBeforeMs?: number;
   /** Whether the API server forbade the last write of its status, and in which words. */
   forbidden?: string | undefined;
@@ -173,6 +182,7 @@ export class Leader {
       unasked: unaskedAddresses(members),
       selected: selectedAddresses(members),
       usersOf: labelUsers(all),
+      gatewayProblems: this.#options.gatewayProblems(),
     };
     const used = new Map(rings.map((ring) => [objectNameOf(ring.ring), ring]));
     const work = new Map<string, (memory: Memory) => Promise<void>>();
@@ -202,7 +212,11 @@ export class Leader {
     }
   }
 
-  async #tend(ring: ListedRing, { unasked, selected, usersOf }: ClusterFacts, memory: Memory): Promise<void> {
+  async #tend(
+    ring: ListedRing,
+    { unasked, selected, usersOf, gatewayProblems }: ClusterFacts,
+    memory: Memory,
+  ): Promise<void> {
     const { api } = this.#options;
     const settings = this.#options.settings();
     const made = () =>
@@ -219,7 +233,8 @@ export class Leader {
       .filter(({ report, waiting }) => report !== undefined || waiting.length > 0);
     const nodes = [...ring.nodes.map(factsOf), ...withSiblings];
     const reports = nodes.flatMap(({ report }) => report ?? []);
-    const { status, settling, isRelabelling } = ringStatusOf({
+    const isHere = ({ subject = '' }: Finding) => Number(ring.nodes.includes(subject));
+    const { status, gist, settling, isRelabelling } = ringStatusOf({
       ...this.#frameOf(object),
       ...acceptSpec(object, ring, settings),
       ring: escapeText(ring.ring, Buffer.byteLength(ring.ring)),
@@ -236,7 +251,8 @@ export class Leader {
       ),
       nodes,
       ofPods: writtenStagesOf(ring),
-      gatewayProblems: this.#options.gatewayProblems(ring.nodes),
+      gatewayProblems: gatewayProblems.toSorted((a, b) => isHere(b) - isHere(a)).slice(0, GATEWAY_PROBLEMS_MAX),
+      hasOptedOut: ring.pods.every(hasOptedOut),
       hasUnaskedPods:
         ring.pods.some(({ origin }) => origin?.app !== undefined) ||
         reports.some(({ outsiders }) => outsiders.some((address) => unasked.has(address))),
@@ -247,7 +263,7 @@ export class Leader {
     const isNear = settling !== undefined || (status.step !== undefined && status.silentNodes?.length === 0);
     this.#isStepping ||= isNear || hasNewSettings || isRelabelling;
     const namings = namingsOf(ring, settings, nodes, status);
-    await this.#write(object, { ...status, ...(namings && { release: this.#options.release, namings }) }, memory);
+    await this.#write(object, { ...status, ...(namings && { release: this.#options.release, namings }) }, memory, gist);
   }
 
   /** An object that stands for no ring. `used` is the ring of its name, whose object is another one. */
@@ -299,11 +315,11 @@ export class Leader {
     };
   }
 
-  async #write(object: RingObject, status: RingStatus, memory: Memory): Promise<void> {
+  async #write(object: RingObject, status: RingStatus, memory: Memory, gist = digestOf(status)): Promise<void> {
     const { api, log, identity } = this.#options;
     const { nowMs, before } = this.#frameOf(object);
-    const areFiguresDue = nowMs - (memory.writtenMs ?? 0) >= FIGURES_EVERY_MS;
-    if (!differs(before, status) && !(areFiguresDue && digestOf(before) !== digestOf(status))) return;
+    const areSentencesDue = gist !== memory.gist || nowMs - (memory.writtenMs ?? 0) >= FIGURES_EVERY_MS;
+    if (!differs(before, status) && !(areSentencesDue && digestOf(before) !== digestOf(status))) return;
     const { uid, namespace, name, version: resourceVersion } = object;
     const { signal } = this.#stopped;
     memory.writtenMs = nowMs;
@@ -315,6 +331,7 @@ export class Leader {
         signal,
       );
       memory.forbidden = undefined;
+      memory.gist = gist;
     } catch (error) {
       memory.forbidden = error instanceof ApiError && error.status === 403 ? error.message : undefined;
       throw error;

@@ -3,7 +3,7 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import * as z from 'zod';
 import { STAGES } from '../../core/policy/stage.ts';
-import { answerSchema, fleetStepSchema } from './status.ts';
+import { answerSchema, findingSchema, fleetStepSchema, verdictSchema } from './status.ts';
 
 /** Entries in a list of objections, of foreigners, of addresses outside of the ring, or of the labels of refused joins. */
 export const LISTED_MAX = { against: 5, foreigners: 1_000, outsiders: 256, refusedLabels: 4 } as const;
@@ -73,7 +73,9 @@ const reportedRing = z.object({
   settings: z.string(),
   /** The digest of the roster that the gateway has. */
   roster: z.string().optional(),
-  verdict: answerSchema,
+  verdict: verdictSchema,
+  /** One of each code, without standing notes. Earlier releases leave them out. */
+  findings: z.array(findingSchema).optional(),
   knocks: answerSchema,
   /** The escaped names of the foreigners that are alive in the ring. */
   foreigners: z.array(z.string()),
@@ -87,7 +89,14 @@ const reportedRing = z.object({
   otherStages: z.array(stage),
   /** The step of the fences at the node's lowest stage. */
   next: z
-    .object({ to: stage, isUnsafe: z.boolean(), against: z.array(z.string()), againstTotal: z.number() })
+    .object({
+      to: stage,
+      isUnsafe: z.boolean(),
+      against: z.array(z.string()),
+      /** For each of `against`, its `objectionKey`. Earlier releases leave them out. */
+      keys: z.array(z.string()).optional(),
+      againstTotal: z.number(),
+    })
     .optional(),
 });
 export type ReportedRing = z.output<typeof reportedRing>;

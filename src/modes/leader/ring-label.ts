@@ -9,7 +9,7 @@ import { groupBy } from '../../base/process/group-by.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { objectNameOf, type RingObject } from '../../inputs/kubernetes/gossip-ring.ts';
-import { nameList } from '../../report/admin/overview/words.ts';
+import { nameList } from '../../report/findings/words.ts';
 import type { ReportedFence } from './messages.ts';
 import { type RingStatus, readStatus } from './status.ts';
 

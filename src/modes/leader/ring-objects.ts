@@ -12,8 +12,8 @@ import { BY_SELECTOR, isBySelector, membersByApp, namingOf } from '../gateway/ke
 import { planPod } from '../gateway/plan.ts';
 import { nameOf } from '../gateway/survey.ts';
 import { appsToSetApart } from '../gateway/umbrella.ts';
+import type { NodeFacts, RingFacts } from './ring-facts.ts';
 import type { LabelFacts } from './ring-label.ts';
-import type { NodeFacts, RingFacts } from './ring-status.ts';
 import { type RingStatus, readStatus } from './status.ts';
 
 const APP_MAX_BYTES = 63;

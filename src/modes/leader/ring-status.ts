@@ -1,69 +1,26 @@
-/** Joins what all nodes report of one ring into the status of its object, and finds the Events that a change is worth. Pure. */
+/** Joins what all nodes report of one ring into the status of its object. Pure. */
 
 import { groups } from '../../base/process/group-by.ts';
 import type { Settling } from '../../control/adoption/settling.ts';
-import { type FleetStep, stageAbove, wouldPartReleases } from '../../control/adoption/stage-guard.ts';
+import { stageAbove, wouldPartReleases } from '../../control/adoption/stage-guard.ts';
 import { highestOf, isBelow, STAGE_INDEX } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
-import type { RingSpec } from '../../inputs/config/ring-spec.ts';
-import { verdictRank } from '../../report/admin/overview/verdict.ts';
-import { nameList, sentences, some } from '../../report/admin/overview/words.ts';
+import { keyOf, rowOf, told } from '../../report/findings/finding.ts';
+import { withoutFigures } from '../../report/findings/released.ts';
+import { sentences } from '../../report/findings/words.ts';
 import { newestOf } from './fleet-steps.ts';
-import { endOf, type GoalFacts } from './goal.ts';
 import { LISTED_MAX, type ReportedRing } from './messages.ts';
+import type { RingFacts } from './ring-facts.ts';
+import { type Judged, judgeRing, silenceOf, silentAmong } from './ring-findings.ts';
 import { decideLabel, type LabelFacts } from './ring-label.ts';
-import { type Condition, digestOf, type RingStatus } from './status.ts';
+import { type Condition, clipped, digestOf, type RingStatus } from './status.ts';
 import { decideStep, type StepDecision } from './step.ts';
 
-/** Characters of a message, and silent nodes that are listed. Every gateway watches every object, so they must stay small. */
-const MESSAGE_MAX_CHARS = 1_000;
+/** Silent nodes and findings that are listed. */
 const SILENT_MAX = 20;
-const GATEWAY_PROBLEMS_MAX = 3;
+const FINDINGS_MAX = 16;
 
-/** What is known of one node that has pods of the ring. */
-export interface NodeFacts {
-  /** Escaped. */
-  readonly node: string;
-  /** Undefined while the node has no fence in the ring, or is silent. */
-  readonly report: ReportedRing | undefined;
-  /** Its pods of the ring that wait for their fence, and why. Nobody has judged the next step for them. */
-  readonly waiting: readonly string[];
-  /** Whether its gateway answered the last question. Otherwise `report` is an older one. */
-  readonly isFresh: boolean;
-  /** Why it has not answered for a while, escaped. */
-  readonly silence: string | undefined;
-  readonly fleetStep?: FleetStep | undefined;
-}
-
-export interface RingFacts {
-  readonly nowMs: number;
-  readonly installation: string;
-  readonly generation: number;
-  /** The ring's name, escaped. */
-  readonly ring: string;
-  readonly labelFacts: Pick<LabelFacts, 'ring' | 'isWritten' | 'configuredStages' | 'before' | 'othersWith'>;
-  /** The addresses of the pods that people have put into a ring, whichever that is. */
-  readonly selectedAddresses?: ReadonlySet<string>;
-  readonly app: string;
-  readonly pods: number;
-  readonly nodes: readonly NodeFacts[];
-  readonly ofPods: GoalFacts['ofPods'];
-  /** As in the status: escaped sentences. */
-  readonly gatewayProblems?: readonly string[];
-  /** Whether pods that only the table of known apps has found are in it, or gossip with it. */
-  readonly hasUnaskedPods?: boolean;
-  /** The accepted spec, as it was written and as it was read. */
-  readonly written: RingStatus['settings'];
-  readonly spec: RingSpec;
-  /** Why the present spec is refused, escaped. */
-  readonly refusal: string | undefined;
-  /** The status that this installation wrote last. */
-  readonly before: RingStatus | undefined;
-  readonly settling: Settling | undefined;
-}
-
-type Findings = NonNullable<RingStatus['findings']>;
-type Finding = Pick<Condition, 'type' | 'status' | 'reason' | 'message'>;
+type Stated = Pick<Condition, 'type' | 'status' | 'reason' | 'message'>;
 
 /** The column VERDICT, and the status of the condition Isolated, for each kind of verdict. */
 const VERDICTS: Readonly<Record<string, readonly [reason: string, status: Condition['status']]>> = {
@@ -79,6 +36,8 @@ export function ringStatusOf(facts: RingFacts): {
   readonly settling: Settling | undefined;
   /** Whether fences have yet to take the labels of the status. */
   readonly isRelabelling: boolean;
+  /** Stands for what the status's sentences say, apart from their counts and spans of time. */
+  readonly gist: string;
 } {
   const { nowMs, nodes, before, written } = facts;
   const reports = nodes.flatMap(({ report }) => report ?? []);
@@ -115,21 +74,16 @@ export function ringStatusOf(facts: RingFacts): {
   // While no fence knows its stage, as after a power cut of all nodes, the ring is where it was.
   const isKnown = fences.some(({ starting }) => !starting);
   const stages = isKnown ? [...decision.stages] : (before?.stages ?? []);
-  const silent = nodes.filter(({ silence }) => silence !== undefined);
-  const found = findingsOf(
-    facts.ring,
-    reports,
-    silent,
-    nodes.some(({ report, waiting }) => report === undefined || waiting.length > 0),
-  );
-  const [unfenced] = nodes.flatMap((node) => node.waiting);
-  const findings = { ...found, text: clipped(sentences(unfenced !== undefined && `The pod ${unfenced}.`, found.text)) };
-  const [verdict, isolated] = VERDICTS[findings.kind] ?? UNSURE;
-  const next = nextOf(decision, reports, [...(silent.length > 0 ? [silenceOf(silent)] : []), ...waiting]);
-  const isolation = { type: 'Isolated', status: isolated, reason: verdict, message: sentenceOf(findings) };
-  const problems = (facts.gatewayProblems ?? []).slice(0, GATEWAY_PROBLEMS_MAX).map(clipped);
+  const judged = judgeRing(facts, decision, labelProblem);
+  const findings = { ...judged.verdict, head: clipped(judged.verdict.head), text: clipped(judged.verdict.text) };
+  const [ofKind, isolated] = VERDICTS[findings.kind] ?? UNSURE;
+  const verdict = rowOf(findings).object?.reason ?? ofKind;
+  const { next, keys } = nextOf(decision, reports, [silenceOf(nodes) ?? [], waiting].flat());
+  const message = sentences(`${findings.head}.`, findings.text);
+  const isolation = { type: 'Isolated', status: isolated, reason: verdict, message };
+  const problems = (facts.gatewayProblems ?? []).map(({ text }) => clipped(text));
   const status: RingStatus = {
-    ...frameOf(facts, conditionsOf(facts, decision, next, isolation, silent.length > 0)),
+    ...frameOf(facts, conditionsOf(facts, judged, decision, next, isolation)),
     ring: facts.ring,
     settings: written,
     ...labels.status,
@@ -145,8 +99,11 @@ export function ringStatusOf(facts: RingFacts): {
     configured: decision.goal?.configured,
     verdict,
     findings,
+    allFindings: judged.findings.slice(0, FINDINGS_MAX).map((one) => told({ ...one, text: clipped(one.text) })),
     knocks: knocksOf(reports),
-    silentNodes: silent.slice(0, SILENT_MAX).map(({ node }) => node),
+    silentNodes: silentAmong(nodes)
+      .slice(0, SILENT_MAX)
+      .map(({ node }) => node),
     next,
     gatewayProblems: problems.length > 0 ? problems : undefined,
     step: decision.step,
@@ -154,7 +111,10 @@ export function ringStatusOf(facts: RingFacts): {
     raisedTo: decision.goal?.raisedTo,
     heldAt: decision.heldAt,
   };
-  return { status, settling: decision.settling, isRelabelling: isComplete && !labels.isInForce };
+  const released = findings.code === undefined && withoutFigures(findings.text);
+  const { highestOther } = decision;
+  const gist = digestOf([judged.findings.map(keyOf), released, keys, waiting[0], status.knocks?.head, highestOther]);
+  return { status, gist, settling: decision.settling, isRelabelling: isComplete && !labels.isInForce };
 }
 
 /** The pod of another ring does not count, because a merge looks the same. */
@@ -217,7 +177,7 @@ export function idleStatusOf(
   };
 }
 
-function frameOf({ nowMs, installation, generation, before }: Frame, found: readonly Finding[]) {
+function frameOf({ nowMs, installation, generation, before }: Frame, found: readonly Stated[]) {
   const now = new Date(nowMs).toISOString().replace(/\.\d+/, '');
   const conditions = found.map((one): Condition => {
     const last = before?.conditions.find(({ type, status }) => type === one.type && status === one.status);
@@ -225,26 +185,6 @@ function frameOf({ nowMs, installation, generation, before }: Frame, found: read
     return { ...one, message: clipped(one.message), observedGeneration: generation, lastTransitionTime };
   });
   return { observedGeneration: generation, installation, conditions };
-}
-
-/** The worst verdict of any node. Without the word of every node, a ring is never called isolated. */
-function findingsOf(
-  ring: string,
-  reports: readonly ReportedRing[],
-  silent: readonly NodeFacts[],
-  hasGaps: boolean,
-): Findings {
-  const [worst] = reports.map(({ verdict }) => verdict).sort((a, b) => verdictRank(a.kind) - verdictRank(b.kind));
-  const unheard = silent.length > 0 && `${silenceOf(silent)}.`;
-  if (worst?.kind === 'own' && hasGaps && unheard === false) {
-    const text = 'Not every pod has a fence that has reported.';
-    return { kind: 'no_merge_seen', head: `No merge seen in ${ring}`, text, short: 'No merge seen' };
-  }
-  if (worst !== undefined && (unheard === false || verdictRank(worst.kind) < verdictRank('unsure')))
-    return { ...worst, head: clipped(worst.head), text: clipped(sentences(worst.text, unheard)) };
-  if (unheard === false) return { kind: 'unsure', head: `No pod of ${ring} has a fence`, text: '', short: 'No fence' };
-  const short = `${some(silent.length, 'node is', 'nodes are')} silent`;
-  return { kind: 'unsure', head: `A part of ${ring} cannot be seen`, text: clipped(unheard), short };
 }
 
 /** Frames that were let in matter more than those that were rejected. */
@@ -255,47 +195,51 @@ function knocksOf(reports: readonly ReportedRing[]): RingStatus['knocks'] {
   return worst && { ...worst, head: clipped(worst.head), text: clipped(worst.text) };
 }
 
-function silenceOf(silent: readonly NodeFacts[]): string {
-  const why = silent.length === 1 ? silent[0]?.silence : `on ${silent[0]?.node}, ${silent[0]?.silence}`;
-  return `No answer from ${nameList(silent.map(({ node }) => node))} (${why})`;
-}
-
-/** `missing` names the nodes and pods whose evidence is missing. */
+/** `missing` names the nodes and pods whose evidence is missing. `keys` identify the objections that are listed. */
 function nextOf(
   { stages, behindAt = stages[0], isSafe }: StepDecision,
   reports: readonly ReportedRing[],
   missing: readonly string[],
-): RingStatus['next'] {
+): { readonly next?: RingStatus['next']; readonly keys?: readonly string[] } {
   const stage = behindAt && stageAbove(behindAt);
   const steps = reports.flatMap(({ next }) => (next !== undefined && next.to === stage ? next : []));
-  if (stage === undefined || steps.length === 0) return undefined;
-  // Most nodes object to the same member, and only the figures in their texts differ.
-  const texts = steps.toSorted((a, b) => Number(b.isUnsafe) - Number(a.isUnsafe)).flatMap(({ against }) => against);
-  const against = [...missing, ...groups(texts, withoutFigures).map(([first]) => first)];
+  if (stage === undefined || steps.length === 0) return {};
+  const objections = steps
+    .toSorted((a, b) => Number(b.isUnsafe) - Number(a.isUnsafe))
+    .flatMap(({ against, keys }) => against.map((text, i) => ({ text, key: keys?.[i] ?? withoutFigures(text) })));
+  const against = groups([...missing.map((text) => ({ text, key: text })), ...objections], ({ key }) => key);
+  const listed = against.slice(0, LISTED_MAX.against).map(([first]) => first);
   const isUnsafe = steps.some((step) => step.isUnsafe);
-  return {
+  const next: RingStatus['next'] = {
     stage,
     readiness: isUnsafe ? 'unsafe' : isSafe ? 'safe' : 'unknown',
-    against: against.slice(0, LISTED_MAX.against).map(clipped),
+    against: listed.map(({ text }) => clipped(text)),
     againstTotal: Math.max(against.length, ...steps.map(({ againstTotal }) => againstTotal)),
   };
+  return { next, keys: listed.map(({ key }) => key) };
 }
 
 /** Reconciling and Stalled mean what kstatus takes them for. */
 function conditionsOf(
-  { refusal, gatewayProblems = [] }: RingFacts,
+  { gatewayProblems = [] }: RingFacts,
+  { findings }: Judged,
   decision: StepDecision,
   next: RingStatus['next'],
-  isolation: Finding,
-  isSilent: boolean,
-): readonly Finding[] {
-  const stalled = whyStalled(refusal, decision);
+  isolation: Stated,
+): readonly Stated[] {
+  const effects = findings.flatMap((one) => {
+    const { object, verdict } = rowOf(one);
+    return object?.effect === undefined ? [] : { ...object, message: one.text, isHeadline: verdict !== undefined };
+  });
+  const stalled = effects.find(({ effect }) => effect === 'stalled');
   const reconciling = stalled === undefined ? whyReconciling(decision, next) : undefined;
-  const isTroubled = isolation.status === 'False' || isSilent || decision.stages.length === 0;
-  const unready = stalled ?? whyApart(decision) ?? reconciling ?? (isTroubled ? isolation : undefined);
+  const isTroubled = isolation.status === 'False' || effects.length > 0 || decision.stages.length === 0;
+  // The condition Isolated has the headline, so Ready gives any other reason first.
+  const unready =
+    stalled ?? effects.find(({ isHeadline }) => !isHeadline) ?? reconciling ?? (isTroubled ? isolation : undefined);
   const well = { reason: 'AtStage', message: `The ring is at ${decision.stages.join(' and ')}.` };
   const none = { reason: 'None', message: '' };
-  const finding = (type: string, is: boolean, { reason, message }: Why): Finding => ({
+  const stated = (type: string, is: boolean, { reason, message }: Why): Stated => ({
     type,
     status: is ? 'True' : 'False',
     reason,
@@ -303,28 +247,14 @@ function conditionsOf(
   });
   const { reason, message } = unready ?? well;
   return [
-    finding('Ready', unready === undefined, { reason, message: sentences(message, gatewayProblems[0] ?? false) }),
+    stated('Ready', unready === undefined, { reason, message: sentences(message, gatewayProblems[0]?.text ?? false) }),
     isolation,
-    finding('Reconciling', reconciling !== undefined, reconciling ?? none),
-    finding('Stalled', stalled !== undefined, stalled ?? none),
+    stated('Reconciling', reconciling !== undefined, reconciling ?? none),
+    stated('Stalled', stalled !== undefined, stalled ?? none),
   ];
 }
 
 type Why = Pick<Condition, 'reason' | 'message'>;
-
-function whyStalled(refusal: string | undefined, { heldAt, goal }: StepDecision): Why | undefined {
-  if (refusal !== undefined)
-    return { reason: 'InvalidSpec', message: `The spec is refused, and the ring keeps its settings: ${refusal}.` };
-  if (heldAt === undefined || !isBelow(heldAt, endOf(goal?.configured?.stage ?? heldAt))) return undefined;
-  const message = `An operator took the ring down to ${heldAt}, which outranks the spec, the values and auto. To take that back, run ringfence stage ${stageAbove(heldAt) ?? heldAt} --fleet --ring NAME in a gateway's pod.`;
-  return { reason: 'Held', message };
-}
-
-function whyApart({ stages }: StepDecision): Why | undefined {
-  const indices = stages.map((stage) => STAGE_INDEX[stage]);
-  const message = `There are fences at ${stages.join(' and ')}. Those that are more than one stage apart cut each other off.`;
-  return Math.max(...indices) - Math.min(...indices) > 1 ? { reason: 'StagesApart', message } : undefined;
-}
 
 function whyReconciling(
   { step, goal, behindAt, highestOther }: StepDecision,
@@ -343,69 +273,19 @@ function whyReconciling(
   return { reason: 'Waiting', message: `The step to ${stageAbove(behindAt)} is ${how}${why}.` };
 }
 
-export interface RingEvent {
-  readonly type: 'Normal' | 'Warning';
-  readonly reason: string;
-  readonly message: string;
-}
-
-/** Merges, splits and their ends, steps, and whatever stalls the ring. */
-export function eventsOf(before: RingStatus | undefined, after: RingStatus): readonly RingEvent[] {
-  const conditionOf = (status: RingStatus | undefined, wanted: string) =>
-    status?.conditions.find(({ type }) => type === wanted);
-  const events: RingEvent[] = [];
-  for (const [type, bad] of [
-    ['Isolated', 'False'],
-    ['Stalled', 'True'],
-  ] as const) {
-    const [was, is] = [conditionOf(before, type), conditionOf(after, type)];
-    if (is === undefined || is.reason === was?.reason) continue;
-    if (is.status === bad) events.push({ type: 'Warning', reason: is.reason, message: is.message });
-    else if (type === 'Isolated' && was?.status === bad)
-      events.push({ type: 'Normal', reason: is.reason, message: is.message });
-  }
-  const { step, label, labelProblem } = after;
-  if (label !== before?.label && after.ring !== undefined) {
-    const message = `The ring takes ${label === undefined ? 'its name as its label' : `the label of its apps, "${label}"`}.`;
-    events.push({ type: 'Normal', reason: 'Label', message });
-  }
-  if (labelProblem !== undefined && labelProblem !== before?.labelProblem)
-    events.push({ type: 'Warning', reason: 'SharedLabel', message: labelProblem });
-  const known = before?.gatewayProblems?.map(withoutFigures) ?? [];
-  for (const message of after.gatewayProblems ?? [])
-    if (!known.includes(withoutFigures(message))) events.push({ type: 'Warning', reason: 'Gateways', message });
-  if (step !== undefined && step.to !== before?.step?.to) {
-    const gap = `Fences at ${after.stages?.join(' and ')} cut each other off, so those at ${step.from} go to ${step.to}.`;
-    if (step.closesGap) events.push({ type: 'Warning', reason: 'StagesApart', message: gap });
-    else events.push({ type: 'Normal', reason: 'Step', message: `The ring goes from ${step.from} to ${step.to}.` });
-  }
-  return events;
-}
-
-/** Whether two statuses differ in more than the counts and spans of time in their sentences, which change all the time. */
+/** Whether two statuses differ in more than their sentences, whose figures change all the time. A `gist` tells whether those say something new. */
 export function differs(a: RingStatus | undefined, b: RingStatus): boolean {
   const essence = (status: RingStatus | undefined) =>
     digestOf(
       status && {
         ...status,
-        conditions: status.conditions.map((one) => ({ ...one, message: withoutFigures(one.message) })),
-        findings: status.findings && { ...status.findings, text: withoutFigures(status.findings.text) },
+        conditions: status.conditions.map((one) => ({ ...one, message: '' })),
+        findings: status.findings?.kind,
+        // An earlier CRD prunes this key, which must not cause a write in every round.
+        allFindings: [],
         knocks: status.knocks?.kind,
-        next: status.next && { ...status.next, against: status.next.against.map(withoutFigures) },
+        next: status.next && { ...status.next, against: [] },
       },
     );
   return essence(a) !== essence(b);
-}
-
-/** Figures that stand alone go, with their unit of time. Those in names and addresses stay. */
-function withoutFigures(text: string): string {
-  return text.replace(/(?<=^|[ (])\d[\d,]*(?: (?:s|min|h)\b)?(?= |[,.;)](?!\d)|$)/g, '#');
-}
-
-function sentenceOf({ head, text }: Findings): string {
-  return sentences(`${head}.`, text);
-}
-
-function clipped(text: string): string {
-  return text.length > MESSAGE_MAX_CHARS ? `${text.slice(0, MESSAGE_MAX_CHARS - 3)}...` : text;
 }

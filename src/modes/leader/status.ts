@@ -19,6 +19,15 @@ export type Condition = z.output<typeof condition>;
 /** An answer of the overview. `kind` is open, because a later release may have more kinds. */
 export const answerSchema = z.object({ kind: z.string(), head: z.string(), text: z.string(), short: z.string() });
 
+export const verdictSchema = answerSchema.extend({ code: z.string().optional() });
+
+export const findingSchema = z.object({
+  code: z.string(),
+  level: z.enum(['problem', 'warning', 'note']),
+  text: z.string(),
+  subject: z.string().optional(),
+});
+
 export const fleetStepSchema = z.object({ stage, atMs: count });
 
 export const statusSchema = z.object({
@@ -72,7 +81,11 @@ export const statusSchema = z.object({
       'The stage that is written for the ring, and where. It is the goal unless an operator or the annotation of a pod outranks it.',
     ),
   verdict: z.string().optional().describe('The reason of the condition Isolated.'),
-  findings: answerSchema.optional().describe('The verdict as the page and ringfence status word it.'),
+  findings: verdictSchema.optional().describe('The verdict as the page and ringfence status word it.'),
+  allFindings: z
+    .array(findingSchema)
+    .optional()
+    .describe('The findings of all nodes with their codes, the worst first, without standing notes.'),
   knocks: answerSchema.optional().describe('Who was denied in the last hour, on one of the nodes.'),
   silentNodes: z.array(z.string()).optional().describe('Nodes with pods of the ring whose gateways do not answer.'),
   gatewayProblems: z
@@ -111,6 +124,13 @@ export type RingStatus = z.output<typeof statusSchema>;
 /** Undefined for an object that no leader has written yet. */
 export function readStatus(status: unknown): RingStatus | undefined {
   return statusSchema.safeParse(status).data;
+}
+
+/** Characters of a message. Every gateway watches every object, so they must stay small. */
+const MESSAGE_MAX_CHARS = 1_000;
+
+export function clipped(text: string): string {
+  return text.length > MESSAGE_MAX_CHARS ? `${text.slice(0, MESSAGE_MAX_CHARS - 3)}...` : text;
 }
 
 /** Stands for a value in comparisons, whatever the order of its keys: the API server sorts them. */

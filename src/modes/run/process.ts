@@ -16,6 +16,8 @@ import type { Config } from '../../inputs/config/resolve.ts';
 import type { Cut } from '../../proxy/contract.ts';
 import { type AdminServer, startAdmin } from '../../report/admin/server.ts';
 import type { ProcessState } from '../../report/admin/state.ts';
+import { type Finding, found } from '../../report/findings/finding.ts';
+import { logFindings } from '../../report/findings/log.ts';
 import { createMetrics } from '../../report/metrics/metrics.ts';
 import { createReadyChecks, type ReadyChecks } from './ready-checks.ts';
 
@@ -54,6 +56,7 @@ export async function startFences(
   }
   await readiness.check();
   readiness.start();
+  const stopLog = logFindings(state, log, SYSTEM_CLOCK);
   return {
     admin,
     async drain() {
@@ -61,6 +64,7 @@ export async function startFences(
       await Promise.all(fences.map(({ path, config }) => path.drain(config.drainGraceMs)));
     },
     async stop() {
+      stopLog();
       readiness.end('stopping');
       await Promise.all(
         fences.map(async (running) => {
@@ -92,6 +96,10 @@ export interface ProcessFiles {
 /** How much of a file's problem the status shows. */
 const PROBLEM_BYTES = 500;
 
+function fileProblem(code: 'config_refused' | 'state_not_saved', why: string | undefined): Finding[] {
+  return why === undefined ? [] : [found(code, escapeText(why, PROBLEM_BYTES))];
+}
+
 /** What the admin API reads. `gateway`: of `ringfence gateway`. */
 export function processState(
   rings: Rings<Fence>,
@@ -107,10 +115,10 @@ export function processState(
     fences,
     gateway,
     notReady,
-    fileProblems: () =>
-      [config?.().problem, stateFile?.()].flatMap((problem) =>
-        problem === undefined ? [] : escapeText(problem, PROBLEM_BYTES),
-      ),
+    fileProblems: () => [
+      ...fileProblem('config_refused', config?.().problem),
+      ...fileProblem('state_not_saved', stateFile?.()),
+    ],
     metrics: async () => ({ contentType: page.contentType, body: await page.render() }),
   };
 }

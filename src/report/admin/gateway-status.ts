@@ -1,19 +1,18 @@
 /** What `/api/v1/status` of a gateway says besides its fences: rings first, then pods by name, then the API server. Keys are part of the API. */
 
 import { type Objection, objectionText } from '../../control/adoption/readiness/readiness.ts';
-import { type FenceState, otherPortsNote } from '../../control/fence/state.ts';
+import type { FenceState } from '../../control/fence/state.ts';
 import type { FenceReading } from '../../control/ring/fence-reading.ts';
-import type { RingStep } from '../../control/ring/next-step.ts';
 import type { RingReport } from '../../control/ring/report.ts';
 import type { GatewayState, LocalPodState } from '../../control/telemetry/gateway-state.ts';
 import type { PeerText } from '../../control/telemetry/peer-text.ts';
 import type { RejectionRow } from '../../control/telemetry/recent-rejections.ts';
-import { mismatchText } from '../../core/gossip/key-fit.ts';
 import { alarmText, warningText } from '../../core/gossip/merge/texts.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
+import { problemsOf } from '../findings/of-fence.ts';
 import { awayStatus, marksStatus } from './hold.ts';
 import { time, timeOrNull } from './http.ts';
-import { appLabelNote, failedJoinsNote } from './notes.ts';
+import { type StepOverCluster, stepOverCluster } from './overview/cluster.ts';
 import type { ProcessState } from './state.ts';
 
 /** Findings, objections and rejected peers that are listed for a ring. */
@@ -42,7 +41,10 @@ export function podsStatus(pods: readonly LocalPodState[], { fences, notReady }:
     rings,
     state,
     why: why ?? null,
-    problems: [...faults, ...fencesOf(name, fences).flatMap((fence) => problemsOf(fence, notReady))],
+    problems: [
+      ...faults,
+      ...fencesOf(name, fences).flatMap((fence) => problemsOf(fence, { notReady }).map(({ text }) => text)),
+    ],
   }));
 }
 
@@ -51,28 +53,14 @@ function fencesOf(pod: string, fences: readonly FenceState[]): readonly FenceSta
   return fences.filter(({ config: { name } }) => name === pod || name.startsWith(`${pod}:`));
 }
 
-/** The problems of one fence that need an operator. */
-export function problemsOf(fence: FenceState, notReady: ProcessState['notReady']): readonly string[] {
-  const { config, tls, inspection } = fence;
-  const files = [tls.problem(), inspection.keys.problem()].filter((problem) => problem !== undefined);
-  const keys = inspection.keysMismatch() === true ? [mismatchText(inspection.peerWithFittingKey())] : [];
-  return [
-    ...notReady(config.name),
-    ...otherPortsNote(fence),
-    ...files,
-    ...keys,
-    ...appLabelNote(fence),
-    ...failedJoinsNote(fence),
-  ];
-}
-
 function ringStatus(
   cluster: string,
   report: RingReport | undefined,
   pods: readonly LocalPodState[],
   gateway: GatewayState,
 ) {
-  const { fences = [], alarms = [], warnings = [], nowMs = 0, next, marks } = report ?? {};
+  const { fences = [], alarms = [], warnings = [], nowMs = 0, marks } = report ?? {};
+  const next = report && stepOverCluster(report, gateway);
   const ours = pods.filter(({ rings }) => rings.includes(cluster));
   return {
     name: cluster,
@@ -93,14 +81,15 @@ function ringStatus(
 }
 
 function nextStatus(
-  { to, readiness, fences, safe, againstTotal, against, auto, waitsFor, marksNote }: RingStep,
+  { to, readiness, fences, safe, againstTotal, against, auto, waitsFor, marksNote, elsewhere }: StepOverCluster,
   { peerText }: GatewayState,
 ) {
   return {
     ...{ to, readiness, fences, safe, againstTotal },
     against: against
       .slice(0, ROWS_MAX)
-      .map(({ objection, fences }) => ({ text: sayObjection(objection, peerText), cuts: objection.cuts, fences })),
+      .map(({ objection, fences }) => ({ text: sayObjection(objection, peerText), cuts: objection.cuts, fences }))
+      .concat(elsewhere.map((text) => ({ text, cuts: readiness === 'unsafe', fences: [] }))),
     auto,
     waitsFor: waitsFor ?? null,
     marksNote: marksNote ?? null,

@@ -2,24 +2,18 @@
 
 import type { FenceState } from '../../control/fence/state.ts';
 import type { Rings } from '../../control/ring/rings.ts';
-import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
+import type { FindingSources } from '../findings/of-process.ts';
 import type { AdminResponse } from './http.ts';
 
-export interface ProcessState {
+export interface ProcessState extends FindingSources {
   readonly version: string;
   readonly rings: Pick<Rings, 'list' | 'reports'>;
   /** The fences that this API answers for: all of the process, or at a pod's address those of that pod. */
   readonly fences: readonly FenceState[];
-  /** Only `ringfence gateway` has it. */
-  readonly gateway?: GatewayState | undefined;
-  /** Why the fence of that name is not ready, as last checked; empty when it is. */
-  notReady(fence: string): readonly string[];
-  /** The same, without the reasons that concern the app. Only `ringfence run` has it, because its app may wait for it. */
+  /** As `notReady`, without the reasons that concern the app. Only `ringfence run` has it, because its app may wait for it. */
   readonly notForwarding?: (fence: string) => readonly string[];
   /** A gateway's probes ask this in place of both, because an app that is down is no fault of the gateway. */
   readonly gatewayNotReady?: () => Promise<readonly string[]>;
-  /** What is wrong with the configuration file and the state file, escaped. */
-  fileProblems(): readonly string[];
   metrics(): Promise<{ readonly contentType: string; readonly body: string }>;
   /** Answers the question of the elected gateway, and signs with the token that the question was signed with. Only a gateway of the chart has it. */
   readonly report?: ((question: string, token: string) => Promise<AdminResponse>) | undefined;

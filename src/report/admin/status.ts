@@ -1,20 +1,21 @@
-/** `/api/v1/status` as a value: each fence in figures, its next step, and notes (notes.ts). Keys and their order are part of the API. */
+/** `/api/v1/status` as a value: each fence in figures, its next step, and its findings. Keys and their order are part of the API. */
 
 import { marksOf } from '../../control/adoption/readiness/marks.ts';
 import { objectionText } from '../../control/adoption/readiness/readiness.ts';
 import { type FenceState, foreignAddresses, nextStage, readyToAdvance } from '../../control/fence/state.ts';
-import { peerTextOf } from '../../control/telemetry/peer-text.ts';
 import { alarmText, warningText } from '../../core/gossip/merge/texts.ts';
 import { type CounterReading, readCounters } from '../../core/policy/counters.ts';
 import { LABEL_STATES, type LabelState } from '../../core/policy/decide.ts';
 import { escapeBytes } from '../../core/protocol/codec/text.ts';
 import { ringIdOf } from '../../inputs/config/resolve.ts';
+import { ranked } from '../findings/finding.ts';
+import { fencesFindings } from '../findings/of-fence.ts';
 import { showDns, showFallbacks } from './adoption.ts';
 import { encryptionStatus } from './encryption.ts';
 import { gatewayStatus } from './gateway-status.ts';
 import { awayStatus, marksStatus } from './hold.ts';
 import { time } from './http.ts';
-import { notesOf } from './notes.ts';
+import { showFinding } from './overview/findings.ts';
 import type { ProcessState } from './state.ts';
 
 /** How many foreign labels, merge alarms, merge warnings and fall-backs are listed. Other routes, the metrics and the log have more. */
@@ -38,9 +39,11 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
   const counters = readCounters(fence.counterBuffers());
   const open = path.counts();
   const notReady = state.notReady(config.name);
-  const encryption = encryptionStatus(fence);
-  const [away, marks] = [awayStatus([fence]), marksStatus(marksOf(fence.adoption.evidence.situation()), 1)];
-  const peerText = state.gateway?.peerText ?? peerTextOf(config.sources);
+  const marks = marksOf(fence.adoption.evidence.situation());
+  const findings = ranked([...state.fileProblems(), ...fencesFindings([fence], marks, state)]).map(
+    // The status of one fence need not name it, and has `notReady` for that finding.
+    ({ fences: _, ...one }) => showFinding(one, one.code !== 'not_ready'),
+  );
   return {
     name: config.name,
     cluster: ringIdOf(config),
@@ -75,12 +78,13 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
     ring: ringStatus(fence, nowMs),
     inspectionSkipped: Object.fromEntries(Object.entries(inspection.skipped() ?? {}).filter(([, count]) => count > 0)),
     quarantine: { on: config.quarantine, foreigners: quarantinedMembers(fence, nowMs), ...counters.quarantined },
-    encryption,
+    encryption: encryptionStatus(fence),
     tls: tlsStatus(fence),
     adoption: adoptionStatus(fence),
-    notes: [away?.note ?? [], marks?.note ?? [], notesOf(fence, encryption, state.fileProblems(), peerText)].flat(),
-    away,
-    marks,
+    notes: findings.filter(({ isListed }) => isListed).map(({ text }) => text),
+    away: awayStatus([fence]),
+    marks: marksStatus(marks, 1),
+    findings,
   };
 }
 

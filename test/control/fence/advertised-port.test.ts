@@ -81,6 +81,7 @@ for (const [name, setup] of Object.entries({ plain: {}, encrypted: { isEncrypted
     const { verdict, rings } = await overview();
     t.strictSame(verdict, {
       kind: 'unsure',
+      code: 'gossip_past_fence',
       head: 'Gossip of blue goes past its fence',
       text: `The app advertises ${advertised}. Let it advertise ${wanted}, or use a transparent fence (docs/hosts.md).`,
       short: 'Gossip goes past the fence',

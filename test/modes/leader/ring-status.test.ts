@@ -1,14 +1,10 @@
 import t from 'tap';
+import { eventsOf } from '../../../src/modes/leader/events.ts';
 import type { ReportedRing } from '../../../src/modes/leader/messages.ts';
-import {
-  differs,
-  eventsOf,
-  idleStatusOf,
-  type NodeFacts,
-  type RingFacts,
-  ringStatusOf,
-} from '../../../src/modes/leader/ring-status.ts';
+import type { NodeFacts, RingFacts } from '../../../src/modes/leader/ring-facts.ts';
+import { differs, idleStatusOf, ringStatusOf } from '../../../src/modes/leader/ring-status.ts';
 import { digestOf, type RingStatus, readStatus } from '../../../src/modes/leader/status.ts';
+import { found } from '../../../src/report/findings/finding.ts';
 import { matches } from '../../matches.ts';
 import { ISOLATED, reportedFence, reportedRing } from './reports.ts';
 
@@ -26,7 +22,7 @@ const MERGED = {
 const ACCEPT = { written: { stage: 'accept' }, spec: { stage: 'accept' } } as const;
 const ACCEPTING = { settings: digestOf(ACCEPT.written) };
 
-function statusOf(nodes: readonly NodeFacts[], change: Partial<RingFacts> = {}): RingStatus {
+function judge(nodes: readonly NodeFacts[], change: Partial<RingFacts> = {}) {
   const ring = { ring: 'tempo', app: 'tempo', pods: nodes.length, nodes, written: {}, spec: {}, refusal: undefined };
   return ringStatusOf({
     nowMs: 0,
@@ -38,8 +34,9 @@ function statusOf(nodes: readonly NodeFacts[], change: Partial<RingFacts> = {}):
     labelFacts: { ring: 'tempo', isWritten: false, configuredStages: [], before: {}, othersWith: () => [] },
     ...ring,
     ...change,
-  }).status;
+  });
 }
+const statusOf = (...given: Parameters<typeof judge>) => judge(...given).status;
 const conditionsOf = ({ conditions }: RingStatus) =>
   conditions.map(({ type, status, reason }) => `${type} ${status} ${reason}`);
 const messageOf = ({ conditions }: RingStatus) => conditions[0]?.message;
@@ -111,7 +108,12 @@ t.test('who stands against a step is named once, within bounds, and changing fig
   ]);
   matches(t, status.next, { readiness: 'unsafe', against: [/10\.0\.0\.1/, /10\.0\.0\.2/], againstTotal: 9 });
   t.equal(differs(statusOf([node('n1', objecting(3))]), statusOf([node('n1', objecting(50))])), false);
-  t.equal(differs(statusOf([node('n1', objecting(3))]), statusOf([node('n1', objecting(3, 'vm-2'))])), true);
+  const gistOf = (change: Partial<ReportedRing>) => judge([node('n1', change)]).gist;
+  t.equal(gistOf(objecting(3)), gistOf(objecting(50)), 'an earlier release reports no keys');
+  t.not(gistOf(objecting(3)), gistOf(objecting(3, 'vm-2')));
+  const keyed = (key: string, text: string) => gistOf({ next: { ...objecting(3).next, against: [text], keys: [key] } });
+  t.equal(keyed('a', 'sent once'), keyed('a', 'sent twice'), 'with keys, the words do not count');
+  t.not(keyed('a', 'sent once'), keyed('b', 'sent once'));
   const long = [...'abcdefgh'].map((letter) => letter.repeat(50_000));
   const flooded = statusOf([node('n1', { ...objecting(1, ...long), verdict: { ...MERGED, text: long.join() } })]);
   t.ok(JSON.stringify(flooded).length < 10_000);
@@ -191,7 +193,10 @@ t.test('a ring that is scaled to zero keeps its stage', async (t) => {
 
 t.test('a gateway that waits for room is named, and the ring stays ready', async (t) => {
   const message = 'The gateway for the node n1 waits for room.';
-  const [before, after] = [statusOf([node('n1')]), statusOf([node('n1')], { gatewayProblems: [message] })];
+  const [before, after] = [
+    statusOf([node('n1')]),
+    statusOf([node('n1')], { gatewayProblems: [found('gateway_pending', message, 'n1')] }),
+  ];
   matches(t, after.conditions[0], { status: 'True', message: `The ring is at observe. ${message}` });
   t.strictSame(
     [eventsOf(before, after), eventsOf(after, after)],

@@ -206,7 +206,7 @@ t.test('at enforce: who is kept out although admitted, by name and address', asy
     status?.notes[0],
     /^KEPT OUT: bare-0 10\.0\.0\.0 is admitted and sent 3 frames without the label in the last 20 s: /,
   );
-  matches(t, status?.notes[5], 'KEPT OUT: 2 more admitted addresses send without the label.');
+  matches(t, status?.notes[4], /^KEPT OUT: .* The same goes for 2 more admitted addresses\.$/);
   const earlier = [row({ unlabelled: { count: 3, sinceMs: 1, lastMs: 2 } })];
   const after = await statusOf(knownFence({}, { situation: situation(earlier, { stage: 'enforce' }) }));
   t.notOk(after?.notes.join().includes('KEPT OUT'), 'not a member that sent them before the step');

@@ -9,7 +9,7 @@ export const gatewayState = (change: Partial<GatewayState> = {}): GatewayState =
   pods: () => [],
   addressesOf: () => [],
   apiServer: () => ({ isKnown: true, lastAnswerMs: 5_000, problem: undefined }),
-  cluster: () => ({ why: 'the chart has not installed this gateway' }),
+  cluster: () => ({ why: 'the chart has not installed this gateway', isStandalone: true }),
   doubts: () => new Map(),
   podAt: () => undefined,
   peerText: () => undefined,

@@ -91,7 +91,7 @@ t.test('the status says what a fence does not protect', async (t) => {
   ]);
   const why = 'a.crt: the certificate has expired';
   const tls = { notAfterMs: () => 1_000, problem: () => why };
-  matches(t, await notes({ tls }), [LOUD, /^Replies on TCP/, /^Inspection is off/, `TLS: ${why}.`]);
+  matches(t, await notes({ tls }), [`TLS: ${why}.`, LOUD, /^Replies on TCP/, /^Inspection is off/]);
   const status = async (change: Parameters<typeof adminFence>[0]) =>
     (JSON.parse((await get('/api/v1/status', processOf(adminFence(change)))).body) as Status).fences[0]?.tls;
   t.strictSame(await status({ tls }), { notAfter: '1970-01-01T00:00:01.000Z', problem: why });

@@ -1,19 +1,30 @@
 import t from 'tap';
-import { NOTE_TITLE } from '../../../src/commands/cli/status/findings.ts';
+import type { FenceState } from '../../../src/control/fence/state.ts';
 import { dnsText, type PeerText } from '../../../src/control/telemetry/peer-text.ts';
 import type { SealedPeer } from '../../../src/core/gossip/seals.ts';
 import type { SourceStatus } from '../../../src/inputs/discovery/resolver.ts';
-import { encryptionNotes, encryptionStatus } from '../../../src/report/admin/encryption.ts';
-import { dnsNotes, fixedLabelNote } from '../../../src/report/admin/notes.ts';
+import { encryptionStatus } from '../../../src/report/admin/encryption.ts';
 import { showSealed } from '../../../src/report/admin/peers.ts';
 import { statusOf } from '../../../src/report/admin/status.ts';
+import { admissionFindings } from '../../../src/report/findings/of-admission.ts';
+import { fencesFindings } from '../../../src/report/findings/of-fence.ts';
 import { row, situation } from '../../control/adoption/readiness/evidence-rows.ts';
 import { configOf } from '../../control/fence/config-kit.ts';
-import { fenceState } from '../../control/fence/state-kit.ts';
 import { matches } from '../../matches.ts';
 import { adminFence, processOf, REJECTION } from './helpers.ts';
 
 const NAME: SourceStatus = { kind: 'dns', name: 'ring.test', lastSuccessMs: 1_000, problem: undefined, addresses: 2 };
+
+const dnsNotes = (...given: Parameters<typeof admissionFindings>) =>
+  admissionFindings(...given).map(({ text }) => text);
+const textsOf =
+  (...codes: string[]) =>
+  (fence: FenceState) =>
+    fencesFindings([fence], undefined, { notReady: () => [] }).flatMap(({ code, text }) =>
+      codes.includes(code) ? text : [],
+    );
+const fixedLabelNote = textsOf('label_fixed');
+const encryptionNotes = textsOf('keys_wrong', 'keys_unreadable', 'peers_undecryptable', 'peer_keys_unknown');
 
 const withName = (change: Partial<SourceStatus>) =>
   adminFence({ adoption: { admission: { sources: () => [{ ...NAME, ...change }] } } });
@@ -78,7 +89,7 @@ t.test('the status says whom the app sends to although they left', async (t) => 
   t.strictSame(await of(1), [
     'STALE DESTINATION: the app still sends to a\\x0a 10.0.0.1, which left DNS 4 s ago; the address may have a new owner by now.',
   ]);
-  matches(t, await of(7), { length: 6, 5: 'STALE DESTINATION: 2 more addresses.' });
+  matches(t, await of(7), { length: 5, 4: /The same goes for 2 more addresses\.$/ });
   const fence = adminFence({
     config: { sources: [{ kind: 'pods', name: 'blue' }] },
     adoption: {
@@ -106,13 +117,14 @@ const peer = (change: Partial<SealedPeer>): SealedPeer => ({
   ...change,
 });
 const APART = peer({ byApp: 'refused', state: 'apart' });
-const statusWith = (sealed: readonly SealedPeer[], keys = 0, reseal = false, problem?: string) => {
+const sealing = (sealed: readonly SealedPeer[], keys = 0, reseal = false, problem?: string) => {
   const inspection = {
     seals: { peers: () => sealed, evictions: () => 0 },
     keys: { count: () => keys, problem: () => problem },
   };
-  return encryptionStatus(fenceState({ config: { encryption: { keyFiles: [], reseal } }, inspection }).fence);
+  return adminFence({ config: { encryption: { keyFiles: [], reseal } }, inspection });
 };
+const statusWith = (...given: Parameters<typeof sealing>) => encryptionStatus(sealing(...given));
 
 t.test('counts, and the peers that are apart in words', async (t) => {
   const others = [peer({ state: 'together' }), peer({ state: 'together' }), peer({})];
@@ -130,20 +142,20 @@ t.test('counts, and the peers that are apart in words', async (t) => {
 });
 
 t.test('notes: nothing while all is well, what is known as known, and the rest as unknown', async (t) => {
-  t.strictSame(encryptionNotes(statusWith([])), []);
-  t.strictSame(encryptionNotes(statusWith([peer({ state: 'together' })])), []);
-  matches(t, encryptionNotes(statusWith([APART])), [
+  t.strictSame(encryptionNotes(sealing([])), []);
+  t.strictSame(encryptionNotes(sealing([peer({ state: 'together' })])), []);
+  matches(t, encryptionNotes(sealing([APART])), [
     /^1 peer cannot exchange encrypted gossip with the app\. The reason is that it has another key, or .* this fence has no keys/,
   ]);
-  matches(t, encryptionNotes(statusWith([APART, APART], 1)), [
+  matches(t, encryptionNotes(sealing([APART, APART], 1)), [
     /^2 peers cannot exchange .* \(encryption\.reseal is off\)\.$/,
   ]);
-  matches(t, encryptionNotes(statusWith([APART], 1, true)), [/another key than this fence and its app\.$/]);
-  matches(t, encryptionNotes(statusWith([peer({})])), [
+  matches(t, encryptionNotes(sealing([APART], 1, true)), [/another key than this fence and its app\.$/]);
+  matches(t, encryptionNotes(sealing([peer({})])), [
     /^Whether the app and 1 peers? can decrypt .* is unknown: no answer has shown it/,
   ]);
-  t.strictSame(encryptionNotes(statusWith([peer({})], 1)), [], 'the keys tell');
-  matches(t, encryptionNotes(statusWith([], 1, false, 'k: no such file')), [
+  t.strictSame(encryptionNotes(sealing([peer({})], 1)), [], 'the keys tell');
+  matches(t, encryptionNotes(sealing([], 1, false, 'k: no such file')), [
     /read before stay in use: k: no such file\.$/,
   ]);
 });
@@ -154,7 +166,7 @@ t.test('the row of an address', async (t) => {
   t.equal(showSealed(undefined), null);
 });
 
-t.test("a fence that cannot follow a change of its app's label says why, in a note without a title", async (t) => {
+t.test("a fence that cannot follow a change of its app's label says why", async (t) => {
   const fenceWith = (settings: object, sealedWithoutKeys = false) =>
     adminFence({
       config: configOf(settings),
@@ -172,5 +184,4 @@ t.test("a fence that cannot follow a change of its app's label says why, in a no
   t.equal(why(listen), 'it does not see what the app dials');
   const [note = ''] = fixedLabelNote(fenceWith({}, true));
   t.ok((await statusOf(processOf(fenceWith({}, true)))).fences[0]?.notes.includes(note));
-  t.notOk(NOTE_TITLE.test(note));
 });

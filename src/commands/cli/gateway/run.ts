@@ -40,6 +40,7 @@ import { loadSyscalls, type Syscalls } from '../../../proxy/transparent/syscalls
 import { GatewayToken } from '../../../report/admin/gateway-token.ts';
 import { type AdminOptions, type AdminServer, AdminStartError, startAdmin } from '../../../report/admin/server.ts';
 import type { ProcessState } from '../../../report/admin/state.ts';
+import { logFindings } from '../../../report/findings/log.ts';
 import { expectGateway, readConfigWithText } from '../config.ts';
 import { openState, watchCrashes } from '../run.ts';
 import { openApi } from './dry-run.ts';
@@ -125,6 +126,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
         ask: createGatewayAsker(config.admin.address.port, token),
         rings: () => rings.list(),
         gateway: () => view,
+        notReady: (fence) => readiness.of(fence),
         localPods: () => gateway.pods(),
         members: () => (cluster.isCurrent() && podIndex.isKnown() ? gateway.members() : undefined),
         onSettings: () => cluster.changed(),
@@ -180,7 +182,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       podIndex,
       unselectedAt: createUnselectedPods(api, settings, clock),
       watches: cluster.watches,
-      cluster: () => coordination?.cluster() ?? { why: NOT_INSTALLED },
+      cluster: () => coordination?.cluster() ?? { why: NOT_INSTALLED, isStandalone: true },
     });
     const state = processState(rings, readiness.of, { config: reload.last, stateFile: env.stateFile?.problem }, view);
     const retire = async () => {
@@ -198,10 +200,12 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       { ...state, gatewayNotReady, retire, report: coordination?.answer },
     );
     for (const part of [token, reload, namespaces, cluster, coordination, gateway, readiness]) part?.start();
+    const stopLog = logFindings(state, log, clock);
     limitHeapGrowth();
     log.info({ admin: formatEndpoint(admin.address) }, `admin API on http://${formatEndpoint(admin.address)}`);
     const code = await Promise.race([signals.next(), crashed]);
     for (const part of [token, reload, namespaces, addresses]) part.stop();
+    stopLog();
     readiness.end('stopping');
     const resigned = coordination?.stop();
     await cluster.stop();

@@ -5,8 +5,10 @@ import { count, type Text, type Tone, toned } from '../../../base/terminal/text.
 import { isPodsText } from '../../../core/policy/source.ts';
 import type { RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
 import type { FenceStatus } from '../../../report/admin/status.ts';
+import type { Level } from '../../../report/findings/row.ts';
 import { fieldsOf, listOf, textOf } from '../client/admin.ts';
-import { belongingLines, NOTE_TITLE, noteText, readinessTone, stepLines } from './findings.ts';
+import { findingsAt, findingText } from '../client/findings.ts';
+import { belongingLines, readinessTone, stepLines } from './findings.ts';
 
 const NAME_WIDTH = 14;
 
@@ -22,30 +24,27 @@ interface Context {
 export function fenceLines(fence: FenceStatus, { step, ring, verdict }: Context): Block[] {
   const ceiling = fence.ceiling === null ? '' : ` (at most ${fence.ceiling})`;
   const ready = fence.ready ? toned('good', 'ready') : toned('bad', 'NOT READY');
-  const notes = fence.notes.map(String);
+  const noteLines = (level: Level) => findingsAt(fence, level).map((one) => row('note', findingText(one)));
   return [
     [toned('strong', `${fence.name}: ${fence.stage}`), `${ceiling}, `, ready],
     row('cluster', `${fence.cluster}`),
     ...fence.notReady.map((reason) => row(toned('bad', 'not ready'), `${reason}`)),
     ...belongingLines(ring, verdict, NAME_WIDTH),
     ...mergeLines(fence, true),
-    ...notes.filter((note) => NOTE_TITLE.test(note)).map(noteLine),
+    ...noteLines('problem'),
+    ...noteLines('warning'),
     ...fence.foreignLabels.map((one) => row(toned('warn', 'foreign label'), `${one?.label} (${one?.count} frames)`)),
     ...adoptionLines(fence.adoption, step, ring),
     ...figureLines(fence),
     ...holdLines(fence),
     ...mergeLines(fence, false),
     ...settingLines(fence),
-    ...notes.filter((note) => !NOTE_TITLE.test(note)).map(noteLine),
+    ...noteLines('note'),
   ];
 }
 
 function row(name: Text, value: Text): Block {
   return field(name, value, NAME_WIDTH);
-}
-
-function noteLine(note: string): Block {
-  return row('note', noteText(note));
 }
 
 function counts(record: object): string {

@@ -47,14 +47,6 @@ export function isSaid(verdict: Verdict, said: Verdict | undefined): boolean {
   return said?.head === verdict.head && said.text.startsWith(verdict.text);
 }
 
-/** A note that needs an operator starts with a title in capitals: "WRONG GOSSIP KEYS: ...". */
-export const NOTE_TITLE = /^[A-Z][A-Z -]+(?=:)/;
-
-export function noteText(note: string): Text {
-  const [title = ''] = NOTE_TITLE.exec(note) ?? [];
-  return [toned('warn', title), note.slice(title.length)];
-}
-
 /** Foreign members that are named; `--fleet --verbose` has all. */
 const FOREIGNERS_MAX = 5;
 

@@ -7,8 +7,9 @@ import { STAGES } from '../../../core/policy/stage.ts';
 import { shellWord } from '../../../core/protocol/codec/text.ts';
 import type { Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
 import { type Fields, fieldsOf, listOf, noSuchRing, textOf } from '../client/admin.ts';
+import { findingsAt, findingText, problemsBesidePods } from '../client/findings.ts';
 import { type Choice, chosenRings, chosenVerdict } from '../client/overview.ts';
-import { belongingLines, firstOf, namesText, noteText, readinessTone } from './findings.ts';
+import { belongingLines, firstOf, namesText, readinessTone } from './findings.ts';
 
 /** Lines in a list of pods. The rest is counted; --json has all. */
 const POD_LINES = { max: 12, flag: '--json' };
@@ -41,7 +42,7 @@ export function gatewayParts(
     [
       nodeHeading(gateway, ring),
       apiServerLine(fieldsOf(gateway['apiServer']), nowMs),
-      ...(away === undefined ? [] : [paragraph('', noteText(away), 2)]),
+      ...(away === undefined ? [] : [paragraph('', findingText({ code: 'was_away', text: away }), 2)]),
     ],
     ...podParts(gateway, ring, POD_LINES),
     ...rings.map((one) => ringLines(one, judged(one), chosenVerdict(overview, choice))),
@@ -107,6 +108,7 @@ function ringLines(ring: Fields, judged: RingOverview | undefined, said: Verdict
       `; ${textOf(fenced)} of ${count(Number(total), 'pod')} fenced`,
     ],
     ...belongingLines(judged, said, NAME_WIDTH),
+    ...problemsBesidePods(judged).map((text) => line(toned('bad', 'PROBLEM'), text)),
     ...findings(toned('bad', 'ALARM'), alarms),
     ...findings(toned('warn', 'warning'), warnings),
     ...(hasAlarms(ring) ? [line('to do', SPLIT_ADVICE)] : []),
@@ -115,7 +117,9 @@ function ringLines(ring: Fields, judged: RingOverview | undefined, said: Verdict
     ...noteLines('', fieldsOf(ring['next'])['marksNote']),
     ...peers.map((row) => rejectedLine(fieldsOf(row))),
     ...moreLine({ total: rejected['total'], shown: peers }),
-    ...noteLines('note', fieldsOf(ring['marks'])['note']),
+    ...[...findingsAt(judged ?? {}, 'warning'), ...findingsAt(judged ?? {}, 'note')].map((one) =>
+      line('note', findingText(one)),
+    ),
   ];
 }
 
@@ -167,7 +171,7 @@ function nextLines(ring: Fields, judged: RingOverview | undefined): readonly Blo
   const what = next['readiness'] === 'unsafe' ? 'NOT SAFE' : 'not known to be safe';
   const { fences, safe, againstTotal } = next;
   const against = listOf(next['against']).slice(0, AGAINST_MAX);
-  const some = safe === 0 ? '' : ` for ${Number(fences) - Number(safe)} of ${textOf(fences)} fences`;
+  const some = safe === 0 || safe === fences ? '' : ` for ${Number(fences) - Number(safe)} of ${textOf(fences)} fences`;
   const [first, ...others] = against.map((row) => objectionLine(fieldsOf(row), fences));
   return [
     line('next', [
@@ -183,7 +187,8 @@ function nextLines(ring: Fields, judged: RingOverview | undefined): readonly Blo
 /** Names the fences that object, if only one or two do. */
 function objectionLine({ text, fences }: Fields, total: unknown): string {
   const names = listOf(fences).map(textOf);
-  const who = names.length <= 2 && names.length !== total ? ` (says the fence of ${names.join(' and ')})` : '';
+  const who =
+    [1, 2].includes(names.length) && names.length !== total ? ` (says the fence of ${names.join(' and ')})` : '';
   return `${textOf(text)}${who}`;
 }
 

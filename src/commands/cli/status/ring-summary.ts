@@ -13,6 +13,7 @@ import type {
 } from '../../../report/admin/overview/model.ts';
 import type { FenceStatus } from '../../../report/admin/status.ts';
 import { againstLines, fieldsOf, listOf, textOf } from '../client/admin.ts';
+import { problemsBesidePods } from '../client/findings.ts';
 import { sentenceOf } from '../client/overview.ts';
 import { firstOf, isSaid, namesText, readinessTone } from './findings.ts';
 
@@ -40,7 +41,7 @@ export function ringLines(shown: ShownRing, said: Verdict | undefined, isOnly: b
   const { verdict, merge, ladder } = ring;
   const hasAlarms = fences.some((fence) => (fence.ring?.mergeAlarms.total ?? 0) > 0);
   const isInDoubt = hasAlarms || ['merged', 'split', 'unsure'].includes(verdict.kind);
-  const problems = areProblemsListed ? [] : ring.problems;
+  const problems = areProblemsListed ? problemsBesidePods(ring) : ring.problems;
   return [
     [toned('strong', `${ring.cluster}: ${ladder.stage}`), '; ', subtitle],
     ...(isInDoubt && !isSaid(verdict, said) ? [line('verdict', sentenceOf(verdict))] : []),

@@ -75,7 +75,7 @@ function summaryOf(status: Status, overview: Overview, flags: StatusFlags): (rea
   const node = status.gateway === undefined || flags.fence !== undefined ? undefined : fieldsOf(status.gateway);
   const rings = chosenRings(overview, flags).map((ring) => {
     const fences = chosen.filter(({ name }) => ring.fences.includes(name));
-    // For a whole gateway, --verbose does not print the notes of each fence.
+    // For a whole gateway, --verbose does not print every obstacle and note of the next step.
     const detailFlags = node === undefined ? '--verbose' : `--verbose --fence ${shellWord(ring.fences[0] ?? '')}`;
     return { ring, fences, subtitle: fencesText(ring, fences), detailFlags, areProblemsListed: node !== undefined };
   });

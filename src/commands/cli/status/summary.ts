@@ -1,16 +1,17 @@
 /**
- * The default form of `ringfence status`, which fits a screen: the rings that need an operator most, a short table, and notes. The server's
+ * The default form of `ringfence status`, which fits a screen: the rings that need an operator most, a short table, and warnings. The server's
  * overview has judged and worded all of it. Every list is bounded, and says where the rest is.
  */
 
-import { groupBy } from '../../../base/process/group-by.ts';
+import { groups } from '../../../base/process/group-by.ts';
 import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { table } from '../../../base/terminal/table.ts';
 import { clipped, count, type Text, toned } from '../../../base/terminal/text.ts';
 import { formatEndpoint } from '../../../core/protocol/address.ts';
 import type { AwayOverview, MemberRow, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
+import { findingsAt, findingText } from '../client/findings.ts';
 import { belongsText, shortOf } from '../client/overview.ts';
-import { firstOf, NAME_MAX_CHARS, NOTE_TITLE, namesText, noteText, readinessTone } from './findings.ts';
+import { firstOf, NAME_MAX_CHARS, namesText, readinessTone } from './findings.ts';
 import { READINESS, ringLines, type ShownRing } from './ring-summary.ts';
 
 /** Rings that get a paragraph. The others have only their row in the table. */
@@ -105,27 +106,14 @@ function memberRow(member: MemberRow): Text[] {
   ];
 }
 
-/** Each note stands once, with its rings unless all have it. Those with a title in capitals come first. */
+/** Each warning stands once, with its rings unless all have it. Standing notes are left to --verbose. */
 function noteLines(rings: readonly ShownRing[]): Block[] {
-  const noted = rings.flatMap((shown) => notesOf(shown).map((note) => ({ note, shown })));
-  const groups = [...groupBy(noted, ({ note }) => note)].sort(
-    ([a], [b]) => Number(NOTE_TITLE.test(b)) - Number(NOTE_TITLE.test(a)),
+  const noted = rings.flatMap(({ ring, fences }) =>
+    fences.length === 0 ? [] : findingsAt(ring, 'warning').map((finding) => ({ ...finding, ring: ring.cluster })),
   );
-  const lines = groups.map(([note, rows]) => {
-    const where = rows.length === rings.length ? '' : ` (${namesText(rows.map(({ shown }) => shown.ring.cluster))})`;
-    return paragraph('', [toned('dim', `Note${where}: `), noteText(note)], 2);
+  const lines = groups(noted, ({ text }) => text).map((rows) => {
+    const where = rows.length === rings.length ? '' : ` (${namesText(rows.map(({ ring }) => ring))})`;
+    return paragraph('', [toned('dim', `Note${where}: `), findingText(rows[0])], 2);
   });
-  const flags = groups[NOTES_MAX]?.[1][0]?.shown.detailFlags;
-  return firstOf(lines, NOTES_MAX, (more) => `and ${count(more, 'more note')}; see ${flags}`);
-}
-
-/** The overview has the notes of one fence for each stage. A titled note that only another fence has is added, once for each title. */
-function notesOf({ ring, fences }: ShownRing): readonly string[] {
-  if (fences.length === 0) return [];
-  const notes = [...ring.notes];
-  for (const note of fences.flatMap(({ notes, away }) => notes.filter((one) => one !== away?.note))) {
-    const [title] = NOTE_TITLE.exec(note) ?? [];
-    if (title !== undefined && ![...notes, ...ring.problems].some((said) => said.includes(title))) notes.push(note);
-  }
-  return notes;
+  return firstOf(lines, NOTES_MAX, (more) => `and ${count(more, 'more note')}; see --verbose`);
 }

@@ -3,8 +3,17 @@
 import { styleOf, type Terminal } from '../../../base/terminal/style.ts';
 import { draw, type Text, toned } from '../../../base/terminal/text.ts';
 import { formatEndpoint } from '../../../core/protocol/address.ts';
-import type { AwayOverview, Bounded, Overview, RingOverview } from '../../../report/admin/overview/model.ts';
+import type {
+  AwayOverview,
+  Bounded,
+  Overview,
+  RingOverview,
+  ShownFinding,
+} from '../../../report/admin/overview/model.ts';
+import { keyOf } from '../../../report/findings/finding.ts';
+import { withoutFigures } from '../../../report/findings/released.ts';
 import type { Update } from '../client/events.ts';
+import { findingsAt } from '../client/findings.ts';
 import { belongsText, headOf, livingText, sentenceOf } from '../client/overview.ts';
 import { awayText, podText, rejectionText, whoText } from './lists.ts';
 
@@ -73,18 +82,22 @@ function factsOf({ verdict, rings, gateway, away }: Overview): Fact[] {
   ];
   if (gateway === null) return facts;
   const pods = rowFacts(gateway.pods, (pod) => ({ key: `pod ${pod.name}`, text: ['pod ', podText(pod)] }));
-  return [...facts, ...gateway.problems.map(problemFact), ...pods];
+  return [...facts, ...findingsAt(gateway, 'problem').map(problemFact), ...pods];
 }
 
 function ringFacts(ring: RingOverview): Fact[] {
-  const { verdict, ladder, problems, members, rejections } = ring;
+  const { verdict, ladder, members, rejections } = ring;
   return [
     { key: 'verdict', text: sentenceOf(verdict), version: verdict.head, end: 'has no fence here any more' },
-    ...problems.map(problemFact),
+    ...findingsAt(ring, 'problem').map(problemFact),
     { key: 'stage', text: [`stage ${ladder.stage}. `, headOf(ladder.advice)] },
     ...(ladder.next?.against.rows ?? []).map((one) => {
       const text = `against ${ladder.next?.to}: ${whoText(one) || 'the ring'}: ${one.text}`;
-      return { key: `${whoText(one)} ${withoutFigures(text)}`, text, version: '' };
+      return {
+        key: `against ${ladder.next?.to} ${whoText(one)} ${one.code ?? withoutFigures(text)}`,
+        text,
+        version: '',
+      };
     }),
     { key: 'living', text: ['members: ', livingText(ring)] },
     ...rowFacts(members, (one) => {
@@ -113,12 +126,7 @@ function awayFact(away: AwayOverview): Fact {
   return { key: 'away', text: [away.isLong ? toned('bad', 'PROBLEM: ') : '', awayText(away)], version: away.until };
 }
 
-function problemFact(problem: string): Fact {
-  const text = [toned('bad', 'PROBLEM: '), problem];
-  return { key: `problem ${withoutFigures(problem)}`, text, version: '', end: `problem ended: ${problem}` };
-}
-
-/** Removes numbers that stand alone, and keeps those in names and addresses. */
-function withoutFigures(text: string): string {
-  return text.replace(/(?<= )\d+(?= )/g, '');
+function problemFact(problem: ShownFinding): Fact {
+  const text = [toned('bad', 'PROBLEM: '), problem.text];
+  return { key: `problem ${keyOf(problem)}`, text, version: '', end: `problem ended: ${problem.text}` };
 }

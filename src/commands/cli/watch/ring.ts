@@ -10,6 +10,7 @@ import type {
   Overview,
   RingOverview,
 } from '../../../report/admin/overview/model.ts';
+import { findingsAt, findingText } from '../client/findings.ts';
 import { headOf, sentenceOf } from '../client/overview.ts';
 import { DRAWING_WIDTH, drawRing, MARKS } from './drawing.ts';
 import { awayLines, listed, membersView, problemLine, whoText } from './lists.ts';
@@ -27,7 +28,7 @@ export function ringView(ring: RingOverview, { gateway, away }: Overview): Block
     ring.merge === null ? [] : mergeLines(ring.merge),
     ladderLines(ring.ladder),
     membersView(ring, ROWS_MAX),
-    ring.notes.map((note) => paragraph(toned('dim', 'note: '), note)),
+    findingsAt(ring, 'warning').map((one) => paragraph(toned('dim', 'note: '), findingText(one))),
   ];
   return parts.flatMap((part) => (part.length === 0 ? [] : ['', ...part])).slice(1);
 }

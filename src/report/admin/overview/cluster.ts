@@ -1,25 +1,50 @@
 /** The whole cluster in a gateway's overview, as the elected gateway has joined it. */
+
+import type { RingStep } from '../../../control/ring/next-step.ts';
+import type { RingReport } from '../../../control/ring/report.ts';
 import type { ClusterRing, ClusterState } from '../../../control/telemetry/gateway-state.ts';
-import type { ClusterOverview, Knocks, RingOverview, Verdict } from './model.ts';
-import { isVerdictKind, type JudgedRing, verdictRank } from './verdict.ts';
-import { bounded, nameList, shortName } from './words.ts';
+import { clusterRings, type GatewayState } from '../../../control/telemetry/gateway-state.ts';
+import { rowOf, verdictKindOf, worstFirst } from '../../findings/finding.ts';
+import { bounded, nameList, shortName } from '../../findings/words.ts';
+import { showFinding } from './findings.ts';
+import type { ClusterOverview, Knocks, RingOverview, ShownFinding, Verdict } from './model.ts';
+import type { JudgedRing } from './verdict.ts';
 
 const ROWS_MAX = 200;
+const STALLED_MAX = 20;
 const NO_KNOCKS: Knocks = { kind: 'none', head: '', text: '', short: '' };
 
 /** The verdict of all nodes. This node's own counts where it is worse, because it is some seconds newer. */
-export function verdictOverCluster(own: Verdict, id: string, cluster: ClusterState | undefined): Verdict {
-  const ring = ringsOf(cluster).find((one) => one.id === id);
-  return ring === undefined || verdictRank(own.kind) < verdictRank(ring.verdict.kind) ? own : verdictOf(ring);
+export function verdictOverCluster(own: Verdict, id: string, gateway: GatewayState | undefined): Verdict {
+  const ring = clusterRings(gateway).find((one) => one.id === id);
+  return ring === undefined || worstFirst(own, ring.verdict) < 0 ? own : verdictOf(ring);
+}
+
+export interface StepOverCluster extends RingStep {
+  /** What other nodes say against the step, if they judge it worse than this one. Escaped. */
+  readonly elsewhere: readonly string[];
+}
+
+/** A ring takes a step as a whole, so the step is no safer than the elected gateway finds it over all nodes. */
+export function stepOverCluster(
+  { id, next }: RingReport,
+  gateway: GatewayState | undefined,
+): StepOverCluster | undefined {
+  if (next === undefined) return undefined;
+  const all = clusterRings(gateway).find((ring) => ring.id === id)?.next;
+  const isWorse =
+    all !== undefined && all.readiness !== 'safe' && next.readiness !== 'unsafe' && all.readiness !== next.readiness;
+  if (!isWorse || all.stage !== next.to) return { ...next, elsewhere: [] };
+  return { ...next, readiness: all.readiness, against: [], againstTotal: all.againstTotal, elsewhere: all.against };
 }
 
 /** This node's rings, and those that only other nodes have. */
 export function ringsOverCluster(
   local: readonly RingOverview[],
-  cluster: ClusterState | undefined,
+  gateway: GatewayState | undefined,
 ): readonly JudgedRing[] {
   const rings = new Map<string, JudgedRing>(local.map((ring) => [ring.id, ring]));
-  for (const ring of ringsOf(cluster)) {
+  for (const ring of clusterRings(gateway)) {
     const { verdict = verdictOf(ring), problems = [], knocks: here } = rings.get(ring.id) ?? {};
     const knocks =
       here !== undefined && here.kind !== 'none' ? here : ((ring.knocks as Knocks | undefined) ?? NO_KNOCKS);
@@ -38,7 +63,7 @@ export function clusterOverview(local: readonly RingOverview[], cluster: Cluster
   }
   const rows = cluster.rings
     .map((ring) => ({ ...ring, verdict: local.find(({ id }) => id === ring.id)?.verdict ?? verdictOf(ring) }))
-    .sort((a, b) => verdictRank(a.verdict.kind) - verdictRank(b.verdict.kind));
+    .sort((a, b) => worstFirst(a.verdict, b.verdict));
   return {
     leader: cluster.leader,
     note: null,
@@ -52,20 +77,19 @@ export function clusterOverview(local: readonly RingOverview[], cluster: Cluster
   };
 }
 
-/** Silent nodes, and rings that wait for an operator, a sentence each. */
-export function clusterProblems(cluster: ClusterState): readonly string[] {
-  const rings = ringsOf(cluster);
+/** What a gateway shows above its rings, also of those on other nodes: the silent nodes, once for all rings, and the rings that wait for an operator. */
+export function clusterProblems(gateway: GatewayState): readonly ShownFinding[] {
+  const rings = clusterRings(gateway);
   const silent = rings.flatMap(({ silentNodes }) => silentNodes).sort();
-  return [
-    ...(silent.length === 0 ? [] : [`No answer from ${nameList(silent)}, so no ring with pods there advances`]),
-    ...rings.flatMap(({ id, progress, isStalled }) => (isStalled ? `${shortName(id)}: ${progress}` : [])),
-  ];
-}
-
-function ringsOf(cluster: ClusterState | undefined): readonly ClusterRing[] {
-  return cluster !== undefined && 'rings' in cluster ? cluster.rings : [];
+  const problem = (code: string, text: string) => showFinding({ code, level: 'problem', text }, true);
+  const stalled = rings.flatMap(({ id, progress, isStalled, findings }) => {
+    const { code = '' } = findings?.find((one) => rowOf(one).object?.effect === 'stalled') ?? {};
+    return isStalled ? problem(code, `${shortName(id)}: ${progress}`) : [];
+  });
+  const silence = `No answer from ${nameList(silent)}, so no ring with pods there advances.`;
+  return [...(silent.length === 0 ? [] : [problem('node_silent', silence)]), ...stalled.slice(0, STALLED_MAX)];
 }
 
 function verdictOf({ verdict }: ClusterRing): Verdict {
-  return { ...verdict, kind: isVerdictKind(verdict.kind) ? verdict.kind : 'unsure' };
+  return { ...verdict, kind: verdictKindOf(verdict.kind) };
 }

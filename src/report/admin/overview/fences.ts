@@ -1,69 +1,24 @@
-/** What the overview says of the fences themselves, and of a gateway's pods: problems, notes and facts. */
+/** What the overview says of the fences themselves, and of a gateway's pods. */
 
-import { groups } from '../../../base/process/group-by.ts';
 import type { Marks } from '../../../control/adoption/readiness/marks.ts';
 import type { FenceState } from '../../../control/fence/state.ts';
 import { awayOf, awayToTell, isLong, kernelText, lengthText, whoWasText } from '../../../control/telemetry/away.ts';
 import type { GatewayState } from '../../../control/telemetry/gateway-state.ts';
-import { SPLIT_RINGS_TEXT } from '../../../core/gossip/merge/texts.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
-import { encryptionStatus } from '../encryption.ts';
-import { podsStatus, problemsOf } from '../gateway-status.ts';
-import { marksNote } from '../hold.ts';
+import { processFindings } from '../../findings/of-process.ts';
+import { bounded, capitalised, compareText, figure, nameList, sentences, some } from '../../findings/words.ts';
+import { podsStatus } from '../gateway-status.ts';
 import { time } from '../http.ts';
-import { notesOf } from '../notes.ts';
 import type { ProcessState } from '../state.ts';
 import { clusterProblems } from './cluster.ts';
+import { aboutFindings } from './findings.ts';
 import type { AwayOverview, GatewayOverview, PodRow, RingOverview } from './model.ts';
-import type { RingReading } from './reading.ts';
-import { bounded, capitalised, compareText, figure, nameList, sentences, some, withFullStop } from './words.ts';
-
-/** Problems, and notes, of one ring. */
-const LINES_MAX = 20;
 
 /** Kubernetes puts 110 on a node by default. */
 const PODS_MAX = 256;
 
-export function aboutFences(
-  fences: readonly FenceState[],
-  state: ProcessState,
-  { peerText, marks }: RingReading,
-): Pick<RingOverview, 'problems' | 'notes' | 'facts'> {
-  const found = fences.flatMap((fence) =>
-    problemsOf(fence, state.notReady).map((text) => ({ fence: fence.config.name, text })),
-  );
-  const problems = groups(found, ({ text }) => text).map(
-    (rows) => `${nameList(rows.map(({ fence }) => fence))}: ${rows[0].text}`,
-  );
-  // Fences of one ring at one stage have the same notes, apart from their figures. One that can detect merges stands for all.
-  const canTell = ({ inspection }: FenceState) => Number(inspection.gossip?.canTellMerges() ?? false);
-  const notes = groups(
-    fences.toSorted((a, b) => canTell(b) - canTell(a)),
-    ({ adoption }) => adoption.machine.stage(),
-  )
-    .flatMap(([fence]) =>
-      notesOf(fence, encryptionStatus(fence), [], peerText).filter((note) => !isToldElsewhere(note, fence)),
-    )
-    .filter((note) => !found.some(({ text }) => note.includes(text)));
-  return {
-    problems: lines([...(state.gateway === undefined ? state.fileProblems() : []), ...problems]),
-    notes: lines([...notes, ...marksNote(marks, fences.length)]),
-    facts: [...factsOf(fences), ...holdFacts(fences, marks)],
-  };
-}
-
-/** The overview shows the remedy for a merge, and why the rollout ends at this stage, in other places. */
-function isToldElsewhere(note: string, { config: { ceiling }, adoption }: FenceState): boolean {
-  return note === SPLIT_RINGS_TEXT || (note === ceiling?.why && adoption.machine.stage() === ceiling.stage);
-}
-
-function lines(texts: readonly string[]): string[] {
-  const all = [...new Set(texts)].map(withFullStop);
-  return all.length > LINES_MAX ? [...all.slice(0, LINES_MAX), `And ${all.length - LINES_MAX} more.`] : all;
-}
-
 /** Where fences differ, a fact has the values of all. */
-function factsOf(fences: readonly FenceState[]): RingOverview['facts'] {
+export function factsOf(fences: readonly FenceState[], marks: Marks | undefined): RingOverview['facts'] {
   const fact = (name: string, valuesOf: (fence: FenceState) => readonly string[]) => ({
     name,
     value: nameList(fences.flatMap(valuesOf)),
@@ -77,6 +32,7 @@ function factsOf(fences: readonly FenceState[]): RingOverview['facts'] {
       names.length === 0 ? ['any'] : names.map((name) => escapeText(name)),
     ),
     fact('Quarantine', ({ config }) => [config.quarantine ? 'on' : 'off']),
+    ...holdFacts(fences, marks),
   ];
 }
 
@@ -129,16 +85,12 @@ export function aboutGateway(gateway: GatewayState, state: ProcessState): Gatewa
   const pods = podsStatus(gateway.pods(), state).sort((a, b) => isWell(a) - isWell(b) || compareText(a.name, b.name));
   const counts = { fenced: 0, waiting: 0, alone: 0 };
   for (const pod of pods) counts[pod.state]++;
-  const { isKnown, problem } = gateway.apiServer();
+  const [own, ofCluster] = [aboutFindings(processFindings(state)), clusterProblems(gateway)];
   return {
     node: gateway.node,
     counts,
     pods: bounded(pods, PODS_MAX, (pod) => pod),
-    problems: lines([
-      ...(isKnown ? [] : ['The API server has not listed the pods yet']),
-      ...(problem === undefined ? [] : [`The API server cannot be watched: ${problem}`]),
-      ...state.fileProblems(),
-      ...clusterProblems(gateway.cluster()),
-    ]),
+    findings: [...own.findings, ...ofCluster],
+    problems: [...own.problems, ...ofCluster.map(({ text }) => text)],
   };
 }

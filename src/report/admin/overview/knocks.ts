@@ -4,10 +4,8 @@ import { groups } from '../../../base/process/group-by.ts';
 import { isKnock, KNOCKS_WINDOW_MS, type Knocker } from '../../../control/telemetry/knock-counts.ts';
 import { isLiving } from '../../../core/gossip/members.ts';
 import { escapeBytes } from '../../../core/protocol/codec/text.ts';
-import { time } from '../http.ts';
-import { foreignersIn } from './merge.ts';
-import type { Knocks, RingOverview } from './model.ts';
-import type { RingReading } from './reading.ts';
+import type { RingReading } from '../../findings/reading.ts';
+import { foreignersIn } from '../../findings/reading.ts';
 import {
   andList,
   bounded,
@@ -19,7 +17,9 @@ import {
   shortName,
   some,
   sum,
-} from './words.ts';
+} from '../../findings/words.ts';
+import { time } from '../http.ts';
+import type { Knocks, RingOverview } from './model.ts';
 
 const OUTSIDERS_MAX = 100;
 const CLUSTERS_MAX = 20;

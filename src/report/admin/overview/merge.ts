@@ -1,18 +1,17 @@
 /** A merge as the overview tells it: which foreigners came in, which member brought them, and the steps of docs/merged-rings.md that split the rings. */
 
 import { groups } from '../../../base/process/group-by.ts';
-import { foreignAmong, type OddInstance } from '../../../control/ring/findings.ts';
-import type { JudgedMember } from '../../../control/ring/members.ts';
+import { foreignAmong } from '../../../control/ring/findings.ts';
 import { tupleKey } from '../../../core/gossip/gossip.ts';
-import { isLiving } from '../../../core/gossip/members.ts';
 import type { MergeAlarm } from '../../../core/gossip/merge/alarms.ts';
 import { mentionText, warningText } from '../../../core/gossip/merge/texts.ts';
 import { escapeBytes, escapeText } from '../../../core/protocol/codec/text.ts';
 import { ANNOTATION_PREFIX } from '../../../inputs/kubernetes/pod.ts';
+import type { RingReading } from '../../findings/reading.ts';
+import { clustersOf, clustersOfInstances, foreignersIn } from '../../findings/reading.ts';
+import { bounded, nameList, some, withFullStop } from '../../findings/words.ts';
 import { time } from '../http.ts';
 import type { Arrival, Merge, NextStep, RemedyStep } from './model.ts';
-import type { RingReading } from './reading.ts';
-import { bounded, nameList, some, withFullStop } from './words.ts';
 
 /** Arrivals, members of each, and warnings that are listed. */
 const ROWS_MAX = 10;
@@ -25,25 +24,6 @@ const DOUBT_REMEDY: Merge['remedy'] = {
     { text: 'If they are not, split the rings as docs/merged-rings.md says.', code: null },
   ],
 };
-
-/** Members of other clusters that are alive in the ring. */
-export function foreignersIn({ members }: RingReading): readonly JudgedMember[] {
-  return members.filter(({ member, belongs }) => belongs === 'foreign' && isLiving(member));
-}
-
-/** "tempo.dev and tempo.staging". */
-export function clustersOf(foreigners: readonly JudgedMember[]): string {
-  return nameList(
-    foreigners.flatMap(({ member }) => (member.foreignLabel ? escapeBytes(member.foreignLabel) : [])).sort(),
-  );
-}
-
-export function clustersOfInstances({ otherRingAt }: RingReading, instances: readonly OddInstance[]): string {
-  const names = instances.map(({ label, ip = '' }) =>
-    label ? escapeBytes(label) : (otherRingAt(ip) ?? 'another ring'),
-  );
-  return nameList(names.sort());
-}
 
 export function mergeOf(ring: RingReading, next: NextStep | null, isGateway: boolean): Merge | null {
   const foreigners = foreignersIn(ring);

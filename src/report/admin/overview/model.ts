@@ -80,7 +80,25 @@ export interface Answer<Kind extends string> {
  * of that is known, as just after a start, and nothing speaks against a member. `unsure`: there is a doubt, a member has another key, or the fence cannot
  * tell. `split`: listed members run apart from the ring. `merged`: members or dskit instances of another cluster are in the ring.
  */
-export type Verdict = Answer<'own' | 'no_merge_seen' | 'unsure' | 'split' | 'merged'>;
+export type Verdict = Answer<'own' | 'no_merge_seen' | 'unsure' | 'split' | 'merged'> & {
+  /** The code of the ring's worst finding. Absent in earlier releases, and for several rings together. */
+  readonly code?: string | undefined;
+};
+
+/** docs/findings.md lists the codes. */
+export interface ShownFinding {
+  readonly code: string;
+  /** A `problem` needs a person now, a `warning` needs a look, and a `note` needs nobody. */
+  readonly level: 'problem' | 'warning' | 'note';
+  readonly text: string;
+  /** What tells it from other findings of its code, if its text has figures that change. */
+  readonly subject?: string | undefined;
+  readonly remedy: string | null;
+  /** The fences of this process that have the problem. Empty for all other findings. */
+  readonly fences: readonly string[];
+  /** False if the answer tells it in another place too, such as the headline. */
+  readonly isListed: boolean;
+}
 
 /** Who knocked in the last hour? `let_in`: frames passed that `accept` would reject, because a fence was at `observe`. */
 export type Knocks = Answer<'none' | 'rejected' | 'let_in'>;
@@ -112,9 +130,10 @@ export interface RingOverview {
   readonly rejections: Bounded<RejectionRow>;
   /** Addresses that the fence remembers: those with a foreign label first, then by address. */
   readonly peers: Bounded<PeerRow>;
-  /** What needs an operator now, a sentence each: not ready, wrong keys, a file that cannot be read. */
+  /** The worst first; at a gateway also those of other nodes. Absent in earlier releases. */
+  readonly findings?: readonly ShownFinding[];
+  /** The sentences of the listed findings: the problems, and all others. */
   readonly problems: readonly string[];
-  /** What the fence does not protect or cannot tell, a sentence each: the other notes of the status. */
   readonly notes: readonly string[];
   /** About the fence itself: its app, mode, admission rules, quarantine. */
   readonly facts: readonly { readonly name: string; readonly value: string }[];
@@ -245,6 +264,8 @@ export interface NextStep {
 }
 
 export interface Obstacle {
+  /** As in /api/v1/adoption, or `other_node` for the objection of another node. Absent in earlier releases. */
+  readonly code?: string;
   /** Name and address are null where the ring as a whole is meant. */
   readonly name: string | null;
   readonly address: string | null;
@@ -287,7 +308,8 @@ export interface GatewayOverview {
   readonly counts: Readonly<Record<PodRow['state'], number>>;
   /** Those without a fence or with a problem first, then by name. */
   readonly pods: Bounded<PodRow>;
-  /** What is wrong with the gateway as a whole, a sentence each. */
+  /** What is wrong with the gateway as a whole, and the sentences of the problems among that. Earlier releases have only the sentences. */
+  readonly findings?: readonly ShownFinding[];
   readonly problems: readonly string[];
   /** Absent in earlier releases. */
   readonly cluster?: ClusterOverview;

@@ -4,18 +4,20 @@ import type { FenceState } from '../../../control/fence/state.ts';
 import { countLiving } from '../../../control/ring/members.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
 import type { Endpoint } from '../../../proxy/contract.ts';
+import { processFindings, ringFindings, withCluster } from '../../findings/of-process.ts';
+import { type RingReading, readingOf } from '../../findings/reading.ts';
+import { shortName, some } from '../../findings/words.ts';
 import { time } from '../http.ts';
 import type { ProcessState } from '../state.ts';
-import { clusterOverview, ringsOverCluster, verdictOverCluster } from './cluster.ts';
-import { aboutAbsences, aboutFences, aboutGateway } from './fences.ts';
+import { clusterOverview, ringsOverCluster, stepOverCluster, verdictOverCluster } from './cluster.ts';
+import { aboutAbsences, aboutGateway, factsOf } from './fences.ts';
+import { aboutFindings } from './findings.ts';
 import { knocksOf } from './knocks.ts';
 import { mergeOf } from './merge.ts';
 import type { Overview, RingOverview, Story } from './model.ts';
-import { type RingReading, readingOf } from './reading.ts';
 import { type CommandTarget, rolloutOf } from './rollout.ts';
 import { tablesOf } from './tables.ts';
 import { overallVerdict, ringVerdict, worstRing } from './verdict.ts';
-import { shortName, some } from './words.ts';
 
 /** Rows of members, and of peers: of one ring, and of all rings together, which get equal shares. */
 export const ROWS_MAX = { ring: 2_000, all: 10_000 } as const;
@@ -49,7 +51,7 @@ export async function overviewOf(
   return {
     version: state.version,
     title: titleOf(state, rings),
-    verdict: overallVerdict(ringsOverCluster(rings, cluster), gateway),
+    verdict: overallVerdict(ringsOverCluster(rings, state.gateway), gateway),
     rings,
     worst: worstRing(rings)?.id ?? null,
     gateway,
@@ -66,20 +68,26 @@ function ringOverview(
   target: CommandTarget,
   rowsMax: number,
 ): RingOverview {
-  const ladder = rolloutOf(ring, target);
+  const { gateway } = state;
+  const ladder = rolloutOf(ring, stepOverCluster(ring, gateway), target);
   const knocked = knocksOf(ring);
+  const own = ringFindings({ fences }, ring, state);
+  const verdict = verdictOverCluster(ringVerdict(own, ring, knocked.knocks), ring.id, gateway);
+  // A gateway has a place of its own for the findings about its process.
+  const findings = withCluster([...own, ...(gateway === undefined ? processFindings(state) : [])], ring.id, gateway);
   const living = countLiving(ring.members);
   return {
     id: ring.id,
     fences: fences.map(({ config }) => config.name),
     cluster: ring.cluster,
-    verdict: verdictOverCluster(ringVerdict(ring, knocked.knocks), ring.id, state.gateway?.cluster()),
+    verdict,
     ...knocked,
     ladder,
     merge: mergeOf(ring, ladder.next, target.isGateway),
     living: { ...living, total: living.own + living.foreign + living.unknown },
     ...tablesOf(ring, ring.next?.against.map(({ objection }) => objection) ?? [], rowsMax),
-    ...aboutFences(fences, state, ring),
+    ...aboutFindings(findings, verdict),
+    facts: factsOf(fences, ring.marks),
     since: time(ring.startedMs),
   };
 }

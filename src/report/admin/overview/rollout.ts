@@ -5,14 +5,15 @@ import type { RingStep } from '../../../control/ring/next-step.ts';
 import { isLiving } from '../../../core/gossip/members.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../../../core/policy/stage.ts';
 import { formatEndpoint } from '../../../core/protocol/address.ts';
-import { escapeText, shellWord } from '../../../core/protocol/codec/text.ts';
+import { escapeBytes, escapeText, shellWord } from '../../../core/protocol/codec/text.ts';
 import { ringKeyOf } from '../../../inputs/config/resolve.ts';
 import type { Endpoint } from '../../../proxy/contract.ts';
+import type { RingReading } from '../../findings/reading.ts';
+import { andList, asSentence, nameList, shortName } from '../../findings/words.ts';
 import { isLoopback } from '../auth.ts';
 import { DEFAULT_ADMIN, time } from '../http.ts';
+import type { StepOverCluster } from './cluster.ts';
 import type { Advice, Ladder, NextStep, Obstacle, Rung } from './model.ts';
-import type { RingReading } from './reading.ts';
-import { andList, asSentence, nameList } from './words.ts';
 
 /** Objections and notes that are listed; `ringfence stage` names more. */
 const ROWS_MAX = 20;
@@ -35,8 +36,7 @@ export interface CommandTarget {
   readonly fences: number;
 }
 
-export function rolloutOf(ring: RingReading, target: CommandTarget): Ladder {
-  const step = ring.next;
+export function rolloutOf(ring: RingReading, step: StepOverCluster | undefined, target: CommandTarget): Ladder {
   return {
     stage: ring.lowest.stage,
     since: time(ring.lowest.stageSinceMs),
@@ -55,9 +55,9 @@ function stagesOf({ fences, members }: RingReading): Rung[] {
   return STAGES.map((stage) => ({ stage, does: DOES[stage], fences: all.filter((one) => one.stage === stage).length }));
 }
 
-function topAdvice({ cluster, lowest: { stage, config } }: RingReading): Advice {
+function topAdvice({ lowest: { stage, config } }: RingReading): Advice {
   if (stage === 'enforce') {
-    const text = `Only frames with the label ${cluster} get in.`;
+    const text = `Only frames with the label ${shortName(escapeBytes(config.label, config.label.length))} get in.`;
     return { kind: 'top', head: 'At enforce, the last stage', text, short: 'enforce, the last stage' };
   }
   const head = `This fence cannot go beyond ${stage}`;
@@ -82,11 +82,14 @@ function stepAdvice(stage: Stage, { to, readiness: kind, against, againstTotal }
   const names = nameList(cut.map(({ name, address }) => escapeText(name ?? address ?? 'the app behind the fence')));
   // A step keeps only its first objections, and those that cut come first.
   const atLeast = cut.length === against.length && againstTotal > cut.length ? 'at least ' : '';
-  const text = `It would cut off ${atLeast}${names}.`;
+  const text =
+    cut.length === 0
+      ? 'A fence on another node finds that it would cut off a member.'
+      : `It would cut off ${atLeast}${names}.`;
   return { kind, head: `Do not advance to ${to} yet`, text, short: `${stage}, ${to} is not safe` };
 }
 
-function nextOf(ring: RingReading, step: RingStep, target: CommandTarget): NextStep {
+function nextOf(ring: RingReading, step: StepOverCluster, target: CommandTarget): NextStep {
   const { to, against, againstTotal, marksNote, notes, auto } = step;
   const { flags, ...whom } = whomToAsk(ring, to, target);
   const admin = localEndpoint(target.admin);
@@ -110,7 +113,16 @@ function nextOf(ring: RingReading, step: RingStep, target: CommandTarget): NextS
     to,
     against: {
       total: againstTotal,
-      rows: against.slice(0, ROWS_MAX).map(({ objection }) => showObstacle(objection, ring)),
+      rows: [
+        ...against.slice(0, ROWS_MAX).map(({ objection }) => showObstacle(objection, ring)),
+        ...step.elsewhere.map((text) => ({
+          code: 'other_node',
+          name: null,
+          address: null,
+          cuts: step.readiness === 'unsafe',
+          text,
+        })),
+      ],
     },
     notes: [marksNote ?? [], notes].flat().slice(0, ROWS_MAX),
     auto,
@@ -149,9 +161,10 @@ function leadOf({ auto, readiness }: RingStep, isGateway: boolean, isFleet: bool
 }
 
 /** A peer that gossip does not name may still be known as a pod. */
-function showObstacle({ name, address, cuts, text }: Objection, { peerText }: RingReading): Obstacle {
+function showObstacle({ code, name, address, cuts, text }: Objection, { peerText }: RingReading): Obstacle {
   const pod = name === undefined && address !== undefined ? peerText({ peer: { address } }) : undefined;
   return {
+    code,
     name: name === undefined ? null : escapeText(name),
     address: address ?? null,
     cuts,

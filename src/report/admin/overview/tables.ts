@@ -11,10 +11,10 @@ import type { PeerRecord } from '../../../core/gossip/peers.ts';
 import { REASON_SENTENCES } from '../../../core/policy/reason.ts';
 import { escapeBytes, escapeText } from '../../../core/protocol/codec/text.ts';
 import { decodeNodeMeta } from '../../../core/protocol/dskit.ts';
+import type { RingReading } from '../../findings/reading.ts';
+import { bounded, compareText, naturalKey, sum } from '../../findings/words.ts';
 import { time } from '../http.ts';
 import type { Bounded, LastTime, MemberRow, PeerRow, RejectionRow, RingOverview } from './model.ts';
-import type { RingReading } from './reading.ts';
-import { bounded, compareText, naturalKey, sum } from './words.ts';
 
 const REJECTIONS_MAX = 50;
 

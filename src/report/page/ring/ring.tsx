@@ -33,12 +33,7 @@ export function Ring({ ring, takesToken, isLive }: RingProps): VNode {
         <div class="beside">
           <Figure ring={ring} onPick={find} />
           {merge && <Arrivals merge={merge} />}
-          {ring.notes.length > 0 && (
-            <section class="notes">
-              <h2>Notes</h2>
-              <Sentences sentences={ring.notes} />
-            </section>
-          )}
+          {ring.notes.length > 0 && <Notes ring={ring} />}
         </div>
         <div>
           {merge && <Remedy merge={merge} />}
@@ -92,6 +87,25 @@ function Facts({ ring: { facts, since } }: { readonly ring: RingOverview }): VNo
           </div>
         ))}
       </dl>
+    </section>
+  );
+}
+
+/** Warnings are shown at once, and standing notes on request. */
+function Notes({ ring: { findings = [] } }: { readonly ring: RingOverview }): VNode {
+  const [warnings = [], standing = []] = ['warning', 'note'].map((wanted) =>
+    findings.flatMap(({ level, isListed, text }) => (isListed && level === wanted ? text : [])),
+  );
+  return (
+    <section class="notes">
+      <h2>Notes</h2>
+      {warnings.length > 0 && <Sentences sentences={warnings} />}
+      {standing.length > 0 && (
+        <details>
+          <summary class="soft">What the fence does not cover</summary>
+          <Sentences sentences={standing} />
+        </details>
+      )}
     </section>
   );
 }

@@ -47,6 +47,10 @@ t.test('the verdict, what is off, then rings with what to do next', async (t) =>
     .replace(/ {2}verdict.*\n/g, '')
     .split('\n')
     .slice(2);
+  const notes = [
+    '  note      NOT PROTECTED YET: at observe every frame passes, those with a foreign label too.',
+    '  note      Inspection is off (limits.inspectBytesPerSecond: 0): members and merges are unknown.',
+  ];
   t.strictSame(lines, [
     'node node-1: 3 of 4 pods fenced, in 2 rings',
     'API server: ok, last heard N s ago',
@@ -60,10 +64,12 @@ t.test('the verdict, what is off, then rings with what to do next', async (t) =>
     "it's: observe (rejects nothing yet); 1 of 1 pod fenced",
     '  next      accept is NOT SAFE: 10.0.0.3 is default/z of the ring z: not named by the admission rules: its unlabelled frames, and what the app sends it, would be rejected unless its fence vouches for it',
     '  passes    10.0.0.9 is default/z of the ring z: 1 frame from it, peer_not_admitted; accept will reject it',
+    ...notes,
     '',
     'one: observe (rejects nothing yet); 2 of 2 pods fenced',
     '  next      accept is safe: ringfence stage accept --ring one --admin URL',
     '  passes    10.0.0.9 is default/z of the ring z: 2 frames from it, peer_not_admitted; accept will reject it',
+    ...notes,
     '',
   ]);
   matches(

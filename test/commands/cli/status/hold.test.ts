@@ -31,8 +31,8 @@ t.test('a sidecar', async (t) => {
   const text = await status(t, state);
   matches(t, linesWith(text, /away/i), [
     /^ {2}note +WAS AWAY: until 40 s ago, the fence was down, frozen or short of CPU for 125 s; meanwhile the kernel passed 1204 datagrams and connections unread, and dropped 17\.$/,
-    /^ +note +No DSCP marks arrive from prod-1 10\.0\.0\.1\. From label on/,
     /^ {2}note +NO DSCP MARKS from prod-1 10\.0\.0\.1: gossip with that member would stop while this fence is away\./,
+    /^ +note +No DSCP marks arrive from prod-1 10\.0\.0\.1\. From label on/,
   ]);
   matches(t, text, /label is safe\n +note +No DSCP marks.*DSCP marks +arrive from 3 of 4 members/s);
   matches(t, (await statusOf(state)).fences[0], {

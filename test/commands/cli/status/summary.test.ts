@@ -1,6 +1,7 @@
 /** The default form of `ringfence status`: it fits a screen, and hides nothing that needs an operator. */
 import t, { type Test } from 'tap';
 import type { ProcessState } from '../../../../src/report/admin/state.ts';
+import { found } from '../../../../src/report/findings/finding.ts';
 import { lacks, matches } from '../../../matches.ts';
 import { fenceOf, gatewayState, podState } from '../../../report/admin/gateway-state.ts';
 import { heldGateway, heldSidecar, serve } from '../../../report/admin/held.ts';
@@ -83,7 +84,12 @@ t.test('a gateway with many rings puts the one that needs an operator first', as
     ],
   });
   const notReady = (name: string) => (name === 'default/p9' ? ['the app is down'] : []);
-  const state = { ...processOf(...fences), gateway, notReady, fileProblems: () => ['the file has a mistake'] };
+  const state = {
+    ...processOf(...fences),
+    gateway,
+    notReady,
+    fileProblems: () => [found('config_refused', 'the file has a mistake')],
+  };
   const text = await status(t, state);
   matches(
     t,

@@ -8,8 +8,10 @@ import { draw } from '../../../../src/base/terminal/text.ts';
 import { followEvents, SILENCE_MAX_MS } from '../../../../src/commands/cli/client/events.ts';
 import { createChanges } from '../../../../src/commands/cli/watch/changes.ts';
 import { afterKey, frameOf, START } from '../../../../src/commands/cli/watch/frame.ts';
+import { showFinding } from '../../../../src/report/admin/overview/findings.ts';
 import type { MemberRow, Overview, RingOverview } from '../../../../src/report/admin/overview/model.ts';
 import { overviewOf } from '../../../../src/report/admin/overview/overview.ts';
+import { found } from '../../../../src/report/findings/finding.ts';
 import { createFakeClock, settle } from '../../../base/process/fake-clock.ts';
 import { containing, lacks, matches } from '../../../matches.ts';
 import { pause } from '../../../proxy/sockets.ts';
@@ -91,8 +93,11 @@ t.test('a pipe gets only what changed', async (t) => {
   const changes = createChanges();
   const after = (overview: Overview) => changes({ kind: 'overview', overview }).map((line) => draw(line));
   const two = [member(0), member(1)];
-  t.ok(after(withMembers(two, { problems: ['down for 5 s'] })).includes('one: PROBLEM: down for 5 s'));
-  t.strictSame(after(withMembers(two, { problems: ['down for 6 s'] })), []);
+  const down = (seconds: number) => ({
+    findings: [showFinding(found('not_ready', `down for ${seconds} s`, 'app'), true)],
+  });
+  t.ok(after(withMembers(two, down(5))).includes('one: PROBLEM: down for 5 s'));
+  t.strictSame(after(withMembers(two, down(6))), []);
   matches(t, after(withMembers([{ ...member(0), state: 'suspect' }])), [
     'one: members: own 0, foreign 1, unknown 0',
     /^one: member \S+-0 \S+: suspect, FOREIGN/,

@@ -115,7 +115,7 @@ t.test('above observe, the frames that were let in are said to be past', async (
   matches(t, (await ringOf(fence)).knocks, { kind: 'rejected', text });
 });
 
-t.test('gossip that goes past a listen fence comes before any other verdict', async (t) => {
+t.test('gossip that goes past a listen fence is the headline, and stays a problem beside a merge', async (t) => {
   const settings = { transparent: undefined, listen: '0.0.0.0:8301', app: { address: '10.0.0.0:7946' } };
   const fence = fedFence({ stage: 'accept', settings });
   const withoutPackets = () => changed(fence, { context: { now: () => fence.context.now() + MINUTE_MS + 1 } });
@@ -128,7 +128,10 @@ t.test('gossip that goes past a listen fence comes before any other verdict', as
     'Gossip of tempo.prod goes past its fence. The app advertises 10.0.0.0:7946. Let it advertise port 8301, or use a transparent fence (docs/hosts.md).';
   t.equal(await verdictOf(withoutPackets()), `unsure: ${said}`);
   fence.merge('dev-0', '10.9.0.1');
-  matches(t, await verdictOf(withoutPackets()), containing(`merged: ${said} tempo.prod has merged with tempo.dev.`));
+  matches(t, await ringOf(withoutPackets()), {
+    verdict: { code: 'merged' },
+    problems: [/PORT NOT FENCED: the app advertises/],
+  });
 });
 
 t.test('what is not known is not called own', async (t) => {

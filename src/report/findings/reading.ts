@@ -1,8 +1,13 @@
 /** A ring's report, with what a gateway knows about the addresses in it. */
-import { foreignNameKey, type RingReport } from '../../../control/ring/report.ts';
-import type { GatewayState } from '../../../control/telemetry/gateway-state.ts';
-import { type PeerText, peerTextOf } from '../../../control/telemetry/peer-text.ts';
-import { shortName } from './words.ts';
+
+import type { OddInstance } from '../../control/ring/findings.ts';
+import type { JudgedMember } from '../../control/ring/members.ts';
+import { foreignNameKey, type RingReport } from '../../control/ring/report.ts';
+import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
+import { type PeerText, peerTextOf } from '../../control/telemetry/peer-text.ts';
+import { isLiving } from '../../core/gossip/members.ts';
+import { escapeBytes } from '../../core/protocol/codec/text.ts';
+import { nameList, shortName } from './words.ts';
 
 export interface RingReading extends RingReport {
   /** The ring's name for use in sentences. */
@@ -34,4 +39,23 @@ export function readingOf(report: RingReport, gateway: GatewayState | undefined)
       return report.foreignNames.get(foreignNameKey(address, label)) ?? (pod?.rings.includes(label) ? pod.name : null);
     },
   };
+}
+
+/** Members of other clusters that are alive in the ring. */
+export function foreignersIn({ members }: RingReading): readonly JudgedMember[] {
+  return members.filter(({ member, belongs }) => belongs === 'foreign' && isLiving(member));
+}
+
+/** "tempo.dev and tempo.staging". */
+export function clustersOf(foreigners: readonly JudgedMember[]): string {
+  return nameList(
+    foreigners.flatMap(({ member }) => (member.foreignLabel ? escapeBytes(member.foreignLabel) : [])).sort(),
+  );
+}
+
+export function clustersOfInstances({ otherRingAt }: RingReading, instances: readonly OddInstance[]): string {
+  const names = instances.map(({ label, ip = '' }) =>
+    label ? escapeBytes(label) : (otherRingAt(ip) ?? 'another ring'),
+  );
+  return nameList(names.sort());
 }

@@ -1,5 +1,4 @@
-/** Figures, names and lists, as all parts of the overview write them. */
-import type { Bounded } from './model.ts';
+/** Figures, names and lists, as the findings and the overview write them. */
 
 /** Names that one sentence holds; the others are counted. */
 export const NAMED_MAX = 3;
@@ -56,7 +55,11 @@ export function naturalKey(text: string): string {
   return text.replace(/\d+/g, (digits) => digits.padStart(5, '0'));
 }
 
-export function bounded<Row, Shown>(rows: readonly Row[], max: number, show: (row: Row) => Shown): Bounded<Shown> {
+export function bounded<Row, Shown>(
+  rows: readonly Row[],
+  max: number,
+  show: (row: Row) => Shown,
+): { total: number; rows: Shown[] } {
   return { total: rows.length, rows: rows.slice(0, max).map((row) => show(row)) };
 }
 

@@ -1,0 +1,44 @@
+/** The Events that a change of a ring's status is worth. Pure. */
+import { keyOf, rowOf } from '../../report/findings/finding.ts';
+import type { RingStatus } from './status.ts';
+
+export interface RingEvent {
+  readonly type: 'Normal' | 'Warning';
+  readonly reason: string;
+  readonly message: string;
+}
+
+/** Merges, splits and their ends, steps, whatever stalls the ring, and new findings whose row names a reason. */
+export function eventsOf(before: RingStatus | undefined, after: RingStatus): readonly RingEvent[] {
+  const conditionOf = (status: RingStatus | undefined, wanted: string) =>
+    status?.conditions.find(({ type }) => type === wanted);
+  const events: RingEvent[] = [];
+  for (const [type, bad] of [
+    ['Isolated', 'False'],
+    ['Stalled', 'True'],
+  ] as const) {
+    const [was, is] = [conditionOf(before, type), conditionOf(after, type)];
+    if (is === undefined || is.reason === was?.reason) continue;
+    if (is.status === bad) events.push({ type: 'Warning', reason: is.reason, message: is.message });
+    else if (type === 'Isolated' && was?.status === bad)
+      events.push({ type: 'Normal', reason: is.reason, message: is.message });
+  }
+  const { step, label, allFindings = [] } = after;
+  if (label !== before?.label && after.ring !== undefined) {
+    const message = `The ring takes ${label === undefined ? 'its name as its label' : `the label of its apps, "${label}"`}.`;
+    events.push({ type: 'Normal', reason: 'Label', message });
+  }
+  // An earlier release or CRD keeps no findings, and then it is not known which are new.
+  const known = (before?.allFindings ?? (before?.ring === undefined ? [] : allFindings)).map(keyOf);
+  for (const finding of allFindings) {
+    const { reason, effect } = rowOf(finding).object ?? {};
+    if (reason !== undefined && effect === undefined && !known.includes(keyOf(finding)))
+      events.push({ type: 'Warning', reason, message: finding.text });
+  }
+  if (step !== undefined && step.to !== before?.step?.to) {
+    const gap = `Fences at ${after.stages?.join(' and ')} cut each other off, so those at ${step.from} go to ${step.to}.`;
+    if (step.closesGap) events.push({ type: 'Warning', reason: 'StagesApart', message: gap });
+    else events.push({ type: 'Normal', reason: 'Step', message: `The ring goes from ${step.from} to ${step.to}.` });
+  }
+  return events;
+}

@@ -1,0 +1,72 @@
+/** The findings of a ring over all nodes: what the gateways report, and what only the elected one can see. Pure. */
+import { stageAbove } from '../../control/adoption/stage-guard.ts';
+import { isBelow, STAGE_INDEX } from '../../core/policy/stage.ts';
+import { headlineOf } from '../../report/admin/overview/verdict.ts';
+import { type Finding, found, oneOfEachCode, ranked, worstFirst } from '../../report/findings/finding.ts';
+import { nameList, sentences } from '../../report/findings/words.ts';
+import { endOf } from './goal.ts';
+import type { NodeFacts, RingFacts } from './ring-facts.ts';
+import type { RingStatus } from './status.ts';
+import type { StepDecision } from './step.ts';
+
+export interface Judged {
+  /** The worst first. */
+  readonly findings: readonly Finding[];
+  readonly verdict: NonNullable<RingStatus['findings']>;
+}
+
+export function judgeRing(facts: RingFacts, decision: StepDecision, labelProblem: string | undefined): Judged {
+  const { nodes, refusal, gatewayProblems = [] } = facts;
+  const reports = nodes.flatMap(({ report }) => report ?? []);
+  const gap = gapIn(facts);
+  const verdicts = [...reports.map(({ verdict }) => verdict), ...(gap ? [headlineOf([gap])] : [])];
+  const worst = verdicts.reduce((a, b) => (worstFirst(b, a) < 0 ? b : a));
+  const [unfenced] = nodes.flatMap(({ waiting }) => waiting);
+  const isSilenceUntold = gap?.code === 'node_silent' && worst.code !== gap.code;
+  const text = sentences(
+    unfenced !== undefined && `The pod ${unfenced}.`,
+    worst.text,
+    isSilenceUntold && `${silenceOf(nodes)}.`,
+  );
+  const { heldAt, goal, stages } = decision;
+  const isHeld = heldAt !== undefined && isBelow(heldAt, endOf(goal?.configured?.stage ?? heldAt));
+  const indices = stages.map((stage) => STAGE_INDEX[stage]);
+  const findings = ranked([
+    gap,
+    ...oneOfEachCode(reports.flatMap(({ findings = [] }) => findings)),
+    refusal !== undefined && found('spec_refused', refusal),
+    isHeld && found('held_down', { stage: heldAt, next: stageAbove(heldAt) ?? heldAt }),
+    Math.max(...indices) - Math.min(...indices) > 1 && found('stages_apart', stages),
+    labelProblem !== undefined && found('shared_label', labelProblem),
+    ...gatewayProblems,
+  ]);
+  // The worst verdict may be that of an earlier release, which reports no findings.
+  return {
+    verdict: { ...worst, text },
+    findings: findings.filter(({ code }) => code !== 'isolated' || worst.kind === 'own'),
+  };
+}
+
+/** Without the word of every node, a ring is never called isolated. There is always a gap if no node has reported. */
+function gapIn({ ring, nodes, hasOptedOut }: RingFacts): Finding | undefined {
+  const isUnfenced = nodes.every(({ report }) => report === undefined);
+  if (isUnfenced && hasOptedOut) return found('opted_out', { ring });
+  const silence = silenceOf(nodes);
+  if (silence !== undefined) return found('node_silent', { ring, nodes: silentAmong(nodes).length, silence });
+  if (isUnfenced) return found('no_fence', { ring });
+  const hasGaps = nodes.some(({ report, waiting }) => report === undefined || waiting.length > 0);
+  return hasGaps ? found('pods_unreported', { ring }) : undefined;
+}
+
+export function silentAmong(nodes: readonly NodeFacts[]): readonly NodeFacts[] {
+  return nodes.filter(({ silence }) => silence !== undefined);
+}
+
+/** Undefined if every node answers. */
+export function silenceOf(nodes: readonly NodeFacts[]): string | undefined {
+  const silent = silentAmong(nodes);
+  const [first] = silent;
+  if (first === undefined) return undefined;
+  const why = silent.length === 1 ? first.silence : `on ${first.node}, ${first.silence}`;
+  return `No answer from ${nameList(silent.map(({ node }) => node))} (${why})`;
+}

@@ -1,0 +1,29 @@
+/** Findings as the admin API shows them. */
+import { type Finding, rowOf, told } from '../../findings/finding.ts';
+import { withFullStop } from '../../findings/words.ts';
+import type { RingOverview, ShownFinding, Verdict } from './model.ts';
+
+/** Findings of one code that are shown. A gateway's hundred fences may each have their own. */
+const ALIKE_MAX = 10;
+
+export function showFinding(finding: Finding, isListed: boolean): ShownFinding {
+  const { remedy = null } = rowOf(finding);
+  return { ...told(finding), remedy, fences: finding.fences ?? [], isListed };
+}
+
+/** Takes ranked findings. `said` is the headline above them. */
+export function aboutFindings(
+  all: readonly Finding[],
+  said?: Verdict,
+): Required<Pick<RingOverview, 'findings' | 'problems' | 'notes'>> {
+  const findings = all
+    .filter(({ code }, i) => all[i - ALIKE_MAX]?.code !== code)
+    .map((one) => {
+      const { hasOwnPlace, verdict } = rowOf(one);
+      const isInHeadline = one.code === said?.code || (verdict !== undefined && one.level === 'note');
+      return showFinding({ ...one, text: withFullStop(one.text) }, !hasOwnPlace && !isInHeadline);
+    });
+  const textsOf = (isProblem: boolean) =>
+    findings.flatMap(({ level, text, isListed }) => (isListed && (level === 'problem') === isProblem ? text : []));
+  return { findings, problems: textsOf(true), notes: textsOf(false) };
+}

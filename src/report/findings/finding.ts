@@ -1,0 +1,81 @@
+/** A finding that stands: a row of the table, worded with its facts. Findings of other gateways may come from a later release, so a code may have no row here. */
+import { groups } from '../../base/process/group-by.ts';
+import type { ToldFinding } from '../../control/telemetry/gateway-state.ts';
+import { type FindingRow, type Headline, VERDICT_KINDS, type VerdictKind } from './row.ts';
+import { type FactsOf, FINDING_CODES, FINDINGS, type FindingCode } from './table.ts';
+import { nameList, sentences } from './words.ts';
+
+export interface Finding extends ToldFinding {
+  readonly headline?: Headline & { readonly kind: VerdictKind };
+  /** The names of the fences that have this problem. */
+  readonly fences?: readonly string[];
+}
+
+type Facts<Code extends FindingCode> = FactsOf<Code> extends undefined ? [] : [facts: FactsOf<Code>, subject?: string];
+
+/** Give a `subject` if the sentence has counts or spans of time that change while the finding stays the same. */
+export function found<Code extends FindingCode>(code: Code, ...given: Facts<Code>): Finding;
+export function found(code: FindingCode, facts?: unknown, subject?: string): Finding {
+  const { level, verdict = 'unsure', title, remedy = '', say } = FINDINGS[code];
+  const words = say(facts as never, remedy);
+  const finding = { code, level, ...(subject !== undefined && { subject }) };
+  if (typeof words === 'string') return { ...finding, text: title === undefined ? words : `${title}: ${words}` };
+  return { ...finding, text: sentences(`${words.head}.`, words.text), headline: { kind: verdict, ...words } };
+}
+
+type Coded = { readonly code?: string | undefined };
+
+export function rowOf({ code = '' }: Coded): Partial<FindingRow> {
+  return Object.hasOwn(FINDINGS, code) ? FINDINGS[code as FindingCode] : {};
+}
+
+/** The lower, the worse. */
+export function rankOf({ code }: Coded): number {
+  const rank = FINDING_CODES.indexOf(code as FindingCode);
+  return rank < 0 ? FINDING_CODES.length : rank;
+}
+
+/** A kind of a later release counts as a doubt. */
+export function verdictKindOf(kind: string): VerdictKind {
+  return VERDICT_KINDS.find((one) => one === kind) ?? 'unsure';
+}
+
+/** Sorts verdicts so that the worst comes first. Those of earlier releases have no code. */
+export function worstFirst(a: Coded & { readonly kind: string }, b: typeof a): number {
+  const rank = ({ kind }: typeof a) => VERDICT_KINDS.indexOf(verdictKindOf(kind));
+  return rank(a) - rank(b) || rankOf(a) - rankOf(b);
+}
+
+/** The same for as long as the finding stands. */
+export function keyOf({ code, subject, text }: ToldFinding): string {
+  return `${code} ${subject ?? text}`;
+}
+
+/** Each finding once, the worst first. A ring is isolated only if it has no other headline. */
+export function ranked(all: readonly (Finding | false | undefined)[]): Finding[] {
+  const findings = all.flatMap((one) => one || []);
+  const isDoubted = findings.some((one) => (rowOf(one).verdict ?? 'own') !== 'own');
+  return groups(findings, keyOf)
+    .map((same) => (same[0].fences ? { ...same[0], fences: same.flatMap(({ fences = [] }) => fences) } : same[0]))
+    .filter(({ code }) => code !== 'isolated' || !isDoubted)
+    .sort((a, b) => rankOf(a) - rankOf(b));
+}
+
+export function oneOfEachCode<One extends ToldFinding>(findings: readonly One[]): One[] {
+  return groups(findings, ({ code }) => code).map(([first]) => first);
+}
+
+/** Whether the finding is more than a standing note, and so belongs in the metrics and in the ring's object. */
+export function isNotable(finding: ToldFinding): boolean {
+  return finding.level !== 'note' || rowOf(finding).verdict !== undefined;
+}
+
+/** The finding as it is told apart from its fences, whose names then stand before its sentence. */
+export function told({ code, level, subject, text, fences }: Finding): ToldFinding {
+  return {
+    code,
+    level,
+    ...(subject !== undefined && { subject }),
+    text: fences ? `${nameList(fences)}: ${text}` : text,
+  };
+}

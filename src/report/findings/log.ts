@@ -1,0 +1,56 @@
+/** Logs the findings that need a person: when one appears, now and then while it lasts, and when it has ended. */
+import { type Clock, every } from '../../base/process/clock.ts';
+import type { Log } from '../../control/telemetry/log/log.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import { type Finding, oneOfEachCode, rowOf } from './finding.ts';
+import { type FindingSources, processFindings, ringFindings } from './of-process.ts';
+
+/** How often the findings are looked at, and how often a problem that lasts is logged again, ms. */
+export const FINDING_LOG_MS = { look: 10_000, repeat: 600_000 } as const;
+
+interface Logged {
+  readonly fields: { readonly finding: string; readonly ring: string | undefined };
+  readonly atMs: number;
+}
+
+/** Runs until the returned function is called. */
+export function logFindings(sources: FindingSources, log: Pick<Log, 'info' | 'warn'>, clock: Clock): () => void {
+  const startedMs = clock.now();
+  let logged = new Map<string, Logged>();
+  let isLooking = false;
+
+  async function look(): Promise<void> {
+    const byRing = new Map<string | undefined, readonly Finding[]>();
+    // In the first seconds the pods are being listed and the leader is being elected.
+    if (clock.now() - startedMs >= FINDING_LOG_MS.look) byRing.set(undefined, processFindings(sources));
+    for (const ring of sources.rings.list()) {
+      const report = await ring.report();
+      if (report !== undefined) byRing.set(ring.id, ringFindings(ring, report, sources));
+    }
+    const before = logged;
+    logged = new Map();
+    for (const [ring, findings] of byRing) {
+      for (const { code, level, text, fences } of oneOfEachCode(findings)) {
+        if (level === 'note' || rowOf({ code }).isLoggedAtOnce) continue;
+        const [key, fields] = [JSON.stringify([ring, code]), { finding: code, ring }];
+        const last = before.get(key);
+        const isDue = last === undefined || (level === 'problem' && clock.now() - last.atMs >= FINDING_LOG_MS.repeat);
+        if (isDue) log.warn({ fence: fences?.[0], ...fields }, text);
+        logged.set(key, isDue ? { fields, atMs: clock.now() } : last);
+      }
+    }
+    for (const [key, { fields }] of before)
+      if (!logged.has(key))
+        log.info({ ended: fields.finding, ring: fields.ring }, `the finding ${fields.finding} has ended`);
+  }
+
+  return every(clock, FINDING_LOG_MS.look, () => {
+    if (isLooking) return;
+    isLooking = true;
+    look()
+      .catch((error: Error) => log.warn({}, `cannot read the findings: ${escapeText(error.message, 500)}`))
+      .finally(() => {
+        isLooking = false;
+      });
+  });
+}

@@ -1,0 +1,53 @@
+/** The findings about a fence's sources of members: those that admit nobody or whose answers are old, and peers that no source lists. */
+import type { FenceState } from '../../control/fence/state.ts';
+import { dnsText, type PeerText } from '../../control/telemetry/peer-text.ts';
+import { NOT_LISTED_YET } from '../../core/policy/reason.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import type { SourceStatus } from '../../inputs/discovery/resolver.ts';
+import { type Finding, found } from './finding.ts';
+import { NAMED_MAX } from './words.ts';
+
+/** How much is shown of a source's problem. */
+const PROBLEM_BYTES = 300;
+/** How many rejections are looked through, and how old they may be, ms. */
+const REJECTIONS_MAX = 500;
+const LATELY_MS = 60_000;
+
+export function admissionFindings(fence: FenceState, peerText: PeerText): Finding[] {
+  const stale = fence.adoption.admission.sources().flatMap((source) => {
+    const why = whyStale(source);
+    return why === undefined ? [] : found('admission_stale', why, escapeText(source.name));
+  });
+  return [...stale, ...unlisted(fence, peerText)];
+}
+
+function whyStale({ kind, name, lastSuccessMs, problem, addresses }: SourceStatus): string | undefined {
+  const why = problem === undefined ? '' : ` (${escapeText(problem, PROBLEM_BYTES)})`;
+  const [source, last] = [escapeText(name), `${addresses} addresses of ${new Date(lastSuccessMs).toISOString()}`];
+  if (kind === 'pods') {
+    if (addresses === 0) return `No pods of ${source} are known${why}: nobody is admitted as one`;
+    return why === '' ? undefined : `The pods of ${source} cannot be watched${why}: the ${last} stay admitted`;
+  }
+  if (lastSuccessMs === 0) return `DNS name ${source} has not answered yet${why}: nobody is admitted by it`;
+  // This also holds when later look-ups failed.
+  if (addresses === 0)
+    return `DNS name ${source} has no addresses${why}: nobody is admitted by it once admit.grace is over`;
+  return why === '' ? undefined : `DNS name ${source} cannot be looked up${why}: its last good answer stays, ${last}`;
+}
+
+function unlisted({ adoption, rejections, context }: FenceState, peerText: PeerText): Finding[] {
+  const lately = rejections
+    .rejections(REJECTIONS_MAX)
+    .filter(({ unlisted, lastMs }) => unlisted && context.now() - lastMs <= LATELY_MS);
+  if (lately.length === 0) return [];
+  const admitted = new Set(adoption.evidence.evidence().flatMap((row) => (row.admitted ? row.address : [])));
+  const peers = [...new Set(lately.map(({ peer }) => peer.address))].filter((address) => !admitted.has(address));
+  if (peers.length === 0) return [];
+  const named = peers.slice(0, NAMED_MAX);
+  const more = peers.length > NAMED_MAX ? ` and ${peers.length - NAMED_MAX} more` : '';
+  const who =
+    peerText === dnsText
+      ? `${named.join(', ')}${more}: ${NOT_LISTED_YET}. DNS answers may be a minute old`
+      : `${named.map((address) => peerText({ peer: { address }, unlisted: true }) ?? address).join('; ')}${more}`;
+  return [found('not_admitted', who, '')];
+}

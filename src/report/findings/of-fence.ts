@@ -1,0 +1,180 @@
+/** The findings about single fences: what a fence needs an operator for, does not protect, or cannot detect. */
+import { groups } from '../../base/process/group-by.ts';
+import type { Evidence } from '../../control/adoption/readiness/evidence.ts';
+import type { Marks } from '../../control/adoption/readiness/marks.ts';
+import { whoText } from '../../control/adoption/readiness/texts.ts';
+import { type FenceState, guardsOutbound, otherPortsNote } from '../../control/fence/state.ts';
+import { hasOddApp } from '../../control/ring/findings.ts';
+import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
+import { peerTextOf } from '../../control/telemetry/peer-text.ts';
+import { appLabelMismatch } from '../../core/gossip/app-label.ts';
+import { mismatchText } from '../../core/gossip/key-fit.ts';
+import { isLiving } from '../../core/gossip/members.ts';
+import { SPLIT_RINGS_TEXT } from '../../core/gossip/merge/texts.ts';
+import { whyText } from '../../core/gossip/seals.ts';
+import { readCounters } from '../../core/policy/counters.ts';
+import { listingOf } from '../../core/policy/source.ts';
+import { escapeBytes } from '../../core/protocol/codec/text.ts';
+import { type Finding, found, ranked } from './finding.ts';
+import { admissionFindings } from './of-admission.ts';
+import { awayFinding, marksFinding } from './of-hold.ts';
+
+/** Peers that have a finding of their own. The last of those counts the others. */
+const PEERS_MAX = 5;
+
+export interface FenceSurroundings {
+  /** Only `ringfence gateway` has it. */
+  readonly gateway?: GatewayState | undefined;
+  /** Why the fence of that name is not ready, as last checked; empty when it is. */
+  notReady(fence: string): readonly string[];
+}
+
+type Candidates = (Finding | false | undefined)[];
+
+/** The findings of the fences of one ring. A problem names the fences that have it. */
+export function fencesFindings(
+  fences: readonly FenceState[],
+  marks: Marks | undefined,
+  surroundings: FenceSurroundings,
+): Finding[] {
+  // Fences at one stage have the same notes, apart from their figures. One that can detect merges stands for all.
+  const canTell = ({ inspection }: FenceState) => Number(inspection.gossip?.canTellMerges() ?? false);
+  const sorted = fences.toSorted((a, b) => canTell(b) - canTell(a));
+  return ranked([
+    ...fences.flatMap((fence) =>
+      problemsOf(fence, surroundings).map((one) => ({ ...one, fences: [fence.config.name] })),
+    ),
+    ...fences.flatMap((fence) => warningsOf(fence, surroundings)),
+    ...groups(sorted, ({ adoption }) => adoption.machine.stage()).flatMap(([fence]) => notesOf(fence)),
+    awayFinding(fences),
+    marksFinding(marks, fences.length),
+  ]);
+}
+
+export function problemsOf(fence: FenceState, { notReady }: FenceSurroundings): Finding[] {
+  const { config, tls, inspection, adoption, labelModes } = fence;
+  const [tlsProblem, keysProblem, failedJoins] = [
+    tls.problem(),
+    inspection.keys.problem(),
+    adoption.joinsWithoutKeys(),
+  ];
+  // At observe the next step objects to such a label.
+  const checksLabel = adoption.machine.stage() !== 'observe' && labelModes.appLabel === undefined;
+  const mismatch = checksLabel ? appLabelMismatch(inspection.gossip?.appLabel(), labelModes.sends) : undefined;
+  return ranked([
+    ...notReady(config.name).map((why) => found('not_ready', why)),
+    ...otherPortsNote(fence).map((what) => found('port_not_fenced', what)),
+    tlsProblem !== undefined && found('certificate_problem', tlsProblem),
+    keysProblem !== undefined && found('keys_unreadable', keysProblem),
+    inspection.keysMismatch() === true && found('keys_wrong', mismatchText(inspection.peerWithFittingKey()), ''),
+    mismatch !== undefined && found('app_label_differs', mismatch),
+    failedJoins.length > 0 && found('join_needs_keys', failedJoins),
+  ]);
+}
+
+function warningsOf(fence: FenceState, { gateway }: FenceSurroundings): Candidates {
+  const { config, context, adoption } = fence;
+  const stage = adoption.machine.stage();
+  const left = { dns: 'left DNS', pods: 'was last listed as a pod', both: 'was last listed' }[
+    listingOf(config.sources)
+  ];
+  return [
+    config.labelWarning !== undefined && found('suspicious_label', config.labelWarning),
+    ...(stage === 'enforce' ? keptOut(fence) : [found('not_protected', stage), halfLabelled(fence)]),
+    ...admissionFindings(fence, gateway?.peerText ?? peerTextOf(config.sources)),
+    ...firstPeers(adoption.evidence.leftDns(), (row, more) =>
+      found('stale_destination', { who: whoText(row), left, agoMs: context.now() - row.leftMs, more }, row.address),
+    ),
+  ];
+}
+
+function ownMembers({ evidence }: FenceState['adoption']): readonly Evidence[] {
+  return evidence.evidence().filter(({ foreignLabel }) => foreignLabel === undefined);
+}
+
+function halfLabelled({ adoption }: FenceState): Finding | false {
+  const { nowMs, windowMs } = adoption.evidence.situation();
+  const living = ownMembers(adoption).filter(isLiving);
+  const labelled = living.filter(({ ownMs }) => ownMs > 0 && nowMs - ownMs <= windowMs).length;
+  return (
+    labelled > 0 &&
+    labelled < living.length &&
+    found('half_labelled', { labelled, living: living.length, windowMs }, '')
+  );
+}
+
+/** Admitted addresses whose unlabelled frames are rejected now, although they may be ours. */
+function keptOut({ adoption, inspection, config: { mode } }: FenceState): Candidates {
+  const { nowMs } = adoption.evidence.situation();
+  // A member that the app dials past the fence is not kept out.
+  const unfenced = new Set(inspection.gossip?.onOtherPorts(nowMs).map(({ address }) => address));
+  // Frames from before the step to enforce were not kept out.
+  const rows = ownMembers(adoption).filter(
+    ({ unlabelled, address }) =>
+      unlabelled !== undefined && unlabelled.lastMs >= adoption.machine.sinceMs() && !unfenced.has(address),
+  );
+  // Where gossip names nobody, the port is not known.
+  const hasUnnamed = rows.some(({ name }) => name === undefined);
+  return [
+    ...firstPeers(rows, (row, more) => {
+      const { count = 0, sinceMs = nowMs } = row.unlabelled ?? {};
+      return found('kept_out', { who: whoText(row), frames: count, spanMs: nowMs - sinceMs, more }, row.address);
+    }),
+    hasUnnamed && mode.kind === 'transparent' && found('other_ports_open', [mode.port, ...mode.peerPorts]),
+  ];
+}
+
+function firstPeers<Row>(rows: readonly Row[], find: (row: Row, more: number) => Finding): Finding[] {
+  return rows.slice(0, PEERS_MAX).map((row, i) => find(row, i === PEERS_MAX - 1 ? rows.length - PEERS_MAX : 0));
+}
+
+function notesOf(fence: FenceState): Candidates {
+  const { config, context, adoption, labelModes } = fence;
+  const [stage, kernelPath, whyFixed] = [adoption.machine.stage(), adoption.kernelPath.state(), whyLabelIsFixed(fence)];
+  const [isActive, { appLabel }] = [stage !== 'observe', labelModes];
+  return [
+    isActive && appLabel !== undefined && found('label_replaced', escapeBytes(appLabel, appLabel.length)),
+    config.isLabelShared && found('admits_by_address'),
+    isActive && !context.admission().hasRules && found('no_admission_rules', stage),
+    whyFixed !== undefined && found('label_fixed', whyFixed),
+    guardsOutbound(config) ? isActive && found('replies_unlabelled') : found('inbound_only'),
+    kernelPath?.whyClosed === undefined
+      ? kernelPath && found('kernel_path_open', readCounters(fence.counterBuffers()).inKernel > 0)
+      : found('kernel_path_closed', kernelPath.whyClosed),
+    config.ceiling && found(stage === config.ceiling.stage ? 'ceiling_reached' : 'ceiling_ahead', config.ceiling.why),
+    ...inspectionNotes(fence),
+    ...encryptionNotes(fence),
+  ];
+}
+
+function whyLabelIsFixed({ config, adoption }: FenceState): string | undefined {
+  const { learnedModes, mode, inspectBytesPerSecond } = config;
+  if (learnedModes.includes('sends') && learnedModes.includes('takes')) {
+    const { sealedWithoutKeys } = adoption.evidence.situation();
+    return sealedWithoutKeys ? 'gossip is encrypted and the fence has no keys (encryption.keyFiles)' : undefined;
+  }
+  if (mode.kind === 'listen') return 'it does not see what the app dials';
+  if (inspectBytesPerSecond === 0) return 'inspection is off';
+  return `${learnedModes.includes('sends') ? 'app.takes' : 'app.sends'} is written`;
+}
+
+function inspectionNotes({ inspection: { gossip }, context }: FenceState): Candidates {
+  if (gossip === undefined) return [found('inspection_off')];
+  return [
+    gossip.alarms(context.now()).length > 0 && found('merge_alarm', SPLIT_RINGS_TEXT),
+    !gossip.canTellMerges() && found('merges_undetectable'),
+    gossip.warmingUp(context.now()) && found('warming_up'),
+  ];
+}
+
+function encryptionNotes(fence: FenceState): Candidates {
+  const { config, context, inspection } = fence;
+  const [keys, peers] = [inspection.keys.count(), inspection.seals?.peers(context.now()) ?? []];
+  const [apart = 0, unknown = 0] = ['apart', 'unknown'].map((one) => peers.filter(({ state }) => state === one).length);
+  const why = whyText({ keys, reseal: config.encryption.reseal });
+  return [
+    // If the app has the wrong key, its peers are not to blame.
+    apart > 0 && !hasOddApp(fence) && found('peers_undecryptable', { peers: apart, why }),
+    keys === 0 && unknown > 0 && found('peer_keys_unknown', unknown),
+  ];
+}

@@ -1,0 +1,25 @@
+/** The findings about the kernel's hold, for one fence or several: that they were away, and what the ring would lose while they are. */
+import type { Marks } from '../../control/adoption/readiness/marks.ts';
+import { membersText } from '../../control/adoption/readiness/texts.ts';
+import type { FenceState } from '../../control/fence/state.ts';
+import { agoMs, awayText, awayToTell } from '../../control/telemetry/away.ts';
+import { type Finding, found } from './finding.ts';
+
+export function awayFinding(fences: readonly FenceState[]): Finding | undefined {
+  const away = awayToTell(fences);
+  return away && found('was_away', { agoMs: agoMs(away, fences), what: awayText(away, fences.length) }, '');
+}
+
+/** Names the members whose marks do not arrive, if the ring would lose something for that. */
+export function marksFinding(marks: Marks | undefined, fences: number): Finding | undefined {
+  if (marks === undefined || marks.losses.length === 0) return undefined;
+  const { missing, losses } = marks;
+  const [them, their] = missing.length === 1 ? ['that member', 'its'] : ['those members', 'their'];
+  const here = fences === 1 ? 'this fence' : 'a fence here';
+  const stops = losses.includes('labelled_gossip')
+    ? `gossip with ${them} would stop while ${their} own fence or ${here} is away, as the app cannot speak the label`
+    : losses.includes('gossip') && `gossip with ${them} would stop while ${here} is away`;
+  const whose = missing.length === 1 ? "that member's address" : 'such an address';
+  const getsIn = losses.includes('new_owner') && `a new owner of ${whose} would get in while ${here} is away`;
+  return found('marks_missing', { who: membersText(missing), losses: [stops || [], getsIn || []].flat() });
+}

@@ -1,0 +1,47 @@
+/** The findings about a process as a whole, and all findings that a process knows of. */
+import type { RingReport } from '../../control/ring/report.ts';
+import type { Ring } from '../../control/ring/ring.ts';
+import type { Rings } from '../../control/ring/rings.ts';
+import { clusterRings, type GatewayState } from '../../control/telemetry/gateway-state.ts';
+import { type Finding, found, ranked } from './finding.ts';
+import { type FenceSurroundings, fencesFindings } from './of-fence.ts';
+import { gossipFindings } from './of-ring.ts';
+import { readingOf } from './reading.ts';
+
+export interface FindingSources extends FenceSurroundings {
+  readonly rings: Pick<Rings, 'list'>;
+  /** What is wrong with the configuration file and the state file. */
+  fileProblems(): readonly Finding[];
+}
+
+export function processFindings({ rings, gateway, fileProblems }: FindingSources): Finding[] {
+  const isIdle = rings.list().length + clusterRings(gateway).length === 0;
+  return ranked([
+    isIdle && found('nothing_fenced', gateway !== undefined),
+    ...fileProblems(),
+    ...(gateway === undefined ? [] : gatewayFindings(gateway)),
+  ]);
+}
+
+function gatewayFindings(gateway: GatewayState): (Finding | false)[] {
+  const [{ isKnown, problem }, cluster] = [gateway.apiServer(), gateway.cluster()];
+  return [
+    !isKnown && found('pods_not_listed'),
+    problem !== undefined && found('api_server_lost', problem, ''),
+    'why' in cluster && !cluster.isStandalone && found('no_leader', cluster.why),
+  ];
+}
+
+/** What this process finds in one of its rings. The first finding is the headline. */
+export function ringFindings(ring: Pick<Ring, 'fences'>, report: RingReport, sources: FenceSurroundings): Finding[] {
+  return ranked([
+    ...gossipFindings(readingOf(report, sources.gateway)),
+    ...fencesFindings(ring.fences, report.marks, sources),
+  ]);
+}
+
+/** Adds what only other nodes or the elected gateway find in the ring. This node's own findings are some seconds newer. */
+export function withCluster(own: readonly Finding[], id: string, gateway: GatewayState | undefined): Finding[] {
+  const others = clusterRings(gateway).find((ring) => ring.id === id)?.findings ?? [];
+  return ranked([...own, ...others.filter(({ code }) => !own.some((one) => one.code === code))]);
+}

@@ -1,0 +1,140 @@
+/** Is the ring isolated? The findings that can be its headline, from what its fences in this process have seen. */
+import { hasForeignFence } from '../../control/adoption/readiness/evidence.ts';
+import { foreignAmong, type OddInstance } from '../../control/ring/findings.ts';
+import type { JudgedMember } from '../../control/ring/members.ts';
+import { isLiving } from '../../core/gossip/members.ts';
+import { whyText } from '../../core/gossip/seals.ts';
+import { formatEndpoint } from '../../core/protocol/address.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import { type Finding, found, ranked } from './finding.ts';
+import { clustersOf, clustersOfInstances, foreignersIn, type RingReading } from './reading.ts';
+
+/** How long a newcomer usually takes to show its label or its fence, ms. */
+const NEWCOMER_MS = 10_000;
+
+type Living = readonly JudgedMember[];
+
+/** Never empty. Gaps in what is known are reported only while no fault explains them. */
+export function gossipFindings(reading: RingReading): Finding[] {
+  const { cluster: ring, doubt, fences } = reading;
+  const living = reading.members.filter(({ member }) => isLiving(member));
+  const [bypass] = fences.flatMap(({ bypass }) => bypass ?? []);
+  const faults = ranked([
+    merged(reading, living) ?? foreignInstances(reading) ?? suspected(reading, living),
+    // Pods that may be several rings are no split ring, and must not be joined.
+    doubt === undefined ? split(reading) : found('several_rings', { ring, why: doubt }),
+    bypass && found('gossip_past_fence', { ring, advertised: formatEndpoint(bypass.advertised), fence: bypass.fence }),
+    ...otherKeys(reading),
+  ]);
+  if (faults.length > 0) return faults;
+  const gap = blind(reading, living) ?? outsideRules(reading, living) ?? unproven(reading, living);
+  if (gap !== undefined) return [gap];
+  const { missing, oddInstances } = reading;
+  const among = { ring, living: living.length };
+  return ranked([
+    missing.length > 0 && found('members_missing', { ...among, who: whoAt(reading, missing) }),
+    oddInstances.length > 0 && found('instances_without_member', { ...among, who: idsOf(oddInstances) }),
+    found('isolated', among),
+  ]);
+}
+
+function merged(reading: RingReading, living: Living): Finding | undefined {
+  const foreigners = foreignersIn(reading);
+  if (foreigners.length === 0) return undefined;
+  const counts = { foreign: foreigners.length, living: living.length };
+  return found('merged', { ring: reading.cluster, others: clustersOf(foreigners), ...counts });
+}
+
+/** A merge outlasts its members in dskit's rings, by which the apps route their data. */
+function foreignInstances(reading: RingReading): Finding | undefined {
+  const instances = foreignAmong(reading.oddInstances);
+  if (instances.length === 0) return undefined;
+  return found('foreign_instances', {
+    ring: reading.cluster,
+    others: clustersOfInstances(reading, instances),
+    who: idsOf(instances),
+    keys: instances.map(({ key }) => escapeText(key)).sort(),
+  });
+}
+
+/** There is a sign of a merge, but no proof. */
+function suspected({ cluster, warnings, disputed }: RingReading, living: Living): Finding | undefined {
+  const guarded = living.filter(({ shown }) => hasForeignFence(shown));
+  if (warnings.length + guarded.length + disputed.size === 0) return undefined;
+  return found('merge_suspected', {
+    ring: cluster,
+    warned: warnings.map(({ name }) => escapeText(name)),
+    guarded: namesOf(guarded),
+    disputed: namesOf([...disputed.keys()]),
+    others: [...disputed.values()].sort(),
+  });
+}
+
+function split(reading: RingReading): Finding | undefined {
+  if (reading.split === undefined) return undefined;
+  const [here, apart] = [reading.split.here.map((name) => escapeText(name)), whoAt(reading, reading.split.apart)];
+  return found('split', { ring: reading.cluster, id: reading.id, here, apart });
+}
+
+/** Members cannot decrypt each other's gossip. */
+function otherKeys(reading: RingReading): (Finding | false)[] {
+  const ring = reading.cluster;
+  const fences = reading.fences.filter(({ hasOddApp }) => hasOddApp).map(({ config }) => config.name);
+  const { keyFiles, reseal } = reading.lowest.config.encryption;
+  const peers = reading.otherKeys.map((address) => ({ address }));
+  const why = whyText({ keys: keyFiles.length, reseal });
+  return [
+    fences.length > 0 && found('app_key_wrong', { ring, fences }),
+    peers.length > 0 && found('member_key_differs', { ring, who: whoAt(reading, peers), why }),
+  ];
+}
+
+/** The members are not known. A fence that has just started knows little, which is no reason for doubt. */
+function blind({ cluster: ring, fences }: RingReading, living: Living): Finding | undefined {
+  if (living.length > 0 && fences.some(({ knowsMembers }) => knowsMembers)) return undefined;
+  const [unreadable] = fences.flatMap(({ whyUnreadable }) => whyUnreadable ?? []);
+  const isNew = fences.some(({ inspects, warmingUp, hasWrongKeys }) => inspects && warmingUp && !hasWrongKeys);
+  if (isNew && unreadable === undefined) return found('still_looking', { ring, who: [], living: living.length });
+  return found('members_unknown', { ring, unreadable, inspects: fences.some(({ inspects }) => inspects) });
+}
+
+/** Members or dskit's instances break the admission rules, and no warning stands yet. */
+function outsideRules({ cluster: ring, oddInstances }: RingReading, living: Living): Finding | undefined {
+  const members = living.filter(({ belongs, member }) => belongs === 'unknown' && member.outside !== undefined);
+  if (members.length > 0) return found('outside_rules', { ring, what: 'members', who: namesOf(members) });
+  const instances = oddInstances.filter(({ kind }) => kind === 'outside');
+  return instances.length > 0 ? found('outside_rules', { ring, what: 'instances', who: idsOf(instances) }) : undefined;
+}
+
+/** Some members are not proven to belong. */
+function unproven({ cluster, fences, lowest, nowMs }: RingReading, living: Living): Finding | undefined {
+  const unknown = living.filter(({ belongs }) => belongs === 'unknown');
+  if (unknown.length === 0) return undefined;
+  const facts = { ring: cluster, who: namesOf(unknown), living: living.length };
+  // At enforce they were named under the ring's label, and not every join should put the ring in doubt.
+  const areJoining =
+    lowest.stage === 'enforce' && unknown.every(({ member }) => nowMs - member.firstSeenMs < NEWCOMER_MS);
+  if (!areJoining && fences.every(({ warmingUp }) => warmingUp)) return found('still_looking', facts);
+  if (!areJoining && !fences.some(({ hasIdentityRules }) => hasIdentityRules)) return found('no_identity_rules', facts);
+  return found('members_unproven', { ...facts, areJoining });
+}
+
+function namesOf(members: readonly JudgedMember[]): string[] {
+  return members.map(({ member }) => escapeText(member.name)).sort();
+}
+
+function idsOf(instances: readonly OddInstance[]): string[] {
+  return instances.map(({ id }) => escapeText(id)).sort();
+}
+
+/** Each as "node-3 (10.0.0.3)", or as its bare address. */
+function whoAt(
+  { podNameAt }: RingReading,
+  members: readonly { readonly name?: string | undefined; readonly address: string }[],
+): string[] {
+  const texts = members.map(({ name, address }) => {
+    const shown = name === undefined ? podNameAt(address) : escapeText(name);
+    return shown === undefined ? address : `${shown} (${address})`;
+  });
+  return texts.sort();
+}

@@ -1,0 +1,12 @@
+/** The only place that reads sentences: releases up to e2560e7 answer without codes. */
+import type { Level } from './row.ts';
+
+/** In such a release, a note that needs an operator starts with capitals ("KEPT OUT: ...", "DNS name ..."), or is about pods or admission. */
+export function levelOfNote(note: string): Level {
+  return /^([A-Z]{3}|NO |No pods |The pods |Not admitted)/.test(note) ? 'warning' : 'note';
+}
+
+/** Stands in for a code. Figures that stand alone go, with their unit of time; those in names and addresses stay. */
+export function withoutFigures(text: string): string {
+  return text.replace(/(?<=^|[ (])\d[\d,]*(?: (?:s|min|h)\b)?(?= |[,.;)](?!\d)|$)/g, '#');
+}

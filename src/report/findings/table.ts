@@ -1,0 +1,611 @@
+/**
+ * Every finding, the worst first: a row's position is its rank. To add a finding, add its row here, report it where its facts are (of-fence.ts, of-ring.ts,
+ * of-process.ts or leader/ring-findings.ts), and run `npm run docs`. Codes are part of the API.
+ */
+import { spanText } from '../../control/adoption/readiness/texts.ts';
+import type { Stage } from '../../core/policy/stage.ts';
+import { shellWord } from '../../core/protocol/codec/text.ts';
+import type { FindingAlert, FindingRow, Headline } from './row.ts';
+import { asSentence, figure, nameList, sentences, some, withFullStop } from './words.ts';
+
+type Names = readonly string[];
+
+/** The facts of a finding about a ring as a whole, with the ring's name for use in sentences. */
+type InRing<More = unknown> = Readonly<{ ring: string } & More>;
+type Among<More = unknown> = InRing<{ who: Names; living: number } & More>;
+
+function alert(name: string, severity: FindingAlert['severity'], lasts = '5m'): FindingAlert {
+  return { name: `Ringfence${name}`, severity, for: lasts };
+}
+
+function noMergeSeen({ ring, living }: InRing<{ living: number }>, text: string): Headline {
+  return { head: `No merge seen in ${ring}`, text, short: `No merge seen, ${some(living, 'member')}` };
+}
+
+function unproven({ who, living }: Among): string {
+  return `Of its ${some(living, 'member')}, ${nameList(who)} showed neither the label nor a fence.`;
+}
+
+const ROWS = {
+  // Headlines.
+  merged: {
+    level: 'problem',
+    verdict: 'merged',
+    alert: alert('RingsMerged', 'critical', '1m'),
+    summary: 'Members of another cluster are alive in the ring, so data may reach the wrong cluster.',
+    remedy: 'Split the rings with admission rules and quarantine.',
+    say: ({ ring, others, foreign, living }: InRing<{ others: string; foreign: number; living: number }>) => ({
+      head: `${ring} has merged with ${others}`,
+      text: `${figure(foreign)} of its ${some(living, 'member')} ${foreign === 1 ? 'belongs' : 'belong'} to ${others}.`,
+      short: `Merged: ${figure(foreign)} of ${figure(living)} ${foreign === 1 ? 'is' : 'are'} foreign`,
+    }),
+  },
+  foreign_instances: {
+    level: 'problem',
+    verdict: 'merged',
+    alert: alert('ForeignInstances', 'critical'),
+    summary: "Instances of another cluster are in dskit's rings, so data may reach the wrong cluster.",
+    remedy: "Turn quarantine on, or forget them on the app's ring page.",
+    say: ({ ring, others, who, keys }: InRing<{ others: string; who: Names; keys: Names }>) => ({
+      head: `${ring} has instances of ${others}`,
+      text: `dskit lists ${nameList(who)} in ${nameList(keys)}, so data may go to the wrong cluster.`,
+      short: `Merged: ${some(who.length, 'foreign instance')}`,
+    }),
+  },
+  split: {
+    level: 'problem',
+    verdict: 'split',
+    alert: alert('RingSplit', 'critical', '2m'),
+    summary: 'Listed members run, and do not gossip with the others.',
+    remedy: 'Run `ringfence rejoin` to join the halves without a restart.',
+    say: ({ ring, id, here, apart }: InRing<{ id: string; here: Names; apart: Names }>) => ({
+      head: `${ring} is split`,
+      text: `In one half: ${nameList(here)}. Running, but not in that half: ${nameList(apart)}. The command "ringfence rejoin --ring ${shellWord(id)}" joins them.`,
+      short: `Split: ${figure(here.length)} + ${figure(apart.length)}`,
+    }),
+  },
+  node_silent: {
+    level: 'problem',
+    verdict: 'unsure',
+    alert: alert('NodeSilent', 'warning'),
+    summary: 'The gateway of a node with members does not answer the elected gateway, so the ring does not advance.',
+    remedy: "Look at that node and at its gateway's log. Let gateways reach each other's admin port.",
+    object: { reason: 'Unsure', effect: 'unready' },
+    hasOwnPlace: true,
+    say: ({ ring, nodes, silence }: InRing<{ nodes: number; silence: string }>) => ({
+      head: `A part of ${ring} cannot be seen`,
+      text: `${silence}.`,
+      short: `${some(nodes, 'node is', 'nodes are')} silent`,
+    }),
+  },
+  gossip_past_fence: {
+    level: 'problem',
+    verdict: 'unsure',
+    alert: alert('PortNotFenced', 'warning'),
+    summary: 'The app advertises its own port, so its gossip goes past the fence.',
+    remedy: "Let the app advertise the fence's port, or use a transparent fence.",
+    hasOwnPlace: true,
+    say: ({ ring, advertised, fence }: InRing<{ advertised: string; fence: string }>) => ({
+      head: `Gossip of ${ring} goes past its fence`,
+      text: `The app advertises ${advertised}. Let it advertise ${fence}, or use a transparent fence (docs/hosts.md).`,
+      short: 'Gossip goes past the fence',
+    }),
+  },
+  merge_suspected: {
+    level: 'warning',
+    verdict: 'unsure',
+    alert: alert('MergeSuspected', 'warning'),
+    summary: 'The ring has members or instances that do not look like its own.',
+    remedy: 'If they are yours, add them to `admit`; if not, split the rings.',
+    say: ({
+      ring,
+      warned,
+      guarded,
+      disputed,
+      others,
+    }: InRing<Record<'warned' | 'guarded' | 'disputed' | 'others', Names>>) => ({
+      head: `Foreign members may be in ${ring}`,
+      text: sentences(
+        warned.length > 0 && `${nameList(warned)} ${new Set(warned).size === 1 ? 'does' : 'do'} not look like yours.`,
+        guarded.length > 0 && `Another cluster's fence answers where gossip has ${nameList(guarded)}.`,
+        disputed.length > 0 &&
+          `Gossip of ${nameList(others)} also lists ${nameList(disputed)}, and nothing proves which ring is right.`,
+      ),
+      short: 'Foreign members may be in it',
+    }),
+  },
+  several_rings: {
+    level: 'warning',
+    verdict: 'unsure',
+    alert: alert('SeveralRings', 'warning', '15m'),
+    summary: 'The pods under this name may be several rings, which the fences do not keep apart.',
+    remedy: 'Give the pods of each ring a name of their own with the annotation `ringfence.dev/cluster`.',
+    say: ({ ring, why }: InRing<{ why: string }>) => ({
+      head: `${ring} may be several rings`,
+      text: asSentence(why),
+      short: 'May be several rings',
+    }),
+  },
+  app_key_wrong: {
+    level: 'problem',
+    verdict: 'unsure',
+    alert: alert('KeysOpenNothing', 'warning'),
+    summary: "A fence's keys decrypt the gossip of other members, but not that of its own app.",
+    remedy: "Give the app the ring's current key.",
+    hasOwnPlace: true,
+    say: ({ ring, fences }: InRing<{ fences: Names }>) => ({
+      head: `An app of ${ring} has the wrong gossip key`,
+      text: `The keys of the fence ${nameList(fences)} decrypt the gossip of other members, but not that of its own app.`,
+      short: 'An app has the wrong key',
+    }),
+  },
+  member_key_differs: {
+    level: 'problem',
+    verdict: 'unsure',
+    alert: alert('MemberKeyDiffers', 'warning'),
+    summary: 'A member cannot join, because its gossip key differs.',
+    remedy: "Give its app the ring's current key.",
+    say: ({ ring, who, why }: InRing<{ who: Names; why: string }>) => ({
+      head: `The gossip key of ${nameList(who)} does not fit ${ring}`,
+      text: `Such a member cannot join: ${why}.`,
+      short: `${some(who.length, 'member')} with another key`,
+    }),
+  },
+  members_unknown: {
+    level: 'warning',
+    verdict: 'unsure',
+    alert: alert('MembersUnknown', 'warning', '30m'),
+    summary: 'The fences cannot read who is in the ring, so they would miss a merge.',
+    remedy: "Give the fences the ring's keys or certificates, and leave inspection on.",
+    say: ({ ring, unreadable, inspects }: InRing<{ unreadable: string | undefined; inspects: boolean }>) => ({
+      head: `The members of ${ring} are not known`,
+      text: asSentence(
+        unreadable ??
+          (inspects
+            ? 'No full member table was seen lately. It comes with the next push/pull between the app and another member'
+            : 'Inspection is off (limits.inspectBytesPerSecond: 0)'),
+      ),
+      short: 'Members not known',
+    }),
+  },
+  outside_rules: {
+    level: 'warning',
+    verdict: 'unsure',
+    alert: alert('OutsideOfRules', 'warning', '15m'),
+    summary: 'The ring has members or instances that its admission rules do not name.',
+    remedy: 'If they are yours, add them to `admit`.',
+    say: ({ ring, what, who }: InRing<{ what: 'members' | 'instances'; who: Names }>) => ({
+      head: `${ring} has ${what} outside of its rules`,
+      text: `The admission rules do not name ${nameList(who)}. For a new member of yours, this clears within admit.grace.`,
+      short: `${figure(who.length)} outside of the rules`,
+    }),
+  },
+  no_identity_rules: {
+    level: 'warning',
+    verdict: 'unsure',
+    alert: alert('IsolationUnproven', 'info', '1h'),
+    summary: 'No rule says who belongs to the ring, and some members show neither the label nor a fence.',
+    remedy: 'Say who belongs: admit.dns, admit.pods, admit.cidrs or admit.names.',
+    say: (facts: Among, remedy: string) => ({
+      head: `Nobody can tell whether ${facts.ring} is isolated`,
+      text: `${unproven(facts)} ${remedy}`,
+      short: 'Nobody can tell',
+    }),
+  },
+  no_fence: {
+    level: 'warning',
+    verdict: 'unsure',
+    alert: alert('RingWithoutFence', 'warning', '15m'),
+    summary: 'No pod of the ring has a fence.',
+    remedy: 'The status of the gateway on the node of such a pod says why.',
+    say: ({ ring }: InRing) => ({ head: `No pod of ${ring} has a fence`, text: '', short: 'No fence' }),
+  },
+  nothing_fenced: {
+    level: 'note',
+    verdict: 'unsure',
+    alert: alert('NothingFenced', 'info', '1h'),
+    summary: 'The process has no fence, and knows of no ring on another node.',
+    remedy: '`ringfence gateway --dry-run` lists the pods that gateways find.',
+    say: (isGateway: boolean) => ({
+      head: `No ${isGateway ? 'pod of this node' : 'member'} has a fence`,
+      text: '',
+      short: 'No fence',
+    }),
+  },
+  still_looking: {
+    level: 'note',
+    verdict: 'no_merge_seen',
+    alert: alert('IsolationUnproven', 'info', '1h'),
+    summary: 'The fences have not learned the members yet.',
+    remedy: 'If that lasts, check that the app has joined another member.',
+    say: (facts: Among) => ({
+      head: `Still looking at ${facts.ring}`,
+      text:
+        facts.who.length === 0
+          ? "The fence has just started. It learns the members from the app's next push/pull, usually within a minute."
+          : `${unproven(facts)} The fence has just started: look again in a minute.`,
+      short: 'Still looking',
+    }),
+  },
+  members_unproven: {
+    level: 'note',
+    verdict: 'no_merge_seen',
+    alert: alert('IsolationUnproven', 'info', '1h'),
+    summary: 'Some members show neither the label nor a fence.',
+    remedy: 'Give every member a fence.',
+    say: (facts: Among<{ areJoining: boolean }>) =>
+      noMergeSeen(
+        facts,
+        sentences(
+          unproven(facts),
+          !facts.areJoining && 'A foreigner that matches the admission rules would look the same.',
+        ),
+      ),
+  },
+  members_missing: {
+    level: 'note',
+    verdict: 'no_merge_seen',
+    alert: alert('IsolationUnproven', 'info', '1h'),
+    summary: 'Listed members are not in the ring. That is usual during a rollout.',
+    remedy: 'If that lasts, check that their apps run.',
+    say: (facts: Among) => noMergeSeen(facts, `Listed, but not in the ring: ${nameList(facts.who)}.`),
+  },
+  instances_without_member: {
+    level: 'note',
+    verdict: 'no_merge_seen',
+    alert: alert('IsolationUnproven', 'info', '1h'),
+    summary: "Instances in dskit's rings have no living member. That is usual during a rollout.",
+    remedy: "If they are gone for good, forget them on the app's ring page.",
+    say: (facts: Among) => noMergeSeen(facts, `In dskit's rings without a living member: ${nameList(facts.who)}.`),
+  },
+  pods_unreported: {
+    level: 'note',
+    verdict: 'no_merge_seen',
+    alert: alert('IsolationUnproven', 'info', '1h'),
+    summary: 'Not every pod of the ring has a fence that has reported.',
+    remedy: 'The status of the gateway on the node of such a pod says why.',
+    say: ({ ring }: InRing) => ({
+      head: `No merge seen in ${ring}`,
+      text: 'Not every pod has a fence that has reported.',
+      short: 'No merge seen',
+    }),
+  },
+  opted_out: {
+    level: 'note',
+    verdict: 'no_merge_seen',
+    summary: 'Every pod of the ring has opted out or has a sidecar, so the gateways leave the ring alone.',
+    object: { reason: 'OptedOut', effect: 'unready' },
+    say: ({ ring }: InRing) => ({
+      head: `${ring} has opted out`,
+      text: 'Its pods have ringfence.dev/fence: off or a sidecar, so the gateways neither guard nor watch it.',
+      short: 'Opted out',
+    }),
+  },
+  isolated: {
+    level: 'note',
+    verdict: 'own',
+    summary: 'Every living member is known to belong, and every listed one is there.',
+    say: ({ ring, living }: InRing<{ living: number }>) => ({
+      head: `${ring} is isolated`,
+      text: '',
+      short: `Isolated, ${some(living, 'member')}`,
+    }),
+  },
+
+  // Problems of a ring behind gateways.
+  spec_refused: {
+    level: 'problem',
+    alert: alert('RingStalled', 'warning', '15m'),
+    summary: "The spec of the ring's GossipRing is refused.",
+    remedy: 'Correct the spec.',
+    object: { reason: 'InvalidSpec', effect: 'stalled' },
+    hasOwnPlace: true,
+    say: (why: string) => `The spec is refused, and the ring keeps its settings: ${why}.`,
+  },
+  held_down: {
+    level: 'problem',
+    alert: alert('RingStalled', 'warning', '15m'),
+    summary: 'An operator took the ring below the stage that is written for it.',
+    remedy: 'Advance it with `ringfence stage --fleet`, or write the lower stage.',
+    object: { reason: 'Held', effect: 'stalled' },
+    hasOwnPlace: true,
+    say: ({ stage, next }: Record<'stage' | 'next', Stage>) =>
+      `An operator took the ring down to ${stage}, which outranks the spec, the values and auto. To take that back, run ringfence stage ${next} --fleet --ring NAME in a gateway's pod.`,
+  },
+  stages_apart: {
+    level: 'problem',
+    alert: alert('StagesApart', 'critical', '2m'),
+    summary: 'Fences of the ring are more than one stage apart, and cut each other off.',
+    remedy:
+      'Remove the stage annotations of its pods, or open the ring with `ringfence stage observe --fleet --force`.',
+    object: { reason: 'StagesApart', effect: 'unready' },
+    say: (stages: readonly Stage[]) =>
+      `There are fences at ${stages.join(' and ')}. Those that are more than one stage apart cut each other off.`,
+  },
+  gateway_pending: {
+    level: 'problem',
+    alert: alert('GatewayPending', 'warning', '15m'),
+    summary: "A node's gateway cannot be scheduled.",
+    remedy: "Free room on that node, or lower the chart's `resources.requests`.",
+    object: { reason: 'Gateways' },
+    say: withFullStop,
+  },
+  values_refused: {
+    level: 'problem',
+    summary: "The gateways refuse the chart's values, and keep the former ones.",
+    remedy: 'Correct the values before a gateway restarts.',
+    object: { reason: 'Gateways' },
+    hasOwnPlace: true,
+    say: (why: string) => `The gateways keep their former values, because ${why}.`,
+  },
+
+  // Problems of a process.
+  pods_not_listed: {
+    level: 'problem',
+    summary: 'The API server has not listed the pods yet, so the gateway fences none.',
+    remedy: "Check the gateway's rights, and its way to the API server.",
+    say: () => 'The API server has not listed the pods yet.',
+  },
+  api_server_lost: {
+    level: 'problem',
+    summary: 'The gateway cannot watch the API server, so it does not learn of new members.',
+    remedy: "Check the gateway's rights, and its way to the API server.",
+    isLoggedAtOnce: true,
+    say: (why: string) => withFullStop(`The API server cannot be watched: ${why}`),
+  },
+  config_refused: {
+    level: 'problem',
+    alert: alert('ReloadFailed', 'warning'),
+    summary: 'The configuration file could not be reloaded, so the earlier settings stay in force.',
+    remedy: 'Correct the file before the process restarts.',
+    isLoggedAtOnce: true,
+    say: withFullStop,
+  },
+  state_not_saved: {
+    level: 'problem',
+    alert: alert('StateNotSaved', 'warning', '15m'),
+    summary: 'The state file cannot be written, so a restart may come back at another stage.',
+    remedy: 'Make the directory of `stateFile` writable.',
+    isLoggedAtOnce: true,
+    say: withFullStop,
+  },
+
+  // Problems of a fence.
+  not_ready: {
+    level: 'problem',
+    summary: 'A fence cannot carry gossip, or does not reach its app.',
+    remedy: 'Check that the app runs, and that the kernel rules are installed.',
+    isLoggedAtOnce: true,
+    say: (why: string) => why,
+  },
+  port_not_fenced: {
+    level: 'problem',
+    alert: alert('PortNotFenced', 'warning'),
+    summary: 'Gossip uses a port that the fence does not guard, so rings can merge through it.',
+    remedy: 'Gossip on the fenced port, or add the other one to `transparent.peerPorts`.',
+    object: { reason: 'PortNotFenced' },
+    title: 'PORT NOT FENCED',
+    say: withFullStop,
+  },
+  certificate_problem: {
+    level: 'problem',
+    alert: alert('CertificateProblem', 'warning'),
+    summary: "A fence's certificate is unusable or expires within a day. Without a valid one its member is cut off.",
+    remedy: 'Renew the files.',
+    object: { reason: 'Certificate' },
+    title: 'TLS',
+    isLoggedAtOnce: true,
+    say: withFullStop,
+  },
+  keys_wrong: {
+    level: 'problem',
+    alert: alert('KeysOpenNothing', 'warning'),
+    summary: "A fence's keys do not decrypt its app's gossip, so the shield, quarantine and merge alarms miss it.",
+    remedy: "Give the app and `encryption.keyFiles` the ring's current key.",
+    object: { reason: 'WrongKeys' },
+    title: 'WRONG GOSSIP KEYS',
+    isLoggedAtOnce: true,
+    say: withFullStop,
+  },
+  keys_unreadable: {
+    level: 'problem',
+    alert: alert('KeysUnreadable', 'warning', '15m'),
+    summary: 'A key file cannot be read, so the keys that were read before stay in use.',
+    remedy: 'Correct the file before the process restarts.',
+    isLoggedAtOnce: true,
+    say: (why: string) => `The gossip keys that were read before stay in use: ${why}.`,
+  },
+  app_label_differs: {
+    level: 'problem',
+    alert: alert('AppLabelDiffers', 'warning'),
+    summary: "An app's frames do not carry the label that the settings of its fence expect.",
+    remedy: "Correct `app.sends`, or the app's label.",
+    title: 'WRONG SETTINGS',
+    say: withFullStop,
+  },
+  join_needs_keys: {
+    level: 'problem',
+    alert: alert('JoinPending', 'warning'),
+    summary: 'A join failed before both members had their fences, and cannot be made up for without the gossip keys.',
+    remedy: 'Give the fence the keys (encryption.keyFiles), or have the app join again.',
+    title: 'THE RING MAY BE SPLIT',
+    say: (who: Names, remedy: string) =>
+      `a join with ${nameList(who)} failed before both members had their fences. The fence cannot make up for it, because gossip is encrypted. ${remedy}`,
+  },
+
+  // Warnings.
+  no_leader: {
+    level: 'warning',
+    alert: alert('NoLeader', 'warning'),
+    summary: 'No gateway leads, so each node judges alone and the GossipRing objects are not kept up to date.',
+    remedy: 'Gateways need the CRD, their rights, the write token and the API server.',
+    hasOwnPlace: true,
+    say: (why: string) =>
+      `No gateway leads, so each node judges alone and the GossipRing objects are not kept: ${why}.`,
+  },
+  shared_label: {
+    level: 'warning',
+    summary: "Another ring has the ring's label too, so the label does not keep them apart.",
+    remedy: "Give each ring's apps a label of their own.",
+    object: { reason: 'SharedLabel' },
+    say: withFullStop,
+  },
+  suspicious_label: {
+    level: 'warning',
+    summary: "The ring's label looks like a mistake, such as a variable that was not replaced.",
+    remedy: 'Correct `cluster`.',
+    isLoggedAtOnce: true,
+    say: (warning: string) => warning,
+  },
+  was_away: {
+    level: 'warning',
+    summary: 'Fences were down, frozen or short of CPU lately.',
+    remedy: 'Look for restarts, and for limits on memory and CPU.',
+    title: 'WAS AWAY',
+    hasOwnPlace: true,
+    isLoggedAtOnce: true,
+    say: ({ agoMs, what }: { agoMs: number; what: string }) => `until ${spanText(agoMs)} ago, ${what}.`,
+  },
+  kept_out: {
+    level: 'warning',
+    summary: 'An admitted address sends without the label, and is rejected at enforce.',
+    remedy: 'If it is yours, give it a fence at label or above.',
+    title: 'KEPT OUT',
+    say: ({ who, frames, spanMs, more }: { who: string; frames: number; spanMs: number; more: number }) =>
+      sentences(
+        `${who} is admitted and sent ${frames} frames without the label in the last ${spanText(spanMs)}: it has no fence, or one below label.`,
+        more > 0 && `The same goes for ${some(more, 'more admitted address', 'more admitted addresses')}.`,
+      ),
+  },
+  admission_stale: {
+    level: 'warning',
+    alert: alert('AdmissionStale', 'warning'),
+    summary: 'DNS or the API server fails, or a name lists nobody, so new members may be rejected.',
+    remedy: 'Correct the name, or mend the way to the server.',
+    isLoggedAtOnce: true,
+    say: withFullStop,
+  },
+  not_admitted: {
+    level: 'warning',
+    summary: 'Peers are rejected only because neither DNS nor the pods list them.',
+    remedy: 'If they are yours and that lasts, add them to `admit`.',
+    isLoggedAtOnce: true,
+    say: (who: string) => `Not admitted: ${who}.`,
+  },
+  not_protected: {
+    level: 'warning',
+    summary: 'Fences below enforce let unlabelled frames in, and at observe all frames.',
+    remedy: 'Advance the ring to enforce.',
+    title: 'NOT PROTECTED YET',
+    isLoggedAtOnce: true,
+    say: (stage: Stage) =>
+      stage === 'observe'
+        ? 'at observe every frame passes, those with a foreign label too.'
+        : `at ${stage} unlabelled frames of admitted addresses pass, whoever sends them; enforce ends that.`,
+  },
+  half_labelled: {
+    level: 'warning',
+    summary: 'Only some members send the label.',
+    remedy: 'Take every fence to label.',
+    title: 'HALF-LABELLED RING',
+    say: ({ labelled, living, windowMs }: Record<'labelled' | 'living' | 'windowMs', number>) =>
+      `${labelled} of ${living} other members sent the label in the last ${spanText(windowMs)}.`,
+  },
+  stale_destination: {
+    level: 'warning',
+    summary: 'An app still sends to an address that is no longer listed, and may have a new owner.',
+    remedy: 'If the member is gone for good, make the app forget it.',
+    title: 'STALE DESTINATION',
+    isLoggedAtOnce: true,
+    say: ({ who, left, agoMs, more }: { who: string; left: string; agoMs: number; more: number }) =>
+      sentences(
+        `the app still sends to ${who}, which ${left} ${spanText(agoMs)} ago; the address may have a new owner by now.`,
+        more > 0 && `The same goes for ${some(more, 'more address', 'more addresses')}.`,
+      ),
+  },
+  marks_missing: {
+    level: 'warning',
+    summary: 'The DSCP marks of some members do not arrive, so the kernel protects less while a fence is away.',
+    remedy:
+      'The fence there may be missing, older, still at observe or set to send no marks, or the network may reset DSCP (docs/hold.md).',
+    say: ({ who, losses }: { who: string; losses: Names }, remedy: string) =>
+      `NO DSCP MARKS from ${who}: ${losses.join('; and ')}. ${remedy}`,
+  },
+
+  // Notes.
+  label_replaced: {
+    level: 'note',
+    say: (label: string) =>
+      `The app sets the label "${label}", which is not the ring's, so the fence replaces it in both directions. The app's gossip stops while the fence is away.`,
+  },
+  other_ports_open: {
+    level: 'note',
+    say: (ports: readonly number[]) =>
+      `The app can still dial these peers on other ports than ${ports.join(', ')}: if they gossip on one, add it to transparent.peerPorts.`,
+  },
+  admits_by_address: {
+    level: 'note',
+    say: () =>
+      'Another ring may have the same label. So a peer must be admitted by its address, although it shows the label.',
+  },
+  no_admission_rules: {
+    level: 'note',
+    say: (stage: Stage) =>
+      `No admission rules: ${stage === 'enforce' ? '' : 'every unlabelled peer counts as a member, and '}outbound frames go to anyone.`,
+  },
+  label_fixed: {
+    level: 'note',
+    say: (why: string) =>
+      `This fence does not follow a change of its app's label, because ${why}. From accept on, an update that sets, changes or drops the label cuts the app off.`,
+  },
+  inbound_only: {
+    level: 'note',
+    say: () => 'A listen fence guards inbound gossip only: what the app itself dials does not pass it.',
+  },
+  replies_unlabelled: {
+    level: 'note',
+    say: () =>
+      'Replies on TCP carry no label, and a foreigner that skips verification replies to anyone. So only the admission rules protect connections that the app opens.',
+  },
+  kernel_path_closed: { level: 'note', say: (why: string) => `The kernel path is closed, because ${why}.` },
+  kernel_path_open: {
+    level: 'note',
+    say: (isUsed: boolean) =>
+      isUsed
+        ? 'The kernel path is open: most connections with members whose own path is open bypass the fence. The shield and the counts of passed frames see only a sample of them.'
+        : "The kernel path is open, but no connection has taken it yet. If that lasts, the other members' paths are closed, or their DSCP marks do not arrive.",
+  },
+  ceiling_ahead: { level: 'note', say: (why: string) => why },
+  ceiling_reached: { level: 'note', hasOwnPlace: true, say: (why: string) => why },
+  inspection_off: {
+    level: 'note',
+    say: () => 'Inspection is off (limits.inspectBytesPerSecond: 0): members and merges are unknown.',
+  },
+  merge_alarm: { level: 'note', hasOwnPlace: true, say: withFullStop },
+  merges_undetectable: {
+    level: 'note',
+    say: () =>
+      'Merges cannot be detected here: gossip carries no cluster identity, there are no identity rules (admit.cidrs, admit.dns, admit.pods, admit.names) in force, and no frame with a foreign label was seen yet.',
+  },
+  warming_up: {
+    level: 'note',
+    say: () =>
+      'Warming up: a foreigner that joined before this fence started raises an alarm only once it, or its fence, shows another label.',
+  },
+  peers_undecryptable: {
+    level: 'note',
+    say: ({ peers, why }: { peers: number; why: string }) =>
+      `${some(peers, 'peer')} cannot exchange encrypted gossip with the app. ${peers === 1 ? 'The reason is that' : 'For each of them,'} ${why}.`,
+  },
+  peer_keys_unknown: {
+    level: 'note',
+    say: (peers: number) =>
+      `Whether the app and ${peers} peers can decrypt each other's gossip is unknown: no answer has shown it yet.`,
+  },
+} satisfies Record<string, FindingRow>;
+
+export type FindingCode = keyof typeof ROWS;
+export type FactsOf<Code extends FindingCode> = Parameters<(typeof ROWS)[Code]['say']>[0];
+
+export const FINDINGS: Readonly<Record<FindingCode, FindingRow>> = ROWS;
+export const FINDING_CODES = Object.keys(ROWS) as readonly FindingCode[];
