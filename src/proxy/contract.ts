@@ -118,14 +118,6 @@ export interface PendingFrames {
   waiting(): number;
 }
 
-export const NO_PENDING_FRAMES: PendingFrames = {
-  wait: () => false,
-  ask: () => undefined,
-  answered: () => undefined,
-  isUnanswered: () => false,
-  waiting: () => 0,
-};
-
 /** What a path needs of its fence. Call `snapshot`, `admission` and `starting` for every frame, because the answers can change at any time. */
 export interface FenceContext {
   readonly name: string;

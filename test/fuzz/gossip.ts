@@ -4,13 +4,14 @@ import type { FrameSource } from '../../src/core/gossip/gossip.ts';
 import { createQuarantine, NO_QUARANTINE_RULES, type QuarantineSet } from '../../src/core/gossip/merge/quarantine.ts';
 import { createGossipView, type GossipView } from '../../src/core/gossip/view.ts';
 import { COMPRESS_ALGORITHM, compressMessage } from '../../src/core/protocol/codec/compression.ts';
-import { encodeKvPair, encodeKvRun, type KvPair, RING_CODEC } from '../../src/core/protocol/dskit-ring.ts';
+import { encodeKvPair, type KvPair, RING_CODEC } from '../../src/core/protocol/dskit-ring.ts';
 import { createKeyring, type Keyring } from '../../src/core/protocol/encryption.ts';
-import { encodeMessage, encodePushPull, encodeUserStream } from '../../src/core/protocol/messages.ts';
+import { encodeMessage, encodePushPull } from '../../src/core/protocol/messages.ts';
 import { encodeCompound } from '../../src/core/protocol/packet.ts';
 import { alive, dead, frame, ping, row, START_MS, suspect } from '../core/gossip/frames.ts';
 import { ringDesc } from '../core/gossip/ring-desc-fixture.ts';
 import { DOCUMENTS, unhex, type Vector } from '../core/protocol/golden.ts';
+import { encodeKvRun, encodeUserStream } from '../core/protocol/wire-kit.ts';
 
 export const KEYRING: Keyring = createKeyring([new Uint8Array(16).fill(1), new Uint8Array(32).fill(2)]);
 

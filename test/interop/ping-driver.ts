@@ -10,9 +10,10 @@ import { COUNTER_BYTES, createCounters } from '../../src/core/policy/counters.ts
 import { createSnapshot } from '../../src/core/policy/decide.ts';
 import { createKeyring } from '../../src/core/protocol/encryption.ts';
 import type { FenceConfig } from '../../src/inputs/config/resolve.ts';
-import { type FenceContext, NO_PAYLOAD_ACCESS, NO_PENDING_FRAMES } from '../../src/proxy/contract.ts';
+import { type FenceContext, NO_PAYLOAD_ACCESS } from '../../src/proxy/contract.ts';
 import { OWN_NETWORK } from '../../src/proxy/network.ts';
 import type { TlsTerms } from '../../src/proxy/tls/tls-socket.ts';
+import { NO_PENDING_FRAMES } from '../proxy/no-pending-frames.ts';
 import type { PingOrder } from './pings.ts';
 
 const order = JSON.parse(process.argv[2] ?? '') as PingOrder;

@@ -3,21 +3,25 @@
 import type { Test } from 'tap';
 import t from 'tap';
 import { encodeAlertmanagerFrame } from '../../src/core/protocol/alertmanager.ts';
-import { encodeNodeMeta } from '../../src/core/protocol/dskit.ts';
-import { encodeKvPair, encodeKvRun, type KvPair } from '../../src/core/protocol/dskit-ring.ts';
+import { encodeKvPair, type KvPair } from '../../src/core/protocol/dskit-ring.ts';
 import { createKeyring, sealPacket, sealStream } from '../../src/core/protocol/encryption.ts';
-import { addPacketLabel, encodeLabelHeader, peekPacketLabel } from '../../src/core/protocol/label.ts';
+import { encodeLabelHeader, peekPacketLabel } from '../../src/core/protocol/label.ts';
 import {
   decodePushPull,
-  decodeUserStream,
   decompressStream,
   encodeMessage,
   encodePushPull,
-  encodeUserStream,
   type Message,
 } from '../../src/core/protocol/messages.ts';
 import { addCrc, decodePacket, encodeCompound } from '../../src/core/protocol/packet.ts';
 import { DOCUMENTS, type Expected, isPacket, openSeal, unhex, type Vector, value } from '../core/protocol/golden.ts';
+import {
+  addPacketLabel,
+  decodeUserStream,
+  encodeKvRun,
+  encodeNodeMeta,
+  encodeUserStream,
+} from '../core/protocol/wire-kit.ts';
 import { requireTools } from '../lab/tools.ts';
 import type { VectorOrigin } from './build.ts';
 import { KEYS, readInGo, type Written } from './read-in-go.ts';

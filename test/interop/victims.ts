@@ -2,7 +2,8 @@
 import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { addPacketLabel, encodeLabelHeader } from '../../src/core/protocol/label.ts';
+import { encodeLabelHeader } from '../../src/core/protocol/label.ts';
+import { addPacketLabel } from '../core/protocol/wire-kit.ts';
 import type { Host, Lab } from '../lab/lab.ts';
 import { type LabProcess, PATIENCE_MS } from '../lab/process.ts';
 import { GOSSIP_PORT } from './peers.ts';

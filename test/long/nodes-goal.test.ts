@@ -1,4 +1,4 @@
-/** A ring walks to its goal as a whole on real nodes, also where a node learns of it late. VERSION names a commit to run in place of the checkout, and SCENES a pattern of the scenes' names. */
+/** A ring walks to its goal as a whole on real nodes, also where a node learns of it late. COMMIT names a commit to run in place of the checkout, and SCENES a pattern of the scenes' names. */
 import t, { type Test } from 'tap';
 import {
   type Cluster,
@@ -26,7 +26,7 @@ const WATCH_MS = 15_000;
 t.test('the goal of a ring on real nodes', { skip }, async (t) => {
   const cluster = await startCluster(t);
   await rings.prepareRings(cluster);
-  const version = await gateways.loadVersion(t, cluster, process.env['VERSION']);
+  const version = await gateways.loadVersion(t, cluster, process.env['COMMIT']);
   await startRings(cluster, SIZE);
   await gateways.createNamespace(cluster);
   await scene(t, cluster, WHOLE, async () => {

@@ -19,7 +19,6 @@ import {
   type FenceContext,
   type FenceRules,
   NO_PAYLOAD_ACCESS,
-  NO_PENDING_FRAMES,
   type PathLimits,
   type PayloadAccess,
   type Rejection,
@@ -31,6 +30,7 @@ import { createNodeStreams, NodeSocket } from '../../src/proxy/tcp/node-sockets.
 import { createStreams, type Streams } from '../../src/proxy/tcp/streams.ts';
 import { createTimerQueue, type Timer, type Timers } from '../../src/proxy/timers.ts';
 import { LIMITS } from './limits.ts';
+import { NO_PENDING_FRAMES } from './no-pending-frames.ts';
 import { answerAtEnd, dial, type Ending, type Recorder, sendAll, startRecorder, until } from './sockets.ts';
 
 export const OWN = Buffer.from('prod.traces');

@@ -13,9 +13,10 @@ import {
   sealPacket,
   sealStream,
 } from '../../src/core/protocol/encryption.ts';
-import { addPacketLabel, encodeLabelHeader, peekPacketLabel } from '../../src/core/protocol/label.ts';
+import { encodeLabelHeader, peekPacketLabel } from '../../src/core/protocol/label.ts';
 import { encodeFencePing, encodeMessage } from '../../src/core/protocol/messages.ts';
 import { NO_PAYLOAD_ACCESS } from '../../src/proxy/contract.ts';
+import { addPacketLabel } from '../core/protocol/wire-kit.ts';
 import { framed, type Mark, marked } from './cases.ts';
 import { exchange, makeContext, OWN, PEER, startFence, type TestContext, throughGate, withInside } from './harness.ts';
 import { pushPull } from './messages.ts';

@@ -310,7 +310,7 @@ function takeSnapshot(
     membersEvictedMs,
     sealedWithoutKeys: parts.sealedWithoutKeys(),
     hasWrongKeys: parts.hasWrongKeys?.(),
-    tlsWithoutCertificates: parts.tlsWithoutCertificates?.(),
+    tlsWithoutCertificates: parts.tlsWithoutCertificates,
     marks: parts.marks?.(),
     listing: listingOf(dns.sources()),
     // What an app sends to another port may bypass its fence, and a join through a Service is too rare to be seen soon.

@@ -58,11 +58,6 @@ export function encodeLength(pair: Uint8Array): Uint8Array {
   return length;
 }
 
-/** The user state of a push/pull, a run of `len32 KeyValuePair`; a new buffer. */
-export function encodeKvRun(pairs: readonly KvPair[]): Uint8Array {
-  return Buffer.concat(pairs.map(encodeKvPair).flatMap((pair) => [encodeLength(pair), pair]));
-}
-
 export interface KvResult {
   readonly pairs: number;
   /** Pairs over the limit, which were skipped. */

@@ -8,7 +8,7 @@
  * `handleConnection`.
  */
 import { createHash } from 'node:crypto';
-import { decodeText, encodeText } from './codec/text.ts';
+import { decodeText } from './codec/text.ts';
 import { sameBytes } from './label.ts';
 import { DSKIT_DIGEST_BYTES, DSKIT_PACKET_MAX_BYTES, NODE_META_ZONE_MAX_BYTES } from './limits.ts';
 import { failed, type MalformedReason, type Parsed } from './reason.ts';
@@ -130,7 +130,7 @@ const META_VERSION = 1;
 /** node_zone_aware_routing.go `NodeRole`, from 1 on. Only append. */
 const NODE_ROLES = ['member', 'bridge'] as const;
 
-interface NodeMeta {
+export interface NodeMeta {
   readonly role: (typeof NODE_ROLES)[number];
   /** At most 16 bytes; may be empty. */
   readonly zone: string;
@@ -147,11 +147,4 @@ export function decodeNodeMeta(meta: Uint8Array): NodeMeta | undefined {
   if (version !== META_VERSION || role === undefined || zoneBytes > NODE_META_ZONE_MAX_BYTES) return undefined;
   if (meta.length !== META_HEADER_BYTES + zoneBytes) return undefined;
   return { role, zone: decodeText(meta, META_HEADER_BYTES) };
-}
-
-/** The metadata as dskit writes it, a new buffer. Throws a RangeError for a zone of more than 16 bytes. */
-export function encodeNodeMeta({ role, zone }: NodeMeta): Uint8Array {
-  const bytes = encodeText(zone);
-  if (bytes.length > NODE_META_ZONE_MAX_BYTES) throw new RangeError(`a zone of ${bytes.length} bytes is too long`);
-  return Buffer.concat([Uint8Array.of(META_VERSION, NODE_ROLES.indexOf(role) + 1, bytes.length), bytes]);
 }

@@ -38,14 +38,6 @@ export function encodeLabelHeader(label: Uint8Array): Uint8Array {
   return out;
 }
 
-/** `packet` behind `header` (from encodeLabelHeader), a new buffer. */
-export function addPacketLabel(packet: Uint8Array, header: Uint8Array): Uint8Array {
-  const out = new Uint8Array(header.length + packet.length);
-  out.set(header);
-  out.set(packet, header.length);
-  return out;
-}
-
 /** Whether two byte strings are equal. Labels are compared as bytes, never as text. */
 export function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
   if (a.length !== b.length) return false;

@@ -163,29 +163,6 @@ export function encodePushPull({ join, nodes, userState }: PushPull): Uint8Array
   ]);
 }
 
-/** Reads a stream's user message, `8 msgpack{UserMsgLen} bytes`: the bytes, a view of the input's memory. Never throws. */
-export function decodeUserStream(message: Uint8Array, maxBytes = USER_STATE_MAX_BYTES): Parsed<Uint8Array> {
-  if (message.length === 0) return failed('truncated', 1);
-  if (message[0] !== MESSAGE_TYPE.user) return failed('type_unexpected', 0);
-  const header = decodeStruct(message, 1, USER_HEADER);
-  if (!header.ok) return header;
-  const { fields, end } = header.value;
-  if (fields.UserMsgLen < 0 || fields.UserMsgLen > Math.min(maxBytes, USER_STATE_MAX_BYTES)) {
-    return failed('user_bytes_limit', 1);
-  }
-  if (message.length < end + fields.UserMsgLen) return failed('truncated', end + fields.UserMsgLen);
-  return { ok: true, value: message.subarray(end, end + fields.UserMsgLen) };
-}
-
-/** A user message for a stream, a new buffer. */
-export function encodeUserStream(data: Uint8Array): Uint8Array {
-  return Buffer.concat([
-    Uint8Array.of(MESSAGE_TYPE.user),
-    encodeStruct({ UserMsgLen: data.length }, USER_HEADER),
-    data,
-  ]);
-}
-
 /** Bytes of an error text: an escaped label of 255 bytes at four characters each, and a sentence around it. */
 export const ERROR_TEXT_MAX_BYTES = 1_280;
 

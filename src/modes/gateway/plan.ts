@@ -107,7 +107,8 @@ export function planPod(
 
   const isUnasked =
     origin.app !== undefined || (origin.hasAppName === true && !found.some(({ isWritten }) => isWritten));
-  const fencesBy = (spec: SpecOf) => fencesOf(pod, found, annotations, gateway, spec, isUnasked);
+  const written = found.map((ring) => writtenStageOf(pod, annotations, ring, gateway));
+  const fencesBy = (spec: SpecOf) => fencesOf(pod, found, annotations, gateway, spec, written, isUnasked);
   const specified = fencesBy(specOf);
   const specConflict = conflictIn(specified);
   // A pod that does not fit its ring's spec is still better off with a fence than without.
@@ -124,7 +125,6 @@ export function planPod(
   ];
   const labels = found.map(({ cluster }) => specOf(cluster)?.label ?? cluster);
   const fixedSettings = [...fences.map(fixedSettingsOf), JSON.stringify(labels)].join();
-  const written = found.map((ring) => writtenStageOf(pod, annotations, ring, gateway));
   const configs = fences.map(
     (fence, i): FenceConfig => ({
       ...resolveFence(fence),
@@ -207,12 +207,12 @@ function fencesOf(
   annotations: PodAnnotations,
   gateway: GatewayFile,
   specOf: SpecOf,
+  stages: readonly (WrittenStage | undefined)[],
   isUnasked: boolean,
 ): readonly FenceFile[] {
   // A ring's object outranks the annotations of its namespace, and those of the pod outrank both.
   const ofPod = settingsOf(readAnnotated(pod.annotations, {}));
-  const fences = rings.map((ring) => {
-    const { port, cluster, entries } = ring;
+  const fences = rings.map(({ port, cluster, entries }, i) => {
     const name = `${pod.namespace}/${pod.name}${rings.length > 1 ? `:${port}` : ''}`;
     const spec = withoutLabels(specOf(cluster) ?? {});
     const written = { gateway, entries, annotated: settingsOf(annotations) };
@@ -221,7 +221,7 @@ function fencesOf(
     const fence = fenceFileOf(general.gateway, general.entries, closer, { name, cluster, port });
     // The elected gateway takes the whole ring to that stage, so no fence may start at one of its own, or advance by itself.
     if (spec.stage !== undefined) return { ...fence, stage: undefined };
-    return { ...fence, stage: writtenStageOf(pod, annotations, ring, gateway)?.stage };
+    return { ...fence, stage: stages[i]?.stage };
   });
   const listed = pod.containers.flatMap(({ ports }) => ports.map(({ port }) => port));
   return chooseProxyPorts(fences, new Set(fences.keys()), listed);

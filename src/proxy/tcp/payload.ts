@@ -19,10 +19,10 @@ import type { CachedPeer, LateReason } from '../judge.ts';
 import { headerToAdd, ownLabelOf, resealsForWire, sealLabelsOf } from '../judge.ts';
 import { PacketPayload } from '../packets.ts';
 import { type HoldClaim, type StreamBudgets, weightOf } from './budget.ts';
+import { type Held, type HoldSettings, holding } from './buffer.ts';
 import type { ExchangeParts } from './exchange-parts.ts';
 import type { ExchangeRecord } from './exchange-record.ts';
 import { hasMessage } from './header.ts';
-import { type Held, type HoldSettings, holding } from './hold.ts';
 import { type FlowOf, passing } from './relay.ts';
 import { createStreamScan, joined, needsScan, PacketScan, type StreamRules, type StreamScan } from './scan.ts';
 

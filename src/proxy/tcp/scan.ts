@@ -1,6 +1,6 @@
 /**
  * Scans the message of a stream before it is forwarded, for the shield and for quarantine. An encrypted message is decrypted first.
- * Afterwards the scan returns the bytes to forward in its place. It neither waits nor writes: hold.ts feeds it.
+ * Afterwards the scan returns the bytes to forward in its place. It neither waits nor writes: buffer.ts feeds it.
  */
 
 import { createHash, hash } from 'node:crypto';

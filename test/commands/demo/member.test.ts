@@ -15,10 +15,10 @@ import {
   decodePushPull,
   encodeMessage,
   encodePushPull,
-  encodeUserStream,
   type Message,
 } from '../../../src/core/protocol/messages.ts';
 import { decodePacket } from '../../../src/core/protocol/packet.ts';
+import { encodeUserStream } from '../../core/protocol/wire-kit.ts';
 import { matches, rejects } from '../../matches.ts';
 import { until } from '../../proxy/sockets.ts';
 

@@ -6,8 +6,9 @@ import { createCaptureReader } from '../../../src/commands/inspect/capture/reade
 import { parsePorts } from '../../../src/commands/inspect/inspect.ts';
 import type { Finding, FrameLine, Report } from '../../../src/commands/inspect/report.ts';
 import type { Keyring } from '../../../src/core/protocol/encryption.ts';
-import { addPacketLabel, encodeLabelHeader } from '../../../src/core/protocol/label.ts';
+import { encodeLabelHeader } from '../../../src/core/protocol/label.ts';
 import { encodeMessage, encodePushPull } from '../../../src/core/protocol/messages.ts';
+import { addPacketLabel } from '../../core/protocol/wire-kit.ts';
 import { ethernet, FLAGS, ip4, pcap, type Record, tcp, udp } from './capture/build.ts';
 
 export const T0 = Date.parse('2026-11-22T14:00:00.000Z');

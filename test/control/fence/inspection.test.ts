@@ -7,10 +7,11 @@ import { join } from 'node:path';
 import { connect as connectTls } from 'node:tls';
 import t from 'tap';
 import { createKeyring, sealPacket } from '../../../src/core/protocol/encryption.ts';
-import { addPacketLabel, encodeLabelHeader } from '../../../src/core/protocol/label.ts';
+import { encodeLabelHeader } from '../../../src/core/protocol/label.ts';
 import { encodeMessage, encodePushPull } from '../../../src/core/protocol/messages.ts';
 import { echoApp, eventually, freePort, opened, ringfence, start } from '../../commands/cli/fence-process.ts';
 import { alive } from '../../core/gossip/merged-ring.ts';
+import { addPacketLabel } from '../../core/protocol/wire-kit.ts';
 import { lacks, matches } from '../../matches.ts';
 import { PATIENCE_MS } from '../../proxy/sockets.ts';
 

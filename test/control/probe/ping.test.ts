@@ -14,13 +14,14 @@ import {
   sealPacket,
   sealStream,
 } from '../../../src/core/protocol/encryption.ts';
-import { addPacketLabel, encodeLabelHeader } from '../../../src/core/protocol/label.ts';
+import { encodeLabelHeader } from '../../../src/core/protocol/label.ts';
 import { encodeErrorFrame, encodeMessage, isFencePing } from '../../../src/core/protocol/messages.ts';
 import { addCrc, encodeCompound } from '../../../src/core/protocol/packet.ts';
 import type { Transport } from '../../../src/core/protocol/stream-header.ts';
 import type { FenceConfig } from '../../../src/inputs/config/resolve.ts';
 import { noteStreamOfApp } from '../../../src/proxy/app.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { addPacketLabel } from '../../core/protocol/wire-kit.ts';
 import { matches } from '../../matches.ts';
 import { FOREIGN, makeContext, OWN } from '../../proxy/harness.ts';
 import {

@@ -17,7 +17,7 @@ import { createSeals } from '../../../src/core/gossip/seals.ts';
 import { ANY_PORT, SenderTable } from '../../../src/core/gossip/senders.ts';
 import { createGossipView, type GossipView } from '../../../src/core/gossip/view.ts';
 import { compressMessage } from '../../../src/core/protocol/codec/compression.ts';
-import { encodeKvPair, encodeKvRun } from '../../../src/core/protocol/dskit-ring.ts';
+import { encodeKvPair } from '../../../src/core/protocol/dskit-ring.ts';
 import {
   createKeyring,
   type Keyring,
@@ -26,16 +26,11 @@ import {
   sealPacket,
   sealStream,
 } from '../../../src/core/protocol/encryption.ts';
-import {
-  encodeFencePing,
-  encodeMessage,
-  encodePushPull,
-  encodeUserStream,
-  type Message,
-} from '../../../src/core/protocol/messages.ts';
+import { encodeFencePing, encodeMessage, encodePushPull, type Message } from '../../../src/core/protocol/messages.ts';
 import { addCrc, encodeCompound } from '../../../src/core/protocol/packet.ts';
 import { matches } from '../../matches.ts';
 import { chunked, PROPERTY } from '../../property.ts';
+import { encodeKvRun, encodeUserStream } from '../protocol/wire-kit.ts';
 import { addressBytes, alive, dead, foreignFrame, frame, ping, row, START_MS, suspect } from './frames.ts';
 
 const newRing = () =>

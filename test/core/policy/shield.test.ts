@@ -13,12 +13,13 @@ import {
 import { formatAddress } from '../../../src/core/protocol/address.ts';
 import { compressMessage } from '../../../src/core/protocol/codec/compression.ts';
 import { peekPacketLabel } from '../../../src/core/protocol/label.ts';
-import { encodeMessage, encodePushPull, encodeUserStream } from '../../../src/core/protocol/messages.ts';
+import { encodeMessage, encodePushPull } from '../../../src/core/protocol/messages.ts';
 import { addCrc, encodeCompound } from '../../../src/core/protocol/packet.ts';
 import { decodeStreamHeader } from '../../../src/core/protocol/stream-header.ts';
 import { matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 import { DOCUMENTS, isPacket, openSeal, unhex, type Vector } from '../protocol/golden.ts';
+import { encodeUserStream } from '../protocol/wire-kit.ts';
 import { ATTACKS, aliveMessage, int64, map, pushPullOf, rowOf } from './attacks.ts';
 
 const DIGEST_BYTES = 16;

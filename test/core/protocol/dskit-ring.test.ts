@@ -8,7 +8,6 @@ import {
   decodeKvPair,
   decodeRingDesc,
   encodeKvPair,
-  encodeKvRun,
   encodeTombstone,
   filterRingDesc,
   INSTANCE_STATES,
@@ -20,6 +19,7 @@ import { RING_ENTRIES_MAX } from '../../../src/core/protocol/limits.ts';
 import { matches } from '../../matches.ts';
 import { chunked, PROPERTY } from '../../property.ts';
 import { type DescInstance, ringDesc } from '../gossip/ring-desc-fixture.ts';
+import { encodeKvRun } from './wire-kit.ts';
 
 const hex = (text: string) => Uint8Array.from(Buffer.from(text.replaceAll(' ', ''), 'hex'));
 const bytesOf = (text: string) => Uint8Array.from(Buffer.from(text, 'latin1'));

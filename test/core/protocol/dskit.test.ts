@@ -1,16 +1,12 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import t from 'tap';
-import {
-  createDskitRewriter,
-  type DskitRewriterOptions,
-  decodeNodeMeta,
-  encodeNodeMeta,
-} from '../../../src/core/protocol/dskit.ts';
+import { createDskitRewriter, type DskitRewriterOptions, decodeNodeMeta } from '../../../src/core/protocol/dskit.ts';
 import { encodeLabelHeader } from '../../../src/core/protocol/label.ts';
 import { decodeStreamHeader, type StreamHeader } from '../../../src/core/protocol/stream-header.ts';
 import { matches } from '../../matches.ts';
 import { chunked, PROPERTY } from '../../property.ts';
+import { encodeNodeMeta } from './wire-kit.ts';
 
 const md5 = (bytes: Uint8Array) => createHash('md5').update(bytes).digest();
 const LABEL_HEADER = encodeLabelHeader(Buffer.from('prod'));

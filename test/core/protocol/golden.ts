@@ -16,14 +16,10 @@ import {
   openSealedStream,
 } from '../../../src/core/protocol/encryption.ts';
 import { peekPacketLabel } from '../../../src/core/protocol/label.ts';
-import {
-  decodeMessage,
-  decodePushPull,
-  decodeUserStream,
-  decompressStream,
-} from '../../../src/core/protocol/messages.ts';
+import { decodeMessage, decodePushPull, decompressStream } from '../../../src/core/protocol/messages.ts';
 import { decodePacket } from '../../../src/core/protocol/packet.ts';
 import type { Parsed } from '../../../src/core/protocol/reason.ts';
+import { decodeUserStream } from './wire-kit.ts';
 
 export interface Expected {
   readonly type: string;

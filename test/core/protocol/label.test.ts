@@ -1,8 +1,9 @@
 import fc from 'fast-check';
 import t from 'tap';
-import { addPacketLabel, encodeLabelHeader, peekPacketLabel, sameBytes } from '../../../src/core/protocol/label.ts';
+import { encodeLabelHeader, peekPacketLabel, sameBytes } from '../../../src/core/protocol/label.ts';
 import { throws } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
+import { addPacketLabel } from './wire-kit.ts';
 
 const bytes = (...values: number[]) => Uint8Array.from(values);
 const label = fc.uint8Array({ minLength: 1, maxLength: 255 });

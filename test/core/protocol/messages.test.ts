@@ -8,14 +8,12 @@ import { PACKET_EXPANDED_MAX_BYTES, PACKET_MESSAGES_MAX } from '../../../src/cor
 import {
   decodeMessage,
   decodePushPull,
-  decodeUserStream,
   decompressStream,
   ERROR_TEXT_MAX_BYTES,
   encodeErrorFrame,
   encodeFencePing,
   encodeMessage,
   encodePushPull,
-  encodeUserStream,
   isFencePing,
   type Message,
   type PushPull,
@@ -23,6 +21,7 @@ import {
 import { addCrc, decodePacket, encodeCompound } from '../../../src/core/protocol/packet.ts';
 import { matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
+import { decodeUserStream, encodeUserStream } from './wire-kit.ts';
 
 const hex = (text: string) => Buffer.from(text, 'hex');
 const bytes = (...values: number[]) => Buffer.from(values);

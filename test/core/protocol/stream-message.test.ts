@@ -2,12 +2,7 @@ import fc from 'fast-check';
 import t from 'tap';
 import { compressMessage } from '../../../src/core/protocol/codec/compression.ts';
 import { COMPRESSED_MAX_BYTES, STREAM_STRUCT_MAX_BYTES } from '../../../src/core/protocol/limits.ts';
-import {
-  encodeMessage,
-  encodePushPull,
-  encodeUserStream,
-  type PushPullNode,
-} from '../../../src/core/protocol/messages.ts';
+import { encodeMessage, encodePushPull, type PushPullNode } from '../../../src/core/protocol/messages.ts';
 import {
   createStreamReader,
   type StreamBounds,
@@ -16,6 +11,7 @@ import {
 import { matches } from '../../matches.ts';
 import { chunked, PROPERTY } from '../../property.ts';
 import { ATTACKS, int64, map } from '../policy/attacks.ts';
+import { encodeUserStream } from './wire-kit.ts';
 
 const unhex = (text: string) => Uint8Array.from(Buffer.from(text.replaceAll(' ', ''), 'hex'));
 const join = (...parts: readonly Uint8Array[]) => Uint8Array.from(Buffer.concat(parts));

@@ -5,7 +5,7 @@ import type { Test } from 'tap';
 import t from 'tap';
 import { createDskitRewriter, decodeNodeMeta } from '../../../src/core/protocol/dskit.ts';
 import { looksEncrypted } from '../../../src/core/protocol/encryption.ts';
-import { addPacketLabel, encodeLabelHeader, peekPacketLabel } from '../../../src/core/protocol/label.ts';
+import { encodeLabelHeader, peekPacketLabel } from '../../../src/core/protocol/label.ts';
 import { advertisedAddress, decodeStreamHeader, type StreamHeader } from '../../../src/core/protocol/stream-header.ts';
 import { matches } from '../../matches.ts';
 import {
@@ -21,6 +21,7 @@ import {
   type Vector,
   value,
 } from './golden.ts';
+import { addPacketLabel } from './wire-kit.ts';
 
 const HAS_LABEL = 244;
 const DIGEST_BYTES = 16;

@@ -1,7 +1,7 @@
 /** What stands around a message: the label, the start of a stream, dskit's digest, Alertmanager's frame, and encryption. */
 import { deepStrictEqual, ok, strictEqual } from 'node:assert';
 import { decodeAlertmanagerFrame, encodeAlertmanagerFrame } from '../../../src/core/protocol/alertmanager.ts';
-import { createDskitRewriter, decodeNodeMeta, encodeNodeMeta } from '../../../src/core/protocol/dskit.ts';
+import { createDskitRewriter, decodeNodeMeta } from '../../../src/core/protocol/dskit.ts';
 import {
   namesFields,
   openSealedPacket,
@@ -10,10 +10,11 @@ import {
   sealPacket,
   sealStream,
 } from '../../../src/core/protocol/encryption.ts';
-import { addPacketLabel, encodeLabelHeader, peekPacketLabel } from '../../../src/core/protocol/label.ts';
+import { encodeLabelHeader, peekPacketLabel } from '../../../src/core/protocol/label.ts';
 import { describeNotGossip } from '../../../src/core/protocol/not-gossip.ts';
 import { decodeStreamHeader, type StreamHeader, TRANSPORT_SETTINGS } from '../../../src/core/protocol/stream-header.ts';
 import { value } from '../../core/protocol/golden.ts';
+import { addPacketLabel, encodeNodeMeta } from '../../core/protocol/wire-kit.ts';
 import { allocatingAtMost, assertPrintable, assertSameBytes, CHUNKINGS, chunksOf } from '../checks.ts';
 import { goldenSeeds, KEYRING } from '../gossip.ts';
 import { defineTarget } from '../target.ts';

@@ -5,13 +5,13 @@ import { createStreamInspection } from '../../../src/core/gossip/read-gossip.ts'
 import { createStreamShield } from '../../../src/core/policy/shield.ts';
 import {
   decodePushPull,
-  decodeUserStream,
   decompressStream,
   NODE_STATE,
   type PushPull,
   type PushPullNode,
 } from '../../../src/core/protocol/messages.ts';
 import { createStreamReader } from '../../../src/core/protocol/stream-message.ts';
+import { decodeUserStream } from '../../core/protocol/wire-kit.ts';
 import { allocatingAtMost, assertPrintable, assertSameBytes, CHUNKINGS, chunksOf } from '../checks.ts';
 import { COMPRESSIONS, compressed, plainGoldenSeeds, QUARANTINE, SOURCES, streamSeeds, viewAfter } from '../gossip.ts';
 import { defineTarget } from '../target.ts';

@@ -36,8 +36,8 @@ export interface Situation {
   readonly sealedWithoutKeys: boolean;
   /** There are keys, and none of them decrypts the gossip. */
   readonly hasWrongKeys?: boolean | undefined;
-  /** The app dials with TLS, and there are no certificates. */
-  readonly tlsWithoutCertificates?: boolean | undefined;
+  /** The app dials with TLS, and there are no certificates. It is a function because it reads all counters. */
+  readonly tlsWithoutCertificates?: (() => boolean) | undefined;
   /** The kinds of sources that list the members. The default is DNS. */
   readonly listing?: Listing;
   /** Whether only the ring's pods are admitted, by a current list, and gossip with them uses no other port than the app's own. Default: no. */
@@ -66,7 +66,7 @@ export function whyUnreadable({
   hasWrongKeys,
   tlsWithoutCertificates,
 }: Situation): string | undefined {
-  if (tlsWithoutCertificates)
+  if (tlsWithoutCertificates?.())
     return 'gossip uses TLS, and the fence needs certificates to read the members: set app.transport, tls.certFile, tls.keyFile and tls.caFile (docs/encryption.md)';
   if (sealedWithoutKeys)
     return 'gossip is encrypted, and the fence needs the gossip key to read the members: set encryption.keyFiles (docs/encryption.md)';

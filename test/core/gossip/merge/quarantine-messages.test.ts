@@ -10,7 +10,6 @@ import {
   decodeKvPair,
   decodeRingDesc,
   encodeKvPair,
-  encodeKvRun,
   type KvPair,
   RING_CODEC,
 } from '../../../../src/core/protocol/dskit-ring.ts';
@@ -19,7 +18,6 @@ import {
   decodePushPull,
   encodeMessage,
   encodePushPull,
-  encodeUserStream,
   type Message,
   type PushPullNode,
 } from '../../../../src/core/protocol/messages.ts';
@@ -27,6 +25,7 @@ import { addCrc, decodePacket, encodeCompound } from '../../../../src/core/proto
 import { allocatingAtMost } from '../../../fuzz/checks.ts';
 import { matches } from '../../../matches.ts';
 import { PROPERTY } from '../../../property.ts';
+import { encodeKvRun, encodeUserStream } from '../../protocol/wire-kit.ts';
 import { addressBytes, alive, appFrame, dead, frame, ping, row, suspect } from '../frames.ts';
 import { type DescInstance, ringDesc } from '../ring-desc-fixture.ts';
 

@@ -9,5 +9,5 @@ await runOverRaw(t, [
   'tcp/relay',
   'tcp/garbage',
   'tcp/inspection',
-  'tcp/hold',
+  'tcp/buffer',
 ]);

@@ -7,13 +7,7 @@ import { createSnapshot } from '../../../../src/core/policy/decide.ts';
 import { STAGES, type Stage } from '../../../../src/core/policy/stage.ts';
 import { parseAddress } from '../../../../src/core/protocol/address.ts';
 import { encodeLabelHeader } from '../../../../src/core/protocol/label.ts';
-import {
-  type Fault,
-  type FenceContext,
-  NO_PAYLOAD_ACCESS,
-  NO_PENDING_FRAMES,
-  type Rejection,
-} from '../../../../src/proxy/contract.ts';
+import { type Fault, type FenceContext, NO_PAYLOAD_ACCESS, type Rejection } from '../../../../src/proxy/contract.ts';
 import { buildFloodFilter } from '../../../../src/proxy/flood/filter.ts';
 import { wordsOf } from '../../../../src/proxy/flood/interpreter.ts';
 import { NONCE_BYTES, TEST_ADDRESSES } from '../../../../src/proxy/transparent/kernel/self-test.ts';
@@ -21,6 +15,7 @@ import { matches } from '../../../matches.ts';
 import { PROPERTY } from '../../../property.ts';
 import { pathCases } from '../../cases.ts';
 import { makeContext, rejected } from '../../harness.ts';
+import { NO_PENDING_FRAMES } from '../../no-pending-frames.ts';
 import { createPacketPathKit, endsOf, type Flood, type SendOutcome } from '../kernel-kit.ts';
 
 const LABEL = Buffer.from('one');
