@@ -9,9 +9,9 @@ import {
   type Stage,
   whyNotObserve,
 } from '../../core/policy/stage.ts';
-import { isForeigner } from './readiness/evidence.ts';
 import { objectionText, type Step } from './readiness/readiness.ts';
 import type { Situation } from './readiness/situation.ts';
+import { isForeigner } from './readiness/standing.ts';
 
 /** What set a stage. The list is closed, because it is a metric label. */
 const STAGE_ORIGINS = ['config', 'state_file', 'peers', 'default', 'api', 'auto', 'ring'] as const;

@@ -1,6 +1,6 @@
 /** Gathers what is known of the other members of a fence's ring, about once a second, and judges each step to another stage by it. */
 
-import { isOtherPod, NO_QUARANTINE_RULES } from '../../core/gossip/merge/quarantine.ts';
+import { NO_QUARANTINE_RULES } from '../../core/gossip/merge/quarantine.ts';
 import type { PeerRecord, PeerTable } from '../../core/gossip/peers.ts';
 import type { GossipView } from '../../core/gossip/view.ts';
 import type { Admission } from '../../core/policy/admission.ts';
@@ -33,6 +33,7 @@ import {
   rejectedTraffic,
 } from '../adoption/readiness/rejected-traffic.ts';
 import { answerLifeMs, type Situation } from '../adoption/readiness/situation.ts';
+import { spareAddresses } from '../adoption/readiness/spare-addresses.ts';
 import type { ProbeTarget } from '../probe/prober.ts';
 import { knownAddresses } from './known-addresses.ts';
 import type { AdoptionEvidence } from './state.ts';
@@ -98,6 +99,8 @@ export interface FenceEvidence extends AdoptionEvidence {
   pingTargets(): readonly ProbeTarget[];
   /** The addresses that the kernel passes while the fence is away, and those that it must not pass. */
   knownAddresses(): KnownAddresses;
+  /** Whether a listed address belongs to a dual-stack member that gossips at its other one. */
+  isSpare(address: string): boolean;
 }
 
 /** The time for which the fence has watched its ring counts from this call. Uses no timers. */
@@ -107,6 +110,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   const leavers = createDnsLeavers(parts.memory.windowMs);
   const rejections = new MemberRejections(parts);
   let last: EvidenceSnapshot | undefined;
+  let spare: ReadonlySet<string> = new Set();
   let labellingSinceMs: Situation['labellingSinceMs'];
 
   const look = (): EvidenceSnapshot => {
@@ -120,9 +124,10 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       last.admission === given.admission;
     const fresh = last !== undefined && same && nowMs - last.situation.nowMs < FRESH_MS;
     if (!fresh || last === undefined) {
-      const past = { watchedSinceMs, membersEvictedMs: membersEvictedMs(), labellingSinceMs };
+      const past = { watchedSinceMs, membersEvictedMs: membersEvictedMs(), labellingSinceMs, spare };
       last = takeSnapshot(parts, nowMs, given, past, rejections);
       ({ labellingSinceMs } = last.situation);
+      ({ spare } = last);
     }
     return last;
   };
@@ -165,6 +170,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       const { situation, records } = look();
       return knownAddresses(situation.evidence, records, situation.stage);
     },
+    isSpare: (address) => look().spare.has(address),
     targets: () => members(look().situation).map(targetOf),
     pingTargets() {
       const { situation } = look();
@@ -232,6 +238,7 @@ interface EvidenceSnapshot {
   readonly situation: Situation;
   readonly admission: Admission;
   readonly records: readonly PeerRecord[];
+  readonly spare: ReadonlySet<string>;
   readonly steps: Map<Stage, Step>;
   /** These are computed when they are first asked for, and kept, because anybody may read the admin API as often as they like. */
   fallbacks?: readonly Fallback[];
@@ -244,6 +251,7 @@ function takeSnapshot(
   nowMs: number,
   { stage, labelModes, admission }: Pick<Situation, 'stage' | 'labelModes'> & Pick<EvidenceSnapshot, 'admission'>,
   past: Pick<Situation, 'watchedSinceMs' | 'membersEvictedMs'> & {
+    readonly spare: ReadonlySet<string>;
     readonly labellingSinceMs: Situation['labellingSinceMs'];
   },
   rejections: MemberRejections,
@@ -263,21 +271,26 @@ function takeSnapshot(
     isLabelShared: settings.isLabelShared,
     secondAddress: (address: string) => gossip?.secondAddress(address),
   };
+  const spare = spareAddresses({
+    listed: dns.listed(),
+    hosts: dns.hosts(),
+    members: known.members,
+    local,
+    before: past.spare,
+  });
   const gathered = gatherEvidence({
     ...known,
     tableMs,
     listed: dns.listed(),
     optional: dns.optional?.(),
-    hosts: dns.hosts(),
+    spare,
     isLeaving: (address) => dns.isLeaving(address),
     local,
     probe,
     fence,
   });
-  const { foreign, pods } = gossip?.quarantineRules(nowMs) ?? NO_QUARANTINE_RULES;
-  const otherPods =
-    pods === undefined ? [] : known.members.filter(({ name, address }) => isOtherPod(pods, name, address));
-  const stripped = [...(quarantine ? foreign : []), ...otherPods];
+  const { foreign } = gossip?.quarantineRules(nowMs) ?? NO_QUARANTINE_RULES;
+  const stripped = [...(quarantine ? foreign : []), ...known.members.filter(({ isOtherPod }) => isOtherPod)];
   const evidence = markQuarantined(gathered, { ...known, stripped });
   const rejected = rejectedTraffic({
     ...known,
@@ -324,7 +337,7 @@ function takeSnapshot(
       .slice(0, DNS_UNKNOWN_MAX)
       .map(({ kind, name }) => ({ kind, name: escapeText(name) })),
   };
-  return { situation, admission, records, steps: new Map() };
+  return { situation, admission, records, spare, steps: new Map() };
 }
 
 /** Returns when the counter was last seen to grow, ms; 0: never. To see it late is safe: the loss that it counts matters for longer. */

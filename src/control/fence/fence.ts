@@ -137,8 +137,14 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     this.#repairs = composeRepairs(this, adoption);
     this.#tellHold = keepHoldCurrent(this, adoption.evidence, before);
     this.#kernelPath = new KernelPath(this, adoption);
-    const { rejoin, withoutKeys } = this.#repairs;
-    this.adoption = { ...adoption, rejoin, joinsWithoutKeys: withoutKeys, kernelPath: this.#kernelPath };
+    const { rejoin, withoutKeys, vetoed } = this.#repairs;
+    this.adoption = {
+      ...adoption,
+      rejoin,
+      joinsWithoutKeys: withoutKeys,
+      vetoedJoins: vetoed,
+      kernelPath: this.#kernelPath,
+    };
     this.rules.change({ admission: this.adoption.admission.rules() });
     this.inspection.start(
       () => this.path.payloadRulesChanged(),

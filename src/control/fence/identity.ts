@@ -3,7 +3,6 @@
  * members belong to another cluster. Each is asked by its name, because a member answers to no other.
  */
 
-import { isIPv6 } from 'node:net';
 import { type LabelMode, type Stage, wireLabelMode } from '../../core/policy/stage.ts';
 import { parseAddress } from '../../core/protocol/address.ts';
 import type { FenceAdmission } from '../../inputs/discovery/admission.ts';
@@ -44,8 +43,6 @@ export interface FenceIdentity {
   labelMode(): LabelMode;
   /** Whether another member at the address shows the ring's label or a fence of the ring. */
   isProven(address: string): Promise<boolean>;
-  /** An app gossips at one address of a dual-stack pod. A ping to the other is refused, and its fence would report the app as down. */
-  isGossipAddress(address: string): boolean;
   start(): void;
   stop(): void;
 }
@@ -109,9 +106,6 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
           // There are no secondary checks, because they only recognise members of this cluster.
           call: createIdentityProbe({ clock, round, secondaryChecks: [] }),
         });
-  const isGossipAddress = (address: string) =>
-    !admission.hosts().some((host) => host.length > 1 && host.includes(address)) ||
-    isIPv6(address) === isIPv6(gossip?.appAddress() ?? '');
   const missing = watchMissingMembers({
     clock,
     round,
@@ -121,7 +115,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
       return lately(situation.tableMs, situation) ? situation.evidence : [];
     },
     mayPing(address) {
-      if (!isGossipAddress(address)) return false;
+      if (evidence.isSpare(address)) return false;
       const hasNewOwner = context.admission().hasNewOwner(address);
       // After a long partition the app sends nothing there any more, so no frame would have the owner asked again.
       if (hasNewOwner) void owners.ask(address);
@@ -139,7 +133,6 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     missing,
     labelMode,
     isProven,
-    isGossipAddress,
     start: known.start,
     stop() {
       isStopped = true;

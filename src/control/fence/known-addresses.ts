@@ -3,7 +3,8 @@
 import type { PeerRecord } from '../../core/gossip/peers.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import type { KnownAddresses } from '../../proxy/contract.ts';
-import { type Evidence, hasForeignFence, isForeigner } from '../adoption/readiness/evidence.ts';
+import type { Evidence } from '../adoption/readiness/evidence.ts';
+import { isAtForeignAddress, isForeigner } from '../adoption/readiness/standing.ts';
 
 type Shown = Pick<PeerRecord, 'address' | 'lastOwnMs' | 'lastForeignMs'>;
 
@@ -11,9 +12,7 @@ export function knownAddresses(evidence: readonly Evidence[], records: readonly 
   const isMember = (row: Evidence) =>
     (row.state === 'alive' || row.state === 'suspect') && !isForeigner(row) && (row.admitted || row.ownMs > 0);
   const isKeptOut = (row: Evidence) =>
-    isForeigner(row) ||
-    hasForeignFence(row) ||
-    (stage === 'enforce' && row.unlabelled !== undefined && row.ownMs === 0);
+    isAtForeignAddress(row) || (stage === 'enforce' && row.unlabelled !== undefined && row.ownMs === 0);
   const members = addressesOf(evidence.filter(isMember));
   const showedForeignLabel = records.filter(({ lastOwnMs, lastForeignMs }) => lastForeignMs > lastOwnMs);
   const listed = new Set(evidence.filter(({ admitted }) => admitted).map(({ address }) => address));

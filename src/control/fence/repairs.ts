@@ -8,7 +8,9 @@ import type { Contact } from '../../core/gossip/open-joins.ts';
 import { STAGE_INDEX } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
+import { standingsOf } from '../adoption/readiness/standing.ts';
 import { createForeignRemoval } from '../identity/foreign-removal.ts';
+import type { JoinFacts } from '../identity/join-veto.ts';
 import { createLateJoins, type LateJoins } from '../identity/late-joins.ts';
 import { type Rejoined, type RejoinOptions, rejoin } from '../identity/rejoin.ts';
 import { type AnsweredFence, isOfRing } from '../probe/fleet.ts';
@@ -18,23 +20,19 @@ import { shareAnswers } from '../probe/shared-answers.ts';
 import type { FenceAdoption } from './adoption.ts';
 import { keyringInUse } from './app-connection.ts';
 import type { FenceParts } from './parts.ts';
-import { ownMembers, rejoinFacts } from './rejoin-facts.ts';
 
 export interface Repairs extends LateJoins {
   /** Never rejects. Text says why nothing was tried. */
   rejoin(): Promise<readonly Rejoined[] | string>;
 }
 
-type Send = (
-  contact: Pick<Contact, 'address' | 'transport'>,
-  rows: readonly PushPullNode[],
-  readsInstances?: boolean,
-) => Promise<PushPullAnswer>;
+type Send = (contact: Pick<Contact, 'address' | 'transport'>, rows: readonly PushPullNode[]) => Promise<PushPullAnswer>;
 
 const NAMES_LOGGED = 10;
 
 const NO_REPAIRS: Repairs = {
   withoutKeys: () => [],
+  vetoed: () => [],
   rejoin: async () => 'it takes a transparent fence with inspection',
   start() {},
   stop() {},
@@ -51,20 +49,32 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption): Repa
   const { port } = own;
   const { label } = context;
   const common = { clock, network, label, tls: streams.tls, limits: streams.limits, localAddress: undefined };
-  const toApp: Send = (contact, rows, readsInstances) => fence.app.tell(contact, rows, readsInstances);
-  const toPeer: Send = ({ address, transport }, rows, readsInstances = false) => {
+  const toApp: Send = (contact, rows) => fence.app.tell(contact, rows, rows.length === 0);
+  const toPeer: Send = ({ address, transport }, rows) => {
     const [labelMode, keys] = [identity.labelMode(), keyringInUse(context)];
     const seal =
       keys && sealOf({ config: { ...fence.config, labelModes: fence.labelModes }, context }, keys, labelMode);
-    return pushPull({ ...common, transport, labelMode, seal, readsInstances }, { address, port }, rows);
+    return pushPull(
+      { ...common, transport, labelMode, seal, readsInstances: rows.length === 0 },
+      { address, port },
+      rows,
+    );
+  };
+  const factsWith = (admits: (address: string) => boolean): JoinFacts => {
+    const listed = new Set(admission.listed());
+    return {
+      standingOf: standingsOf(gossip.signs(context.now()), adoption.evidence.evidence()),
+      isListed: (address) => listed.has(address),
+      isAdmitted: (address) => own.has(address) || admits(address),
+    };
   };
   const lateJoins = createLateJoins({
     port,
     // At observe this fence has cost no join, and changes nothing.
     listed: () => (machine.stage() === 'observe' ? [] : admission.listed()),
     isProven: identity.isProven,
-    mayBeOurs: (address) =>
-      own.has(address) || context.admission().admits(address) || fence.proofs.ownLabelMs(address) > 0,
+    facts: () => factsWith((address) => context.admission().admits(address) || fence.proofs.ownLabelMs(address) > 0),
+    quarantine: () => gossip.quarantineSet(context.now()),
     isLocal: own.has,
     clock,
     joins: gossip.openJoins,
@@ -83,7 +93,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption): Repa
   });
   const removal = createForeignRemoval({
     clock,
-    toApp,
+    toApp: (contact, rows) => fence.app.tell(contact, rows),
     sighting: gossip.otherPodSighting,
     isOtherPod: (member) => gossip.isOtherPod(member, context.now()),
     onFound: (members) => gossip.setDeclaredLeft(members),
@@ -106,9 +116,10 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption): Repa
     const transport = fence.app.transport();
     if (transport === undefined) return 'the fence has seen no gossip of its app yet; run this at another member';
     const send = async (to: Send, address: string, rows: readonly PushPullNode[]): Promise<PushPullAnswer> =>
-      isStopped ? { outcome: 'failed' } : to({ address, transport }, rows, rows.length === 0);
+      isStopped ? { outcome: 'failed' } : to({ address, transport }, rows);
     const members = await rejoin({
       ...ring,
+      facts: () => factsWith((address) => admission.namedBy(address) !== undefined),
       clock,
       port,
       isLocal: own.has,
@@ -121,6 +132,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption): Repa
   const once = shareAnswers<readonly Rejoined[] | string>();
   return {
     withoutKeys: lateJoins.withoutKeys,
+    vetoed: lateJoins.vetoed,
     // The pod's network namespace may disappear while its addresses are read.
     rejoin: () => once('', rejoinNow).catch((error: Error) => escapeText(error.message)),
     start() {
@@ -139,7 +151,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption): Repa
 function ringNow(
   fence: FenceParts,
   { admission, evidence, identity, machine, own, probes }: FenceAdoption,
-): Pick<RejoinOptions, 'addresses' | 'facts' | 'known' | 'proves' | 'stageConflict'> | string {
+): Pick<RejoinOptions, 'addresses' | 'proves' | 'stageConflict'> | string {
   const { adminPort } = fence.env;
   const { gossip } = fence.inspection;
   const { stage } = machine;
@@ -147,9 +159,7 @@ function ringNow(
   if (fence.config.sources.length === 0) return 'no source lists the members: set admit.dns or admit.pods';
   if (!admission.answered()) return 'the sources have not listed the members yet';
   return {
-    addresses: admission.expected().filter((address) => !own.has(address) && identity.isGossipAddress(address)),
-    known: ownMembers(fence, evidence.situation()),
-    facts: () => rejoinFacts(fence, admission, own),
+    addresses: admission.expected().filter((address) => !own.has(address) && !evidence.isSpare(address)),
     async stageConflict(address) {
       const answer =
         fence.ring.leader.fencesAt(address) ?? (adminPort === 0 ? undefined : await probes.askAdmin(address));

@@ -22,6 +22,7 @@ import type { Removable, Step } from '../adoption/readiness/readiness.ts';
 import type { Situation } from '../adoption/readiness/situation.ts';
 import { type StageMachine, stageAbove } from '../adoption/stage-guard.ts';
 import type { StateFile } from '../adoption/state-file.ts';
+import type { VetoedJoin } from '../identity/late-joins.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
 import type { Rejoined } from '../identity/rejoin.ts';
 import type { RecentRejections } from '../telemetry/recent-rejections.ts';
@@ -65,6 +66,8 @@ export interface FenceState {
     rejoin(): Promise<readonly Rejoined[] | string>;
     /** Addresses of members whose failed join cannot be made up without the gossip keys. */
     joinsWithoutKeys(): readonly string[];
+    /** Failed joins that the fence does not make up for, because that might merge two rings. */
+    vetoedJoins(): readonly VetoedJoin[];
     /** `state` gives undefined unless `transparent.kernelPath` is set. */
     readonly kernelPath: { state(): KernelPathState | undefined };
   };

@@ -6,9 +6,11 @@
 
 import { type Clock, untilMultiple } from '../../base/process/clock.ts';
 import { addressText } from '../../core/gossip/gossip.ts';
+import type { QuarantineSet } from '../../core/gossip/merge/quarantine.ts';
 import type { OpenJoin, OpenJoins } from '../../core/gossip/open-joins.ts';
 import { NODE_STATE, type PushPullNode } from '../../core/protocol/messages.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';
+import { halfOf, type JoinFacts, type Table, type Veto, vetoOfLateJoin } from './join-veto.ts';
 
 /** How often unanswered joins are checked, ms. An ordinary join has its answer by then. */
 const LOOK_EVERY_MS = 1_000;
@@ -31,15 +33,25 @@ export interface LateJoinsOptions {
   listed(): readonly string[];
   /** Whether the present owner of the address shows this ring's label, or has a fence that does. Never rejects. */
   isProven(address: string): Promise<boolean>;
-  /** Whether a member of this ring may have the address. */
-  mayBeOurs(address: string): boolean;
+  /** As of now. */
+  facts(): JoinFacts;
+  /** What the fence strips from gossip; undefined while it strips nothing. */
+  quarantine(): QuarantineSet | undefined;
   isLocal(address: string): boolean;
   toPeer(join: OpenJoin, rows: Rows): Promise<PushPullAnswer>;
   toApp(join: OpenJoin, rows: Rows): Promise<PushPullAnswer>;
   onJoined(name: string, address: string): void;
 }
 
+/** A late join that waits, because it would spread `veto` to the other side. */
+export interface VetoedJoin {
+  /** The peer's address. */
+  readonly address: string;
+  readonly veto: Veto;
+}
+
 export interface LateJoins {
+  vetoed(): readonly VetoedJoin[];
   /** Addresses of members whose join cannot be made up, because gossip is encrypted and the fence lacks the keys. */
   withoutKeys(): readonly string[];
   start(): void;
@@ -47,7 +59,7 @@ export interface LateJoins {
 }
 
 /** `unproven`: the peer has not shown that it is of this ring. `told`: both were sent the other's row; the next try shows whether they took it. */
-type Outcome = 'joined' | 'told' | 'unproven' | 'later' | 'encrypted';
+type Outcome = 'joined' | 'told' | 'unproven' | 'later' | 'encrypted' | Veto;
 
 interface Attempt {
   isRunning: boolean;
@@ -103,6 +115,10 @@ export function createLateJoins(options: LateJoinsOptions): LateJoins {
   };
   return {
     withoutKeys: () => [...attempts].flatMap(([address, { outcome }]) => (outcome === 'encrypted' ? address : [])),
+    vetoed: () =>
+      [...attempts].flatMap(([address, { outcome }]) =>
+        typeof outcome === 'string' ? [] : { address, veto: outcome },
+      ),
     start: look,
     stop() {
       isStopped = true;
@@ -125,12 +141,26 @@ async function introduce(options: LateJoinsOptions, join: OpenJoin, wasTold: boo
     if (wasTold) options.onJoined(peer.Name, join.address);
     return 'joined';
   }
-  // A member that ran without a fence may have met another ring. Its fence cuts those members off, and they are declared dead within a minute.
-  const isForeign = (row: PushPullNode) => isAlive(row) && !options.mayBeOurs(addressText(row.Addr));
-  if (ofPeer.rows.some(isForeign) || ofApp.rows.some(isForeign)) return 'later';
+  const veto = vetoAgainst(options, join, ofApp, ofPeer);
+  if (veto !== undefined) return veto;
   await options.toPeer(join, [app, ...accusations(ofApp.rows, peer)]);
   await options.toApp(join, [peer, ...accusations(ofPeer.rows, app)]);
   return 'told';
+}
+
+function vetoAgainst(options: LateJoinsOptions, join: OpenJoin, ofApp: Table, ofPeer: Table): Veto | undefined {
+  const [facts, quarantine] = [options.facts(), options.quarantine()];
+  // A member that ran without a fence may have met another ring. Its fence cuts those members off, and they are declared dead within a minute.
+  const outsider = [...ofPeer.rows, ...ofApp.rows].find(
+    (row) => isAlive(row) && !facts.isAdmitted(addressText(row.Addr)),
+  );
+  if (outsider !== undefined) return { code: 'not_admitted', name: outsider.Name, address: addressText(outsider.Addr) };
+  const passing = ({ rows, instances }: Table) =>
+    halfOf({
+      rows: rows.filter(({ Name, Addr, Port }) => !quarantine?.foreignAlive(Name, Addr, Port)),
+      instances: instances?.filter(({ id, address }) => !quarantine?.instances.has(id, address)),
+    });
+  return vetoOfLateJoin(passing(ofApp), passing(ofPeer), facts, join.otherLabel);
 }
 
 /** The row of the member that wrote the table. Undefined also while a former owner of its address still counts as alive there. */

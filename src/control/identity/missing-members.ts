@@ -6,7 +6,8 @@
 import type { Clock } from '../../base/process/clock.ts';
 import { isLiving } from '../../core/gossip/members.ts';
 import { DNS_AGE_MS } from '../../core/policy/admission.ts';
-import { type Evidence, hasForeignFence, isForeigner } from '../adoption/readiness/evidence.ts';
+import type { Evidence } from '../adoption/readiness/evidence.ts';
+import { isAtForeignAddress } from '../adoption/readiness/standing.ts';
 import type { PingRound } from '../probe/prober.ts';
 
 /** How long an app must answer from outside of the ring, ms. A starting app listens before it joins, and gossip takes some seconds to tell everybody. */
@@ -100,7 +101,7 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
 function missingAmong(evidence: readonly Evidence[]): Evidence[] {
   const taken = new Set(evidence.filter(isLiving).map(({ address }) => address));
   const rows = evidence
-    .filter((row) => row.inDns && !taken.has(row.address) && !isForeigner(row) && !hasForeignFence(row))
+    .filter((row) => row.inDns && !taken.has(row.address) && !isAtForeignAddress(row))
     .sort((a, b) => a.namedMs - b.namedMs);
   // Of several former members at one address, the latest counts.
   return [...new Map(rows.map((row) => [row.address, row])).values()];

@@ -1,33 +1,12 @@
 /**
- * Decides whether two halves of a ring may be joined. A join spreads everything that either half knows to the other, so one foreigner in either would make
- * it a merge. What is not known to be ours counts against the join. Pure.
+ * Decides whether `ringfence rejoin` may join two halves of a ring. Beyond the veto (join-veto.ts), whatever is not known to be ours counts against it. Pure.
  */
 
 import { instanceIds, type Tuple } from '../../core/gossip/gossip.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
+import { type Half, type HalfInstance, type JoinFacts, vetoOf } from './join-veto.ts';
 
-/** What a member's answer to a push/pull says of its half. */
-export interface Half {
-  /** Those that are alive or suspect. Dead and left ones are not taken over in a join. */
-  readonly members: readonly Tuple[];
-  /** The instances in dskit's rings that have not left. Undefined if some could not be read. */
-  readonly instances: readonly HalfInstance[] | undefined;
-}
-
-export interface HalfInstance {
-  readonly key: string;
-  readonly id: string;
-  /** Undefined where the instance has a host name. */
-  readonly ip: string | undefined;
-}
-
-export interface RejoinFacts {
-  /** Whether the member or instance is known to be another ring's, or its name breaks admit.names. */
-  isForeign(name: string, address: string | undefined): boolean;
-  /** Whether a source lists the address now. */
-  isListed(address: string): boolean;
-  /** Whether a source or a CIDR names the address now, or the fence's own app has it. That does not prove who has it. */
-  isAdmitted(address: string): boolean;
+export interface RejoinFacts extends JoinFacts {
   /** Whether this very member has shown the ring's label, or has a fence of the ring. */
   isProven(member: Tuple): boolean;
 }
@@ -55,7 +34,7 @@ export function refusalOfRejoin(
         return `${which} has the member ${escapeText(member.name)} (${member.address}), ${doubt}`;
     }
     if (instances === undefined) return `the dskit rings of ${which} cannot be read`;
-    const odd = instances.find((one) => facts.isForeign(one.id, one.ip) || !isOurs(one));
+    const odd = instances.find((one) => vetoOf(facts.standingOf(one.id, one.ip)) || !isOurs(one));
     if (odd !== undefined) {
       return `${which} has the instance ${escapeText(odd.id)} in ${escapeText(odd.key)}, which is not known to be this ring's; forget it on the app's ring page first`;
     }
@@ -66,7 +45,7 @@ export function refusalOfRejoin(
 }
 
 function doubtOf(member: Tuple, facts: RejoinFacts): string | undefined {
-  if (facts.isForeign(member.name, member.address)) return 'which belongs to another ring';
+  if (vetoOf(facts.standingOf(member.name, member.address))) return 'which belongs to another ring';
   if (!facts.isAdmitted(member.address))
     return 'which the admission rules do not name; if it has just crashed, wait until it is declared dead';
   return facts.isProven(member) ? undefined : "which has shown neither this ring's label nor a fence";

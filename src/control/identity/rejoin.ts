@@ -6,11 +6,12 @@
 
 import type { Clock } from '../../base/process/clock.ts';
 import { inLanes } from '../../base/process/lanes.ts';
-import { hostOf, type Tuple, tupleKey, tupleOf } from '../../core/gossip/gossip.ts';
-import { NODE_STATE, type PushPullNode } from '../../core/protocol/messages.ts';
+import { type Tuple, tupleKey, tupleOf } from '../../core/gossip/gossip.ts';
+import type { PushPullNode } from '../../core/protocol/messages.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';
+import { type Half, halfOf, type JoinFacts, type Table, vetoOf } from './join-veto.ts';
 import { accusations, isAlive, writerOf } from './late-joins.ts';
-import { type Half, type RejoinFacts, refusalOfRejoin } from './rejoin-decision.ts';
+import { refusalOfRejoin } from './rejoin-decision.ts';
 
 /** Push/pulls at a time. Each makes a member write its whole state. */
 const READ_AT_ONCE = 4;
@@ -24,7 +25,6 @@ const PAUSE_MS = 500;
 export const REJOIN_MS = 40_000;
 
 type Rows = readonly PushPullNode[];
-type Table = Extract<PushPullAnswer, { outcome: 'table' }>;
 
 export interface RejoinOptions {
   readonly clock: Clock;
@@ -33,9 +33,7 @@ export interface RejoinOptions {
   /** The listed addresses of the other members. */
   readonly addresses: readonly string[];
   /** As of now. */
-  facts(): Omit<RejoinFacts, 'isProven'>;
-  /** The living members that the fence knows by name to be ours. */
-  readonly known: readonly Tuple[];
+  facts(): JoinFacts;
   /** Whether the member's address has shown this ring's label or a fence of the ring since `sinceMs`. Never rejects. */
   proves(member: Tuple, sinceMs: number): Promise<boolean>;
   /** Why the stage of the fence at the address does not fit this one's. Never rejects. */
@@ -112,12 +110,15 @@ async function prove(options: RejoinOptions, here: Table, halves: readonly Table
   const { clock, port } = options;
   const sinceMs = clock.now();
   const app = writerOf(here.rows, port, options.isLocal);
-  const proven = new Set([...options.known, ...(app ? [tupleOf(app.Name, app)] : [])].map(tupleKey));
-  const { isAdmitted, isForeign } = options.facts();
+  const { isAdmitted, standingOf } = options.facts();
+  const known = [here, ...halves]
+    .flatMap((table) => halfOf(table).members)
+    .filter((one) => standingOf(one.name, one.address, one.port).is === 'own');
+  const proven = new Set([...known, ...(app ? [tupleOf(app.Name, app)] : [])].map(tupleKey));
   // What an address shows says nothing of a member on another port there.
   let open = (halves.length === 0 ? [] : [here, ...halves])
     .flatMap((table) => halfOf(table).members)
-    .filter((one) => one.port === port && isAdmitted(one.address) && !isForeign(one.name, one.address));
+    .filter((one) => one.port === port && isAdmitted(one.address) && !vetoOf(standingOf(one.name, one.address)));
   const isInTime = () => clock.now() - sinceMs < PROOF_WAIT_MS;
   while (open.length > 0 && isInTime()) {
     await inLanes(open, PROVEN_AT_ONCE, async (member) => {
@@ -175,17 +176,6 @@ async function join(
 function lackedBy(table: Table, other: Table): Rows {
   const had = new Set(halfOf(table).members.map(tupleKey));
   return other.rows.filter((row) => isAlive(row) && !had.has(tupleKey(tupleOf(row.Name, row))));
-}
-
-function halfOf({ rows, instances }: Table): Half {
-  return {
-    members: rows
-      .filter((row) => isAlive(row) || row.State === NODE_STATE.suspect)
-      .map((row) => tupleOf(row.Name, row)),
-    instances: instances
-      ?.filter(({ state }) => state !== 'LEFT')
-      .map(({ key, id, address }) => ({ key, id, ip: hostOf(address) })),
-  };
 }
 
 function pause(clock: Clock): Promise<void> {

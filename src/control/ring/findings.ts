@@ -5,8 +5,7 @@ import type { KvInstance } from '../../core/gossip/instances.ts';
 import { isLiving } from '../../core/gossip/members.ts';
 import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
 import { escapeBytes } from '../../core/protocol/codec/text.ts';
-import { hasForeignFence } from '../adoption/readiness/evidence.ts';
-import { knownForeigners } from '../fence/known-foreigners.ts';
+import { standingsOf } from '../adoption/readiness/standing.ts';
 import type { FenceState } from '../fence/state.ts';
 import type { JudgedMember } from './members.ts';
 
@@ -31,25 +30,26 @@ export function splitOf({ adoption, inspection, context, path }: FenceState): Sp
 
 /** An instance in one of dskit's rings that is not clearly a member's. Its texts are not escaped. */
 export interface OddInstance extends Pick<KvInstance, 'key' | 'id' | 'ip'> {
-  /** `foreign`: it has the name and address of another ring's member. `outside`: it breaks the admission rules. `no_member`: no living member has its name or its address. */
+  /** `foreign`: it has the name and address of another ring's member. `outside`: it breaks the admission rules. `no_member`: it was ours and died, or no living member has its name or its address. */
   readonly kind: 'foreign' | 'outside' | 'no_member';
   /** The label of a foreign instance's cluster, where gossip showed it. */
   readonly label: Uint8Array | undefined;
 }
 
-export function oddInstancesOf({ inspection: { gossip }, context }: FenceState): OddInstance[] {
+export function oddInstancesOf({ inspection: { gossip }, adoption, context }: FenceState): OddInstance[] {
   const nowMs = context.now();
   const instances = gossip?.instances(nowMs).instances.filter(({ state }) => state !== 'LEFT') ?? [];
   if (gossip === undefined || instances.length === 0) return [];
-  const foreignerAt = knownForeigners(gossip, nowMs);
+  const standingOf = standingsOf(gossip.signs(nowMs), adoption.evidence.situation().evidence);
   const living = gossip.members(nowMs).filter(isLiving);
   const addresses = new Set(living.map(({ address }) => address));
   const ids = new Set(living.flatMap(({ name }) => instanceIds(name)));
-  return instances.flatMap(({ key, id, ip, outside }): OddInstance[] => {
-    const foreigner = ip === undefined ? undefined : foreignerAt(id, ip);
-    const found = { key, id, ip, label: foreigner?.label };
-    if (foreigner !== undefined) return [{ ...found, kind: 'foreign' }];
-    if (outside !== undefined) return [{ ...found, kind: 'outside' }];
+  return instances.flatMap(({ key, id, ip }): OddInstance[] => {
+    const standing = standingOf(id, ip);
+    const found = { key, id, ip, label: undefined };
+    if (standing.is === 'foreign') return [{ ...found, kind: 'foreign', label: standing.label }];
+    if (standing.is === 'outside') return [{ ...found, kind: 'outside' }];
+    if (standing.is === 'former') return [{ ...found, kind: 'no_member' }];
     return ip === undefined || addresses.has(ip) || ids.has(id) ? [] : [{ ...found, kind: 'no_member' }];
   });
 }
@@ -90,7 +90,7 @@ export function disputedAmong(
 ): ReadonlyMap<JudgedMember, string> {
   const disputed = new Map<JudgedMember, string>();
   for (const judged of members) {
-    if (judged.belongs !== 'unknown' || !isLiving(judged.member)) continue;
+    if (judged.belongs !== 'unknown' || judged.standing.is === 'former' || !isLiving(judged.member)) continue;
     const label = claims.get(tupleKey(judged.member));
     if (label !== undefined) disputed.set(judged, escapeBytes(label));
   }
@@ -106,7 +106,7 @@ interface Suspicions {
 /** How many members and instances the verdict "Foreign members may be in" names. */
 export function countSuspects({ members, warnings, disputed }: Suspicions): number {
   const guarded = members.filter(
-    ({ member, belongs, shown }) => belongs !== 'foreign' && isLiving(member) && hasForeignFence(shown),
+    ({ member, standing }) => isLiving(member) && standing.is === 'unknown' && standing.why === 'other_fence',
   );
   const doubted = [...guarded, ...disputed.keys()].map(({ member }) => member);
   return new Set([...warnings, ...doubted].map(({ name }) => name)).size;

@@ -2,13 +2,13 @@
 
 import { tupleKey } from '../../core/gossip/gossip.ts';
 import { isLiving, type MemberView } from '../../core/gossip/members.ts';
-import { type Belonging, belongingOf } from '../adoption/readiness/belonging.ts';
 import type { Evidence } from '../adoption/readiness/evidence.ts';
-import { hasForeignFence } from '../adoption/readiness/evidence.ts';
+import { type Belonging, belongingOf, type Standing, standingOf } from '../adoption/readiness/standing.ts';
 import type { FenceState } from '../fence/state.ts';
 
 export interface JudgedMember extends Belonging {
   readonly member: MemberView;
+  readonly standing: Standing;
   /** Undefined for the fence's own app, and for a member that gossip has not named lately. */
   readonly shown: Evidence | undefined;
 }
@@ -22,8 +22,9 @@ export function judgedMembers({ inspection: { gossip }, adoption, context }: Fen
     const row = rows.get(member.name);
     // The evidence may be a second older, and the member may have moved.
     const shown = row?.address === member.address ? row : undefined;
-    const { belongs, evidence } = belongingOf(member, shown, situation);
-    return { member, shown, belongs, evidence };
+    const standing = standingOf(member, shown);
+    const { belongs, evidence } = belongingOf(standing);
+    return { member, shown, standing, belongs, evidence };
   });
 }
 
@@ -58,12 +59,22 @@ export function joinMembers(lists: readonly (readonly JudgedMember[])[]): readon
   return [...joined.values()];
 }
 
-function weightOf({ belongs, member, shown }: JudgedMember): number {
-  if (belongs === 'foreign') return isLiving(member) ? 5 : 4;
-  if (member.outside !== undefined || hasForeignFence(shown)) return 3;
-  // Only other fences see the label that a member's own fence puts on.
-  if (member.app) return 1;
-  return belongs === 'own' ? 2 : 0;
+function weightOf({ standing, member }: JudgedMember): number {
+  switch (standing.is) {
+    case 'foreign':
+      if (standing.by === 'pod') return 5;
+      return isLiving(member) ? 7 : 6;
+    case 'outside':
+      return 4;
+    case 'former':
+      return 3;
+    case 'own':
+      if (member.outside !== undefined) return 4;
+      // Only other fences see the label that a member's own fence puts on.
+      return standing.by === 'app' ? 1 : 2;
+    case 'unknown':
+      return standing.why === 'other_fence' ? 4 : 0;
+  }
 }
 
 export function countLiving(members: readonly JudgedMember[]): Record<Belonging['belongs'], number> {

@@ -3,9 +3,16 @@ import type { Identity, Outside } from '../policy/admission.ts';
 import { decodeRingDesc, type KvPair, RING_CODEC, type RingInstance } from '../protocol/dskit-ring.ts';
 import { BoundedTable } from './bounded.ts';
 import { hostOf, NAME_MAX_CHARS } from './gossip.ts';
+import { isLiving, type Member } from './members.ts';
 
 /** A key or an instance that gossip has not named for this long is forgotten, in ms. dskit itself drops an instance minutes after it left. */
 export const KV_SILENT_MS = 60 * 60_000;
+
+/**
+ * An instance whose heartbeat is older than this, in ms, is a leftover and not a newcomer. dskit's ring HeartbeatTimeout is 1 minute by
+ * default, and apps set up to 10.
+ */
+export const HEARTBEAT_MS = 10 * 60_000;
 
 export interface KvKey {
   readonly key: string;
@@ -32,6 +39,12 @@ export interface KvInstance extends RingInstance {
   readonly fromOtherRing: boolean;
   /** When a member was last at its address; 0 = never. */
   readonly memberMs: number;
+  /** Whether a source ever listed its address for a living member, with no other member known there. */
+  readonly wasListed: boolean;
+  /** The latest `timestamp` that was seen. Gossip also repeats older ones. */
+  readonly latestTimestamp: number;
+  /** When a new heartbeat last came while it broke the identity rules; 0 = never. */
+  readonly outsideBeatMs: number;
   readonly outside: Outside | undefined;
 }
 
@@ -109,16 +122,30 @@ export class Instances {
     return this.#instances.values();
   }
 
-  /** Notes which instances are at the addresses of living members. */
-  match(addresses: ReadonlySet<string>, nowMs: number): void {
+  /** Notes which instances are at the addresses of living members. `listed` is as IdentityRules.dns. */
+  match(members: readonly Member[], listed: readonly string[] | undefined, nowMs: number): void {
+    if (this.#instances.size === 0) return;
+    const living = new Set(members.filter(isLiving).map(({ address }) => address));
+    const [certain, seen] = [new Set(listed), new Set<string>()];
+    for (const { address } of members) {
+      // An address that has changed hands may still be listed for its former owner.
+      if (seen.has(address)) certain.delete(address);
+      seen.add(address);
+    }
     for (const instance of this.#instances.values()) {
-      if (instance.ip !== undefined && addresses.has(instance.ip)) instance.memberMs = nowMs;
+      if (instance.ip === undefined || !living.has(instance.ip)) continue;
+      instance.memberMs = nowMs;
+      instance.wasListed ||= certain.has(instance.ip);
     }
   }
 
   setIdentity(identity: Identity): void {
     this.#identity = identity;
-    for (const instance of this.#instances.values()) instance.outside = this.#outside(instance.id, instance.ip);
+    for (const instance of this.#instances.values()) {
+      instance.outside = this.#outside(instance.id, instance.ip);
+      // A newcomer's first heartbeats come before DNS lists it.
+      if (instance.outside === undefined) instance.outsideBeatMs = 0;
+    }
   }
 
   prune(nowMs: number): void {
@@ -140,6 +167,11 @@ export class Instances {
     const known = this.#instances.get(tableKey);
     const same = known?.address === instance.address ? known : undefined;
     const ip = same === undefined ? hostOf(instance.address) : same.ip;
+    // At first, a later heartbeat may only come from a better informed peer.
+    const beatsOutside =
+      same?.outside !== undefined &&
+      instance.timestamp > same.latestTimestamp &&
+      (atMs - same.firstSeenMs > JUST_NAMED_MS || instance.timestamp * 1_000 > same.firstSeenMs);
     this.#instances.put(
       tableKey,
       {
@@ -152,6 +184,9 @@ export class Instances {
         atStart: same?.atStart ?? atStart,
         fromOtherRing: known?.fromOtherRing ?? (!atStart && !isNewKey && wasElsewhere(instance, atMs)),
         memberMs: same?.memberMs ?? 0,
+        wasListed: same?.wasListed ?? false,
+        latestTimestamp: Math.max(instance.timestamp, same?.latestTimestamp ?? 0),
+        outsideBeatMs: beatsOutside ? atMs : (same?.outsideBeatMs ?? 0),
         outside: same === undefined ? this.#outside(instance.id, ip) : same.outside,
       },
       false,

@@ -328,8 +328,23 @@ export class AppName {
   }
 }
 
+/** What gossip and the rules say of a member or a dskit instance. adoption/readiness/standing.ts judges by it. */
+export interface GossipSigns {
+  /** Whether it is our own app. */
+  readonly app?: boolean | undefined;
+  /** The label of its cluster, if that is not ours. */
+  readonly foreignLabel: Uint8Array | undefined;
+  /** Whether it has both the name and an address of another ring's pod. */
+  readonly isOtherPod?: boolean | undefined;
+  /** Whether it was ours, and died (former-members.ts). */
+  readonly isFormer?: boolean | undefined;
+  /** The identity rule that it breaks. If it breaks both, that is `address`. */
+  readonly outside?: Outside | undefined;
+  readonly isMisnamed?: boolean | undefined;
+}
+
 /** A member, and what its address showed. */
-export interface MemberView extends Member {
+export interface MemberView extends Member, Omit<GossipSigns, 'outside'> {
   /** Whether it is our own app. */
   readonly app: boolean;
   /** The label of its own frames; undefined when it sent us none, or shares its address with other members. */
@@ -340,19 +355,28 @@ export interface MemberView extends Member {
   readonly lastHeardMs: number | undefined;
   /** True when there is evidence of a fence in front of it; otherwise it is unknown. */
   readonly fenced: true | undefined;
-  /** The label of its cluster, if that is not ours. */
-  readonly foreignLabel: Uint8Array | undefined;
 }
 
 export function isLiving({ state }: { readonly state: MemberState | undefined }): boolean {
   return state === 'alive' || state === 'suspect';
 }
 
+/** A member that gossip last named this long before a full table is not in that table, ms. It is several times what one push/pull may take. */
+const FORGOTTEN_MS = 60_000;
+
+/** Whether the ring's tables no longer have the member, and it is silent. Its death passed unseen, as when our app restarted too. */
+export function hasVanished(
+  { lastSeenMs, lastHeardMs = 0 }: Pick<MemberView, 'lastSeenMs' | 'lastHeardMs'>,
+  tableMs: number,
+): boolean {
+  return Math.max(lastSeenMs, lastHeardMs) < tableMs - FORGOTTEN_MS;
+}
+
 /** Copies of all members. */
 export function memberViews(
   members: Members,
   senders: SenderTable,
-  foreignLabelOf: (member: Member) => Uint8Array | undefined,
+  signsOf: (member: Member) => GossipSigns,
 ): MemberView[] {
   const atAddress = new Map<string, number>();
   for (const { address } of members.all()) atAddress.set(address, (atAddress.get(address) ?? 0) + 1);
@@ -362,6 +386,7 @@ export function memberViews(
     const shown =
       (isAlone ? senders.of(member.address, ANY_PORT) : undefined) ?? senders.of(member.address, member.port);
     const app = members.isApp(member.name);
+    const signs = signsOf(member);
     // Field by field: a spread that adds fields gives each copy a hidden class of its own in Node 20, at many times the cost.
     return {
       name: member.name,
@@ -384,7 +409,10 @@ export function memberViews(
       sealForm: shown?.sealForm,
       lastHeardMs: shown === undefined || shown.ownMs === 0 ? undefined : shown.ownMs,
       fenced: app || shown?.fenced === true ? true : undefined,
-      foreignLabel: foreignLabelOf(member),
+      foreignLabel: signs.foreignLabel,
+      isOtherPod: signs.isOtherPod,
+      isFormer: signs.isFormer,
+      isMisnamed: signs.isMisnamed,
     };
   });
 }

@@ -8,10 +8,12 @@ import { type AddressRules, trackAddressRules } from './address-rules.ts';
 import { AdvertisedPort } from './advertised-port.ts';
 import { type AppLabel, appLabelAfter } from './app-label.ts';
 import { BoundedTable } from './bounded.ts';
+import { formerAmong } from './former-members.ts';
 import {
   addressText,
   type FrameSource,
   hostOf,
+  instanceIds,
   isForeignGossip,
   isFromPeer,
   isOwnGossip,
@@ -20,8 +22,10 @@ import {
 } from './gossip.ts';
 import { Instances, type KvInstance, type KvKey } from './instances.ts';
 import {
+  type GossipSigns,
   type IsLocal,
   isLiving,
+  type Member,
   type MemberState,
   Members,
   type MemberView,
@@ -243,7 +247,7 @@ export class GossipView {
     if (message.type === 'ping' && byApp) this.#members.app.show(message.SourceNode);
     if (message.type === 'ping' && !byApp && !source.answer && source.kind === 'stream' && source.labelState === 'own')
       this.#labelledPings.put(source.peer.address, source.atMs, false);
-    const set = this.#quarantineSet(source.atMs);
+    const set = this.quarantineSet(source.atMs);
     if (message.type === 'alive') this.#unconfirmed.note(tupleOf(message.Node, message), source.atMs, byApp);
     if (set !== undefined && fateOfMessage(message, set) !== 'pass') return;
     const said = { atMs: source.atMs, byApp };
@@ -265,7 +269,7 @@ export class GossipView {
     if (!isOwn && !isForeignGossip(source)) return;
     if (node.State === NODE_STATE.alive) this.foreigners.alive(source, tupleOf(node.Name, node), 'pushPull');
     if (!isOwn) return;
-    const set = this.#quarantineSet(source.atMs);
+    const set = this.quarantineSet(source.atMs);
     const byApp = !isFromPeer(source);
     if (node.State === NODE_STATE.alive) this.#unconfirmed.note(tupleOf(node.Name, node), source.atMs, byApp);
     if (set !== undefined && fateOfRow(node, set, byApp || this.#tellsOfLeave(node)) !== 'pass') return;
@@ -299,7 +303,7 @@ export class GossipView {
   kv(source: FrameSource, pair: KvPair): void {
     if (!isOwnGossip(source)) return;
     const byPeer = isFromPeer(source);
-    const set = byPeer ? this.#quarantineSet(source.atMs) : undefined;
+    const set = byPeer ? this.quarantineSet(source.atMs) : undefined;
     this.#instances.note(pair, source.atMs, this.#merge.warmingUp(source.atMs), {
       // Our app does not see what is stripped from a peer's frame.
       strips: (instance) => {
@@ -313,7 +317,40 @@ export class GossipView {
 
   members(nowMs: number): MemberView[] {
     this.#prune(nowMs);
-    return memberViews(this.#members, this.#senders, (member) => this.foreigners.labelOf(member, nowMs));
+    const former = new Set(this.#former(nowMs));
+    const { addresses: pods } = this.#otherPods();
+    const { outsideName } = createIdentity({ cidrs: [], names: this.#identity.names });
+    return memberViews(this.#members, this.#senders, (member) => ({
+      foreignLabel: this.foreigners.labelOf(member, nowMs),
+      isOtherPod: pods.size > 0 && isOtherPod(pods, member.name, member.address),
+      isFormer: former.has(member),
+      isMisnamed: member.outside !== undefined && outsideName(member.name),
+    }));
+  }
+
+  /** The same signs for any member or dskit instance, also for one that only a peer's table has. Walks the tables once, and answers as of `nowMs`. */
+  signs(nowMs: number): (name: string, address: string | undefined) => GossipSigns {
+    this.#prune(nowMs);
+    const former = new Set(
+      this.#former(nowMs).map((one) => ('id' in one ? `${one.ip} ${one.id}` : `${one.address} ${one.name}`)),
+    );
+    const labels = this.foreigners.labelsByPlace(nowMs);
+    const { addresses: pods } = this.#otherPods();
+    const { outside, outsideName } = createIdentity(this.#identity);
+    const [appIds, appAddress] = [instanceIds(this.app() ?? ''), this.appAddress()];
+    return (name, address) => {
+      const isMisnamed = outsideName(name);
+      if (address === undefined)
+        return { foreignLabel: undefined, outside: isMisnamed ? 'name' : undefined, isMisnamed };
+      return {
+        app: address === appAddress && appIds.includes(name),
+        foreignLabel: labels.get(`${address} ${name}`),
+        isOtherPod: isOtherPod(pods, name, address),
+        isFormer: former.has(`${address} ${name}`),
+        outside: outside(name, address),
+        isMisnamed,
+      };
+    };
   }
 
   /** Our other members at an address, living or gone: living ones first, and of those the one named last. */
@@ -362,9 +399,16 @@ export class GossipView {
   warnings(nowMs: number): MergeWarning[] {
     this.#prune(nowMs);
     const { graceMs } = this.#options;
-    const removed = this.#quarantineSet(nowMs)?.instances;
+    const removed = this.quarantineSet(nowMs)?.instances;
     const options = { identity: this.#identity, graceMs, limit: this.#limits.warnings, removed };
-    return mergeWarnings(this.#members.all(), this.#instances.all(), nowMs, options);
+    const former = new Set(this.#former(nowMs));
+    const mayBeForeign = (one: Member | KvInstance) => !former.has(one);
+    return mergeWarnings(
+      this.#members.all().filter(mayBeForeign),
+      this.#instances.all().filter(mayBeForeign),
+      nowMs,
+      options,
+    );
   }
 
   /** False while an unlabelled merge looks like growth, because there are no identity rules and nobody showed a foreign label. */
@@ -387,7 +431,7 @@ export class GossipView {
 
   /** Whether the member is stripped as another ring's pod. */
   isOtherPod({ name, address }: Tuple, nowMs: number): boolean {
-    const pods = this.#quarantineSet(nowMs) && this.#quarantine.rules.pods;
+    const pods = this.quarantineSet(nowMs) && this.#quarantine.rules.pods;
     return pods !== undefined && isOtherPod(pods, name, address);
   }
 
@@ -429,6 +473,28 @@ export class GossipView {
     return State === NODE_STATE.left && this.#members.get(Name)?.address === addressText(Addr);
   }
 
+  #otherPods(): OtherPods {
+    return this.#options.quarantineScope?.().pods ?? NO_OTHER_PODS;
+  }
+
+  /** The members and instances that were ours, and died. */
+  #former(nowMs: number): (Member | KvInstance)[] {
+    const found = formerAmong({
+      nowMs,
+      tableMs: this.#tableMs,
+      identity: this.#identity,
+      members: this.#members.all(),
+      instances: this.#instances.all(),
+      heardMs: (address) => this.#senders.of(address, ANY_PORT)?.ownMs ?? 0,
+    });
+    if (found.length === 0) return found;
+    const [labels, pods] = [this.foreigners.labelsByPlace(nowMs), this.#otherPods().addresses];
+    return found.filter((one) => {
+      const [name, address = ''] = 'id' in one ? [one.id, one.ip] : [one.name, one.address];
+      return !labels.has(`${address} ${name}`) && !isOtherPod(pods, name, address);
+    });
+  }
+
   #inApp(): NamedAddress[] {
     const instances = this.#instances.all().filter(({ state }) => state !== 'LEFT');
     return [...this.#members.living(), ...instances.map(({ id, ip }) => ({ name: id, address: ip }))];
@@ -439,7 +505,7 @@ export class GossipView {
   }
 
   /** The rules by which entries are stripped at `atMs`; undefined while quarantine is off. */
-  #quarantineSet(atMs: number): QuarantineSet | undefined {
+  quarantineSet(atMs: number): QuarantineSet | undefined {
     if (this.#options.quarantining?.() !== true) return undefined;
     const rules = this.#quarantineRules(atMs);
     if (rules !== this.#quarantine.rules) this.#quarantine = { rules, set: createQuarantine(rules) };
@@ -451,7 +517,7 @@ export class GossipView {
     this.#members.prune(nowMs);
     this.#merge.prune(nowMs);
     this.#instances.prune(nowMs);
-    this.#instances.match(new Set(Array.from(this.#members.living(), ({ address }) => address)), nowMs);
+    this.#instances.match(this.#members.all(), this.#identity.dns, nowMs);
     this.#senders.prune(nowMs - SILENT_MS);
     this.#secondAddresses.prune(nowMs - SILENT_MS);
     this.foreigners.prune(nowMs - SILENT_MS);

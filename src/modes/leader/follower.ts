@@ -2,7 +2,7 @@
 
 import type { Clock } from '../../base/process/clock.ts';
 import { groupBy } from '../../base/process/group-by.ts';
-import { isForeigner } from '../../control/adoption/readiness/evidence.ts';
+import { isForeigner } from '../../control/adoption/readiness/standing.ts';
 import { foreignAddressesIn, nearestPossible } from '../../control/adoption/stage-guard.ts';
 import type { GatewayAddress, RingLeader } from '../../control/fence/leader.ts';
 import type { FenceState } from '../../control/fence/state.ts';

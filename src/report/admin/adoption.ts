@@ -1,10 +1,10 @@
 /** `/api/v1/adoption` as a value: a fence's stage, which step is safe next, and which members block each step. Text from the network is escaped. */
 
 import { groups } from '../../base/process/group-by.ts';
-import type { Belonging } from '../../control/adoption/readiness/belonging.ts';
 import type { Evidence, ProbeLeg } from '../../control/adoption/readiness/evidence.ts';
 import { marksOf } from '../../control/adoption/readiness/marks.ts';
 import type { Step } from '../../control/adoption/readiness/readiness.ts';
+import type { Belonging } from '../../control/adoption/readiness/standing.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import { nextStage, readyToAdvance, wantedLabelOf } from '../../control/fence/state.ts';
 import { judgedMembers } from '../../control/ring/members.ts';

@@ -1,5 +1,5 @@
 /** Is the ring isolated? The findings that can be its headline, from what its fences in this process have seen. */
-import { hasForeignFence } from '../../control/adoption/readiness/evidence.ts';
+import { hasForeignFence } from '../../control/adoption/readiness/standing.ts';
 import { foreignAmong, type OddInstance } from '../../control/ring/findings.ts';
 import type { JudgedMember } from '../../control/ring/members.ts';
 import { isLiving } from '../../core/gossip/members.ts';

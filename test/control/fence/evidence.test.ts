@@ -1,5 +1,6 @@
 import t from 'tap';
 import { composeEvidence, type EvidenceParts } from '../../../src/control/fence/evidence.ts';
+import { watchMissingMembers } from '../../../src/control/identity/missing-members.ts';
 import { NO_OTHER_PODS } from '../../../src/core/gossip/merge/other-pods.ts';
 import { NO_QUARANTINE_RULES } from '../../../src/core/gossip/merge/quarantine.ts';
 import { createPeerTable, peerTableBytes } from '../../../src/core/gossip/peers.ts';
@@ -276,4 +277,29 @@ t.test('a ring of pods counts as such only on one port, and its fences label sin
   t.equal(known({ local: { has: () => false, port: 7947 } }).situation().admitsOnlyPods, false);
   const service = { ...EVERYONE, services: [{ port: 80 }] } as unknown as typeof EVERYONE;
   t.equal(known({ admission: () => service }).situation().admitsOnlyPods, false);
+});
+
+t.test('each member of a dual-stack ring in DNS counts once, also one that is missing', async (t) => {
+  const listed = [1, 2, 100].flatMap((host) => [`10.0.0.${host}`, `fd00::${host}`]);
+  const { ring, evidence, at } = compose({
+    dns: { listed: () => listed, hosts: () => [], isLeaving: () => false, sources: () => [] },
+    local: { has: (address) => address.endsWith('100'), port: 7946 },
+  });
+  const missing = watchMissingMembers({
+    clock: { now: () => 0 },
+    evidence: evidence.evidence,
+    mayPing: () => true,
+    isLabelled: () => true,
+    round: () => undefined,
+  });
+  ring.message(frame(), alive('a-1'));
+  t.strictSame(
+    missing.all().map(({ address }) => address),
+    ['10.0.0.2'],
+  );
+  t.strictSame(['10.0.0.2', 'fd00::2'].map(evidence.isSpare), [false, true]);
+  ring.message(frame(), alive('a-2', '10.0.0.2'));
+  at(1_000);
+  t.strictSame(missing.all(), []);
+  t.notOk(evidence.step('label').against.some(({ code }) => code === 'never_seen'));
 });

@@ -24,6 +24,7 @@ export interface StateChange {
     readonly rejoin?: Adoption['rejoin'];
     readonly missing?: Adoption['missing'];
     readonly joinsWithoutKeys?: Adoption['joinsWithoutKeys'];
+    readonly vetoedJoins?: Adoption['vetoedJoins'];
     readonly kernelPath?: Adoption['kernelPath'];
   };
 }
@@ -43,6 +44,7 @@ export function changed(fence: FenceState, change: StateChange): FenceState {
       rejoin: change.adoption?.rejoin ?? fence.adoption.rejoin,
       missing: change.adoption?.missing ?? fence.adoption.missing,
       joinsWithoutKeys: change.adoption?.joinsWithoutKeys ?? fence.adoption.joinsWithoutKeys,
+      vetoedJoins: change.adoption?.vetoedJoins ?? fence.adoption.vetoedJoins,
       kernelPath: change.adoption?.kernelPath ?? fence.adoption.kernelPath,
       machine: { ...machine, ...change.adoption?.machine },
       admission: { ...admission, ...change.adoption?.admission },
@@ -107,6 +109,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
       missing: () => [],
       rejoin: async () => [],
       joinsWithoutKeys: () => [],
+      vetoedJoins: () => [],
       kernelPath: { state: () => undefined },
       evidence: {
         situation: () => situation([]),

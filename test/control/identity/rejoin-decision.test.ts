@@ -1,11 +1,8 @@
 /** Every pair of halves that can be made of a few kinds of members and instances. */
 import t from 'tap';
-import {
-  type Half,
-  type HalfInstance,
-  type RejoinFacts,
-  refusalOfRejoin,
-} from '../../../src/control/identity/rejoin-decision.ts';
+import { standingOf } from '../../../src/control/adoption/readiness/standing.ts';
+import type { Half, HalfInstance } from '../../../src/control/identity/join-veto.ts';
+import { type RejoinFacts, refusalOfRejoin } from '../../../src/control/identity/rejoin-decision.ts';
 import type { Tuple } from '../../../src/core/gossip/gossip.ts';
 import { matches } from '../../matches.ts';
 
@@ -51,7 +48,11 @@ function halfOf(side: 'here' | 'there', other: MemberKind, instance: InstanceKin
 
 function factsOf(...halves: readonly Pick<ReturnType<typeof halfOf>, 'foreign' | 'proven'>[]): RejoinFacts {
   return {
-    isForeign: (name, address) => halves.some(({ foreign }) => foreign.includes(`${name} ${address}`)),
+    standingOf: (name, address) =>
+      standingOf(
+        { foreignLabel: undefined, isOtherPod: halves.some(({ foreign }) => foreign.includes(`${name} ${address}`)) },
+        undefined,
+      ),
     isListed: (address) => address.startsWith(NETS.listed),
     isAdmitted: (address) => !address.startsWith(NETS.outside),
     isProven: (one) => halves.some(({ proven }) => proven.includes(one)),

@@ -1,6 +1,7 @@
 /** The course of a rejoin, with played halves that take every row that they are sent. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from 'tap';
+import { standingOf } from '../../../src/control/adoption/readiness/standing.ts';
 import { REJOIN_MS, type RejoinOptions, rejoin } from '../../../src/control/identity/rejoin.ts';
 import type { PushPullAnswer } from '../../../src/control/probe/push-pull.ts';
 import { tupleOf } from '../../../src/core/gossip/gossip.ts';
@@ -30,8 +31,11 @@ async function play(halves: PushPullNode[][], change: Partial<RejoinOptions> = {
     clock,
     port: 7946,
     addresses: ['10.0.0.2', '10.0.0.3', '10.0.0.4', '10.0.0.5'],
-    facts: () => ({ isForeign: () => false, isListed: () => true, isAdmitted: () => true }),
-    known: [],
+    facts: () => ({
+      standingOf: () => standingOf({ foreignLabel: undefined }, undefined),
+      isListed: () => true,
+      isAdmitted: () => true,
+    }),
     proves: async () => true,
     stageConflict: async () => undefined,
     isLocal: (address) => address === '10.0.0.1',

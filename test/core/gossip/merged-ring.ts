@@ -35,10 +35,10 @@ export const alive = (Node: string, host: number, change: { Incarnation?: number
   }) as const;
 
 /** A dskit ring of one instance, in zone `east`. */
-export function ringPair(id = 'ingester-1', address = '10.0.0.1'): KvPair {
+export function ringPair(id = 'ingester-1', address = '10.0.0.1', beatMs = START_MS): KvPair {
   const instance = encodeProto([
     [1, `${address}:9095`],
-    [2, START_MS / 1_000],
+    [2, beatMs / 1_000],
     [7, 'east'],
   ]);
   const entry = encodeProto([

@@ -6,7 +6,8 @@
 import { endpointKey } from '../../../core/gossip/gossip.ts';
 import { isLiving, type MemberView } from '../../../core/gossip/members.ts';
 import type { PeerRecord } from '../../../core/gossip/peers.ts';
-import { type Evidence, type EvidenceSources, isForeigner } from './evidence.ts';
+import type { Evidence, EvidenceSources } from './evidence.ts';
+import { isForeigner } from './standing.ts';
 
 /** How long the app must be silent, ms, unless memory.window is shorter: four times the probe interval of memberlist's WAN profile and of dskit. */
 export const SILENCE_MS = 20_000;

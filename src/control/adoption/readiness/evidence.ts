@@ -1,7 +1,13 @@
 /** What is known of the other members, gathered as plain values from gossip, DNS, the memory of peers, labelled pings and other fences. Pure. */
 
 import { endpointKey } from '../../../core/gossip/gossip.ts';
-import { isLiving, type MemberState, type MemberView } from '../../../core/gossip/members.ts';
+import {
+  type GossipSigns,
+  hasVanished,
+  isLiving,
+  type MemberState,
+  type MemberView,
+} from '../../../core/gossip/members.ts';
 import type { PeerRecord } from '../../../core/gossip/peers.ts';
 import type { Admission } from '../../../core/policy/admission.ts';
 import type { Stage } from '../../../core/policy/stage.ts';
@@ -50,7 +56,7 @@ export type FenceReport =
   | { readonly outcome: 'unknown'; readonly atMs: number; readonly problem: FenceProblem; readonly member?: string };
 
 /** One other member, an address that DNS lists without one, or another admitted address that sent unlabelled frames. Times in ms, 0 = never. */
-export interface Evidence {
+export interface Evidence extends GossipSigns {
   /** Undefined where gossip names nobody at the address. */
   readonly name: string | undefined;
   readonly address: string;
@@ -66,12 +72,12 @@ export interface Evidence {
   readonly leaving: boolean;
   /** Several members share its address, or it showed two labels, so that what the address shows proves nothing. */
   readonly ambiguous: boolean;
-  /** The label of another cluster that it is known by; undefined for a member of ours. */
-  readonly foreignLabel: Uint8Array | undefined;
   /** Quarantine strips it from gossip, from accept on (quarantined.ts). */
   readonly quarantined?: true;
   /** When it last sent the own label in a way that no single forged datagram can: by connection, or in answer to a ping. */
   readonly ownMs: number;
+  /** Whether that was within the window. */
+  readonly showsLabel: boolean;
   /** Its unlabelled frames within the window, forged or not. */
   readonly unlabelled: { readonly count: number; readonly sinceMs: number; readonly lastMs: number } | undefined;
   readonly probe: ProbeReport | undefined;
@@ -99,8 +105,8 @@ export interface EvidenceSources {
   readonly listed: readonly string[];
   /** Those of `listed` that may have no member. They count as listed only while gossip has a living member there. */
   readonly optional?: ReadonlySet<string> | undefined;
-  /** The addresses of each host that has several. Its member gossips from one of them. */
-  readonly hosts: readonly (readonly string[])[];
+  /** Those of `listed` that belong to a member which gossips at another (spare-addresses.ts). */
+  readonly spare: ReadonlySet<string>;
   readonly records: readonly PeerShown[];
   readonly admission: Admission;
   /** As in PolicySettings. The label then counts only where the address is admitted. */
@@ -147,8 +153,7 @@ export function gatherEvidence(sources: EvidenceSources): Evidence[] {
   const rows = named.map((member) => row(member, member));
   const seen = new Set(named.map(({ address }) => address));
   const nameless = (address: string) => row({ name: undefined, address, port: local.port }, undefined);
-  const found = new Set(sources.hosts.filter((host) => host.some((address) => seen.has(address))).flat());
-  for (const address of listed) if (!seen.has(address) && !found.has(address)) rows.push(nameless(address));
+  for (const address of listed) if (!seen.has(address) && !sources.spare.has(address)) rows.push(nameless(address));
   const gone = goneAddresses(others);
   for (const { address, unlabelled } of known.values()) {
     if (unlabelled === undefined || seen.has(address) || listed.has(address) || local.has(address)) continue;
@@ -158,21 +163,15 @@ export function gatherEvidence(sources: EvidenceSources): Evidence[] {
   return rows;
 }
 
-/** A member that gossip last named this long before a full table is not in that table, ms. It is several times what one push/pull may take. */
-const FORGOTTEN_MS = 60_000;
-
-/**
- * Whether a member died and its address is no longer the ring's, as after a reboot: no step can cut it off. Its death may have passed unseen, if the app
- * restarted too. Then the ring's tables no longer have it, and it is silent.
- */
+/** Whether a member died and its address is no longer the ring's, as after a reboot: no step can cut it off. */
 function isGoneForGood(
   member: MemberView,
   listed: ReadonlySet<string>,
   { admission, tableMs }: EvidenceSources,
 ): boolean {
-  const { address, state, foreignLabel, lastSeenMs, lastHeardMs = 0 } = member;
+  const { address, state, foreignLabel } = member;
   if (foreignLabel !== undefined || listed.has(address) || admission.admits(address)) return false;
-  return state === 'dead' || Math.max(lastSeenMs, lastHeardMs) < tableMs - FORGOTTEN_MS;
+  return state === 'dead' || hasVanished(member, tableMs);
 }
 
 function evidenceOf(
@@ -189,7 +188,8 @@ function evidenceOf(
   const unlabelled = record?.unlabelled;
   const admitted = admission.admits(address);
   // Frames from a shared address prove nothing for one member. The answer to a ping does: it comes from the very port that was asked.
-  const ownMs = Math.max(ambiguous ? 0 : ownFrameMs(member, record), ownAnswerMs(probe));
+  const labelMs = Math.max(ambiguous ? 0 : ownFrameMs(member, record), ownAnswerMs(probe));
+  const ownMs = sources.isLabelShared && !admitted ? 0 : labelMs;
   return {
     name: member?.name,
     address,
@@ -201,7 +201,12 @@ function evidenceOf(
     leaving: admitted && sources.isLeaving(address),
     ambiguous,
     foreignLabel: member?.foreignLabel,
-    ownMs: sources.isLabelShared && !admitted ? 0 : ownMs,
+    isOtherPod: member?.isOtherPod,
+    isFormer: member?.isFormer,
+    outside: member?.outside,
+    isMisnamed: member?.isMisnamed,
+    ownMs,
+    showsLabel: ownMs > 0 && nowMs - ownMs <= windowMs,
     unlabelled:
       unlabelled === undefined || unlabelled.count === 0 || nowMs - unlabelled.lastMs > windowMs
         ? undefined
@@ -210,16 +215,6 @@ function evidenceOf(
     fence: sources.fence({ name: member?.name, address, port }),
     fenced: member?.fenced === true,
   };
-}
-
-/** Whether a member is known to be another ring's, so that cutting it off is what a step is for. */
-export function isForeigner({ foreignLabel, quarantined }: Evidence): boolean {
-  return foreignLabel !== undefined || quarantined === true;
-}
-
-/** Whether the fence at a member's address guards another cluster. */
-export function hasForeignFence(shown: Pick<Evidence, 'fence'> | undefined): boolean {
-  return shown?.fence?.outcome === 'unknown' && shown.fence.problem === 'other_cluster';
 }
 
 /** When the address last showed the own label, unless that was before the member came there. */

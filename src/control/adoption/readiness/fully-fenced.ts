@@ -5,8 +5,9 @@
  * nobody else is admitted, and from `label` on every fence labels what its app sends.
  */
 import { STAGE_INDEX } from '../../../core/policy/stage.ts';
-import { type Evidence, isForeigner } from './evidence.ts';
+import type { Evidence } from './evidence.ts';
 import type { Situation } from './situation.ts';
+import { isForeigner } from './standing.ts';
 
 /** How long a fully fenced ring must be seen without unlabelled frames, ms, unless memory.window is shorter: memberlist's push/pull interval. */
 export const QUIET_MS = 30_000;

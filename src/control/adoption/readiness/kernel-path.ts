@@ -2,8 +2,8 @@
 
 import { isLiving } from '../../../core/gossip/members.ts';
 import { type WhenDown, wireLabelMode } from '../../../core/policy/stage.ts';
-import { hasForeignFence, isForeigner } from './evidence.ts';
 import { lately, type Situation } from './situation.ts';
+import { isAtForeignAddress } from './standing.ts';
 import { membersText } from './texts.ts';
 
 /** How long the path stays closed after the fence has rejected a frame, ms. */
@@ -57,8 +57,7 @@ function againstRing(situation: Situation, facts: KernelPathFacts): string | und
   if (!lately(tableMs, situation) || nowMs - tableMs > TABLE_MAX_AGE_MS)
     return 'the fence has not read a member table lately';
   const living = evidence.filter(isLiving);
-  if (facts.hasMergeFindings || living.some((row) => isForeigner(row) || hasForeignFence(row)))
-    return 'foreign members may be in the ring';
+  if (facts.hasMergeFindings || living.some(isAtForeignAddress)) return 'foreign members may be in the ring';
   if (facts.rejectedMs > 0 && nowMs - facts.rejectedMs < CLOSED_AFTER_REJECTION_MS)
     return 'the fence has rejected a frame, or stripped foreigners from one, within the last minute';
   // A sample does not show who comes and goes, so the sources have to.

@@ -1,8 +1,9 @@
 /** Whose DSCP marks arrive, and what the ring would lose without them while a fence is away (docs/hold.md). Pure. */
 
 import { type Stage, wireLabelMode } from '../../../core/policy/stage.ts';
-import { type Evidence, isForeigner } from './evidence.ts';
+import type { Evidence } from './evidence.ts';
 import type { Situation } from './situation.ts';
+import { isForeigner } from './standing.ts';
 
 /** What it can cost that a member's marks do not arrive. A closed list. */
 export const MARK_LOSSES = [

@@ -13,11 +13,12 @@ import {
   type Stage,
   wireLabelMode,
 } from '../../../core/policy/stage.ts';
-import { type Evidence, hasForeignFence, isForeigner, type ProbeLeg } from './evidence.ts';
+import type { Evidence, ProbeLeg } from './evidence.ts';
 import { isFullyFenced, QUIET_MS, withoutEarlierFrames } from './fully-fenced.ts';
 import { exposedByStep } from './marks.ts';
 import { lossAt, rejectedText } from './rejected-traffic.ts';
 import { lately, type Situation, whyUnreadable } from './situation.ts';
+import { hasForeignFence, isForeigner } from './standing.ts';
 import { FENCE_PROBLEM_TEXTS, fenceSuffix, membersText, quotedLabel, spanText, whoText, withAge } from './texts.ts';
 
 /** `unknown`: evidence is missing. It never counts as safe. */

@@ -21,7 +21,8 @@ import type { StreamShieldLimits } from '../../../core/policy/shield.ts';
 import { STAGE_INDEX, type Stage } from '../../../core/policy/stage.ts';
 import type { DatagramSizes } from '../../../core/protocol/label.ts';
 import { MALFORMED_REASONS } from '../../../core/protocol/reason.ts';
-import { type Evidence, isForeigner, type PeerShown } from './evidence.ts';
+import type { Evidence, PeerShown } from './evidence.ts';
+import { isForeigner } from './standing.ts';
 
 /** `label_over_mtu`: the fence would pass the datagram, in fragments, which many networks drop. */
 type Reason = RejectReason | 'label_over_mtu';

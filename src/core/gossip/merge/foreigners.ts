@@ -5,7 +5,7 @@
 import { sameBytes } from '../../protocol/label.ts';
 import type { AddressRules } from '../address-rules.ts';
 import { BoundedTable } from '../bounded.ts';
-import { endpointKey, type FrameSource, isForeignGossip, type Tuple, tupleKey } from '../gossip.ts';
+import { endpointKey, type FrameSource, instanceIds, isForeignGossip, type Tuple, tupleKey } from '../gossip.ts';
 import { isLiving, type Members } from '../members.ts';
 import { ANY_PORT, type SenderTable } from '../senders.ts';
 import type { MergeWatch } from './alarms.ts';
@@ -128,6 +128,23 @@ export class Foreigners {
   labelOf(member: Tuple, nowMs: number): Uint8Array | undefined {
     const { foreign, merge } = this.#options;
     return foreign.size === 0 ? undefined : merge.foreignLabel(tupleKey(member), nowMs);
+  }
+
+  /** The labels of other clusters' members and of their dskit instances, by "address name". Either of the two alone may be ours too. */
+  labelsByPlace(nowMs: number): ReadonlyMap<string, Uint8Array> {
+    const { members, foreign, merge } = this.#options;
+    const labels = new Map<string, Uint8Array>();
+    if (foreign.size === 0) return labels;
+    const ours = new Set(members.living().flatMap((one) => (this.labelOf(one, nowMs) ? [] : one.address)));
+    for (const { name, address, label, own } of this.tuples(nowMs)) {
+      const member = members.get(name);
+      const isMember = member?.address === address;
+      // Another cluster's gossip may name members of ours, which the fence does not know yet during the warm-up.
+      if (own || (!isMember && merge.warmingUp(nowMs))) continue;
+      if (isMember && this.labelOf(member, nowMs) !== undefined) labels.set(`${address} ${name}`, label);
+      if (!ours.has(address)) for (const id of instanceIds(name)) labels.set(`${address} ${id}`, label);
+    }
+    return labels;
   }
 
   /** All members that were named under a foreign label. */

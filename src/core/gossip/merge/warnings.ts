@@ -1,7 +1,7 @@
 /** Lists the members and dskit instances that look foreign without proof. */
 import type { IdentityRules, Outside } from '../../policy/admission.ts';
 import type { FrameSource } from '../gossip.ts';
-import type { ForeignInstances, KvInstance } from '../instances.ts';
+import { type ForeignInstances, HEARTBEAT_MS, type KvInstance } from '../instances.ts';
 import type { Member } from '../members.ts';
 
 /** A member or instance that has looked foreign for longer than the grace period. That is a suspicion of a merge, not proof. */
@@ -25,12 +25,6 @@ export interface MergeWarning {
   /** Whether it is an instance that comes from another ring (KvInstance). */
   readonly fromOtherRing?: boolean;
 }
-
-/**
- * An instance whose heartbeat is older than this, in ms, is a leftover and not a newcomer. dskit's ring HeartbeatTimeout is 1 minute by
- * default, and apps set up to 10.
- */
-const HEARTBEAT_MS = 10 * 60_000;
 
 interface WarningOptions {
   /** The rules by which `outside` was found. */

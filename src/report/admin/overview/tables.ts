@@ -1,8 +1,8 @@
 /** The tables of a ring: members, peers and rejections. */
 
 import { groups } from '../../../base/process/group-by.ts';
-import { hasForeignFence } from '../../../control/adoption/readiness/evidence.ts';
 import type { Objection } from '../../../control/adoption/readiness/readiness.ts';
+import { hasForeignFence } from '../../../control/adoption/readiness/standing.ts';
 import type { JudgedMember } from '../../../control/ring/members.ts';
 import { heardMs } from '../../../control/ring/report.ts';
 import type { RejectionRow as Rejected } from '../../../control/telemetry/recent-rejections.ts';

@@ -57,7 +57,7 @@ t.test('members that died at addresses which are no longer listed are no evidenc
     tableMs: NOW_MS,
     members: ring.members(NOW_MS),
     listed: ['10.9.0.5'],
-    hosts: [],
+    spare: new Set(),
     records: [],
     isLeaving: () => false,
     probe: () => undefined,

@@ -52,6 +52,7 @@ export function row(change: Partial<Evidence> = {}): Evidence {
     ambiguous: false,
     foreignLabel: undefined,
     ownMs: NOW_MS - SECOND_MS,
+    showsLabel: NOW_MS - (change.ownMs ?? NOW_MS) <= WINDOW_MS,
     unlabelled: undefined,
     probe: probe(LEG.answered),
     fence: fenceAt('label'),

@@ -53,7 +53,7 @@ function gather(change: Partial<EvidenceSources>) {
     tableMs: NOW_MS - SECOND_MS,
     members: [],
     listed: [],
-    hosts: [],
+    spare: new Set(),
     records: [],
     admission: createAdmission(RULES),
     isLeaving: (address) => address === '10.0.0.2' || address === '192.0.2.1',
@@ -129,12 +129,9 @@ t.test('what DNS lists counts too, under our own port', async (t) => {
   });
   matches(t, rows[3], { admitted: false, leaving: false });
 
-  const hosts = [
-    ['10.0.0.1', 'fd00::1'],
-    ['10.0.0.9', 'fd00::9'],
-  ];
-  const dual = gather({ members, listed: ['10.0.0.1', 'fd00::1', '10.0.0.9', 'fd00::9'], hosts });
-  t.strictSame(names(dual), ['a', '10.0.0.9', 'fd00::9'], 'a host with two addresses is seen at one of them');
+  const spare = new Set(['fd00::1', 'fd00::9']);
+  const dual = gather({ members, listed: ['10.0.0.1', 'fd00::1', '10.0.0.9', 'fd00::9'], spare });
+  t.strictSame(names(dual), ['a', '10.0.0.9'], 'a host with two addresses is seen at one of them');
 });
 
 t.test('addresses of neither kind count while they send unlabelled frames, where they are admitted', async (t) => {

@@ -1,0 +1,35 @@
+/** A dual-stack member is listed with two addresses and gossips at one. The other is spare: no member is expected, pinged or missed there. Pure. */
+import { isLiving, type MemberView } from '../../../core/gossip/members.ts';
+
+interface ListedRing {
+  readonly listed: readonly string[];
+  /** The addresses of each host that is known to have several. The API server says that of pods, and DNS does not. */
+  readonly hosts: readonly (readonly string[])[];
+  readonly members: readonly Pick<MemberView, 'address' | 'state' | 'outside'>[];
+  readonly local: { has(address: string): boolean };
+  /** The last result. */
+  readonly before: ReadonlySet<string>;
+}
+
+const isV6 = (address: string) => address.includes(':');
+
+/**
+ * DNS does not say which A and AAAA records belong together. Its addresses of the family in which no member gossips are spare if it lists our own host in
+ * both families, and there are no more of them than of the other. A surplus may be a member with one address, so it makes no further address spare.
+ */
+export function spareAddresses({ listed, hosts, members, local, before }: ListedRing): ReadonlySet<string> {
+  if (listed.every(isV6) || !listed.some(isV6)) return new Set();
+  const inUse = new Set(members.filter(isLiving).map(({ address }) => address));
+  const families = new Set(members.filter((one) => isLiving(one) && !one.outside).map(({ address }) => isV6(address)));
+  const usesV6 = families.has(true) && !families.has(false);
+  const isOfRingFamily = (address: string) => isV6(address) === usesV6;
+  const ofPods = hosts.flatMap((host) => {
+    const used = host.find((address) => inUse.has(address)) ?? host.find(isOfRingFamily) ?? host[0];
+    return host.filter((address) => address !== used && !inUse.has(address));
+  });
+  const isListedTwice = new Set(listed.filter((address) => local.has(address)).map(isV6)).size === 2;
+  if (families.size !== 1 || !isListedTwice) return new Set(ofPods);
+  const others = listed.filter((address) => !isOfRingFamily(address));
+  const hasSurplus = others.length > new Set([...listed, ...inUse].filter(isOfRingFamily)).size;
+  return new Set([...ofPods, ...others.filter((address) => !hasSurplus || before.has(address))]);
+}
