@@ -94,7 +94,10 @@ export function vetoOfLateJoin(here: Half, there: Half, facts: JoinFacts, otherL
   ];
   const [ofApp, ofPeer] = [vetoesIn(here), vetoesIn(there)];
   const isAppInRing = oursIn(here).length > oursIn(there).length;
-  return firstNew(ofPeer, ofApp) ?? (isAppInRing ? undefined : firstNew(ofApp, ofPeer));
+  // An instance stays until somebody forgets it, so the ring's would keep a lone app out for good.
+  const isAppJoining = here.members.length === 1 && oursIn(there).length > 1;
+  const brought = isAppJoining ? ofPeer.filter(({ key }) => key === undefined) : ofPeer;
+  return firstNew(brought, ofApp) ?? (isAppInRing ? undefined : firstNew(ofApp, ofPeer));
 }
 
 function firstNew(brought: readonly Veto[], had: readonly Veto[]): Veto | undefined {

@@ -26,7 +26,7 @@ type Rows = readonly PushPullNode[];
 
 export interface LateJoinsOptions {
   readonly clock: Clock;
-  readonly joins: Pick<OpenJoins, 'all' | 'close'>;
+  readonly joins: Pick<OpenJoins, 'all' | 'close' | 'renew'>;
   /** The gossip port. */
   readonly port: number;
   /** The addresses that are worth a try, because DNS or the API server lists them for the ring. That does not prove who has them. */
@@ -94,6 +94,8 @@ export function createLateJoins(options: LateJoinsOptions): LateJoins {
     attempt.dueMs = clock.now() + (attempt.tries < QUICK_TRIES ? attempt.pauseMs : SLOW_PAUSE_MS);
     attempt.pauseMs = Math.min(PAUSE_MAX_MS, 2 * attempt.pauseMs);
     if (attempt.outcome === 'joined') joins.close(join.address);
+    // A veto may last until a person acts.
+    if (typeof attempt.outcome !== 'string') joins.renew(join.address, clock.now());
   };
   const look = () => {
     cancel = clock.after(untilMultiple(clock, LOOK_EVERY_MS), look);

@@ -8,6 +8,7 @@ import { escapeBytes } from '../../core/protocol/codec/text.ts';
 import { standingsOf } from '../adoption/readiness/standing.ts';
 import type { FenceState } from '../fence/state.ts';
 import type { JudgedMember } from './members.ts';
+import { isBehindOtherFence, isPresent } from './members.ts';
 
 /** Names are as gossip has them, and not escaped. */
 export interface Split {
@@ -90,7 +91,7 @@ export function disputedAmong(
 ): ReadonlyMap<JudgedMember, string> {
   const disputed = new Map<JudgedMember, string>();
   for (const judged of members) {
-    if (judged.belongs !== 'unknown' || judged.standing.is === 'former' || !isLiving(judged.member)) continue;
+    if (judged.belongs !== 'unknown' || !isPresent(judged)) continue;
     const label = claims.get(tupleKey(judged.member));
     if (label !== undefined) disputed.set(judged, escapeBytes(label));
   }
@@ -105,9 +106,7 @@ interface Suspicions {
 
 /** How many members and instances the verdict "Foreign members may be in" names. */
 export function countSuspects({ members, warnings, disputed }: Suspicions): number {
-  const guarded = members.filter(
-    ({ member, standing }) => isLiving(member) && standing.is === 'unknown' && standing.why === 'other_fence',
-  );
+  const guarded = members.filter(isBehindOtherFence);
   const doubted = [...guarded, ...disputed.keys()].map(({ member }) => member);
   return new Set([...warnings, ...doubted].map(({ name }) => name)).size;
 }

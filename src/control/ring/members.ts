@@ -3,7 +3,13 @@
 import { tupleKey } from '../../core/gossip/gossip.ts';
 import { isLiving, type MemberView } from '../../core/gossip/members.ts';
 import type { Evidence } from '../adoption/readiness/evidence.ts';
-import { type Belonging, belongingOf, type Standing, standingOf } from '../adoption/readiness/standing.ts';
+import {
+  type Belonging,
+  belongingOf,
+  hasForeignFence,
+  type Standing,
+  standingOf,
+} from '../adoption/readiness/standing.ts';
 import type { FenceState } from '../fence/state.ts';
 
 export interface JudgedMember extends Belonging {
@@ -81,4 +87,14 @@ export function countLiving(members: readonly JudgedMember[]): Record<Belonging[
   const counts = { own: 0, foreign: 0, unknown: 0 };
   for (const { member, belongs } of members) if (isLiving(member)) counts[belongs]++;
   return counts;
+}
+
+/** Whether the member is in the ring now. Gossip may go on calling a former member alive. */
+export function isPresent({ member, standing }: JudgedMember): boolean {
+  return isLiving(member) && standing.is !== 'former';
+}
+
+/** Whether another cluster's fence answers at a present member's address, without the proof that raises the merge alarm. */
+export function isBehindOtherFence(judged: JudgedMember): boolean {
+  return isPresent(judged) && judged.belongs !== 'foreign' && hasForeignFence(judged.shown);
 }

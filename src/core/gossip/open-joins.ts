@@ -63,6 +63,12 @@ export class OpenJoins {
     return contact;
   }
 
+  /** Remembers an open join for another OPEN_JOIN_MS. */
+  renew(address: string, atMs: number): void {
+    const join = this.#joins.get(address);
+    if (join !== undefined) this.#joins.put(address, { ...join, atMs }, false);
+  }
+
   close(address: string): void {
     this.#joins.delete(address);
   }

@@ -2,6 +2,7 @@
 import { groups } from '../../base/process/group-by.ts';
 import type { Evidence } from '../../control/adoption/readiness/evidence.ts';
 import type { Marks } from '../../control/adoption/readiness/marks.ts';
+import { isForeigner } from '../../control/adoption/readiness/standing.ts';
 import { whoText } from '../../control/adoption/readiness/texts.ts';
 import { type FenceState, guardsOutbound, otherPortsNote } from '../../control/fence/state.ts';
 import { hasOddApp } from '../../control/ring/findings.ts';
@@ -69,6 +70,10 @@ export function problemsOf(fence: FenceState, { notReady }: FenceSurroundings): 
     inspection.keysMismatch() === true && found('keys_wrong', mismatchText(inspection.peerWithFittingKey()), ''),
     mismatch !== undefined && found('app_label_differs', mismatch),
     failedJoins.length > 0 && found('join_needs_keys', failedJoins),
+    ...adoption
+      .vetoedJoins()
+      .slice(0, PEERS_MAX)
+      .map((join) => found('join_vetoed', join, join.address)),
   ]);
 }
 
@@ -89,7 +94,7 @@ function warningsOf(fence: FenceState, { gateway }: FenceSurroundings): Candidat
 }
 
 function ownMembers({ evidence }: FenceState['adoption']): readonly Evidence[] {
-  return evidence.evidence().filter(({ foreignLabel }) => foreignLabel === undefined);
+  return evidence.evidence().filter((row) => !isForeigner(row));
 }
 
 function halfLabelled({ adoption }: FenceState): Finding | false {

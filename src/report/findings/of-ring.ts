@@ -1,8 +1,5 @@
-/** Is the ring isolated? The findings that can be its headline, from what its fences in this process have seen. */
-import { hasForeignFence } from '../../control/adoption/readiness/standing.ts';
 import { foreignAmong, type OddInstance } from '../../control/ring/findings.ts';
-import type { JudgedMember } from '../../control/ring/members.ts';
-import { isLiving } from '../../core/gossip/members.ts';
+import { isBehindOtherFence, isPresent, type JudgedMember } from '../../control/ring/members.ts';
 import { whyText } from '../../core/gossip/seals.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -17,7 +14,7 @@ type Living = readonly JudgedMember[];
 /** Never empty. Gaps in what is known are reported only while no fault explains them. */
 export function gossipFindings(reading: RingReading): Finding[] {
   const { cluster: ring, doubt, fences } = reading;
-  const living = reading.members.filter(({ member }) => isLiving(member));
+  const living = reading.members.filter(isPresent);
   const [bypass] = fences.flatMap(({ bypass }) => bypass ?? []);
   const faults = ranked([
     merged(reading, living) ?? foreignInstances(reading) ?? suspected(reading, living),
@@ -59,7 +56,7 @@ function foreignInstances(reading: RingReading): Finding | undefined {
 
 /** There is a sign of a merge, but no proof. */
 function suspected({ cluster, warnings, disputed }: RingReading, living: Living): Finding | undefined {
-  const guarded = living.filter(({ shown }) => hasForeignFence(shown));
+  const guarded = living.filter(isBehindOtherFence);
   if (warnings.length + guarded.length + disputed.size === 0) return undefined;
   return found('merge_suspected', {
     ring: cluster,
@@ -100,7 +97,9 @@ function blind({ cluster: ring, fences }: RingReading, living: Living): Finding 
 
 /** Members or dskit's instances break the admission rules, and no warning stands yet. */
 function outsideRules({ cluster: ring, oddInstances }: RingReading, living: Living): Finding | undefined {
-  const members = living.filter(({ belongs, member }) => belongs === 'unknown' && member.outside !== undefined);
+  const members = living.filter(
+    ({ standing }) => standing.is === 'outside' || (standing.is === 'foreign' && standing.by === 'pod'),
+  );
   if (members.length > 0) return found('outside_rules', { ring, what: 'members', who: namesOf(members) });
   const instances = oddInstances.filter(({ kind }) => kind === 'outside');
   return instances.length > 0 ? found('outside_rules', { ring, what: 'instances', who: idsOf(instances) }) : undefined;
@@ -108,7 +107,7 @@ function outsideRules({ cluster: ring, oddInstances }: RingReading, living: Livi
 
 /** Some members are not proven to belong. */
 function unproven({ cluster, fences, lowest, nowMs }: RingReading, living: Living): Finding | undefined {
-  const unknown = living.filter(({ belongs }) => belongs === 'unknown');
+  const unknown = living.filter(({ standing }) => standing.is === 'unknown');
   if (unknown.length === 0) return undefined;
   const facts = { ring: cluster, who: namesOf(unknown), living: living.length };
   // At enforce they were named under the ring's label, and not every join should put the ring in doubt.

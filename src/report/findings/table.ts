@@ -3,8 +3,9 @@
  * of-process.ts or leader/ring-findings.ts), and run `npm run docs`. Codes are part of the API.
  */
 import { spanText } from '../../control/adoption/readiness/texts.ts';
+import type { VetoedJoin } from '../../control/identity/late-joins.ts';
 import type { Stage } from '../../core/policy/stage.ts';
-import { shellWord } from '../../core/protocol/codec/text.ts';
+import { escapeText, shellWord } from '../../core/protocol/codec/text.ts';
 import type { FindingAlert, FindingRow, Headline } from './row.ts';
 import { asSentence, figure, nameList, sentences, some, withFullStop } from './words.ts';
 
@@ -422,6 +423,23 @@ const ROWS = {
     remedy: "Correct `app.sends`, or the app's label.",
     title: 'WRONG SETTINGS',
     say: withFullStop,
+  },
+  join_vetoed: {
+    level: 'problem',
+    alert: alert('JoinPending', 'warning'),
+    summary: 'A join failed before both members had their fences, and making up for it might merge two rings.',
+    remedy:
+      "If this lasts, turn quarantine on, or forget a foreign instance on the app's ring page. If the entry is yours, correct the admission rules.",
+    title: 'A JOIN WAITS',
+    say({ address, veto }: VetoedJoin, remedy: string) {
+      const what = `${veto.key === undefined ? 'member' : 'instance'} ${escapeText(veto.name)}`;
+      const why = {
+        foreign: 'belongs to another ring',
+        misnamed: 'matches none of admit.names',
+        not_admitted: 'is outside of the admission rules',
+      }[veto.code];
+      return `the fence does not make up for a failed join with ${address}, because one side lists the ${what}, which ${why}. ${remedy}`;
+    },
   },
   join_needs_keys: {
     level: 'problem',

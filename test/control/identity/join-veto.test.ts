@@ -6,10 +6,14 @@ import type { Table } from '../../../src/control/identity/join-veto.ts';
 import { createLateJoins } from '../../../src/control/identity/late-joins.ts';
 import { rejoin } from '../../../src/control/identity/rejoin.ts';
 import { createQuarantine } from '../../../src/core/gossip/merge/quarantine.ts';
+import { OPEN_JOIN_MS } from '../../../src/core/gossip/open-joins.ts';
 import { createGossipView } from '../../../src/core/gossip/view.ts';
 import type { PushPullNode } from '../../../src/core/protocol/messages.ts';
+import { problemsOf } from '../../../src/report/findings/of-fence.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { alive, foreignFrame, row, START_MS } from '../../core/gossip/frames.ts';
+import { matches } from '../../matches.ts';
+import { fenceState } from '../fence/state-kit.ts';
 
 const [APP, PEER, INSIDE, OUTSIDE] = ['10.0.0.0', '10.0.0.1', '10.0.1.1', '10.9.1.1'];
 
@@ -55,6 +59,8 @@ function joins({
   });
   gossip.message(foreignFrame('dev'), alive(...claimed));
   const clock = createFakeClock();
+  const refused = { atMs: clock.now(), peer: { address: PEER, port: 7946 } };
+  gossip.openJoins.frame(foreignFrame(otherLabel ?? '', { ...refused, labelState: otherLabel ? 'foreign' : 'none' }));
   let sent = 0;
   const answer = async (entries: Entry[], told: readonly PushPullNode[]): Promise<Table> => {
     sent += told.length;
@@ -76,18 +82,15 @@ function joins({
       isAdmitted: (address: string) => address.startsWith('10.0.'),
     }),
   };
-  const introduces = async () => {
+  const introduces = async (stepMs = 500) => {
     sent = 0;
-    for (let i = 0; i < 40; i++) await nextTurn().then(() => clock.pass(500));
+    for (let i = 0; i < 40; i++) await nextTurn().then(() => clock.pass(stepMs));
     return sent > 0;
   };
   const late = createLateJoins({
     ...common,
     toApp: (_, rows) => toApp(rows),
-    joins: {
-      all: () => [{ address: PEER, transport: 'dskit', atMs: 0, ...(otherLabel && { otherLabel }) }],
-      close() {},
-    },
+    joins: gossip.openJoins,
     quarantine: () => (isQuarantining ? createQuarantine(gossip.quarantineRules(START_MS)) : undefined),
     listed: () => [PEER],
     isProven: async () => true,
@@ -144,11 +147,19 @@ t.test('a late join says what it waits for, and goes on once that is gone', asyn
   const there = [LEAKED];
   const { late, byRepair, introduces } = joins({ there });
   await byRepair();
+  t.notOk(await introduces(OPEN_JOIN_MS / 20), 'it outlasts other open joins');
   t.strictSame(late.vetoed(), [
     { address: PEER, veto: { code: 'foreign', name: 'dev-0', address: INSIDE, key: 'ring' } },
   ]);
+  const { fence } = fenceState({ adoption: { vetoedJoins: late.vetoed } });
+  matches(t, problemsOf(fence, { notReady: () => [] }), [
+    {
+      code: 'join_vetoed',
+      text: /with 10.0.0.1, because one side lists the instance dev-0, which belongs to another ring/,
+    },
+  ]);
   there.pop();
-  t.ok(await introduces());
+  t.ok(await introduces(5_000));
   t.strictSame(late.vetoed(), []);
 });
 
@@ -163,10 +174,11 @@ const HARMLESS: Record<string, Scene> = {
   'an instance under the label that an update gave it': {
     there: [instance('prod-7', OUTSIDE)],
     claimed: ['prod-7', OUTSIDE],
-    otherLabel: '646576',
+    otherLabel: 'dev',
   },
   'instances that are named unlike their members': { there: [instance('i1', PEER), instance('i7', OUTSIDE)] },
   'what the fence strips': { there: [FOREIGNER, LEAKED], isQuarantining: true },
+  "an instance that the peer's ring has already": { there: [row('prod-2', 'alive', '10.0.0.2'), LEAKED] },
   'what both sides have': { here: [LEAKED], there: [LEAKED] },
   'what the ring has already': { here: [row('prod-2', 'alive', '10.0.0.2'), LEAKED] },
 };

@@ -1,6 +1,7 @@
 import t from 'tap';
 import type { FrameSource } from '../../../src/core/gossip/gossip.ts';
 import { OPEN_JOIN_MS, OpenJoins } from '../../../src/core/gossip/open-joins.ts';
+import { frame } from './frames.ts';
 
 const stream = (change: Partial<FrameSource>): FrameSource => ({
   ...{ atMs: 1_000, direction: 'inbound', transport: 'dskit', kind: 'stream', labelState: 'none' },
@@ -48,4 +49,12 @@ t.test("a peer's join is unanswered until the app writes a table", async (t) => 
   joins.join(stream({}));
   joins.tableRead(stream({ answer: true }));
   t.equal(joins.takeUnanswered(), undefined);
+});
+
+t.test('a renewed join lasts longer, and a closed one is not renewed', async (t) => {
+  const joins = new OpenJoins();
+  const refused = frame({ rejected: true, kind: 'stream' });
+  joins.frame(refused);
+  for (const address of [refused.peer.address, '10.9.9.9']) joins.renew(address, refused.atMs + 1);
+  t.equal(joins.all(refused.atMs + OPEN_JOIN_MS + 1).length, 1);
 });

@@ -21,15 +21,16 @@ export function spareAddresses({ listed, hosts, members, local, before }: Listed
   if (listed.every(isV6) || !listed.some(isV6)) return new Set();
   const inUse = new Set(members.filter(isLiving).map(({ address }) => address));
   const families = new Set(members.filter((one) => isLiving(one) && !one.outside).map(({ address }) => isV6(address)));
-  const usesV6 = families.has(true) && !families.has(false);
-  const isOfRingFamily = (address: string) => isV6(address) === usesV6;
+  const usesV6 = families.has(true);
+  const isOfRingFamily = (address: string) => families.size === 1 && isV6(address) === usesV6;
   const ofPods = hosts.flatMap((host) => {
     const used = host.find((address) => inUse.has(address)) ?? host.find(isOfRingFamily) ?? host[0];
     return host.filter((address) => address !== used && !inUse.has(address));
   });
   const isListedTwice = new Set(listed.filter((address) => local.has(address)).map(isV6)).size === 2;
   if (families.size !== 1 || !isListedTwice) return new Set(ofPods);
-  const others = listed.filter((address) => !isOfRingFamily(address));
+  const named = new Set(members.map(({ address }) => address));
+  const others = listed.filter((address) => !isOfRingFamily(address) && !named.has(address));
   const hasSurplus = others.length > new Set([...listed, ...inUse].filter(isOfRingFamily)).size;
   return new Set([...ofPods, ...others.filter((address) => !hasSurplus || before.has(address))]);
 }

@@ -4,6 +4,7 @@ import { groups } from '../../../base/process/group-by.ts';
 import type { Objection } from '../../../control/adoption/readiness/readiness.ts';
 import { hasForeignFence } from '../../../control/adoption/readiness/standing.ts';
 import type { JudgedMember } from '../../../control/ring/members.ts';
+import { isBehindOtherFence } from '../../../control/ring/members.ts';
 import { heardMs } from '../../../control/ring/report.ts';
 import type { RejectionRow as Rejected } from '../../../control/telemetry/recent-rejections.ts';
 import { isLiving } from '../../../core/gossip/members.ts';
@@ -54,8 +55,7 @@ function membersOf(ring: RingReading, against: readonly Objection[], rowsMax: nu
   const objected = new Set(against.map(keyOf));
   const marked = ring.members.map((judged): MarkedMember => {
     const key = keyOf(judged.member);
-    const doubtful =
-      warned.has(key) || ring.disputed.has(judged) || (isLiving(judged.member) && hasForeignFence(judged.shown));
+    const doubtful = warned.has(key) || ring.disputed.has(judged) || isBehindOtherFence(judged);
     const inTheWay = cut.has(key) ? 'cut' : objected.has(key) ? 'unknown' : null;
     return { judged, order: naturalKey(key), doubtful: doubtful && judged.belongs !== 'foreign', inTheWay };
   });

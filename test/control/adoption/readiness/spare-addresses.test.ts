@@ -21,6 +21,11 @@ t.test('an address that may be the only one of a member is not spare', async (t)
   t.strictSame(spare([A4, A6, B6, C4], [A4, B6]), [], 'members gossip in both families');
   t.strictSame(spare([A4, A6, B4, B6], []), [], 'no member is known');
   t.strictSame(spare([A4, A6, B4, B6, C6], [A4, B4], { before: new Set([A6, B6]) }), [A6, B6], 'a surplus');
+  const members = [
+    { address: A4, state: 'alive', outside: undefined },
+    { address: C6, state: 'dead', outside: undefined },
+  ] as const;
+  t.strictSame(spare([A4, A6, B4, C6], [], { members }), [A6], 'gossip had a member there');
 });
 
 t.test('a pod counts at the address that gossip names, or else in the family of the ring', async (t) => {
@@ -28,6 +33,7 @@ t.test('a pod counts at the address that gossip names, or else in the family of 
     [B4, B6],
     [C6, C4],
   ];
-  t.strictSame(spare(hosts.flat(), [A4, B6], { hosts }), [B4, C6]);
+  t.strictSame(spare(hosts.flat(), [A4, B6], { hosts }), [B4, C4]);
+  t.strictSame(spare(hosts.flat(), [], { hosts }), [B6, C4], 'at its first address while no member is known');
   t.strictSame(spare(hosts.flat(), [A6], { hosts }), [B4, C4]);
 });

@@ -394,3 +394,13 @@ t.test('rows are bounded, and the foreigner is among them', async (t) => {
   t.equal(members.rows[3]?.name, 'prod-2', 'before prod-10');
   matches(t, verdict.text, containing('1 of its 2,001 members'));
 });
+
+t.test("a pod's run before a reboot is no suspect, although another ring's fence has its address now", async (t) => {
+  const fence = fedFence({ members: 2 });
+  fence.hear(alive('prod-1-0123abcd', '10.0.0.7'));
+  fence.reports.set('prod-1-0123abcd', { outcome: 'unknown', problem: 'other_cluster', atMs: fence.context.now() });
+  fence.inspection.gossip?.setIdentity({ cidrs: [], names: [], dns: ['10.0.0.0', '10.0.0.1'] });
+  matches(t, await verdictOf(fence), /^unsure: Foreign members may be in/);
+  fence.pass(120_000);
+  matches(t, await verdictOf(fence), /^own/);
+});
