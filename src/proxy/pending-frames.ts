@@ -42,8 +42,8 @@ export const PROBE_WAIT_MS = 50;
 const REMEMBERED_MAX = 4_096;
 
 /** Whether asking about a peer can help: DNS names are configured, or members can be asked by name. */
-export function canAsk({ byDns, asksMembers }: Pick<AdmissionRules, 'byDns' | 'asksMembers'>): boolean {
-  return byDns || asksMembers;
+export function canAsk({ byListing, asksMembers }: Pick<AdmissionRules, 'byListing' | 'asksMembers'>): boolean {
+  return byListing || asksMembers;
 }
 
 export interface PendingFramesOptions {

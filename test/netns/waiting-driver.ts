@@ -26,7 +26,7 @@ const rulesWith = (dns: readonly string[]): FenceRules => ({
     unterminatedTls: 'reject',
     shield: true,
   },
-  admission: { ...NO_ADMISSION_RULES, byDns: true, dns },
+  admission: { ...NO_ADMISSION_RULES, byListing: true, dns },
   starting: false,
 });
 

@@ -349,7 +349,7 @@ function scene(stage: Stage, starting = false): Scene {
   const made = makeContext({ stage });
   const asked: UnclearPeer[] = [];
   const offered: string[] = [];
-  const named = (dns: readonly string[]) => createAdmission({ ...NO_ADMISSION_RULES, byDns: true, dns });
+  const named = (dns: readonly string[]) => createAdmission({ ...NO_ADMISSION_RULES, byListing: true, dns });
   let admission = named([]);
   let isStarting = starting;
   let { snapshot } = made.context;

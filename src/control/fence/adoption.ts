@@ -301,6 +301,6 @@ function watchFallbacks(fence: FenceParts, evidence: FenceEvidence): () => void 
   const left = createPeerLog(name, words, (fields, message) => fence.say('info', message, fields));
   return () => {
     fallen.look(evidence.fallbacks(), clock.now());
-    left.look(evidence.leftDns(), clock.now());
+    left.look(evidence.leftListing(), clock.now());
   };
 }

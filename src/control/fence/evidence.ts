@@ -12,13 +12,13 @@ import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import type { KnownAddresses } from '../../proxy/contract.ts';
 import { isAlone } from '../adoption/readiness/alone.ts';
 import {
-  createDnsLeavers,
+  createListingLeavers,
   type Evidence,
   type Fallback,
   type FenceReport,
   fallbacksOf,
   gatherEvidence,
-  type LeftDns,
+  type LeftListing,
   type ProbeReport,
   type Target,
 } from '../adoption/readiness/evidence.ts';
@@ -107,7 +107,7 @@ export interface FenceEvidence extends AdoptionEvidence {
 export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   const watchedSinceMs = parts.now();
   const membersEvictedMs = watchGrowth(() => parts.gossip?.evictions().members ?? 0, parts.now);
-  const leavers = createDnsLeavers(parts.memory.windowMs);
+  const leavers = createListingLeavers(parts.memory.windowMs);
   const rejections = new MemberRejections(parts);
   let last: EvidenceSnapshot | undefined;
   let spare: ReadonlySet<string> = new Set();
@@ -150,11 +150,11 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       seen.fallbacks ??= fallbacksOf(records, situation.evidence, (address) => admission.shared(address), situation);
       return seen.fallbacks;
     },
-    leftDns() {
+    leftListing() {
       const seen = look();
       const { evidence, nowMs } = seen.situation;
-      seen.leftDns ??= leavers.isEmpty() ? [] : leavers.sentTo(parts.peers.records(nowMs), evidence, nowMs);
-      return seen.leftDns;
+      seen.leftListing ??= leavers.isEmpty() ? [] : leavers.sentTo(parts.peers.records(nowMs), evidence, nowMs);
+      return seen.leftListing;
     },
     ambiguous() {
       const { records, situation } = look();
@@ -199,7 +199,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
 }
 
 function members({ evidence }: Pick<Situation, 'evidence'>): readonly Evidence[] {
-  return evidence.filter(({ state, inDns }) => state !== undefined || inDns);
+  return evidence.filter(({ state, listed }) => state !== undefined || listed);
 }
 
 /** Whether a member may still be at its address. If it died or left, the address may have a new owner, which must not be pinged. */
@@ -242,7 +242,7 @@ interface EvidenceSnapshot {
   readonly steps: Map<Stage, Step>;
   /** These are computed when they are first asked for, and kept, because anybody may read the admin API as often as they like. */
   fallbacks?: readonly Fallback[];
-  leftDns?: readonly LeftDns[];
+  leftListing?: readonly LeftListing[];
   removable?: Removable;
 }
 
@@ -329,7 +329,7 @@ function takeSnapshot(
     // What an app sends to another port may bypass its fence, and a join through a Service is too rare to be seen soon.
     admitsOnlyPods:
       dns.admitsOnlyPods?.() === true &&
-      [...evidence.filter(({ inDns }) => inDns), ...admission.services].every(({ port }) => port === local.port),
+      [...evidence.filter(({ listed }) => listed), ...admission.services].every(({ port }) => port === local.port),
     labellingSinceMs: labellingSince(past.labellingSinceMs, evidence),
     dnsUnknown: dns
       .sources()

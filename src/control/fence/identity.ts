@@ -187,7 +187,7 @@ function composeKnownMembers(
     windowMs,
     remembering,
     isNamed: (address) => stage() === 'observe' || context.admission().admits(address),
-    byDns: () => fence.config.sources.length > 0,
+    byListing: () => fence.config.sources.length > 0,
     answeredMs: () => admission.answeredMs(),
     call,
     onChange: (temporary) => admission.learn({ temporary }),
@@ -197,9 +197,9 @@ function composeKnownMembers(
     async ask(peer) {
       // DNS has nothing to add about a peer that the rules admit already.
       if (peer.mayHaveLeft === true) return;
-      const byDns = admission.ask(peer);
+      const byListing = admission.ask(peer);
       const byOthers = temporary.ask(peer);
-      await Promise.race([byDns, byOthers.then((isOurs) => (isOurs ? undefined : byDns))]);
+      await Promise.race([byListing, byOthers.then((isOurs) => (isOurs ? undefined : byListing))]);
       if (!context.admission().admits(peer.address)) await byOthers;
     },
     at(address) {

@@ -17,7 +17,7 @@ import type { FenceAdmission } from '../../inputs/discovery/admission.ts';
 import { isWildcard } from '../../proxy/addresses.ts';
 import type { DataPath, FenceContext } from '../../proxy/contract.ts';
 import type { InspectionSkipped } from '../../proxy/inspection/queue.ts';
-import type { Evidence, Fallback, LeftDns } from '../adoption/readiness/evidence.ts';
+import type { Evidence, Fallback, LeftListing } from '../adoption/readiness/evidence.ts';
 import type { Removable, Step } from '../adoption/readiness/readiness.ts';
 import type { Situation } from '../adoption/readiness/situation.ts';
 import { type StageMachine, stageAbove } from '../adoption/stage-guard.ts';
@@ -89,7 +89,7 @@ export interface AdoptionEvidence {
   /** Peers that fell back from the own label to none, the latest first. */
   fallbacks(): readonly Fallback[];
   /** Addresses that left DNS while the app goes on sending to them, the latest first. */
-  leftDns(): readonly LeftDns[];
+  leftListing(): readonly LeftListing[];
   /** How many addresses are known to have several members behind them. */
   ambiguous(): number;
   /** Whether the fence could be taken away. */

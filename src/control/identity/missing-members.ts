@@ -101,7 +101,7 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
 function missingAmong(evidence: readonly Evidence[]): Evidence[] {
   const taken = new Set(evidence.filter(isLiving).map(({ address }) => address));
   const rows = evidence
-    .filter((row) => row.inDns && !taken.has(row.address) && !isAtForeignAddress(row))
+    .filter((row) => row.listed && !taken.has(row.address) && !isAtForeignAddress(row))
     .sort((a, b) => a.namedMs - b.namedMs);
   // Of several former members at one address, the latest counts.
   return [...new Map(rows.map((row) => [row.address, row])).values()];

@@ -26,7 +26,7 @@ interface TemporaryAdmissionOptions {
   /** Whether the rules name the address, or nothing is rejected. */
   isNamed(address: string): boolean;
   /** Whether DNS decides who is admitted. */
-  byDns(): boolean;
+  byListing(): boolean;
   /** When every source had answered for the first time. Undefined until then. */
   answeredMs(): number | undefined;
   readonly call: IdentityProbe;
@@ -105,7 +105,7 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
   return {
     async ask(peer) {
       const { address, reached } = peer;
-      if (!options.byDns() || options.isNamed(address)) return false;
+      if (!options.byListing() || options.isNamed(address)) return false;
       return share(`${address} ${reached}`, () => inquire(peer));
     },
     stop: () => cancel?.(),

@@ -11,7 +11,7 @@ import { lately, whyUnreadable } from '../adoption/readiness/situation.ts';
 import { bypassOf, type FenceState, type KernelPathState, nextStage, readyToAdvance } from '../fence/state.ts';
 import type { KnockReading } from '../telemetry/knock-counts.ts';
 import { REJECTION_ROWS_MAX, type RejectionRow } from '../telemetry/recent-rejections.ts';
-import { hasOddApp } from './findings.ts';
+import { hasOddApp } from './deviations.ts';
 
 export interface FenceReading {
   readonly config: FenceConfig;

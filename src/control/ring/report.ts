@@ -16,8 +16,8 @@ import { type FenceState, foreignAddresses, peerRecords } from '../fence/state.t
 import type { MissingMember } from '../identity/missing-members.ts';
 import type { LabelCount } from '../telemetry/foreign-labels.ts';
 import { alarmKey, warningKey } from '../telemetry/log/ring-log.ts';
+import { disputedAmong, type OddInstance, oddInstancesOf, otherKeysOf, type Split, splitOf } from './deviations.ts';
 import { type FenceReading, readFence } from './fence-reading.ts';
-import { disputedAmong, type OddInstance, oddInstancesOf, otherKeysOf, type Split, splitOf } from './findings.ts';
 import { informedFences, type JudgedMember, joinMembers, judgedMembers } from './members.ts';
 import { nextStepOf, type RingStep } from './next-step.ts';
 

@@ -16,10 +16,10 @@ export interface Cidr {
 export interface AdmissionRules {
   readonly cidrs: readonly Cidr[];
   /** Whether DNS names are configured: then an empty answer admits nobody instead of everybody. */
-  readonly byDns: boolean;
+  readonly byListing: boolean;
   /**
    * Addresses of the last good DNS answers, and those that left an answer within the grace period, as formatAddress writes them. Ignored
-   * without `byDns`.
+   * without `byListing`.
    */
   readonly dns: readonly string[];
   /** Whether name patterns are configured. */
@@ -38,7 +38,7 @@ export interface AdmissionRules {
 
 export const NO_ADMISSION_RULES: AdmissionRules = {
   cidrs: [],
-  byDns: false,
+  byListing: false,
   dns: [],
   byName: false,
   misnamed: [],
@@ -70,11 +70,11 @@ const VERDICTS_MAX = 1_024;
 let revisions = 0;
 
 export function createAdmission(rules: AdmissionRules): Admission {
-  const { cidrs, byDns, asksMembers } = rules;
+  const { cidrs, byListing, asksMembers } = rules;
   const inCidrs = matchCidrs(cidrs);
-  const dns = new Set(byDns ? rules.dns : []);
+  const dns = new Set(byListing ? rules.dns : []);
   const [misnamed, shared, newOwners] = [new Set(rules.misnamed), new Set(rules.shared), new Set(rules.newOwners)];
-  const byAddress = cidrs.length > 0 || byDns;
+  const byAddress = cidrs.length > 0 || byListing;
   const hasRules = byAddress || rules.byName;
   const judge = (address: string): boolean => {
     const canonical = canonicalAddress(address);
@@ -98,7 +98,7 @@ export function createAdmission(rules: AdmissionRules): Admission {
     },
     awaitsDns(address) {
       const canonical = canonicalAddress(address) ?? '';
-      return byDns && cidrs.length === 0 && !dns.has(canonical) && !misnamed.has(canonical);
+      return byListing && cidrs.length === 0 && !dns.has(canonical) && !misnamed.has(canonical);
     },
     shared: (address) => shared.size > 0 && shared.has(canonicalAddress(address) ?? ''),
     hasNewOwner: (address) => newOwners.size > 0 && newOwners.has(canonicalAddress(address) ?? ''),
@@ -182,7 +182,7 @@ export interface Identity {
 }
 
 export function createIdentity({ cidrs, names, dns }: IdentityRules): Identity {
-  const admission = createAdmission({ ...NO_ADMISSION_RULES, cidrs, byDns: dns !== undefined, dns: dns ?? [] });
+  const admission = createAdmission({ ...NO_ADMISSION_RULES, cidrs, byListing: dns !== undefined, dns: dns ?? [] });
   const outsideAddress = (address: string) => !admission.admits(address);
   const outsideName = (name: string) => names.length > 0 && !names.some((pattern) => matchesName(pattern, name));
   return {

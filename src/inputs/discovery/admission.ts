@@ -214,8 +214,8 @@ export class FenceAdmission {
 
   /** Takes another configuration. `rules()` are new when it returns. */
   change(config: AdmissionConfig): void {
-    const { cidrs, byDns } = this.#rules;
-    const before = byDns || cidrs.length > 0 ? cidrs : EVERYONE;
+    const { cidrs, byListing } = this.#rules;
+    const before = byListing || cidrs.length > 0 ? cidrs : EVERYONE;
     const hasOtherPods = !isDeepStrictEqual(config.pods, this.#config.pods);
     this.#config = config;
     if (hasOtherPods && this.#cancel !== undefined) this.#subscribe();
@@ -271,9 +271,9 @@ export class FenceAdmission {
   /** Tells the gossip view which rules members must match. Until every source has answered, no address counts against a member. */
   #updateIdentity(): void {
     const { cidrs, sources, names } = this.#config;
-    const byDns = sources.length === 0 ? {} : { dns: this.#resolver.addresses(), ...LISTED_BY[listingOf(sources)] };
+    const byListing = sources.length === 0 ? {} : { dns: this.#resolver.addresses(), ...LISTED_BY[listingOf(sources)] };
     const isUnknown = sources.length > 0 && !this.#resolver.answered();
-    const identity: IdentityRules = isUnknown ? { cidrs: [], names } : { cidrs, names, ...byDns };
+    const identity: IdentityRules = isUnknown ? { cidrs: [], names } : { cidrs, names, ...byListing };
     if (this.#identity !== undefined && isSame(identity, this.#identity)) return;
     this.#identity = identity;
     this.#options.gossip?.setIdentity(identity);
@@ -292,7 +292,7 @@ export class FenceAdmission {
     const services = this.#resolver.services();
     return {
       cidrs: this.#cidrs,
-      byDns: this.#config.sources.length > 0,
+      byListing: this.#config.sources.length > 0,
       dns: merged([this.#resolver.addresses(), temporary], this.#rules.dns),
       byName: this.#config.names.length > 0,
       misnamed: this.#gossip.misnamed,
@@ -305,8 +305,8 @@ export class FenceAdmission {
 }
 
 function byCidrAlone({ cidrs }: AdmissionConfig): Admission {
-  // `byDns` is set without any address, because an empty list of CIDRs would otherwise admit everyone.
-  return createAdmission({ ...NO_ADMISSION_RULES, cidrs, byDns: true });
+  // `byListing` is set without any address, because an empty list of CIDRs would otherwise admit everyone.
+  return createAdmission({ ...NO_ADMISSION_RULES, cidrs, byListing: true });
 }
 
 /** Whether two sets of rules are the same. Their lists are replaced when they change, so they are compared by identity. */

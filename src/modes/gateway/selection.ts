@@ -183,7 +183,7 @@ function whyNotGuarded(
     if (pods.length === 0) return false;
     // Only the fences look up DNS names, so any pod of the fence's namespace, or of one that the name spells, may be behind one.
     const named = sources.flatMap(({ name }) => [namespace, ...name.toLowerCase().split('.').slice(1)]);
-    const { admits } = createAdmission({ ...NO_ADMISSION_RULES, cidrs, byDns: true });
+    const { admits } = createAdmission({ ...NO_ADMISSION_RULES, cidrs, byListing: true });
     return pods.some(([pod]) => named.includes(pod.namespace) || pod.addresses.some(admits));
   });
   return (

@@ -251,7 +251,7 @@ function reportOf(
     isLiving(member) && shown?.admitted === false && !isForeigner(shown) ? member.address : [],
   );
   const foreign = new Set(ring.fences.flatMap(({ adoption }) => foreignAddressesIn(adoption.evidence.evidence())));
-  const outsiders = report.members.filter(({ member, shown }) => isLiving(member) && shown?.inDns === false);
+  const outsiders = report.members.filter(({ member, shown }) => isLiving(member) && shown?.listed === false);
   const others = report.members.flatMap(({ member, shown }) =>
     isLiving(member) &&
     shown?.fence?.outcome === 'fence' &&

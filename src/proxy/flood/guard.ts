@@ -351,13 +351,13 @@ export function droppable(
   // `observe` rejects nothing, and until the stage is known packets wait for it. A filter knows only one label.
   if (starting || policy.stage === 'observe' || policy.secondLabel !== undefined) return undefined;
   if (policy.stage === 'enforce') return { kind: 'all' };
-  const { cidrs, byDns, dns } = admission;
+  const { cidrs, byListing, dns } = admission;
   // DNS may yet list an unknown peer, so its packets wait for a look-up, and only the addresses that flood are blocked.
   // But a scattered flood uses up the look-ups for unknown peers (pending-frames.ts), so their packets would be
   // rejected without waiting anyway.
-  if ((byDns ? isScattered : cidrs.length > 0) && cidrs.length <= NETWORKS_MAX) {
+  if ((byListing ? isScattered : cidrs.length > 0) && cidrs.length <= NETWORKS_MAX) {
     const networks = cidrs.flatMap(({ address, prefix }) => networkOf(address, prefix) ?? []);
-    const addresses = byDns ? dns.flatMap((address) => parseAddress(address) ?? []) : [];
+    const addresses = byListing ? dns.flatMap((address) => parseAddress(address) ?? []) : [];
     if (fitsFilter(addresses)) return { kind: 'outside', networks, addresses };
   }
   const { admits } = createAdmission(admission);

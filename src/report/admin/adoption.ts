@@ -133,13 +133,13 @@ function livingFirst(a: Evidence, b: Evidence): number {
 /** `belonging`: undefined where gossip names nobody at the address. */
 function showMember(row: Evidence, belonging: Belonging | undefined) {
   const { probe, fence, unlabelled } = row;
-  const { name, address, port, state, inDns, admitted, ambiguous, foreignLabel, ownMs } = row;
+  const { name, address, port, state, listed, admitted, ambiguous, foreignLabel, ownMs } = row;
   return {
     name: name === undefined ? null : escapeText(name),
     address,
     port,
     state: state ?? null,
-    inDns,
+    inDns: listed,
     admitted,
     ambiguous,
     foreignLabel: foreignLabel === undefined ? null : escapeBytes(foreignLabel),

@@ -5,7 +5,7 @@ import type { Marks } from '../../control/adoption/readiness/marks.ts';
 import { isForeigner } from '../../control/adoption/readiness/standing.ts';
 import { whoText } from '../../control/adoption/readiness/texts.ts';
 import { type FenceState, guardsOutbound, otherPortsNote } from '../../control/fence/state.ts';
-import { hasOddApp } from '../../control/ring/findings.ts';
+import { hasOddApp } from '../../control/ring/deviations.ts';
 import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
 import { peerTextOf } from '../../control/telemetry/peer-text.ts';
 import { appLabelMismatch } from '../../core/gossip/app-label.ts';
@@ -87,7 +87,7 @@ function warningsOf(fence: FenceState, { gateway }: FenceSurroundings): Candidat
     config.labelWarning !== undefined && found('suspicious_label', config.labelWarning),
     ...(stage === 'enforce' ? keptOut(fence) : [found('not_protected', stage), halfLabelled(fence)]),
     ...admissionFindings(fence, gateway?.peerText ?? peerTextOf(config.sources)),
-    ...firstPeers(adoption.evidence.leftDns(), (row, more) =>
+    ...firstPeers(adoption.evidence.leftListing(), (row, more) =>
       found('stale_destination', { who: whoText(row), left, agoMs: context.now() - row.leftMs, more }, row.address),
     ),
   ];

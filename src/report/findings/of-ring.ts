@@ -1,4 +1,4 @@
-import { foreignAmong, type OddInstance } from '../../control/ring/findings.ts';
+import { foreignAmong, type OddInstance } from '../../control/ring/deviations.ts';
 import { isBehindOtherFence, isPresent, type JudgedMember } from '../../control/ring/members.ts';
 import { whyText } from '../../core/gossip/seals.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';

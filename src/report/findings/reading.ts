@@ -1,6 +1,6 @@
 /** A ring's report, with what a gateway knows about the addresses in it. */
 
-import type { OddInstance } from '../../control/ring/findings.ts';
+import type { OddInstance } from '../../control/ring/deviations.ts';
 import type { JudgedMember } from '../../control/ring/members.ts';
 import { foreignNameKey, type RingReport } from '../../control/ring/report.ts';
 import type { GatewayState } from '../../control/telemetry/gateway-state.ts';

@@ -5,7 +5,7 @@
 
 import type { StageOrigin } from '../../control/adoption/stage-guard.ts';
 import { canEnter, type FenceState } from '../../control/fence/state.ts';
-import { countSuspects, foreignAmong } from '../../control/ring/findings.ts';
+import { countSuspects, foreignAmong } from '../../control/ring/deviations.ts';
 import { countLiving } from '../../control/ring/members.ts';
 import type { RingReport } from '../../control/ring/report.ts';
 import { countKnocks } from '../../control/telemetry/knock-counts.ts';
@@ -382,7 +382,7 @@ export const METRICS: readonly Metric[] = [
     name: 'ringfence_left_dns_peers',
     type: 'gauge',
     help: 'Addresses that left DNS or admit.pods within the memory window and that the app goes on sending to.',
-    ofFence: ({ fence }) => [one(fence.adoption.evidence.leftDns().length)],
+    ofFence: ({ fence }) => [one(fence.adoption.evidence.leftListing().length)],
     ofRing: DETAIL,
   },
   // What inspection finds; absent while it is off.

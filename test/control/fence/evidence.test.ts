@@ -218,14 +218,14 @@ t.test('whom the app sends to although DNS dropped them', async (t) => {
   const dns = { listed: () => listed, hosts: () => [], isLeaving: () => false, sources: () => [] };
   const { ring, peers, evidence, at } = compose({ dns });
   ring.message(frame(), alive('a-1'));
-  t.strictSame(evidence.leftDns(), []);
+  t.strictSame(evidence.leftListing(), []);
   listed = ['10.0.0.9'];
   at(2_000);
-  t.strictSame(evidence.leftDns(), []);
+  t.strictSame(evidence.leftListing(), []);
   peers.sent(bytes('10.0.0.1'), 7946, START_MS + 2_500);
   at(3_500);
   const times = { leftMs: START_MS + 2_000, lastMs: START_MS + 2_500 };
-  t.strictSame(evidence.leftDns(), [{ name: 'a-1', address: '10.0.0.1', ...times }]);
+  t.strictSame(evidence.leftListing(), [{ name: 'a-1', address: '10.0.0.1', ...times }]);
 });
 
 t.test('rules that were just taken are judged by what they say, not by what was said before', async (t) => {

@@ -52,7 +52,7 @@ t.test('a peer that DNS alone keeps out is told apart', async (t) => {
   const told: Rejection[] = [];
   const sink = { ...ENV.sink, rejection: (_: string, row: Rejection) => void told.push(row) };
   const { context, rules, rejections } = await createFence(t, configOf(), { sink });
-  rules.change({ admission: { ...NO_ADMISSION_RULES, byDns: true, dns: ['10.0.0.1'] } });
+  rules.change({ admission: { ...NO_ADMISSION_RULES, byListing: true, dns: ['10.0.0.1'] } });
   context.onRejection(rejection({ reason: 'peer_not_admitted' }));
   context.onRejection(rejection({ reason: 'label_foreign' }));
   rules.change({ admission: { ...NO_ADMISSION_RULES, byName: true, misnamed: ['10.0.0.9'] } });

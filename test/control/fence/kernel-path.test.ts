@@ -40,7 +40,7 @@ function setUp(kernelPath = true) {
     setRules: async (change: RulesChange) => rules.change(change),
   };
   const path = new KernelPath(fence as unknown as FenceParts, {
-    evidence: { situation: () => situation([row({ inDns: true })], world.change) },
+    evidence: { situation: () => situation([row({ listed: true })], world.change) },
     machine: { stage: () => 'accept', auto: () => world.auto, heldFrom: () => undefined },
   });
   /** Gives whether the rules have the path open afterwards. */

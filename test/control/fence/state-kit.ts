@@ -116,7 +116,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
         evidence: unknown,
         step: (to) => ({ to, readiness: 'safe', against: [], againstTotal: 0, notes: [] }),
         fallbacks: () => [],
-        leftDns: () => [],
+        leftListing: () => [],
         ambiguous: () => 0,
         removable: unknown,
       },

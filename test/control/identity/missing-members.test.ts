@@ -47,12 +47,12 @@ t.test('a listed app that keeps answering from outside is apart, until it joins'
   t.notOk(await pass(APART_AFTER_MS));
   await pass(LOOK_MS);
   t.strictSame(watch.all(), [{ name: 'm-1', address: '10.0.0.1', isApart: true }]);
-  state.rows = [row({ inDns: true })];
+  state.rows = [row({ listed: true })];
   t.strictSame(watch.all(), []);
 });
 
 t.test('an app that is down behind its fence is only missing, and its time counts from its start', async (t) => {
-  const { state, watch, pass } = scene(row({ inDns: true, state: 'dead', fence: fenceAt('enforce') }));
+  const { state, watch, pass } = scene(row({ listed: true, state: 'dead', fence: fenceAt('enforce') }));
   state.answers = () => false;
   await pass(120_000);
   t.strictSame(watch.all(), [{ name: 'm-1', address: '10.0.0.1', isApart: false }]);
@@ -64,13 +64,13 @@ t.test('an app that is down behind its fence is only missing, and its time count
 });
 
 t.test('a member that left may take a while to end', async (t) => {
-  const { pass } = scene(row({ inDns: true, state: 'left' }));
+  const { pass } = scene(row({ listed: true, state: 'left' }));
   t.notOk(await pass(LEFT_APART_AFTER_MS));
   t.ok(await pass(LOOK_MS));
 });
 
 t.test("a new owner of a dead member's address is not taken for it while DNS may lag", async (t) => {
-  const { state, pass } = scene(row({ inDns: true, state: 'dead', fence: undefined }));
+  const { state, pass } = scene(row({ listed: true, state: 'dead', fence: undefined }));
   state.answers = ({ name }) => name === undefined;
   t.notOk(await pass(DNS_AGE_MS + APART_AFTER_MS));
   t.ok(await pass(APART_AFTER_MS), 'later it is the member under a new name');
@@ -91,11 +91,11 @@ t.test(
 
 t.test('members, unlisted addresses, foreigners and new owners are not pinged', async (t) => {
   const { state, pass } = scene(
-    row({ inDns: true }),
-    row({ name: 'former', inDns: true, state: 'dead' }),
-    row({ address: '10.0.0.2', inDns: true, state: 'suspect' }),
+    row({ listed: true }),
+    row({ name: 'former', listed: true, state: 'dead' }),
+    row({ address: '10.0.0.2', listed: true, state: 'suspect' }),
     row({ address: '10.0.0.3', state: 'dead' }),
-    row({ address: '10.0.0.4', inDns: true, state: 'dead', foreignLabel: Buffer.from('dev') }),
+    row({ address: '10.0.0.4', listed: true, state: 'dead', foreignLabel: Buffer.from('dev') }),
     dnsRow({ address: '10.0.0.5', fence: { outcome: 'unknown', problem: 'other_cluster', atMs: NOW_MS } }),
     dnsRow({ address: '10.0.0.66' }),
   );

@@ -21,7 +21,7 @@ function stand() {
   const now = {
     known: known as Remembered | undefined,
     named: false,
-    byDns: true,
+    byListing: true,
     dnsMs: undefined as number | undefined,
     outcome: 'silent' as PingResult['outcome'],
     fenced: false,
@@ -35,7 +35,7 @@ function stand() {
     windowMs: WINDOW_MS,
     remembering: { of: () => now.known, confirm: (address) => confirmed.push(address) },
     isNamed: () => now.named,
-    byDns: () => now.byDns,
+    byListing: () => now.byListing,
     answeredMs: () => now.dnsMs,
     async call(address, members) {
       asked.push(`call ${address}`, ...members.map(({ name, port }) => `${name} ${port}`));
@@ -97,7 +97,7 @@ t.test('without memory a fence speaks for a peer; no single datagram has it aske
 
 t.test('where DNS admits nobody, nobody is asked', async (t) => {
   const it = stand();
-  it.now.byDns = false;
+  it.now.byListing = false;
   t.equal(await it.ask(CALLED), false);
   t.strictSame([it.asked, it.letIn()], [[], []]);
 });

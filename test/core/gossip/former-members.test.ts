@@ -1,6 +1,6 @@
 /** Our own dead members and instances raise no suspicion of a merge, and hide no foreigner. */
 import t from 'tap';
-import { oddInstancesOf } from '../../../src/control/ring/findings.ts';
+import { oddInstancesOf } from '../../../src/control/ring/deviations.ts';
 import { NO_OTHER_PODS } from '../../../src/core/gossip/merge/other-pods.ts';
 import { createGossipView, type GossipViewOptions } from '../../../src/core/gossip/view.ts';
 import { fenceState } from '../../control/fence/state-kit.ts';

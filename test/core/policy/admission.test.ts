@@ -26,15 +26,15 @@ const rules = (...texts: string[]) => admission({ cidrs: cidrsOf(texts) });
 const admission = (some: Partial<AdmissionRules>) => createAdmission({ ...NO_ADMISSION_RULES, ...some });
 
 t.test('DNS names an address as a CIDR does, and an empty answer is not everyone', async (t) => {
-  const both = admission({ cidrs: cidrsOf(['192.0.2.0/24']), byDns: true, dns: ['10.0.0.1', 'fd00::1'] });
+  const both = admission({ cidrs: cidrsOf(['192.0.2.0/24']), byListing: true, dns: ['10.0.0.1', 'fd00::1'] });
   for (const inside of ['192.0.2.9', '10.0.0.1', '::ffff:10.0.0.1', 'fd00::1', 'FD00:0::1']) {
     t.equal(both.admits(inside), true, inside);
   }
   for (const outside of ['10.0.0.2', 'fd00::2', '', 'x']) t.equal(both.admits(outside), false, outside);
-  const empty = admission({ byDns: true });
+  const empty = admission({ byListing: true });
   t.equal(empty.hasRules, true);
   t.equal(empty.admits('10.0.0.1'), false);
-  const without = admission({ cidrs: cidrsOf(['192.0.2.0/24']), byDns: false, dns: ['10.0.0.1'] });
+  const without = admission({ cidrs: cidrsOf(['192.0.2.0/24']), byListing: false, dns: ['10.0.0.1'] });
   t.equal(without.admits('10.0.0.1'), false, 'addresses count only where names are configured');
 });
 
@@ -47,7 +47,7 @@ t.test('names bar an address whose members all have others, whatever names it be
   t.equal(named.admits('nobody'), false);
   const both = admission({
     cidrs: cidrsOf(['10.0.0.0/8']),
-    byDns: true,
+    byListing: true,
     dns: ['10.0.0.1'],
     byName: true,
     misnamed: ['10.0.0.1'],
@@ -57,11 +57,11 @@ t.test('names bar an address whose members all have others, whatever names it be
 });
 
 t.test('whom DNS alone keeps out', async (t) => {
-  const rules = { byDns: true, dns: ['10.0.0.1'], misnamed: ['10.0.0.2'] };
+  const rules = { byListing: true, dns: ['10.0.0.1'], misnamed: ['10.0.0.2'] };
   const waits = (change: object) =>
     ['10.0.0.1', '10.0.0.2', '10.0.0.3', '::ffff:10.0.0.3'].map(admission({ ...rules, ...change }).awaitsDns);
   t.strictSame(waits({}), [false, false, true, true]);
-  t.strictSame(waits({ byDns: false }), [false, false, false, false]);
+  t.strictSame(waits({ byListing: false }), [false, false, false, false]);
   t.strictSame(waits({ cidrs: [parseCidr('192.168.0.0/16')] }), [false, false, false, false], 'a CIDR may be missing');
 });
 

@@ -19,7 +19,7 @@ t.test('a join goes to another pod, and to a fit one if there is any', async (t)
 });
 
 t.test('a ClusterIP is not admitted, and one that a CIDR admits is dialled as it is', async (t) => {
-  const rules = { ...NO_ADMISSION_RULES, byDns: true, services: [SERVICE] };
+  const rules = { ...NO_ADMISSION_RULES, byListing: true, services: [SERVICE] };
   t.strictSame(createAdmission(rules).services, [SERVICE]);
   t.equal(createAdmission(rules).admits(SERVICE.address), false);
   t.strictSame(createAdmission({ ...rules, cidrs: [parseCidr('10.96.0.0/12') as Cidr] }).services, []);

@@ -65,7 +65,7 @@ t.test('DNS and CIDRs admit, either; before an answer the CIDRs do, and not ever
   const it = stand();
   t.strictSame(it.admission.rules(), {
     cidrs: CIDRS,
-    byDns: true,
+    byListing: true,
     dns: [],
     byName: false,
     misnamed: [],
@@ -155,7 +155,7 @@ t.test('without names in DNS nobody is asked', async (t) => {
   const it = stand({ ...CONFIG, sources: dnsSources([]) });
   start(it);
   await it.admission.ask(outsider('10.0.0.1'));
-  t.strictSame([it.asked, it.admission.answered(), it.admission.rules().byDns], [[], true, false]);
+  t.strictSame([it.asked, it.admission.answered(), it.admission.rules().byListing], [[], true, false]);
 });
 
 t.test('what gossip says of addresses is looked at once a second', async (t) => {
@@ -245,14 +245,14 @@ t.test(
     start(it);
     await it.clock.pass(0);
     it.admission.change({ cidrs: [], sources: dnsSources(['other.test']), names: ['x*'], graceMs: 1_000 });
-    matches(t, it.admission.rules(), { cidrs: CIDRS, byDns: true, byName: true, dns: ['10.0.0.1'] });
+    matches(t, it.admission.rules(), { cidrs: CIDRS, byListing: true, byName: true, dns: ['10.0.0.1'] });
     t.equal(it.changes.at(-1), it.admission.rules());
     t.strictSame(it.identities.at(-1), { cidrs: [], names: ['x*'] });
     await it.clock.pass(1_001);
     matches(t, it.admission.rules(), { cidrs: [], dns: ['10.0.0.2'] });
     it.admission.change({ cidrs: CIDRS, sources: dnsSources([]), names: [], graceMs: 0 });
     await it.clock.pass(1);
-    matches(t, it.admission.rules(), { cidrs: CIDRS, byDns: false, byName: false, dns: [] });
+    matches(t, it.admission.rules(), { cidrs: CIDRS, byListing: false, byName: false, dns: [] });
     t.strictSame(it.identities.at(-1), { cidrs: CIDRS, names: [] });
   },
 );

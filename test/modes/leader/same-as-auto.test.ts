@@ -60,7 +60,7 @@ async function joinedReleases({ hasFence, isUnasked }: { readonly hasFence: bool
     rings: [{ cluster }],
   });
   index.take([podOf('prod-0', OURS, config.cluster), podOf('dr-0', THEIRS, 'dr')]);
-  const admission = createAdmission({ ...NO_ADMISSION_RULES, byDns: true, dns });
+  const admission = createAdmission({ ...NO_ADMISSION_RULES, byListing: true, dns });
   let atMs = START_MS;
   const pods = trackOtherPods({
     ...{ isObserving: () => true, revision: () => 1, hasCidrs: () => false, ownLabelMs: () => 0 },

@@ -71,7 +71,7 @@ const cidr = fc
   .map(([text, prefix]) => parseCidr(`${text}/${prefix}`) as NonNullable<ReturnType<typeof parseCidr>>);
 const admission: fc.Arbitrary<AdmissionRules> = fc.record({
   cidrs: fc.array(cidr, { maxLength: 4 }),
-  byDns: fc.boolean(),
+  byListing: fc.boolean(),
   dns: fc.array(address, { maxLength: 4 }),
   byName: fc.boolean(),
   misnamed: fc.array(address, { maxLength: 4 }),
@@ -149,7 +149,7 @@ t.test('never drops what the fence would pass, and always what carries a foreign
         const { reason } = decide(facts, view, createSnapshot(s.policy));
         // Who DNS may name in a moment waits for it; a listed flooder does not, nor anybody in a scattered flood.
         const mayWait =
-          reason === 'peer_not_admitted' && s.admission.byDns && !s.isScattered && !s.flooders.includes(s.source);
+          reason === 'peer_not_admitted' && s.admission.byListing && !s.isScattered && !s.flooders.includes(s.source);
         return !outbound && reason !== undefined && !mayWait;
       }),
       PROPERTY,
@@ -179,11 +179,11 @@ t.test('networks and addresses: whoever is outside of all of them is dropped', a
         fc.array(address, { maxLength: 30 }),
         address,
         (cidrs, dns, source) => {
-          const rules = { ...NO_ADMISSION_RULES, cidrs, dns, byDns: cidrs.length === 0 || dns.length > 0 };
+          const rules = { ...NO_ADMISSION_RULES, cidrs, dns, byListing: cidrs.length === 0 || dns.length > 0 };
           const unlabelled = droppable(
             { policy: { ...SETTINGS, stage: 'accept' }, admission: rules, starting: false },
             [],
-            rules.byDns,
+            rules.byListing,
           );
           if (unlabelled?.kind !== 'outside') return false;
           const program = buildFloodFilter({ label: OWN, unlabelled, samplePerThousand: 0, loopbackPasses: false });
@@ -239,11 +239,11 @@ t.test('who cannot be told by networks is told by address, and never who is admi
       isScattered,
     );
   t.strictSame(by({}), { kind: 'none' }, 'everyone is admitted');
-  t.strictSame(by({ cidrs, byDns: true, dns: ['fd00::1'] }), { kind: 'from', sources: [bytes('192.0.2.1')] });
+  t.strictSame(by({ cidrs, byListing: true, dns: ['fd00::1'] }), { kind: 'from', sources: [bytes('192.0.2.1')] });
   matches(t, by({ cidrs: Array(65).fill(cidrs[0]) }), { kind: 'from' }, 'more networks than the filter holds');
   t.strictSame(by({}, true), { kind: 'none' }, 'everyone is admitted in a scattered flood too');
   const ring = (size: number) => ({
-    byDns: true,
+    byListing: true,
     dns: Array.from({ length: size }, (_, i) => `10.2.${i >> 8}.${i & 255}`),
   });
   matches(t, by(ring(BLOCKED_MAX[4]), true), { kind: 'outside' });

@@ -195,7 +195,7 @@ t.test('what was queued before the filter gets it too, until the queue was empty
 });
 
 t.test('in a scattered flood only admitted addresses may send without a label', async (t) => {
-  const listed = (...dns: string[]) => rules('accept', { byDns: true, dns });
+  const listed = (...dns: string[]) => rules('accept', { byListing: true, dns });
   const { run, guard, bare, letsIn, active } = harness({ first: listed('10.0.0.1') });
   run(LOOK_MS, FLOOD);
   t.ok(letsIn('bare', '10.0.0.2'));
@@ -257,7 +257,7 @@ t.test('new rules are followed before takeRules returns', async (t) => {
 });
 
 t.test('where DNS may name anybody, who floods is dropped by address, until it is admitted', async (t) => {
-  const { run, guard, bare, letsIn } = harness({ first: rules('accept', { byDns: true }) });
+  const { run, guard, bare, letsIn } = harness({ first: rules('accept', { byListing: true }) });
   bare('10.0.0.1', LISTED_REJECTIONS);
   bare('10.0.0.2', 1);
   run(LOOK_MS, FLOOD);
@@ -266,14 +266,14 @@ t.test('where DNS may name anybody, who floods is dropped by address, until it i
   bare('10.0.0.3', LISTED_REJECTIONS);
   run(2_000, FLOOD);
   t.notOk(letsIn('bare', '10.0.0.3'), 'the list follows');
-  guard.takeRules(rules('accept', { byDns: true, dns: ['10.0.0.1'] }));
+  guard.takeRules(rules('accept', { byListing: true, dns: ['10.0.0.1'] }));
   t.ok(letsIn('bare', '10.0.0.1'));
   t.notOk(letsIn('bare', '10.0.0.3'));
 });
 
 t.test('what the kernel refuses', async (t) => {
   const dns = Array.from({ length: 200 }, (_, i) => `10.0.2.${i}`);
-  const small = harness({ first: rules('accept', { byDns: true, dns }), largest: 60 });
+  const small = harness({ first: rules('accept', { byListing: true, dns }), largest: 60 });
   for (let i = 0; i < 200; i++) small.bare(`10.0.1.${i}`, LISTED_REJECTIONS);
   small.run(LOOK_MS, FLOOD);
   t.notOk(small.letsIn('\xf4\x05otherbody', '10.0.0.1'), 'a smaller filter is better than none');
@@ -292,7 +292,7 @@ t.test('what the kernel refuses', async (t) => {
 });
 
 t.test('a filter that the kernel refuses later leaves none, and the guard says that it is off', async (t) => {
-  const guarded = harness({ first: rules('accept', { byDns: true }) });
+  const guarded = harness({ first: rules('accept', { byListing: true }) });
   guarded.run(LOOK_MS, FLOOD);
   t.ok(guarded.active());
   guarded.refuseAll();
@@ -348,7 +348,7 @@ t.test('turned off, and stopped', async (t) => {
 });
 
 t.test('what says nothing about an unlabelled flooder', async (t) => {
-  const { guard, run, letsIn } = harness({ first: rules('accept', { byDns: true }) });
+  const { guard, run, letsIn } = harness({ first: rules('accept', { byListing: true }) });
   const one = { ...WHERE, labelState: 'none', peer: { address: '10.0.0.1', port: 1 }, atMs: 0 } as Rejection;
   for (let i = 0; i < 1_000; i++) {
     guard.rejected({ ...one, labelState: 'foreign' });

@@ -23,7 +23,7 @@ export interface AloneSources extends Pick<EvidenceSources, 'nowMs' | 'windowMs'
 
 /** Whether gossip or DNS names another member who may be running. */
 export function namesOthers(evidence: readonly Evidence[]): boolean {
-  return evidence.some((row) => !isForeigner(row) && (isLiving(row) || row.inDns));
+  return evidence.some((row) => !isForeigner(row) && (isLiving(row) || row.listed));
 }
 
 export function isAlone(sources: AloneSources): boolean {

@@ -66,7 +66,7 @@ export interface Evidence extends GossipSigns {
   readonly state: MemberState | undefined;
   /** When gossip last named it. */
   readonly namedMs: number;
-  readonly inDns: boolean;
+  readonly listed: boolean;
   readonly admitted: boolean;
   /** Whether it is admitted only for the grace period, because DNS no longer lists it or has not answered since a reload. */
   readonly leaving: boolean;
@@ -147,7 +147,7 @@ export function gatherEvidence(sources: EvidenceSources): Evidence[] {
   const shared = sharedAddresses(named);
   const row = (target: Target, member: MemberView | undefined) =>
     evidenceOf(sources, target, member, known.get(target.address), {
-      inDns: listed.has(target.address),
+      listed: listed.has(target.address),
       ambiguous: shared.has(target.address),
     });
   const rows = named.map((member) => row(member, member));
@@ -179,7 +179,7 @@ function evidenceOf(
   target: Target,
   member: MemberView | undefined,
   record: PeerShown | undefined,
-  at: { readonly inDns: boolean; readonly ambiguous: boolean },
+  at: { readonly listed: boolean; readonly ambiguous: boolean },
 ): Evidence {
   const { address, port } = target;
   const { nowMs, windowMs, admission } = sources;
@@ -196,7 +196,7 @@ function evidenceOf(
     port,
     state: member?.state,
     namedMs: member?.lastSeenMs ?? 0,
-    inDns: at.inDns,
+    listed: at.listed,
     admitted,
     leaving: admitted && sources.isLeaving(address),
     ambiguous,
@@ -293,7 +293,7 @@ const GOES_ON_MS = 30_000;
 const LEFT_MAX = 10_000;
 
 /** A stale destination: an address that left DNS while the app goes on sending to it. It may have a new owner by now. */
-export interface LeftDns {
+export interface LeftListing {
   /** Undefined where gossip names nobody there, or several. */
   readonly name: string | undefined;
   readonly address: string;
@@ -302,7 +302,7 @@ export interface LeftDns {
   readonly lastMs: number;
 }
 
-interface DnsLeavers {
+interface ListingLeavers {
   /** Takes what DNS lists. Must be the same array as long as nothing changed. */
   note(listed: readonly string[], nowMs: number): void;
   isEmpty(): boolean;
@@ -311,11 +311,11 @@ interface DnsLeavers {
     records: readonly Pick<PeerRecord, 'address' | 'lastSentMs'>[],
     evidence: readonly Pick<Evidence, 'name' | 'address'>[],
     nowMs: number,
-  ): LeftDns[];
+  ): LeftListing[];
 }
 
 /** `windowMs`: how long an address that left is remembered. */
-export function createDnsLeavers(windowMs: number): DnsLeavers {
+export function createListingLeavers(windowMs: number): ListingLeavers {
   const left = new Map<string, number>();
   let last: readonly string[] = [];
   return {

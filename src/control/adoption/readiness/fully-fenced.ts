@@ -21,8 +21,10 @@ export function isFullyFenced({ admitsOnlyPods = false, inspects, evidence }: Si
 }
 
 function isFencedPod(row: Evidence): boolean {
-  const { state, inDns, ambiguous, fence } = row;
-  return state === 'alive' && inDns && !ambiguous && !isForeigner(row) && fence?.outcome === 'fence' && !fence.starting;
+  const { state, listed, ambiguous, fence } = row;
+  return (
+    state === 'alive' && listed && !ambiguous && !isForeigner(row) && fence?.outcome === 'fence' && !fence.starting
+  );
 }
 
 /** How long a step must stay safe before `auto` takes it, ms. `settleMs` is limits.settle. */

@@ -61,9 +61,9 @@ function againstRing(situation: Situation, facts: KernelPathFacts): string | und
   if (facts.rejectedMs > 0 && nowMs - facts.rejectedMs < CLOSED_AFTER_REJECTION_MS)
     return 'the fence has rejected a frame, or stripped foreigners from one, within the last minute';
   // A sample does not show who comes and goes, so the sources have to.
-  const unlisted = living.filter(({ inDns }) => !inDns);
+  const unlisted = living.filter(({ listed }) => !listed);
   if (unlisted.length > 0) return `neither DNS nor the list of pods has ${membersText(unlisted)}`;
   const taken = new Set(living.map(({ address }) => address));
-  const missing = evidence.filter(({ inDns, address }) => inDns && !taken.has(address));
+  const missing = evidence.filter(({ listed, address }) => listed && !taken.has(address));
   return missing.length > 0 ? `the ring lacks ${membersText(missing)}` : undefined;
 }

@@ -317,8 +317,8 @@ function against(row: Evidence, code: ObjectionCode, cuts: boolean, text: string
 }
 
 /** Whether gossip or DNS names it. Other rows are addresses that sent unlabelled frames. */
-function isMember({ state, inDns }: Evidence): boolean {
-  return state !== undefined || inDns;
+function isMember({ state, listed }: Evidence): boolean {
+  return state !== undefined || listed;
 }
 
 function listingWords({ listing = 'dns' }: Situation): { readonly listed: string; readonly left: string } {

@@ -220,7 +220,9 @@ function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, pol
 /** Returns a function that finds the living member of ours that sent some frames: by the name that frames from that address gave, or else by the address. */
 function createOwnerLookup(sources: TrafficSources): (frames: RejectedFrames) => RejectedTraffic['member'] | undefined {
   const { evidence, members, nowMs, windowMs } = sources;
-  const ours = evidence.filter((row) => !isForeigner(row) && (isLiving(row) || (row.inDns && row.state === undefined)));
+  const ours = evidence.filter(
+    (row) => !isForeigner(row) && (isLiving(row) || (row.listed && row.state === undefined)),
+  );
   const byName = new Map(ours.map((row) => [row.name, row]));
   const byAddress = new Map(ours.map((row) => [row.address, row]));
   const sinceMs = new Map(members.map(({ name, addressSinceMs }) => [name as string | undefined, addressSinceMs]));

@@ -1,7 +1,7 @@
 /** A merge as the overview tells it: which foreigners came in, which member brought them, and the steps of docs/merged-rings.md that split the rings. */
 
 import { groups } from '../../../base/process/group-by.ts';
-import { foreignAmong } from '../../../control/ring/findings.ts';
+import { foreignAmong } from '../../../control/ring/deviations.ts';
 import { tupleKey } from '../../../core/gossip/gossip.ts';
 import type { MergeAlarm } from '../../../core/gossip/merge/alarms.ts';
 import { mentionText, warningText } from '../../../core/gossip/merge/texts.ts';

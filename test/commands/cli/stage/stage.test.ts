@@ -284,7 +284,7 @@ t.test('no fence steps if one refuses, is silent, or is too old to check', async
     at('c-1', 3),
     at('d-1', 4),
     at('e-1', 5),
-    at('f-1', 6, { state: 'dead', inDns: true }),
+    at('f-1', 6, { state: 'dead', listed: true }),
   );
   const b = fenceOf('b-1', {}, 'accept');
   const c = adminFence({}, { member: 'c-1', step: (to) => stepTo(to, 'unsafe', against('z')) });

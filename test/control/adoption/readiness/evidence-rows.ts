@@ -46,7 +46,7 @@ export function row(change: Partial<Evidence> = {}): Evidence {
     port: 7946,
     state: 'alive',
     namedMs: NOW_MS - SECOND_MS,
-    inDns: false,
+    listed: false,
     admitted: true,
     leaving: false,
     ambiguous: false,
@@ -64,7 +64,7 @@ export function row(change: Partial<Evidence> = {}): Evidence {
 /** An address that only DNS names. */
 export function dnsRow(change: Partial<Evidence> = {}): Evidence {
   const nothing = { name: undefined, state: undefined, namedMs: 0, ownMs: 0, probe: undefined, fence: undefined };
-  return row({ ...nothing, inDns: true, ...change });
+  return row({ ...nothing, listed: true, ...change });
 }
 
 /** A fence at accept that has watched long enough and saw a member table just now. */

@@ -1,6 +1,6 @@
 import t from 'tap';
 import {
-  createDnsLeavers,
+  createListingLeavers,
   type EvidenceSources,
   fallbacksOf,
   gatherEvidence,
@@ -88,7 +88,7 @@ t.test('who counts: whom gossip named within the window, but those who left and 
     port: 7946,
     state: 'alive',
     namedMs: NOW_MS - SECOND_MS,
-    inDns: false,
+    listed: false,
     admitted: true,
     fenced: false,
   });
@@ -122,7 +122,7 @@ t.test('what DNS lists counts too, under our own port', async (t) => {
     name: undefined,
     state: undefined,
     namedMs: 0,
-    inDns: true,
+    listed: true,
     port: 7946,
     admitted: true,
     ownMs: 0,
@@ -159,7 +159,7 @@ t.test('addresses of neither kind count while they send unlabelled frames, where
   const rows = gather({ members, records, listed: ['10.0.0.9'] });
   t.strictSame(names(rows), ['a', '10.0.0.9', '10.0.0.2', '10.0.0.5']);
   t.strictSame(rows[0]?.unlabelled, SENT);
-  matches(t, rows[2], { state: undefined, inDns: false, unlabelled: SENT });
+  matches(t, rows[2], { state: undefined, listed: false, unlabelled: SENT });
 });
 
 t.test('what is too old or was never sent is no unlabelled frame', async (t) => {
@@ -272,7 +272,7 @@ const DNS_WINDOW_MS = 600_000;
 const sent = (address: string, lastSentMs: number) => ({ address, lastSentMs });
 
 t.test('who left DNS and is sent to since, for as long as that goes on', async (t) => {
-  const leavers = createDnsLeavers(DNS_WINDOW_MS);
+  const leavers = createListingLeavers(DNS_WINDOW_MS);
   const names = [
     { name: 'a', address: '10.0.0.1' },
     { name: 'b', address: '10.0.0.2' },
@@ -298,7 +298,7 @@ t.test('who left DNS and is sent to since, for as long as that goes on', async (
 });
 
 t.test('who left is remembered for the window, and not without bounds', async (t) => {
-  const leavers = createDnsLeavers(DNS_WINDOW_MS);
+  const leavers = createListingLeavers(DNS_WINDOW_MS);
   const many = Array.from({ length: 10_010 }, (_, i) => `a${i}`);
   const records = (atMs: number) => many.map((address) => sent(address, atMs));
   leavers.note(many, 0);
@@ -315,7 +315,7 @@ t.test('nobody is missed at an optional address, and a living member there is li
   const members = [member('a', '10.0.0.1'), member('dead', '10.0.0.2', { state: 'dead' })];
   const rows = gather({ members, listed, optional: new Set(listed.slice(0, 3)) });
   t.strictSame(
-    rows.map(({ name, address, inDns }) => [name ?? address, inDns]),
+    rows.map(({ name, address, listed }) => [name ?? address, listed]),
     [
       ['a', true],
       ['dead', false],

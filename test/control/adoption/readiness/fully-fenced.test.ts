@@ -8,8 +8,8 @@ import { dnsRow, fenceAt, NO_FENCE, NOW_MS, row, SECOND_MS, situation } from './
 
 const ago = (seconds: number) => NOW_MS - seconds * SECOND_MS;
 const sent = (seconds: number) => ({ count: 9, sinceMs: ago(100), lastMs: ago(seconds) });
-const pod = (change: Partial<Evidence> = {}) => row({ inDns: true, unlabelled: sent(40), ...change });
-const other = (change: Partial<Evidence>) => row({ name: 'm-2', address: '10.0.0.2', inDns: true, ...change });
+const pod = (change: Partial<Evidence> = {}) => row({ listed: true, unlabelled: sent(40), ...change });
+const other = (change: Partial<Evidence>) => row({ name: 'm-2', address: '10.0.0.2', listed: true, ...change });
 
 /** Watched for 100 s. The fence of `pod` has reported label for 40 s. */
 function young(rows: readonly Evidence[], change: Partial<Situation> = {}): Situation {
@@ -43,7 +43,7 @@ t.test('any doubt about the ring brings the whole window back', async (t) => {
     'a member without a fence': young([pod(), other({ fence: NO_FENCE })]),
     'a fence that was not asked': young([pod(), other({ fence: undefined })]),
     'a fence that is starting': young([pod(), other({ fence: fenceAt('label', { starting: true }) })]),
-    'a member that is not a pod': young([pod(), other({ inDns: false })]),
+    'a member that is not a pod': young([pod(), other({ listed: false })]),
     'a pod that is not a member': young([pod(), dnsRow({ address: '10.0.0.2' })]),
     'a suspect': young([pod(), other({ state: 'suspect' })]),
     'a shared address': young([pod(), other({ ambiguous: true })]),

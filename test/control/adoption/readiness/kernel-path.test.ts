@@ -15,7 +15,7 @@ const CALM: KernelPathFacts = {
   ...{ dscpMarks: true, isDskit: true, isAppUp: true, hasSecondLabel: false },
   ...{ isAdvancing: false, hasMergeFindings: false, rejectedMs: 0 },
 };
-const MEMBER = row({ inDns: true });
+const MEMBER = row({ listed: true });
 const OTHER = { name: 'm-2', address: '10.0.0.2' };
 const VERIFIES = { sends: 'own', takes: 'own', wire: 'own' } as const;
 const why = (change: Partial<Situation>, facts: Partial<KernelPathFacts> = {}) =>

@@ -181,7 +181,7 @@ export function asYoungPods(dice: Dice, model: Model): Model {
     const known = evidence.find((one) => one.address === address) ?? dnsRow({ address });
     // One that sends no label may have been silent for a while, or for all the time that the fence has watched.
     const unlabelled = dice.pick([known.unlabelled ?? earlier, earlier, undefined]);
-    return { ...known, admitted, inDns: admitted, unlabelled };
+    return { ...known, admitted, listed: admitted, unlabelled };
   });
   const watchedSinceMs = NOW_MS - dice.pick([10, 90, 90]) * SECOND_MS;
   const young = {
@@ -247,12 +247,12 @@ function drawRow(dice: Dice, truth: Truth, { wire, missing, flags }: Knowing): E
   const tableKnown = inspects && tableMs > NOW_MS - WINDOW_MS && membersEvictedMs === 0;
   const inGossip = inspects && (tableKnown ? !dice.chance(missing / 2) : dice.chance(0.5));
   // Whom a full table does not name DNS does, unless it has not answered.
-  const inDns = inGossip ? dice.chance(0.3) : tableKnown && dnsUnknown.length === 0 ? true : dice.chance(0.3);
-  if (!inGossip && !inDns) return undefined;
+  const listed = inGossip ? dice.chance(0.3) : tableKnown && dnsUnknown.length === 0 ? true : dice.chance(0.3);
+  if (!inGossip && !listed) return undefined;
   const shown = {
     address: truth.address,
     admitted: truth.admitted,
-    inDns,
+    listed,
     ...drawFrames(dice, truth, { wire, missing, flags }),
   };
   const leg = flags.sealedWithoutKeys ? undefined : drawLeg(dice, truth, missing);

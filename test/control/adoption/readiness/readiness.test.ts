@@ -109,7 +109,7 @@ t.test('label: who does not take the label', async (t) => {
     row({ name: 'd', probe: undefined, fence: fenceAt('accept', { starting: true }) }),
     row({ name: 'e', probe: probe(old), fence: NO_FENCE }),
     row({ name: 'f', address: '10.0.0.7', probe: probe(LEG.silent), state: 'dead' }),
-    row({ name: 'g', probe: probe(LEG.silent), state: 'left', inDns: true }),
+    row({ name: 'g', probe: probe(LEG.silent), state: 'left', listed: true }),
     dnsRow({ address: '10.0.0.9' }),
     row({ name: 'h', fence: fenceAt('observe') }),
     row({ name: 'i', fence: fenceAt('observe'), probe: undefined }),

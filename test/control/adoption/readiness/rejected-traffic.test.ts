@@ -117,7 +117,7 @@ t.test('an address that sends the member table without a name counts, unless the
   ]);
   t.strictSame(against(dialled, { secondAddress, evidence: [FOREIGNER] }), []);
   const services = [{ name: 'default/join', address: SECOND, port: 7946, pods: [MEMBER] }];
-  const admission = createAdmission({ ...NO_ADMISSION_RULES, byDns: true, dns: [MEMBER.address], services });
+  const admission = createAdmission({ ...NO_ADMISSION_RULES, byListing: true, dns: [MEMBER.address], services });
   t.strictSame(against(dialled, { secondAddress, admission }), [], 'it has turned out to be a Service of the ring');
   const members = [{ name: 'dead', address: SECOND, addressSinceMs: 0 }];
   t.strictSame(against(dialled, { secondAddress, members }), [], "it is a dead member's address");

@@ -34,7 +34,7 @@ t.test('foreign by the signs of the alarm, whatever it showed before', async (t)
 
 t.test('without evidence, or with evidence against it, nobody is own', async (t) => {
   matches(t, judge({}), /^unknown: Nothing was seen/);
-  matches(t, judge({}, { admitted: true, inDns: true }), /^unknown: .*neither/);
+  matches(t, judge({}, { admitted: true, listed: true }), /^unknown: .*neither/);
   matches(t, judge({}, { ownMs: NOW_MS - WINDOW_MS - 1 }), /^unknown/);
   matches(t, judge({}, { ambiguous: true }), /^unknown: It shares/);
   matches(t, judge({}, { ownMs: NOW_MS, fence: OTHER_CLUSTER }), /^unknown: .*another cluster/);

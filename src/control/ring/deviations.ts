@@ -76,7 +76,7 @@ export function otherKeysOf(fence: FenceState): string[] {
   return apart
     .filter(({ address, frames }) => {
       const row = rows.get(address);
-      return row?.state !== 'alive' && (row?.inDns === true || frames === 'labelled' || frames === 'both');
+      return row?.state !== 'alive' && (row?.listed === true || frames === 'labelled' || frames === 'both');
     })
     .map(({ address }) => address);
 }
