@@ -34,7 +34,7 @@ const EXACT_METRIC = /^ringfence_(stage|members|members_belonging|merge_alarms?|
 /** Lists of recent traffic, which serf sends at random. Only their keys are recorded. */
 const RANDOM_LIST = /(rejections|peers)(\.rows)?$/;
 /** Sentences that name whichever member or fence came first. */
-const RANDOM_NAMES = /(notes\[\]|facts\[Fences\]\.value)$/;
+const RANDOM_NAMES = /(notes\[\]|findings\[\]\.(text|subject)|facts\[Fences\]\.value)$/;
 
 /** Keeps addresses and the names of members. */
 const masked = (text: string) =>

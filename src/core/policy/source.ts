@@ -14,11 +14,6 @@ export function sourceText({ kind, name }: Source): string {
   return kind === 'pods' ? `${PODS_OF}${name}` : name;
 }
 
-/** For clients of the admin API, which get a source as its text. */
-export function isPodsText(text: string): boolean {
-  return text.startsWith(PODS_OF);
-}
-
 /** The kinds of a fence's sources. Messages choose their words by it. */
 export type Listing = 'dns' | 'pods' | 'both';
 

@@ -1,5 +1,5 @@
 /** The Events that a change of a ring's status is worth. Pure. */
-import { keyOf, rowOf } from '../../report/findings/finding.ts';
+import { rowOf } from '../../report/findings/finding.ts';
 import type { RingStatus } from './status.ts';
 
 export interface RingEvent {
@@ -28,12 +28,17 @@ export function eventsOf(before: RingStatus | undefined, after: RingStatus): rea
     const message = `The ring takes ${label === undefined ? 'its name as its label' : `the label of its apps, "${label}"`}.`;
     events.push({ type: 'Normal', reason: 'Label', message });
   }
-  // An earlier release or CRD keeps no findings, and then it is not known which are new.
-  const known = (before?.allFindings ?? (before?.ring === undefined ? [] : allFindings)).map(keyOf);
-  for (const finding of allFindings) {
-    const { reason, effect } = rowOf(finding).object ?? {};
-    if (reason !== undefined && effect === undefined && !known.includes(keyOf(finding)))
-      events.push({ type: 'Warning', reason, message: finding.text });
+  // Earlier releases keep these findings too, and each of their sentences is an Event. Any other finding is one Event, whichever pods have it.
+  const keptIn = (status?: RingStatus) => [status?.labelProblem, ...(status?.gatewayProblems ?? [])];
+  // Under an earlier release or CRD it is not known which of the others are new.
+  const known = before?.allFindings ?? (before?.ring === undefined ? [] : allFindings);
+  for (const { code, text } of allFindings) {
+    const { reason, effect } = rowOf({ code }).object ?? {};
+    const isKnown = keptIn(after).includes(text)
+      ? keptIn(before).includes(text)
+      : known.some((one) => one.code === code);
+    if (reason !== undefined && effect === undefined && !isKnown)
+      events.push({ type: 'Warning', reason, message: text });
   }
   if (step !== undefined && step.to !== before?.step?.to) {
     const gap = `Fences at ${after.stages?.join(' and ')} cut each other off, so those at ${step.from} go to ${step.to}.`;

@@ -282,6 +282,7 @@ function reportOf(
     verdict: ringVerdict(findings, reading, knocks),
     findings: oneOfEachCode(findings.filter(isNotable)).map(told),
     knocks,
+    hasAlarms: report.alarms.length > 0,
     foreigners: foreignersIn(reading)
       .slice(0, LISTED_MAX.foreigners)
       .map(({ member }) => escapeText(member.name)),

@@ -77,6 +77,8 @@ const reportedRing = z.object({
   /** One of each code, without standing notes. Earlier releases leave them out. */
   findings: z.array(findingSchema).optional(),
   knocks: answerSchema,
+  /** Whether a merge alarm stands, which the verdict's text mentions. */
+  hasAlarms: z.boolean().optional(),
   /** The escaped names of the foreigners that are alive in the ring. */
   foreigners: z.array(z.string()),
   /** As `foreignAddressesIn` gives them, so also of members that quarantine would strip. Earlier releases leave it out. */

@@ -112,8 +112,8 @@ export function ringStatusOf(facts: RingFacts): {
     heldAt: decision.heldAt,
   };
   const released = findings.code === undefined && withoutFigures(findings.text);
-  const { highestOther } = decision;
-  const gist = digestOf([judged.findings.map(keyOf), released, keys, waiting[0], status.knocks?.head, highestOther]);
+  const [{ highestOther }, hasAlarms] = [decision, reports.some((report) => report.hasAlarms)];
+  const gist = digestOf([judged.findings.map(keyOf), released, keys, waiting[0], hasAlarms, highestOther]);
   return { status, gist, settling: decision.settling, isRelabelling: isComplete && !labels.isInForce };
 }
 
@@ -204,9 +204,12 @@ function nextOf(
   const stage = behindAt && stageAbove(behindAt);
   const steps = reports.flatMap(({ next }) => (next !== undefined && next.to === stage ? next : []));
   if (stage === undefined || steps.length === 0) return {};
+  const haveKeys = steps.every(({ keys }) => keys !== undefined);
   const objections = steps
     .toSorted((a, b) => Number(b.isUnsafe) - Number(a.isUnsafe))
-    .flatMap(({ against, keys }) => against.map((text, i) => ({ text, key: keys?.[i] ?? withoutFigures(text) })));
+    .flatMap(({ against, keys }) =>
+      against.map((text, i) => ({ text, key: (haveKeys && keys?.[i]) || withoutFigures(text) })),
+    );
   const against = groups([...missing.map((text) => ({ text, key: text })), ...objections], ({ key }) => key);
   const listed = against.slice(0, LISTED_MAX.against).map(([first]) => first);
   const isUnsafe = steps.some((step) => step.isUnsafe);

@@ -121,6 +121,7 @@ export function showDns({ adoption }: FenceState) {
     lastSuccess: timeOrNull(lastSuccessMs),
     problem: problem ?? null,
     addresses,
+    kind: source.kind,
   }));
 }
 

@@ -6,7 +6,7 @@ import { type Finding, oneOfEachCode, rowOf } from './finding.ts';
 import { type FindingSources, processFindings, ringFindings } from './of-process.ts';
 
 /** How often the findings are looked at, and how often a problem that lasts is logged again, ms. */
-export const FINDING_LOG_MS = { look: 10_000, repeat: 600_000 } as const;
+export const FINDING_LOG_MS = { look: 30_000, repeat: 600_000 } as const;
 
 interface Logged {
   readonly fields: { readonly finding: string; readonly ring: string | undefined };

@@ -1,4 +1,4 @@
-/** The only place that reads sentences: releases up to e2560e7 answer without codes. */
+/** Releases up to e2560e7 answer without codes, so their sentences have to be read. */
 import type { Level } from './row.ts';
 
 /** In such a release, a note that needs an operator starts with capitals ("KEPT OUT: ...", "DNS name ..."), or is about pods or admission. */
@@ -9,4 +9,9 @@ export function levelOfNote(note: string): Level {
 /** Stands in for a code. Figures that stand alone go, with their unit of time; those in names and addresses stay. */
 export function withoutFigures(text: string): string {
   return text.replace(/(?<=^|[ (])\d[\d,]*(?: (?:s|min|h)\b)?(?= |[,.;)](?!\d)|$)/g, '#');
+}
+
+/** Whether an entry of `dns` in the admin API stands for a ring's pods. Such a release gives no `kind`. */
+export function isPodsSource({ kind, name }: Readonly<Record<string, unknown>>): boolean {
+  return kind === undefined ? String(name).startsWith('pods of ') : kind === 'pods';
 }

@@ -466,7 +466,7 @@ const ROWS = {
     summary: "Another ring has the ring's label too, so the label does not keep them apart.",
     remedy: "Give each ring's apps a label of their own.",
     object: { reason: 'SharedLabel' },
-    say: withFullStop,
+    say: (what: string) => what,
   },
   suspicious_label: {
     level: 'warning',

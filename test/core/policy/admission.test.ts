@@ -11,7 +11,7 @@ import {
   parseCidr,
   unmapCidr,
 } from '../../../src/core/policy/admission.ts';
-import { isPodsText, listingOf, sourceText } from '../../../src/core/policy/source.ts';
+import { listingOf, sourceText } from '../../../src/core/policy/source.ts';
 import { PROPERTY } from '../../property.ts';
 
 function cidrsOf(texts: readonly string[]) {
@@ -271,7 +271,7 @@ t.test('members are listed by DNS, by pods, or by both', async (t) => {
   ] as const;
   t.strictSame([[], [dns], [pods], [dns, pods]].map(listingOf), ['dns', 'dns', 'pods', 'both']);
   t.strictSame([dns, pods].map(sourceText), ['ring.test', 'pods of a']);
-  t.strictSame([dns, pods].map(sourceText).map(isPodsText), [false, true]);
+  t.strictSame([dns, pods].map(sourceText), [dns.name, `pods of ${pods.name}`]);
 });
 
 t.test('an IPv4-mapped network is given as IPv4, and others as they are', async (t) => {

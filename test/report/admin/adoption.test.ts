@@ -105,7 +105,7 @@ t.test('in full: every other stage with who stands against it, and what is known
     },
   );
   t.strictSame(fence?.dns, [
-    { name: 'ring.example\\x0a', lastSuccess: '1970-01-01T00:00:01.000Z', problem: null, addresses: 3 },
+    { name: 'ring.example\\x0a', lastSuccess: '1970-01-01T00:00:01.000Z', problem: null, addresses: 3, kind: 'dns' },
   ]);
   t.strictSame(fence?.fallbacks, [{ name: 'b\\x07', address: '10.0.0.2', last: '1970-01-01T00:00:02.000Z' }]);
   const [b, tempo, inDns, foreign] = fence?.members ?? [];

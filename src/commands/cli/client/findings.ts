@@ -32,6 +32,7 @@ export function problemsBesidePods({ findings = [] }: Answered = {}): readonly s
 
 /** The sentence, with its title in colour. */
 export function findingText(finding: Pick<ShownFinding, 'code' | 'text'>): Text {
-  const { length } = rowOf(finding).title ?? '';
+  const { title = '' } = rowOf(finding);
+  const length = finding.text.startsWith(title) ? title.length : 0;
   return [toned('warn', finding.text.slice(0, length)), finding.text.slice(length)];
 }

@@ -2,9 +2,9 @@
 
 import { type Block, field } from '../../../base/terminal/layout.ts';
 import { count, type Text, type Tone, toned } from '../../../base/terminal/text.ts';
-import { isPodsText } from '../../../core/policy/source.ts';
 import type { RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
 import type { FenceStatus } from '../../../report/admin/status.ts';
+import { isPodsSource } from '../../../report/findings/released.ts';
 import type { Level } from '../../../report/findings/row.ts';
 import { fieldsOf, listOf, textOf } from '../client/admin.ts';
 import { findingsAt, findingText } from '../client/findings.ts';
@@ -152,7 +152,7 @@ function fallbackLine(entry: unknown): Block {
 
 function dnsLine(entry: unknown): Block {
   const { name, lastSuccess, problem, addresses } = fieldsOf(entry);
-  const head = isPodsText(String(name)) ? 'API server' : 'DNS';
+  const head = isPodsSource(fieldsOf(entry)) ? 'API server' : 'DNS';
   const when = lastSuccess === null ? 'never answered' : `last answered ${textOf(lastSuccess)}`;
   return row(head, [`${textOf(name)}: ${textOf(addresses)} addresses, ${when}`, problemText(problem)]);
 }

@@ -5,8 +5,8 @@ import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { table } from '../../../base/terminal/table.ts';
 import { clipped, count, type Text, toned } from '../../../base/terminal/text.ts';
 import { ADOPTION_PATH } from '../../../control/probe/fleet.ts';
-import { isPodsText } from '../../../core/policy/source.ts';
 import type { Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
+import { isPodsSource } from '../../../report/findings/released.ts';
 import {
   type AdminCall,
   adoptionPath,
@@ -147,7 +147,7 @@ function fleetLines(fence: Fields, verdict?: Verdict): Block[] {
   const members = listOf(fence['members'])
     .map(fieldsOf)
     .sort((a, b) => Number(b['belongs'] === 'foreign') - Number(a['belongs'] === 'foreign'));
-  const knowsPods = listOf(fence['dns']).some((entry) => isPodsText(String(fieldsOf(entry)['name'])));
+  const knowsPods = listOf(fence['dns']).map(fieldsOf).some(isPodsSource);
   const listed = knowsPods ? 'not in gossip' : 'in DNS only';
   const total = fence['membersTotal'];
   const more = typeof total === 'number' ? total - members.length : 0;

@@ -70,7 +70,7 @@ export async function printStatus(flags: StatusFlags): Promise<number> {
   return EXIT.ok;
 }
 
-function summaryOf(status: Status, overview: Overview, flags: StatusFlags): (readonly Block[])[] {
+export function summaryOf(status: Status, overview: Overview, flags: StatusFlags): (readonly Block[])[] {
   const chosen = pickFences(status.fences, flags);
   const node = status.gateway === undefined || flags.fence !== undefined ? undefined : fieldsOf(status.gateway);
   const rings = chosenRings(overview, flags).map((ring) => {

@@ -82,19 +82,21 @@ function factsOf({ verdict, rings, gateway, away }: Overview): Fact[] {
   ];
   if (gateway === null) return facts;
   const pods = rowFacts(gateway.pods, (pod) => ({ key: `pod ${pod.name}`, text: ['pod ', podText(pod)] }));
-  return [...facts, ...findingsAt(gateway, 'problem').map(problemFact), ...pods];
+  return [...facts, ...findingsAt(gateway, 'problem').map(findingFact), ...pods];
 }
 
 function ringFacts(ring: RingOverview): Fact[] {
   const { verdict, ladder, members, rejections } = ring;
   return [
     { key: 'verdict', text: sentenceOf(verdict), version: verdict.head, end: 'has no fence here any more' },
-    ...findingsAt(ring, 'problem').map(problemFact),
+    ...[...findingsAt(ring, 'problem'), ...findingsAt(ring, 'warning')].map(findingFact),
     { key: 'stage', text: [`stage ${ladder.stage}. `, headOf(ladder.advice)] },
     ...(ladder.next?.against.rows ?? []).map((one) => {
       const text = `against ${ladder.next?.to}: ${whoText(one) || 'the ring'}: ${one.text}`;
+      // The object has only the sentences of other nodes' objections, as in earlier releases.
+      const what = one.code === undefined || one.code === 'other_node' ? withoutFigures(text) : one.code;
       return {
-        key: `against ${ladder.next?.to} ${whoText(one)} ${one.code ?? withoutFigures(text)}`,
+        key: `against ${ladder.next?.to} ${whoText(one)} ${what}`,
         text,
         version: '',
       };
@@ -126,7 +128,8 @@ function awayFact(away: AwayOverview): Fact {
   return { key: 'away', text: [away.isLong ? toned('bad', 'PROBLEM: ') : '', awayText(away)], version: away.until };
 }
 
-function problemFact(problem: ShownFinding): Fact {
-  const text = [toned('bad', 'PROBLEM: '), problem.text];
-  return { key: `problem ${keyOf(problem)}`, text, version: '', end: `problem ended: ${problem.text}` };
+function findingFact(finding: ShownFinding): Fact {
+  const { level, text } = finding;
+  const head = level === 'problem' ? toned('bad', 'PROBLEM: ') : toned('warn', 'warning: ');
+  return { key: `finding ${keyOf(finding)}`, text: [head, text], version: '', end: `${level} ended: ${text}` };
 }

@@ -12,6 +12,7 @@ import type { JudgedRing } from './verdict.ts';
 
 const ROWS_MAX = 200;
 const STALLED_MAX = 20;
+const UNCONFIRMED = 'not every node has confirmed the step to the elected gateway yet';
 const NO_KNOCKS: Knocks = { kind: 'none', head: '', text: '', short: '' };
 
 /** The verdict of all nodes. This node's own counts where it is worse, because it is some seconds newer. */
@@ -35,7 +36,11 @@ export function stepOverCluster(
   const isWorse =
     all !== undefined && all.readiness !== 'safe' && next.readiness !== 'unsafe' && all.readiness !== next.readiness;
   if (!isWorse || all.stage !== next.to) return { ...next, elsewhere: [] };
-  return { ...next, readiness: all.readiness, against: [], againstTotal: all.againstTotal, elsewhere: all.against };
+  // The leader's list has this node's objections too, after those that cut. If this node has any, the first of the list is enough.
+  const elsewhere =
+    all.against.length === 0 ? [UNCONFIRMED] : all.against.slice(0, next.againstTotal > 0 ? 1 : undefined);
+  const againstTotal = Math.max(all.againstTotal, next.againstTotal + elsewhere.length);
+  return { ...next, readiness: all.readiness, againstTotal, elsewhere };
 }
 
 /** This node's rings, and those that only other nodes have. */

@@ -1,4 +1,6 @@
 /** Findings as the admin API shows them. */
+
+import { groups } from '../../../base/process/group-by.ts';
 import { type Finding, rowOf, told } from '../../findings/finding.ts';
 import { withFullStop } from '../../findings/words.ts';
 import type { RingOverview, ShownFinding, Verdict } from './model.ts';
@@ -16,8 +18,13 @@ export function aboutFindings(
   all: readonly Finding[],
   said?: Verdict,
 ): Required<Pick<RingOverview, 'findings' | 'problems' | 'notes'>> {
-  const findings = all
-    .filter(({ code }, i) => all[i - ALIKE_MAX]?.code !== code)
+  const findings = groups(all, ({ code }) => code)
+    .flatMap((alike): readonly Finding[] => {
+      const [{ code, level }, more] = [alike[0], alike.length - ALIKE_MAX];
+      return more > 0
+        ? [...alike.slice(0, ALIKE_MAX), { code, level, subject: 'more', text: `And ${more} more of this kind` }]
+        : alike;
+    })
     .map((one) => {
       const { hasOwnPlace, verdict } = rowOf(one);
       const isInHeadline = one.code === said?.code || (verdict !== undefined && one.level === 'note');

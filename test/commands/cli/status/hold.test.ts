@@ -100,7 +100,7 @@ t.test('watch says it once on the screen, and in a pipe once for each absence', 
   const after = (next: Overview) =>
     changes({ kind: 'overview', overview: next })
       .map((line) => draw(line))
-      .filter((line) => line.includes('away'));
+      .filter((line) => line.includes('were away'));
   matches(t, after(first), [said]);
   t.strictSame(after(first), []);
   matches(t, after(await overview(heldGateway({ ms: 129_000, count: 2, agoMs: 0 }))), [/2 times, for 129 s in all/]);

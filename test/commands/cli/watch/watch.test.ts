@@ -98,7 +98,7 @@ t.test('a pipe gets only what changed', async (t) => {
   });
   t.ok(after(withMembers(two, down(5))).includes('one: PROBLEM: down for 5 s'));
   t.strictSame(after(withMembers(two, down(6))), []);
-  matches(t, after(withMembers([{ ...member(0), state: 'suspect' }])), [
+  matches(t, after(withMembers([{ ...member(0), state: 'suspect' }], { findings: [] })), [
     'one: members: own 0, foreign 1, unknown 0',
     /^one: member \S+-0 \S+: suspect, FOREIGN/,
     'one: problem ended: down for 6 s',

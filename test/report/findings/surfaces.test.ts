@@ -1,0 +1,134 @@
+/** Generated facts go to every surface. Each must tell the findings that the facts call for, and no others. */
+import assert from 'node:assert/strict';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import fc from 'fast-check';
+import t from 'tap';
+import { linesOf } from '../../../src/base/terminal/layout.ts';
+import { draw, type Text } from '../../../src/base/terminal/text.ts';
+import { summaryOf } from '../../../src/commands/cli/status/status.ts';
+import { createChanges } from '../../../src/commands/cli/watch/changes.ts';
+import { STAGES, type Stage } from '../../../src/core/policy/stage.ts';
+import { eventsOf } from '../../../src/modes/leader/events.ts';
+import type { RingOverview } from '../../../src/report/admin/overview/model.ts';
+import type { ProcessState } from '../../../src/report/admin/state.ts';
+import { statusOf } from '../../../src/report/admin/status.ts';
+import { isNotable } from '../../../src/report/findings/finding.ts';
+import { FINDING_LOG_MS, logFindings } from '../../../src/report/findings/log.ts';
+import { FINDING_CODES, FINDINGS, type FindingCode } from '../../../src/report/findings/table.ts';
+import { createMetrics } from '../../../src/report/metrics/metrics.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { PROPERTY } from '../../property.ts';
+import { processOf } from '../admin/helpers.ts';
+import { overNodes, overviewAt, TROUBLES, type Trouble, troubledFence } from './scenes.ts';
+
+const stages = fc.constantFrom(...STAGES);
+const troubles = fc.subarray(TROUBLES, { maxLength: 3 });
+const seldom = fc.nat(3).map((n) => n === 3);
+
+const codesOf = (findings: readonly { readonly code: string }[] = []) => findings.map(({ code }) => code);
+const textOf = (lines: readonly Text[]) => lines.map((line) => draw(line)).join('\n');
+const hasHeadline = (codes: readonly FindingCode[]) => codes.some((code) => FINDINGS[code].verdict !== undefined);
+
+/** In the table's order, and with `isolated` exactly if there is no other headline. */
+function completed(given: readonly (string | false)[]): [FindingCode, ...FindingCode[]] {
+  const codes = FINDING_CODES.filter((code) => code !== 'isolated' && given.includes(code));
+  return hasHeadline(codes) ? (codes as [FindingCode]) : ['isolated', ...codes];
+}
+
+/** What one fence should find. A merge hides its suspicion, and any fault hides that members are unproven. */
+function expectedAt(stage: Stage, given: readonly Trouble[], isDoubted = false) {
+  const hidden = [
+    isDoubted && 'split',
+    given.includes('merged') && 'merge_suspected',
+    (isDoubted || given.some((one) => ['merged', 'split', 'merge_suspected'].includes(one))) && 'members_unproven',
+  ];
+  const shown = given.filter((one) => !hidden.includes(one));
+  return completed([...shown, isDoubted && 'several_rings', stage !== 'enforce' && 'not_protected']);
+}
+
+async function loggedBy(state: ProcessState): Promise<string[]> {
+  const [clock, codes] = [createFakeClock(), [] as string[]];
+  const stop = logFindings(
+    state,
+    { info() {}, warn: ({ finding }: { finding: string }) => codes.push(finding) },
+    clock,
+  );
+  await clock.pass(FINDING_LOG_MS.look);
+  await nextTurn();
+  stop();
+  return codes;
+}
+
+/** Checks what one process shows. `own` is what it finds itself, and `all` what stands in its ring. */
+async function checkProcess(state: ProcessState, own: readonly FindingCode[], all: ReturnType<typeof completed>) {
+  const [overview, status] = [await overviewAt(state), await statusOf(state)];
+  const ring = overview.rings[0] as RingOverview;
+  const { findings = [], verdict } = ring;
+  assert.deepEqual(codesOf(findings.filter(isNotable)), all, 'the page');
+  assert.deepEqual([verdict.code, overview.verdict.kind], [all[0], FINDINGS[all[0]].verdict], 'the headline');
+  const ofFence = own.filter((code) => !hasHeadline([code]));
+  assert.deepEqual(codesOf(status.fences[0]?.findings.filter(isNotable)), ofFence, 'the status as JSON');
+  const logged = own.filter((code) => FINDINGS[code].level !== 'note' && !FINDINGS[code].isLoggedAtOnce);
+  assert.deepEqual(await loggedBy(state), logged, 'the log');
+
+  const printed = textOf(linesOf(summaryOf(status, overview, { admin: '' }).flat(), 10_000));
+  const watched = textOf(createChanges()({ kind: 'overview', overview }));
+  assert.ok(watched.includes(verdict.head), 'the headline of watch');
+  for (const { code, level, text } of findings.slice(1)) {
+    const sentence = code === 'node_silent' ? 'No answer from n9' : text;
+    // The status lists three problems, and counts the others.
+    const isCounted = ring.problems.indexOf(text) >= 3 && printed.includes(' more; see --verbose');
+    assert.equal(printed.includes(sentence) || isCounted, level !== 'note', `${code} in the status:\n${printed}`);
+    assert.equal(watched.includes(sentence), level !== 'note', `${code} in watch:\n${watched}`);
+  }
+  return { ring, status, page: await createMetrics(state).render() };
+}
+
+function seriesOf(pages: readonly string[]) {
+  return completed(pages.flatMap((page) => page.match(/(?<=^ringfence_finding\{.*code=")\w+(?=".* 1$)/gm) ?? []));
+}
+
+t.test('a sidecar', async (t) => {
+  const property = fc.asyncProperty(stages, troubles, async (stage, given) => {
+    const expected = expectedAt(stage, given);
+    const { page } = await checkProcess(processOf(troubledFence(stage, given)), expected, expected);
+    assert.deepEqual(seriesOf([page]), expected, 'the metrics');
+  });
+  await t.resolves(fc.assert(property, { ...PROPERTY, includeErrorInReport: true }));
+});
+
+const COLUMN = { merged: 'Merged', split: 'Split', unsure: 'Unsure', no_merge_seen: 'NoMergeSeen', own: 'Isolated' };
+
+t.test('gateways on up to three nodes, and the object', async (t) => {
+  const nodes = fc.array(troubles, { minLength: 1, maxLength: 3 });
+  const property = fc.asyncProperty(stages, nodes, seldom, seldom, async (stage, given, hasSilentNode, isDoubted) => {
+    const fences = given.map((one, i) => troubledFence(stage, one, i));
+    const { object, gateways } = await overNodes(fences, { hasSilentNode, isDoubted });
+    const ofNodes = given.map((one) => expectedAt(stage, one, isDoubted));
+    const all = completed([...ofNodes.flat(), hasSilentNode && 'node_silent']);
+    const verdict = COLUMN[FINDINGS[all[0]].verdict ?? 'own'];
+    const isBroken = verdict === 'Merged' || verdict === 'Split';
+    assert.deepEqual([codesOf(object.allFindings), object.findings?.code, object.verdict], [all, all[0], verdict]);
+    assert.equal(object.conditions[0]?.status, isBroken || hasSilentNode ? 'False' : 'True', 'Ready');
+    const events = [
+      isBroken && verdict,
+      all.includes('certificate_problem') && 'Certificate',
+      all.includes('keys_wrong') && 'WrongKeys',
+    ];
+    assert.deepEqual(
+      eventsOf(undefined, object).map(({ reason }) => reason),
+      events.filter(Boolean),
+    );
+    assert.deepEqual(eventsOf(object, object), []);
+
+    const pages: string[] = [];
+    for (const [i, state] of gateways.entries()) {
+      const { ring, status, page } = await checkProcess(state, ofNodes[i] ?? [], all);
+      assert.equal(ring.ladder.advice.kind, object.next?.readiness ?? 'top', 'the step on the page');
+      assert.equal(status.gateway?.rings[0]?.next?.readiness, object.next?.readiness, 'the step in the status');
+      pages.push(page);
+    }
+    assert.deepEqual(seriesOf(pages), all, 'the metrics');
+  });
+  await t.resolves(fc.assert(property, { ...PROPERTY, includeErrorInReport: true }));
+});
