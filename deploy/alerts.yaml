@@ -91,7 +91,12 @@ groups:
               group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
           )
       - alert: RingfenceRingsMerged
-        expr: sum by (cluster, ring) (ring:ringfence_members_belonging:max{belongs="foreign"}) > 0
+        expr: |-
+          (
+            max by (cluster, ring) (ringfence_finding{code=~"merged"})
+            or (sum by (cluster, ring) (ring:ringfence_members_belonging:max{belongs="foreign"}) > 0)
+              and group by (cluster, ring) (ringfence_fences unless on (cluster, namespace, pod, job, instance) ringfence_finding)
+          )
         for: 1m
         labels:
           severity: critical
@@ -101,8 +106,15 @@ groups:
           runbook_url: docs/monitoring.md#ringfenceringsmerged
       - alert: RingfenceForeignInstances
         expr: |-
-          ring:ringfence_foreign_instances:max > 0
-          unless (sum by (cluster, ring) (ring:ringfence_members_belonging:max{belongs="foreign"}) > 0)
+          (
+            max by (cluster, ring) (ringfence_finding{code=~"foreign_instances"})
+            or (ring:ringfence_foreign_instances:max > 0)
+              and group by (cluster, ring) (ringfence_fences unless on (cluster, namespace, pod, job, instance) ringfence_finding)
+          ) unless (
+            max by (cluster, ring) (ringfence_finding{code=~"merged"})
+            or (sum by (cluster, ring) (ring:ringfence_members_belonging:max{belongs="foreign"}) > 0)
+              and group by (cluster, ring) (ringfence_fences unless on (cluster, namespace, pod, job, instance) ringfence_finding)
+          )
         for: 5m
         labels:
           severity: critical
@@ -111,7 +123,12 @@ groups:
           description: Data may reach the wrong cluster. Run `ringfence status` to see them, then turn quarantine on, or forget them on the app's ring page.
           runbook_url: docs/monitoring.md#ringfenceforeigninstances
       - alert: RingfenceRingSplit
-        expr: ring:ringfence_split_members:max > 0
+        expr: |-
+          (
+            max by (cluster, ring) (ringfence_finding{code=~"split"})
+            or (ring:ringfence_split_members:max > 0)
+              and group by (cluster, ring) (ringfence_fences unless on (cluster, namespace, pod, job, instance) ringfence_finding)
+          )
         for: 2m
         labels:
           severity: critical
@@ -122,11 +139,14 @@ groups:
       - alert: RingfenceMergeSuspected
         expr: |-
           (
-            ring:ringfence_merge_suspects:max > 0
-            or ring:ringfence_merge_warnings:max > 0
+            max by (cluster, ring) (ringfence_finding{code=~"merge_suspected"})
+            or ((ring:ringfence_merge_suspects:max > 0 or ring:ringfence_merge_warnings:max) > 0)
+              and group by (cluster, ring) (ringfence_fences unless on (cluster, namespace, pod, job, instance) ringfence_finding)
+          ) unless (
+            max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances"})
+            or (sum by (cluster, ring) (ring:ringfence_members_belonging:max{belongs="foreign"}) > 0 or ring:ringfence_foreign_instances:max > 0)
+              and group by (cluster, ring) (ringfence_fences unless on (cluster, namespace, pod, job, instance) ringfence_finding)
           )
-          unless (sum by (cluster, ring) (ring:ringfence_members_belonging:max{belongs="foreign"}) > 0)
-          unless (ring:ringfence_foreign_instances:max > 0)
         for: 5m
         labels:
           severity: warning
@@ -144,7 +164,12 @@ groups:
           description: Fences reject these frames, except at observe. Run `ringfence status` to see the sender. If it is yours, admit it or give it a fence; if not, make its cluster forget the address.
           runbook_url: docs/monitoring.md#ringfenceforeignerknocking
       - alert: RingfenceNotProtected
-        expr: sum by (cluster, ring) (ring:ringfence_stage:sum{stage!="enforce"}) > 0
+        expr: |-
+          (
+            max by (cluster, ring) (ringfence_finding{code=~"not_protected"})
+            or (sum by (cluster, ring) (ring:ringfence_stage:sum{stage!="enforce"}) > 0)
+              and group by (cluster, ring) (ringfence_fences unless on (cluster, namespace, pod, job, instance) ringfence_finding)
+          )
         for: 1h
         labels:
           severity: warning
@@ -166,6 +191,11 @@ groups:
           )
           unless on (cluster, ring)
           group by (cluster, ring) (last_over_time(ringfence_fences[1d]) and on (cluster, namespace, pod, job, instance) up == 0)
+          unless on (cluster, ring) (
+            max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances|split|merge_suspected"})
+            or (sum by (cluster, ring) (ring:ringfence_members_belonging:max{belongs="foreign"}) > 0 or ring:ringfence_foreign_instances:max > 0 or ring:ringfence_split_members:max > 0 or (ring:ringfence_merge_suspects:max > 0 or ring:ringfence_merge_warnings:max) > 0)
+              and group by (cluster, ring) (ringfence_fences unless on (cluster, namespace, pod, job, instance) ringfence_finding)
+          )
         for: 10m
         labels:
           severity: info
@@ -191,7 +221,11 @@ groups:
       - alert: RingfenceAppWithoutFence
         expr: |-
           sum by (cluster, ring) (ring:ringfence_members:max{state="alive"}) - sum by (cluster, ring) (ringfence_fences) > 0
-          unless (sum by (cluster, ring) (ring:ringfence_members_belonging:max{belongs="foreign"}) > 0)
+          unless (
+            max by (cluster, ring) (ringfence_finding{code=~"merged"})
+            or (sum by (cluster, ring) (ring:ringfence_members_belonging:max{belongs="foreign"}) > 0)
+              and group by (cluster, ring) (ringfence_fences unless on (cluster, namespace, pod, job, instance) ringfence_finding)
+          )
         for: 15m
         labels:
           severity: warning
@@ -242,7 +276,12 @@ groups:
           description: A pod normally gets its fence within a second. Run `ringfence status` there to see each pod and the cause.
           runbook_url: docs/monitoring.md#ringfencepodswaiting
       - alert: RingfenceKeysOpenNothing
-        expr: ring:ringfence_gossip_keys_mismatch:sum > 0
+        expr: |-
+          (
+            max by (cluster, ring) (ringfence_finding{code=~"app_key_wrong|keys_wrong"})
+            or (ring:ringfence_gossip_keys_mismatch:sum > 0)
+              and group by (cluster, ring) (ringfence_fences unless on (cluster, namespace, pod, job, instance) ringfence_finding)
+          )
         for: 5m
         labels:
           severity: warning
@@ -251,7 +290,12 @@ groups:
           description: Gossip passes unread, so the shield, quarantine and merge alarms miss it. Run `ringfence status` to see whether the app or `encryption.keyFiles` lacks the ring's key.
           runbook_url: docs/monitoring.md#ringfencekeysopennothing
       - alert: RingfenceMemberKeyDiffers
-        expr: ring:ringfence_members_key_mismatch:max > 0
+        expr: |-
+          (
+            max by (cluster, ring) (ringfence_finding{code=~"member_key_differs"})
+            or (ring:ringfence_members_key_mismatch:max > 0)
+              and group by (cluster, ring) (ringfence_fences unless on (cluster, namespace, pod, job, instance) ringfence_finding)
+          )
         for: 5m
         labels:
           severity: warning
@@ -281,6 +325,7 @@ groups:
                 group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
             ) > 300
             or ringfence_fences and on (cluster, namespace, pod, job, instance) ringfence_gateway_api_problem == 1
+            or max by (cluster, ring) (ringfence_finding{code=~"admission_stale"})
           )
         for: 5m
         labels:
@@ -300,12 +345,16 @@ groups:
           runbook_url: docs/monitoring.md#ringfencereloadfailed
       - alert: RingfenceCertificateProblem
         expr: |-
-          max by (cluster, ring) (
-            ringfence_tls_problem{fence=""}
-            or ringfence_tls_problem
-              * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
-              group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
-          ) > 0
+          (
+            max by (cluster, ring) (ringfence_finding{code=~"certificate_problem"})
+            or (max by (cluster, ring) (
+              ringfence_tls_problem{fence=""}
+              or ringfence_tls_problem
+                * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
+                group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
+            ) > 0)
+              and group by (cluster, ring) (ringfence_fences unless on (cluster, namespace, pod, job, instance) ringfence_finding)
+          )
         for: 5m
         labels:
           severity: warning
@@ -313,3 +362,165 @@ groups:
           summary: A fence of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} has a certificate that is unusable or expires within a day.
           description: Without a valid certificate its member is cut off. Run `ringfence status` to see the cause, and renew the files.
           runbook_url: docs/monitoring.md#ringfencecertificateproblem
+      - alert: RingfenceNodeSilent
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"node_silent"})
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The gateway of a node with members does not answer the elected gateway, so the ring does not advance."
+          description: Run `ringfence status` for the details. Look at that node and at its gateway's log. Let gateways reach each other's admin port.
+          runbook_url: docs/findings.md#ringfencenodesilent
+      - alert: RingfencePortNotFenced
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"gossip_past_fence|port_not_fenced"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "gossip_past_fence" }}The app advertises its own port, so its gossip goes past the fence.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip uses a port that the fence does not guard, so rings can merge through it.{{ end }}'
+          description: Run `ringfence status` for the details. {{ if eq $labels.code "gossip_past_fence" }}Let the app advertise the fence's port, or use a transparent fence.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip on the fenced port, or add the other one to `transparent.peerPorts`.{{ end }}
+          runbook_url: docs/findings.md#ringfenceportnotfenced
+      - alert: RingfenceSeveralRings
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"several_rings"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The pods under this name may be several rings, which the fences do not keep apart."
+          description: Run `ringfence status` for the details. Give the pods of each ring a name of their own with the annotation `ringfence.dev/cluster`.
+          runbook_url: docs/findings.md#ringfenceseveralrings
+      - alert: RingfenceMembersUnknown
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"members_unknown"})
+        for: 1h
+        labels:
+          severity: info
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The fences cannot read who is in the ring, so they would miss a merge."
+          description: Run `ringfence status` for the details. Give the fences the ring's keys or certificates, and leave inspection on. A ring of one member needs nothing.
+          runbook_url: docs/findings.md#ringfencemembersunknown
+      - alert: RingfenceOutsideOfRules
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"outside_rules"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The ring has members or instances that its admission rules do not name."
+          description: Run `ringfence status` for the details. If they are yours, add them to `admit`.
+          runbook_url: docs/findings.md#ringfenceoutsideofrules
+      - alert: RingfenceIsolationUnproven
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"no_identity_rules|still_looking|members_unproven|members_missing|instances_without_member|pods_unreported"})
+        for: 1h
+        labels:
+          severity: info
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"no_identity_rules\" }}No rule says who belongs to the ring, and some members show neither the label nor a fence.{{ end }}{{ if eq $labels.code \"still_looking\" }}The fences have not learned the members yet.{{ end }}{{ if eq $labels.code \"members_unproven\" }}Some members show neither the label nor a fence.{{ end }}{{ if eq $labels.code \"members_missing\" }}Listed members are not in the ring. That is usual during a rollout.{{ end }}{{ if eq $labels.code \"instances_without_member\" }}Instances in dskit's rings have no living member. That is usual during a rollout.{{ end }}{{ if eq $labels.code \"pods_unreported\" }}Not every pod of the ring has a fence that has reported.{{ end }}"
+          description: "Run `ringfence status` for the details. {{ if eq $labels.code \"no_identity_rules\" }}Say who belongs: admit.dns, admit.pods, admit.cidrs or admit.names.{{ end }}{{ if eq $labels.code \"still_looking\" }}If that lasts, check that the app has joined another member.{{ end }}{{ if eq $labels.code \"members_unproven\" }}Give every member a fence.{{ end }}{{ if eq $labels.code \"members_missing\" }}If that lasts, check that their apps run.{{ end }}{{ if eq $labels.code \"instances_without_member\" }}If they are gone for good, forget them on the app's ring page.{{ end }}{{ if eq $labels.code \"pods_unreported\" }}The status of the gateway on the node of such a pod says why.{{ end }}"
+          runbook_url: docs/findings.md#ringfenceisolationunproven
+      - alert: RingfenceRingWithoutFence
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"no_fence"})
+        for: 1h
+        labels:
+          severity: info
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: No pod of the ring has a fence."
+          description: Run `ringfence status` for the details. The status of the gateway on the node of such a pod says why.
+          runbook_url: docs/findings.md#ringfenceringwithoutfence
+      - alert: RingfenceNothingFenced
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"nothing_fenced"})
+        for: 1h
+        labels:
+          severity: info
+        annotations:
+          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The process has no fence, and knows of no ring on another node."
+          description: "`ringfence gateway --dry-run` lists the pods that gateways find."
+          runbook_url: docs/findings.md#ringfencenothingfenced
+      - alert: RingfenceRingStalled
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"spec_refused|held_down"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"spec_refused\" }}The spec of the ring's GossipRing is refused.{{ end }}{{ if eq $labels.code \"held_down\" }}An operator took the ring below the stage that is written for it.{{ end }}"
+          description: Run `ringfence status` for the details. {{ if eq $labels.code "spec_refused" }}Correct the spec.{{ end }}{{ if eq $labels.code "held_down" }}Advance it with `ringfence stage --fleet`, or write the lower stage.{{ end }}
+          runbook_url: docs/findings.md#ringfenceringstalled
+      - alert: RingfenceStagesApart
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"stages_apart"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Fences of the ring are more than one stage apart, and cut each other off."
+          description: Run `ringfence status` for the details. Remove the stage annotations of its pods, or open the ring with `ringfence stage observe --fleet --force`.
+          runbook_url: docs/findings.md#ringfencestagesapart
+      - alert: RingfenceGatewayPending
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"gateway_pending"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A node's gateway cannot be scheduled."
+          description: Run `ringfence status` for the details. Free room on that node, or lower the chart's `resources.requests`.
+          runbook_url: docs/findings.md#ringfencegatewaypending
+      - alert: RingfencePodsNotListed
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"pods_not_listed"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The API server has not listed the pods yet, so the gateway fences none."
+          description: Check the gateway's rights, and its way to the API server.
+          runbook_url: docs/findings.md#ringfencepodsnotlisted
+      - alert: RingfenceStateNotSaved
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"state_not_saved"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The state file cannot be written, so a restart may come back at another stage."
+          description: Make the directory of `stateFile` writable.
+          runbook_url: docs/findings.md#ringfencestatenotsaved
+      - alert: RingfenceWebhookCertificateExpires
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"webhook_certificate_expires"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The webhook's certificate expires within a week. After that, the API server cannot ask it about new pods."
+          description: Renew it (docs/webhook.md).
+          runbook_url: docs/findings.md#ringfencewebhookcertificateexpires
+      - alert: RingfenceKeysUnreadable
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"keys_unreadable"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A key file cannot be read, so the keys that were read before stay in use."
+          description: Run `ringfence status` for the details. Correct the file before the process restarts.
+          runbook_url: docs/findings.md#ringfencekeysunreadable
+      - alert: RingfenceAppLabelDiffers
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"app_label_differs"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: An app's frames do not carry the label that the settings of its fence expect."
+          description: Run `ringfence status` for the details. Correct `app.sends`, or the app's label.
+          runbook_url: docs/findings.md#ringfenceapplabeldiffers
+      - alert: RingfenceJoinPending
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"join_vetoed|join_needs_keys"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "join_vetoed" }}A join failed before both members had their fences, and making up for it might merge two rings.{{ end }}{{ if eq $labels.code "join_needs_keys" }}A join failed before both members had their fences, and cannot be made up for without the gossip keys.{{ end }}'
+          description: Run `ringfence status` for the details. {{ if eq $labels.code "join_vetoed" }}If this lasts, turn quarantine on, or forget a foreign instance on the app's ring page. If the entry is yours, correct the admission rules.{{ end }}{{ if eq $labels.code "join_needs_keys" }}Give the fence the keys (encryption.keyFiles), or have the app join again.{{ end }}
+          runbook_url: docs/findings.md#ringfencejoinpending
+      - alert: RingfenceNoLeader
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"no_leader"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}No gateway leads, so each node judges alone and the GossipRing objects are not kept up to date."
+          description: Gateways need the CRD, their rights, the write token and the API server.
+          runbook_url: docs/findings.md#ringfencenoleader

@@ -1,10 +1,12 @@
-/** The rules for Prometheus. Each alert has a heading of its name in docs/monitoring.md. */
+/** The rules for Prometheus. The table of findings gives most of them; those written out here have their runbooks in docs/monitoring.md. */
 import { LONG_AWAY_MS } from '../../src/control/telemetry/away.ts';
+import { FINDING_CODES, FINDINGS, type FindingCode } from '../../src/report/findings/table.ts';
 import {
   aggregate,
+  BEFORE_A_STEP,
   block,
   EVERYWHERE,
-  merged,
+  having,
   NEXT_STAGES,
   type PerRing,
   REMEMBERED,
@@ -14,9 +16,9 @@ import {
   ringGauge,
   safeToEnter,
   select,
-  suspected,
   TARGET,
   unheard,
+  withEarlierRelease,
   withRing,
 } from './queries.ts';
 
@@ -51,42 +53,58 @@ const silent = [
 /** Finds the webhook's replicas. They export a version like fences do, but carry no gossip. */
 const webhooks = `last_over_time(ringfence_webhook_failures_total[${REMEMBERED}])\nor up{container="webhook"}`;
 
-const foreignInstances = `${perRing('ringfence_foreign_instances')} > 0`;
+export function codesOfAlert(name: string): readonly FindingCode[] {
+  return FINDING_CODES.filter((code) => FINDINGS[code].alert?.name === name);
+}
+
+/** The gauges by which an earlier release shows these findings. */
+const EARLIER: Partial<Record<FindingCode, string>> = {
+  merged: perRing('ringfence_members_belonging', 'belongs="foreign"'),
+  foreign_instances: perRing('ringfence_foreign_instances'),
+  split: perRing('ringfence_split_members'),
+  merge_suspected: `(${perRing('ringfence_merge_suspects')} > 0 or ${perRing('ringfence_merge_warnings')})`,
+  keys_wrong: perRing('ringfence_gossip_keys_mismatch'),
+  member_key_differs: perRing('ringfence_members_key_mismatch'),
+  certificate_problem: aggregate('max', RING, withRing(EVERYWHERE, 'ringfence_tls_problem')),
+  not_protected: perRing('ringfence_stage', 'stage!="enforce"'),
+};
+
+/** Rings in which one of these findings stands, in this release or an earlier one. */
+function standing(codes: readonly FindingCode[]): string {
+  const gauges = codes.flatMap((code) => EARLIER[code] ?? []).map((gauge) => `${gauge} > 0`);
+  return block(`${having(EVERYWHERE, codes)}\nor (${gauges.join(' or ')})\n  and ${withEarlierRelease(EVERYWHERE)}`);
+}
+
+/** The rule of the alert that the table gives for a code. It is silent while one of `unless` stands. */
+function ruleOf(code: FindingCode, unless: readonly FindingCode[] = []): Omit<Alert, 'summary' | 'description'> {
+  const { alert } = FINDINGS[code];
+  if (alert === undefined) throw new Error(`the finding ${code} has no alert`);
+  const expr = [codesOfAlert(alert.name), ...(unless.length > 0 ? [unless] : [])].map(standing).join(' unless ');
+  return { ...alert, expr };
+}
 
 // Commands never hold the ring's name: a pod's annotation can choose it, and people paste commands.
-export const ALERTS: readonly Alert[] = [
+const WRITTEN_ALERTS: readonly Alert[] = [
   {
-    name: 'RingfenceRingsMerged',
-    severity: 'critical',
-    expr: merged(perRing),
-    for: '1m',
+    ...ruleOf('merged'),
     summary: `Members of another cluster are alive in ring ${THE_RING}.`,
     description:
       'Data may reach the wrong cluster. Run `ringfence status` to see who they are and who brought them, then split the rings with admission rules and quarantine.',
   },
   {
-    name: 'RingfenceForeignInstances',
-    severity: 'critical',
-    expr: `${foreignInstances}\nunless (${merged(perRing)})`,
-    for: '5m',
+    ...ruleOf('foreign_instances', ['merged']),
     summary: `Instances of another cluster are in the dskit rings of ${THE_RING}.`,
     description:
       "Data may reach the wrong cluster. Run `ringfence status` to see them, then turn quarantine on, or forget them on the app's ring page.",
   },
   {
-    name: 'RingfenceRingSplit',
-    severity: 'critical',
-    expr: `${perRing('ringfence_split_members')} > 0`,
-    for: '2m',
+    ...ruleOf('split'),
     summary: `Ring ${THE_RING} is split.`,
     description:
       'Listed members run, and do not gossip with the others. Run `ringfence status` to see the halves, and `ringfence rejoin` to join them without a restart.',
   },
   {
-    name: 'RingfenceMergeSuspected',
-    severity: 'warning',
-    expr: `${block(suspected(perRing))}\nunless (${merged(perRing)})\nunless (${foreignInstances})`,
-    for: '5m',
+    ...ruleOf('merge_suspected', ['merged', 'foreign_instances']),
     summary: `Ring ${THE_RING} has members or instances that do not look like its own.`,
     description:
       'Run `ringfence status` to see who they are. If they are yours, add them to `admit`; if not, split the rings.',
@@ -101,10 +119,7 @@ export const ALERTS: readonly Alert[] = [
       'Fences reject these frames, except at observe. Run `ringfence status` to see the sender. If it is yours, admit it or give it a fence; if not, make its cluster forget the address.',
   },
   {
-    name: 'RingfenceNotProtected',
-    severity: 'warning',
-    expr: `${perRing('ringfence_stage', 'stage!="enforce"')} > 0`,
-    for: '1h',
+    ...ruleOf('not_protected'),
     summary: `Ring ${THE_RING} is not protected yet.`,
     description:
       'Fences below enforce let unlabelled frames in, and at observe all frames. Run `ringfence status --fleet` to see which members block the next stage.',
@@ -112,7 +127,7 @@ export const ALERTS: readonly Alert[] = [
   {
     name: 'RingfenceSafeToAdvance',
     severity: 'info',
-    expr: `${aggregate('sum', `${RING}, to`, safeSteps.join('\nor '))}\nunless on (${RING})\n${unheard(EVERYWHERE)}`,
+    expr: `${aggregate('sum', `${RING}, to`, safeSteps.join('\nor '))}\nunless on (${RING})\n${unheard(EVERYWHERE)}\nunless on (${RING}) ${standing(BEFORE_A_STEP)}`,
     for: '10m',
     summary: `Ring ${THE_RING} can safely advance to {{ $labels.to }}.`,
     description:
@@ -130,7 +145,7 @@ export const ALERTS: readonly Alert[] = [
   {
     name: 'RingfenceAppWithoutFence',
     severity: 'warning',
-    expr: `${perRing('ringfence_members', 'state="alive"')} - sum by (${RING}) (ringfence_fences) > 0\nunless (${merged(perRing)})`,
+    expr: `${perRing('ringfence_members', 'state="alive"')} - sum by (${RING}) (ringfence_fences) > 0\nunless ${standing(['merged'])}`,
     for: '15m',
     summary: `Ring ${THE_RING} has more living members than fences.`,
     description:
@@ -164,19 +179,13 @@ export const ALERTS: readonly Alert[] = [
       'A pod normally gets its fence within a second. Run `ringfence status` there to see each pod and the cause.',
   },
   {
-    name: 'RingfenceKeysOpenNothing',
-    severity: 'warning',
-    expr: `${perRing('ringfence_gossip_keys_mismatch')} > 0`,
-    for: '5m',
+    ...ruleOf('keys_wrong'),
     summary: `Fences of ring ${THE_RING} have keys that decrypt none of its gossip.`,
     description:
       "Gossip passes unread, so the shield, quarantine and merge alarms miss it. Run `ringfence status` to see whether the app or `encryption.keyFiles` lacks the ring's key.",
   },
   {
-    name: 'RingfenceMemberKeyDiffers',
-    severity: 'warning',
-    expr: `${perRing('ringfence_members_key_mismatch')} > 0`,
-    for: '5m',
+    ...ruleOf('member_key_differs'),
     summary: `A member cannot join ring ${THE_RING}, because its gossip key differs.`,
     description: "Run `ringfence status` to see its address, and give its app the ring's current key.",
   },
@@ -191,6 +200,7 @@ export const ALERTS: readonly Alert[] = [
         `or time() - ${block(withRing(EVERYWHERE, 'ringfence_admission_dns_last_success_timestamp_seconds'))} > 300`,
         `or time() - ${block(withRing(EVERYWHERE, 'ringfence_admission_pods_last_success_timestamp_seconds'))} > 300`,
         `or ringfence_fences and on (${TARGET}) ringfence_gateway_api_problem == 1`,
+        `or ${having(EVERYWHERE, ['admission_stale'])}`,
       ].join('\n'),
     ),
     for: '5m',
@@ -208,15 +218,40 @@ export const ALERTS: readonly Alert[] = [
       'They run with their earlier settings. Run `ringfence status` to see why, and correct the file before they restart.',
   },
   {
-    name: 'RingfenceCertificateProblem',
-    severity: 'warning',
-    expr: `${aggregate('max', RING, withRing(EVERYWHERE, 'ringfence_tls_problem'))} > 0`,
-    for: '5m',
+    ...ruleOf('certificate_problem'),
     summary: `A fence of ring ${THE_RING} has a certificate that is unusable or expires within a day.`,
     description:
       'Without a valid certificate its member is cut off. Run `ringfence status` to see the cause, and renew the files.',
   },
 ];
+
+/** The text of whichever of `codes` the alert is about. */
+function byCode(codes: readonly FindingCode[], key: 'summary' | 'remedy'): string {
+  const cases = codes.map((code) => `{{ if eq $labels.code "${code}" }}${FINDINGS[code][key]}{{ end }}`);
+  return codes.length === 1 ? codes.map((code) => FINDINGS[code][key]).join() : cases.join('');
+}
+
+/** Every other alert of the table. It has the label `code`, and docs/findings.md is its runbook. */
+export const FINDING_ALERTS: readonly Alert[] = FINDING_CODES.flatMap((code) => {
+  const { alert, scope } = FINDINGS[code];
+  if (alert === undefined || WRITTEN_ALERTS.some(({ name }) => name === alert.name)) return [];
+  const codes = codesOfAlert(alert.name);
+  if (codes[0] !== code) return [];
+  const where = scope === 'process' ? '{{ with $labels.cluster }}In {{ . }}: {{ end }}' : `Ring ${THE_RING}: `;
+  return {
+    ...alert,
+    expr: having(EVERYWHERE, codes, `${RING}, code`),
+    summary: `${where}${byCode(codes, 'summary')}`,
+    description: `${scope === 'process' ? '' : 'Run `ringfence status` for the details. '}${byCode(codes, 'remedy')}`,
+  };
+});
+
+export const ALERTS: readonly Alert[] = [...WRITTEN_ALERTS, ...FINDING_ALERTS];
+
+/** A path below docs. */
+export function runbookOf({ name }: Pick<Alert, 'name'>): string {
+  return `${FINDING_ALERTS.some((one) => one.name === name) ? 'findings' : 'monitoring'}.md#${name.toLowerCase()}`;
+}
 
 /** One group, because its rules run in order: the alerts read what was just recorded. */
 export function ruleGroups(): object {
@@ -224,11 +259,12 @@ export function ruleGroups(): object {
     record: recordOf(metric),
     expr: ringGauge(EVERYWHERE, metric),
   }));
-  const alerts = ALERTS.map(({ name, severity, summary, description, ...condition }) => ({
+  const alerts = ALERTS.map(({ name, severity, summary, description, expr, for: lasts }) => ({
     alert: name,
-    ...condition,
+    expr,
+    for: lasts,
     labels: { severity },
-    annotations: { summary, description, runbook_url: `docs/monitoring.md#${name.toLowerCase()}` },
+    annotations: { summary, description, runbook_url: `docs/${runbookOf({ name })}` },
   }));
   return { groups: [{ name: 'ringfence', rules: [...records, ...alerts] }] };
 }

@@ -1,10 +1,13 @@
 /** The Grafana dashboard: what it asks, row by row. */
 import type { Dashboard, Panel, VariableModel } from '@grafana/schema';
+import type { VerdictKind } from '../../src/report/findings/row.ts';
 import { counts, DATA_SOURCE, GREY, graph, layOut, question } from './panels.ts';
 import {
   aggregate,
+  BEFORE_A_STEP,
+  codesOfVerdict,
+  having,
   increaseFromFirst,
-  merged,
   NEXT_STAGES,
   type PerRing,
   RING,
@@ -13,9 +16,9 @@ import {
   type Scope,
   safeToEnter,
   select,
-  suspected,
   TARGET,
   unheard,
+  withEarlierRelease,
   withRing,
 } from './queries.ts';
 
@@ -51,36 +54,26 @@ function ofProcesses(expression: string): Record<string, string> {
   return { highest: `max(${ours})`, mean: `avg(${ours})` };
 }
 
+const withVerdict = (verdict: VerdictKind): string => having(SCOPE, codesOfVerdict(verdict));
+
 const NOW: readonly Panel[] = [
   question({
     title: 'Is my ring isolated?',
     description:
-      'The worst verdict of any fence of the ring. "No merge seen": no member is known as foreign or has a warning, but not all are known to belong, so a merge is not ruled out. "Cannot tell": no fence reads members from the gossip, or one has the wrong keys. `ringfence status` has the names.',
+      'The worst verdict of any fence of the ring. "No merge seen": no member is known as foreign or has a warning, but not all are known to belong, so a merge is not ruled out. "Cannot tell": a fence is of an earlier release, or all apps are down. The panel Findings says why, and `ringfence status` has the names.',
     legend: THE_RING,
     answers: [
-      {
-        text: 'No: merged',
-        color: 'red',
-        when: `${merged(perRing)}\nor ${perRing('ringfence_foreign_instances')} > 0`,
-      },
-      { text: 'No: split', color: 'red', when: `${perRing('ringfence_split_members')} > 0` },
-      {
-        text: 'In doubt',
-        color: 'orange',
-        when: `${suspected(perRing)}\nor ${perRing('ringfence_members_key_mismatch')} > 0`,
-      },
+      { text: 'No: merged', color: 'red', when: withVerdict('merged') },
+      { text: 'No: split', color: 'red', when: withVerdict('split') },
+      { text: 'In doubt', color: 'orange', when: withVerdict('unsure') },
       { text: 'A fence is down', color: 'orange', when: unheard(SCOPE) },
-      {
-        text: 'Cannot tell',
-        color: GREY,
-        when: `${FENCES} unless ${perRing('ringfence_members_belonging')} > 0\nor ${perRing('ringfence_gossip_keys_mismatch')} > 0`,
-      },
       {
         text: 'No merge seen',
         color: 'blue',
-        when: `${perRing('ringfence_members_belonging', 'belongs="unknown"')} > 0`,
+        when: `${withVerdict('no_merge_seen')} unless ${withEarlierRelease(SCOPE)}`,
       },
-      { text: 'Yes', color: 'green', when: FENCES },
+      { text: 'Yes', color: 'green', when: `${withVerdict('own')} unless ${withEarlierRelease(SCOPE)}` },
+      { text: 'Cannot tell', color: GREY, when: FENCES },
     ],
   }),
   counts({
@@ -105,6 +98,7 @@ const NOW: readonly Panel[] = [
     legend: THE_RING,
     answers: [
       { text: 'A fence is down', color: 'orange', when: unheard(SCOPE) },
+      { text: 'See the findings first', color: 'orange', when: having(SCOPE, BEFORE_A_STEP) },
       ...NEXT_STAGES.map((to) => ({ text: `Yes, to ${to}`, color: 'blue', when: safeToEnter(perRing, to) })),
       { text: 'Not yet', color: 'orange', when: `${perRing('ringfence_stage', 'stage!="enforce"')} > 0` },
       { text: 'Done: at enforce', color: 'green', when: FENCES },
@@ -113,6 +107,14 @@ const NOW: readonly Panel[] = [
 ];
 
 const REJECTIONS: readonly Panel[] = [
+  graph('steps', {
+    title: 'Findings',
+    description:
+      'How many sidecars or gateways have each finding. docs/findings.md says what a code means, and what to do.',
+    queries: {
+      [`${THE_RING}: {{code}}`]: `count by (${RING}, code) (${select('ringfence_finding', SCOPE.cluster, 'ring=~"$ring|"')})`,
+    },
+  }),
   graph('bars', {
     title: 'Rejected frames by reason',
     description: 'Inbound and outbound. docs/metrics.md explains each reason.',

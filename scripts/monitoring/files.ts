@@ -1,7 +1,8 @@
-/** The dashboard and the alerts as files. The chart has copies, because Helm reads no file outside of it. */
+/** The dashboard, the alerts and the page of findings as files. The chart has copies, because Helm reads no file outside of it. */
 import { stringify } from 'yaml';
 import { ruleGroups } from './alerts.ts';
 import { DASHBOARD } from './dashboard.ts';
+import { findingsPage } from './findings-page.ts';
 
 const HEADER =
   '# Rules for Prometheus, explained in docs/monitoring.md. `npm run docs` writes them from scripts/monitoring.\n';
@@ -11,6 +12,7 @@ export function monitoringFiles(): Readonly<Record<string, string>> {
   const alerts = HEADER + stringify(ruleGroups(), { lineWidth: 0 });
   const dashboard = `${JSON.stringify(DASHBOARD, null, 2)}\n`;
   return {
+    'docs/findings.md': findingsPage(),
     'deploy/alerts.yaml': alerts,
     'deploy/dashboard.json': dashboard,
     'deploy/chart/files/alerts.yaml': alerts,

@@ -1,5 +1,7 @@
 /** PromQL that the alerts and the dashboard share. Each query fits sidecars, whose series name a fence, and gateways, whose series name a ring. */
 import { STAGES, type Stage } from '../../src/core/policy/stage.ts';
+import type { VerdictKind } from '../../src/report/findings/row.ts';
+import { FINDING_CODES, FINDINGS, type FindingCode } from '../../src/report/findings/table.ts';
 
 /** The labels that identify a ring. `namespace` is not among them: it is that of the scraped pod, and the fences of a ring can be in several. */
 export const RING = 'cluster, ring';
@@ -91,13 +93,21 @@ export function ringGauge(scope: Scope, metric: RingGauge, matcher = '', by: str
 /** A gauge as one value for each ring. The alerts read recording rules; the dashboard works without them. */
 export type PerRing = (metric: RingGauge, matcher?: string) => string;
 
-export function merged(perRing: PerRing): string {
-  return `${perRing('ringfence_members_belonging', 'belongs="foreign"')} > 0`;
+/** Rings in which one of these findings stands. */
+export function having({ cluster, ring }: Scope, codes: readonly FindingCode[], by = RING): string {
+  return `max by (${by}) (${select('ringfence_finding', cluster, ring, `code=~"${codes.join('|')}"`)})`;
 }
 
-/** Earlier releases export only the warnings. */
-export function suspected(perRing: PerRing): string {
-  return `${perRing('ringfence_merge_suspects')} > 0\nor ${perRing('ringfence_merge_warnings')} > 0`;
+export function codesOfVerdict(verdict: VerdictKind): readonly FindingCode[] {
+  return FINDING_CODES.filter((code) => FINDINGS[code].verdict === verdict);
+}
+
+/** These need a person before the ring takes a step, although the step would cut nobody off. */
+export const BEFORE_A_STEP: readonly FindingCode[] = [...codesOfVerdict('merged'), 'split', 'merge_suspected'];
+
+/** Rings with a process of a release up to e2560e7, which exports no findings. Sidecars run on long after an upgrade of the chart. */
+export function withEarlierRelease({ cluster, ring }: Scope): string {
+  return `group by (${RING}) (${select('ringfence_fences', cluster, ring)} unless on (${TARGET}) ringfence_finding)`;
 }
 
 /** How long a target that does not answer is remembered as a fence. */

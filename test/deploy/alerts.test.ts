@@ -1,10 +1,8 @@
 /** promtool judges the alerts and the dashboard's answers, scene by scene. In each scene the named alerts fire, once each, and no other does. */
 
-import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { join, resolve } from 'node:path';
-import t, { type Test } from 'tap';
-import { ALERTS } from '../../scripts/monitoring/alerts.ts';
+import t from 'tap';
+import { ALERTS, FINDING_ALERTS } from '../../scripts/monitoring/alerts.ts';
 import type { GossipView } from '../../src/core/gossip/view.ts';
 import type { Source } from '../../src/core/policy/source.ts';
 import { row, situation } from '../control/adoption/readiness/evidence-rows.ts';
@@ -15,10 +13,10 @@ import { alive, BASE, mergedRing, ringPair } from '../core/gossip/merged-ring.ts
 import { requireTools } from '../lab/tools.ts';
 import { podState } from '../report/admin/gateway-state.ts';
 import { interpolate, panelOf } from './dashboard.ts';
+import { promtool, RULE_FILE, testRules } from './promtool.ts';
 import { gossipOf, inputSeries, type Kind, NOW_MS, type Scene, type Setup, seriesName } from './scenes.ts';
 
 const skip = requireTools(['promtool']);
-const RULE_FILE = resolve('deploy/alerts.yaml');
 const RULES = readFileSync(RULE_FILE, 'utf8');
 
 interface Case extends Scene {
@@ -128,7 +126,7 @@ const CASES: Readonly<Record<string, Case>> = {
     fires: { MemberKeyDiffers: TEMPO },
     shows: { [OWN]: 'In doubt' },
   },
-  'inspection is off': { minutes: 1, all: { inspection: { gossip: undefined } }, shows: { [OWN]: 'Cannot tell' } },
+  'inspection is off': { minutes: 1, all: { inspection: { gossip: undefined } }, shows: { [OWN]: 'In doubt' } },
   'a knock every third minute': {
     minutes: 16,
     count: knocks((minute) => minute % 3 === 1),
@@ -158,6 +156,13 @@ const CASES: Readonly<Record<string, Case>> = {
     stages: ['observe', 'observe', 'observe'],
     fires: { SafeToAdvance: { ...TEMPO, to: 'accept' } },
     shows: { [SAFE]: 'Yes, to accept' },
+  },
+  'a merged ring is not called safe to advance': {
+    minutes: 11,
+    stages: ['observe', 'observe', 'observe'],
+    third: { inspection: { gossip: mergedRing() } },
+    fires: { RingsMerged: TEMPO },
+    shows: { [SAFE]: 'See the findings first' },
   },
   'some have gone ahead': {
     minutes: 11,
@@ -193,9 +198,9 @@ const CASES: Readonly<Record<string, Case>> = {
   },
   'wrong keys': {
     minutes: 6,
-    all: { inspection: { keysMismatch: () => true } },
+    all: { inspection: { keysMismatch: () => true, gossip: gossipOf([]) } },
     fires: { KeysOpenNothing: TEMPO },
-    shows: { [OWN]: 'Cannot tell' },
+    shows: { [OWN]: 'In doubt' },
   },
   'the fences were away': {
     minutes: 2,
@@ -241,13 +246,15 @@ const CASES: Readonly<Record<string, Case>> = {
 
 const SETUPS: Readonly<Record<string, Setup>> = {
   sidecars: { kinds: ['sidecar', 'sidecar'], inKubernetes: false },
+  'sidecars of an earlier release': { kinds: ['sidecar', 'sidecar'], inKubernetes: false, lacksFindings: true },
   gateways: { kinds: ['gateway', 'gateway'], inKubernetes: false },
   'in Kubernetes, the third member behind a gateway': { kinds: ['sidecar', 'gateway'], inKubernetes: true },
   'in Kubernetes, the third member behind a sidecar': { kinds: ['gateway', 'sidecar'], inKubernetes: true },
 };
 
 async function testGroup(name: string, scene: Case, setup: Setup): Promise<object> {
-  const { minutes, fires = {}, shows = {} } = scene;
+  const { minutes, fires = {} } = scene;
+  const shows = setup.lacksFindings ? (scene.isDown ? {} : { [OWN]: 'Cannot tell' }) : (scene.shows ?? {});
   const cluster = setup.inKubernetes ? { cluster: 'eu' } : {};
   const alerts = {
     expr: 'count by (alertname, cluster, ring, to) (ALERTS{alertstate="firing"})',
@@ -277,21 +284,16 @@ async function testGroup(name: string, scene: Case, setup: Setup): Promise<objec
   };
 }
 
-function promtool(t: Test, ...args: readonly string[]): void {
-  const { status, stdout, stderr } = spawnSync('promtool', args, { encoding: 'utf8' });
-  t.equal(status, 0, `promtool ${args[0]} rules`, { output: stdout + stderr });
-}
-
-function testRules(t: Test, tests: readonly object[]): void {
-  const folder = t.testdir({ 'tests.json': JSON.stringify({ rule_files: [RULE_FILE], tests }) });
-  promtool(t, 'test', 'rules', join(folder, 'tests.json'));
-}
-
 t.test('the rule file is valid', { skip }, async (t) => promtool(t, 'check', 'rules', '--lint-fatal', RULE_FILE));
 
-t.test('every alert has a scene in which it fires', async (t) => {
+t.test('every alert that is written out has a scene in which it fires', async (t) => {
   const fired = Object.values(CASES).flatMap(({ fires = {} }) => Object.keys(fires).map((name) => `Ringfence${name}`));
-  t.strictSame([...new Set(fired)].sort(), ALERTS.map(({ name }) => name).sort());
+  t.strictSame(
+    [...new Set(fired)].sort(),
+    ALERTS.filter((one) => !FINDING_ALERTS.includes(one))
+      .map(({ name }) => name)
+      .sort(),
+  );
 });
 
 for (const [title, setup] of Object.entries(SETUPS)) {

@@ -35,6 +35,8 @@ export interface Setup {
   readonly kinds: readonly [Kind, Kind];
   /** Targets have Kubernetes' labels. The scene plays in the cluster eu, and the cluster us has healthy rings of the same names and addresses. */
   readonly inKubernetes: boolean;
+  /** The pages have no `ringfence_finding`, like those of releases up to e2560e7. */
+  readonly lacksFindings?: boolean;
 }
 
 export const NOW_MS = START_MS + 60_000;
@@ -129,7 +131,9 @@ async function play(
 
 /** The `input_series` of a scene, for the metrics that `queries` names. */
 export async function inputSeries(scene: Scene, setup: Setup, minutes: number, queries: string): Promise<object[]> {
-  const wanted = new RegExp(`^(${[...new Set(queries.match(/ringfence_\w+/g))].join('|')})\\b`);
+  const names = new Set(queries.match(/ringfence_\w+/g));
+  if (setup.lacksFindings) names.delete('ringfence_finding');
+  const wanted = new RegExp(`^(${[...names].join('|')})\\b`);
   const played = await play(scene, setup, setup.inKubernetes ? 'eu' : '', minutes, wanted);
   const healthy = setup.inKubernetes ? await play({}, setup, 'us', minutes, wanted) : [];
   return [...played, ...healthy].map(([series, values]) => ({

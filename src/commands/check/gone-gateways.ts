@@ -9,6 +9,7 @@ import type { RingSurvey } from '../../modes/gateway/survey.ts';
 import type { RingStatus } from '../../modes/leader/status.ts';
 import { someOf } from './some-of.ts';
 import type { Finding } from './verdict.ts';
+import { findingOf } from './verdict.ts';
 
 export interface GatewayFacts {
   readonly rings: readonly RingSurvey[];
@@ -19,10 +20,10 @@ export interface GatewayFacts {
   readonly hasBinding: boolean;
 }
 
-const WITHOUT_OBJECT: Finding = {
-  kind: 'unknown',
-  text: 'The chart was not uninstalled, and no gateway runs. If gateways have guarded this ring, their kernel rules stay, and may keep new members out.',
-};
+const WITHOUT_OBJECT: Finding = findingOf(
+  'protection_unknown',
+  'The chart was not uninstalled, and no gateway runs. If gateways have guarded this ring, their kernel rules stay, and may keep new members out.',
+);
 
 /** By the ring's name. It also has rings that only their object tells of, because the gateways had another selector than the check. */
 export function findGoneGateways({
@@ -51,7 +52,7 @@ function judgeRing(
   const isOpen = highest === 'observe';
   if (gateways === undefined) {
     const text = `Its GossipRing object says ${highest}, and whether its gateways still run could not be read.`;
-    return isOpen || ring === undefined ? undefined : { kind: 'unknown', text };
+    return isOpen || ring === undefined ? undefined : findingOf('protection_unknown', text);
   }
   const own = gateways.filter(({ labels }) => [undefined, labels[RELEASE_LABEL]].includes(status.release));
   if (own.length === 0) {
@@ -61,15 +62,15 @@ function judgeRing(
         ? ''
         : ` A removal would also take the rules of another installation, which runs. Install the release ${status.release} again.`;
     const text = `Its gateways are gone, and its GossipRing object is out of date. Their kernel rules stay in the pods that they guarded at ${highest}, and ${effect}.${wayOn}`;
-    return { kind: 'gateways_gone', text };
+    return findingOf('gateways_gone', text);
   }
   const served = new Set(own.map(({ node }) => node));
   const members = (ring?.members ?? []).filter(({ pod, fence }) => pod.running && !pod.leaving && fence !== undefined);
   const left = [...new Set(members.flatMap(({ pod }) => pod.node ?? []))].filter((node) => !served.has(node)).sort();
   if (left.length === 0) return undefined;
-  return {
+  return findingOf(
     // A node may never have had a gateway, which harms no ring at observe.
-    kind: isOpen ? 'unknown' : 'gateways_gone',
-    text: `It has members on ${someOf(left)}, where no gateway runs. Kernel rules that a gateway has left there may keep new members out, and removing them there alone can split the ring. Bring a gateway there (see the chart's nodeSelector, affinity and tolerations), or move those pods to other nodes.`,
-  };
+    isOpen ? 'protection_unknown' : 'gateways_gone',
+    `It has members on ${someOf(left)}, where no gateway runs. Kernel rules that a gateway has left there may keep new members out, and removing them there alone can split the ring. Bring a gateway there (see the chart's nodeSelector, affinity and tolerations), or move those pods to other nodes.`,
+  );
 }

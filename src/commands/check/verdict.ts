@@ -8,6 +8,7 @@ import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
 import { hasSidecar } from '../../modes/gateway/plan.ts';
 import { nameOf, type RingSurvey } from '../../modes/gateway/survey.ts';
+import type { FindingCode } from '../../report/findings/table.ts';
 import type { LabelSettings, ListedMember } from './pages.ts';
 import type { Reading } from './read-pod.ts';
 import { someOf } from './some-of.ts';
@@ -26,8 +27,14 @@ export const VERDICTS = [
 export type Verdict = (typeof VERDICTS)[number];
 
 export interface Finding {
+  readonly code: FindingCode;
   readonly kind: Exclude<Verdict, 'well'>;
   readonly text: string;
+}
+
+/** Each verdict but `unknown` and `well` is named after a code. Any other finding leaves the ring `unknown`. */
+export function findingOf(code: FindingCode, text: string): Finding {
+  return { kind: VERDICTS.filter((kind) => kind !== 'well').find((kind) => kind === code) ?? 'unknown', text, code };
 }
 
 export interface RingCheck {
@@ -132,7 +139,7 @@ function checkRing(ring: RingSurvey, cluster: Cluster): RingCheck {
   const members = readers.length + unread.length;
 
   const findings: Finding[] = [cluster.gone.get(ring.cluster) ?? []].flat();
-  const find = (kind: Finding['kind'], text: string) => findings.push({ kind, text });
+  const find = (code: FindingCode, text: string) => findings.push(findingOf(code, text));
   if (foreign.length > 0) {
     const example = someOf(foreign.map(({ member }) => textOf(member)));
     find(
@@ -145,22 +152,23 @@ function checkRing(ring: RingSurvey, cluster: Cluster): RingCheck {
     const doubt = ring.doubt === undefined ? '' : ` But ${ring.doubt}.`;
     find('split', `It has split into ${parts.length} parts that do not list each other: ${each}.${doubt}`);
   } else if (readers.some((one) => readers.some((other) => !lists(one, other)))) {
-    find('unknown', 'Not all of its members list each other. If pods are starting, check again in a minute.');
+    find('members_missing', 'Not all of its members list each other. If pods are starting, check again in a minute.');
   }
   if (parts.length < 2 && ring.doubt !== undefined)
-    find('unknown', `It may be several rings that have merged, because ${ring.doubt}.`);
+    find('several_rings', `It may be several rings that have merged, because ${ring.doubt}.`);
   // At enforce, fences keep other rings out whatever label the app sets.
   if (stage !== 'enforce') findings.push(...labelFindings(ring, readers, cluster));
   if (unexplained.length > 0) {
     const causes = 'have just died, run outside of this cluster, or lack the labels of the ring';
-    find('unknown', `It lists members that are none of its pods: ${someOf(unexplained)}. They ${causes}.`);
+    find('outside_rules', `It lists members that are none of its pods: ${someOf(unexplained)}. They ${causes}.`);
   }
   for (const same of groups(unread, ({ why }) => why)) {
-    find('unknown', `${someOf(same.map(({ pod }) => pod.name))} could not be read: ${same[0].why}.`);
+    find('members_unknown', `${someOf(same.map(({ pod }) => pod.name))} could not be read: ${same[0].why}.`);
   }
   if (podsOf(ring).length === 0)
-    find('unknown', 'None of its pods was found. If the gateways had a selector, give it with -c FILE.');
-  else if (podsOf(ring).every(({ uid }) => !cluster.readings.has(uid))) find('unknown', 'None of its pods runs.');
+    find('members_unknown', 'None of its pods was found. If the gateways had a selector, give it with -c FILE.');
+  else if (podsOf(ring).every(({ uid }) => !cluster.readings.has(uid)))
+    find('members_unknown', 'None of its pods runs.');
   findings.sort((a, b) => rankOf(a.kind) - rankOf(b.kind));
   return {
     ring: ring.cluster,
@@ -265,22 +273,21 @@ function labelFindings(ring: RingSurvey, readers: readonly Reader[], { ringsWith
     const others = (ringsWithLabel.get(label) ?? []).filter((other) => other !== ring && label !== '');
     return others.length === 0 ? [] : { label, others: someOf(others.map((other) => other.cluster)) };
   });
-  const findings: Finding[] = sharing.map(({ label, others }) => ({
-    kind: 'shared_label',
-    text: `Its label '${label}' is also that of ${others}, so it does not keep them apart.`,
-  }));
-  const find = (kind: Finding['kind'], text: string) => findings.push({ kind, text });
+  const findings: Finding[] = sharing.map(({ label, others }) =>
+    findingOf('shared_label', `Its label '${label}' is also that of ${others}, so it does not keep them apart.`),
+  );
+  const find = (code: FindingCode, text: string) => findings.push(findingOf(code, text));
   if (unlabelled)
     find('no_label', `The cluster label is missing at ${unlabelled}, so any other ring without one can merge with it.`);
   if (unverified)
     find('verification_off', `Label verification is off at ${unverified}, so other rings are not rejected.`);
   if (labelsOf(readers).filter(Boolean).length > 1)
     find(
-      'unknown',
+      'labels_differ',
       'Its members have different labels. Those that verify theirs reject the others, which splits the ring.',
     );
-  if (unread) find('unknown', `The cluster label of ${unread} could not be read.`);
+  if (unread) find('protection_unknown', `The cluster label of ${unread} could not be read.`);
   if (findings.length === 0 || !readers.every(({ pod }) => hasSidecar(pod))) return findings;
   const text = 'Its sidecars may keep other rings out, and its own labels may not. Ask them: ringfence status --fleet.';
-  return [{ kind: 'unknown', text }];
+  return [findingOf('protection_unknown', text)];
 }

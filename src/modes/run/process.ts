@@ -108,8 +108,7 @@ export function processState(
   gateway?: GatewayState,
 ): ProcessState {
   const { fences } = rings;
-  const page = createMetrics({ version: VERSION, rings, fences, gateway }, config);
-  return {
+  const state = {
     version: VERSION,
     rings,
     fences,
@@ -119,8 +118,9 @@ export function processState(
       ...fileProblem('config_refused', config?.().problem),
       ...fileProblem('state_not_saved', stateFile?.()),
     ],
-    metrics: async () => ({ contentType: page.contentType, body: await page.render() }),
   };
+  const page = createMetrics(state, config);
+  return { ...state, metrics: async () => ({ contentType: page.contentType, body: await page.render() }) };
 }
 
 /** Sends what fences report to the log. `ringOf`: as in createMergeLog. */

@@ -1,6 +1,8 @@
 /** The webhook's metrics. */
 
 import { VERSION } from '../../base/process/version.ts';
+import { found } from '../../report/findings/finding.ts';
+import { FINDING_METRIC, seriesOf } from '../../report/metrics/finding-metric.ts';
 import {
   addProcessMetrics,
   createPage,
@@ -17,6 +19,9 @@ export interface WebhookState {
   /** When the namespace watch last heard from the API server; 0: never. */
   lastAnswerMs(): number;
 }
+
+/** From this long before its end, the certificate is a finding, ms. cert-manager renews it earlier. */
+const RENEW_WITHIN_MS = 7 * 24 * 3_600_000;
 
 export const WEBHOOK_METRICS: readonly MetricSpec<WebhookState>[] = [
   {
@@ -48,6 +53,11 @@ export const WEBHOOK_METRICS: readonly MetricSpec<WebhookState>[] = [
 export function createWebhookMetrics(state: WebhookState): MetricsPage {
   const page = createPage();
   for (const metric of WEBHOOK_METRICS) page.add(metric, () => [...metric.read(state)]);
+  page.add(FINDING_METRIC, () => {
+    const endMs = state.certificateEndMs();
+    const isDue = endMs - Date.now() < RENEW_WITHIN_MS;
+    return seriesOf(isDue ? [found('webhook_certificate_expires', new Date(endMs).toISOString())] : []);
+  });
   addProcessMetrics(page, VERSION);
   return page;
 }

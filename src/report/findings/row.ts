@@ -29,6 +29,8 @@ export interface FindingRow {
   readonly level: Level;
   /** Set if the finding can be the headline of its ring. `say` then returns a Headline. */
   readonly verdict?: VerdictKind;
+  /** Unset for what fences find in their ring. `process`: it concerns no single ring. `leader`, `check`: only the elected gateway, or only that command, finds it. */
+  readonly scope?: 'process' | 'leader' | 'check';
   readonly alert?: FindingAlert;
   /** What the finding means and what to do about it, without any names. The alerts and the manual use both. A mere note has neither. */
   readonly summary?: string;

@@ -66,9 +66,10 @@ const ROWS = {
     }),
   },
   node_silent: {
+    scope: 'leader',
     level: 'problem',
     verdict: 'unsure',
-    alert: alert('NodeSilent', 'warning'),
+    alert: alert('NodeSilent', 'warning', '10m'),
     summary: 'The gateway of a node with members does not answer the elected gateway, so the ring does not advance.',
     remedy: "Look at that node and at its gateway's log. Let gateways reach each other's admin port.",
     object: { reason: 'Unsure', effect: 'unready' },
@@ -155,9 +156,10 @@ const ROWS = {
   members_unknown: {
     level: 'warning',
     verdict: 'unsure',
-    alert: alert('MembersUnknown', 'warning', '30m'),
+    alert: alert('MembersUnknown', 'info', '1h'),
     summary: 'The fences cannot read who is in the ring, so they would miss a merge.',
-    remedy: "Give the fences the ring's keys or certificates, and leave inspection on.",
+    remedy:
+      "Give the fences the ring's keys or certificates, and leave inspection on. A ring of one member needs nothing.",
     say: ({ ring, unreadable, inspects }: InRing<{ unreadable: string | undefined; inspects: boolean }>) => ({
       head: `The members of ${ring} are not known`,
       text: asSentence(
@@ -194,14 +196,16 @@ const ROWS = {
     }),
   },
   no_fence: {
+    scope: 'leader',
     level: 'warning',
     verdict: 'unsure',
-    alert: alert('RingWithoutFence', 'warning', '15m'),
+    alert: alert('RingWithoutFence', 'info', '1h'),
     summary: 'No pod of the ring has a fence.',
     remedy: 'The status of the gateway on the node of such a pod says why.',
     say: ({ ring }: InRing) => ({ head: `No pod of ${ring} has a fence`, text: '', short: 'No fence' }),
   },
   nothing_fenced: {
+    scope: 'process',
     level: 'note',
     verdict: 'unsure',
     alert: alert('NothingFenced', 'info', '1h'),
@@ -260,6 +264,7 @@ const ROWS = {
     say: (facts: Among) => noMergeSeen(facts, `In dskit's rings without a living member: ${nameList(facts.who)}.`),
   },
   pods_unreported: {
+    scope: 'leader',
     level: 'note',
     verdict: 'no_merge_seen',
     alert: alert('IsolationUnproven', 'info', '1h'),
@@ -272,6 +277,7 @@ const ROWS = {
     }),
   },
   opted_out: {
+    scope: 'leader',
     level: 'note',
     verdict: 'no_merge_seen',
     summary: 'Every pod of the ring has opted out or has a sidecar, so the gateways leave the ring alone.',
@@ -295,6 +301,7 @@ const ROWS = {
 
   // Problems of a ring behind gateways.
   spec_refused: {
+    scope: 'leader',
     level: 'problem',
     alert: alert('RingStalled', 'warning', '15m'),
     summary: "The spec of the ring's GossipRing is refused.",
@@ -304,6 +311,7 @@ const ROWS = {
     say: (why: string) => `The spec is refused, and the ring keeps its settings: ${why}.`,
   },
   held_down: {
+    scope: 'leader',
     level: 'problem',
     alert: alert('RingStalled', 'warning', '15m'),
     summary: 'An operator took the ring below the stage that is written for it.',
@@ -314,6 +322,7 @@ const ROWS = {
       `An operator took the ring down to ${stage}, which outranks the spec, the values and auto. To take that back, run ringfence stage ${next} --fleet --ring NAME in a gateway's pod.`,
   },
   stages_apart: {
+    scope: 'leader',
     level: 'problem',
     alert: alert('StagesApart', 'critical', '2m'),
     summary: 'Fences of the ring are more than one stage apart, and cut each other off.',
@@ -324,6 +333,7 @@ const ROWS = {
       `There are fences at ${stages.join(' and ')}. Those that are more than one stage apart cut each other off.`,
   },
   gateway_pending: {
+    scope: 'leader',
     level: 'problem',
     alert: alert('GatewayPending', 'warning', '15m'),
     summary: "A node's gateway cannot be scheduled.",
@@ -332,6 +342,7 @@ const ROWS = {
     say: withFullStop,
   },
   values_refused: {
+    scope: 'leader',
     level: 'problem',
     summary: "The gateways refuse the chart's values, and keep the former ones.",
     remedy: 'Correct the values before a gateway restarts.',
@@ -342,19 +353,24 @@ const ROWS = {
 
   // Problems of a process.
   pods_not_listed: {
+    scope: 'process',
     level: 'problem',
+    alert: alert('PodsNotListed', 'warning'),
     summary: 'The API server has not listed the pods yet, so the gateway fences none.',
     remedy: "Check the gateway's rights, and its way to the API server.",
     say: () => 'The API server has not listed the pods yet.',
   },
   api_server_lost: {
+    scope: 'process',
     level: 'problem',
+    alert: alert('AdmissionStale', 'warning'),
     summary: 'The gateway cannot watch the API server, so it does not learn of new members.',
     remedy: "Check the gateway's rights, and its way to the API server.",
     isLoggedAtOnce: true,
     say: (why: string) => withFullStop(`The API server cannot be watched: ${why}`),
   },
   config_refused: {
+    scope: 'process',
     level: 'problem',
     alert: alert('ReloadFailed', 'warning'),
     summary: 'The configuration file could not be reloaded, so the earlier settings stay in force.',
@@ -363,12 +379,22 @@ const ROWS = {
     say: withFullStop,
   },
   state_not_saved: {
+    scope: 'process',
     level: 'problem',
     alert: alert('StateNotSaved', 'warning', '15m'),
     summary: 'The state file cannot be written, so a restart may come back at another stage.',
     remedy: 'Make the directory of `stateFile` writable.',
     isLoggedAtOnce: true,
     say: withFullStop,
+  },
+  webhook_certificate_expires: {
+    scope: 'process',
+    level: 'problem',
+    alert: alert('WebhookCertificateExpires', 'warning', '15m'),
+    summary:
+      "The webhook's certificate expires within a week. After that, the API server cannot ask it about new pods.",
+    remedy: 'Renew it (docs/webhook.md).',
+    say: (end: string) => `The webhook's certificate expires at ${end}.`,
   },
 
   // Problems of a fence.
@@ -453,6 +479,7 @@ const ROWS = {
 
   // Warnings.
   no_leader: {
+    scope: 'process',
     level: 'warning',
     alert: alert('NoLeader', 'warning'),
     summary: 'No gateway leads, so each node judges alone and the GossipRing objects are not kept up to date.',
@@ -462,6 +489,7 @@ const ROWS = {
       `No gateway leads, so each node judges alone and the GossipRing objects are not kept: ${why}.`,
   },
   shared_label: {
+    scope: 'leader',
     level: 'warning',
     summary: "Another ring has the ring's label too, so the label does not keep them apart.",
     remedy: "Give each ring's apps a label of their own.",
@@ -512,6 +540,7 @@ const ROWS = {
   },
   not_protected: {
     level: 'warning',
+    alert: alert('NotProtected', 'warning', '1h'),
     summary: 'Fences below enforce let unlabelled frames in, and at observe all frames.',
     remedy: 'Advance the ring to enforce.',
     title: 'NOT PROTECTED YET',
@@ -548,6 +577,43 @@ const ROWS = {
       'The fence there may be missing, older, still at observe or set to send no marks, or the network may reset DSCP (docs/hold.md).',
     say: ({ who, losses }: { who: string; losses: Names }, remedy: string) =>
       `NO DSCP MARKS from ${who}: ${losses.join('; and ')}. ${remedy}`,
+  },
+
+  // What only `ringfence check` finds. It words its own evidence, also under the codes above.
+  gateways_gone: {
+    scope: 'check',
+    level: 'problem',
+    summary: "The ring's gateways are gone, and their rules are still in its pods.",
+    remedy: 'Install the gateways again, or run the removal that `check` prints.',
+    say: withFullStop,
+  },
+  labels_differ: {
+    scope: 'check',
+    level: 'problem',
+    summary: "The ring's apps set different labels, and those that verify theirs reject the others.",
+    remedy: 'Give all of them one label.',
+    say: withFullStop,
+  },
+  no_label: {
+    scope: 'check',
+    level: 'warning',
+    summary: 'Apps set no cluster label, and no fence enforces one.',
+    remedy: 'Set a label, or take the ring to enforce.',
+    say: withFullStop,
+  },
+  verification_off: {
+    scope: 'check',
+    level: 'warning',
+    summary: 'Apps do not verify the label, and no fence enforces it.',
+    remedy: 'Turn verification on, or take the ring to enforce.',
+    say: withFullStop,
+  },
+  protection_unknown: {
+    scope: 'check',
+    level: 'warning',
+    summary: 'It could not be read whether a label or fences protect the ring.',
+    remedy: "The finding's sentence says what is missing.",
+    say: withFullStop,
   },
 
   // Notes.

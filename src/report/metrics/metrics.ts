@@ -3,21 +3,19 @@
 import type { FenceState } from '../../control/fence/state.ts';
 import { shareAnswers } from '../../control/probe/shared-answers.ts';
 import { joinFences } from '../../control/ring/report.ts';
-import type { Rings } from '../../control/ring/rings.ts';
 import { ForeignLabelCounters } from '../../control/telemetry/foreign-labels.ts';
-import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
 import { readCounters } from '../../core/policy/counters.ts';
 import type { LastReload } from '../../inputs/config/reload.ts';
 import { ringIdOf } from '../../inputs/config/resolve.ts';
+import { type FindingSources, ringFindings } from '../findings/of-process.ts';
+import { FINDING_METRIC, findingSeries } from './finding-metric.ts';
 import { GATEWAY_METRICS } from './gateway-metrics.ts';
 import { addProcessMetrics, createPage, type Labels, type MetricsPage, type MetricValue } from './metrics-page.ts';
 import { type FenceScrape, FOREIGN_LABEL_SERIES_MAX, METRICS, type RingScrape } from './table.ts';
 
-interface MeasuredProcess {
+interface MeasuredProcess extends FindingSources {
   readonly version: string;
-  readonly rings: Pick<Rings, 'list'>;
   readonly fences: readonly FenceState[];
-  readonly gateway?: GatewayState | undefined;
 }
 
 /** With `lastReload` the page also tells of the configuration file. */
@@ -27,6 +25,7 @@ export function createMetrics(state: MeasuredProcess, lastReload?: () => LastRel
   const foreignLabels = new WeakMap<FenceState, ForeignLabelCounters>();
   let fences: readonly FenceScrape[] = [];
   let rings: readonly RingScrape[] = [];
+  let findings: readonly MetricValue[] = [];
   for (const metric of METRICS) {
     const { ofFence, ofRing } = 'read' in metric ? { ofFence: metric.read, ofRing: metric.read } : metric;
     if (gateway === undefined)
@@ -35,10 +34,12 @@ export function createMetrics(state: MeasuredProcess, lastReload?: () => LastRel
       page.add(metric, () => rings.flatMap((one) => labelled({ ring: one.id }, ofRing(one))));
   }
   if (gateway !== undefined) for (const metric of GATEWAY_METRICS) page.add(metric, () => metric.read(gateway));
+  page.add(FINDING_METRIC, () => findings);
   addProcessMetrics(page, state.version, lastReload);
   const render = async (): Promise<string> => {
     if (gateway === undefined) fences = await scrapeFences(state, foreignLabels);
     else rings = await scrapeRings(state);
+    findings = findingSeries(state, [...fences, ...rings]);
     // A report lists every member, so it is not kept until the next scrape.
     return page.render().finally(() => {
       [fences, rings] = [[], []];
@@ -49,37 +50,37 @@ export function createMetrics(state: MeasuredProcess, lastReload?: () => LastRel
   return { contentType: page.contentType, render: () => once('', render) };
 }
 
-async function scrapeRings({ rings, gateway }: MeasuredProcess): Promise<readonly RingScrape[]> {
+async function scrapeRings(state: MeasuredProcess): Promise<readonly RingScrape[]> {
   const scrapes: RingScrape[] = [];
-  for (const ring of rings.list()) {
+  for (const ring of state.rings.list()) {
     const report = await ring.report();
-    if (report !== undefined) scrapes.push({ ...report, states: ring.fences, doubt: gateway?.doubts().get(ring.id) });
+    if (report !== undefined)
+      scrapes.push({ ...report, states: ring.fences, findings: ringFindings(ring, report, state) });
   }
   return scrapes;
 }
 
 /** `labelCounters` are handed on from scrape to scrape. */
 async function scrapeFences(
-  { fences }: MeasuredProcess,
+  state: MeasuredProcess,
   labelCounters: WeakMap<FenceState, ForeignLabelCounters>,
 ): Promise<readonly FenceScrape[]> {
   const scrapes: FenceScrape[] = [];
   // The list is copied, because a fence that is replaced meanwhile would otherwise be read twice.
-  for (const fence of [...fences]) {
+  for (const fence of [...state.fences]) {
     const states = [fence];
     const joined = await joinFences({ fences: states });
     if (joined === undefined) continue;
     const labels = labelCounters.get(fence) ?? new ForeignLabelCounters(FOREIGN_LABEL_SERIES_MAX);
     labelCounters.set(fence, labels);
-    scrapes.push({
+    const report = {
       ...joined,
       id: ringIdOf(fence.config),
       counters: readCounters(fence.counterBuffers()),
       foreignLabels: labels.read(states, joined.nowMs),
-      states,
-      fence,
-      counts: fence.path.counts(),
-    });
+    };
+    const findings = ringFindings({ fences: states }, report, state);
+    scrapes.push({ ...report, findings, states, fence, counts: fence.path.counts() });
   }
   return scrapes;
 }

@@ -14,6 +14,7 @@ import { type Counts, FORWARD_BUCKETS_SECONDS, type TrafficClass } from '../../c
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
 import type { SourceStatus } from '../../inputs/discovery/resolver.ts';
 import type { OpenCounts } from '../../proxy/contract.ts';
+import type { Finding } from '../findings/finding.ts';
 import { classOccurs, reasonOccurs, stateOccurs, wouldRejectOccurs } from './expected-series.ts';
 import {
   countEach,
@@ -30,8 +31,7 @@ import {
 /** A ring at one scrape, as far as this process guards it. */
 export interface RingScrape extends RingReport {
   readonly states: readonly FenceState[];
-  /** Why a gateway doubts that the pods are one ring. */
-  readonly doubt?: string | undefined;
+  readonly findings: readonly Finding[];
 }
 
 /** A sidecar's fence at one scrape. It is read as a ring that has only this fence. */
@@ -49,7 +49,7 @@ export type Metric = MetricHead &
     | { readonly ofFence: Read<FenceScrape>; readonly ofRing: Read<RingScrape> | { readonly leftOutBecause: string } }
   );
 
-/** Series that a ring can have at a gateway when every counter has counted. */
+/** Series that a ring can have at a gateway when every counter has counted, and few findings stand. */
 export const RING_SERIES_MAX = 160;
 
 const DETAIL = { leftOutBecause: 'it is a detail of one fence, and a ring has room for few series' } as const;
@@ -414,7 +414,8 @@ export const METRICS: readonly Metric[] = [
     name: 'ringfence_split_members',
     type: 'gauge',
     help: 'Listed members that run and are not in the ring, because it is split.',
-    read: ({ inspects, split, doubt }) => (inspects ? [one(doubt === undefined ? (split?.apart.length ?? 0) : 0)] : []),
+    read: ({ inspects, split, findings }) =>
+      inspects ? [one(findings.some(({ code }) => code === 'split') ? (split?.apart.length ?? 0) : 0)] : [],
   },
   {
     name: 'ringfence_foreign_instances',

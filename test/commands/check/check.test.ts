@@ -99,7 +99,10 @@ t.test('a merge with pods that the check was not asked about', async (t) => {
   const limited = await check(t, { pods, forbidden: /^\/api\/v1\/(pods|nodes|namespaces)$/ }, 'namespaces: [default]');
   matches(t, limited, {
     rings: [
-      { verdict: 'unknown', findings: [{ text: /none of its pods: b-0-0a1b2c3d at 10\.1\.\d+\.\d+:7946 and b-1/ }] },
+      {
+        verdict: 'unknown',
+        findings: [{ code: 'outside_rules', text: /none of its pods: b-0-0a1b2c3d at 10\.1\.\d+\.\d+:7946 and b-1/ }],
+      },
     ],
     unread: [/^The namespaces.* your role may not list them/, /^The nodes/, /^The pods of gateways/],
     gateway: { fit: 'unknown' },
@@ -200,7 +203,7 @@ t.test('rings whose gateways are gone are named, also those that the check does 
         ring: 'a.default',
         verdict: 'gateways_gone',
         stage: null,
-        findings: [{ text: /at enforce, and keep new members out/ }],
+        findings: [{ code: 'gateways_gone', text: /at enforce, and keep new members out/ }],
       },
       { ring: 'b.default', verdict: 'gateways_gone', findings: [{ text: /at observe, and let all gossip pass/ }] },
       { ring: 'unselected.default', verdict: 'gateways_gone' },
@@ -271,7 +274,7 @@ t.test('pods with sidecars are never passed over in silence', async (t) => {
     played(alertmanagerPod({ spec: { initContainers } })),
   ];
   matches(t, await check(t, { pods }), {
-    rings: [{ verdict: 'unknown', findings: [{ text: /sidecars/ }] }],
+    rings: [{ verdict: 'unknown', findings: [{ code: 'protection_unknown', text: /sidecars/ }] }],
     unchecked: [/^default\/alertmanager-main-0: such a pod has a sidecar/],
   });
 });
@@ -308,7 +311,12 @@ t.test('pods that never answer end with the time of the check, and leave time fo
   for (let i = 0; i < 6_000 && progress.length < 3; i++) await new Promise((resolve) => setTimeout(resolve, 10));
   endTime();
   matches(t, (await report).rings, [
-    { verdict: 'unknown', members: 120, read: 0, findings: [{ text: /and 117 more could not be read: the time/ }] },
+    {
+      verdict: 'unknown',
+      members: 120,
+      read: 0,
+      findings: [{ code: 'members_unknown', text: /and 117 more could not be read: the time/ }],
+    },
     { verdict: 'well', read: 2 },
   ]);
 });

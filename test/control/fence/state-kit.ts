@@ -113,7 +113,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
       kernelPath: { state: () => undefined },
       evidence: {
         situation: () => situation([]),
-        evidence: unknown,
+        evidence: () => [],
         step: (to) => ({ to, readiness: 'safe', against: [], againstTotal: 0, notes: [] }),
         fallbacks: () => [],
         leftListing: () => [],

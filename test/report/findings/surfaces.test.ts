@@ -17,9 +17,12 @@ import { FINDING_LOG_MS, logFindings } from '../../../src/report/findings/log.ts
 import { FINDING_CODES, FINDINGS, type FindingCode } from '../../../src/report/findings/table.ts';
 import { createMetrics } from '../../../src/report/metrics/metrics.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { interpolate, panelOf } from '../../deploy/dashboard.ts';
+import { alertingFor, testRules } from '../../deploy/promtool.ts';
+import { requireTools } from '../../lab/tools.ts';
 import { PROPERTY } from '../../property.ts';
 import { processOf } from '../admin/helpers.ts';
-import { overNodes, overviewAt, TROUBLES, type Trouble, troubledFence } from './scenes.ts';
+import { overNodes, overviewAt, RING, TROUBLES, type Trouble, troubledFence } from './scenes.ts';
 
 const stages = fc.constantFrom(...STAGES);
 const troubles = fc.subarray(TROUBLES, { maxLength: 3 });
@@ -88,11 +91,15 @@ function seriesOf(pages: readonly string[]) {
   return completed(pages.flatMap((page) => page.match(/(?<=^ringfence_finding\{.*code=")\w+(?=".* 1$)/gm) ?? []));
 }
 
+/** The metrics pages of the generated rings, once for each list of findings. */
+const scraped = new Map<string, { pages: readonly string[]; codes: ReturnType<typeof completed> }>();
+
 t.test('a sidecar', async (t) => {
   const property = fc.asyncProperty(stages, troubles, async (stage, given) => {
     const expected = expectedAt(stage, given);
     const { page } = await checkProcess(processOf(troubledFence(stage, given)), expected, expected);
     assert.deepEqual(seriesOf([page]), expected, 'the metrics');
+    scraped.set(`a sidecar: ${expected}`, { pages: [page], codes: expected });
   });
   await t.resolves(fc.assert(property, { ...PROPERTY, includeErrorInReport: true }));
 });
@@ -129,6 +136,27 @@ t.test('gateways on up to three nodes, and the object', async (t) => {
       pages.push(page);
     }
     assert.deepEqual(seriesOf(pages), all, 'the metrics');
+    scraped.set(`gateways: ${all}`, { pages, codes: all });
   });
   await t.resolves(fc.assert(property, { ...PROPERTY, includeErrorInReport: true }));
+});
+
+const PANEL = {
+  merged: 'No: merged',
+  split: 'No: split',
+  unsure: 'In doubt',
+  no_merge_seen: 'No merge seen',
+  own: 'Yes',
+};
+
+t.test('the alerts and the dashboard, by promtool', { skip: requireTools(['promtool']) }, async (t) => {
+  const { expr, texts } = panelOf('Is my ring isolated?');
+  t.ok(scraped.size > 100, `${scraped.size} rings`);
+  const tests = [...scraped].map(([name, { pages, codes }]) => {
+    const alerted = codes.filter((code) => code !== 'merge_suspected' || !codes.includes('merged'));
+    const verdict = { labels: '{}', value: texts.indexOf(PANEL[FINDINGS[codes[0]].verdict ?? 'own']) };
+    const panel = { expr: `# ${name}\nsum(${interpolate(expr, { ring: RING })})`, exp_samples: [verdict] };
+    return alertingFor(name, pages, alerted, panel);
+  });
+  testRules(t, tests);
 });

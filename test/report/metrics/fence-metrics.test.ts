@@ -34,6 +34,7 @@ const DESIGN: Readonly<Record<string, readonly string[]>> = {
   peers: ['fence', 'label_state'],
   members: ['fence', 'state'],
   members_belonging: ['fence', 'belongs'],
+  finding: ['fence', 'ring', 'code'],
   merge_alarms: ['fence'],
   merge_warnings: ['fence'],
   merge_suspects: ['fence'],

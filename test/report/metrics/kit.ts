@@ -7,8 +7,10 @@ import { createMetrics } from '../../../src/report/metrics/metrics.ts';
 import type { MetricsPage } from '../../../src/report/metrics/metrics-page.ts';
 import { ringsOf } from '../../control/ring/rings-kit.ts';
 
+const PROCESS = { version: '1.2.3', notReady: () => [], fileProblems: () => [] };
+
 export function sidecarMetrics(fences: readonly FenceState[], lastReload?: () => LastReload): MetricsPage {
-  return createMetrics({ version: '1.2.3', rings: ringsOf(fences), fences }, lastReload);
+  return createMetrics({ ...PROCESS, rings: ringsOf(fences), fences }, lastReload);
 }
 
 export function gatewayMetrics(
@@ -16,5 +18,5 @@ export function gatewayMetrics(
   gateway: GatewayState,
   lastReload?: () => LastReload,
 ): MetricsPage {
-  return createMetrics({ version: '1.2.3', rings, fences: [], gateway }, lastReload);
+  return createMetrics({ ...PROCESS, rings, fences: [], gateway }, lastReload);
 }

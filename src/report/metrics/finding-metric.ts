@@ -1,0 +1,38 @@
+/** `ringfence_finding`: a series for each finding that stands, apart from standing notes. */
+import { clusterRings } from '../../control/telemetry/gateway-state.ts';
+import { type Finding, isNotable, oneOfEachCode, rowOf } from '../findings/finding.ts';
+import { type FindingSources, processFindings } from '../findings/of-process.ts';
+import { type Labels, type MetricHead, type MetricValue, one } from './metrics-page.ts';
+import type { FenceScrape, RingScrape } from './table.ts';
+
+export const FINDING_METRIC: MetricHead = {
+  name: 'ringfence_finding',
+  type: 'gauge',
+  help: '1 while the finding with this code stands. Without a ring, it is about the process.',
+};
+
+export function seriesOf(findings: readonly Finding[], labels: Labels = {}): MetricValue[] {
+  return oneOfEachCode(findings.filter(isNotable)).map(({ code }) => one(1, { ...labels, code }));
+}
+
+/** Each process exports what it finds itself. The elected gateway adds what takes all nodes to see. */
+export function findingSeries(sources: FindingSources, scrapes: readonly (RingScrape | FenceScrape)[]): MetricValue[] {
+  const cluster = sources.gateway?.cluster();
+  const led = cluster !== undefined && 'isLeader' in cluster && cluster.isLeader ? clusterRings(sources.gateway) : [];
+  return [
+    ...seriesOf(processFindings(sources)),
+    ...scrapes.flatMap((scrape) => {
+      // Fences whose apps are down know only the ring's past, and must not raise an alert for it.
+      const isStale = scrape.states.every(({ path }) => path.appUp() === false);
+      const { findings } = scrape;
+      const labels = { ...('fence' in scrape && { fence: scrape.fence.config.name }), ring: scrape.id };
+      return seriesOf(isStale ? findings.filter(({ headline }) => headline === undefined) : findings, labels);
+    }),
+    ...led.flatMap(({ id, findings = [] }) =>
+      seriesOf(
+        findings.filter((finding) => rowOf(finding).scope === 'leader'),
+        { ring: id },
+      ),
+    ),
+  ];
+}

@@ -1,0 +1,39 @@
+/** Runs the real promtool on deploy/alerts.yaml. */
+import { spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import type { Test } from 'tap';
+import { FINDING_CODES, FINDINGS, type FindingCode } from '../../src/report/findings/table.ts';
+import { parseMetrics } from '../lab/metrics.ts';
+import { seriesName } from './scenes.ts';
+
+export const RULE_FILE = resolve('deploy/alerts.yaml');
+
+export function promtool(t: Test, ...args: readonly string[]): void {
+  const { status, stdout, stderr } = spawnSync('promtool', args, { encoding: 'utf8' });
+  t.equal(status, 0, `promtool ${args[0]} rules`, { output: stdout + stderr });
+}
+
+export function testRules(t: Test, tests: readonly object[]): void {
+  const folder = t.testdir({ 'tests.json': JSON.stringify({ rule_files: [RULE_FILE], tests }) });
+  promtool(t, 'test', 'rules', join(folder, 'tests.json'));
+}
+
+const READ_BY_RULES = new Set(readFileSync(RULE_FILE, 'utf8').match(/ringfence_\w+/g));
+const alertsOf = (codes: readonly FindingCode[]) => [
+  ...new Set(codes.flatMap((code) => FINDINGS[code].alert?.name ?? [])),
+];
+
+/** A test for `testRules`: once these metrics pages are scraped, the alerts of `codes` are pending, and no other finding's. */
+export function alertingFor(name: string, pages: readonly string[], codes: readonly FindingCode[], ...more: object[]) {
+  const input_series = pages.flatMap((page, i) =>
+    parseMetrics(page)
+      .filter((sample) => READ_BY_RULES.has(sample.name))
+      .map((one) => ({ series: seriesName(one.name, { ...one.labels, instance: `${i}` }), values: `${one.value}` })),
+  );
+  const alerts = {
+    expr: `# ${name}\ngroup by (alertname) (ALERTS{alertname=~"${alertsOf(FINDING_CODES).join('|')}"})`,
+    exp_samples: alertsOf(codes).map((alertname) => ({ labels: seriesName('', { alertname }), value: 1 })),
+  };
+  return { name, interval: '1m', input_series, promql_expr_test: [alerts, ...more] };
+}
