@@ -401,6 +401,19 @@ spec:
                       type: array
                       items:
                         type: string
+                    objections:
+                      type: array
+                      description: "For each sentence of `against`: what identifies it, and whether the step would cut a member off."
+                      items:
+                        type: object
+                        required:
+                          - key
+                          - cuts
+                        properties:
+                          key:
+                            type: string
+                          cuts:
+                            type: boolean
                     againstTotal:
                       type: integer
                 step:

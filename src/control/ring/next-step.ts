@@ -1,6 +1,7 @@
 /** Whether a ring's next stage is safe: the verdicts of its fences, joined. */
 
 import type { Stage } from '../../core/policy/stage.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
 import { onceEach } from '../adoption/readiness/marks.ts';
 import { type Objection, type Readiness, type Step, unmarkedNote } from '../adoption/readiness/readiness.ts';
 import type { FenceReading } from './fence-reading.ts';
@@ -57,7 +58,7 @@ export function nextStepOf(behind: readonly FenceReading[]): RingStep | undefine
 
 /** Most fences object to the same member for the same reason, and only the figures in their texts differ. */
 export function objectionKey({ code, name, address, port }: Objection): string {
-  return JSON.stringify([code, name, address, port]);
+  return [code, address, port, name && escapeText(name)].join(' ');
 }
 
 function joinObjections(steps: readonly FenceStep[]): readonly RingObjection[] {

@@ -92,6 +92,8 @@ interface ClusterStep {
   readonly stage: Stage;
   readonly readiness: Readiness;
   readonly against: readonly string[];
+  /** One for each sentence of `against`. A leader of an earlier release tells none. */
+  readonly objections?: readonly { readonly key: string; readonly cuts: boolean }[] | undefined;
   readonly againstTotal: number;
 }
 

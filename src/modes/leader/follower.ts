@@ -295,7 +295,9 @@ function reportOf(
       against: next.against
         .slice(0, LISTED_MAX.against)
         .map(({ objection }) => sayObjection(objection, gateway.peerText)),
-      keys: next.against.slice(0, LISTED_MAX.against).map(({ objection }) => digestOf(objectionKey(objection))),
+      objections: next.against
+        .slice(0, LISTED_MAX.against)
+        .map(({ objection }) => ({ key: objectionKey(objection), cuts: objection.cuts })),
       againstTotal: next.againstTotal,
     },
   };

@@ -3,7 +3,7 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import * as z from 'zod';
 import { STAGES } from '../../core/policy/stage.ts';
-import { answerSchema, findingSchema, fleetStepSchema, verdictSchema } from './status.ts';
+import { answerSchema, findingSchema, fleetStepSchema, objectionsSchema, verdictSchema } from './status.ts';
 
 /** Entries in a list of objections, of foreigners, of addresses outside of the ring, or of the labels of refused joins. */
 export const LISTED_MAX = { against: 5, foreigners: 1_000, outsiders: 256, refusedLabels: 4 } as const;
@@ -95,8 +95,8 @@ const reportedRing = z.object({
       to: stage,
       isUnsafe: z.boolean(),
       against: z.array(z.string()),
-      /** For each of `against`, its `objectionKey`. Earlier releases leave them out. */
-      keys: z.array(z.string()).optional(),
+      /** Earlier releases leave them out. */
+      objections: objectionsSchema,
       againstTotal: z.number(),
     })
     .optional(),

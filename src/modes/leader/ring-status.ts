@@ -78,7 +78,7 @@ export function ringStatusOf(facts: RingFacts): {
   const findings = { ...judged.verdict, head: clipped(judged.verdict.head), text: clipped(judged.verdict.text) };
   const [ofKind, isolated] = VERDICTS[findings.kind] ?? UNSURE;
   const verdict = rowOf(findings).object?.reason ?? ofKind;
-  const { next, keys } = nextOf(decision, reports, [silenceOf(nodes) ?? [], waiting].flat());
+  const next = nextOf(decision, reports, [silenceOf(nodes) ?? [], waiting].flat());
   const message = sentences(`${findings.head}.`, findings.text);
   const isolation = { type: 'Isolated', status: isolated, reason: verdict, message };
   const problems = (facts.gatewayProblems ?? []).map(({ text }) => clipped(text));
@@ -113,7 +113,7 @@ export function ringStatusOf(facts: RingFacts): {
   };
   const released = findings.code === undefined && withoutFigures(findings.text);
   const [{ highestOther }, hasAlarms] = [decision, reports.some((report) => report.hasAlarms)];
-  const gist = digestOf([judged.findings.map(keyOf), released, keys, waiting[0], hasAlarms, highestOther]);
+  const gist = digestOf([judged.findings.map(keyOf), released, next?.objections, waiting[0], hasAlarms, highestOther]);
   return { status, gist, settling: decision.settling, isRelabelling: isComplete && !labels.isInForce };
 }
 
@@ -195,31 +195,33 @@ function knocksOf(reports: readonly ReportedRing[]): RingStatus['knocks'] {
   return worst && { ...worst, head: clipped(worst.head), text: clipped(worst.text) };
 }
 
-/** `missing` names the nodes and pods whose evidence is missing. `keys` identify the objections that are listed. */
+/** `missing` names the nodes and pods whose evidence is missing. */
 function nextOf(
   { stages, behindAt = stages[0], isSafe }: StepDecision,
   reports: readonly ReportedRing[],
   missing: readonly string[],
-): { readonly next?: RingStatus['next']; readonly keys?: readonly string[] } {
+): RingStatus['next'] {
   const stage = behindAt && stageAbove(behindAt);
   const steps = reports.flatMap(({ next }) => (next !== undefined && next.to === stage ? next : []));
-  if (stage === undefined || steps.length === 0) return {};
-  const haveKeys = steps.every(({ keys }) => keys !== undefined);
-  const objections = steps
-    .toSorted((a, b) => Number(b.isUnsafe) - Number(a.isUnsafe))
-    .flatMap(({ against, keys }) =>
-      against.map((text, i) => ({ text, key: (haveKeys && keys?.[i]) || withoutFigures(text) })),
-    );
-  const against = groups([...missing.map((text) => ({ text, key: text })), ...objections], ({ key }) => key);
+  if (stage === undefined || steps.length === 0) return undefined;
+  const haveKeys = steps.every(({ objections }) => objections !== undefined);
+  const reported = steps.flatMap(({ against, objections, isUnsafe }) =>
+    against.map((text, i) => {
+      const { key, cuts = isUnsafe && i === 0 } = objections?.[i] ?? {};
+      return { text, cuts, key: (haveKeys && key) || digestOf(withoutFigures(text)) };
+    }),
+  );
+  const unheard = missing.map((text) => ({ text, cuts: false, key: digestOf(text) }));
+  const against = groups([...unheard, ...reported.sort((a, b) => Number(b.cuts) - Number(a.cuts))], ({ key }) => key);
   const listed = against.slice(0, LISTED_MAX.against).map(([first]) => first);
   const isUnsafe = steps.some((step) => step.isUnsafe);
-  const next: RingStatus['next'] = {
+  return {
     stage,
     readiness: isUnsafe ? 'unsafe' : isSafe ? 'safe' : 'unknown',
     against: listed.map(({ text }) => clipped(text)),
+    objections: listed.map(({ key, cuts }) => ({ key, cuts })),
     againstTotal: Math.max(against.length, ...steps.map(({ againstTotal }) => againstTotal)),
   };
-  return { next, keys: listed.map(({ key }) => key) };
 }
 
 /** Reconciling and Stalled mean what kstatus takes them for. */
@@ -287,7 +289,7 @@ export function differs(a: RingStatus | undefined, b: RingStatus): boolean {
         // An earlier CRD prunes this key, which must not cause a write in every round.
         allFindings: [],
         knocks: status.knocks?.kind,
-        next: status.next && { ...status.next, against: [] },
+        next: status.next && { ...status.next, against: [], objections: [] },
       },
     );
   return essence(a) !== essence(b);

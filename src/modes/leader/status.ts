@@ -28,6 +28,11 @@ export const findingSchema = z.object({
   subject: z.string().optional(),
 });
 
+export const objectionsSchema = z
+  .array(z.object({ key: z.string(), cuts: z.boolean() }))
+  .optional()
+  .describe('For each sentence of `against`: what identifies it, and whether the step would cut a member off.');
+
 export const fleetStepSchema = z.object({ stage, atMs: count });
 
 export const statusSchema = z.object({
@@ -97,6 +102,7 @@ export const statusSchema = z.object({
       stage,
       readiness: z.enum(['safe', 'unsafe', 'unknown']),
       against: z.array(z.string()),
+      objections: objectionsSchema,
       againstTotal: count,
     })
     .optional()

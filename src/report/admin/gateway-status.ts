@@ -86,10 +86,12 @@ function nextStatus(
 ) {
   return {
     ...{ to, readiness, fences, safe, againstTotal },
-    against: against
-      .slice(0, ROWS_MAX)
-      .map(({ objection, fences }) => ({ text: sayObjection(objection, peerText), cuts: objection.cuts, fences }))
-      .concat(elsewhere.map((text) => ({ text, cuts: readiness === 'unsafe', fences: [] }))),
+    against: [
+      ...elsewhere.map(({ text, cuts }) => ({ text, cuts, fences: [] })),
+      ...against
+        .slice(0, ROWS_MAX)
+        .map(({ objection, fences }) => ({ text: sayObjection(objection, peerText), cuts: objection.cuts, fences })),
+    ],
     auto,
     waitsFor: waitsFor ?? null,
     marksNote: marksNote ?? null,

@@ -111,7 +111,8 @@ t.test('who stands against a step is named once, within bounds, and changing fig
   const gistOf = (change: Partial<ReportedRing>) => judge([node('n1', change)]).gist;
   t.equal(gistOf(objecting(3)), gistOf(objecting(50)), 'an earlier release reports no keys');
   t.not(gistOf(objecting(3)), gistOf(objecting(3, 'vm-2')));
-  const keyed = (key: string, text: string) => gistOf({ next: { ...objecting(3).next, against: [text], keys: [key] } });
+  const keyed = (key: string, text: string) =>
+    gistOf({ next: { ...objecting(3).next, against: [text], objections: [{ key, cuts: true }] } });
   t.equal(keyed('a', 'sent once'), keyed('a', 'sent twice'), 'with keys, the words do not count');
   t.not(keyed('a', 'sent once'), keyed('b', 'sent once'));
   const long = [...'abcdefgh'].map((letter) => letter.repeat(50_000));

@@ -28,11 +28,20 @@ t.test('a worse verdict has a higher rank, and whatever needs a person has a rem
 });
 
 t.test('a step that only another node objects to is not safe on the page', async (t) => {
-  const { gateways } = await overNodes([troubledFence('observe', []), troubledFence('observe', ['objects'], 1)]);
+  const { gateways } = await overNodes([troubledFence('observe', []), troubledFence('observe', ['objects'], 1)], {
+    hasSilentNode: true,
+  });
   const [here, there] = await Promise.all(gateways.map(overviewAt));
   matches(t, here?.rings[0]?.ladder, {
     advice: { kind: 'unsafe', text: /on another node/ },
-    next: { against: { rows: [{ code: 'other_node', cuts: true, text: /^vm-1 10\.7\.0\.1/ }] } },
+    next: {
+      against: {
+        rows: [
+          { cuts: true, text: /^vm-1 10\.7\.0\.1/ },
+          { cuts: false, text: /^No answer from n9/ },
+        ],
+      },
+    },
   });
   t.equal(there?.rings[0]?.ladder.advice.text, 'It would cut off vm-1.');
 });

@@ -9,6 +9,7 @@ import { DROP_REASONS, frameCells, type TrafficClass } from '../../../src/core/p
 import { createSnapshot, decide, type Facts } from '../../../src/core/policy/decide.ts';
 import { REJECT_REASONS } from '../../../src/core/policy/reason.ts';
 import type { FenceConfig } from '../../../src/inputs/config/resolve.ts';
+import { FINDING_METRIC } from '../../../src/report/metrics/finding-metric.ts';
 import { METRICS } from '../../../src/report/metrics/table.ts';
 import { configOf } from '../../control/fence/config-kit.ts';
 import { changed, fenceState } from '../../control/fence/state-kit.ts';
@@ -110,7 +111,7 @@ t.test('the kernel path is there only with its setting', async (t) => {
 
 t.test('names and labels are those of the design', async (t) => {
   t.strictSame(
-    METRICS.map(({ name }) => name).sort(),
+    [...METRICS, FINDING_METRIC].map(({ name }) => name).sort(),
     Object.keys(DESIGN)
       .map((name) => `ringfence_${name}`)
       .sort(),

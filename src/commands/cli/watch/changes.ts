@@ -93,10 +93,8 @@ function ringFacts(ring: RingOverview): Fact[] {
     { key: 'stage', text: [`stage ${ladder.stage}. `, headOf(ladder.advice)] },
     ...(ladder.next?.against.rows ?? []).map((one) => {
       const text = `against ${ladder.next?.to}: ${whoText(one) || 'the ring'}: ${one.text}`;
-      // The object has only the sentences of other nodes' objections, as in earlier releases.
-      const what = one.code === undefined || one.code === 'other_node' ? withoutFigures(text) : one.code;
       return {
-        key: `against ${ladder.next?.to} ${whoText(one)} ${what}`,
+        key: `against ${ladder.next?.to} ${one.key ?? withoutFigures(text)}`,
         text,
         version: '',
       };

@@ -1,10 +1,12 @@
 /** The whole cluster in a gateway's overview, as the elected gateway has joined it. */
 
 import type { RingStep } from '../../../control/ring/next-step.ts';
+import { objectionKey } from '../../../control/ring/next-step.ts';
 import type { RingReport } from '../../../control/ring/report.ts';
 import type { ClusterRing, ClusterState } from '../../../control/telemetry/gateway-state.ts';
 import { clusterRings, type GatewayState } from '../../../control/telemetry/gateway-state.ts';
 import { rowOf, verdictKindOf, worstFirst } from '../../findings/finding.ts';
+import { withoutFigures } from '../../findings/released.ts';
 import { bounded, nameList, shortName } from '../../findings/words.ts';
 import { showFinding } from './findings.ts';
 import type { ClusterOverview, Knocks, RingOverview, ShownFinding, Verdict } from './model.ts';
@@ -23,7 +25,7 @@ export function verdictOverCluster(own: Verdict, id: string, gateway: GatewaySta
 
 export interface StepOverCluster extends RingStep {
   /** What other nodes say against the step, if they judge it worse than this one. Escaped. */
-  readonly elsewhere: readonly string[];
+  readonly elsewhere: readonly { readonly key: string; readonly cuts: boolean; readonly text: string }[];
 }
 
 /** A ring takes a step as a whole, so the step is no safer than the elected gateway finds it over all nodes. */
@@ -36,9 +38,11 @@ export function stepOverCluster(
   const isWorse =
     all !== undefined && all.readiness !== 'safe' && next.readiness !== 'unsafe' && all.readiness !== next.readiness;
   if (!isWorse || all.stage !== next.to) return { ...next, elsewhere: [] };
-  // The leader's list has this node's objections too, after those that cut. If this node has any, the first of the list is enough.
-  const elsewhere =
-    all.against.length === 0 ? [UNCONFIRMED] : all.against.slice(0, next.againstTotal > 0 ? 1 : undefined);
+  const here = new Set(next.against.map(({ objection }) => objectionKey(objection)));
+  const elsewhere = (all.against.length === 0 ? [UNCONFIRMED] : all.against)
+    .map((text, i) => ({ ...(all.objections?.[i] ?? { key: withoutFigures(text), cuts: false }), text }))
+    .filter(({ key, cuts }) => cuts || !here.has(key))
+    .sort((a, b) => Number(b.cuts) - Number(a.cuts));
   const againstTotal = Math.max(all.againstTotal, next.againstTotal + elsewhere.length);
   return { ...next, readiness: all.readiness, againstTotal, elsewhere };
 }

@@ -264,9 +264,9 @@ export interface NextStep {
 }
 
 export interface Obstacle {
-  /** As in /api/v1/adoption, or `other_node` for the objection of another node. Absent in earlier releases. */
-  readonly code?: string;
-  /** Name and address are null where the ring as a whole is meant. */
+  /** Stable while the obstacle lasts. Absent in earlier releases. */
+  readonly key?: string;
+  /** Name and address are null where the ring as a whole is meant, and for what another node objects to. */
   readonly name: string | null;
   readonly address: string | null;
   /** The step would cut it off. Otherwise evidence is missing. */

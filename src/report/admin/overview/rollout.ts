@@ -2,6 +2,7 @@
 
 import type { Objection } from '../../../control/adoption/readiness/readiness.ts';
 import type { RingStep } from '../../../control/ring/next-step.ts';
+import { objectionKey } from '../../../control/ring/next-step.ts';
 import { isLiving } from '../../../core/gossip/members.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../../../core/policy/stage.ts';
 import { formatEndpoint } from '../../../core/protocol/address.ts';
@@ -114,14 +115,8 @@ function nextOf(ring: RingReading, step: StepOverCluster, target: CommandTarget)
     against: {
       total: againstTotal,
       rows: [
+        ...step.elsewhere.map((one) => ({ name: null, address: null, ...one })),
         ...against.slice(0, ROWS_MAX).map(({ objection }) => showObstacle(objection, ring)),
-        ...step.elsewhere.map((text) => ({
-          code: 'other_node',
-          name: null,
-          address: null,
-          cuts: step.readiness === 'unsafe',
-          text,
-        })),
       ],
     },
     notes: [marksNote ?? [], notes].flat().slice(0, ROWS_MAX),
@@ -161,10 +156,11 @@ function leadOf({ auto, readiness }: RingStep, isGateway: boolean, isFleet: bool
 }
 
 /** A peer that gossip does not name may still be known as a pod. */
-function showObstacle({ code, name, address, cuts, text }: Objection, { peerText }: RingReading): Obstacle {
+function showObstacle(objection: Objection, { peerText }: RingReading): Obstacle {
+  const { name, address, cuts, text } = objection;
   const pod = name === undefined && address !== undefined ? peerText({ peer: { address } }) : undefined;
   return {
-    code,
+    key: objectionKey(objection),
     name: name === undefined ? null : escapeText(name),
     address: address ?? null,
     cuts,

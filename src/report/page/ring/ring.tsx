@@ -102,7 +102,7 @@ function Notes({ ring: { findings = [] } }: { readonly ring: RingOverview }): VN
       {warnings.length > 0 && <Sentences sentences={warnings} />}
       {standing.length > 0 && (
         <details>
-          <summary class="soft">What the fence does not cover</summary>
+          <summary class="soft">Notes that need no action</summary>
           <Sentences sentences={standing} />
         </details>
       )}
