@@ -486,7 +486,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The webhook's certificate expires within a week. After that, the API server cannot ask it about new pods."
-          description: Renew it (docs/webhook.md).
+          description: Renew it. The replicas take the new files without a restart.
           runbook_url: docs/findings.md#ringfencewebhookcertificateexpires
       - alert: RingfenceKeysUnreadable
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"keys_unreadable"})

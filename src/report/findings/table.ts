@@ -393,7 +393,7 @@ const ROWS = {
     alert: alert('WebhookCertificateExpires', 'warning', '15m'),
     summary:
       "The webhook's certificate expires within a week. After that, the API server cannot ask it about new pods.",
-    remedy: 'Renew it (docs/webhook.md).',
+    remedy: 'Renew it. The replicas take the new files without a restart.',
     say: (end: string) => `The webhook's certificate expires at ${end}.`,
   },
 

@@ -49,8 +49,8 @@ export type Metric = MetricHead &
     | { readonly ofFence: Read<FenceScrape>; readonly ofRing: Read<RingScrape> | { readonly leftOutBecause: string } }
   );
 
-/** Series that a ring can have at a gateway when every counter has counted, and few findings stand. */
-export const RING_SERIES_MAX = 160;
+/** Series that a ring can have at a gateway when every counter has counted, besides its findings. */
+export const RING_SERIES_MAX = 170;
 
 const DETAIL = { leftOutBecause: 'it is a detail of one fence, and a ring has room for few series' } as const;
 const ONE_WATCH = {

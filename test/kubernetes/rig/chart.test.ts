@@ -220,7 +220,10 @@ t.test('the chart on an API server', { skip }, async (t) => {
     t.equal(dashboard.data['ringfence.json'], deployed('dashboard.json'));
     const rules = await get('/apis/monitoring.coreos.com/v1/namespaces/monitoring/prometheusrules/ringfence-alerts');
     matches(t, rules.metadata.labels, VALUES.alerts.labels);
-    t.strictSame(rules.spec, parse(deployed('alerts.yaml').replaceAll('docs/', VALUES.alerts.docsUrl)));
+    t.strictSame(
+      rules.spec,
+      parse(deployed('alerts.yaml').replaceAll(/(?<=runbook_url: )docs\//g, VALUES.alerts.docsUrl)),
+    );
     const policy = await get('/apis/networking.k8s.io/v1/namespaces/ringfence/networkpolicies/ringfence');
     matches(t, policy.spec.ingress[0].from[0], VALUES.networkPolicy.from[0]);
     const webhook = await get('/apis/apps/v1/namespaces/ringfence/deployments/ringfence-webhook');

@@ -76,11 +76,23 @@ t.test('what several fences found of one ring counts once', async (t) => {
 t.test('a ring has few series even when every counter has counted', async (t) => {
   const full = new SharedArrayBuffer(COUNTER_BYTES);
   new Float64Array(full).fill(1);
-  const { fence } = member('a', 'tempo', { inspection: { gossip: mergedRing() } });
+  const { fence } = member('a', 'tempo', {
+    inspection: { gossip: mergedRing(), keysMismatch: () => false },
+    path: { absences: () => ({ count: 1, endMs: 0, ms: 1, passed: 1, dropped: 1 }), floodGuard: () => true },
+    tls: { notAfterMs: () => 1, problem: () => undefined },
+    adoption: {
+      kernelPath: { state: () => ({ whyClosed: undefined }) },
+      admission: {
+        sources: () => [{ kind: 'dns', name: 'a.test', lastSuccessMs: 1, addresses: 1, problem: undefined }],
+      },
+    },
+  });
   const other = knockedAt(fence.context.now);
   other.knock(...'abcdefghijklmnopqrstuvwxyz');
   const page = await render([{ ...fence, counterBuffers: () => [full] }, other.fence]);
-  const series = [...page.keys()].filter((name) => name.includes('ring="tempo"'));
+  const series = [...page.keys()].filter(
+    (name) => name.includes('ring="tempo"') && !name.startsWith('ringfence_finding'),
+  );
   t.ok(series.length <= RING_SERIES_MAX, `${series.length} series`);
   t.ok(series.length > 100, 'they did count');
 });
