@@ -19,7 +19,7 @@ RUN node scripts/build.mjs \
 FROM node:24-slim
 # One image for both uses. File capabilities are how Kubernetes lets a user that is not root have any; "p" alone means that a program starts where the
 # container was given fewer of them.
-# - A sidecar: uid 7946 runs `ringfence run` with NET_RAW. nft, ip and iptables (to see a mesh proxy's legacy rules) serve `ringfence intercept`, which runs
+# - A sidecar: uid 7946 runs `ringfence run` with NET_RAW. nft, ip and iptables (to see a host's legacy rules) serve `ringfence intercept`, which runs
 #   once, as an init container with NET_ADMIN.
 # - A gateway on the node: SYS_ADMIN lets node enter the network namespaces of pods. `ringfence-rights`, a copy of setpriv, hands the other two to single
 #   tools, so that node itself works without them.

@@ -253,6 +253,8 @@ export interface DataPath {
   hasHold?(): boolean;
   /** Whether another program of the host keeps gossip from passing this path, so that the kernel holds the ring. */
   isBlocked?(): boolean;
+  /** Says that another program takes the connections of the gossip port, and how to end that. A gateway closes such a fence instead. */
+  whyTaken?(): string | undefined;
   /** Undefined when the hold is not in use. */
   absences?(): Absences | undefined;
   /** The addresses that the hold knows, but from which no packet with its DSCP marks has come; undefined until that is known. */

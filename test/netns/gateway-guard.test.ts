@@ -43,9 +43,6 @@ t.test('two pods and an outsider', { skip }, async (t) => {
   ]);
   await gateway.waitFor(/^up /);
   t.comment(gateway.lines().join('\n'));
-  const warnings = () => gateway.lines().filter((line) => /could not read the legacy iptables rules/.test(line));
-  if (existsSync('/proc/net/ip_tables_names')) await gateway.waitFor(/could not read the legacy iptables rules/);
-  t.ok(warnings().length <= 1, 'a check that could not look says so, once for both pods');
   for (const family of ['ipv4', 'ipv6'] as const) {
     await t.test(family, async (t) => {
       const to = a2.host[family];

@@ -148,6 +148,25 @@ t.test('a pod that breaks later is tried again without harm, until it is mended'
   lacks(t, log(), /guards default\/swallowed,.*guards default\/swallowed,/s, 'trials test the family that failed');
 });
 
+t.test('later rules that block only the way to or from other members', { skip }, async (t) => {
+  const { lab, gateway, pod, log } = await setUp(t, 'gw-way');
+  const start = (name: string) => startMember(lab.addHost(name));
+  const all = await Promise.all([start('egress'), start('spoofing'), start('peer')]);
+  const [egress, spoofing, peer] = all;
+  await gateway.setPods(all.map(({ host }) => ({ ...pod(host), release: 'ring' })));
+  for (const { host } of all) await gateway.process().waitFor(new RegExp(`guards default/${host.name},`));
+  firewall('output', `meta skuid ${FENCE_UID} ip daddr ${egress.host.ipv4} drop`)(peer.host);
+  firewall('output', `meta skuid ${FENCE_UID} oif != "lo" drop`)(egress.host);
+  firewall('input', 'iif "lo" fib saddr type != local drop')(spoofing.host);
+  await gateway.process().waitFor(/cannot guard default\/egress: .*do not leave the pod/);
+  await gateway.process().waitFor(/cannot guard default\/spoofing: .*with a member's address/);
+  await until('the rules are gone', () => !hasRules(egress.host) && !hasRules(spoofing.host));
+  await assertGossip(t, egress, spoofing);
+  await sleep(VERDICT_MS);
+  lacks(t, log(), /cannot guard default\/peer/, 'a rule about one member costs no fence');
+  t.equal(log().match(/guards default\//g)?.length, all.length, 'trials find the same');
+});
+
 t.test('healthy pods keep their rules, and notice nothing', { skip }, async (t) => {
   const { lab, node, gateway, pod, log } = await setUp(t, 'gw-healthy');
   const member = await startMember(lab.addHost('pod', { hasOwnUsers: true }));

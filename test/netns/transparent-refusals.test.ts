@@ -112,14 +112,25 @@ t.test('interception', { skip }, async (t) => {
     ['nft', 'delete', 'table', 'inet', 'ringfence'],
     /Ringfence did not create/,
   );
-  const mesh = ['nft', 'add', 'table', 'ip', 'nat', '{ chain ISTIO_OUTPUT { } ; }'];
-  refusal(mesh, ['nft', 'delete', 'table', 'ip', 'nat'], /mesh proxy's rules \(ISTIO_OUTPUT\)/);
+  const mesh = [
+    'nft',
+    'add',
+    'table',
+    'ip',
+    'nat',
+    '{ chain any { type nat hook output priority -100; tcp dport 7946 redirect to 15001; } ; }',
+  ];
+  refusal(mesh, ['nft', 'delete', 'table', 'ip', 'nat'], /takes the connections of gossip port 7946/);
+  t.strictSame([ruleset(), routing()], clean, 'a refusal leaves nothing');
   if (existsSync(LEGACY)) {
-    const chain = [LEGACY, '-t', 'nat', '-N', 'ISTIO_INBOUND'];
-    refusal(chain, [LEGACY, '-t', 'nat', '-X', 'ISTIO_INBOUND'], /mesh proxy's rules \(ISTIO_INBOUND\)/);
+    const rule = (verb: string) => [
+      LEGACY,
+      ...`-t nat ${verb} PREROUTING -p tcp -j REDIRECT --to-ports 15006`.split(' '),
+    ];
+    refusal(rule('-A'), rule('-D'), /takes the connections of gossip port 7946/);
   }
-  const fwmark = ['rule', 'add', 'fwmark', '0x539', 'lookup', '133'];
-  refusal(['ip', ...fwmark], ['ip', 'rule', 'del', ...fwmark.slice(2)], /matches fwmark 0x539/);
+  const fwmark = ['rule', 'add', 'fwmark', '0x4/0x4', 'lookup', '133'];
+  refusal(['ip', ...fwmark], ['ip', 'rule', 'del', ...fwmark.slice(2)], /matches fwmark 0x4/);
   const route = ['route', 'add', 'local', '192.0.2.0/24', 'dev', 'lo', 'table', '100'];
   refusal(['ip', ...route], ['ip', 'route', 'del', ...route.slice(2)], /table 100 holds routes of another program/);
   cli();
@@ -146,19 +157,12 @@ t.test('interception', { skip }, async (t) => {
   matches(t, entered, { ok: true }, "another namespace's /sys does not make this one the host's");
   const bare = ['-i', 'PATH=/nonexistent', node, entry, 'intercept', '-c', fence.configFile];
   matches(t, elsewhere.tryExec('env', bare), { ok: true }, 'nft is found without a PATH');
-  if (existsSync(LEGACY)) {
-    elsewhere.exec(LEGACY, ['-t', 'nat', '-L']);
-    const blind = `mount --bind /dev/null $(readlink -f ${LEGACY}-save) && exec env ${outside.join(' ')}`;
-    const { ok, output } = elsewhere.tryExec('unshare', ['-m', 'sh', '-c', blind]);
-    t.ok(ok, 'legacy tables that cannot be read are no reason to refuse');
-    matches(t, output, /a mesh proxy there would go unseen/, 'but said');
-  }
   const hidden = `mount -t tmpfs none /usr/sbin && exec env -u NODE_OPTIONS ${node} ${entry} intercept -c ${fence.configFile}`;
   const { output: missing } = elsewhere.tryExec('unshare', ['-m', 'sh', '-c', hidden]);
   matches(t, missing, /\(1\).*nft \(nftables\) is not installed/s);
 });
 
-t.test('a machine that lacks something', { skip: skip || requireTools(['busybox', 'iptables-legacy']) }, async (t) => {
+t.test('a machine that lacks something', { skip: skip || requireTools(['busybox']) }, async (t) => {
   const lab = createLab({ name: 'lacks' });
   t.teardown(() => lab.close());
   const host = lab.addHost('ours');
@@ -183,11 +187,7 @@ t.test('a machine that lacks something', { skip: skip || requireTools(['busybox'
   matches(t, fails('ip', 'RTNETLINK answers: Operation not supported'), /lacks policy routing/);
   matches(t, withTool('ip', 'exec busybox ip "$@"'), /ip \(iproute2\) is not installed/);
 
-  host.exec(LEGACY, ['-t', 'nat', '-N', 'ISTIO_OUTPUT']);
-  const withRights = (rights: string) => host.tryExec('setpriv', [`--bounding-set=${rights}`, ...command]).output;
-  matches(t, withRights('+net_raw'), /\(1\).*mesh proxy's rules \(ISTIO_OUTPUT\)/s);
-  matches(t, withRights('-net_raw'), /WARNING: could not read the legacy iptables rules.*needs root with NET_RAW/);
-  host.exec(LEGACY, ['-t', 'nat', '-X', 'ISTIO_OUTPUT']);
+  matches(t, host.exec('setpriv', ['--bounding-set=-net_raw', ...command]), /installed table/, 'probes are optional');
   host.exec('nft', ['flush chain inet ringfence signature']);
   matches(t, without('numgen'), /\(1\).*nft_numgen/s, 'rules that are to fail open need the hold');
   matches(t, host.exec('ip', ['rule']), /fwmark/, 'an earlier installation stays');

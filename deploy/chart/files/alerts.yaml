@@ -378,7 +378,7 @@ groups:
           severity: warning
         annotations:
           summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "gossip_past_fence" }}The app advertises its own port, so its gossip goes past the fence.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip uses a port that the fence does not guard, so rings can merge through it.{{ end }}'
-          description: Run `ringfence status` for the details. {{ if eq $labels.code "gossip_past_fence" }}Let the app advertise the fence's port, or use a transparent fence.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip on the fenced port, or add the other one to `transparent.peerPorts`.{{ end }}
+          description: Run `ringfence status` for the details. {{ if eq $labels.code "gossip_past_fence" }}Let the app advertise the fence's port, or use a transparent fence.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip on the fenced port, or add the other one to `transparent.peerPorts`. If a mesh takes the port, exclude it from the mesh.{{ end }}
           runbook_url: docs/findings.md#ringfenceportnotfenced
       - alert: RingfenceSeveralRings
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"several_rings"})

@@ -18,7 +18,7 @@ import { listMembers } from '../../modes/gateway/member-watch.ts';
 import { GATEWAY_PODS } from '../../modes/gateway/other-gateways.ts';
 import { type PendingGateway, pendingGateways } from '../../modes/gateway/pending-gateways.ts';
 import { hasSidecar } from '../../modes/gateway/plan.ts';
-import { nameOf, type RingSurvey, surveyPods } from '../../modes/gateway/survey.ts';
+import { nameOf, type RingSurvey, surveyPods, withNamespaces } from '../../modes/gateway/survey.ts';
 import { type RingStatus, readStatus } from '../../modes/leader/status.ts';
 import { type GatewayFit, judgeFit, readNode } from './gateway-fit.ts';
 import { findGoneGateways } from './gone-gateways.ts';
@@ -88,9 +88,7 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
     ? await optional('ClusterRoleBindings, which tell of deleted gateways,', listAll(api, [INSTALLATIONS]))
     : [];
   const installation = installations?.[0];
-  const annotations = new Map(namespaces.map((one) => [one.name, one.annotations]));
-  const known = pods.map((pod) => ({ pod, ofNamespace: annotations.get(pod.namespace) ?? {} }));
-  const { rings, others } = surveyPods(known, gateway);
+  const { rings, others } = surveyPods(withNamespaces(pods, namespaces), gateway);
 
   const readings = new Map<string, Reading>();
   const statuses = objects.flatMap(({ status }) => readStatus(status) ?? []);

@@ -39,7 +39,6 @@ export interface FitFacts {
 }
 
 const NAMESPACE = 'ringfence';
-const MESH_MODE_LABEL = 'istio.io/dataplane-mode';
 
 /** Reads an object of `/api/v1/nodes`. */
 export function readNode(object: unknown): Node | undefined {
@@ -59,11 +58,7 @@ export function judgeFit({ rings, nodes, namespaces, isInstalled, context }: Fit
   const relevant = (nodes ?? []).filter(({ name }) => used.size === 0 || used.has(name));
   const unfit = new Set(relevant.filter(whyUnfit).map(({ name }) => name));
   const labelsOf = new Map(namespaces.map(({ name, labels }) => [name, labels]));
-  const skipped = members.flatMap(({ pod, plan }) => {
-    const isAmbient = (pod.labels[MESH_MODE_LABEL] ?? labelsOf.get(pod.namespace)?.[MESH_MODE_LABEL]) === 'ambient';
-    const why = plan.alone?.why ?? (isAmbient && "is in Istio's ambient mesh, whose rules conflict with a fence");
-    return why ? { pod, why } : [];
-  });
+  const skipped = members.flatMap(({ pod, plan }) => (plan.alone ? { pod, why: plan.alone.why } : []));
   const obstacles = [
     ...aboutNodes(relevant, whyUnfit),
     ...groups(skipped, ({ why }) => why).map(

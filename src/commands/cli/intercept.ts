@@ -10,7 +10,9 @@ import { StartError } from '../../proxy/contract.ts';
 import { OWN_NETWORK } from '../../proxy/network.ts';
 import { type InterceptResult, installRules, removeRules } from '../../proxy/transparent/kernel/intercept.ts';
 import { HOST_LAYOUT, POD_LAYOUT } from '../../proxy/transparent/kernel/layout.ts';
-import { renderRules } from '../../proxy/transparent/kernel/rules.ts';
+import { PortWatch, takenText } from '../../proxy/transparent/kernel/port-watch.ts';
+import { type InterceptOptions, layoutOf, renderRules } from '../../proxy/transparent/kernel/rules.ts';
+import { loadSyscalls } from '../../proxy/transparent/syscalls.ts';
 import { expectFences, readConfigFile } from './config.ts';
 
 export interface InterceptFlags {
@@ -35,12 +37,27 @@ export async function intercept(file: string, flags: InterceptFlags): Promise<nu
   const options = () => interceptOptionsOf(config, (fence) => firstStage(fence, state).stage, flags.failOpen);
   try {
     if (flags.print === true) process.stdout.write(renderRules(await options()));
-    else report(flags.remove === true ? await remove(config) : await installRules(await options()));
+    else report(flags.remove === true ? await remove(config) : await install(await options()));
     return EXIT.ok;
   } catch (error) {
     if (!(error instanceof StartError)) throw error;
     throw new CliError(EXIT.failure, [`ringfence: intercept: ${oneLine(error.message)}`], { cause: error });
   }
+}
+
+/** Only installed rules can tell whether a mesh takes the gossip port. Where that cannot be tested now, the running fence reports it. */
+async function install(options: InterceptOptions): Promise<InterceptResult> {
+  const result = await installRules(options);
+  const calls = await loadSyscalls().catch(() => undefined);
+  if (calls === undefined) return result;
+  const ports = options.fences.map(({ port }) => port);
+  const watch = new PortWatch(calls, ports);
+  const isTaken = watch.isTaken();
+  watch.close();
+  if (isTaken !== true) return result;
+  if (result.isNeeded) return { ...result, clash: takenText(ports) };
+  await removeRules(options.fences, undefined, { layout: layoutOf(options) });
+  throw new StartError('mesh_proxy', takenText(ports));
 }
 
 /** The fence itself reports what is wrong with its state file. */
@@ -68,9 +85,7 @@ function report({ done, unchecked, limit, clash }: InterceptResult): void {
   for (const warning of [limit, clash])
     if (warning !== undefined) process.stdout.write(`WARNING: ${oneLine(warning)}\n`);
   if (unchecked !== undefined) {
-    const what = 'WARNING: could not read the legacy iptables rules, so a mesh proxy there would go unseen';
-    process.stdout.write(
-      `${what}: ${oneLine(unchecked)}. Fix that and run this again, or make sure that the pod is in no mesh\n`,
-    );
+    const what = 'WARNING: could not read the legacy iptables rules, so a clash with them would go unseen';
+    process.stdout.write(`${what}: ${oneLine(unchecked)}. Fix that and run this again\n`);
   }
 }

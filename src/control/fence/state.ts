@@ -38,7 +38,10 @@ export interface FenceState {
   readonly context: Pick<FenceContext, 'now' | 'admission'> & {
     readonly peers: Pick<PeerTable, 'records' | 'evictions'>;
   };
-  readonly path: Pick<DataPath, 'engine' | 'counts' | 'appUp' | 'bypassDropped' | 'absences' | 'floodGuard'>;
+  readonly path: Pick<
+    DataPath,
+    'engine' | 'counts' | 'appUp' | 'bypassDropped' | 'whyTaken' | 'absences' | 'floodGuard'
+  >;
   /** Why the path's engine carries this fence, in one line. */
   readonly engineReason: string;
   readonly rejections: Omit<RecentRejections, 'note' | 'excerpt'>;

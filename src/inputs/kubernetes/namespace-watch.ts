@@ -1,5 +1,6 @@
 /** Watches the namespaces of a cluster, whose labels and annotations configure the gateway and the webhook. */
 import type { KubernetesApi } from './api.ts';
+import { type MeshSettings, readMeshSettings } from './mesh.ts';
 import { fieldsOf, readAnnotations, textsOf } from './pod.ts';
 import { type Collection, createWatch, listAll, type Watch, type WatchOptions } from './watch.ts';
 
@@ -9,8 +10,7 @@ export interface Namespace {
   readonly labels: Readonly<Record<string, string>>;
   /** Only the annotations that begin with ANNOTATION_PREFIX, without the prefix. */
   readonly annotations: Readonly<Record<string, string>>;
-  /** The annotation by which Linkerd takes its pods into the mesh. */
-  readonly linkerdInject?: string;
+  readonly mesh?: MeshSettings;
 }
 
 interface NamespaceWatchOptions extends WatchOptions {
@@ -46,12 +46,12 @@ function namespaceCollections(namespaces: readonly string[]): readonly Collectio
 function readNamespace(object: unknown): Namespace | undefined {
   const { uid, name, labels, annotations } = fieldsOf(fieldsOf(object)['metadata']);
   if (typeof uid !== 'string' || typeof name !== 'string') return undefined;
-  const linkerdInject = textsOf(annotations)['linkerd.io/inject'];
+  const mesh = readMeshSettings(textsOf(labels), textsOf(annotations));
   return {
     uid,
     name,
     labels: textsOf(labels),
     annotations: readAnnotations(annotations),
-    ...(linkerdInject && { linkerdInject }),
+    ...(mesh && { mesh }),
   };
 }

@@ -1,5 +1,6 @@
 /** A pod, as far as a gateway needs to know it: thousands are kept, so the rest of the API's object is dropped. */
 import { formatAddress, parseAddress } from '../../core/protocol/address.ts';
+import { type MeshSettings, readMeshSettings } from './mesh.ts';
 
 export interface Pod {
   readonly uid: string;
@@ -31,6 +32,7 @@ export interface Pod {
   readonly containers: readonly Container[];
   /** The ports that the kubelet probes by HTTP or gRPC, if there are any. */
   readonly httpPorts?: readonly number[];
+  readonly mesh?: MeshSettings;
 }
 
 export interface Container {
@@ -62,6 +64,7 @@ export function readPod(object: unknown): Pod | undefined {
   const running = [...sidecars, ...listOf(containers)];
   const httpPorts = [...new Set(running.flatMap(readHttpPorts))];
   const unschedulable = readUnschedulable(affinity, conditions);
+  const mesh = readMeshSettings(textsOf(labels), textsOf(annotations));
   return {
     uid,
     namespace,
@@ -78,6 +81,7 @@ export function readPod(object: unknown): Pod | undefined {
     leaving: typeof deletionTimestamp === 'string',
     containers: running.map(readContainer),
     ...(httpPorts.length > 0 && { httpPorts }),
+    ...(mesh && { mesh }),
   };
 }
 

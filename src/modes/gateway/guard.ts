@@ -8,10 +8,17 @@ import type { Rings } from '../../control/ring/rings.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 import type { FenceConfig, TransparentMode } from '../../inputs/config/resolve.ts';
 import { StartError } from '../../proxy/contract.ts';
-import { installRules, type RulesPlace, removeRules } from '../../proxy/transparent/kernel/intercept.ts';
+import {
+  installRules,
+  leaveOnlyWatch,
+  type RulesPlace,
+  removeRules,
+} from '../../proxy/transparent/kernel/intercept.ts';
+import { PortWatch } from '../../proxy/transparent/kernel/port-watch.ts';
+import { PROBE_EVERY_MS } from '../../proxy/transparent/kernel/port-watch-rules.ts';
 import type { FencePorts, InterceptOptions } from '../../proxy/transparent/kernel/rules.ts';
 import { openPodNetwork, type PodNetwork } from '../../proxy/transparent/pod-network.ts';
-import type { Family, Syscalls } from '../../proxy/transparent/syscalls.ts';
+import { type Family, inNamespace, type Syscalls } from '../../proxy/transparent/syscalls.ts';
 import type { WriteToken } from '../../report/admin/auth.ts';
 import { type AdminServer, startAdmin } from '../../report/admin/server.ts';
 import type { ProcessState } from '../../report/admin/state.ts';
@@ -44,6 +51,10 @@ export interface GuardEnv extends Omit<FenceEnv, 'network'> {
 
 export interface Guard {
   readonly fences: readonly Fence[];
+  /** The gossip ports, if another program takes one of them. The guard then has no fences, and only watches for the end of that. */
+  readonly takenPorts?: readonly number[] | undefined;
+  /** Whether another program has taken a gossip port since, or has let go of it, so that the pod needs another guard. */
+  isOutdated(): boolean;
   /**
    * Installs the rules again if they have lost the hold, because during an update the gateway of an earlier release may have replaced them with its own. Does
    * nothing while an earlier call is running. Rejects with a StartError.
@@ -62,6 +73,11 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
   const network = openPodNetwork(env.calls, file);
   const { families = [4, 6] } = env;
   const fences: Fence[] = [];
+  const ports = configs.map((config) => portsOf(config).port);
+  const portWatch = new PortWatch(inNamespace(env.calls, network.namespace), ports);
+  // The rules of the pod's last guard may know it already.
+  const isTaken = portWatch.isTaken() === true;
+  let probeAtMs = 0;
   let answers: AdminServer | undefined;
   let watch: RulesWatch | undefined;
   /** The change of the rules that is under way. It must end before the rules are removed, or the namespace's descriptor is closed. */
@@ -76,6 +92,7 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
     await endChanges();
     await answers?.stop();
     await Promise.all(fences.map((fence) => fence.stop()));
+    portWatch.close();
     network.close();
   };
   let renewAtMs = 0;
@@ -83,8 +100,7 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
   const install = async () => {
     renewAtMs = env.clock.now() + renewGapMs;
     renewGapMs *= 2;
-    const { unchecked, limit } = await changeRules(network, (place) => installRules(rulesFor(fences), place));
-    if (unchecked !== undefined) warnOnce(env.log, uncheckedText(unchecked));
+    const { limit } = await changeRules(network, (place) => installRules(rulesFor(fences), place));
     if (limit !== undefined) warnOnce(env.log, `in some pods ${oneLine(limit)}`);
   };
   const renewRules = async () => {
@@ -97,27 +113,37 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
       changing = undefined;
     });
   };
-  try {
+  const openFences = async () => {
     for (const config of configs) {
       const fence = await Fence.create(config, env.rings.of(config), { ...env, network });
       fences.push(fence);
       await startFence(fence, env.log);
       env.onStarted?.(fence);
     }
-    if (env.needsTrial && isObserving(fences)) await tryRules(network, fences, families);
+    if (env.needsTrial && isObserving(fences)) await tryRules(network, fences, families, portWatch);
     // The sockets come first, so that redirected gossip finds them open.
     await install();
     answers = await answerFences(network, fences, env);
+    watch = watchRules(fences, families, env.clock, env.log);
+  };
+  try {
+    await (isTaken ? changeRules(network, (place) => leaveOnlyWatch(configs.map(portsOf), place)) : openFences());
   } catch (error) {
     await leave();
     throw error;
   }
-  watch = watchRules(fences, families, env.clock, env.log);
   return {
     fences,
+    takenPorts: isTaken ? ports : undefined,
+    isOutdated() {
+      // A taken port may also be why the proof of the rules fails.
+      if (env.clock.now() < probeAtMs && watch?.whyBroken() === undefined) return false;
+      probeAtMs = env.clock.now() + PROBE_EVERY_MS;
+      return (portWatch.isTaken() === true) !== isTaken;
+    },
     renewRules,
     blockage() {
-      const why = watch.whyBroken();
+      const why = watch?.whyBroken();
       return why === undefined ? undefined : blockedError(why);
     },
     leave,
@@ -130,7 +156,12 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
 }
 
 /** Proves the rules without sending any gossip through them. Resolves when the pod is to get its full rules. Otherwise it leaves none of its own, and rejects with a StartError. */
-async function tryRules(network: PodNetwork, fences: readonly Fence[], families: readonly Family[]): Promise<void> {
+async function tryRules(
+  network: PodNetwork,
+  fences: readonly Fence[],
+  families: readonly Family[],
+  portWatch: PortWatch,
+): Promise<void> {
   // From `label` on, a pod without a fence is cut off, so the rules can only help it.
   if (await hasRingReached('label', fences)) return;
   // All gateways write the same table, and the other one would not notice that its rules are gone.
@@ -140,7 +171,8 @@ async function tryRules(network: PodNetwork, fences: readonly Fence[], families:
   const why = await proveFences(fences, families).catch(
     (error: Error) => `the rules cannot be tested again now: ${error.message}`,
   );
-  if (why === undefined) return;
+  // The full rules stand aside where the port is taken, and the guard then reports that cause.
+  if (why === undefined || portWatch.isTaken()) return;
   await changeRules(network, (place) => removeRules([OWNER], place));
   // A gateway that came during the trial may have lost its rules to it. The full rules replace them.
   if (!(await hasSecondGateway(fences))) throw blockedError(why);
@@ -165,11 +197,6 @@ function warnOnce(log: Log, text: string): void {
   const given = warnings.get(log) ?? new Set();
   if (!given.has(text)) log.warn({}, text);
   warnings.set(log, given.add(text));
-}
-
-function uncheckedText(why: string): string {
-  const effect = 'a mesh that uses them is recognised only by the name of its proxy container';
-  return `could not read the legacy iptables rules of pods (${oneLine(why)}): ${effect}`;
 }
 
 /** Gives `change` a shell with NET_ADMIN in the pod's namespace, for as long as it takes. */
@@ -222,12 +249,13 @@ async function answerFences(
 /** Not served here (AdminOptions.isForPeers). */
 const noMetrics = async () => ({ contentType: 'text/plain', body: '' });
 
+function portsOf({ mode, streams }: FenceConfig): FencePorts {
+  const { port, peerPorts, proxyPort, whenDown } = mode as TransparentMode;
+  return { ...OWNER, port, peerPorts, proxyPort, whenDown, ringTag: streams.ringTag };
+}
+
 function rulesFor(fences: readonly Fence[]): InterceptOptions {
-  const portsOf = ({ config, adoption }: Fence): FencePorts => {
-    const { port, peerPorts, proxyPort, whenDown } = config.mode as TransparentMode;
-    const isObserving = adoption.machine.stage() === 'observe';
-    return { ...OWNER, port, peerPorts, proxyPort, whenDown, isObserving, ringTag: config.streams.ringTag };
-  };
+  const ports = fences.map((fence) => ({ ...portsOf(fence.config), isObserving: isObserving([fence]) }));
   const uid = (fences[0]?.config.mode as TransparentMode | undefined)?.uid ?? 0;
-  return { fences: fences.map(portsOf), uid, marksSockets: true };
+  return { fences: ports, uid, marksSockets: true };
 }

@@ -10,6 +10,7 @@ import { type FenceConfig, resolveFence } from '../../inputs/config/resolve.ts';
 import type { RingSpec } from '../../inputs/config/ring-spec.ts';
 import { findFenceProblems, findNamespaceProblems } from '../../inputs/config/rules.ts';
 import type { FenceFile } from '../../inputs/config/schema.ts';
+import { type MeshSettings, meshOf, whyMeshTakes } from '../../inputs/kubernetes/mesh.ts';
 import { ANNOTATION_PREFIX, type Pod } from '../../inputs/kubernetes/pod.ts';
 import { essentialFault, type PodAnnotations, readAnnotated, settingsOf } from './annotations.ts';
 import { type KnownApp, OF_RELEASE } from './known-apps.ts';
@@ -37,6 +38,8 @@ export interface KnownPod {
   /** The annotations of its namespace, as `Pod.annotations` has them. */
   readonly ofNamespace: Readonly<Record<string, string>>;
   readonly origin?: Origin;
+  /** Only a forecast needs it. */
+  readonly namespaceMesh?: MeshSettings | undefined;
 }
 
 export interface PodPlan {
@@ -70,14 +73,6 @@ export interface Skipped {
 
 /** The name of the container in which a sidecar's fence runs (docs/sidecar.md). */
 export const FENCE_CONTAINER = 'ringfence';
-
-/** Proxies whose rules in the pod's network namespace take its traffic before a fence could. */
-export const MESHES: ReadonlyMap<string, string> = new Map([
-  ['istio-proxy', 'Istio'],
-  ['linkerd-proxy', 'Linkerd'],
-  ['kuma-sidecar', 'Kuma'],
-  ['consul-dataplane', 'Consul'],
-]);
 
 /** The accepted spec of the GossipRing object of a ring, and the labels in its status. */
 export type SpecOf = (ring: string) => (RingSpec & RingLabels) | undefined;
@@ -125,10 +120,12 @@ export function planPod(
   ];
   const labels = found.map(({ cluster }) => specOf(cluster)?.label ?? cluster);
   const fixedSettings = [...fences.map(fixedSettingsOf), JSON.stringify(labels)].join();
+  // Earlier releases fenced no pod of a mesh, and the mesh may keep other members from having a fence. So such a pod takes its ring's stage, or `observe`.
+  const start = { isCoordinated, isUnasked: isUnasked || meshOf(pod.mesh) !== undefined };
   const configs = fences.map(
     (fence, i): FenceConfig => ({
       ...resolveFence(fence),
-      ...(fence.stage && written[i] && stageSettings(written[i], { isCoordinated, isUnasked })),
+      ...(fence.stage && written[i] && stageSettings(written[i], start)),
       ...fenceLabelsOf(fence.cluster, specOf(fence.cluster)),
     }),
   );
@@ -142,6 +139,16 @@ export function planPod(
     alone: undefined,
     warnings,
   };
+}
+
+/** What a gateway is expected to do with the pod. The gateway itself asks the pod's kernel rules whether a mesh takes the gossip port. */
+export function forecastPod(known: KnownPod, gateway: GatewayFile): PodPlan {
+  const plan = planPod(known, gateway);
+  const ports = (plan.rings ?? []).map(({ port }) => port);
+  const why = whyMeshTakes(ports, known.pod.mesh, known.namespaceMesh);
+  return why === undefined || plan.alone !== undefined
+    ? plan
+    : { ...plan, fences: [], alone: { why, isMistake: false } };
 }
 
 function ringsOf(
@@ -185,9 +192,6 @@ function whyUnfit({ pod }: KnownPod, { values }: PodAnnotations): string | undef
   }
   if (values.fence === false) return `has opted out (${ANNOTATION_PREFIX}fence: off)`;
   if (hasSidecar(pod)) return 'has a fence of its own, in a sidecar';
-  const mesh = pod.containers.map(({ name }) => MESHES.get(name)).find((one) => one !== undefined);
-  if (mesh !== undefined)
-    return `has a proxy of ${mesh}, whose rules conflict with a fence: take the pod out of the mesh`;
   return undefined;
 }
 

@@ -9,8 +9,10 @@ import type { Log } from '../../control/telemetry/log/log.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import { TRY_AGAIN_MS } from '../../inputs/config/reload.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
+import { whyMeshTakes } from '../../inputs/kubernetes/mesh.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { StartError } from '../../proxy/contract.ts';
+import { takenText } from '../../proxy/transparent/kernel/port-watch.ts';
 import type { Family } from '../../proxy/transparent/syscalls.ts';
 import { AppPorts, type Listens } from './app-ports.ts';
 import type { Guard } from './guard.ts';
@@ -32,7 +34,7 @@ const CHECK_AGAIN_MS = 1_000;
 /** Pods that are opened at a time: each starts children that lay its rules. */
 const OPENED_AT_ONCE = 4;
 /** Codes of a StartError that say: the pod has somebody else's rules, or ours do not work in it. No gateway could guard it, so an update must not wait for it. */
-const TAKEN = ['other_fence', 'mesh_proxy', 'routing_clash', 'rules_harm'];
+const TAKEN = ['other_fence', 'routing_clash', 'rules_harm'];
 
 export interface PodKeeperOptions {
   readonly namespaces: Pick<Namespaces, 'find' | 'has'>;
@@ -64,7 +66,7 @@ export interface KeepersNode {
 export interface PodPast {
   /** Its app gossips already. */
   readonly foundRunning: boolean;
-  /** Its last rules were removed because they blocked its gossip. */
+  /** Its last rules were removed because they blocked its gossip, or another program took its gossip port. */
   readonly needsTrial: boolean;
   /** Its ring has its name from the table, and is not known to be above `observe`. A higher stage in the state file is from before a rollback. */
   readonly wasNotAdvanced: boolean;
@@ -84,6 +86,8 @@ export interface LocalPod {
   readonly waits: string | undefined;
   /** Why its fences guard nothing, as words that follow its name. */
   readonly unused?: string | undefined;
+  /** Set where it has no fence because another program takes its gossip port. No gateway could give it one. */
+  readonly isPortTaken?: true;
 }
 
 type PlannedPod = KnownPod & { readonly plan: PodPlan };
@@ -126,6 +130,8 @@ export class PodKeeper {
   #isTaken = false;
   /** As in PodPast. */
   #needsTrial = false;
+  /** Whether its last guard had no fences, because another program took a gossip port. */
+  #wasPortTaken = false;
   /** The address families that its app gossiped in when its rules were removed. A trial sees no gossip to tell them by. */
   #families: readonly Family[] = [];
   #failures = 0;
@@ -183,6 +189,8 @@ export class PodKeeper {
     if (this.#wanted === undefined || this.#wanted.pod.finished || this.#wanted.isBystander) return undefined;
     const { pod, plan, file } = this.#wanted;
     const waits = this.#refused && `has new settings that are not in force yet: ${this.#refused.why}`;
+    const taken = this.#guard?.takenPorts;
+    if (taken !== undefined) return { pod, plan, why: whyTaken(pod, taken), waits, isPortTaken: true };
     if (this.#guard !== undefined) return { pod, plan, why: undefined, waits, unused: this.#ports?.whyUnused(plan) };
     const noFile = file === undefined ? 'has no network namespace here yet' : 'gets its fence now';
     const why = plan.alone?.why ?? this.#problem ?? noFile;
@@ -246,6 +254,12 @@ export class PodKeeper {
       if (await isMisplaced(wanted.pod, addresses, this.#node.listedPod)) await this.close(false);
       return true;
     }
+    // It waits for its turn, so that no pod is left with rules and without a guard.
+    if (this.#node.opening < OPENED_AT_ONCE && guard?.isOutdated()) {
+      this.#node.opening++;
+      await this.close(wanted.plan.fences.length > 0).finally(() => this.#node.opening--);
+      return true;
+    }
     const blockage = guard?.blockage();
     if (blockage !== undefined) {
       this.#needsTrial = true;
@@ -287,7 +301,8 @@ export class PodKeeper {
         configsOf(plan),
         this.#needsTrial ? [] : this.#former,
         plan.isStageAnnotated === true,
-        this.#node.defaultStageOf,
+        // If no peer has a fence, the ring has gossiped without any, whatever stage it once had.
+        this.#wasPortTaken ? () => undefined : this.#node.defaultStageOf,
       );
       // An app advertises its pod's first address unless it is told otherwise.
       const families = this.#families.length > 0 ? this.#families : pod.addresses.slice(0, 1).map(familyOf);
@@ -308,9 +323,11 @@ export class PodKeeper {
       for (const fence of guard.fences) rings.add(fence);
       this.#problem = undefined;
       this.#isTaken = false;
-      this.#needsTrial = false;
+      this.#wasPortTaken = guard.takenPorts !== undefined;
+      this.#needsTrial = this.#wasPortTaken;
       this.#failures = 0;
-      log.info({ pod: name }, `guards ${name}, ${Math.round(clock.now() - startMs)} ms after it was found`);
+      if (guard.takenPorts) log.warn({ pod: name }, `cannot guard ${name}: ${whyTaken(pod, guard.takenPorts)}`);
+      else log.info({ pod: name }, `guards ${name}, ${Math.round(clock.now() - startMs)} ms after it was found`);
     } catch (error) {
       this.#noteFailure(pod, error);
     } finally {
@@ -355,6 +372,11 @@ export class PodKeeper {
     this.#problem = why;
     this.#isTaken = error instanceof StartError && TAKEN.includes(error.code);
   }
+}
+
+function whyTaken({ mesh }: Pod, ports: readonly number[]): string {
+  const ofMesh = whyMeshTakes(ports, mesh);
+  return `has no fence, because ${ofMesh === undefined ? takenText(ports) : `it ${ofMesh}`}`;
 }
 
 /** A pod's fences admit the pods of their rings. */

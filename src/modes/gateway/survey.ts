@@ -1,9 +1,10 @@
 /** The selected pods by ring: which have a fence, and why the others have none. No I/O. */
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
+import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { APP_LABEL } from './known-apps.ts';
-import { type KnownPod, type Origin, type PodPlan, planPod } from './plan.ts';
+import { forecastPod, type KnownPod, type Origin, type PodPlan } from './plan.ts';
 import { selectPods } from './selection.ts';
 
 export interface Survey {
@@ -36,11 +37,19 @@ export interface Member extends PlannedPod {
   readonly fence: FenceConfig | undefined;
 }
 
+export function withNamespaces(pods: readonly Pod[], namespaces: readonly Namespace[]): readonly KnownPod[] {
+  const byName = new Map(namespaces.map((one) => [one.name, one]));
+  return pods.map((pod) => {
+    const { annotations = {}, mesh } = byName.get(pod.namespace) ?? {};
+    return { pod, ofNamespace: annotations, namespaceMesh: mesh };
+  });
+}
+
 /** `pods` are those that the gateway's watches list. With `node` the survey has only the pods of that node. */
 export function surveyPods(pods: readonly KnownPod[], gateway: GatewayFile, node?: string): Survey {
-  const annotations = new Map(pods.map(({ pod, ofNamespace }) => [pod, ofNamespace]));
-  const planned = selectPods([...annotations.keys()], gateway, (pod, origin) => {
-    const plan = planPod({ pod, origin, ofNamespace: annotations.get(pod) ?? {} }, gateway);
+  const known = new Map(pods.map((one) => [one.pod, one]));
+  const planned = selectPods([...known.keys()], gateway, (pod, origin) => {
+    const plan = forecastPod({ ofNamespace: {}, ...known.get(pod), pod, origin }, gateway);
     return { pod, origin, plan, rings: plan.rings };
   })
     .filter(({ pod }) => !pod.finished && (node === undefined || pod.node === node))

@@ -84,8 +84,8 @@ async function findLosses({
   return areFaultsFelt ? [...ownFaults, ...losses] : losses;
 }
 
-function isWaiting({ why, plan }: LocalPod): boolean {
-  return why !== undefined && plan.fences.length > 0;
+function isWaiting({ why, plan, isPortTaken }: LocalPod): boolean {
+  return why !== undefined && plan.fences.length > 0 && !isPortTaken;
 }
 
 /** The keys and certificates of all rings that cannot be used, whether or not a pod of this node needs them now. */

@@ -1,10 +1,10 @@
 /** Why a member cannot have a sidecar. Each check returns undefined, or text that follows the pod's name and ends with the fix. */
 import { valueAt } from '../../inputs/config/file/fields.ts';
-import { ANNOTATION_PREFIX, listOf, textOf, textsOf } from '../../inputs/kubernetes/pod.ts';
-import { MESHES } from '../gateway/plan.ts';
+import { whyMeshTakes } from '../../inputs/kubernetes/mesh.ts';
+import { ANNOTATION_PREFIX, listOf } from '../../inputs/kubernetes/pod.ts';
 import { isFields } from './changes.ts';
 import { CONTAINER_NAMES, resourcesOf, VOLUME_NAMES } from './containers.ts';
-import { adminPortOf, appUids, isListenMode, type SidecarOptions, type Target, uidOf } from './target.ts';
+import { adminPortOf, appUids, isListenMode, ringsOf, type SidecarOptions, type Target, uidOf } from './target.ts';
 
 export const POD_SECURITY_LABEL = 'pod-security.kubernetes.io/enforce';
 
@@ -14,7 +14,7 @@ export function findObstacle(target: Target, options: SidecarOptions): string | 
   const checks: Check[] = [
     shape,
     host,
-    mesh,
+    meshObstacle,
     annotations,
     otherFence,
     podSecurity,
@@ -44,35 +44,11 @@ function host({ pod, spec }: Target): string | undefined {
     : undefined;
 }
 
-const MESH_CONTAINERS = new Map([...MESHES, ['istio-init', 'Istio'], ['linkerd-init', 'Linkerd']]);
-
-const MESH_EXITS: Readonly<Record<string, string>> = {
-  Istio: 'the label sidecar.istio.io/inject: "false"',
-  'Istio ambient': 'the label istio.io/dataplane-mode: none',
-  Linkerd: 'the annotation linkerd.io/inject: disabled',
-  Kuma: 'the label kuma.io/sidecar-injection: disabled',
-  Consul: 'the annotation consul.hashicorp.com/connect-inject: "false"',
-};
-
-function mesh(target: Target): string | undefined {
-  const present = target.containers.map(({ name }) => MESH_CONTAINERS.get(textOf(name))).find(Boolean);
-  const name = present ?? requestedMesh(target);
-  if (name === undefined) return undefined;
-  return `is in a mesh (${name}), whose rules take its traffic before a fence could: take it out with ${MESH_EXITS[name]}`;
-}
-
-/** A mesh whose own webhook or node agent has yet to act on the pod. */
-function requestedMesh({ object, pod, around }: Target): string | undefined {
-  const own = { ...textsOf(valueAt(object, ['metadata', 'annotations'])), ...pod.labels };
-  const ofNamespace = around.namespaceLabels ?? {};
-  const either = (key: string) => own[key] ?? ofNamespace[key];
-  const [istioPod, istioNamespace] = [own['sidecar.istio.io/inject'], ofNamespace['istio-injection']];
-  const asksIstio = istioPod === 'true' || istioNamespace === 'enabled' || either('istio.io/rev') !== undefined;
-  if (asksIstio && istioPod !== 'false' && istioNamespace !== 'disabled') return 'Istio';
-  if (either('istio.io/dataplane-mode') === 'ambient') return 'Istio ambient';
-  if (/^(enabled|ingress)$/.test(own['linkerd.io/inject'] ?? around.linkerdInject ?? '')) return 'Linkerd';
-  if (/^(enabled|true)$/.test(either('kuma.io/sidecar-injection') ?? '')) return 'Kuma';
-  return own['consul.hashicorp.com/connect-inject'] === 'true' ? 'Consul' : undefined;
+export function meshObstacle(target: Target): string | undefined {
+  const { pod, around } = target;
+  const rings = ringsOf(target);
+  const ports = 'why' in rings ? [] : rings.map(({ port }) => port);
+  return whyMeshTakes(ports, pod.mesh, { ...around.namespaceLabels, ...around.namespaceMesh });
 }
 
 /** A wrong annotation is an obstacle and not guessed at, because a sidecar keeps its settings for the life of the pod. */

@@ -3,6 +3,7 @@
 import { fenceSchema } from '../../inputs/config/fence-schema.ts';
 import { valueAt } from '../../inputs/config/file/fields.ts';
 import { gatewaySchema } from '../../inputs/config/gateway-schema.ts';
+import type { MeshSettings } from '../../inputs/kubernetes/mesh.ts';
 import { ANNOTATION_PREFIX, fieldsOf, listOf, type Pod, readPod, textOf } from '../../inputs/kubernetes/pod.ts';
 import { type AnnotationValues, type PodAnnotations, readAnnotated } from '../gateway/annotations.ts';
 import {
@@ -35,8 +36,7 @@ export interface Surroundings {
   readonly namespaceLabels?: Texts;
   /** The namespace's Ringfence annotations, without their prefix. */
   readonly namespaceAnnotations?: Texts;
-  /** The value of the namespace's annotation `linkerd.io/inject`. */
-  readonly linkerdInject?: string | undefined;
+  readonly namespaceMesh?: MeshSettings | undefined;
   /** Annotations from the command line, without their prefix. They win over the namespace's, and the pod remembers them. */
   readonly settings?: Texts;
   /** Which pods are members without an annotation: those with MEMBER_LABEL (the default), also those that list a gossip port or are of a known app, or all. */

@@ -2,14 +2,16 @@
 
 import { oneLine } from '../../base/process/exit.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import { meshOf } from '../../inputs/kubernetes/mesh.ts';
 import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';
 import { ANNOTATION_PREFIX, type Pod } from '../../inputs/kubernetes/pod.ts';
 import { ANNOTATIONS, readAnnotated } from '../gateway/annotations.ts';
 import { APP_LABEL, hasMemberLabel, KNOWN_NAMES, knownAppOf } from '../gateway/known-apps.ts';
-import { MESHES, type PodPlan, planPod } from '../gateway/plan.ts';
+import { forecastPod, type PodPlan } from '../gateway/plan.ts';
 import { isSelected as isSelectedPod } from '../gateway/selection.ts';
 import { jsonPatch, withValue } from '../sidecar/changes.ts';
 import { type Injection, injectPod, type Patched, uninjectPod } from '../sidecar/inject.ts';
+import { meshObstacle } from '../sidecar/obstacles.ts';
 import { imageNames, readTarget, type SidecarOptions, type Surroundings, whyFenceIsNeeded } from '../sidecar/target.ts';
 import type { Decision, NewPod } from './review.ts';
 
@@ -56,21 +58,21 @@ function leftOutWarning({ object, summary }: NewPod): Pick<Decision, 'warnings'>
 }
 
 /** Listing a gossip port is enough to count as a member, because a member without a fence would be cut off once its ring advances. */
-function surroundingsOf({ name, labels, annotations, linkerdInject }: Namespace): Surroundings {
+function surroundingsOf({ name, labels, annotations, mesh }: Namespace): Surroundings {
   return {
     namespace: name,
     namespaceLabels: labels,
     namespaceAnnotations: annotations,
-    linkerdInject,
+    namespaceMesh: mesh,
     members: 'listing',
   };
 }
 
-/** A sidecar stays as it is, unless another webhook has added the proxy of a mesh since. */
+/** A sidecar stays as it is, unless another webhook has since put the pod into a mesh that takes its gossip port. */
 function reconsider(pod: NewPod, namespace: Namespace, policy: Policy): Decision {
-  if (!pod.summary.containers.some(({ name }) => MESHES.has(name))) return { outcome: 'present' };
-  const again = injectPod(uninjectPod(pod.object).pod, policy, { members: 'all' });
-  return again.kind === 'unfit' ? refuseUnfit(pod, namespace, again.why, policy) : { outcome: 'present' };
+  const why =
+    meshOf(pod.summary.mesh) && meshObstacle(readTarget(uninjectPod(pod.object).pod, surroundingsOf(namespace)));
+  return why === undefined ? { outcome: 'present' } : refuseUnfit(pod, namespace, why, policy);
 }
 
 /** Denies or skips the pod. The message also says if skipping cuts it off. */
@@ -110,7 +112,7 @@ function gatewayConflict(
 /** The rings in which a gateway will guard the new pod; undefined where none will. */
 export function gatewayRingsOf(
   pod: Pod,
-  { annotations }: Namespace,
+  { annotations, mesh }: Namespace,
   gateway: GatewayFile | undefined,
 ): PodPlan['rings'] {
   if (gateway === undefined || (gateway.namespaces.length > 0 && !gateway.namespaces.includes(pod.namespace)))
@@ -118,7 +120,7 @@ export function gatewayRingsOf(
   const app = gateway.selector === undefined && !hasMemberLabel(pod) ? knownAppOf(pod) : undefined;
   if (app === undefined && !isSelectedPod(pod, gateway)) return undefined;
   const known = { pod: { ...pod, addresses: [SOME_ADDRESS] }, ofNamespace: annotations, origin: app ? { app } : {} };
-  const { rings, alone } = planPod(known, gateway);
+  const { rings, alone } = forecastPod({ ...known, namespaceMesh: mesh }, gateway);
   return alone === undefined ? rings : undefined;
 }
 

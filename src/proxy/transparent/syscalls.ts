@@ -20,6 +20,7 @@ const SOCK_NONBLOCK_CLOEXEC = 0x80800;
 export const IPPROTO_RAW = 255;
 
 const AF_NETLINK = 16;
+export const AF_PACKET = 17;
 
 export const SOL_SOCKET = 1;
 export const SO_REUSEADDR = 2;
@@ -222,6 +223,8 @@ function bindCalls(koffi: typeof import('koffi')) {
     /** Opens a netlink socket. Throws a SystemError. */
     netlink: (protocol: number): number =>
       must('socket', raw.socket(AF_NETLINK, SOCK_DGRAM | SOCK_NONBLOCK_CLOEXEC, protocol)),
+    /** Opens a socket that sends IP packets on a link, and receives nothing. Throws a SystemError. */
+    packetSocket: (): number => must('socket', raw.socket(AF_PACKET, SOCK_DGRAM | SOCK_NONBLOCK_CLOEXEC, 0)),
     /** Whether a later process of the same user may open the same ports beside this one, to take over from it. */
     sharesPorts: false,
     /** The packet marks that the kernel rules of the sockets' namespace go by. */
@@ -387,6 +390,7 @@ export function inNamespace(calls: Syscalls, fd: number | undefined): Syscalls {
       }
     },
     netlink: (protocol) => inside(() => calls.netlink(protocol)),
+    packetSocket: () => inside(calls.packetSocket),
   };
 }
 

@@ -15,10 +15,13 @@ import { watchForMissingHold } from './hold/missing-hold.ts';
 import { type BypassWatch, watchBypass } from './kernel/bypass.ts';
 import { testDelivery, watchDelivery } from './kernel/delivery.ts';
 import { HOST_LAYOUT } from './kernel/layout.ts';
+import { PortWatch, takenText } from './kernel/port-watch.ts';
+import { PROBE_EVERY_MS } from './kernel/port-watch-rules.ts';
 import { hasSecondGateway, proveRules } from './kernel/proof.ts';
 import { uidOfUser } from './kernel/users.ts';
 import { listenersOn } from './listeners.ts';
 import type { TransparentOptions } from './options.ts';
+import { takeNetRaw } from './sockets.ts';
 import { type Family, inNamespace, loadSyscalls } from './syscalls.ts';
 import type { OpenStreams } from './tcp/streams.ts';
 import type { EngineFence, EngineFenceEvents, LinuxEngine } from './thread/engine.ts';
@@ -66,6 +69,12 @@ export function createTransparentPath(
   let bypass: BypassWatch | undefined;
   let stopDeliveryTests = () => {};
   let blockage: string | undefined;
+  let stopPortWatch = () => {};
+  let isTaken = false;
+  const members = (): readonly string[] => {
+    const { admission, addresses } = worker.rules();
+    return [...new Set([...admission.dns, ...(addresses?.members ?? [])])];
+  };
 
   const absences = createRecentAbsences();
   let unmarked: readonly string[] | undefined;
@@ -115,6 +124,7 @@ export function createTransparentPath(
   const close = async (): Promise<Cut> => {
     stopAppChecks();
     stopDeliveryTests();
+    stopPortWatch();
     bypass?.stop();
     const cutHere = nodeStreams?.stop() ?? 0;
     const open = fence;
@@ -144,18 +154,21 @@ export function createTransparentPath(
         throw error;
       }
       stopAppChecks = every(SYSTEM_CLOCK, APP_CHECK_MS, appTick);
-      // Each reading of the counters starts a child process, which is too expensive for all pods of a gateway.
-      if (network === OWN_NETWORK) bypass = watchBypass(port);
       void checkApp();
-      if (options.appUid === undefined) return;
-      const calls = { ...(await loadSyscalls()), marks: HOST_LAYOUT.marks };
+      // A gateway watches the ports of its pods itself. It reads no counters, because each reading starts a child process.
+      if (network !== OWN_NETWORK) return;
+      bypass = watchBypass(port);
+      const own = await loadSyscalls();
       if (fence === undefined) return;
+      takeNetRaw(own);
+      stopPortWatch = watchPort(new PortWatch(own, [port]), (found) => {
+        isTaken = found;
+      });
+      if (options.appUid === undefined) return;
+      const calls = { ...own, marks: HOST_LAYOUT.marks };
       stopDeliveryTests = watchDelivery({
         clock: SYSTEM_CLOCK,
-        members() {
-          const { admission, addresses } = worker.rules();
-          return [...new Set([...admission.dns, ...(addresses?.members ?? [])])];
-        },
+        members,
         test: (member) => testDelivery(calls, member),
         onResult(found) {
           blockage = found && `gossip cannot pass the fence, so the kernel holds the ring: ${found}`;
@@ -168,6 +181,7 @@ export function createTransparentPath(
     bypassDropped: () => bypass?.dropped(),
     hasHold,
     isBlocked: () => blockage !== undefined,
+    whyTaken: () => (isTaken ? takenText([port]) : undefined),
     absences: () => absences.recent(context.now()),
     unmarked: () => unmarked,
     floodGuard: () => status.get(STATUS.floodGuard) === 1,
@@ -189,7 +203,14 @@ export function createTransparentPath(
       const open = fence;
       if (open === undefined) throw new Error('the sockets are not open');
       const calls = inNamespace(own, network.namespace);
-      return proveRules({ ...options, calls, families, gossipFamilies, selfTest: () => open.selfTest(families) });
+      return proveRules({
+        ...options,
+        calls,
+        families,
+        gossipFamilies,
+        members: members(),
+        selfTest: () => open.selfTest(families),
+      });
     },
     async hasSecondGateway() {
       return hasSecondGateway({ ...options, calls: inNamespace(await loadSyscalls(), network.namespace), families });
@@ -210,6 +231,17 @@ export function createTransparentPath(
       await waitWhile(async () => fence !== undefined && isBusy(counts()), flushEndMs);
     },
     stop: close,
+  };
+}
+
+/** Returns a function that stops the probes. */
+function watchPort(watch: PortWatch, onResult: (isTaken: boolean) => void): () => void {
+  const look = () => onResult(watch.isTaken() === true);
+  const stop = every(SYSTEM_CLOCK, PROBE_EVERY_MS, look);
+  look();
+  return () => {
+    stop();
+    watch.close();
   };
 }
 

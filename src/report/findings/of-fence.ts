@@ -64,7 +64,9 @@ export function problemsOf(fence: FenceState, { notReady }: FenceSurroundings): 
   const mismatch = checksLabel ? appLabelMismatch(inspection.gossip?.appLabel(), labelModes.sends) : undefined;
   return ranked([
     ...notReady(config.name).map((why) => found('not_ready', why)),
-    ...otherPortsNote(fence).map((what) => found('port_not_fenced', what)),
+    ...otherPortsNote(fence)
+      .concat(fence.path.whyTaken?.() ?? [])
+      .map((what) => found('port_not_fenced', what)),
     tlsProblem !== undefined && found('certificate_problem', tlsProblem),
     keysProblem !== undefined && found('keys_unreadable', keysProblem),
     inspection.keysMismatch() === true && found('keys_wrong', mismatchText(inspection.peerWithFittingKey()), ''),

@@ -409,7 +409,8 @@ const ROWS = {
     level: 'problem',
     alert: alert('PortNotFenced', 'warning'),
     summary: 'Gossip uses a port that the fence does not guard, so rings can merge through it.',
-    remedy: 'Gossip on the fenced port, or add the other one to `transparent.peerPorts`.',
+    remedy:
+      'Gossip on the fenced port, or add the other one to `transparent.peerPorts`. If a mesh takes the port, exclude it from the mesh.',
     object: { reason: 'PortNotFenced' },
     title: 'PORT NOT FENCED',
     say: withFullStop,

@@ -1,13 +1,13 @@
 /** Whether gateways could run on a cluster, and the command that installs them. */
 import t from 'tap';
 import { type FitFacts, judgeFit, readNode } from '../../../src/commands/check/gateway-fit.ts';
-import { surveyPods } from '../../../src/modes/gateway/survey.ts';
+import { surveyPods, withNamespaces } from '../../../src/modes/gateway/survey.ts';
 import { matches } from '../../matches.ts';
 import { podOf, tempoPod } from '../../modes/gateway/pods.ts';
 import { gatewayOf, node } from './played-cluster.ts';
 
 function fit(nodes: readonly object[], pods: readonly object[] = [tempoPod()], more: Partial<FitFacts> = {}) {
-  const known = pods.map((pod) => ({ pod: podOf(pod), ofNamespace: {} }));
+  const known = withNamespaces(pods.map(podOf), more.namespaces ?? []);
   const { rings } = surveyPods(known, gatewayOf(''));
   const read = nodes.flatMap((one) => readNode(one) ?? []);
   return judgeFit({ rings, nodes: read, namespaces: [], isInstalled: false, context: undefined, ...more });
@@ -39,9 +39,9 @@ t.test('what to mind', async (t) => {
 });
 
 t.test('members in a mesh', async (t) => {
-  const meshed = tempoPod({ name: 'meshed', spec: { containers: [{ name: 'istio-proxy' }] } });
+  const meshed = tempoPod({ name: 'meshed', annotations: { 'sidecar.istio.io/status': '{}' } });
   matches(t, fit([node('node-1')], [tempoPod(), meshed]), { fit: 'partly', obstacles: [/default\/meshed.*Istio/] });
-  const namespaces = [namespace('default', { 'istio.io/dataplane-mode': 'ambient' })];
+  const namespaces = [{ ...namespace('default', {}), mesh: { 'istio.io/dataplane-mode': 'ambient' } }];
   matches(t, fit([node('node-1')], [tempoPod()], { namespaces }), { fit: 'no', obstacles: [/ambient/] });
 });
 

@@ -28,7 +28,7 @@ function podSeeds(): unknown[] {
     member(undefined, { hostNetwork: true, securityContext: { runAsUser: 7946 } }),
     member({ 'ringfence.dev/app-port': '7947', 'ringfence.dev/admin-port': '9000', 'ringfence.dev/secret': 'keys' }),
     injected,
-    { ...injected, spec: { ...injected.spec, containers: [APP, { name: 'istio-proxy' }] } },
+    { ...injected, metadata: { ...injected.metadata, labels: { 'sidecar.istio.io/inject': 'true' } } },
     alertmanagerPod(),
     consulServerPod(),
     lokiPod(),

@@ -82,9 +82,10 @@ async function startLaterWebhook(t: Test, server: ApiServer): Promise<void> {
   const later = createServer(authority.issue('later', ['127.0.0.1']), async (request, response) => {
     const { uid, object } = ((await json(request)) as KubernetesObject).request;
     const value = { name: object.metadata.labels.later, image: APP.image };
+    const ofIstio = { op: 'add', path: '/metadata/annotations/sidecar.istio.io~1status', value: '{}' } as const;
     const answer = answerReview(uid, {
       outcome: 'injected',
-      patch: [{ op: 'add', path: '/spec/containers/-', value }],
+      patch: [{ op: 'add', path: '/spec/containers/-', value }, ...(value.name === 'istio-proxy' ? [ofIstio] : [])],
     });
     response.setHeader('content-type', 'application/json').end(JSON.stringify(answer));
   });

@@ -143,9 +143,9 @@ t.test('a pod that cannot be guarded is tried again, ever more seldom', async (t
   matches(t, gateway.pods(), [{ why: undefined }]);
 });
 
-t.test("a pod with a mesh's rules is left alone, while another failure keeps it waiting", async (t) => {
+t.test('a pod with clashing routes is left alone, while another failure keeps it waiting', async (t) => {
   for (const [code, planned] of [
-    ['mesh_proxy', 0],
+    ['routing_clash', 0],
     ['tool_failed', 1],
   ] as const) {
     const { after, world, spaces, gateway } = setUp(t);
@@ -156,6 +156,21 @@ t.test("a pod with a mesh's rules is left alone, while another failure keeps it 
       [[planned, 'no']],
     );
   }
+});
+
+t.test('a pod that a mesh had taken does not return at the stage that its ring once had', async (t) => {
+  const { after, world, spaces, gateway, fences } = setUp(t, '', undefined, { reached: () => 'enforce' });
+  const starts = () => [...fences].map(({ config }) => config.stage ?? config.defaultStage);
+  spaces.set('ns-a', '10.0.0.1');
+  const meshed = { ...pod('a', '10.0.0.1'), mesh: { 'linkerd.io/proxy-version': 'edge' } };
+  await after(() => Object.assign(world, { pods: [meshed] }));
+  t.strictSame(starts(), ['enforce']);
+  await after(() => Object.assign(world, { isPortTaken: true }));
+  t.strictSame(starts(), []);
+  matches(t, gateway.pods(), [{ why: /^has no fence, because it is in a mesh \(Linkerd\).*skip-inbound-ports/ }]);
+  t.equal(gateway.pods()[0]?.plan.fences.length, 1, 'the leader is told that it lacks a fence');
+  await after(() => Object.assign(world, { isPortTaken: false }));
+  t.strictSame(starts(), [undefined]);
 });
 
 t.test('after a power cut the API server names an address that the node has given to another pod', async (t) => {

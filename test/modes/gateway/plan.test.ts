@@ -91,7 +91,7 @@ t.test('a pod without a fence: why, whose mistake that is, and whether its addre
     [{ status: { podIP: undefined, podIPs: undefined } }, /^has no address yet$/, false, rings],
     [spec({ hostNetwork: true }), /^is on the network of its node \(hostNetwork\)/, false, rings],
     [sidecar('ringfence'), /^has a fence of its own, in a sidecar$/, false, rings],
-    [sidecar('istio-proxy'), /^has a proxy of Istio/, false, rings],
+
     [annotation('fence', 'off'), /^has opted out \(ringfence\.dev\/fence: off\)$/, false, rings],
     [annotation('fence', 'no'), /ringfence\.dev\/fence must be one of on, off, true, false, not "no"$/, true, rings],
     [annotation('sends', 'x'), /ringfence\.dev\/sends must be one of none, own, not "x"$/, true, rings],
@@ -149,4 +149,10 @@ t.test('a pod with a suspicious label gets its fence under that label, and a war
   const { fences, warnings } = plan(tempoPod(), '', { cluster: 'tempo.$NAMESPACE' });
   t.equal(fences[0]?.cluster, 'tempo.$NAMESPACE');
   matches(t, warnings, [/^has a SUSPICIOUS LABEL .* meant 'tempo.{namespace}'/]);
+});
+
+t.test('a written stage is only the goal of a pod in a mesh, which an upgrade may give its first fence', async (t) => {
+  const meshed = tempoPod({ annotations: { 'sidecar.istio.io/status': '{}' } });
+  const starts = plan(meshed, 'stage: enforce').fences.map(({ stage, goal }) => [stage, goal]);
+  t.strictSame(starts, [[undefined, 'enforce']]);
 });

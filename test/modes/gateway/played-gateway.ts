@@ -45,6 +45,7 @@ export function setUp(t: Test, written = '', kept = new KeptApps(), leader?: { r
     /** What the last guard was told. */
     held: undefined as PodPast['held'] | undefined,
     wasNotAdvanced: false,
+    isPortTaken: false,
     fails: undefined as string | undefined,
   };
   const podLists = createPodLists(clock);
@@ -77,7 +78,12 @@ export function setUp(t: Test, written = '', kept = new KeptApps(), leader?: { r
       Object.assign(world, { held, wasNotAdvanced });
       if (world.fails !== undefined) throw new StartError(world.code, world.fails);
       done.push(`open ${file} ${fences.map(({ cluster }) => cluster).join()}`);
-      return fakeGuard(file, fences, done, podLists, world.stage);
+      const { isPortTaken } = world;
+      return {
+        ...fakeGuard(file, isPortTaken ? [] : fences, done, podLists, world.stage),
+        takenPorts: isPortTaken ? [7946] : undefined,
+        isOutdated: () => world.isPortTaken !== isPortTaken,
+      };
     },
   });
   t.teardown(() => gateway.stop());
@@ -103,7 +109,7 @@ function fakeGuard(
   done: string[],
   podLists: PodLists,
   stage: Stage,
-): Guard {
+): Omit<Guard, 'isOutdated'> {
   const watches = configs.map(({ name, cluster }) => podLists.of(cluster).watch(() => done.push(`refresh ${name}`)));
   const end = (how: string) => async () => {
     for (const watch of watches) watch.stop();

@@ -194,8 +194,8 @@ t.test('a member that cannot have a sidecar is told why, and the way out', async
   const cases: [Json, RegExp, Surroundings?][] = [
     [member({}, { hostNetwork: true }), /turn hostNetwork off/],
     [member({}, { os: { name: 'windows' } }), /needs Linux/],
-    [member({}, { initContainers: [{ name: 'istio-init' }] }), /Istio.*sidecar.istio.io\/inject: "false"/],
-    [member({ 'linkerd.io/inject': 'enabled' }), /Linkerd.*disabled/],
+    [member({ 'sidecar.istio.io/status': '{}' }), /Istio.*adding 7946 .*excludeInboundPorts/],
+    [member({ 'linkerd.io/inject': 'enabled' }), /Linkerd.*skip-outbound-ports/],
     [member(), /Istio/, { namespaceLabels: { 'istio-injection': 'enabled' } }],
     [member(), /dataplane-mode: none/, { namespaceLabels: { 'istio.io/dataplane-mode': 'ambient' } }],
     [member(), /baseline.*ReplicaSet.*listen mode.*cannot go beyond accept/, level('baseline')],

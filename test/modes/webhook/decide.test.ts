@@ -42,8 +42,8 @@ t.test('an unfit member is skipped or denied, with its reason', async (t) => {
   const beside = (container: object) => member(undefined, { containers: [APP, container] });
   const cases: [RegExp, unknown, Partial<Namespace>?][] = [
     [/hostNetwork/, member(undefined, { hostNetwork: true })],
-    [/Istio/, beside({ name: 'istio-proxy' })],
-    [/Linkerd/, member(), { linkerdInject: 'enabled' }],
+    [/Istio/, withValue(member(), ['metadata', 'labels', 'sidecar.istio.io/inject'], 'true')],
+    [/Linkerd/, member(), { mesh: { 'linkerd.io/inject': 'enabled' } }],
     [/port 9746/, beside({ name: 'exporter', ports: [{ containerPort: 9746 }] })],
     [/in its namespace: ringfence.dev\/stage/, member(), { annotations: { stage: 'on\n\x1b[2J' } }],
   ];
@@ -71,7 +71,9 @@ t.test('a copy of a skipped pod loses the reason when it gets a sidecar', async 
 });
 
 t.test('a mesh that came after the sidecar', async (t) => {
-  const meshed = withValue(INJECTED.pod, ['spec', 'containers'], [APP, { name: 'linkerd-proxy' }]);
+  const meshed = withValue(INJECTED.pod, ['metadata', 'annotations', 'linkerd.io/proxy-version'], 'edge');
+  const mesh = { 'config.linkerd.io/skip-inbound-ports': '7946', 'config.linkerd.io/skip-outbound-ports': '7946' };
+  matches(t, decideOn(meshed, { mesh }), { outcome: 'present' }, 'the mesh leaves the port alone');
   matches(t, decideOn(meshed, {}, { unfit: 'deny' }), { outcome: 'denied', why: /Linkerd/ });
 });
 

@@ -11,7 +11,7 @@ import { listNamespaces } from '../../../inputs/kubernetes/namespace-watch.ts';
 import { MEMBER_LABEL } from '../../../modes/gateway/known-apps.ts';
 import { listMembers } from '../../../modes/gateway/member-watch.ts';
 import type { KnownPod } from '../../../modes/gateway/plan.ts';
-import { type Member, nameOf, type Survey, surveyPods } from '../../../modes/gateway/survey.ts';
+import { type Member, nameOf, type Survey, surveyPods, withNamespaces } from '../../../modes/gateway/survey.ts';
 import { readGatewayFile } from '../config.ts';
 
 export interface DryRunFlags {
@@ -45,8 +45,7 @@ export async function readPods(
 ): Promise<readonly KnownPod[]> {
   try {
     const pods = await listMembers(api, { selector, namespaces });
-    const annotations = new Map((await listNamespaces(api, namespaces)).map((one) => [one.name, one.annotations]));
-    return pods.map((pod) => ({ pod, ofNamespace: annotations.get(pod.namespace) ?? {} }));
+    return withNamespaces(pods, await listNamespaces(api, namespaces));
   } catch (error) {
     if (!(error instanceof ApiError)) throw error;
     throw new CliError(EXIT.failure, [`ringfence: ${oneLine(error.message)}`], { cause: error });

@@ -2,6 +2,7 @@
 
 import { valueAt } from '../../../inputs/config/file/fields.ts';
 import type { Path } from '../../../inputs/config/problem.ts';
+import { readMeshSettings } from '../../../inputs/kubernetes/mesh.ts';
 import { readAnnotations, textsOf } from '../../../inputs/kubernetes/pod.ts';
 import { hasMemberLabel, RELEASE_LABEL } from '../../gateway/known-apps.ts';
 import { POD_SECURITY_LABEL } from '../obstacles.ts';
@@ -67,6 +68,6 @@ function namespaceFacts(namespace: KubernetesObject | undefined, { podSecurity }
   return {
     namespaceLabels: { ...textsOf(labels), ...(podSecurity && { [POD_SECURITY_LABEL]: podSecurity }) },
     namespaceAnnotations: readAnnotations(annotations),
-    linkerdInject: textsOf(annotations)['linkerd.io/inject'],
+    namespaceMesh: readMeshSettings(textsOf(labels), textsOf(annotations)),
   };
 }

@@ -21,10 +21,7 @@ const ISTIO_UID = 1337;
 const FENCE_NAME = /^[A-Za-z0-9._-]{1,64}$/;
 export const CAP_NET_RAW = 13;
 
-/** Chains and tables of Istio, Linkerd, Kuma, Consul, Open Service Mesh and App Mesh. */
-const MESH_CHAIN =
-  /\b((?:ISTIO|PROXY_INIT|KUMA_MESH|CONSUL_PROXY|OSM_PROXY|APPMESH)_[A-Z_]+|istio-[a-z-]+|linkerd[a-z_-]*)\b/;
-/** The comment of our own rules. It is left out of the search, because the fence's name in it may look like a mesh's chain. */
+/** The comment of our own rules. */
 const OWN_COMMENT = new RegExp(`comment "${COMMENT_PREFIX}([^"]*)"`, 'g');
 
 /** An entry of `ip -j -N rule`. */
@@ -44,6 +41,7 @@ export interface IpRoute {
   readonly dst?: string;
   readonly dev?: string;
   readonly gateway?: string;
+  readonly metric?: number;
   readonly protocol?: string;
   readonly table?: string;
 }
@@ -118,15 +116,9 @@ export function refuseOtherTable(ruleset: string, fences: readonly Pick<FencePor
   return `this network namespace has rules of ${whose}: put all fences of a namespace into one configuration file, or remove those rules first`;
 }
 
-/** `rulesets`: every listing of nftables and of legacy iptables. */
-export function refuseMesh(rulesets: readonly string[]): string | undefined {
-  for (const text of rulesets) {
-    const chain = MESH_CHAIN.exec(text.replaceAll(OWN_COMMENT, ''))?.[1];
-    if (chain !== undefined) {
-      return `a mesh proxy's rules (${chain}) are installed in this network namespace: take the pod out of the service mesh, or run it without a transparent fence`;
-    }
-  }
-  return undefined;
+/** Whether the rule's condition on marks holds for `mark`, before any `not`. */
+export function selects({ fwmark, fwmask = '0xffffffff' }: IpRule, mark: number): boolean {
+  return fwmark === undefined || ((mark ^ Number(fwmark)) & Number(fwmask)) === 0;
 }
 
 export function isOwnRule({ priority, fwmark, fwmask, table, protocol }: IpRule): boolean {
@@ -140,24 +132,30 @@ export function isOwnRule({ priority, fwmark, fwmask, table, protocol }: IpRule)
   );
 }
 
-export function isOwnRoute({ type, dst, dev, protocol }: IpRoute): boolean {
+export function isRouteToLoopback({ type, dst, dev }: IpRoute): boolean {
   // `ip -N` writes RTN_LOCAL as a number.
-  return (type === 'local' || type === '2') && dst === 'default' && dev === 'lo' && protocol === `${ROUTE_PROTOCOL}`;
+  return (type === 'local' || type === '2') && dst === 'default' && dev === 'lo';
 }
 
-/** Refuses fwmark rules of others, and a routing table 100 that somebody else filled. */
+export function isOwnRoute(route: IpRoute): boolean {
+  return isRouteToLoopback(route) && route.protocol === `${ROUTE_PROTOCOL}`;
+}
+
+/** Refuses the rules of others that apply to our marks or would send unmarked packets by our route, and routes in table 100 that lead elsewhere than ours. */
 export function refuseRouting(
   family: FamilyFlag,
   rules: readonly IpRule[],
   routes: readonly IpRoute[],
 ): string | undefined {
   const tool = `ip ${family}`;
-  const rule = rules.find((one) => (one.fwmark !== undefined || one.table === `${ROUTE_TABLE}`) && !isOwnRule(one));
+  const takesOurMark = (one: IpRule) => Object.values(marks).some((mark) => selects(one, mark) !== selects(one, 0));
+  const takesOurRoute = (one: IpRule) => one.table === `${ROUTE_TABLE}` && ('not' in one || selects(one, 0));
+  const rule = rules.find((one) => !isOwnRule(one) && (takesOurMark(one) || takesOurRoute(one)));
   if (rule !== undefined) {
-    const what = rule.fwmark === undefined ? `looks up table ${ROUTE_TABLE}` : `matches fwmark ${rule.fwmark}`;
+    const what = takesOurMark(rule) ? `matches fwmark ${rule.fwmark}` : `looks up table ${ROUTE_TABLE}`;
     return `a routing rule of another program ${what} (\`${tool} rule\`, preference ${rule.priority}): the marks or tables would clash`;
   }
-  if (routes.some((one) => !isOwnRoute(one))) {
+  if (!routes.every(isRouteToLoopback)) {
     return `routing table ${ROUTE_TABLE} holds routes of another program (\`${tool} route show table ${ROUTE_TABLE}\`)`;
   }
   return undefined;

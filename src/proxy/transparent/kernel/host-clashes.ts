@@ -2,7 +2,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
 import { type Cidr, createAdmission, NO_ADMISSION_RULES } from '../../../core/policy/admission.ts';
-import type { IpRoute, IpRule } from './host-checks.ts';
+import { type IpRoute, type IpRule, isRouteToLoopback, selects } from './host-checks.ts';
 import { HOST_LAYOUT, markText } from './layout.ts';
 import { type FamilyFlag, TABLE } from './rules.ts';
 
@@ -14,15 +14,6 @@ const MAIN_PREFERENCE = 32_766;
 
 export function isOwnHostRule({ fwmark, fwmask, table }: IpRule): boolean {
   return Number(fwmark) === marks.toFence && fwmask === undefined && table === `${ROUTE_TABLE}`;
-}
-
-export function isOwnHostRoute({ type, dst, dev }: IpRoute): boolean {
-  return (type === 'local' || type === '2') && dst === 'default' && dev === 'lo';
-}
-
-/** Whether the rule's condition on marks holds for `mark`, before any `not`. */
-function selects({ fwmark, fwmask = '0xffffffff' }: IpRule, mark: number): boolean {
-  return fwmark === undefined || ((mark ^ Number(fwmark)) & Number(fwmask)) === 0;
 }
 
 /** The first rule of another program that could route the app's marked packets past the fence. */
@@ -57,7 +48,7 @@ export function findRoutingClash(
   }
   const rival = firstRival(rules);
   if (rival?.priority === 0) return named(rival, "leaves no room for the fence's rule before it");
-  if (routes.every(isOwnHostRoute)) return undefined;
+  if (routes.every(isRouteToLoopback)) return undefined;
   return `routing table ${ROUTE_TABLE} holds routes of another program (\`ip ${family} route show table ${ROUTE_TABLE}\`)`;
 }
 
@@ -122,7 +113,7 @@ export function findMarkClash(rulesets: readonly string[]): string | undefined {
   return undefined;
 }
 
-/** On a Kubernetes node, comments name Services, which may look like a mesh's chains. */
+/** A comment may contain text that looks like a rule. */
 export function withoutComments(ruleset: string): string {
   return ruleset.replace(/ (-m comment --)?comment ("[^"]*"|\S+)/g, '');
 }

@@ -8,10 +8,10 @@ import {
   isOwnRoute,
   isOwnRule,
   isRefused,
+  isRouteToLoopback,
   type NamespaceFacts,
   NET_ADMIN_MISSING,
   refuseHostNetwork,
-  refuseMesh,
   refuseOptions,
   refuseOtherTable,
   refuseRouting,
@@ -22,7 +22,6 @@ import {
   findRoutingClash,
   findVpnClash,
   interfacesIn,
-  isOwnHostRoute,
   isOwnHostRule,
   preferenceToTake,
   withoutComments,
@@ -36,9 +35,11 @@ import {
   type InterceptOptions,
   layoutOf,
   OPEN_TABLE,
+  ROUTE_METRIC,
   renderRemoval,
   renderStages,
   renderTables,
+  renderWatchOnly,
   routeDelete,
   routingCommands,
   ruleDelete,
@@ -52,12 +53,14 @@ export interface InterceptResult {
   readonly done: readonly string[];
   /** Those of the lines that tell of something that was installed or removed. */
   readonly changes: readonly string[];
-  /** Why legacy iptables could not be searched for the rules of a mesh proxy. */
+  /** On a host: why legacy iptables could not be searched for clashes. */
   readonly unchecked?: string | undefined;
   /** What the hold cannot do in this namespace, and why. */
   readonly limit?: string | undefined;
   /** On a host: a clash with another program that has come since the rules were first installed. */
   readonly clash?: string | undefined;
+  /** Whether the member may depend on the rules already, so that a clash is no reason to refuse them. */
+  readonly isNeeded?: boolean;
 }
 
 /** The network namespace whose rules are changed. */
@@ -98,21 +101,37 @@ export async function installRules(options: InterceptOptions, place = HERE): Pro
     done.push('IPv6 is off in this network namespace: no IPv6 routes were installed');
   if (options.fences.some(({ whenDown }) => whenDown === 'open'))
     done.push('fail open: while the fence is away, traffic passes unfenced');
-  return { done, changes: wasInstalled ? routes : [...routes, table], unchecked: state.unreadLegacy, limit, clash };
+  return {
+    done,
+    changes: wasInstalled ? routes : [...routes, table],
+    unchecked: state.unreadLegacy,
+    limit,
+    clash,
+    isNeeded: isNeeded(state, options),
+  };
+}
+
+/** Takes a pod's installed rules out of the way of its gossip. They go on watching who takes the gossip ports. Rejects with a StartError. */
+export async function leaveOnlyWatch(fences: readonly FencePorts[], place: RulesPlace): Promise<void> {
+  refuse('other_fence', refuseOtherTable(await run(place, 'nft', ['list', 'ruleset']), fences));
+  await run(place, 'nft', ['-f', '-'], renderWatchOnly(fences));
 }
 
 /** Throws a StartError where the rules would clash with others in a pod. */
-function checkPod({ ruleset, legacy, routing }: HostState): undefined {
-  refuse('mesh_proxy', refuseMesh([ruleset, ...legacy]));
+function checkPod({ routing }: HostState): undefined {
   for (const { family, rules, routes } of routing) refuse('routing_clash', refuseRouting(family, rules, routes));
 }
 
 /** The same on a host. Once a part of the rules is there, or a fence is above `observe`, it returns the clash instead: the member could be lost without the rules. */
 function checkHost(state: HostState, options: InterceptOptions): string | undefined {
   const clash = hostClashIn(state, options);
-  const isInUse = hasOwnTable(state) || state.routing.some(({ ownRules }) => ownRules.length > 0);
-  if (!isInUse && !options.fences.some(({ isAdvanced }) => isAdvanced)) refuse('host_clash', clash);
+  if (!isNeeded(state, options)) refuse('host_clash', clash);
   return clash;
+}
+
+function isNeeded(state: HostState, options: InterceptOptions): boolean {
+  const isInUse = hasOwnTable(state) || state.routing.some(({ ownRules }) => ownRules.length > 0);
+  return isInUse || (layoutOf(options) === HOST_LAYOUT && options.fences.some(({ isAdvanced }) => isAdvanced));
 }
 
 /** Looks for a clash with other programs of this host, and changes nothing. Rejects with a StartError. */
@@ -125,7 +144,6 @@ function hostClashIn(state: HostState, { fences }: InterceptOptions): string | u
   const ofRing = interfacesIn(fences.flatMap(({ cidrs = [] }) => cidrs));
   const mayBeAnywhere = fences.some(({ cidrs = [] }) => cidrs.length === 0);
   return [
-    refuseMesh(rulesets),
     findMarkClash(rulesets),
     findVpnClash(rulesets, (name) => mayBeAnywhere || ofRing.includes(name)),
     ...state.routing.map(({ family, rules, routes }) => findRoutingClash(family, rules, routes)),
@@ -151,9 +169,9 @@ export async function removeRules(
     await run(place, 'nft', ['-f', '-'], renderRemoval());
     done.push(`removed table inet ${TABLE}`);
   }
-  const removals = state.routing.map(async ({ family, ownRules, hasOwnRoute }) => {
+  const removals = state.routing.map(async ({ family, ownRules, ownRoutes }) => {
     const commands = ownRules.map(({ priority }) => ruleDelete(layout, priority));
-    if (hasOwnRoute) commands.push(routeDelete(layout));
+    commands.push(...ownRoutes.map(() => routeDelete(layout)));
     if (commands.length === 0) return;
     await runIp(place, family, commands);
     done.push(`removed the routing rule and route of table ${layout.table} (ip ${family})`);
@@ -209,7 +227,8 @@ interface Routing {
   /** The routes in our table. */
   readonly routes: readonly IpRoute[];
   readonly ownRules: readonly IpRule[];
-  readonly hasOwnRoute: boolean;
+  /** Earlier releases gave a pod's route no metric, so there may be two. */
+  readonly ownRoutes: readonly IpRoute[];
   /** The interfaces of the default routes. */
   readonly uplinks: readonly string[];
 }
@@ -221,7 +240,9 @@ async function readHost(place: RulesPlace, layout: Layout): Promise<HostState> {
   const [ruleset, legacy, routing] = await Promise.all([
     run(place, 'nft', ['list', 'ruleset']),
     Promise.all(
-      LEGACY.filter(({ names }) => place.inside(() => mayHoldTables(names))).map(({ save }) => readLegacy(place, save)),
+      LEGACY.filter(({ names }) => layout === HOST_LAYOUT && place.inside(() => mayHoldTables(names))).map(({ save }) =>
+        readLegacy(place, save),
+      ),
     ),
     Promise.all(families.map((family) => readRouting(place, layout, family))),
   ]);
@@ -244,7 +265,7 @@ async function readRouting(place: RulesPlace, layout: Layout, family: FamilyFlag
     rules: rules as IpRule[],
     routes: inTable,
     ownRules: (rules as IpRule[]).filter(isHost ? isOwnHostRule : isOwnRule),
-    hasOwnRoute: inTable.some(isHost ? isOwnHostRoute : isOwnRoute),
+    ownRoutes: inTable.filter(isHost ? isRouteToLoopback : isOwnRoute),
     uplinks: (routes as IpRoute[]).flatMap(({ dst, gateway, dev }) =>
       dst === 'default' && gateway && dev ? [dev] : [],
     ),
@@ -265,7 +286,8 @@ function parseList(text: string): unknown[] {
 
 /** Adds what is missing, and moves a host's rule before those of others. Resolves to a line that says so, or to none. */
 async function addRouting(place: RulesPlace, layout: Layout, routing: Routing): Promise<readonly string[]> {
-  const { family, rules, ownRules, hasOwnRoute } = routing;
+  const { family, rules, ownRules, ownRoutes } = routing;
+  const hasOwnRoute = ownRoutes.some(({ metric }) => layout === HOST_LAYOUT || metric === ROUTE_METRIC);
   const moveTo = layout === HOST_LAYOUT ? preferenceToTake(rules) : undefined;
   if (ownRules.length > 0 && hasOwnRoute && moveTo === undefined) return [];
   try {

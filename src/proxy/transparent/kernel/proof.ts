@@ -1,23 +1,27 @@
 /**
  * Tests each path that gossip takes through a gateway's rules in a pod. The self-test (self-test.ts) covers only the datagrams that go to the fence.
  *
- * Every probe goes from the pod's address to the pod's address, so neither it nor its answer can leave the pod. Routes to other hosts are only looked up.
+ * No probe and no answer leaves the pod: a probe goes to the pod's own address, or the rules drop it at the last moment (port-watch.ts).
  * The kernel answers all probes by itself, so it does not matter how busy the fence or the app is.
  */
-import { networkInterfaces } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseAddress } from '../../../core/protocol/address.ts';
+import { sameBytes } from '../../../core/protocol/label.ts';
 import { listenersOn } from '../listeners.ts';
 import type { TransparentOptions } from '../options.ts';
 import { boundAddress, sockaddr } from '../sockaddr.ts';
+import { setTransparent } from '../sockets.ts';
 import { type Family, markSocket, SOCK_DGRAM, SOCK_RAW, SOCK_STREAM, type Syscalls } from '../syscalls.ts';
 import { markText } from './layout.ts';
+import { neighbourOf, type OwnAddress, ownAddresses, PortWatch } from './port-watch.ts';
 import { LOOPBACK, mtuOf, TEST_ADDRESSES } from './self-test.ts';
 import { IPPROTO_TCP, sendSynProbe } from './syn-probe.ts';
 
 /** Answers are there at once, unless the kernel defers its work. The wait is counted in polls, so that time without a CPU does not count. */
 const POLLS_MAX = 15;
 const POLL_MS = 20;
+/** The way to and from other pods is blocked only if it is so for this many members, or for all. A rule about one address must not cost the fence. */
+const PEERS_MAX = 4;
 
 export interface ProofOptions extends Pick<TransparentOptions, 'port' | 'proxyPort' | 'tcpSource'> {
   /** The calls of the pod's network namespace. They open sockets only before `proveRules` returns its promise. */
@@ -26,13 +30,10 @@ export interface ProofOptions extends Pick<TransparentOptions, 'port' | 'proxyPo
   readonly families: readonly Family[];
   /** The families that are tested. A firewall often closes a family that the app does not gossip in. */
   readonly gossipFamilies: readonly Family[];
+  /** The addresses of the ring's members. */
+  readonly members: readonly string[];
   /** Runs the fence's self-test, and gives the problem of each family that has one. */
   selfTest(): Promise<ReadonlyMap<Family, string>>;
-}
-
-interface PodAddress {
-  readonly family: Family;
-  readonly bytes: Uint8Array;
 }
 
 interface Probe {
@@ -45,7 +46,7 @@ interface Probe {
 export async function proveRules(options: ProofOptions): Promise<string | undefined> {
   const { calls, families, gossipFamilies } = options;
   refuseUnclearTest(options);
-  const addresses = podAddresses(
+  const addresses = ownAddresses(
     calls,
     families.filter((family) => gossipFamilies.includes(family)),
   );
@@ -74,22 +75,11 @@ function refuseUnclearTest(options: ProofOptions): void {
   if (listeners.some(({ isFull }) => isFull)) throw new Error('a queue of new connections is full');
 }
 
-/** One address of the pod for each of `families` in which it has one. */
-function podAddresses(calls: Syscalls, families: readonly Family[]): readonly PodAddress[] {
-  const all = Object.values(calls.inside(networkInterfaces)).flatMap((rows = []) => rows);
-  const usable = all.filter(({ internal, address }) => !internal && !address.startsWith('fe80:'));
-  return families.flatMap((family) => {
-    const bytes = parseAddress(usable.find((row) => row.family === `IPv${family}`)?.address ?? '');
-    return bytes === undefined ? [] : [{ family, bytes }];
-  });
-}
-
 /** Looks up the routes to a neighbour and to a distant host. The app's marked traffic must go to lo, and the fence's must go where unmarked traffic goes. */
-function routeProblem(calls: Syscalls, { family, bytes }: PodAddress): string | undefined {
+function routeProblem(calls: Syscalls, { family, bytes }: OwnAddress): string | undefined {
   const mtuTo = (address: Uint8Array, mark: number) => mtuOf(calls, family, sockaddr(address, 1), mark);
   const ofLoopback = mtuTo(parseAddress(LOOPBACK[family]) as Uint8Array, 0);
-  const neighbour = bytes.map((byte, i) => (i === bytes.length - 1 ? byte ^ 1 : byte));
-  for (const peer of [neighbour, parseAddress(TEST_ADDRESSES[family]) as Uint8Array]) {
+  for (const peer of [neighbourOf(bytes), parseAddress(TEST_ADDRESSES[family]) as Uint8Array]) {
     const unmarked = mtuTo(peer, 0);
     if (unmarked === undefined) continue;
     if (mtuTo(peer, calls.marks.toFence) !== ofLoopback)
@@ -101,7 +91,7 @@ function routeProblem(calls: Syscalls, { family, bytes }: PodAddress): string | 
 }
 
 /** Sends all probes at once. Resolves to the problem of the first one that does not arrive. */
-async function findLostProbe(options: ProofOptions, addresses: readonly PodAddress[]): Promise<string | undefined> {
+async function findLostProbe(options: ProofOptions, addresses: readonly OwnAddress[]): Promise<string | undefined> {
   const sockets: number[] = [];
   try {
     let waiting = addresses.flatMap((address) => sendProbes(options, address, sockets));
@@ -115,17 +105,26 @@ async function findLostProbe(options: ProofOptions, addresses: readonly PodAddre
   }
 }
 
+function canDialAny(watch: PortWatch, own: OwnAddress, peers: readonly Uint8Array[]): boolean {
+  try {
+    return peers.some((peer) => watch.canDial(own, peer) !== false);
+  } finally {
+    watch.close();
+  }
+}
+
 /** Adds each socket that it opens to `sockets`. Throws a SystemError. */
 function sendProbes(
-  { calls, port, proxyPort, tcpSource }: ProofOptions,
-  { family, bytes }: PodAddress,
+  { calls, port, proxyPort, tcpSource, members }: ProofOptions,
+  { family, bytes }: OwnAddress,
   sockets: number[],
 ): readonly Probe[] {
-  const open = (type: number, mark: number): number => {
+  const open = (type: number, mark: number, address = bytes): number => {
     const fd = calls.socket(family, type, type === SOCK_RAW ? IPPROTO_TCP : 0);
     sockets.push(fd);
     markSocket(calls, fd, mark);
-    calls.bind(fd, sockaddr(bytes, 0));
+    if (address !== bytes) setTransparent(calls, fd, family);
+    calls.bind(fd, sockaddr(address, 0));
     return fd;
   };
   const portOf = (fd: number): number => boundAddress(calls, fd).port;
@@ -135,19 +134,32 @@ function sendProbes(
     const mayBeRefused = mark !== calls.marks.toFence;
     return sendSynProbe(calls, open(SOCK_RAW, mark), { family, address: bytes, sourcePort, port, mayBeRefused });
   };
-  const sendDatagram = (): Probe['hasArrived'] => {
+  const sendDatagram = (sources: readonly Uint8Array[]): Probe['hasArrived'] => {
     const receiver = open(SOCK_DGRAM, 0);
-    calls.sendto(open(SOCK_DGRAM, calls.marks.fence), Buffer.of(0), 1, sockaddr(bytes, portOf(receiver)));
+    const to = sockaddr(bytes, portOf(receiver));
+    for (const from of sources) calls.sendto(open(SOCK_DGRAM, calls.marks.fence, from), Buffer.of(0), 1, to);
     return () => calls.peek(receiver) > 0;
   };
   const probes: [string, Probe['hasArrived']][] = [
     ['streams do not reach the fence', sendSyn(calls.marks.toFence)],
-    ["the fence's datagrams do not get through", sendDatagram()],
+    ["the fence's datagrams do not get through", sendDatagram([bytes])],
     ["the fence's streams do not get through", sendSyn(calls.marks.fence)],
   ];
   if (tcpSource !== 'pod') {
     // The rules drop an answer to the proxy port unless they have marked it for the fence, as they must when it goes to a peer's address.
     probes.push(["the app's answers to streams do not come back to the fence", sendSyn(calls.marks.asPeer, proxyPort)]);
+  }
+  const peers = members
+    .filter((member) => member.includes(':') === (family === 6))
+    .slice(0, PEERS_MAX + 1)
+    .flatMap((member) => parseAddress(member) ?? [])
+    .filter((peer) => !sameBytes(peer, bytes));
+  if (peers.length > 0) {
+    const canDial = canDialAny(new PortWatch(calls, [port]), { family, bytes }, peers);
+    probes.push(
+      ["what the fence hands to the app with a member's address does not arrive", sendDatagram(peers)],
+      ["the fence's streams to other members do not leave the pod", () => canDial],
+    );
   }
   return probes.map(([problem, hasArrived]) => ({ problem: `IPv${family}: ${problem}`, hasArrived }));
 }

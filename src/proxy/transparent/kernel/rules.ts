@@ -7,10 +7,11 @@
 import { hash } from 'node:crypto';
 import type { Cidr } from '../../../core/policy/admission.ts';
 import type { HoldSettings } from '../../contract.ts';
-import { lines, portSet } from '../hold/rule-parts.ts';
+import { chain, lines, portSet } from '../hold/rule-parts.ts';
 import { endObserving, firstFacts, type HoldRules, holdRules, NO_HOLD_RULES } from '../hold/rules.ts';
 import { hostGates } from './host-gates.ts';
 import { HOST_LAYOUT, type Layout, markText, markTexts, POD_LAYOUT } from './layout.ts';
+import { IS_PROBE, IS_TAKEN, portWatchRules } from './port-watch-rules.ts';
 
 /** What the rules need to know of one fence. */
 export interface FencePorts {
@@ -83,6 +84,9 @@ export const COMMENT_PREFIX = 'ringfence fence=';
 /** The preference of a pod's routing rule. On a host it depends on the other rules (host-clashes.ts). */
 export const RULE_PREFERENCE = 100;
 
+/** The metric of a pod's route. Istio's ambient mode writes the same route into the same table without one, and deletes it when the pod leaves the mesh. */
+export const ROUTE_METRIC = 7946;
+
 export function layoutOf({ fences }: Pick<InterceptOptions, 'fences'>): Layout {
   return fences[0]?.appUid === undefined ? POD_LAYOUT : HOST_LAYOUT;
 }
@@ -105,7 +109,14 @@ export const routingCommands = (
   preference = layout === POD_LAYOUT ? RULE_PREFERENCE : undefined,
 ) => [
   ['link', 'set', 'lo', 'up'],
-  ['route', 'replace', ...routeOf(layout), 'proto', `${layout.protocol}`],
+  [
+    'route',
+    'replace',
+    ...routeOf(layout),
+    'proto',
+    `${layout.protocol}`,
+    ...(layout === POD_LAYOUT ? ['metric', `${ROUTE_METRIC}`] : []),
+  ],
   ['rule', 'add', ...ruleOf(layout, preference), 'protocol', `${layout.protocol}`],
 ];
 export const ruleDelete = (layout: Layout, preference: number | undefined) => [
@@ -113,7 +124,12 @@ export const ruleDelete = (layout: Layout, preference: number | undefined) => [
   'del',
   ...ruleOf(layout, preference),
 ];
-export const routeDelete = (layout: Layout) => ['route', 'del', ...routeOf(layout)];
+export const routeDelete = (layout: Layout) => [
+  'route',
+  'del',
+  ...routeOf(layout),
+  ...(layout === POD_LAYOUT ? ['proto', `${layout.protocol}`] : []),
+];
 
 /** What an installation does, as a shell script: for `--print` and for reading. */
 export function renderRules(options: InterceptOptions): string {
@@ -155,12 +171,22 @@ export function renderRemoval(): string {
     .join('\n');
 }
 
+/** An nftables file for installed rules. It leaves only those that watch the gossip ports, and what they have found. All gossip then passes. */
+export function renderWatchOnly(fences: readonly FencePorts[]): string {
+  const owners = chain(
+    'signature',
+    fences.map(({ fence }) => `return comment "${COMMENT_PREFIX}${fence}"`),
+  );
+  const watch = portWatchRules(ownPorts(fences), gossipPorts(fences), false);
+  return `flush table inet ${TABLE}\ntable inet ${TABLE} {${watch}${owners}\n}`;
+}
+
 function mainTable(options: InterceptOptions): string {
   const { fences } = options;
   const counters = fences.flatMap((fence) => [counterOf(fences, fence, 'in'), counterOf(fences, fence, 'out')]);
   const hold = holdOf(options);
   return `table inet ${TABLE} {
-${counters.map((name) => `  counter ${name} { }`).join('\n')}${hold.definitions}
+${counters.map((name) => `  counter ${name} { }`).join('\n')}${hold.definitions}${portWatchRules(ownPorts(fences), gossipPorts(fences), isHost(options))}
 ${isHost(options) ? hostGates(fences, options.uid, hold) : untrackedChains(options, hold)}
 ${outputChains(options, hold)}
 ${inputChains(options, hold)}${options.isTrial ? '' : leakGuard(options, hold)}
@@ -205,17 +231,22 @@ function trialLimit({ isTrial }: InterceptOptions, hook: Hook): string {
   return isTrial ? `\n    ${hook === 'output' ? 'oif' : 'iif'} != "lo" return` : '';
 }
 
+/** Rules that end a pod's chain for TCP while another program takes the gossip port. */
+function standAside(options: InterceptOptions): string {
+  return isHost(options) ? '' : lines(IS_TAKEN.map((isTaken) => `meta l4proto tcp ${isTaken} return`));
+}
+
 /** Turns connection tracking off for datagrams: only streams need it, and it would take a tenth of a datagram's time and an entry for each peer. */
 function untrackedChains(options: InterceptOptions, hold: HoldRules): string {
   const { fences } = options;
-  const chain = (name: string, hook: Hook, ports: string, more = '') => `
+  const untracked = (name: string, hook: Hook, ports: string, more = '') => `
   chain ${name} {
     type filter hook ${hook} priority raw; policy accept;${trialLimit(options, hook)}
     udp sport ${ownPorts(fences)} notrack
     udp dport ${ports} notrack${more}
   }`;
-  return `${chain('untracked_in', 'prerouting', ownPorts(fences))}
-${chain('untracked_out', 'output', gossipPorts(fences), lines(hold.untrackedOutput))}`;
+  return `${untracked('untracked_in', 'prerouting', ownPorts(fences))}
+${untracked('untracked_out', 'output', gossipPorts(fences), lines(hold.untrackedOutput))}`;
 }
 
 /** Segments and datagrams that leave a socket of this namespace. */
@@ -244,7 +275,8 @@ function outputChains(options: InterceptOptions, hold: HoldRules): string {
     ct mark ${asPeer} ct direction reply meta mark set ${toFence} return
     tcp flags & (syn | ack) == syn ct mark { ${asPeer}, ${fenceMark} } ct mark set 0x0
     ct mark ${fenceMark} ct direction original return
-    fib daddr type local return${hold.outputTcp}
+    fib daddr type local return
+    ${IS_PROBE} return${standAside(options)}${hold.outputTcp}
     tcp dport ${ports} meta mark set ${toFence}${fences.map(older).join('')}
   }
 
@@ -275,7 +307,7 @@ function inputChains(options: InterceptOptions, hold: HoldRules): string {
     iif "lo" return
     fib daddr type { broadcast, anycast, multicast } goto to_many
     fib daddr type != local return
-${each(({ proxyPort }, count) => `meta l4proto { tcp, udp } th dport ${proxyPort} ${count} drop`)}${hold.input}
+${each(({ proxyPort }, count) => `meta l4proto { tcp, udp } th dport ${proxyPort} ${count} drop`)}${standAside(options)}${hold.input}
 ${each(({ port }) => `tcp dport ${port} goto fence_${port}`)}
 ${each(({ port }) => `udp dport ${port} goto fence_${port}`)}
 ${each(({ port }) => `udp sport ${port} goto fence_${port}`)}

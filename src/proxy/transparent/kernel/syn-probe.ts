@@ -1,15 +1,16 @@
-/**
- * Sends a TCP SYN from an address of this network namespace to the same address, and watches for the answer. It uses a raw socket, so no socket completes
- * the handshake: the kernel resets it, and the listener never accepts a connection.
- */
-import { randomFillSync } from 'node:crypto';
+/** Sends single TCP SYNs through raw sockets. No socket completes such a handshake: the kernel resets it, and the listener never accepts a connection. */
+import { randomInt } from 'node:crypto';
 import { attachFilter, BPF, BpfProgram } from '../../flood/bpf.ts';
 import { sockaddr } from '../sockaddr.ts';
-import { type Family, type Syscalls, SystemError } from '../syscalls.ts';
+import { AF_PACKET, type Family, type Syscalls, SystemError } from '../syscalls.ts';
 
 export const IPPROTO_TCP = 6;
 
 const IPV4_HEADER_BYTES = 20;
+const IPV4_CHECKSUM_AT = 10;
+const HOP_LIMIT = 64;
+const ETHER_TYPES = { 4: 0x0800, 6: 0x86dd } as const;
+const LOOPBACK_INDEX = 1;
 const TCP_HEADER_BYTES = 20;
 /** Offsets in a TCP header (RFC 9293, 3.1). */
 const AT = { sourcePort: 0, port: 2, sequence: 4, words: 12, flags: 13, window: 14, checksum: 16 } as const;
@@ -21,6 +22,17 @@ const ACK = 0x10;
 const DISCARDS_MAX = 4_096;
 const scratch = Buffer.alloc(64);
 
+export interface Syn {
+  readonly family: Family;
+  /** Both have 16 bytes (protocol/address.ts). */
+  readonly from: Uint8Array;
+  readonly to: Uint8Array;
+  readonly sourcePort: number;
+  readonly port: number;
+  readonly sequence: number;
+}
+
+/** A SYN from an address of this network namespace to the same address. */
 export interface SynProbe {
   readonly family: Family;
   /** 16 bytes (protocol/address.ts). */
@@ -37,24 +49,53 @@ export function sendSynProbe(calls: Syscalls, fd: number, options: SynProbe): ()
   if (refusal !== undefined) throw new SystemError('socket filter', refusal);
   // Before the filter, the socket got a copy of every segment in the namespace.
   for (let i = 0; i < DISCARDS_MAX; i++) if (calls.recv(fd, calls.address(scratch), scratch.length) < 0) break;
-  calls.sendto(fd, synOf(options), TCP_HEADER_BYTES, sockaddr(options.address, 0));
+  const syn = synOf({ ...options, from: options.address, to: options.address, sequence: randomInt(2 ** 32) });
+  calls.sendto(fd, syn, TCP_HEADER_BYTES, sockaddr(options.address, 0));
   return () => calls.peek(fd) > 0;
 }
 
-function synOf({ family, address, sourcePort, port }: SynProbe): Buffer {
+/** `fd` is a packet socket. The SYN passes no output chain, so the kernel treats it as a new connection from outside. */
+export function arriveOnLoopback(calls: Syscalls, fd: number, syn: Syn): void {
+  // sockaddr_ll: family u16, protocol u16 (network order), interface i32, and a link address, which is all zeros on lo.
+  const link = Buffer.alloc(20);
+  link.writeUInt16LE(AF_PACKET, 0);
+  link.writeUInt16BE(ETHER_TYPES[syn.family], 2);
+  link.writeInt32LE(LOOPBACK_INDEX, 4);
+  const packet = Buffer.concat([ipHeaderOf(syn), synOf(syn)]);
+  calls.sendto(fd, packet, packet.length, link);
+}
+
+/** RFC 791, 3.1 and RFC 8200, 3. */
+function ipHeaderOf(syn: Syn): Buffer {
+  if (syn.family === 6)
+    return Buffer.of(0x60, 0, 0, 0, 0, TCP_HEADER_BYTES, IPPROTO_TCP, HOP_LIMIT, ...addressesOf(syn));
+  const length = IPV4_HEADER_BYTES + TCP_HEADER_BYTES;
+  const header = Buffer.of(0x45, 0, 0, length, 0, 0, 0, 0, HOP_LIMIT, IPPROTO_TCP, 0, 0, ...addressesOf(syn));
+  header.writeUInt16BE(checksumOf(header), IPV4_CHECKSUM_AT);
+  return header;
+}
+
+function addressesOf({ family, from, to }: Pick<Syn, 'family' | 'from' | 'to'>): Buffer {
+  return Buffer.concat([from, to].map((address) => (family === 4 ? address.subarray(-4) : address)));
+}
+
+function checksumOf(covered: Buffer): number {
+  let sum = 0;
+  for (let at = 0; at < covered.length; at += 2) sum += covered.readUInt16BE(at);
+  return 0xffff - (sum % 0xffff);
+}
+
+export function synOf({ sourcePort, port, sequence, ...ends }: Syn): Buffer {
   const syn = Buffer.alloc(TCP_HEADER_BYTES);
   syn.writeUInt16BE(sourcePort, AT.sourcePort);
   syn.writeUInt16BE(port, AT.port);
-  randomFillSync(syn, AT.sequence, 4);
+  syn.writeUInt32BE(sequence, AT.sequence);
   syn.writeUInt8((TCP_HEADER_BYTES / 4) << 4, AT.words);
   syn.writeUInt8(SYN, AT.flags);
   syn.writeUInt16BE(0xffff, AT.window);
   // The checksum also covers both addresses, the protocol and the length.
-  const onWire = family === 4 ? address.subarray(-4) : address;
-  const covered = Buffer.concat([onWire, onWire, syn]);
-  let sum = IPPROTO_TCP + TCP_HEADER_BYTES;
-  for (let at = 0; at < covered.length; at += 2) sum += covered.readUInt16BE(at);
-  syn.writeUInt16BE(0xffff - (sum % 0xffff), AT.checksum);
+  const covered = Buffer.concat([addressesOf(ends), Buffer.of(0, IPPROTO_TCP, 0, TCP_HEADER_BYTES), syn]);
+  syn.writeUInt16BE(checksumOf(covered), AT.checksum);
   return syn;
 }
 

@@ -6,7 +6,6 @@ import {
   isOwnRule,
   isRefused,
   refuseHostNetwork,
-  refuseMesh,
   refuseOptions,
   refuseOtherTable,
   refuseRouting,
@@ -180,18 +179,6 @@ t.test('tables of others', async (t) => {
   matches(t, refuseOtherTable(elsewhere, traces), /Ringfence did not create/, "another table's comment is no proof");
 });
 
-t.test('mesh proxies', async (t) => {
-  const istio = ['ISTIO_INBOUND', 'ISTIO_REDIRECT', 'istio-proxy-nat', 'linkerd_out', 'PROXY_INIT_OUTPUT'];
-  const others = ['KUMA_MESH_INBOUND', 'CONSUL_PROXY_OUTPUT', 'OSM_PROXY_INBOUND', 'APPMESH_EGRESS'];
-  for (const chain of [...istio, ...others]) {
-    matches(t, refuseMesh(['', `:${chain} - [0:0]`]), new RegExp(chain));
-  }
-  const own = 'table inet ringfence {\n\tcomment "ringfence fence=istio-gossip"\n}';
-  t.equal(refuseMesh([own]), undefined, "a fence's own name is no mesh's");
-  matches(t, refuseMesh([`${own}\ntable inet istio-ambient-nat {\n}`]), /istio-ambient-nat/);
-  t.equal(refuseMesh(['table ip nat {\n\tchain KUBE-SERVICES {\n\t}\n}', ':PREROUTING ACCEPT [0:0]']), undefined);
-});
-
 t.test('routing', async (t) => {
   const own: IpRule = { priority: 100, fwmark: '0x1', table: '100', protocol: '146' };
   t.ok(isOwnRule(own));
@@ -201,11 +188,9 @@ t.test('routing', async (t) => {
   t.ok(isOwnRoute({ type: '2', dst: 'default', dev: 'lo', protocol: '146' }), 'as `ip -N` writes it');
   const main: IpRule = { priority: 32_766, table: '254' };
   t.equal(refuseRouting('-4', [main, own], []), undefined);
-  matches(
-    t,
-    refuseRouting('-4', [{ priority: 9, fwmark: '0x539', fwmask: '0xfff', table: '133' }], []),
-    /fwmark 0x539/,
-  );
+  matches(t, refuseRouting('-4', [{ priority: 9, fwmark: '0x539', fwmask: '0x1', table: '133' }], []), /fwmark 0x539/);
+  const ofMesh: IpRule = { priority: 32_764, fwmark: '0x111', fwmask: '0xfff', table: '100' };
+  t.equal(refuseRouting('-4', [ofMesh], [{ type: 'local', dst: 'default', dev: 'lo' }]), undefined, 'a shared table');
   matches(t, refuseRouting('-6', [{ priority: 9, table: '100' }], []), /ip -6 rule.*preference 9/);
   matches(t, refuseRouting('-4', [], [{ dst: 'default', dev: 'eth0' }]), /table 100 holds routes/);
 });

@@ -379,6 +379,58 @@ table inet ringfence {
     meta l4proto { tcp, udp } th sport 7946 meta nfproto vmap { ipv4: goto mark4_7946, ipv6: goto mark6_7946 }
     meta l4proto { tcp, udp } th dport { 7946, 7950 } meta nfproto vmap { ipv4: goto mark4_7946, ipv6: goto mark6_7946 }
   }
+  set probe_taken { type mark; flags dynamic, timeout; timeout 15000ms; gc-interval 1m; }
+  set gossip_taken { type mark; flags dynamic, timeout; timeout 5m; gc-interval 1m; }
+  set probe_exited { type mark; flags dynamic, timeout; timeout 1m; gc-interval 1m; }
+
+  chain watch_out {
+    type filter hook output priority -99; policy accept;
+    oif "lo" ip daddr 127.0.0.1 meta l4proto udp goto questions
+    tcp sport 1 tcp sequence { 1919313272, 1919315553 } ct status dnat jump after_nat
+    tcp sport 1 tcp sequence 1919315553 drop
+    tcp flags & (syn | ack) == syn ct original proto-dst { 7946, 7950 } ct status dnat jump after_nat
+  }
+
+  chain watch_in {
+    type filter hook prerouting priority -99; policy accept;
+    iif "lo" tcp sport 1 tcp sequence { 1919313272, 1919315553 } goto probe_in
+    tcp flags & (syn | ack) == syn ct original proto-dst 7946 ct status dnat jump after_nat
+  }
+
+  chain watch_exit {
+    type filter hook postrouting priority 1000; policy accept;
+    tcp sport 1 tcp sequence 1919313272 update @probe_exited { meta mark & 0 } drop
+  }
+
+  chain probe_in {
+    ct status dnat jump after_nat
+    socket transparent 1 goto probe_was_taken
+    drop
+  }
+
+  chain after_nat {
+    fib daddr type != local return
+    tcp sport 1 tcp sequence { 1919313272, 1919315553 } goto probe_was_taken
+    goto gossip_was_taken
+  }
+
+  chain probe_was_taken {
+    update @probe_taken { meta mark & 0 }
+    delete @gossip_taken { meta mark & 0 }
+    drop
+  }
+
+  chain gossip_was_taken {
+    meta mark & 0 != @probe_taken meta mark & 0 != @gossip_taken update @gossip_taken { meta mark & 0 } drop
+    meta mark & 0 != @probe_taken update @gossip_taken { meta mark & 0 }
+  }
+
+  chain questions {
+    @th,64,64 0x72663a74616b656e meta mark & 0 @probe_taken drop
+    @th,64,64 0x72663a74616b656e meta mark & 0 @gossip_taken drop
+    @th,64,64 0x72663a667265653f meta mark & 0 != @probe_taken meta mark & 0 != @gossip_taken drop
+    @th,64,64 0x72663a657869743f meta mark & 0 @probe_exited delete @probe_exited { meta mark & 0 } drop
+  }
 
   chain untracked_in {
     type filter hook prerouting priority raw; policy accept;
@@ -413,6 +465,9 @@ table inet ringfence {
     tcp flags & (syn | ack) == syn ct mark { 0x3, 0x4 } ct mark set 0x0
     ct mark 0x4 ct direction original return
     fib daddr type local return
+    tcp sport 1 tcp sequence { 1919313272, 1919315553 } return
+    meta l4proto tcp meta mark & 0 @probe_taken return
+    meta l4proto tcp meta mark & 0 @gossip_taken return
     tcp flags & (syn | ack) == syn ct mark { 0x72660000, 0x72661f0a, 0x726b1f0a } ct mark set 0x0
     ct mark 0x72661f0a jump drain_7946
     ct mark { 0x72660000, 0x72661f0a, 0x726b1f0a } return
@@ -440,6 +495,8 @@ table inet ringfence {
     fib daddr type { broadcast, anycast, multicast } goto to_many
     fib daddr type != local return
     meta l4proto { tcp, udp } th dport 17946 counter name bypass_in drop
+    meta l4proto tcp meta mark & 0 @probe_taken return
+    meta l4proto tcp meta mark & 0 @gossip_taken return
     tcp flags & (syn | ack) == syn ct mark { 0x72660000, 0x72661f0a, 0x726b1f0a } ct mark set 0x0
     meta l4proto { tcp, udp } th dport 7946 jump read_marks_7946
     tcp sport { 7946, 7950 } jump read_marks_7946
@@ -484,16 +541,16 @@ table inet ringfence {
 }
 table inet ringfence {
   chain signature {
-    return comment "rules c50761ad566b8bde"
+    return comment "rules 205072e2b4ddd114"
   }
 }
 add element inet ringfence lease_7946 { 0 }
 RULES
 ip -4 link set lo up
-ip -4 route replace local default dev lo table 100 proto 146
+ip -4 route replace local default dev lo table 100 proto 146 metric 7946
 ip -4 rule add pref 100 fwmark 0x1 lookup 100 protocol 146
 ip -6 link set lo up
-ip -6 route replace local default dev lo table 100 proto 146
+ip -6 route replace local default dev lo table 100 proto 146 metric 7946
 ip -6 rule add pref 100 fwmark 0x1 lookup 100 protocol 146
 
 `
@@ -510,6 +567,58 @@ table inet ringfence {
   counter bypass_out_8301 { }
   counter bypass_in_8302 { }
   counter bypass_out_8302 { }
+  set probe_taken { type mark; flags dynamic, timeout; timeout 15000ms; gc-interval 1m; }
+  set gossip_taken { type mark; flags dynamic, timeout; timeout 5m; gc-interval 1m; }
+  set probe_exited { type mark; flags dynamic, timeout; timeout 1m; gc-interval 1m; }
+
+  chain watch_out {
+    type filter hook output priority -99; policy accept;
+    oif "lo" ip daddr 127.0.0.1 meta l4proto udp goto questions
+    tcp sport 1 tcp sequence { 1919313272, 1919315553 } ct status dnat jump after_nat
+    tcp sport 1 tcp sequence 1919315553 drop
+    tcp flags & (syn | ack) == syn ct original proto-dst { 8301, 8302, 8311 } ct status dnat jump after_nat
+  }
+
+  chain watch_in {
+    type filter hook prerouting priority -99; policy accept;
+    iif "lo" tcp sport 1 tcp sequence { 1919313272, 1919315553 } goto probe_in
+    tcp flags & (syn | ack) == syn ct original proto-dst { 8301, 8302 } ct status dnat jump after_nat
+  }
+
+  chain watch_exit {
+    type filter hook postrouting priority 1000; policy accept;
+    tcp sport 1 tcp sequence 1919313272 update @probe_exited { meta mark & 0 } drop
+  }
+
+  chain probe_in {
+    ct status dnat jump after_nat
+    socket transparent 1 goto probe_was_taken
+    drop
+  }
+
+  chain after_nat {
+    fib daddr type != local return
+    tcp sport 1 tcp sequence { 1919313272, 1919315553 } goto probe_was_taken
+    goto gossip_was_taken
+  }
+
+  chain probe_was_taken {
+    update @probe_taken { meta mark & 0 }
+    delete @gossip_taken { meta mark & 0 }
+    drop
+  }
+
+  chain gossip_was_taken {
+    meta mark & 0 != @probe_taken meta mark & 0 != @gossip_taken update @gossip_taken { meta mark & 0 } drop
+    meta mark & 0 != @probe_taken update @gossip_taken { meta mark & 0 }
+  }
+
+  chain questions {
+    @th,64,64 0x72663a74616b656e meta mark & 0 @probe_taken drop
+    @th,64,64 0x72663a74616b656e meta mark & 0 @gossip_taken drop
+    @th,64,64 0x72663a667265653f meta mark & 0 != @probe_taken meta mark & 0 != @gossip_taken drop
+    @th,64,64 0x72663a657869743f meta mark & 0 @probe_exited delete @probe_exited { meta mark & 0 } drop
+  }
 
   chain untracked_in {
     type filter hook prerouting priority raw; policy accept;
@@ -541,6 +650,9 @@ table inet ringfence {
     tcp flags & (syn | ack) == syn ct mark { 0x3, 0x4 } ct mark set 0x0
     ct mark 0x4 ct direction original return
     fib daddr type local return
+    tcp sport 1 tcp sequence { 1919313272, 1919315553 } return
+    meta l4proto tcp meta mark & 0 @probe_taken return
+    meta l4proto tcp meta mark & 0 @gossip_taken return
     tcp dport { 8301, 8302, 8311 } meta mark set 0x1
     tcp sport 8301 meta skuid != 7946 meta mark set 0x1
     tcp sport 8302 meta skuid != 7946 meta mark set 0x1
@@ -563,6 +675,8 @@ table inet ringfence {
     fib daddr type != local return
     meta l4proto { tcp, udp } th dport 17946 counter name bypass_in_8301 drop
     meta l4proto { tcp, udp } th dport 17947 counter name bypass_in_8302 drop
+    meta l4proto tcp meta mark & 0 @probe_taken return
+    meta l4proto tcp meta mark & 0 @gossip_taken return
     tcp dport 8301 goto fence_8301
     tcp dport 8302 goto fence_8302
     udp dport 8301 goto fence_8301

@@ -1,0 +1,70 @@
+/**
+ * The kernel rules that notice when another program, such as a mesh's proxy, takes the gossip port. They look at new connections after NAT, so it does not
+ * matter which tool wrote the other rules, or when. A connection cannot pass both that program and the fence, so in a pod the fence's rules then leave TCP
+ * alone, also while no fence runs. port-watch.ts sends the probes and asks the questions.
+ */
+import { chain, expiring, FACT, field, IS_SYN, set } from '../hold/rule-parts.ts';
+
+/** The sequence numbers of the SYNs that are probes. The rules drop `nat` right after NAT, and `exit` when it is about to leave. */
+export const PROBE = { nat: 0x7266_6e61, exit: 0x7266_6578 } as const;
+export const PROBE_SOURCE_PORT = 1;
+
+/** Each question is a datagram of eight bytes on lo, which the rules drop if the answer is yes. */
+export const QUESTION = { isTaken: 'rf:taken', isFree: 'rf:free?', hasExited: 'rf:exit?' } as const;
+
+/** How often the probes are sent, ms. */
+export const PROBE_EVERY_MS = 5_000;
+/** Probes miss a rule that goes by the app's user or by an interface. What gossip has shown must then last from one push/pull to the next. */
+const GOSSIP_TIMEOUT = '5m';
+
+const isProbe = (sequence: number | string): string => `tcp sport ${PROBE_SOURCE_PORT} tcp sequence ${sequence}`;
+export const IS_PROBE = isProbe(`{ ${PROBE.exit}, ${PROBE.nat} }`);
+/** The port is taken while either of these conditions holds. */
+export const IS_TAKEN = [`${FACT} @probe_taken`, `${FACT} @gossip_taken`] as const;
+
+const AFTER_NAT = 'ct status dnat jump after_nat';
+
+/** The ports are in nft syntax. On a host only probes count, because other programs there may use the same port numbers. */
+export function portWatchRules(ownPorts: string, gossipPorts: string, isHost: boolean): string {
+  const asks = (question: string) => `${field(0, 8)} 0x${Buffer.from(question).toString('hex')}`;
+  const isFree = `${FACT} != @probe_taken ${FACT} != @gossip_taken`;
+  const ofGossip = (ports: string) => (isHost ? [] : [`${IS_SYN} ct original proto-dst ${ports} ${AFTER_NAT}`]);
+  return [
+    set('probe_taken', 'mark', expiring(`${3 * PROBE_EVERY_MS}ms`)),
+    set('gossip_taken', 'mark', expiring(GOSSIP_TIMEOUT)),
+    set('probe_exited', 'mark', expiring('1m')),
+    chain('watch_out', [
+      'type filter hook output priority -99; policy accept;',
+      'oif "lo" ip daddr 127.0.0.1 meta l4proto udp goto questions',
+      `${IS_PROBE} ${AFTER_NAT}`,
+      `${isProbe(PROBE.nat)} drop`,
+      ...ofGossip(gossipPorts),
+    ]),
+    chain('watch_in', [
+      'type filter hook prerouting priority -99; policy accept;',
+      `iif "lo" ${IS_PROBE} goto probe_in`,
+      ...ofGossip(ownPorts),
+    ]),
+    isHost
+      ? ''
+      : chain('watch_exit', [
+          'type filter hook postrouting priority 1000; policy accept;',
+          `${isProbe(PROBE.exit)} update @probe_exited { ${FACT} } drop`,
+        ]),
+    // The fence's own rules give a probe no socket, so a transparent one comes from the tproxy rule of another program.
+    chain('probe_in', [AFTER_NAT, 'socket transparent 1 goto probe_was_taken', 'drop']),
+    chain('after_nat', ['fib daddr type != local return', `${IS_PROBE} goto probe_was_taken`, 'goto gossip_was_taken']),
+    // Probes will also show when the port is free again, which is sooner than the timeout of gossip.
+    chain('probe_was_taken', [`update @probe_taken { ${FACT} }`, `delete @gossip_taken { ${FACT} }`, 'drop']),
+    chain('gossip_was_taken', [
+      // The first SYN is on its way to the fence already. Its sender repeats it after a second.
+      `${isFree} update @gossip_taken { ${FACT} } drop`,
+      `${FACT} != @probe_taken update @gossip_taken { ${FACT} }`,
+    ]),
+    chain('questions', [
+      ...IS_TAKEN.map((isTaken) => `${asks(QUESTION.isTaken)} ${isTaken} drop`),
+      `${asks(QUESTION.isFree)} ${isFree} drop`,
+      `${asks(QUESTION.hasExited)} ${FACT} @probe_exited delete @probe_exited { ${FACT} } drop`,
+    ]),
+  ].join('');
+}

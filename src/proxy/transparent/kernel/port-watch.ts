@@ -1,0 +1,131 @@
+/**
+ * Finds out whether another program takes the gossip port, with the help of the rules in port-watch-rules.ts. Its probes are SYNs to and from another
+ * address. They pass the other programs' rules as gossip does, and our rules drop them before they reach anybody. It needs NET_RAW.
+ */
+import { networkInterfaces } from 'node:os';
+import { parseAddress } from '../../../core/protocol/address.ts';
+import { boundAddress, sockaddr } from '../sockaddr.ts';
+import { type Family, SOCK_DGRAM, SOCK_RAW, type Syscalls } from '../syscalls.ts';
+import { PROBE, PROBE_SOURCE_PORT, QUESTION } from './port-watch-rules.ts';
+import { LOOPBACK } from './self-test.ts';
+import { arriveOnLoopback, IPPROTO_TCP, type Syn, synOf } from './syn-probe.ts';
+
+export interface OwnAddress {
+  readonly family: Family;
+  readonly bytes: Uint8Array;
+}
+
+/** One address of the namespace for each of `families` in which it has one. */
+export function ownAddresses(calls: Syscalls, families: readonly Family[]): readonly OwnAddress[] {
+  const all = Object.values(calls.inside(networkInterfaces)).flatMap((rows = []) => rows);
+  const usable = all.filter(({ internal, address }) => !internal && !address.startsWith('fe80:'));
+  return families.flatMap((family) => {
+    const bytes = parseAddress(usable.find((row) => row.family === `IPv${family}`)?.address ?? '');
+    return bytes === undefined ? [] : [{ family, bytes }];
+  });
+}
+
+export function neighbourOf(address: Uint8Array): Uint8Array {
+  return address.map((byte, i) => (i === address.length - 1 ? byte ^ 1 : byte));
+}
+
+/** The cause and its remedy, for a fence that knows nothing of the mesh. */
+export function takenText(ports: readonly number[]): string {
+  return `another program, such as a mesh's proxy, takes the connections of gossip port ${ports.join(' or ')}: exclude the port from the mesh in both directions (docs/kubernetes.md#service-meshes)`;
+}
+
+export class PortWatch {
+  readonly #calls: Syscalls;
+  readonly #ports: readonly number[];
+  #addresses: readonly OwnAddress[] = [];
+  #isTaken: boolean | undefined;
+  #questions: number | undefined;
+  /** It stays open, because closing a packet socket blocks for milliseconds. */
+  #arrivals: number | undefined;
+
+  constructor(calls: Syscalls, ports: readonly number[]) {
+    this.#calls = calls;
+    this.#ports = ports;
+  }
+
+  /** Sends the probes, and asks the rules. Undefined where they do not answer: they are missing, or from an earlier release. */
+  isTaken(): boolean | undefined {
+    try {
+      this.#isTaken = this.#hasRules() ? this.#probe() : undefined;
+    } catch {
+      // A process that cannot open a socket has learnt nothing new.
+    }
+    return this.#isTaken;
+  }
+
+  #probe(): boolean {
+    if (this.#addresses.length === 0) this.#addresses = ownAddresses(this.#calls, [4, 6]);
+    for (const { family, bytes } of this.#addresses) {
+      for (const port of this.#ports) {
+        const syn = { family, port, sourcePort: PROBE_SOURCE_PORT, sequence: PROBE.nat };
+        this.#send({ ...syn, from: bytes, to: neighbourOf(bytes) });
+        this.#arrive({ ...syn, from: neighbourOf(bytes), to: bytes });
+      }
+    }
+    return this.#ask(QUESTION.isTaken);
+  }
+
+  /** Whether a pod's firewall lets the fence's connections to `peer` out. Undefined as for `isTaken`. Throws a SystemError. */
+  canDial({ family, bytes }: OwnAddress, peer: Uint8Array): boolean | undefined {
+    if (!this.#hasRules()) return undefined;
+    return this.#ports.every((port) => {
+      this.#send({ family, from: bytes, to: peer, port, sourcePort: PROBE_SOURCE_PORT, sequence: PROBE.exit });
+      return this.#ask(QUESTION.hasExited);
+    });
+  }
+
+  close(): void {
+    for (const fd of [this.#questions, this.#arrivals]) if (fd !== undefined) this.#calls.close(fd);
+    [this.#questions, this.#arrivals] = [undefined, undefined];
+  }
+
+  /** Without our rules a probe would leave. The firewall of another program drops both of these questions, or neither. */
+  #hasRules(): boolean {
+    return this.#ask(QUESTION.isTaken) !== this.#ask(QUESTION.isFree);
+  }
+
+  #ask(question: string): boolean {
+    const calls = this.#calls;
+    if (this.#questions === undefined) {
+      const loopback = parseAddress(LOOPBACK[4]) as Uint8Array;
+      const fd = calls.socket(4, SOCK_DGRAM);
+      // The first call gives the socket its port. It fails while lo is down, as in a namespace that has just been made.
+      if (calls.connect(fd, sockaddr(loopback, 1)) < 0) {
+        calls.close(fd);
+        return false;
+      }
+      calls.connect(fd, sockaddr(loopback, boundAddress(calls, fd).port));
+      this.#questions = fd;
+    }
+    const datagram = Buffer.from(question);
+    if (calls.send(this.#questions, datagram) < 0) return calls.errno() === 'EPERM';
+    calls.read(this.#questions, datagram);
+    return false;
+  }
+
+  #send(syn: Syn): void {
+    const calls = this.#calls;
+    const fd = calls.socket(syn.family, SOCK_RAW, IPPROTO_TCP);
+    try {
+      const segment = synOf(syn);
+      calls.sendto(fd, segment, segment.length, sockaddr(syn.to, 0));
+    } finally {
+      calls.close(fd);
+    }
+  }
+
+  #arrive(syn: Syn): void {
+    try {
+      this.#arrivals ??= this.#calls.packetSocket();
+    } catch {
+      // A sandbox may forbid packet sockets. In a pod the first connection of a peer shows the same.
+      return;
+    }
+    arriveOnLoopback(this.#calls, this.#arrivals, syn);
+  }
+}

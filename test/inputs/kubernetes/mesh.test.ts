@@ -1,0 +1,38 @@
+import t from 'tap';
+import { readMeshSettings, whyMeshTakes } from '../../../src/inputs/kubernetes/mesh.ts';
+import { matches } from '../../matches.ts';
+
+const istio = (inbound: string, outbound: string) => ({
+  'sidecar.istio.io/status': '{}',
+  'traffic.sidecar.istio.io/excludeInboundPorts': inbound,
+  'traffic.sidecar.istio.io/excludeOutboundPorts': outbound,
+});
+
+t.test('each gossip port must be excluded in both directions', async (t) => {
+  t.equal(whyMeshTakes([7946], istio('80, 7946', '7946')), undefined);
+  for (const outbound of ['', '17946', 'gossip']) matches(t, whyMeshTakes([7946], istio('7946', outbound)), /Istio/);
+  matches(t, whyMeshTakes([8301, 8302], istio('8301', '8301')), /by adding 8302 to/);
+});
+
+t.test("a namespace's exclusions count for Linkerd only, unless the pod has its own", async (t) => {
+  const linkerd = {
+    'linkerd.io/inject': 'enabled',
+    'config.linkerd.io/skip-inbound-ports': '7000-8000',
+    'config.linkerd.io/skip-outbound-ports': '7946',
+  };
+  t.equal(whyMeshTakes([7946], {}, linkerd), undefined);
+  matches(t, whyMeshTakes([7946], { 'config.linkerd.io/skip-inbound-ports': '80' }, linkerd), /Linkerd/);
+  matches(t, whyMeshTakes([7946], {}, istio('7946', '7946')), /Istio/);
+});
+
+t.test('a pod can leave an ambient namespace', async (t) => {
+  const ambient = { 'istio.io/dataplane-mode': 'ambient' };
+  matches(t, whyMeshTakes([7946], {}, ambient), /label the pod istio.io\/dataplane-mode: none$/);
+  t.equal(whyMeshTakes([7946], { 'istio.io/dataplane-mode': 'none' }, ambient), undefined);
+});
+
+t.test('only short settings of meshes are kept', async (t) => {
+  t.equal(readMeshSettings({ app: 'loki' }, { 'not-istio.io/a': 'b' }), undefined);
+  const key = 'sidecar.istio.io/status';
+  t.strictSame(readMeshSettings({}, { [key]: 'x'.repeat(1_000) }), { [key]: '' });
+});
