@@ -150,6 +150,16 @@ spec:
                     kernelPath:
                       type: boolean
                       description: Whether most connections between fenced dskit members stay in the kernel while the ring is calm. It saves CPU; the fence and its shield then see only a sample of them.
+                tls:
+                  type: object
+                  description: "TLS termination for a TLS transport: the fence acts as the server to the side that dials, and as the client to the other side."
+                  properties:
+                    unterminated:
+                      type: string
+                      description: What happens, from accept on, to a TLS connection that the fence does not terminate, so that its label cannot be read. With pass, the admission rules still apply.
+                      enum:
+                        - reject
+                        - pass
                 admit:
                   type: object
                   description: Admission rules in addition to the ring's pods.
@@ -464,6 +474,16 @@ spec:
                     - accept
                     - label
                     - enforce
+                wentBack:
+                  type: object
+                  description: auto took the ring back to accept for these members, which had no fence. It stays until enforce.
+                  required:
+                    - members
+                  properties:
+                    members:
+                      type: string
+                    isUnderWay:
+                      type: boolean
                 heldAt:
                   type: string
                   description: An operator took the ring down to this stage. Only an operator advances it.

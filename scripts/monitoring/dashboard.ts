@@ -63,6 +63,7 @@ const NOW: readonly Panel[] = [
       'The worst verdict of any fence of the ring. "No merge seen": no member is known as foreign or has a warning, but not all are known to belong, so a merge is not ruled out. "Cannot tell": a fence is of an earlier release, or all apps are down. The panel Findings says why, and `ringfence status` has the names.',
     legend: THE_RING,
     answers: [
+      { text: 'A member is cut off', color: 'red', when: withVerdict('cut_off') },
       { text: 'No: merged', color: 'red', when: withVerdict('merged') },
       { text: 'No: split', color: 'red', when: withVerdict('split') },
       { text: 'In doubt', color: 'orange', when: withVerdict('unsure') },

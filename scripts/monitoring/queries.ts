@@ -103,7 +103,12 @@ export function codesOfVerdict(verdict: VerdictKind): readonly FindingCode[] {
 }
 
 /** These need a person before the ring takes a step, although the step would cut nobody off. */
-export const BEFORE_A_STEP: readonly FindingCode[] = [...codesOfVerdict('merged'), 'split', 'merge_suspected'];
+export const BEFORE_A_STEP: readonly FindingCode[] = [
+  'cut_off',
+  ...codesOfVerdict('merged'),
+  'split',
+  'merge_suspected',
+];
 
 /** Rings with a process of a release up to e2560e7, which exports no findings. Sidecars run on long after an upgrade of the chart. */
 export function withEarlierRelease({ cluster, ring }: Scope): string {

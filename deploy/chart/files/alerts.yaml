@@ -192,7 +192,7 @@ groups:
           unless on (cluster, ring)
           group by (cluster, ring) (last_over_time(ringfence_fences[1d]) and on (cluster, namespace, pod, job, instance) up == 0)
           unless on (cluster, ring) (
-            max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances|split|merge_suspected"})
+            max by (cluster, ring) (ringfence_finding{code=~"cut_off|merged|foreign_instances|split|merge_suspected"})
             or (sum by (cluster, ring) (ring:ringfence_members_belonging:max{belongs="foreign"}) > 0 or ring:ringfence_foreign_instances:max > 0 or ring:ringfence_split_members:max > 0 or (ring:ringfence_merge_suspects:max > 0 or ring:ringfence_merge_warnings:max) > 0)
               and group by (cluster, ring) (ringfence_fences unless on (cluster, namespace, pod, job, instance) ringfence_finding)
           )
@@ -362,6 +362,15 @@ groups:
           summary: A fence of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} has a certificate that is unusable or expires within a day.
           description: Without a valid certificate its member is cut off. Run `ringfence status` to see the cause, and renew the files.
           runbook_url: docs/monitoring.md#ringfencecertificateproblem
+      - alert: RingfenceMemberCutOff
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"cut_off"})
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member is cut off: Ringfence keeps it from its own ring."
+          description: Run `ringfence status` for the details. The finding's sentence has the command or the setting that ends it.
+          runbook_url: docs/findings.md#ringfencemembercutoff
       - alert: RingfenceNodeSilent
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"node_silent"})
         for: 10m
@@ -452,6 +461,15 @@ groups:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Fences of the ring are more than one stage apart, and cut each other off."
           description: Run `ringfence status` for the details. Remove the stage annotations of its pods, or open the ring with `ringfence stage observe --fleet --force`.
           runbook_url: docs/findings.md#ringfencestagesapart
+      - alert: RingfenceProtectionReduced
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"protection_reduced"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: `auto` took the ring back to accept, because a member without a fence was cut off."
+          description: Run `ringfence status` for the details. Give every member a fence. The ring then advances again by itself.
+          runbook_url: docs/findings.md#ringfenceprotectionreduced
       - alert: RingfenceGatewayPending
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"gateway_pending"})
         for: 15m

@@ -112,7 +112,14 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
   const withSidecars = pods.filter((pod) => pod.running && !surveyed.has(pod) && hasSidecar(pod)).map(nameOf);
   const isInstalled = gateways !== undefined && gateways.length > 0;
   return {
-    rings: checkRings({ rings, readings, otherPods, stages, gone }),
+    rings: checkRings({
+      rings,
+      readings,
+      otherPods,
+      stages,
+      gone,
+      statuses: gateways?.some(({ ready }) => ready) ? statuses : [],
+    }),
     unchecked: [
       ...groups(others, ({ plan }) => plan.alone?.why ?? '').map(
         (same) => `${someOf(same.map(({ pod }) => nameOf(pod)))}: such a pod ${same[0].plan.alone?.why}.`,

@@ -4,10 +4,12 @@ import { groupBy, groups } from '../../base/process/group-by.ts';
 import { count } from '../../base/terminal/text.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
+import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
 import { hasSidecar } from '../../modes/gateway/plan.ts';
 import { nameOf, type RingSurvey } from '../../modes/gateway/survey.ts';
+import type { RingStatus } from '../../modes/leader/status.ts';
 import type { FindingCode } from '../../report/findings/table.ts';
 import type { LabelSettings, ListedMember } from './pages.ts';
 import type { Reading } from './read-pod.ts';
@@ -15,6 +17,7 @@ import { someOf } from './some-of.ts';
 
 /** The worst first. */
 export const VERDICTS = [
+  'cut_off',
   'merged',
   'split',
   'gateways_gone',
@@ -65,6 +68,8 @@ export interface Facts {
   readonly stages: ReadonlyMap<string, Stage>;
   /** The findings of gone-gateways.ts, by the ring's name. */
   readonly gone: ReadonlyMap<string, Finding>;
+  /** The statuses of the rings' objects, if a gateway runs that keeps them current. */
+  readonly statuses?: readonly RingStatus[];
 }
 
 /** A pod whose member list was read. */
@@ -140,6 +145,8 @@ function checkRing(ring: RingSurvey, cluster: Cluster): RingCheck {
 
   const findings: Finding[] = [cluster.gone.get(ring.cluster) ?? []].flat();
   const find = (code: FindingCode, text: string) => findings.push(findingOf(code, text));
+  const told = cluster.statuses?.find((status) => status.ring === ringIdOf(ring))?.findings;
+  if (told?.code === 'cut_off') find('cut_off', told.text.replace(/[^ -~]/g, '?'));
   if (foreign.length > 0) {
     const example = someOf(foreign.map(({ member }) => textOf(member)));
     find(

@@ -25,6 +25,7 @@ export interface CheckFlags {
 
 /** The exit code is that of the worst ring. 1 says that the check itself has failed. */
 const OUTCOMES: Readonly<Record<Verdict, { readonly words: string; readonly tone: Tone; readonly exit: number }>> = {
+  cut_off: { words: 'CUT OFF', tone: 'bad', exit: 2 },
   merged: { words: 'MERGED', tone: 'bad', exit: 2 },
   split: { words: 'SPLIT', tone: 'bad', exit: 2 },
   gateways_gone: { words: 'GATEWAYS GONE', tone: 'bad', exit: 2 },

@@ -1,11 +1,14 @@
-/** How a fence opens a connection of its own to its app, for a ping or a push/pull. */
+/** How a fence opens a connection of its own to its app or to a peer, for a ping or a push/pull. */
 
 import type { Clock } from '../../base/process/clock.ts';
 import type { Contact } from '../../core/gossip/open-joins.ts';
+import type { LabelMode } from '../../core/policy/stage.ts';
 import type { Keyring } from '../../core/protocol/encryption.ts';
 import { appSeals } from '../../proxy/app.ts';
 import type { Endpoint, FenceContext } from '../../proxy/contract.ts';
 import type { MemberStreamOptions } from '../probe/member-stream.ts';
+import { sealOf } from '../probe/ping.ts';
+import type { PushPullOptions } from '../probe/push-pull.ts';
 import { appAddressesFor } from './own-addresses.ts';
 import type { FenceParts } from './parts.ts';
 
@@ -33,4 +36,25 @@ export async function sendToApp<Answer>(
     if (answer !== undefined) return answer;
   }
   return undefined;
+}
+
+/** How to speak to another member as the app's gossip does when it leaves the fence in `labelMode`. */
+export function peerConnection(
+  { config, context, labelModes, env: { clock, network }, tls }: FenceParts,
+  transport: Contact['transport'],
+  labelMode: LabelMode,
+): PushPullOptions {
+  const keys = keyringInUse(context);
+  const seal = keys && sealOf({ config: { ...config, labelModes }, context }, keys, labelMode);
+  return {
+    limits: tls.streams.limits,
+    tls: tls.streams.tls,
+    clock,
+    network,
+    label: context.label,
+    localAddress: undefined,
+    transport,
+    labelMode,
+    seal,
+  };
 }

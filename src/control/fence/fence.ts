@@ -16,11 +16,13 @@ import { OWN_NETWORK } from '../../proxy/network.ts';
 import { canAsk, createTimedPendingFrames, type TimedPendingFrames } from '../../proxy/pending-frames.ts';
 import { type FirstStage, firstStage } from '../adoption/starter.ts';
 import { NO_RING } from '../adoption/state-file.ts';
+import type { CutOffWatch } from '../identity/cut-off.ts';
 import { createRecentRejections, type RecentRejections } from '../telemetry/recent-rejections.ts';
 import { composeAdoption, type FenceAdoption } from './adoption.ts';
 import { AdvertisedPortCheck } from './advertised-port.ts';
 import { FenceApp } from './app.ts';
 import { AppLabelWatch } from './app-modes.ts';
+import { composeCutOffWatch } from './cut-off.ts';
 import { keepHoldCurrent } from './held-members.ts';
 import { composeInspection, type FenceInspection } from './inspection.ts';
 import { KernelPath } from './kernel-path.ts';
@@ -57,6 +59,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   readonly #pendingFrames: TimedPendingFrames;
   readonly #advertisedPort = new AdvertisedPortCheck(this);
   readonly #repairs: Repairs;
+  readonly #cutOffs: CutOffWatch;
   readonly #kernelPath: KernelPath;
   readonly #tellHold: () => void;
   #config: FenceConfig;
@@ -134,13 +137,16 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     this.context = this.#createContext(peers);
     const before = env.stateFile?.ringOf(config.name, config.label) ?? NO_RING;
     const adoption = composeAdoption(this, before);
-    this.#repairs = composeRepairs(this, adoption);
+    const cutOffs = () => this.#cutOffs.all();
+    this.#repairs = composeRepairs(this, adoption, cutOffs);
+    this.#cutOffs = composeCutOffWatch(this, adoption, this.#repairs.vetoed);
     this.#tellHold = keepHoldCurrent(this, adoption.evidence, before);
     this.#kernelPath = new KernelPath(this, adoption);
     const { rejoin, withoutKeys, vetoed } = this.#repairs;
     this.adoption = {
       ...adoption,
       rejoin,
+      cutOffs,
       joinsWithoutKeys: withoutKeys,
       vetoedJoins: vetoed,
       kernelPath: this.#kernelPath,
@@ -332,6 +338,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     if (unanswered !== undefined) this.appLabel.noteUnansweredJoin(unanswered);
     this.#tellHold();
     this.#kernelPath.look();
+    void this.#cutOffs.look();
     await this.adoption.watchPeers();
     if (gossip !== undefined) this.env.sink.findings(this.config.name, gossip, monotonicNow());
   }

@@ -18,6 +18,8 @@ import type { FirstStage, HeldStage } from '../adoption/starter.ts';
 import type { StateFile } from '../adoption/state-file.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';
 import type { SharedAnswers } from '../probe/shared-answers.ts';
+import type { GatewayState } from '../telemetry/gateway-state.ts';
+import type { RecentRejections } from '../telemetry/recent-rejections.ts';
 import type { Engines } from './engines.ts';
 import type { FenceInspection } from './inspection.ts';
 import type { RingLeader } from './leader.ts';
@@ -57,6 +59,7 @@ export interface FenceEnv {
   readonly network: Network;
   /** Whether the API server lists the address for a member of any ring. The fence there is asked for its label, even if it is not admitted. */
   readonly isPod?: (address: string) => boolean;
+  readonly podAt?: GatewayState['podAt'];
   /** The pods of all rings but `cluster`, according to the API server. The same array until they change. */
   readonly podsOfOtherRings?: (cluster: string) => readonly OtherPod[];
   /** Whether only the table of known apps has found the ring `cluster`, or the pod at `address`. */
@@ -109,6 +112,7 @@ export interface FenceParts {
   readonly app: App;
   readonly rules: { readonly current: FenceRules };
   readonly context: FenceContext;
+  readonly rejections: Pick<RecentRejections, 'rejections'>;
   readonly proofs: LabelProofs;
   readonly inspection: FenceInspection;
   readonly tls: FenceTls;

@@ -9,16 +9,16 @@ import { STAGE_INDEX } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
 import { standingsOf } from '../adoption/readiness/standing.ts';
+import type { CutOff } from '../identity/cut-off.ts';
 import { createForeignRemoval } from '../identity/foreign-removal.ts';
 import type { JoinFacts } from '../identity/join-veto.ts';
 import { createLateJoins, type LateJoins } from '../identity/late-joins.ts';
 import { type Rejoined, type RejoinOptions, rejoin } from '../identity/rejoin.ts';
 import { type AnsweredFence, isOfRing } from '../probe/fleet.ts';
-import { sealOf } from '../probe/ping.ts';
 import { type PushPullAnswer, pushPull } from '../probe/push-pull.ts';
 import { shareAnswers } from '../probe/shared-answers.ts';
 import type { FenceAdoption } from './adoption.ts';
-import { keyringInUse } from './app-connection.ts';
+import { peerConnection } from './app-connection.ts';
 import type { FenceParts } from './parts.ts';
 
 export interface Repairs extends LateJoins {
@@ -39,27 +39,19 @@ const NO_REPAIRS: Repairs = {
 };
 
 /** Does nothing in listen mode, where the app has no seconds without its fence, and while inspection is off. */
-export function composeRepairs(fence: FenceParts, adoption: FenceAdoption): Repairs {
+export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, cutOffs: () => readonly CutOff[]): Repairs {
   const { context } = fence;
-  const { clock, network } = fence.env;
+  const { clock } = fence.env;
   const { gossip } = fence.inspection;
-  const { streams } = fence.tls;
   if (gossip === undefined || fence.config.mode.kind !== 'transparent') return NO_REPAIRS;
   const { admission, identity, machine, own } = adoption;
-  const { port } = own;
-  const { label } = context;
-  const common = { clock, network, label, tls: streams.tls, limits: streams.limits, localAddress: undefined };
+  const [{ port }, { openJoins }] = [own, gossip];
   const toApp: Send = (contact, rows) => fence.app.tell(contact, rows, rows.length === 0);
   const toPeer: Send = ({ address, transport }, rows) => {
-    const [labelMode, keys] = [identity.labelMode(), keyringInUse(context)];
-    const seal =
-      keys && sealOf({ config: { ...fence.config, labelModes: fence.labelModes }, context }, keys, labelMode);
-    return pushPull(
-      { ...common, transport, labelMode, seal, readsInstances: rows.length === 0 },
-      { address, port },
-      rows,
-    );
+    const how = peerConnection(fence, transport, identity.labelMode());
+    return pushPull({ ...how, readsInstances: rows.length === 0 }, { address, port }, rows);
   };
+  const lostJoins = () => cutOffs().flatMap(({ cause, address }) => (cause.code === 'join_lost' ? address : []));
   const factsWith = (admits: (address: string) => boolean): JoinFacts => {
     const listed = new Set(admission.listed());
     return {
@@ -70,14 +62,23 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption): Repa
   };
   const lateJoins = createLateJoins({
     port,
-    // At observe this fence has cost no join, and changes nothing.
-    listed: () => (machine.stage() === 'observe' ? [] : admission.listed()),
-    isProven: identity.isProven,
+    // At observe the fence changes nothing, apart from undoing the harm of a higher stage.
+    listed: () => [...lostJoins(), ...(machine.stage() === 'observe' ? [] : admission.listed())],
+    isProven: async (address) => lostJoins().includes(address) || identity.isProven(address),
     facts: () => factsWith((address) => context.admission().admits(address) || fence.proofs.ownLabelMs(address) > 0),
     quarantine: () => gossip.quarantineSet(context.now()),
     isLocal: own.has,
     clock,
-    joins: gossip.openJoins,
+    joins: {
+      close: (address) => openJoins.close(address),
+      all(nowMs) {
+        // A member may be cut off for days. One that lost its fence was in the ring already, and never joins again by itself.
+        for (const { address, isProven } of cutOffs())
+          openJoins.renew(address, nowMs, isProven ? fence.app.transport() : undefined);
+        return openJoins.all(nowMs);
+      },
+      renew: (address, atMs) => openJoins.renew(address, atMs),
+    },
     toPeer,
     toApp,
     onJoined(name, address) {

@@ -22,6 +22,7 @@ import type { Removable, Step } from '../adoption/readiness/readiness.ts';
 import type { Situation } from '../adoption/readiness/situation.ts';
 import { type StageMachine, stageAbove } from '../adoption/stage-guard.ts';
 import type { StateFile } from '../adoption/state-file.ts';
+import type { CutOff } from '../identity/cut-off.ts';
 import type { VetoedJoin } from '../identity/late-joins.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
 import type { Rejoined } from '../identity/rejoin.ts';
@@ -65,6 +66,8 @@ export interface FenceState {
     readonly evidence: AdoptionEvidence;
     /** The listed addresses that no living member has. Empty while the app's members are not known. */
     missing(): readonly MissingMember[];
+    /** The members, or the app itself, that a fence keeps from the ring. */
+    cutOffs(): readonly CutOff[];
     /** Joins the halves of a split ring. Never rejects. Text says why nothing was tried. */
     rejoin(): Promise<readonly Rejoined[] | string>;
     /** Addresses of members whose failed join cannot be made up without the gossip keys. */

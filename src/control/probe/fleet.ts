@@ -3,7 +3,9 @@
 import { type IncomingMessage, request } from 'node:http';
 import type { Clock } from '../../base/process/clock.ts';
 import { inLanes } from '../../base/process/lanes.ts';
+import { REJECT_REASONS, type RejectReason } from '../../core/policy/reason.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
+import { formatAddress, parseAddress } from '../../core/protocol/address.ts';
 import { type FenceConfig, ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Network } from '../../proxy/network.ts';
 import type { FenceProblem, FenceReport } from '../adoption/readiness/evidence.ts';
@@ -204,7 +206,12 @@ export interface AnsweredFence {
   readonly stage: Stage;
   /** Whether its stage is not known yet. */
   readonly starting: boolean;
+  /** The rejections by which it cuts off its own app (`isApp`), or the member at `address`. */
+  readonly refusals?: readonly { readonly address: string; readonly reason: RejectReason; readonly isApp: boolean }[];
 }
+
+/** Entries of `refusals` in one answer. */
+export const REFUSALS_MAX = 8;
 
 /** What came of asking one address. */
 export type AdminAnswer =
@@ -234,7 +241,7 @@ function fieldsOf(value: unknown): Readonly<Record<string, unknown>> {
 }
 
 function readFence(value: unknown): AnsweredFence | undefined {
-  const { cluster, label, wantedLabel, isLabelConfirmed, member, stage: named, starting } = fieldsOf(value);
+  const { cluster, label, wantedLabel, isLabelConfirmed, member, stage: named, starting, refusals } = fieldsOf(value);
   const stage = STAGES.find((known) => known === named);
   if (!isHexLabel(label)) return undefined;
   if (member !== null && (typeof member !== 'string' || member.length > MEMBER_MAX_CHARS)) return undefined;
@@ -249,7 +256,15 @@ function readFence(value: unknown): AnsweredFence | undefined {
     member,
     stage,
     starting,
+    ...(Array.isArray(refusals) && { refusals: refusals.slice(0, REFUSALS_MAX).flatMap(readRefusal) }),
   };
+}
+
+function readRefusal(value: unknown): NonNullable<AnsweredFence['refusals']> {
+  const { address, reason: named, isApp } = fieldsOf(value);
+  const reason = REJECT_REASONS.find((known) => known === named);
+  const bytes = typeof address === 'string' ? parseAddress(address) : undefined;
+  return reason && bytes ? [{ address: formatAddress(bytes), reason, isApp: isApp === true }] : [];
 }
 
 function isHexLabel(value: unknown): value is string {

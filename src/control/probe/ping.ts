@@ -27,6 +27,7 @@ import {
   streamBytes,
 } from './member-stream.ts';
 import type { Pinger, PingResult, ProbeTarget } from './prober.ts';
+import type { PushPullOptions } from './push-pull.ts';
 
 const SEQ_NO_END = 2 ** 32;
 /** How long the ring's transport is cached, ms. Finding it out means reading thousands of counters. */
@@ -351,9 +352,19 @@ export async function answersToLabel(
   label: Uint8Array,
 ): Promise<boolean> {
   const { keyring } = options;
-  const frames = createPingFrames(label, keyring && { keyring, aad: label }, label.length > 0 ? 'own' : 'none');
-  const { outcome } = await pingStream({ ...options, frames }, { ...member, name: undefined }, nextSeqNo());
+  const labelMode = label.length > 0 ? 'own' : 'none';
+  const { outcome } = await pingAs({ ...options, label, labelMode, seal: keyring && { keyring, aad: label } }, member);
   return outcome === 'answered';
+}
+
+/** Pings whoever is there, on a connection like that of a push/pull with these options. Never rejects. */
+export function pingAs(
+  options: Omit<PushPullOptions, 'limits'>,
+  member: Endpoint,
+  waitMs?: number,
+): Promise<PingResult> {
+  const frames = createPingFrames(options.label, options.seal, options.labelMode);
+  return pingStream({ ...options, frames }, { ...member, name: undefined }, nextSeqNo(), waitMs);
 }
 
 interface StreamPingOptions extends MemberStreamOptions {

@@ -9,6 +9,7 @@ import { autoWaitMs } from '../adoption/readiness/fully-fenced.ts';
 import type { Step } from '../adoption/readiness/readiness.ts';
 import { lately, whyUnreadable } from '../adoption/readiness/situation.ts';
 import { bypassOf, type FenceState, type KernelPathState, nextStage, readyToAdvance } from '../fence/state.ts';
+import type { CutOff } from '../identity/cut-off.ts';
 import type { KnockReading } from '../telemetry/knock-counts.ts';
 import { REJECTION_ROWS_MAX, type RejectionRow } from '../telemetry/recent-rejections.ts';
 import { hasOddApp } from './deviations.ts';
@@ -50,6 +51,7 @@ export interface FenceReading {
   /** Whether rules say who belongs. Without them, only clusters whose label was seen can be recognised. */
   readonly hasIdentityRules: boolean;
   readonly warmingUp: boolean;
+  readonly cutOffs: readonly CutOff[];
   readonly alarms: readonly MergeAlarm[];
   readonly warnings: readonly MergeWarning[];
   readonly knocks: KnockReading;
@@ -88,6 +90,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     whyUnreadable: whyUnreadable(situation),
     hasIdentityRules: gossip?.hasIdentityRules() ?? false,
     warmingUp: gossip?.warmingUp(nowMs) ?? true,
+    cutOffs: fence.adoption.cutOffs(),
     alarms: gossip?.alarms(nowMs) ?? [],
     warnings: gossip?.warnings(nowMs) ?? [],
     knocks: fence.rejections.knocks(nowMs),

@@ -63,9 +63,9 @@ export class OpenJoins {
     return contact;
   }
 
-  /** Remembers an open join for another OPEN_JOIN_MS. */
-  renew(address: string, atMs: number): void {
-    const join = this.#joins.get(address);
+  /** Remembers an open join for another OPEN_JOIN_MS. With `transport`, it opens one if there is none. */
+  renew(address: string, atMs: number, transport?: Contact['transport']): void {
+    const join = this.#joins.get(address) ?? (transport && { address, transport });
     if (join !== undefined) this.#joins.put(address, { ...join, atMs }, false);
   }
 

@@ -4,7 +4,7 @@ import { fenceSchema } from './fence-schema.ts';
 import { ringSettings } from './gateway-schema.ts';
 import { describeIssue, formatPath } from './issues.ts';
 
-const { stage, quarantine, shield, wire, app, transparent, admit } = ringSettings(fenceSchema.shape);
+const { stage, quarantine, shield, wire, app, transparent, admit, tls } = ringSettings(fenceSchema.shape);
 
 /** Keeps some settings of a group. */
 function only<Group extends z.ZodOptional>(group: Group, ...names: readonly string[]): Group {
@@ -22,6 +22,7 @@ export const ringSpecSchema = z.strictObject({
   wire,
   app: only(app, 'sends', 'takes', 'transport'),
   transparent: only(transparent, 'whenDown', 'dscpMarks', 'kernelPath'),
+  tls: only(tls, 'unterminated'),
   admit: only(admit, 'cidrs', 'dns', 'names'),
 });
 

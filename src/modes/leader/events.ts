@@ -8,7 +8,7 @@ export interface RingEvent {
   readonly message: string;
 }
 
-/** Merges, splits and their ends, steps, whatever stalls the ring, and new findings whose row names a reason. */
+/** Members that are cut off, merges, splits and their ends, steps, whatever stalls the ring, and new findings whose row names a reason. */
 export function eventsOf(before: RingStatus | undefined, after: RingStatus): readonly RingEvent[] {
   const conditionOf = (status: RingStatus | undefined, wanted: string) =>
     status?.conditions.find(({ type }) => type === wanted);
@@ -23,6 +23,9 @@ export function eventsOf(before: RingStatus | undefined, after: RingStatus): rea
     else if (type === 'Isolated' && was?.status === bad)
       events.push({ type: 'Normal', reason: is.reason, message: is.message });
   }
+  // Where the ring has merged besides, the condition Isolated tells of that.
+  if (after.verdict === 'CutOff' && before?.verdict !== 'CutOff' && !events.some(({ reason }) => reason === 'CutOff'))
+    events.unshift({ type: 'Warning', reason: 'CutOff', message: conditionOf(after, 'Ready')?.message ?? '' });
   const { step, label, allFindings = [] } = after;
   if (label !== before?.label && after.ring !== undefined) {
     const message = `The ring takes ${label === undefined ? 'its name as its label' : `the label of its apps, "${label}"`}.`;
@@ -37,7 +40,7 @@ export function eventsOf(before: RingStatus | undefined, after: RingStatus): rea
     const isKnown = keptIn(after).includes(text)
       ? keptIn(before).includes(text)
       : known.some((one) => one.code === code);
-    if (reason !== undefined && effect === undefined && !isKnown)
+    if (reason !== undefined && (effect === undefined || code === 'protection_reduced') && !isKnown)
       events.push({ type: 'Warning', reason, message: text });
   }
   if (step !== undefined && step.to !== before?.step?.to) {

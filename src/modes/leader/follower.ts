@@ -2,6 +2,7 @@
 
 import type { Clock } from '../../base/process/clock.ts';
 import { groupBy } from '../../base/process/group-by.ts';
+import type { Evidence } from '../../control/adoption/readiness/evidence.ts';
 import { isForeigner } from '../../control/adoption/readiness/standing.ts';
 import { foreignAddressesIn, nearestPossible } from '../../control/adoption/stage-guard.ts';
 import type { GatewayAddress, RingLeader } from '../../control/fence/leader.ts';
@@ -36,6 +37,7 @@ import {
 } from './messages.ts';
 import { digestOf, type RingStatus } from './status.ts';
 import { mustTake } from './step.ts';
+import { BACK_STAGE, pinnedStage } from './way-back.ts';
 
 /** A roster that the leader has not confirmed for this long is not used, ms. The fences ask each other again then. */
 export const ROSTER_LIFE_MS = 20_000;
@@ -114,7 +116,7 @@ export class Follower {
   /** Moves the fences that have yet to take their ring's step. A fence that is busy takes it at the next call. */
   takeSteps(rings: readonly RingFences[] = this.#options.rings()): void {
     for (const ring of rings) {
-      const { step, fleetStep } = this.#options.statusOf(ring.name) ?? {};
+      const { step, fleetStep, wentBack } = this.#options.statusOf(ring.name) ?? {};
       followFleetStep(ring, fleetStep);
       this.#askWhileUnled(ring);
       if (step === undefined) continue;
@@ -122,7 +124,8 @@ export class Follower {
         config,
         adoption: { machine },
       } of ring.fences) {
-        if (!mustTake(step, { stage: machine.stage(), floor: config.floor, ownStage: config.ownStage })) continue;
+        const ownStage = wentBack ? pinnedStage(config) : config.ownStage;
+        if (!mustTake(step, { stage: machine.stage(), floor: config.floor, ownStage })) continue;
         const stage = nearestPossible(step.to, config);
         void machine.request({ stage, force: false, origin: 'ring', by: 'the elected gateway' });
       }
@@ -220,6 +223,24 @@ function refusedLabelsOf({ inspection, context }: FenceState): Pick<RosterFence,
   return labels.length === 0 ? {} : { refusedLabels: [...new Set(labels)].slice(-LISTED_MAX.refusedLabels).sort() };
 }
 
+function wayBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfencedMembers' | 'canGoBack'> {
+  const unfenced = report.fences
+    .flatMap(({ cutOffs }) => cutOffs)
+    .filter(({ cause }) => cause.code === 'unfenced' && cause.endsAt === BACK_STAGE);
+  const names = new Set(unfenced.flatMap(({ isProven, name = '' }) => (isProven ? escapeText(name) : [])));
+  // Where the admin port refuses connections no fence runs, and the kernel's hold gets along with every stage.
+  const follows = ({ address, listed, fence }: Evidence) =>
+    listed &&
+    (ring.leader.fencesAt(address) !== undefined ||
+      fence?.outcome === 'none' ||
+      unfenced.some((one) => one.address === address));
+  const canGoBack = ring.fences.every(({ adoption }) => {
+    const { admitsOnlyPods, evidence } = adoption.evidence.situation();
+    return admitsOnlyPods && evidence.filter(isLiving).every(follows);
+  });
+  return { unfencedMembers: [...names].slice(0, LISTED_MAX.against), canGoBack };
+}
+
 function reportOf(
   ring: Ring,
   report: RingReport,
@@ -262,6 +283,7 @@ function reportOf(
   );
   return {
     ring: ring.name,
+    ...wayBackFacts(ring, report),
     otherStages: STAGES.filter((stage) => others.includes(stage)),
     fences: report.fences
       .map(({ config, app, stage, starting, auto, isHeld, step, settleMs }) => ({

@@ -48,7 +48,6 @@ const reportedFence = rosterFence.extend({
   isLabelShared: z.boolean().optional(),
   /** Whether it has gossip keys. */
   hasKeys: z.boolean().optional(),
-  /** Only leaders of earlier releases read it. */
   auto: z.boolean(),
   /** As in FenceConfig. */
   ownStage: stage.optional(),
@@ -87,6 +86,10 @@ const reportedRing = z.object({
   outsiders: z.array(z.string()),
   /** Addresses of living members that no admission rule names. Left out while no fence knows the members. */
   unadmitted: z.array(z.string()).optional(),
+  /** The escaped names of members that are proven to be ours, and are cut off only because they have no fence above `accept`. */
+  unfencedMembers: z.array(z.string()).optional(),
+  /** Whether the fences admit only the ring's pods, and no living member may have a running fence that the leader cannot move. */
+  canGoBack: z.boolean().optional(),
   /** The stages of the members' fences that are not in the roster. */
   otherStages: z.array(stage),
   /** The step of the fences at the node's lowest stage. */

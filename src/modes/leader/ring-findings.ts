@@ -15,7 +15,11 @@ export interface Judged {
   readonly verdict: NonNullable<RingStatus['findings']>;
 }
 
-export function judgeRing(facts: RingFacts, decision: StepDecision, labelProblem: string | undefined): Judged {
+export function judgeRing(
+  facts: RingFacts,
+  decision: StepDecision,
+  { labelProblem, wentBack }: Pick<RingStatus, 'labelProblem' | 'wentBack'>,
+): Judged {
   const { nodes, refusal, gatewayProblems = [] } = facts;
   const reports = nodes.flatMap(({ report }) => report ?? []);
   const gap = gapIn(facts);
@@ -37,6 +41,7 @@ export function judgeRing(facts: RingFacts, decision: StepDecision, labelProblem
     refusal !== undefined && found('spec_refused', refusal),
     isHeld && found('held_down', { stage: heldAt, next: stageAbove(heldAt) ?? heldAt }),
     Math.max(...indices) - Math.min(...indices) > 1 && found('stages_apart', stages),
+    wentBack && found('protection_reduced', wentBack.members),
     labelProblem !== undefined && found('shared_label', labelProblem),
     ...gatewayProblems,
   ]);

@@ -15,6 +15,7 @@ import { type Judged, judgeRing, silenceOf, silentAmong } from './ring-findings.
 import { decideLabel, type LabelFacts } from './ring-label.ts';
 import { type Condition, clipped, digestOf, type RingStatus } from './status.ts';
 import { decideStep, type StepDecision } from './step.ts';
+import { BACK_STAGE, pinnedStage, wayBack } from './way-back.ts';
 
 /** Silent nodes and findings that are listed. */
 const SILENT_MAX = 20;
@@ -27,6 +28,7 @@ const VERDICTS: Readonly<Record<string, readonly [reason: string, status: Condit
   own: ['Isolated', 'True'],
   no_merge_seen: ['NoMergeSeen', 'Unknown'],
   split: ['Split', 'False'],
+  cut_off: ['CutOff', 'False'],
   merged: ['Merged', 'False'],
 };
 const UNSURE = ['Unsure', 'Unknown'] as const;
@@ -60,11 +62,13 @@ export function ringStatusOf(facts: RingFacts): {
     admittedByLabel: admittedByLabel(facts, reports),
   });
   const { labelProblem } = labels.status;
+  const wentBack = wayBack(facts);
   const decision = decideStep({
+    backTo: wentBack?.isUnderWay ? BACK_STAGE : undefined,
     nowMs,
     specified: facts.spec.stage,
     ofPods: facts.ofPods,
-    fences,
+    fences: wentBack ? fences.map((fence) => ({ ...fence, ownStage: pinnedStage(fence) })) : fences,
     otherStages,
     // What the fences found safe under other labels does not count.
     isComplete: isComplete && labels.isInForce && labels.status.secondLabel === undefined,
@@ -74,7 +78,7 @@ export function ringStatusOf(facts: RingFacts): {
   // While no fence knows its stage, as after a power cut of all nodes, the ring is where it was.
   const isKnown = fences.some(({ starting }) => !starting);
   const stages = isKnown ? [...decision.stages] : (before?.stages ?? []);
-  const judged = judgeRing(facts, decision, labelProblem);
+  const judged = judgeRing(facts, decision, { labelProblem, wentBack });
   const findings = { ...judged.verdict, head: clipped(judged.verdict.head), text: clipped(judged.verdict.text) };
   const [ofKind, isolated] = VERDICTS[findings.kind] ?? UNSURE;
   const verdict = rowOf(findings).object?.reason ?? ofKind;
@@ -110,6 +114,7 @@ export function ringStatusOf(facts: RingFacts): {
     fleetStep: newestOf(nodes.map(({ fleetStep }) => fleetStep)),
     raisedTo: decision.goal?.raisedTo,
     heldAt: decision.heldAt,
+    wentBack,
   };
   const released = findings.code === undefined && withoutFigures(findings.text);
   const [{ highestOther }, hasAlarms] = [decision, reports.some((report) => report.hasAlarms)];
@@ -239,9 +244,15 @@ function conditionsOf(
   const stalled = effects.find(({ effect }) => effect === 'stalled');
   const reconciling = stalled === undefined ? whyReconciling(decision, next) : undefined;
   const isTroubled = isolation.status === 'False' || effects.length > 0 || decision.stages.length === 0;
-  // The condition Isolated has the headline, so Ready gives any other reason first.
+  // The condition Isolated has the headline, so Ready gives any other reason first, unless a member is cut off.
+  const cutOff = findings[0]?.code === 'cut_off' ? isolation : undefined;
   const unready =
-    stalled ?? effects.find(({ isHeadline }) => !isHeadline) ?? reconciling ?? (isTroubled ? isolation : undefined);
+    cutOff ??
+    stalled ??
+    effects.find(({ isHeadline }) => !isHeadline) ??
+    reconciling ??
+    (isTroubled ? isolation : undefined);
+  const merge = cutOff && findings.find((one) => rowOf(one).verdict === 'merged');
   const well = { reason: 'AtStage', message: `The ring is at ${decision.stages.join(' and ')}.` };
   const none = { reason: 'None', message: '' };
   const stated = (type: string, is: boolean, { reason, message }: Why): Stated => ({
@@ -253,7 +264,7 @@ function conditionsOf(
   const { reason, message } = unready ?? well;
   return [
     stated('Ready', unready === undefined, { reason, message: sentences(message, gatewayProblems[0]?.text ?? false) }),
-    isolation,
+    merge === undefined ? isolation : stated('Isolated', false, { reason: 'Merged', message: merge.text }),
     stated('Reconciling', reconciling !== undefined, reconciling ?? none),
     stated('Stalled', stalled !== undefined, stalled ?? none),
   ];

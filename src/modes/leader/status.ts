@@ -123,6 +123,10 @@ export const statusSchema = z.object({
     .describe(
       'Set while an operator has advanced fences above the configured stage: the stage that all of them were taken to.',
     ),
+  wentBack: z
+    .object({ members: z.string(), isUnderWay: z.boolean().optional() })
+    .optional()
+    .describe('auto took the ring back to accept for these members, which had no fence. It stays until enforce.'),
   heldAt: stage.optional().describe('An operator took the ring down to this stage. Only an operator advances it.'),
 });
 export type RingStatus = z.output<typeof statusSchema>;

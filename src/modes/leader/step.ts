@@ -22,6 +22,8 @@ export interface StepFacts extends Pick<GoalFacts, 'specified' | 'ofPods'> {
   readonly isComplete: boolean;
   readonly before: (Pick<RingStatus, 'step' | 'heldAt'> & GoalFacts['before']) | undefined;
   readonly settling: Settling | undefined;
+  /** The stage that `auto` is taking the ring back to (way-back.ts). */
+  readonly backTo?: Stage | undefined;
 }
 
 export interface StepDecision {
@@ -47,7 +49,7 @@ export function decideStep(facts: StepFacts): StepDecision {
   const stages = STAGES.filter((stage) => fences.some((fence) => fence.stage === stage));
   const [lowest] = stages;
   const heldAt = holdOf(fences, lowest, before?.heldAt, isComplete);
-  const goal = goalOf({ ...facts, fences, heldAt });
+  const goal = limited(goalOf({ ...facts, fences, heldAt }), facts.backTo);
   const movable = fences.filter(({ stage, ownStage }) => ownStage === undefined || isBelow(stage, ownStage));
   const behindAt = lowestOf(movable.map(({ stage }) => stage));
   const behind = (behindAt === undefined ? fences : movable).filter(({ stage }) => stage === (behindAt ?? lowest));
@@ -74,6 +76,11 @@ export function decideStep(facts: StepFacts): StepDecision {
   // A stage that people named is their decision, like a command.
   const waitMs = to === goal.configured?.stage ? 0 : Math.max(...behind.map(({ settleMs }) => settleMs));
   return settling.safeMs >= waitMs ? decided({ from: behindAt, to }) : decided(undefined, settling);
+}
+
+function limited(goal: Goal | undefined, limit: Stage | undefined): Goal | undefined {
+  const within = (stage: Stage) => lowestOf([stage, limit]) as Stage;
+  return goal && { ...goal, atLeast: within(goal.atLeast), atMost: within(goal.atMost) };
 }
 
 /** Whether the fence has yet to take a step. A fence that translates labels cannot go below its floor. */

@@ -7,6 +7,7 @@ import type { Step } from '../../control/adoption/readiness/readiness.ts';
 import type { Belonging } from '../../control/adoption/readiness/standing.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import { nextStage, readyToAdvance, wantedLabelOf } from '../../control/fence/state.ts';
+import { REFUSALS_MAX } from '../../control/probe/fleet.ts';
 import { judgedMembers } from '../../control/ring/members.ts';
 import { sourceText } from '../../core/policy/source.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../../core/policy/stage.ts';
@@ -49,6 +50,11 @@ function briefOf(fence: FenceState) {
   const { config, adoption, inspection } = fence;
   const { machine } = adoption;
   const wantedLabel = wantedLabelOf(fence);
+  const refusals = adoption
+    .cutOffs()
+    .flatMap(({ cause, address, isApp }) =>
+      cause.code === 'refused' && !cause.isTold ? { address, reason: cause.reason, isApp } : [],
+    );
   return {
     name: config.name,
     cluster: ringIdOf(config),
@@ -63,6 +69,7 @@ function briefOf(fence: FenceState) {
     auto: machine.auto(),
     waitsFor: machine.waitsFor() ?? null,
     starting: machine.starting(),
+    ...(refusals.length > 0 && { refusals: refusals.slice(0, REFUSALS_MAX) }),
   };
 }
 

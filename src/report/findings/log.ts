@@ -4,9 +4,13 @@ import type { Log } from '../../control/telemetry/log/log.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, oneOfEachCode, rowOf } from './finding.ts';
 import { type FindingSources, processFindings, ringFindings } from './of-process.ts';
+import { sum } from './words.ts';
 
 /** How often the findings are looked at, and how often a problem that lasts is logged again, ms. */
 export const FINDING_LOG_MS = { look: 30_000, repeat: 600_000 } as const;
+
+/** How often it is checked whether the number of cut-off members has changed, which is looked at sooner, ms. */
+const URGENT_MS = 5_000;
 
 interface Logged {
   readonly fields: { readonly finding: string; readonly ring: string | undefined };
@@ -44,8 +48,13 @@ export function logFindings(sources: FindingSources, log: Pick<Log, 'info' | 'wa
         log.info({ ended: fields.finding, ring: fields.ring }, `the finding ${fields.finding} has ended`);
   }
 
-  return every(clock, FINDING_LOG_MS.look, () => {
-    if (isLooking) return;
+  let last = { period: Math.floor(startedMs / FINDING_LOG_MS.look), cutOffs: 0 };
+  return every(clock, URGENT_MS, () => {
+    const fences = sources.rings.list().flatMap((ring) => ring.fences);
+    const cutOffs = sum(fences, ({ adoption }) => adoption.cutOffs().length);
+    const period = Math.floor(clock.now() / FINDING_LOG_MS.look);
+    if (isLooking || (period === last.period && cutOffs === last.cutOffs)) return;
+    last = { period, cutOffs };
     isLooking = true;
     look()
       .catch((error: Error) => log.warn({}, `cannot read the findings: ${escapeText(error.message, 500)}`))

@@ -4,7 +4,8 @@ import { whyText } from '../../core/gossip/seals.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found, ranked } from './finding.ts';
-import { clustersOf, clustersOfInstances, foreignersIn, type RingReading } from './reading.ts';
+import { cutOffFindings } from './of-cut-off.ts';
+import { clustersOf, clustersOfInstances, foreignersIn, type RingReading, whoAt } from './reading.ts';
 
 /** How long a newcomer usually takes to show its label or its fence, ms. */
 const NEWCOMER_MS = 10_000;
@@ -23,7 +24,10 @@ export function gossipFindings(reading: RingReading): Finding[] {
     bypass && found('gossip_past_fence', { ring, advertised: formatEndpoint(bypass.advertised), fence: bypass.fence }),
     ...otherKeys(reading),
   ]);
-  if (faults.length > 0) return faults;
+  const cutOff = cutOffFindings(reading);
+  if (faults.length > 0) return [...cutOff, ...faults];
+  // A member that is cut off explains who is missing, but not who is too many.
+  if (cutOff.length > 0) return ranked([...cutOff, outsideRules(reading, living)]);
   const gap = blind(reading, living) ?? outsideRules(reading, living) ?? unproven(reading, living);
   if (gap !== undefined) return [gap];
   const { missing, oddInstances } = reading;
@@ -124,16 +128,4 @@ function namesOf(members: readonly JudgedMember[]): string[] {
 
 function idsOf(instances: readonly OddInstance[]): string[] {
   return instances.map(({ id }) => escapeText(id)).sort();
-}
-
-/** Each as "node-3 (10.0.0.3)", or as its bare address. */
-function whoAt(
-  { podNameAt }: RingReading,
-  members: readonly { readonly name?: string | undefined; readonly address: string }[],
-): string[] {
-  const texts = members.map(({ name, address }) => {
-    const shown = name === undefined ? podNameAt(address) : escapeText(name);
-    return shown === undefined ? address : `${shown} (${address})`;
-  });
-  return texts.sort();
 }

@@ -6,7 +6,7 @@ import { foreignNameKey, type RingReport } from '../../control/ring/report.ts';
 import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
 import { type PeerText, peerTextOf } from '../../control/telemetry/peer-text.ts';
 import { isLiving } from '../../core/gossip/members.ts';
-import { escapeBytes } from '../../core/protocol/codec/text.ts';
+import { escapeBytes, escapeText } from '../../core/protocol/codec/text.ts';
 import { nameList, shortName } from './words.ts';
 
 export interface RingReading extends RingReport {
@@ -58,4 +58,16 @@ export function clustersOfInstances({ otherRingAt }: RingReading, instances: rea
     label ? escapeBytes(label) : (otherRingAt(ip) ?? 'another ring'),
   );
   return nameList(names.sort());
+}
+
+/** Each as "node-3 (10.0.0.3)", or as its bare address. */
+export function whoAt(
+  { podNameAt }: RingReading,
+  members: readonly { readonly name?: string | undefined; readonly address: string }[],
+): string[] {
+  const texts = members.map(({ name, address }) => {
+    const shown = name === undefined ? podNameAt(address) : escapeText(name);
+    return shown === undefined ? address : `${shown} (${address})`;
+  });
+  return texts.sort();
 }

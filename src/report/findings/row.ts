@@ -2,8 +2,13 @@
 import type { ToldFinding } from '../../control/telemetry/gateway-state.ts';
 
 /** The worst first. `Verdict` in admin/overview/model.ts says what each means. */
-export const VERDICT_KINDS = ['merged', 'split', 'unsure', 'no_merge_seen', 'own'] as const;
+export const VERDICT_KINDS = ['cut_off', 'merged', 'split', 'unsure', 'no_merge_seen', 'own'] as const;
 export type VerdictKind = (typeof VERDICT_KINDS)[number];
+
+/** Whether a ring with this verdict is known to have other members than it should. */
+export function isBroken(kind: string): boolean {
+  return kind === 'cut_off' || kind === 'merged' || kind === 'split';
+}
 
 /** A `problem` needs a person now, and a `warning` needs a look. A `note` needs nobody, so only `--verbose` and the page's details show it. */
 export type Level = ToldFinding['level'];

@@ -29,6 +29,18 @@ function unproven({ who, living }: Among): string {
 
 const ROWS = {
   // Headlines.
+  cut_off: {
+    level: 'problem',
+    verdict: 'cut_off',
+    alert: alert('MemberCutOff', 'critical', '0m'),
+    summary: 'A member is cut off: Ringfence keeps it from its own ring.',
+    remedy: "The finding's sentence has the command or the setting that ends it.",
+    say: ({ ring, who, why }: InRing<{ who: Names; why: string }>) => ({
+      head: `${who.length === 1 ? 'A member' : some(who.length, 'member')} of ${ring} ${who.length === 1 ? 'is' : 'are'} cut off`,
+      text: `Ringfence keeps ${nameList(who)} from the ring. ${why}`,
+      short: `${some(who.length, 'member')} cut off`,
+    }),
+  },
   merged: {
     level: 'problem',
     verdict: 'merged',
@@ -331,6 +343,16 @@ const ROWS = {
     object: { reason: 'StagesApart', effect: 'unready' },
     say: (stages: readonly Stage[]) =>
       `There are fences at ${stages.join(' and ')}. Those that are more than one stage apart cut each other off.`,
+  },
+  protection_reduced: {
+    scope: 'leader',
+    level: 'problem',
+    alert: alert('ProtectionReduced', 'warning'),
+    summary: '`auto` took the ring back to accept, because a member without a fence was cut off.',
+    remedy: 'Give every member a fence. The ring then advances again by itself.',
+    object: { reason: 'ProtectionReduced', effect: 'unready' },
+    say: (members: string, remedy: string) =>
+      `Protection is reduced: auto took the ring back to accept, so that ${members} can take part without a fence. Until enforce, a foreigner without a label gets in at an admitted address. ${remedy}`,
   },
   gateway_pending: {
     scope: 'leader',

@@ -54,7 +54,7 @@ function RingRow({ ring, isShown, onChoose }: RingRowProps): VNode {
       <b>
         {cluster} {problems.length > 0 && <small class="foreign">needs attention</small>}
       </b>
-      <span class={verdict.kind === 'merged' || verdict.kind === 'split' ? 'foreign' : undefined}>{verdict.short}</span>
+      <span class={['cut_off', 'merged', 'split'].includes(verdict.kind) ? 'foreign' : undefined}>{verdict.short}</span>
       <span class={knocks.kind === 'none' ? 'answer quiet' : 'answer foreign'}>{knocks.short}</span>
       <span class={merge === null && ladder.advice.kind === 'top' ? 'answer quiet' : 'answer'}>
         {merge === null ? ladder.advice.short : merge.remedy.head}

@@ -24,6 +24,7 @@ export interface StateChange {
     readonly rejoin?: Adoption['rejoin'];
     readonly missing?: Adoption['missing'];
     readonly joinsWithoutKeys?: Adoption['joinsWithoutKeys'];
+    readonly cutOffs?: Adoption['cutOffs'];
     readonly vetoedJoins?: Adoption['vetoedJoins'];
     readonly kernelPath?: Adoption['kernelPath'];
   };
@@ -44,6 +45,7 @@ export function changed(fence: FenceState, change: StateChange): FenceState {
       rejoin: change.adoption?.rejoin ?? fence.adoption.rejoin,
       missing: change.adoption?.missing ?? fence.adoption.missing,
       joinsWithoutKeys: change.adoption?.joinsWithoutKeys ?? fence.adoption.joinsWithoutKeys,
+      cutOffs: change.adoption?.cutOffs ?? fence.adoption.cutOffs,
       vetoedJoins: change.adoption?.vetoedJoins ?? fence.adoption.vetoedJoins,
       kernelPath: change.adoption?.kernelPath ?? fence.adoption.kernelPath,
       machine: { ...machine, ...change.adoption?.machine },
@@ -109,6 +111,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
       missing: () => [],
       rejoin: async () => [],
       joinsWithoutKeys: () => [],
+      cutOffs: () => [],
       vetoedJoins: () => [],
       kernelPath: { state: () => undefined },
       evidence: {

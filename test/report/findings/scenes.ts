@@ -23,9 +23,17 @@ export const RING = 'tempo.prod';
 
 const UNADMITTED = [row({ name: 'vm-1', address: '10.7.0.1', admitted: false, ownMs: 0 })];
 const EMPTY_NAME = { kind: 'dns', name: 'vms.test', lastSuccessMs: 1, addresses: 0, problem: undefined } as const;
+export const UNFENCED = {
+  name: 'prod-8',
+  address: '10.0.0.8',
+  isApp: false,
+  isProven: true,
+  cause: { code: 'unfenced', endsAt: 'accept' },
+} as const;
 
 /** Raw facts of a fence, by the code that they should lead to. `objects` leads to none, and makes the next step unsafe. */
 const CHANGES = {
+  cut_off: { adoption: { cutOffs: () => [UNFENCED] } },
   split: { adoption: { missing: () => [{ name: 'prod-9', address: '10.0.0.9', isApart: true }] } },
   certificate_problem: { tls: { notAfterMs: () => 1, problem: () => 'the certificate has expired' } },
   keys_wrong: { inspection: { keysMismatch: () => true } },

@@ -43,7 +43,8 @@ function expectedAt(stage: Stage, given: readonly Trouble[], isDoubted = false) 
   const hidden = [
     isDoubted && 'split',
     given.includes('merged') && 'merge_suspected',
-    (isDoubted || given.some((one) => ['merged', 'split', 'merge_suspected'].includes(one))) && 'members_unproven',
+    (isDoubted || given.some((one) => ['cut_off', 'merged', 'split', 'merge_suspected'].includes(one))) &&
+      'members_unproven',
   ];
   const shown = given.filter((one) => !hidden.includes(one));
   return completed([...shown, isDoubted && 'several_rings', stage !== 'enforce' && 'not_protected']);
@@ -104,7 +105,14 @@ t.test('a sidecar', async (t) => {
   await t.resolves(fc.assert(property, { ...PROPERTY, includeErrorInReport: true }));
 });
 
-const COLUMN = { merged: 'Merged', split: 'Split', unsure: 'Unsure', no_merge_seen: 'NoMergeSeen', own: 'Isolated' };
+const COLUMN = {
+  cut_off: 'CutOff',
+  merged: 'Merged',
+  split: 'Split',
+  unsure: 'Unsure',
+  no_merge_seen: 'NoMergeSeen',
+  own: 'Isolated',
+};
 
 t.test('gateways on up to three nodes, and the object', async (t) => {
   const nodes = fc.array(troubles, { minLength: 1, maxLength: 3 });
@@ -114,11 +122,12 @@ t.test('gateways on up to three nodes, and the object', async (t) => {
     const ofNodes = given.map((one) => expectedAt(stage, one, isDoubted));
     const all = completed([...ofNodes.flat(), hasSilentNode && 'node_silent']);
     const verdict = COLUMN[FINDINGS[all[0]].verdict ?? 'own'];
-    const isBroken = verdict === 'Merged' || verdict === 'Split';
+    const isBroken = ['CutOff', 'Merged', 'Split'].includes(verdict);
     assert.deepEqual([codesOf(object.allFindings), object.findings?.code, object.verdict], [all, all[0], verdict]);
     assert.equal(object.conditions[0]?.status, isBroken || hasSilentNode ? 'False' : 'True', 'Ready');
     const events = [
       isBroken && verdict,
+      verdict === 'CutOff' && all.includes('merged') && 'Merged',
       all.includes('certificate_problem') && 'Certificate',
       all.includes('keys_wrong') && 'WrongKeys',
     ];
@@ -142,6 +151,7 @@ t.test('gateways on up to three nodes, and the object', async (t) => {
 });
 
 const PANEL = {
+  cut_off: 'A member is cut off',
   merged: 'No: merged',
   split: 'No: split',
   unsure: 'In doubt',

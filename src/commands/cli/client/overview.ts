@@ -52,7 +52,7 @@ export function chosenVerdict(overview: Overview | undefined, choice: Choice): V
 type AnyAnswer = Verdict | Knocks | Advice;
 
 const TONES: Readonly<Record<AnyAnswer['kind'], Tone>> = {
-  ...{ own: 'good', no_merge_seen: 'good', unsure: 'warn', split: 'bad', merged: 'bad' },
+  ...{ own: 'good', no_merge_seen: 'good', unsure: 'warn', split: 'bad', merged: 'bad', cut_off: 'bad' },
   ...{ none: 'strong', rejected: 'warn', let_in: 'bad' },
   ...{ safe: 'good', unsafe: 'bad', unknown: 'warn', top: 'strong' },
 };

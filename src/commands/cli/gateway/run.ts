@@ -99,6 +99,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       lastGoodFiles: new Map(),
       stateFile: await openState(config, log),
       isPod: podIndex.isPod,
+      podAt: podIndex.podAt,
       podsOfOtherRings: podIndex.podsOfOtherRings,
       isUnasked: podIndex.isUnasked,
       adminPort: config.admin.address.port,

@@ -7,6 +7,7 @@ import { clipped, count, type Text, toned } from '../../../base/terminal/text.ts
 import { ADOPTION_PATH } from '../../../control/probe/fleet.ts';
 import type { Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
 import { isPodsSource } from '../../../report/findings/released.ts';
+import { isBroken } from '../../../report/findings/row.ts';
 import {
   type AdminCall,
   adoptionPath,
@@ -89,7 +90,7 @@ async function printRings({ ring, token, verbose }: StatusFlags, here: GatewayFe
       }));
     asked.push(await askRing(name, ours, overviews));
   }
-  asked.sort((a, b) => Number(b.judged?.verdict.kind === 'merged') - Number(a.judged?.verdict.kind === 'merged'));
+  asked.sort((a, b) => Number(isBroken(b.judged?.verdict.kind ?? '')) - Number(isBroken(a.judged?.verdict.kind ?? '')));
   const figures = `${count(all.length, 'fence')} in ${count(rings.length, 'ring')} on ${count(answered.length + 1, 'node')}`;
   const silent = missing.map((line) => toned('warn', line));
   const judged = asked.flatMap((one) => one.judged ?? []);

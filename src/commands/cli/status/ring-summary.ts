@@ -12,6 +12,7 @@ import type {
   Verdict,
 } from '../../../report/admin/overview/model.ts';
 import type { FenceStatus } from '../../../report/admin/status.ts';
+import { isBroken } from '../../../report/findings/row.ts';
 import { againstLines, fieldsOf, listOf, textOf } from '../client/admin.ts';
 import { problemsBesidePods } from '../client/findings.ts';
 import { sentenceOf } from '../client/overview.ts';
@@ -40,7 +41,7 @@ export function ringLines(shown: ShownRing, said: Verdict | undefined, isOnly: b
   const { ring, fences, subtitle, areProblemsListed = false } = shown;
   const { verdict, merge, ladder } = ring;
   const hasAlarms = fences.some((fence) => (fence.ring?.mergeAlarms.total ?? 0) > 0);
-  const isInDoubt = hasAlarms || ['merged', 'split', 'unsure'].includes(verdict.kind);
+  const isInDoubt = hasAlarms || isBroken(verdict.kind) || verdict.kind === 'unsure';
   const problems = areProblemsListed ? problemsBesidePods(ring) : ring.problems;
   return [
     [toned('strong', `${ring.cluster}: ${ladder.stage}`), '; ', subtitle],

@@ -46,6 +46,7 @@ function urgencyOf({ verdict, merge, problems, ladder }: RingOverview): number {
     merge !== null,
     verdict.kind === 'split',
     verdict.kind === 'merged',
+    verdict.kind === 'cut_off',
   ];
   return findings.lastIndexOf(true);
 }
@@ -76,6 +77,7 @@ function ringTable(rings: readonly ShownRing[]): Block[] {
 }
 
 function nextCell({ merge, problems, verdict, ladder: { next, advice } }: RingOverview): Text {
+  if (verdict.kind === 'cut_off') return toned('bad', 'let the member in');
   if (merge !== null) return toned('bad', merge.certain ? 'split the rings' : 'check the warning');
   if (verdict.kind === 'split') return toned('bad', 'rejoin');
   if (next === null) return '-';

@@ -504,7 +504,7 @@ function bareRow(row: Evidence, situation: Situation): Objection | undefined {
 }
 
 /** Whether two fences that admit each other, ours and theirs, would lose frames at these stages. */
-function wouldCut(ours: Stage, theirs: Stage, { sends, takes, wire }: LabelModes): boolean {
+export function wouldCut(ours: Stage, theirs: Stage, { sends, takes, wire }: LabelModes): boolean {
   const weSend = ours === 'observe' ? sends : wireLabelMode(ours, wire);
   const theySend = theirs === 'observe' ? wire : wireLabelMode(theirs, wire);
   return (weSend === 'none' && theirs === 'enforce') || (theySend === 'own' && ours === 'observe' && takes === 'none');

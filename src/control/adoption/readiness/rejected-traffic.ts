@@ -45,7 +45,7 @@ function limitOf(reason: Reason, limits: StreamShieldLimits | undefined): number
 }
 
 /** The remedy for each reason. Undefined where a rejection says nothing about what a later stage does to a member. */
-const REMEDIES: Readonly<Record<Reason, string | undefined>> = {
+export const REMEDIES: Readonly<Record<Reason, string | undefined>> = {
   label_over_mtu: "shorten the cluster label, lower the app's packet size, raise the MTU, or force the step",
   peer_not_admitted: 'add that address to admit.cidrs',
   peer_foreign: 'another cluster sends from the same address, so give each an address of its own',

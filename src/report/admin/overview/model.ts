@@ -78,9 +78,10 @@ export interface Answer<Kind extends string> {
 /**
  * Is the ring isolated? `own`: every living member is known to belong, every listed one is there, and dskit's instances are theirs. `no_merge_seen`: not all
  * of that is known, as just after a start, and nothing speaks against a member. `unsure`: there is a doubt, a member has another key, or the fence cannot
- * tell. `split`: listed members run apart from the ring. `merged`: members or dskit instances of another cluster are in the ring.
+ * tell. `split`: listed members run apart from the ring. `merged`: members or dskit instances of another cluster are in the ring. `cut_off`: Ringfence keeps a member
+ * from the ring, which may have merged or split besides.
  */
-export type Verdict = Answer<'own' | 'no_merge_seen' | 'unsure' | 'split' | 'merged'> & {
+export type Verdict = Answer<'own' | 'no_merge_seen' | 'unsure' | 'split' | 'merged' | 'cut_off'> & {
   /** The code of the ring's worst finding. Absent in earlier releases, and for several rings together. */
   readonly code?: string | undefined;
 };

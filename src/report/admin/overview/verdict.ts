@@ -2,6 +2,7 @@
 
 import { type Finding, found, worstFirst } from '../../findings/finding.ts';
 import type { RingReading } from '../../findings/reading.ts';
+import { isBroken } from '../../findings/row.ts';
 import { nameList, sentences, some } from '../../findings/words.ts';
 import type { GatewayOverview, Knocks, RingOverview, Verdict } from './model.ts';
 
@@ -26,7 +27,7 @@ export function headlineOf(findings: readonly Finding[]): Verdict {
 export function ringVerdict(findings: readonly Finding[], ring: RingReading, knocks: Knocks): Verdict {
   const verdict = headlineOf(findings);
   const { kind } = verdict;
-  if (kind === 'merged') return verdict;
+  if (kind === 'cut_off' || kind === 'merged') return verdict;
   const alarms = some(ring.alarms.length, 'merge alarm still stands', 'merge alarms still stand');
   const text = sentences(
     verdict.text,
@@ -61,6 +62,10 @@ function severalRings(rings: readonly JudgedRing[]): Verdict {
   const names = nameList(worst.map(({ cluster }) => cluster));
   const [part, isOne] = [`${worst.length} of ${rings.length} rings`, worst.length === 1];
   const { head, text } = {
+    cut_off: (isOne ? worst[0]?.verdict : undefined) ?? {
+      head: `Members of ${part} are cut off`,
+      text: `Look at ${names} first.`,
+    },
     merged: (isOne ? worst[0]?.verdict : undefined) ?? {
       head: `${part} have merged with another`,
       text: `Look at ${names} first.`,
@@ -78,7 +83,7 @@ function severalRings(rings: readonly JudgedRing[]): Verdict {
   return {
     kind,
     head,
-    text: sentences(text, kind !== 'merged' && kind !== 'split' && knocksAt(rings)) || 'Nobody knocks.',
+    text: sentences(text, !isBroken(kind) && knocksAt(rings)) || 'Nobody knocks.',
     short: head,
   };
 }

@@ -56,6 +56,7 @@ export const VERDICT_ICONS: Readonly<Record<Verdict['kind'], IconProps>> = {
   own: { shape: 'circle', tone: 'own' },
   no_merge_seen: { shape: 'circle', tone: 'own', line: 'accept' },
   unsure: { shape: 'question' },
+  cut_off: { shape: 'split', tone: 'foreign' },
   split: { shape: 'split', tone: 'foreign' },
   merged: { shape: 'merged', tone: 'foreign' },
 };

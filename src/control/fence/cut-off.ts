@@ -1,0 +1,101 @@
+/** Gives the watch for members that are cut off (identity/cut-off.ts) what one fence knows of its ring. */
+
+import { instanceIds } from '../../core/gossip/gossip.ts';
+import { isLiving } from '../../core/gossip/members.ts';
+import { ringIdOf } from '../../inputs/config/resolve.ts';
+import type { Evidence } from '../adoption/readiness/evidence.ts';
+import { whyUnreadable } from '../adoption/readiness/situation.ts';
+import { isForeigner } from '../adoption/readiness/standing.ts';
+import { CUT_OFF_MS, CutOffWatch, type RingSight } from '../identity/cut-off.ts';
+import type { VetoedJoin } from '../identity/late-joins.ts';
+import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
+import type { FenceAdoption } from './adoption.ts';
+import { examine, gapTo } from './cut-off-questions.ts';
+import type { FenceParts } from './parts.ts';
+
+/** How many of the addresses that a lone app dials are examined. They most likely fail for one reason. */
+const DIALLED_MAX = 4;
+
+export function composeCutOffWatch(
+  fence: FenceParts,
+  adoption: FenceAdoption,
+  vetoed: () => readonly VetoedJoin[],
+): CutOffWatch {
+  /** The member that a fence of the ring was seen to guard at each address, for as long as gossip has it there. */
+  let guarded = new Map<string, string>();
+  return new CutOffWatch({
+    clock: fence.env.clock,
+    examine: (...asked) => examine(fence, adoption, ...asked),
+    refresh: () => void Promise.all([fence.app.refreshView(), adoption.probes.fleet.refresh()]),
+    sight() {
+      const before = guarded;
+      guarded = new Map();
+      for (const { name, address, fence, listed, state } of adoption.evidence.evidence()) {
+        const known = fence?.outcome === 'fence' ? name : before.get(address);
+        if (known !== undefined && state !== 'left' && (listed || known === name)) guarded.set(address, known);
+      }
+      return sightOf(fence, adoption, guarded, vetoed());
+    },
+  });
+}
+
+function sightOf(
+  fence: FenceParts,
+  adoption: FenceAdoption,
+  guarded: ReadonlyMap<string, string>,
+  vetoed: readonly VetoedJoin[],
+): RingSight {
+  const { context, env, inspection } = fence;
+  const { own, admission } = adoption;
+  const situation = adoption.evidence.situation();
+  const { nowMs, tableMs, inspects } = situation;
+  const rows = situation.evidence.filter((row) => !isForeigner(row) && row.port === own.port);
+  const living = new Set(rows.filter(isLiving).map(({ address }) => address));
+  const isAdmitted = (address: string) => context.admission().admits(address);
+  const isBlind = once(() => !inspects || whyUnreadable(situation) !== undefined);
+  const traffic = once(() => context.peers.records(nowMs).filter(({ address }) => !own.has(address)));
+  // A listen fence does not see what its app sends.
+  const passed = fence.config.mode.kind === 'listen' ? 'lastOwnMs' : 'lastSentMs';
+  const passedMs = once(() => traffic().reduce((ms, one) => Math.max(ms, one[passed]), 0));
+  const isLately = (atMs = 0) => atMs > 0 && nowMs - atMs <= CUT_OFF_MS.trouble;
+  const sendsLabel = adoption.identity.labelMode() === 'own';
+
+  const isFailing = ({ address, listed, state, unlabelled, fence: other }: Evidence): boolean => {
+    const stage = other?.outcome === 'fence' && !other.starting ? other.stage : undefined;
+    if (stage !== undefined && gapTo(stage, fence, adoption) !== undefined) return true;
+    if (!listed && !guarded.has(address)) return false;
+    if (sendsLabel && stage !== 'accept' && isLately(unlabelled?.lastMs)) return true;
+    return state === 'suspect' || (tableMs > 0 && !living.has(address));
+  };
+  const dialled = living.size > 0 || isBlind() ? [] : traffic().filter(({ lastSentMs }) => isLately(lastSentMs));
+  const podAt = (address = '') => env.podAt?.(address);
+  const ownPod = podAt(inspection.gossip?.appAddress())?.name;
+  const ownName = instanceIds(inspection.gossip?.app() ?? '').findLast((id) => ownPod && id.includes(ownPod));
+  const nameFor = (pod: string) => ownName?.replace(ownPod as string, () => pod) ?? pod;
+  return {
+    failing: [...rows.filter(isFailing), ...dialled.slice(0, DIALLED_MAX), ...vetoed].map(({ address }) => address),
+    rejections: fence.rejections.rejections(REJECTION_ROWS_MAX),
+    about(address, refusal) {
+      const [pod, isListed] = [podAt(address), admission.namedBy(address) === 'listing'];
+      const hasOtherLabel = refusal?.reason === 'label_foreign' && refusal.direction === 'inbound' && !isListed;
+      const isOtherPod = pod?.rings.includes(ringIdOf(fence.config)) === false;
+      if (own.has(address) || hasOtherLabel || isOtherPod || adoption.evidence.isSpare(address)) return undefined;
+      // Where gossip cannot be read, the only sign of life is that frames pass and the refusals have ended.
+      const hasPassed = (afterMs: number) => passedMs() > (refusal?.lastMs ?? 0) + afterMs;
+      return {
+        ...{ address, refusal, isListed, isAdmitted: isAdmitted(address), guarded: guarded.get(address) },
+        isLiving: isBlind() ? hasPassed(CUT_OFF_MS.trouble) : living.has(address),
+        isAppAlone: isBlind() ? !hasPassed(-CUT_OFF_MS.trouble) : living.size === 0,
+        hasLostJoin: vetoed.some((join) => join.address === address),
+        podName: pod && nameFor(pod.name),
+        areNamedAsPods: ownName !== undefined,
+      };
+    },
+  };
+}
+
+/** Computes a value when it is first needed, which in a healthy ring is never. */
+function once<Value>(compute: () => Value): () => Value {
+  let value: Value | undefined;
+  return () => (value ??= compute());
+}

@@ -1,0 +1,147 @@
+import t from 'tap';
+import { CutOffWatch } from '../../../src/control/identity/cut-off.ts';
+import { type Answers, diagnose, type Refusal, type Suspicion } from '../../../src/control/identity/cut-off-cause.ts';
+import type { RejectionRow } from '../../../src/control/telemetry/recent-rejections.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
+
+const ADDRESS = '10.0.0.8';
+const POD: Suspicion = {
+  ...{ address: ADDRESS, isListed: true, isAdmitted: true, isLiving: false, isAppAlone: false, hasLostJoin: false },
+  ...{ refusal: undefined, guarded: undefined, podName: 'ingester-8', areNamedAsPods: true },
+};
+const BY_DNS = { podName: undefined, areNamedAsPods: false };
+const UNLISTED = { ...BY_DNS, isListed: false, isAdmitted: false };
+const bare = (writer: string | undefined, hasStrangers = false): Answers => ({
+  fence: 'none',
+  reply: 'rebuffs',
+  bare: { writer, hasStrangers, endsAt: 'accept' },
+});
+const refused = (direction: Refusal['direction'], reason: Refusal['reason'], firstMs = 0) => ({
+  refusal: { direction, reason, firstMs, lastMs: 0 },
+});
+const [KNOCK, DIAL] = [refused('inbound', 'label_missing'), refused('outbound', 'peer_not_admitted')];
+const FENCED: Answers = { fence: 'ours', member: 'ingester-8', reply: 'answers' };
+const ABSENT: Answers = { fence: 'none', reply: 'absent' };
+const MUTE: Answers = { fence: 'none', reply: 'rebuffs' };
+const LONE = { ...UNLISTED, ...DIAL, isAppAlone: true };
+
+const CASES: Record<string, readonly [Partial<Suspicion>, Answers, expected?: string]> = {
+  'a pod without a fence': [{}, bare('ingester-8-0a1b2c3d'), 'unfenced proven'],
+  'it refutes its death again and again': [{ isLiving: true }, bare('ingester-8'), 'unfenced proven'],
+  'it has met another ring': [{}, bare('ingester-8', true), 'unfenced likely'],
+  'a member has lost its fence': [{ ...BY_DNS, guarded: '01J' }, bare('01J'), 'unfenced proven'],
+  'only DNS says that it is ours': [{ ...BY_DNS, ...KNOCK }, bare('01J'), 'unfenced likely'],
+  'a foreigner at a listed address': [KNOCK, bare('querier-1')],
+  'the same with its ring, by DNS': [{ ...BY_DNS, ...KNOCK }, bare('01J', true)],
+  "a silent new owner of a member's address": [{ ...BY_DNS, guarded: '01K' }, bare('01J')],
+  'one with a label': [refused('outbound', 'peer_foreign'), MUTE],
+  "one behind another ring's fence": [KNOCK, { fence: 'foreign' }],
+  'a foreigner knocks from within the CIDRs': [{ ...UNLISTED, ...KNOCK, isAdmitted: true }, bare('01J')],
+  'a pod has ended': [KNOCK, ABSENT],
+  'an app exits whenever its join fails': [refused('inbound', 'label_missing', -30_000), ABSENT, 'refused likely'],
+  'a split that no fence has caused': [{}, FENCED],
+  'the fence has come, and the join is lost': [KNOCK, FENCED, 'join_lost proven'],
+  'the app has turned on TLS': [
+    { ...refused('outbound', 'tls_unterminated'), isAppAlone: true },
+    FENCED,
+    'refused proven app',
+  ],
+  'a limit': [refused('inbound', 'shield_push_pull_size'), FENCED, 'refused proven'],
+  'a load balancer': [LONE, { ...MUTE, takesLabel: true }, 'refused proven app'],
+  'one before members without fences': [LONE, { ...bare(undefined), reply: 'answers' }, 'refused likely app'],
+  'the app has got in by another way': [
+    { ...LONE, isAppAlone: false },
+    { ...MUTE, takesLabel: true },
+  ],
+  'a ring of one dials a recycled address': [LONE, bare('querier-1', true)],
+  'the same, and the new owner tells nothing': [LONE, MUTE],
+  'the rules of a dead fence drop gossip': [{ guarded: 'a' }, { fence: 'none', reply: 'hangs' }, 'fence_away likely'],
+  'a node has lost its power': [
+    { guarded: 'a', ...KNOCK },
+    { fence: 'unknown', reply: 'hangs' },
+  ],
+};
+
+t.test('who is to blame', async (t) => {
+  for (const [name, [known, answers, expected]] of Object.entries(CASES)) {
+    const found = diagnose({ ...POD, ...known }, answers, 10_000);
+    t.equal(found && `${found.cause.code} ${found.ours}${found.isApp ? ' app' : ''}`, expected, name);
+  }
+});
+
+function watched(answers: Answers, failing = [ADDRESS]) {
+  const clock = createFakeClock();
+  const world = { answers, failing, known: POD, rejections: [] as RejectionRow[], asked: 0 };
+  const watch = new CutOffWatch({
+    clock,
+    refresh() {},
+    sight: () => ({ ...world, about: (address, refusal) => ({ ...world.known, address, refusal }) }),
+    async examine({ address }) {
+      world.asked++;
+      return address === ADDRESS ? world.answers : ABSENT;
+    },
+  });
+  const after = async (seconds: number) => {
+    for (let passed = 0; passed < seconds; passed += 3) await watch.look().then(() => clock.pass(3_000));
+    return watch
+      .all()
+      .map(({ cause, isProven }) => `${cause.code}${isProven ? ' proven' : ''}`)
+      .join();
+  };
+  const reject = (change: Partial<RejectionRow>) => {
+    const row = { peer: { address: ADDRESS }, kind: 'stream', ...KNOCK.refusal, lastMs: clock.now(), ...change };
+    world.rejections = [row as RejectionRow];
+  };
+  return { world, after, reject };
+}
+
+t.test('from the first trouble to the join', async (t) => {
+  const { world, after } = watched(bare('ingester-8'));
+  t.equal(await after(24), '', 'the seconds before a fence raise nothing');
+  t.equal(await after(12), 'unfenced');
+  t.equal(await after(12), 'unfenced proven');
+  world.answers = { ...world.answers, reply: 'answers' };
+  t.equal(await after(600), 'join_lost proven', 'a lower stage alone does not bring it in');
+  Object.assign(world, { known: { ...POD, isLiving: true }, failing: [] });
+  t.equal(await after(6), '');
+  await after(30);
+  world.asked = 0;
+  await after(600);
+  t.equal(world.asked, 0, 'a healthy ring is asked nothing');
+});
+
+t.test('a proof begins anew with another member, and one lost ping ends no alarm', async (t) => {
+  const { world, after } = watched(bare('ingester-8-00000000'));
+  await after(36);
+  world.answers = bare('ingester-8-11111111');
+  t.equal(await after(24), 'unfenced');
+  world.answers = ABSENT;
+  t.equal(await after(6), 'unfenced');
+  t.equal(await after(6), '');
+});
+
+t.test('a member that the hold keeps in the ring is suspected once', async (t) => {
+  const { world, after } = watched(bare('ingester-8'));
+  world.known = { ...POD, isLiving: true };
+  await after(6);
+  world.failing = [];
+  for (let i = 0; i < 10; i++) t.equal(await after(6), '');
+});
+
+t.test('one refused join is enough, unless it may be forged or was only counted', async (t) => {
+  const outcomes = [{}, { kind: 'packet' }, { wouldRejectAt: 'accept' }, { reason: 'peer_changed' }] as const;
+  for (const [i, change] of outcomes.entries()) {
+    const { after, reject } = watched(MUTE, []);
+    reject(change);
+    t.equal(await after(3_600), i === 0 ? 'refused' : '', JSON.stringify(change));
+  }
+});
+
+t.test('the pods of a lost zone do not delay the alarm', async (t) => {
+  const { after, reject } = watched(
+    bare('ingester-8'),
+    Array.from({ length: 250 }, (_, i) => `10.1.0.${i}`),
+  );
+  reject({});
+  t.equal(await after(36), 'unfenced');
+});
