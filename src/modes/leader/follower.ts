@@ -173,10 +173,16 @@ export class Follower {
           roster: this.#rosters.get(ring.name)?.digest,
         });
     }
-    const waiting = localPods().flatMap(({ pod, plan, why, waits }) => {
+    const waiting = localPods().flatMap(({ pod, plan, why, waits, isPortTaken }) => {
       const reason = plan.fences.length > 0 ? (why ?? waits) : undefined;
       const rings = plan.fences.map(({ cluster }) => cluster);
-      return reason === undefined ? [] : { rings, text: escapeText(`${nameOf(pod)} ${reason}`, WAITING_MAX_BYTES) };
+      return reason === undefined
+        ? []
+        : {
+            rings,
+            text: escapeText(`${nameOf(pod)} ${reason}`, WAITING_MAX_BYTES),
+            ...(isPortTaken && { isPortTaken }),
+          };
     });
     return this.#signed({ node, rings: reported, waiting }, question, token);
   }

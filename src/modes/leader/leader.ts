@@ -304,10 +304,11 @@ export class Leader {
 
   #nodeFacts(node: string, ring: string): NodeFacts {
     const { last, isFresh = false, silence } = this.#answers.get(node) ?? {};
-    const waiting = last?.report.waiting.flatMap(({ rings, text }) => (rings.includes(ring) ? text : [])) ?? [];
+    const waiting = last?.report.waiting.filter(({ rings }) => rings.includes(ring)) ?? [];
     return {
       node: escapeText(node, 253),
-      waiting,
+      waiting: waiting.map(({ text }) => text),
+      portsTaken: waiting.filter(({ isPortTaken }) => isPortTaken).length,
       report: last?.report.rings.find((one) => one.ring === ring),
       isFresh,
       silence,

@@ -110,7 +110,7 @@ export const reportSchema = z.object({
   node: z.string(),
   rings: z.array(reportedRing),
   /** The pods that wait for their fence or for their new settings. `text` is escaped. */
-  waiting: z.array(z.object({ rings: z.array(z.string()), text: z.string() })),
+  waiting: z.array(z.object({ rings: z.array(z.string()), text: z.string(), isPortTaken: z.boolean().optional() })),
   fleetSteps: z.array(fleetStepSchema.extend({ ring: z.string() })).optional(),
 });
 export type NodeReport = z.output<typeof reportSchema>;

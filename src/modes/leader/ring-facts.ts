@@ -15,6 +15,8 @@ export interface NodeFacts {
   readonly report: ReportedRing | undefined;
   /** Its pods of the ring that wait for their fence, and why. Nobody has judged the next step for them. */
   readonly waiting: readonly string[];
+  /** In how many of those another program takes the gossip port. */
+  readonly portsTaken?: number;
   /** Whether its gateway answered the last question. Otherwise `report` is an older one. */
   readonly isFresh: boolean;
   /** Why it has not answered for a while, escaped. */

@@ -77,7 +77,10 @@ export function ringStatusOf(facts: RingFacts): {
   });
   // While no fence knows its stage, as after a power cut of all nodes, the ring is where it was.
   const isKnown = fences.some(({ starting }) => !starting);
-  const stages = isKnown ? [...decision.stages] : (before?.stages ?? []);
+  // But a ring that a mesh has taken as a whole gossips without fences, and a new fence at the former stage would be cut off.
+  const portsTaken = nodes.reduce((sum, node) => sum + (node.portsTaken ?? 0), 0);
+  const isUnfenced = portsTaken > 0 && portsTaken >= facts.pods;
+  const stages = isKnown || isUnfenced ? [...decision.stages] : (before?.stages ?? []);
   const judged = judgeRing(facts, decision, { labelProblem, wentBack });
   const findings = { ...judged.verdict, head: clipped(judged.verdict.head), text: clipped(judged.verdict.text) };
   const [ofKind, isolated] = VERDICTS[findings.kind] ?? UNSURE;

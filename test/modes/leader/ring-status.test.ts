@@ -214,3 +214,11 @@ t.test('a ring with an annotated pod does not advance beside a gateway of an ear
     statusOf([node('n1', { fences: [reportedFence('a', fence)] })], { ofPods }).step?.to;
   t.strictSame([stepOf({}), stepOf({ isRaised: false })], [undefined, 'accept']);
 });
+
+t.test('a ring loses its stage once a mesh has taken the gossip port of all its pods', async (t) => {
+  const before = { ...statusOf([node('n1')]), stages: ['enforce' as const] };
+  const stagesWith = (portsTaken: number) =>
+    statusOf([{ ...node('n1'), report: undefined, waiting: ['a', 'b'], portsTaken }], { before, pods: 2 }).stages;
+  t.strictSame(stagesWith(1), ['enforce']);
+  t.strictSame(stagesWith(2), []);
+});
