@@ -1,5 +1,5 @@
 /** One process guards several pods from outside: its sockets and rules are in their network namespaces, and it has no link itself. */
-import { cpSync, existsSync } from 'node:fs';
+import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { routingCommands } from '../../src/proxy/transparent/kernel/rules.ts';
