@@ -17,7 +17,7 @@ for (const [signal, code] of [
 
 /**
  * Runs `files`, `jobs` at a time, in their order. Prints a line for each, and of one that fails everything but its passed assertions.
- * A comment that begins with `NOTE: ` is printed in any case.
+ * A comment that begins with `NOTE: ` is printed in any case, and one that begins with `PROGRESS: ` at once.
  * Of the files for which `isHeavy` holds, one runs at a time.
  * `timeoutMs` ends a file that hangs; it is no limit on speed. Gives the numbers of assertions, and what was skipped with its reason.
  */
@@ -59,7 +59,8 @@ async function runFile(file, timeoutMs, env) {
     // The last line of a subtest carries its time; its assertions were counted.
     else if (not !== undefined && !/# time=/.test(name)) result.failed++;
     else if (/^\s*ok \d/.test(line) && !/# time=/.test(name)) result.passed++;
-    if (!/^\s*ok \d/.test(line)) result.output.push(line);
+    if (/^\s*# PROGRESS: /.test(line)) console.log(line.replace(/^\s*# PROGRESS:/, ' '));
+    else if (!/^\s*ok \d/.test(line)) result.output.push(line);
   };
   for (const stream of [child.stdout, child.stderr]) createInterface({ input: stream }).on('line', read);
   const timer = setTimeout(() => {

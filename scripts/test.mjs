@@ -27,7 +27,7 @@ const HEAVY = /^test\/(long\/(adoption-|encryption\.)|kubernetes\/rig\/(rings|si
 /** It waits for timers of some twenty minutes: begun first, it runs beside the others. */
 const IDLE = 'test/long/default-timers.test.ts';
 /** What a run takes on two cores, minutes, once Go has built the members. */
-const MINUTES = { short: 8, long: 150, kubernetes: 13, soak: 65, unit: 6 };
+const MINUTES = { short: 8, long: 150, kubernetes: 13, soak: 100, unit: 6 };
 /** Tests that run only when they are asked for. */
 const APART = { long: 'long/', kubernetes: 'kubernetes/rig/', soak: 'soak/' };
 /** After how many minutes a file of real members counts as hanging. A soak may be set to last a day. */

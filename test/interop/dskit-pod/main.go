@@ -2,25 +2,30 @@
 // addresses of a headless Service, and never again. It registers an instance in the ring and keeps its heartbeat. Port 3200 tells what it knows,
 // and has dskit's /memberlist page and the configuration.
 //
-// Usage: [CLUSTER_LABEL=LABEL] [HEARTBEAT=2s] dskit-pod MEMBER INSTANCE ADDRESS SERVICE...
+// With INGESTER_FLAGS it takes dskit's flags for memberlist and the ring from there, and dskit's own lifecycler keeps the instance, as in an
+// ingester. It then leaves the ring at SIGTERM. Otherwise the instance has one token, and the member ends without a goodbye.
+//
+// Usage: [CLUSTER_LABEL=LABEL] [HEARTBEAT=2s | INGESTER_FLAGS=FLAGS] dskit-pod MEMBER INSTANCE ADDRESS SERVICE...
 package main
 
 import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"hash/crc32"
 	"html/template"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/signal"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/go-kit/log"
-	"github.com/grafana/dskit/flagext"
 	"github.com/grafana/dskit/kv/codec"
 	"github.com/grafana/dskit/kv/memberlist"
 	"github.com/grafana/dskit/ring"
@@ -65,7 +70,11 @@ func (r *resolver) Addresses() []string {
 func main() {
 	name, instance, address, seeds := os.Args[1], os.Args[2], os.Args[3], os.Args[4:]
 	var cfg memberlist.KVConfig
-	flagext.DefaultValues(&cfg)
+	var ingester ring.LifecyclerConfig
+	flags := flag.NewFlagSet("INGESTER_FLAGS", flag.ExitOnError)
+	cfg.RegisterFlags(flags)
+	ingester.RegisterFlags(flags, log.NewNopLogger())
+	must(flags.Parse(strings.Fields(os.Getenv("INGESTER_FLAGS"))))
 	cfg.NodeName, cfg.RandomizeNodeName = name, false
 	cfg.AdvertiseAddr = address
 	cfg.ClusterLabel = os.Getenv("CLUSTER_LABEL")
@@ -80,7 +89,12 @@ func main() {
 	must(err)
 	client, err := memberlist.NewClient(kv, ring.GetCodec())
 	must(err)
-	go beat(client, instance, address, logger)
+	if flags.NFlag() > 0 {
+		ingester.ID, ingester.Addr, ingester.Port = instance, address, 9095
+		go runLifecycler(ingester, service, logger)
+	} else {
+		go beat(client, instance, address, logger)
+	}
 	http.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
 		json.NewEncoder(w).Encode(map[string]any{"name": name, "alive": alive(service), "heartbeats": heartbeats(client)})
 	})
@@ -89,6 +103,20 @@ func main() {
 		yaml.NewEncoder(w).Encode(map[string]any{"memberlist": cfg})
 	})
 	must(http.ListenAndServe(":3200", nil))
+}
+
+// runLifecycler ends the process once the instance and the member have left.
+func runLifecycler(cfg ring.LifecyclerConfig, gossip *memberlist.KVInitService, logger log.Logger) {
+	terminated, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	cfg.RingConfig.KVStore.Store, cfg.RingConfig.KVStore.Prefix = "memberlist", ""
+	cfg.RingConfig.KVStore.MemberlistKV = gossip.GetMemberlistKV
+	lifecycler, err := ring.NewLifecycler(cfg, nil, "ingester", ringKey, false, logger, prometheus.NewRegistry())
+	must(err)
+	must(services.StartAndAwaitRunning(context.Background(), lifecycler))
+	<-terminated.Done()
+	must(services.StopAndAwaitTerminated(context.Background(), lifecycler))
+	must(services.StopAndAwaitTerminated(context.Background(), gossip))
+	os.Exit(0)
 }
 
 func beat(client *memberlist.Client, instance, address string, logger log.Logger) {

@@ -5,6 +5,7 @@ name=$HOSTNAME-$(head -c 8 /proc/sys/kernel/random/uuid)
 app=$1
 shift
 exec >>"/logs/$HOSTNAME.log" 2>&1
+[ -z "$GOSSIP_KEY_FILE" ] || GOSSIP_KEY=$(head -n 1 "$GOSSIP_KEY_FILE")
 case $app in
   dskit) exec dskit-pod "$name" "$HOSTNAME" "$POD_IP" "$@" ;;
   serf) exec serf agent -node "$name" -bind "$POD_IP:7946" -rpc-addr 0.0.0.0:7373 $(printf ' -retry-join %s' "$@") -retry-interval 2s -encrypt "$GOSSIP_KEY" ;;

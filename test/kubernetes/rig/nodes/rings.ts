@@ -80,13 +80,11 @@ export interface Placement {
   readonly isProbed?: boolean;
   /** The cluster label that new pods of a dskit ring set themselves. */
   readonly label?: string;
-  /** The key, in base64, with which new pods of a serf ring encrypt. */
-  readonly key?: string;
 }
 
 /** Creates a ring or changes its size. All new pods start at once, and a pod that is one too many ends without a goodbye. */
 export function applyRing(cluster: Cluster, ring: Ring, replicas: number, placement: Placement = {}): Promise<void> {
-  const { joins = ring.name, alsoJoins, isSibling, node, isProbed, label = '', key = '' } = placement;
+  const { joins = ring.name, alsoJoins, isSibling, node, isProbed, label = '' } = placement;
   const { image, ports, foundBy } = APPS[ring.app];
   const port = ports[0].containerPort;
   const metadata = { name: ring.name, namespace: NAMESPACE };
@@ -100,7 +98,6 @@ export function applyRing(cluster: Cluster, ring: Ring, replicas: number, placem
     env: [
       { name: 'POD_IP', valueFrom: { fieldRef: { fieldPath: 'status.podIP' } } },
       { name: 'CLUSTER_LABEL', value: label },
-      { name: 'GOSSIP_KEY', value: key },
     ],
     ports,
     ...(isProbed && { livenessProbe: { tcpSocket: { port }, initialDelaySeconds: 20, periodSeconds: 5 } }),

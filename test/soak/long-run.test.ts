@@ -1,39 +1,43 @@
-/** An hour on real nodes at `enforce`: pods come and go, a stranger knocks, and the page is open. SOAK_MINUTES sets another length. */
+/**
+ * A day of an hour that spares the gateways, so that their memory and counters can be judged: pods come and go at `enforce`, a stranger knocks, and the page
+ * is open. SOAK_MINUTES sets another length, and SEEDS the seed.
+ */
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream';
 import t, { type Test } from 'tap';
-import { type Cluster, NODES, type Pod, sleep, startCluster } from '../kubernetes/rig/nodes/cluster.ts';
+import { drawDay, type Round } from '../days/draw.ts';
+import { Player } from '../days/play.ts';
+import { startWorld } from '../days/world.ts';
+import { type Cluster, NODES, type Pod, sleep } from '../kubernetes/rig/nodes/cluster.ts';
 import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
-import * as rings from '../kubernetes/rig/nodes/rings.ts';
-import { scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
 import { requireNodes, requireTools } from '../lab/tools.ts';
 import { launch, visit } from '../report/page/browser.ts';
 import { countFrames, type Frames, type Usage, usageOf } from './gauges.ts';
 
 const skip = requireNodes() || requireTools(['chromium', 'busybox']);
 const SOAK_MS = 60_000 * Number(process.env['SOAK_MINUTES'] ?? 60);
-const SIZE = 4;
-/** In each round one pod of every ring is replaced. */
-const ROUND_MS = 20_000;
+const SEED = process.env['SEEDS'] ?? randomBytes(3).toString('hex');
+/** More operations than there is time for. They keep the number of pods, and spare the ring whose first pod is watched. */
+const DAY = drawDay(SEED, SOAK_MS / 2_000, ['kill', 'roll', 'recycle', 'label'], ['traces', 'logs', 'sealed']);
+/** The stranger's last connections end, and the fence publishes its counters. */
+const DRAIN_MS = 20_000;
 /** By how much the last quarter's memory may exceed the second quarter's. In the first one, code is still being compiled and tables fill. */
 const MEMORY_GROWTH_MAX = 1.1;
-/** Connections that are open by chance. A leak of one descriptor for each pod would make some 180 in an hour. */
+/** Connections that are open by chance. A leak of one descriptor for each pod would make over 100 in an hour. */
 const DESCRIPTORS_SLACK = 10;
 /** The two counts of the ring's own frames are read one after the other, while gossip goes on. */
 const FRAMES_SLACK = 30;
 
-t.test('a soak on real nodes', { skip }, async (t) => {
-  const cluster = await startCluster(t);
-  await rings.prepareRings(cluster);
-  const version = await gateways.loadVersion(t, cluster);
-  await startRings(cluster, SIZE);
-  await gateways.createNamespace(cluster);
-  await gateways.install(cluster, version, ...gateways.QUICK_CLIMB, 'gateway.stage=auto');
-  await gateways.reachStage(cluster, 'enforce');
+t.test(`a long run, seed ${SEED}`, { skip }, async (t) => {
+  const world = await startWorld(t, [DAY]);
+  const { cluster } = world;
+  const player = new Player(t, world);
+  await player.begin();
 
-  const watched = (await rings.memberPods(cluster)).find(({ name }) => name === 'serf-0') as Pod;
+  const watched = (await cluster.pods('agents', '')).find(({ name }) => name === 'agents-0') as Pod;
   const gateway = (await gatewayPods(cluster)).find(({ node }) => node === watched.node) as Pod;
   const browser = await launch();
   t.teardown(() => browser.close());
@@ -45,20 +49,14 @@ t.test('a soak on real nodes', { skip }, async (t) => {
 
   const rounds: Usage[][] = [];
   for (const endMs = Date.now() + SOAK_MS; Date.now() < endMs && t.passing(); ) {
-    const pause = sleep(ROUND_MS);
-    const replaced = rings.RINGS.map(({ name }) => `${name}-${1 + (rounds.length % (SIZE - 1))}`);
-    await t.test(`round ${rounds.length + 1}`, async (t) => {
-      await scene(t, cluster, { size: SIZE, isQuiet: true }, async () => {
-        await rings.deletePods(cluster, replaced);
-        await gateways.reachStage(cluster, 'enforce');
-        await pause;
-      });
-    });
+    const besideWatched = { kind: 'kill', ring: 'agents', words: [`${1 + (rounds.length % 2)}`, 'pod'] } as const;
+    await player.play([...(DAY[rounds.length] as Round), besideWatched]);
     rounds.push(await Promise.all(NODES.map((node) => usageOf(cluster, node))));
   }
+  await player.end();
   stranger.stdin.end();
   await once(stranger, 'exit');
-  await sleep(ROUND_MS);
+  await sleep(DRAIN_MS);
 
   const after = await readBoth();
   const since = (who: 'fence' | 'kernel', what: keyof Frames) => after[who][what] - before[who][what];

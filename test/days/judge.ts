@@ -1,0 +1,193 @@
+/** What must hold of a fenced ring beside its twin, by the members' own tables. Pure. */
+import type { RingStatus } from '../../src/modes/leader/status.ts';
+import { changesMembers, type Kind, type RingName, type Round } from './draw.ts';
+
+/** What one member knows. */
+export interface Table {
+  readonly pod: string;
+  readonly name: string;
+  readonly alive: readonly string[];
+  /** Of serf: the members that have failed or left. */
+  readonly gone: readonly string[];
+  /** Of dskit: the last heartbeat of each ring instance, in seconds since the epoch. */
+  readonly heartbeats?: Readonly<Record<string, number>>;
+}
+
+export interface Side {
+  /** The names of its pods are this and a number. */
+  readonly name: string;
+  readonly tables: readonly Table[];
+  /** The members that still run, and that another one has declared dead in this round, once for each time. */
+  readonly givenUp: readonly string[];
+}
+
+export interface Sight {
+  readonly fenced: Side;
+  readonly twin: Side;
+  readonly status: Pick<RingStatus, 'verdict' | 'conditions' | 'stage' | 'goal' | 'configured' | 'heldAt'> | undefined;
+  /** A heartbeat from before this second does not show that gossip arrives. */
+  readonly freshFromS: number;
+}
+
+export interface Circumstances {
+  readonly ring: RingName;
+  readonly round: Round;
+  /** Whether what lasts for the round, such as a missing image, has been taken back. */
+  readonly isUndone: boolean;
+  /** Whether the ring began this round at `observe`, or was sent there. */
+  readonly wasOpen: boolean;
+  readonly hasTls: boolean;
+  /** Whether the gateways lack the ring's present key. */
+  readonly lacksKey: boolean;
+}
+
+/** What is not counted as a fault. A run says how often it met each. */
+export const EXCEPTIONS = {
+  powerCut: 'what a power cut leaves behind',
+  neverMet: 'members that never met',
+  beforeFence: 'serf remembers whom a pod met before its fence',
+  briefLoss: 'a member was given up and came back, within a named limit',
+  twinBroken: 'the twin is not whole either',
+} as const;
+
+export interface Judgement {
+  /** Each begins with the promise that is broken: LOST, FOREIGN or VERDICT. */
+  readonly faults: readonly string[];
+  readonly exceptions: readonly string[];
+  readonly isWhole: boolean;
+  /** The loss is an allowed one, the ring says "cut off", and it is not for `auto` to end it. */
+  readonly needsRemedy: boolean;
+}
+
+const GATEWAY_AWAY: readonly Kind[] = ['lose-gateway', 'lose-image', 'lose-api', 'cut-power'];
+
+export function judge(sight: Sight, circumstances: Circumstances): Judgement {
+  const { fenced, twin, status, freshFromS } = sight;
+  const { isUndone, hasTls, wasOpen } = circumstances;
+  const has = (...kinds: readonly Kind[]) => happened(circumstances, kinds);
+  const faults: string[] = [];
+  const exceptions: string[] = [];
+  const gaps = gapsIn(fenced, freshFromS);
+  const isCutOff = status?.verdict === 'CutOff';
+  const isTwinWhole = gapsIn(twin, freshFromS).length === 0;
+
+  if (gaps.length > 0) {
+    if (!isTwinWhole) exceptions.push(EXCEPTIONS.twinBroken);
+    else if (has('restart') && !isCutOff && haveNeverMet(fenced)) exceptions.push(EXCEPTIONS.neverMet);
+    else faults.push(`LOST: ${gaps.join('; ')}`);
+  }
+
+  const { living, remains } = foreignersIn(fenced, freshFromS);
+  const lacksFence = has('lose-image') && hasNewPods(circumstances) && !isUndone;
+  if (living.length + remains.length > 0 && !wasOpen && !lacksFence) {
+    const isSerf = fenced.tables.every(({ heartbeats }) => heartbeats === undefined);
+    if (living.length === 0 && has('cut-power')) exceptions.push(EXCEPTIONS.powerCut);
+    else if (living.length === 0 && isSerf && has(...GATEWAY_AWAY) && hasNewPods(circumstances))
+      exceptions.push(EXCEPTIONS.beforeFence);
+    else faults.push(`FOREIGN: the ring has ${[...living, ...remains].join(', ')}`);
+  }
+
+  if (status?.stage === 'observe' && !wasOpen) faults.push('FOREIGN: the ring is open, and nobody has opened it');
+
+  const isLost = faults.some((fault) => fault.startsWith('LOST'));
+  const fitting = isLost ? ['CutOff'] : fittingVerdicts(sight, circumstances);
+  if (!fitting.includes(status?.verdict ?? ''))
+    faults.push(`VERDICT: it is ${status?.verdict}, and the members' tables say ${fitting.join(' or ')}`);
+  const ready = readyOf(status);
+  if (isCutOff && (ready?.status !== 'False' || ready.reason !== 'CutOff' || !ready.message.includes('cut off')))
+    faults.push(`VERDICT: it is CutOff, but Ready is ${ready?.status} (${ready?.reason}): ${ready?.message}`);
+
+  const isAuto = status?.configured?.stage === 'auto' && status.heldAt === undefined;
+  const stepsDown = isAuto && (status.stage === 'label' || status.stage === 'enforce');
+  const isAllowed = hasTls || (!isUndone && (has('lower') || (has('lose-image') && !stepsDown)));
+  return { faults, exceptions, isWhole: gaps.length === 0, needsRemedy: isLost && isCutOff && isAllowed };
+}
+
+/** A ring that is whole again may have lost a member on the way. Waiting does not change that, so it is judged once, at the round's end. */
+export function judgeGivenUp(
+  { fenced, twin }: Sight,
+  circumstances: Circumstances,
+): Pick<Judgement, 'faults' | 'exceptions'> {
+  if (fenced.givenUp.length === 0 || twin.givenUp.length > 0) return { faults: [], exceptions: [] };
+  // The hold does not know a member that starts meanwhile, and fences that are forced two stages apart cut each other off.
+  const isNamedLimit =
+    circumstances.hasTls ||
+    (happened(circumstances, GATEWAY_AWAY) && hasNewPods(circumstances)) ||
+    circumstances.round.some(
+      ({ kind, ring, words }) =>
+        kind === 'lower' && ring === circumstances.ring && words[0] !== 'label' && words[1] !== 'fleet',
+    );
+  return isNamedLimit
+    ? { faults: [], exceptions: [EXCEPTIONS.briefLoss] }
+    : { faults: [`LOST: ${[...new Set(fenced.givenUp)].join(', ')} ran, and was declared dead`], exceptions: [] };
+}
+
+function fittingVerdicts({ fenced, freshFromS }: Sight, circumstances: Circumstances): readonly string[] {
+  const { hasTls, lacksKey, isUndone } = circumstances;
+  const isBlind =
+    hasTls || lacksKey || fenced.tables.length === 1 || (happened(circumstances, ['lose-image']) && !isUndone);
+  const { living, remains } = foreignersIn(fenced, freshFromS);
+  if (living.length > 0) return ['Merged', 'Unsure'];
+  if (gapsIn(fenced, freshFromS).length > 0) return ['CutOff', 'Split', 'Unsure', 'NoMergeSeen'];
+  if (remains.length > 0 && fenced.tables.some(({ heartbeats }) => heartbeats))
+    return ['Merged', 'Unsure', 'NoMergeSeen'];
+  return ['Isolated', 'NoMergeSeen', ...(isBlind || remains.length > 0 ? ['Unsure'] : [])];
+}
+
+const happened = ({ round, ring }: Circumstances, kinds: readonly Kind[]): boolean =>
+  round.some((one) => kinds.includes(one.kind) && (one.ring ?? ring) === ring);
+
+const hasNewPods = ({ round, ring }: Circumstances): boolean =>
+  round.some((one) => one.ring === ring && changesMembers(one) && one.kind !== 'rotate-key');
+
+export const readyOf = (status: Sight['status']) => status?.conditions.find(({ type }) => type === 'Ready');
+
+/** Empty for a whole ring. */
+export function gapsIn({ tables }: Side, freshFromS: number): readonly string[] {
+  return tables.flatMap(({ pod, alive, heartbeats }) => {
+    const isHeard = (other: Table) => heartbeats === undefined || (heartbeats[other.pod] ?? 0) >= freshFromS;
+    return tables.flatMap((other) => {
+      if (!alive.includes(other.name)) return `${pod} lacks ${other.pod}`;
+      return isHeard(other) ? [] : `${pod} has no fresh heartbeat of ${other.pod}`;
+    });
+  });
+}
+
+/** Whether no member has a trace of those that it lacks. */
+function haveNeverMet({ tables }: Side): boolean {
+  const hasTrace = ({ gone, heartbeats = {} }: Table, other: Table) =>
+    gone.includes(other.name) || other.pod in heartbeats;
+  const apart = tables.flatMap((one) =>
+    tables.filter(({ name }) => !one.alive.includes(name)).map((other) => hasTrace(one, other)),
+  );
+  return apart.length > 0 && !apart.includes(true);
+}
+
+/** `remains` are serf's failed members, and dskit's instances whose heartbeats no longer arrive. */
+export function foreignersIn(
+  { name, tables }: Side,
+  freshFromS: number,
+): Record<'living' | 'remains', readonly string[]> {
+  const foreign = (names: readonly string[]) => [...new Set(names)].filter((one) => !one.startsWith(`${name}-`));
+  const instances = tables.flatMap(({ heartbeats = {} }) => Object.entries(heartbeats));
+  const beating = instances.filter(([, atS]) => atS >= freshFromS).map(([id]) => id);
+  const living = foreign([...tables.flatMap(({ alive }) => alive), ...beating]);
+  const known = foreign([...tables.flatMap(({ gone }) => gone), ...instances.map(([id]) => id)]);
+  return { living, remains: known.filter((one) => !living.includes(one)) };
+}
+
+export interface Remedy {
+  /** The arguments of `ringfence`. */
+  readonly command?: readonly string[];
+  readonly spec?: object;
+  /** Whether the members are to be restarted afterwards. */
+  readonly restarts?: boolean;
+}
+
+/** What a reader of the message would do. Undefined if it names nothing that can be done. */
+export function remedyIn(message: string): Remedy | undefined {
+  if (message.includes('tls.unterminated: pass'))
+    return { spec: { tls: { unterminated: 'pass' } }, restarts: /restart/i.test(message) };
+  const command = /"ringfence ((?:stage|rejoin) [^"]+)"/.exec(message)?.[1];
+  return command === undefined ? undefined : { command: command.split(' ') };
+}

@@ -1,0 +1,22 @@
+/** Ordinary days on real nodes. SEEDS names the seeds, by default four new ones, and OPERATIONS the length of a day. DAY replays printed operations. */
+import { randomBytes } from 'node:crypto';
+import t from 'tap';
+import { type Day, drawDay, readDay } from '../days/draw.ts';
+import { playDay } from '../days/play.ts';
+import { startWorld } from '../days/world.ts';
+import { requireNodes } from '../lab/tools.ts';
+
+const { DAY, SEEDS, OPERATIONS = '25' } = process.env;
+if (!/^[1-9]\d{0,3}$/.test(OPERATIONS)) throw new Error(`OPERATIONS is "${OPERATIONS}", and must be from 1 to 9999`);
+const seeds = SEEDS?.match(/[^\s,]+/g) ?? Array.from({ length: 4 }, () => randomBytes(3).toString('hex'));
+const days = new Map<string, Day>(
+  DAY === undefined
+    ? seeds.map((seed) => [`seed ${seed}`, drawDay(seed, Number(OPERATIONS))])
+    : [['replay', readDay(DAY)]],
+);
+
+t.test('ordinary days', { skip: requireNodes() }, async (t) => {
+  t.comment(`PROGRESS: the nodes start, for ${[...days.keys()].join(', ')}`);
+  const world = await startWorld(t, [...days.values()]);
+  for (const [name, day] of days) await t.test(name, (t) => playDay(t, world, day));
+});
