@@ -33,7 +33,7 @@ interface AutoOptions {
   /** False while the stage is changing or not known. */
   mayLook(): boolean;
   isLed(): boolean;
-  commandInstead(to: Stage): string | undefined;
+  whyNotAlone(to: Stage): string | undefined;
   bounds(): StageBounds;
   step(stage: Stage): Step;
   advance(to: Stage): Promise<StageAnswer>;
@@ -103,11 +103,8 @@ export function createAuto(options: AutoOptions): Auto {
     if (step.readiness !== 'safe') return { key: keyOf(step), text: waitText(step) };
     if (options.isLed())
       return { key: `${to} led`, text: `${to}: safe here; the whole ring advances once it is safe on every node` };
-    const command = isUp ? options.commandInstead(to) : undefined;
-    if (command !== undefined) {
-      const text = `${to}: safe, but the ring has merged, so its fences must advance together: run ${command}`;
-      return { key: `${to} merged`, text };
-    }
+    const why = isUp ? options.whyNotAlone(to) : undefined;
+    if (why !== undefined) return { key: why, text: `${to}: safe, but ${why}` };
     if (before?.to !== to) factor = 1 + options.random() / 2;
     safe = settle(before, to, nowMs);
     waitMs = Math.round(options.settleMs() * factor);

@@ -146,21 +146,24 @@ export function refusalOf(
 }
 
 /**
- * Whether the fence would be the first of a merged ring to enter `to`, and leave other members behind. Foreigners accuse the members that they no longer
- * reach, and a fence that stayed behind would let that into the ring. Once another fence is at `to`, to wait would only prolong that. A ring's only member
- * waits too, if the step would part two releases.
+ * Why a fence must not be the first of a merged ring to enter `to` by itself, and what a person can do. `command` takes the step with the whole ring.
+ * Foreigners accuse the members that they no longer reach, and a fence that stayed behind would let that into the ring. Once another fence is at `to`, to
+ * wait would only prolong that.
  */
-export function wouldStepAlone(
+export function whyNotAlone(
   to: Stage,
   { evidence }: Pick<Situation, 'evidence'>,
-  isUnasked: (foreignAddress: string) => boolean = () => false,
-): boolean {
+  { quarantine, command }: { readonly quarantine: boolean; readonly command: string },
+): string | undefined {
   const foreigners = foreignAddressesIn(evidence);
   const ours = evidence.filter((row) => isLiving(row) && !isForeigner(row));
   const isAnyThere = ours.some(
     ({ fence }) => fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] >= STAGE_INDEX[to],
   );
-  return !isAnyThere && ((ours.length > 0 && foreigners.length > 0) || wouldPartReleases(to, foreigners, isUnasked));
+  if (isAnyThere || foreigners.length === 0) return undefined;
+  if (wouldPartReleases(to, foreigners, quarantine))
+    return `the ring gossips with another release, perhaps on purpose. For one ring, give both the same cluster (on pods, the annotation ringfence.dev/cluster). For two, set quarantine: true in both, run ${command}, and take the same step in the other ring`;
+  return ours.length > 0 ? `the ring has merged, so its fences must advance together: run ${command}` : undefined;
 }
 
 /** The addresses of the living members that a step cuts off without any objection, because they are another ring's. */
@@ -168,16 +171,9 @@ export function foreignAddressesIn(evidence: Situation['evidence']): readonly st
   return evidence.filter((row) => isLiving(row) && isForeigner(row)).map(({ address }) => address);
 }
 
-/**
- * The table of known apps makes a ring of each release. People may have joined two releases on purpose, so neither `auto` nor the elected gateway parts
- * them. `isUnasked` says that the table has made this ring or the foreigner's.
- */
-export function wouldPartReleases(
-  to: Stage | undefined,
-  foreigners: readonly string[],
-  isUnasked: (foreigner: string) => boolean,
-): boolean {
-  return to === 'accept' && foreigners.some(isUnasked);
+/** People may have joined two releases on purpose, as in a migration between charts. So neither `auto` nor the elected gateway parts them until a person has decided. */
+export function wouldPartReleases(to: Stage | undefined, foreigners: readonly string[], isDecided: boolean): boolean {
+  return to === 'accept' && foreigners.length > 0 && !isDecided;
 }
 
 const NOT_SAFE = { safe: 'safe', unsafe: 'not safe', unknown: 'not known to be safe' } as const;

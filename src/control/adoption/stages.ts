@@ -50,8 +50,8 @@ export interface StageMachineOptions {
   isAlone?(): boolean;
   /** Whether the elected gateway takes the steps of auto. Default: never. */
   isLed?(): boolean;
-  /** The command that takes the step with the whole ring, if auto must not take it alone. Default: it may. */
-  commandInstead?(to: Stage): string | undefined;
+  /** Why auto must leave a safe step to a person. Default: it may. */
+  whyNotAlone?(to: Stage): string | undefined;
   /** Asks the other members' fences again, because one of them may just have stepped the other way. Ends within a bounded time. */
   refresh(): Promise<void>;
   /** Resolves when every thread decides by `stage`. */
@@ -184,7 +184,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     },
     mayLook: () => !busy && !waitsForPeers(),
     isLed: () => options.isLed?.() ?? false,
-    commandInstead: (to) => options.commandInstead?.(to),
+    whyNotAlone: (to) => options.whyNotAlone?.(to),
     bounds: options.bounds,
     step: options.step,
     advance: (to) => request({ stage: to, force: false, origin: 'auto', by: 'auto' }),

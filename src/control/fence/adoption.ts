@@ -12,7 +12,7 @@ import type { UnclearPeer } from '../../proxy/contract.ts';
 import { namesOthers } from '../adoption/readiness/alone.ts';
 import { autoWaitMs } from '../adoption/readiness/fully-fenced.ts';
 import type { MarksReport } from '../adoption/readiness/situation.ts';
-import { type StageOrigin, stageAbove, wouldStepAlone } from '../adoption/stage-guard.ts';
+import { type StageOrigin, stageAbove, whyNotAlone } from '../adoption/stage-guard.ts';
 import { changeText, createStageMachine, type OwnedStageMachine } from '../adoption/stages.ts';
 import { createStarter, type Starter } from '../adoption/starter.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
@@ -212,14 +212,11 @@ function createMachine(fence: FenceParts, evidence: FenceEvidence, fleet: Fleet)
     step: (to) => evidence.step(to),
     isAlone: () => evidence.situation().alone,
     isLed: () => fence.ring.leader.decides(fence.config.ownStage),
-    commandInstead: (to) =>
-      wouldStepAlone(
-        to,
-        evidence.situation(),
-        (address) => fence.env.isUnasked?.(fence.config.cluster, address) ?? false,
-      )
-        ? `ringfence stage ${to} --fleet --ring ${shellWord(ringIdOf(fence.config))}`
-        : undefined,
+    whyNotAlone: (to) =>
+      whyNotAlone(to, evidence.situation(), {
+        quarantine: fence.config.quarantine,
+        command: `ringfence stage ${to} --fleet --ring ${shellWord(ringIdOf(fence.config))}`,
+      }),
     async refresh() {
       await fleet.refresh();
       evidence.renew();

@@ -62,8 +62,6 @@ export interface FenceEnv {
   readonly podAt?: GatewayState['podAt'];
   /** The pods of all rings but `cluster`, according to the API server. The same array until they change. */
   readonly podsOfOtherRings?: (cluster: string) => readonly OtherPod[];
-  /** Whether only the table of known apps has found the ring `cluster`, or the pod at `address`. */
-  readonly isUnasked?: (cluster: string, address: string) => boolean;
   /** Whether the app was gossiping before the fence started. By default the app is taken to be new. */
   readonly foundRunning?: boolean;
   /** The app's former fences that an operator had taken down, by ring. */

@@ -15,7 +15,6 @@ import { doubtOf, nameOf } from './survey.ts';
 
 interface IndexedPod {
   readonly pod: Pick<Pod, 'namespace' | 'name' | 'addresses' | 'labels' | 'finished'>;
-  readonly origin?: { readonly app?: unknown };
   /** As in PodPlan. */
   readonly rings: readonly Pick<Membership, 'cluster'>[] | undefined;
 }
@@ -28,8 +27,6 @@ export interface PodIndex {
   readonly podAt: GatewayState['podAt'];
   /** Whether a pod of a ring has the address. */
   isPod(address: string): boolean;
-  /** Whether only the table of known apps has found the ring `cluster`, or the pod at `address`. */
-  isUnasked(cluster: string, address: string): boolean;
   readonly podsOfOtherRings: OtherRings['podsOf'];
   readonly history: Pick<OtherRings, 'remember' | 'previous'>;
   /** Whether `take` was called. */
@@ -41,7 +38,6 @@ export interface PodIndex {
 export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
   let owners: ReadonlyMap<string, readonly IndexedPod[]> = new Map();
   let doubts: ReadonlyMap<string, string> = new Map();
-  let rings: ReadonlyMap<string, readonly IndexedPod[]> = new Map();
   let isKnown = false;
   const otherRings = createOtherRings();
   return {
@@ -55,7 +51,7 @@ export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
         slices,
       );
       const before = doubts;
-      rings = groupBy(living, (member) => (member.rings ?? []).map(({ cluster }) => cluster));
+      const rings = groupBy(living, (member) => (member.rings ?? []).map(({ cluster }) => cluster));
       doubts = new Map(
         [...rings].flatMap(([cluster, ours]) => {
           const doubt = doubtOf(ours.map(({ pod }) => pod));
@@ -82,8 +78,6 @@ export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
     history: otherRings,
     isKnown: () => isKnown,
     isPod: (address) => owners.has(address),
-    isUnasked: (cluster, address) =>
-      [rings.get(cluster), owners.get(address)].some((pods) => pods?.some(({ origin }) => origin?.app !== undefined)),
     doubts: () => doubts,
   };
 }

@@ -315,6 +315,7 @@ function reportOf(
       .slice(0, LISTED_MAX.foreigners)
       .map(({ member }) => escapeText(member.name)),
     foreignAddresses: [...foreign].slice(0, LISTED_MAX.outsiders),
+    hasQuarantine: ring.fences.every(({ config }) => config.quarantine),
     outsiders: outsiders.slice(0, LISTED_MAX.outsiders).map(({ member }) => member.address),
     unadmitted: knowsMembers ? unadmitted.slice(0, LISTED_MAX.outsiders) : undefined,
     next: next && {

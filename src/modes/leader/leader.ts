@@ -34,7 +34,6 @@ import {
   namingsOf,
   selectedAddresses,
   siblingNodesOf,
-  unaskedAddresses,
   writtenStagesOf,
 } from './ring-objects.ts';
 import { differs, idleStatusOf, ringStatusOf } from './ring-status.ts';
@@ -81,7 +80,6 @@ export interface LeaderOptions {
 
 /** What one round finds out once for all rings. */
 interface ClusterFacts {
-  readonly unasked: ReadonlySet<string>;
   readonly selected: ReadonlySet<string>;
   readonly usersOf: ReturnType<typeof labelUsers>;
   readonly gatewayProblems: readonly Finding[];
@@ -179,7 +177,6 @@ export class Leader {
     if (members === undefined) return;
     const rings = listRings(members, all);
     const cluster = {
-      unasked: unaskedAddresses(members),
       selected: selectedAddresses(members),
       usersOf: labelUsers(all),
       gatewayProblems: this.#options.gatewayProblems(),
@@ -212,11 +209,7 @@ export class Leader {
     }
   }
 
-  async #tend(
-    ring: ListedRing,
-    { unasked, selected, usersOf, gatewayProblems }: ClusterFacts,
-    memory: Memory,
-  ): Promise<void> {
+  async #tend(ring: ListedRing, { selected, usersOf, gatewayProblems }: ClusterFacts, memory: Memory): Promise<void> {
     const { api } = this.#options;
     const settings = this.#options.settings();
     const made = () =>
@@ -253,9 +246,6 @@ export class Leader {
       ofPods: writtenStagesOf(ring),
       gatewayProblems: gatewayProblems.toSorted((a, b) => isHere(b) - isHere(a)).slice(0, GATEWAY_PROBLEMS_MAX),
       hasOptedOut: ring.pods.every(hasOptedOut),
-      hasUnaskedPods:
-        ring.pods.some(({ origin }) => origin?.app !== undefined) ||
-        reports.some(({ outsiders }) => outsiders.some((address) => unasked.has(address))),
       settling: memory.settling,
     });
     memory.settling = settling;

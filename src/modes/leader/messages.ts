@@ -82,6 +82,8 @@ const reportedRing = z.object({
   foreigners: z.array(z.string()),
   /** As `foreignAddressesIn` gives them, so also of members that quarantine would strip. Earlier releases leave it out. */
   foreignAddresses: z.array(z.string()).optional(),
+  /** Whether `quarantine: true` is written for all of its fences. Earlier releases leave it out. */
+  hasQuarantine: z.boolean().optional(),
   /** Addresses of living members that are not pods of the ring. */
   outsiders: z.array(z.string()),
   /** Addresses of living members that no admission rule names. Left out while no fence knows the members. */

@@ -41,8 +41,6 @@ export interface RingFacts {
   readonly gatewayProblems?: readonly Finding[];
   /** Whether none of its pods wants a gateway's fence. */
   readonly hasOptedOut?: boolean;
-  /** Whether pods that only the table of known apps has found are in it, or gossip with it. */
-  readonly hasUnaskedPods?: boolean;
   /** The accepted spec, as it was written and as it was read. */
   readonly written: RingStatus['settings'];
   readonly spec: RingSpec;

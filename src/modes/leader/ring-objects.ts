@@ -76,12 +76,7 @@ export function writtenStagesOf({ ring, pods, siblings }: ListedRing): RingFacts
   );
 }
 
-/** The addresses of the pods that only the table of known apps has found. */
-export function unaskedAddresses(pods: readonly KnownMember[]): ReadonlySet<string> {
-  return new Set(pods.flatMap(({ pod, origin }) => (origin?.app === undefined ? [] : pod.addresses)));
-}
-
-/** The addresses of the other pods. */
+/** The addresses of the pods that people have put into a ring, unlike those that only the table of known apps has found. */
 export function selectedAddresses(pods: readonly KnownMember[]): ReadonlySet<string> {
   return new Set(
     pods.flatMap(({ pod, origin, rings }) => (origin?.app === undefined && rings?.length ? pod.addresses : [])),

@@ -45,11 +45,7 @@ export function ringStatusOf(facts: RingFacts): {
   const reports = nodes.flatMap(({ report }) => report ?? []);
   const fences = reports.flatMap((report) => report.fences);
   const settings = digestOf(written);
-  const waiting = [
-    ...nodes.flatMap((node) => node.waiting),
-    ...unaskedSplit(facts, reports),
-    ...unreportedAnnotations(facts, fences),
-  ];
+  const waiting = [...nodes.flatMap((node) => node.waiting), ...unreportedAnnotations(facts, fences)];
   const isComplete =
     waiting.length === 0 &&
     nodes.every(({ isFresh, report }) => isFresh && (report?.settings ?? settings) === settings);
@@ -63,6 +59,7 @@ export function ringStatusOf(facts: RingFacts): {
   });
   const { labelProblem } = labels.status;
   const wentBack = wayBack(facts);
+  const undecided = undecidedParting(facts, reports);
   const decision = decideStep({
     backTo: wentBack?.isUnderWay ? BACK_STAGE : undefined,
     nowMs,
@@ -71,7 +68,7 @@ export function ringStatusOf(facts: RingFacts): {
     fences: wentBack ? fences.map((fence) => ({ ...fence, ownStage: pinnedStage(fence) })) : fences,
     otherStages,
     // What the fences found safe under other labels does not count.
-    isComplete: isComplete && labels.isInForce && labels.status.secondLabel === undefined,
+    isComplete: isComplete && labels.isInForce && labels.status.secondLabel === undefined && undecided.length === 0,
     before,
     settling: facts.settling,
   });
@@ -85,7 +82,7 @@ export function ringStatusOf(facts: RingFacts): {
   const findings = { ...judged.verdict, head: clipped(judged.verdict.head), text: clipped(judged.verdict.text) };
   const [ofKind, isolated] = VERDICTS[findings.kind] ?? UNSURE;
   const verdict = rowOf(findings).object?.reason ?? ofKind;
-  const next = nextOf(decision, reports, [silenceOf(nodes) ?? [], waiting].flat());
+  const next = nextOf(decision, reports, [silenceOf(nodes) ?? [], waiting, undecided].flat());
   const message = sentences(`${findings.head}.`, findings.text);
   const isolation = { type: 'Isolated', status: isolated, reason: verdict, message };
   const problems = (facts.gatewayProblems ?? []).map(({ text }) => clipped(text));
@@ -121,7 +118,14 @@ export function ringStatusOf(facts: RingFacts): {
   };
   const released = findings.code === undefined && withoutFigures(findings.text);
   const [{ highestOther }, hasAlarms] = [decision, reports.some((report) => report.hasAlarms)];
-  const gist = digestOf([judged.findings.map(keyOf), released, next?.objections, waiting[0], hasAlarms, highestOther]);
+  const gist = digestOf([
+    judged.findings.map(keyOf),
+    released,
+    next?.objections,
+    waiting[0] ?? undecided[0],
+    hasAlarms,
+    highestOther,
+  ]);
   return { status, gist, settling: decision.settling, isRelabelling: isComplete && !labels.isInForce };
 }
 
@@ -140,16 +144,14 @@ function foreignersOf({ foreigners, foreignAddresses, outsiders, unadmitted }: R
   return [...foreigners, ...(foreignAddresses ?? outsiders.filter((address) => !unadmitted?.includes(address)))];
 }
 
-/** A stage in the spec is a person's decision to part two releases. */
-function unaskedSplit(
-  { hasUnaskedPods = false, spec }: RingFacts,
-  reports: readonly ReportedRing[],
-): readonly string[] {
+/** Two releases are parted only by a person's decision: a stage in the spec, or a written `quarantine: true`. */
+function undecidedParting({ spec }: RingFacts, reports: readonly ReportedRing[]): readonly string[] {
   const to = stageAbove(highestOf(reports.flatMap(({ fences }) => fences.map(({ stage }) => stage))) ?? 'observe');
-  if (spec.stage !== undefined || !wouldPartReleases(to, reports.flatMap(foreignersOf), () => hasUnaskedPods))
-    return [];
+  const hasQuarantine = reports.every((report) => report.hasQuarantine ?? spec.quarantine);
+  const isDecided = hasQuarantine || (spec.stage !== undefined && spec.stage !== 'auto');
+  if (!wouldPartReleases(to, reports.flatMap(foreignersOf), isDecided)) return [];
   return [
-    'It gossips with another release, perhaps on purpose: give the pods of both one ringfence.dev/cluster, or split them by a stage in this spec',
+    'It gossips with another release, perhaps on purpose. For one ring, give the pods of both one ringfence.dev/cluster. For two, write stage: enforce in the specs of both',
   ];
 }
 

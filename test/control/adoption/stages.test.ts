@@ -414,7 +414,9 @@ t.test('a hold is stored with the stage, and outranks auto and the leader after 
 
 t.test('auto leaves the step of a merged ring to a command, and goes on once the merge is over', async (t) => {
   let isMerged = true;
-  const { clock, machine } = autoAt('observe', { commandInstead: (to) => (isMerged ? `go to ${to}` : undefined) });
+  const { clock, machine } = autoAt('observe', {
+    whyNotAlone: (to) => (isMerged ? `the ring has merged: run go to ${to}` : undefined),
+  });
   await clock.pass(3_600_000);
   t.equal(machine.stage(), 'observe');
   matches(t, machine.waitsFor(), /^accept: safe, but the ring has merged.*: run go to accept$/);

@@ -47,21 +47,3 @@ t.test('a ring that may be several is said once', async (t) => {
   matches(t, lines, [/^the ring one may be several rings under one name: its members are of several apps/]);
   t.equal(lines.length, 1);
 });
-
-t.test('a ring or a pod is unasked if only the table of known apps has found it', async (t) => {
-  const podIndex = createPodIndex({ warn() {} });
-  const at = (address: string) => ({
-    namespace: 'n',
-    name: address,
-    addresses: [address],
-    labels: {},
-    finished: false,
-  });
-  podIndex.take([
-    { pod: at('10.0.0.1'), rings: [{ cluster: 'labelled' }] },
-    { pod: at('10.0.0.2'), rings: [{ cluster: 'known' }], origin: { app: {} } },
-  ]);
-  t.equal(podIndex.isUnasked('labelled', '10.0.0.2'), true);
-  t.equal(podIndex.isUnasked('known', '10.0.0.1'), true);
-  t.equal(podIndex.isUnasked('labelled', '10.0.0.1'), false);
-});

@@ -160,26 +160,20 @@ t.test('merges, their ends and steps are Events, once each', async (t) => {
   );
 });
 
-t.test(
-  'a ring that only the table found stops at its configured stage, and splits no releases by itself',
-  async (t) => {
-    const fence = { ...reportedFence('a'), auto: true, settleMs: 0 };
-    const on = (change: Partial<ReportedRing> = {}) => [{ ...node('n1'), report: reportedRing([fence], change) }];
-    matches(t, statusOf(on(), { hasUnaskedPods: true, ofPods: [{ stage: 'label', source: 'gateway.stage' }] }), {
-      goal: 'label',
-      step: { to: 'accept' },
-    });
-    const merged = { verdict: MERGED, foreigners: ['b'] };
-    const ofPods = [{ stage: 'auto', source: 'gateway.stage' }] as const;
-    matches(t, statusOf(on(merged), { ofPods }), { step: { to: 'accept' } });
-    const waiting = statusOf(on(merged), { ofPods, hasUnaskedPods: true });
-    t.equal(waiting.step, undefined);
-    matches(t, waiting.next?.against, [/^It gossips with another release, perhaps on purpose/]);
-    matches(t, statusOf(on({ ...merged, ...ACCEPTING }), { hasUnaskedPods: true, ...ACCEPT }), {
-      step: { to: 'accept' },
-    });
-  },
-);
+t.test('only a stage in the spec or a written quarantine parts two living releases', async (t) => {
+  const fence = { ...reportedFence('a'), auto: true, settleMs: 0 };
+  const on = (change: Partial<ReportedRing> = {}) => [{ ...node('n1'), report: reportedRing([fence], change) }];
+  const merged = { verdict: MERGED, foreigners: ['b'] };
+  const ofPods = [{ stage: 'auto', source: 'gateway.stage' }] as const;
+  const waiting = statusOf(on(merged), { ofPods });
+  t.equal(waiting.step, undefined);
+  matches(t, waiting.next?.against, [/^It gossips with another release.* For one ring, .* For two, .* of both$/]);
+  t.equal(statusOf(on(merged), { ofPods, spec: { stage: 'auto' } }).step, undefined, 'auto in a spec decides nothing');
+  t.equal(statusOf(on(merged), { ofPods: [{ stage: 'label', source: 'gateway.stage' }] }).step, undefined);
+  t.equal(statusOf(on({ ...merged, ...ACCEPTING }), ACCEPT).step?.to, 'accept');
+  t.equal(statusOf(on({ ...merged, hasQuarantine: true }), { ofPods }).step?.to, 'accept');
+  t.equal(statusOf(on({ verdict: MERGED }), { ofPods }).step?.to, 'accept', 'leaked instances alone are healed');
+});
 
 t.test('a fence in front of a port on which nothing listens is not counted', async (t) => {
   const report = reportedRing([reportedFence('a'), { ...reportedFence('b'), isUnused: true }]);

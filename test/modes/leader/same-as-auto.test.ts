@@ -2,7 +2,7 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from 'tap';
-import { wouldStepAlone } from '../../../src/control/adoption/stage-guard.ts';
+import { whyNotAlone } from '../../../src/control/adoption/stage-guard.ts';
 import { composeEvidence } from '../../../src/control/fence/evidence.ts';
 import type { FenceState } from '../../../src/control/fence/state.ts';
 import { trackOtherPods } from '../../../src/core/gossip/merge/other-pods.ts';
@@ -25,12 +25,12 @@ const [OURS, THEIRS] = ['10.0.0.1', '10.0.1.1'];
 const SETTLE_MS = 60_000;
 
 /** Gives a function that is one round of a leader whose only node sends `report`. */
-function startLeader(hasUnaskedPods = true) {
+function startLeader() {
   let last: ReturnType<typeof ringStatusOf> | undefined;
   return (nowMs: number, report: ReportedRing) => {
     const { ring } = report;
     last = ringStatusOf({
-      ...{ nowMs, ring, installation: 'a', generation: 1, app: 'consul', pods: 1, hasUnaskedPods },
+      ...{ nowMs, ring, installation: 'a', generation: 1, app: 'consul', pods: 1 },
       ...{ written: undefined, spec: {}, refusal: undefined, before: last?.status, settling: last?.settling },
       ofPods: [{ stage: 'auto', source: 'gateway.stage' }],
       nodes: [{ node: 'n1', report, waiting: [], isFresh: true, silence: undefined }],
@@ -52,8 +52,8 @@ async function reportOf(fence: FenceState): Promise<ReportedRing> {
 }
 
 /** Two releases gossip together at observe for two minutes. `hasFence`: the other release's fence names its member. */
-async function joinedReleases({ hasFence, isUnasked }: { readonly hasFence: boolean; readonly isUnasked: boolean }) {
-  const [config, dns] = [configOf({ stage: 'auto' }), [OURS]];
+async function joinedReleases({ hasFence, quarantine }: { readonly hasFence: boolean; readonly quarantine: boolean }) {
+  const [config, dns] = [configOf({ stage: 'auto', ...(quarantine && { quarantine }) }), [OURS]];
   const index = createPodIndex({ warn() {} });
   const podOf = (name: string, address: string, cluster: string) => ({
     pod: { namespace: 'default', name, addresses: [address], labels: {}, finished: false },
@@ -90,7 +90,7 @@ async function joinedReleases({ hasFence, isUnasked }: { readonly hasFence: bool
   const machine = { stage: () => 'observe' as const, auto: () => true };
   const { fence } = fenceState({ config, context, inspection: { gossip }, adoption: { evidence, machine } });
   gossip.message(appFrame(), ping('', 'prod-0'));
-  const lead = startLeader(isUnasked);
+  const lead = startLeader();
   let leaderWaits = true;
   for (; atMs < START_MS + 120_000; atMs += 5_000) {
     const rows = [row('prod-0', 'alive', OURS), row('dr-0', 'alive', THEIRS)];
@@ -98,14 +98,17 @@ async function joinedReleases({ hasFence, isUnasked }: { readonly hasFence: bool
     if (hasFence) gossip.foreigners.guarded('dr-0', THEIRS, Buffer.from('dr'), atMs);
     leaderWaits &&= lead(atMs, await reportOf(fence)).step === undefined;
   }
-  return { leaderWaits, autoWaits: wouldStepAlone('accept', evidence.situation(), () => isUnasked) };
+  return {
+    leaderWaits,
+    autoWaits: whyNotAlone('accept', evidence.situation(), { quarantine, command: '' }) !== undefined,
+  };
 }
 
 for (const hasFence of [true, false]) {
-  t.test(`neither parts two releases of a known app, ${hasFence ? 'both' : 'only one'} with fences`, async (t) => {
-    t.strictSame(await joinedReleases({ hasFence, isUnasked: true }), { leaderWaits: true, autoWaits: true });
-    const selected = await joinedReleases({ hasFence, isUnasked: false });
-    t.strictSame(selected, { leaderWaits: false, autoWaits: false }, 'rings that people have selected are parted');
+  t.test(`neither parts two releases, ${hasFence ? 'both' : 'only one'} with fences`, async (t) => {
+    t.strictSame(await joinedReleases({ hasFence, quarantine: false }), { leaderWaits: true, autoWaits: true });
+    const decided = await joinedReleases({ hasFence, quarantine: true });
+    t.strictSame(decided, { leaderWaits: false, autoWaits: false }, 'a written quarantine parts them');
   });
 }
 

@@ -101,7 +101,6 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       isPod: podIndex.isPod,
       podAt: podIndex.podAt,
       podsOfOtherRings: podIndex.podsOfOtherRings,
-      isUnasked: podIndex.isUnasked,
       adminPort: config.admin.address.port,
       writeToken: token,
       onStarted: (fence) => coordination?.follower.takeSteps([{ name: fence.config.cluster, fences: [fence] }]),
