@@ -8,6 +8,7 @@ import { lstat, open, rename, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import type { Clock } from '../../base/process/clock.ts';
 import { NAME_MAX_CHARS } from '../../core/gossip/gossip.ts';
+import { type IndirectJoin, JOIN_MEMBERS_MAX, JOINS_MAX } from '../../core/gossip/indirect-joins.ts';
 import { canonicalAddress } from '../../core/policy/admission.ts';
 import type { LearnedLabel } from '../../core/policy/learned-label.ts';
 import { LABEL_MODES, STAGES, type Stage } from '../../core/policy/stage.ts';
@@ -240,10 +241,10 @@ function whyNotWritten(error: unknown): string {
 }
 
 /**
- * The file is JSON; version 1 has no `ring`. Times in ms are since the epoch. `heldFrom` and `app` are optional, and releases that do not know them skip them.
+ * The file is JSON; version 1 has no `ring`. Times in ms are since the epoch. `heldFrom`, `app` and `joins` are optional, and releases that do not know them skip them.
  * Such a release would cut off an app whose label was learned. So it finds `observe` in `stage` then, and the real stage is in `app`.
  *
- *   {version: 2, fences: {NAME: {stage, heldFrom, label (hex), at, app: {label (hex), wire, takesAny, stage}, ring: {transport, addresses: [{address, atMs, ownMs, sharedMs, members: [{name, port}]}]}}}}
+ *   {version: 2, fences: {NAME: {stage, heldFrom, label (hex), at, app: {label (hex), wire, takesAny, stage}, ring: {transport, joins: [{address, direction, hasLabel, members: [{name, address}]}], addresses: [{address, atMs, ownMs, sharedMs, members: [{name, port}]}]}}}}
  */
 const VERSION = 2;
 
@@ -266,6 +267,7 @@ export interface RingMemory {
   readonly addresses: readonly Remembered[];
   /** What the fence has learned from its app. */
   readonly app?: LearnedLabel;
+  readonly joins?: readonly IndirectJoin[];
 }
 
 export const NO_RING: RingMemory = { transport: undefined, addresses: [] };
@@ -312,13 +314,13 @@ function parseState(bytes: Uint8Array): { readonly entries: Entries; readonly fa
 }
 
 function formatState(entries: Entries): string {
-  const rings = [...entries.values()].filter(({ ring }) => ring.addresses.length > 0).length;
+  const rings = [...entries.values()].filter(({ ring }) => ring.addresses.length > 0 || ring.joins).length;
   const fences = Array.from(entries, ([name, { ring, ...entry }]): [string, unknown] => [
     name,
     {
       ...entry,
       ...formatApp(ring.app, entry.stage),
-      ring: { transport: ring.transport, addresses: latest(ring.addresses, RINGS_MAX_BYTES / rings) },
+      ring: formatRing(ring, RINGS_MAX_BYTES / rings),
     },
   ]);
   return `${JSON.stringify({ version: VERSION, fences: Object.fromEntries(fences) })}\n`;
@@ -350,15 +352,18 @@ function readApp(value: unknown): { readonly app: LearnedLabel; readonly stage: 
   );
 }
 
-/** The latest that fit into `maxBytes`. */
-function latest(addresses: readonly Remembered[], maxBytes: number): readonly Remembered[] {
-  const sorted = addresses.toSorted((a, b) => b.atMs - a.atMs);
+/** The joins, and then the latest addresses, as far as they fit into `maxBytes`. */
+function formatRing({ transport, joins, addresses }: RingMemory, maxBytes: number): object {
   let left = maxBytes;
-  const end = sorted.findIndex((row) => {
+  const fits = (row: object): boolean => {
     left -= Buffer.byteLength(JSON.stringify(row)) + 1;
-    return left < 0;
-  });
-  return end < 0 ? sorted : sorted.slice(0, end);
+    return left >= 0;
+  };
+  return {
+    transport,
+    joins: joins?.filter(fits),
+    addresses: addresses.toSorted((a, b) => b.atMs - a.atMs).filter(fits),
+  };
 }
 
 function readEntry(value: unknown): (Omit<Entry, 'ring'> & { readonly ring: unknown }) | undefined {
@@ -375,10 +380,25 @@ function readEntry(value: unknown): (Omit<Entry, 'ring'> & { readonly ring: unkn
 /** Undefined when any part is damaged. */
 function readRing(value: unknown): RingMemory | undefined {
   if (!isRecord(value) || !Array.isArray(value['addresses'])) return undefined;
-  const { transport } = value;
+  const { transport, joins = [] } = value;
+  if (!Array.isArray(joins) || joins.length > JOINS_MAX || !joins.every(isJoin)) return undefined;
   const addresses = value['addresses'].map(readAddress);
   if (!addresses.every((row) => row !== undefined)) return undefined;
-  return { transport: transport === 'native' || transport === 'dskit' ? transport : undefined, addresses };
+  return {
+    transport: transport === 'native' || transport === 'dskit' ? transport : undefined,
+    addresses,
+    ...(joins.length > 0 && { joins }),
+  };
+}
+
+function isJoin(value: unknown): value is IndirectJoin {
+  if (!isRecord(value)) return false;
+  const { address, direction, hasLabel, members } = value;
+  if (typeof address !== 'string' || canonicalAddress(address) !== address) return false;
+  if ((direction !== 'inbound' && direction !== 'outbound') || typeof hasLabel !== 'boolean') return false;
+  const isNamed = (one: unknown) =>
+    isRecord(one) && typeof one['name'] === 'string' && typeof one['address'] === 'string';
+  return Array.isArray(members) && members.length <= JOIN_MEMBERS_MAX && members.every(isNamed);
 }
 
 function readAddress(value: unknown): Remembered | undefined {

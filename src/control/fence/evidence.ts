@@ -23,6 +23,7 @@ import {
   type Target,
 } from '../adoption/readiness/evidence.ts';
 import { labellingSince } from '../adoption/readiness/fully-fenced.ts';
+import { isJoinOver, wouldRejectJoin } from '../adoption/readiness/joins.ts';
 import { markQuarantined } from '../adoption/readiness/quarantined.ts';
 import { dropsUnasked, type Removable, readiness, removable, type Step } from '../adoption/readiness/readiness.ts';
 import {
@@ -60,7 +61,10 @@ export interface EvidenceParts {
   now(): number;
   /** Undefined while inspection is off. */
   readonly gossip:
-    | Pick<GossipView, 'members' | 'tableMs' | 'appLabel' | 'evictions' | 'secondAddress' | 'quarantineRules'>
+    | Pick<
+        GossipView,
+        'members' | 'tableMs' | 'appLabel' | 'evictions' | 'secondAddress' | 'quarantineRules' | 'indirectJoins'
+      >
     | undefined;
   readonly peers: Pick<PeerTable, 'records' | 'lastLossMs'>;
   /** What the sources say (discovery/admission.ts): the addresses that should be members, and the health of each source. */
@@ -298,6 +302,8 @@ function takeSnapshot(
     rejected: rejections.lately(nowMs, evidence),
     policy: { ...labelModes, ...settings, stage },
   });
+  const joinSources = { ...known, local, tableMs, evidence };
+  gossip?.indirectJoins.forget((join) => isJoinOver(join, joinSources));
   const situation = {
     nowMs,
     stage,
@@ -309,6 +315,7 @@ function takeSnapshot(
     answerLifeMs: answerLifeMs(parts.probeIntervalMs()),
     evidence,
     rejected,
+    joins: gossip?.indirectJoins.all().filter((join) => wouldRejectJoin(join, joinSources)),
     watchedSinceMs,
     inspects: gossip !== undefined,
     tableMs,

@@ -176,6 +176,7 @@ function composeKnownMembers(
     },
     transport: () => spokenTransport(fence.counterBuffers()),
     app: () => fence.appLabel.learned,
+    joins: gossip?.indirectJoins,
     save: (known) => void stateFile?.remember(name, label, known),
   });
   const recall = (address: string) => {

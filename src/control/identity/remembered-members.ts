@@ -1,6 +1,7 @@
 /** Keeps the members' addresses in the state file, and reads them at the start. */
 
 import { type Clock, every } from '../../base/process/clock.ts';
+import type { IndirectJoins } from '../../core/gossip/indirect-joins.ts';
 import { type Remembered, type RingNow, remember, sameMembers } from '../adoption/readiness/remembered.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
 
@@ -20,6 +21,8 @@ export interface RememberedMembersOptions {
   answered(): boolean;
   transport(): RingMemory['transport'];
   app(): RingMemory['app'];
+  /** It is given the joins of `before`. Undefined while inspection is off. */
+  readonly joins?: Pick<IndirectJoins, 'all' | 'add'> | undefined;
   save(ring: RingMemory): void;
 }
 
@@ -44,6 +47,9 @@ export function createRememberedMembers(options: RememberedMembersOptions): Reme
   let written: ReadonlyMap<string, Remembered> = known;
   let writtenMs = Number.NEGATIVE_INFINITY;
   let writtenApp = before.app;
+  let writtenJoins = before.joins ?? [];
+  for (const join of writtenJoins) options.joins?.add(join);
+  const joins = () => options.joins?.all() ?? [];
   let cancel = () => {};
 
   const renew = () => {
@@ -54,12 +60,21 @@ export function createRememberedMembers(options: RememberedMembersOptions): Reme
     written = known;
     writtenMs = clock.now();
     writtenApp = options.app();
+    writtenJoins = joins();
     const transport = options.transport() ?? before.transport;
-    options.save({ transport, addresses: [...known.values()], ...(writtenApp && { app: writtenApp }) });
+    options.save({
+      transport,
+      addresses: [...known.values()],
+      ...(writtenApp && { app: writtenApp }),
+      ...(writtenJoins.length > 0 && { joins: writtenJoins }),
+    });
   };
   const look = () => {
     renew();
-    const isChanged = !sameMembers(known, written) || options.app() !== writtenApp;
+    const isChanged =
+      !sameMembers(known, written) ||
+      options.app() !== writtenApp ||
+      JSON.stringify(joins()) !== JSON.stringify(writtenJoins);
     if (isChanged || clock.now() - writtenMs >= windowMs * WRITE_AFTER) write();
   };
   return {

@@ -20,6 +20,7 @@ import {
   type Tuple,
   tupleOf,
 } from './gossip.ts';
+import { IndirectJoins } from './indirect-joins.ts';
 import { Instances, type KvInstance, type KvKey } from './instances.ts';
 import {
   type GossipSigns,
@@ -158,6 +159,8 @@ export class GossipView {
   readonly advertisedPort: AdvertisedPort | undefined;
   /** The peers with which a join has not succeeded. */
   readonly openJoins = new OpenJoins();
+  /** The joins that went through an address which no member has. */
+  readonly indirectJoins: IndirectJoins;
   /** When a whole member table was last read from somebody who was not just joining; 0: never. */
   readonly tableMs = () => this.#tableMs;
   /** Our own app's name; undefined until it is known. */
@@ -206,6 +209,7 @@ export class GossipView {
     this.#otherPorts = new OtherPorts(members, options.isUnfenced ?? (() => false));
     this.advertisedPort = options.isAppPort && new AdvertisedPort(isLocal, options.isAppPort);
     this.#secondAddresses = new SecondAddresses(members, limits.members);
+    this.indirectJoins = new IndirectJoins(members);
     this.#addressRules = trackAddressRules(members, foreign, merge, () => this.#identity);
     const { quarantineScope = () => ({ byGossip: true, pods: NO_OTHER_PODS }) } = options;
     const scope = (nowMs: number): QuarantineScope => {
@@ -279,6 +283,7 @@ export class GossipView {
   /** Every row that the header announced was read. */
   tableRead(source: FrameSource, { header: { join }, names, listsPeer = false }: ReadTable): void {
     this.openJoins.tableRead(source);
+    if (isOwnGossip(source)) this.indirectJoins.table(source, join, names, listsPeer);
     if (isOwnGossip(source) && isFromPeer(source)) this.#secondAddresses.table(source, names, listsPeer);
     // A joining member's table lists little more than itself.
     if (!isOwnGossip(source) || (join && !source.answer)) return;

@@ -289,3 +289,17 @@ t.test('a directory, a FIFO and a device in its place', async (t) => {
     await state.stop();
   }
 });
+
+t.test('joins are kept in a file of the same version, and damaged ones are reported', async (t) => {
+  const file = join(t.testdir({}), 'state.json');
+  const { state } = await opened(file);
+  const joins = [
+    { address: '10.0.1.254', direction: 'outbound', hasLabel: false, members: [{ name: 'a', address: '10.0.0.1' }] },
+  ] as const;
+  await state.save('traces', BLUE, 'observe');
+  await state.remember('traces', BLUE, { transport: undefined, addresses: [], joins });
+  t.strictSame((await opened(file)).state.ringOf('traces', BLUE).joins, joins);
+  t.equal(JSON.parse(readFileSync(file, 'utf8')).version, 2);
+  writeFileSync(file, readFileSync(file, 'utf8').replace('10.0.1.254', 'x'));
+  matches(t, (await opened(file)).said, [/is damaged/]);
+});

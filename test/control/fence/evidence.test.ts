@@ -9,6 +9,7 @@ import { type Cidr, createAdmission, NO_ADMISSION_RULES, parseCidr } from '../..
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import { parseAddress } from '../../../src/core/protocol/address.ts';
 import { alive, appFrame, frame, START_MS } from '../../core/gossip/frames.ts';
+import { appJoins, BALANCER } from '../../core/gossip/joins.ts';
 import { matches } from '../../matches.ts';
 import { fenceAt, LEG, probe } from '../adoption/readiness/evidence-rows.ts';
 
@@ -175,6 +176,7 @@ t.test('what memory lost is known, and what inspection never saw', async (t) => 
     tableMs: () => START_MS,
     appLabel: () => undefined,
     secondAddress: () => undefined,
+    indirectJoins: compose().ring.indirectJoins,
     quarantineRules: () => NO_QUARANTINE_RULES,
     evictions: () => ({ members: lost, own_tuples: 0, foreign_tuples: 0, addresses: 0, kv_keys: 0, instances: 0 }),
   };
@@ -302,4 +304,16 @@ t.test('each member of a dual-stack ring in DNS counts once, also one that is mi
   at(1_000);
   t.strictSame(missing.all(), []);
   t.notOk(evidence.step('label').against.some(({ code }) => code === 'never_seen'));
+});
+
+t.test('a join through a balancer stands against accept a day later, until the rules admit it', async (t) => {
+  const admitting = (cidr: string) => createAdmission({ ...NO_ADMISSION_RULES, cidrs: [parseCidr(cidr) as Cidr] });
+  let admission = admitting('10.0.0.0/24');
+  const { ring, evidence, at } = compose({ admission: () => admission });
+  const cutting = () => evidence.step('accept').against.flatMap(({ cuts, address }) => (cuts ? address : []));
+  appJoins(ring, BALANCER, START_MS);
+  at(86_400_000, 'observe');
+  t.strictSame(cutting(), [BALANCER]);
+  admission = admitting('10.0.0.0/16');
+  t.strictSame([cutting(), ring.indirectJoins.all()], [[], []]);
 });

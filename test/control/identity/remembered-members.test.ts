@@ -3,6 +3,7 @@ import t from 'tap';
 import type { Remembered } from '../../../src/control/adoption/readiness/remembered.ts';
 import type { RingMemory } from '../../../src/control/adoption/state-file.ts';
 import { createRememberedMembers, LOOK_EVERY_MS } from '../../../src/control/identity/remembered-members.ts';
+import type { IndirectJoin } from '../../../src/core/gossip/indirect-joins.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
 import { row } from '../adoption/readiness/evidence-rows.ts';
@@ -97,4 +98,22 @@ t.test('fences that started at different times write at the same moment', async 
     return [before, saved.length];
   });
   for (const count of counts) t.strictSame(await count, [0, 1]);
+});
+
+t.test('joins outlive a restart, and their end is written at the next look', async (t) => {
+  const join: IndirectJoin = { address: A, direction: 'outbound', hasLabel: false, members: [] };
+  const clock = createFakeClock();
+  const joins: IndirectJoin[] = [];
+  const saved: RingMemory['joins'][] = [];
+  createRememberedMembers({
+    ...{ clock, windowMs: WINDOW_MS, answered: () => true, transport: () => undefined, app: () => undefined },
+    before: { transport: undefined, addresses: [], joins: [join] },
+    now: () => ({ evidence: [], isShared: () => false, ownMs: () => 0 }),
+    joins: { all: () => [...joins], add: (one) => joins.push(one) },
+    save: (ring) => saved.push(ring.joins),
+  }).start();
+  await clock.pass(LOOK_EVERY_MS);
+  joins.pop();
+  await clock.pass(LOOK_EVERY_MS);
+  t.strictSame(saved, [[join], undefined]);
 });

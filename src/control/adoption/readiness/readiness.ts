@@ -15,6 +15,7 @@ import {
 } from '../../../core/policy/stage.ts';
 import type { Evidence, ProbeLeg } from './evidence.ts';
 import { isFullyFenced, QUIET_MS, withoutEarlierFrames } from './fully-fenced.ts';
+import { joinText } from './joins.ts';
 import { exposedByStep } from './marks.ts';
 import { lossAt, rejectedText } from './rejected-traffic.ts';
 import { lately, type Situation, whyUnreadable } from './situation.ts';
@@ -60,7 +61,7 @@ export const OBJECTION_CODES = [
   'dns_unknown',
   /** The app's own frames do not carry the label that the settings say. */
   'app_label',
-  /** The stage would have rejected some of its traffic within the window, or sent it in fragments that may not arrive. */
+  /** The stage would have rejected its join, or some of its traffic within the window, or sent it in fragments that may not arrive. */
   'would_reject',
 ] as const;
 export type ObjectionCode = (typeof OBJECTION_CODES)[number];
@@ -113,6 +114,7 @@ export function readiness(to: Stage, situation: Situation): Step {
     ? [
         ...ringAgainst(steps, situation),
         ...trafficAgainst(to, situation),
+        ...joinsAgainst(situation),
         ...steps.flatMap((step) => upAgainst(step, ours, situation)),
       ]
     : to === stage
@@ -194,6 +196,16 @@ function trafficAgainst(to: Stage, { rejected, nowMs }: Situation): Objection[] 
     const text = rejectedText(traffic, spanText(nowMs - traffic.frames.lastMs));
     return [{ code: 'would_reject', cuts: loss === 'lost', name, address, port, text }];
   });
+}
+
+/** While the frames of a join are within the window, they have an objection already. */
+function joinsAgainst({ joins = [], rejected }: Situation): Objection[] {
+  return joins
+    .filter(
+      ({ address }) =>
+        !rejected.some(({ frames }) => frames.address === address && frames.reason === 'peer_not_admitted'),
+    )
+    .map((join) => ({ ...unknown('would_reject', joinText(join)), cuts: true, address: join.address }));
 }
 
 function memberTableAgainst(situation: Situation): Objection[] {
@@ -527,7 +539,7 @@ export function removable(situation: Situation): Removable {
   if (stage !== 'enforce' && labelModes.wire !== 'own') return no(`the fence is at ${stage}, and not at enforce yet`);
   // A fence that goes from accept to enforce meets what the bare app would meet: its own label out, and nothing else in.
   // The other fences may be taken away too, so that the ring does not count as fully fenced.
-  const bare = { ...situation, stage: 'accept', rejected: [], admitsOnlyPods: false } as const;
+  const bare = { ...situation, stage: 'accept', rejected: [], joins: [], admitsOnlyPods: false } as const;
   const { against, againstTotal } = readiness('enforce', bare);
   const [first] = against;
   if (first !== undefined) {

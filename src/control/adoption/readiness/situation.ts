@@ -1,6 +1,7 @@
 /** Everything that a step to another stage is judged by. */
 
 import type { AppLabel } from '../../../core/gossip/app-label.ts';
+import type { IndirectJoin } from '../../../core/gossip/indirect-joins.ts';
 import type { AppModes } from '../../../core/policy/learned-label.ts';
 import type { Listing, Source } from '../../../core/policy/source.ts';
 import type { Stage, WhenDown } from '../../../core/policy/stage.ts';
@@ -23,6 +24,8 @@ export interface Situation {
   readonly answerLifeMs: number;
   readonly evidence: readonly Evidence[];
   readonly rejected: readonly RejectedTraffic[];
+  /** The joins that would be rejected when they are repeated (joins.ts). */
+  readonly joins?: readonly IndirectJoin[] | undefined;
   readonly watchedSinceMs: number;
   readonly inspects: boolean;
   /** When a full member table was last seen. */
