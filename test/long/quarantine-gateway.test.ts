@@ -54,7 +54,9 @@ t.test('the remedy of the overview', { skip }, async (t) => {
     .lines()
     .filter((line) => line.includes('fence started'));
   t.equal(started.length, 6, 'the same fences run on, and know their foreigners');
-  for (const [, command = ''] of remedies) {
+  const commands = remedies[0]?.slice(1) ?? [];
+  t.equal(commands.length, 2, 'the remedy of one ring parts both');
+  for (const command of commands) {
     await eventually(command, STEP_MS, async () => {
       const { ok, output } = await node.run(dist.node, [dist.entry, ...command.split(' ').slice(1)]);
       if (!ok) await sleep(RETRY_MS);

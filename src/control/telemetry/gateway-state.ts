@@ -17,7 +17,9 @@ export interface GatewayState {
   doubts(): ReadonlyMap<string, string>;
   readonly peerText: PeerText;
   /** The pod that has the address now, and its rings, escaped. Undefined where none has it, or several. */
-  podAt(address: string): { readonly name: string; readonly rings: readonly string[] } | undefined;
+  podAt(
+    address: string,
+  ): { readonly name: string; readonly namespace?: string; readonly rings: readonly string[] } | undefined;
 }
 
 export interface LocalPodState {

@@ -14,7 +14,7 @@ export const KNOCKERS_MAX = 500;
 /** From so many rejections in one second of the clock, some may have been left out: the engine's thread reports 100 a second. */
 export const FLOOD_PER_SECOND = 50;
 
-const KNOCK_REASONS: ReadonlySet<RejectReason> = new Set([
+export const KNOCK_REASONS: ReadonlySet<RejectReason> = new Set([
   'label_foreign',
   'label_missing',
   'peer_not_admitted',

@@ -72,7 +72,11 @@ export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
     podAt(address) {
       const [only, ...others] = owners.get(address) ?? [];
       if (only === undefined || others.length > 0) return undefined;
-      return { name: escapeText(only.pod.name), rings: (only.rings ?? []).map(ringIdOf) };
+      return {
+        name: escapeText(only.pod.name),
+        namespace: only.pod.namespace,
+        rings: (only.rings ?? []).map(ringIdOf),
+      };
     },
     podsOfOtherRings: otherRings.podsOf,
     history: otherRings,

@@ -5,6 +5,7 @@ import type { Rings } from '../../control/ring/rings.ts';
 import { clusterRings, type GatewayState } from '../../control/telemetry/gateway-state.ts';
 import { type Finding, found, ranked } from './finding.ts';
 import { type FenceSurroundings, fencesFindings } from './of-fence.ts';
+import { refusedReleases } from './of-releases.ts';
 import { gossipFindings } from './of-ring.ts';
 import { readingOf } from './reading.ts';
 
@@ -34,8 +35,10 @@ function gatewayFindings(gateway: GatewayState): (Finding | false)[] {
 
 /** What this process finds in one of its rings. The first finding is the headline. */
 export function ringFindings(ring: Pick<Ring, 'fences'>, report: RingReport, sources: FenceSurroundings): Finding[] {
+  const reading = readingOf(report, sources.gateway);
   return ranked([
-    ...gossipFindings(readingOf(report, sources.gateway)),
+    ...gossipFindings(reading),
+    ...refusedReleases(reading),
     ...fencesFindings(ring.fences, report.marks, sources),
   ]);
 }

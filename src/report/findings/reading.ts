@@ -17,6 +17,8 @@ export interface RingReading extends RingReport {
   readonly peerText: PeerText;
   /** The ring of the pod at `address`, escaped, if a gateway knows that it is another ring. */
   otherRingAt(address: string): string | undefined;
+  /** The same, only for a pod in a namespace where this ring has members. */
+  neighbourAt(address: string): string | undefined;
   /** The escaped name of the pod at `address`, if a gateway knows it. */
   podNameAt(address: string): string | undefined;
   /** The escaped name of the member at `address`, from its frames with `label` or else from its pod. Null if it is not known. */
@@ -24,14 +26,25 @@ export interface RingReading extends RingReport {
 }
 
 export function readingOf(report: RingReport, gateway: GatewayState | undefined): RingReading {
+  let namespaces: ReadonlySet<string | undefined> | undefined;
+  const otherRingAt = (address: string) => {
+    const rings = gateway?.podAt(address)?.rings ?? [];
+    return rings.includes(report.id) ? undefined : rings[0];
+  };
   return {
     ...report,
     cluster: shortName(report.id),
     doubt: gateway?.doubts().get(report.id),
     peerText: gateway?.peerText ?? peerTextOf(report.lowest.config.sources),
-    otherRingAt(address) {
-      const rings = gateway?.podAt(address)?.rings ?? [];
-      return rings.includes(report.id) ? undefined : rings[0];
+    otherRingAt,
+    neighbourAt(address) {
+      namespaces ??= new Set(
+        report.members.flatMap(({ member }) => {
+          const pod = gateway?.podAt(member.address);
+          return pod?.rings.includes(report.id) ? (pod.namespace ?? []) : [];
+        }),
+      );
+      return namespaces.has(gateway?.podAt(address)?.namespace) ? otherRingAt(address) : undefined;
     },
     podNameAt: (address) => gateway?.podAt(address)?.name,
     foreignName(address, label) {

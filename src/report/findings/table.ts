@@ -46,7 +46,7 @@ const ROWS = {
     verdict: 'merged',
     alert: alert('RingsMerged', 'critical', '1m'),
     summary: 'Members of another cluster are alive in the ring, so data may reach the wrong cluster.',
-    remedy: 'Split the rings with admission rules and quarantine.',
+    remedy: 'Split the rings with admission rules and quarantine, in both of them.',
     say: ({ ring, others, foreign, living }: InRing<{ others: string; foreign: number; living: number }>) => ({
       head: `${ring} has merged with ${others}`,
       text: `${figure(foreign)} of its ${some(living, 'member')} ${foreign === 1 ? 'belongs' : 'belong'} to ${others}.`,
@@ -61,7 +61,7 @@ const ROWS = {
     remedy: "Turn quarantine on, or forget them on the app's ring page.",
     say: ({ ring, others, who, keys }: InRing<{ others: string; who: Names; keys: Names }>) => ({
       head: `${ring} has instances of ${others}`,
-      text: `dskit lists ${nameList(who)} in ${nameList(keys)}, so data may go to the wrong cluster.`,
+      text: `dskit lists ${nameList(who)} in ${nameList(keys)}, so writes may fail or go to the wrong cluster. To remove them, take this ring to accept or above with quarantine on, or forget them on the app's ring page.`,
       short: `Merged: ${some(who.length, 'foreign instance')}`,
     }),
   },
@@ -553,6 +553,13 @@ const ROWS = {
     remedy: 'Correct the name, or mend the way to the server.',
     isLoggedAtOnce: true,
     say: withFullStop,
+  },
+  release_refused: {
+    level: 'warning',
+    summary: 'A release dials a ring in its own namespace, and is refused.',
+    remedy: 'If both are meant to be one ring, give their pods one `ringfence.dev/cluster`. Otherwise do nothing.',
+    say: ({ release, ring }: InRing<{ release: string }>) =>
+      `${release} dialled ${ring} in the same namespace, and was refused. Only if both are meant to be one ring, as in a migration between charts, annotate the pods of ${release} with ringfence.dev/cluster=${shellWord(ring)} in their template.`,
   },
   not_admitted: {
     level: 'warning',

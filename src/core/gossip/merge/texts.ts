@@ -7,7 +7,7 @@ import type { MergeWarning } from './warnings.ts';
 
 /** What to do after an alarm. */
 export const SPLIT_RINGS_TEXT =
-  'To split the rings: define who belongs (admit), set quarantine: true at every fence of this ring, and advance to accept, or to label if both rings share a network (docs/merged-rings.md).';
+  'To split the rings: define who belongs (admit), set quarantine: true at every fence of both rings, and advance to accept, or to label if both rings share a network (docs/merged-rings.md).';
 
 const MESSAGES = { alive: 'an alive message', frame: 'a frame' } as const;
 

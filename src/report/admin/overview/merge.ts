@@ -5,7 +5,7 @@ import { foreignAmong } from '../../../control/ring/deviations.ts';
 import { tupleKey } from '../../../core/gossip/gossip.ts';
 import type { MergeAlarm } from '../../../core/gossip/merge/alarms.ts';
 import { mentionText, warningText } from '../../../core/gossip/merge/texts.ts';
-import { escapeBytes, escapeText } from '../../../core/protocol/codec/text.ts';
+import { escapeBytes, escapeText, shellWord } from '../../../core/protocol/codec/text.ts';
 import { ANNOTATION_PREFIX } from '../../../inputs/kubernetes/pod.ts';
 import type { RingReading } from '../../findings/reading.ts';
 import { clustersOf, clustersOfInstances, foreignersIn } from '../../findings/reading.ts';
@@ -15,6 +15,9 @@ import type { Arrival, Merge, NextStep, RemedyStep } from './model.ts';
 
 /** Arrivals, members of each, and warnings that are listed. */
 const ROWS_MAX = 10;
+
+const DATA_TEXT =
+  "Data that was written during the merge stays where it went: what the other ring's ingesters took is in that ring's storage, and your queries no longer find it.";
 
 const DOUBT_REMEDY: Merge['remedy'] = {
   head: 'Find out which cluster they belong to',
@@ -45,7 +48,7 @@ export function mergeOf(ring: RingReading, next: NextStep | null, isGateway: boo
       warnings,
       remedy: {
         head: 'Remove the foreign instances',
-        text: 'From accept on, quarantine removes them within minutes.',
+        text: `Their members are gone from this ring, as after the other ring has parted from it. From accept on, quarantine removes the instances within minutes. ${DATA_TEXT}`,
         steps: [quarantineStep(ring, isGateway), ...advanceStep(next), forget],
       },
     };
@@ -61,8 +64,13 @@ export function mergeOf(ring: RingReading, next: NextStep | null, isGateway: boo
     warnings,
     remedy: {
       head: 'Split the rings again',
-      text: 'No app is restarted. Your members list the foreigners as failed within a minute or two.',
-      steps: [quarantineStep(ring, isGateway), ...advanceStep(next), causeStep(ring, alarms)],
+      text: `No app is restarted. Your members list the foreigners as failed within a minute or two. ${DATA_TEXT} If the two were joined on purpose, give both one ${isGateway ? `${ANNOTATION_PREFIX}cluster` : 'cluster label'} instead.`,
+      steps: [
+        quarantineStep(ring, isGateway),
+        ...advanceStep(next),
+        ...otherRingSteps(ring, next),
+        causeStep(ring, alarms),
+      ],
     },
   };
 }
@@ -113,6 +121,20 @@ export function namePattern(ours: readonly string[], theirs: readonly string[]):
 function advanceStep(next: NextStep | null): RemedyStep[] {
   if (next === null || next.to === 'enforce') return [];
   return [{ text: 'Then take every fence to label, one stage at a time.', code: next.command }];
+}
+
+/** A ring that stays behind keeps our instances, and goes on writing to them. Only a gateway knows the other ring's name, and so its command. */
+function otherRingSteps(ring: RingReading, next: NextStep | null): RemedyStep[] {
+  const others = groups(foreignersIn(ring), (one) => ring.otherRingAt(one.member.address) ?? clustersOf([one]));
+  const ours = `--ring ${shellWord(ring.id)}`;
+  return others.slice(0, ROWS_MAX).map((members) => {
+    const name = ring.otherRingAt(members[0].member.address);
+    const hasCommand = name !== undefined && next?.to === 'accept' && next.command.includes(ours);
+    return {
+      text: `Do the same for ${name ?? clustersOf(members)} at its own fences, or have its team forget your instances on its ring page. Otherwise a dskit app there keeps them as dead ingesters, and its writes fail.`,
+      code: hasCommand ? next.command.replace(ours, () => `--ring ${shellWord(name)}`) : null,
+    };
+  });
 }
 
 /** If our own app or a member of ours named the foreigners first, they had come in elsewhere. */

@@ -213,7 +213,7 @@ t.test('a merge lasts while a foreigner is alive', async (t) => {
   );
   t.strictSame(
     (await ringOf(fence)).merge?.remedy.steps.map(({ code }) => code),
-    ['admit:\n  names: ["prod-*"]\nquarantine: true', 'ringfence stage label', null],
+    ['admit:\n  names: ["prod-*"]\nquarantine: true', 'ringfence stage label', null, null],
   );
   fence.hear(dead('dev-0'));
   matches(t, await verdictOf(fence), /^own: .* 1 merge alarm still stands/);
@@ -272,7 +272,7 @@ t.test("dskit's instances count for the verdict at once", async (t) => {
   fence.hear(dead('dev-0-0123abcd'));
   t.equal(
     await verdictWith(fence, 'dev-0', '10.0.9.0'),
-    'merged: tempo.prod has instances of tempo.dev. dskit lists dev-0 in collectors/ring, so data may go to the wrong cluster.',
+    "merged: tempo.prod has instances of tempo.dev. dskit lists dev-0 in collectors/ring, so writes may fail or go to the wrong cluster. To remove them, take this ring to accept or above with quarantine on, or forget them on the app's ring page.",
   );
   t.equal((await ringOf(fence)).merge?.remedy.head, 'Remove the foreign instances');
   const framed = fedFence();
@@ -364,7 +364,11 @@ t.test('a gateway has one entry for each ring, and misses no merge that one fenc
     problems: ['t-0, t-1, t-2 and 3 more: the app is down.'],
     merge: {
       remedy: {
-        steps: [{ code: 'ringfence.dev/quarantine=on' }, { text: /^Fence the members that brought them/, code: null }],
+        steps: [
+          { code: 'ringfence.dev/quarantine=on' },
+          { text: /^Do the same for tempo.dev/ },
+          { text: /^Fence the members that brought them/, code: null },
+        ],
       },
     },
   });

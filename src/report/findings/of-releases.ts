@@ -1,0 +1,23 @@
+/** Another release in a ring's namespace whose joins are refused. In a migration between charts the two are meant to be one ring. */
+import { KNOCK_REASONS, KNOCKS_WINDOW_MS } from '../../control/telemetry/knock-counts.ts';
+import { type Finding, found } from './finding.ts';
+import type { RingReading } from './reading.ts';
+import { NAMED_MAX } from './words.ts';
+
+/** The release that dials is taken to be the new one. Either side's fence may be the one that refuses. */
+export function refusedReleases({ id, fences, members, neighbourAt, nowMs }: RingReading): Finding[] {
+  // An app goes on dialling a former member, whose address may be recycled, or whose ring a person has parted from ours.
+  const known = new Set(members.map(({ member }) => member.address));
+  const refused = fences
+    .flatMap(({ rejections }) => rejections)
+    .filter(({ lastMs }) => nowMs - lastMs <= KNOCKS_WINDOW_MS)
+    .filter(({ kind, reason, wouldRejectAt }) => kind === 'stream' && KNOCK_REASONS.has(reason) && !wouldRejectAt);
+  const findings = new Map<string, Finding>();
+  for (const { peer, direction } of refused) {
+    const other = known.has(peer.address) ? undefined : neighbourAt(peer.address);
+    if (other === undefined) continue;
+    const facts = direction === 'inbound' ? { release: other, ring: id } : { release: id, ring: other };
+    findings.set(other, found('release_refused', facts, other));
+  }
+  return [...findings.values()].slice(0, NAMED_MAX);
+}
