@@ -54,7 +54,9 @@ export async function examine(
   };
   const fenced = peerConnection(fence, transport, labelMode);
   const reply = await replyTo(fenced);
-  if (isOurs || reply === 'absent' || reply === 'hangs' || (reply === 'answers' && !isAccused))
+  // Unlabelled gossip from behind a fence of ours has gone past that fence, as it does where a mesh takes the port.
+  const isKnown = isOurs && !(reply === 'rebuffs' && refusal?.reason === 'label_missing');
+  if (isKnown || reply === 'absent' || reply === 'hangs' || (reply === 'answers' && !isAccused))
     return { ...ofFence, reply };
 
   const label = sends === 'own' ? (appLabel ?? fenced.label) : NO_LABEL;

@@ -39,7 +39,7 @@ function explain(cause: Cause, id: string): string {
   const move = (stage: Stage) => `run "ringfence stage ${stage} --fleet --force ${ring}"`;
   switch (cause.code) {
     case 'unfenced':
-      return `Such a member has no fence, and cannot speak the ring's label. Give it a fence, or ${move(cause.endsAt)}.`;
+      return `Its gossip passes no fence, and its app cannot speak the ring's label. Give it a working fence, or ${move(cause.endsAt)}.`;
     case 'stages_apart':
       return `Its fence is at ${cause.lower} and others are at ${cause.higher}, so they lose each other's gossip. Run "ringfence stage ${cause.higher} --force ${ring}" beside the fence at ${cause.lower}.`;
     case 'fence_away':
