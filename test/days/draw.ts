@@ -10,7 +10,8 @@ const DSKIT = ['traces', 'logs'] as const;
 const NODES = ['1', '2'];
 /** Taken modulo the ring's size, so that every operation fits every state, and any part of a day can be replayed. */
 const PODS = ['0', '1', '2', '3'];
-const WRITTEN_STAGES = ['observe', 'accept', 'label', 'enforce', 'auto'];
+/** Fences can hurt most at the top, so those stages are drawn twice as often. */
+const WRITTEN_STAGES = ['observe', 'accept', 'label', 'enforce', 'enforce', 'auto', 'auto'];
 
 interface Shape {
   /** How often it is drawn, compared with the others. */
@@ -27,7 +28,7 @@ const SHAPES = {
   roll: { weight: 2, rings: RING_NAMES, words: [] },
   restart: { weight: 1, rings: RING_NAMES, words: [] },
   kill: { weight: 3, rings: RING_NAMES, words: [PODS, ['pod', 'process']] },
-  recycle: { weight: 3, rings: RING_NAMES, words: [PODS, ['quiet', 'knocking']] },
+  recycle: { weight: 3, rings: RING_NAMES, words: [PODS, ['quiet', 'knocking', 'plain']] },
   label: { weight: 3, rings: DSKIT, words: [['none', 'red', 'blue']] },
   'switch-tls': { weight: 2, rings: DSKIT, words: [] },
   'rotate-key': { weight: 4, rings: ['sealed'], words: [['gateways-first', 'gateways-last']] },
@@ -128,6 +129,8 @@ function readOperation(text: string): Operation {
   const { rings, words } = shapeOf(kind);
   const choices: Shape['words'] = rings === undefined ? words : [rings, ...words];
   if (given.length !== choices.length || given.some((word, i) => !choices[i]?.includes(word)))
-    throw new Error(`"${text.trim()}" does not fit "${[kind, ...choices.map((all) => all.join('|'))].join(' ')}"`);
+    throw new Error(
+      `"${text.trim()}" does not fit "${[kind, ...choices.map((all) => [...new Set(all)].join('|'))].join(' ')}"`,
+    );
   return { kind, ring: rings && (given.shift() as RingName), words: given };
 }

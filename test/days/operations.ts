@@ -52,12 +52,16 @@ const ON_A_RING: Record<RingKind, (pair: Pair, context: Context) => Promise<unkn
     });
   },
 
-  /** A member of another ring gets the address of a crashed pod. One that knocks also dials the ring. */
+  /** A member of another ring gets the address of a crashed pod. One that knocks also dials the ring, and a plain one does so without a label, a key or TLS. */
   async recycle(pair, { world, words: [number, manner], afterwards }) {
     const index = Number(number) % pair.size;
     afterwards(() => pair.onBoth((group) => world.pods.end(heirOf(group), [0], 1)));
     await pair.onBoth(async (group) => {
-      const heir = { ...pair.template(heirOf(group)), ...(manner === 'knocking' && { joins: group }) };
+      const heir = {
+        ...pair.template(heirOf(group)),
+        ...(manner !== 'quiet' && { joins: group }),
+        ...(manner === 'plain' && { env: {} }),
+      };
       await world.pods.startAt(heir, await crash(world, group, index));
     });
     await pair.start([index]);

@@ -209,8 +209,9 @@ export class Player {
     this.#t.fail(`${title}: ${faults.join('; ')}`, { diagnostic: false });
   }
 
+  /** tap would hold a comment back until the next assertion. */
   #say(line: string): void {
-    this.#t.comment(`PROGRESS: ${new Date().toISOString().slice(11, 19)} ${line}`);
+    process.stderr.write(`# PROGRESS: ${new Date().toISOString().slice(11, 19)} ${line}\n`);
   }
 }
 

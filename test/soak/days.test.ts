@@ -8,12 +8,9 @@ import { requireNodes } from '../lab/tools.ts';
 
 const { DAY, SEEDS, OPERATIONS = '25' } = process.env;
 if (!/^[1-9]\d{0,3}$/.test(OPERATIONS)) throw new Error(`OPERATIONS is "${OPERATIONS}", and must be from 1 to 9999`);
-const seeds = SEEDS?.match(/[^\s,]+/g) ?? Array.from({ length: 4 }, () => randomBytes(3).toString('hex'));
-const days = new Map<string, Day>(
-  DAY === undefined
-    ? seeds.map((seed) => [`seed ${seed}`, drawDay(seed, Number(OPERATIONS))])
-    : [['replay', readDay(DAY)]],
-);
+const newSeeds = Array.from({ length: DAY === undefined ? 4 : 0 }, () => randomBytes(3).toString('hex'));
+const days = new Map<string, Day>(DAY === undefined ? [] : [['replay', readDay(DAY)]]);
+for (const seed of SEEDS?.match(/[^\s,]+/g) ?? newSeeds) days.set(`seed ${seed}`, drawDay(seed, Number(OPERATIONS)));
 
 t.test('ordinary days', { skip: requireNodes() }, async (t) => {
   t.comment(`PROGRESS: the nodes start, for ${[...days.keys()].join(', ')}`);

@@ -9,6 +9,7 @@ import type { AppModes } from '../../core/policy/learned-label.ts';
 import type { FenceConfig, ListenMode } from '../../inputs/config/resolve.ts';
 import { type FenceTls, openCertificates } from '../../inputs/config/secrets/certificates.ts';
 import { type GossipKeys, openGossipKeys } from '../../inputs/config/secrets/keys.ts';
+import { appSeals } from '../../proxy/app.ts';
 import type { Cut, DataPath, Fault, FenceContext, Rejection, WorkerOptions } from '../../proxy/contract.ts';
 import { isAboutPeer } from '../../proxy/judge.ts';
 import type { ListenPath } from '../../proxy/listen/listen.ts';
@@ -268,6 +269,8 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       graceMs: () => this.config.graceMs,
       mayChange: () => !isObserving(),
       replacedLabel: () => rules.snapshot.app?.label,
+      appDemands: () => ({ label: this.labelModes.takes === 'own', encryption: appSeals(this.context) === true }),
+      isAdmitted: (address) => this.context.admission().admits(address),
       onExcerpt: (source, text) => {
         this.appLabel.noteFrame(source);
         this.rejections.excerpt(source, text);

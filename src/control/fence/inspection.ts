@@ -1,14 +1,15 @@
 /** Builds the parts of a fence that read gossip behind the label: the keys, inspection, which feeds the gossip view, and quarantine. */
 
 import { every, SYSTEM_CLOCK } from '../../base/process/clock.ts';
-import { type FrameSource, isFromPeer } from '../../core/gossip/gossip.ts';
+import { type AppDemands, asAppTreats, type FrameSource, isFromPeer } from '../../core/gossip/gossip.ts';
 import { createKeyFit, KEYS_MISMATCH_TEXT, type KeyFit } from '../../core/gossip/key-fit.ts';
 import type { OtherPods } from '../../core/gossip/merge/other-pods.ts';
 import { createQuarantine, type QuarantineRules, type QuarantineSet } from '../../core/gossip/merge/quarantine.ts';
 import { createStreamInspection, inspectPacket, type OpenFrame, STREAM_BUDGET } from '../../core/gossip/read-gossip.ts';
 import { apartText, createSeals, type Seals } from '../../core/gossip/seals.ts';
 import { createGossipView, type GossipView } from '../../core/gossip/view.ts';
-import { openSealedPacket, openSealedStream } from '../../core/protocol/encryption.ts';
+import { looksEncrypted, openSealedPacket, openSealedStream } from '../../core/protocol/encryption.ts';
+import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
 import { describeNotGossip } from '../../core/protocol/not-gossip.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import type { GossipKeys } from '../../inputs/config/secrets/keys.ts';
@@ -75,6 +76,8 @@ interface InspectionOptions {
   mayChange(): boolean;
   /** The app's label while the fence replaces it by the ring's. */
   replacedLabel(): Uint8Array | undefined;
+  appDemands(): AppDemands;
+  isAdmitted(address: string): boolean;
   /** What an inspected frame held, escaped. */
   onExcerpt(source: FrameSource, text: () => string): void;
   onFault(fault: Fault): void;
@@ -130,7 +133,7 @@ function isQuarantining({ quarantine, otherPods }: InspectionOptions): boolean {
 }
 
 function openInspection(options: InspectionOptions, keys: GossipKeys) {
-  const { config, scheduler, network, now, proven, mayChange, onExcerpt, onFault } = options;
+  const { config, scheduler, network, now, proven, mayChange, onFault } = options;
   const own = createOwnAddresses(config.mode, network, now);
   const { mode } = config;
   const gossip = createGossipView({
@@ -166,7 +169,7 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
     bytesPerSecond: config.inspectBytesPerSecond,
     scheduler,
     now,
-    inspector: createInspector(gossip, seals, openerOf(keys, fit, options), onExcerpt),
+    inspector: createInspector(gossip, seals, openerOf(keys, fit, options), options),
     threadQueues: queues,
   });
   return { gossip, queues, seals, fit, inspection };
@@ -224,13 +227,15 @@ function createInspector(
   gossip: GossipView,
   seals: Seals,
   open: OpenFrame | undefined,
-  onExcerpt: (source: FrameSource, text: () => string) => void,
+  { onExcerpt, appDemands, isAdmitted }: InspectionOptions,
 ): Inspector {
+  const treated = (source: FrameSource, isEncrypted: boolean) =>
+    asAppTreats(source, isEncrypted, appDemands(), isAdmitted);
   const budget = { ...STREAM_BUDGET, sealedBytes: SEALED_HELD_BYTES };
   return {
     packet(source, bytes) {
       seals.packet(source, bytes);
-      onExcerpt(source, inspectPacket(gossip, source, bytes, open).excerpt);
+      onExcerpt(source, inspectPacket(gossip, treated(source, looksEncrypted(bytes)), bytes, open).excerpt);
     },
     stream(source) {
       if (source.labelState === 'malformed' || source.labelState === 'opaque') {
@@ -240,15 +245,22 @@ function createInspector(
         };
         return { push, end() {} };
       }
-      const inspection = createStreamInspection(gossip, source, open, budget);
+      let inspection: ReturnType<typeof createStreamInspection> | undefined;
+      const begun = (firstByte?: number) =>
+        (inspection ??= createStreamInspection(
+          gossip,
+          treated(source, firstByte === MESSAGE_TYPE.encrypt),
+          open,
+          budget,
+        ));
       const seal = seals.stream(source);
       let wanted = { ring: true, seal: true };
       return {
         push(chunk, atMs) {
-          wanted = { ring: wanted.ring && inspection.push(chunk, atMs), seal: wanted.seal && seal.push(chunk) };
+          wanted = { ring: wanted.ring && begun(chunk[0]).push(chunk, atMs), seal: wanted.seal && seal.push(chunk) };
           return wanted.ring || wanted.seal;
         },
-        end: (complete) => onExcerpt(source, inspection.end(complete).excerpt),
+        end: (complete) => onExcerpt(source, begun().end(complete).excerpt),
       };
     },
   };

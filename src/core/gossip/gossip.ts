@@ -32,6 +32,27 @@ export function isOwnGossip({ rejected, labelState }: FrameSource): boolean {
   return !rejected && (labelState === 'own' || labelState === 'none');
 }
 
+/** What the app itself demands of a frame that its fence passes. */
+export interface AppDemands {
+  readonly label: boolean;
+  readonly encryption: boolean;
+}
+
+/**
+ * A stranger's frame that the app refuses counts as rejected, so that the members in it are not taken for a merge. An app that accepts it after all names
+ * them in its own gossip.
+ */
+export function asAppTreats(
+  source: FrameSource,
+  isEncrypted: boolean,
+  demands: AppDemands,
+  isAdmitted: (address: string) => boolean,
+): FrameSource {
+  const isUnfit = (demands.label && source.labelState === 'none') || (demands.encryption && !isEncrypted);
+  const isRefused = isUnfit && source.direction === 'inbound' && !source.answer && !isAdmitted(source.peer.address);
+  return isRefused ? { ...source, rejected: true } : source;
+}
+
 /** Whether a peer wrote this under a foreign label. What our app writes under one says nothing about other clusters. */
 export function isForeignGossip(source: FrameSource): boolean {
   return source.labelState === 'foreign' && isFromPeer(source);

@@ -1,6 +1,7 @@
 import t from 'tap';
-import { addressText, tupleKey } from '../../../src/core/gossip/gossip.ts';
+import { type AppDemands, addressText, asAppTreats, tupleKey } from '../../../src/core/gossip/gossip.ts';
 import { decodeText } from '../../../src/core/protocol/codec/text.ts';
+import { frame } from './frames.ts';
 
 t.test('addresses as gossip has them', async (t) => {
   t.equal(addressText(Uint8Array.of(10, 0, 0, 1)), '10.0.0.1');
@@ -21,4 +22,27 @@ t.test('no two tuples have one key', async (t) => {
     { name: '', address: '10.0.0.1', port: 1 },
   ];
   t.equal(new Set(tuples.map(tupleKey)).size, tuples.length);
+});
+
+t.test("a stranger's frame that the app itself refuses is no gossip of the ring", async (t) => {
+  const counts = (
+    change: Parameters<typeof frame>[0],
+    demands: Partial<AppDemands>,
+    { isEncrypted = false, isAdmitted = false } = {},
+  ) =>
+    !asAppTreats(
+      frame({ labelState: 'none', ...change }),
+      isEncrypted,
+      { label: false, encryption: false, ...demands },
+      () => isAdmitted,
+    ).rejected;
+  t.equal(counts({}, {}), true);
+  t.equal(counts({}, { encryption: true }, { isEncrypted: true }), true);
+  t.equal(counts({ labelState: 'own' }, { label: true }), true);
+  for (const demands of [{ label: true }, { encryption: true }]) {
+    t.equal(counts({}, demands), false);
+    t.equal(counts({}, demands, { isAdmitted: true }), true, 'members differ during a rollout');
+    t.equal(counts({ answer: true }, demands), true, "the app's answer");
+    t.equal(counts({ direction: 'outbound' }, demands), true, "the app's request");
+  }
 });
