@@ -159,7 +159,7 @@ export class Player {
     followed.add(JSON.stringify(remedy));
     this.#say(`  ${pair.name} follows its remedy: ${message}`);
     if (remedy.spec) await pair.setSpec(remedy.spec);
-    if (remedy.command) await this.#world.ringfence(remedy.command);
+    if (remedy.command) this.#say(`  it prints: ${(await this.#world.ringfence(remedy.command)).replace(/\s+/g, ' ')}`);
     if (remedy.restarts) await sleep(STEADY_MS).then(() => pair.roll());
     return true;
   }

@@ -7,7 +7,7 @@ import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { print, Refusal } from '../../../base/terminal/print.ts';
 import { type Text, toned } from '../../../base/terminal/text.ts';
 import { STARTING_WHY } from '../../../control/adoption/stage-guard.ts';
-import { STAGES } from '../../../core/policy/stage.ts';
+import { STAGES, type Stage } from '../../../core/policy/stage.ts';
 import { hasToken, isWrongToken } from '../../../report/admin/auth.ts';
 import {
   type AdminCall,
@@ -117,7 +117,9 @@ export async function stepFleet(stage: string, flags: FleetFlags, timeMs: number
   const [checkAt, callAt] = [callsOf(flags, { ...body, check: true }), callsOf(flags, body)];
   const check = (admin: string) => ask({ ...checkAt(admin), timeoutMs: timeMs });
   const checked = await askFleet(fleet, goal, check, timeMs + LIST_MS);
-  const refusals = linesOf(sayRound(flags, fleet, { ...goal, stages: STAGES }, checked), false);
+  // A forced step down is the remedy for a member without a fence, so it cannot wait for that member's answer.
+  const excused = force && goesDown(stage, checked) && { needsGateways: false, mayBeSilent: () => true };
+  const refusals = linesOf(sayRound(flags, fleet, { ...goal, ...excused, stages: STAGES }, checked), false);
   if (refusals.length > 0) {
     const more = refusals.length - REFUSALS_MAX;
     throw new Refusal([
@@ -137,6 +139,12 @@ export async function stepFleet(stage: string, flags: FleetFlags, timeMs: number
   const said = sayRound(flags, fleet, { ...goal, mayBeSilent }, { ...checked, answers });
   const moved = [...answers.values()].flatMap(rowsOf).filter(({ error }) => error === undefined);
   return finish(said, 'NOT MOVED', there, [...namedMembers('cuts', moved), ...restartWarnings(moved)]);
+}
+
+/** Whether every fence that answered the check is at that stage or above it. */
+function goesDown(stage: string, { answers }: Round): boolean {
+  const below: readonly unknown[] = STAGES.slice(0, STAGES.indexOf(stage as Stage));
+  return [...answers.values()].flatMap(rowsOf).every((row) => isStarting(row) || !below.includes(row['from']));
 }
 
 /** To change only this fence would cut its member off from the others. */

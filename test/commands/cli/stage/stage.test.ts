@@ -311,6 +311,30 @@ t.test('no fence steps if one refuses, is silent, or is too old to check', async
   t.equal(stagesOf(here, b, c), 'accept accept accept');
 });
 
+t.test('a forced step down does not wait for a member without a fence, and any other step does', async (t) => {
+  const port = await freePort();
+  const [here, b] = [
+    asked([
+      ['b-1', 2],
+      ['bare', 3],
+    ]),
+    fenceOf('b-1'),
+  ];
+  await listen(t, 1, port, here);
+  await listen(t, 2, port, b);
+  const force = (stage: Stage) =>
+    outputOf(t, () => stepFleet(stage, { admin: `http://127.0.0.1:${port}`, token: TOKEN, force: true }, PATIENCE_MS));
+  await stepAll(t, port, 'label');
+  t.equal(stagesOf(here, b), 'enforce enforce');
+  matches(t, await force('accept'), {
+    code: 1,
+    stderr: [/^NOT MOVED +bare 127.0.0.3: connection refused/, /^run there/],
+  });
+  t.equal(stagesOf(here, b), 'accept accept');
+  await force('label');
+  t.equal(stagesOf(here, b), 'accept accept');
+});
+
 t.test('a fence that fails between the check and the step is named', async (t) => {
   const port = await freePort();
   const request = async () => ({ ok: false, from: 'accept', why: 'stuck', step: undefined, final: true }) as const;
