@@ -76,6 +76,13 @@ t.test('a remedy is followed only for an allowed loss that is called cut off', a
   t.equal(needs(atAuto, after('switch-tls logs', { hasTls: true })), true);
   t.equal(needs(atAuto, after('lose-image 2')), false, 'auto steps down by itself');
   t.equal(needs(cutOff, after('lose-image 2', { isUndone: true })), false);
+  const conditions =
+    atAuto.status?.conditions.map((one) => ({ ...one, message: 'cut off: "ringfence stage observe"' })) ?? [];
+  t.equal(
+    needs(sight(BROKEN, 'CutOff', { ...atAuto.status, conditions }), after('lose-image 2')),
+    true,
+    'but not to observe',
+  );
   t.equal(needs(cutOff, after('roll logs')), false);
   t.equal(needs(sight(BROKEN, 'Unsure'), after('lose-image 2')), false);
 });

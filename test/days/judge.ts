@@ -98,7 +98,8 @@ export function judge(sight: Sight, circumstances: Circumstances): Judgement {
     faults.push(`VERDICT: it is CutOff, but Ready is ${ready?.status} (${ready?.reason}): ${ready?.message}`);
 
   const isAuto = status?.configured?.stage === 'auto' && status.heldAt === undefined;
-  const stepsDown = isAuto && (status.stage === 'label' || status.stage === 'enforce');
+  // It stops at accept, which does not help where the fences replace the app's own label.
+  const stepsDown = isAuto && remedyIn(ready?.message ?? '')?.command?.[1] !== 'observe';
   const isAllowed = hasTls || (!isUndone && (has('lower') || (has('lose-image') && !stepsDown)));
   return { faults, exceptions, isWhole: gaps.length === 0, needsRemedy: isLost && isCutOff && isAllowed };
 }
