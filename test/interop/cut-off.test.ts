@@ -110,7 +110,7 @@ t.test('a sidecar that is closed while it is down has died', { skip }, async (t)
   });
   await new Promise((resolve) => setTimeout(resolve, 6_000));
   await dying.kill9();
-  matches(t, await verdictOf(t, other), /keeps b \(.*Its fence is away/);
+  matches(t, await verdictOf(t, other), /keeps b \(.*A fence is away/);
   await dying.start();
   await Promise.all(ring.map((agent) => agent.waitForMembers(allAlive(ring))));
   await verdictOf(t, other, false);

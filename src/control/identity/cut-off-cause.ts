@@ -17,7 +17,7 @@ export type Cause =
   /** The member's fence has gone, and its kernel rules drop the gossip. */
   | { readonly code: 'fence_away' }
   /** Nothing stands between them any more, but the join that a fence has cost was not repeated. */
-  | { readonly code: 'join_lost' };
+  | { readonly code: 'join_lost'; readonly hasFence: boolean };
 
 export interface Diagnosis {
   readonly cause: Cause;
@@ -121,7 +121,7 @@ function causeOf(suspicion: Suspicion, answers: Answers, nowMs: number): Answers
   const isApp = isAppAlone && refusal?.direction !== 'inbound';
   if (refusal === undefined || isMended(refusal, suspicion, answers)) {
     const isLost = (hasLostJoin || refusal !== undefined) && reply === 'answers';
-    return isLost ? { cause: { code: 'join_lost' }, isApp } : undefined;
+    return isLost ? { cause: { code: 'join_lost', hasFence: fence === 'ours' }, isApp } : undefined;
   }
   const spanMs = refusal.lastMs - refusal.firstMs;
   const keepsStarting = spanMs >= REPEATED_MS && nowMs - refusal.lastMs <= Math.min(spanMs, RESTART_PAUSE_MAX_MS);

@@ -19,6 +19,7 @@ import { type AdminResponse, failure, JSON_TYPE } from '../../report/admin/http.
 import { knocksOf } from '../../report/admin/overview/knocks.ts';
 import { ringVerdict } from '../../report/admin/overview/verdict.ts';
 import { isNotable, oneOfEachCode, told } from '../../report/findings/finding.ts';
+import { cutOffFacts } from '../../report/findings/of-cut-off.ts';
 import { ringFindings } from '../../report/findings/of-process.ts';
 import { foreignersIn, readingOf } from '../../report/findings/reading.ts';
 import type { LocalPod } from '../gateway/pod-keeper.ts';
@@ -259,6 +260,7 @@ function reportOf(
   const reading = readingOf(report, gateway);
   const { knocks } = knocksOf(reading);
   const { next } = report;
+  const [cutOff] = cutOffFacts(reading);
   const apps = new Map(
     ring.fences.map((fence) => {
       const { config, app, inspection, adoption } = fence;
@@ -289,6 +291,7 @@ function reportOf(
   );
   return {
     ring: ring.name,
+    cutOff: cutOff && { ...cutOff, who: cutOff.who.slice(0, LISTED_MAX.outsiders) },
     ...wayBackFacts(ring, report),
     otherStages: STAGES.filter((stage) => others.includes(stage)),
     fences: report.fences

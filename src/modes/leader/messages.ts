@@ -88,6 +88,8 @@ const reportedRing = z.object({
   outsiders: z.array(z.string()),
   /** Addresses of living members that no admission rule names. Left out while no fence knows the members. */
   unadmitted: z.array(z.string()).optional(),
+  /** The facts of its first finding `cut_off`, escaped. */
+  cutOff: z.object({ ring: z.string(), who: z.array(z.string()), why: z.string() }).optional(),
   /** The escaped names of members that are proven to be ours, and are cut off only because they have no fence above `accept`. */
   unfencedMembers: z.array(z.string()).optional(),
   /** Whether the fences admit only the ring's pods, and no living member may have a running fence that the leader cannot move. */

@@ -1,10 +1,13 @@
 /** The findings of a ring over all nodes: what the gateways report, and what only the elected one can see. Pure. */
+
+import { groups } from '../../base/process/group-by.ts';
 import { stageAbove } from '../../control/adoption/stage-guard.ts';
 import { isBelow, STAGE_INDEX } from '../../core/policy/stage.ts';
 import { headlineOf } from '../../report/admin/overview/verdict.ts';
 import { type Finding, found, oneOfEachCode, ranked, worstFirst } from '../../report/findings/finding.ts';
 import { nameList, sentences } from '../../report/findings/words.ts';
 import { endOf } from './goal.ts';
+import type { ReportedRing } from './messages.ts';
 import type { NodeFacts, RingFacts } from './ring-facts.ts';
 import type { RingStatus } from './status.ts';
 import type { StepDecision } from './step.ts';
@@ -23,7 +26,12 @@ export function judgeRing(
   const { nodes, refusal, gatewayProblems = [] } = facts;
   const reports = nodes.flatMap(({ report }) => report ?? []);
   const gap = gapIn(facts);
-  const verdicts = [...reports.map(({ verdict }) => verdict), ...(gap ? [headlineOf([gap])] : [])];
+  const cutOff = cutOffOverNodes(reports);
+  const verdicts = [
+    ...cutOff.map((one) => headlineOf([one])),
+    ...reports.map(({ verdict }) => verdict),
+    ...(gap ? [headlineOf([gap])] : []),
+  ];
   const worst = verdicts.reduce((a, b) => (worstFirst(b, a) < 0 ? b : a));
   const [unfenced] = nodes.flatMap(({ waiting }) => waiting);
   const isSilenceUntold = gap?.code === 'node_silent' && worst.code !== gap.code;
@@ -37,7 +45,7 @@ export function judgeRing(
   const indices = stages.map((stage) => STAGE_INDEX[stage]);
   const findings = ranked([
     gap,
-    ...oneOfEachCode(reports.flatMap(({ findings = [] }) => findings)),
+    ...oneOfEachCode([...cutOff, ...reports.flatMap(({ findings = [] }) => findings)]),
     refusal !== undefined && found('spec_refused', refusal),
     isHeld && found('held_down', { stage: heldAt, next: stageAbove(heldAt) ?? heldAt }),
     Math.max(...indices) - Math.min(...indices) > 1 && found('stages_apart', stages),
@@ -50,6 +58,14 @@ export function judgeRing(
     verdict: { ...worst, text },
     findings: findings.filter(({ code }) => code !== 'isolated' || worst.kind === 'own'),
   };
+}
+
+/** Each node may know only of its own pods, so the members that are cut off for one reason are named together. */
+function cutOffOverNodes(reports: readonly ReportedRing[]): Finding[] {
+  return groups(
+    reports.flatMap(({ cutOff }) => cutOff ?? []),
+    ({ why }) => why,
+  ).map((alike) => found('cut_off', { ...alike[0], who: [...new Set(alike.flatMap(({ who }) => who))].sort() }));
 }
 
 /** Without the word of every node, a ring is never called isolated. There is always a gap if no node has reported. */

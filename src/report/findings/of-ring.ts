@@ -4,7 +4,7 @@ import { whyText } from '../../core/gossip/seals.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found, ranked } from './finding.ts';
-import { cutOffFindings } from './of-cut-off.ts';
+import { cutOffFacts } from './of-cut-off.ts';
 import { clustersOf, clustersOfInstances, foreignersIn, type RingReading, whoAt } from './reading.ts';
 
 /** How long a newcomer usually takes to show its label or its fence, ms. */
@@ -24,7 +24,7 @@ export function gossipFindings(reading: RingReading): Finding[] {
     bypass && found('gossip_past_fence', { ring, advertised: formatEndpoint(bypass.advertised), fence: bypass.fence }),
     ...otherKeys(reading),
   ]);
-  const cutOff = cutOffFindings(reading);
+  const cutOff = cutOffFacts(reading).map((facts) => found('cut_off', facts));
   if (faults.length > 0) return [...cutOff, ...faults];
   // A member that is cut off explains who is missing, but not who is too many.
   if (cutOff.length > 0) return ranked([...cutOff, outsideRules(reading, living)]);

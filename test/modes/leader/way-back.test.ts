@@ -74,3 +74,10 @@ t.test('a gateway reports only proven members that accept would let in', async (
   t.strictSame(nodes[0]?.report?.unfencedMembers, ['prod-8']);
   t.equal(nodes[0]?.report?.canGoBack, false, 'this ring does not admit by pods alone');
 });
+
+t.test('the object names the members that all nodes find cut off', async (t) => {
+  const fences = ['a', 'b'].map((name, i) =>
+    changed(troubledFence('enforce', [], i), { adoption: { cutOffs: () => [{ ...UNFENCED, name }] } }),
+  );
+  t.equal((await overNodes(fences)).object.findings?.head, '2 members of tempo.prod are cut off');
+});
