@@ -1,11 +1,12 @@
 /** What each operation of draw.ts does on real nodes. */
 import { isBelow, type Stage } from '../../src/core/policy/stage.ts';
-import { NODES, type NodeNumber, sleep, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
+import { NODES, type NodeNumber, problemsAfterWaiting, sleep, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
 import { untilReplaced, type Version } from '../kubernetes/rig/nodes/gateways.ts';
 import type { KubernetesObject } from '../kubernetes/rig/tools.ts';
 import { containerOf, isRunning, listPods, nodeOf, podsPath, signal } from './api.ts';
 import type { Kind, RingKind, Round } from './draw.ts';
 import { heirOf, type Pair, range, stageAnnotation } from './pair.ts';
+import { say } from './progress.ts';
 import { newKey, type World } from './world.ts';
 
 /** Longer than the leader's Lease lasts, and shorter than the liveness probe waits. */
@@ -108,16 +109,17 @@ const ON_A_RING: Record<RingKind, (pair: Pair, context: Context) => Promise<unkn
 
   /** Forces one pod, one node or the ring down, also by two stages or three. */
   async lower(pair, { world, words: [stage = '', scope], afterwards }) {
-    if (!isBelow(stage as Stage, (await pair.status())?.stage ?? 'observe')) return;
-    if (scope !== 'pod')
-      return world.ringfence([
-        'stage',
-        stage,
-        '--force',
-        '--ring',
-        pair.ring,
-        ...(scope === 'fleet' ? ['--fleet'] : []),
-      ]);
+    if (!isBelow(stage as Stage, (await pair.status())?.stage ?? 'observe'))
+      return say(`  ${pair.name} is not above ${stage}`);
+    if (scope !== 'pod') {
+      const args = ['stage', stage, '--force', '--ring', pair.ring, ...(scope === 'fleet' ? ['--fleet'] : [])];
+      // The gateway may be frozen just now, or the ring without pods. A command that misses some fences fails too, and has done its part.
+      const command = async () =>
+        [await world.ringfence(args)].filter((text) => text.startsWith('Error') && !text.includes(' -> '));
+      for (const why of await problemsAfterWaiting(command, 2 * OUTAGE_MS))
+        say(`  ${pair.name} was not lowered: ${why}`);
+      return;
+    }
     const annotate = (value: string | null) =>
       waitUntil('the pod is there', () =>
         world.api('PATCH', `${podsPath(pair.name)}/${pair.name}-0`, stageAnnotation(value)).then(() => []),

@@ -18,6 +18,7 @@ import {
 import { keepEvidence, type LogMarks, look, markLogs } from './look.ts';
 import { perform } from './operations.ts';
 import type { Pair } from './pair.ts';
+import { say } from './progress.ts';
 import type { World } from './world.ts';
 
 const EVIDENCE = join(import.meta.dirname, '..', '..', 'build', 'days');
@@ -71,7 +72,7 @@ export class Player {
   async play(round: Round): Promise<void> {
     const world = this.#world;
     this.#played.push(round);
-    this.#say(`round ${this.#played.length}, load ${loadavg()[0]?.toFixed(1)}: ${printRound(round)}`);
+    say(`round ${this.#played.length}, load ${loadavg()[0]?.toFixed(1)}: ${printRound(round)}`);
     const watches = await this.#watch(world.pairs, round);
     const undos = await perform(world, round).catch(async (error: Error) => {
       await this.#report('operations', [error.message], undefined);
@@ -80,7 +81,7 @@ export class Player {
     await Promise.all(watches.map((watch) => this.#settle(watch)));
     await Promise.all(undos.map((undo) => undo()));
     await Promise.all(watches.map((watch) => this.#finish(watch, undos.length > 0)));
-    this.#say(
+    say(
       `  ${watches.map(({ pair, sight }) => `${pair.name} ${sight?.status?.stage} ${sight?.status?.verdict}`).join(', ')}`,
     );
     await this.#renew(watches.filter(isSpoilt).map(({ pair }) => pair));
@@ -98,7 +99,7 @@ export class Player {
     };
     await Promise.all(this.#world.pairs.filter(({ hasTls, size }) => !hasTls && size > 1).map(arrive));
     const exceptions = [...this.#exceptions].map(([what, count]) => `${what} (${count})`).join('; ') || 'none';
-    this.#say(
+    say(
       `${this.#t.name}: ${this.#played.flat().length} operations, ${this.#findings} findings; exceptions: ${exceptions}`,
     );
   }
@@ -157,9 +158,9 @@ export class Player {
     const remedy = remedyIn(message);
     if (remedy === undefined || followed.has(JSON.stringify(remedy))) return false;
     followed.add(JSON.stringify(remedy));
-    this.#say(`  ${pair.name} follows its remedy: ${message}`);
+    say(`  ${pair.name} follows its remedy: ${message}`);
     if (remedy.spec) await pair.setSpec(remedy.spec);
-    if (remedy.command) this.#say(`  it prints: ${(await this.#world.ringfence(remedy.command)).replace(/\s+/g, ' ')}`);
+    if (remedy.command) say(`  it prints: ${await this.#world.ringfence(remedy.command)}`);
     if (remedy.restarts) await sleep(STEADY_MS).then(() => pair.roll());
     return true;
   }
@@ -173,7 +174,7 @@ export class Player {
     await this.#report(pair.name, faults, watch.sight);
     for (const exception of [...watch.exceptions, ...exceptions]) {
       this.#exceptions.set(exception, (this.#exceptions.get(exception) ?? 0) + 1);
-      this.#say(`  ${pair.name}, an exception: ${exception}`);
+      say(`  ${pair.name}, an exception: ${exception}`);
     }
     await this.#releaseHold(pair);
   }
@@ -187,7 +188,7 @@ export class Player {
   /** All end before any starts, so that no old member infects a new ring. */
   async #renew(pairs: readonly Pair[]): Promise<void> {
     if (pairs.length === 0) return;
-    this.#say(`  new rings: ${pairs.map(({ name }) => name).join(', ')}`);
+    say(`  new rings: ${pairs.map(({ name }) => name).join(', ')}`);
     await Promise.all(pairs.map((pair) => pair.remove()));
     await Promise.all(pairs.map((pair) => pair.create()));
   }
@@ -204,14 +205,9 @@ export class Player {
       `replay: ${replay}`,
       `evidence: ${folder}`,
     ])
-      this.#say(`  FINDING in ${subject}: ${line}`);
+      say(`  FINDING in ${subject}: ${line}`);
     await keepEvidence(this.#world, folder, { faults, replay, load: loadavg(), sight });
     this.#t.fail(`${title}: ${faults.join('; ')}`, { diagnostic: false });
-  }
-
-  /** tap would hold a comment back until the next assertion. */
-  #say(line: string): void {
-    process.stderr.write(`# PROGRESS: ${new Date().toISOString().slice(11, 19)} ${line}\n`);
   }
 }
 

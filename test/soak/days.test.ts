@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 import t from 'tap';
 import { type Day, drawDay, readDay } from '../days/draw.ts';
 import { playDay } from '../days/play.ts';
+import { say } from '../days/progress.ts';
 import { startWorld } from '../days/world.ts';
 import { requireNodes } from '../lab/tools.ts';
 
@@ -13,7 +14,7 @@ const days = new Map<string, Day>(DAY === undefined ? [] : [['replay', readDay(D
 for (const seed of SEEDS?.match(/[^\s,]+/g) ?? newSeeds) days.set(`seed ${seed}`, drawDay(seed, Number(OPERATIONS)));
 
 t.test('ordinary days', { skip: requireNodes() }, async (t) => {
-  t.comment(`PROGRESS: the nodes start, for ${[...days.keys()].join(', ')}`);
+  say(`the nodes start, for ${[...days.keys()].join(', ')}`);
   const world = await startWorld(t, [...days.values()]);
   for (const [name, day] of days) await t.test(name, (t) => playDay(t, world, day));
 });
