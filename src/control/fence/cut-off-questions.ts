@@ -65,7 +65,8 @@ export async function examine(
     const labelled = labelMode === 'own' ? reply : await replyTo(peerConnection(fence, transport, 'own'));
     return { ...ofFence, reply, takesLabel: labelled === 'answers' && !fence.config.isLabelShared };
   }
-  if (lastRead !== undefined) return { ...ofFence, reply, bare: lastRead };
+  // Once the way is open, the join is made up for, and that takes a fresh look at who is there.
+  if (lastRead !== undefined && reply === 'rebuffs') return { ...ofFence, reply, bare: lastRead };
   const table = await pushPull(bare, member, []);
   if (table.outcome !== 'table') return { ...ofFence, reply };
   const signsOf = fence.inspection.gossip?.signs(fence.context.now());

@@ -57,6 +57,7 @@ function sightOf(
   // A listen fence does not see what its app sends.
   const passed = fence.config.mode.kind === 'listen' ? 'lastOwnMs' : 'lastSentMs';
   const passedMs = once(() => traffic().reduce((ms, one) => Math.max(ms, one[passed]), 0));
+  const foreignPeers = once(() => fence.rejections.foreignPeers(nowMs));
   const isLately = (atMs = 0) => atMs > 0 && nowMs - atMs <= CUT_OFF_MS.trouble;
   const sendsLabel = adoption.identity.labelMode() === 'own';
 
@@ -77,16 +78,21 @@ function sightOf(
     rejections: fence.rejections.rejections(REJECTION_ROWS_MAX),
     about(address, refusal) {
       const [pod, isListed] = [podAt(address), admission.namedBy(address) === 'listing'];
-      const hasOtherLabel = refusal?.reason === 'label_foreign' && refusal.direction === 'inbound' && !isListed;
+      const hasOtherLabel = !isListed && foreignPeers().has(address);
       const isOtherPod = pod?.rings.includes(ringIdOf(fence.config)) === false;
       if (own.has(address) || hasOtherLabel || isOtherPod || adoption.evidence.isSpare(address)) return undefined;
       // Where gossip cannot be read, the only sign of life is that frames pass and the refusals have ended.
       const hasPassed = (afterMs: number) => passedMs() > (refusal?.lastMs ?? 0) + afterMs;
+      const lacksLabel =
+        refusal?.reason === 'label_missing' &&
+        situation.stage === 'enforce' &&
+        fence.proofs.ownLabelMs(address) < refusal.lastMs;
       return {
         ...{ address, refusal, isListed, isAdmitted: isAdmitted(address), guarded: guarded.get(address) },
-        isLiving: isBlind() ? hasPassed(CUT_OFF_MS.trouble) : living.has(address),
+        isLiving: isBlind() ? !lacksLabel && hasPassed(CUT_OFF_MS.trouble) : living.has(address),
         isAppAlone: isBlind() ? !hasPassed(-CUT_OFF_MS.trouble) : living.size === 0,
-        hasLostJoin: vetoed.some((join) => join.address === address),
+        stage: situation.stage,
+        isVetoed: vetoed.some((join) => join.address === address),
         podName: pod && nameFor(pod.name),
         areNamedAsPods: ownName !== undefined,
       };

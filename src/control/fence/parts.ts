@@ -110,7 +110,7 @@ export interface FenceParts {
   readonly app: App;
   readonly rules: { readonly current: FenceRules };
   readonly context: FenceContext;
-  readonly rejections: Pick<RecentRejections, 'rejections'>;
+  readonly rejections: Pick<RecentRejections, 'rejections' | 'foreignPeers'>;
   readonly proofs: LabelProofs;
   readonly inspection: FenceInspection;
   readonly tls: FenceTls;

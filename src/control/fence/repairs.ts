@@ -51,7 +51,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, cutOf
     const how = peerConnection(fence, transport, identity.labelMode());
     return pushPull({ ...how, readsInstances: rows.length === 0 }, { address, port }, rows);
   };
-  const lostJoins = () => cutOffs().flatMap(({ cause, address }) => (cause.code === 'join_lost' ? address : []));
+  const lostJoins = () => cutOffs().filter(({ cause }) => cause.code === 'join_lost');
   const factsWith = (admits: (address: string) => boolean): JoinFacts => {
     const listed = new Set(admission.listed());
     return {
@@ -63,8 +63,12 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, cutOf
   const lateJoins = createLateJoins({
     port,
     // At observe the fence changes nothing, apart from undoing the harm of a higher stage.
-    listed: () => [...lostJoins(), ...(machine.stage() === 'observe' ? [] : admission.listed())],
-    isProven: async (address) => lostJoins().includes(address) || identity.isProven(address),
+    listed: () => [
+      ...lostJoins().map(({ address }) => address),
+      ...(machine.stage() === 'observe' ? [] : admission.listed()),
+    ],
+    isProven: identity.isProven,
+    cutOffAt: (address) => lostJoins().find((one) => one.address === address)?.name,
     facts: () => factsWith((address) => context.admission().admits(address) || fence.proofs.ownLabelMs(address) > 0),
     quarantine: () => gossip.quarantineSet(context.now()),
     isLocal: own.has,

@@ -5,7 +5,7 @@
 
 import { instanceIds } from '../../core/gossip/gossip.ts';
 import type { Direction } from '../../core/policy/decide.ts';
-import type { RejectReason } from '../../core/policy/reason.ts';
+import { LIMITED_REASONS, type RejectReason } from '../../core/policy/reason.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 
 export type Cause =
@@ -17,7 +17,7 @@ export type Cause =
   /** The member's fence has gone, and its kernel rules drop the gossip. */
   | { readonly code: 'fence_away' }
   /** Nothing stands between them any more, but the join that a fence has cost was not repeated. */
-  | { readonly code: 'join_lost'; readonly hasFence: boolean };
+  | { readonly code: 'join_lost'; readonly hasFence: boolean; readonly isVetoed: boolean };
 
 export interface Diagnosis {
   readonly cause: Cause;
@@ -40,6 +40,8 @@ export interface Refusal {
 /** What the fence knows of an address without asking. */
 export interface Suspicion {
   readonly address: string;
+  /** The stage of our own fence. */
+  readonly stage: Stage;
   readonly isListed: boolean;
   readonly isAdmitted: boolean;
   /** Whether the app has a living member there. */
@@ -48,6 +50,8 @@ export interface Suspicion {
   readonly refusal: Refusal | undefined;
   /** Whether a fence is known to have cost a join with it. */
   readonly hasLostJoin: boolean;
+  /** Whether the fence does not repeat that join, because it might merge two rings. */
+  readonly isVetoed: boolean;
   /** The member that a fence of this ring was last seen to guard there. */
   readonly guarded: string | undefined;
   /** The name of the pod that is listed there, with what our own app puts around the name of its pod. */
@@ -121,7 +125,9 @@ function causeOf(suspicion: Suspicion, answers: Answers, nowMs: number): Answers
   const isApp = isAppAlone && refusal?.direction !== 'inbound';
   if (refusal === undefined || isMended(refusal, suspicion, answers)) {
     const isLost = (hasLostJoin || refusal !== undefined) && reply === 'answers';
-    return isLost ? { cause: { code: 'join_lost', hasFence: fence === 'ours' }, isApp } : undefined;
+    return isLost
+      ? { cause: { code: 'join_lost', hasFence: fence === 'ours', isVetoed: suspicion.isVetoed }, isApp }
+      : undefined;
   }
   const spanMs = refusal.lastMs - refusal.firstMs;
   const keepsStarting = spanMs >= REPEATED_MS && nowMs - refusal.lastMs <= Math.min(spanMs, RESTART_PAUSE_MAX_MS);
@@ -130,7 +136,14 @@ function causeOf(suspicion: Suspicion, answers: Answers, nowMs: number): Answers
 }
 
 /** Whether the same frames would pass now. */
-function isMended({ reason, direction }: Refusal, { isAdmitted }: Suspicion, { fence, reply }: Answers): boolean {
+function isMended(
+  { reason, direction }: Refusal,
+  { isAdmitted, stage }: Suspicion,
+  { fence, reply }: Answers,
+): boolean {
+  // A frame that exceeds a limit of the fence itself is rejected at every stage.
+  if (stage === 'observe') return !LIMITED_REASONS.some((one) => one === reason);
+  if (reason === 'label_missing' && stage !== 'enforce') return true;
   if (reason === 'peer_not_admitted') return isAdmitted;
   const isAboutPeersLabel = direction === 'inbound' && (reason === 'label_missing' || reason === 'label_foreign');
   return isAboutPeersLabel && (fence === 'ours' || reply === 'answers');

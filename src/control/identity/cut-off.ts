@@ -55,7 +55,7 @@ export interface RingSight {
   readonly rejections: readonly (Omit<Refusal, 'firstMs'> &
     Pick<Rejection, 'peer' | 'kind'> & { wouldRejectAt: unknown })[];
   /** Undefined for an address that is the app's own, or known as another ring's. */
-  about(address: string, refusal: Refusal | undefined): Suspicion | undefined;
+  about(address: string, refusal: Refusal | undefined): Known | undefined;
 }
 
 export interface CutOffOptions {
@@ -67,12 +67,16 @@ export interface CutOffOptions {
   refresh(): void;
 }
 
+type Table = NonNullable<Answers['bare']>;
+/** Whether a join was lost is for the watch to remember. */
+type Known = Omit<Suspicion, 'hasLostJoin'>;
+
 interface Trouble {
   lastMs: number;
   dueMs: number;
   pauseMs: number;
   refusal?: Refusal | undefined;
-  table?: { readonly bare: Answers['bare']; readonly atMs: number };
+  table?: { readonly bare: Table; readonly atMs: number };
   blamedSinceMs?: number | undefined;
   proof?: { readonly name: string | undefined; readonly sinceMs: number } | undefined;
   /** The last examination found nothing. One such answer may be a lost ping. */
@@ -108,7 +112,7 @@ export class CutOffWatch {
     }
     this.#lookedMs = nowMs;
 
-    const due: (readonly [Trouble, Suspicion])[] = [];
+    const due: (readonly [Trouble, Known])[] = [];
     let unlisted = 0;
     for (const [address, trouble] of this.#troubles) {
       const suspicion = sight.about(address, trouble.refusal);
@@ -134,18 +138,22 @@ export class CutOffWatch {
     return trouble;
   }
 
-  async #examine(trouble: Trouble, known: Suspicion): Promise<void> {
+  async #examine(trouble: Trouble, known: Known): Promise<void> {
     const { clock, examine } = this.#options;
-    const suspicion = { ...known, hasLostJoin: known.hasLostJoin || trouble.cutOff !== undefined };
+    const suspicion = () => ({
+      ...known,
+      refusal: trouble.refusal,
+      hasLostJoin: known.isVetoed || trouble.cutOff !== undefined,
+    });
     const startMs = clock.now();
     trouble.dueMs = Number.POSITIVE_INFINITY;
     const lastRead = startMs - (trouble.table?.atMs ?? 0) < CUT_OFF_MS.table ? trouble.table?.bare : undefined;
     this.#running++;
     // The pod's network namespace may disappear meanwhile.
-    const answers = await examine(suspicion, lastRead).catch(() => undefined);
+    const answers = await examine(suspicion(), lastRead).catch(() => undefined);
     this.#running--;
-    if (answers?.bare !== lastRead) trouble.table = { bare: answers?.bare, atMs: startMs };
-    const found = answers && diagnose(suspicion, answers, startMs);
+    if (answers?.bare !== undefined && answers.bare !== lastRead) noteTable(trouble, answers.bare, startMs);
+    const found = answers && diagnose(suspicion(), answers, startMs);
     if (found !== undefined) this.#blame(trouble, found, known.address, startMs);
     else if (trouble.wasCleared || known.isLiving || trouble.cutOff === undefined)
       [trouble.cutOff, trouble.blamedSinceMs, trouble.proof] = [undefined, undefined, undefined];
@@ -166,4 +174,13 @@ export class CutOffWatch {
     // The other member's fence has waited already.
     if (hasLasted || 'isTold' in found.cause || cutOff !== undefined) trouble.cutOff = { ...found, address, isProven };
   }
+}
+
+/** A new owner of the address inherits nothing of what was done to the former one. */
+function noteTable(trouble: Trouble, bare: Table, atMs: number): void {
+  const { table, refusal } = trouble;
+  trouble.table = { bare, atMs };
+  if (table === undefined || table.bare.writer === bare.writer) return;
+  trouble.cutOff = undefined;
+  if (refusal !== undefined && refusal.lastMs <= table.atMs) trouble.refusal = undefined;
 }

@@ -33,6 +33,8 @@ export interface LateJoinsOptions {
   listed(): readonly string[];
   /** Whether the present owner of the address shows this ring's label, or has a fence that does. Never rejects. */
   isProven(address: string): Promise<boolean>;
+  /** The member that was found cut off at the address. It needs no other proof, for as long as it is the one that answers there. */
+  cutOffAt?(address: string): string | undefined;
   /** As of now. */
   facts(): JoinFacts;
   /** What the fence strips from gossip; undefined while it strips nothing. */
@@ -131,7 +133,8 @@ export function createLateJoins(options: LateJoinsOptions): LateJoins {
 
 /** `wasTold` says that the last try sent each side the other's row. */
 async function introduce(options: LateJoinsOptions, join: OpenJoin, wasTold: boolean): Promise<Outcome> {
-  if (!(await options.isProven(join.address))) return 'unproven';
+  const [isProven, cutOff] = [await options.isProven(join.address), options.cutOffAt?.(join.address)];
+  if (!isProven && cutOff === undefined) return 'unproven';
   const ofPeer = await options.toPeer(join, []);
   const ofApp = ofPeer.outcome === 'table' ? await options.toApp(join, []) : ofPeer;
   if (ofPeer.outcome !== 'table' || ofApp.outcome !== 'table')
@@ -139,6 +142,7 @@ async function introduce(options: LateJoinsOptions, join: OpenJoin, wasTold: boo
   const peer = writerOf(ofPeer.rows, options.port, (address) => address === join.address);
   const app = writerOf(ofApp.rows, options.port, options.isLocal);
   if (peer === undefined || app === undefined) return 'later';
+  if (!isProven && peer.Name !== cutOff) return 'unproven';
   if (knows(ofApp.rows, peer) && knows(ofPeer.rows, app)) {
     if (wasTold) options.onJoined(peer.Name, join.address);
     return 'joined';

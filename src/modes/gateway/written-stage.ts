@@ -4,6 +4,7 @@ import { groupBy } from '../../base/process/group-by.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
+import { meshOf } from '../../inputs/kubernetes/mesh.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { PodAnnotations } from './annotations.ts';
 import type { Membership } from './membership.ts';
@@ -54,13 +55,13 @@ interface Member {
   readonly plan: { readonly fences: readonly FenceConfig[] };
 }
 
-/** For each ring, whether it was born behind fences: this gateway has seen it before any of its pods ran, and has skipped none that runs. */
+/** For each ring, whether it was born behind fences: this gateway has seen it before any of its pods ran, and none that runs is skipped, or in a mesh that may take its port. */
 export function noteBirths(
   members: readonly Member[],
   before: ReadonlyMap<string, boolean>,
 ): ReadonlyMap<string, boolean> {
   const byRing = groupBy(members, ({ rings = [] }) => rings.map(({ cluster }) => cluster));
   const isFenced = (ring: string, { pod, plan }: Member) =>
-    !pod.running || (before.get(ring) === true && plan.fences.length > 0);
+    !pod.running || (before.get(ring) === true && plan.fences.length > 0 && meshOf(pod.mesh) === undefined);
   return new Map([...byRing].map(([ring, all]) => [ring, all.every((member) => isFenced(ring, member))]));
 }

@@ -31,6 +31,7 @@ const ANY = { 4: '0.0.0.0', 6: '::' } as const;
 export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
   const namespace = openSync(file, 'r');
   const there = inNamespace(calls, namespace);
+  let isClosed = false;
   /** `open` is given a new socket, and owns it when it returns. */
   const withSocket = <T>(
     family: Family,
@@ -39,6 +40,8 @@ export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
     port: number,
     open: (fd: number) => T,
   ): T => {
+    // The descriptor's number may stand for another pod's namespace by now.
+    if (isClosed) throw new Error("the pod's network namespace is closed");
     const fd = there.socket(family, type);
     try {
       const local = parseAddress(from ?? ANY[family]);
@@ -90,6 +93,9 @@ export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
         throw error;
       }
     },
-    close: () => closeSync(namespace),
+    close() {
+      isClosed = true;
+      closeSync(namespace);
+    },
   };
 }

@@ -2,13 +2,20 @@
 import { groups } from '../../base/process/group-by.ts';
 import { REMEDIES } from '../../control/adoption/readiness/rejected-traffic.ts';
 import type { Cause } from '../../control/identity/cut-off-cause.ts';
-import { REASON_SENTENCES } from '../../core/policy/reason.ts';
+import { REASON_SENTENCES, type RejectReason } from '../../core/policy/reason.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import { shellWord } from '../../core/protocol/codec/text.ts';
 import { type RingReading, whoAt } from './reading.ts';
 
 /** The causes in the order in which a person should mend them. */
 const CAUSES: readonly Cause['code'][] = ['stages_apart', 'unfenced', 'refused', 'fence_away', 'join_lost'];
+
+/** The remedies for rejections that no lower stage ends. */
+const AT_EVERY_STAGE: Partial<Record<RejectReason, string>> = {
+  tls_handshake_failed: "give the app a certificate that the fences' tls.caFile vouches for",
+  streams_limit: 'raise limits.streams',
+  peer_streams_limit: 'raise limits.streamsPerPeer',
+};
 
 /** The facts of one finding for each kind of cause. */
 export function cutOffFacts(reading: RingReading): { ring: string; who: string[]; why: string }[] {
@@ -44,6 +51,8 @@ function explain(cause: Cause, id: string): string {
     case 'fence_away':
       return 'A fence is away, and the kernel rules that it has left drop the gossip. Start its gateway or sidecar again.';
     case 'join_lost':
+      if (cause.isVetoed)
+        return 'A fence made a join fail, and to repeat it might merge two rings. Set quarantine: true, or remove what the finding join_vetoed names.';
       return `A fence made a join fail, and the join has not been repeated yet. If this lasts a minute, restart the app${cause.hasFence ? `, or run "ringfence rejoin ${ring}"` : ''}.`;
     case 'refused': {
       const { reason, address } = cause;
@@ -51,7 +60,7 @@ function explain(cause: Cause, id: string): string {
       if (reason === 'label_missing') return explain({ code: 'unfenced', endsAt: 'accept' }, id);
       if (reason === 'peer_not_admitted')
         return `Fences reject gossip by way of ${address}, which the admission rules do not name. Add ${address} to admit.cidrs at every fence, and see that admit.names fits the member. ${again}`;
-      return `A fence rejects the gossip (${reason}). ${REASON_SENTENCES[reason]} To end that, ${REMEDIES[reason] ?? move('observe')}. ${again}`;
+      return `A fence rejects the gossip (${reason}). ${REASON_SENTENCES[reason]} To end that, ${REMEDIES[reason] ?? AT_EVERY_STAGE[reason] ?? move('observe')}. ${again}`;
     }
   }
 }

@@ -7,6 +7,8 @@ import { createFakeClock } from '../../base/process/fake-clock.ts';
 const ADDRESS = '10.0.0.8';
 const POD: Suspicion = {
   ...{ address: ADDRESS, isListed: true, isAdmitted: true, isLiving: false, isAppAlone: false, hasLostJoin: false },
+  stage: 'enforce',
+  isVetoed: false,
   ...{ refusal: undefined, guarded: undefined, podName: 'ingester-8', areNamedAsPods: true },
 };
 const BY_DNS = { podName: undefined, areNamedAsPods: false };
@@ -37,6 +39,7 @@ const CASES: Record<string, readonly [Partial<Suspicion>, Answers, expected?: st
   'one with a label': [refused('outbound', 'peer_foreign'), MUTE],
   "one behind another ring's fence": [KNOCK, { fence: 'foreign' }],
   'a foreigner knocks from within the CIDRs': [{ ...UNLISTED, ...KNOCK, isAdmitted: true }, bare('01J')],
+  'an old refusal of what the stage now passes': [{ ...KNOCK, stage: 'accept' }, MUTE],
   'a pod has ended': [KNOCK, ABSENT],
   'an app exits whenever its join fails': [refused('inbound', 'label_missing', -30_000), ABSENT, 'refused likely'],
   'a split that no fence has caused': [{}, FENCED],
@@ -144,4 +147,16 @@ t.test('the pods of a lost zone do not delay the alarm', async (t) => {
   );
   reject({});
   t.equal(await after(36), 'unfenced');
+});
+
+t.test('a new owner of the address does not inherit the lost join', async (t) => {
+  const { world, after, reject } = watched(bare('01J'));
+  world.known = { ...POD, ...BY_DNS };
+  reject({});
+  t.equal(await after(48), 'unfenced');
+  Object.assign(world, {
+    known: { ...world.known, stage: 'accept' },
+    answers: { ...bare('foreign'), reply: 'answers' },
+  });
+  t.equal(await after(6), '');
 });

@@ -40,6 +40,8 @@ interface Scene {
   readonly names?: string[];
   readonly isQuarantining?: boolean;
   readonly otherLabel?: string;
+  /** The peer has no fence, and a member of this name was found cut off at its address. */
+  readonly cutOff?: string;
 }
 
 function joins({
@@ -49,6 +51,7 @@ function joins({
   names = ['prod-*'],
   isQuarantining,
   otherLabel,
+  cutOff,
 }: Scene) {
   const gossip = createGossipView({
     startedMs: START_MS,
@@ -93,7 +96,8 @@ function joins({
     joins: gossip.openJoins,
     quarantine: () => (isQuarantining ? createQuarantine(gossip.quarantineRules(START_MS)) : undefined),
     listed: () => [PEER],
-    isProven: async () => true,
+    isProven: async () => cutOff === undefined,
+    cutOffAt: () => cutOff,
     onJoined() {},
   });
   return {
@@ -184,4 +188,9 @@ const HARMLESS: Record<string, Scene> = {
 };
 t.test('a member is not kept out by', async (t) => {
   for (const [name, scene] of Object.entries(HARMLESS)) t.ok(await joins(scene).byRepair(), name);
+});
+
+t.test('a member that was cut off is brought in without a fence, and a new owner of its address is not', async (t) => {
+  t.equal(await joins({ cutOff: 'prod-1' }).byRepair(), true);
+  t.equal(await joins({ cutOff: 'prod-2' }).byRepair(), false);
 });

@@ -11,7 +11,7 @@ const istio = (inbound: string, outbound: string) => ({
 t.test('each gossip port must be excluded in both directions', async (t) => {
   t.equal(whyMeshTakes([7946], istio('80, 7946', '7946')), undefined);
   for (const outbound of ['', '17946', 'gossip']) matches(t, whyMeshTakes([7946], istio('7946', outbound)), /Istio/);
-  matches(t, whyMeshTakes([8301, 8302], istio('8301', '8301')), /by adding 8302 to/);
+  matches(t, whyMeshTakes([8301, 8302], istio('8301', '8301')), /by adding 8302 and the admin port 9746 to/);
 });
 
 t.test("a namespace's exclusions count for Linkerd only, unless the pod has its own", async (t) => {

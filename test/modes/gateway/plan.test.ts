@@ -1,7 +1,9 @@
 import t from 'tap';
 import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
+import { type Pod, readPod } from '../../../src/inputs/kubernetes/pod.ts';
 import { planPod } from '../../../src/modes/gateway/plan.ts';
+import { noteBirths } from '../../../src/modes/gateway/written-stage.ts';
 import { matches } from '../../matches.ts';
 import {
   alertmanagerPod,
@@ -155,4 +157,14 @@ t.test('a written stage is only the goal of a pod in a mesh, which an upgrade ma
   const meshed = tempoPod({ annotations: { 'sidecar.istio.io/status': '{}' } });
   const starts = plan(meshed, 'stage: enforce').fences.map(({ stage, goal }) => [stage, goal]);
   t.strictSame(starts, [[undefined, 'enforce']]);
+});
+
+t.test('a ring that has run in a mesh was not born behind fences', async (t) => {
+  const isBorn = (annotations: Record<string, string>) => {
+    const pod = { ...(readPod(tempoPod({ annotations })) as Pod), running: true };
+    const planned = plan(tempoPod({ annotations }), 'stage: enforce');
+    const before = new Map(planned.rings?.map(({ cluster }) => [cluster, true]));
+    return [...noteBirths([{ pod, plan: planned, rings: planned.rings }], before).values()];
+  };
+  t.strictSame([isBorn({}), isBorn({ 'sidecar.istio.io/status': '{}' })], [[true], [false]]);
 });
