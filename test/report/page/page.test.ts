@@ -17,6 +17,7 @@ import { fenceOf, gatewayState, podState } from '../admin/gateway-state.ts';
 import { heldGateway, heldSidecar, serve } from '../admin/held.ts';
 import { processOf, processWith } from '../admin/helpers.ts';
 import { fedFence } from '../admin/overview/fed-fence.ts';
+import { troubledFence } from '../findings/scenes.ts';
 import { launch, type Visit, visit } from './browser.ts';
 import { membersOf, proxyTo, runFences, TOKEN } from './fences.ts';
 
@@ -66,6 +67,12 @@ t.test('a split ring shows its halves, and the command that joins them', { skip 
   await sees('.banner', /tempo.prod is split.*prod-0 and prod-1.*prod-3 \(10.0.0.3\).*ringfence rejoin/);
   await sees('.rings button', /loki.prod.*Still looking/);
   await audit('split');
+});
+
+t.test('a member that is cut off is the headline, with its remedy', { skip }, async (t) => {
+  const { sees, audit } = await open(t, await serve(t, processOf(troubledFence('enforce', ['cut_off']))));
+  await sees('.banner', /of tempo.prod is cut off.*prod-8.*ringfence stage accept/);
+  await audit('cut-off');
 });
 
 t.test('a climb: who is in the way, the refusal of the guard, and the step with a token', { skip }, async (t) => {
