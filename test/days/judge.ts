@@ -24,7 +24,9 @@ export interface Side {
 export interface Sight {
   readonly fenced: Side;
   readonly twin: Side;
-  readonly status: Pick<RingStatus, 'verdict' | 'conditions' | 'stage' | 'goal' | 'configured' | 'heldAt'> | undefined;
+  readonly status:
+    | Pick<RingStatus, 'verdict' | 'findings' | 'conditions' | 'stage' | 'goal' | 'configured' | 'heldAt'>
+    | undefined;
   /** A heartbeat from before this second does not show that gossip arrives. */
   readonly freshFromS: number;
 }
@@ -88,6 +90,10 @@ export function judge(sight: Sight, circumstances: Circumstances): Judgement {
   }
 
   if (status?.stage === 'observe' && !wasOpen) faults.push('FOREIGN: the ring is open, and nobody has opened it');
+
+  const isSuspected = status?.findings?.code === 'merge_suspected';
+  if (isSuspected && living.length + remains.length === 0)
+    faults.push('VERDICT: it suspects a merge, and no table has a foreigner');
 
   const isLost = faults.some((fault) => fault.startsWith('LOST'));
   const fitting = isLost ? ['CutOff'] : fittingVerdicts(sight, circumstances);

@@ -1,6 +1,7 @@
 /** The app behind one fence: all of the fence's own push/pulls with it start here. */
 
 import { appLabelMismatch } from '../../core/gossip/app-label.ts';
+import { isLiving, REAPED_MS } from '../../core/gossip/members.ts';
 import { appSealForm } from '../../core/policy/decide.ts';
 import type { LearnedLabel } from '../../core/policy/learned-label.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
@@ -25,6 +26,7 @@ export class FenceApp implements App {
   readonly #listed: () => readonly string[];
   readonly #once = shareAnswers<boolean>();
   #cancel = () => {};
+  #recheckedMs = 0;
 
   /** `listed` gives the addresses that the ring's sources list. */
   constructor(fence: Parts, listed: () => readonly string[]) {
@@ -71,6 +73,19 @@ export class FenceApp implements App {
       inspection.gossip?.appTable({ ...contact, atMs: env.clock.now() }, answer.rows);
       return true;
     });
+  }
+
+  /**
+   * Asks whether the app still has a member outside of the rules that gossip no longer names. No frame tells of the end of an app's last peer, or of a
+   * foreigner that the fence has removed, and such a member would look like a merge for an hour.
+   */
+  recheck(): void {
+    const nowMs = this.#fence.env.clock.now();
+    const isOld = (atMs: number) => nowMs - atMs > REAPED_MS;
+    if (!isOld(this.#recheckedMs)) return;
+    this.#recheckedMs = nowMs;
+    const members = this.#fence.inspection.gossip?.members(nowMs) ?? [];
+    if (members.some((one) => isLiving(one) && one.outside && isOld(one.lastSeenMs))) void this.refreshView();
   }
 
   /**

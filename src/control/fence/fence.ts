@@ -341,6 +341,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     if (unanswered !== undefined) this.appLabel.noteUnansweredJoin(unanswered);
     this.#tellHold();
     this.#kernelPath.look();
+    this.app.recheck();
     void this.#cutOffs.look();
     await this.adoption.watchPeers();
     if (gossip !== undefined) this.env.sink.findings(this.config.name, gossip, monotonicNow());

@@ -191,6 +191,12 @@ export class Members {
     }
   }
 
+  /** Takes the names in the app's whole table. It has given up and forgotten any other member, unless gossip has only just brought that one. */
+  keepOnly(names: ReadonlySet<string>, atMs: number): void {
+    for (const member of this.living())
+      if (!names.has(member.name) && atMs - member.lastSeenMs > REAPED_MS) this.#change(member, 'dead', atMs);
+  }
+
   /** All members, living or gone, except our app under its present or any earlier name. */
   others(): Member[] {
     const isApp = ({ name, address, port }: Member) => this.isApp(name) || this.#options.isLocal(address, port);

@@ -302,6 +302,7 @@ export class GossipView {
     };
     this.pushPull(source, { nodes: rows.length, userStateBytes: 0, join: false });
     for (const row of rows) this.node(source, row);
+    this.#members.keepOnly(new Set(rows.map(({ Name }) => Name)), atMs);
     this.#tableMs = atMs;
   }
 

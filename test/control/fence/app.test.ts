@@ -77,3 +77,19 @@ t.test("a listen fence's view is never fed", async (t) => {
   app.hasGossiped = true;
   t.strictSame([await fenceApp.refreshView(), names()], [false, []]);
 });
+
+t.test('a member whose end no frame told of does not go on looking like a foreigner', async (t) => {
+  const { clock, gossip, app, fenceApp } = scene();
+  app.hasGossiped = true;
+  gossip.appTable({ address: '10.0.0.1', transport: 'native', atMs: clock.now() }, [1, 2, 3].map(row));
+  const later = async () => {
+    await clock.pass(31_000);
+    fenceApp.recheck();
+    await clock.pass(1);
+    return [app.asked, gossip.stateOf('m-3')];
+  };
+  t.strictSame(await later(), [0, 'alive']);
+  gossip.setIdentity({ ...NO_IDENTITY_RULES, dns: ['10.0.0.1', '10.0.0.2'] });
+  t.strictSame(await later(), [1, 'dead']);
+  t.strictSame(await later(), [1, 'dead']);
+});

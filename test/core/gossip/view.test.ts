@@ -35,6 +35,11 @@ t.test('a table that the fence has asked its app for counts like one that passed
   const ring = newRing();
   ring.appTable({ address: '10.0.0.1', transport: 'native', atMs: LATER_MS }, [row('a')]);
   t.strictSame([ring.tableMs(), ring.members(LATER_MS).map(({ name }) => name)], [LATER_MS, ['a']]);
+  const stateAfter = (ms: number) => {
+    ring.appTable({ address: '10.0.0.1', transport: 'native', atMs: LATER_MS + ms }, []);
+    return ring.stateOf('a');
+  };
+  t.strictSame([stateAfter(1_000), stateAfter(31_000)], ['alive', 'dead'], 'whom it lacks for long is gone');
 });
 
 t.test("the app's label against the settings", async (t) => {

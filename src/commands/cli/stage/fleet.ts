@@ -138,7 +138,8 @@ export async function stepFleet(stage: string, flags: FleetFlags, timeMs: number
     goal.mayBeSilent(member) && !ready.includes(adminAt(member.address, fleet.admin));
   const said = sayRound(flags, fleet, { ...goal, mayBeSilent }, { ...checked, answers });
   const moved = [...answers.values()].flatMap(rowsOf).filter(({ error }) => error === undefined);
-  return finish(said, 'NOT MOVED', there, [...namedMembers('cuts', moved), ...restartWarnings(moved)]);
+  // A fence that was ahead has taken the same step by now, or is named as not moved.
+  return finish(said, 'NOT MOVED', there, [...namedMembers('cuts', moved, 'fence_ahead'), ...restartWarnings(moved)]);
 }
 
 /** Whether every fence that answered the check is at that stage or above it. */

@@ -5,6 +5,7 @@ import { groupBy } from '../../../base/process/group-by.ts';
 import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { print, Refusal } from '../../../base/terminal/print.ts';
 import { toned } from '../../../base/terminal/text.ts';
+import type { ObjectionCode } from '../../../control/adoption/readiness/readiness.ts';
 import { againstLines, type Fields, fieldsOf, listOf, textOf } from '../client/admin.ts';
 import { type RemarkKind, remark, restartWarnings } from './remark.ts';
 
@@ -40,10 +41,11 @@ function reasonOf({ error, cuts, unknown }: Fields): string {
 }
 
 /** Lists each member once, however many fences name it. Those that the step would cut off come first. */
-export function namedMembers(what: RemarkKind, rows: readonly Fields[]): readonly Block[] {
+export function namedMembers(what: RemarkKind, rows: readonly Fields[], outdated?: ObjectionCode): readonly Block[] {
   const lines = (key: string, head: RemarkKind) =>
     rows
       .flatMap((row) => listOf(row[key]))
+      .filter((objection) => outdated === undefined || fieldsOf(objection)['code'] !== outdated)
       .map((objection) => {
         const { code, name, address, port } = fieldsOf(objection);
         const [line] = againstLines([objection]);
