@@ -4,7 +4,7 @@ import { isLiving } from '../../../core/gossip/members.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
 import type { Evidence, EvidenceSources } from './evidence.ts';
 import { REMEDIES } from './rejected-traffic.ts';
-import { isForeigner } from './standing.ts';
+import { isForeigner, standingOf } from './standing.ts';
 
 export interface JoinSources extends Pick<EvidenceSources, 'admission' | 'local' | 'tableMs' | 'isLabelShared'> {
   readonly evidence: readonly Evidence[];
@@ -14,7 +14,7 @@ export interface JoinSources extends Pick<EvidenceSources, 'admission' | 'local'
 export function isJoinOver(join: IndirectJoin, { admission, local, tableMs, evidence }: JoinSources): boolean {
   const { address, direction } = join;
   const rows = rowsOf(join, evidence);
-  if (local.has(address) || (admission.hasRules && admission.admits(address)) || rows.some(isForeigner)) return true;
+  if (local.has(address) || (admission.hasRules && admission.admits(address)) || isOtherRing(rows)) return true;
   if (direction === 'outbound') return admission.services.some((service) => service.address === address);
   // A member's fence takes its join past the ring's Services, and so past their NAT.
   if (admission.services.length > 0 && rows.some(({ fence }) => fence?.outcome === 'fence')) return true;
@@ -26,6 +26,12 @@ export function wouldRejectJoin(join: IndirectJoin, { admission, evidence, isLab
   if (admission.admits(join.address)) return false;
   if (join.direction === 'outbound') return true;
   return (!join.hasLabel || isLabelShared === true) && rowsOf(join, evidence).some(isLiving);
+}
+
+/** While two rings are merged, our own load balancer answers with the members of both. So foreigners show another ring only if none of ours is among them. */
+function isOtherRing(rows: readonly Evidence[]): boolean {
+  const isOurs = (row: Evidence) => !isForeigner(row) && (row.listed || standingOf(row, row).is === 'own');
+  return rows.some(isForeigner) && !rows.some(isOurs);
 }
 
 function rowsOf({ members }: IndirectJoin, evidence: readonly Evidence[]): readonly Evidence[] {

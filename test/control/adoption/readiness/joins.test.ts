@@ -34,6 +34,16 @@ t.test('a join blocks until the rules admit its way, unless it was with a foreig
   }
 });
 
+t.test('in a merged ring, a foreigner in the answer does not end the join with our own members', async (t) => {
+  const foreigner = { name: 'other-1', address: '10.0.9.1' };
+  const join = { ...OURS, members: [...OURS.members, foreigner] };
+  const fateBeside = (other: Parameters<typeof row>[0]) =>
+    fateOf(join, { evidence: [row(other), row({ ...foreigner, listed: false, quarantined: true })] });
+  t.equal(fateBeside({ listed: true }), 'blocks');
+  t.equal(fateBeside({ listed: false, fence: fenceAt('observe') }), 'blocks');
+  t.equal(fateBeside({ listed: false, showsLabel: false, fence: undefined }), 'over', 'nobody in the answer is known as ours');
+});
+
 t.test("another member's join ends with that member, and the app's own outlives all members", async (t) => {
   t.equal(fateOf(OURS, { evidence: [] }), 'blocks');
   t.equal(fateOf(THEIRS, { evidence: [] }), 'over');
