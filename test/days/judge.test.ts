@@ -61,6 +61,13 @@ t.test('beside a whole twin the ring is whole', async (t) => {
   t.equal(outcome(sight(BROKEN, 'Split', {}, side('twin', { alive: [] }))), EXCEPTIONS.twinBroken);
 });
 
+t.test('a loss is untold until the ring says cut off', async (t) => {
+  const isUntold = (seen: Sight) => judge(seen, after('roll logs')).isLossUntold;
+  t.equal(isUntold(sight(BROKEN, 'Unsure')), true);
+  t.equal(isUntold(sight(BROKEN, 'CutOff')), false);
+  t.equal(isUntold(sight(BROKEN, 'Unsure', {}, side('twin', { alive: [] }))), false, 'the twin has lost one too');
+});
+
 t.test('only members that started together may never have met', async (t) => {
   const strangers = side('logs', { alive: ['logs-0'] }, { alive: ['logs-1'] });
   t.equal(outcome(sight(strangers, 'Unsure'), after('restart logs')), EXCEPTIONS.neverMet);

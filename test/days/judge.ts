@@ -57,6 +57,8 @@ export interface Judgement {
   readonly faults: readonly string[];
   readonly exceptions: readonly string[];
   readonly isWhole: boolean;
+  /** The ring has lost a member beside a whole twin, and does not say "cut off". */
+  readonly isLossUntold: boolean;
   /** The loss is an allowed one, the ring says "cut off", and it is not for `auto` to end it. */
   readonly needsRemedy: boolean;
 }
@@ -107,7 +109,13 @@ export function judge(sight: Sight, circumstances: Circumstances): Judgement {
   // It stops at accept, which does not help where the fences replace the app's own label.
   const stepsDown = isAuto && remedyIn(ready?.message ?? '')?.command?.[1] !== 'observe';
   const isAllowed = hasTls || (!isUndone && (has('lower') || (has('lose-image') && !stepsDown)));
-  return { faults, exceptions, isWhole: gaps.length === 0, needsRemedy: isLost && isCutOff && isAllowed };
+  return {
+    faults,
+    exceptions,
+    isWhole: gaps.length === 0,
+    isLossUntold: isLost && !isCutOff,
+    needsRemedy: isLost && isCutOff && isAllowed,
+  };
 }
 
 /** A ring that is whole again may have lost a member on the way. Waiting does not change that, so it is judged once, at the round's end. */

@@ -29,6 +29,8 @@ const STEADY_MS = 10_000;
 const STEADY_BROKEN_MS = 45_000;
 /** The longest promise is that `auto` makes a ring whole within two minutes. */
 const SETTLE_MS = 130_000;
+/** A lost member must be called "cut off" within a minute, even if the ring becomes whole afterwards. */
+const TOLD_WITHIN_MS = 60_000;
 
 /** What is known of one pair in one round. */
 interface Watch {
@@ -125,6 +127,7 @@ export class Player {
     let sinceMs = Date.now();
     let steady = { state: '', sinceMs };
     let faults: readonly string[] = [];
+    let untoldSinceMs: number | undefined;
     while (Date.now() - sinceMs < SETTLE_MS + (faults.length === 0 ? STEADY_BROKEN_MS : 0)) {
       await sleep(POLL_MS);
       const sight = await look(this.#world, watch.pair, watch.marks, sinceMs).catch(String);
@@ -134,8 +137,10 @@ export class Player {
       }
       watch.sight = sight;
       watch.wasOpen ||= sight.status?.goal === 'observe';
-      const { isWhole, exceptions, needsRemedy, ...judged } = judge(sight, circumstancesOf(watch));
+      const { isWhole, exceptions, needsRemedy, isLossUntold, ...judged } = judge(sight, circumstancesOf(watch));
       faults = judged.faults;
+      untoldSinceMs = isLossUntold ? (untoldSinceMs ?? Date.now()) : undefined;
+      if (untoldSinceMs !== undefined && Date.now() - untoldSinceMs > TOLD_WITHIN_MS) break;
       const state = `${faults.length} ${isWhole} ${sight.fenced.givenUp.length}`;
       if (state !== steady.state) steady = { state, sinceMs: Date.now() };
       if (faults.length === 0 && Date.now() - steady.sinceMs >= (isWhole ? STEADY_MS : STEADY_BROKEN_MS)) {
