@@ -94,6 +94,16 @@ t.test('a remedy is followed only for an allowed loss that is called cut off', a
   t.equal(needs(sight(BROKEN, 'Unsure'), after('lose-image 2')), false);
 });
 
+t.test('a new member may be cut off by the hold of the others, until their gateway is back', async (t) => {
+  const told = sight(BROKEN, 'CutOff');
+  const conditions = told.status?.conditions.map((one) => ({ ...one, message: 'cut off. A fence is away' })) ?? [];
+  const away = sight(BROKEN, 'CutOff', { conditions });
+  t.equal(outcome(away, after('lose-image 1, roll logs')), EXCEPTIONS.newBesideHold);
+  t.equal(outcome(away, after('lose-image 1, roll logs', { isUndone: true })), 'LOST');
+  t.equal(outcome(away, after('lose-image 1')), 'LOST', 'the hold must keep the members that it knows');
+  t.equal(outcome(told, after('lose-image 1, roll logs')), 'LOST');
+});
+
 t.test('from accept on nothing foreign stays', async (t) => {
   const dead = sight(withInstances({ 'heir-0': 1 }), 'Merged');
   t.equal(outcome(sight(MERGED, 'Merged')), 'FOREIGN');

@@ -49,6 +49,7 @@ export const EXCEPTIONS = {
   neverMet: 'members that never met',
   beforeFence: 'serf remembers whom a pod met before its fence',
   briefLoss: 'a member was given up and came back, within a named limit',
+  newBesideHold: 'a new member is cut off until the gateway of the others starts',
   twinBroken: 'the twin is not whole either',
 } as const;
 
@@ -74,9 +75,17 @@ export function judge(sight: Sight, circumstances: Circumstances): Judgement {
   const gaps = gapsIn(fenced, freshFromS);
   const isCutOff = status?.verdict === 'CutOff';
   const isTwinWhole = gapsIn(twin, freshFromS).length === 0;
+  // The remedy is to start the gateway, which the round's end does. The ring must be whole after that.
+  const awaitsGateway =
+    isCutOff &&
+    has('lose-image') &&
+    hasNewPods(circumstances) &&
+    !isUndone &&
+    /A fence is away/.test(readyOf(status)?.message ?? '');
 
   if (gaps.length > 0) {
     if (!isTwinWhole) exceptions.push(EXCEPTIONS.twinBroken);
+    else if (awaitsGateway) exceptions.push(EXCEPTIONS.newBesideHold);
     else if (has('restart') && !isCutOff && haveNeverMet(fenced)) exceptions.push(EXCEPTIONS.neverMet);
     else faults.push(`LOST: ${gaps.join('; ')}`);
   }

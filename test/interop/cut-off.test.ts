@@ -3,7 +3,7 @@ import t, { type Test } from 'tap';
 import type { Overview } from '../../src/report/admin/overview/model.ts';
 import { copyDist } from '../lab/dist.ts';
 import { type Fence, startFence } from '../lab/fence.ts';
-import { startGateway } from '../lab/gateway.ts';
+import { type Gateway, startGateway } from '../lab/gateway.ts';
 import { createLab, type Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 import { matches } from '../matches.ts';
@@ -13,7 +13,7 @@ import { allAlive, startAgent, startRing } from './serf-agents.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap', 'serf', 'go']);
 const BOUND_MS = 180_000;
-t.jobs = 4;
+t.jobs = 5;
 
 function stand(t: Test, name: string) {
   const [lab, dist] = [createLab({ name }), copyDist()];
@@ -114,4 +114,27 @@ t.test('a sidecar that is closed while it is down has died', { skip }, async (t)
   await dying.start();
   await Promise.all(ring.map((agent) => agent.waitForMembers(allAlive(ring))));
   await verdictOf(t, other, false);
+});
+
+t.test('a pod starts while the gateway of all other members is away', { skip }, async (t) => {
+  const { lab, dist, hosts } = stand(t, 'cut-new');
+  const [a, b] = hosts;
+  const [away, running] = (await Promise.all(
+    ['away', 'running'].map((node) => startGateway(lab.addHost(node), dist, { stage: 'enforce' })),
+  )) as [Gateway, Gateway];
+  const pods = [
+    { host: a, name: 'a', node: 'away', release: 'red' },
+    { host: b, name: 'b', node: 'running', release: 'red' },
+  ];
+  await away.setPods(pods.slice(0, 1));
+  await away.process().waitFor(/guards default\/a/);
+  const first = await startAgent(lab, a, 'ipv4');
+  await away.process().kill();
+  await Promise.all([away.setPods(pods), running.setPods(pods)]);
+  await running.process().waitFor(/guards default\/b/);
+  const ring = [first, await startAgent(lab, b, 'ipv4', { retry_join: [a.ipv4], retry_interval: '3s' })];
+  matches(t, await verdictOf(t, running), RegExp(`keeps default/b from the ring. A fence is away at ${a.ipv4}`));
+  away.start();
+  await Promise.all(ring.map((agent) => agent.waitForMembers(allAlive(ring))));
+  await verdictOf(t, running, false);
 });

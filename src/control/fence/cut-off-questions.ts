@@ -5,7 +5,7 @@ import { isBelow, type Stage } from '../../core/policy/stage.ts';
 import { NODE_STATE, type PushPullNode } from '../../core/protocol/messages.ts';
 import { wouldCut } from '../adoption/readiness/readiness.ts';
 import { CUT_OFF_MS } from '../identity/cut-off.ts';
-import type { Answers, Reply, Suspicion } from '../identity/cut-off-cause.ts';
+import { type Answers, type Reply, type Suspicion, shouldHaveFence } from '../identity/cut-off-cause.ts';
 import { isAlive, writerOf } from '../identity/late-joins.ts';
 import { type AnsweredFence, isOfRing } from '../probe/fleet.ts';
 import { pingAs } from '../probe/ping.ts';
@@ -24,7 +24,7 @@ export async function examine(
   suspicion: Suspicion,
   lastRead: Answers['bare'],
 ): Promise<Answers> {
-  const { address, isAdmitted, isAppAlone, refusal, hasLostJoin, guarded } = suspicion;
+  const { address, isAdmitted, isAppAlone, refusal, hasLostJoin } = suspicion;
   const ofFence = await askFence(fence, adoption, address);
   const isOurs = ofFence.fence === 'ours';
   if (!isOurs && ofFence.fence !== 'foreign' && hidesOurFence(fence, suspicion)) {
@@ -38,7 +38,7 @@ export async function examine(
   const { sends, wire, appLabel } = fence.labelModes;
   const changesLabel = adoption.machine.stage() !== 'observe' && (labelMode !== sends || appLabel !== undefined);
   const isAccused = refusal !== undefined || hasLostJoin || ofFence.told !== undefined;
-  const mayBeHarmed = isAccused || (!isOurs && (changesLabel || guarded !== undefined));
+  const mayBeHarmed = isAccused || (!isOurs && (changesLabel || shouldHaveFence(suspicion)));
   const mayBeOurs = isOurs || isAdmitted || (isAppAlone && refusal?.direction === 'outbound');
   if (ofFence.fence === 'foreign' || !mayBeHarmed || !mayBeOurs) return ofFence;
 

@@ -14,8 +14,8 @@ export type Cause =
   | { readonly code: 'stages_apart'; readonly lower: Stage; readonly higher: Stage }
   /** A fence rejects frames from or to `address`. `isTold`: it is the other member's fence, which has said so. */
   | { readonly code: 'refused'; readonly reason: RejectReason; readonly address: string; readonly isTold?: true }
-  /** The member's fence has gone, and its kernel rules drop the gossip. */
-  | { readonly code: 'fence_away' }
+  /** A member's fence has gone, and its kernel rules drop the gossip. `address` is that member's, if our own app is the one that is cut off. */
+  | { readonly code: 'fence_away'; readonly address?: string }
   /** Nothing stands between them any more, but the join that a fence has cost was not repeated. */
   | { readonly code: 'join_lost'; readonly hasFence: boolean; readonly isVetoed: boolean };
 
@@ -120,8 +120,11 @@ function causeOf(suspicion: Suspicion, answers: Answers, nowMs: number): Answers
   if (bare !== undefined && reply === 'rebuffs' && suspicion.isAdmitted)
     return { cause: { code: 'unfenced', endsAt: bare.endsAt }, isApp: false };
   if (isLiving) return undefined;
-  if (fence === 'none' && reply === 'hangs' && guarded !== undefined)
-    return { cause: { code: 'fence_away' }, isApp: false };
+  if (fence === 'none' && reply === 'hangs' && shouldHaveFence(suspicion)) {
+    // The hold knows only the members from before its fence went away, so it drops a new one.
+    const isNewcomer = isAppAlone && guarded === undefined;
+    return { cause: { code: 'fence_away', ...(isNewcomer && { address }) }, isApp: isNewcomer };
+  }
   const isApp = isAppAlone && refusal?.direction !== 'inbound';
   if (refusal === undefined || isMended(refusal, suspicion, answers)) {
     const isLost = (hasLostJoin || refusal !== undefined) && reply === 'answers';
@@ -133,6 +136,11 @@ function causeOf(suspicion: Suspicion, answers: Answers, nowMs: number): Answers
   const keepsStarting = spanMs >= REPEATED_MS && nowMs - refusal.lastMs <= Math.min(spanMs, RESTART_PAUSE_MAX_MS);
   const runs = (reply !== 'absent' && reply !== 'hangs') || (refusal.direction === 'inbound' && keepsStarting);
   return runs ? { cause: { code: 'refused', reason: refusal.reason, address }, isApp } : undefined;
+}
+
+/** Whether a fence of the ring is known or likely to have left its rules at the address. A fence that has just started has seen no other fence yet. */
+export function shouldHaveFence({ guarded, isListed, stage }: Suspicion): boolean {
+  return guarded !== undefined || (isListed && stage !== 'observe');
 }
 
 /** Whether the same frames would pass now. */

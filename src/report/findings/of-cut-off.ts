@@ -49,7 +49,7 @@ function explain(cause: Cause, id: string): string {
     case 'stages_apart':
       return `A fence is at ${cause.lower} and others are at ${cause.higher}, so they lose each other's gossip. Run "ringfence stage ${cause.higher} --force ${ring}" beside the fence at ${cause.lower}.`;
     case 'fence_away':
-      return 'A fence is away, and the kernel rules that it has left drop the gossip. Start its gateway or sidecar again.';
+      return `A fence is away${cause.address ? ` at ${cause.address}` : ''}, and the kernel rules that it has left drop the gossip. Start its gateway or sidecar again.`;
     case 'join_lost':
       if (cause.isVetoed)
         return 'A fence made a join fail, and to repeat it might merge two rings. Set quarantine: true, or remove what the finding join_vetoed names.';

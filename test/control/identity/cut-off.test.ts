@@ -59,6 +59,15 @@ const CASES: Record<string, readonly [Partial<Suspicion>, Answers, expected?: st
   'a ring of one dials a recycled address': [LONE, bare('querier-1', true)],
   'the same, and the new owner tells nothing': [LONE, MUTE],
   'the rules of a dead fence drop gossip': [{ guarded: 'a' }, { fence: 'none', reply: 'hangs' }, 'fence_away likely'],
+  'they drop a member that has started since': [
+    { isAppAlone: true },
+    { fence: 'none', reply: 'hangs' },
+    'fence_away likely app',
+  ],
+  'at observe a member that hangs need never have had a fence': [
+    { isAppAlone: true, stage: 'observe' },
+    { fence: 'none', reply: 'hangs' },
+  ],
   'a node has lost its power': [
     { guarded: 'a', ...KNOCK },
     { fence: 'unknown', reply: 'hangs' },
