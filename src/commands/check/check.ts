@@ -1,5 +1,6 @@
 /** Checks a cluster from outside: finds the rings as a gateway would, reads their members' pages, and judges them. It only reads. */
 
+import { createHash } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import type { Clock } from '../../base/process/clock.ts';
 import { groups } from '../../base/process/group-by.ts';
@@ -12,7 +13,7 @@ import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import { listRingObjects } from '../../inputs/kubernetes/gossip-ring.ts';
 import { listNamespaces } from '../../inputs/kubernetes/namespace-watch.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import { listPods, listPodsAt } from '../../inputs/kubernetes/pod-watch.ts';
+import { listPods, listPodsAt, searchPods } from '../../inputs/kubernetes/pod-watch.ts';
 import { listAll } from '../../inputs/kubernetes/watch.ts';
 import { listMembers } from '../../modes/gateway/member-watch.ts';
 import { GATEWAY_PODS } from '../../modes/gateway/other-gateways.ts';
@@ -22,9 +23,14 @@ import { nameOf, type RingSurvey, surveyPods, withNamespaces } from '../../modes
 import { type RingStatus, readStatus } from '../../modes/leader/status.ts';
 import { type GatewayFit, judgeFit, readNode } from './gateway-fit.ts';
 import { findGoneGateways } from './gone-gateways.ts';
+import { readHashRings } from './hash-rings.ts';
+import type { HashRings } from './instances.ts';
+import type { ListedMember } from './pages.ts';
 import { type Reading, readPodPages } from './read-pod.ts';
 import { INSTALLATIONS, type Removal, removalOf } from './removal.ts';
 import { someOf } from './some-of.ts';
+import { likelyGossipPort, straysOf } from './strays.ts';
+import { commandFor, type Target } from './target.ts';
 import { checkRings, podsOf, type RingCheck, unexplainedAddresses } from './verdict.ts';
 
 /** How many pods are asked at a time. */
@@ -32,6 +38,12 @@ const LANES = 50;
 
 /** How long all pages together may take, in ms. The pods that are left then count as unread. */
 export const PAGES_MAX_MS = 45_000;
+
+/** How long the hash rings may take after that, and for how many rings they are read at a time. One can have megabytes. */
+const HASH_RINGS = { maxMs: 10_000, lanes: 4 } as const;
+
+/** How long the search through all pods may take, in ms. It runs beside the rest. */
+const SEARCH_MAX_MS = 15_000;
 
 /** A pod that has just started is alone for a moment. So a ring that looks split is read again after this long, in ms. */
 export const SECOND_LOOK_MS = 3_000;
@@ -43,8 +55,9 @@ export interface CheckOptions {
   readonly api: KubernetesApi & PageReader;
   readonly clock: Clock;
   readonly gateway: GatewayFile;
-  /** The context that the user has named. */
-  readonly context: string | undefined;
+  readonly target: Target;
+  /** The folder of the Helm chart. */
+  readonly chart: string;
   onProgress(read: number, total: number): void;
 }
 
@@ -53,6 +66,8 @@ export interface CheckReport {
   readonly rings: readonly RingCheck[];
   /** Sentences on pods that look like members and are in no ring. They were not checked. */
   readonly unchecked: readonly string[];
+  /** Sentences on other pods that have a gossip port. Nothing else says that they gossip. */
+  readonly strays: readonly string[];
   /** Sentences on the lists that the API server did not give. */
   readonly unread: readonly string[];
   readonly gateway: GatewayFit;
@@ -63,7 +78,8 @@ export interface CheckReport {
 
 /** Rejects with an ApiError if the pods cannot be listed. */
 export async function checkCluster(options: CheckOptions): Promise<CheckReport> {
-  const { api, clock, gateway, context } = options;
+  const { api, clock, gateway, target, chart } = options;
+  const kubectl = commandFor('kubectl', target);
   const unread: string[] = [];
   const optional = <T>(what: string, list: Promise<readonly T[]>): Promise<readonly T[] | undefined> =>
     list.catch((error: unknown) => {
@@ -90,36 +106,47 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
   const installation = installations?.[0];
   const { rings, others } = surveyPods(withNamespaces(pods, namespaces), gateway);
 
+  const searching = within(clock, SEARCH_MAX_MS, (deadline) =>
+    optional(
+      'pods outside of the rings',
+      searchPods(api, (pod) => likelyGossipPort(pod) !== undefined, gateway.namespaces, deadline),
+    ),
+  );
+
   const readings = new Map<string, Reading>();
   const statuses = objects.flatMap(({ status }) => readStatus(status) ?? []);
   const stages = stagesOf(rings, statuses, gateways ?? []);
   const gone = findGoneGateways({ rings, statuses, gateways, hasBinding: installation !== undefined });
-  const deadline = new AbortController();
-  setMaxListeners(LANES, deadline.signal);
-  const cancel = clock.after(PAGES_MAX_MS, () => deadline.abort(new ApiError('the time is over')));
-  await readPages(rings, readings, options, deadline.signal);
-  const split = checkRings({ rings, readings, otherPods: [], stages, gone }).filter(({ parts }) => parts.length > 0);
-  if (split.length > 0) {
+  const hashRings = new Map<string, HashRings>();
+  const facts = { rings, readings, hashRings, stages, gone, kubectl };
+  await within(clock, PAGES_MAX_MS, async (deadline) => {
+    await readPages(rings, readings, options, deadline);
+    const split = checkRings({ ...facts, otherPods: [] }).filter(({ parts }) => parts.length > 0);
+    if (split.length === 0) return;
     await new Promise<void>((resolve) => clock.after(SECOND_LOOK_MS, resolve));
     const again = rings.filter(({ cluster }) => split.some(({ ring }) => ring === cluster));
-    await readPages(again, readings, options, deadline.signal);
-  }
-  cancel();
+    await readPages(again, readings, options, deadline);
+  });
+  await within(clock, HASH_RINGS.maxMs, (deadline) =>
+    inLanes(rings, HASH_RINGS.lanes, async (ring) => {
+      const members = podsOf(ring).flatMap((pod) => {
+        const reading = readings.get(pod.uid);
+        return reading?.kind === 'read' ? { pod, reading } : [];
+      });
+      const found = await readHashRings(api, members, deadline);
+      if (found !== undefined) hashRings.set(ring.cluster, found);
+    }),
+  );
 
-  const otherPods = await lookUp(unexplainedAddresses({ rings, readings }), options);
+  const otherPods = await lookUp(unexplainedAddresses(facts), options);
   const surveyed = new Set([...rings.flatMap(podsOf), ...others.map(({ pod }) => pod)]);
   // A gateway leaves a known app with sidecars alone, so it has no ring for it.
   const withSidecars = pods.filter((pod) => pod.running && !surveyed.has(pod) && hasSidecar(pod)).map(nameOf);
+  const named = new Set([...[...surveyed].map(nameOf), ...withSidecars]);
+  const strays = straysOf(((await searching) ?? []).filter((pod) => !named.has(nameOf(pod))));
   const isInstalled = gateways !== undefined && gateways.length > 0;
   return {
-    rings: checkRings({
-      rings,
-      readings,
-      otherPods,
-      stages,
-      gone,
-      statuses: gateways?.some(({ ready }) => ready) ? statuses : [],
-    }),
+    rings: checkRings({ ...facts, otherPods, statuses: gateways?.some(({ ready }) => ready) ? statuses : [] }),
     unchecked: [
       ...groups(others, ({ plan }) => plan.alone?.why ?? '').map(
         (same) => `${someOf(same.map(({ pod }) => nameOf(pod)))}: such a pod ${same[0].plan.alone?.why}.`,
@@ -128,12 +155,21 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
         ? []
         : [`${someOf(withSidecars)}: such a pod has a sidecar. Ask it: ringfence status --fleet.`]),
     ],
+    strays,
     unread: unread.sort(),
-    gateway: judgeFit({ rings, nodes, namespaces, isInstalled, context }),
+    gateway: judgeFit({ rings, nodes, namespaces, isInstalled, target, chart }),
     pendingGateways: pendingGateways(gateways ?? []),
     // The removal takes the rules of every installation, so there is none while any gateway runs.
-    removal: hasNoGateway && gone.size > 0 ? removalOf(installation, nodes ?? [], context) : null,
+    removal: hasNoGateway && gone.size > 0 ? removalOf(installation, nodes ?? [], kubectl) : null,
   };
+}
+
+/** Runs `work` with a signal that is aborted after `maxMs`. */
+async function within<T>(clock: Clock, maxMs: number, work: (deadline: AbortSignal) => Promise<T>): Promise<T> {
+  const deadline = new AbortController();
+  setMaxListeners(LANES, deadline.signal);
+  const cancel = clock.after(maxMs, () => deadline.abort(new ApiError(`that took more than ${maxMs / 1_000} s`)));
+  return work(deadline.signal).finally(cancel);
 }
 
 /** Adds the readings of the running pods of `rings`. A second reading for which no time is left does not replace the first. */
@@ -146,10 +182,19 @@ async function readPages(
   // The rings take turns, so that one whose pods do not answer leaves time for the others.
   const inTurns = rings.flatMap((ring) => podsOf(ring).map((pod, i) => ({ pod, i }))).sort((a, b) => a.i - b.i);
   const pods = new Set(inTurns.map(({ pod }) => pod).filter(({ running, leaving }) => running && !leaving));
+  const gossipPorts = new Map(rings.flatMap(({ members }) => members.map(({ pod, port }) => [pod, port])));
+  // The members of a whole ring all list the same, and 500 copies of 500 members would take much memory.
+  const lists = new Map<string, readonly ListedMember[]>();
+  const shared = (members: readonly ListedMember[]) => {
+    const key = createHash('sha256').update(JSON.stringify(members)).digest('base64');
+    lists.set(key, lists.get(key) ?? members);
+    return lists.get(key) ?? members;
+  };
   let read = 0;
   onProgress(read, pods.size);
   await inLanes(pods, LANES, async (pod) => {
-    const reading = await readPodPages(api, pod, deadline);
+    const found = await readPodPages(api, pod, gossipPorts.get(pod), deadline);
+    const reading = found.kind === 'read' ? { ...found, members: shared(found.members) } : found;
     if (!deadline.aborted || !readings.has(pod.uid)) readings.set(pod.uid, reading);
     onProgress(++read, pods.size);
   });

@@ -7,6 +7,7 @@ import { fieldsOf, listOf, textOf, textsOf } from '../../inputs/kubernetes/pod.t
 import { nameOf, type RingSurvey } from '../../modes/gateway/survey.ts';
 import { POD_SECURITY_LABEL } from '../../modes/sidecar/obstacles.ts';
 import { someOf } from './some-of.ts';
+import { commandFor, type Target } from './target.ts';
 
 export interface Node {
   readonly uid: string;
@@ -34,8 +35,9 @@ export interface FitFacts {
   readonly nodes: readonly Node[] | undefined;
   readonly namespaces: readonly Namespace[];
   readonly isInstalled: boolean;
-  /** The context that the user has named. */
-  readonly context: string | undefined;
+  readonly target: Target;
+  /** The folder of the Helm chart. */
+  readonly chart: string;
 }
 
 const NAMESPACE = 'ringfence';
@@ -52,7 +54,7 @@ export function readNode(object: unknown): Node | undefined {
   return { uid, name: textOf(name), labels: textsOf(labels), info: textsOf(nodeInfo), isDown };
 }
 
-export function judgeFit({ rings, nodes, namespaces, isInstalled, context }: FitFacts): GatewayFit {
+export function judgeFit({ rings, nodes, namespaces, isInstalled, target, chart }: FitFacts): GatewayFit {
   const members = rings.flatMap((ring) => ring.members).filter(({ pod }) => pod.running);
   const used = new Set(members.map(({ pod }) => pod.node));
   const relevant = (nodes ?? []).filter(({ name }) => used.size === 0 || used.has(name));
@@ -87,19 +89,13 @@ export function judgeFit({ rings, nodes, namespaces, isInstalled, context }: Fit
       : [`The namespace ${NAMESPACE} enforces the Pod Security level ${level}. The command changes that.`]),
     'A gateway needs the Pod Security level privileged, and is as good as root on its node. Kernel modules and admission policies cannot be read from here.',
   ];
-  const kubectl = kubectlFor(context);
-  const helm = context === undefined ? 'helm' : `helm --kube-context ${shellWord(context)}`;
+  const [kubectl, helm] = [commandFor('kubectl', target), commandFor('helm', target)];
   const install = [
     ...(own === undefined ? [`${kubectl} create namespace ${NAMESPACE}`] : []),
     `${kubectl} label --overwrite namespace ${NAMESPACE} ${POD_SECURITY_LABEL}=privileged`,
-    `${helm} install ringfence deploy/chart -n ${NAMESPACE} --wait --set image.repository="$IMAGE"${usesDocker ? ' --set netnsDir=/run/docker/netns' : ''}`,
+    `${helm} install ringfence ${shellWord(chart)} -n ${NAMESPACE} --wait --set image.repository="$IMAGE"${usesDocker ? ' --set netnsDir=/run/docker/netns' : ''}`,
   ].join(' && ');
   return { fit: nodes === undefined ? 'unknown' : obstacles.length > 0 ? 'partly' : 'yes', obstacles, notes, install };
-}
-
-/** How a printed command calls kubectl. */
-export function kubectlFor(context: string | undefined): string {
-  return context === undefined ? 'kubectl' : `kubectl --context ${shellWord(context)}`;
 }
 
 /** One sentence for all nodes of which `say` says the same. */

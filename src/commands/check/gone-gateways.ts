@@ -7,9 +7,8 @@ import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
 import type { RingSurvey } from '../../modes/gateway/survey.ts';
 import type { RingStatus } from '../../modes/leader/status.ts';
+import { type Finding, findingOf } from './finding.ts';
 import { someOf } from './some-of.ts';
-import type { Finding } from './verdict.ts';
-import { findingOf } from './verdict.ts';
 
 export interface GatewayFacts {
   readonly rings: readonly RingSurvey[];

@@ -8,7 +8,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
-import { createApi, type KubernetesApi, type PageReader } from '../../inputs/kubernetes/api.ts';
+import { createApi, type KubernetesApi, type PageReader, settingsInPod } from '../../inputs/kubernetes/api.ts';
+import { flagsFor, type Target } from './target.ts';
 
 /** How long kubectl may take to answer or to start, in ms. A credential plugin may wait for the user to log in meanwhile. */
 const KUBECTL_MAX_MS = 120_000;
@@ -23,12 +24,14 @@ export interface Connection {
 }
 
 /** The proxy ends with this process. Rejects with a CliError. */
-export async function connect(chosen: string | undefined): Promise<Connection> {
-  const flags = chosen === undefined ? [] : [`--context=${chosen}`];
+export async function connect(target: Target): Promise<Connection> {
+  const flags = flagsFor('kubectl', target);
+  await needKubeconfig(target);
   // kubectl explains a wrong kubeconfig or a failed login itself. Its proxy would only answer 500.
   await firstOutput(kubectl([...flags, 'api-versions'], 'inherit'), 'reach the cluster');
   const context =
-    chosen ?? (await firstOutput(kubectl(['config', 'current-context'], 'pipe'), '').catch(() => undefined));
+    target.context ??
+    (await firstOutput(kubectl([...flags, 'config', 'current-context'], 'pipe'), '').catch(() => undefined));
 
   const folder = mkdtempSync(join(tmpdir(), 'ringfence-'));
   process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
@@ -42,6 +45,18 @@ export async function connect(chosen: string | undefined): Promise<Connection> {
   ];
   await firstOutput(kubectl([...flags, ...proxy], 'pipe'), 'start its proxy');
   return { context: context?.trim(), api: createApi({ server: PROXY_URL, socketPath }, SYSTEM_CLOCK) };
+}
+
+/** Without a kubeconfig kubectl tries localhost:8080, and logs five lines about that. In a pod it needs none. */
+async function needKubeconfig({ kubeconfig }: Target): Promise<void> {
+  const names = ['config', 'view', '--output=jsonpath=clusters:{.clusters[*].name}'];
+  const listed = await firstOutput(
+    kubectl([...flagsFor('kubectl', { kubeconfig }), ...names], 'pipe'),
+    'read the kubeconfig',
+  );
+  if (listed.trim() !== 'clusters:' || settingsInPod(process.env) !== undefined) return;
+  const why = 'there is no kubeconfig that names a cluster. Give one with --kubeconfig FILE, or in KUBECONFIG';
+  throw new CliError(EXIT.failure, [`ringfence: check: ${why}`]);
 }
 
 function kubectl(args: readonly string[], stderr: 'inherit' | 'pipe'): ChildProcess {

@@ -1,5 +1,7 @@
 /** Reads what members say about themselves over HTTP. Every function returns undefined for a text that is not the page it expects. No I/O. */
 import { parse } from 'yaml';
+import { hostOf } from '../../core/gossip/gossip.ts';
+import { INSTANCE_STATES, RING_CODEC } from '../../core/protocol/dskit-ring.ts';
 import { fieldsOf, listOf, readAddress, textOf } from '../../inputs/kubernetes/pod.ts';
 
 /** A member that another member holds to be alive. */
@@ -9,8 +11,22 @@ export interface ListedMember {
   readonly port: number;
 }
 
-/** `off`: the app runs without memberlist. */
-export type MemberList = readonly ListedMember[] | 'off';
+export interface MemberList {
+  readonly members: readonly ListedMember[];
+  /** The app's own name in gossip, where the page says it. */
+  readonly ownName?: string;
+  /** The keys of dskit's store that may hold a hash ring, and the app's time in Unix seconds. */
+  readonly store?: { readonly keys: readonly string[]; readonly nowS: number };
+}
+
+/** An instance of a hash ring that has not left. */
+export interface ListedInstance {
+  readonly id: string;
+  /** Undefined where the instance has a host name. */
+  readonly ip: string | undefined;
+  /** Its last heartbeat, in Unix seconds. */
+  readonly heartbeatS: number;
+}
 
 export interface LabelSettings {
   /** Empty where the app sets none. */
@@ -21,20 +37,51 @@ export interface LabelSettings {
 /** The characters of a configuration's `memberlist` section that are parsed. It has some 2,000. */
 const SECTION_MAX_CHARS = 65_536;
 
-/** dskit's `/memberlist`, asked for JSON. */
-export function readDskitMembers(text: string): MemberList | undefined {
+/** dskit's `/memberlist`, asked for JSON. `off`: the app runs without memberlist. */
+export function readDskitMembers(text: string): MemberList | 'off' | undefined {
   if (/^This \w+( \w+)? doesn't use memberlist/.test(text)) return 'off';
-  return readList(fieldsOf(parseJson(text))['SortedMembers'], ({ Name, Addr, Port }) => [Name, Addr, Port]);
+  const { SortedMembers, Store, Now } = fieldsOf(parseJson(text));
+  const members = readList(SortedMembers, ({ Name, Addr, Port }) => [Name, Addr, Port]);
+  if (members === undefined || Store === undefined) return members && { members };
+  const keys = Object.entries(fieldsOf(Store)).flatMap(([key, value]) => {
+    const { CodecID: codec, Deleted: isDeleted } = fieldsOf(value);
+    // Cortex names no codec, and keeps a key for each pair of Prometheus replicas too.
+    const mayBeRing = codec === undefined ? !key.includes('ha-tracker/') : codec === RING_CODEC;
+    return mayBeRing && isDeleted !== true ? key : [];
+  });
+  return { members, store: { keys, nowS: Date.parse(textOf(Now)) / 1_000 } };
+}
+
+/** One key of dskit's store, from `/memberlist?viewKey=KEY&format=json`. A value that is no hash ring has no instances. */
+export function readHashRing(text: string): readonly ListedInstance[] | undefined {
+  const value = parseJson(text);
+  // Releases that cannot show a key answer with their member list.
+  if (typeof value !== 'object' || 'SortedMembers' in fieldsOf(value)) return undefined;
+  const instances: ListedInstance[] = [];
+  for (const [id, instance] of Object.entries(fieldsOf(fieldsOf(value)['ingesters']))) {
+    // Go leaves out the fields that are zero.
+    const { addr = '', timestamp = 0, state = 0 } = fieldsOf(instance);
+    if (typeof addr !== 'string' || typeof timestamp !== 'number' || typeof state !== 'number') return undefined;
+    if (INSTANCE_STATES[state] !== 'LEFT') instances.push({ id, ip: hostOf(addr), heartbeatS: timestamp });
+  }
+  return instances;
+}
+
+/** The ids on the page of one hash ring, such as `/ingester/ring`, asked for JSON. */
+export function readRingPage(text: string): readonly string[] | undefined {
+  const { shards } = fieldsOf(parseJson(text));
+  return Array.isArray(shards) ? shards.map((one) => textOf(fieldsOf(one)['id'])) : undefined;
 }
 
 /** Alertmanager's `/api/v2/status`. */
-export function readAlertmanagerMembers(text: string): MemberList | undefined {
-  const { status, peers } = fieldsOf(fieldsOf(parseJson(text))['cluster']);
+export function readAlertmanagerMembers(text: string): MemberList | 'off' | undefined {
+  const { status, peers, name: ownName } = fieldsOf(fieldsOf(parseJson(text))['cluster']);
   if (status === 'disabled') return 'off';
-  return readList(peers, ({ name, address }) => {
+  const members = readList(peers, ({ name, address }) => {
     const [, host, port] = /^\[?(.*?)\]?:(\d+)$/.exec(textOf(address)) ?? [];
     return [name, host, Number(port)];
   });
+  return members && { members, ...(typeof ownName === 'string' && { ownName }) };
 }
 
 /** The configuration of a dskit app, whole or only where it differs from the defaults. Nothing but its `memberlist` section is looked at. */

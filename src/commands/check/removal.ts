@@ -5,7 +5,7 @@ import type { Collection } from '../../inputs/kubernetes/watch.ts';
 import { APP_LABEL } from '../../modes/gateway/known-apps.ts';
 import { GATEWAY_PODS } from '../../modes/gateway/other-gateways.ts';
 import { POD_SECURITY_LABEL } from '../../modes/sidecar/obstacles.ts';
-import { kubectlFor, type Node, whyUnfit } from './gateway-fit.ts';
+import { type Node, whyUnfit } from './gateway-fit.ts';
 import { someOf } from './some-of.ts';
 
 /** What the chart notes on its ClusterRoleBinding, which outlives a deleted namespace. Earlier charts give only the namespace. */
@@ -64,15 +64,10 @@ function readInstallation(object: unknown): Installation {
 
 /**
  * A ring that is opened in part splits, and pods start many seconds apart. So the pods only wait at first. Once every one has answered, all are given the
- * same time to open their node.
+ * same time to open their node. `kubectl` is how the commands call it.
  */
-export function removalOf(
-  installation: Installation | undefined,
-  nodes: readonly Node[],
-  context: string | undefined,
-): Removal {
+export function removalOf(installation: Installation | undefined, nodes: readonly Node[], kubectl: string): Removal {
   const { namespace = NAME, image, netnsDir, pullSecrets = [] } = installation ?? {};
-  const kubectl = kubectlFor(context);
   const down = nodes.filter(({ isDown }) => isDown).map(({ name }) => name);
   const skipped = [...down, ...nodes.filter(whyUnfit).map(({ name }) => name)].filter(isPlain);
   const command = `sh -eu <<'END'

@@ -2,43 +2,22 @@
 
 import { groupBy, groups } from '../../base/process/group-by.ts';
 import { count } from '../../base/terminal/text.ts';
+import { instanceIds } from '../../core/gossip/gossip.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
-import { hasSidecar } from '../../modes/gateway/plan.ts';
 import { nameOf, type RingSurvey } from '../../modes/gateway/survey.ts';
 import type { RingStatus } from '../../modes/leader/status.ts';
 import type { FindingCode } from '../../report/findings/table.ts';
-import type { LabelSettings, ListedMember } from './pages.ts';
-import type { Reading } from './read-pod.ts';
+import { type Finding, findingOf, rankOf, type Verdict } from './finding.ts';
+import { type HashRings, judgeInstances } from './instances.ts';
+import { allAloneText, wrongAddresses } from './joining.ts';
+import { labelFindings, labelsOf } from './labels.ts';
+import type { LabelSettings, ListedInstance, ListedMember } from './pages.ts';
+import type { AppName, Reading, UnreadPod } from './read-pod.ts';
 import { someOf } from './some-of.ts';
-
-/** The worst first. */
-export const VERDICTS = [
-  'cut_off',
-  'merged',
-  'split',
-  'gateways_gone',
-  'no_label',
-  'verification_off',
-  'shared_label',
-  'unknown',
-  'well',
-] as const;
-export type Verdict = (typeof VERDICTS)[number];
-
-export interface Finding {
-  readonly code: FindingCode;
-  readonly kind: Exclude<Verdict, 'well'>;
-  readonly text: string;
-}
-
-/** Each verdict but `unknown` and `well` is named after a code. Any other finding leaves the ring `unknown`. */
-export function findingOf(code: FindingCode, text: string): Finding {
-  return { kind: VERDICTS.filter((kind) => kind !== 'well').find((kind) => kind === code) ?? 'unknown', text, code };
-}
 
 export interface RingCheck {
   readonly ring: string;
@@ -70,11 +49,16 @@ export interface Facts {
   readonly gone: ReadonlyMap<string, Finding>;
   /** The statuses of the rings' objects, if a gateway runs that keeps them current. */
   readonly statuses?: readonly RingStatus[];
+  /** By the ring's name. */
+  readonly hashRings: ReadonlyMap<string, HashRings>;
+  /** How a printed command calls kubectl. */
+  readonly kubectl: string;
 }
 
 /** A pod whose member list was read. */
 interface Reader {
   readonly pod: Pod;
+  readonly app: AppName;
   readonly members: ReadonlyMap<string, ListedMember>;
   readonly settings: LabelSettings | undefined;
 }
@@ -90,12 +74,18 @@ interface Cluster extends Facts {
 export const podsOf = ({ members, siblings }: RingSurvey): readonly Pod[] =>
   [...members, ...siblings].map(({ pod }) => pod);
 
-/** The addresses that members list and that no pod of any ring has. */
-export function unexplainedAddresses({ rings, readings }: Pick<Facts, 'rings' | 'readings'>): readonly string[] {
+/** The addresses of members and instances that no pod of any ring has. */
+export function unexplainedAddresses({
+  rings,
+  readings,
+  hashRings,
+}: Pick<Facts, 'rings' | 'readings' | 'hashRings'>): readonly string[] {
   const addresses = new Set<string>();
   for (const reading of readings.values()) {
     if (reading.kind === 'read') for (const { address } of reading.members) addresses.add(address);
   }
+  for (const { instances } of [...hashRings.values()].flatMap((one) => one.rings))
+    for (const { ip } of instances) if (ip !== undefined) addresses.add(ip);
   for (const address of rings.flatMap(podsOf).flatMap((pod) => pod.addresses)) addresses.delete(address);
   return [...addresses];
 }
@@ -104,11 +94,14 @@ export function unexplainedAddresses({ rings, readings }: Pick<Facts, 'rings' | 
 export function checkRings(facts: Facts): readonly RingCheck[] {
   const pods = new Map([...facts.otherPods, ...facts.rings.flatMap(podsOf)].map((pod) => [pod.uid, pod]));
   const readers = new Map<string, Reader>();
+  // Pods that list the same members share one list.
+  const indexed = new Map<readonly ListedMember[], Reader['members']>();
   for (const pod of pods.values()) {
     const reading = facts.readings.get(pod.uid);
     if (reading?.kind !== 'read') continue;
-    const members = new Map(reading.members.map((member) => [textOf(member), member]));
-    readers.set(pod.uid, { pod, members, settings: reading.settings });
+    const members = indexed.get(reading.members) ?? new Map(reading.members.map((member) => [textOf(member), member]));
+    indexed.set(reading.members, members);
+    readers.set(pod.uid, { pod, app: reading.app, members, settings: reading.settings });
   }
   const cluster: Cluster = {
     ...facts,
@@ -125,28 +118,25 @@ export function checkRings(facts: Facts): readonly RingCheck[] {
     .sort((a, b) => rankOf(a.verdict) - rankOf(b.verdict));
 }
 
-const rankOf = (verdict: Verdict): number => VERDICTS.indexOf(verdict);
 const textOf = (member: ListedMember): string => `${member.name} at ${formatEndpoint(member)}`;
-const labelsOf = (readers: readonly Reader[]): readonly string[] =>
-  [...new Set(readers.flatMap(({ settings }) => settings?.label ?? []))].sort();
 
 function checkRing(ring: RingSurvey, cluster: Cluster): RingCheck {
   const readers = podsOf(ring).flatMap(({ uid }) => cluster.readers.get(uid) ?? []);
-  const listed = new Map(readers.flatMap(({ members }) => [...members]));
+  const listed = new Map([...new Set(readers.map(({ members }) => members))].flatMap((members) => [...members]));
   const outsiders = [...listed.values()].filter((member) => !isOwn(member, ring, cluster));
-  const owners = outsiders.map((member) => ({ member, owner: foreignOwnerOf(member, ring, cluster) }));
+  const owners = outsiders.map((member) => ({ member, owner: ownerOfMember(member, ring, cluster) }));
   const foreign = owners.filter(({ owner }) => owner !== undefined);
   const unexplained = owners.filter(({ owner }) => owner === undefined).map(({ member }) => textOf(member));
   const mergedWith = [...new Set(foreign.flatMap(({ owner }) => owner ?? []))].sort();
   const parts = partsOf(readers);
   const unread = unreadPods(ring, [...listed.values()], cluster);
+  const advertised = unread.flatMap(({ pod, advertises }) => (advertises ? { pod, ...advertises } : []));
+  const misaddressed = ring.members.length > 1 ? wrongAddresses(advertised) : [];
   const stage = cluster.stages.get(ring.cluster);
   const members = readers.length + unread.length;
 
-  const findings: Finding[] = [cluster.gone.get(ring.cluster) ?? []].flat();
+  const findings: Finding[] = [cluster.gone.get(ring.cluster) ?? [], misaddressed].flat();
   const find = (code: FindingCode, text: string) => findings.push(findingOf(code, text));
-  const told = cluster.statuses?.find((status) => status.ring === ringIdOf(ring))?.findings;
-  if (told?.code === 'cut_off') find('cut_off', told.text.replace(/[^ -~]/g, '?'));
   if (foreign.length > 0) {
     const example = someOf(foreign.map(({ member }) => textOf(member)));
     find(
@@ -157,19 +147,25 @@ function checkRing(ring: RingSurvey, cluster: Cluster): RingCheck {
   if (parts.length > 1) {
     const each = someOf(parts.map((part) => `(${someOf(part)})`));
     const doubt = ring.doubt === undefined ? '' : ` But ${ring.doubt}.`;
-    find('split', `It has split into ${parts.length} parts that do not list each other: ${each}.${doubt}`);
+    const text = `It has split into ${parts.length} parts that do not list each other: ${each}.`;
+    find('split', `${parts.length === readers.length ? allAloneText(readers) : text}${doubt}`);
   } else if (readers.some((one) => readers.some((other) => !lists(one, other)))) {
     find('members_missing', 'Not all of its members list each other. If pods are starting, check again in a minute.');
   }
+  const told = toldByObject(ring, cluster);
+  const instances = instancesOf(ring, cluster, [...listed.values()], [...findings, ...told]);
+  findings.push(...instances.findings);
+  findings.push(...told.filter(({ kind }) => !findings.some((one) => one.kind === kind)));
   if (parts.length < 2 && ring.doubt !== undefined)
     find('several_rings', `It may be several rings that have merged, because ${ring.doubt}.`);
   // At enforce, fences keep other rings out whatever label the app sets.
-  if (stage !== 'enforce') findings.push(...labelFindings(ring, readers, cluster));
+  if (stage !== 'enforce') findings.push(...labelFindings(ring, readers, cluster.ringsWithLabel));
   if (unexplained.length > 0) {
     const causes = 'have just died, run outside of this cluster, or lack the labels of the ring';
     find('outside_rules', `It lists members that are none of its pods: ${someOf(unexplained)}. They ${causes}.`);
   }
-  for (const same of groups(unread, ({ why }) => why)) {
+  const untold = unread.filter(({ advertises }) => advertises === undefined || misaddressed.length === 0);
+  for (const same of groups(untold, ({ why }) => why)) {
     find('members_unknown', `${someOf(same.map(({ pod }) => pod.name))} could not be read: ${same[0].why}.`);
   }
   if (podsOf(ring).length === 0)
@@ -184,10 +180,40 @@ function checkRing(ring: RingSurvey, cluster: Cluster): RingCheck {
     read: readers.length,
     labels: labelsOf(readers),
     stage: stage ?? null,
-    mergedWith,
+    mergedWith: [...new Set([...mergedWith, ...instances.owners])].sort(),
     parts: parts.length > 1 ? parts : [],
     findings,
   };
+}
+
+/** Fences see what no page shows, so a ring is not well while its object says that it is broken. */
+function toldByObject(ring: RingSurvey, { statuses }: Cluster): readonly Finding[] {
+  const told = statuses?.find((status) => status.ring === ringIdOf(ring))?.findings;
+  const kind = (['cut_off', 'merged', 'split'] as const).find((one) => one === told?.kind);
+  if (told === undefined || kind === undefined) return [];
+  const text = kind === 'cut_off' ? told.text : `Its GossipRing object says: ${told.head}. ${told.text}`;
+  return [findingOf(kind, text.replace(/[^ -~]/g, '?'))];
+}
+
+/** `known` are the findings about the ring's members. */
+function instancesOf(
+  ring: RingSurvey,
+  cluster: Cluster,
+  members: readonly ListedMember[],
+  known: readonly Finding[],
+): ReturnType<typeof judgeInstances> {
+  const hashRings = cluster.hashRings.get(ring.cluster);
+  if (hashRings === undefined) return { findings: [], owners: [] };
+  const wrong: readonly FindingCode[] = ['cut_off', 'merged', 'split', 'wrong_address', 'gateways_gone'];
+  return judgeInstances({
+    ...hashRings,
+    members,
+    pods: podsOf(ring),
+    isRolling: ring.members.some(({ pod }) => !cluster.readers.has(pod.uid)),
+    areMembersWrong: known.some(({ code }) => wrong.includes(code)),
+    ownerOf: (instance) => ownerOfInstance(instance, ring, cluster),
+    kubectl: cluster.kubectl,
+  });
 }
 
 /** Pods on the network of their node share its address, so there the port tells the rings apart. */
@@ -202,22 +228,38 @@ function isOwn({ address, port }: ListedMember, ring: RingSurvey, { podsAt, ring
  * The ring or the pod that a listed member surely belongs to. Its address alone proves nothing: it may be that of an own member that has just died. So
  * the pod that has the address must list the same member, or else have the member's name.
  */
-function foreignOwnerOf(member: ListedMember, ring: RingSurvey, cluster: Cluster): string | undefined {
+function ownerOfMember(member: ListedMember, ring: RingSurvey, cluster: Cluster): string | undefined {
+  const isSame = ({ uid, name }: Pod) =>
+    cluster.readers.get(uid)?.members.has(textOf(member)) ?? instanceIds(member.name).includes(name);
+  return foreignOwnerAt(member.address, isSame, ring, cluster);
+}
+
+/** The same for an instance, which by default has the name of its pod and of its member. */
+function ownerOfInstance({ id, ip = '' }: ListedInstance, ring: RingSurvey, cluster: Cluster): string | undefined {
+  const isSame = ({ uid, name }: Pod) => {
+    const reader = cluster.readers.get(uid);
+    const members = reader === undefined ? [] : selvesOf(reader).flatMap((self) => reader.members.get(self) ?? []);
+    return name === id || members.some((member) => instanceIds(member.name).includes(id));
+  };
+  return foreignOwnerAt(ip, isSame, ring, cluster);
+}
+
+function foreignOwnerAt(
+  address: string,
+  isSame: (pod: Pod) => boolean,
+  ring: RingSurvey,
+  cluster: Cluster,
+): string | undefined {
   const pod = cluster.podsAt
-    .get(member.address)
+    .get(address)
     ?.filter(({ uid }) => !cluster.ringsOfPod.get(uid)?.includes(ring))
-    .find(({ uid, name }) => cluster.readers.get(uid)?.members.has(textOf(member)) ?? isNamedAfter(member, name));
+    .find(isSame);
   if (pod === undefined) return undefined;
   const rings = cluster.ringsOfPod.get(pod.uid);
   if (rings !== undefined) return rings[0]?.cluster;
   const mayBeOwn = ({ namespace, labels }: Pod) =>
     namespace === pod.namespace && [undefined, labels[RELEASE_LABEL]].includes(pod.labels[RELEASE_LABEL]);
   return podsOf(ring).some(mayBeOwn) ? undefined : `the pod ${nameOf(pod)}`;
-}
-
-/** dskit names a member after its host, by default with a random suffix. */
-function isNamedAfter({ name }: ListedMember, pod: string): boolean {
-  return name === pod || name.replace(/-[0-9a-f]{8}$/, '') === pod;
 }
 
 /** A pod that has restarted has a new name, and a list that still has its former name does not know it. */
@@ -257,44 +299,12 @@ function unreadPods(
   { members, siblings }: RingSurvey,
   listed: readonly ListedMember[],
   { readings }: Cluster,
-): readonly { readonly pod: Pod; readonly why: string }[] {
+): readonly (UnreadPod & { readonly pod: Pod })[] {
   const addresses = new Set(listed.map(({ address }) => address));
   return [...members, ...siblings].flatMap(({ pod, origin }) => {
     const reading = readings.get(pod.uid);
     if (reading?.kind !== 'unread') return [];
     const isListed = pod.addresses.some((address) => addresses.has(address));
-    return origin.siblingOf !== undefined && reading.hasNoPage && !isListed ? [] : { pod, why: reading.why };
+    return origin.siblingOf !== undefined && reading.hasNoPage && !isListed ? [] : { pod, ...reading };
   });
-}
-
-function labelFindings(ring: RingSurvey, readers: readonly Reader[], { ringsWithLabel }: Cluster): readonly Finding[] {
-  const who = (fits: (settings: LabelSettings | undefined) => boolean): string | undefined => {
-    const names = readers.filter(({ settings }) => fits(settings)).map(({ pod }) => pod.name);
-    if (names.length === 0) return undefined;
-    return names.length === readers.length ? 'all of its members' : someOf(names);
-  };
-  const unlabelled = who((settings) => settings?.label === '');
-  const unverified = who((settings) => settings?.isVerified === false);
-  const unread = who((settings) => settings === undefined);
-  const sharing = labelsOf(readers).flatMap((label) => {
-    const others = (ringsWithLabel.get(label) ?? []).filter((other) => other !== ring && label !== '');
-    return others.length === 0 ? [] : { label, others: someOf(others.map((other) => other.cluster)) };
-  });
-  const findings: Finding[] = sharing.map(({ label, others }) =>
-    findingOf('shared_label', `Its label '${label}' is also that of ${others}, so it does not keep them apart.`),
-  );
-  const find = (code: FindingCode, text: string) => findings.push(findingOf(code, text));
-  if (unlabelled)
-    find('no_label', `The cluster label is missing at ${unlabelled}, so any other ring without one can merge with it.`);
-  if (unverified)
-    find('verification_off', `Label verification is off at ${unverified}, so other rings are not rejected.`);
-  if (labelsOf(readers).filter(Boolean).length > 1)
-    find(
-      'labels_differ',
-      'Its members have different labels. Those that verify theirs reject the others, which splits the ring.',
-    );
-  if (unread) find('protection_unknown', `The cluster label of ${unread} could not be read.`);
-  if (findings.length === 0 || !readers.every(({ pod }) => hasSidecar(pod))) return findings;
-  const text = 'Its sidecars may keep other rings out, and its own labels may not. Ask them: ringfence status --fleet.';
-  return [findingOf('protection_unknown', text)];
 }

@@ -1,5 +1,7 @@
 /** `ringfence check`: says which rings of a cluster are merged, split or unprotected, and whether gateways could run there. */
 
+import { relative } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { every, SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
 import { type Block, paragraph } from '../../base/terminal/layout.ts';
@@ -10,24 +12,32 @@ import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import { parseConfig } from '../../inputs/config/load.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import { type CheckReport, checkCluster } from '../check/check.ts';
+import type { Finding, Verdict } from '../check/finding.ts';
 import type { GatewayFit } from '../check/gateway-fit.ts';
 import { connect, PROXY_URL } from '../check/kubectl.ts';
 import type { Removal } from '../check/removal.ts';
-import type { RingCheck, Verdict } from '../check/verdict.ts';
+import type { Target } from '../check/target.ts';
+import type { RingCheck } from '../check/verdict.ts';
 import { expectGateway, readGatewayFile } from './config.ts';
 
-export interface CheckFlags {
+export interface CheckFlags extends Target {
   readonly config?: string;
-  readonly context?: string;
   readonly namespace?: readonly string[];
+  readonly allNamespaces?: boolean;
   readonly json?: boolean;
+  readonly output?: 'json';
 }
+
+/** The chart lies beside `dist`, in a checkout and in the installed package. */
+const CHART = new URL(import.meta.url.endsWith('.ts') ? '../../../deploy/chart' : '../deploy/chart', import.meta.url);
 
 /** The exit code is that of the worst ring. 1 says that the check itself has failed. */
 const OUTCOMES: Readonly<Record<Verdict, { readonly words: string; readonly tone: Tone; readonly exit: number }>> = {
   cut_off: { words: 'CUT OFF', tone: 'bad', exit: 2 },
   merged: { words: 'MERGED', tone: 'bad', exit: 2 },
+  wrong_address: { words: 'WRONG ADDRESS', tone: 'bad', exit: 2 },
   split: { words: 'SPLIT', tone: 'bad', exit: 2 },
+  dead_instance: { words: 'DEAD INSTANCE', tone: 'bad', exit: 2 },
   gateways_gone: { words: 'GATEWAYS GONE', tone: 'bad', exit: 2 },
   no_label: { words: 'NO LABEL', tone: 'warn', exit: 3 },
   verification_off: { words: 'NOT VERIFIED', tone: 'warn', exit: 3 },
@@ -52,19 +62,31 @@ export async function check(flags: CheckFlags): Promise<number> {
   const gateway = settingsOf(flags);
   // By default a signal ends the process without its exit handlers, which stop kubectl.
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.once(signal, () => process.exit(EXIT.failure));
-  const { api, context } = await connect(flags.context);
+  const { api, context } = await connect(flags);
   const { onProgress, end } = showProgress();
-  const report = await checkCluster({ api, clock: SYSTEM_CLOCK, gateway, context: flags.context, onProgress })
+  const report = await checkCluster({
+    api,
+    clock: SYSTEM_CLOCK,
+    gateway,
+    target: flags,
+    chart: chartFolder(),
+    onProgress,
+  })
     .catch(explain)
     .finally(end);
-  if (flags.json === true)
+  if (flags.json === true || flags.output === 'json')
     process.stdout.write(`${JSON.stringify({ context: context ?? null, ...report }, null, 2)}\n`);
   else print(formatReport(report, context));
   const worst = report.rings[0]?.verdict ?? 'unknown';
   return OUTCOMES[worst === 'well' && report.unchecked.length > 0 ? 'unknown' : worst].exit;
 }
 
-function settingsOf({ config, namespace }: CheckFlags): GatewayFile {
+function chartFolder(): string {
+  const folder = fileURLToPath(CHART);
+  return relative('.', folder) === 'deploy/chart' ? 'deploy/chart' : folder;
+}
+
+function settingsOf({ config, namespace, allNamespaces }: CheckFlags): GatewayFile {
   const wrong = namespace?.find((name) => !/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(name));
   if (wrong !== undefined) {
     const what = `"${oneLine(wrong)}" is not the name of a namespace; for several, repeat --namespace`;
@@ -72,6 +94,8 @@ function settingsOf({ config, namespace }: CheckFlags): GatewayFile {
   }
   const defaults = () => expectGateway('defaults', parseConfig('gateway: {}', 'defaults', {}));
   const gateway = config === undefined ? defaults() : readGatewayFile(config);
+  // As in kubectl, -A outranks -n.
+  if (allNamespaces === true) return { ...gateway, namespaces: [] };
   return namespace === undefined ? gateway : { ...gateway, namespaces: [...namespace] };
 }
 
@@ -104,20 +128,28 @@ function showProgress(): { onProgress(read: number, total: number): void; end():
 
 const item = (text: string): Block => paragraph('  - ', text);
 
+const STRAYS_HEAD =
+  'These pods have a gossip port and are in no ring. To check them, give a gateway.selector with -c FILE:';
+
+function findingLines({ text, commands = [] }: Finding): Block[] {
+  return [item(text), ...commands.map((line) => ['    ', toned('command', line)])];
+}
+
 export function formatReport(report: CheckReport, context: string | undefined): Block[] {
-  const { rings, unchecked, unread, removal } = report;
+  const { rings, unchecked, strays, unread, removal } = report;
   const verdictWidth = Math.max(...rings.map(({ verdict }) => OUTCOMES[verdict].words.length));
   const nameWidth = Math.max(...rings.map(({ ring }) => widthOf(ring)));
   const ringLines = (ring: RingCheck) => {
     const { words, tone } = OUTCOMES[ring.verdict];
     const head = [padded(toned(tone, words), verdictWidth), '  ', padded(toned('strong', ring.ring), nameWidth), '  '];
-    return [paragraph(head, factsOf(ring)), ...ring.findings.map(({ text }) => item(text))];
+    return [paragraph(head, factsOf(ring)), ...ring.findings.flatMap(findingLines)];
   };
   const isHarmed = rings.some(({ mergedWith, parts }) => mergedWith.length + parts.length > 0);
   return [
     headlineOf(rings, context === undefined ? '' : ` in ${context}`),
     ...(rings.length === 0 ? [] : ['', ...rings.flatMap(ringLines)]),
     ...(unchecked.length === 0 ? [] : ['', 'Not checked, because their ring is not known:', ...unchecked.map(item)]),
+    ...(strays.length === 0 ? [] : ['', STRAYS_HEAD, ...strays.map(item)]),
     ...(unread.length === 0 ? [] : ['', ...unread]),
     ...(isHarmed ? ['', 'docs/check.md says what to do about each verdict.'] : []),
     '',
@@ -145,7 +177,7 @@ function gatewayLines({ gateway, pendingGateways }: CheckReport): Block[] {
     ...(gateway.install === null
       ? []
       : [
-          'To install them at observe, where they only count, push the image as $IMAGE and run this in the checkout:',
+          'To install them at observe, where they only count, push the image as $IMAGE and run this:',
           paragraph('  ', toned('command', gateway.install)),
         ]),
   ];

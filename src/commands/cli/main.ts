@@ -1,6 +1,6 @@
 /** The command line. Each sub-command has its own file, which is loaded when it is called. */
 
-import { Command, CommanderError } from 'commander';
+import { Command, CommanderError, Option } from 'commander';
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
 import { COMMIT, VERSION } from '../../base/process/version.ts';
 import { print, Refusal } from '../../base/terminal/print.ts';
@@ -59,10 +59,13 @@ function createProgram(finish: Finish): Command {
   program
     .command('check')
     .description('say which rings of a Kubernetes cluster are merged, split or unprotected; it only reads')
+    .option('--kubeconfig <file>', "the kubeconfig (default: kubectl's)")
     .option('--context <name>', 'the context of the kubeconfig (default: the current one)')
     .option('-n, --namespace <name>', 'check only this namespace (may be repeated)', more)
+    .option('-A, --all-namespaces', 'check all namespaces (the default, unless the configuration names some)')
     .option('-c, --config <file>', "a gateway's configuration, where the defaults do not find the rings")
     .option('--json', 'print JSON')
+    .addOption(new Option('-o, --output <format>', 'the same as --json').choices(['json']))
     .action(async (flags: CheckFlags) => finish((await import('./check.ts')).check(flags)));
   addOffline(program, finish);
   program

@@ -12,6 +12,7 @@ const MESSAGE_MAX_CHARS = 500;
 interface Details {
   readonly status?: number;
   readonly retryAfterMs?: number;
+  readonly exceededBytes?: number;
   readonly cause?: unknown;
 }
 
@@ -21,10 +22,13 @@ export class ApiError extends Error {
   readonly status: number | undefined;
   /** How long to wait before the next request, in ms. */
   readonly retryAfterMs: number;
-  constructor(message: string, { status, retryAfterMs = 0, cause }: Details = {}) {
+  /** The limit on its size that the answer has exceeded, if that is the error. */
+  readonly exceededBytes: number | undefined;
+  constructor(message: string, { status, retryAfterMs = 0, exceededBytes, cause }: Details = {}) {
     super(message, { cause });
     this.status = status;
     this.retryAfterMs = retryAfterMs;
+    this.exceededBytes = exceededBytes;
   }
 }
 

@@ -79,8 +79,13 @@ export interface WritableApi extends KubernetesApi {
 }
 
 export interface PageReader {
-  /** Resolves with the text at `path`, which may have a query and need not be JSON. Rejects with an ApiError, at the latest after `maxMs`. */
-  page(path: string, maxMs: number, signal?: AbortSignal): Promise<string>;
+  /** Resolves with the text at `path`, which may have a query and need not be JSON. Rejects with an ApiError, also if it exceeds a limit. */
+  page(path: string, limits: PageLimits, signal?: AbortSignal): Promise<string>;
+}
+
+export interface PageLimits {
+  readonly maxMs: number;
+  readonly maxBytes: number;
 }
 
 interface Write {
@@ -137,13 +142,14 @@ export function createApi(settings: ApiSettings, clock: Clock): WritableApi & Pa
         limit.end();
       }
     },
-    async page(pathWithQuery, maxMs, signal) {
+    async page(pathWithQuery, { maxMs, maxBytes }, signal) {
       const [path, query] = pathWithQuery.split('?');
       const url = `${server}${path}`;
       const limit = createLimit(clock, signal);
       try {
         limit.set(maxMs, `${url} did not answer within ${maxMs / 1_000} s`);
-        return await readBody(url, await open(url, Object.fromEntries(new URLSearchParams(query)), limit.signal));
+        const response = await open(url, Object.fromEntries(new URLSearchParams(query)), limit.signal);
+        return await readBody(url, response, maxBytes);
       } catch (error) {
         throw connectionError(server, limit.signal.aborted ? limit.signal.reason : error);
       } finally {
@@ -227,17 +233,21 @@ async function readText(file: string | undefined): Promise<string | undefined> {
   }
 }
 
-async function readBody(url: string, response: AsyncIterable<Buffer>): Promise<string> {
+async function readBody(url: string, response: AsyncIterable<Buffer>, maxBytes?: number): Promise<string> {
   const chunks: Buffer[] = [];
-  for await (const chunk of bounded(url, response)) chunks.push(chunk);
+  for await (const chunk of bounded(url, response, maxBytes)) chunks.push(chunk);
   return Buffer.concat(chunks).toString('utf8');
 }
 
-async function* bounded(url: string, response: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void> {
+async function* bounded(
+  url: string,
+  response: AsyncIterable<Buffer>,
+  maxBytes = ANSWER_MAX_BYTES,
+): AsyncGenerator<Buffer, void> {
   let size = 0;
   for await (const chunk of response) {
     size += chunk.length;
-    if (size > ANSWER_MAX_BYTES) throw tooLong(url);
+    if (size > maxBytes) throw tooLong(url, maxBytes);
     yield chunk;
   }
 }
@@ -263,7 +273,7 @@ async function* readEvents(
       }
       line.push(chunk.subarray(from));
       size += chunk.length - from;
-      if (size > ANSWER_MAX_BYTES) throw tooLong(url);
+      if (size > ANSWER_MAX_BYTES) throw tooLong(url, ANSWER_MAX_BYTES);
     }
   } finally {
     onEnd();
@@ -298,6 +308,6 @@ function notKubernetes(url: string): ApiError {
   return new ApiError(`${url} does not answer as a Kubernetes API server does`);
 }
 
-function tooLong(url: string): ApiError {
-  return new ApiError(`${url} gave an answer of more than ${ANSWER_MAX_BYTES / 1024 / 1024} MiB`);
+function tooLong(url: string, maxBytes: number): ApiError {
+  return new ApiError(`${url} gave an answer of more than ${maxBytes / 1024 / 1024} MiB`, { exceededBytes: maxBytes });
 }

@@ -44,6 +44,22 @@ export async function listPodsAt(
   return pods.filter(({ addresses }) => addresses.includes(address));
 }
 
+/** Reads all running pods, and keeps those that `fits` chooses. Rejects with an ApiError. */
+export function searchPods(
+  api: KubernetesApi,
+  fits: (pod: Pod) => boolean,
+  namespaces: readonly string[],
+  signal: AbortSignal,
+): Promise<readonly Pod[]> {
+  const query = { fieldSelector: 'status.phase=Running' };
+  const read = (object: unknown) => [readPod(object)].find((pod) => pod !== undefined && fits(pod));
+  return listAll(
+    api,
+    podPaths(namespaces).map((path) => ({ path, query, read })),
+    signal,
+  );
+}
+
 function podPaths(namespaces: readonly string[]): readonly string[] {
   const named = [...new Set(namespaces)].map((name) => `/api/v1/namespaces/${encodeURIComponent(name)}/pods`);
   return named.length === 0 ? ['/api/v1/pods'] : named;

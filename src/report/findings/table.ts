@@ -610,6 +610,20 @@ const ROWS = {
   },
 
   // What only `ringfence check` finds. It words its own evidence, also under the codes above.
+  wrong_address: {
+    scope: 'check',
+    level: 'problem',
+    summary: 'A member advertises an address that is not its own, such as 127.0.0.1, so the others cannot reach it.',
+    remedy: "Let the app advertise its pod's address.",
+    say: withFullStop,
+  },
+  dead_instance: {
+    scope: 'check',
+    level: 'problem',
+    summary: "An instance in dskit's hash rings has neither a member nor a pod, and can block writes and rollouts.",
+    remedy: 'Bring its pod back, or run the request that `check` prints to forget it.',
+    say: withFullStop,
+  },
   gateways_gone: {
     scope: 'check',
     level: 'problem',

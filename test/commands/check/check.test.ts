@@ -1,9 +1,5 @@
 /** The check of a cluster, from the API server's answers to the verdict on each ring. */
-import t, { type Test } from 'tap';
-import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
-import { checkCluster, PAGES_MAX_MS, SECOND_LOOK_MS } from '../../../src/commands/check/check.ts';
-import { createApi } from '../../../src/inputs/kubernetes/api.ts';
-import { createFakeClock } from '../../base/process/fake-clock.ts';
+import t from 'tap';
 import { matches } from '../../matches.ts';
 import {
   alertmanagerPod,
@@ -13,46 +9,8 @@ import {
   makePod,
   pendingGatewayPod,
 } from '../../modes/gateway/pods.ts';
-import {
-  binding,
-  configOf,
-  gatewayOf,
-  gossip,
-  listOf,
-  node,
-  type Played,
-  played,
-  ring,
-  ringObject,
-  serveCluster,
-} from './played-cluster.ts';
-
-/** The second look comes at once. `endTime` uses up the time of the whole check. */
-async function start(t: Test, cluster: Played, settings = '') {
-  const { socketPath, asked } = await serveCluster(t, cluster);
-  let endTime = () => {};
-  const after = (ms: number, act: () => void) => {
-    if (ms === SECOND_LOOK_MS) act();
-    if (ms === PAGES_MAX_MS) endTime = act;
-    return () => {};
-  };
-  const progress: number[] = [];
-  const report = checkCluster({
-    // No request times out, however busy the machine is.
-    api: createApi({ server: 'http://localhost', socketPath }, createFakeClock()),
-    clock: { ...SYSTEM_CLOCK, after },
-    gateway: gatewayOf(settings),
-    context: undefined,
-    onProgress: (read) => progress.push(read),
-  });
-  return { report, asked, progress, endTime: () => endTime() };
-}
-
-const check = async (t: Test, cluster: Played, settings = '') => (await start(t, cluster, settings)).report;
-const verdicts = async (t: Test, cluster: Played) =>
-  (await check(t, cluster)).rings.map(({ ring, verdict }) => `${ring} ${verdict}`);
-const findings = async (t: Test, cluster: Played) =>
-  (await check(t, cluster)).rings.flatMap((one) => one.findings.map(({ kind, text }) => `${kind}: ${text}`));
+import { binding, configOf, gossip, listOf, node, played, ring, ringObject } from './played-cluster.ts';
+import { check, findings, start, verdicts } from './run-check.ts';
 
 t.test('a whole ring with a label of its own is well, and nothing but GET is sent', async (t) => {
   const { report, asked, progress } = await start(t, { pods: ring('a', 3) });
@@ -296,7 +254,7 @@ t.test('what was not read is said, and is not well', async (t) => {
   t.strictSame(await findings(t, { pods: [...a, ...pending, played(consulClientPod())] }), [
     'unknown: a-1 could not be read: /memberlist on port 3200 is forbidden: your role needs the verb get on pods/proxy.',
     'unknown: a-2 could not be read: the API server cannot reach /memberlist on port 3200: the app is down, or a NetworkPolicy, a firewall or a mesh is in the way.',
-    'unknown: a-3 could not be read: /memberlist on port 3200 answers 401.',
+    'unknown: a-3 could not be read: /memberlist on port 3200 demands a login (401).',
     'unknown: a-4 could not be read: /memberlist on port 3200 is not a member list.',
     "unknown: a-5 could not be read: /memberlist on port 3200 does not list the pod's own address.",
     'unknown: None of its pods runs.',
@@ -384,6 +342,91 @@ t.test('Alertmanager by its status and its flags, and an app without memberlist'
     { verdict: 'well', members: 1, labels: ['ns/main'] },
     { verdict: 'well', members: 0 },
   ]);
+});
+
+/** Alertmanagers that only a selector finds, and whose pods name no port. Each lists itself alone, at `address` or at its own. */
+function loneAlertmanagers(size: number, address?: string) {
+  return Array.from({ length: size }, (_, i) => {
+    const pod = played(makePod(`alerts-${i}`, { team: 'ops' }, [], {}));
+    const peers = [{ name: `01J${i}`, address: `${address ?? pod.self.Addr}:9094` }];
+    pod.pages['9093/api/v2/status'] = JSON.stringify({ cluster: { name: `01J${i}`, status: 'ready', peers } });
+    return pod;
+  });
+}
+const BY_TEAM = 'selector: team=ops, ports: [9094], cluster: alerts';
+
+t.test('Alertmanagers that a selector has found, and that have not found each other', async (t) => {
+  const [first] = (await check(t, { pods: loneAlertmanagers(3) }, BY_TEAM)).rings;
+  matches(t, first, { verdict: 'split', read: 3 });
+  matches(t, first?.findings[0]?.text, /not found each other.*own notifications.*--cluster\.peer/);
+
+  const pod = played(makePod('alerts-0', { team: 'ops' }, [['web', 8080]], {}));
+  pod.pages['8080/api/v2/status'] = JSON.stringify({ cluster: { status: 'disabled', peers: [] } });
+  const { rings } = await check(t, { pods: [pod] }, 'selector: team=ops, ports: [6783], cluster: alerts');
+  matches(t, rings, [{ verdict: 'well', members: 0 }], 'on any port, and replicas without gossip are no finding');
+});
+
+t.test('a member that advertises an address which is not its own', async (t) => {
+  matches(t, (await check(t, { pods: loneAlertmanagers(2, '127.0.0.1') }, BY_TEAM)).rings, [
+    {
+      verdict: 'wrong_address',
+      findings: [{ text: /alerts-0 advertises 127.0.0.1 and .*--cluster.advertise-address/ }],
+    },
+  ]);
+  matches(
+    t,
+    (await check(t, { pods: loneAlertmanagers(1, '127.0.0.1') }, BY_TEAM)).rings,
+    [{ verdict: 'unknown' }],
+    'nobody dials a single pod',
+  );
+  const a = ring('a', 3);
+  const listWith = (Addr: string) => {
+    for (const { pages } of a) pages['3200/memberlist'] = listOf([{ ...a[0].self, Addr }, a[1].self, a[2].self]);
+    return findings(t, { pods: a });
+  };
+  matches(t, (await listWith('127.0.0.1'))[0], /^wrong_address: .*a-0 advertises 127.0.0.1.*memberlist.advertise_addr/);
+  matches(
+    t,
+    (await listWith('192.0.2.7')).at(-1),
+    /^unknown: a-0 could not be read: it advertises 192.0.2.7/,
+    'NAT may lead there',
+  );
+});
+
+t.test('a ring is not well while its current object says that it is broken', async (t) => {
+  const ready = { status: { conditions: [{ type: 'Ready', status: 'True' }] } };
+  const pods = [...ring('a', 2), played(gatewayPod('node-1', ready))];
+  for (const kind of ['cut_off', 'merged', 'split', 'own']) {
+    const object = ringObject('a', 'enforce');
+    Object.assign(object.status, { findings: { kind, head: 'The head', text: 'The text.', short: '' } });
+    t.strictSame(await verdicts(t, { pods, gossiprings: [object] }), [`a.default ${kind === 'own' ? 'well' : kind}`]);
+  }
+});
+
+t.test('a page that is huge, HTML or behind a login leaves the ring unknown, with the cause', async (t) => {
+  const a = ring('a', 4);
+  for (const [i, page] of [' '.repeat(5 * 1024 * 1024), '<!DOCTYPE html><form>', 302].entries())
+    Object.assign(a[i + 1]?.pages ?? {}, { '3200/memberlist': page });
+  t.strictSame(await findings(t, { pods: a }), [
+    'unknown: a-1 could not be read: /memberlist on port 3200 is larger than 4 MiB.',
+    'unknown: a-2 could not be read: /memberlist on port 3200 answers in HTML, as a login page or an old release does.',
+    'unknown: a-3 could not be read: /memberlist on port 3200 redirects (302), perhaps to a login.',
+  ]);
+});
+
+t.test('pods with a gossip port and without a ring are named, and change no verdict', async (t) => {
+  const app = (name: string, size: number, port: readonly [string, number]) =>
+    Array.from({ length: size }, (_, i) => played(makePod(`${name}-${i}`, { app: name }, [port], {})));
+  const others = [
+    app('speaker', 2, ['', 7946]),
+    app('single', 1, ['gossip-tcp', 9094]),
+    app('kafka', 2, ['external', 9094]),
+  ];
+  matches(t, await check(t, { pods: [...ring('a', 2), ...others.flat()] }), {
+    rings: [{ verdict: 'well' }],
+    unchecked: [],
+    strays: ['default/speaker-0 and default/speaker-1, at port 7946.'],
+  });
 });
 
 t.test('rings on the network of one node differ by their ports', async (t) => {

@@ -10,7 +10,15 @@ function fit(nodes: readonly object[], pods: readonly object[] = [tempoPod()], m
   const known = withNamespaces(pods.map(podOf), more.namespaces ?? []);
   const { rings } = surveyPods(known, gatewayOf(''));
   const read = nodes.flatMap((one) => readNode(one) ?? []);
-  return judgeFit({ rings, nodes: read, namespaces: [], isInstalled: false, context: undefined, ...more });
+  return judgeFit({
+    rings,
+    nodes: read,
+    namespaces: [],
+    isInstalled: false,
+    target: {},
+    chart: 'deploy/chart',
+    ...more,
+  });
 }
 
 const namespace = (name: string, labels: Record<string, string>) => ({ uid: name, name, labels, annotations: {} });
@@ -48,7 +56,7 @@ t.test('members in a mesh', async (t) => {
 t.test('the command fits the runtime, the namespace and the context', async (t) => {
   const namespaces = [namespace('ringfence', { 'pod-security.kubernetes.io/enforce': 'baseline' })];
   const docker = node('node-1', { containerRuntimeVersion: 'docker://27.1.1' });
-  matches(t, fit([docker], undefined, { namespaces, context: 'a; b' }), {
+  matches(t, fit([docker], undefined, { namespaces, target: { context: 'a; b' } }), {
     notes: [/level baseline/, /privileged/],
     install:
       "kubectl --context 'a; b' label --overwrite namespace ringfence pod-security.kubernetes.io/enforce=privileged && " +

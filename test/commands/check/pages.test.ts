@@ -9,8 +9,12 @@ import {
 
 t.test('addresses of both families have one spelling', async (t) => {
   const member = { name: 'a', address: 'fd00::1', port: 7946 };
-  t.strictSame(readDskitMembers('{"SortedMembers":[{"Name":"a","Addr":"FD00:0::1","Port":7946}]}'), [member]);
-  t.strictSame(readAlertmanagerMembers('{"cluster":{"peers":[{"name":"a","address":"[fd00::1]:7946"}]}}'), [member]);
+  t.strictSame(readDskitMembers('{"SortedMembers":[{"Name":"a","Addr":"FD00:0::1","Port":7946}]}'), {
+    members: [member],
+  });
+  t.strictSame(readAlertmanagerMembers('{"cluster":{"peers":[{"name":"a","address":"[fd00::1]:7946"}]}}'), {
+    members: [member],
+  });
   t.equal(readAlertmanagerMembers('{"cluster":{"status":"disabled","peers":[]}}'), 'off');
 });
 

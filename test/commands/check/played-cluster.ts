@@ -16,7 +16,7 @@ export interface PlayedPod {
   readonly object: object;
   /** How memberlist names it. */
   readonly self: { Name: string; Addr: string; Port: number };
-  /** By port and path, as in `3200/memberlist`. With TLS, `https:` stands before the port. */
+  /** By port and path, as in `3200/memberlist`, and with `?KEY` for a key of dskit's store. With TLS, `https:` stands before the port. */
   pages: Record<string, Page | (() => Page)>;
 }
 
@@ -56,11 +56,31 @@ export function ring(release: string, size: number, label = release, parts: Para
 export const configOf = (...lines: string[]) =>
   `GET /status/config\n---\ntarget: all\nmemberlist:\n${lines.map((line) => `    ${line}\n`).join('')}storage:\n    cluster_label: no\n`;
 
-export const listOf = (members: readonly PlayedPod['self'][]) => JSON.stringify({ SortedMembers: members });
+export const listOf = (members: readonly PlayedPod['self'][], more: object = {}) =>
+  JSON.stringify({ SortedMembers: members, ...more });
 
 /** These pods list each other, and the `others`. */
 export function gossip(pods: readonly PlayedPod[], ...others: PlayedPod['self'][]): void {
   for (const pod of pods) pod.pages['3200/memberlist'] = listOf([...pods.map(({ self }) => self), ...others]);
+}
+
+export const NOW_S = 1_800_000_000;
+
+/** The pod's own entry in a hash ring, with a heartbeat that is `ageS` old. */
+export const instanceOf = ({ object, self }: PlayedPod, ageS = 0) => ({
+  [podOf(object).name]: { addr: `${self.Addr}:9095`, timestamp: NOW_S - ageS, tokens: [1, 2] },
+});
+
+/** Gives the pods a hash ring of ingesters with their own instances and the `others`, and its page. Call it after `gossip`. */
+export function hashRing(pods: readonly PlayedPod[], others: object = {}): void {
+  const ingesters = Object.assign({}, ...pods.map((pod) => instanceOf(pod)), others);
+  const Store = { 'collectors/ring': { CodecID: 'ringDesc' }, partitions: { CodecID: 'partitionRingDesc' } };
+  for (const { pages } of pods) {
+    const { SortedMembers } = JSON.parse(pages['3200/memberlist'] as string);
+    pages['3200/memberlist'] = listOf(SortedMembers, { Now: new Date(NOW_S * 1_000), Store });
+    pages['3200/memberlist?collectors/ring'] = JSON.stringify({ ingesters });
+    pages['3200/ingester/ring'] = JSON.stringify({ shards: Object.keys(ingesters).map((id) => ({ id })) });
+  }
 }
 
 export const gatewayOf = (settings: string) =>
@@ -128,11 +148,14 @@ function answer(cluster: Played, { pathname, searchParams }: URL): Page {
   if (name === undefined) {
     const [selector, field] = [searchParams.get('labelSelector'), searchParams.get('fieldSelector')];
     const fits = ({ object, self }: PlayedPod) =>
-      selector === null ? field === `status.podIP=${self.Addr}` : matchesSelector(selector, podOf(object).labels);
+      selector === null
+        ? [`status.podIP=${self.Addr}`, 'status.phase=Running'].includes(field ?? '')
+        : matchesSelector(selector, podOf(object).labels);
     return list(within.filter(fits).map(({ object }) => object));
   }
   const pod = within.find(({ object }) => podOf(object).name === name);
   if (port === undefined) return JSON.stringify(pod?.object);
-  const page = pod?.pages[`${scheme}${port}${path}`] ?? 404;
+  const key = searchParams.get('viewKey');
+  const page = pod?.pages[`${scheme}${port}${path}${key === null ? '' : `?${key}`}`] ?? 404;
   return typeof page === 'function' ? page() : page;
 }

@@ -31,7 +31,7 @@ const NOTED = {
 function run(t: Test, env: Record<string, string>, annotations: object = NOTED) {
   const cwd = t.testdir({ kubectl: KUBECTL, calls: '' });
   chmodSync(join(cwd, 'kubectl'), 0o755);
-  const { command } = removalOf(INSTALLATIONS.read(binding(annotations)), [], undefined);
+  const { command } = removalOf(INSTALLATIONS.read(binding(annotations)), [], 'kubectl');
   const { status, stderr } = spawnSync('sh', ['-c', command], {
     cwd,
     encoding: 'utf8',

@@ -4,13 +4,14 @@ import { dirname, join } from 'node:path';
 import t, { type Test } from 'tap';
 import { matches } from '../../matches.ts';
 import { lokiPod, pendingGatewayPod } from '../../modes/gateway/pods.ts';
-import { gossip, type Played, played, ring, ringObject, serveCluster } from '../check/played-cluster.ts';
+import { gossip, hashRing, type Played, played, ring, ringObject, serveCluster } from '../check/played-cluster.ts';
 import { eventually, ringfence, start } from './fence-process.ts';
 
 const KUBECTL = `#!/bin/sh
 echo "$*" >>"$FOLDER/calls"
 case "$*" in
-  --context=wrong*) echo 'error: context "wrong" does not exist' >&2; exit 1 ;;
+  *--kubeconfig\\ empty\\ config\\ view*) printf clusters: ;;
+  --context\\ wrong*) echo 'error: context "wrong" does not exist' >&2; exit 1 ;;
   *current-context) echo prod ;;
   *proxy*)
     for word; do case $word in --unix-socket=*) ln -s "$SOCKET" "\${word#*=}" ;; esac; done
@@ -65,7 +66,7 @@ docs/check.md says what to do about each verdict.
 
 Gateways could run on this cluster.
   - A gateway needs the Pod Security level privileged, and is as good as root on its node. Kernel modules and admission policies cannot be read from here.
-To install them at observe, where they only count, push the image as $IMAGE and run this in the checkout:
+To install them at observe, where they only count, push the image as $IMAGE and run this:
   kubectl create namespace ringfence && kubectl label --overwrite namespace ringfence pod-security.kubernetes.io/enforce=privileged && helm install ringfence deploy/chart -n ringfence --wait --set image.repository="$IMAGE"
 `,
   );
@@ -101,7 +102,30 @@ t.test('a check that cannot run says why', async (t) => {
     code: 1,
     stderr: /does not exist\n.*kubectl could not reach the cluster/,
   });
+  matches(t, await ringfence(['check', '--kubeconfig', 'empty'], { ...env, KUBERNETES_SERVICE_HOST: '' }), {
+    code: 1,
+    stderr: /^ringfence: check: there is no kubeconfig .*\n$/,
+  });
+  matches(t, await check('-o', 'yaml'), { code: 64, stderr: /choices are json/ });
   matches(t, await ringfence(['check'], { PATH: env.TMPDIR }), { code: 1, stderr: /kubectl is not on the PATH/ });
+});
+
+t.test("it takes kubectl's flags, and its commands lead to the same cluster", async (t) => {
+  const a = ring('a', 1);
+  hashRing(a, { 'a-1': { addr: '10.9.9.9:9095', timestamp: 1 } });
+  const { check, read } = await prepare(t, { pods: a });
+  const { code, stdout } = await check('--kubeconfig', 'my file', '-n', 'other', '-A', '-o', 'json');
+  t.equal(code, 2);
+  matches(t, JSON.parse(stdout), {
+    rings: [{ verdict: 'dead_instance', findings: [{ commands: [/^kubectl --kubeconfig 'my file' create --raw /] }] }],
+    gateway: { install: /^kubectl --kubeconfig 'my file' .* helm --kubeconfig 'my file' install / },
+  });
+  t.equal(read('calls').match(/^(?!--kubeconfig my file )./m), null);
+  matches(
+    t,
+    (await check()).stdout,
+    /^DEAD INSTANCE {2}a\.default.*\n {2}- .*run:\n {4}kubectl create --raw .*forget=a-1'/m,
+  );
 });
 
 t.test('a check that is stopped leaves no proxy behind', async (t) => {

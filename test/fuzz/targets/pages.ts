@@ -49,6 +49,7 @@ function apiOf(members: string, settings: string): KubernetesApi & PageReader {
     async page(path) {
       const pod = PODS.find(({ summary }) => path.includes(`/pods/${summary.name}`));
       ok(pod !== undefined, `only pods are asked, not ${path}`);
+      if (path.includes('viewKey=') || path.endsWith('/ring')) return pod === PODS[0] ? settings : '{}';
       const isList = path.endsWith('/memberlist') || path.endsWith('/v2/status');
       if (pod === PODS[0] || pod === PODS.at(-1)) return isList ? members : settings;
       return String(pod.pages[isList ? '3200/memberlist' : '3200/status/config']);
@@ -64,6 +65,16 @@ function pageSeeds(): Buffer[] {
     joinSections(listOf(selves(OURS)), configOf('cluster_label: "a"')),
     joinSections(listOf(selves([...OURS, ...THEIRS])), configOf('cluster_label: b', 'join_members: [a, b]')),
     joinSections(listOf([OURS[0].self, stranger]), configOf('cluster_label_verification_disabled: true')),
+    joinSections(
+      listOf(selves(OURS), { Now: '2026-01-01T00:00:00Z', Store: { 'collectors/ring': { CodecID: 'ringDesc' } } }),
+      JSON.stringify({
+        ingesters: {
+          'a-9': { addr: '10.9.9.9:9095', timestamp: 1 },
+          'b-0': { addr: `${THEIRS[0].self.Addr}:9095`, state: 1 },
+        },
+        shards: [{ id: 'a-9' }],
+      }),
+    ),
     joinSections("This instance doesn't use memberlist.", ''),
     joinSections(
       JSON.stringify({ cluster: { status: 'ready', peers } }),
@@ -79,7 +90,7 @@ export const target = defineTarget({
   async run(body, odd) {
     const [members = '', settings = ''] = sectionsOf(body).map((page) => withOddValues(page.toString(), odd));
     const api = apiOf(members, settings);
-    const report = await checkCluster({ api, clock: CLOCK, gateway: GATEWAY, context: undefined, onProgress() {} });
+    const report = await checkCluster({ api, clock: CLOCK, gateway: GATEWAY, target: {}, chart: '', onProgress() {} });
     ok(report.rings.length === 3, 'no page makes a ring disappear');
     assertPrintable(render(formatReport(report, undefined)));
   },

@@ -41,7 +41,11 @@ t.test('in a merged ring, a foreigner in the answer does not end the join with o
     fateOf(join, { evidence: [row(other), row({ ...foreigner, listed: false, quarantined: true })] });
   t.equal(fateBeside({ listed: true }), 'blocks');
   t.equal(fateBeside({ listed: false, fence: fenceAt('observe') }), 'blocks');
-  t.equal(fateBeside({ listed: false, showsLabel: false, fence: undefined }), 'over', 'nobody in the answer is known as ours');
+  t.equal(
+    fateBeside({ listed: false, showsLabel: false, fence: undefined }),
+    'over',
+    'nobody in the answer is known as ours',
+  );
 });
 
 t.test("another member's join ends with that member, and the app's own outlives all members", async (t) => {

@@ -1,0 +1,35 @@
+/** What the check finds of a ring, and the verdicts that follow from it. */
+
+import { FINDINGS, type FindingCode } from '../../report/findings/table.ts';
+
+/** The worst first. */
+export const VERDICTS = [
+  'cut_off',
+  'merged',
+  'wrong_address',
+  'split',
+  'dead_instance',
+  'gateways_gone',
+  'no_label',
+  'verification_off',
+  'shared_label',
+  'unknown',
+  'well',
+] as const;
+export type Verdict = (typeof VERDICTS)[number];
+
+export interface Finding {
+  readonly code: FindingCode;
+  readonly kind: Exclude<Verdict, 'well'>;
+  readonly text: string;
+  /** Lines for a shell that end it. The check never runs them. */
+  readonly commands?: readonly string[];
+}
+
+/** A finding gives the verdict that is named after its code, or after its verdict at a fence. Any other finding leaves the ring `unknown`. */
+export function findingOf(code: FindingCode, text: string): Finding {
+  const named = FINDINGS[code].verdict ?? code;
+  return { kind: VERDICTS.filter((kind) => kind !== 'well').find((kind) => kind === named) ?? 'unknown', text, code };
+}
+
+export const rankOf = (verdict: Verdict): number => VERDICTS.indexOf(verdict);

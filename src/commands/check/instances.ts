@@ -1,0 +1,149 @@
+/** Judges the instances in dskit's hash rings, by which the apps route their data: which are another ring's, and which are dead. No I/O. */
+
+import { count } from '../../base/terminal/text.ts';
+import { instanceIds } from '../../core/gossip/gossip.ts';
+import { encodeText, escapeText, shellWord } from '../../core/protocol/codec/text.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { type Finding, findingOf } from './finding.ts';
+import type { ListedInstance, ListedMember } from './pages.ts';
+import { someOf } from './some-of.ts';
+
+export interface HashRing {
+  /** Its key in dskit's store. */
+  readonly key: string;
+  readonly instances: readonly ListedInstance[];
+  /** The API server's path to the page that forgets its instances. It is looked for only if one of them has no member. */
+  readonly page: string | undefined;
+}
+
+export interface HashRings {
+  readonly rings: readonly HashRing[];
+  /** The time of the member that was asked, in Unix seconds. */
+  readonly nowS: number;
+  /** Set if some of them could not be read. */
+  readonly whyUnread: string | undefined;
+}
+
+export interface InstanceFacts extends HashRings {
+  /** The members that any pod of the ring lists. */
+  readonly members: readonly ListedMember[];
+  /** The ring's pods, also those that do not run. */
+  readonly pods: readonly Pod[];
+  /** Whether one of those pods is starting or ending. */
+  readonly isRolling: boolean;
+  /** Whether members are cut off, split or foreign. A cut-off instance looks dead too, and a foreign member would bring its instance back. */
+  readonly areMembersWrong: boolean;
+  /** The other ring or pod that the instance surely belongs to. */
+  ownerOf(instance: ListedInstance): string | undefined;
+  /** How a printed command calls kubectl. */
+  readonly kubectl: string;
+}
+
+/** dskit's default heartbeat timeout, in seconds. Heartbeats may be rarer or off, so their age counts only for an instance without a member. */
+const HEARTBEAT_TIMEOUT_S = 60;
+/** An instance keeps its entry while its pod restarts. It is named if that takes longer than this, in seconds. */
+const RESTART_MAX_S = 600;
+/** The commands that one finding prints. */
+const COMMANDS_MAX = 20;
+
+const isStale = ({ heartbeatS }: ListedInstance, nowS: number, maxS = HEARTBEAT_TIMEOUT_S): boolean =>
+  nowS - heartbeatS > maxS;
+
+/** The instances that no member stands for. Where instances have their members' names, a new member at a dead one's address does not stand for it. */
+export function withoutMember(
+  instances: readonly ListedInstance[],
+  members: readonly ListedMember[],
+  nowS: number,
+): readonly ListedInstance[] {
+  const ids = new Set(members.flatMap(({ name }) => instanceIds(name)));
+  const addresses = new Set<string | undefined>(members.map(({ address }) => address));
+  const haveNames = instances.some(({ id }) => ids.has(id));
+  return instances.filter((one) => !ids.has(one.id) && !(addresses.has(one.ip) && !(haveNames && isStale(one, nowS))));
+}
+
+/** The paths at which Cortex, Mimir, Loki, Tempo or Pyroscope may serve the page of the hash ring with this key. */
+export function pagePathsOf(key: string): readonly string[] {
+  const name = key.split('/').at(-1) ?? '';
+  if (key.startsWith('rulers/')) return ['/ruler/ring'];
+  if (name === 'ring') return ['/ingester/ring', '/ring'];
+  if (name === 'alertmanager') return ['/multitenant_alertmanager/ring'];
+  return /^[a-z-]+$/.test(name) ? [...new Set([`/${name}/ring`, `/${name.replaceAll('-', '')}/ring`])] : [];
+}
+
+type Placed = ListedInstance & { readonly ring: HashRing };
+
+export function judgeInstances(facts: InstanceFacts): { findings: readonly Finding[]; owners: readonly string[] } {
+  const { rings, members, pods, nowS, areMembersWrong, whyUnread } = facts;
+  const podNames = new Set(pods.map(({ name }) => name));
+  const owners = new Set<string>();
+  const [foreign, dead, awaited, unclear]: [Placed[], Placed[], Placed[], Placed[]] = [[], [], [], []];
+  for (const ring of rings) {
+    const orphans = new Set(areMembersWrong ? [] : withoutMember(ring.instances, members, nowS));
+    const havePodNames = ring.instances.some(({ id }) => podNames.has(id));
+    for (const instance of ring.instances) {
+      const [owner, placed] = [facts.ownerOf(instance), { ...instance, ring }];
+      if (owner !== undefined) {
+        owners.add(owner);
+        foreign.push(placed);
+      } else if (!orphans.has(instance)) continue;
+      else if (havePodNames ? podNames.has(instance.id) : facts.isRolling) {
+        if (isStale(instance, nowS, RESTART_MAX_S)) awaited.push(placed);
+      } else (isStale(instance, nowS) ? dead : unclear).push(placed);
+    }
+  }
+  const findings = [
+    foreign.length > 0 && foreignFinding(foreign, someOf([...owners].sort()), facts),
+    dead.length > 0 && deadFinding(dead, facts),
+    awaited.length > 0 &&
+      findingOf(
+        'instances_without_member',
+        `Its hash rings wait for a pod that is no member: ${listOf(awaited)}. The last heartbeat was more than ${RESTART_MAX_S / 60} minutes ago, so find out why that pod does not start.`,
+      ),
+    unclear.length > 0 &&
+      findingOf(
+        'instances_without_member',
+        `Its hash rings have ${count(unclear.length, 'instance')} with neither a member nor a pod: ${listOf(unclear)}. The last heartbeat is recent, so check again in a minute.`,
+      ),
+    whyUnread !== undefined && findingOf('members_unknown', `Its hash rings could not all be read: ${whyUnread}.`),
+  ];
+  return { findings: findings.filter((one) => one !== false), owners: [...owners] };
+}
+
+function foreignFinding(foreign: readonly Placed[], owners: string, facts: InstanceFacts): Finding {
+  const what = `Its hash rings have ${count(foreign.length, 'instance')} of ${owners}, so its data may go there: ${listOf(foreign)}.`;
+  if (facts.areMembersWrong) return findingOf('foreign_instances', what);
+  const cost = 'Data that went there stays there, and such instances come back while the rings can reach each other.';
+  return withForgetting(findingOf('foreign_instances', `${what} ${cost}`), foreign, facts);
+}
+
+function deadFinding(dead: readonly Placed[], facts: InstanceFacts): Finding {
+  const what = `Its hash rings have ${count(dead.length, 'dead instance')}, with neither a member nor a pod: ${listOf(dead)}.`;
+  const harm =
+    'A dead instance keeps its tokens, so writes and queries can fail, and new ingesters may not become ready.';
+  const cost =
+    'If its pod can come back with its disk, bring it back. Otherwise forget it, which gives up the data that only it had not flushed.';
+  return withForgetting(findingOf('dead_instance', `${what} ${harm} ${cost}`), dead, facts);
+}
+
+/** Adds the app's own requests that forget the instances. */
+function withForgetting(finding: Finding, instances: readonly Placed[], { kubectl }: InstanceFacts): Finding {
+  const commands = instances.slice(0, COMMANDS_MAX).flatMap(({ id, ring: { page } }) => {
+    if (page === undefined) return [];
+    return `${kubectl} create --raw ${shellWord(`${page}?forget=${percentEncoded(id)}`)} -f /dev/null >/dev/null`;
+  });
+  const lead = commands.length === instances.length ? 'To forget' : `To forget ${commands.length} of them`;
+  const how = commands.length > 0 ? `${lead}, run:` : "The app's ring page has a button Forget for each instance.";
+  return { ...finding, text: `${finding.text} ${how}`, ...(commands.length > 0 && { commands }) };
+}
+
+/** Anybody who can gossip may have chosen an id, so none of its characters may mean anything to a URL, a shell or a terminal. */
+function percentEncoded(id: string): string {
+  const encode = (byte: number) => `%${byte.toString(16).padStart(2, '0')}`;
+  return id.replace(/[^\w.-]+/g, (part) => Array.from(encodeText(part), encode).join(''));
+}
+
+function listOf(instances: readonly Placed[]): string {
+  return someOf(
+    instances.map(({ id, ip, ring }) => `${escapeText(id)}${ip ? ` at ${ip}` : ''} in ${escapeText(ring.key)}`),
+  );
+}

@@ -1,0 +1,53 @@
+/** Judges whether the labels that a ring's apps set would stop a merge. No I/O. */
+
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { hasSidecar } from '../../modes/gateway/plan.ts';
+import type { RingSurvey } from '../../modes/gateway/survey.ts';
+import type { FindingCode } from '../../report/findings/table.ts';
+import { type Finding, findingOf } from './finding.ts';
+import type { LabelSettings } from './pages.ts';
+import { someOf } from './some-of.ts';
+
+interface Labelled {
+  readonly pod: Pod;
+  readonly settings: LabelSettings | undefined;
+}
+
+export const labelsOf = (readers: readonly Labelled[]): readonly string[] =>
+  [...new Set(readers.flatMap(({ settings }) => settings?.label ?? []))].sort();
+
+export function labelFindings(
+  ring: RingSurvey,
+  readers: readonly Labelled[],
+  ringsWithLabel: ReadonlyMap<string, readonly RingSurvey[]>,
+): readonly Finding[] {
+  const who = (fits: (settings: LabelSettings | undefined) => boolean): string | undefined => {
+    const names = readers.filter(({ settings }) => fits(settings)).map(({ pod }) => pod.name);
+    if (names.length === 0) return undefined;
+    return names.length === readers.length ? 'all of its members' : someOf(names);
+  };
+  const unlabelled = who((settings) => settings?.label === '');
+  const unverified = who((settings) => settings?.isVerified === false);
+  const unread = who((settings) => settings === undefined);
+  const sharing = labelsOf(readers).flatMap((label) => {
+    const others = (ringsWithLabel.get(label) ?? []).filter((other) => other !== ring && label !== '');
+    return others.length === 0 ? [] : { label, others: someOf(others.map((other) => other.cluster)) };
+  });
+  const findings: Finding[] = sharing.map(({ label, others }) =>
+    findingOf('shared_label', `Its label '${label}' is also that of ${others}, so it does not keep them apart.`),
+  );
+  const find = (code: FindingCode, text: string) => findings.push(findingOf(code, text));
+  if (unlabelled)
+    find('no_label', `The cluster label is missing at ${unlabelled}, so any other ring without one can merge with it.`);
+  if (unverified)
+    find('verification_off', `Label verification is off at ${unverified}, so other rings are not rejected.`);
+  if (labelsOf(readers).filter(Boolean).length > 1)
+    find(
+      'labels_differ',
+      'Its members have different labels. Those that verify theirs reject the others, which splits the ring.',
+    );
+  if (unread) find('protection_unknown', `The cluster label of ${unread} could not be read.`);
+  if (findings.length === 0 || !readers.every(({ pod }) => hasSidecar(pod))) return findings;
+  const text = 'Its sidecars may keep other rings out, and its own labels may not. Ask them: ringfence status --fleet.';
+  return [findingOf('protection_unknown', text)];
+}

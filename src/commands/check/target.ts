@@ -1,0 +1,22 @@
+/** The cluster that the user has named, as flags of the programs that the check runs or prints. */
+
+import { shellWord } from '../../core/protocol/codec/text.ts';
+
+export interface Target {
+  readonly kubeconfig?: string | undefined;
+  readonly context?: string | undefined;
+}
+
+const CONTEXT_FLAGS = { kubectl: '--context', helm: '--kube-context' } as const;
+
+export function flagsFor(program: keyof typeof CONTEXT_FLAGS, { kubeconfig, context }: Target): readonly string[] {
+  return [
+    ...(kubeconfig === undefined ? [] : ['--kubeconfig', kubeconfig]),
+    ...(context === undefined ? [] : [CONTEXT_FLAGS[program], context]),
+  ];
+}
+
+/** How a printed command calls the program. */
+export function commandFor(program: keyof typeof CONTEXT_FLAGS, target: Target): string {
+  return [program, ...flagsFor(program, target)].map(shellWord).join(' ');
+}

@@ -1,0 +1,139 @@
+/** The instances in dskit's hash rings, from the members' pages to the verdict and its commands. */
+import { execFileSync } from 'node:child_process';
+import t, { type Test } from 'tap';
+import { matches } from '../../matches.ts';
+import { gossip, hashRing, instanceOf, listOf, NOW_S, type PlayedPod, ring } from './played-cluster.ts';
+import { check, findings, start, verdicts } from './run-check.ts';
+
+const GONE = (ageS: number, more: object = {}) => ({ addr: '10.9.9.9:9095', timestamp: NOW_S - ageS, ...more });
+const forget = (id: string) =>
+  `kubectl create --raw '/api/v1/namespaces/default/pods/a-0:3200/proxy/ingester/ring?forget=${id}' -f /dev/null >/dev/null`;
+
+async function firstRing(t: Test, pods: readonly PlayedPod[]) {
+  return (await check(t, { pods })).rings[0];
+}
+
+t.test('a healthy hash ring is read at one member, however old its heartbeats are', async (t) => {
+  const a = ring('a', 3);
+  hashRing(a, { ...instanceOf(a[1], 86_400), 'a-7': GONE(900, { state: 4 }) });
+  const { report, asked } = await start(t, { pods: a });
+  matches(t, (await report).rings, [{ verdict: 'well' }]);
+  matches(
+    t,
+    asked.filter((line) => /viewKey|\/ring\b/.test(line)),
+    [/a-0:3200.*viewKey=collectors%2Fring&format=json$/],
+  );
+});
+
+t.test("another ring's instances are a merge, also where no member has merged", async (t) => {
+  const [a, b] = [ring('a', 2), ring('b', 2)];
+  hashRing(a, instanceOf(b[1]));
+  hashRing(b);
+  matches(t, (await check(t, { pods: [...a, ...b] })).rings, [
+    {
+      verdict: 'merged',
+      mergedWith: ['b.default'],
+      findings: [
+        {
+          code: 'foreign_instances',
+          text: /1 instance of b.default.*: b-1 at 10.* in collectors\/ring/,
+          commands: [forget('b-1')],
+        },
+      ],
+    },
+    { ring: 'b.default', verdict: 'well' },
+  ]);
+  gossip(a, b[1].self);
+  hashRing(a, instanceOf(b[1]));
+  const commands = (await firstRing(t, [...a, ...b]))?.findings.map((one) => one.commands);
+  t.strictSame(commands, [undefined, undefined], 'a foreign member would bring its instance back');
+});
+
+t.test("a release with the same pod names has taken an instance's place", async (t) => {
+  const [a, other] = [ring('a', 2), ring('a', 2, 'other', { namespace: 'staging' })];
+  hashRing(a, instanceOf(other[1]));
+  matches(t, (await check(t, { pods: [...a, ...other] }, 'namespaces: [default]')).rings, [
+    { verdict: 'merged', mergedWith: ['the pod staging/a-1'] },
+  ]);
+});
+
+t.test('a dead instance, whoever has its address by now', async (t) => {
+  const [a, b] = [ring('a', 2), ring('b', 1)];
+  for (const { Addr } of [{ Addr: '10.9.9.9' }, a[1].self, b[0].self]) {
+    hashRing(a, { 'a-2': GONE(61, { addr: `${Addr}:9095` }) });
+    matches(t, await firstRing(t, [...a, ...b]), {
+      verdict: 'dead_instance',
+      mergedWith: [],
+      findings: [{ text: /1 dead instance.*a-2 at .*gives up the data/, commands: [forget('a-2')] }],
+    });
+  }
+  hashRing(a, { 'a-2': GONE(59) });
+  matches(t, await findings(t, { pods: a }), [/^unknown: .*a-2.*check again in a minute/]);
+});
+
+t.test('an ingester that restarts keeps its entry, and is never to be forgotten', async (t) => {
+  const a = ring('a', 2);
+  const restarting = ring('a', 1, 'a', { name: 'a-2', status: { phase: 'Pending' } });
+  hashRing(a, { 'a-2': GONE(300, { state: 1 }) });
+  t.strictSame(await verdicts(t, { pods: [...a, ...restarting] }), ['a.default well']);
+  hashRing(a, { 'a-2': GONE(601, { state: 1 }) });
+  matches(t, await findings(t, { pods: [...a, ...restarting] }), [/^unknown: .*a-2.*why that pod does not start\.$/]);
+
+  const ingesters = { east: { addr: `${a[0].self.Addr}:9095` }, west: GONE(300) };
+  for (const { pages } of a) pages['3200/memberlist?collectors/ring'] = JSON.stringify({ ingesters });
+  t.strictSame(
+    await verdicts(t, { pods: [...a, ...restarting] }),
+    ['a.default well'],
+    'with ids that are no pod names',
+  );
+  t.strictSame(await verdicts(t, { pods: a }), ['a.default dead_instance']);
+});
+
+t.test('no instance is called dead while the ring is split', async (t) => {
+  const a = ring('a', 3);
+  gossip([a[0], a[1]]);
+  gossip([a[2]]);
+  hashRing(a, { 'a-7': GONE(900) });
+  matches(t, await findings(t, { pods: a }), [/^split: /]);
+});
+
+t.test('the page that forgets is looked for, and an id stays text in its command', async (t) => {
+  const [a, id] = [ring('a', 2), "x' $(odd) &forget=a-1 é\n"];
+  hashRing(a, { [id]: GONE(900) });
+  for (const { pages } of a)
+    Object.assign(pages, { '3200/ring': pages['3200/ingester/ring'], '3200/ingester/ring': 404 });
+  const [command = ''] = (await firstRing(t, a))?.findings[0]?.commands ?? [];
+  const words = execFileSync('sh', ['-c', `kubectl() { printf '%s' "$3" >&3; }; exec 3>&1; ${command}`], {
+    encoding: 'utf8',
+  });
+  const url = new URL(words, 'http://localhost');
+  t.strictSame([url.pathname.split('/proxy')[1], url.searchParams.getAll('forget')], ['/ring', [id]]);
+
+  for (const { pages } of a) pages['3200/ring'] = JSON.stringify({ shards: [{ id: 'of-another-hash-ring' }] });
+  matches(t, await findings(t, { pods: a }), [/^dead_instance: .*has a button Forget for each instance\.$/]);
+});
+
+t.test('a hash ring that cannot be read leaves the ring unknown, unless another member shows it', async (t) => {
+  const a = ring('a', 2);
+  for (const [page, why] of [
+    ['<html>', /answers in HTML/],
+    [listOf([]), /is not a hash ring/],
+    ['{"ingesters":{"a-0":{"state":"ACTIVE"}}}', /is not a hash ring/],
+    [401, /demands a login/],
+  ] as const) {
+    hashRing(a);
+    a[0].pages['3200/memberlist?collectors/ring'] = page;
+    t.strictSame(await verdicts(t, { pods: a }), ['a.default well']);
+    a[1].pages['3200/memberlist?collectors/ring'] = page;
+    matches(t, await findings(t, { pods: a }), [RegExp(`^unknown: .*the key collectors/ring at a-1 ${why.source}`)]);
+  }
+});
+
+t.test('Cortex names no codec, so every key is read', async (t) => {
+  const a = ring('a', 1);
+  const Store = { 'collectors/ring': {}, 'collectors/other': {}, 'ha-tracker/tenant/cluster': {} };
+  hashRing(a, { 'a-2': GONE(900) });
+  a[0].pages['3200/memberlist'] = listOf([a[0].self], { Now: new Date(NOW_S * 1_000), Store });
+  a[0].pages['3200/memberlist?collectors/other'] = '{"replica":"a"}';
+  matches(t, await findings(t, { pods: a }), [/^dead_instance: /]);
+});
