@@ -106,7 +106,7 @@ export function codesOfVerdict(verdict: VerdictKind): readonly FindingCode[] {
 export const BEFORE_A_STEP: readonly FindingCode[] = [
   'cut_off',
   ...codesOfVerdict('merged'),
-  'split',
+  ...codesOfVerdict('split'),
   'merge_suspected',
 ];
 

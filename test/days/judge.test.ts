@@ -3,6 +3,7 @@ import { readDay } from './draw.ts';
 import {
   type Circumstances,
   EXCEPTIONS,
+  falseAlarmsIn,
   judge,
   judgeGivenUp,
   remedyIn,
@@ -124,6 +125,14 @@ t.test('the verdict agrees with the tables in both directions', async (t) => {
   t.equal(outcome(sight(BROKEN, 'Isolated')), 'LOST, VERDICT');
   t.equal(outcome(sight(MERGED, 'Isolated'), after('roll logs', { wasOpen: true })), 'VERDICT');
   t.equal(outcome(sight(BROKEN, 'CutOff', { conditions: [] })), 'LOST, VERDICT', 'Ready must say it too');
+});
+
+t.test("a finding about the ring's health needs its cause", async (t) => {
+  t.equal(outcome(sight(withInstances({}), 'DeadInstance')), 'VERDICT');
+  t.equal(outcome(sight(withInstances({ 'logs-2': 1 }), 'DeadInstance')), '');
+  const allFindings = [{ code: 'udp_blocked', level: 'problem', text: '' } as const];
+  t.equal(falseAlarmsIn(sight(WHOLE, 'Isolated', { allFindings })).length, 1);
+  t.equal(falseAlarmsIn(sight(WHOLE, 'Isolated')).length, 0);
 });
 
 t.test('a member that was given up and came back counts, outside of the named limits', async (t) => {

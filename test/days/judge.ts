@@ -25,7 +25,10 @@ export interface Sight {
   readonly fenced: Side;
   readonly twin: Side;
   readonly status:
-    | Pick<RingStatus, 'verdict' | 'findings' | 'conditions' | 'stage' | 'goal' | 'configured' | 'heldAt'>
+    | Pick<
+        RingStatus,
+        'verdict' | 'findings' | 'allFindings' | 'conditions' | 'stage' | 'goal' | 'configured' | 'heldAt'
+      >
     | undefined;
   /** A heartbeat from before this second does not show that gossip arrives. */
   readonly freshFromS: number;
@@ -151,11 +154,12 @@ function fittingVerdicts({ fenced, freshFromS }: Sight, circumstances: Circumsta
   const isBlind =
     hasTls || lacksKey || fenced.tables.length === 1 || (happened(circumstances, ['lose-image']) && !isUndone);
   const { living, remains } = foreignersIn(fenced, freshFromS);
-  if (living.length > 0) return ['Merged', 'Unsure'];
-  if (gapsIn(fenced, freshFromS).length > 0) return ['CutOff', 'Split', 'Unsure', 'NoMergeSeen'];
+  const dead = deadInstancesIn(fenced, freshFromS).length > 0 ? ['DeadInstance'] : [];
+  if (living.length > 0) return ['Merged', 'Unsure', ...dead];
+  if (gapsIn(fenced, freshFromS).length > 0) return ['CutOff', 'Split', 'Unsure', 'NoMergeSeen', ...dead];
   if (remains.length > 0 && fenced.tables.some(({ heartbeats }) => heartbeats))
-    return ['Merged', 'Unsure', 'NoMergeSeen'];
-  return ['Isolated', 'NoMergeSeen', ...(isBlind || remains.length > 0 ? ['Unsure'] : [])];
+    return ['Merged', 'Unsure', 'NoMergeSeen', ...dead];
+  return ['Isolated', 'NoMergeSeen', ...dead, ...(isBlind || remains.length > 0 ? ['Unsure'] : [])];
 }
 
 const happened = ({ round, ring }: Circumstances, kinds: readonly Kind[]): boolean =>
@@ -175,6 +179,21 @@ export function gapsIn({ tables }: Side, freshFromS: number): readonly string[] 
       return isHeard(other) ? [] : `${pod} has no fresh heartbeat of ${other.pod}`;
     });
   });
+}
+
+/** The instances that a member of dskit lists although their heartbeats have ended. */
+export function deadInstancesIn({ tables }: Side, freshFromS: number): readonly string[] {
+  const running = new Set(tables.map(({ pod }) => pod));
+  const instances = tables.flatMap(({ heartbeats = {} }) => Object.entries(heartbeats));
+  return instances.flatMap(([id, atS]) => (atS < freshFromS && !running.has(id) ? id : []));
+}
+
+/** No operation causes these, so each is a false alarm, however briefly it stands. */
+const NEVER_CAUSED = ['udp_blocked', 'wrong_address', 'not_gossip'];
+
+export function falseAlarmsIn({ status }: Sight): readonly string[] {
+  const alarms = (status?.allFindings ?? []).filter(({ code }) => NEVER_CAUSED.includes(code));
+  return alarms.map(({ text }) => `VERDICT: a false alarm: ${text}`);
 }
 
 /** Whether no member has a trace of those that it lacks. */

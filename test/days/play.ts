@@ -7,6 +7,8 @@ import { PATIENCE_MS, problemsAfterWaiting, sleep } from '../kubernetes/rig/node
 import { type Day, printDay, printRound, type Round } from './draw.ts';
 import {
   type Circumstances,
+  deadInstancesIn,
+  falseAlarmsIn,
   foreignersIn,
   gapsIn,
   judge,
@@ -138,7 +140,8 @@ export class Player {
       watch.sight = sight;
       watch.wasOpen ||= sight.status?.goal === 'observe';
       const { isWhole, exceptions, needsRemedy, isLossUntold, ...judged } = judge(sight, circumstancesOf(watch));
-      faults = judged.faults;
+      faults = [...judged.faults, ...falseAlarmsIn(sight)];
+      if (faults.length > judged.faults.length) break;
       untoldSinceMs = isLossUntold ? (untoldSinceMs ?? Date.now()) : undefined;
       if (untoldSinceMs !== undefined && Date.now() - untoldSinceMs > TOLD_WITHIN_MS) break;
       const state = `${faults.length} ${isWhole} ${sight.fenced.givenUp.length}`;
@@ -222,7 +225,8 @@ function isSpoilt({ hasFailed, sight }: Watch): boolean {
   const { fenced, twin, freshFromS } = sight;
   const foreigners = (side: typeof twin) => Object.values(foreignersIn(side, freshFromS)).flat();
   const isBroken = [fenced, twin].some((side) => gapsIn(side, freshFromS).length > 0);
-  return isBroken || foreigners(fenced).length > 0 || foreigners(twin).some((name) => !name.startsWith('heir-'));
+  const hasLeftovers = foreigners(fenced).length + deadInstancesIn(fenced, freshFromS).length > 0;
+  return isBroken || hasLeftovers || foreigners(twin).some((name) => !name.startsWith('heir-'));
 }
 
 export async function playDay(t: Test, world: World, day: Day): Promise<void> {

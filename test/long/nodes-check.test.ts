@@ -30,12 +30,27 @@ const [HEALTHY, SPLIT, TRACES, LOGS, BARE] = [
 ];
 const ALERTS: Ring = { name: 'alerts', app: 'alertmanager', isFenced: true };
 
+/** Prints the peak of the process's resident memory, in kB. */
+const PRINT_PEAK =
+  "data:text/javascript,process.on('exit', () => console.error('peak ' + process.resourceUsage().maxRSS))";
+
 /** Both streams are in `output`. */
 async function check(cluster: Cluster, ...flags: string[]) {
   const startMs = Date.now();
-  const text = await cluster.run('sh', '-c', '"$@" 2>&1; echo $?', 'sh', process.execPath, DIST, 'check', ...flags);
+  const text = await cluster.run(
+    'sh',
+    '-c',
+    '"$@" 2>&1; echo $?',
+    'sh',
+    process.execPath,
+    '--import',
+    PRINT_PEAK,
+    DIST,
+    'check',
+    ...flags,
+  );
   const [, output = '', code] = /^(.*\n)(\d+)\n$/s.exec(text) ?? [];
-  const report = (): CheckReport => JSON.parse(output.slice(output.indexOf('{')));
+  const report = (): CheckReport => JSON.parse(output.slice(output.indexOf('{'), output.lastIndexOf('}') + 1));
   return { output, code: Number(code), seconds: (Date.now() - startMs) / 1_000, report };
 }
 
@@ -112,6 +127,22 @@ t.test('ringfence check', { skip }, async (t) => {
     matches(t, output, /^6 of 6 rings in viewer need attention.*pods\/proxy.*The nodes could not be read/s);
   });
 
+  await t.test('a dead instance is named, and the printed request forgets it', async (t) => {
+    const ringOf = async () =>
+      (await check(cluster, '-A', '-o', 'json')).report().rings.find(({ ring }) => ring === 'healthy.rings');
+    const untilVerdict = (wanted: string) =>
+      waitUntil(`the verdict is ${wanted}`, async () =>
+        [await ringOf()].flatMap((ring) => (ring?.verdict === wanted ? [] : JSON.stringify(ring))),
+      );
+    await applyRing(cluster, HEALTHY, 1, labelOf(HEALTHY));
+    await untilVerdict('dead_instance');
+    t.comment((await check(cluster)).output);
+    const { text, commands = [] } = (await ringOf())?.findings[0] ?? {};
+    matches(t, [text, commands.length], [/healthy-1 at /, 1]);
+    await cluster.run('sh', '-ec', commands.join('\n'));
+    await untilVerdict('well');
+  });
+
   await t.test('its command installs the gateways, and a ring that they guard needs no label', async (t) => {
     const { chart, image } = await gateways.loadVersion(t, cluster);
     const [repository, tag] = image.split(':');
@@ -129,9 +160,12 @@ t.test('ringfence check', { skip }, async (t) => {
     t.equal(gateway.fit, 'installed');
   });
 
-  await t.test('500 pods, a fifth of which never answer', async (t) => {
+  await t.test('500 pods with 512 tokens each, a fifth of which never answer', async (t) => {
     await playPods(cluster);
     const { output, seconds, report } = await check(cluster, '--json', '-n', 'many');
+    const peakMb = Number(/^peak (\d+)$/m.exec(output)?.[1]) / 1_000;
+    t.comment(`NOTE: 500 pods took ${seconds} s and ${Math.round(peakMb)} MB`);
+    t.ok(peakMb < 300, `within 300 MB: ${peakMb} MB`);
     t.ok(seconds < 60, `within a minute: ${seconds} s`);
     matches(t, output, /^Asked \d+ of 500 pods$/m);
     matches(t, report().rings, [
@@ -147,10 +181,12 @@ const addressOf = (ring: number, i: number) => `10.${77 + ring}.${i >> 7}.${1 + 
 const PAGES = `
   const addressOf = ${addressOf};
   const SortedMembers = Array.from({ length: 400 }, (_, i) => ({ Name: 'ring-1-' + i, Addr: addressOf(1, i), Port: 7946 }));
-  const list = JSON.stringify({ SortedMembers });
+  const list = JSON.stringify({ Now: new Date(), SortedMembers, Store: { ring: { CodecID: 'ringDesc' } } });
+  const tokens = Array.from({ length: 512 }, (_, i) => 4e9 + i);
+  const ring = JSON.stringify({ ingesters: Object.fromEntries(SortedMembers.map(({ Name, Addr }) => [Name, { addr: Addr, tokens }])) });
   require('node:http').createServer(({ url, socket }, response) => {
     if (socket.localAddress.startsWith('10.78.'))
-      setTimeout(() => response.end(url === '/memberlist' ? list : 'memberlist:\\n  cluster_label: one\\n'), 200);
+      setTimeout(() => response.end(url === '/memberlist' ? list : url.includes('viewKey') ? ring : 'memberlist:\\n  cluster_label: one\\n'), 200);
   }).listen(3200, '0.0.0.0');
   setTimeout(process.exit, 65_000);`;
 

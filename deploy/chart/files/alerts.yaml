@@ -192,7 +192,7 @@ groups:
           unless on (cluster, ring)
           group by (cluster, ring) (last_over_time(ringfence_fences[1d]) and on (cluster, namespace, pod, job, instance) up == 0)
           unless on (cluster, ring) (
-            max by (cluster, ring) (ringfence_finding{code=~"cut_off|merged|foreign_instances|split|merge_suspected"})
+            max by (cluster, ring) (ringfence_finding{code=~"cut_off|merged|foreign_instances|wrong_address|split|never_met|merge_suspected"})
             or (sum by (cluster, ring) (ring:ringfence_members_belonging:max{belongs="foreign"}) > 0 or ring:ringfence_foreign_instances:max > 0 or ring:ringfence_split_members:max > 0 or (ring:ringfence_merge_suspects:max > 0 or ring:ringfence_merge_warnings:max) > 0)
               and group by (cluster, ring) (ringfence_fences unless on (cluster, namespace, pod, job, instance) ringfence_finding)
           )
@@ -371,6 +371,24 @@ groups:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member is cut off: Ringfence keeps it from its own ring."
           description: Run `ringfence status` for the details. The finding's sentence has the command or the setting that ends it.
           runbook_url: docs/findings.md#ringfencemembercutoff
+      - alert: RingfenceWrongAddress
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"wrong_address"})
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member advertises an address that is not its own, such as 127.0.0.1, so the others cannot reach it."
+          description: Run `ringfence status` for the details. Let the app advertise the address that it sends from, in Kubernetes that of its pod. Behind NAT, let the advertised address lead to it for TCP and UDP.
+          runbook_url: docs/findings.md#ringfencewrongaddress
+      - alert: RingfenceMembersNeverMet
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"never_met"})
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The apps run, and each is alone. Alertmanagers then send each notification several times."
+          description: Run `ringfence status` for the details. Give each app the others to join (--cluster.peer, join_members or retry_join), open the gossip port between them for TCP and UDP, and restart them one by one.
+          runbook_url: docs/findings.md#ringfencemembersnevermet
       - alert: RingfenceNodeSilent
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"node_silent"})
         for: 10m
@@ -389,6 +407,24 @@ groups:
           summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "gossip_past_fence" }}The app advertises its own port, so its gossip goes past the fence.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip uses a port that the fence does not guard, so rings can merge through it.{{ end }}'
           description: Run `ringfence status` for the details. {{ if eq $labels.code "gossip_past_fence" }}Let the app advertise the fence's port, or use a transparent fence.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip on the fenced port, or add the other one to `transparent.peerPorts`. If a mesh takes the port, exclude it from the mesh.{{ end }}
           runbook_url: docs/findings.md#ringfenceportnotfenced
+      - alert: RingfenceDeadInstance
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"dead_instance"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: An instance in dskit's hash rings has no member and no heartbeat, and can block writes and rollouts."
+          description: Run `ringfence status` for the details. Bring its pod back, or forget it by the app's own request, which `ringfence check` prints.
+          runbook_url: docs/findings.md#ringfencedeadinstance
+      - alert: RingfenceUdpBlocked
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"udp_blocked"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Datagrams between members do not arrive while connections do, so news spreads only with the next push/pull."
+          description: Run `ringfence status` for the details. Open the gossip port for UDP in both directions, in firewalls, security groups and NetworkPolicies.
+          runbook_url: docs/findings.md#ringfenceudpblocked
       - alert: RingfenceSeveralRings
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"several_rings"})
         for: 15m
@@ -398,6 +434,15 @@ groups:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The pods under this name may be several rings, which the fences do not keep apart."
           description: Run `ringfence status` for the details. Give the pods of each ring a name of their own with the annotation `ringfence.dev/cluster`.
           runbook_url: docs/findings.md#ringfenceseveralrings
+      - alert: RingfenceNotGossip
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"not_gossip"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The app speaks another protocol on the fenced port, such as Alloy's gossip inside HTTP/2."
+          description: Run `ringfence status` for the details. Fence the app's memberlist port instead. If it has none, remove the fence, which rejects such traffic from accept on.
+          runbook_url: docs/findings.md#ringfencenotgossip
       - alert: RingfenceMembersUnknown
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"members_unknown"})
         for: 1h

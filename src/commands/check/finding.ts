@@ -6,7 +6,6 @@ import { FINDINGS, type FindingCode } from '../../report/findings/table.ts';
 export const VERDICTS = [
   'cut_off',
   'merged',
-  'wrong_address',
   'split',
   'dead_instance',
   'gateways_gone',
@@ -28,8 +27,13 @@ export interface Finding {
 
 /** A finding gives the verdict that is named after its code, or after its verdict at a fence. Any other finding leaves the ring `unknown`. */
 export function findingOf(code: FindingCode, text: string): Finding {
-  const named = FINDINGS[code].verdict ?? code;
-  return { kind: VERDICTS.filter((kind) => kind !== 'well').find((kind) => kind === named) ?? 'unknown', text, code };
+  return {
+    kind:
+      VERDICTS.filter((kind) => kind !== 'well').find((kind) => kind === code || kind === FINDINGS[code].verdict) ??
+      'unknown',
+    text,
+    code,
+  };
 }
 
 export const rankOf = (verdict: Verdict): number => VERDICTS.indexOf(verdict);

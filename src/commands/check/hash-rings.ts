@@ -1,12 +1,13 @@
 /** Reads the hash rings of a ring of dskit members. Gossip brings every hash ring to every member, so one of them is asked. */
 
 import { groups } from '../../base/process/group-by.ts';
+import { pagePathsOf, withoutMember } from '../../control/ring/orphans.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { ANSWER_MAX_BYTES, type PageLimits, type PageReader } from '../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { COMPONENT_LABEL } from '../../modes/gateway/known-apps.ts';
-import { type HashRing, type HashRings, pagePathsOf, withoutMember } from './instances.ts';
+import type { HashRing, HashRings } from './instances.ts';
 import { readHashRing, readRingPage } from './pages.ts';
 import { type ReadPod, TIME_IS_OVER, whyUnread } from './read-pod.ts';
 

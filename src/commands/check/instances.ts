@@ -1,11 +1,18 @@
 /** Judges the instances in dskit's hash rings, by which the apps route their data: which are another ring's, and which are dead. No I/O. */
 
 import { count } from '../../base/terminal/text.ts';
-import { instanceIds } from '../../core/gossip/gossip.ts';
-import { encodeText, escapeText, shellWord } from '../../core/protocol/codec/text.ts';
+import {
+  isStale,
+  type ListedInstance,
+  percentEncoded,
+  RESTART_MAX_S,
+  withoutMember,
+} from '../../control/ring/orphans.ts';
+import { escapeText, shellWord } from '../../core/protocol/codec/text.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { DEAD_INSTANCE_ADVICE } from '../../report/findings/table.ts';
 import { type Finding, findingOf } from './finding.ts';
-import type { ListedInstance, ListedMember } from './pages.ts';
+import type { ListedMember } from './pages.ts';
 import { someOf } from './some-of.ts';
 
 export interface HashRing {
@@ -39,36 +46,8 @@ export interface InstanceFacts extends HashRings {
   readonly kubectl: string;
 }
 
-/** dskit's default heartbeat timeout, in seconds. Heartbeats may be rarer or off, so their age counts only for an instance without a member. */
-const HEARTBEAT_TIMEOUT_S = 60;
-/** An instance keeps its entry while its pod restarts. It is named if that takes longer than this, in seconds. */
-const RESTART_MAX_S = 600;
 /** The commands that one finding prints. */
 const COMMANDS_MAX = 20;
-
-const isStale = ({ heartbeatS }: ListedInstance, nowS: number, maxS = HEARTBEAT_TIMEOUT_S): boolean =>
-  nowS - heartbeatS > maxS;
-
-/** The instances that no member stands for. Where instances have their members' names, a new member at a dead one's address does not stand for it. */
-export function withoutMember(
-  instances: readonly ListedInstance[],
-  members: readonly ListedMember[],
-  nowS: number,
-): readonly ListedInstance[] {
-  const ids = new Set(members.flatMap(({ name }) => instanceIds(name)));
-  const addresses = new Set<string | undefined>(members.map(({ address }) => address));
-  const haveNames = instances.some(({ id }) => ids.has(id));
-  return instances.filter((one) => !ids.has(one.id) && !(addresses.has(one.ip) && !(haveNames && isStale(one, nowS))));
-}
-
-/** The paths at which Cortex, Mimir, Loki, Tempo or Pyroscope may serve the page of the hash ring with this key. */
-export function pagePathsOf(key: string): readonly string[] {
-  const name = key.split('/').at(-1) ?? '';
-  if (key.startsWith('rulers/')) return ['/ruler/ring'];
-  if (name === 'ring') return ['/ingester/ring', '/ring'];
-  if (name === 'alertmanager') return ['/multitenant_alertmanager/ring'];
-  return /^[a-z-]+$/.test(name) ? [...new Set([`/${name}/ring`, `/${name.replaceAll('-', '')}/ring`])] : [];
-}
 
 type Placed = ListedInstance & { readonly ring: HashRing };
 
@@ -118,11 +97,7 @@ function foreignFinding(foreign: readonly Placed[], owners: string, facts: Insta
 
 function deadFinding(dead: readonly Placed[], facts: InstanceFacts): Finding {
   const what = `Its hash rings have ${count(dead.length, 'dead instance')}, with neither a member nor a pod: ${listOf(dead)}.`;
-  const harm =
-    'A dead instance keeps its tokens, so writes and queries can fail, and new ingesters may not become ready.';
-  const cost =
-    'If its pod can come back with its disk, bring it back. Otherwise forget it, which gives up the data that only it had not flushed.';
-  return withForgetting(findingOf('dead_instance', `${what} ${harm} ${cost}`), dead, facts);
+  return withForgetting(findingOf('dead_instance', `${what} ${DEAD_INSTANCE_ADVICE}`), dead, facts);
 }
 
 /** Adds the app's own requests that forget the instances. */
@@ -134,12 +109,6 @@ function withForgetting(finding: Finding, instances: readonly Placed[], { kubect
   const lead = commands.length === instances.length ? 'To forget' : `To forget ${commands.length} of them`;
   const how = commands.length > 0 ? `${lead}, run:` : "The app's ring page has a button Forget for each instance.";
   return { ...finding, text: `${finding.text} ${how}`, ...(commands.length > 0 && { commands }) };
-}
-
-/** Anybody who can gossip may have chosen an id, so none of its characters may mean anything to a URL, a shell or a terminal. */
-function percentEncoded(id: string): string {
-  const encode = (byte: number) => `%${byte.toString(16).padStart(2, '0')}`;
-  return id.replace(/[^\w.-]+/g, (part) => Array.from(encodeText(part), encode).join(''));
 }
 
 function listOf(instances: readonly Placed[]): string {

@@ -1,5 +1,6 @@
 /** Names two settings that keep members from joining each other: whom they dial, and which address they advertise. No I/O. */
 
+import { isHostLocal } from '../../core/gossip/wrong-addresses.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { type Finding, findingOf } from './finding.ts';
 import type { Advertised, AppName } from './read-pod.ts';
@@ -9,9 +10,6 @@ const SETTINGS: Readonly<Record<AppName, Record<'join' | 'advertise', string>>> 
   dskit: { join: 'memberlist.join_members', advertise: 'memberlist.advertise_addr' },
   alertmanager: { join: '--cluster.peer', advertise: '--cluster.advertise-address' },
 };
-
-/** Loopback, link-local and unspecified addresses, which no other host can dial. */
-const LOCAL_ADDRESS = /^(127\.|169\.254\.|0\.0\.0\.0$|::1?$|fe80:)/;
 
 /** The words for a ring in which every member lists only itself. */
 export function allAloneText(members: readonly { readonly pod: Pod; readonly app: AppName }[]): string {
@@ -25,7 +23,7 @@ export function allAloneText(members: readonly { readonly pod: Pod; readonly app
  * if no other host can dial it, or if its member is alone.
  */
 export function wrongAddresses(all: readonly (Advertised & { readonly pod: Pod })[]): readonly Finding[] {
-  const wrong = all.filter(({ address, isAlone }) => isAlone || LOCAL_ADDRESS.test(address));
+  const wrong = all.filter(({ address, isAlone }) => isAlone || isHostLocal(address));
   if (wrong[0] === undefined) return [];
   const who = someOf(wrong.map(({ pod, address }) => `${pod.name} advertises ${address}`));
   const cure = `Set ${SETTINGS[wrong[0].app].advertise} to the pod's own address (status.podIP).`;

@@ -1,5 +1,6 @@
 /** Reads what members say about themselves over HTTP. Every function returns undefined for a text that is not the page it expects. No I/O. */
 import { parse } from 'yaml';
+import type { ListedInstance } from '../../control/ring/orphans.ts';
 import { hostOf } from '../../core/gossip/gossip.ts';
 import { INSTANCE_STATES, RING_CODEC } from '../../core/protocol/dskit-ring.ts';
 import { fieldsOf, listOf, readAddress, textOf } from '../../inputs/kubernetes/pod.ts';
@@ -17,15 +18,6 @@ export interface MemberList {
   readonly ownName?: string;
   /** The keys of dskit's store that may hold a hash ring, and the app's time in Unix seconds. */
   readonly store?: { readonly keys: readonly string[]; readonly nowS: number };
-}
-
-/** An instance of a hash ring that has not left. */
-export interface ListedInstance {
-  readonly id: string;
-  /** Undefined where the instance has a host name. */
-  readonly ip: string | undefined;
-  /** Its last heartbeat, in Unix seconds. */
-  readonly heartbeatS: number;
 }
 
 export interface LabelSettings {

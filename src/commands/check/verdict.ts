@@ -2,6 +2,7 @@
 
 import { groupBy, groups } from '../../base/process/group-by.ts';
 import { count } from '../../base/terminal/text.ts';
+import type { ListedInstance } from '../../control/ring/orphans.ts';
 import { instanceIds } from '../../core/gossip/gossip.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
@@ -15,7 +16,7 @@ import { type Finding, findingOf, rankOf, type Verdict } from './finding.ts';
 import { type HashRings, judgeInstances } from './instances.ts';
 import { allAloneText, wrongAddresses } from './joining.ts';
 import { labelFindings, labelsOf } from './labels.ts';
-import type { LabelSettings, ListedInstance, ListedMember } from './pages.ts';
+import type { LabelSettings, ListedMember } from './pages.ts';
 import type { AppName, Reading, UnreadPod } from './read-pod.ts';
 import { someOf } from './some-of.ts';
 
@@ -147,15 +148,15 @@ function checkRing(ring: RingSurvey, cluster: Cluster): RingCheck {
   if (parts.length > 1) {
     const each = someOf(parts.map((part) => `(${someOf(part)})`));
     const doubt = ring.doubt === undefined ? '' : ` But ${ring.doubt}.`;
-    const text = `It has split into ${parts.length} parts that do not list each other: ${each}.`;
-    find('split', `${parts.length === readers.length ? allAloneText(readers) : text}${doubt}`);
+    if (parts.length === readers.length) find('never_met', `${allAloneText(readers)}${doubt}`);
+    else find('split', `It has split into ${parts.length} parts that do not list each other: ${each}.${doubt}`);
   } else if (readers.some((one) => readers.some((other) => !lists(one, other)))) {
     find('members_missing', 'Not all of its members list each other. If pods are starting, check again in a minute.');
   }
   const told = toldByObject(ring, cluster);
   const instances = instancesOf(ring, cluster, [...listed.values()], [...findings, ...told]);
   findings.push(...instances.findings);
-  findings.push(...told.filter(({ kind }) => !findings.some((one) => one.kind === kind)));
+  findings.push(...told.filter(({ kind }) => kind === 'unknown' || !findings.some((one) => one.kind === kind)));
   if (parts.length < 2 && ring.doubt !== undefined)
     find('several_rings', `It may be several rings that have merged, because ${ring.doubt}.`);
   // At enforce, fences keep other rings out whatever label the app sets.
@@ -186,13 +187,17 @@ function checkRing(ring: RingSurvey, cluster: Cluster): RingCheck {
   };
 }
 
+const WRONG_MEMBERS: readonly FindingCode[] = ['cut_off', 'merged', 'wrong_address', 'split', 'never_met'];
+const BROKEN: readonly FindingCode[] = [...WRONG_MEMBERS, 'foreign_instances', 'dead_instance', 'udp_blocked'];
+
 /** Fences see what no page shows, so a ring is not well while its object says that it is broken. */
 function toldByObject(ring: RingSurvey, { statuses }: Cluster): readonly Finding[] {
   const told = statuses?.find((status) => status.ring === ringIdOf(ring))?.findings;
-  const kind = (['cut_off', 'merged', 'split'] as const).find((one) => one === told?.kind);
-  if (told === undefined || kind === undefined) return [];
-  const text = kind === 'cut_off' ? told.text : `Its GossipRing object says: ${told.head}. ${told.text}`;
-  return [findingOf(kind, text.replace(/[^ -~]/g, '?'))];
+  // An earlier release tells only the kind, and a later one may have other codes.
+  const code = [told?.code, told?.kind].map((name) => BROKEN.find((one) => one === name)).find(Boolean);
+  if (told === undefined || code === undefined) return [];
+  const text = code === 'cut_off' ? told.text : `Its GossipRing object says: ${told.head}. ${told.text}`;
+  return [findingOf(code, text.replace(/[^ -~]/g, '?'))];
 }
 
 /** `known` are the findings about the ring's members. */
@@ -204,13 +209,12 @@ function instancesOf(
 ): ReturnType<typeof judgeInstances> {
   const hashRings = cluster.hashRings.get(ring.cluster);
   if (hashRings === undefined) return { findings: [], owners: [] };
-  const wrong: readonly FindingCode[] = ['cut_off', 'merged', 'split', 'wrong_address', 'gateways_gone'];
   return judgeInstances({
     ...hashRings,
     members,
     pods: podsOf(ring),
     isRolling: ring.members.some(({ pod }) => !cluster.readers.has(pod.uid)),
-    areMembersWrong: known.some(({ code }) => wrong.includes(code)),
+    areMembersWrong: known.some(({ code }) => WRONG_MEMBERS.includes(code) || code === 'gateways_gone'),
     ownerOf: (instance) => ownerOfInstance(instance, ring, cluster),
     kubectl: cluster.kubectl,
   });

@@ -35,7 +35,6 @@ const CHART = new URL(import.meta.url.endsWith('.ts') ? '../../../deploy/chart' 
 const OUTCOMES: Readonly<Record<Verdict, { readonly words: string; readonly tone: Tone; readonly exit: number }>> = {
   cut_off: { words: 'CUT OFF', tone: 'bad', exit: 2 },
   merged: { words: 'MERGED', tone: 'bad', exit: 2 },
-  wrong_address: { words: 'WRONG ADDRESS', tone: 'bad', exit: 2 },
   split: { words: 'SPLIT', tone: 'bad', exit: 2 },
   dead_instance: { words: 'DEAD INSTANCE', tone: 'bad', exit: 2 },
   gateways_gone: { words: 'GATEWAYS GONE', tone: 'bad', exit: 2 },

@@ -16,6 +16,7 @@ import { type StageOrigin, stageAbove, whyNotAlone } from '../adoption/stage-gua
 import { changeText, createStageMachine, type OwnedStageMachine } from '../adoption/stages.ts';
 import { createStarter, type Starter } from '../adoption/starter.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
+import { LoneApp } from '../identity/lone-app.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
 import type { Fleet } from '../probe/fleet.ts';
 import { createPeerLog, FELL_BACK, LEFT } from '../telemetry/log/ring-log.ts';
@@ -26,6 +27,7 @@ import type { FenceParts } from './parts.ts';
 import { askIntervalMs, createProbes, type Probes } from './probes.ts';
 import { createReadyWatch } from './ready-watch.ts';
 import { policyOf } from './rules.ts';
+import { guardsOutbound } from './state.ts';
 
 export interface FenceAdoption {
   readonly machine: OwnedStageMachine;
@@ -34,6 +36,7 @@ export interface FenceAdoption {
   readonly identity: FenceIdentity;
   readonly probes: Probes;
   readonly own: OwnAddresses;
+  readonly loneApp: LoneApp;
   /** Finds out who an unknown peer is, while its frames wait. Calls `answered` at the end. */
   ask(peer: UnclearPeer): void;
   /**
@@ -105,6 +108,15 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     own,
     stage: () => machine.stage(),
   });
+  const expected = () => admission.expected().filter((address) => !own.has(address));
+  const loneApp = new LoneApp({
+    now: clock.now,
+    heardMs: () => (guardsOutbound(fence.config) ? gossip?.heardMs() : undefined),
+    expected,
+    // Gossip in TLS that passes unread is never heard.
+    isReady: () => ready.sinceMs() > 0 && evidence.situation().tlsWithoutCertificates?.() !== true,
+    isAloneAt: probes.fleet.isAloneAt,
+  });
   const logFallbacks = watchFallbacks(fence, evidence);
   const machine = createMachine(fence, evidence, probes.fleet);
   const starter = fence.firstStage.starting ? startFromPeers(fence, machine, admission, probes.fleet, own) : undefined;
@@ -117,6 +129,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     identity,
     probes,
     own,
+    loneApp,
     ask(peer) {
       starter?.seen(peer);
       const { address } = peer;
@@ -131,12 +144,14 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
         }
       });
     },
-    peerStages: () => probes.fleet.first(admission.expected().filter((address) => !own.has(address))),
+    peerStages: () => probes.fleet.first(expected()),
     missing: identity.missing.all,
     watchPeers() {
       logFallbacks();
       void identity.missing.look();
-      void ready.look(stageAbove(machine.stage()) !== undefined && !namesOthers(evidence.evidence()));
+      const mayAdvanceAlone = stageAbove(machine.stage()) !== undefined && !namesOthers(evidence.evidence());
+      void ready.look(mayAdvanceAlone || loneApp.isQuiet());
+      loneApp.look();
       if (machine.advancedAlone()) {
         // The app may only have been slow to join a ring that is at another stage. So the fences of its first peers are still asked.
         const dialled = context.peers

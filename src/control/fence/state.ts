@@ -24,9 +24,11 @@ import { type StageMachine, stageAbove } from '../adoption/stage-guard.ts';
 import type { StateFile } from '../adoption/state-file.ts';
 import type { CutOff } from '../identity/cut-off.ts';
 import type { VetoedJoin } from '../identity/late-joins.ts';
+import type { LoneApp } from '../identity/lone-app.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
 import type { Rejoined } from '../identity/rejoin.ts';
 import type { RecentRejections } from '../telemetry/recent-rejections.ts';
+import type { OwnAddresses } from './own-addresses.ts';
 
 export interface FenceState {
   /** The configuration in force. A reload replaces it, so do not keep it. */
@@ -66,6 +68,8 @@ export interface FenceState {
     readonly evidence: AdoptionEvidence;
     /** The listed addresses that no living member has. Empty while the app's members are not known. */
     missing(): readonly MissingMember[];
+    readonly loneApp: Pick<LoneApp, 'isAlone' | 'unmet'>;
+    readonly own: OwnAddresses;
     /** The members, or the app itself, that a fence keeps from the ring. */
     cutOffs(): readonly CutOff[];
     /** Joins the halves of a split ring. Never rejects. Text says why nothing was tried. */

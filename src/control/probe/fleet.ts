@@ -60,6 +60,8 @@ export interface Fleet {
   first(addresses: readonly string[]): Promise<readonly Stage[]>;
   /** Asks those of `addresses` that were not asked yet, at most FLEET_IN_FLIGHT_MAX. Resolves when they have answered. Never rejects. */
   meet(addresses: readonly string[]): Promise<void>;
+  /** Whether a fence of the ring at `address` last said that its app is alone. */
+  isAloneAt(address: string): boolean;
   /** The members that the fences guard, by their last answers. */
   guarded(): readonly Guarded[];
   /** Asks all addresses again where a fence answered. Resolves when that is done, or after REFRESH_WAIT_MS. Never rejects. */
@@ -154,6 +156,10 @@ export function createFleet(options: FleetOptions): Fleet {
       const fresh = [...new Set(addresses)].filter((address) => !answers.has(address) && admits(address));
       await Promise.all(fresh.slice(0, FLEET_IN_FLIGHT_MAX).map((address) => visit(address)));
     },
+    isAloneAt(address) {
+      const answer = leader?.fencesAt(address) ?? answers.get(address)?.answer;
+      return answer?.outcome === 'fences' && answer.fences.some((fence) => fence.isAppAlone && isOfRing(fence, ring()));
+    },
     guarded() {
       return [...answers].flatMap(([address, { answer, atMs }]) =>
         answer.outcome === 'fences' ? guardedBy(answer.fences, ring()).map((row) => ({ address, atMs, ...row })) : [],
@@ -206,6 +212,8 @@ export interface AnsweredFence {
   readonly stage: Stage;
   /** Whether its stage is not known yet. */
   readonly starting: boolean;
+  /** Whether its app hears none of the listed members (identity/lone-app.ts). */
+  readonly isAppAlone?: boolean | undefined;
   /** The rejections by which it cuts off its own app (`isApp`), or the member at `address`. */
   readonly refusals?: readonly { readonly address: string; readonly reason: RejectReason; readonly isApp: boolean }[];
 }
@@ -241,7 +249,17 @@ function fieldsOf(value: unknown): Readonly<Record<string, unknown>> {
 }
 
 function readFence(value: unknown): AnsweredFence | undefined {
-  const { cluster, label, wantedLabel, isLabelConfirmed, member, stage: named, starting, refusals } = fieldsOf(value);
+  const {
+    cluster,
+    label,
+    wantedLabel,
+    isLabelConfirmed,
+    member,
+    stage: named,
+    starting,
+    isAppAlone,
+    refusals,
+  } = fieldsOf(value);
   const stage = STAGES.find((known) => known === named);
   if (!isHexLabel(label)) return undefined;
   if (member !== null && (typeof member !== 'string' || member.length > MEMBER_MAX_CHARS)) return undefined;
@@ -256,6 +274,7 @@ function readFence(value: unknown): AnsweredFence | undefined {
     member,
     stage,
     starting,
+    ...(isAppAlone === true && { isAppAlone }),
     ...(Array.isArray(refusals) && { refusals: refusals.slice(0, REFUSALS_MAX).flatMap(readRefusal) }),
   };
 }

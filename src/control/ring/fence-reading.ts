@@ -12,6 +12,7 @@ import { bypassOf, type FenceState, type KernelPathState, nextStage, readyToAdva
 import type { CutOff } from '../identity/cut-off.ts';
 import type { KnockReading } from '../telemetry/knock-counts.ts';
 import { REJECTION_ROWS_MAX, type RejectionRow } from '../telemetry/recent-rejections.ts';
+import { type Ailments, ailmentsOf } from './ailments.ts';
 import { hasOddApp } from './deviations.ts';
 
 export interface FenceReading {
@@ -20,6 +21,10 @@ export interface FenceReading {
   readonly app: string | undefined;
   /** Whether it reached its app the last time that it tried. */
   readonly isAppUp: boolean;
+  /** Whether it has tried, and failed. */
+  readonly isAppDown: boolean;
+  /** The gossip port that its app is known by. */
+  readonly port: number;
   readonly startedMs: number;
   readonly stage: Stage;
   readonly stageSinceMs: number;
@@ -52,6 +57,7 @@ export interface FenceReading {
   readonly hasIdentityRules: boolean;
   readonly warmingUp: boolean;
   readonly cutOffs: readonly CutOff[];
+  readonly ailments: Ailments;
   readonly alarms: readonly MergeAlarm[];
   readonly warnings: readonly MergeWarning[];
   readonly knocks: KnockReading;
@@ -71,6 +77,8 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     config: fence.config,
     app: gossip?.app(),
     isAppUp: fence.path.appUp() === true,
+    isAppDown: fence.path.appUp() === false,
+    port: fence.adoption.own.port,
     startedMs: situation.watchedSinceMs,
     stage: machine.stage(),
     stageSinceMs: machine.sinceMs(),
@@ -91,6 +99,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     hasIdentityRules: gossip?.hasIdentityRules() ?? false,
     warmingUp: gossip?.warmingUp(nowMs) ?? true,
     cutOffs: fence.adoption.cutOffs(),
+    ailments: ailmentsOf(fence, nowMs),
     alarms: gossip?.alarms(nowMs) ?? [],
     warnings: gossip?.warnings(nowMs) ?? [],
     knocks: fence.rejections.knocks(nowMs),

@@ -16,6 +16,7 @@ import { type FenceState, foreignAddresses, peerRecords } from '../fence/state.t
 import type { MissingMember } from '../identity/missing-members.ts';
 import type { LabelCount } from '../telemetry/foreign-labels.ts';
 import { alarmKey, warningKey } from '../telemetry/log/ring-log.ts';
+import { type Orphan, orphansOf } from './ailments.ts';
 import { disputedAmong, type OddInstance, oddInstancesOf, otherKeysOf, type Split, splitOf } from './deviations.ts';
 import { type FenceReading, readFence } from './fence-reading.ts';
 import { informedFences, type JudgedMember, joinMembers, judgedMembers } from './members.ts';
@@ -52,6 +53,8 @@ interface JoinedFences {
   /** As the fence in the largest half sees it. */
   readonly split: Split | undefined;
   readonly oddInstances: readonly OddInstance[];
+  /** As the fence that knows most sees them. */
+  readonly orphans: readonly Orphan[];
   /** Addresses of members that cannot exchange encrypted gossip with an app. */
   readonly otherKeys: readonly string[];
   /** For each address, the record of the fence that heard from it last. */
@@ -79,6 +82,7 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
   const missing = new Map<string, MissingMember>();
   const oddInstances: OddInstance[] = [];
   const otherKeys = new Set<string>();
+  let orphans: readonly Orphan[] = [];
   let split: Split | undefined;
   let marks: Marks | undefined;
   let nowMs = 0;
@@ -91,6 +95,7 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
     fences.push(reading);
     if (informed.includes(fence)) memberLists[informed.indexOf(fence)] = judgedMembers(fence);
     if (informed.includes(fence)) oddInstances.push(...oddInstancesOf(fence));
+    if (informed[0] === fence) orphans = orphansOf(fence);
     if (fence.path.appUp() !== false) for (const one of fence.adoption.missing()) missing.set(one.address, one);
     const half = splitOf(fence);
     if (half !== undefined && half.here.length > (split?.here.length ?? -1)) split = half;
@@ -126,6 +131,7 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
     missing: [...missing.values()],
     split,
     oddInstances: groups(oddInstances, ({ key, id }) => JSON.stringify([key, id])).map(([first]) => first),
+    orphans,
     otherKeys: [...otherKeys].sort(),
     peers: [...peers.values()],
     foreignPeers,

@@ -22,6 +22,7 @@ import {
 } from './gossip.ts';
 import { IndirectJoins } from './indirect-joins.ts';
 import { Instances, type KvInstance, type KvKey } from './instances.ts';
+import { LostDatagrams } from './lost-datagrams.ts';
 import {
   type GossipSigns,
   type IsLocal,
@@ -56,6 +57,7 @@ import { type Contact, contactOf, OpenJoins } from './open-joins.ts';
 import { type IsUnfenced, OtherPorts } from './other-ports.ts';
 import { SecondAddresses } from './second-addresses.ts';
 import { ANY_PORT, SenderTable } from './senders.ts';
+import { WrongAddresses } from './wrong-addresses.ts';
 
 export interface GossipViewOptions {
   /** When the fence started: the warm-up (MergeWatch) counts from here. */
@@ -150,6 +152,7 @@ export class GossipView {
   #quarantine: { readonly rules: QuarantineRules; readonly set: QuarantineSet };
   #prunedMs = 0;
   #tableMs = 0;
+  #heardMs = 0;
   #appLabel: AppLabel | undefined;
   #otherPodSighting: Contact | undefined;
   #declaredLeft: QuarantineScope['declaredLeft'];
@@ -161,6 +164,10 @@ export class GossipView {
   readonly openJoins = new OpenJoins();
   /** The joins that went through an address which no member has. */
   readonly indirectJoins: IndirectJoins;
+  readonly lostDatagrams: LostDatagrams;
+  readonly wrongAddresses: WrongAddresses;
+  /** When our own gossip last came from a peer, readable or not; 0: never. The pings of fences do not count. */
+  readonly heardMs = () => this.#heardMs;
   /** When a whole member table was last read from somebody who was not just joining; 0: never. */
   readonly tableMs = () => this.#tableMs;
   /** Our own app's name; undefined until it is known. */
@@ -210,6 +217,8 @@ export class GossipView {
     this.advertisedPort = options.isAppPort && new AdvertisedPort(isLocal, options.isAppPort);
     this.#secondAddresses = new SecondAddresses(members, limits.members);
     this.indirectJoins = new IndirectJoins(members);
+    this.lostDatagrams = new LostDatagrams(limits.members);
+    this.wrongAddresses = new WrongAddresses(members, limits.members);
     this.#addressRules = trackAddressRules(members, foreign, merge, () => this.#identity);
     const { quarantineScope = () => ({ byGossip: true, pods: NO_OTHER_PODS }) } = options;
     const scope = (nowMs: number): QuarantineScope => {
@@ -233,6 +242,8 @@ export class GossipView {
     this.foreigners.frame(source);
     this.openJoins.frame(source);
     this.advertisedPort?.frame(source);
+    this.lostDatagrams.frame(source);
+    if (isFromPeer(source) && isOwnGossip(source)) this.#heardMs = source.atMs;
     this.#appLabel = appLabelAfter(this.#appLabel, source);
     if (source.atMs - this.#prunedMs >= PRUNE_EVERY_MS) this.#prune(source.atMs);
   }
@@ -248,7 +259,11 @@ export class GossipView {
     if (message.type === 'alive') this.foreigners.alive(source, tupleOf(message.Node, message), 'alive');
     if (!isOwn) return;
     const byApp = !isFromPeer(source);
-    if (message.type === 'ping' && byApp) this.#members.app.show(message.SourceNode);
+    if (message.type === 'ping' && byApp) {
+      this.#members.app.show(message.SourceNode);
+      this.lostDatagrams.pinged(source);
+    }
+    if (message.type === 'ping') this.wrongAddresses.ping(source, message);
     if (message.type === 'ping' && !byApp && !source.answer && source.kind === 'stream' && source.labelState === 'own')
       this.#labelledPings.put(source.peer.address, source.atMs, false);
     const set = this.quarantineSet(source.atMs);

@@ -1,7 +1,7 @@
 /** Finds out whether the app of a pod on this node uses its gossip ports for gossip, and which of the planned fences the pod should have because of that. */
 
 import type { FenceState } from '../../control/fence/state.ts';
-import { REJECTION_ROWS_MAX } from '../../control/telemetry/recent-rejections.ts';
+import { otherProtocolOf } from '../../control/ring/ailments.ts';
 import { HTTP2_TEXT } from '../../core/protocol/not-gossip.ts';
 import type { FenceConfig, TransparentMode } from '../../inputs/config/resolve.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
@@ -103,11 +103,9 @@ export class AppPorts {
  * Only the app's own connections count, so that no peer can take a fence away. And only at `observe`: if the pod is a member after all, it loses nothing
  * there, and its missing fence keeps the ring from advancing too far.
  */
-function carriesOnlyHttp2({ adoption: { machine }, inspection, rejections }: FenceState): boolean {
-  if (machine.starting() || machine.stage() !== 'observe' || inspection.gossip?.size() !== 0) return false;
-  return rejections
-    .rejections(REJECTION_ROWS_MAX)
-    .some(({ direction, excerpt }) => direction === 'outbound' && excerpt === HTTP2_TEXT);
+function carriesOnlyHttp2(fence: FenceState): boolean {
+  const { machine } = fence.adoption;
+  return !machine.starting() && machine.stage() === 'observe' && otherProtocolOf(fence) === HTTP2_TEXT;
 }
 
 function portOf({ mode }: FenceConfig): number {

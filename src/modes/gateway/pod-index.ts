@@ -25,6 +25,7 @@ export interface PodIndex {
   /** "10.0.0.3 is default/loki-0 of the ring loki.default", escaped. */
   readonly peerText: PeerText;
   readonly podAt: GatewayState['podAt'];
+  readonly hasPod: GatewayState['hasPod'];
   /** Whether a pod of a ring has the address. */
   isPod(address: string): boolean;
   readonly podsOfOtherRings: OtherRings['podsOf'];
@@ -37,6 +38,7 @@ export interface PodIndex {
 
 export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
   let owners: ReadonlyMap<string, readonly IndexedPod[]> = new Map();
+  let living: readonly IndexedPod[] = [];
   let doubts: ReadonlyMap<string, string> = new Map();
   let isKnown = false;
   const otherRings = createOtherRings();
@@ -44,7 +46,7 @@ export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
     take(members, slices = []) {
       isKnown = true;
       // The addresses of a finished pod may belong to another pod by now.
-      const living = members.filter(({ pod }) => !pod.finished);
+      living = members.filter(({ pod }) => !pod.finished);
       owners = groupBy(living, ({ pod }) => pod.addresses);
       otherRings.take(
         living.map(({ pod, rings = [] }) => ({ ...pod, rings: rings.map(({ cluster }) => cluster) })),
@@ -78,6 +80,8 @@ export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
         rings: (only.rings ?? []).map(ringIdOf),
       };
     },
+    hasPod: (ring, name) =>
+      living.some(({ pod, rings }) => pod.name === name && rings?.some((one) => ringIdOf(one) === ring)),
     podsOfOtherRings: otherRings.podsOf,
     history: otherRings,
     isKnown: () => isKnown,

@@ -268,7 +268,13 @@ function reportOf(
       const stageFacts = { ownStage: config.ownStage, isRaised: adoption.machine.isRaised() };
       return [
         config.name,
-        { ...stageFacts, appLabel, hasKeys: inspection.keys.count() > 0, ...refusedLabelsOf(fence) },
+        {
+          ...stageFacts,
+          appLabel,
+          hasKeys: inspection.keys.count() > 0,
+          ...refusedLabelsOf(fence),
+          ...(adoption.loneApp.isAlone() && { isAppAlone: true }),
+        },
       ];
     }),
   );

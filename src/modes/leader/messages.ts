@@ -23,6 +23,8 @@ const rosterFence = z.object({
   refusedLabels: z.array(z.string().max(510)).max(LISTED_MAX.refusedLabels).optional(),
   stage,
   starting: z.boolean(),
+  /** Its app hears none of the listed members. */
+  isAppAlone: z.boolean().optional(),
 });
 export type RosterFence = z.output<typeof rosterFence>;
 

@@ -29,7 +29,8 @@ export function judgeRing(
   const cutOff = cutOffOverNodes(reports);
   const verdicts = [
     ...cutOff.map((one) => headlineOf([one])),
-    ...reports.map(({ verdict }) => verdict),
+    // Of equal verdicts the first counts, and a ring is no better protected than at its lowest fence.
+    ...reports.toSorted((a, b) => lowestIndex(a) - lowestIndex(b)).map(({ verdict }) => verdict),
     ...(gap ? [headlineOf([gap])] : []),
   ];
   const worst = verdicts.reduce((a, b) => (worstFirst(b, a) < 0 ? b : a));
@@ -58,6 +59,10 @@ export function judgeRing(
     verdict: { ...worst, text },
     findings: findings.filter(({ code }) => code !== 'isolated' || worst.kind === 'own'),
   };
+}
+
+function lowestIndex({ fences }: ReportedRing): number {
+  return Math.min(...fences.map(({ stage }) => STAGE_INDEX[stage]));
 }
 
 /** Each node may know only of its own pods, so the members that are cut off for one reason are named together. */

@@ -33,6 +33,16 @@ export function rostersOf(answers: ReadonlyMap<string, NodeAnswer>): ReadonlyMap
 }
 
 function rosterFenceOf(fence: RosterFence): RosterFence {
-  const { addresses, cluster, label, member, appLabel, refusedLabels, stage, starting } = fence;
-  return { addresses, cluster, label, member, appLabel, ...(refusedLabels && { refusedLabels }), stage, starting };
+  const { addresses, cluster, label, member, appLabel, refusedLabels, stage, starting, isAppAlone } = fence;
+  return {
+    addresses,
+    cluster,
+    label,
+    member,
+    appLabel,
+    ...(refusedLabels && { refusedLabels }),
+    stage,
+    starting,
+    ...(isAppAlone && { isAppAlone }),
+  };
 }

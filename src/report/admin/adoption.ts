@@ -69,6 +69,7 @@ function briefOf(fence: FenceState) {
     auto: machine.auto(),
     waitsFor: machine.waitsFor() ?? null,
     starting: machine.starting(),
+    ...(adoption.loneApp.isAlone() && { isAppAlone: true }),
     ...(refusals.length > 0 && { refusals: refusals.slice(0, REFUSALS_MAX) }),
   };
 }

@@ -5,6 +5,7 @@ import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found, ranked } from './finding.ts';
 import { cutOffFacts } from './of-cut-off.ts';
+import { healthFindings } from './of-health.ts';
 import { clustersOf, clustersOfInstances, foreignersIn, type RingReading, whoAt } from './reading.ts';
 
 /** How long a newcomer usually takes to show its label or its fence, ms. */
@@ -17,14 +18,16 @@ export function gossipFindings(reading: RingReading): Finding[] {
   const { cluster: ring, doubt, fences } = reading;
   const living = reading.members.filter(isPresent);
   const [bypass] = fences.flatMap(({ bypass }) => bypass ?? []);
+  const cutOff = cutOffFacts(reading).map((facts) => found('cut_off', facts));
   const faults = ranked([
     merged(reading, living) ?? foreignInstances(reading) ?? suspected(reading, living),
     // Pods that may be several rings are no split ring, and must not be joined.
     doubt === undefined ? split(reading) : found('several_rings', { ring, why: doubt }),
     bypass && found('gossip_past_fence', { ring, advertised: formatEndpoint(bypass.advertised), fence: bypass.fence }),
     ...otherKeys(reading),
+    // What a fence does to a member can look like any of these.
+    ...(cutOff.length > 0 ? [] : healthFindings(reading)),
   ]);
-  const cutOff = cutOffFacts(reading).map((facts) => found('cut_off', facts));
   if (faults.length > 0) return [...cutOff, ...faults];
   // A member that is cut off explains who is missing, but not who is too many.
   if (cutOff.length > 0) return ranked([...cutOff, outsideRules(reading, living)]);
@@ -35,7 +38,7 @@ export function gossipFindings(reading: RingReading): Finding[] {
   return ranked([
     missing.length > 0 && found('members_missing', { ...among, who: whoAt(reading, missing) }),
     oddInstances.length > 0 && found('instances_without_member', { ...among, who: idsOf(oddInstances) }),
-    found('isolated', among),
+    found('isolated', { ...among, stage: reading.lowest.stage }),
   ]);
 }
 

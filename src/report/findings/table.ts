@@ -7,7 +7,7 @@ import type { VetoedJoin } from '../../control/identity/late-joins.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import { escapeText, shellWord } from '../../core/protocol/codec/text.ts';
 import type { FindingAlert, FindingRow, Headline } from './row.ts';
-import { asSentence, figure, nameList, sentences, some, withFullStop } from './words.ts';
+import { asSentence, figure, healthyAt, nameList, sentences, some, withFullStop } from './words.ts';
 
 type Names = readonly string[];
 
@@ -26,6 +26,10 @@ function noMergeSeen({ ring, living }: InRing<{ living: number }>, text: string)
 function unproven({ who, living }: Among): string {
   return `Of its ${some(living, 'member')}, ${nameList(who)} showed neither the label nor a fence.`;
 }
+
+/** What a dead instance does, and what it costs to forget it. */
+export const DEAD_INSTANCE_ADVICE =
+  'A dead instance keeps its tokens, so writes and queries can fail, and new ingesters may not become ready. If its pod can come back with its disk, bring it back. Otherwise forget it, which gives up the data that only it had not flushed.';
 
 const ROWS = {
   // Headlines.
@@ -65,6 +69,19 @@ const ROWS = {
       short: `Merged: ${some(who.length, 'foreign instance')}`,
     }),
   },
+  wrong_address: {
+    level: 'problem',
+    verdict: 'split',
+    alert: alert('WrongAddress', 'critical'),
+    summary: 'A member advertises an address that is not its own, such as 127.0.0.1, so the others cannot reach it.',
+    remedy:
+      'Let the app advertise the address that it sends from, in Kubernetes that of its pod. Behind NAT, let the advertised address lead to it for TCP and UDP.',
+    say: ({ ring, who }: InRing<{ who: Names }>, remedy: string) => ({
+      head: `A member of ${ring} advertises a wrong address`,
+      text: `The others cannot reach ${nameList(who)} at the address that it advertises. ${remedy}`,
+      short: 'A wrong address',
+    }),
+  },
   split: {
     level: 'problem',
     verdict: 'split',
@@ -75,6 +92,19 @@ const ROWS = {
       head: `${ring} is split`,
       text: `In one half: ${nameList(here)}. Running, but not in that half: ${nameList(apart)}. The command "ringfence rejoin --ring ${shellWord(id)}" joins them.`,
       short: `Split: ${figure(here.length)} + ${figure(apart.length)}`,
+    }),
+  },
+  never_met: {
+    level: 'problem',
+    verdict: 'split',
+    alert: alert('MembersNeverMet', 'critical'),
+    summary: 'The apps run, and each is alone. Alertmanagers then send each notification several times.',
+    remedy:
+      'Give each app the others to join (--cluster.peer, join_members or retry_join), open the gossip port between them for TCP and UDP, and restart them one by one.',
+    say: ({ ring, who }: InRing<{ who: Names }>, remedy: string) => ({
+      head: `The members of ${ring} have not found each other`,
+      text: `Apps run alone, and have heard no other member for more than a minute: among them ${nameList(who)}. ${remedy}`,
+      short: 'Members have not met',
     }),
   },
   node_silent: {
@@ -103,6 +133,43 @@ const ROWS = {
       head: `Gossip of ${ring} goes past its fence`,
       text: `The app advertises ${advertised}. Let it advertise ${fence}, or use a transparent fence (docs/hosts.md).`,
       short: 'Gossip goes past the fence',
+    }),
+  },
+  dead_instance: {
+    level: 'problem',
+    verdict: 'unsure',
+    alert: alert('DeadInstance', 'warning'),
+    summary: "An instance in dskit's hash rings has no member and no heartbeat, and can block writes and rollouts.",
+    remedy: "Bring its pod back, or forget it by the app's own request, which `ringfence check` prints.",
+    object: { reason: 'DeadInstance', effect: 'unready' },
+    say: ({
+      ring,
+      who,
+      keys,
+      request,
+      otherPath,
+    }: InRing<{ who: Names; keys: Names; request: string; otherPath: string | undefined }>) => ({
+      head: `${ring} has ${new Set(who).size === 1 ? 'a dead instance' : 'dead instances'}`,
+      text: sentences(
+        `dskit lists ${nameList(who)} in ${nameList(keys)}, without a member or a heartbeat.`,
+        DEAD_INSTANCE_ADVICE,
+        `For that, send "${request}" to a member that serves that page${otherPath ? `, which some apps call ${otherPath}` : ''}.`,
+      ),
+      short: some(new Set(who).size, 'dead instance'),
+    }),
+  },
+  udp_blocked: {
+    level: 'problem',
+    verdict: 'unsure',
+    alert: alert('UdpBlocked', 'warning'),
+    summary:
+      'Datagrams between members do not arrive while connections do, so news spreads only with the next push/pull.',
+    remedy: 'Open the gossip port for UDP in both directions, in firewalls, security groups and NetworkPolicies.',
+    object: { reason: 'UdpBlocked', effect: 'unready' },
+    say: ({ ring, who, port }: InRing<{ who: Names; port: number }>) => ({
+      head: `UDP does not arrive in ${ring}`,
+      text: `Pings to ${nameList(who)} are answered only over TCP. News then takes up to a minute, so Alertmanagers notify twice. Open port ${port} for UDP in both directions, in firewalls, security groups and NetworkPolicies.`,
+      short: 'UDP does not arrive',
     }),
   },
   merge_suspected: {
@@ -165,6 +232,19 @@ const ROWS = {
       short: `${some(who.length, 'member')} with another key`,
     }),
   },
+  not_gossip: {
+    level: 'warning',
+    verdict: 'unsure',
+    alert: alert('NotGossip', 'warning', '15m'),
+    summary: "The app speaks another protocol on the fenced port, such as Alloy's gossip inside HTTP/2.",
+    remedy:
+      "Fence the app's memberlist port instead. If it has none, remove the fence, which rejects such traffic from accept on.",
+    say: ({ ring, protocol }: InRing<{ protocol: string }>, remedy: string) => ({
+      head: `The port of ${ring} carries no memberlist gossip`,
+      text: `The app sends this to its peers: ${protocol}. ${remedy}`,
+      short: 'Another protocol',
+    }),
+  },
   members_unknown: {
     level: 'warning',
     verdict: 'unsure',
@@ -202,7 +282,7 @@ const ROWS = {
     summary: 'No rule says who belongs to the ring, and some members show neither the label nor a fence.',
     remedy: 'Say who belongs: admit.dns, admit.pods, admit.cidrs or admit.names.',
     say: (facts: Among, remedy: string) => ({
-      head: `Nobody can tell whether ${facts.ring} is isolated`,
+      head: `Nobody can tell whether ${facts.ring} has foreign members`,
       text: `${unproven(facts)} ${remedy}`,
       short: 'Nobody can tell',
     }),
@@ -304,10 +384,10 @@ const ROWS = {
     level: 'note',
     verdict: 'own',
     summary: 'Every living member is known to belong, and every listed one is there.',
-    say: ({ ring, living }: InRing<{ living: number }>) => ({
-      head: `${ring} is isolated`,
+    say: ({ ring, living, stage }: InRing<{ living: number; stage: Stage }>) => ({
+      head: `${ring} is ${healthyAt(stage)}`,
       text: '',
-      short: `Isolated, ${some(living, 'member')}`,
+      short: `Healthy, ${some(living, 'member')}`,
     }),
   },
 
@@ -610,20 +690,6 @@ const ROWS = {
   },
 
   // What only `ringfence check` finds. It words its own evidence, also under the codes above.
-  wrong_address: {
-    scope: 'check',
-    level: 'problem',
-    summary: 'A member advertises an address that is not its own, such as 127.0.0.1, so the others cannot reach it.',
-    remedy: "Let the app advertise its pod's address.",
-    say: withFullStop,
-  },
-  dead_instance: {
-    scope: 'check',
-    level: 'problem',
-    summary: "An instance in dskit's hash rings has neither a member nor a pod, and can block writes and rollouts.",
-    remedy: 'Bring its pod back, or run the request that `check` prints to forget it.',
-    say: withFullStop,
-  },
   gateways_gone: {
     scope: 'check',
     level: 'problem',

@@ -1,5 +1,7 @@
 /** Figures, names and lists, as the findings and the overview write them. */
 
+import type { Stage } from '../../core/policy/stage.ts';
+
 /** Names that one sentence holds; the others are counted. */
 export const NAMED_MAX = 3;
 
@@ -26,6 +28,12 @@ export function nameList(names: readonly string[]): string {
   const all = [...new Set(names)];
   const more = all.length - NAMED_MAX;
   return andList([...all.slice(0, NAMED_MAX).map(shortName), ...(more > 0 ? [`${figure(more)} more`] : [])]);
+}
+
+/** What a headline says of a ring without a fault: that it is healthy, and how far its stage protects it. */
+export function healthyAt(stage: Stage): string {
+  if (stage === 'enforce') return 'healthy and protected';
+  return stage === 'observe' ? 'healthy, but not protected yet' : 'healthy, and partly protected';
 }
 
 export function shortName(name: string): string {

@@ -369,7 +369,7 @@ t.test('Alertmanagers that a selector has found, and that have not found each ot
 t.test('a member that advertises an address which is not its own', async (t) => {
   matches(t, (await check(t, { pods: loneAlertmanagers(2, '127.0.0.1') }, BY_TEAM)).rings, [
     {
-      verdict: 'wrong_address',
+      verdict: 'split',
       findings: [{ text: /alerts-0 advertises 127.0.0.1 and .*--cluster.advertise-address/ }],
     },
   ]);
@@ -384,7 +384,7 @@ t.test('a member that advertises an address which is not its own', async (t) => 
     for (const { pages } of a) pages['3200/memberlist'] = listOf([{ ...a[0].self, Addr }, a[1].self, a[2].self]);
     return findings(t, { pods: a });
   };
-  matches(t, (await listWith('127.0.0.1'))[0], /^wrong_address: .*a-0 advertises 127.0.0.1.*memberlist.advertise_addr/);
+  matches(t, (await listWith('127.0.0.1'))[0], /^split: .*a-0 advertises 127.0.0.1.*memberlist.advertise_addr/);
   matches(
     t,
     (await listWith('192.0.2.7')).at(-1),

@@ -23,6 +23,8 @@ export interface StateChange {
     readonly evidence?: Partial<AdoptionEvidence>;
     readonly rejoin?: Adoption['rejoin'];
     readonly missing?: Adoption['missing'];
+    readonly loneApp?: Adoption['loneApp'];
+    readonly own?: Adoption['own'];
     readonly joinsWithoutKeys?: Adoption['joinsWithoutKeys'];
     readonly cutOffs?: Adoption['cutOffs'];
     readonly vetoedJoins?: Adoption['vetoedJoins'];
@@ -44,6 +46,8 @@ export function changed(fence: FenceState, change: StateChange): FenceState {
     adoption: {
       rejoin: change.adoption?.rejoin ?? fence.adoption.rejoin,
       missing: change.adoption?.missing ?? fence.adoption.missing,
+      loneApp: change.adoption?.loneApp ?? fence.adoption.loneApp,
+      own: change.adoption?.own ?? fence.adoption.own,
       joinsWithoutKeys: change.adoption?.joinsWithoutKeys ?? fence.adoption.joinsWithoutKeys,
       cutOffs: change.adoption?.cutOffs ?? fence.adoption.cutOffs,
       vetoedJoins: change.adoption?.vetoedJoins ?? fence.adoption.vetoedJoins,
@@ -109,6 +113,8 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
       },
       admission: { expected: () => [], sources: () => [] },
       missing: () => [],
+      loneApp: { isAlone: () => false, unmet: () => [] },
+      own: { has: () => true, port: 7946 },
       rejoin: async () => [],
       joinsWithoutKeys: () => [],
       cutOffs: () => [],

@@ -1,6 +1,6 @@
 // Command dskit-pod is a member of a dskit ring as a pod of Tempo runs it, with dskit's default settings: it joins once at its start, at the
 // addresses of a headless Service, and never again. It registers an instance in the ring and keeps its heartbeat. Port 3200 tells what it knows,
-// and has dskit's /memberlist page and the configuration.
+// and has dskit's pages /memberlist and /ingester/ring, and the configuration.
 //
 // With INGESTER_FLAGS it takes dskit's flags for memberlist and the ring from there, and dskit's own lifecycler keeps the instance, as in an
 // ingester. It then leaves the ring at SIGTERM. Otherwise the instance has one token, and the member ends without a goodbye.
@@ -89,9 +89,14 @@ func main() {
 	must(err)
 	client, err := memberlist.NewClient(kv, ring.GetCodec())
 	must(err)
+	ingester.ID, ingester.Addr, ingester.Port = instance, address, 9095
+	ingester.RingConfig.KVStore.Store, ingester.RingConfig.KVStore.Prefix = "memberlist", ""
+	ingester.RingConfig.KVStore.MemberlistKV = service.GetMemberlistKV
+	// A lifecycler serves the ring's page also if it is never started.
+	lifecycler, err := ring.NewLifecycler(ingester, nil, "ingester", ringKey, false, logger, prometheus.NewRegistry())
+	must(err)
 	if flags.NFlag() > 0 {
-		ingester.ID, ingester.Addr, ingester.Port = instance, address, 9095
-		go runLifecycler(ingester, service, logger)
+		go runLifecycler(lifecycler, service)
 	} else {
 		go beat(client, instance, address, logger)
 	}
@@ -99,6 +104,7 @@ func main() {
 		json.NewEncoder(w).Encode(map[string]any{"name": name, "alive": alive(service), "heartbeats": heartbeats(client)})
 	})
 	http.Handle("/memberlist", service)
+	http.Handle("/ingester/ring", lifecycler)
 	http.HandleFunc("/config", func(w http.ResponseWriter, _ *http.Request) {
 		yaml.NewEncoder(w).Encode(map[string]any{"memberlist": cfg})
 	})
@@ -106,12 +112,8 @@ func main() {
 }
 
 // runLifecycler ends the process once the instance and the member have left.
-func runLifecycler(cfg ring.LifecyclerConfig, gossip *memberlist.KVInitService, logger log.Logger) {
+func runLifecycler(lifecycler *ring.Lifecycler, gossip *memberlist.KVInitService) {
 	terminated, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM)
-	cfg.RingConfig.KVStore.Store, cfg.RingConfig.KVStore.Prefix = "memberlist", ""
-	cfg.RingConfig.KVStore.MemberlistKV = gossip.GetMemberlistKV
-	lifecycler, err := ring.NewLifecycler(cfg, nil, "ingester", ringKey, false, logger, prometheus.NewRegistry())
-	must(err)
 	must(services.StartAndAwaitRunning(context.Background(), lifecycler))
 	<-terminated.Done()
 	must(services.StopAndAwaitTerminated(context.Background(), lifecycler))

@@ -22,6 +22,7 @@ const viewOf = (pods: readonly LocalPod[], problem?: string) =>
       isKnown: () => problem === undefined,
       doubts: () => new Map([['a"', 'why']]),
       podAt: () => undefined,
+      hasPod: () => false,
       peerText: () => undefined,
     },
     cluster: () => ({ why: '' }),

@@ -52,12 +52,12 @@ export function ringsOverCluster(
   local: readonly RingOverview[],
   gateway: GatewayState | undefined,
 ): readonly JudgedRing[] {
-  const rings = new Map<string, JudgedRing>(local.map((ring) => [ring.id, ring]));
+  const rings = new Map<string, JudgedRing>(local.map((ring) => [ring.id, { ...ring, stage: ring.ladder.stage }]));
   for (const ring of clusterRings(gateway)) {
     const { verdict = verdictOf(ring), problems = [], knocks: here } = rings.get(ring.id) ?? {};
     const knocks =
       here !== undefined && here.kind !== 'none' ? here : ((ring.knocks as Knocks | undefined) ?? NO_KNOCKS);
-    rings.set(ring.id, { cluster: shortName(ring.id), verdict, knocks, problems });
+    rings.set(ring.id, { cluster: shortName(ring.id), verdict, knocks, problems, stage: ring.stage ?? 'observe' });
   }
   return [...rings.values()];
 }

@@ -1,9 +1,10 @@
 /** The headline: a ring's worst finding together with who knocks, and the same for all rings of the process. */
 
-import { type Finding, found, worstFirst } from '../../findings/finding.ts';
+import { lowestOf, type Stage } from '../../../core/policy/stage.ts';
+import { type Finding, found, rowOf, worstFirst } from '../../findings/finding.ts';
 import type { RingReading } from '../../findings/reading.ts';
 import { isBroken } from '../../findings/row.ts';
-import { nameList, sentences, some } from '../../findings/words.ts';
+import { healthyAt, nameList, sentences, some } from '../../findings/words.ts';
 import type { GatewayOverview, Knocks, RingOverview, Verdict } from './model.ts';
 
 /** What a stage leaves open. */
@@ -33,13 +34,13 @@ export function ringVerdict(findings: readonly Finding[], ring: RingReading, kno
     verdict.text,
     ring.alarms.length > 0 && `${alarms}, but no known foreigner is alive in the ring now.`,
     (knocks.kind !== 'none' || kind === 'own') && knocks.text,
-    kind !== 'unsure' && kind !== 'split' && knocks.kind !== 'let_in' && OPEN[ring.lowest.stage],
+    kind === 'no_merge_seen' && knocks.kind !== 'let_in' && OPEN[ring.lowest.stage],
   );
   return { ...verdict, text };
 }
 
 /** What the verdict on several rings needs of each. */
-export type JudgedRing = Pick<RingOverview, 'cluster' | 'verdict' | 'knocks' | 'problems'>;
+export type JudgedRing = Pick<RingOverview, 'cluster' | 'verdict' | 'knocks' | 'problems'> & { readonly stage: Stage };
 
 /** Of all rings together. It names pods without a fence, because no ring speaks for them. */
 export function overallVerdict(all: readonly JudgedRing[], gateway: GatewayOverview | null): Verdict {
@@ -71,14 +72,17 @@ function severalRings(rings: readonly JudgedRing[]): Verdict {
       text: `Look at ${names} first.`,
     },
     split: (isOne ? worst[0]?.verdict : undefined) ?? { head: `${part} are split`, text: `Look at ${names} first.` },
-    unsure: { head: `${part} ${isOne ? 'is' : 'are'} in doubt`, text: `Look at ${names} first.` },
+    unsure: (isOne && rowOf(worst[0]?.verdict ?? {}).level === 'problem' ? worst[0]?.verdict : undefined) ?? {
+      head: `${part} ${isOne ? 'is' : 'are'} in doubt`,
+      text: `Look at ${names} first.`,
+    },
     no_merge_seen: worst.every(({ verdict }) => verdict.code === 'still_looking')
       ? { head: `Still looking at ${part}`, text: `The fences of ${names} have just started.` }
       : {
           head: `No merge seen in ${rings.length} rings`,
           text: `Not every member of ${names} is known to belong, or to be there.`,
         },
-    own: { head: `${rings.length === 2 ? 'Both' : `All ${rings.length}`} rings are isolated`, text: '' },
+    own: { head: allHealthy(rings), text: '' },
   }[kind];
   return {
     kind,
@@ -86,6 +90,14 @@ function severalRings(rings: readonly JudgedRing[]): Verdict {
     text: sentences(text, !isBroken(kind) && knocksAt(rings)) || 'Nobody knocks.',
     short: head,
   };
+}
+
+function allHealthy(rings: readonly JudgedRing[]): string {
+  const all = `${rings.length === 2 ? 'Both' : `All ${rings.length}`} rings are`;
+  const enforced = rings.filter(({ stage }) => stage === 'enforce').length;
+  if (enforced > 0 && enforced < rings.length)
+    return `${all} healthy, and ${enforced} of them ${enforced === 1 ? 'is' : 'are'} fully protected`;
+  return `${all} ${healthyAt(lowestOf(rings.map(({ stage }) => stage)) ?? 'observe')}`;
 }
 
 /** Rings whose knocks are told in full; more are only named. */
@@ -105,7 +117,7 @@ function knocksAt(rings: readonly JudgedRing[]): string {
 const KNOCKS_RANK = { let_in: 0, rejected: 1, none: 2 } as const;
 
 /** The ring that most needs attention. */
-export function worstRing<Ring extends JudgedRing>(rings: readonly Ring[]): Ring | undefined {
+export function worstRing<Ring extends Omit<JudgedRing, 'stage'>>(rings: readonly Ring[]): Ring | undefined {
   return rings.toSorted(
     (a, b) =>
       worstFirst(a.verdict, b.verdict) ||

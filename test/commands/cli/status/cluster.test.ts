@@ -51,7 +51,11 @@ t.test("the verdict is the cluster's, also for a ring that has no pod on this no
 
 t.test("without a leader the verdict is this node's, and says so", async (t) => {
   const { status, metrics } = await serve(t, { why: 'no gateway holds the Lease' });
-  matches(t, await status(), /^tempo\.prod is isolated\..*This shows only this node.*no gateway holds the Lease\./s);
+  matches(
+    t,
+    await status(),
+    /^tempo\.prod is healthy and protected\..*This shows only this node.*no gateway holds the Lease\./s,
+  );
   matches(t, await metrics(), /^ringfence_gateway_has_leader 0$/m);
 });
 

@@ -178,6 +178,17 @@ function installReleased(t: Test, cluster: Cluster, released: gateways.Version):
     await resizeRings(cluster, SMALLER);
     await rings.untilPods(cluster, SMALLER * rings.RINGS.length);
     await refuseAtFormerAddresses(cluster, before);
+    // A ring with a dead instance is not Ready.
+    const { address } = before.find(({ name }) => name === 'dskit-0') as Pod;
+    await cluster.run(
+      'curl',
+      '-fsS',
+      '--noproxy',
+      '*',
+      '-d',
+      `forget=dskit-${SMALLER}`,
+      `http://${address}:3200/ingester/ring`,
+    );
     // The release must write the stored state itself, as on a cluster that never had a newer one.
     for (const node of NODES) await cluster.onNode(node, 'rm', '-rf', '/var/lib/ringfence');
     await gateways.install(cluster, released, 'gateway.stage=auto', ...gateways.QUICK_CLIMB);

@@ -34,7 +34,7 @@ t.test('a quiet ring gives the same answer as time passes', async (t) => {
   const before = await ringOf(fence);
   fence.pass(20 * MINUTE_MS);
   t.strictSame(await ringOf(fence), before);
-  t.equal(await verdictOf(fence), 'own: tempo.prod is isolated. Nobody knocked since the fence started.');
+  t.equal(await verdictOf(fence), 'own: tempo.prod is healthy and protected. Nobody knocked since the fence started.');
   t.strictSame(
     before.ladder.rungs.map(({ fences }) => fences),
     [0, 0, 0, 3],
@@ -52,7 +52,7 @@ t.test('knocks are those of the last hour', async (t) => {
   }
   t.equal(
     await verdictOf(fence),
-    'own: tempo.prod is isolated. 3 members of tempo.dev knocked 42 times in the last hour.',
+    'own: tempo.prod is healthy and protected. 3 members of tempo.dev knocked 42 times in the last hour.',
   );
   matches(t, (await ringOf(fence)).outsideClusters.rows, [
     { cluster: 'tempo.dev', members: 3, rejected: 42, letIn: 0 },

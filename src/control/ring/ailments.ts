@@ -1,0 +1,98 @@
+/** What one fence sees of troubles that have nothing to do with foreigners or with fences: dead instances, lost datagrams, wrong addresses, other protocols. */
+
+import { groups } from '../../base/process/group-by.ts';
+import { instanceIds } from '../../core/gossip/gossip.ts';
+import { isLiving } from '../../core/gossip/members.ts';
+import { isHostLocal, type WrongAddress } from '../../core/gossip/wrong-addresses.ts';
+import { lately } from '../adoption/readiness/situation.ts';
+import type { FenceState } from '../fence/state.ts';
+import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
+import { isStale, withoutMember } from './orphans.ts';
+
+/** An instance without a member, whose heartbeat is overdue. Its texts are not escaped. */
+export interface Orphan {
+  readonly key: string;
+  readonly id: string;
+  readonly ip: string | undefined;
+  /** Whether it has said goodbye, as an ingester does before a restart. */
+  readonly isLeaving: boolean;
+  /** For how long it has had neither a member nor a heartbeat, ms. */
+  readonly silentMs: number;
+  /** The id of another instance of its hash ring, which has a member. */
+  readonly peerId: string | undefined;
+}
+
+/** Gossip that names an instance this long after its member's end, in ms, would have brought the news if the instance had left too. */
+const NEWS_MS = 15_000;
+
+export function orphansOf({ inspection: { gossip }, adoption }: FenceState): Orphan[] {
+  const situation = adoption.evidence.situation();
+  const { nowMs } = situation;
+  const instances = gossip?.instances(nowMs).instances.filter(({ state }) => state !== 'LEFT') ?? [];
+  const isOverdue = ({ latestTimestamp }: (typeof instances)[number]) =>
+    isStale({ heartbeatS: latestTimestamp }, nowMs / 1_000);
+  if (gossip === undefined || !instances.some(isOverdue) || !lately(situation.tableMs, situation)) return [];
+  const members = gossip.members(nowMs);
+  const present = members.filter((member) => isLiving(member) && !member.isFormer);
+  const gone = members.filter((member) => !isLiving(member));
+  return groups(instances, ({ key }) => key).flatMap((ring) => {
+    const listed = ring.map((one) => ({ ...one, heartbeatS: one.latestTimestamp }));
+    const orphans = new Set(withoutMember(listed, present, nowMs / 1_000));
+    const peerId = listed.find((one) => !orphans.has(one))?.id;
+    return [...orphans].filter(isOverdue).flatMap(({ key, id, ip, state, heartbeatS, firstSeenMs, lastSeenMs }) => {
+      const sinceMs = gone
+        .filter(({ name, address }) => address === ip || instanceIds(name).includes(id))
+        .reduce((ms, { stateSinceMs }) => Math.max(ms, stateSinceMs), Math.max(firstSeenMs, heartbeatS * 1_000));
+      if (lastSeenMs - sinceMs < NEWS_MS || !lately(lastSeenMs, situation)) return [];
+      return { key, id, ip, isLeaving: state === 'LEAVING', silentMs: nowMs - sinceMs, peerId };
+    });
+  });
+}
+
+export interface Ailments {
+  /** The listed addresses whose apps are alone, as the fence's own is. */
+  readonly unmet: readonly string[];
+  /** The members from which connections arrive, and datagrams do not. */
+  readonly withoutDatagrams: readonly { readonly name: string; readonly address: string }[];
+  readonly wrongAddresses: readonly WrongAddress[];
+  readonly otherProtocol: string | undefined;
+}
+
+export function ailmentsOf(fence: FenceState, nowMs: number): Ailments {
+  const { gossip } = fence.inspection;
+  const lost = new Set(gossip?.lostDatagrams.all(nowMs));
+  const alive = lost.size === 0 ? [] : fence.adoption.evidence.evidence().filter(({ state }) => state === 'alive');
+  const withoutDatagrams = alive.flatMap(({ name = '', address }) => (lost.has(address) ? { name, address } : []));
+  return {
+    unmet: fence.adoption.loneApp.unmet(),
+    withoutDatagrams,
+    wrongAddresses: [
+      ...ownWrongAddress(fence, withoutDatagrams.length > 0),
+      ...(gossip?.wrongAddresses.all(nowMs) ?? []),
+    ],
+    otherProtocol: otherProtocolOf(fence),
+  };
+}
+
+/** NAT may lead from an address that the app does not have to the app. It does not if the acks to the app's pings get lost, or the app is apart from its ring. */
+function ownWrongAddress({ inspection: { gossip }, adoption }: FenceState, lacksAcks: boolean): WrongAddress[] {
+  const [name, advertised] = [gossip?.app(), gossip?.appAddress()];
+  if (name === undefined || advertised === undefined) return [];
+  const others = adoption.evidence.evidence();
+  const isWrong = isHostLocal(advertised)
+    ? others.some(({ address }) => !isHostLocal(address))
+    : !adoption.own.has(advertised) &&
+      (lacksAcks || (!others.some(isLiving) && adoption.missing().some(({ isApart }) => isApart)));
+  return isWrong ? [{ name, advertised, sendsFrom: undefined }] : [];
+}
+
+/** What the app sends to its peers' gossip port in place of gossip, if it has shown no member. Only its own connections count, because anybody can knock. */
+export function otherProtocolOf({ inspection, rejections }: FenceState): string | undefined {
+  if (inspection.gossip?.size() !== 0) return undefined;
+  return rejections
+    .rejections(REJECTION_ROWS_MAX)
+    .find(
+      ({ direction, reason, excerpt }) =>
+        direction === 'outbound' && reason === 'stream_unknown_type' && excerpt !== '',
+    )?.excerpt;
+}

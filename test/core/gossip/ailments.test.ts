@@ -1,0 +1,90 @@
+/** What the gossip view makes of pings that are repeated over TCP, and of pings from another address than the advertised one. */
+import t from 'tap';
+import { LOST_PING_KEPT_MS } from '../../../src/core/gossip/lost-datagrams.ts';
+import { createGossipView } from '../../../src/core/gossip/view.ts';
+import { WRONG_ADDRESS_MS } from '../../../src/core/gossip/wrong-addresses.ts';
+import { addressBytes, alive, appFrame, frame, ping, START_MS, suspect } from './frames.ts';
+
+function ring() {
+  const gossip = createGossipView({
+    startedMs: START_MS,
+    identity: { cidrs: [], names: [] },
+    graceMs: 0,
+    proven: () => false,
+  });
+  let atMs = START_MS;
+  const from = (address: string) => ({ atMs, peer: { address, port: 7946 } });
+  return {
+    gossip,
+    /** The app repeats a ping over TCP, and 10 s pass. */
+    repeatPing(address: string, change: object = {}, isAnswered = true) {
+      gossip.message(appFrame({ ...from(address), kind: 'stream', ...change }), ping('other', 'app'));
+      if (isAnswered) gossip.frame(appFrame({ ...from(address), kind: 'stream', answer: true }), undefined);
+      atMs += 10_000;
+    },
+    datagram: (address: string) => gossip.frame(frame(from(address)), undefined),
+    lost: (afterMs = 0) => gossip.lostDatagrams.all(atMs + afterMs),
+    /** The member `odd` pings three times, 10 s apart. */
+    pings(sender: string, advertised: string) {
+      for (let i = 0; i < 3; i++, atMs += 10_000)
+        gossip.message(frame(from(sender)), { ...ping('app', 'odd'), SourceAddr: addressBytes(advertised) });
+    },
+    wrong: (afterMs = 0) => gossip.wrongAddresses.all(atMs + afterMs).map((one) => `${one.name} ${one.advertised}`),
+  };
+}
+
+t.test('a member that answers only over TCP is named, until a datagram of it comes', async (t) => {
+  const { gossip, repeatPing, datagram, lost } = ring();
+  for (let i = 0; i < 4; i++) {
+    t.strictSame(lost(), []);
+    repeatPing('10.0.0.1');
+    datagram('10.0.0.2');
+  }
+  t.strictSame(lost(), ['10.0.0.1']);
+  t.equal(gossip.heardMs(), START_MS + 40_000);
+  datagram('10.0.0.1');
+  t.strictSame(lost(), []);
+});
+
+t.test('where no datagram comes at all, one repeated ping for each member is enough', async (t) => {
+  const { repeatPing, lost } = ring();
+  for (const host of [1, 2, 3, 4]) repeatPing(`10.0.0.${host}`, {}, host !== 2);
+  t.strictSame(lost().toSorted(), ['10.0.0.1', '10.0.0.3', '10.0.0.4']);
+  t.strictSame(lost(LOST_PING_KEPT_MS), []);
+});
+
+t.test('a member that is down, a lossy link and dskit are no blocked UDP', async (t) => {
+  const { repeatPing, datagram, lost } = ring();
+  for (let i = 0; i < 9; i++) {
+    repeatPing('10.0.0.1', {}, false);
+    repeatPing('10.0.0.2');
+    if (i % 3 === 2) datagram('10.0.0.2');
+    repeatPing('10.0.0.3', { transport: 'dskit' });
+    datagram('10.0.0.9');
+    t.strictSame(lost(), []);
+  }
+});
+
+t.test('a member that advertises loopback is named, until it advertises its own address', async (t) => {
+  const { gossip, pings, wrong } = ring();
+  gossip.message(frame(), alive('odd', '127.0.0.1'));
+  pings('127.0.0.2', '127.0.0.1');
+  t.strictSame(wrong(), [], 'a ring on one host');
+  pings('10.0.0.5', '127.0.0.1');
+  t.strictSame(wrong(), ['odd 127.0.0.1']);
+  pings('10.0.0.5', '10.0.0.5');
+  t.strictSame(wrong(), []);
+});
+
+t.test('an address behind NAT is wrong only while the app takes its member for failed', async (t) => {
+  const { gossip, pings, wrong } = ring();
+  gossip.message(frame(), alive('odd', '192.0.2.1'));
+  pings('10.0.0.5', '192.0.2.1');
+  t.strictSame(wrong(), []);
+  gossip.message(appFrame(), suspect('odd'));
+  pings('10.0.0.5', '192.0.2.2');
+  t.strictSame(wrong(), [], 'another ring may have a member of that name');
+  pings('10.0.0.5', '192.0.2.1');
+  t.strictSame(wrong(), ['odd 192.0.2.1']);
+  t.strictSame(wrong(WRONG_ADDRESS_MS.kept), []);
+});
