@@ -15,6 +15,7 @@ import { listNamespaces } from '../../inputs/kubernetes/namespace-watch.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { listPods, listPodsAt, searchPods } from '../../inputs/kubernetes/pod-watch.ts';
 import { listAll } from '../../inputs/kubernetes/watch.ts';
+import { APP_LABEL } from '../../modes/gateway/known-apps.ts';
 import { listMembers } from '../../modes/gateway/member-watch.ts';
 import { GATEWAY_PODS } from '../../modes/gateway/other-gateways.ts';
 import { type PendingGateway, pendingGateways } from '../../modes/gateway/pending-gateways.ts';
@@ -104,7 +105,9 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
     ? await optional('ClusterRoleBindings, which tell of deleted gateways,', listAll(api, [INSTALLATIONS]))
     : [];
   const installation = installations?.[0];
-  const { rings, others } = surveyPods(withNamespaces(pods, namespaces), gateway);
+  // Grafana shows no member list, and mostly runs without gossip. Its pods are named as strays, so that they leave no cluster unknown for good.
+  const readable = gateway.selector === undefined ? pods.filter(({ labels }) => labels[APP_LABEL] !== 'grafana') : pods;
+  const { rings, others } = surveyPods(withNamespaces(readable, namespaces), gateway);
 
   const searching = within(clock, SEARCH_MAX_MS, (deadline) =>
     optional(
@@ -141,7 +144,7 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
   const otherPods = await lookUp(unexplainedAddresses(facts), options);
   const surveyed = new Set([...rings.flatMap(podsOf), ...others.map(({ pod }) => pod)]);
   // A gateway leaves a known app with sidecars alone, so it has no ring for it.
-  const withSidecars = pods.filter((pod) => pod.running && !surveyed.has(pod) && hasSidecar(pod)).map(nameOf);
+  const withSidecars = readable.filter((pod) => pod.running && !surveyed.has(pod) && hasSidecar(pod)).map(nameOf);
   const named = new Set([...[...surveyed].map(nameOf), ...withSidecars]);
   const strays = straysOf(((await searching) ?? []).filter((pod) => !named.has(nameOf(pod))));
   const isInstalled = gateways !== undefined && gateways.length > 0;

@@ -1,4 +1,4 @@
-/** Names the pods that look as if they gossip, and that no ring has. Only their ports speak for that, so they change no verdict. No I/O. */
+/** Names the pods that look as if they gossip, and that no checked ring has. Only their ports speak for that, so they change no verdict. No I/O. */
 
 import { groups } from '../../base/process/group-by.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';

@@ -128,7 +128,7 @@ function showProgress(): { onProgress(read: number, total: number): void; end():
 const item = (text: string): Block => paragraph('  - ', text);
 
 const STRAYS_HEAD =
-  'These pods have a gossip port and are in no ring. To check them, give a gateway.selector with -c FILE:';
+  'These pods have a gossip port too, and were not checked. A gateway.selector in -c FILE can name them:';
 
 function findingLines({ text, commands = [] }: Finding): Block[] {
   return [item(text), ...commands.map((line) => ['    ', toned('command', line)])];

@@ -44,6 +44,15 @@ export const KNOWN_APPS: readonly KnownApp[] = [
     cluster: 'alertmanager.{alertmanager}.{namespace}',
   },
   { name: 'alertmanager', selector: RELEASE_LABEL, ports: ['clusterpeer-*'], cluster: OF_RELEASE },
+  // Bitnami's chart of Prometheus.
+  {
+    name: 'prometheus',
+    selector: `${RELEASE_LABEL},${COMPONENT_LABEL}=alertmanager`,
+    ports: ['*-cluster'],
+    cluster: `alertmanager.{${RELEASE_LABEL}}.{namespace}`,
+  },
+  // Grafana's alerting. Its chart always lists the port, and Grafana opens it only if it has ha_peers.
+  { name: 'grafana', selector: RELEASE_LABEL, ports: ['gossip-*'], cluster: OF_RELEASE },
   // Its chart lists no gossip port, has no label for the release, and allows one release in a namespace.
   { name: 'weaviate', selector: 'app=weaviate', ports: [7000], cluster: 'weaviate.{namespace}' },
   // Only the ring of the datacenter. The one between datacenters has members in other clusters.

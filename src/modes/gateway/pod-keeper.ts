@@ -86,6 +86,8 @@ export interface LocalPod {
   readonly waits: string | undefined;
   /** Why its fences guard nothing, as words that follow its name. */
   readonly unused?: string | undefined;
+  /** Set where it has no fence because nothing listens on its gossip ports. */
+  readonly isIdle?: true;
   /** Set where it has no fence because another program takes its gossip port. No gateway could give it one. */
   readonly isPortTaken?: true;
 }
@@ -194,7 +196,8 @@ export class PodKeeper {
     if (this.#guard !== undefined) return { pod, plan, why: undefined, waits, unused: this.#ports?.whyUnused(plan) };
     const noFile = file === undefined ? 'has no network namespace here yet' : 'gets its fence now';
     const why = plan.alone?.why ?? this.#problem ?? noFile;
-    return { pod, plan: this.#isTaken ? { ...plan, fences: [] } : plan, why, waits };
+    const isIdle = plan.fences.length === 0 && this.#ports?.whyUnused(plan) !== undefined;
+    return { pod, plan: this.#isTaken ? { ...plan, fences: [] } : plan, why, waits, ...(isIdle && { isIdle }) };
   }
 
   /** Closes the fences and removes their rules. If that fails, it resolves with the pod's name and why. */

@@ -185,7 +185,13 @@ export class Follower {
             ...(isPortTaken && { isPortTaken }),
           };
     });
-    return this.#signed({ node, rings: reported, waiting }, question, token);
+    const byRing = groupBy(localPods(), ({ plan }) => (plan.rings ?? []).map(({ cluster }) => cluster));
+    const idleRings = [...byRing].flatMap(([ring, pods]) => (pods.every(({ isIdle }) => isIdle) ? ring : []));
+    return this.#signed(
+      { node, rings: reported, waiting, ...(idleRings.length > 0 && { idleRings }) },
+      question,
+      token,
+    );
   }
 
   #signed(report: NodeReport, question: Question, token: string): AdminResponse {

@@ -299,6 +299,7 @@ export class Leader {
       node: escapeText(node, 253),
       waiting: waiting.map(({ text }) => text),
       portsTaken: waiting.filter(({ isPortTaken }) => isPortTaken).length,
+      isIdle: last?.report.idleRings?.includes(ring),
       report: last?.report.rings.find((one) => one.ring === ring),
       isFresh,
       silence,

@@ -117,6 +117,8 @@ export const reportSchema = z.object({
   rings: z.array(reportedRing),
   /** The pods that wait for their fence or for their new settings. `text` is escaped. */
   waiting: z.array(z.object({ rings: z.array(z.string()), text: z.string(), isPortTaken: z.boolean().optional() })),
+  /** The rings none of whose pods on this node listens on the gossip port. */
+  idleRings: z.array(z.string()).optional(),
   fleetSteps: z.array(fleetStepSchema.extend({ ring: z.string() })).optional(),
 });
 export type NodeReport = z.output<typeof reportSchema>;

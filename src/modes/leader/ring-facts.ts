@@ -17,6 +17,8 @@ export interface NodeFacts {
   readonly waiting: readonly string[];
   /** In how many of those another program takes the gossip port. */
   readonly portsTaken?: number;
+  /** Whether none of its pods of the ring listens on the gossip port. */
+  readonly isIdle?: boolean | undefined;
   /** Whether its gateway answered the last question. Otherwise `report` is an older one. */
   readonly isFresh: boolean;
   /** Why it has not answered for a while, escaped. */

@@ -77,6 +77,7 @@ function cutOffOverNodes(reports: readonly ReportedRing[]): Finding[] {
 function gapIn({ ring, nodes, hasOptedOut }: RingFacts): Finding | undefined {
   const isUnfenced = nodes.every(({ report }) => report === undefined);
   if (isUnfenced && hasOptedOut) return found('opted_out', { ring });
+  if (nodes.length > 0 && nodes.every(({ isIdle }) => isIdle)) return found('no_gossip', { ring });
   const silence = silenceOf(nodes);
   if (silence !== undefined) return found('node_silent', { ring, nodes: silentAmong(nodes).length, silence });
   if (isUnfenced) return found('no_fence', { ring });

@@ -380,6 +380,18 @@ const ROWS = {
       short: 'Opted out',
     }),
   },
+  no_gossip: {
+    scope: 'leader',
+    level: 'note',
+    verdict: 'no_merge_seen',
+    summary: "No pod of a known app listens on its gossip port, as with Grafana's replicas by default.",
+    object: { reason: 'NoGossip', effect: 'unready' },
+    say: ({ ring }: InRing) => ({
+      head: `${ring} runs without gossip`,
+      text: 'None of its pods listens on the gossip port, so there is nothing to guard.',
+      short: 'No gossip',
+    }),
+  },
   isolated: {
     level: 'note',
     verdict: 'own',

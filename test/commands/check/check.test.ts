@@ -1,5 +1,6 @@
 /** The check of a cluster, from the API server's answers to the verdict on each ring. */
 import t from 'tap';
+import { surveyPods, withNamespaces } from '../../../src/modes/gateway/survey.ts';
 import { matches } from '../../matches.ts';
 import {
   alertmanagerPod,
@@ -8,8 +9,9 @@ import {
   lokiPod,
   makePod,
   pendingGatewayPod,
+  podOf,
 } from '../../modes/gateway/pods.ts';
-import { binding, configOf, gossip, listOf, node, played, ring, ringObject } from './played-cluster.ts';
+import { binding, configOf, gatewayOf, gossip, listOf, node, played, ring, ringObject } from './played-cluster.ts';
 import { check, findings, start, verdicts } from './run-check.ts';
 
 t.test('a whole ring with a label of its own is well, and nothing but GET is sent', async (t) => {
@@ -427,6 +429,60 @@ t.test('pods with a gossip port and without a ring are named, and change no verd
     unchecked: [],
     strays: ['default/speaker-0 and default/speaker-1, at port 7946.'],
   });
+});
+
+t.test("Bitnami's Alertmanager is found beside its Prometheus, and Grafana leaves no cluster unknown", async (t) => {
+  const ofRelease = (name: string, more = {}) => ({
+    'app.kubernetes.io/name': name,
+    'app.kubernetes.io/instance': 'mon',
+    ...more,
+  });
+  const ofPrometheus = (component: string) => ofRelease('prometheus', { 'app.kubernetes.io/component': component });
+  const alertmanager = played(
+    makePod(
+      'am-0',
+      ofPrometheus('alertmanager'),
+      [
+        ['http', 9093],
+        ['tcp-cluster', 9094],
+        ['udp-cluster', 9094],
+      ],
+      {},
+    ),
+  );
+  const peers = [{ name: '01J', address: `${alertmanager.self.Addr}:9094` }];
+  alertmanager.pages['9093/api/v2/status'] = JSON.stringify({ cluster: { status: 'ready', peers } });
+  const server = played(makePod('server-0', ofPrometheus('server'), [['http', 9090]], {}));
+  const grafanas = ['a', 'b'].map((name) =>
+    played(
+      makePod(
+        name,
+        ofRelease('grafana'),
+        [
+          ['gossip-tcp', 9094],
+          ['gossip-udp', 9094],
+        ],
+        {},
+      ),
+    ),
+  );
+  matches(t, await check(t, { pods: [alertmanager, server, ...grafanas] }), {
+    rings: [{ ring: 'alertmanager.mon.default', members: 1, read: 1 }],
+    strays: ['default/a and default/b, at port 9094.'],
+  });
+  const { rings } = surveyPods(
+    withNamespaces(
+      grafanas.map(({ object }) => podOf(object)),
+      [],
+    ),
+    gatewayOf(''),
+  );
+  matches(
+    t,
+    rings,
+    [{ cluster: 'grafana.mon.default', members: [{ port: 9094 }, { port: 9094 }] }],
+    'gateways find it',
+  );
 });
 
 t.test('rings on the network of one node differ by their ports', async (t) => {

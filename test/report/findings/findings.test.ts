@@ -61,6 +61,12 @@ t.test('a ring that has opted out is not in doubt, and one that merely lacks its
   t.strictSame(await beside(false), ['Unsure', '1 of 2 rings is in doubt']);
 });
 
+t.test('replicas that run without gossip are no finding, once every node says so', async (t) => {
+  const idle = { ...ANSWERS, isIdle: true };
+  matches(t, objectOf([idle, idle]), { verdict: 'NoGossip', allFindings: [{ level: 'note' }] });
+  t.equal(objectOf([idle, ANSWERS]).verdict, 'Unsure');
+});
+
 t.test('a leader is missed only where the chart has installed the gateways', async (t) => {
   const at = (change: object) => processFindings({ ...processOf(well()), gateway: gatewayState(change) });
   t.strictSame(at({}), []);

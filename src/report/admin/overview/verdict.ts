@@ -44,7 +44,7 @@ export type JudgedRing = Pick<RingOverview, 'cluster' | 'verdict' | 'knocks' | '
 
 /** Of all rings together. It names pods without a fence, because no ring speaks for them. */
 export function overallVerdict(all: readonly JudgedRing[], gateway: GatewayOverview | null): Verdict {
-  const watched = all.filter(({ verdict }) => verdict.code !== 'opted_out');
+  const watched = all.filter(({ verdict }) => verdict.code !== 'opted_out' && verdict.code !== 'no_gossip');
   const [only = all[0], second] = watched;
   const none = headlineOf([found('nothing_fenced', gateway !== null)]);
   const verdict = second === undefined ? (only?.verdict ?? none) : severalRings(watched);
