@@ -48,9 +48,9 @@ async function headline(t: Test, fence: Pick<Fence, 'get'>, wanted: string): Pro
 t.test('one ingester is gone for good, and another is being restarted', { skip }, async (t) => {
   const program = await buildDskitPod();
   const { lab, dist, hosts } = stand(t, 'ill-dead', 4);
-  const [first, second, restarted, gone] = hosts as [Host, Host, Host, Host];
+  const [first, second, gone, restarted] = hosts as [Host, Host, Host, Host];
   const gateway = await startGateway(lab.addHost('node'), dist, { stage: 'observe' });
-  const pod = (host: Host) => ({ host, name: host.name, release: 'red' });
+  const pod = (host: Host) => ({ host, name: host.name, release: 'red', isReady: true });
   await gateway.setPods(hosts.map(pod));
   const env = { ...process.env, INGESTER_FLAGS: '-ingester.unregister-on-shutdown=false -ingester.final-sleep=0s' };
   const start = (host: Host) =>
@@ -61,8 +61,12 @@ t.test('one ingester is gone for good, and another is being restarted', { skip }
   matches(t, await headline(t, gateway, HEALTHY), /^red.default is healthy, but not protected yet/);
   await eventually('four instances', BOUND_MS, async () => ((await instances()).length === 4 ? undefined : 'fewer'));
 
-  await Promise.all([apps[1]?.kill('SIGTERM'), apps[2]?.kill('SIGKILL')]);
-  await gateway.setPods([pod(first), pod(second), { ...pod(restarted), hasAddress: false, node: 'elsewhere' }]);
+  await Promise.all([apps[1]?.kill('SIGKILL'), apps[2]?.kill('SIGTERM')]);
+  await gateway.setPods([
+    pod(first),
+    pod(second),
+    { ...pod(restarted), hasAddress: false, isReady: false, node: 'elsewhere' },
+  ]);
   const said = await headline(t, gateway, 'dead_instance');
   matches(t, said, RegExp(`a dead instance\\. dskit lists ${gone.name} in ring, .*gives up the data`));
   const [, request = ''] = /send "(.*)"/.exec(said) ?? [];

@@ -27,6 +27,7 @@ export interface LabPod {
   readonly labels?: Readonly<Record<string, string>>;
   /** False: the API server does not know it yet. */
   readonly hasAddress?: boolean;
+  readonly isReady?: boolean;
 }
 
 export interface InstalledGateway {
@@ -184,14 +185,17 @@ function cniResult({ ipv4, ipv6 }: Host, uid: string): string {
 }
 
 function podObject(
-  { host, name, release, node, annotations, labels, hasAddress = true }: LabPod,
+  { host, name, release, node, annotations, labels, hasAddress = true, isReady }: LabPod,
   here: string,
 ): object {
   const { metadata, spec } = podManifest(name, release, node ?? here, labels);
   return {
     metadata: { ...metadata, uid: uidOf({ host, name }), namespace: 'default', annotations },
     spec,
-    status: hasAddress ? runningStatus(host) : { phase: 'Pending' },
+    status: {
+      ...(hasAddress ? runningStatus(host) : { phase: 'Pending' }),
+      ...(isReady && { conditions: [{ type: 'Ready', status: 'True' }] }),
+    },
   };
 }
 

@@ -422,7 +422,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Datagrams between members do not arrive while connections do, so news spreads only with the next push/pull."
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Datagrams between members do not arrive while connections do, so updates spread only with the next push/pull."
           description: Run `ringfence status` for the details. Open the gossip port for UDP in both directions, in firewalls, security groups and NetworkPolicies.
           runbook_url: docs/findings.md#ringfenceudpblocked
       - alert: RingfenceSeveralRings

@@ -40,8 +40,8 @@ const LANES = 50;
 /** How long all pages together may take, in ms. The pods that are left then count as unread. */
 export const PAGES_MAX_MS = 45_000;
 
-/** How long the hash rings may take after that, and for how many rings they are read at a time. One can have megabytes. */
-const HASH_RINGS = { maxMs: 10_000, lanes: 4 } as const;
+/** The hash rings have the time that the pages have left, and this much more, in ms. Few are read at a time, because one can have megabytes. */
+const HASH_RINGS = { moreMs: 10_000, lanes: 8 } as const;
 
 /** How long the search through all pods may take, in ms. It runs beside the rest. */
 const SEARCH_MAX_MS = 15_000;
@@ -122,21 +122,24 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
   const gone = findGoneGateways({ rings, statuses, gateways, hasBinding: installation !== undefined });
   const hashRings = new Map<string, HashRings>();
   const facts = { rings, readings, hashRings, stages, gone, kubectl };
+  const endMs = clock.now() + PAGES_MAX_MS + HASH_RINGS.moreMs;
   await within(clock, PAGES_MAX_MS, async (deadline) => {
     await readPages(rings, readings, options, deadline);
-    const split = checkRings({ ...facts, otherPods: [] }).filter(({ parts }) => parts.length > 0);
+    const split = checkRings({ ...facts, otherPods: [] }).filter(({ findings }) =>
+      findings.some(({ kind }) => kind === 'split'),
+    );
     if (split.length === 0) return;
     await new Promise<void>((resolve) => clock.after(SECOND_LOOK_MS, resolve));
     const again = rings.filter(({ cluster }) => split.some(({ ring }) => ring === cluster));
     await readPages(again, readings, options, deadline);
   });
-  await within(clock, HASH_RINGS.maxMs, (deadline) =>
+  await within(clock, endMs - clock.now(), (deadline) =>
     inLanes(rings, HASH_RINGS.lanes, async (ring) => {
       const members = podsOf(ring).flatMap((pod) => {
         const reading = readings.get(pod.uid);
         return reading?.kind === 'read' ? { pod, reading } : [];
       });
-      const found = await readHashRings(api, members, deadline);
+      const found = await readHashRings(api, members, podsOf(ring), deadline);
       if (found !== undefined) hashRings.set(ring.cluster, found);
     }),
   );

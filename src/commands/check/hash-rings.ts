@@ -29,6 +29,7 @@ type Get = (path: string) => Promise<string | ApiError>;
 export async function readHashRings(
   api: PageReader,
   members: readonly ReadMember[],
+  pods: readonly Pod[],
   deadline: AbortSignal,
 ): Promise<HashRings | undefined> {
   const get: Get = (path) => api.page(path, LIMITS, deadline).catch((error: ApiError) => error);
@@ -38,14 +39,19 @@ export async function readHashRings(
     .sort((a, b) => b.reading.members.length - a.reading.members.length);
   let found: HashRings | undefined;
   for (const member of informed.slice(0, TRIED_MAX.members)) {
-    found = await readStore(get, member, informed);
+    found = await readStore(get, member, informed, pods);
     if (found.whyUnread === undefined) break;
     if (deadline.aborted) return { ...found, whyUnread: TIME_IS_OVER };
   }
   return found;
 }
 
-async function readStore(get: Get, { pod, reading }: ReadMember, all: readonly ReadMember[]): Promise<HashRings> {
+async function readStore(
+  get: Get,
+  { pod, reading }: ReadMember,
+  all: readonly ReadMember[],
+  pods: readonly Pod[],
+): Promise<HashRings> {
   const { keys = [], nowS = Number.NaN } = reading.store ?? {};
   const rings: HashRing[] = [];
   let why = keys.length > KEYS_MAX ? `${pod.name} has more than ${KEYS_MAX} of them` : undefined;
@@ -56,7 +62,7 @@ async function readStore(get: Get, { pod, reading }: ReadMember, all: readonly R
       why ??= whyUnread(`the key ${escapeText(key)} at ${pod.name}`, page, 'a hash ring');
       continue;
     }
-    const [odd] = withoutMember(instances, reading.members, nowS);
+    const odd = withoutMember(instances, reading.members, nowS).find(({ id }) => !pods.some(({ name }) => name === id));
     rings.push({ key, instances, page: odd && (await findPage(get, key, odd.id, all)) });
   }
   return { rings, nowS, whyUnread: why };

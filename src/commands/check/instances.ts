@@ -5,6 +5,7 @@ import {
   isStale,
   type ListedInstance,
   percentEncoded,
+  prospectOf,
   RESTART_MAX_S,
   withoutMember,
 } from '../../control/ring/orphans.ts';
@@ -19,7 +20,7 @@ export interface HashRing {
   /** Its key in dskit's store. */
   readonly key: string;
   readonly instances: readonly ListedInstance[];
-  /** The API server's path to the page that forgets its instances. It is looked for only if one of them has no member. */
+  /** The API server's path to the page that forgets its instances. It is looked for only if one of them has neither a member nor a pod. */
   readonly page: string | undefined;
 }
 
@@ -36,8 +37,6 @@ export interface InstanceFacts extends HashRings {
   readonly members: readonly ListedMember[];
   /** The ring's pods, also those that do not run. */
   readonly pods: readonly Pod[];
-  /** Whether one of those pods is starting or ending. */
-  readonly isRolling: boolean;
   /** Whether members are cut off, split or foreign. A cut-off instance looks dead too, and a foreign member would bring its instance back. */
   readonly areMembersWrong: boolean;
   /** The other ring or pod that the instance surely belongs to. */
@@ -53,21 +52,20 @@ type Placed = ListedInstance & { readonly ring: HashRing };
 
 export function judgeInstances(facts: InstanceFacts): { findings: readonly Finding[]; owners: readonly string[] } {
   const { rings, members, pods, nowS, areMembersWrong, whyUnread } = facts;
-  const podNames = new Set(pods.map(({ name }) => name));
   const owners = new Set<string>();
   const [foreign, dead, awaited, unclear]: [Placed[], Placed[], Placed[], Placed[]] = [[], [], [], []];
   for (const ring of rings) {
     const orphans = new Set(areMembersWrong ? [] : withoutMember(ring.instances, members, nowS));
-    const havePodNames = ring.instances.some(({ id }) => podNames.has(id));
     for (const instance of ring.instances) {
       const [owner, placed] = [facts.ownerOf(instance), { ...instance, ring }];
       if (owner !== undefined) {
         owners.add(owner);
         foreign.push(placed);
-      } else if (!orphans.has(instance)) continue;
-      else if (havePodNames ? podNames.has(instance.id) : facts.isRolling) {
-        if (isStale(instance, nowS, RESTART_MAX_S)) awaited.push(placed);
-      } else (isStale(instance, nowS) ? dead : unclear).push(placed);
+      } else if (orphans.has(instance)) {
+        const prospect = prospectOf(instance, ring, pods);
+        if (prospect === 'stays') (isStale(instance, nowS) ? dead : unclear).push(placed);
+        else if (isStale(instance, nowS, RESTART_MAX_S)) (prospect === 'has_pod' ? awaited : dead).push(placed);
+      }
     }
   }
   const findings = [
@@ -76,7 +74,7 @@ export function judgeInstances(facts: InstanceFacts): { findings: readonly Findi
     awaited.length > 0 &&
       findingOf(
         'instances_without_member',
-        `Its hash rings wait for a pod that is no member: ${listOf(awaited)}. The last heartbeat was more than ${RESTART_MAX_S / 60} minutes ago, so find out why that pod does not start.`,
+        `Its hash rings wait for a pod that has not joined: ${listOf(awaited)}. The last heartbeat was more than ${RESTART_MAX_S / 60} minutes ago, so find out why that pod does not start.`,
       ),
     unclear.length > 0 &&
       findingOf(

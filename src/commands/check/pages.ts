@@ -54,7 +54,8 @@ export function readHashRing(text: string): readonly ListedInstance[] | undefine
     // Go leaves out the fields that are zero.
     const { addr = '', timestamp = 0, state = 0 } = fieldsOf(instance);
     if (typeof addr !== 'string' || typeof timestamp !== 'number' || typeof state !== 'number') return undefined;
-    if (INSTANCE_STATES[state] !== 'LEFT') instances.push({ id, ip: hostOf(addr), heartbeatS: timestamp });
+    if (INSTANCE_STATES[state] !== 'LEFT')
+      instances.push({ id, ip: hostOf(addr), heartbeatS: timestamp, isLeaving: INSTANCE_STATES[state] === 'LEAVING' });
   }
   return instances;
 }

@@ -132,9 +132,9 @@ function checkRing(ring: RingSurvey, cluster: Cluster): RingCheck {
   const parts = partsOf(readers);
   const unread = unreadPods(ring, [...listed.values()], cluster);
   const advertised = unread.flatMap(({ pod, advertises }) => (advertises ? { pod, ...advertises } : []));
-  const misaddressed = ring.members.length > 1 ? wrongAddresses(advertised) : [];
   const stage = cluster.stages.get(ring.cluster);
   const members = readers.length + unread.length;
+  const misaddressed = members > 1 ? wrongAddresses(advertised) : [];
 
   const findings: Finding[] = [cluster.gone.get(ring.cluster) ?? [], misaddressed].flat();
   const find = (code: FindingCode, text: string) => findings.push(findingOf(code, text));
@@ -213,7 +213,6 @@ function instancesOf(
     ...hashRings,
     members,
     pods: podsOf(ring),
-    isRolling: ring.members.some(({ pod }) => !cluster.readers.has(pod.uid)),
     areMembersWrong: known.some(({ code }) => WRONG_MEMBERS.includes(code) || code === 'gateways_gone'),
     ownerOf: (instance) => ownerOfInstance(instance, ring, cluster),
     kubectl: cluster.kubectl,

@@ -7,19 +7,13 @@ import { isHostLocal, type WrongAddress } from '../../core/gossip/wrong-addresse
 import { lately } from '../adoption/readiness/situation.ts';
 import type { FenceState } from '../fence/state.ts';
 import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
-import { isStale, withoutMember } from './orphans.ts';
+import { isStale, type ListedInstance, withoutMember } from './orphans.ts';
 
 /** An instance without a member, whose heartbeat is overdue. Its texts are not escaped. */
-export interface Orphan {
-  readonly key: string;
-  readonly id: string;
-  readonly ip: string | undefined;
-  /** Whether it has said goodbye, as an ingester does before a restart. */
-  readonly isLeaving: boolean;
+export interface Orphan extends ListedInstance {
+  readonly ring: { readonly key: string; readonly instances: readonly ListedInstance[] };
   /** For how long it has had neither a member nor a heartbeat, ms. */
   readonly silentMs: number;
-  /** The id of another instance of its hash ring, which has a member. */
-  readonly peerId: string | undefined;
 }
 
 /** Gossip that names an instance this long after its member's end, in ms, would have brought the news if the instance had left too. */
@@ -35,17 +29,21 @@ export function orphansOf({ inspection: { gossip }, adoption }: FenceState): Orp
   const members = gossip.members(nowMs);
   const present = members.filter((member) => isLiving(member) && !member.isFormer);
   const gone = members.filter((member) => !isLiving(member));
-  return groups(instances, ({ key }) => key).flatMap((ring) => {
-    const listed = ring.map((one) => ({ ...one, heartbeatS: one.latestTimestamp }));
-    const orphans = new Set(withoutMember(listed, present, nowMs / 1_000));
-    const peerId = listed.find((one) => !orphans.has(one))?.id;
-    return [...orphans].filter(isOverdue).flatMap(({ key, id, ip, state, heartbeatS, firstSeenMs, lastSeenMs }) => {
-      const sinceMs = gone
-        .filter(({ name, address }) => address === ip || instanceIds(name).includes(id))
-        .reduce((ms, { stateSinceMs }) => Math.max(ms, stateSinceMs), Math.max(firstSeenMs, heartbeatS * 1_000));
-      if (lastSeenMs - sinceMs < NEWS_MS || !lately(lastSeenMs, situation)) return [];
-      return { key, id, ip, isLeaving: state === 'LEAVING', silentMs: nowMs - sinceMs, peerId };
-    });
+  return groups(instances, ({ key }) => key).flatMap((same) => {
+    const listed = same.map((one) => ({ ...one, heartbeatS: one.latestTimestamp, isLeaving: one.state === 'LEAVING' }));
+    const ring = { key: same[0].key, instances: listed };
+    return withoutMember(listed, present, nowMs / 1_000)
+      .filter(isOverdue)
+      .flatMap((one) => {
+        const sinceMs = gone
+          .filter(({ name, address }) => address === one.ip || instanceIds(name).includes(one.id))
+          .reduce(
+            (ms, { stateSinceMs }) => Math.max(ms, stateSinceMs),
+            Math.max(one.firstSeenMs, one.heartbeatS * 1_000),
+          );
+        const isStillListed = one.lastSeenMs - sinceMs >= NEWS_MS && lately(one.lastSeenMs, situation);
+        return isStillListed ? { ...one, ring, silentMs: nowMs - sinceMs } : [];
+      });
   });
 }
 
@@ -67,14 +65,14 @@ export function ailmentsOf(fence: FenceState, nowMs: number): Ailments {
     unmet: fence.adoption.loneApp.unmet(),
     withoutDatagrams,
     wrongAddresses: [
-      ...ownWrongAddress(fence, withoutDatagrams.length > 0),
+      ...ownWrongAddress(fence, alive.length > 0 && withoutDatagrams.length === alive.length),
       ...(gossip?.wrongAddresses.all(nowMs) ?? []),
     ],
     otherProtocol: otherProtocolOf(fence),
   };
 }
 
-/** NAT may lead from an address that the app does not have to the app. It does not if the acks to the app's pings get lost, or the app is apart from its ring. */
+/** NAT may lead from an address that the app does not have to the app. It does not if the acks of all members get lost, or the app is apart from its ring. */
 function ownWrongAddress({ inspection: { gossip }, adoption }: FenceState, lacksAcks: boolean): WrongAddress[] {
   const [name, advertised] = [gossip?.app(), gossip?.appAddress()];
   if (name === undefined || advertised === undefined) return [];
@@ -86,13 +84,22 @@ function ownWrongAddress({ inspection: { gossip }, adoption }: FenceState, lacks
   return isWrong ? [{ name, advertised, sendsFrom: undefined }] : [];
 }
 
-/** What the app sends to its peers' gossip port in place of gossip, if it has shown no member. Only its own connections count, because anybody can knock. */
-export function otherProtocolOf({ inspection, rejections }: FenceState): string | undefined {
-  if (inspection.gossip?.size() !== 0) return undefined;
-  return rejections
+/** What the app sends to its peers' gossip port in place of gossip, if no gossip was ever heard. Only its own connections count, because anybody can knock. */
+export function otherProtocolOf({
+  inspection: { gossip },
+  rejections,
+  adoption,
+  path,
+}: FenceState): string | undefined {
+  if (gossip?.size() !== 0 || gossip.heardMs() > 0) return undefined;
+  const row = rejections
     .rejections(REJECTION_ROWS_MAX)
     .find(
       ({ direction, reason, excerpt }) =>
         direction === 'outbound' && reason === 'stream_unknown_type' && excerpt !== '',
-    )?.excerpt;
+    );
+  // One connection of HTTP/2 may last for days.
+  const goesOn =
+    row !== undefined && (path.counts().streamsOutbound > 0 || lately(row.lastMs, adoption.evidence.situation()));
+  return goesOn ? row.excerpt : undefined;
 }

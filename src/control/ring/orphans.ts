@@ -10,12 +10,21 @@ export interface ListedInstance {
   readonly ip: string | undefined;
   /** Its last heartbeat, in Unix seconds. */
   readonly heartbeatS: number;
+  /** Whether it has said goodbye, as an ingester does before a restart. */
+  readonly isLeaving: boolean;
+}
+
+/** A pod of the ring, also one that does not run yet. */
+export interface RingPod {
+  readonly name: string;
+  readonly ready?: true;
 }
 
 /** dskit's default heartbeat timeout, in seconds. Heartbeats may be rarer or off, so their age counts only for an instance without a member. */
 const HEARTBEAT_TIMEOUT_S = 60;
-/** An instance keeps its entry while its pod restarts. It is named only if that takes longer than this, in seconds. */
+/** How long a restart may take, and how long the apps may take to forget an instance by themselves, in seconds. */
 export const RESTART_MAX_S = 600;
+
 export const isStale = (
   { heartbeatS }: Pick<ListedInstance, 'heartbeatS'>,
   nowS: number,
@@ -34,11 +43,41 @@ export function withoutMember<Instance extends ListedInstance>(
   return instances.filter((one) => !ids.has(one.id) && !(addresses.has(one.ip) && !(haveNames && isStale(one, nowS))));
 }
 
+/**
+ * What becomes of an instance without a member. `has_pod`: it keeps its entry for that pod, and must not be forgotten. `may_end`: it may come back, or the
+ * app may forget it, within RESTART_MAX_S. `stays`: nothing will end it. `ring` has all instances of its hash ring, and `pods` is empty where they are not known.
+ */
+export function prospectOf(
+  { id, isLeaving }: ListedInstance,
+  ring: { readonly key: string; readonly instances: readonly ListedInstance[] },
+  pods: readonly RingPod[],
+): 'has_pod' | 'may_end' | 'stays' {
+  const names = new Set(pods.map(({ name }) => name));
+  if (names.has(id)) return 'has_pod';
+  const unready = pods.filter(({ ready }) => !ready);
+  // A StatefulSet creates a pod only once those before it are ready. Instances without their pods' names could be those of any pod.
+  const mayComeBack = ring.instances.some((one) => names.has(one.id))
+    ? unready.some(({ name }) => precedes(name, id))
+    : isLeaving || unready.length > 0;
+  // Only ingesters hold data that nobody else has. The apps forget most other instances by themselves, or work around them.
+  return mayComeBack || !isOfIngesters(ring.key) ? 'may_end' : 'stays';
+}
+
+function precedes(pod: string, other: string): boolean {
+  const [[, set, ordinal] = [], [, otherSet, otherOrdinal] = []] = [pod, other].map(
+    (name) => /^(.*)-(\d+)$/.exec(name) ?? [],
+  );
+  return set === otherSet && Number(ordinal) < Number(otherOrdinal);
+}
+
+function isOfIngesters(key: string): boolean {
+  return key.split('/').at(-1) === 'ring' && !key.startsWith('rulers/');
+}
+
 /** The paths at which Cortex, Mimir, Loki, Tempo or Pyroscope may serve the page of the hash ring with this key. */
 export function pagePathsOf(key: string): readonly string[] {
   const name = key.split('/').at(-1) ?? '';
-  if (key.startsWith('rulers/')) return ['/ruler/ring'];
-  if (name === 'ring') return ['/ingester/ring', '/ring'];
+  if (name === 'ring') return isOfIngesters(key) ? ['/ingester/ring', '/ring'] : ['/ruler/ring'];
   if (name === 'alertmanager') return ['/multitenant_alertmanager/ring'];
   return /^[a-z-]+$/.test(name) ? [...new Set([`/${name}/ring`, `/${name.replaceAll('-', '')}/ring`])] : [];
 }

@@ -16,8 +16,8 @@ export interface GatewayState {
   /** For each ring that may really be several, the reason. The keys are escaped. */
   doubts(): ReadonlyMap<string, string>;
   readonly peerText: PeerText;
-  /** Whether the ring with the escaped name `ring` has a pod of that name, be it one that does not run yet. */
-  hasPod(ring: string, name: string): boolean;
+  /** The pods of the ring with this escaped name, on all nodes, also those that do not run yet. */
+  podsOf(ring: string): readonly { readonly name: string; readonly ready?: true }[];
   /** The pod that has the address now, and its rings, escaped. Undefined where none has it, or several. */
   podAt(
     address: string,

@@ -4,8 +4,11 @@ import { BoundedTable } from './bounded.ts';
 import { addressText, type FrameSource, isFromPeer } from './gossip.ts';
 import type { Members } from './members.ts';
 
-/** How long such pings must have gone on, and how long after the last one the member is still named, ms. */
-export const WRONG_ADDRESS_MS = { lasts: 20_000, kept: 60_000 } as const;
+/** How long such pings must have gone on, how long after the last one the member is still named, and how long a member must stay alive to show that it is reached, ms. */
+export const WRONG_ADDRESS_MS = { lasts: 20_000, kept: 60_000, reached: 15_000 } as const;
+
+/** Two pings may each have met a brief suspicion. */
+const PINGS_MIN = 3;
 
 export interface WrongAddress {
   /** Not escaped. */
@@ -22,7 +25,9 @@ export function isHostLocal(address: string): boolean {
 
 export class WrongAddresses {
   readonly #members: Members;
-  readonly #table: BoundedTable<WrongAddress & { readonly firstMs: number; readonly lastMs: number }>;
+  readonly #table: BoundedTable<
+    WrongAddress & { readonly firstMs: number; readonly lastMs: number; readonly pings: number }
+  >;
 
   constructor(members: Members, limit: number) {
     this.#members = members;
@@ -37,15 +42,29 @@ export class WrongAddresses {
     const advertised = addressText(SourceAddr);
     const isUnreachable = isHostLocal(advertised) || member.state === 'suspect' || member.state === 'dead';
     const known = this.#table.get(name);
-    if (advertised === peer.address) this.#table.delete(name);
+    const isReached = !isUnreachable && atMs - member.stateSinceMs >= WRONG_ADDRESS_MS.reached;
+    if (advertised === peer.address || isReached) this.#table.delete(name);
     else if (advertised === member.address && isUnreachable && !isHostLocal(peer.address)) {
       const firstMs = known !== undefined && atMs - known.lastMs <= WRONG_ADDRESS_MS.kept ? known.firstMs : atMs;
-      this.#table.put(name, { name, advertised, sendsFrom: peer.address, firstMs, lastMs: atMs }, false);
+      this.#table.put(
+        name,
+        {
+          name,
+          advertised,
+          sendsFrom: peer.address,
+          firstMs,
+          lastMs: atMs,
+          pings: firstMs === atMs ? 1 : (known?.pings ?? 0) + 1,
+        },
+        false,
+      );
     }
   }
 
   all(nowMs: number): readonly WrongAddress[] {
     this.#table.prune(({ lastMs }) => nowMs - lastMs > WRONG_ADDRESS_MS.kept);
-    return this.#table.values().filter(({ firstMs, lastMs }) => lastMs - firstMs >= WRONG_ADDRESS_MS.lasts);
+    return this.#table
+      .values()
+      .filter(({ firstMs, lastMs, pings }) => pings >= PINGS_MIN && lastMs - firstMs >= WRONG_ADDRESS_MS.lasts);
   }
 }

@@ -14,7 +14,7 @@ import { createOtherRings, type OtherRings } from './other-rings.ts';
 import { doubtOf, nameOf } from './survey.ts';
 
 interface IndexedPod {
-  readonly pod: Pick<Pod, 'namespace' | 'name' | 'addresses' | 'labels' | 'finished'>;
+  readonly pod: Pick<Pod, 'namespace' | 'name' | 'addresses' | 'labels' | 'finished' | 'ready'>;
   /** As in PodPlan. */
   readonly rings: readonly Pick<Membership, 'cluster'>[] | undefined;
 }
@@ -25,7 +25,7 @@ export interface PodIndex {
   /** "10.0.0.3 is default/loki-0 of the ring loki.default", escaped. */
   readonly peerText: PeerText;
   readonly podAt: GatewayState['podAt'];
-  readonly hasPod: GatewayState['hasPod'];
+  readonly podsOf: GatewayState['podsOf'];
   /** Whether a pod of a ring has the address. */
   isPod(address: string): boolean;
   readonly podsOfOtherRings: OtherRings['podsOf'];
@@ -80,8 +80,7 @@ export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
         rings: (only.rings ?? []).map(ringIdOf),
       };
     },
-    hasPod: (ring, name) =>
-      living.some(({ pod, rings }) => pod.name === name && rings?.some((one) => ringIdOf(one) === ring)),
+    podsOf: (ring) => living.flatMap(({ pod, rings = [] }) => (rings.some((one) => ringIdOf(one) === ring) ? pod : [])),
     podsOfOtherRings: otherRings.podsOf,
     history: otherRings,
     isKnown: () => isKnown,

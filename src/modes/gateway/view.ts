@@ -11,7 +11,7 @@ import { nameOf } from './survey.ts';
 interface ViewOptions {
   readonly node: string;
   readonly gateway: Pick<Gateway, 'pods'>;
-  readonly podIndex: Pick<PodIndex, 'isKnown' | 'doubts' | 'peerText' | 'podAt' | 'hasPod'>;
+  readonly podIndex: Pick<PodIndex, 'isKnown' | 'doubts' | 'peerText' | 'podAt' | 'podsOf'>;
   readonly cluster: GatewayState['cluster'];
   /** As `createUnselectedPods` returns it. */
   readonly unselectedAt?: (address: string) => string | undefined;
@@ -46,7 +46,7 @@ export function createGatewayView({
     peerText: (about) =>
       podIndex.peerText(about) ?? (about.unlisted === undefined ? unselectedAt?.(about.peer.address) : undefined),
     podAt: podIndex.podAt,
-    hasPod: podIndex.hasPod,
+    podsOf: podIndex.podsOf,
   };
 }
 

@@ -2,6 +2,7 @@
 
 import type { OddInstance } from '../../control/ring/deviations.ts';
 import type { JudgedMember } from '../../control/ring/members.ts';
+import type { RingPod } from '../../control/ring/orphans.ts';
 import { foreignNameKey, type RingReport } from '../../control/ring/report.ts';
 import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
 import { type PeerText, peerTextOf } from '../../control/telemetry/peer-text.ts';
@@ -21,8 +22,8 @@ export interface RingReading extends RingReport {
   neighbourAt(address: string): string | undefined;
   /** The escaped name of the pod at `address`, if a gateway knows it. */
   podNameAt(address: string): string | undefined;
-  /** Whether a gateway knows a pod of this ring by that name. */
-  hasPod(name: string): boolean;
+  /** The ring's pods, if a gateway knows them. */
+  pods(): readonly RingPod[];
   /** The escaped name of the member at `address`, from its frames with `label` or else from its pod. Null if it is not known. */
   foreignName(address: string, label: string): string | null;
 }
@@ -49,7 +50,7 @@ export function readingOf(report: RingReport, gateway: GatewayState | undefined)
       return namespaces.has(gateway?.podAt(address)?.namespace) ? otherRingAt(address) : undefined;
     },
     podNameAt: (address) => gateway?.podAt(address)?.name,
-    hasPod: (name) => gateway?.hasPod(report.id, name) === true,
+    pods: () => gateway?.podsOf(report.id) ?? [],
     foreignName(address, label) {
       const pod = gateway?.podAt(address);
       return report.foreignNames.get(foreignNameKey(address, label)) ?? (pod?.rings.includes(label) ? pod.name : null);

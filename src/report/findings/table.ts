@@ -163,12 +163,12 @@ const ROWS = {
     verdict: 'unsure',
     alert: alert('UdpBlocked', 'warning'),
     summary:
-      'Datagrams between members do not arrive while connections do, so news spreads only with the next push/pull.',
+      'Datagrams between members do not arrive while connections do, so updates spread only with the next push/pull.',
     remedy: 'Open the gossip port for UDP in both directions, in firewalls, security groups and NetworkPolicies.',
     object: { reason: 'UdpBlocked', effect: 'unready' },
     say: ({ ring, who, port }: InRing<{ who: Names; port: number }>) => ({
       head: `UDP does not arrive in ${ring}`,
-      text: `Pings to ${nameList(who)} are answered only over TCP. News then takes up to a minute, so Alertmanagers notify twice. Open port ${port} for UDP in both directions, in firewalls, security groups and NetworkPolicies.`,
+      text: `Pings to ${nameList(who)} are answered only over TCP. Updates then spread only with the next push/pull, and an app that waits for them, such as Alertmanager, acts twice. Open port ${port} for UDP in both directions, in firewalls, security groups and NetworkPolicies.`,
       short: 'UDP does not arrive',
     }),
   },

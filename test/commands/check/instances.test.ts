@@ -89,6 +89,24 @@ t.test('an ingester that restarts keeps its entry, and is never to be forgotten'
   t.strictSame(await verdicts(t, { pods: a }), ['a.default dead_instance']);
 });
 
+t.test(
+  'a pod that a StatefulSet has yet to create, and an instance that holds no data, have ten minutes',
+  async (t) => {
+    const [ready, replaying] = [ring('a', 1), ring('a', 1, 'a', { name: 'a-1', status: {} })];
+    const pods = [...ready, ...replaying];
+    const verdictWith = async (others: object, key = 'collectors/ring') => {
+      gossip(pods);
+      hashRing(pods, others, key);
+      return (await firstRing(t, pods))?.verdict;
+    };
+    t.equal(await verdictWith({ 'a-2': GONE(599) }), 'well');
+    t.equal(await verdictWith({ 'a-2': GONE(601) }), 'dead_instance');
+    t.equal(await verdictWith({ 'other-2': GONE(61) }), 'dead_instance');
+    t.equal(await verdictWith({ 'other-2': GONE(599) }, 'collectors/distributor'), 'well');
+    t.equal(await verdictWith({ 'other-2': GONE(601) }, 'collectors/distributor'), 'dead_instance');
+  },
+);
+
 t.test('no instance is called dead while the ring is split', async (t) => {
   const a = ring('a', 3);
   gossip([a[0], a[1]]);

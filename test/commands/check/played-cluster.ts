@@ -35,6 +35,8 @@ export function played(object: object, port = 7946): PlayedPod {
   return { object, self: { Name: `${name}-0a1b2c3d`, Addr: addresses[0] ?? '', Port: port }, pages: {} };
 }
 
+export const READY = { conditions: [{ type: 'Ready', status: 'True' }] };
+
 /** The pods of a Helm release of Tempo. Each lists all, and sets the label. */
 export function ring(release: string, size: number, label = release, parts: Parameters<typeof makePod>[3] = {}) {
   const labels = {
@@ -47,7 +49,9 @@ export function ring(release: string, size: number, label = release, parts: Para
     ['http-memberlist', 7946],
     ['http-metrics', 3200],
   ] as const;
-  const pods = Array.from({ length: size }, (_, i) => played(makePod(`${release}-${i}`, labels, ports, parts)));
+  const pods = Array.from({ length: size }, (_, i) =>
+    played(makePod(`${release}-${i}`, labels, ports, { status: READY, ...parts })),
+  );
   for (const pod of pods) pod.pages['3200/status/config'] = configOf(`cluster_label: "${label}"`);
   gossip(pods);
   return pods as [PlayedPod, PlayedPod, PlayedPod, ...PlayedPod[]];
@@ -72,13 +76,13 @@ export const instanceOf = ({ object, self }: PlayedPod, ageS = 0) => ({
 });
 
 /** Gives the pods a hash ring of ingesters with their own instances and the `others`, and its page. Call it after `gossip`. */
-export function hashRing(pods: readonly PlayedPod[], others: object = {}): void {
+export function hashRing(pods: readonly PlayedPod[], others: object = {}, key = 'collectors/ring'): void {
   const ingesters = Object.assign({}, ...pods.map((pod) => instanceOf(pod)), others);
-  const Store = { 'collectors/ring': { CodecID: 'ringDesc' }, partitions: { CodecID: 'partitionRingDesc' } };
+  const Store = { [key]: { CodecID: 'ringDesc' }, partitions: { CodecID: 'partitionRingDesc' } };
   for (const { pages } of pods) {
     const { SortedMembers } = JSON.parse(pages['3200/memberlist'] as string);
     pages['3200/memberlist'] = listOf(SortedMembers, { Now: new Date(NOW_S * 1_000), Store });
-    pages['3200/memberlist?collectors/ring'] = JSON.stringify({ ingesters });
+    pages[`3200/memberlist?${key}`] = JSON.stringify({ ingesters });
     pages['3200/ingester/ring'] = JSON.stringify({ shards: Object.keys(ingesters).map((id) => ({ id })) });
   }
 }

@@ -30,7 +30,7 @@ t.test('members have not met if both fences say that their apps are alone', asyn
     { heardMs: () => undefined },
     { heardMs: () => Number.MAX_SAFE_INTEGER },
   ])
-    t.strictSame(unmetWith(change), [[], []], Object.keys(change)[0]);
+    t.strictSame(unmetWith(change), [[], []], `${Object.keys(change)}`);
 });
 
 t.test('a ring of one that gets a second pod has the full time to meet it', async (t) => {

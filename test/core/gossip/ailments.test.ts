@@ -87,4 +87,8 @@ t.test('an address behind NAT is wrong only while the app takes its member for f
   pings('10.0.0.5', '192.0.2.1');
   t.strictSame(wrong(), ['odd 192.0.2.1']);
   t.strictSame(wrong(WRONG_ADDRESS_MS.kept), []);
+  pings('10.0.0.5', '192.0.2.1');
+  gossip.message(frame(), alive('odd', '192.0.2.1', { Incarnation: 2 }));
+  pings('10.0.0.5', '192.0.2.1');
+  t.strictSame(wrong(), [], 'it has stayed alive');
 });

@@ -22,7 +22,7 @@ const viewOf = (pods: readonly LocalPod[], problem?: string) =>
       isKnown: () => problem === undefined,
       doubts: () => new Map([['a"', 'why']]),
       podAt: () => undefined,
-      hasPod: () => false,
+      podsOf: () => [],
       peerText: () => undefined,
     },
     cluster: () => ({ why: '' }),

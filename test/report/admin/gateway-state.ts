@@ -12,7 +12,7 @@ export const gatewayState = (change: Partial<GatewayState> = {}): GatewayState =
   cluster: () => ({ why: 'the chart has not installed this gateway', isStandalone: true }),
   doubts: () => new Map(),
   podAt: () => undefined,
-  hasPod: () => false,
+  podsOf: () => [],
   peerText: () => undefined,
   ...change,
 });
