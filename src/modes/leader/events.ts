@@ -36,11 +36,11 @@ export function eventsOf(before: RingStatus | undefined, after: RingStatus): rea
   // Under an earlier release or CRD it is not known which of the others are new.
   const known = before?.allFindings ?? (before?.ring === undefined ? [] : allFindings);
   for (const { code, text } of allFindings) {
-    const { reason, effect } = rowOf({ code }).object ?? {};
+    const { reason, effect, hasEvent } = rowOf({ code }).object ?? {};
     const isKnown = keptIn(after).includes(text)
       ? keptIn(before).includes(text)
       : known.some((one) => one.code === code);
-    if (reason !== undefined && (effect === undefined || code === 'protection_reduced') && !isKnown)
+    if (reason !== undefined && (effect === undefined || hasEvent) && !isKnown)
       events.push({ type: 'Warning', reason, message: text });
   }
   if (step !== undefined && step.to !== before?.step?.to) {

@@ -42,8 +42,8 @@ export interface FindingRow {
   readonly remedy?: string;
   /** Capitals that stand before the sentence. */
   readonly title?: string;
-  /** Its reason in the conditions and Events of a GossipRing. With `effect`, it makes Ready False; `stalled` also makes Stalled True. */
-  readonly object?: { readonly reason: string; readonly effect?: 'unready' | 'stalled' };
+  /** Its reason in the conditions and Events of a GossipRing. With `effect`, it makes Ready False; `stalled` also makes Stalled True. Such a finding has an Event only with `hasEvent`. */
+  readonly object?: { readonly reason: string; readonly effect?: 'unready' | 'stalled'; readonly hasEvent?: true };
   /** The overview has a place of its own for it, so it is not among a ring's problems and notes. */
   readonly hasOwnPlace?: true;
   /** Its cause is logged at the moment when it happens, so the log of findings leaves it out. */

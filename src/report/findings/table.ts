@@ -141,7 +141,7 @@ const ROWS = {
     alert: alert('DeadInstance', 'warning'),
     summary: "An instance in dskit's hash rings has no member and no heartbeat, and can block writes and rollouts.",
     remedy: "Bring its pod back, or forget it by the app's own request, which `ringfence check` prints.",
-    object: { reason: 'DeadInstance', effect: 'unready' },
+    object: { reason: 'DeadInstance', effect: 'unready', hasEvent: true },
     say: ({
       ring,
       who,
@@ -165,7 +165,7 @@ const ROWS = {
     summary:
       'Datagrams between members do not arrive while connections do, so updates spread only with the next push/pull.',
     remedy: 'Open the gossip port for UDP in both directions, in firewalls, security groups and NetworkPolicies.',
-    object: { reason: 'UdpBlocked', effect: 'unready' },
+    object: { reason: 'UdpBlocked', effect: 'unready', hasEvent: true },
     say: ({ ring, who, port }: InRing<{ who: Names; port: number }>) => ({
       head: `UDP does not arrive in ${ring}`,
       text: `Pings to ${nameList(who)} are answered only over TCP. Updates then spread only with the next push/pull, and an app that waits for them, such as Alertmanager, acts twice. Open port ${port} for UDP in both directions, in firewalls, security groups and NetworkPolicies.`,
@@ -442,7 +442,7 @@ const ROWS = {
     alert: alert('ProtectionReduced', 'warning'),
     summary: '`auto` took the ring back to accept, because a member without a fence was cut off.',
     remedy: 'Give every member a fence. The ring then advances again by itself.',
-    object: { reason: 'ProtectionReduced', effect: 'unready' },
+    object: { reason: 'ProtectionReduced', effect: 'unready', hasEvent: true },
     say: (members: string, remedy: string) =>
       `Protection is reduced: auto took the ring back to accept, so that ${members} can take part without a fence. Until enforce, a foreigner without a label gets in at an admitted address. ${remedy}`,
   },

@@ -1,0 +1,82 @@
+/** The findings about a ring's own health, from gossip to the headline and the object. test/interop/health.test.ts has real members. */
+import t from 'tap';
+import { eventsOf } from '../../../src/modes/leader/events.ts';
+import { changed, type StateChange } from '../../control/fence/state-kit.ts';
+import { alive, appFrame, dead, frame, ping, START_MS } from '../../core/gossip/frames.ts';
+import { BASE, ringPair } from '../../core/gossip/merged-ring.ts';
+import { matches } from '../../matches.ts';
+import { gatewayState } from '../admin/gateway-state.ts';
+import { processOf } from '../admin/helpers.ts';
+import { fedFence } from '../admin/overview/fed-fence.ts';
+import { overNodes, overviewAt, UNFENCED } from './scenes.ts';
+
+/** A ring whose member has died, and whose gossip has named its instance every 10 s since. */
+function afterDeath(seconds: number, id = 'prod-7', isStillNamed = true) {
+  const fence = fedFence();
+  const name = (one: string, address: string, beatMs: number) =>
+    fence.inspection.gossip?.kv({ ...BASE, atMs: fence.context.now() }, ringPair(one, address, beatMs));
+  fence.hear(alive(id, '10.0.0.7'));
+  name(id, '10.0.0.7', START_MS);
+  fence.hear(dead(id));
+  for (let s = 0; s < seconds; s += 10) {
+    fence.pass(10_000);
+    name('prod-0', '10.0.0.0', fence.context.now());
+    if (isStillNamed) name(id, '10.0.0.7', START_MS);
+  }
+  return fence;
+}
+
+async function codesOf(fence: Parameters<typeof changed>[0], change: StateChange = {}, pods?: object[]) {
+  const gateway = pods && gatewayState({ podsOf: () => pods as { name: string }[] });
+  const { rings } = await overviewAt({ ...processOf(changed(fence, change)), ...(gateway && { gateway }) });
+  return rings[0]?.findings?.map(({ code }) => code) ?? [];
+}
+const isDead = async (...given: Parameters<typeof codesOf>) => (await codesOf(...given)).includes('dead_instance');
+
+t.test('a dead instance is named after a minute, and makes the ring unready', async (t) => {
+  t.equal(await isDead(afterDeath(60)), false);
+  const [before, { object }] = [await overNodes([afterDeath(0)]), await overNodes([afterDeath(70, "prod'7 $x")])];
+  matches(t, object, { verdict: 'DeadInstance', findings: { text: /"curl -d forget=prod%277%20%24x http:/ } });
+  matches(t, object.conditions[0], { type: 'Ready', status: 'False', reason: 'DeadInstance' });
+  matches(t, eventsOf(before.object, object), [{ type: 'Warning', reason: 'DeadInstance' }]);
+});
+
+t.test('an instance that may be alive, come back or have left is not called dead', async (t) => {
+  const fence = afterDeath(70);
+  const peer = { name: 'prod-0', ready: true };
+  t.equal(await isDead(fence, {}, [peer]), true);
+  t.equal(await isDead(afterDeath(900), {}, [peer, { name: 'prod-7' }]), false, 'its pod exists');
+  t.equal(await isDead(fence, {}, [peer, { name: 'prod-6' }]), false, 'its pod waits for the one before it');
+  t.equal(await isDead(afterDeath(600), {}, [peer, { name: 'prod-6' }]), true);
+  t.equal(await isDead(afterDeath(70, 'prod-7', false)), false, 'no gossip has named it since');
+  const missing = (address: string, isApart: boolean) => ({ missing: () => [{ name: 'x', address, isApart }] });
+  t.equal(await isDead(fence, { adoption: missing('10.0.0.7', false) }), false, 'its address is listed');
+  t.equal(await isDead(fence, { adoption: missing('10.0.0.9', true) }), false, 'the ring is split');
+  t.equal(await isDead(fence, { adoption: { cutOffs: () => [UNFENCED] } }), false, 'a member is cut off');
+});
+
+t.test('an app behind NAT blames its own address only if no ack reaches it', async (t) => {
+  const withoutAcksOf = (...addresses: string[]) => {
+    const fence = fedFence();
+    for (let i = 0; i < 4; i++) {
+      for (const address of addresses) {
+        const stream = { atMs: fence.context.now(), kind: 'stream', peer: { address, port: 7946 } } as const;
+        fence.inspection.gossip?.message(appFrame(stream), ping('', 'prod-0'));
+        fence.inspection.gossip?.frame(frame(stream), undefined);
+      }
+      fence.pass(10_000);
+    }
+    return fence;
+  };
+  const behindNat = { adoption: { own: { has: () => false, port: 7946 } } };
+  t.equal((await codesOf(withoutAcksOf(), behindNat))[0], 'isolated');
+  t.equal((await codesOf(withoutAcksOf('10.0.0.1'), behindNat))[0], 'udp_blocked');
+  t.equal((await codesOf(withoutAcksOf('10.0.0.1', '10.0.0.2'), behindNat))[0], 'wrong_address');
+  t.equal((await codesOf(withoutAcksOf('10.0.0.1', '10.0.0.2')))[0], 'udp_blocked');
+});
+
+t.test('a healthy ring is no better protected than at its lowest fence', async (t) => {
+  const fences = [fedFence(), fedFence({ stage: 'label', app: 1 })];
+  for (const fence of fences) fence.pass(60_000);
+  t.equal((await overNodes(fences)).object.findings?.head, 'tempo.prod is healthy, and partly protected');
+});
