@@ -82,7 +82,7 @@ t.test('three Alertmanagers have no peers', { skip }, async (t) => {
   const gateway = await startGateway(lab.addHost('node'), dist, { stage: 'observe', ports: [ALERTMANAGER_PORT] });
   await gateway.setPods(hosts.map((host) => ({ host, name: host.name, release: 'alerts' })));
   const apps = await Promise.all(hosts.map((host) => startAlertmanager(lab, host, 'ipv4', [])));
-  matches(t, await headline(t, gateway, 'never_met'), /have not found each other.*pod-0 .*--cluster\.peer/);
+  matches(t, await headline(t, gateway, 'never_met'), /have not found each other.*pod-\d .*--cluster\.peer/);
   const peers = apps.map(({ endpoint }) => endpoint);
   for (const { host, process } of apps) await process.kill().then(() => startAlertmanager(lab, host, 'ipv4', peers));
   await headline(t, gateway, HEALTHY);
@@ -119,12 +119,13 @@ t.test('the fenced port carries HTTP/2', { skip }, async (t) => {
   const { lab, hosts, sidecar } = stand(t, 'ill-port', 2);
   const [a, b] = hosts;
   const [dialling, dialled] = (await Promise.all(hosts.map((host) => sidecar(host, 7946)))) as [Fence, Fence];
-  const server = b.spawn('node', ['-e', `http2.createServer((_, r) => r.end()).listen(7946, () => console.log('up'))`]);
-  await server.waitFor(/^up$/);
+  const serve = `http2.createServer((_, response) => response.end()).listen(7946, () => console.log('up'))`;
+  const servers = hosts.map((host) => host.spawn('node', ['-e', serve]));
+  await Promise.all(servers.map((server) => server.waitFor(/^up$/)));
   t.ok((await a.run('curl', ['-sS', '--noproxy', '*', '--http2-prior-knowledge', `http://${b.ipv4}:7946/`])).ok);
   matches(t, await headline(t, dialling, 'not_gossip'), /no memberlist gossip.*HTTP\/2/);
   t.not(((await dialled.get('/api/v1/overview')) as Overview).verdict.code, 'not_gossip', 'anybody can knock');
-  await server.kill();
+  await Promise.all(servers.map((server) => server.kill()));
   await startAgent(lab, a, 'ipv4');
   await startAgent(lab, b, 'ipv4', { retry_join: [a.ipv4] });
   await headline(t, dialling, HEALTHY);
