@@ -49,12 +49,13 @@ export async function connect(target: Target): Promise<Connection> {
 
 /** Without a kubeconfig kubectl tries localhost:8080, and logs five lines about that. In a pod it needs none. */
 async function needKubeconfig({ kubeconfig }: Target): Promise<void> {
-  const names = ['config', 'view', '--output=jsonpath=clusters:{.clusters[*].name}'];
+  // kubectl writes the parts one by one, so the colon is its first output only if there is no name.
+  const names = ['config', 'view', '--output=jsonpath={.clusters[*].name}:'];
   const listed = await firstOutput(
     kubectl([...flagsFor('kubectl', { kubeconfig }), ...names], 'pipe'),
     'read the kubeconfig',
   );
-  if (listed.trim() !== 'clusters:' || settingsInPod(process.env) !== undefined) return;
+  if (listed.trim() !== ':' || settingsInPod(process.env) !== undefined) return;
   const why = 'there is no kubeconfig that names a cluster. Give one with --kubeconfig FILE, or in KUBECONFIG';
   throw new CliError(EXIT.failure, [`ringfence: check: ${why}`]);
 }

@@ -10,7 +10,7 @@ import { eventually, ringfence, start } from './fence-process.ts';
 const KUBECTL = `#!/bin/sh
 echo "$*" >>"$FOLDER/calls"
 case "$*" in
-  *--kubeconfig\\ empty\\ config\\ view*) printf clusters: ;;
+  *--kubeconfig\\ empty\\ config\\ view*) printf : ;;
   --context\\ wrong*) echo 'error: context "wrong" does not exist' >&2; exit 1 ;;
   *current-context) echo prod ;;
   *proxy*)
