@@ -51,11 +51,12 @@ export function readHashRing(text: string): readonly ListedInstance[] | undefine
   if (typeof value !== 'object' || 'SortedMembers' in fieldsOf(value)) return undefined;
   const instances: ListedInstance[] = [];
   for (const [id, instance] of Object.entries(fieldsOf(fieldsOf(value)['ingesters']))) {
-    // Go leaves out the fields that are zero.
-    const { addr = '', timestamp = 0, state = 0 } = fieldsOf(instance);
-    if (typeof addr !== 'string' || typeof timestamp !== 'number' || typeof state !== 'number') return undefined;
-    if (INSTANCE_STATES[state] !== 'LEFT')
-      instances.push({ id, ip: hostOf(addr), heartbeatS: timestamp, isLeaving: INSTANCE_STATES[state] === 'LEAVING' });
+    // Go leaves out the fields that are zero. A state is written as its name or as its number, by the release.
+    const { addr = '', timestamp = 0, state: written = 0 } = fieldsOf(instance);
+    if (typeof addr !== 'string' || typeof timestamp !== 'number') return undefined;
+    const state = typeof written === 'number' ? INSTANCE_STATES[written] : written;
+    if (state !== 'LEFT')
+      instances.push({ id, ip: hostOf(addr), heartbeatS: timestamp, isLeaving: state === 'LEAVING' });
   }
   return instances;
 }

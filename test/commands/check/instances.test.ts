@@ -15,7 +15,7 @@ async function firstRing(t: Test, pods: readonly PlayedPod[]) {
 
 t.test('a healthy hash ring is read at one member, however old its heartbeats are', async (t) => {
   const a = ring('a', 3);
-  hashRing(a, { ...instanceOf(a[1], 86_400), 'a-7': GONE(900, { state: 4 }) });
+  hashRing(a, { ...instanceOf(a[1], 86_400), 'a-7': GONE(900, { state: 4 }), 'a-8': GONE(900, { state: 'LEFT' }) });
   const { report, asked } = await start(t, { pods: a });
   matches(t, (await report).rings, [{ verdict: 'well' }]);
   matches(
@@ -136,7 +136,7 @@ t.test('a hash ring that cannot be read leaves the ring unknown, unless another 
   for (const [page, why] of [
     ['<html>', /answers in HTML/],
     [listOf([]), /is not a hash ring/],
-    ['{"ingesters":{"a-0":{"state":"ACTIVE"}}}', /is not a hash ring/],
+    ['{"ingesters":{"a-0":{"timestamp":"2026-01-01"}}}', /is not a hash ring/],
     [401, /demands a login/],
   ] as const) {
     hashRing(a);
