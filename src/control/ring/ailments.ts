@@ -19,9 +19,9 @@ export interface Orphan extends ListedInstance {
 /** Gossip that names an instance this long after its member's end, in ms, would have brought the news if the instance had left too. */
 const NEWS_MS = 15_000;
 
-export function orphansOf({ inspection: { gossip }, adoption }: FenceState): Orphan[] {
+export function orphansOf({ inspection: { gossip }, adoption, context }: FenceState): Orphan[] {
   const situation = adoption.evidence.situation();
-  const { nowMs } = situation;
+  const nowMs = context.now();
   const instances = gossip?.instances(nowMs).instances.filter(({ state }) => state !== 'LEFT') ?? [];
   const isOverdue = ({ latestTimestamp }: (typeof instances)[number]) =>
     isStale({ heartbeatS: latestTimestamp }, nowMs / 1_000);
