@@ -139,7 +139,7 @@ t.test('ringfence check', { skip }, async (t) => {
     t.comment((await check(cluster)).output);
     const { text, commands = [] } = (await ringOf())?.findings[0] ?? {};
     matches(t, [text, commands.length], [/healthy-1 at /, 1]);
-    await cluster.run('sh', '-ec', commands.join('\n'));
+    t.equal(await cluster.run('sh', '-ec', commands.join('\n')), 'forgotten\n');
     await untilVerdict('well');
   });
 

@@ -48,6 +48,9 @@ export interface InstanceFacts extends HashRings {
 /** The commands that one finding prints. */
 const COMMANDS_MAX = 20;
 
+/** The app confirms the request with a redirect, which kubectl prints as an error. Real errors pass. */
+const SAY_FORGOTTEN = "2>&1 | sed 's/.*status code 302.*/forgotten/'";
+
 type Placed = ListedInstance & { readonly ring: HashRing };
 
 export function judgeInstances(facts: InstanceFacts): { findings: readonly Finding[]; owners: readonly string[] } {
@@ -102,7 +105,7 @@ function deadFinding(dead: readonly Placed[], facts: InstanceFacts): Finding {
 function withForgetting(finding: Finding, instances: readonly Placed[], { kubectl }: InstanceFacts): Finding {
   const commands = instances.slice(0, COMMANDS_MAX).flatMap(({ id, ring: { page } }) => {
     if (page === undefined) return [];
-    return `${kubectl} create --raw ${shellWord(`${page}?forget=${percentEncoded(id)}`)} -f /dev/null >/dev/null`;
+    return `${kubectl} create --raw ${shellWord(`${page}?forget=${percentEncoded(id)}`)} -f /dev/null ${SAY_FORGOTTEN}`;
   });
   const lead = commands.length === instances.length ? 'To forget' : `To forget ${commands.length} of them`;
   const how = commands.length > 0 ? `${lead}, run:` : "The app's ring page has a button Forget for each instance.";

@@ -7,7 +7,7 @@ import { check, findings, start, verdicts } from './run-check.ts';
 
 const GONE = (ageS: number, more: object = {}) => ({ addr: '10.9.9.9:9095', timestamp: NOW_S - ageS, ...more });
 const forget = (id: string) =>
-  `kubectl create --raw '/api/v1/namespaces/default/pods/a-0:3200/proxy/ingester/ring?forget=${id}' -f /dev/null >/dev/null`;
+  `kubectl create --raw '/api/v1/namespaces/default/pods/a-0:3200/proxy/ingester/ring?forget=${id}' -f /dev/null 2>&1 | sed 's/.*status code 302.*/forgotten/'`;
 
 async function firstRing(t: Test, pods: readonly PlayedPod[]) {
   return (await check(t, { pods })).rings[0];
