@@ -13,7 +13,7 @@ import { allAlive, startAgent, startRing } from './serf-agents.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap', 'serf', 'go']);
 const BOUND_MS = 180_000;
-t.jobs = 5;
+t.jobs = 6;
 
 function stand(t: Test, name: string) {
   const [lab, dist] = [createLab({ name }), copyDist()];
@@ -43,8 +43,9 @@ async function verdictOf(t: Test, fence: Pick<Fence, 'get'>, isCutOff = true): P
   }
 }
 
-t.test('a dskit pod has no fence, and a foreigner knocks from a listed address', { skip }, async (t) => {
-  const { lab, dist, hosts } = stand(t, 'cut-pod');
+/** The apps set `label`, and `stage` is the remedy. */
+async function podWithoutFence(t: Test, label: string, stage: string) {
+  const { lab, dist, hosts } = stand(t, `cut-pod${label}`);
   const [a, b, c] = hosts;
   const foreign = lab.addHost('foreign');
   const gateway = await startGateway(lab.addHost('node'), dist, { stage: 'enforce' });
@@ -53,22 +54,29 @@ t.test('a dskit pod has no fence, and a foreigner knocks from a listed address',
   const fences = async () => ((await gateway.get('/api/v1/status')) as { fences: { name: string }[] }).fences;
   await eventually('two fences', BOUND_MS, async () => ((await fences()).length === 2 ? undefined : 'fewer'));
   const apps = await Promise.all(
-    [...hosts, foreign].map((host) => startKv(lab, host, { family: 'ipv4', label: '', skipCheck: false })),
+    [...hosts, foreign].map((host) => startKv(lab, host, { family: 'ipv4', label, skipCheck: false })),
   );
+  // This gateway has no leader to tell it of other apps' labels, so each app must show its own by a join.
+  if (label !== '') await apps[0]?.command(`join ${b.ipv4}:7946`);
   for (const app of apps.slice(1)) await app.command(`join ${a.ipv4}:7946`);
   matches(
     t,
     await verdictOf(t, gateway),
-    /^Ringfence keeps c \([\d.]+\) from the ring.* no fence.*"ringfence stage accept /,
+    RegExp(`^Ringfence keeps c \\([\\d.]+\\) from the ring.* no fence.*"ringfence stage ${stage} `),
   );
-  for (const { name } of await fences())
-    await gateway.post('/api/v1/stage', { fence: name, stage: 'accept', force: true });
+  for (const { name } of await fences()) await gateway.post('/api/v1/stage', { fence: name, stage, force: true });
   await eventually('the join is made up for', BOUND_MS, async () => {
     const views = await Promise.all(apps.map(async (app) => (await app.members()).toSorted().join('')));
     return views.join() === 'abc,abc,abc,foreign' ? undefined : views.join();
   });
   await verdictOf(t, gateway, false);
-});
+}
+
+t.test('a dskit pod has no fence, and a foreigner knocks from a listed address', { skip }, (t) =>
+  podWithoutFence(t, '', 'accept'),
+);
+
+t.test('the same happens to apps whose label the fences replace', { skip }, (t) => podWithoutFence(t, 'x', 'observe'));
 
 t.test('a sidecar restarts two stages below the others', { skip }, async (t) => {
   const { lab, hosts, sidecar } = stand(t, 'cut-stage');

@@ -9,6 +9,7 @@ import type { Endpoint, FenceContext } from '../../proxy/contract.ts';
 import type { MemberStreamOptions } from '../probe/member-stream.ts';
 import { sealOf } from '../probe/ping.ts';
 import type { PushPullOptions } from '../probe/push-pull.ts';
+import type { FenceAdoption } from './adoption.ts';
 import { appAddressesFor } from './own-addresses.ts';
 import type { FenceParts } from './parts.ts';
 
@@ -36,6 +37,25 @@ export async function sendToApp<Answer>(
     if (answer !== undefined) return answer;
   }
   return undefined;
+}
+
+/** How to speak to another member as the app's gossip does at the present stage. At `observe` the fence does not replace the app's label. */
+export function wireConnection(
+  fence: FenceParts,
+  { machine, identity }: Pick<FenceAdoption, 'machine' | 'identity'>,
+  transport: Contact['transport'],
+): PushPullOptions {
+  return machine.stage() === 'observe' && fence.labelModes.appLabel !== undefined
+    ? bareConnection(fence, transport)
+    : peerConnection(fence, transport, identity.labelMode());
+}
+
+/** How to speak to another member as the app would without a fence. */
+export function bareConnection(fence: FenceParts, transport: Contact['transport']): PushPullOptions {
+  const { sends, appLabel = fence.context.label } = fence.labelModes;
+  const label = sends === 'own' ? appLabel : new Uint8Array(0);
+  const { seal, ...how } = peerConnection(fence, transport, sends);
+  return { ...how, label, seal: seal && { ...seal, aad: label } };
 }
 
 /** How to speak to another member as the app's gossip does when it leaves the fence in `labelMode`. */

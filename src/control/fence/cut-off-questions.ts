@@ -11,12 +11,11 @@ import { type AnsweredFence, isOfRing } from '../probe/fleet.ts';
 import { pingAs } from '../probe/ping.ts';
 import { type PushPullOptions, pushPull } from '../probe/push-pull.ts';
 import type { FenceAdoption } from './adoption.ts';
-import { peerConnection } from './app-connection.ts';
+import { bareConnection, peerConnection, wireConnection } from './app-connection.ts';
 import type { FenceParts } from './parts.ts';
 
 /** How long a ping's answer may take, ms. */
 const REPLY_MS = 2_000;
-const NO_LABEL = new Uint8Array(0);
 
 export async function examine(
   fence: FenceParts,
@@ -52,15 +51,13 @@ export async function examine(
     if (how.clock.now() - startMs >= 0.9 * REPLY_MS) return 'hangs';
     return result.because === 'absent' ? 'absent' : 'rebuffs';
   };
-  const fenced = peerConnection(fence, transport, labelMode);
-  const reply = await replyTo(fenced);
+  const reply = await replyTo(wireConnection(fence, adoption, transport));
   // Unlabelled gossip from behind a fence of ours has gone past that fence, as it does where a mesh takes the port.
   const isKnown = isOurs && !(reply === 'rebuffs' && refusal?.reason === 'label_missing');
   if (isKnown || reply === 'absent' || reply === 'hangs' || (reply === 'answers' && !isAccused))
     return { ...ofFence, reply };
 
-  const label = sends === 'own' ? (appLabel ?? fenced.label) : NO_LABEL;
-  const bare = { ...fenced, label, labelMode: sends, seal: fenced.seal && { ...fenced.seal, aad: label } };
+  const bare = bareConnection(fence, transport);
   if ((changesLabel ? await replyTo(bare) : reply) !== 'answers') {
     const labelled = labelMode === 'own' ? reply : await replyTo(peerConnection(fence, transport, 'own'));
     return { ...ofFence, reply, takesLabel: labelled === 'answers' && !fence.config.isLabelShared };

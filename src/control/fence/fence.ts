@@ -139,7 +139,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     const before = env.stateFile?.ringOf(config.name, config.label) ?? NO_RING;
     const adoption = composeAdoption(this, before);
     const cutOffs = () => this.#cutOffs.all();
-    this.#repairs = composeRepairs(this, adoption, cutOffs);
+    this.#repairs = composeRepairs(this, adoption, () => this.#cutOffs);
     this.#cutOffs = composeCutOffWatch(this, adoption, this.#repairs.vetoed);
     this.#tellHold = keepHoldCurrent(this, adoption.evidence, before);
     this.#kernelPath = new KernelPath(this, adoption);

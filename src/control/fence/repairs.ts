@@ -9,7 +9,7 @@ import { STAGE_INDEX } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
 import { standingsOf } from '../adoption/readiness/standing.ts';
-import type { CutOff } from '../identity/cut-off.ts';
+import type { CutOffWatch } from '../identity/cut-off.ts';
 import { createForeignRemoval } from '../identity/foreign-removal.ts';
 import type { JoinFacts } from '../identity/join-veto.ts';
 import { createLateJoins, type LateJoins } from '../identity/late-joins.ts';
@@ -18,7 +18,7 @@ import { type AnsweredFence, isOfRing } from '../probe/fleet.ts';
 import { type PushPullAnswer, pushPull } from '../probe/push-pull.ts';
 import { shareAnswers } from '../probe/shared-answers.ts';
 import type { FenceAdoption } from './adoption.ts';
-import { peerConnection } from './app-connection.ts';
+import { wireConnection } from './app-connection.ts';
 import type { FenceParts } from './parts.ts';
 
 export interface Repairs extends LateJoins {
@@ -39,7 +39,7 @@ const NO_REPAIRS: Repairs = {
 };
 
 /** Does nothing in listen mode, where the app has no seconds without its fence, and while inspection is off. */
-export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, cutOffs: () => readonly CutOff[]): Repairs {
+export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch: () => CutOffWatch): Repairs {
   const { context } = fence;
   const { clock } = fence.env;
   const { gossip } = fence.inspection;
@@ -48,9 +48,10 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, cutOf
   const [{ port }, { openJoins }] = [own, gossip];
   const toApp: Send = (contact, rows) => fence.app.tell(contact, rows, rows.length === 0);
   const toPeer: Send = ({ address, transport }, rows) => {
-    const how = peerConnection(fence, transport, identity.labelMode());
+    const how = wireConnection(fence, adoption, transport);
     return pushPull({ ...how, readsInstances: rows.length === 0 }, { address, port }, rows);
   };
+  const cutOffs = () => watch().all();
   const lostJoins = () => cutOffs().filter(({ cause }) => cause.code === 'join_lost');
   const factsWith = (admits: (address: string) => boolean): JoinFacts => {
     const listed = new Set(admission.listed());
@@ -74,7 +75,10 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, cutOf
     isLocal: own.has,
     clock,
     joins: {
-      close: (address) => openJoins.close(address),
+      close(address) {
+        openJoins.close(address);
+        watch().noteJoined(address);
+      },
       all(nowMs) {
         // A member may be cut off for days. One that lost its fence was in the ring already, and never joins again by itself.
         for (const { address, isProven } of cutOffs())

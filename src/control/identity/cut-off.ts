@@ -98,6 +98,11 @@ export class CutOffWatch {
     return [...this.#troubles.values()].flatMap(({ cutOff }) => cutOff ?? []);
   }
 
+  /** The app and the member at the address list each other. That ends a lost join also where the fence cannot read their gossip. */
+  noteJoined(address: string): void {
+    if (this.#troubles.get(address)?.cutOff?.cause.code === 'join_lost') this.#troubles.delete(address);
+  }
+
   /** Call it every few seconds. Resolves when the examinations that it started have ended. */
   async look(): Promise<void> {
     const [nowMs, sight] = [this.#options.clock.now(), this.#options.sight()];
