@@ -2,6 +2,7 @@
  * The incident that fences are for: a member of ours dies, its address goes to a member of another ring, and ours, who remember it, still dial it.
  * Our side is fenced, the other is not. Or the address goes to a new member of our own, which DNS does not list yet.
  */
+import { loadavg } from 'node:os';
 import type { Test } from 'tap';
 import type { Stage } from '../../src/core/policy/stage.ts';
 import { PRESENCE_VALID_MS } from '../../src/proxy/pending-frames.ts';
@@ -75,9 +76,13 @@ export async function startOurs(
     const peer = await (transport === 'dskit'
       ? startKv(lab, host, how)
       : startMember(lab, host, { version: 'v0.6.0', fast: true, ...how }));
-    for (const { endpoint } of seeds) {
-      const { ok, error } = await peer.command(`join ${endpoint}`);
-      if (!ok) throw new Error(`${peer.name} cannot join ${endpoint}: ${error}`);
+    for (const seed of seeds) {
+      const { ok, error } = await peer.command(`join ${seed.endpoint}`);
+      if (ok) continue;
+      if (!/i\/o timeout/.test(`${error}`)) throw new Error(`${peer.name} cannot join ${seed.endpoint}: ${error}`);
+      // dskit waits two seconds for the answer, which a busy machine may miss. The member must get in all the same, without a second join.
+      t.comment(`NOTE: the join of ${peer.name} was answered too late, at a load of ${loadavg()[0]}`);
+      await holdEach([peer, seed]);
     }
     if (transport === 'dskit') await peer.command(`cas ${RING_KEY} ${peer.name}`);
     return peer;
