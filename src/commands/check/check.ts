@@ -15,7 +15,7 @@ import { listNamespaces } from '../../inputs/kubernetes/namespace-watch.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { listPods, listPodsAt, searchPods } from '../../inputs/kubernetes/pod-watch.ts';
 import { listAll } from '../../inputs/kubernetes/watch.ts';
-import { APP_LABEL } from '../../modes/gateway/known-apps.ts';
+import { knownAppOf } from '../../modes/gateway/known-apps.ts';
 import { listMembers } from '../../modes/gateway/member-watch.ts';
 import { GATEWAY_PODS } from '../../modes/gateway/other-gateways.ts';
 import { type PendingGateway, pendingGateways } from '../../modes/gateway/pending-gateways.ts';
@@ -105,8 +105,8 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
     ? await optional('ClusterRoleBindings, which tell of deleted gateways,', listAll(api, [INSTALLATIONS]))
     : [];
   const installation = installations?.[0];
-  // Grafana shows no member list, and mostly runs without gossip. Its pods are named as strays, so that they leave no cluster unknown for good.
-  const readable = gateway.selector === undefined ? pods.filter(({ labels }) => labels[APP_LABEL] !== 'grafana') : pods;
+  // The pods of an app that may not gossip at all are named as strays, so that they leave no cluster unknown for good.
+  const readable = gateway.selector === undefined ? pods.filter((pod) => !knownAppOf(pod)?.mayNotGossip) : pods;
   const { rings, others } = surveyPods(withNamespaces(readable, namespaces), gateway);
 
   const searching = within(clock, SEARCH_MAX_MS, (deadline) =>
@@ -193,8 +193,9 @@ async function readPages(
   const lists = new Map<string, readonly ListedMember[]>();
   const shared = (members: readonly ListedMember[]) => {
     const key = createHash('sha256').update(JSON.stringify(members)).digest('base64');
-    lists.set(key, lists.get(key) ?? members);
-    return lists.get(key) ?? members;
+    const list = lists.get(key) ?? members;
+    lists.set(key, list);
+    return list;
   };
   let read = 0;
   onProgress(read, pods.size);

@@ -19,6 +19,8 @@ export interface KnownApp extends Pick<GatewayFile, 'ports' | 'cluster'> {
   readonly name?: string;
   /** The other labels of its members. It demands every label that `cluster` is made of. */
   readonly selector: string;
+  /** The app mostly runs without gossip, and neither its pod nor a page shows whether it does. */
+  readonly mayNotGossip?: true;
 }
 
 /** It has the app's name in it, so that two apps of one release are two rings, and neither takes the name of a ring with MEMBER_LABEL. */
@@ -52,7 +54,7 @@ export const KNOWN_APPS: readonly KnownApp[] = [
     cluster: `alertmanager.{${RELEASE_LABEL}}.{namespace}`,
   },
   // Grafana's alerting. Its chart always lists the port, and Grafana opens it only if it has ha_peers.
-  { name: 'grafana', selector: RELEASE_LABEL, ports: ['gossip-*'], cluster: OF_RELEASE },
+  { name: 'grafana', selector: RELEASE_LABEL, ports: ['gossip-*'], cluster: OF_RELEASE, mayNotGossip: true },
   // Its chart lists no gossip port, has no label for the release, and allows one release in a namespace.
   { name: 'weaviate', selector: 'app=weaviate', ports: [7000], cluster: 'weaviate.{namespace}' },
   // Only the ring of the datacenter. The one between datacenters has members in other clusters.
