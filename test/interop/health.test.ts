@@ -1,5 +1,6 @@
 /** Real members have the troubles that rings have without fences too. Each is named at observe, and its cure ends it. The scenes mostly wait, so they run side by side. */
 import t, { type Test } from 'tap';
+import { ALONE_AFTER_MS } from '../../src/control/identity/lone-app.ts';
 import type { Overview } from '../../src/report/admin/overview/model.ts';
 import { copyDist } from '../lab/dist.ts';
 import { type Fence, fetchIn, startFence } from '../lab/fence.ts';
@@ -9,13 +10,14 @@ import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 import { matches } from '../matches.ts';
 import { ALERTMANAGER_PORT, startAlertmanager } from './alertmanagers.ts';
 import { buildDskitPod } from './build.ts';
+import { startMember } from './members.ts';
 import { eventually } from './peers.ts';
 import { allAlive, startAgent } from './serf-agents.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap', 'serf', 'prometheus-alertmanager', 'go']);
 const BOUND_MS = 240_000;
 const HEALTHY = 'isolated';
-t.jobs = 5;
+t.jobs = 6;
 
 function stand(t: Test, name: string, size: number) {
   const [lab, dist] = [createLab({ name }), copyDist()];
@@ -86,6 +88,17 @@ t.test('three Alertmanagers have no peers', { skip }, async (t) => {
   const peers = apps.map(({ endpoint }) => endpoint);
   for (const { host, process } of apps) await process.kill().then(() => startAlertmanager(lab, host, 'ipv4', peers));
   await headline(t, gateway, HEALTHY);
+});
+
+t.test("members that gossip under another label than their fences' have met", { skip }, async (t) => {
+  const { lab, dist, hosts } = stand(t, 'ill-label', 2);
+  const gateway = await startGateway(lab.addHost('node'), dist, { stage: 'observe' });
+  await gateway.setPods(hosts.map((host) => ({ host, name: host.name, release: 'red' })));
+  const start = (host: Host) => startMember(lab, host, { version: 'v0.6.0', family: 'ipv4', label: 'blue' });
+  const [a, b] = await Promise.all([start(hosts[0]), start(hosts[1])]);
+  t.ok((await b.command(`join ${a.endpoint}`)).ok);
+  await new Promise((resolve) => setTimeout(resolve, ALONE_AFTER_MS + 25_000));
+  matches(t, await headline(t, gateway, 'members_unknown'), /the label "blue", which is not this fence's/);
 });
 
 t.test('a firewall drops UDP between two Alertmanagers', { skip }, async (t) => {

@@ -11,7 +11,7 @@ import { appSeals } from '../../proxy/app.ts';
 import type { UnclearPeer } from '../../proxy/contract.ts';
 import { namesOthers } from '../adoption/readiness/alone.ts';
 import { autoWaitMs } from '../adoption/readiness/fully-fenced.ts';
-import type { MarksReport } from '../adoption/readiness/situation.ts';
+import { hasOtherLabel, type MarksReport } from '../adoption/readiness/situation.ts';
 import { type StageOrigin, stageAbove, whyNotAlone } from '../adoption/stage-guard.ts';
 import { changeText, createStageMachine, type OwnedStageMachine } from '../adoption/stages.ts';
 import { createStarter, type Starter } from '../adoption/starter.ts';
@@ -113,8 +113,11 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     now: clock.now,
     heardMs: () => (guardsOutbound(fence.config) ? gossip?.heardMs() : undefined),
     expected,
-    // Gossip in TLS that passes unread is never heard.
-    isReady: () => ready.sinceMs() > 0 && evidence.situation().tlsWithoutCertificates?.() !== true,
+    isReady() {
+      // Gossip is never heard if it has another label, or is in TLS that passes unread.
+      const situation = evidence.situation();
+      return ready.sinceMs() > 0 && !hasOtherLabel(situation) && situation.tlsWithoutCertificates?.() !== true;
+    },
     isAloneAt: probes.fleet.isAloneAt,
   });
   const logFallbacks = watchFallbacks(fence, evidence);

@@ -7,7 +7,7 @@ import { type LabelMode, type Stage, wireLabelMode } from '../../core/policy/sta
 import { parseAddress } from '../../core/protocol/address.ts';
 import type { FenceAdmission } from '../../inputs/discovery/admission.ts';
 import type { UnclearPeer } from '../../proxy/contract.ts';
-import { lately } from '../adoption/readiness/situation.ts';
+import { knowsMembers } from '../adoption/readiness/situation.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
 import { createAddressOwners, createForeignerWatch } from '../identity/address-owners.ts';
 import { type MissingMembers, watchMissingMembers } from '../identity/missing-members.ts';
@@ -112,7 +112,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     isLabelled: () => labelMode() === 'own',
     evidence() {
       const situation = evidence.situation();
-      return lately(situation.tableMs, situation) ? situation.evidence : [];
+      return knowsMembers(situation) ? situation.evidence : [];
     },
     mayPing(address) {
       if (evidence.isSpare(address)) return false;

@@ -4,7 +4,7 @@ import { groups } from '../../base/process/group-by.ts';
 import { instanceIds } from '../../core/gossip/gossip.ts';
 import { isLiving } from '../../core/gossip/members.ts';
 import { isHostLocal, type WrongAddress } from '../../core/gossip/wrong-addresses.ts';
-import { lately } from '../adoption/readiness/situation.ts';
+import { knowsMembers, lately } from '../adoption/readiness/situation.ts';
 import type { FenceState } from '../fence/state.ts';
 import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
 import { isStale, type ListedInstance, withoutMember } from './orphans.ts';
@@ -25,7 +25,7 @@ export function orphansOf({ inspection: { gossip }, adoption, context }: FenceSt
   const instances = gossip?.instances(nowMs).instances.filter(({ state }) => state !== 'LEFT') ?? [];
   const isOverdue = ({ latestTimestamp }: (typeof instances)[number]) =>
     isStale({ heartbeatS: latestTimestamp }, nowMs / 1_000);
-  if (gossip === undefined || !instances.some(isOverdue) || !lately(situation.tableMs, situation)) return [];
+  if (gossip === undefined || !instances.some(isOverdue) || !knowsMembers(situation)) return [];
   const members = gossip.members(nowMs);
   const present = members.filter((member) => isLiving(member) && !member.isFormer);
   const gone = members.filter((member) => !isLiving(member));

@@ -1,5 +1,6 @@
 import type { Bypass } from '../../core/gossip/advertised-port.ts';
-import type { MergeAlarm } from '../../core/gossip/merge/alarms.ts';
+import { appLabelMismatch } from '../../core/gossip/app-label.ts';
+import { type MergeAlarm, WARM_UP_MS } from '../../core/gossip/merge/alarms.ts';
 import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
 import type { Admission } from '../../core/policy/admission.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
@@ -7,7 +8,7 @@ import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import type { Absences } from '../../proxy/contract.ts';
 import { autoWaitMs } from '../adoption/readiness/fully-fenced.ts';
 import type { Step } from '../adoption/readiness/readiness.ts';
-import { lately, whyUnreadable } from '../adoption/readiness/situation.ts';
+import { hasOtherLabel, knowsMembers, whyUnreadable } from '../adoption/readiness/situation.ts';
 import { bypassOf, type FenceState, type KernelPathState, nextStage, readyToAdvance } from '../fence/state.ts';
 import type { CutOff } from '../identity/cut-off.ts';
 import type { KnockReading } from '../telemetry/knock-counts.ts';
@@ -19,10 +20,8 @@ export interface FenceReading {
   readonly config: FenceConfig;
   /** The name of its app in gossip. */
   readonly app: string | undefined;
-  /** Whether it reached its app the last time that it tried. */
-  readonly isAppUp: boolean;
-  /** Whether it has tried, and failed. */
-  readonly isAppDown: boolean;
+  /** Whether it reached its app the last time that it tried. Undefined before the first try. */
+  readonly isAppUp: boolean | undefined;
   /** The gossip port that its app is known by. */
   readonly port: number;
   readonly startedMs: number;
@@ -73,11 +72,12 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
   const { machine, evidence } = fence.adoption;
   const situation = evidence.situation();
   const next = nextStage(fence);
+  // Most rings take their apps' label within seconds of the start.
+  const keepsOtherLabel = hasOtherLabel(situation) && nowMs - situation.watchedSinceMs > WARM_UP_MS;
   return {
     config: fence.config,
     app: gossip?.app(),
-    isAppUp: fence.path.appUp() === true,
-    isAppDown: fence.path.appUp() === false,
+    isAppUp: fence.path.appUp(),
     port: fence.adoption.own.port,
     startedMs: situation.watchedSinceMs,
     stage: machine.stage(),
@@ -94,8 +94,10 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     hasWrongKeys: fence.inspection.keysMismatch() === true,
     hasOddApp: hasOddApp(fence),
     bypass: bypassOf(fence),
-    knowsMembers: lately(situation.tableMs, situation),
-    whyUnreadable: whyUnreadable(situation),
+    knowsMembers: knowsMembers(situation),
+    whyUnreadable:
+      whyUnreadable(situation) ??
+      (keepsOtherLabel ? appLabelMismatch(situation.appLabel, situation.labelModes.sends) : undefined),
     hasIdentityRules: gossip?.hasIdentityRules() ?? false,
     warmingUp: gossip?.warmingUp(nowMs) ?? true,
     cutOffs: fence.adoption.cutOffs(),

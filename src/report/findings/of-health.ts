@@ -11,7 +11,7 @@ const DEAD_AFTER_MS = { stays: 45_000, may_end: RESTART_MAX_S * 1_000, has_pod: 
 /** Of findings that explain each other only the cause is given: a wrong address loses the acks, and a member that is apart leaves its instance behind. */
 export function healthFindings(reading: RingReading): (Finding | false)[] {
   const { cluster: ring, fences, split, doubt } = reading;
-  const all = fences.filter(({ isAppDown }) => !isAppDown).map(({ ailments }) => ailments);
+  const all = fences.filter(({ isAppUp }) => isAppUp !== false).map(({ ailments }) => ailments);
   const wrong = groups(
     all.flatMap(({ wrongAddresses }) => wrongAddresses),
     ({ name }) => name,

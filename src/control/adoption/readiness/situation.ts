@@ -63,6 +63,16 @@ export function lately(atMs: number, { nowMs, windowMs }: Situation): boolean {
   return atMs > 0 && nowMs - atMs <= windowMs;
 }
 
+/** Whether the app gossips under a label that the fence takes for another ring's. The fence then learns nothing of the app's ring. */
+export function hasOtherLabel({ appLabel }: Pick<Situation, 'appLabel'>): boolean {
+  return appLabel?.labelState === 'foreign';
+}
+
+/** Whether the fence's members are still those of its app. */
+export function knowsMembers(situation: Situation): boolean {
+  return lately(situation.tableMs, situation) && !hasOtherLabel(situation);
+}
+
 /** Why no member table can be read however long the fence waits, and what it needs. Undefined if nothing is known to hide the table. */
 export function whyUnreadable({
   sealedWithoutKeys,
