@@ -1,7 +1,12 @@
 /** `ringfence check` with the real kubectl and API server: beside real rings on real nodes, and beside 500 pods whose pages are played. */
+import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import type { CheckReport } from '../../src/commands/check/check.ts';
+import { encodeLabelHeader } from '../../src/core/protocol/label.ts';
+import { encodePushPull } from '../../src/core/protocol/messages.ts';
+import { DSKIT_STREAM } from '../../src/core/protocol/stream-header.ts';
+import { createStreamReader } from '../../src/core/protocol/stream-message.ts';
 import { DIST } from '../commands/cli/fence-process.ts';
 import { type Cluster, startCluster, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
 import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
@@ -127,13 +132,25 @@ t.test('ringfence check', { skip }, async (t) => {
     matches(t, output, /^6 of 6 rings in viewer need attention.*pods\/proxy.*The nodes could not be read/s);
   });
 
+  const ringOf = async () =>
+    (await check(cluster, '-A', '-o', 'json')).report().rings.find(({ ring }) => ring === 'healthy.rings');
+  const untilVerdict = (wanted: string) =>
+    waitUntil(`the verdict is ${wanted}`, async () =>
+      [await ringOf()].flatMap((ring) => (ring?.verdict === wanted ? [] : JSON.stringify(ring))),
+    );
+
+  await t.test("another ring's instances are a merge without any of its members", async (t) => {
+    await leakInstances(cluster, BARE, HEALTHY);
+    await untilVerdict('merged');
+    t.comment(`NOTE: ${(await ringOf())?.findings[0]?.text}`);
+    await untilListed(cluster, HEALTHY, 3);
+    const { mergedWith, findings = [] } = (await ringOf()) ?? {};
+    matches(t, [mergedWith, findings], [['bare.rings'], [{ text: /2 instances of .*bare.*bare-0 at .*bare-1 at / }]]);
+    t.equal(await cluster.run('sh', '-ec', findings[0]?.commands?.join('\n') ?? ''), 'forgotten\nforgotten\n');
+    await untilVerdict('well');
+  });
+
   await t.test('a dead instance is named, and the printed request forgets it', async (t) => {
-    const ringOf = async () =>
-      (await check(cluster, '-A', '-o', 'json')).report().rings.find(({ ring }) => ring === 'healthy.rings');
-    const untilVerdict = (wanted: string) =>
-      waitUntil(`the verdict is ${wanted}`, async () =>
-        [await ringOf()].flatMap((ring) => (ring?.verdict === wanted ? [] : JSON.stringify(ring))),
-      );
     await applyRing(cluster, HEALTHY, 1, labelOf(HEALTHY));
     await untilVerdict('dead_instance');
     t.comment((await check(cluster)).output);
@@ -144,10 +161,11 @@ t.test('ringfence check', { skip }, async (t) => {
   });
 
   await t.test('its command installs the gateways, and a ring that they guard needs no label', async (t) => {
-    const { chart, image } = await gateways.loadVersion(t, cluster);
+    const { image } = await gateways.loadVersion(t, cluster);
     const [repository, tag] = image.split(':');
-    const command = `${(await check(cluster, '--json')).report().gateway.install} --set image.tag=${tag}`;
-    await cluster.run('env', '-C', join(chart, '../..'), `IMAGE=${repository}`, 'sh', '-c', command);
+    const printed = await cluster.run('sh', '-c', '"$0" check --json || true', installPackage(t));
+    const command = `${(JSON.parse(printed) as CheckReport).gateway.install} --set image.tag=${tag}`;
+    await cluster.run('env', '-C', '/', `IMAGE=${repository}`, 'sh', '-c', command);
     await waitFor(cluster, BARE, 'jsonpath={.status.fenced}=2');
     await setSpec(cluster, BARE, { stage: 'enforce' });
     await waitFor(cluster, BARE, 'jsonpath={.status.stage}=enforce', 420_000);
@@ -174,6 +192,37 @@ t.test('ringfence check', { skip }, async (t) => {
     ]);
   });
 });
+
+/** Packs the checkout and installs it elsewhere, as a user gets it. Returns its command. */
+function installPackage(t: Test): string {
+  const cwd = join(t.testdir({ 'my tools': { 'package.json': '{}' } }), 'my tools');
+  const npm = (...args: string[]) => execFileSync('npm', ['--silent', ...args], { cwd, encoding: 'utf8' }).trim();
+  npm('install', '--omit=optional', '--no-audit', `./${npm('pack', join(DIST, '../..'))}`);
+  return join(cwd, 'node_modules/.bin/ringfence');
+}
+
+/** Sends its second argument to the gossip port at its first, and prints the answer. Both are in hex. */
+const EXCHANGE = `const socket = net.connect(7946, process.argv[1]);
+  socket.setEncoding('hex').pipe(process.stdout);
+  socket.write(process.argv[2], 'hex');`;
+
+/** Gives the hash ring of a ring without a label to one that has its name as label, and no member with it. Broadcasts to a recycled address do the same. */
+async function leakInstances(cluster: Cluster, from: Ring, to: Ring): Promise<void> {
+  const pushPull = async (ring: Ring, header: Uint8Array, userState: Uint8Array) => {
+    const { address = '' } = (await memberPods(cluster)).find(({ name }) => name === `${ring.name}-0`) ?? {};
+    const request = Buffer.concat([
+      Buffer.of(DSKIT_STREAM),
+      header,
+      encodePushPull({ join: false, nodes: [], userState }),
+    ]);
+    return Buffer.from(await cluster.run(process.execPath, '-e', EXCHANGE, address, request.toString('hex')), 'hex');
+  };
+  const state: Buffer[] = [];
+  const limits = { nodes: 10, userBytes: 2 ** 20, expandedBytes: 2 ** 20 };
+  const reader = createStreamReader({ userData: (piece) => void state.push(Buffer.from(piece)) }, limits);
+  reader.push(await pushPull(from, Buffer.of(), Buffer.of()));
+  await pushPull(to, encodeLabelHeader(Buffer.from(to.name)), Buffer.concat(state));
+}
 
 const addressOf = (ring: number, i: number) => `10.${77 + ring}.${i >> 7}.${1 + (i & 127)}`;
 
