@@ -1,7 +1,8 @@
 /** Cuts a file of manifests into documents, whose texts together are the file, and reads each as Kubernetes does. */
 import { type Document, parseDocument, visit } from 'yaml';
+import { cutList } from './list-parts.ts';
 
-/** The parser needs up to a hundred times as much memory. Only a List can be this large: the API server takes 3 MiB an object. */
+/** The parser needs up to a hundred times as much memory, unless it can read the document in parts. Only a List can be this large: the API server takes 3 MiB an object. */
 export const DOCUMENT_MAX_CHARACTERS = 8 * 1024 * 1024;
 export const DOCUMENTS_MAX = 20_000;
 /** Each alias costs a search of the document, and aliases of aliases could expand without end. */
@@ -76,14 +77,34 @@ function readValue(text: string, placeOf: (offset: number) => string): unknown {
     );
   }
   try {
-    const document = parseManifest(text);
-    if (document.errors[0] !== undefined) throw document.errors[0];
-    return contentOf(document);
+    return readInParts(text) ?? readWhole(text);
   } catch (cause) {
     const { message, pos: [at = 0] = [] } = cause as Error & { pos?: number[] };
     const [line = ''] = text.slice(text.lastIndexOf('\n', at) + 1).split('\n', 1);
     const why = CAUSES.find(([pattern]) => pattern.test(line))?.[1] ?? message;
     throw new ManifestError(`${placeOf(at)}: not valid YAML or JSON: ${why}`, { cause });
+  }
+}
+
+function readWhole(text: string): unknown {
+  const document = parseManifest(text);
+  if (document.errors[0] !== undefined) throw document.errors[0];
+  return contentOf(document);
+}
+
+export interface List {
+  readonly items: readonly unknown[];
+}
+
+/** Undefined unless the text is a large List whose parts can each be read alone. */
+function readInParts(text: string): List | undefined {
+  const list = cutList(text);
+  try {
+    const values = list?.parts.map((part) => readWhole(list.head + part.text + list.tail) as List) ?? [];
+    const areWhole = list?.parts.every(({ items }, i) => values[i]?.items.length === items);
+    return areWhole ? { ...values[0], items: values.flatMap(({ items }) => items) } : undefined;
+  } catch {
+    return undefined;
   }
 }
 

@@ -4,12 +4,41 @@ import { isCollection, isMap, isPair, isSeq } from 'yaml';
 import { type Change, findChanges, isEmpty } from '../changes.ts';
 import { copyAliases, restoreAliases } from './aliases.ts';
 import { insertInBlock, removeFromBlock, replaceInBlock } from './block-edits.ts';
-import { contentOf, type Manifest, ManifestError, parseManifest } from './documents.ts';
+import { contentOf, type List, type Manifest, ManifestError, parseManifest } from './documents.ts';
 import { insertInFlow, removeFromFlow, replaceInFlow } from './flow-edits.ts';
+import { cutList } from './list-parts.ts';
 import { applySplices, endOf, isFlow, keyOf, type Source, type Splice, startOf, trailTo } from './source.ts';
 
 /** One call either adds to a collection or removes from it. Throws a ManifestError unless the new text reads as `value`. */
 export function editManifest(manifest: Manifest, value: unknown): Manifest {
+  return editInParts(manifest, value as List) ?? editWhole(manifest, value);
+}
+
+/** Undefined unless the document is a large List, of which only the insides of items change. */
+function editInParts(manifest: Manifest, value: List): Manifest | undefined {
+  const [list, before] = [cutList(manifest.text), manifest.value as List];
+  const isInItem = ({ path }: Change) => path[0] === 'items' && path.length > 1;
+  if (list === undefined || !findChanges(before, value).every(isInItem)) return undefined;
+  const { head, tail, parts } = list;
+  let [text, from] = [head, 0];
+  try {
+    for (const part of parts) {
+      const partOf = (whole: List): List => ({ ...whole, items: whole.items.slice(from, from + part.items) });
+      const small = editWhole(
+        { ...manifest, text: head + part.text + tail, value: partOf(before) },
+        partOf(value),
+      ).text;
+      if (!small.startsWith(head) || !small.endsWith(tail)) return undefined;
+      text += small.slice(head.length, -tail.length) + part.gap;
+      from += part.items;
+    }
+    return from === value.items.length ? { ...manifest, text: text + tail, value } : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+function editWhole(manifest: Manifest, value: unknown): Manifest {
   const changes = findChanges(manifest.value, value);
   if (changes.length === 0) return manifest;
   try {
