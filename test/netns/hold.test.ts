@@ -113,6 +113,17 @@ t.test("a new owner's repeated SYN-ACK completes no connection past the fence", 
   t.strictSame(lines, []);
 });
 
+t.test('a running fence keeps the marks of a member that is silent for long', { skip }, async (t) => {
+  const { ours, peer } = await setUp(t, config('accept', HOLD));
+  const set = 'inet ringfence marking4_7946';
+  const silence = 'table inet silence { chain in { type filter hook prerouting priority raw; iif != lo drop; }; }';
+  ours.host.exec('nft', [`${silence}; flush set ${set}`]);
+  ours.host.exec('nft', [`add element ${set} { ${peer.host.ipv4} timeout 15m expires 5m }`]);
+  await t.resolves(
+    until('the marks are renewed', () => /expires 1\dm/.test(ours.host.exec('nft', [`list set ${set}`]))),
+  );
+});
+
 t.test('the status names a member whose marks the network wipes', { skip }, async (t) => {
   const { ours, peer, fence } = await setUp(t, config('accept', HOLD));
   const wipe = 'chain in { type filter hook prerouting priority raw; ip dscp set 0; }';

@@ -29,6 +29,8 @@ export function orderChains(port: number): readonly string[] {
     const hasNoMarks = `${ip} daddr != @marking${v}_${port}`;
     return [
       on(ORDER.addMember, change('update', 'members')),
+      // Two members of a large ring may exchange nothing for longer than the kernel remembers their marks.
+      on(ORDER.addMember, `${ip} daddr @marking${v}_${port} ${change('update', 'marking')}`),
       on(ORDER.doubtMember, `${hasNoMarks} ${change('delete', 'members')}`),
       ...[ORDER.addMember, ORDER.doubtMember].map((order) => on(order, `${hasNoMarks} meta mark set 0x0 accept`)),
       ...['members', 'marking', 'away_peers', 'tagged'].map((name) => on(ORDER.removeMember, change('delete', name))),

@@ -64,6 +64,7 @@ table inet ringfence {
     @th,112,8 7 add @lastRenewal_7946 { meta mark & 0 : meta mark }
     @th,112,8 7 drop
     @th,112,8 2 update @members4_7946 { ip daddr }
+    @th,112,8 2 ip daddr @marking4_7946 update @marking4_7946 { ip daddr }
     @th,112,8 4 ip daddr != @marking4_7946 delete @members4_7946 { ip daddr }
     @th,112,8 2 ip daddr != @marking4_7946 meta mark set 0x0 accept
     @th,112,8 4 ip daddr != @marking4_7946 meta mark set 0x0 accept
@@ -72,6 +73,7 @@ table inet ringfence {
     @th,112,8 3 delete @away_peers4_7946 { ip daddr }
     @th,112,8 3 delete @tagged4_7946 { ip daddr }
     @th,112,8 2 update @members6_7946 { ip6 daddr }
+    @th,112,8 2 ip6 daddr @marking6_7946 update @marking6_7946 { ip6 daddr }
     @th,112,8 4 ip6 daddr != @marking6_7946 delete @members6_7946 { ip6 daddr }
     @th,112,8 2 ip6 daddr != @marking6_7946 meta mark set 0x0 accept
     @th,112,8 4 ip6 daddr != @marking6_7946 meta mark set 0x0 accept
@@ -541,7 +543,7 @@ table inet ringfence {
 }
 table inet ringfence {
   chain signature {
-    return comment "rules 205072e2b4ddd114"
+    return comment "rules cd22f8174be8b5a3"
   }
 }
 add element inet ringfence lease_7946 { 0 }
