@@ -14,6 +14,7 @@ import { DATAGRAMS } from './datagrams.ts';
 import { DSKIT_GATEWAYS, DSKIT_SIDECARS } from './dskit-rings.ts';
 import { FLOOD_AND_START } from './flood-and-start.ts';
 import { KERNEL_PATH } from './kernel-path.ts';
+import { LARGE_CLUSTER } from './large-cluster.ts';
 import { QUIET_GATEWAY, QUIET_SIDECARS } from './quiet-rings.ts';
 import type { Pace, Section } from './section.ts';
 
@@ -22,13 +23,14 @@ const SECTIONS: readonly Section[] = [
   DSKIT_GATEWAYS,
   QUIET_SIDECARS,
   QUIET_GATEWAY,
+  LARGE_CLUSTER,
   CONNECTIONS,
   KERNEL_PATH,
   DATAGRAMS,
   FLOOD_AND_START,
 ];
 
-/** The window holds one round of the fence's questions to all members, and two of an app's push/pulls. */
+/** The window holds six rounds of the fence's questions, and two of an app's push/pulls. */
 const FULL: Pace = { rounds: 7, settleMs: 45_000, windowMs: 60_000 };
 const SHORT: Pace = { rounds: 1, settleMs: 10_000, windowMs: 10_000 };
 /** The version in the image (Dockerfile). The fences run on the Node.js that runs this program. */
@@ -67,7 +69,7 @@ async function run(section: Section, pace: Pace): Promise<string> {
 }
 
 function versionOf(command: string, pattern: RegExp): string {
-  return pattern.exec(execFileSync('sh', ['-c', `${command} -v 2>&1`], { encoding: 'utf8' }))?.[1] ?? 'unknown';
+  return pattern.exec(execFileSync('sh', ['-c', `${command} -v 2>&1 || true`], { encoding: 'utf8' }))?.[1] ?? 'unknown';
 }
 
 const { values: options } = parseArgs({

@@ -151,7 +151,7 @@ export async function costOver(pid: number, ms: number): Promise<{ cpu: number; 
   return { cpu, mb: memoryMb(pid, 'VmRSS') };
 }
 
-function memoryMb(pid: number, kind: 'VmRSS' | 'RssAnon'): number {
+export function memoryMb(pid: number, kind: 'VmHWM' | 'VmRSS' | 'RssAnon'): number {
   const kb = new RegExp(`^${kind}:\\s+(\\d+) kB`, 'm').exec(readText(`/proc/${pid}/status`))?.[1];
   if (kb === undefined) throw new Error(`process ${pid} has ended`);
   return Number(kb) / 1_024;

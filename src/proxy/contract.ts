@@ -1,6 +1,7 @@
 /** The interfaces between a fence and its data paths: what every path implements (DataPath), and what it gets: context, rules, options, inspection. */
 
 import type { FrameSource } from '../core/gossip/gossip.ts';
+import type { PodDirectory } from '../core/gossip/merge/pod-directory.ts';
 import type { QuarantineRules, QuarantineSet } from '../core/gossip/merge/quarantine.ts';
 import type { PeerTable, PeerTableOptions } from '../core/gossip/peers.ts';
 import type { Admission, AdmissionRules } from '../core/policy/admission.ts';
@@ -338,6 +339,8 @@ export interface WorkerOptions {
   /** Rejected packets a second from which the kernel drops such packets; 0: it never does. */
   readonly floodPacketsPerSecond: number;
   payload(): PayloadRules;
+  /** The pods that the rules of quarantine refer to. All fences of a process have the same. */
+  readonly pods?: PodDirectory | undefined;
   /** The queues into which the thread copies frames for inspection; undefined while inspection is off. */
   readonly queues: InspectionQueues | undefined;
   /** Signals that the queues have frames that should be inspected soon. */

@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { monotonicNow } from '../../base/process/clock.ts';
-import { NO_PODS_LISTED, trackOtherPods } from '../../core/gossip/merge/other-pods.ts';
+import { NO_OTHER_PODS, type OtherPods, trackOtherPods } from '../../core/gossip/merge/other-pods.ts';
 import { createPeerTable, type PeerTable, peerTableBytes } from '../../core/gossip/peers.ts';
 import { COUNTER_BYTES, createCounters } from '../../core/policy/counters.ts';
 import type { AppModes } from '../../core/policy/learned-label.ts';
@@ -12,6 +12,7 @@ import { type GossipKeys, openGossipKeys } from '../../inputs/config/secrets/key
 import { appSeals } from '../../proxy/app.ts';
 import type { Cut, DataPath, Fault, FenceContext, Rejection, WorkerOptions } from '../../proxy/contract.ts';
 import { isAboutPeer } from '../../proxy/judge.ts';
+import { createLabelProofs, type LabelProofs } from '../../proxy/label-proofs.ts';
 import type { ListenPath } from '../../proxy/listen/listen.ts';
 import { OWN_NETWORK } from '../../proxy/network.ts';
 import { canAsk, createTimedPendingFrames, type TimedPendingFrames } from '../../proxy/pending-frames.ts';
@@ -29,7 +30,6 @@ import { composeInspection, type FenceInspection } from './inspection.ts';
 import { KernelPath } from './kernel-path.ts';
 import { NO_LEADER } from './leader.ts';
 import type { FenceEnv, FenceParts, FenceRing } from './parts.ts';
-import { createLabelProofs, type LabelProofs } from './peer-memory.ts';
 import { admissionSettings, stageRequestFor } from './reconfigure.ts';
 import { composeRepairs, type Repairs } from './repairs.ts';
 import { FenceRuleSet, policyOf, type RulesChange } from './rules.ts';
@@ -247,14 +247,12 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   #createInspection(keys: GossipKeys): FenceInspection {
     const { config, env, rules, proofs } = this;
     const isObserving = () => rules.current.policy.stage === 'observe';
-    const otherPods = trackOtherPods({
-      listed: () => (this.config.stripsOtherRings && env.podsOfOtherRings?.(config.cluster)) || NO_PODS_LISTED,
-      isObserving,
-      revision: () => rules.admission.revision,
-      namedBy: (address) => this.adoption.admission.namedBy(address),
-      hasCidrs: () => this.config.cidrs.length > 0,
-      ownLabelMs: proofs.ownLabelMs,
-    });
+    const podsIn = env.pods && trackOtherPods(env.pods, proofs.ownLabelMs);
+    const otherPods = (): OtherPods => {
+      const { stripsOtherRings, cluster: ring, cidrs } = this.config;
+      if (podsIn === undefined || !stripsOtherRings) return NO_OTHER_PODS;
+      return podsIn({ ring, cidrs, isObserving: isObserving(), dns: this.adoption.admission.listedByDns() });
+    };
     return composeInspection({
       config,
       keys,
@@ -265,7 +263,8 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       proven: proofs.isProven,
       // At observe quarantine changes nothing, and a reload that turns it on together with accept must be judged with it.
       quarantine: () => (isObserving() ? this.incoming : this.config).quarantine,
-      otherPods: () => otherPods(monotonicNow()),
+      otherPods,
+      pods: env.pods,
       graceMs: () => this.config.graceMs,
       mayChange: () => !isObserving(),
       replacedLabel: () => rules.snapshot.app?.label,
@@ -317,6 +316,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       waits: waitLimitsOf(config),
       floodPacketsPerSecond: config.floodPacketsPerSecond,
       payload: inspection.rules,
+      pods: this.env.pods,
       queues: inspection.queues,
       inspect: inspection.inspect,
     };

@@ -4,6 +4,7 @@ import { every, SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import { type AppDemands, asAppTreats, type FrameSource, isFromPeer } from '../../core/gossip/gossip.ts';
 import { createKeyFit, KEYS_MISMATCH_TEXT, type KeyFit } from '../../core/gossip/key-fit.ts';
 import type { OtherPods } from '../../core/gossip/merge/other-pods.ts';
+import type { PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
 import { createQuarantine, type QuarantineRules, type QuarantineSet } from '../../core/gossip/merge/quarantine.ts';
 import { createStreamInspection, inspectPacket, type OpenFrame, STREAM_BUDGET } from '../../core/gossip/read-gossip.ts';
 import { apartText, createSeals, type Seals } from '../../core/gossip/seals.ts';
@@ -68,8 +69,10 @@ interface InspectionOptions {
   proven(address: string, nowMs: number): boolean;
   /** Whether foreign members are stripped; asked about once a second, because a reload changes it. */
   quarantine(): boolean;
-  /** Pods of other rings, which are stripped with or without that. The same object until they change. */
+  /** Pods of other rings, which are stripped with or without that. */
   otherPods(): OtherPods;
+  /** Where they come from. */
+  readonly pods?: Pick<PodDirectory, 'watch'> | undefined;
   /** How long something may look foreign before it is warned of, ms; a reload changes it too. */
   graceMs(): number;
   /** Whether the stage lets frames be changed. */
@@ -86,8 +89,9 @@ interface InspectionOptions {
 export function composeInspection(options: InspectionOptions): FenceInspection {
   const { config, keys, now } = options;
   const inspected = config.inspectBytesPerSecond > 0 ? openInspection(options, keys) : undefined;
-  const quarantine = keepQuarantineCurrent(inspected?.gossip, () => isQuarantining(options), now);
+  const quarantine = keepQuarantineCurrent(inspected?.gossip, options);
   const { reseal } = config.encryption;
+  let stopWatching: (() => void) | undefined;
   let stopLooking: (() => void) | undefined;
   return {
     payload: {
@@ -113,6 +117,8 @@ export function composeInspection(options: InspectionOptions): FenceInspection {
         inspected?.fit.keysChanged();
         onChange();
       });
+      // A new pod may have the name of one of the app's members, which must go on passing.
+      stopWatching ??= options.pods?.watch(() => quarantine.look() && onChange());
       let looks = 0;
       stopLooking ??= every(SYSTEM_CLOCK, LOOK_INTERVAL_MS, () => {
         if (quarantine.look()) onChange();
@@ -120,6 +126,7 @@ export function composeInspection(options: InspectionOptions): FenceInspection {
       });
     },
     stop() {
+      stopWatching?.();
       stopLooking?.();
       keys.stop();
       inspected?.inspection.stop();
@@ -128,8 +135,7 @@ export function composeInspection(options: InspectionOptions): FenceInspection {
 }
 
 function isQuarantining({ quarantine, otherPods }: InspectionOptions): boolean {
-  const { addresses, names } = otherPods();
-  return quarantine() || addresses.size > 0 || names.size > 0;
+  return quarantine() || otherPods().scope !== undefined;
 }
 
 function openInspection(options: InspectionOptions, keys: GossipKeys) {
@@ -204,16 +210,16 @@ function sealLabelOf(source: FrameSource, { config, replacedLabel }: InspectionO
   return source.label.length > 0 ? source.label : config.label;
 }
 
-/** Keeps the quarantine set in step with the gossip view's rules. There is none without a view, or while `on` is false. */
-function keepQuarantineCurrent(gossip: GossipView | undefined, on: () => boolean, now: () => number) {
+/** Keeps the quarantine set in step with the gossip view's rules. There is none without a view, or while nothing is to be stripped. */
+function keepQuarantineCurrent(gossip: GossipView | undefined, options: InspectionOptions) {
   let rules: QuarantineRules | undefined;
   let set: QuarantineSet | undefined;
   /** Reads the view's rules. Returns whether they changed. */
   const look = (): boolean => {
-    const latest = on() ? gossip?.quarantineRules(now()) : undefined;
+    const latest = isQuarantining(options) ? gossip?.quarantineRules(options.now()) : undefined;
     if (latest === rules) return false;
     rules = latest;
-    set = latest === undefined ? undefined : createQuarantine(latest);
+    set = latest === undefined ? undefined : createQuarantine(latest, options.otherPods());
     return true;
   };
   return { set: () => set, rules: () => rules, look };

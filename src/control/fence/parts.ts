@@ -1,7 +1,7 @@
 /** What a fence gets from its ring and its process, and what its parts get from the fence. */
 
 import type { Clock } from '../../base/process/clock.ts';
-import type { OtherPod } from '../../core/gossip/merge/other-pods.ts';
+import type { PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
 import type { Contact } from '../../core/gossip/open-joins.ts';
 import type { GossipView } from '../../core/gossip/view.ts';
 import type { AppModes, LearnedLabel } from '../../core/policy/learned-label.ts';
@@ -13,6 +13,7 @@ import type { LastGoodFiles } from '../../inputs/config/secrets/watched-files.ts
 import type { Discovery } from '../../inputs/discovery/discovery.ts';
 import type { Absence, DataPath, Fault, FenceContext, FenceRules, Rejection } from '../../proxy/contract.ts';
 import type { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
+import type { LabelProofs } from '../../proxy/label-proofs.ts';
 import type { Network } from '../../proxy/network.ts';
 import type { FirstStage, HeldStage } from '../adoption/starter.ts';
 import type { StateFile } from '../adoption/state-file.ts';
@@ -23,7 +24,6 @@ import type { RecentRejections } from '../telemetry/recent-rejections.ts';
 import type { Engines } from './engines.ts';
 import type { FenceInspection } from './inspection.ts';
 import type { RingLeader } from './leader.ts';
-import type { LabelProofs } from './peer-memory.ts';
 import type { RulesChange } from './rules.ts';
 
 /** What the fences of one ring share. */
@@ -60,8 +60,8 @@ export interface FenceEnv {
   /** Whether the API server lists the address for a member of any ring. The fence there is asked for its label, even if it is not admitted. */
   readonly isPod?: (address: string) => boolean;
   readonly podAt?: GatewayState['podAt'];
-  /** The pods of all rings but `cluster`, according to the API server. The same array until they change. */
-  readonly podsOfOtherRings?: (cluster: string) => readonly OtherPod[];
+  /** The pods of all rings, according to the API server. */
+  readonly pods?: PodDirectory;
   /** Whether the app was gossiping before the fence started. By default the app is taken to be new. */
   readonly foundRunning?: boolean;
   /** The app's former fences that an operator had taken down, by ring. */

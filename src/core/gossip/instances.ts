@@ -205,8 +205,9 @@ function wasElsewhere({ registered }: RingInstance, nowMs: number): boolean {
 
 /** Recognises foreigners' instances in dskit's rings: those with a foreigner's name and address, unless an own member has both too. */
 export interface ForeignInstances {
-  /** The ids that such instances may have. */
-  readonly ids: ReadonlySet<string>;
+  readonly isEmpty: boolean;
+  /** Whether such an instance may have the id. */
+  hasId(id: string): boolean;
   /** `address`: `host:port`. */
   has(id: string, address: string): boolean;
 }

@@ -223,10 +223,10 @@ export class GossipView {
     const { quarantineScope = () => ({ byGossip: true, pods: NO_OTHER_PODS }) } = options;
     const scope = (nowMs: number): QuarantineScope => {
       const { byGossip, pods } = quarantineScope();
-      const names = this.#unconfirmed.stripped(pods, nowMs);
+      const names = this.#unconfirmed.passing(pods, nowMs);
       // Until a table was read, it is not known which members an app has that ran before its fence.
-      const podNames = this.#tableMs === 0 && options.foundRunning === true ? undefined : names;
-      return { byGossip, pods: pods.addresses, podNames, declaredLeft: this.#declaredLeft };
+      const passingNames = this.#tableMs === 0 && options.foundRunning === true ? undefined : names;
+      return { byGossip, pods, passingNames, declaredLeft: this.#declaredLeft };
     };
     this.#quarantineRules = trackQuarantineRules(() => this.#identity, scope, tables, proven);
     this.#quarantine = { rules: NO_QUARANTINE_RULES, set: createQuarantine(NO_QUARANTINE_RULES) };
@@ -339,11 +339,11 @@ export class GossipView {
   members(nowMs: number): MemberView[] {
     this.#prune(nowMs);
     const former = new Set(this.#former(nowMs));
-    const { addresses: pods } = this.#otherPods();
+    const pods = this.#otherPods();
     const { outsideName } = createIdentity({ cidrs: [], names: this.#identity.names });
     return memberViews(this.#members, this.#senders, (member) => ({
       foreignLabel: this.foreigners.labelOf(member, nowMs),
-      isOtherPod: pods.size > 0 && isOtherPod(pods, member.name, member.address),
+      isOtherPod: pods.scope !== undefined && isOtherPod(pods, member.name, member.address),
       isFormer: former.has(member),
       isMisnamed: member.outside !== undefined && outsideName(member.name),
     }));
@@ -356,7 +356,7 @@ export class GossipView {
       this.#former(nowMs).map((one) => ('id' in one ? `${one.ip} ${one.id}` : `${one.address} ${one.name}`)),
     );
     const labels = this.foreigners.labelsByPlace(nowMs);
-    const { addresses: pods } = this.#otherPods();
+    const pods = this.#otherPods();
     const { outside, outsideName } = createIdentity(this.#identity);
     const [appIds, appAddress] = [instanceIds(this.app() ?? ''), this.appAddress()];
     return (name, address) => {
@@ -452,8 +452,7 @@ export class GossipView {
 
   /** Whether the member is stripped as another ring's pod. */
   isOtherPod({ name, address }: Tuple, nowMs: number): boolean {
-    const pods = this.quarantineSet(nowMs) && this.#quarantine.rules.pods;
-    return pods !== undefined && isOtherPod(pods, name, address);
+    return this.quarantineSet(nowMs) !== undefined && isOtherPod(this.#otherPods(), name, address);
   }
 
   /** Sets the members that the fence is about to declare left to its app, so that quarantine keeps the app from passing that on. */
@@ -509,7 +508,7 @@ export class GossipView {
       heardMs: (address) => this.#senders.of(address, ANY_PORT)?.ownMs ?? 0,
     });
     if (found.length === 0) return found;
-    const [labels, pods] = [this.foreigners.labelsByPlace(nowMs), this.#otherPods().addresses];
+    const [labels, pods] = [this.foreigners.labelsByPlace(nowMs), this.#otherPods()];
     return found.filter((one) => {
       const [name, address = ''] = 'id' in one ? [one.id, one.ip] : [one.name, one.address];
       return !labels.has(`${address} ${name}`) && !isOtherPod(pods, name, address);
@@ -529,7 +528,7 @@ export class GossipView {
   quarantineSet(atMs: number): QuarantineSet | undefined {
     if (this.#options.quarantining?.() !== true) return undefined;
     const rules = this.#quarantineRules(atMs);
-    if (rules !== this.#quarantine.rules) this.#quarantine = { rules, set: createQuarantine(rules) };
+    if (rules !== this.#quarantine.rules) this.#quarantine = { rules, set: createQuarantine(rules, this.#otherPods()) };
     return this.#quarantine.set;
   }
 

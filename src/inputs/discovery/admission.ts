@@ -164,6 +164,11 @@ export class FenceAdmission {
     return this.#resolver.listed();
   }
 
+  /** Those of them that DNS lists. The same array until they change. */
+  listedByDns(): readonly string[] {
+    return this.#resolver.listedByDns();
+  }
+
   /** The listed addresses that may have no member (SourceAnswer.optional). */
   optional(): ReadonlySet<string> {
     return this.#resolver.optional();

@@ -87,6 +87,7 @@ export class SourceResolver {
   #gone: SourceState[] = [];
   #addresses: readonly string[] = [];
   #listed: readonly string[] = [];
+  #listedByDns: readonly string[] = [];
   #isRunning = false;
   /** There is one whenever the resolver runs and has sources. */
   #round: Round | undefined;
@@ -110,6 +111,11 @@ export class SourceResolver {
   /** The last good answers. Sorted; the same array until it changes. */
   listed(): readonly string[] {
     return this.#listed;
+  }
+
+  /** The same of the DNS names alone. */
+  listedByDns(): readonly string[] {
+    return this.#listedByDns;
   }
 
   /** SourceAnswer.hosts of all sources. */
@@ -336,6 +342,10 @@ export class SourceResolver {
     this.#listed = merged(
       this.#states.map((state) => state.listed),
       this.#listed,
+    );
+    this.#listedByDns = merged(
+      this.#states.map(({ source, listed }) => (source.kind === 'dns' ? listed : [])),
+      this.#listedByDns,
     );
     if (isChanged || this.#addresses !== before) this.#options.onChange(newlyListed);
   }

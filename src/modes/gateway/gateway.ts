@@ -2,6 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import type { RingLeader } from '../../control/fence/leader.ts';
+import { BoundedTable } from '../../core/gossip/bounded.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import { readRingSpec } from '../../inputs/config/ring-spec.ts';
 import type { PodLists } from '../../inputs/discovery/pod-lists.ts';
@@ -207,8 +208,22 @@ function know(
   if (isSame && before.pod.addresses.join() === addresses.join() && isDeepStrictEqual(before.origin, origin))
     return before;
   const pod = { ...from, addresses };
-  const plan = planPod({ pod, ofNamespace, origin }, settings, specOf, options.leaderOf !== undefined);
+  const own = planPod({ pod, ofNamespace, origin }, settings, specOf, options.leaderOf !== undefined);
+  const plan = pod.node === options.node ? own : sharedPlan(own);
   return { from, origin, ofNamespace, pod, plan, settings, specs: specsOf(plan), rings: plan.rings ?? before?.rings };
+}
+
+/** Each workload has one or two plans. */
+const SHARED_PLANS_MAX = 2_000;
+const sharedPlans = new BoundedTable<PodPlan>(SHARED_PLANS_MAX);
+
+/** The plan of another node's pod, whose fences never run here. Without their names it is the same for all pods of a workload, and is kept once. */
+function sharedPlan(plan: PodPlan): PodPlan {
+  const nameless = { ...plan, fixedSettings: '', fences: plan.fences.map((fence) => ({ ...fence, name: '' })) };
+  const key = JSON.stringify(nameless);
+  const shared = sharedPlans.get(key) ?? nameless;
+  sharedPlans.put(key, shared, false);
+  return shared;
 }
 
 /** Reads each ring's spec once. One that this release cannot read counts as none. */

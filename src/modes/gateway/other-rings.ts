@@ -1,147 +1,136 @@
-/** Which pods belong to other rings than a given one: selected pods of another ring, and pods that the selector misses. No I/O. */
+/** Keeps the directory of pods in step with the API server's selected pods and EndpointSlices, and remembers the addresses that pods have had. No I/O. */
 
-import { groupBy } from '../../base/process/group-by.ts';
-import type { OtherPod } from '../../core/gossip/merge/other-pods.ts';
+import { isDeepStrictEqual } from 'node:util';
+import { monotonicNow } from '../../base/process/clock.ts';
+import { Differences } from '../../base/process/differences.ts';
+import { groups } from '../../base/process/group-by.ts';
+import { type DirectoryPod, PodDirectory, type PodName } from '../../core/gossip/merge/pod-directory.ts';
 import type { EndpointSlice, PodAddresses } from '../../inputs/kubernetes/endpoint-watch.ts';
 
 /** A living pod that the selector fits. */
-export interface SelectedPod extends PodAddresses {
-  /** The labels of its rings; empty where they are not known. */
-  readonly rings: readonly string[];
+export interface SelectedPod {
+  readonly pod: PodAddresses;
+  /** Undefined or empty where they are not known. */
+  readonly rings: readonly { readonly cluster: string }[] | undefined;
 }
 
 export interface OtherRings {
+  readonly directory: PodDirectory;
   /** Takes the pods that the last gateway of this node knew, for their previous addresses: first its `previous`, then its last list. To be called before `take`. */
   remember(pods: readonly PodAddresses[]): void;
   /** The last addresses that pods have had and are not listed at any more. */
   previous(): readonly PodAddresses[];
-  /** Replaces all pods and slices. */
+  /** Replaces all pods and slices. An object that was given the last time too has not changed. */
   take(selected: readonly SelectedPod[], slices: readonly EndpointSlice[]): void;
-  /** The pods of other rings than `cluster`. The same array until the next `take`. */
-  podsOf(cluster: string): readonly OtherPod[];
 }
 
-/**
- * A pod's present and previous addresses. After a reboot its ring's gossip still names the member and the instance at the previous address, which often
- * belongs to one of our pods by then.
- */
-interface History {
-  readonly now: readonly string[];
-  readonly before: readonly string[];
-  readonly namespace: string;
-  readonly name: string;
-  /** As in SelectedPod, when the pod was last listed. */
-  readonly rings: readonly string[];
-  /** Whether the selector fitted it then. */
-  readonly isSelected: boolean;
-  /** The Services that it was last seen behind. */
-  readonly services: readonly string[];
+/** Pods that are no longer listed and still remembered. */
+export const UNLISTED_MAX = 2_000;
+
+/** What lists a pod. */
+type Source = SelectedPod | EndpointSlice;
+
+interface Mention {
+  readonly source: Source;
+  readonly addresses: readonly string[];
 }
 
-/** A selected pod, or one behind a Service. */
-type ListedPod = PodAddresses & { readonly rings?: readonly string[]; readonly service?: string };
-
-export function createOtherRings(): OtherRings {
-  let histories: ReadonlyMap<string, History> = new Map();
-  let known: Known = { selected: [], slices: [] };
-  const answers = new Map<string, readonly OtherPod[]>();
+export function createOtherRings(now: () => number = monotonicNow): OtherRings {
+  const directory = new PodDirectory();
+  const sources = new Differences<Source>();
+  const mentions = new Map<string, readonly Mention[]>();
+  /** The pod that has been unlisted for longest comes first. */
+  const unlisted = new Map<string, PodName>();
   return {
+    directory,
     remember(pods) {
-      histories = historiesAfter(histories, pods);
-    },
-    previous() {
-      const placed = new Set(listedIn(known).flatMap((pod) => (pod.addresses.length > 0 ? idOf(pod) : [])));
-      return [...histories].flatMap(([id, { namespace, name, now, before }]) => {
-        const addresses = placed.has(id) ? before : now;
-        return addresses.length > 0 ? { namespace, name, addresses } : [];
+      const changed = groups(pods, idOf).map((same): DirectoryPod => {
+        const [{ namespace, name }] = same;
+        const told = same.flatMap(({ addresses }) => addresses);
+        const addresses = addressesAfter(directory.get(same[0]), told, now());
+        return { namespace, name, rings: [], isSelected: false, services: [], listing: 'unlisted', addresses };
       });
+      for (const pod of changed) unlisted.set(idOf(pod), pod);
+      directory.apply({ changed, forgotten: [] });
     },
+    previous: () =>
+      [...directory.all()].flatMap(({ namespace, name, listing, addresses }) => {
+        const left = addresses.filter(({ isPrevious }) => isPrevious === (listing === 'placed'));
+        return left.length > 0 ? { namespace, name, addresses: left.map(({ address }) => address) } : [];
+      }),
     take(selected, slices) {
-      const behind = slices.flatMap(({ service, pods }) => pods.map((pod) => ({ ...pod, service })));
-      histories = historiesAfter(histories, [...selected, ...behind]);
-      known = { selected, slices };
-      answers.clear();
-    },
-    podsOf(cluster) {
-      const answer = answers.get(cluster) ?? otherPodsOf(cluster, known, histories);
-      answers.set(cluster, answer);
-      return answer;
+      const { added, removed } = sources.take([...selected, ...slices]);
+      const touched = new Map<string, PodName>();
+      const edit = (source: Source, change: (all: readonly Mention[], pod: PodAddresses) => readonly Mention[]) => {
+        for (const pod of 'pods' in source ? source.pods : [source.pod]) {
+          const id = idOf(pod);
+          touched.set(id, pod);
+          mentions.set(id, change(mentions.get(id) ?? [], pod));
+        }
+      };
+      for (const source of removed) edit(source, (all) => all.filter((one) => one.source !== source));
+      for (const source of added) edit(source, (all, { addresses }) => all.concat({ source, addresses }));
+
+      const changed = [...touched].flatMap(([id, name]) => {
+        const last = directory.get(name);
+        const pod = podAfter(name, last, mentions.get(id) ?? [], now());
+        unlisted.delete(id);
+        if (pod.listing === 'unlisted') {
+          mentions.delete(id);
+          unlisted.set(id, pod);
+        }
+        return isDeepStrictEqual(pod, last) ? [] : pod;
+      });
+      const forgotten = [...unlisted.values()].slice(0, -UNLISTED_MAX);
+      for (const pod of forgotten) unlisted.delete(idOf(pod));
+      directory.apply({ changed, forgotten });
     },
   };
 }
 
-interface Known {
-  readonly selected: readonly SelectedPod[];
-  readonly slices: readonly EndpointSlice[];
+function podAfter(
+  { namespace, name }: PodName,
+  last: DirectoryPod | undefined,
+  mentions: readonly Mention[],
+  nowMs: number,
+): DirectoryPod {
+  if (last !== undefined && mentions.length === 0) return { ...last, listing: 'unlisted' };
+  const [selected] = mentions.flatMap(({ source }) => ('pod' in source ? source : []));
+  const services = mentions.flatMap(({ source }) => ('service' in source ? source.service : [])).sort();
+  // A slice lags behind its pods.
+  const told = selected?.pod.addresses ?? mentions.flatMap(({ addresses }) => addresses);
+  return {
+    namespace,
+    name,
+    rings: selected?.rings?.map(({ cluster }) => cluster) ?? [],
+    isSelected: selected !== undefined,
+    services: services.length > 0 ? services : (last?.services ?? []),
+    listing: told.length > 0 ? 'placed' : 'pending',
+    addresses: addressesAfter(last, told, nowMs),
+  };
 }
 
-/** Pods that are no longer listed and still remembered. A pod leaves its Service for a while when its node boots. */
-const UNLISTED_MAX = 2_000;
-
-function historiesAfter(before: ReadonlyMap<string, History>, pods: readonly ListedPod[]): Map<string, History> {
-  const listed = groupBy(pods, (pod) => [idOf(pod)]);
-  const histories = new Map([...before].filter(([id]) => !listed.has(id)).slice(-UNLISTED_MAX));
-  for (const [id, entries] of listed) {
-    const [pod] = entries as [ListedPod];
-    const isSelected = pod.rings !== undefined;
-    // A slice lags behind its pods.
-    const told = (isSelected ? [pod] : entries).flatMap(({ addresses }) => addresses);
-    const last = before.get(id);
-    const now = told.length === 0 ? (last?.now ?? []) : [...new Set(told)];
-    const left = last?.now.filter((address) => !now.includes(address)) ?? [];
-    // The two families of a pod change in two slices, one after the other.
-    const kept = last?.before.filter((old) => !left.some((address) => isIPv6(address) === isIPv6(old))) ?? [];
-    const behind = entries.flatMap(({ service }) => service ?? []);
-    const services = behind.length > 0 ? behind : (last?.services ?? []);
-    histories.set(id, {
-      now,
-      before: [...left, ...kept],
-      namespace: pod.namespace,
-      name: pod.name,
-      rings: pod.rings ?? [],
-      isSelected,
-      services,
-    });
-  }
-  return histories;
+/** A pod that is listed without an address keeps its last ones. */
+function addressesAfter(
+  last: DirectoryPod | undefined,
+  told: readonly string[],
+  nowMs: number,
+): DirectoryPod['addresses'] {
+  const known = last?.addresses ?? [];
+  const had = (isPrevious: boolean) => known.flatMap((one) => (one.isPrevious === isPrevious ? one.address : []));
+  const present = told.length > 0 ? told : had(false);
+  const left = had(false).filter((address) => !present.includes(address));
+  // The two families of a pod change in two slices, one after the other.
+  const kept = had(true).filter((old) => !left.some((address) => isIPv6(address) === isIPv6(old)));
+  const listed = last?.listing === 'unlisted' ? [] : known;
+  return [...new Set([...present, ...left, ...kept])].map((address) => ({
+    address,
+    isPrevious: !present.includes(address),
+    sinceMs: listed.find((one) => one.address === address)?.sinceMs ?? nowMs,
+  }));
 }
 
-function otherPodsOf(cluster: string, known: Known, histories: ReadonlyMap<string, History>): readonly OtherPod[] {
-  const own = known.selected.filter(({ rings }) => rings.includes(cluster));
-  const ownAddresses = new Set(own.flatMap(({ addresses }) => addresses));
-  const ownHistories = [...histories.values()].filter(({ rings }) => rings.includes(cluster));
-  // A pod that shares a Service with one of ours may be a member that only lacks the label of the selector.
-  const ownServices = new Set(ownHistories.flatMap(({ services }) => services));
-  const isOther = ({ isSelected, rings, services }: History) =>
-    isSelected
-      ? rings.length > 0 && !rings.includes(cluster)
-      : services.length > 0 && !services.some((service) => ownServices.has(service));
-  const mayBeOurs = new Set([...histories.values()].flatMap((pod) => (isOther(pod) ? [] : pod.name)));
-  // Two releases of one chart have pods of the same names. Our ring may still have the instance of its own pod at an address that the other has by now.
-  const namesakes = groupBy(ownHistories, ({ name }) => [name]);
-  const listed = new Set(listedIn(known).map(idOf));
-  return [...histories].flatMap(([id, history]): readonly OtherPod[] => {
-    if (!isOther(history)) return [];
-    const { name, isSelected } = history;
-    const pod = { name, isSelected, hasNamesake: mayBeOurs.has(name) };
-    if (!listed.has(id) || history.now.length === 0) return [{ ...pod, address: undefined, isOwnAddress: false }];
-    const ours = namesakes.get(name);
-    const doubted = ours?.flatMap(addressesOf) ?? [];
-    return addressesOf(history)
-      .filter((address) => !doubted.includes(address))
-      .map((address) => ({ ...pod, address, isOwnAddress: !ours && ownAddresses.has(address) }));
-  });
-}
-
-function listedIn({ selected, slices }: Known): readonly PodAddresses[] {
-  return [...selected, ...slices.flatMap(({ pods }) => pods)];
-}
-
-function addressesOf({ now, before }: History): readonly string[] {
-  return [...new Set([...now, ...before])];
-}
-
-function idOf({ namespace, name }: PodAddresses): string {
+function idOf({ namespace, name }: PodName): string {
   return `${namespace}/${name}`;
 }
 

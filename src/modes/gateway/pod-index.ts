@@ -1,6 +1,6 @@
 /** Which pod has an address, according to the API server, and which rings may really be several. It words that for the log and the status. */
 
-import { groupBy } from '../../base/process/group-by.ts';
+import { Differences, LiveGroups } from '../../base/process/differences.ts';
 import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 import type { PeerText } from '../../control/telemetry/peer-text.ts';
@@ -20,7 +20,7 @@ interface IndexedPod {
 }
 
 export interface PodIndex {
-  /** Replaces all selected pods, and the slices of the Services that have a gossip port. */
+  /** Replaces all selected pods, and the slices of the Services that have a gossip port. An object that was given the last time too has not changed. */
   take(members: readonly IndexedPod[], slices?: readonly EndpointSlice[]): void;
   /** "10.0.0.3 is default/loki-0 of the ring loki.default", escaped. */
   readonly peerText: PeerText;
@@ -28,7 +28,7 @@ export interface PodIndex {
   readonly podsOf: GatewayState['podsOf'];
   /** Whether a pod of a ring has the address. */
   isPod(address: string): boolean;
-  readonly podsOfOtherRings: OtherRings['podsOf'];
+  readonly directory: OtherRings['directory'];
   readonly history: Pick<OtherRings, 'remember' | 'previous'>;
   /** Whether `take` was called. */
   isKnown(): boolean;
@@ -37,32 +37,29 @@ export interface PodIndex {
 }
 
 export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
-  let owners: ReadonlyMap<string, readonly IndexedPod[]> = new Map();
-  let living: readonly IndexedPod[] = [];
-  let doubts: ReadonlyMap<string, string> = new Map();
+  const differences = new Differences<IndexedPod>();
+  const byAddress = new LiveGroups<IndexedPod>(({ pod }) => pod.addresses);
+  const byRing = new LiveGroups<IndexedPod>(({ rings = [] }) => rings.map(({ cluster }) => cluster));
+  const owners = byAddress.all;
+  const doubts = new Map<string, string>();
   let isKnown = false;
   const otherRings = createOtherRings();
   return {
     take(members, slices = []) {
       isKnown = true;
       // The addresses of a finished pod may belong to another pod by now.
-      living = members.filter(({ pod }) => !pod.finished);
-      owners = groupBy(living, ({ pod }) => pod.addresses);
-      otherRings.take(
-        living.map(({ pod, rings = [] }) => ({ ...pod, rings: rings.map(({ cluster }) => cluster) })),
-        slices,
-      );
-      const before = doubts;
-      const rings = groupBy(living, (member) => (member.rings ?? []).map(({ cluster }) => cluster));
-      doubts = new Map(
-        [...rings].flatMap(([cluster, ours]) => {
-          const doubt = doubtOf(ours.map(({ pod }) => pod));
-          return doubt === undefined ? [] : [[cluster, escapeText(doubt, DOUBT_BYTES)] as const];
-        }),
-      );
-      for (const [cluster, doubt] of doubts) {
-        if (before.get(cluster) !== doubt)
+      const living = members.filter(({ pod }) => !pod.finished);
+      const changes = differences.take(living);
+      byAddress.apply(changes);
+      otherRings.take(living, slices);
+      for (const cluster of byRing.apply(changes)) {
+        const found = doubtOf((byRing.all.get(cluster) ?? []).map(({ pod }) => pod));
+        const doubt = found && escapeText(found, DOUBT_BYTES);
+        if (doubt === undefined) doubts.delete(cluster);
+        else if (doubt !== doubts.get(cluster)) {
+          doubts.set(cluster, doubt);
           log.warn({}, `the ring ${escapeText(cluster)} may be several rings under one name: ${doubt}`);
+        }
       }
     },
     peerText({ peer, unlisted }) {
@@ -80,8 +77,9 @@ export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
         rings: (only.rings ?? []).map(ringIdOf),
       };
     },
-    podsOf: (ring) => living.flatMap(({ pod, rings = [] }) => (rings.some((one) => ringIdOf(one) === ring) ? pod : [])),
-    podsOfOtherRings: otherRings.podsOf,
+    podsOf: (ring) =>
+      [...byRing.all].flatMap(([cluster, all]) => (ringIdOf({ cluster }) === ring ? all.map(({ pod }) => pod) : [])),
+    directory: otherRings.directory,
     history: otherRings,
     isKnown: () => isKnown,
     isPod: (address) => owners.has(address),

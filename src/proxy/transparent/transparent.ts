@@ -143,7 +143,11 @@ export function createTransparentPath(
       try {
         const start = fenceStart(context, options, memory, families);
         // UDP before TCP, so the thread first: an app that joins over TCP announces itself over UDP for half a second, and that would be lost.
-        fence = engine.open({ ...engineEvents(context, options, () => void close()), onAbsence, onUnmarked }, start);
+        fence = engine.open(
+          { ...engineEvents(context, options, () => void close()), onAbsence, onUnmarked },
+          start,
+          worker.pods,
+        );
         await fence.ready();
         if (start.streams === undefined) {
           const { openNodeStreams } = await import('./tcp/node-streams.ts');

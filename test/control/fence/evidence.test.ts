@@ -1,7 +1,6 @@
 import t from 'tap';
 import { composeEvidence, type EvidenceParts } from '../../../src/control/fence/evidence.ts';
 import { watchMissingMembers } from '../../../src/control/identity/missing-members.ts';
-import { NO_OTHER_PODS } from '../../../src/core/gossip/merge/other-pods.ts';
 import { NO_QUARANTINE_RULES } from '../../../src/core/gossip/merge/quarantine.ts';
 import { createPeerTable, peerTableBytes } from '../../../src/core/gossip/peers.ts';
 import { createGossipView } from '../../../src/core/gossip/view.ts';
@@ -10,6 +9,7 @@ import type { Stage } from '../../../src/core/policy/stage.ts';
 import { parseAddress } from '../../../src/core/protocol/address.ts';
 import { alive, appFrame, frame, START_MS } from '../../core/gossip/frames.ts';
 import { appJoins, BALANCER } from '../../core/gossip/joins.ts';
+import { otherPods, podAt } from '../../core/gossip/merge/pods.ts';
 import { matches } from '../../matches.ts';
 import { fenceAt, LEG, probe } from '../adoption/readiness/evidence-rows.ts';
 
@@ -245,7 +245,7 @@ t.test('rules that were just taken are judged by what they say, not by what was 
 });
 
 t.test('the pod of another ring, which a gateway strips by itself, stands against no step', async (t) => {
-  const pods = { ...NO_OTHER_PODS, addresses: new Map([['other', ['10.9.0.1']]]) };
+  const pods = otherPods(podAt('other', ['10.9.0.1']));
   const identity = { cidrs: [], names: [] };
   const quarantineScope = () => ({ byGossip: false, pods });
   const ring = createGossipView({ startedMs: START_MS, identity, graceMs: 0, proven: () => false, quarantineScope });

@@ -1,10 +1,10 @@
 /** Our own dead members and instances raise no suspicion of a merge, and hide no foreigner. */
 import t from 'tap';
 import { oddInstancesOf } from '../../../src/control/ring/deviations.ts';
-import { NO_OTHER_PODS } from '../../../src/core/gossip/merge/other-pods.ts';
 import { createGossipView, type GossipViewOptions } from '../../../src/core/gossip/view.ts';
 import { fenceState } from '../../control/fence/state-kit.ts';
 import { alive, dead, foreignFrame, frame, START_MS, suspect } from './frames.ts';
+import { otherPods, podAt } from './merge/pods.ts';
 import { ringPair } from './merged-ring.ts';
 
 const [STAYS, DIES, ELSEWHERE] = ['10.0.0.1', '10.0.0.3', '10.0.9.9'];
@@ -96,7 +96,7 @@ t.test('a fence that starts after the death goes by the name', async (t) => {
   const claimed = found('ingester-3');
   claimed.claim('ingester-3', DIES);
   t.strictSame(claimed.later(6), ['warning of instance', 'foreign']);
-  const pods = { ...NO_OTHER_PODS, addresses: new Map([['ingester-3', [DIES]]]) };
+  const pods = otherPods(podAt('ingester-3', [DIES]));
   t.strictSame(found('ingester-3', { quarantineScope: () => ({ byGossip: false, pods }) }).later(), [
     'warning of instance',
     'foreign',

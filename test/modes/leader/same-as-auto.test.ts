@@ -5,7 +5,7 @@ import t from 'tap';
 import { whyNotAlone } from '../../../src/control/adoption/stage-guard.ts';
 import { composeEvidence } from '../../../src/control/fence/evidence.ts';
 import type { FenceState } from '../../../src/control/fence/state.ts';
-import { trackOtherPods } from '../../../src/core/gossip/merge/other-pods.ts';
+import { otherPodsOf } from '../../../src/core/gossip/merge/other-pods.ts';
 import { createGossipView } from '../../../src/core/gossip/view.ts';
 import { createAdmission, NO_ADMISSION_RULES } from '../../../src/core/policy/admission.ts';
 import { createPodIndex } from '../../../src/modes/gateway/pod-index.ts';
@@ -62,14 +62,10 @@ async function joinedReleases({ hasFence, quarantine }: { readonly hasFence: boo
   index.take([podOf('prod-0', OURS, config.cluster), podOf('dr-0', THEIRS, 'dr')]);
   const admission = createAdmission({ ...NO_ADMISSION_RULES, byListing: true, dns });
   let atMs = START_MS;
-  const pods = trackOtherPods({
-    ...{ isObserving: () => true, revision: () => 1, hasCidrs: () => false, ownLabelMs: () => 0 },
-    listed: () => index.podsOfOtherRings(config.cluster),
-    namedBy: (address) => (address === OURS ? 'listing' : undefined),
-  });
+  const pods = otherPodsOf(index.directory, { ring: config.cluster, isObserving: true, cidrs: [], dns: [] }, () => 0);
   const gossip = createGossipView({
     ...{ startedMs: atMs, identity: { cidrs: [], names: [], dns }, graceMs: 60_000, proven: () => false },
-    quarantineScope: () => ({ byGossip: false, pods: pods(atMs) }),
+    quarantineScope: () => ({ byGossip: false, pods }),
   });
   const context = { now: () => atMs, admission: () => admission };
   const evidence = composeEvidence({

@@ -20,6 +20,7 @@ import {
   type StreamScan,
 } from '../../../src/proxy/tcp/scan.ts';
 import { row } from '../../core/gossip/frames.ts';
+import { otherPods, podAt } from '../../core/gossip/merge/pods.ts';
 import { matches } from '../../matches.ts';
 import { chunked, PROPERTY } from '../../property.ts';
 
@@ -215,7 +216,7 @@ t.test("quarantine reads a push/pull as far as the limits allow, also beyond mem
   const scan = createStreamScan({
     ...usual,
     limits: { ...usual.limits, userStateBytes: userState.length },
-    quarantine: createQuarantine({ ...NO_QUARANTINE_RULES, pods: new Map([['loki-0', ['10.0.0.3']]]) }),
+    quarantine: createQuarantine(NO_QUARANTINE_RULES, otherPods(podAt('loki-0', ['10.0.0.3']))),
   });
   const passed = feed(scan, [encodePushPull({ join: false, nodes: [own, foreign], userState })]);
   t.ok(passed.equals(encodePushPull({ join: false, nodes: [own], userState })));

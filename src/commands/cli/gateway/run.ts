@@ -100,7 +100,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       stateFile: await openState(config, log),
       isPod: podIndex.isPod,
       podAt: podIndex.podAt,
-      podsOfOtherRings: podIndex.podsOfOtherRings,
+      pods: podIndex.directory,
       adminPort: config.admin.address.port,
       writeToken: token,
       onStarted: (fence) => coordination?.follower.takeSteps([{ name: fence.config.cluster, fences: [fence] }]),

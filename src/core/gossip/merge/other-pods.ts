@@ -1,134 +1,105 @@
 /**
- * The pods that a gateway knows as members of other rings. A member that has both the name and an address of such a pod is certainly
- * foreign. An address alone proves nothing, because the API server names old addresses for a while after a power cut.
+ * The pods of other rings, as one fence sees them. A member that has both the name and an address of such a pod is certainly foreign. An address alone
+ * proves nothing, because the API server names old addresses for a while after a power cut. A fence copies no pods: it looks each name up in the directory.
  */
+import { type Cidr, createAdmission, NO_ADMISSION_RULES } from '../../policy/admission.ts';
+import type { PodDirectory } from './pod-directory.ts';
 
-/** One address of a pod of another ring: its present or its previous one. */
-export interface OtherPod {
-  readonly name: string;
-  /** Undefined for a pod that has none yet, or is not listed just now, as while its node boots. */
-  readonly address: string | undefined;
-  /** Whether a pod that may be ours has the same name. */
-  readonly hasNamesake: boolean;
-  /** Whether the gateway's selector matches the pod. Otherwise only its Services say that it is not of this ring. */
-  readonly isSelected: boolean;
-  /** Whether a pod of this ring is listed at the address, and none of its pods has the name. That explains why the address is admitted and shows our label. */
-  readonly isOwnAddress: boolean;
+/** What a fence knows besides the API server's list of pods. Structured-clone safe. */
+export interface PodScope {
+  /** The name of the fence's ring. */
+  readonly ring: string;
+  /** Whether the stage is `observe`. A pod that the selector misses may then be a real member, and it must block the ring's next stage. */
+  readonly isObserving: boolean;
+  /** The configured CIDRs. They admit members whose names nobody knows. */
+  readonly cidrs: readonly Cidr[];
+  /** The addresses that DNS lists for the ring, without those in their grace period. */
+  readonly dns: readonly string[];
 }
-
-/** The addresses of the pods by their name, which pods of several namespaces may share. */
-export type PodAddresses = ReadonlyMap<string, readonly string[]>;
 
 export interface OtherPods {
-  readonly addresses: PodAddresses;
-  /** The pods' other addresses, at which they may be members of ours: admission rules name them, or they have shown our label. */
-  readonly exempt: PodAddresses;
-  /** The names that look foreign at any address (unconfirmed-pods.ts). The same object until they change. */
-  readonly names: ReadonlySet<string>;
-}
-
-export const NO_OTHER_PODS: OtherPods = { addresses: new Map(), exempt: new Map(), names: new Set() };
-export const NO_PODS_LISTED: readonly OtherPod[] = [];
-
-/** What a fence knows besides the API server's list of pods. */
-export interface OtherPodsEvidence {
-  /** The other rings' pods, as the same array until they change. */
-  listed(): readonly OtherPod[];
-  /** Whether the stage is `observe`. A pod that the selector misses may then be a real member, and it must block the ring's next stage. */
-  isObserving(): boolean;
-  /** Admission.revision. */
+  /** Undefined where no pod of another ring is known. */
+  readonly scope: PodScope | undefined;
+  /** As in PodDirectory. */
   revision(): number;
-  /**
-   * What admits the address: a configured CIDR, a listing by DNS or pods, or neither. The grace period after a member left a listing does
-   * not count.
-   */
-  namedBy(address: string): 'cidr' | 'listing' | undefined;
-  /** Whether CIDRs admit members, whose names nobody knows. */
-  hasCidrs(): boolean;
-  /** When the address last showed the own label; 0: never. */
-  ownLabelMs(address: string): number;
+  /** Whether a pod of another ring has the name. */
+  hasName(name: string): boolean;
+  /** Whether such a pod has the name and the address, and is certainly foreign there. */
+  has(name: string, address: string | undefined): boolean;
+  /** Whether it has both, and may be a member of ours all the same: admission rules name the address, or it has shown our label. */
+  isExempt(name: string, address: string | undefined): boolean;
+  /** Whether the name looks foreign at any address (unconfirmed-pods.ts). */
+  looksForeign(name: string): boolean;
 }
 
-/** How long the result is cached while nothing changes, in ms. Then the labels that addresses have shown are checked again. */
-const ANSWER_AGE_MS = 5_000;
-/**
- * After a change the result stays cached for a millisecond per pod, up to this many ms. Every fence of a gateway walks all pods, and a
- * rollout changes them often.
- */
-const CHANGED_AGE_MAX_MS = 1_000;
+const never = (): boolean => false;
 
-/**
- * Returns a function that gives the pods which are certainly foreign, as the same object until they change. It leaves out an address that
- * the admission rules name, and one that has shown the own label since it was first listed for that pod. A label from before that was a
- * former owner's.
- */
-export function trackOtherPods(evidence: OtherPodsEvidence): (nowMs: number) => OtherPods {
-  let rows: readonly Row[] = [];
-  let result = NO_OTHER_PODS;
-  let made = {
-    atMs: Number.NEGATIVE_INFINITY,
-    listed: NO_PODS_LISTED,
-    revision: 0,
-    isObserving: true,
-    hasCidrs: false,
+export const NO_OTHER_PODS: OtherPods = {
+  ...{ scope: undefined, revision: () => 0 },
+  ...{ hasName: never, has: never, isExempt: never, looksForeign: never },
+};
+
+/** When the address last showed the own label; 0: never. */
+type OwnLabelMs = (address: string) => number;
+
+/** The result follows the directory's changes. */
+export function otherPodsOf(directory: PodDirectory, scope: PodScope, ownLabelMs: OwnLabelMs): OtherPods {
+  const { ring, isObserving, cidrs } = scope;
+  const { admits: isInCidrs } = createAdmission({ ...NO_ADMISSION_RULES, cidrs, byListing: true });
+  const dns = new Set(scope.dns);
+  // Our own pods come from the directory too, so that an address which changes hands never looks like ours and theirs in turn.
+  const isListed = (address: string): boolean => dns.has(address) || directory.hasAddress(ring, address);
+  const hasName = (name: string): boolean => directory.named(name).some((pod) => directory.isOutside(ring, pod));
+
+  /** The addresses of the other rings' pods of that name. */
+  const placesOf = (name: string): { readonly address: string; readonly isExempt: boolean }[] => {
+    const pods = directory.named(name);
+    const ours = pods.filter(({ rings }) => rings.includes(ring));
+    // Two releases of one chart have pods of the same names. Our ring may still have the instance of its own pod at an address that the other has by now.
+    const doubted = ours.flatMap(({ addresses }) => addresses.map(({ address }) => address));
+    return pods
+      .filter((pod) => directory.isOutside(ring, pod) && pod.listing !== 'unlisted' && (pod.isSelected || !isObserving))
+      .flatMap(({ addresses }) => addresses.filter(({ address }) => !doubted.includes(address)))
+      .map(({ address, sinceMs }) => {
+        // A label from before the pod had the address was a former owner's.
+        const looksOurs = isListed(address) || ownLabelMs(address) > sinceMs;
+        // A pod of ours with another name explains why the address is listed and shows our label.
+        const isExplained = ours.length === 0 && directory.hasAddress(ring, address);
+        return { address, isExempt: isInCidrs(address) || (looksOurs && !isExplained) };
+      });
   };
-  return (nowMs) => {
-    const [listed, revision, isObserving] = [evidence.listed(), evidence.revision(), evidence.isObserving()];
-    const isChanged = listed !== made.listed || revision !== made.revision || isObserving !== made.isObserving;
-    const ageMs = isChanged ? Math.min(made.listed.length, CHANGED_AGE_MAX_MS) : ANSWER_AGE_MS;
-    if (nowMs - made.atMs < ageMs) return result;
-    const hasCidrs = evidence.hasCidrs();
-    let mayDiffer = isChanged || hasCidrs !== made.hasCidrs;
-    if (listed !== made.listed) rows = rowsOf(listed, rows, nowMs);
-    made = { atMs: nowMs, listed, revision, isObserving, hasCidrs };
-    for (const row of rows) {
-      const namedBy = evidence.namedBy(row.address);
-      const showedLabel = evidence.ownLabelMs(row.address) > row.sinceMs;
-      mayDiffer ||= namedBy !== row.namedBy || showedLabel !== row.showedLabel;
-      row.namedBy = namedBy;
-      row.showedLabel = showedLabel;
-    }
-    // Every fence of a gateway comes here every few seconds, and to sort the pods costs far more than to see that nothing has changed.
-    if (!mayDiffer) return result;
-    const next = new Map<string, readonly string[]>();
-    const exempt = new Map<string, readonly string[]>();
-    const names = new Set(isObserving || hasCidrs ? [] : listed.map(({ name }) => name));
-    for (const { name, hasNamesake } of listed) if (hasNamesake) names.delete(name);
-    for (const { pod, address, namedBy, showedLabel } of rows) {
-      const { name, isSelected, isOwnAddress } = pod;
-      if (isObserving && !isSelected) continue;
-      const mayBeOurs = namedBy === 'listing' || showedLabel;
-      const side = namedBy === 'cidr' || (mayBeOurs && !isOwnAddress) ? exempt : next;
-      if (side === exempt && namedBy !== undefined) names.delete(name);
-      side.set(name, [...(side.get(name) ?? []), address]);
-    }
-    const hasSameNames = names.size === result.names.size && [...names].every((name) => result.names.has(name));
-    if (!hasSameNames || !isSame(next, result.addresses) || !isSame(exempt, result.exempt))
-      result = { addresses: next, exempt, names: hasSameNames ? result.names : names };
-    return result;
+  // Gossip names our own members all the time, and their namesakes are at other addresses.
+  const isKnownAt = (name: string, address: string | undefined): boolean =>
+    directory
+      .named(name)
+      .some((pod) => directory.isOutside(ring, pod) && pod.addresses.some((one) => one.address === address));
+  const isAt = (isExempt: boolean) => (name: string, address: string | undefined) =>
+    isKnownAt(name, address) && placesOf(name).some((one) => one.address === address && one.isExempt === isExempt);
+  return {
+    scope,
+    revision: () => directory.revision,
+    hasName,
+    has: isAt(false),
+    isExempt: isAt(true),
+    looksForeign(name) {
+      if (isObserving || cidrs.length > 0 || !hasName(name)) return false;
+      const hasNamesake = directory.named(name).some((pod) => !directory.isOutside(ring, pod));
+      return !hasNamesake && !placesOf(name).some(({ address, isExempt }) => isExempt && isListed(address));
+    },
   };
 }
 
-/** A pod at one address, with what the fence last knew of that address. */
-interface Row {
-  readonly pod: OtherPod;
-  readonly address: string;
-  /** When the address was first listed for the pod. */
-  readonly sinceMs: number;
-  namedBy: ReturnType<OtherPodsEvidence['namedBy']>;
-  showedLabel: boolean;
-}
-
-function rowsOf(listed: readonly OtherPod[], before: readonly Row[], nowMs: number): readonly Row[] {
-  const keyOf = ({ address, name }: OtherPod) => `${address} ${name}`;
-  const since = new Map(before.map(({ pod, sinceMs }) => [keyOf(pod), sinceMs]));
-  return listed.flatMap((pod) => {
-    const { address } = pod;
-    if (address === undefined) return [];
-    return { pod, address, sinceMs: since.get(keyOf(pod)) ?? nowMs, namedBy: undefined, showedLabel: false };
-  });
-}
-
-function isSame(some: PodAddresses, others: PodAddresses): boolean {
-  return some.size === others.size && [...some].every(([name, all]) => all.join() === others.get(name)?.join());
+/** Returns a function that gives the other rings' pods, as the same object while the scope has the same parts. */
+export function trackOtherPods(directory: PodDirectory, ownLabelMs: OwnLabelMs): (scope: PodScope) => OtherPods {
+  let pods = NO_OTHER_PODS;
+  let [revision, hasAny] = [0, false];
+  return (scope) => {
+    if (revision !== directory.revision)
+      [revision, hasAny] = [directory.revision, directory.hasPodsOutside(scope.ring)];
+    if (!hasAny) return NO_OTHER_PODS;
+    const last = pods.scope;
+    if (last?.dns !== scope.dns || last.cidrs !== scope.cidrs || last.isObserving !== scope.isObserving)
+      pods = otherPodsOf(directory, scope, ownLabelMs);
+    return pods;
+  };
 }

@@ -235,7 +235,7 @@ interface KvWork {
  */
 function quarantinePair(bytes: Uint8Array, work: KvWork): Uint8Array {
   const { set, way } = work;
-  if (set.instances.ids.size === 0) return bytes;
+  if (set.instances.isEmpty) return bytes;
   const pair = decodeKvPair(bytes);
   if (!pair.ok || pair.value.codec !== RING_CODEC) return bytes;
   const desc = decodeSnappy(pair.value.value, work.expandedLeft);
@@ -244,7 +244,7 @@ function quarantinePair(bytes: Uint8Array, work: KvWork): Uint8Array {
   const byPeer = isFromPeer(way);
   let stripped = 0;
   const left = filterRingDesc(desc.value, {
-    mayDrop: (id) => set.instances.ids.has(id),
+    mayDrop: set.instances.hasId,
     drops(instance) {
       const strips = stripsInstance(instance, set, byPeer);
       if (strips) stripped++;

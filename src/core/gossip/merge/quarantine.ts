@@ -27,7 +27,7 @@ import type { ForeignInstances, Instances } from '../instances.ts';
 import type { Member, Members } from '../members.ts';
 import type { MergeWatch } from './alarms.ts';
 import type { ForeignTable } from './foreign-table.ts';
-import { NO_OTHER_PODS, type PodAddresses } from './other-pods.ts';
+import { NO_OTHER_PODS, type OtherPods, type PodScope } from './other-pods.ts';
 
 /** A foreigner's instance that our app has in a dskit ring. */
 interface HeldInstance {
@@ -44,10 +44,10 @@ interface HeldInstance {
 export interface QuarantineScope {
   /** Whether it strips every member that gossip or the identity rules show as foreign (`quarantine: true`). */
   readonly byGossip: boolean;
-  /** Members of these pods are always stripped. The same object until they change. */
-  readonly pods: PodAddresses;
-  /** Members and instances of these names are stripped too (unconfirmed-pods.ts). The same object until they change. */
-  readonly podNames?: ReadonlySet<string> | undefined;
+  /** Members of these pods are always stripped. */
+  readonly pods: OtherPods;
+  /** If it is set, members and instances whose names look foreign are stripped too, except for these (unconfirmed-pods.ts). The same array until they change. */
+  readonly passingNames?: readonly string[] | undefined;
   /** The names of those pods' members that the fence declares left to its app (identity/foreign-removal.ts). The same array until they change. */
   readonly declaredLeft?: readonly string[] | undefined;
 }
@@ -60,10 +60,10 @@ export interface QuarantineRules {
   readonly own: readonly Tuple[];
   /** A member that breaks these is a foreigner as well. */
   readonly identity: IdentityRules;
-  /** A member that has both the name and an address of one of these is a foreigner as well. Left out when there are none. */
-  readonly pods?: PodAddresses;
-  /** As in QuarantineScope. The app is never told that one of these left. */
-  readonly podNames?: ReadonlySet<string>;
+  /** A member that has both the name and an address of another ring's pod is a foreigner as well. Left out when there are none. */
+  readonly pods?: PodScope;
+  /** As in QuarantineScope. The app is never told that a member left which is stripped for its name alone. */
+  readonly passingNames?: readonly string[];
   /** As in QuarantineScope. */
   readonly declaredLeft?: readonly string[];
   /** Left out when there are none. */
@@ -95,20 +95,17 @@ export interface QuarantineSet {
 }
 
 /** Whether a member has both the name and an address of one of `pods`. */
-export function isOtherPod(pods: PodAddresses, name: string, address: string): boolean {
-  return instanceIds(name).some((host) => pods.get(host)?.includes(address));
+export function isOtherPod(pods: OtherPods, name: string, address: string): boolean {
+  return instanceIds(name).some((host) => pods.has(host, address));
 }
 
-/** Queries take constant time, except for name patterns. */
-export function createQuarantine({
-  foreign,
-  own,
-  identity,
-  pods = NO_OTHER_PODS.addresses,
-  podNames = NO_OTHER_PODS.names,
-  declaredLeft = [],
-  instances = [],
-}: QuarantineRules): QuarantineSet {
+/** `pods` are those of the rules' scope. Queries take constant time, except for name patterns. */
+export function createQuarantine(
+  { foreign, own, identity, passingNames, declaredLeft = [], instances = [] }: QuarantineRules,
+  pods: OtherPods = NO_OTHER_PODS,
+): QuarantineSet {
+  const passing = passingNames && new Set(passingNames);
+  const isStrippedName = (id: string): boolean => passing?.has(id) === false && pods.looksForeign(id);
   const { outside, outsideAddress, outsideName, hasRules } = createIdentity(identity);
   const tuples = new Set(foreign.map(tupleKey));
   const names = new Set(foreign.map(({ name }) => name));
@@ -127,14 +124,14 @@ export function createQuarantine({
   }
   return {
     foreignAlive(name, bytes, port) {
-      if (tuples.size === 0 && pods.size === 0 && podNames.size === 0 && !hasRules) return false;
+      if (tuples.size === 0 && pods.scope === undefined && !hasRules) return false;
       const address = addressText(bytes);
       const key = tupleKey({ name, address, port });
       return (
         !ownTuples.has(key) &&
         (tuples.has(key) ||
           isOtherPod(pods, name, address) ||
-          instanceIds(name).some((id) => podNames.has(id)) ||
+          instanceIds(name).some(isStrippedName) ||
           outside(name, address) !== undefined)
       );
     },
@@ -147,23 +144,28 @@ export function createQuarantine({
     isDeclaredLeft: (name) => declaredLeftNames.has(name),
     isDeclaredLeftRow: ({ Name, Addr, State }) =>
       State === NODE_STATE.left && isOtherPod(pods, Name, addressText(Addr)),
-    instances: foreignInstances({ foreign, own, pods, podNames }),
+    instances: foreignInstances({ foreign, own }, pods, isStrippedName),
     held: (key) => held.get(key) ?? [],
   };
 }
 
-function foreignInstances({
-  foreign,
-  own,
-  pods = NO_OTHER_PODS.addresses,
-  podNames = NO_OTHER_PODS.names,
-}: Pick<QuarantineRules, 'foreign' | 'own' | 'pods' | 'podNames'>): ForeignInstances {
-  const places = new Set(foreign.flatMap(instanceKeys));
-  for (const [name, addresses] of pods) for (const address of addresses) places.add(instanceKey(name, address));
-  for (const key of own.flatMap(instanceKeys)) places.delete(key);
+function foreignInstances(
+  { foreign, own }: Pick<QuarantineRules, 'foreign' | 'own'>,
+  pods: OtherPods,
+  isStrippedName?: (id: string) => boolean,
+): ForeignInstances {
+  const ids = new Set(foreign.flatMap(({ name }) => instanceIds(name)));
+  const [places, ownPlaces] = [new Set(foreign.flatMap(instanceKeys)), new Set(own.flatMap(instanceKeys))];
+  const hasId = (id: string): boolean => ids.has(id) || pods.hasName(id);
   return {
-    ids: new Set([...foreign.flatMap(({ name }) => instanceIds(name)), ...pods.keys(), ...podNames]),
-    has: (id, address) => podNames.has(id) || places.has(instanceKey(id, hostOf(address))),
+    isEmpty: ids.size === 0 && pods.scope === undefined,
+    hasId,
+    has(id, address) {
+      if (!hasId(id)) return false;
+      const host = hostOf(address);
+      const key = instanceKey(id, host);
+      return isStrippedName?.(id) || (!ownPlaces.has(key) && (places.has(key) || pods.has(id, host)));
+    },
   };
 }
 
@@ -286,11 +288,11 @@ export function trackQuarantineRules(
   proven: (address: string, nowMs: number) => boolean,
 ): (nowMs: number) => QuarantineRules {
   let known = identityRules();
-  let scope: QuarantineScope = { byGossip: true, pods: NO_OTHER_PODS.addresses };
+  let scope: QuarantineScope = { byGossip: true, pods: NO_OTHER_PODS };
   let rules: QuarantineRules = { ...NO_QUARANTINE_RULES, identity: strippingRules(known) };
   let { outsideName } = createIdentity(rules.identity);
   let last: readonly [foreigners: Tuples, own: Tuples] = [new Map(), new Map()];
-  let places = foreignInstances(rules);
+  let places = foreignInstances(rules, NO_OTHER_PODS);
   let madeMs = Number.NEGATIVE_INFINITY;
   let madeAt = -1;
 
@@ -317,16 +319,16 @@ export function trackQuarantineRules(
 
   return (nowMs) => {
     const latest = identityRules();
-    const { byGossip, pods, podNames, declaredLeft } = scopeAt(nowMs);
+    const { byGossip, pods, passingNames, declaredLeft } = scopeAt(nowMs);
     // Without quarantine by gossip, rules that change with every answer of DNS change nothing here.
     const isOtherScope =
       byGossip !== scope.byGossip ||
       pods !== scope.pods ||
-      podNames !== scope.podNames ||
+      passingNames !== scope.passingNames ||
       declaredLeft !== scope.declaredLeft;
     if (isOtherScope || (byGossip && latest !== known)) {
       known = latest;
-      scope = { byGossip, pods, podNames, declaredLeft };
+      scope = { byGossip, pods, passingNames, declaredLeft };
       rules = { ...rules, identity: byGossip ? strippingRules(latest) : NO_IDENTITY_RULES };
       outsideName = createIdentity(rules.identity).outsideName;
       madeMs = Number.NEGATIVE_INFINITY;
@@ -337,8 +339,8 @@ export function trackQuarantineRules(
     madeMs = nowMs;
     const made = collect(nowMs);
     const same = !isOtherScope && sameKeys(made[0], last[0]) && sameKeys(made[1], last[1]);
-    if (!same) places = foreignInstances({ foreign: plain(made[0]), own: plain(made[1]), pods });
-    const held = places.ids.size > 0 ? heldBy(instances, places) : [];
+    if (!same) places = foreignInstances({ foreign: plain(made[0]), own: plain(made[1]) }, pods);
+    const held = places.isEmpty ? [] : heldBy(instances, places);
     if (same && sameInstances(held, rules.instances ?? [])) return rules;
     last = made;
     const { identity } = rules;
@@ -346,8 +348,7 @@ export function trackQuarantineRules(
       foreign: plain(made[0]),
       own: plain(made[1]),
       identity,
-      ...(pods.size > 0 && { pods }),
-      ...(podNames?.size && { podNames }),
+      ...(pods.scope && { pods: pods.scope, ...(passingNames && { passingNames }) }),
       ...(declaredLeft && { declaredLeft }),
       ...(held.length > 0 && { instances: held }),
     };

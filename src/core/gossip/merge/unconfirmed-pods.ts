@@ -5,7 +5,7 @@
  */
 import { BoundedTable } from '../bounded.ts';
 import { instanceIds } from '../gossip.ts';
-import { NO_OTHER_PODS, type OtherPods, type PodAddresses } from './other-pods.ts';
+import { NO_OTHER_PODS, type OtherPods } from './other-pods.ts';
 
 /** How long the API server gets to confirm an address, ms. A dskit instance counts as unhealthy after twice as long. */
 export const CONFIRM_WITHIN_MS = 30_000;
@@ -13,8 +13,6 @@ export const CONFIRM_WITHIN_MS = 30_000;
 export const FORGET_AFTER_MS = 60 * 60_000;
 /** As many as a ring may have members. */
 const SIGHTINGS_MAX = 10_000;
-
-const NONE_PASSING = JSON.stringify([]);
 
 /** A member or an instance. An instance's address is undefined where it is a host name. */
 export interface NamedAddress {
@@ -33,8 +31,8 @@ export class UnconfirmedPods {
   readonly #sightings = new BoundedTable<Sighting>(SIGHTINGS_MAX);
   readonly #inApp: () => readonly NamedAddress[];
   #others = NO_OTHER_PODS;
-  /** The names of `#others` that are not stripped, and the result that follows from them. */
-  #made = { passing: '', stripped: NO_OTHER_PODS.names };
+  #revision = 0;
+  #passing: readonly string[] = [];
 
   /** `inApp` gives the living members and instances that the app has. */
   constructor(inApp: () => readonly NamedAddress[]) {
@@ -43,34 +41,28 @@ export class UnconfirmedPods {
 
   /** Records that gossip names a living member or instance. What the app wrote, it has already. */
   note({ name, address }: NamedAddress, atMs: number, byApp: boolean): void {
-    const pod = instanceIds(name).find((id) => this.#others.names.has(id));
-    if (pod === undefined || isAmong(this.#others.addresses, { pod, address })) return;
+    const pod = instanceIds(name).find((id) => this.#others.looksForeign(id));
+    if (pod === undefined || this.#others.has(pod, address)) return;
     const key = `${address} ${pod}`;
     const known = this.#sightings.get(key);
     const passesFromMs = Math.min(known?.passesFromMs ?? atMs + CONFIRM_WITHIN_MS, byApp ? atMs : Infinity);
     this.#sightings.put(key, { pod, address, passesFromMs, lastMs: atMs }, byApp);
   }
 
-  /** The names that are stripped at any address, as the same object until they change. */
-  stripped(others: OtherPods, nowMs: number): ReadonlySet<string> {
-    const hasOtherNames = others.names !== this.#others.names;
-    this.#others = others;
-    if (hasOtherNames) for (const one of this.#inApp()) this.note(one, nowMs, true);
+  /** The names that look foreign and pass all the same, as the same array until they change. */
+  passing(others: OtherPods, nowMs: number): readonly string[] {
+    if (others !== this.#others || others.revision() !== this.#revision) {
+      [this.#others, this.#revision] = [others, others.revision()];
+      for (const one of this.#inApp()) this.note(one, nowMs, true);
+    }
     // This runs for every message that is read, and there is seldom a sighting.
-    if (!hasOtherNames && this.#sightings.size === 0 && this.#made.passing === NONE_PASSING) return this.#made.stripped;
-    this.#sightings.prune((one) => nowMs - one.lastMs > FORGET_AFTER_MS || isAmong(others.addresses, one));
+    if (this.#sightings.size === 0 && this.#passing.length === 0) return this.#passing;
+    this.#sightings.prune(({ pod, address, lastMs }) => nowMs - lastMs > FORGET_AFTER_MS || others.has(pod, address));
     const passing = this.#sightings
       .values()
-      .flatMap((one) => (one.passesFromMs <= nowMs || isAmong(others.exempt, one) ? one.pod : []));
-    const key = JSON.stringify(passing.sort());
-    if (hasOtherNames || key !== this.#made.passing) {
-      const skipped = new Set(passing);
-      this.#made = { passing: key, stripped: new Set([...others.names].filter((name) => !skipped.has(name))) };
-    }
-    return this.#made.stripped;
+      .flatMap(({ pod, address, passesFromMs }) => (passesFromMs <= nowMs || others.isExempt(pod, address) ? pod : []))
+      .sort();
+    if (passing.join() !== this.#passing.join()) this.#passing = passing;
+    return this.#passing;
   }
-}
-
-function isAmong(pods: PodAddresses, { pod, address = '' }: Pick<Sighting, 'pod' | 'address'>): boolean {
-  return pods.get(pod)?.includes(address) === true;
 }

@@ -4,6 +4,7 @@
  */
 import { closeSync, existsSync, writeSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';
+import type { PodDirectory } from '../../../core/gossip/merge/pod-directory.ts';
 import { sameBytes } from '../../../core/protocol/label.ts';
 import {
   type Absence,
@@ -24,8 +25,8 @@ export interface LinuxEngine {
    * architecture, koffi). A thread without fences does not keep the process alive.
    */
   load(): Promise<StartError | undefined>;
-  /** Opens a fence in the thread; its `ready` tells whether that worked. */
-  open(events: EngineFenceEvents, start: FenceStart): EngineFence;
+  /** Opens a fence in the thread; its `ready` tells whether that worked. The thread keeps a copy of `pods`. */
+  open(events: EngineFenceEvents, start: FenceStart, pods?: PodDirectory): EngineFence;
 }
 
 /** Makes the engine; nothing is started yet. */
@@ -33,6 +34,14 @@ export function createLinuxEngine(): LinuxEngine {
   let thread: EngineThread | undefined;
   const fences = new Map<number, EngineFence>();
   let numbers = 0;
+  let copying: { readonly to: EngineThread; stop(): void } | undefined;
+
+  const copyPods = (pods: PodDirectory, to: EngineThread): void => {
+    copying?.stop();
+    to.post({ type: 'pods', changes: { changed: [...pods.all()], forgotten: [] } });
+    // The fences watch the pods too, and their exceptions for a new pod must reach the thread before that pod does.
+    copying = { to, stop: pods.watch((changes) => queueMicrotask(() => to.post({ type: 'pods', changes }))) };
+  };
 
   const running = (): EngineThread => {
     thread ??= startThread({
@@ -62,10 +71,11 @@ export function createLinuxEngine(): LinuxEngine {
       if (problem !== undefined && thread === starting) thread = undefined;
       return problem;
     },
-    open(events, start) {
+    open(events, start, pods) {
       const number = ++numbers;
       const home = running();
       home.keepAlive(true);
+      if (pods !== undefined && copying?.to !== home) copyPods(pods, home);
       const post = (message: ToFence) => home.post({ ...message, fence: number });
       const fence = new EngineFence({ thread: home, post, closed: () => closed(number) }, events, start);
       fences.set(number, fence);

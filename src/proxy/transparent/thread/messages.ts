@@ -2,6 +2,7 @@
  * What the main thread and the engine's thread tell each other: messages, which are plain values because they are cloned, and the status of
  * each fence in shared memory. Messages name a fence by its number.
  */
+import type { PodChanges } from '../../../core/gossip/merge/pod-directory.ts';
 import { COUNTER_BYTES } from '../../../core/policy/counters.ts';
 import type { SharedFlag } from '../../app.ts';
 import type {
@@ -54,6 +55,7 @@ export type ToFence =
 
 export type ToWorker =
   | (ToFence & { readonly fence: number })
+  | { readonly type: 'pods'; readonly changes: PodChanges }
   /** Closes all fences and ends the thread. */
   | { readonly type: 'stop' };
 

@@ -1,5 +1,7 @@
 /** A fence in the engine's thread: its rules, peer memory and counters, made from the main thread's messages. */
 
+import { type OtherPods, otherPodsOf, type PodScope } from '../../../core/gossip/merge/other-pods.ts';
+import type { PodDirectory } from '../../../core/gossip/merge/pod-directory.ts';
 import { createQuarantine, type QuarantineSet } from '../../../core/gossip/merge/quarantine.ts';
 import { createPeerTable } from '../../../core/gossip/peers.ts';
 import { type Admission, createAdmission } from '../../../core/policy/admission.ts';
@@ -19,6 +21,7 @@ import {
 } from '../../contract.ts';
 import { FloodGuard } from '../../flood/guard.ts';
 import { createInspectionWriter } from '../../inspection/inspection.ts';
+import { createLabelProofs } from '../../label-proofs.ts';
 import { canAsk, PendingFramesQueue } from '../../pending-frames.ts';
 import { createRejectionSampler } from '../../rejection-sampler.ts';
 import type { Renewals } from '../hold/lease.ts';
@@ -36,6 +39,8 @@ export interface WorkerThread {
   readonly batches: DatagramBatches;
   readonly io: RawIo;
   readonly renewals: Renewals;
+  /** A copy of the main thread's. */
+  readonly pods: PodDirectory;
 }
 
 export interface WorkerFence {
@@ -69,7 +74,16 @@ export function createWorkerFence(
   const status = new FenceStatus(start);
   const isReported = createRejectionSampler((address) => rules.admission.admits(address));
   const reports = paceReports<Rejection>(thread.loop.timers, (rejection) => post({ type: 'rejection', rejection }));
-  const payload = createWorkerPayload(start.payload, start.queues, now, (key) => post({ type: 'ring_key', key }));
+  const peers = createPeerTable(start.peersBuffer, start.peers);
+  const { ownLabelMs } = createLabelProofs(peers, () => given.policy.isLabelShared);
+  const podsIn = (scope: PodScope) => otherPodsOf(thread.pods, scope, ownLabelMs);
+  const payload = createWorkerPayload(
+    start.payload,
+    start.queues,
+    now,
+    (key) => post({ type: 'ring_key', key }),
+    podsIn,
+  );
   let given = start.rules;
   let rules = prepareRules(given);
   const queue = new PendingFramesQueue({
@@ -100,7 +114,7 @@ export function createWorkerFence(
       isUnanswered: (address) => queue.isUnanswered(address),
       waiting: () => queue.waiting(),
     },
-    peers: createPeerTable(start.peersBuffer, start.peers),
+    peers,
     counters: createCounters(start.counterBuffer),
     payload,
     now,
@@ -183,6 +197,7 @@ export function createWorkerPayload(
   queues: InspectionQueues | undefined,
   now: () => number,
   onRingKey: (key: Uint8Array) => void = () => undefined,
+  podsIn?: (scope: PodScope) => OtherPods,
 ): WorkerPayload {
   let keys: readonly Uint8Array[] = [];
   let keyring: Keyring | undefined;
@@ -195,7 +210,8 @@ export function createWorkerPayload(
       keyring = keys.length > 0 ? createKeyring(keys) : undefined;
       if (keyring !== undefined) watchKeyOfRing(keyring, (at) => onRingKey(next.keys[at] ?? NO_BYTES));
     }
-    quarantine = next.quarantine === undefined ? undefined : createQuarantine(next.quarantine);
+    quarantine =
+      next.quarantine && createQuarantine(next.quarantine, next.quarantine.pods && podsIn?.(next.quarantine.pods));
     ({ reseal } = next);
   };
   change(rules);

@@ -3,6 +3,7 @@
  * thread's messages between two turns of the loop; an eventfd ends a wait when there is one.
  */
 import { type MessagePort, parentPort, receiveMessageOnPort } from 'node:worker_threads';
+import { PodDirectory } from '../../../core/gossip/merge/pod-directory.ts';
 import { StartError } from '../../contract.ts';
 import { createRenewals } from '../hold/lease.ts';
 import { EPOLLIN, inNamespace, loadSyscalls, SystemError } from '../syscalls.ts';
@@ -103,6 +104,10 @@ class EngineWorker {
       this.#stopped = true;
       return;
     }
+    if (message.type === 'pods') {
+      this.#thread.pods.apply(message.changes);
+      return;
+    }
     if (message.type === 'open') {
       this.#open(message.fence, message.start);
       return;
@@ -162,6 +167,7 @@ async function main(port: MessagePort): Promise<void> {
       loop,
       batches,
       io: new RawIo(loop, calls),
+      pods: new PodDirectory(),
       renewals: createRenewals(loop.timers),
     }).run();
   } catch (error) {

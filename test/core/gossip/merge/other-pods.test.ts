@@ -1,80 +1,83 @@
 import t from 'tap';
-import { NO_OTHER_PODS, type OtherPod, trackOtherPods } from '../../../../src/core/gossip/merge/other-pods.ts';
+import {
+  NO_OTHER_PODS,
+  otherPodsOf,
+  type PodScope,
+  trackOtherPods,
+} from '../../../../src/core/gossip/merge/other-pods.ts';
 import { createQuarantine } from '../../../../src/core/gossip/merge/quarantine.ts';
 import { quarantinePacket, quarantinePushPull } from '../../../../src/core/gossip/merge/quarantine-messages.ts';
 import { createGossipView } from '../../../../src/core/gossip/view.ts';
 import { NO_IDENTITY_RULES } from '../../../../src/core/policy/admission.ts';
 import { encodeMessage, encodePushPull, type PushPullNode } from '../../../../src/core/protocol/messages.ts';
 import { appFrame, dead, frame, ping, row, START_MS } from '../frames.ts';
+import { directoryOf, LISTED_MS, otherPods, podAt, SCOPE } from './pods.ts';
 
-const PODS = {
-  ...NO_OTHER_PODS,
-  addresses: new Map([
-    ['loki-0', ['10.0.0.1', '10.0.0.2']],
-    ['loki-1', ['10.0.0.3']],
-  ]),
-};
+const [A, B, C] = ['10.0.0.1', '10.0.0.2', '10.0.0.3'];
+const PODS = otherPods(podAt('loki-0', [A, B]), podAt('loki-1', [C]));
+const OURS = { rings: ['tempo'], namespace: 'ours' };
+const CIDR_OF_C = [{ address: C, prefix: 32, family: 'ipv4' }] as const;
 
-function setUp(...pods: (Partial<OtherPod> & Pick<OtherPod, 'address'>)[]) {
-  const world = {
-    listed: pods.map((pod) => ({ name: 'loki-0', isSelected: true, isOwnAddress: false, hasNamesake: false, ...pod })),
-    isObserving: false,
-    namedBy: {} as Record<string, 'cidr' | 'listing'>,
-    ownLabelMs: 0,
-    hasCidrs: false,
-  };
-  const foreign = trackOtherPods({
-    listed: () => world.listed,
-    isObserving: () => world.isObserving,
-    revision: () => Object.keys(world.namedBy).length,
-    namedBy: (address) => world.namedBy[address],
-    hasCidrs: () => world.hasCidrs,
-    ownLabelMs: () => world.ownLabelMs,
-  });
-  return { world, foreign, addresses: (nowMs: number) => [...foreign(nowMs).addresses.values()].flat() };
+function setUp(...listed: Parameters<typeof directoryOf>) {
+  const directory = directoryOf(...listed);
+  const seen = (scope: Partial<PodScope> = {}, labelMs = 0) =>
+    otherPodsOf(directory, { ...SCOPE, ...scope }, () => labelMs);
+  const addresses = (...how: Parameters<typeof seen>) => [A, B, C].filter((one) => seen(...how).has('loki-0', one));
+  return { directory, seen, addresses };
 }
 
 t.test('an address that the admission rules name is left out, unless a pod of ours explains that', async (t) => {
-  const { world, foreign, addresses } = setUp({ address: 'a' }, { address: 'b' }, { address: 'c', isOwnAddress: true });
-  t.strictSame([...foreign(1_000).addresses], [['loki-0', ['a', 'b', 'c']]]);
-  world.namedBy = { b: 'listing', c: 'listing' };
-  t.strictSame(addresses(1_010), ['a', 'c']);
-  t.strictSame([...foreign(1_010).exempt], [['loki-0', ['b']]]);
-  t.equal(foreign(1_010), foreign(60_000), 'the same result is the same object');
-  world.namedBy = { c: 'cidr' };
-  t.strictSame(addresses(61_000), ['a', 'b'], 'a CIDR counts in any case');
-  t.equal(setUp().foreign(1_000), NO_OTHER_PODS);
+  const { seen, addresses } = setUp(podAt('loki-0', [A, B, C]), podAt('tempo-0', [C], OURS));
+  t.strictSame(addresses(), [A, B, C]);
+  t.strictSame(addresses({ dns: [B, C] }), [A, C]);
+  t.strictSame(
+    [A, B, C].filter((one) => seen({ dns: [B, C] }).isExempt('loki-0', one)),
+    [B],
+  );
+  t.strictSame(addresses({ cidrs: CIDR_OF_C }), [A, B], 'a CIDR counts in any case');
 });
 
 t.test('our label counts for an address only since the pod was listed there', async (t) => {
-  const { world, addresses } = setUp({ address: 'a' }, { address: 'c', isOwnAddress: true });
-  world.ownLabelMs = 900;
-  t.strictSame(addresses(1_000), ['a', 'c'], 'the former owner showed it');
-  world.ownLabelMs = 1_100;
-  t.strictSame(addresses(6_000), ['c']);
-  t.strictSame(addresses(60_000), ['c']);
+  const { directory, addresses } = setUp(podAt('loki-0', [A, C]), podAt('tempo-0', [C], OURS));
+  t.strictSame(addresses({}, LISTED_MS - 1), [A, C], 'the former owner showed it');
+  t.strictSame(addresses({}, LISTED_MS + 1), [C]);
+  directory.apply({ changed: [podAt('tempo-0', [A], OURS)], forgotten: [] });
+  t.strictSame(addresses({}, LISTED_MS + 1), [A], 'our pod explains only its present address');
 });
 
-t.test('at observe a pod that the selector misses may be a member', async (t) => {
-  const { world, addresses } = setUp({ address: 'a' }, { address: 'b', isSelected: false });
-  world.isObserving = true;
-  t.strictSame(addresses(1_000), ['a']);
-  world.isObserving = false;
-  t.strictSame(addresses(1_010), ['a', 'b']);
+t.test('a pod that the selector misses may be a member at observe, or if it shares a Service with ours', async (t) => {
+  const { directory, addresses } = setUp(podAt('loki-0', [B], { isSelected: false, rings: [], services: ['gossip'] }));
+  t.strictSame([addresses({ isObserving: true }), addresses()], [[], [B]]);
+  const ours = podAt('tempo-0', [A], { ...OURS, services: ['gossip'] });
+  directory.apply({ changed: [ours], forgotten: [] });
+  t.strictSame(addresses(), []);
+  directory.apply({ changed: [], forgotten: [ours] });
+  t.strictSame(addresses(), [B]);
 });
 
 t.test('a name looks foreign by itself only from accept on, without CIDRs and without a namesake', async (t) => {
-  const { world, foreign } = setUp({ address: undefined }, { name: 'loki-1', address: 'b', hasNamesake: true });
-  const { names } = foreign(1_000);
-  t.strictSame([...names], ['loki-0']);
-  world.namedBy = { b: 'listing' };
-  t.equal(foreign(2_000).names, names, 'the same names are the same object');
-  world.listed = [{ name: 'loki-0', address: 'b', isSelected: false, isOwnAddress: false, hasNamesake: false }];
-  t.equal(foreign(3_000).names.size, 0, 'DNS lists the pod as a member');
-  Object.assign(world, { namedBy: {}, hasCidrs: true });
-  t.equal(foreign(10_000).names.size, 0);
-  Object.assign(world, { hasCidrs: false, isObserving: true });
-  t.equal(foreign(20_000).names.size, 0);
+  const { seen, addresses } = setUp(podAt('loki-0', [A, B]), podAt('loki-0', [A], OURS), podAt('loki-1', [C]));
+  const names = (scope: Partial<PodScope>) => ['loki-0', 'loki-1', 'nobody'].filter(seen(scope).looksForeign);
+  t.strictSame(names({}), ['loki-1']);
+  t.strictSame(names({ dns: [C] }), [], 'DNS lists the pod as a member');
+  t.strictSame([names({ cidrs: CIDR_OF_C }), names({ isObserving: true })], [[], []]);
+  t.strictSame(addresses(), [B], "the namesake's address is never foreign");
+});
+
+t.test("a change of another ring's pod gives a fence no new rules", async (t) => {
+  const directory = directoryOf(podAt('tempo-0', [A], OURS));
+  const podsIn = trackOtherPods(directory, () => 0);
+  t.equal(podsIn(SCOPE), NO_OTHER_PODS);
+  const told: number[] = [];
+  const stop = directory.watch(({ changed }) => told.push(changed.length));
+  directory.apply({ changed: [], forgotten: [] });
+  directory.apply({ changed: [podAt('loki-0', [B])], forgotten: [] });
+  const pods = podsIn(SCOPE);
+  stop();
+  directory.apply({ changed: [podAt('loki-0', [C])], forgotten: [] });
+  t.equal(podsIn({ ...SCOPE }), pods);
+  t.strictSame([pods.has('loki-0', B), pods.has('loki-0', C), told], [false, true, [1]]);
+  t.equal(podsIn({ ...SCOPE, dns: [C] }).has('loki-0', C), false, 'a change of its own scope does');
 });
 
 t.test("the app's pings and tables show that it holds another ring's pod", async (t) => {
@@ -94,7 +97,7 @@ t.test("the app's pings and tables show that it holds another ring's pod", async
   ring.node(appFrame({ kind: 'stream', transport: 'dskit' }), row('loki-1', 'alive', '10.0.0.3'));
   t.equal(ring.otherPodSighting()?.transport, 'dskit');
   ring.setDeclaredLeft([{ name: 'loki-1', ...peer }]);
-  const set = createQuarantine(ring.quarantineRules(START_MS));
+  const set = createQuarantine(ring.quarantineRules(START_MS), PODS);
   const passes = (name: string) =>
     quarantinePacket(encodeMessage(dead(name, 1, name)), set, appFrame()).packet !== undefined;
   t.strictSame([passes('loki-1'), passes('tempo-0')], [false, true], 'the app cannot pass on that a foreigner left');
@@ -110,16 +113,18 @@ t.test('without quarantine: true, both name and address must be those of a pod o
   const identity = { ...NO_IDENTITY_RULES, names: ['tempo-*'] };
   const ring = createGossipView({
     startedMs: 0,
+    // Such a fence strips nobody by name alone until it has read a table.
+    foundRunning: true,
     identity,
     graceMs: 0,
     proven: () => false,
     quarantineScope: () => scope,
   });
   const strips = (name: string, last: number) =>
-    createQuarantine(ring.quarantineRules(1)).foreignAlive(name, Uint8Array.of(10, 0, 0, last), 7946);
+    createQuarantine(ring.quarantineRules(1), PODS).foreignAlive(name, Uint8Array.of(10, 0, 0, last), 7946);
   t.strictSame([strips('loki-0', 2), strips('loki-1-0a1b2c3d', 3)], [true, true]);
   t.strictSame([strips('loki-0', 3), strips('tempo-0', 1), strips('mimir-0', 9)], [false, false, false]);
-  const { instances } = createQuarantine(ring.quarantineRules(1));
+  const { instances } = createQuarantine(ring.quarantineRules(1), PODS);
   t.strictSame([instances.has('loki-1', '10.0.0.3:9095'), instances.has('loki-1', '10.0.0.1:9095')], [true, false]);
   scope = { byGossip: true, pods: PODS };
   t.strictSame([strips('loki-0', 2), strips('mimir-0', 9)], [true, true], 'quarantine: true goes further');

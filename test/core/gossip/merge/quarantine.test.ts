@@ -79,7 +79,8 @@ t.test("instances in dskit's rings bear the name of their member, at its address
     'an address outside of the rules alone: instances may have other networks',
   );
   t.notOk(set.instances.has('b-1', 'b-1.example:9095'));
-  t.strictSame([...set.instances.ids].sort(), ['b-1', 'ingester-0', 'ingester-0-0a1b2c3d', 'web-0', 'web-0-00000001']);
+  const ids = ['b-1', 'ingester-0', 'ingester-0-0a1b2c3d', 'web-0', 'web-0-00000001'];
+  t.strictSame([...ids, 'ingester-1', 'custom'].filter(set.instances.hasId), ids);
 });
 
 t.test('what our app has of foreigners, by ring', async (t) => {

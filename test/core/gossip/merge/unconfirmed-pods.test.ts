@@ -1,5 +1,5 @@
 import t from 'tap';
-import { NO_OTHER_PODS, type OtherPods } from '../../../../src/core/gossip/merge/other-pods.ts';
+import { NO_OTHER_PODS, otherPodsOf } from '../../../../src/core/gossip/merge/other-pods.ts';
 import { createQuarantine } from '../../../../src/core/gossip/merge/quarantine.ts';
 import { CONFIRM_WITHIN_MS, FORGET_AFTER_MS } from '../../../../src/core/gossip/merge/unconfirmed-pods.ts';
 import { createGossipView } from '../../../../src/core/gossip/view.ts';
@@ -7,11 +7,12 @@ import { NO_IDENTITY_RULES } from '../../../../src/core/policy/admission.ts';
 import { RING_CODEC } from '../../../../src/core/protocol/dskit-ring.ts';
 import { addressBytes, alive, appFrame, frame, row, START_MS } from '../frames.ts';
 import { ringDesc } from '../ring-desc-fixture.ts';
+import { directoryOf, LISTED_MS, otherPods, podAt, SCOPE } from './pods.ts';
 
 const [LISTED, NEW] = ['10.0.0.9', '10.0.0.7'];
 const LATE_MS = START_MS + CONFIRM_WITHIN_MS;
-const lokiAt = (...addresses: string[]) => new Map([['loki-0', addresses]]);
-const LOKI: OtherPods = { ...NO_OTHER_PODS, addresses: lokiAt(LISTED), names: new Set(['loki-0']) };
+const lokiAt = (...addresses: string[]) => otherPods(podAt('loki-0', addresses));
+const LOKI = lokiAt(LISTED);
 const instanceAt = (address: string) => ({
   ...{ key: 'ring', codec: RING_CODEC, deleted: false, updateTimeMs: 0 },
   value: ringDesc([{ id: 'loki-0', address: `${address}:9095`, zone: '', timestamp: 1 }]),
@@ -29,9 +30,9 @@ function setUp({ pods = LOKI, hasTable = true, foundRunning = true } = {}) {
   if (hasTable) readTable();
   /** Whether the member of loki-0 at the new address is stripped, and whether its instance is. */
   const strips = (nowMs: number, address = NEW) => {
-    const set = createQuarantine(structuredClone(view.quarantineRules(nowMs)));
+    const set = createQuarantine(structuredClone(view.quarantineRules(nowMs)), scope.pods);
     const member = set.foreignAlive('loki-0-a03d5676', addressBytes(address), 7946);
-    return [member, set.instances.ids.has('loki-0') && set.instances.has('loki-0', `${address}:9095`)];
+    return [member, set.instances.hasId('loki-0') && set.instances.has('loki-0', `${address}:9095`)];
   };
   return { scope, view, readTable, strips };
 }
@@ -48,7 +49,7 @@ t.test("another ring's pod is stripped before the API server lists its new addre
   view.message(frame(), alive('tempo-0', NEW));
   t.strictSame([view.stateOf('loki-0-a03d5676'), view.stateOf('tempo-0')], [undefined, 'alive']);
   t.equal(view.isOtherPod({ name: 'loki-0', address: NEW, port: 7946 }, START_MS), false, 'it is not declared left');
-  scope.pods = { ...LOKI, addresses: lokiAt(NEW, LISTED) };
+  scope.pods = lokiAt(NEW, LISTED);
   t.strictSame(strips(LATE_MS), STRIPPED);
   t.strictSame(strips(LATE_MS, '10.0.0.8'), STRIPPED, 'and again after its next start');
 });
@@ -79,7 +80,7 @@ t.test('gossip about the listed address starts no wait', async (t) => {
 t.test('a pod passes at an address that admission rules name or that shows our label', async (t) => {
   const { scope, view, strips } = setUp();
   view.message(frame(), alive('loki-0', NEW));
-  scope.pods = { ...LOKI, exempt: lokiAt(NEW) };
+  scope.pods = otherPodsOf(directoryOf(podAt('loki-0', [NEW])), SCOPE, () => LISTED_MS + 1);
   t.strictSame(strips(START_MS), PASSES);
 });
 
@@ -91,11 +92,16 @@ t.test('what the app has already is never stripped by its name', async (t) => {
     scope.pods = LOKI;
     t.strictSame(strips(START_MS), PASSES, "when the other ring's pod appears");
   }
+  const directory = directoryOf();
+  const watching = setUp({ pods: otherPodsOf(directory, SCOPE, () => 0) });
+  watching.view.message(frame(), alive('loki-0-a03d5676', NEW));
+  directory.apply({ changed: [podAt('loki-0', [LISTED])], forgotten: [] });
+  t.strictSame(watching.strips(START_MS), PASSES, 'when it appears in the same directory');
   const written = setUp();
   written.view.node(appFrame({ kind: 'stream' }), row('loki-0-a03d5676', 'alive', NEW));
   t.strictSame(written.strips(START_MS), PASSES, 'when the app writes it');
   written.view.message(frame(), alive('loki-0-0a1b2c3d', '10.0.0.8'));
-  written.scope.pods = { ...LOKI, addresses: lokiAt('10.0.0.8') };
+  written.scope.pods = lokiAt('10.0.0.8');
   t.strictSame(written.strips(START_MS), PASSES, "when the other ring's pod moves");
   const started = setUp({ hasTable: false });
   t.strictSame(started.strips(START_MS), PASSES, 'while a new fence has read no table');

@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { Test } from 'tap';
 import t from 'tap';
+import { PodDirectory } from '../../../../src/core/gossip/merge/pod-directory.ts';
 import { peerTableBytes } from '../../../../src/core/gossip/peers.ts';
 import { NO_ADMISSION_RULES } from '../../../../src/core/policy/admission.ts';
 import { readCounters } from '../../../../src/core/policy/counters.ts';
@@ -103,7 +104,12 @@ async function open(
     else if (message.type === 'ring_key') events.onRingKey(structuredClone(message.key));
   };
   const start = fenceStart(made.context, options, memory, [4]);
-  const state = createWorkerFence({ ...thread, renewals: () => () => {} }, start, post, () => undefined);
+  const state = createWorkerFence(
+    { ...thread, pods: new PodDirectory(), renewals: () => () => {} },
+    start,
+    post,
+    () => undefined,
+  );
   const { streams, port, close } = await rawEngine(turned).open({ ...made, context: state.context }, settings, {
     ...{ targetPort: app.port, timers: undefined },
     direction: () => 'inbound',

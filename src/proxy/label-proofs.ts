@@ -1,7 +1,7 @@
 /** Tells which addresses have proved by the ring's label that they are members. The table of peers takes bytes, and these questions take text. */
-import { BoundedTable } from '../../core/gossip/bounded.ts';
-import { MEMORY, type PeerHandle, type PeerTable } from '../../core/gossip/peers.ts';
-import { parseAddress } from '../../core/protocol/address.ts';
+import { BoundedTable } from '../core/gossip/bounded.ts';
+import { MEMORY, type PeerHandle, type PeerTable } from '../core/gossip/peers.ts';
+import { parseAddress } from '../core/protocol/address.ts';
 
 export interface LabelProofs {
   /** When the address last showed the own label, ms; 0 if it never did. */
@@ -12,19 +12,6 @@ export interface LabelProofs {
 
 /** Addresses whose place in the table of peers is remembered, because inspection asks twice for each alive message. */
 const PROVEN_KEPT = 256;
-
-/** The fences of a gateway all ask about the same pods of other rings, every few seconds, and parsing costs more than the answer. */
-const PARSED_MAX = 4_096;
-const parsed = new Map<string, Uint8Array>();
-
-function bytesOf(address: string): Uint8Array | undefined {
-  const known = parsed.get(address);
-  if (known !== undefined) return known;
-  const bytes = parseAddress(address);
-  if (parsed.size >= PARSED_MAX) parsed.clear();
-  if (bytes !== undefined) parsed.set(address, bytes);
-  return bytes;
-}
 
 /** While another ring may have the label too, no address counts as having shown it. */
 export function createLabelProofs(peers: PeerTable, isShared: () => boolean | undefined): LabelProofs {
@@ -38,7 +25,7 @@ export function createLabelProofs(peers: PeerTable, isShared: () => boolean | un
   };
   return {
     ownLabelMs(address) {
-      const bytes = bytesOf(address);
+      const bytes = parseAddress(address);
       return bytes === undefined || isShared() ? 0 : peers.ownLabelMs(bytes);
     },
     isProven(address, nowMs) {

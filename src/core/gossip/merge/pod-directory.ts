@@ -1,0 +1,133 @@
+/**
+ * The pods of all rings that a gateway knows. Each thread has one directory for all of its fences, and it is updated by differences, so that a change of
+ * one pod costs the same in a cluster of any size.
+ */
+
+export interface PodName {
+  readonly namespace: string;
+  readonly name: string;
+}
+
+/** A pod that the gateway's selector matches, or one behind a Service with a gossip port. Structured-clone safe. */
+export interface DirectoryPod extends PodName {
+  /** The names of its rings when it was last listed. Empty where they are not known. */
+  readonly rings: readonly string[];
+  /** Whether the selector matched it then. Otherwise only its Services say whose it is. */
+  readonly isSelected: boolean;
+  /** The Services that it was last seen behind. */
+  readonly services: readonly string[];
+  /** `pending`: it is listed without an address. `unlisted`: it is only remembered, because a pod leaves its Service for a while when its node boots. */
+  readonly listing: 'placed' | 'pending' | 'unlisted';
+  /**
+   * Its last and its previous addresses. After a reboot its ring's gossip still names the member and the instance at the previous address, which often
+   * belongs to one of our pods by then.
+   */
+  readonly addresses: readonly PodAddress[];
+}
+
+export interface PodAddress {
+  readonly address: string;
+  readonly isPrevious: boolean;
+  /** Since when the pod has been listed, and known at this address. */
+  readonly sinceMs: number;
+}
+
+export interface PodChanges {
+  readonly changed: readonly DirectoryPod[];
+  readonly forgotten: readonly PodName[];
+}
+
+const NO_PODS: readonly DirectoryPod[] = [];
+
+export class PodDirectory {
+  readonly #byName = new Map<string, readonly DirectoryPod[]>();
+  /** For each ring, how many of its pods have each address, and how many are behind each Service. */
+  readonly #addresses = new RingCounts();
+  readonly #services = new RingCounts();
+  readonly #watchers = new Set<(changes: PodChanges) => void>();
+  #revision = 0;
+
+  /** Grows with every change. */
+  get revision(): number {
+    return this.#revision;
+  }
+
+  /** Pods of several namespaces may share a name. */
+  named(name: string): readonly DirectoryPod[] {
+    return this.#byName.get(name) ?? NO_PODS;
+  }
+
+  get({ namespace, name }: PodName): DirectoryPod | undefined {
+    return this.named(name).find((pod) => pod.namespace === namespace);
+  }
+
+  *all(): Iterable<DirectoryPod> {
+    for (const pods of this.#byName.values()) yield* pods;
+  }
+
+  /** Whether a pod of the ring is listed at the address now. */
+  hasAddress(ring: string, address: string): boolean {
+    return this.#addresses.has(ring, address);
+  }
+
+  /** Whether the pod belongs to another ring than this one. A pod that shares a Service with the ring's may be a member that only lacks the selector's label. */
+  isOutside(ring: string, { isSelected, rings, services }: DirectoryPod): boolean {
+    if (isSelected) return rings.length > 0 && !rings.includes(ring);
+    return services.length > 0 && !services.some((service) => this.#services.has(ring, service));
+  }
+
+  hasPodsOutside(ring: string): boolean {
+    for (const pod of this.all()) if (this.isOutside(ring, pod)) return true;
+    return false;
+  }
+
+  apply(changes: PodChanges): void {
+    if (changes.changed.length + changes.forgotten.length === 0) return;
+    for (const pod of changes.changed) this.#replace(pod, [pod]);
+    for (const pod of changes.forgotten) this.#replace(pod, []);
+    this.#revision++;
+    for (const watcher of this.#watchers) watcher(changes);
+  }
+
+  /** Calls `watcher` after each change, until the returned function is called. */
+  watch(watcher: (changes: PodChanges) => void): () => void {
+    this.#watchers.add(watcher);
+    return () => void this.#watchers.delete(watcher);
+  }
+
+  #replace(which: PodName, next: readonly DirectoryPod[]): void {
+    const former = this.get(which);
+    if (former !== undefined) this.#count(former, -1);
+    for (const pod of next) this.#count(pod, 1);
+    const pods = this.named(which.name)
+      .filter((pod) => pod !== former)
+      .concat(next);
+    if (pods.length > 0) this.#byName.set(which.name, pods);
+    else this.#byName.delete(which.name);
+  }
+
+  #count({ rings, services, listing, addresses }: DirectoryPod, by: number): void {
+    for (const ring of rings) {
+      for (const service of services) this.#services.add(ring, service, by);
+      for (const { address, isPrevious } of addresses)
+        if (listing === 'placed' && !isPrevious) this.#addresses.add(ring, address, by);
+    }
+  }
+}
+
+class RingCounts {
+  readonly #rings = new Map<string, Map<string, number>>();
+
+  has(ring: string, key: string): boolean {
+    return this.#rings.get(ring)?.has(key) === true;
+  }
+
+  add(ring: string, key: string, by: number): void {
+    const counts = this.#rings.get(ring) ?? new Map<string, number>();
+    const count = (counts.get(key) ?? 0) + by;
+    if (count > 0) counts.set(key, count);
+    else counts.delete(key);
+    if (counts.size > 0) this.#rings.set(ring, counts);
+    else this.#rings.delete(ring);
+  }
+}
