@@ -46,13 +46,15 @@ export interface StageMachineOptions {
   /** Asked each time, because a reload changes it. */
   bounds(): StageBounds;
   step(stage: Stage): Step;
+  /** Whether the step looks safe only by old answers. Default: never. */
+  needsFreshAnswers?(step: Step): boolean;
   /** Whether the app is known to be a ring of one, which has no peers to take a stage from. Default: never. */
   isAlone?(): boolean;
   /** Whether the elected gateway takes the steps of auto. Default: never. */
   isLed?(): boolean;
   /** Why auto must leave a safe step to a person. Default: it may. */
   whyNotAlone?(to: Stage): string | undefined;
-  /** Asks the other members' fences again, because one of them may just have stepped the other way. Ends within a bounded time. */
+  /** Asks the other members and their fences again, because their answers may be old, and one of them may just have stepped the other way. Ends within a bounded time. */
   refresh(): Promise<void>;
   /** Resolves when every thread decides by `stage`. */
   apply(stage: Stage): Promise<void>;
@@ -77,6 +79,8 @@ export interface OwnedStageMachine extends StageMachine {
 }
 
 const BUSY_WHY = 'another change of the stage is under way: ask again';
+const ASKING_WHY =
+  'the step looks safe, but not all members have answered again yet: repeat the request in half a minute';
 const HELD_WHY = 'an operator took this fence down, and only an operator advances it';
 
 export function createStageMachine(options: StageMachineOptions): OwnedStageMachine {
@@ -134,6 +138,8 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     }
     const step = options.step(wanted.stage);
     const refusal = refusalOf(stage, wanted, step, options.bounds());
+    if (refusal === undefined && wanted.isRefreshed && !wanted.force && options.needsFreshAnswers?.(step))
+      return { step, refused: no(ASKING_WHY, false) };
     return { step, refused: refusal === undefined ? undefined : no(refusal.why, refusal.final, step) };
   };
 
@@ -159,7 +165,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
         busy = false;
       }
       // There is no await from here to the change, so that no other request comes in between.
-      ({ step, refused } = weigh(wanted));
+      ({ step, refused } = weigh({ ...wanted, isRefreshed: true }));
     }
     if (refused !== undefined) return refused;
     // A stage that the configuration names ends a hold too, or it would come back with the next step down.

@@ -2,7 +2,7 @@
 
 import { hasOutboundTls } from '../../core/policy/counters.ts';
 import { listingOf } from '../../core/policy/source.ts';
-import type { Stage } from '../../core/policy/stage.ts';
+import { isBelow, type Stage } from '../../core/policy/stage.ts';
 import { parseAddress } from '../../core/protocol/address.ts';
 import { shellWord } from '../../core/protocol/codec/text.ts';
 import { type FenceConfig, ringIdOf } from '../../inputs/config/resolve.ts';
@@ -23,8 +23,9 @@ import { createPeerLog, FELL_BACK, LEFT } from '../telemetry/log/ring-log.ts';
 import { composeEvidence, type FenceEvidence } from './evidence.ts';
 import { composeIdentity, type FenceIdentity } from './identity.ts';
 import { createOwnAddresses, type OwnAddresses } from './own-addresses.ts';
+import { Pace } from './pace.ts';
 import type { FenceParts } from './parts.ts';
-import { askIntervalMs, createProbes, type Probes } from './probes.ts';
+import { createProbes, type Probes } from './probes.ts';
 import { createReadyWatch } from './ready-watch.ts';
 import { policyOf } from './rules.ts';
 import { guardsOutbound } from './state.ts';
@@ -70,17 +71,31 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
   const { memory, adoption, name, label, mode } = fence.config;
   const own = createOwnAddresses(mode, env.network, clock.now);
   const admission = admissionOf(fence);
-  const intervalMs = () => askIntervalMs(adoption.probeIntervalMs, machine.stage(), fence.incoming, gossip?.size());
+  const pace: Pace = new Pace({
+    ...adoption,
+    now: clock.now,
+    stage: () => machine.stage(),
+    bounds: () => fence.incoming,
+    members: () => Math.max(gossip?.size() ?? 0, admission.listed().length),
+    isStepAwaited() {
+      const [next, goal] = [stageAbove(machine.stage()), fence.ring.leader.goal()];
+      return (
+        next !== undefined && goal !== undefined && !isBelow(goal, next) && evidence.step(next).readiness === 'safe'
+      );
+    },
+  });
   const probes = createProbes(fence, {
     transportBefore: before.transport,
-    intervalMs,
+    pace,
+    stage: () => machine.stage(),
     targets: () => evidence.targets(),
     pingTargets: () => evidence.pingTargets(),
   });
   const ready = createReadyWatch(fence, clock.now);
   const evidence = composeEvidence({
     memory,
-    probeIntervalMs: intervalMs,
+    probeIntervalMs: pace.intervalMs,
+    answersKeptMs: pace.keptMs,
     stage: () => machine.stage(),
     // A reload may change the stage and the label modes together. The new stage is judged by the new label modes.
     labelModes: () => fence.appLabel.of(fence.incoming),
@@ -121,7 +136,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     isAloneAt: probes.fleet.isAloneAt,
   });
   const logFallbacks = watchFallbacks(fence, evidence);
-  const machine = createMachine(fence, evidence, probes.fleet);
+  const machine = createMachine(fence, evidence, probes);
   const starter = fence.firstStage.starting ? startFromPeers(fence, machine, admission, probes.fleet, own) : undefined;
   /** Open questions about each address. `answered` ends the wait of all its frames, so it is called after the last answer. */
   const asking = new Map<string, number>();
@@ -214,7 +229,7 @@ function admissionOf({ config, ring, env: { clock }, inspection: { gossip }, con
   });
 }
 
-function createMachine(fence: FenceParts, evidence: FenceEvidence, fleet: Fleet): OwnedStageMachine {
+function createMachine(fence: FenceParts, evidence: FenceEvidence, probes: Probes): OwnedStageMachine {
   const { firstStage: first } = fence;
   const { clock, stateFile } = fence.env;
   const { name, label, auto, adoption } = fence.config;
@@ -228,6 +243,7 @@ function createMachine(fence: FenceParts, evidence: FenceEvidence, fleet: Fleet)
     random: Math.random,
     bounds: () => fence.incoming,
     step: (to) => evidence.step(to),
+    needsFreshAnswers: evidence.needsFreshAnswers,
     isAlone: () => evidence.situation().alone,
     isLed: () => fence.ring.leader.decides(fence.config.ownStage),
     whyNotAlone: (to) =>
@@ -236,7 +252,7 @@ function createMachine(fence: FenceParts, evidence: FenceEvidence, fleet: Fleet)
         command: `ringfence stage ${to} --fleet --ring ${shellWord(ringIdOf(fence.config))}`,
       }),
     async refresh() {
-      await fleet.refresh();
+      await probes.refresh();
       evidence.renew();
     },
     // Stage and policy change together, so that no frame is judged by the new stage and the old label modes.

@@ -22,6 +22,7 @@ import {
   type ProbeReport,
   type Target,
 } from '../adoption/readiness/evidence.ts';
+import { needsFreshAnswers } from '../adoption/readiness/fresh-answers.ts';
 import { labellingSince } from '../adoption/readiness/fully-fenced.ts';
 import { isJoinOver, wouldRejectJoin } from '../adoption/readiness/joins.ts';
 import { markQuarantined } from '../adoption/readiness/quarantined.ts';
@@ -47,8 +48,9 @@ const DNS_UNKNOWN_MAX = 8;
 
 export interface EvidenceParts {
   readonly memory: FenceConfig['memory'];
-  /** How often members are asked now, ms. */
+  /** How long a round of questions takes now, and how long its answers count, ms. */
   probeIntervalMs(): number;
+  answersKeptMs(): number;
   /** `stage`, `labelModes` and `admission` may change while the fence runs. Each returns the same value until it does. */
   stage(): Stage;
   labelModes(): Situation['labelModes'];
@@ -95,7 +97,7 @@ export interface FenceEvidence extends AdoptionEvidence {
   /** Drops what was gathered, so that the next call gathers it anew. */
   renew(): void;
   /** Members whose fences are asked: all that gossip or DNS names. Those that seem to be another cluster's are among them, because they may turn out to be ours. */
-  targets(): readonly Target[];
+  targets(): readonly Evidence[];
   /**
    * Members to ping with the label. At `observe` there are none, because the next step does not need their answers. Later, these are the admitted members
    * that gossip does not call dead or gone, each once its fence was asked, and unless that fence is known to drop the ping.
@@ -144,6 +146,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       steps.set(to, known);
       return known;
     },
+    needsFreshAnswers: (step) => needsFreshAnswers(step, look().situation, answerLifeMs(parts.probeIntervalMs())),
     noteRejection: (rejection) => rejections.note(rejection),
     renew() {
       last = undefined;
@@ -175,10 +178,10 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       return knownAddresses(situation.evidence, records, situation.stage);
     },
     isSpare: (address) => look().spare.has(address),
-    targets: () => members(look().situation).map(targetOf),
+    targets: () => members(look().situation),
     pingTargets() {
+      if (parts.stage() === 'observe') return [];
       const { situation } = look();
-      if (situation.stage === 'observe') return [];
       // An app gossips at one address of a dual-stack pod. A ping to the other is refused, and its fence would report the app as down.
       const dualStack = new Set(parts.dns.hosts().flat());
       const paddings = paddedPingBytes(situation.rejected);
@@ -195,6 +198,8 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
             address: row.address,
             port: row.port,
             promising: row.fence?.outcome === 'fence',
+            known: reasonsToPing(row, situation),
+            isDue: paddings.has(row.address) || isProofExpiring(row, situation),
             ...(paddings.has(row.address) && { paddedBytes: paddings.get(row.address) }),
           }))
       );
@@ -204,6 +209,23 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
 
 function members({ evidence }: Pick<Situation, 'evidence'>): readonly Evidence[] {
   return evidence.filter(({ state, listed }) => state !== undefined || listed);
+}
+
+/** The facts whose change may change the member's answer to a ping. */
+function reasonsToPing({ address, state, fence }: Evidence, { stage, marks, evidence }: Situation): string {
+  // The hold needs the member's DSCP marks, and its answer has one, unless the network wipes those of most members.
+  const lacksMarks = marks?.unmarked.has(address) === true && marks.unmarked.size < evidence.length / 2;
+  return [stage, state, fence?.outcome === 'fence' && fence.stage, lacksMarks].join();
+}
+
+/** The part of memory.window after which a proof by the label is renewed. */
+const PROOF_RENEWED_AFTER = 0.5;
+
+/** Whether the member has not shown the label for long, and that matters: it is its only proof, it is about to admit it, or `enforce` demands it. */
+function isProofExpiring({ ownMs, probe, fence, leaving }: Evidence, { nowMs, windowMs, stage }: Situation): boolean {
+  const matters = stage === 'label' || (ownMs > 0 && (leaving || fence?.outcome !== 'fence'));
+  // Only the answer to a datagram has a label.
+  return matters && nowMs - Math.max(ownMs, probe?.packet?.askedMs ?? nowMs) > PROOF_RENEWED_AFTER * windowMs;
 }
 
 /** Whether a member may still be at its address. If it died or left, the address may have a new owner, which must not be pinged. */
@@ -312,7 +334,7 @@ function takeSnapshot(
     appLabel: gossip?.appLabel(),
     hasRules: admission.hasRules,
     windowMs,
-    answerLifeMs: answerLifeMs(parts.probeIntervalMs()),
+    answerLifeMs: parts.answersKeptMs(),
     evidence,
     rejected,
     joins: gossip?.indirectJoins.all().filter((join) => wouldRejectJoin(join, joinSources)),

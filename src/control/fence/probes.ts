@@ -2,42 +2,32 @@
 
 import type { Stage } from '../../core/policy/stage.ts';
 import { parseAddress } from '../../core/protocol/address.ts';
-import { impossible, type StageBounds, stageAbove } from '../adoption/stage-guard.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
 import { type AdminAnswer, createAdminAsker, createFleet, type Fleet } from '../probe/fleet.ts';
 import { createPinger } from '../probe/ping.ts';
 import { createProber, type Pinger, type Prober } from '../probe/prober.ts';
 import type { FenceEvidence } from './evidence.ts';
+import type { Pace } from './pace.ts';
 import type { FenceParts } from './parts.ts';
-
-/** While no higher stage is possible, no step waits for the members' answers, and they are asked this many times less often. */
-const NO_STEP_FACTOR = 6;
-
-/** Members that are asked within one `probeInterval`. Every fence asks every member, so a larger ring takes longer instead of more CPU. */
-const MEMBERS_PER_INTERVAL = 1_000;
 
 /** How old a shared answer may be, as a part of the interval. It is less than the whole, so that the fence whose turn comes next asks again. */
 const SHARED_PART = 0.8;
 
-/** How often a fence at `stage` asks each of `members`, ms. `bounds` are the stages that it can be at. */
-export function askIntervalMs(probeIntervalMs: number, stage: Stage, bounds: StageBounds, members = 0): number {
-  const next = stageAbove(stage);
-  const hasStep = next !== undefined && impossible(next, bounds) === undefined;
-  return probeIntervalMs * Math.max(hasStep ? 1 : NO_STEP_FACTOR, members / MEMBERS_PER_INTERVAL);
-}
-
 export interface Probes {
-  /** Pings the members at each interval. */
+  /** Pings the members in rounds. */
   readonly prober: Prober;
-  /** Asks their fences at each interval. */
+  /** Asks their fences in rounds. */
   readonly fleet: Fleet;
   /** These two are for single questions. */
   readonly pinger: Pinger;
   askAdmin(address: string): Promise<AdminAnswer>;
+  /** Asks the members and their fences again, before a step. Ends within a bound and never rejects. */
+  refresh(): Promise<void>;
 }
 
 interface ProbesOptions extends Pick<FenceEvidence, 'targets' | 'pingTargets'> {
-  intervalMs(): number;
+  readonly pace: Pace;
+  stage(): Stage;
   /** The transport that the app used before the fence restarted. */
   readonly transportBefore: RingMemory['transport'];
 }
@@ -45,9 +35,10 @@ interface ProbesOptions extends Pick<FenceEvidence, 'targets' | 'pingTargets'> {
 /** Starts nothing. */
 export function createProbes(
   fence: FenceParts,
-  { intervalMs, targets, pingTargets, transportBefore }: ProbesOptions,
+  { pace, stage, targets, pingTargets, transportBefore }: ProbesOptions,
 ): Probes {
   const { context, ring } = fence;
+  const { intervalMs, quota, keptMs } = pace;
   const { clock, network, adminPort, isPod } = fence.env;
   const { mode, encryption } = fence.config;
   const pinger = createPinger({
@@ -72,6 +63,7 @@ export function createProbes(
   const prober = createProber({
     clock,
     intervalMs,
+    quota,
     targets: pingTargets,
     isGone({ name }) {
       const state = name === undefined ? undefined : fence.inspection.gossip?.stateOf(name);
@@ -87,6 +79,9 @@ export function createProbes(
   const fleet = createFleet({
     clock,
     intervalMs,
+    quota,
+    keptMs,
+    stage,
     ask: askAdmin,
     leader: ring.leader,
     // A running app is suspected while its frames wait for a port that a NetworkPolicy blocks, and at the install nobody could answer anyway.
@@ -96,5 +91,9 @@ export function createProbes(
     targets: () => (adminPort === 0 ? [] : targets()),
     admits: (address) => adminPort !== 0 && (context.admission().admits(address) || isPod?.(address) === true),
   });
-  return { prober, fleet, pinger, askAdmin };
+  const refresh = async (): Promise<void> => {
+    pace.noteRequest();
+    await Promise.all([fleet.refresh(), prober.refresh()]);
+  };
+  return { prober, fleet, pinger, askAdmin, refresh };
 }

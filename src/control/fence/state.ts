@@ -102,6 +102,8 @@ export interface AdoptionEvidence {
   leftListing(): readonly LeftListing[];
   /** How many addresses are known to have several members behind them. */
   ambiguous(): number;
+  /** Whether the step looks safe only by answers that are too old to take it. */
+  needsFreshAnswers(step: Step): boolean;
   /** Whether the fence could be taken away. */
   removable(): Removable;
 }

@@ -2,16 +2,16 @@
 
 import { type IncomingMessage, request } from 'node:http';
 import type { Clock } from '../../base/process/clock.ts';
-import { inLanes } from '../../base/process/lanes.ts';
+import { groupBy } from '../../base/process/group-by.ts';
 import { REJECT_REASONS, type RejectReason } from '../../core/policy/reason.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
 import { formatAddress, parseAddress } from '../../core/protocol/address.ts';
 import { type FenceConfig, ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Network } from '../../proxy/network.ts';
-import type { FenceProblem, FenceReport } from '../adoption/readiness/evidence.ts';
-import { answerLifeMs } from '../adoption/readiness/situation.ts';
-import { createRounds, ROUND_TARGETS_MAX } from './rounds.ts';
+import type { Evidence, FenceProblem, FenceReport } from '../adoption/readiness/evidence.ts';
+import { createRounds, ROUND_TARGETS_MAX, visitNow } from './rounds.ts';
 import { askAlone, type Share } from './shared-answers.ts';
+import { Turns } from './turns.ts';
 
 /** Addresses that are asked at the same time. */
 export const FLEET_IN_FLIGHT_MAX = 16;
@@ -24,15 +24,16 @@ export const FIRST_WAIT_MS = 2_000;
 /** The same where the leader has told the ring's stages, ms. The fences' own answers are newer, but a NetworkPolicy may block them. */
 export const FIRST_WAIT_LED_MS = 200;
 
-/** How long a change of stage waits for the fences to be asked anew, ms. */
-export const REFRESH_WAIT_MS = 2_000;
-
 type OwnRing = Pick<FenceConfig, 'cluster' | 'label' | 'isLabelShared' | 'takesAppLabel'>;
 
 interface FleetOptions {
   readonly clock: Clock;
-  /** How often each address is asked. */
+  /** How long a round takes, how many addresses without news it asks, and how long an answer counts (fence/pace.ts). */
   intervalMs(): number;
+  quota(): number;
+  keptMs(): number;
+  /** The stage of our own fence. */
+  stage(): Stage;
   /** Asks the admin API at an address. Ends within a bound and never rejects. */
   ask(address: string): Promise<AdminAnswer>;
   /** What the elected gateway has gathered. It spares the periodic questions, and stands in for a fence that cannot be reached. */
@@ -43,13 +44,13 @@ interface FleetOptions {
   readonly share?: Share;
   ring(): OwnRing;
   /** The other members; asked for at the start of a round, once a second while there are none. */
-  targets(): readonly { readonly address: string }[];
+  targets(): readonly (Pick<Evidence, 'address'> & Partial<Pick<Evidence, 'name' | 'state'>>)[];
   /** Whether the address is admitted now. Nobody else is asked. */
   admits(address: string): boolean;
 }
 
 export interface Fleet {
-  /** What the fence of `name` at `address` last said. Undefined where it was not asked, not lately (answerLifeMs), or is no target any more. */
+  /** What the fence of `name` at `address` last said. Undefined where it was not asked, not lately (`keptMs`), or is no target any more. */
   report(address: string, name: string | undefined): FenceReport | undefined;
   /** Whether `address` was asked and the question has ended, however long ago. False once it is no target any more. */
   asked(address: string): boolean;
@@ -64,7 +65,7 @@ export interface Fleet {
   isAloneAt(address: string): boolean;
   /** The members that the fences guard, by their last answers. */
   guarded(): readonly Guarded[];
-  /** Asks all addresses again where a fence answered. Resolves when that is done, or after REFRESH_WAIT_MS. Never rejects. */
+  /** Asks all addresses again where a fence answered, or the answer is older than two rounds. Resolves when that is done, or after REFRESH_WAIT_MS. Never rejects. */
   refresh(): Promise<void>;
   start(): void;
   stop(): void;
@@ -89,7 +90,13 @@ interface Answered {
 /** Keeps at most ROUND_TARGETS_MAX answers. */
 export function createFleet(options: FleetOptions): Fleet {
   const { clock, intervalMs, ask, leader, share = askAlone, ring, targets, admits } = options;
-  let answers = new Map<string, Answered>();
+  const answers = new Map<string, Answered>();
+  const turns = new Turns();
+  /** The stage of the ring's fence in an answer, once that fence knows its stage and its member. */
+  const stageIn = (answer: AdminAnswer | undefined): Stage | undefined =>
+    answer?.outcome === 'fences'
+      ? answer.fences.find((one) => !one.starting && one.member !== null && isOfRing(one, ring()))?.stage
+      : undefined;
 
   const visit = async (address: string, mayShare = false): Promise<void> => {
     // The rules may have changed since the round began.
@@ -98,6 +105,9 @@ export function createFleet(options: FleetOptions): Fleet {
     const asked = mayShare ? (told ?? (await share(`fence ${address}`, () => ask(address)))) : await ask(address);
     const answer = asked.outcome === 'fences' ? asked : (told ?? asked);
     const before = answers.get(address);
+    // Fences take their steps together, so the others may have left our stage too.
+    if (stageIn(before?.answer) === options.stage() && (stageIn(answer) ?? options.stage()) !== options.stage())
+      turns.reset();
     const late = answer.outcome === 'unknown' && answer.problem === 'timeout';
     // A busy machine may be late once. Until a second loss in a row, the last answer stays, with its age.
     const keeps = late && before?.answer.outcome === 'fences' && !before.missed;
@@ -109,12 +119,22 @@ export function createFleet(options: FleetOptions): Fleet {
     intervalMs,
     inFlightMax: FLEET_IN_FLIGHT_MAX,
     begin() {
-      const addresses = [...new Set(targets().map(({ address }) => address))]
-        .filter(admits)
-        .slice(0, ROUND_TARGETS_MAX);
-      const kept = addresses.map((address) => [address, answers.get(address)] as const);
-      answers = new Map(kept.filter((entry): entry is readonly [string, Answered] => entry[1] !== undefined));
-      return addresses;
+      const admitted = targets().filter(({ address }) => admits(address));
+      const members = groupBy(admitted.slice(0, ROUND_TARGETS_MAX), ({ address }) => address);
+      for (const address of answers.keys()) if (!members.has(address)) answers.delete(address);
+      const stage = options.stage();
+      const candidates = [...members].flatMap(([address, here]) => {
+        const told = leader?.fencesAt(address);
+        if (told !== undefined) {
+          answers.set(address, { answer: told, atMs: clock.now(), missed: false });
+          return [];
+        }
+        const last = answers.get(address);
+        const known = `${stage} ${here.map(({ name, state }) => `${name} ${state}`)}`;
+        return { key: address, known, isAsExpected: stageIn(last?.answer) === stage && !last?.missed };
+      });
+      const asked = [...turns.next(candidates, options.quota())];
+      return asked.length === 0 && members.size > 0 ? undefined : asked;
     },
     visit: (address) => visit(address, true),
     end() {},
@@ -124,7 +144,7 @@ export function createFleet(options: FleetOptions): Fleet {
     report(address, name) {
       const answered = answers.get(address);
       // Where many addresses hang, a round takes minutes, and an old answer proves nothing of now.
-      if (answered === undefined || clock.now() - answered.atMs > answerLifeMs(intervalMs())) return undefined;
+      if (answered === undefined || clock.now() - answered.atMs > options.keptMs()) return undefined;
       const { answer, atMs } = answered;
       if (answer.outcome !== 'fences') return { atMs, ...answer };
       const found = fenceOf(answer.fences, ring(), name);
@@ -165,20 +185,16 @@ export function createFleet(options: FleetOptions): Fleet {
         answer.outcome === 'fences' ? guardedBy(answer.fences, ring()).map((row) => ({ address, atMs, ...row })) : [],
       );
     },
-    async refresh() {
-      const showed = [...answers].filter(([, { answer }]) => answer.outcome === 'fences').map(([address]) => address);
-      let isLate = false;
-      let cancel = () => {};
-      const late = new Promise<void>((resolve) => {
-        cancel = clock.after(REFRESH_WAIT_MS, () => {
-          // An address that was not asked yet keeps its last answer.
-          isLate = true;
-          resolve();
-        });
-      });
-      const ask = async (address: string) => isLate || visit(address).catch(() => {});
-      await Promise.race([late, inLanes(showed, FLEET_IN_FLIGHT_MAX, ask)]);
-      cancel();
+    refresh() {
+      const due = [...answers]
+        .filter(([, { answer, atMs }]) => answer.outcome === 'fences' || clock.now() - atMs > 2 * intervalMs())
+        // Addresses that may hang come last. One that is not reached in time keeps its last answer.
+        .sort(
+          ([, a], [, b]) =>
+            Number(a.answer.outcome === 'unknown') - Number(b.answer.outcome === 'unknown') || a.atMs - b.atMs,
+        )
+        .map(([address]) => address);
+      return visitNow(due, { clock, inFlightMax: FLEET_IN_FLIGHT_MAX, visit });
     },
     start: () => rounds.start(),
     stop: () => rounds.stop(),

@@ -1,13 +1,14 @@
 /**
- * Pings every other member again and again, with the cluster's label, by datagram and by connection. An answer proves that labelled gossip reaches the app;
+ * Pings the other members in turn, with the cluster's label, by datagram and by connection. An answer proves that labelled gossip reaches the app;
  * a member that predates labels drops the ping.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
 import type { LabelMode } from '../../core/policy/stage.ts';
 import type { ProbeLeg, ProbeReport } from '../adoption/readiness/evidence.ts';
-import { createRounds, ROUND_TARGETS_MAX } from './rounds.ts';
+import { createRounds, ROUND_TARGETS_MAX, visitNow } from './rounds.ts';
 import { askAlone, type Share } from './shared-answers.ts';
+import { type Candidate, Turns } from './turns.ts';
 
 const PROBES_IN_FLIGHT_MAX = 32;
 
@@ -18,13 +19,13 @@ const PROBES_IN_FLIGHT_MAX = 32;
 const PATIENT_ROUNDS = 3;
 export const SELDOM_ROUNDS = 6;
 
-export interface ProbeTarget {
+export interface ProbeTarget extends Partial<Pick<Candidate, 'known' | 'isDue'>> {
   /** Its name by gossip. Undefined where only DNS names the address, and anybody there may answer. */
   readonly name: string | undefined;
   /** As formatAddress writes it. */
   readonly address: string;
   readonly port: number;
-  /** Its fence is known to take the label by now, so it is asked in every round. */
+  /** Its fence is known to take the label by now, so its silence does not make it rest. */
   readonly promising?: boolean;
   /** Its datagram is padded to this size. The prober sends such a ping besides the ordinary one, to see whether fragments arrive. */
   readonly paddedBytes?: number | undefined;
@@ -56,8 +57,9 @@ export interface Pinger {
 
 interface ProberOptions {
   readonly clock: Clock;
-  /** How often each member is asked. If thousands do not answer, a round takes longer. */
+  /** How long a round takes, unless thousands do not answer, and how many members without news it asks (fence/pace.ts). */
   intervalMs(): number;
+  quota(): number;
   /** Asked for at the start of a round, once a second while there are none. Of several members at one address and port, any may answer. */
   targets(): readonly ProbeTarget[];
   /** Whether the member has died or left since the round began. */
@@ -72,6 +74,8 @@ interface ProberOptions {
 export interface Prober {
   /** The last answers of the member `name` at `address` and `port`. Undefined where it was not asked yet, or is no target any more. */
   report(target: ProbeTarget): ProbeReport | undefined;
+  /** Asks those again whose last ping is older than two rounds. Resolves when that is done, or after REFRESH_WAIT_MS. Never rejects. */
+  refresh(): Promise<void>;
   start(): void;
   stop(): void;
 }
@@ -79,6 +83,7 @@ export interface Prober {
 const NEVER_ASKED: ProbeLeg = { askedMs: 0, answeredMs: 0, answer: undefined, silentSinceMs: 0 };
 
 interface Entry {
+  readonly target: ProbeTarget;
   /** The members that its answers stand for: more than one where several share address and port. */
   readonly names: ReadonlySet<string | undefined>;
   packet: ProbeLeg | undefined;
@@ -96,6 +101,10 @@ function rests({ packet, stream, silentRounds }: Entry, nowMs: number, intervalM
   return silentRounds >= PATIENT_ROUNDS && nowMs - askedMs < (SELDOM_ROUNDS - 0.5) * intervalMs;
 }
 
+function answers(leg: ProbeLeg | undefined): boolean {
+  return leg === undefined || (leg.answeredMs > 0 && leg.silentSinceMs === 0);
+}
+
 function keyOf(address: string, port: number): string {
   return `${address} ${port}`;
 }
@@ -104,6 +113,7 @@ function keyOf(address: string, port: number): string {
 export function createProber({
   clock,
   intervalMs,
+  quota,
   targets,
   isGone,
   pinger,
@@ -112,6 +122,9 @@ export function createProber({
 }: ProberOptions): Prober {
   let entries = new Map<string, Entry>();
   let round: PingRound | undefined;
+  const turns = new Turns();
+
+  const mayAsk = (entry: Entry): boolean => entry.target.promising === true || !rests(entry, clock.now(), intervalMs());
 
   const endRound = () => {
     round?.close();
@@ -120,10 +133,10 @@ export function createProber({
 
   const begin = (): readonly ProbeTarget[] | undefined => {
     const given = distinct(targets());
-    const list = given.map(({ target }) => target);
-    round = list.length === 0 ? undefined : pinger.round();
+    round = given.length === 0 ? undefined : pinger.round();
     if (round === undefined) {
       entries = new Map();
+      turns.reset();
       return [];
     }
     const kept = new Map<string, Entry>();
@@ -132,20 +145,28 @@ export function createProber({
       const known = entries.get(key);
       // Another member at the same address proves nothing about this one.
       const entry = known !== undefined && sameNames(known.names, names) ? known : undefined;
-      kept.set(key, {
-        names,
-        packet: round.packet === undefined ? undefined : (entry?.packet ?? NEVER_ASKED),
-        stream: entry?.stream ?? NEVER_ASKED,
-        padded: target.paddedBytes === undefined ? undefined : (entry?.padded ?? NEVER_ASKED),
-        silentRounds: entry?.silentRounds ?? 0,
-      });
+      // The entry stays the same object, because a ping from outside of the rounds may be under way.
+      kept.set(
+        key,
+        Object.assign(entry ?? {}, {
+          target,
+          names,
+          packet: round.packet === undefined ? undefined : (entry?.packet ?? NEVER_ASKED),
+          stream: entry?.stream ?? NEVER_ASKED,
+          padded: target.paddedBytes === undefined ? undefined : (entry?.padded ?? NEVER_ASKED),
+          silentRounds: entry?.silentRounds ?? 0,
+        }),
+      );
     }
     entries = kept;
-    const [nowMs, restMs] = [clock.now(), intervalMs()];
-    const asked = list.filter(({ address, port, promising }) => {
-      const entry = kept.get(keyOf(address, port));
-      return entry === undefined || promising === true || !rests(entry, nowMs, restMs);
-    });
+    const candidates = [...kept].map(([key, { target, packet, stream }]) => ({
+      key,
+      known: `${target.name} ${target.known}`,
+      isAsExpected: answers(packet) && answers(stream),
+      isDue: target.isDue === true,
+    }));
+    const chosen = turns.next(candidates, quota());
+    const asked = [...kept].flatMap(([key, entry]) => (chosen.has(key) && mayAsk(entry) ? entry.target : []));
     if (asked.length > 0) return asked;
     endRound();
     // All rest.
@@ -172,27 +193,29 @@ export function createProber({
     if (result.outcome === 'answered' && result.label === 'own') onOwn(target.address);
   };
 
+  const visit = async (target: ProbeTarget, pings: PingRound | undefined): Promise<void> => {
+    if (pings === undefined) return;
+    const { packet } = pings;
+    const stream = pings.stream.bind(pings);
+    await Promise.all([
+      packet === undefined ? undefined : ask({ ...target, paddedBytes: undefined }, 'packet', packet),
+      ask(target, 'stream', stream),
+    ]);
+    const entry = entries.get(keyOf(target.address, target.port));
+    if (entry === undefined) return;
+    // Silence says something about fragments only while the member answers small datagrams.
+    if (packet !== undefined && entry.padded !== undefined && entry.packet?.silentSinceMs === 0)
+      await ask(target, 'padded', packet);
+    const legs = entry.packet === undefined ? [entry.stream] : [entry.packet, entry.stream];
+    entry.silentRounds = legs.every(({ silentSinceMs }) => silentSinceMs > 0) ? entry.silentRounds + 1 : 0;
+  };
+
   const rounds = createRounds<ProbeTarget>({
     clock,
     intervalMs,
     inFlightMax: PROBES_IN_FLIGHT_MAX,
     begin,
-    async visit(target) {
-      if (round === undefined) return;
-      const { packet } = round;
-      const stream = round.stream.bind(round);
-      await Promise.all([
-        packet === undefined ? undefined : ask({ ...target, paddedBytes: undefined }, 'packet', packet),
-        ask(target, 'stream', stream),
-      ]);
-      const entry = entries.get(keyOf(target.address, target.port));
-      if (entry === undefined) return;
-      // Silence says something about fragments only while the member answers small datagrams.
-      if (packet !== undefined && entry.padded !== undefined && entry.packet?.silentSinceMs === 0)
-        await ask(target, 'padded', packet);
-      const legs = entry.packet === undefined ? [entry.stream] : [entry.packet, entry.stream];
-      entry.silentRounds = legs.every(({ silentSinceMs }) => silentSinceMs > 0) ? entry.silentRounds + 1 : 0;
-    },
+    visit: (target) => visit(target, round),
     end: endRound,
   });
 
@@ -204,6 +227,16 @@ export function createProber({
       if ((entry.packet ?? NEVER_ASKED).askedMs + entry.stream.askedMs === 0) return undefined;
       const { packet, stream, padded } = entry;
       return { packet, stream, ...(padded && { padded }) };
+    },
+    async refresh() {
+      const nowMs = clock.now();
+      const due = [...entries.values()]
+        .filter((entry) => nowMs - entry.stream.askedMs > 2 * intervalMs() && mayAsk(entry))
+        .sort((a, b) => a.silentRounds - b.silentRounds)
+        .map(({ target }) => target);
+      const pings = due.length > 0 ? pinger.round() : undefined;
+      await visitNow(due, { clock, inFlightMax: PROBES_IN_FLIGHT_MAX, visit: (target) => visit(target, pings) });
+      pings?.close();
     },
     start: () => rounds.start(),
     stop() {

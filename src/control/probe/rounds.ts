@@ -1,5 +1,6 @@
 /** Visits many targets once an interval: spread over it, and a limited number at a time. */
 import type { Clock } from '../../base/process/clock.ts';
+import { inLanes } from '../../base/process/lanes.ts';
 
 /** Targets of one round; what is beyond is left out. */
 export const ROUND_TARGETS_MAX = 10_000;
@@ -104,4 +105,24 @@ export function createRounds<T>({ clock, intervalMs, inFlightMax, begin, visit, 
       cancel();
     },
   };
+}
+
+/** How long a change of stage waits for the members to be asked anew, ms. */
+export const REFRESH_WAIT_MS = 2_000;
+
+/** Visits the targets now, outside of the rounds. Resolves when that is done, or after REFRESH_WAIT_MS, and then starts no further visit. Never rejects. */
+export async function visitNow<T>(
+  targets: readonly T[],
+  { clock, inFlightMax, visit }: Pick<RoundsOptions<T>, 'clock' | 'inFlightMax' | 'visit'>,
+): Promise<void> {
+  let isLate = false;
+  let cancel = () => {};
+  const late = new Promise<void>((resolve) => {
+    cancel = clock.after(REFRESH_WAIT_MS, () => {
+      isLate = true;
+      resolve();
+    });
+  });
+  await Promise.race([late, inLanes(targets, inFlightMax, async (one) => isLate || visit(one).catch(() => {}))]);
+  cancel();
 }

@@ -38,6 +38,8 @@ export interface FenceReading {
   readonly waitsFor: string | undefined;
   /** The step to the next stage, if there is one. */
   readonly step: Step | undefined;
+  /** Whether that step looks safe only by answers that are too old to take it. */
+  readonly needsFreshAnswers: boolean;
   /** The higher stages that it could safely enter. */
   readonly safeStages: readonly Stage[];
   readonly admission: Admission;
@@ -88,6 +90,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     settleMs: autoWaitMs(situation, fence.config.adoption.settleMs),
     waitsFor: machine.waitsFor(),
     step: next === undefined ? undefined : evidence.step(next),
+    needsFreshAnswers: next !== undefined && evidence.needsFreshAnswers(evidence.step(next)),
     safeStages: STAGES.filter((to) => readyToAdvance(fence, to)),
     admission: fence.context.admission(),
     inspects: gossip !== undefined,

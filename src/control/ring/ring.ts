@@ -73,7 +73,7 @@ export class Ring implements FenceRing {
   /** Whether each of the ring's fences, or of those `among` the given ones, would grant the request. It changes nothing. */
   async checkStage(request: StageRequest, among = this.#fences): Promise<readonly FenceAnswer[]> {
     await this.#refresh(request, among);
-    return this.#requestsOf(request, among).map(({ fence, machine, wanted }) => {
+    return this.#requestsOf({ ...request, isRefreshed: true }, among).map(({ fence, machine, wanted }) => {
       const from = machine.stage();
       return { fence, answer: machine.refusal(wanted) ?? { ok: true, from, to: from, step: undefined } };
     });

@@ -307,7 +307,7 @@ function reportOf(
     ...wayBackFacts(ring, report),
     otherStages: STAGES.filter((stage) => others.includes(stage)),
     fences: report.fences
-      .map(({ config, app, stage, starting, auto, isHeld, step, settleMs }) => ({
+      .map(({ config, app, stage, starting, auto, isHeld, step, needsFreshAnswers, settleMs }) => ({
         ...{
           name: config.name,
           addresses: [...(addresses.get(config.name) ?? [])],
@@ -319,6 +319,7 @@ function reportOf(
         },
         ...apps.get(config.name),
         ...{ stage, starting, auto, isHeld, floor: config.floor, isSafe: step?.readiness === 'safe', settleMs },
+        ...(needsFreshAnswers && { needsFreshAnswers }),
         ...(unused.has(config.name) && { isUnused: true }),
       }))
       .sort((a, b) => (a.name < b.name ? -1 : 1)),

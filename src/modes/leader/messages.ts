@@ -62,6 +62,8 @@ const reportedFence = rosterFence.extend({
   isUnused: z.boolean().optional(),
   /** Whether the step to its next stage is safe. */
   isSafe: z.boolean(),
+  /** The step is safe only by old answers. The fence asks again once the ring has a goal above its stage. */
+  needsFreshAnswers: z.boolean().optional(),
   /** How long that must last before the step is taken, ms. */
   settleMs: z.number(),
 });

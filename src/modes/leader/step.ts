@@ -10,7 +10,7 @@ import type { RingStatus } from './status.ts';
 export type Step = NonNullable<RingStatus['step']>;
 type Fence = Pick<
   ReportedFence,
-  'stage' | 'starting' | 'ownStage' | 'isRaised' | 'isHeld' | 'floor' | 'isSafe' | 'settleMs'
+  'stage' | 'starting' | 'ownStage' | 'isRaised' | 'isHeld' | 'floor' | 'isSafe' | 'needsFreshAnswers' | 'settleMs'
 >;
 
 export interface StepFacts extends Pick<GoalFacts, 'specified' | 'ofPods'> {
@@ -75,7 +75,8 @@ export function decideStep(facts: StepFacts): StepDecision {
   const settling = settle(facts.settling, to, nowMs);
   // A stage that people named is their decision, like a command.
   const waitMs = to === goal.configured?.stage ? 0 : Math.max(...behind.map(({ settleMs }) => settleMs));
-  return settling.safeMs >= waitMs ? decided({ from: behindAt, to }) : decided(undefined, settling);
+  const isFresh = !behind.some(({ needsFreshAnswers }) => needsFreshAnswers);
+  return isFresh && settling.safeMs >= waitMs ? decided({ from: behindAt, to }) : decided(undefined, settling);
 }
 
 function limited(goal: Goal | undefined, limit: Stage | undefined): Goal | undefined {

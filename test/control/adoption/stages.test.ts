@@ -228,6 +228,16 @@ t.test('a step is judged by what fences say at that moment; a forced one does no
   t.equal(refreshed, 1);
 });
 
+t.test('a step is refused while answers are still old after the members were asked again', async (t) => {
+  let refreshed = 0;
+  const { machine } = machineAt('accept', {
+    refresh: async () => void refreshed++,
+    needsFreshAnswers: () => refreshed < 2,
+  });
+  matches(t, await machine.request(wish('label')), { ok: false, final: false, why: /not all members have answered/ });
+  matches(t, await machine.request(wish('label')), { ok: true });
+});
+
 // `stage: auto` climbs only on evidence that held long enough.
 
 function autoAt(stage: Stage, change: Partial<StageMachineOptions> = {}) {

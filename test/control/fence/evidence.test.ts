@@ -30,6 +30,7 @@ function compose(change: Partial<EvidenceParts> = {}) {
   const evidence = composeEvidence({
     memory,
     probeIntervalMs: () => 1_000,
+    answersKeptMs: () => 30_000,
     stage: () => stage,
     labelModes: () => NONE,
     settings: () => ({ shield: true, unterminatedTls: 'reject', quarantine: false }),

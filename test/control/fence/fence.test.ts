@@ -5,7 +5,6 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import t from 'tap';
 import { NO_RING, type StateFile } from '../../../src/control/adoption/state-file.ts';
-import { createProbes } from '../../../src/control/fence/probes.ts';
 import { NO_ADMISSION_RULES } from '../../../src/core/policy/admission.ts';
 import { parseAddress } from '../../../src/core/protocol/address.ts';
 import type { Rejection } from '../../../src/proxy/contract.ts';
@@ -72,14 +71,7 @@ t.test('the admin API of whom the rules do not name is not asked', async (t) => 
   const { port: adminPort } = server.address() as AddressInfo;
   const askFirst = async (cidr: string) => {
     const fence = await createFence(t, configOf({ admit: { cidrs: [cidr] } }), { adminPort });
-    const nobody = () => [];
-    const { fleet } = createProbes(fence, {
-      intervalMs: () => 1_000,
-      targets: nobody,
-      pingTargets: nobody,
-      transportBefore: undefined,
-    });
-    await fleet.first(['127.0.0.1']);
+    await fence.adoption.probes.fleet.first(['127.0.0.1']);
   };
   await askFirst('192.0.2.0/24');
   t.equal(asked, 0);

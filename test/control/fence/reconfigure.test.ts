@@ -2,7 +2,7 @@
 
 import t, { type Test } from 'tap';
 import type { Readiness } from '../../../src/control/adoption/readiness/readiness.ts';
-import { askIntervalMs } from '../../../src/control/fence/probes.ts';
+import { askIntervalMs } from '../../../src/control/fence/pace.ts';
 import { reconfigureAll } from '../../../src/control/fence/reconfigure.ts';
 import type { RulesChange } from '../../../src/control/fence/rules.ts';
 import { parseAddress } from '../../../src/core/protocol/address.ts';

@@ -127,6 +127,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
         fallbacks: () => [],
         leftListing: () => [],
         ambiguous: () => 0,
+        needsFreshAnswers: () => false,
         removable: unknown,
       },
     },

@@ -16,9 +16,9 @@ import {
   FIRST_WAIT_LED_MS,
   FIRST_WAIT_MS,
   FLEET_IN_FLIGHT_MAX,
-  REFRESH_WAIT_MS,
   readAdminAnswer,
 } from '../../../src/control/probe/fleet.ts';
+import { REFRESH_WAIT_MS } from '../../../src/control/probe/rounds.ts';
 import { OWN_NETWORK } from '../../../src/proxy/network.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
@@ -45,6 +45,8 @@ function stand(leader: Pick<RingLeader, 'stages' | 'fencesAt'> = NO_LEADER, isHu
     answers: new Map<string, AdminAnswer>(),
     asked: [] as string[],
     askMs: 5,
+    quota: Number.POSITIVE_INFINITY,
+    names: new Map<string, string>(),
     open: 0,
     openMax: 0,
     outsider: '',
@@ -53,6 +55,9 @@ function stand(leader: Pick<RingLeader, 'stages' | 'fencesAt'> = NO_LEADER, isHu
   const fleet = createFleet({
     clock,
     intervalMs: () => INTERVAL_MS,
+    quota: () => state.quota,
+    keptMs: () => 3 * INTERVAL_MS,
+    stage: () => 'accept',
     ring: () => ({ cluster: 'ours', label: LABEL, isLabelShared: state.isLabelShared }),
     leader,
     isHurried,
@@ -63,7 +68,7 @@ function stand(leader: Pick<RingLeader, 'stages' | 'fencesAt'> = NO_LEADER, isHu
       state.open--;
       return state.answers.get(address) ?? { outcome: 'none' };
     },
-    targets: () => state.targets.map((address) => ({ address })),
+    targets: () => state.targets.map((address) => ({ address, name: state.names.get(address) })),
     admits: (address) => address !== state.outsider,
   });
   return { clock, fleet, state };
@@ -252,6 +257,22 @@ t.test(
     t.equal(state.asked.length, FLEET_IN_FLIGHT_MAX, 'and nobody else is asked then');
   },
 );
+
+t.test('at rest few are asked: besides them, one with another name, and all once one has left our stage', async (t) => {
+  const { clock, fleet, state } = stand();
+  state.quota = 2;
+  state.targets = Array.from({ length: 50 }, (_, i) => `10.0.0.${i}`);
+  for (const address of state.targets) state.answers.set(address, fences(fence('a')));
+  const round = () => clock.pass(INTERVAL_MS).then(() => state.asked.splice(0));
+  fleet.start();
+  await clock.pass(INTERVAL_MS - 1);
+  t.equal(state.asked.splice(0).length, 50);
+  t.strictSame(await round(), ['10.0.0.0', '10.0.0.1']);
+  state.names.set('10.0.0.40', 'heir');
+  t.strictSame(await round(), ['10.0.0.2', '10.0.0.3', '10.0.0.40']);
+  state.answers.set('10.0.0.4', fences(fence('a', { stage: 'label' })));
+  t.strictSame([(await round()).length, (await round()).length], [2, 50]);
+});
 
 t.test('who is new is asked at once, and whom each fence guards is known', async (t) => {
   const { clock, fleet, state } = stand();

@@ -53,6 +53,7 @@ function stand(datagrams = true) {
   const prober = createProber({
     clock,
     intervalMs: () => INTERVAL_MS,
+    quota: () => 2,
     targets: () => state.targets,
     isGone: ({ name }) => name !== undefined && state.gone === name,
     pinger,
@@ -227,4 +228,21 @@ t.test('who drops every ping is asked seldom, until its fence promises an answer
   t.equal(prober.report(A)?.stream.silentSinceMs, 0, 'it answers');
   await clock.pass(2 * INTERVAL_MS);
   t.equal(state.asked.length, asked + 4, 'and is asked in every round again');
+});
+
+t.test('at rest two of many are pinged in a round, and before a step all whose answers are old', async (t) => {
+  const { clock, prober, state } = stand(false);
+  state.targets = Array.from({ length: 50 }, (_, i) => ({ ...A, address: `10.0.0.${i}` }));
+  prober.start();
+  await clock.pass(6 * INTERVAL_MS - 1_000);
+  t.equal(state.asked.length, 50 + 5 * 2);
+  state.results.set('stream 10.0.0.49', [SILENT]);
+  await Promise.all([prober.refresh(), clock.pass(100)]);
+  const legs = state.targets.map((target) => prober.report(target)?.stream);
+  t.ok(legs.every((leg) => clock.now() - (leg?.askedMs ?? 0) <= 2 * INTERVAL_MS));
+  t.equal(
+    legs.findIndex((leg) => leg?.silentSinceMs !== 0),
+    49,
+  );
+  t.equal(state.closed, state.rounds);
 });

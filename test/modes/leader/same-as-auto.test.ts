@@ -72,6 +72,7 @@ async function joinedReleases({ hasFence, quarantine }: { readonly hasFence: boo
     ...{ ...context, gossip, memory: config.memory, labelModes: () => config.labelModes, readySinceMs: () => 0 },
     ...{
       probeIntervalMs: () => 10_000,
+      answersKeptMs: () => 30_000,
       probe: () => undefined,
       fenceAsked: () => true,
       sealedWithoutKeys: () => false,

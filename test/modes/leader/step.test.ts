@@ -52,6 +52,12 @@ t.test('whatever the nodes report, no step up is taken on missing evidence', asy
   t.ok(steps > 100, `${steps} cases take a step`);
 });
 
+t.test('a step that is safe by old answers is shown as safe, and waits for new ones', async (t) => {
+  const decided = (needsFreshAnswers: boolean) => decide([fence('label'), fence('label', { needsFreshAnswers })]);
+  t.strictSame([decided(true).isSafe, decided(true).step, decided(true).goal?.stage], [true, undefined, 'enforce']);
+  t.strictSame(decided(false).step, { from: 'label', to: 'enforce' });
+});
+
 t.test('a step must stay safe for the longest wait of any fence, unless the spec names its stage', async (t) => {
   const fences = [fence('observe', { settleMs: 3_000 }), fence('observe')];
   const { step, settling } = decide(fences);

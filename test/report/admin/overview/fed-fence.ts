@@ -55,6 +55,7 @@ export function fedFence({ stage = 'enforce', settings, members = 3, app = 0, un
     readySinceMs: () => 0,
     memory: config.memory,
     probeIntervalMs: () => 10_000,
+    answersKeptMs: () => 30_000,
     stage: () => stage,
     labelModes: () => config.labelModes,
     admission: () => admission,

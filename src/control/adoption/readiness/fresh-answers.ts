@@ -1,0 +1,18 @@
+/** At rest a fence asks few members, so a step may look safe by old answers. That is enough to show, and not enough to take the step. Pure. */
+
+import { isBelow } from '../../../core/policy/stage.ts';
+import { readiness, type Step } from './readiness.ts';
+import type { Situation } from './situation.ts';
+
+/** Whether a step up is safe only if answers count that are older than `lifeMs`. */
+export function needsFreshAnswers({ to, readiness: verdict }: Step, situation: Situation, lifeMs: number): boolean {
+  if (verdict !== 'safe' || !isBelow(situation.stage, to)) return false;
+  const isOld = (atMs = situation.nowMs): boolean => situation.nowMs - atMs > lifeMs;
+  const { evidence } = situation;
+  // The member may drop labelled pings by now, which stands against both label and enforce.
+  if (evidence.some(({ probe }) => probe?.stream.silentSinceMs === 0 && isOld(probe.stream.answeredMs || undefined)))
+    return true;
+  if (!evidence.some(({ fence, probe }) => isOld(fence?.atMs) || isOld(probe?.packet?.answeredMs))) return false;
+  const fresh = evidence.map((row) => (isOld(row.fence?.atMs) ? { ...row, fence: undefined } : row));
+  return readiness(to, { ...situation, answerLifeMs: lifeMs, evidence: fresh }).readiness !== 'safe';
+}
