@@ -89,6 +89,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     pace,
     stage: () => machine.stage(),
     targets: () => evidence.targets(),
+    firstObjector: () => evidence.firstObjector(),
     pingTargets: () => evidence.pingTargets(),
   });
   const ready = createReadyWatch(fence, clock.now);
@@ -167,6 +168,8 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     watchPeers() {
       logFallbacks();
       void identity.missing.look();
+      const leavers = evidence.leaversWithOldProof();
+      if (leavers.size > 0) void probes.prober.refresh(leavers);
       const mayAdvanceAlone = stageAbove(machine.stage()) !== undefined && !namesOthers(evidence.evidence());
       void ready.look(mayAdvanceAlone || loneApp.isQuiet());
       loneApp.look();

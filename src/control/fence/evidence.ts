@@ -36,8 +36,10 @@ import {
 } from '../adoption/readiness/rejected-traffic.ts';
 import { answerLifeMs, type Situation } from '../adoption/readiness/situation.ts';
 import { spareAddresses } from '../adoption/readiness/spare-addresses.ts';
+import { stageAbove } from '../adoption/stage-guard.ts';
 import type { ProbeTarget } from '../probe/prober.ts';
 import { knownAddresses } from './known-addresses.ts';
+import { isProofExpiring, reasonsToPing } from './ping-reasons.ts';
 import type { AdoptionEvidence } from './state.ts';
 
 /** How long gathered evidence is used again, ms. To gather it anew means walking every table: some 20 ms for 10,000 members. */
@@ -103,6 +105,10 @@ export interface FenceEvidence extends AdoptionEvidence {
    * that gossip does not call dead or gone, each once its fence was asked, and unless that fence is known to drop the ping.
    */
   pingTargets(): readonly ProbeTarget[];
+  /** The address of the first member that stands against the next step. That step cannot become safe until it answers differently. */
+  firstObjector(): string | undefined;
+  /** The members that are no longer listed, and must show the label again before their grace period ends. */
+  leaversWithOldProof(): ReadonlySet<string>;
   /** The addresses that the kernel passes while the fence is away, and those that it must not pass. */
   knownAddresses(): KnownAddresses;
   /** Whether a listed address belongs to a dual-stack member that gossips at its other one. */
@@ -137,14 +143,27 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
     }
     return last;
   };
+  const step = (to: Stage): Step => {
+    const { steps, situation } = look();
+    const known = steps.get(to) ?? readiness(to, situation);
+    steps.set(to, known);
+    return known;
+  };
+  const firstObjector = (): string | undefined => {
+    const next = stageAbove(parts.stage());
+    return next && step(next).against.find(({ address }) => address !== undefined)?.address;
+  };
   return {
     situation: () => look().situation,
     evidence: () => look().situation.evidence,
-    step(to) {
-      const { steps, situation } = look();
-      const known = steps.get(to) ?? readiness(to, situation);
-      steps.set(to, known);
-      return known;
+    step,
+    firstObjector,
+    leaversWithOldProof() {
+      const { situation } = look();
+      const rows = situation.evidence.filter(
+        (row) => row.leaving && isThere(row.state) && isProofExpiring(row, situation),
+      );
+      return new Set(rows.map(({ address }) => address));
     },
     needsFreshAnswers: (step) => needsFreshAnswers(step, look().situation, answerLifeMs(parts.probeIntervalMs())),
     noteRejection: (rejection) => rejections.note(rejection),
@@ -184,6 +203,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       const { situation } = look();
       // An app gossips at one address of a dual-stack pod. A ping to the other is refused, and its fence would report the app as down.
       const dualStack = new Set(parts.dns.hosts().flat());
+      const objector = firstObjector();
       const paddings = paddedPingBytes(situation.rejected);
       return (
         members(situation)
@@ -199,7 +219,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
             port: row.port,
             promising: row.fence?.outcome === 'fence',
             known: reasonsToPing(row, situation),
-            isDue: paddings.has(row.address) || isProofExpiring(row, situation),
+            isDue: row.address === objector || paddings.has(row.address) || isProofExpiring(row, situation),
             ...(paddings.has(row.address) && { paddedBytes: paddings.get(row.address) }),
           }))
       );
@@ -209,23 +229,6 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
 
 function members({ evidence }: Pick<Situation, 'evidence'>): readonly Evidence[] {
   return evidence.filter(({ state, listed }) => state !== undefined || listed);
-}
-
-/** The facts whose change may change the member's answer to a ping. */
-function reasonsToPing({ address, state, fence }: Evidence, { stage, marks, evidence }: Situation): string {
-  // The hold needs the member's DSCP marks, and its answer has one, unless the network wipes those of most members.
-  const lacksMarks = marks?.unmarked.has(address) === true && marks.unmarked.size < evidence.length / 2;
-  return [stage, state, fence?.outcome === 'fence' && fence.stage, lacksMarks].join();
-}
-
-/** The part of memory.window after which a proof by the label is renewed. */
-const PROOF_RENEWED_AFTER = 0.5;
-
-/** Whether the member has not shown the label for long, and that matters: it is its only proof, it is about to admit it, or `enforce` demands it. */
-function isProofExpiring({ ownMs, probe, fence, leaving }: Evidence, { nowMs, windowMs, stage }: Situation): boolean {
-  const matters = stage === 'label' || (ownMs > 0 && (leaving || fence?.outcome !== 'fence'));
-  // Only the answer to a datagram has a label.
-  return matters && nowMs - Math.max(ownMs, probe?.packet?.askedMs ?? nowMs) > PROOF_RENEWED_AFTER * windowMs;
 }
 
 /** Whether a member may still be at its address. If it died or left, the address may have a new owner, which must not be pinged. */

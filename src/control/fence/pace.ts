@@ -39,7 +39,8 @@ export interface PaceSources {
 export class Pace {
   readonly #sources: PaceSources;
   #request: { readonly from: Stage; readonly untilMs: number } | undefined;
-  #awaited: { readonly from: Stage; readonly sinceMs: number } | undefined;
+  /** For how long in all the step from this stage has been awaited, so that a ring with many restarts does not begin anew each time. */
+  #awaited: { readonly from: Stage; readonly totalMs: number; readonly lookedMs: number } | undefined;
 
   constructor(sources: PaceSources) {
     this.#sources = sources;
@@ -69,11 +70,12 @@ export class Pace {
 
   #needsAll(): boolean {
     const [nowMs, from] = [this.#sources.now(), this.#sources.stage()];
-    if (!this.#sources.isStepAwaited()) this.#awaited = undefined;
-    else if (this.#awaited?.from !== from) this.#awaited = { from, sinceMs: nowMs };
+    const [isAwaited, last] = [this.#sources.isStepAwaited(), this.#awaited];
+    const totalMs = last?.from === from ? last.totalMs + (isAwaited ? nowMs - last.lookedMs : 0) : 0;
+    this.#awaited = { from, totalMs, lookedMs: nowMs };
     if (this.#request?.from === from && nowMs < this.#request.untilMs) return true;
     // The step needs fresh answers on all nodes at once, so they all go by the time of day.
     const isTime = nowMs % WAITING_MS.period < Math.max(WAITING_MS.asking, 3 * this.intervalMs());
-    return this.#awaited !== undefined && (isTime || nowMs - this.#awaited.sinceMs < WAITING_MS.period);
+    return isAwaited && (isTime || totalMs < WAITING_MS.period);
   }
 }

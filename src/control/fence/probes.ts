@@ -25,7 +25,7 @@ export interface Probes {
   refresh(): Promise<void>;
 }
 
-interface ProbesOptions extends Pick<FenceEvidence, 'targets' | 'pingTargets'> {
+interface ProbesOptions extends Pick<FenceEvidence, 'targets' | 'pingTargets' | 'firstObjector'> {
   readonly pace: Pace;
   stage(): Stage;
   /** The transport that the app used before the fence restarted. */
@@ -35,7 +35,7 @@ interface ProbesOptions extends Pick<FenceEvidence, 'targets' | 'pingTargets'> {
 /** Starts nothing. */
 export function createProbes(
   fence: FenceParts,
-  { pace, stage, targets, pingTargets, transportBefore }: ProbesOptions,
+  { pace, stage, targets, pingTargets, firstObjector, transportBefore }: ProbesOptions,
 ): Probes {
   const { context, ring } = fence;
   const { intervalMs, quota, keptMs } = pace;
@@ -81,6 +81,7 @@ export function createProbes(
     intervalMs,
     quota,
     keptMs,
+    firstObjector,
     stage,
     ask: askAdmin,
     leader: ring.leader,

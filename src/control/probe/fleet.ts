@@ -34,6 +34,8 @@ interface FleetOptions {
   keptMs(): number;
   /** The stage of our own fence. */
   stage(): Stage;
+  /** An address that is asked in every round. */
+  firstObjector?(): string | undefined;
   /** Asks the admin API at an address. Ends within a bound and never rejects. */
   ask(address: string): Promise<AdminAnswer>;
   /** What the elected gateway has gathered. It spares the periodic questions, and stands in for a fence that cannot be reached. */
@@ -44,7 +46,7 @@ interface FleetOptions {
   readonly share?: Share;
   ring(): OwnRing;
   /** The other members; asked for at the start of a round, once a second while there are none. */
-  targets(): readonly (Pick<Evidence, 'address'> & Partial<Pick<Evidence, 'name' | 'state'>>)[];
+  targets(): readonly (Pick<Evidence, 'address'> & Partial<Pick<Evidence, 'name' | 'changedMs' | 'listed'>>)[];
   /** Whether the address is admitted now. Nobody else is asked. */
   admits(address: string): boolean;
 }
@@ -122,7 +124,7 @@ export function createFleet(options: FleetOptions): Fleet {
       const admitted = targets().filter(({ address }) => admits(address));
       const members = groupBy(admitted.slice(0, ROUND_TARGETS_MAX), ({ address }) => address);
       for (const address of answers.keys()) if (!members.has(address)) answers.delete(address);
-      const stage = options.stage();
+      const [stage, objector] = [options.stage(), options.firstObjector?.()];
       const candidates = [...members].flatMap(([address, here]) => {
         const told = leader?.fencesAt(address);
         if (told !== undefined) {
@@ -130,8 +132,13 @@ export function createFleet(options: FleetOptions): Fleet {
           return [];
         }
         const last = answers.get(address);
-        const known = `${stage} ${here.map(({ name, state }) => `${name} ${state}`)}`;
-        return { key: address, known, isAsExpected: stageIn(last?.answer) === stage && !last?.missed };
+        const known = `${stage} ${here.map(({ name, changedMs, listed }) => `${name} ${changedMs} ${listed}`)}`;
+        return {
+          key: address,
+          known,
+          isDue: address === objector,
+          isAsExpected: stageIn(last?.answer) === stage && !last?.missed,
+        };
       });
       const asked = [...turns.next(candidates, options.quota())];
       return asked.length === 0 && members.size > 0 ? undefined : asked;

@@ -74,8 +74,8 @@ interface ProberOptions {
 export interface Prober {
   /** The last answers of the member `name` at `address` and `port`. Undefined where it was not asked yet, or is no target any more. */
   report(target: ProbeTarget): ProbeReport | undefined;
-  /** Asks those again whose last ping is older than two rounds. Resolves when that is done, or after REFRESH_WAIT_MS. Never rejects. */
-  refresh(): Promise<void>;
+  /** Asks those again whose last ping is older than two rounds, or `only` those at the given addresses. Resolves when that is done, or after REFRESH_WAIT_MS. Never rejects. */
+  refresh(only?: ReadonlySet<string>): Promise<void>;
   start(): void;
   stop(): void;
 }
@@ -228,10 +228,13 @@ export function createProber({
       const { packet, stream, padded } = entry;
       return { packet, stream, ...(padded && { padded }) };
     },
-    async refresh() {
+    async refresh(only) {
       const nowMs = clock.now();
       const due = [...entries.values()]
-        .filter((entry) => nowMs - entry.stream.askedMs > 2 * intervalMs() && mayAsk(entry))
+        .filter(
+          (entry) =>
+            (only?.has(entry.target.address) ?? nowMs - entry.stream.askedMs > 2 * intervalMs()) && mayAsk(entry),
+        )
         .sort((a, b) => a.silentRounds - b.silentRounds)
         .map(({ target }) => target);
       const pings = due.length > 0 ? pinger.round() : undefined;

@@ -45,7 +45,10 @@ t.test('a step that is blocked elsewhere costs a tenth of the rounds, at the sam
     const { state, fullRounds } = stand(startMs);
     state.isAwaited = true;
     t.equal(fullRounds(startMs + period).length, period / INTERVAL_MS, 'all of them at first');
+    // A pod restarts, and for a while the step does not look safe.
+    state.isAwaited = false;
     fullRounds(2 * period);
+    state.isAwaited = true;
     return fullRounds(12 * period);
   });
   t.equal(early?.length, period / INTERVAL_MS);

@@ -245,4 +245,7 @@ t.test('at rest two of many are pinged in a round, and before a step all whose a
     49,
   );
   t.equal(state.closed, state.rounds);
+  state.asked.length = 0;
+  await Promise.all([prober.refresh(new Set(['10.0.0.7'])), clock.pass(100)]);
+  t.strictSame(state.asked, ['stream 10.0.0.7 a']);
 });

@@ -66,6 +66,8 @@ export interface Evidence extends GossipSigns {
   readonly state: MemberState | undefined;
   /** When gossip last named it. */
   readonly namedMs: number;
+  /** When its state or its address last changed. */
+  readonly changedMs?: number;
   readonly listed: boolean;
   readonly admitted: boolean;
   /** Whether it is admitted only for the grace period, because DNS no longer lists it or has not answered since a reload. */
@@ -196,6 +198,7 @@ function evidenceOf(
     port,
     state: member?.state,
     namedMs: member?.lastSeenMs ?? 0,
+    changedMs: Math.max(member?.stateSinceMs ?? 0, member?.addressSinceMs ?? 0),
     listed: at.listed,
     admitted,
     leaving: admitted && sources.isLeaving(address),

@@ -4,11 +4,16 @@ import { isBelow } from '../../../core/policy/stage.ts';
 import { readiness, type Step } from './readiness.ts';
 import type { Situation } from './situation.ts';
 
-/** Whether a step up is safe only if answers count that are older than `lifeMs`. */
+/** Whether a step would be granted only because answers count that are older than `lifeMs`. */
 export function needsFreshAnswers({ to, readiness: verdict }: Step, situation: Situation, lifeMs: number): boolean {
-  if (verdict !== 'safe' || !isBelow(situation.stage, to)) return false;
   const isOld = (atMs = situation.nowMs): boolean => situation.nowMs - atMs > lifeMs;
-  const { evidence } = situation;
+  const { evidence, stage } = situation;
+  // Another fence may have advanced since, and would be two stages above ours.
+  if (!isBelow(stage, to))
+    return (
+      to !== stage && to !== 'label' && evidence.some(({ fence }) => fence?.outcome === 'fence' && isOld(fence.atMs))
+    );
+  if (verdict !== 'safe') return false;
   // The member may drop labelled pings by now, which stands against both label and enforce.
   if (evidence.some(({ probe }) => probe?.stream.silentSinceMs === 0 && isOld(probe.stream.answeredMs || undefined)))
     return true;

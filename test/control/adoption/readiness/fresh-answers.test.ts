@@ -16,11 +16,13 @@ function judge(stage: Stage, to: Stage, change: Partial<Evidence>) {
   return needsFreshAnswers(step, known, LIFE_MS) ? 'ask again' : step.readiness;
 }
 
-t.test('a step up that depends on an old answer waits for a new one', async (t) => {
+t.test('a step that depends on an old answer waits for a new one', async (t) => {
   t.equal(judge('accept', 'label', {}), 'safe');
   t.equal(judge('accept', 'label', OLD_PING), 'ask again');
   t.equal(judge('label', 'enforce', OLD_PING), 'ask again');
   t.equal(judge('label', 'enforce', OLD_FENCE), 'ask again');
+  t.equal(judge('label', 'accept', OLD_FENCE), 'ask again');
+  t.equal(judge('label', 'accept', OLD_PING), 'safe');
 });
 
 t.test('no other step does', async (t) => {
