@@ -77,13 +77,29 @@ export async function talks(
       [b, a],
     ] as const) {
       const way = `${family} from ${from.host.name} to ${to.host.name}`;
-      await from.udp(to.host[family], 1);
-      await from.tcp(to.host[family], 1, BRIEFLY);
-      const lines = await to.during(() => from.udp(to.host[family], 20));
-      t.strictSame(lines.filter((line) => line.includes(digest('08', 20))).length, 1, `a datagram, ${way}`, { lines });
+      t.equal(await copiesOfDatagram(t, from, to, to.host[family]), 1, `a datagram, ${way}`);
       t.equal((await from.tcp(to.host[family], 20, { timeout: '5000' })).answer, digest('08', 20), `a stream, ${way}`);
     }
   }
+}
+
+/** Sends the first frames, and then a datagram that must arrive. Returns how often it did. */
+async function copiesOfDatagram(t: Test, from: Member, to: Member, address: string, tries = 3): Promise<number> {
+  const list = ['list', 'set', 'inet', 'ringfence', 'lease_7946'];
+  const leases = () => [from, to].map(({ host }) => host.tryExec('nft', list).output.includes('elements')).join();
+  const before = leases();
+  await from.udp(address, 1);
+  await from.tcp(address, 1, BRIEFLY);
+  const mark = to.app.mark();
+  const copies = () => to.app.lines(mark).filter((line) => line.includes(digest('08', 20))).length;
+  await to.during(async () => {
+    await from.udp(address, 20);
+    await until(`a datagram from ${from.host.name} to ${address}`, () => copies() > 0 || leases() !== before);
+  });
+  if (copies() > 0 || tries === 1) return copies();
+  // A busy machine has made a fence late. The kernels learn of that from a first datagram again.
+  t.comment(`NOTE: a lease changed while ${from.host.name} sent to ${address}, so it sends again`);
+  return copiesOfDatagram(t, from, to, address, tries - 1);
 }
 
 export async function isKeptApart(t: Test, ours: Member, other: Member): Promise<void> {

@@ -78,6 +78,8 @@ export async function startMember(
       const mark = app.mark();
       await action();
       await sleep(SILENCE_MS);
+      // If a command of a parallel test has blocked this process, the timer fires before the app's output is read.
+      await new Promise(setImmediate);
       return app.lines(mark);
     },
   };
