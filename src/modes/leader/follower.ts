@@ -318,7 +318,15 @@ function reportOf(
           member: app ?? null,
         },
         ...apps.get(config.name),
-        ...{ stage, starting, auto, isHeld, floor: config.floor, isSafe: step?.readiness === 'safe', settleMs },
+        ...{
+          stage,
+          starting,
+          auto,
+          isHeld,
+          floor: config.floor,
+          isSafe: step?.readiness === 'safe' && !needsFreshAnswers,
+          settleMs,
+        },
         ...(needsFreshAnswers && { needsFreshAnswers }),
         ...(unused.has(config.name) && { isUnused: true }),
       }))

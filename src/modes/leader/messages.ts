@@ -62,7 +62,7 @@ const reportedFence = rosterFence.extend({
   isUnused: z.boolean().optional(),
   /** Whether the step to its next stage is safe. */
   isSafe: z.boolean(),
-  /** The step is safe only by old answers. The fence asks again once the ring has a goal above its stage. */
+  /** The step is safe only by old answers. `isSafe` is false then, because a leader of an earlier release reads only that. The fence asks again once the ring has a goal above its stage. */
   needsFreshAnswers: z.boolean().optional(),
   /** How long that must last before the step is taken, ms. */
   settleMs: z.number(),

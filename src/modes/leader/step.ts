@@ -53,7 +53,7 @@ export function decideStep(facts: StepFacts): StepDecision {
   const movable = fences.filter(({ stage, ownStage }) => ownStage === undefined || isBelow(stage, ownStage));
   const behindAt = lowestOf(movable.map(({ stage }) => stage));
   const behind = (behindAt === undefined ? fences : movable).filter(({ stage }) => stage === (behindAt ?? lowest));
-  const isSafe = isComplete && behind.length > 0 && behind.every((fence) => fence.isSafe);
+  const isSafe = isComplete && behind.length > 0 && behind.every((fence) => fence.isSafe || fence.needsFreshAnswers);
   const highestOther = highestOf([...facts.otherStages, ...fences.map(({ stage, ownStage }) => ownStage && stage)]);
   const decided = (step?: Step, settling?: Settling): StepDecision => {
     return { stages, highestOther, goal, behindAt, isSafe, heldAt, step, settling };

@@ -53,7 +53,8 @@ t.test('whatever the nodes report, no step up is taken on missing evidence', asy
 });
 
 t.test('a step that is safe by old answers is shown as safe, and waits for new ones', async (t) => {
-  const decided = (needsFreshAnswers: boolean) => decide([fence('label'), fence('label', { needsFreshAnswers })]);
+  const decided = (needsFreshAnswers: boolean) =>
+    decide([fence('label'), fence('label', { needsFreshAnswers, isSafe: !needsFreshAnswers })]);
   t.strictSame([decided(true).isSafe, decided(true).step, decided(true).goal?.stage], [true, undefined, 'enforce']);
   t.strictSame(decided(false).step, { from: 'label', to: 'enforce' });
 });
