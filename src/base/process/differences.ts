@@ -1,5 +1,7 @@
 import { groupBy } from './group-by.ts';
 
+export type Changes<Row> = Readonly<Record<'added' | 'removed', readonly Row[]>>;
+
 /** Tells what has changed in a list whose objects are replaced when they change, so that its reader works only on those. */
 export class Differences<Row extends object> {
   /** The number of the last call that had each row. */
@@ -7,7 +9,7 @@ export class Differences<Row extends object> {
   #calls = 0;
 
   /** Compares the rows with those of the last call. */
-  take(rows: Iterable<Row>): Record<'added' | 'removed', readonly Row[]> {
+  take(rows: Iterable<Row>): Changes<Row> {
     const [added, removed, call]: [Row[], Row[], number] = [[], [], ++this.#calls];
     for (const row of rows) {
       const { size } = this.#seen;
@@ -35,7 +37,7 @@ export class LiveGroups<Row extends object> {
   }
 
   /** Returns the keys of the groups that have changed, appeared or ended. */
-  apply({ added, removed }: ReturnType<Differences<Row>['take']>): ReadonlySet<string> {
+  apply({ added, removed }: Changes<Row>): ReadonlySet<string> {
     const [come, gone] = [groupBy(added, this.#keysOf), new Set(removed)];
     const keys = new Set([...come.keys(), ...removed.flatMap(this.#keysOf)]);
     for (const key of keys) {

@@ -2,6 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../base/process/clock.ts';
+import { memoize } from '../../base/process/memoize.ts';
 import type { RingService } from '../../core/policy/ring-services.ts';
 import type { Pod } from '../kubernetes/pod.ts';
 import type { SourceAnswer } from './resolver.ts';
@@ -14,15 +15,16 @@ export const SIBLING_EXPECTED_MS = 60_000;
 
 export interface RingMember {
   readonly pod: Pick<Pod, 'addresses'> & Partial<Pick<Pod, 'uid' | 'node'>>;
-  /** Undefined while the pod's rings are not known. */
-  readonly rings: readonly { readonly cluster: string }[] | undefined;
   /** A sibling is a member only if it listens, which only its own node can see. */
   readonly origin?: { readonly siblingOf?: unknown };
 }
 
 export interface PodLists {
-  /** Replaces all pods, and the Services of each ring. Tells the watchers of the rings whose addresses or Services changed. */
-  take(members: Iterable<RingMember>, services?: ReadonlyMap<string, readonly RingService[]>): void;
+  /** Replaces all pods, and the Services of each ring. Tells the watchers of the rings whose addresses or Services changed. A list that was given before has not changed. */
+  take(
+    byRing: ReadonlyMap<string, readonly RingMember[]>,
+    services?: ReadonlyMap<string, readonly RingService[]>,
+  ): void;
   /** Sets why the API server cannot be watched, in one line. Undefined means that it can. */
   setProblem(why: string | undefined): void;
   of(ring: string): PodList;
@@ -81,7 +83,7 @@ export function createPodLists(clock: Clock): PodLists {
   };
 
   return {
-    take(members, services) {
+    take(byRing, services) {
       const before = rings ?? new Map<string, RingPods>();
       const servicesOf = (ring: string): RingPods['services'] => {
         const [old, now] = [podsOf(ring, before).services, services?.get(ring)];
@@ -94,7 +96,10 @@ export function createPodLists(clock: Clock): PodLists {
         return stillExpected.get(uid) ?? 0;
       };
       rings = new Map(
-        [...collect(members, untilMs)].map(([ring, found]) => [ring, { ...listOf(found), services: servicesOf(ring) }]),
+        [...byRing].map(([ring, members]) => {
+          const { unplaced, ...list } = listOf(members);
+          return [ring, { ...list, expectsUntilMs: Math.max(0, ...unplaced.map(untilMs)), services: servicesOf(ring) }];
+        }),
       );
       expected = stillExpected;
       for (const check of waiting) check();
@@ -122,36 +127,21 @@ function differ(a: RingPods, b: RingPods): boolean {
   );
 }
 
-function listOf({ hosts, required, expectsUntilMs }: Found): RingPods {
+const listOf = memoize((members: readonly RingMember[]) => {
+  const hosts = members.map(({ pod }) => pod.addresses);
+  const required = new Set(
+    members.flatMap(({ pod, origin }) => (origin?.siblingOf === undefined ? pod.addresses : [])),
+  );
   const addresses = [...new Set(hosts.flat())].sort();
   const optional = addresses.filter((address) => !required.has(address));
-  const several = hosts.filter(({ length }) => length > 1);
-  return { addresses, hosts: several, ...(optional.length > 0 && { optional }), expectsUntilMs };
-}
-
-interface Found {
-  /** The addresses of each member. */
-  readonly hosts: (readonly string[])[];
-  /** The addresses of the pods that are no siblings. */
-  readonly required: Set<string>;
-  expectsUntilMs: number;
-}
-
-/** `untilMs` says until when a member without an address is expected to get one. */
-function collect(members: Iterable<RingMember>, untilMs: (member: RingMember) => number): ReadonlyMap<string, Found> {
-  const found = new Map<string, Found>();
-  for (const member of members) {
-    const { pod, rings, origin } = member;
-    for (const { cluster } of rings ?? []) {
-      const ring = found.get(cluster) ?? { hosts: [], required: new Set(), expectsUntilMs: 0 };
-      found.set(cluster, ring);
-      if (origin?.siblingOf === undefined) for (const address of pod.addresses) ring.required.add(address);
-      if (pod.addresses.length > 0) ring.hosts.push(pod.addresses);
-      else ring.expectsUntilMs = Math.max(ring.expectsUntilMs, untilMs(member));
-    }
-  }
-  return found;
-}
+  const unplaced = members.filter(({ pod }) => pod.addresses.length === 0);
+  return {
+    addresses,
+    hosts: hosts.filter(({ length }) => length > 1),
+    ...(optional.length > 0 && { optional }),
+    unplaced,
+  };
+});
 
 /** Resolves once `isDone`, after EXPECT_MS, or with `signal`. */
 function waitUntil(isDone: () => boolean, waiting: Set<() => void>, clock: Clock, signal: AbortSignal): Promise<void> {

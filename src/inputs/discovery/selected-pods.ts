@@ -35,7 +35,7 @@ export function watchSelectedPods(
     if (watch?.synced() !== true) return;
     // The addresses of a finished pod may belong to another pod by now.
     const living = watch.pods().filter(({ finished }) => !finished);
-    lists.take(living.map((pod) => ({ pod, rings: [{ cluster }] })));
+    lists.take(new Map([[cluster, living.map((pod) => ({ pod }))]]));
     if (living.length === 0 && !wasEmpty) report('pods_empty', `${NO_POD}, so it admits nobody`);
     wasEmpty = living.length === 0;
     onChange();

@@ -247,7 +247,10 @@ export function createWatch<T extends { readonly uid: string }>(
     stop() {
       for (const watch of watches) watch.stop();
     },
-    objects: () => withoutDuplicates(watches.flatMap((watch) => watch.objects())),
+    objects() {
+      const lists = watches.map((watch) => watch.objects()).filter(({ length }) => length > 0);
+      return lists.length > 1 ? withoutDuplicates(lists.flat()) : (lists[0] ?? []);
+    },
     synced: () => watches.every((watch) => watch.synced()),
     isForbidden: () => watches.some((watch) => watch.isForbidden()),
     isMissing: () => watches.some((watch) => watch.isMissing()),

@@ -1,6 +1,8 @@
 /** Plans the fences of the pods of this node, while pods, their settings and their network namespaces come and go. pod-keeper.ts carries out the plan of each. */
 
 import { isDeepStrictEqual } from 'node:util';
+import { Differences, LiveGroups } from '../../base/process/differences.ts';
+import { memoize } from '../../base/process/memoize.ts';
 import type { RingLeader } from '../../control/fence/leader.ts';
 import { BoundedTable } from '../../core/gossip/bounded.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
@@ -8,7 +10,7 @@ import { readRingSpec } from '../../inputs/config/ring-spec.ts';
 import type { PodLists } from '../../inputs/discovery/pod-lists.ts';
 import { objectNameOf } from '../../inputs/kubernetes/gossip-ring.ts';
 import { fieldsOf, type Pod } from '../../inputs/kubernetes/pod.ts';
-import { membersByApp } from './kept-apps.ts';
+import { appOfMember } from './kept-apps.ts';
 import { type FormerPods, removeLeftovers } from './node/leftovers.ts';
 import { type KnownPod, type Origin, type PodPlan, planPod, type SpecOf } from './plan.ts';
 import type { KnownCluster } from './pod-file.ts';
@@ -17,7 +19,7 @@ import { type KeepersNode, type LocalPod, PodKeeper, type PodKeeperOptions, TICK
 import { readRingLabels, withoutLabels } from './ring-labels.ts';
 import { selectPods } from './selection.ts';
 import { findRingServices } from './services.ts';
-import { noteBirths } from './written-stage.ts';
+import { isBornFenced } from './written-stage.ts';
 
 export interface GatewayOptions extends PodKeeperOptions {
   /** Another object after each reload. */
@@ -65,11 +67,18 @@ interface Known extends KnownMember {
 export function createGateway(options: GatewayOptions): Gateway {
   const { clock, log, kept } = options;
   const keepers = new Map<string, PodKeeper>();
-  let known: ReadonlyMap<string, Known> = new Map();
+  const known = new Map<string, Known>();
+  const differences = new Differences<Known>();
+  const byApp = new LiveGroups<Known>(appOfMember);
+  const byRing = new LiveGroups<Known>(({ rings = [] }) => rings.map(({ cluster }) => cluster));
+  const onThisNode = new LiveGroups<Known>(({ pod }) => (pod.node === options.node ? pod.uid : []));
+  /** By namespace. A join must not be taken to a sibling, which may not listen. */
+  const joinTargets = new LiveGroups<Known>(({ pod, origin }) => (origin?.siblingOf ? [] : pod.namespace));
+  let selected: readonly Known[] = [];
   let leftovers: ReturnType<typeof removeLeftovers> | undefined;
   /** The result of `advancedRings` at the last look. */
   let advanced: ReadonlyMap<string, boolean> = new Map();
-  let births: ReturnType<typeof noteBirths> = new Map();
+  const births = new Map<string, boolean>();
   let isPlanned = false;
   let cancel = () => {};
 
@@ -91,24 +100,32 @@ export function createGateway(options: GatewayOptions): Gateway {
   const plan = (cluster: KnownCluster) => {
     const { pods, annotations, otherGateways } = cluster;
     const specOf = specsIn(cluster);
+    const specsOf = memoize(({ rings = [] }: PodPlan) => JSON.stringify(rings.map(({ cluster }) => specOf(cluster))));
+    const specs = { specOf, specsOf };
     // A step may have been taken since the last look.
     const before = advanced;
     advanced = advancedRings(all());
-    if (!isDeepStrictEqual(before, advanced))
-      kept.take(membersByApp([...known.values()]), advanced, options.settings());
-    const selected = selectPods(
+    if (!isDeepStrictEqual(before, advanced)) kept.take(byApp.all, advanced, options.settings());
+    selected = selectPods(
       pods,
       options.settings(),
-      (pod, origin) => know(pod, origin, annotations.get(pod.namespace) ?? NONE, specOf, options, known.get(pod.uid)),
+      (pod, origin) => know(pod, origin, annotations.get(pod.namespace) ?? NONE, specs, options, known.get(pod.uid)),
       { kept, otherGateways },
     );
-    kept.take(membersByApp(selected), advanced, options.settings());
-    known = new Map(selected.map((one) => [one.pod.uid, one]));
-    births = noteBirths(selected, births);
-    // A join must not be taken to a sibling, which may not listen.
-    const certain = selected.filter(({ origin }) => origin?.siblingOf === undefined);
-    options.podLists.take(selected, findRingServices(cluster.services ?? [], certain));
-    options.podIndex?.take(selected, cluster.slices);
+    const changes = differences.take(selected);
+    for (const { pod } of changes.removed) known.delete(pod.uid);
+    for (const one of changes.added) known.set(one.pod.uid, one);
+    onThisNode.apply(changes);
+    byApp.apply(changes);
+    kept.take(byApp.all, advanced, options.settings());
+    for (const ring of byRing.apply(changes)) {
+      const members = byRing.all.get(ring);
+      if (members === undefined) births.delete(ring);
+      else births.set(ring, isBornFenced(members, births.get(ring) === true));
+    }
+    joinTargets.apply(changes);
+    options.podLists.take(byRing.all, findRingServices(cluster.services ?? [], joinTargets.all));
+    options.podIndex?.take(changes, cluster.slices);
   };
 
   /** Reads what the options tell, and begins what follows from it. */
@@ -118,7 +135,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     // A fence that knows half of its ring would cut the other half.
     if (node.isStopped || cluster === undefined) return;
     plan(cluster);
-    const here = new Map([...known].filter(([, { pod }]) => pod.node === options.node));
+    const here = new Map([...onThisNode.all.values()].flat().map((one) => [one.pod.uid, one]));
     options.addresses.find([...here.values()].flatMap(({ pod }) => (isMissingAddress(pod) ? pod.uid : [])));
     for (const [uid, keeper] of keepers) if (!here.has(uid)) keeper.release();
     for (const [uid, one] of here) {
@@ -150,7 +167,7 @@ export function createGateway(options: GatewayOptions): Gateway {
 
   return {
     pods: () => all().flatMap((keeper) => keeper.status() ?? []),
-    members: () => [...known.values()],
+    members: () => selected,
     refresh,
     start: tick,
     async stop() {
@@ -192,20 +209,19 @@ function know(
   from: Pod,
   origin: Origin,
   ofNamespace: Pod['annotations'],
-  specOf: SpecOf,
+  { specOf, specsOf }: { readonly specOf: SpecOf; specsOf(plan: PodPlan): string },
   options: GatewayOptions,
   before?: Known,
 ): Known {
   const late = before?.pod.addresses.length ? before.pod.addresses : options.addresses.of(from.uid);
   const addresses = isMissingAddress(from) ? late : from.addresses;
-  const specsOf = ({ rings = [] }: PodPlan) => JSON.stringify(rings.map(({ cluster }) => specOf(cluster)));
   const settings = options.settings();
   const isSame =
     before?.from === from &&
     before.settings === settings &&
     before.ofNamespace === ofNamespace &&
     before.specs === specsOf(before.plan);
-  if (isSame && before.pod.addresses.join() === addresses.join() && isDeepStrictEqual(before.origin, origin))
+  if (isSame && isDeepStrictEqual(before.pod.addresses, addresses) && isDeepStrictEqual(before.origin, origin))
     return before;
   const pod = { ...from, addresses };
   const own = planPod({ pod, ofNamespace, origin }, settings, specOf, options.leaderOf !== undefined);

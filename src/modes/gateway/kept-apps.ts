@@ -4,6 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { groupBy } from '../../base/process/group-by.ts';
+import { memoize } from '../../base/process/memoize.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { appIdOf } from './known-apps.ts';
@@ -36,9 +37,19 @@ export const BY_SELECTOR = 'selector';
 
 /** The members of each app, by `appIdOf`. */
 export function membersByApp<One extends Member>(members: readonly One[]): ReadonlyMap<string, readonly One[]> {
-  const living = members.filter(({ pod, origin }) => !pod.finished && origin?.whySkipped === undefined);
-  return groupBy(living, ({ pod }) => appIdOf(pod) ?? []);
+  return groupBy(members, appOfMember);
 }
+
+/** No app for a pod that has finished or is skipped. */
+export function appOfMember({ pod, origin }: Member): string | readonly [] {
+  return pod.finished || origin?.whySkipped !== undefined ? [] : (appIdOf(pod) ?? []);
+}
+
+const summaryOf = memoize((members: readonly Member[]) => ({
+  naming: namingOf(members),
+  rings: [...new Set(members.flatMap(({ rings = [] }) => rings.map(({ cluster }) => cluster)))],
+  ofSiblings: members.find(({ origin }) => origin?.siblingOf !== undefined)?.origin,
+}));
 
 /** As `KeptApp.isBySelector`. */
 export function isBySelector(members: readonly Member[], { selector }: Pick<GatewayFile, 'selector'>): boolean {
@@ -103,15 +114,14 @@ export class KeptApps {
   ): void {
     const next = new Map<string, KeptApp>();
     for (const [id, members] of apps) {
-      const naming = namingOf(members);
+      const { naming, rings, ofSiblings } = summaryOf(members);
       const [own, told] = [this.#own.get(id), this.#told.get(id)].map((one) =>
         one?.naming === naming ? one : undefined,
       );
       // The apps of a new release are listed one after the other, and each gateway may see another one first.
       if (own === undefined && members.every(({ pod }) => pod.addresses.length === 0)) continue;
-      const here = members.flatMap(({ rings = [] }) => rings.flatMap(({ cluster }) => advanced.get(cluster) ?? []));
+      const here = rings.flatMap((ring) => advanced.get(ring) ?? []);
       const isAdvanced = here.length > 0 ? here.includes(true) : ((told ?? own)?.isAdvanced ?? false);
-      const ofSiblings = members.find(({ origin }) => origin?.siblingOf !== undefined)?.origin;
       next.set(id, { id, naming, isAdvanced, ofSiblings, isBySelector: isBySelector(members, settings) });
     }
     if (isDeepStrictEqual(next, this.#own)) return;

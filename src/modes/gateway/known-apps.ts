@@ -2,6 +2,7 @@
  * The apps whose members are found without a setting, although their pods lack the label of Grafana's charts. docs/kubernetes.md names the charts and
  * versions that the table was checked against. No I/O.
  */
+import { memoize } from '../../base/process/memoize.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { matchesSelector } from '../../inputs/kubernetes/selector.ts';
@@ -73,18 +74,14 @@ export function hasMemberLabel({ labels }: Pick<Pod, 'labels'>): boolean {
   return labels[MEMBER_LABEL.key] === MEMBER_LABEL.value;
 }
 
-/** A gateway asks about all pods at every change of one. */
-const rows = new WeakMap<Pod, KnownApp | undefined>();
-
-/** The row of the table that fits the pod. */
-export function knownAppOf(pod: Pod): KnownApp | undefined {
+/** The row of the table that fits the pod. A gateway asks about all pods at every change of one. */
+export const knownAppOf = memoize((pod: Pod): KnownApp | undefined => {
   const fits = ({ name, selector, ports }: KnownApp) =>
     (name === undefined || pod.labels[APP_LABEL] === name) &&
     matchesSelector(selector, pod.labels) &&
     gossipPorts(pod, ports).length > 0;
-  if (!rows.has(pod)) rows.set(pod, KNOWN_APPS.find(fits));
-  return rows.get(pod);
-}
+  return KNOWN_APPS.find(fits);
+});
 
 /** The same text for pods of one app in one release and namespace. Undefined for a pod that names no release. */
 export function installationOf({ namespace, labels }: Pick<Pod, 'namespace' | 'labels'>): string | undefined {
@@ -93,9 +90,9 @@ export function installationOf({ namespace, labels }: Pick<Pod, 'namespace' | 'l
 }
 
 /** Like `installationOf`, but also for the known apps that name no release. Undefined for other pods without one. */
-export function appIdOf(pod: Pod): string | undefined {
+export const appIdOf = memoize((pod: Pod): string | undefined => {
   const installation = installationOf(pod);
   const app = installation === undefined ? knownAppOf(pod) : undefined;
   const ring = app && fillIn(app.cluster, pod, 0);
   return typeof ring === 'string' ? ring : installation;
-}
+});

@@ -63,8 +63,9 @@ function selectorsOf({ names, releases }: SiblingValues): readonly string[] {
 
 /** A pod whose labels change is in two watches for a moment. */
 function joined(labelled: readonly Pod[], others: readonly Pod[]): readonly Pod[] {
-  const all = [...others.filter((pod) => !hasMemberLabel(pod)), ...labelled];
-  return [...new Map(all.map((pod) => [pod.uid, pod])).values()];
+  const rest = new Map(others.filter((pod) => !hasMemberLabel(pod)).map((pod) => [pod.uid, pod]));
+  if (rest.size > 0) for (const { uid } of labelled) rest.delete(uid);
+  return [...rest.values()].concat(labelled);
 }
 
 /** Lists the pods once. Rejects with an ApiError. */
@@ -114,7 +115,7 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
     isDue = false;
     // One list at a time, however fast apps are added.
     if (!isRunning || !all().every((watch) => watch.synced())) return;
-    const wanted = siblingValues([...labelled.pods(), ...known.pods()], values);
+    const wanted = siblingValues(labelled.pods().concat(known.pods()), values);
     // A list is expensive for the API server, so an app that goes causes none.
     const isNew = (key: keyof SiblingValues) => wanted[key].some((one) => !values[key].includes(one));
     if (isNew('names') || isNew('releases')) {

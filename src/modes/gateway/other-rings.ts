@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { monotonicNow } from '../../base/process/clock.ts';
-import { Differences } from '../../base/process/differences.ts';
+import { type Changes, Differences } from '../../base/process/differences.ts';
 import { groups } from '../../base/process/group-by.ts';
 import { type DirectoryPod, PodDirectory, type PodName } from '../../core/gossip/merge/pod-directory.ts';
 import type { EndpointSlice, PodAddresses } from '../../inputs/kubernetes/endpoint-watch.ts';
@@ -20,8 +20,8 @@ export interface OtherRings {
   remember(pods: readonly PodAddresses[]): void;
   /** The last addresses that pods have had and are not listed at any more. */
   previous(): readonly PodAddresses[];
-  /** Replaces all pods and slices. An object that was given the last time too has not changed. */
-  take(selected: readonly SelectedPod[], slices: readonly EndpointSlice[]): void;
+  /** Takes the changes of the selected pods, and all slices. A slice that was given the last time too has not changed. */
+  take(selected: Changes<SelectedPod>, slices: readonly EndpointSlice[]): void;
 }
 
 /** Pods that are no longer listed and still remembered. */
@@ -37,7 +37,7 @@ interface Mention {
 
 export function createOtherRings(now: () => number = monotonicNow): OtherRings {
   const directory = new PodDirectory();
-  const sources = new Differences<Source>();
+  const sliceChanges = new Differences<EndpointSlice>();
   const mentions = new Map<string, readonly Mention[]>();
   /** The pod that has been unlisted for longest comes first. */
   const unlisted = new Map<string, PodName>();
@@ -59,7 +59,7 @@ export function createOtherRings(now: () => number = monotonicNow): OtherRings {
         return left.length > 0 ? { namespace, name, addresses: left.map(({ address }) => address) } : [];
       }),
     take(selected, slices) {
-      const { added, removed } = sources.take([...selected, ...slices]);
+      const { added, removed } = sliceChanges.take(slices);
       const touched = new Map<string, PodName>();
       const edit = (source: Source, change: (all: readonly Mention[], pod: PodAddresses) => readonly Mention[]) => {
         for (const pod of 'pods' in source ? source.pods : [source.pod]) {
@@ -68,8 +68,10 @@ export function createOtherRings(now: () => number = monotonicNow): OtherRings {
           mentions.set(id, change(mentions.get(id) ?? [], pod));
         }
       };
-      for (const source of removed) edit(source, (all) => all.filter((one) => one.source !== source));
-      for (const source of added) edit(source, (all, { addresses }) => all.concat({ source, addresses }));
+      for (const source of [...selected.removed, ...removed])
+        edit(source, (all) => all.filter((one) => one.source !== source));
+      for (const source of [...selected.added, ...added])
+        edit(source, (all, { addresses }) => all.concat({ source, addresses }));
 
       const changed = [...touched].flatMap(([id, name]) => {
         const last = directory.get(name);

@@ -1,6 +1,6 @@
 /** Which pod has an address, according to the API server, and which rings may really be several. It words that for the log and the status. */
 
-import { Differences, LiveGroups } from '../../base/process/differences.ts';
+import { type Changes, LiveGroups } from '../../base/process/differences.ts';
 import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 import type { PeerText } from '../../control/telemetry/peer-text.ts';
@@ -20,8 +20,8 @@ interface IndexedPod {
 }
 
 export interface PodIndex {
-  /** Replaces all selected pods, and the slices of the Services that have a gossip port. An object that was given the last time too has not changed. */
-  take(members: readonly IndexedPod[], slices?: readonly EndpointSlice[]): void;
+  /** Takes the changes of the selected pods, and all slices of the Services that have a gossip port. */
+  take(changes: Changes<IndexedPod>, slices?: readonly EndpointSlice[]): void;
   /** "10.0.0.3 is default/loki-0 of the ring loki.default", escaped. */
   readonly peerText: PeerText;
   readonly podAt: GatewayState['podAt'];
@@ -37,7 +37,6 @@ export interface PodIndex {
 }
 
 export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
-  const differences = new Differences<IndexedPod>();
   const byAddress = new LiveGroups<IndexedPod>(({ pod }) => pod.addresses);
   const byRing = new LiveGroups<IndexedPod>(({ rings = [] }) => rings.map(({ cluster }) => cluster));
   const owners = byAddress.all;
@@ -45,13 +44,13 @@ export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
   let isKnown = false;
   const otherRings = createOtherRings();
   return {
-    take(members, slices = []) {
+    take({ added, removed }, slices = []) {
       isKnown = true;
       // The addresses of a finished pod may belong to another pod by now.
-      const living = members.filter(({ pod }) => !pod.finished);
-      const changes = differences.take(living);
+      const isLiving = ({ pod }: IndexedPod): boolean => !pod.finished;
+      const changes = { added: added.filter(isLiving), removed: removed.filter(isLiving) };
       byAddress.apply(changes);
-      otherRings.take(living, slices);
+      otherRings.take(changes, slices);
       for (const cluster of byRing.apply(changes)) {
         const found = doubtOf((byRing.all.get(cluster) ?? []).map(({ pod }) => pod));
         const doubt = found && escapeText(found, DOUBT_BYTES);

@@ -17,6 +17,7 @@ import type { OtherGateways } from './other-gateways.ts';
 import { hasSidecar, type Origin, type PodPlan } from './plan.ts';
 import { appsToSetApart } from './umbrella.ts';
 
+const NO_APP = '';
 const SELECTED: Origin = {};
 const WITH_APP_NAME: Origin = { hasAppName: true };
 
@@ -54,8 +55,10 @@ export function selectPods<One extends Planned>(
 ): readonly One[] {
   const { selector, cluster, ports } = settings;
   const idOf = (pod: Pod) => (pod.finished ? undefined : appIdOf(pod));
-  const byApp = groupBy(pods, (pod) => idOf(pod) ?? []);
-  const planned = pods.filter((pod) => !idOf(pod) && isSelected(pod, settings)).map((pod) => plan(pod, SELECTED));
+  const byApp = new Map(groupBy(pods, (pod) => idOf(pod) ?? NO_APP));
+  const loose = byApp.get(NO_APP) ?? [];
+  byApp.delete(NO_APP);
+  const planned = loose.filter((pod) => isSelected(pod, settings)).map((pod) => plan(pod, SELECTED));
   // All gateways then name the rings as the earlier release does, at once and not node by node.
   const isMixed = otherGateways.ofEarlierRelease !== undefined;
   const maySplit = selector === undefined && cluster === DEFAULT_CLUSTER && !isMixed;
@@ -75,7 +78,7 @@ export function selectPods<One extends Planned>(
     else planned.push(...planApp(app, naming, ports, plan));
   }
 
-  const admitting = admittingOf(planned);
+  const admitting = unasked.length > 0 ? admittingOf(planned) : [];
   for (const app of unasked) {
     const whySkipped = whyNotGuarded(app, otherGateways, admitting);
     if (whySkipped === undefined) planned.push(...planApp(app, 'table', ports, plan));
@@ -117,9 +120,9 @@ function planApp<One extends Planned>(
   const { pods, selected, kept } = app;
   const fitting = naming === 'table' ? ofTable(app) : [];
   const origin = naming === 'release' ? SELECTED : WITH_APP_NAME;
-  const origins = new Map(fitting.length > 0 ? fitting : selected.map((pod) => [pod, origin] as const));
-  const members = [...origins].map(([pod, origin]) => plan(pod, origin));
+  const members = fitting.length > 0 ? fitting.map((one) => plan(...one)) : selected.map((pod) => plan(pod, origin));
   if (members.length === pods.length) return members;
+  const taken = new Set(fitting.length > 0 ? fitting.map(([pod]) => pod) : selected);
   const rings = ringsOf(members);
   // The rings' objects have only the naming, so a gateway on a new node works out which ring the pods would have as members.
   const presumedOrigin = () => {
@@ -132,7 +135,7 @@ function planApp<One extends Planned>(
   const ofSiblings =
     members.length === 0 && kept?.isAdvanced ? (kept.ofSiblings ?? presumedOrigin()) : siblingOrigin(members, rings);
   const others = pods.flatMap((pod) => {
-    if (origins.has(pod)) return [];
+    if (taken.has(pod)) return [];
     if (ofSiblings !== undefined && mayBeSibling(pod, ofSiblings, rings)) return plan(pod, ofSiblings);
     return selected.includes(pod) ? plan(pod, origin) : [];
   });

@@ -1,5 +1,6 @@
 /** Which Services lead to the gossip port of which ring. No I/O. */
 
+import { memoize } from '../../base/process/memoize.ts';
 import type { RingService } from '../../core/policy/ring-services.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { Service, ServicePort } from '../../inputs/kubernetes/service-watch.ts';
@@ -19,21 +20,12 @@ export interface ServedPod {
 /** The Services of each ring, by the ring's name. A Service that also selects a pod of another ring belongs to no ring. */
 export function findRingServices(
   services: readonly Service[],
-  members: Iterable<ServedPod>,
+  byNamespace: ReadonlyMap<string, readonly ServedPod[]>,
 ): ReadonlyMap<string, readonly RingService[]> {
-  const byNamespace = new Map<string, { readonly pods: ServedPod[]; readonly gossipPorts: Set<number | string> }>();
-  for (const member of members) {
-    const { pod, rings = [] } = member;
-    if (rings.length === 0) continue;
-    const here = byNamespace.get(pod.namespace) ?? { pods: [] as ServedPod[], gossipPorts: new Set() };
-    byNamespace.set(pod.namespace, here);
-    here.pods.push(member);
-    for (const { port } of rings) here.gossipPorts.add(port);
-    for (const { name, port } of portsOf(pod)) if (rings.some((ring) => ring.port === port)) here.gossipPorts.add(name);
-  }
   const found = new Map<string, RingService[]>();
   for (const service of services) {
-    const here = byNamespace.get(service.namespace);
+    const members = byNamespace.get(service.namespace);
+    const here = members && gossipersAmong(members);
     // Most Services have nothing to do with gossip, and are not compared with every pod.
     for (const port of service.ports.filter(({ target }) => here?.gossipPorts.has(target))) {
       const selected = here?.pods.filter(({ pod }) => selects(service, pod)) ?? [];
@@ -46,6 +38,17 @@ export function findRingServices(
   }
   return found;
 }
+
+const gossipersAmong = memoize((members: readonly ServedPod[]) => {
+  const gossipPorts = new Set<number | string>();
+  for (const { pod, rings = [] } of members) {
+    for (const { port } of rings) gossipPorts.add(port);
+    for (const { name, port } of portsOf(pod)) if (rings.some((ring) => ring.port === port)) gossipPorts.add(name);
+  }
+  // The members come in the order of their last change, and another order would give the ring's fences new rules.
+  const pods = members.filter(({ rings = [] }) => rings.length > 0).sort((a, b) => (a.pod.name < b.pod.name ? -1 : 1));
+  return { gossipPorts, pods };
+});
 
 function selects({ selector }: Service, { labels }: Pod): boolean {
   return Object.entries(selector).every(([key, value]) => labels[key] === value);

@@ -1,6 +1,5 @@
 /** What a stage in a gateway's settings or in an annotation means for one fence. No I/O. */
 
-import { groupBy } from '../../base/process/group-by.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
@@ -51,17 +50,12 @@ export function stageSettings(
 
 interface Member {
   readonly pod: Pod;
-  readonly rings: readonly Membership[] | undefined;
   readonly plan: { readonly fences: readonly FenceConfig[] };
 }
 
-/** For each ring, whether it was born behind fences: this gateway has seen it before any of its pods ran, and none that runs is skipped, or in a mesh that may take its port. */
-export function noteBirths(
-  members: readonly Member[],
-  before: ReadonlyMap<string, boolean>,
-): ReadonlyMap<string, boolean> {
-  const byRing = groupBy(members, ({ rings = [] }) => rings.map(({ cluster }) => cluster));
-  const isFenced = (ring: string, { pod, plan }: Member) =>
-    !pod.running || (before.get(ring) === true && plan.fences.length > 0 && meshOf(pod.mesh) === undefined);
-  return new Map([...byRing].map(([ring, all]) => [ring, all.every((member) => isFenced(ring, member))]));
+/** Whether a ring was born behind fences: this gateway has seen it before any of its pods ran, and none that runs is skipped, or in a mesh that may take its port. */
+export function isBornFenced(members: readonly Member[], wasBefore: boolean): boolean {
+  return members.every(
+    ({ pod, plan }) => !pod.running || (wasBefore && plan.fences.length > 0 && meshOf(pod.mesh) === undefined),
+  );
 }

@@ -332,7 +332,7 @@ t.test(
     const clock = createFakeClock();
     const rings = createPodLists(clock);
     const setPods = (...addresses: string[]) =>
-      rings.take([{ addresses }, { addresses: [] }].map((pod) => ({ pod, rings: [{ cluster: 'a' }] })));
+      rings.take(new Map([['a', [{ pod: { addresses } }, { pod: { addresses: [] } }]]]));
     const fences = [1, 2].map(
       () =>
         new FenceAdmission({
@@ -376,7 +376,7 @@ t.test('only pods are admitted while their list is current, and neither a CIDR n
   });
   const said = () => all.map((admission) => admission.admitsOnlyPods());
   t.strictSame(said(), [false, false, false, false]);
-  lists.take([{ pod: { addresses: ['10.0.0.1'] }, rings: [{ cluster: 'blue' }] }]);
+  lists.take(new Map([['blue', [{ pod: { addresses: ['10.0.0.1'] } }]]]));
   await clock.pass(2 * REFRESH_MS);
   t.strictSame(said(), [true, false, false, false]);
   lists.setProblem('connection refused');

@@ -1,5 +1,11 @@
 import t from 'tap';
-import { createPodLists, type PodLists, SIBLING_EXPECTED_MS } from '../../../src/inputs/discovery/pod-lists.ts';
+import { groupBy } from '../../../src/base/process/group-by.ts';
+import {
+  createPodLists,
+  type PodLists,
+  type RingMember,
+  SIBLING_EXPECTED_MS,
+} from '../../../src/inputs/discovery/pod-lists.ts';
 import { createFakeClock, settle } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
 
@@ -15,8 +21,8 @@ t.test('answers like DNS, and knows who is gone', async (t) => {
   const rings = createPodLists(clock);
   const told: string[] = [];
   const watches = ['one', 'two'].map((ring) => rings.of(ring).watch(() => told.push(ring)));
-  const changedBy = (members: Parameters<PodLists['take']>[0]) => {
-    rings.take(members);
+  const changedBy = (members: Member[]) => {
+    rings.take(byRing(members));
     return told.splice(0);
   };
   const first = t.rejects(
@@ -73,7 +79,7 @@ t.test('answers like DNS, and knows who is gone', async (t) => {
 t.test('a member whose address the API server does not know yet', async (t) => {
   const clock = createFakeClock();
   const rings = createPodLists(clock);
-  rings.take([member('one', '10.0.0.1'), member('one')]);
+  rings.take(byRing([member('one', '10.0.0.1'), member('one')]));
   t.strictSame((await lookUp(rings, 'one', true)).addresses, ['10.0.0.1'], 'a change is told at once');
   let answer: readonly string[] | undefined;
   const ask = () => {
@@ -85,14 +91,14 @@ t.test('a member whose address the API server does not know yet', async (t) => {
   const asked = ask();
   await settle();
   t.equal(answer, undefined, 'it may come any moment');
-  rings.take([member('one', '10.0.0.9'), member('one')]);
+  rings.take(byRing([member('one', '10.0.0.9'), member('one')]));
   await settle();
   t.equal(answer, undefined, 'a change of another pod does not end the wait');
-  rings.take([member('one', '10.0.0.1'), member('one', '10.0.0.2')]);
+  rings.take(byRing([member('one', '10.0.0.1'), member('one', '10.0.0.2')]));
   await asked;
   t.strictSame(answer, ['10.0.0.1', '10.0.0.2']);
 
-  rings.take([member('one', '10.0.0.1', '10.0.0.2'), member('one')]);
+  rings.take(byRing([member('one', '10.0.0.1', '10.0.0.2'), member('one')]));
   void ask();
   await clock.pass(1_400);
   t.equal(answer, undefined);
@@ -111,7 +117,9 @@ t.test('a sibling without an address makes look-ups wait only for a while after 
   const clock = createFakeClock();
   const lists = createPodLists(clock);
   const waitsWith = async (node: string | undefined) => {
-    lists.take([{ pod: { uid: 'a', node, addresses: [] }, rings: [{ cluster: 'one' }], origin: { siblingOf: [] } }]);
+    lists.take(
+      byRing([{ pod: { uid: 'a', node, addresses: [] }, rings: [{ cluster: 'one' }], origin: { siblingOf: [] } }]),
+    );
     let waits = true;
     void lookUp(lists, 'one').then(() => (waits = false));
     await settle();
@@ -122,3 +130,9 @@ t.test('a sibling without an address makes look-ups wait only for a while after 
   await clock.pass(SIBLING_EXPECTED_MS);
   t.equal(await waitsWith('node-1'), false);
 });
+
+type Member = RingMember & { rings: { cluster: string }[] | undefined };
+
+function byRing(members: Member[]) {
+  return groupBy(members, ({ rings = [] }) => rings.map(({ cluster }) => cluster));
+}

@@ -2,6 +2,7 @@ import t from 'tap';
 import { otherPodsOf } from '../../../src/core/gossip/merge/other-pods.ts';
 import { createOtherRings, type OtherRings, UNLISTED_MAX } from '../../../src/modes/gateway/other-rings.ts';
 import { SCOPE } from '../../core/gossip/merge/pods.ts';
+import { takingLists } from './whole-lists.ts';
 
 const pod = (name: string, ...addresses: string[]) => ({ namespace: 'a', name, addresses });
 const selected = (one: ReturnType<typeof pod>, ...rings: string[]) => ({
@@ -13,15 +14,15 @@ const member = (ring: string, name: string, ...addresses: string[]) => selected(
 const elsewhere = (name: string, ...addresses: string[]) =>
   selected({ ...pod(name, ...addresses), namespace: 'b' }, 'loki');
 const slice = (service: string, ...pods: ReturnType<typeof pod>[]) => ({ uid: service, service, pods });
-const seen = ({ directory }: OtherRings) => otherPodsOf(directory, SCOPE, () => 0);
-const foreign = (rings: OtherRings) =>
+const seen = ({ directory }: Pick<OtherRings, 'directory'>) => otherPodsOf(directory, SCOPE, () => 0);
+const foreign = (rings: Pick<OtherRings, 'directory'>) =>
   [...rings.directory.all()].flatMap(({ name, addresses }) =>
     addresses.flatMap(({ address }) => (seen(rings).has(name, address) ? `${name} ${address}` : [])),
   );
 const TEMPO = member('tempo', 'tempo-0', '10.0.0.1');
 
 t.test('selected pods of other rings, and pods behind Services that have none of ours', async (t) => {
-  const rings = createOtherRings();
+  const rings = takingLists(createOtherRings());
   const [loki, querier] = [member('loki', 'loki-0', '10.0.0.2'), pod('querier-0', '10.0.0.4')];
   rings.take(
     [TEMPO, loki, selected(pod('unknown-0', '10.0.0.3'))],
@@ -37,7 +38,7 @@ t.test('selected pods of other rings, and pods behind Services that have none of
 });
 
 t.test("a pod's previous address counts too, also over a restart of the gateway", async (t) => {
-  const rings = createOtherRings();
+  const rings = takingLists(createOtherRings());
   const serfAt = (...addresses: string[]) => rings.take([TEMPO], [slice('serf', pod('serf-0', ...addresses))]);
   rings.remember([pod('serf-0', '10.0.0.1', 'fd00::1')]);
   rings.take([TEMPO], []);
@@ -50,7 +51,7 @@ t.test("a pod's previous address counts too, also over a restart of the gateway"
 });
 
 t.test('a new gateway knows the addresses that pods had left before the last one ended', async (t) => {
-  const [last, next] = [createOtherRings(), createOtherRings()];
+  const [last, next] = [takingLists(createOtherRings()), takingLists(createOtherRings())];
   const moved = pod('serf-0', '10.0.0.8');
   last.take([TEMPO], [slice('serf', pod('serf-0', '10.0.0.3'), pod('serf-1', '10.0.0.4'))]);
   last.take([TEMPO], [slice('serf', moved)]);
@@ -61,13 +62,13 @@ t.test('a new gateway knows the addresses that pods had left before the last one
 });
 
 t.test('a pod of ours outweighs one of the same name at its address', async (t) => {
-  const rings = createOtherRings();
+  const rings = takingLists(createOtherRings());
   rings.take([TEMPO, elsewhere('tempo-0', '10.0.0.1', 'fd00::9')], []);
   t.strictSame(foreign(rings), ['tempo-0 fd00::9']);
 });
 
 t.test('a namesake that gets the address which our pod has left is not surely foreign', async (t) => {
-  const rings = createOtherRings();
+  const rings = takingLists(createOtherRings());
   const namesake = (address: string) => elsewhere('tempo-0', address);
   const second = member('tempo', 'tempo-1', '10.0.0.9');
   rings.take([TEMPO, namesake('10.0.0.9')], []);
@@ -79,7 +80,7 @@ t.test('a namesake that gets the address which our pod has left is not surely fo
 });
 
 t.test('a pod without an address is known by its name, also after it has left its Service', async (t) => {
-  const rings = createOtherRings();
+  const rings = takingLists(createOtherRings());
   const [serf, querier] = [pod('serf-0', '10.0.0.5'), pod('querier-0', '10.0.0.4')];
   rings.take([TEMPO], [slice('gossip', TEMPO, querier), slice('queriers', querier), slice('serf', serf)]);
   rings.take([TEMPO, member('loki', 'loki-0')], [slice('gossip', TEMPO)]);
@@ -94,7 +95,7 @@ t.test('a pod without an address is known by its name, also after it has left it
 });
 
 t.test('every pod that may be ours is a namesake', async (t) => {
-  const rings = createOtherRings();
+  const rings = takingLists(createOtherRings());
   const names = ['pending', 'unselected', 'unknown', 'theirs'];
   const others = names.map((name, i) => elsewhere(name, `10.0.1.${i}`));
   const ours = [TEMPO, member('tempo', 'pending'), selected(pod('unknown', '10.0.0.3'))];
@@ -103,7 +104,7 @@ t.test('every pod that may be ours is a namesake', async (t) => {
 });
 
 t.test('the directory is told only what has changed, and forgets the pods that went first', async (t) => {
-  const rings = createOtherRings();
+  const rings = takingLists(createOtherRings());
   const many = Array.from({ length: UNLISTED_MAX }, (_, i) => member('loki', `loki-${i}`, `10.1.${i >> 8}.${i & 255}`));
   rings.take([TEMPO, ...many], [slice('loki', ...many)]);
   const told: unknown[] = [];

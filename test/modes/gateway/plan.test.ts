@@ -3,7 +3,7 @@ import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
 import { type Pod, readPod } from '../../../src/inputs/kubernetes/pod.ts';
 import { planPod } from '../../../src/modes/gateway/plan.ts';
-import { noteBirths } from '../../../src/modes/gateway/written-stage.ts';
+import { isBornFenced } from '../../../src/modes/gateway/written-stage.ts';
 import { matches } from '../../matches.ts';
 import {
   alertmanagerPod,
@@ -163,8 +163,7 @@ t.test('a ring that has run in a mesh was not born behind fences', async (t) => 
   const isBorn = (annotations: Record<string, string>) => {
     const pod = { ...(readPod(tempoPod({ annotations })) as Pod), running: true };
     const planned = plan(tempoPod({ annotations }), 'stage: enforce');
-    const before = new Map(planned.rings?.map(({ cluster }) => [cluster, true]));
-    return [...noteBirths([{ pod, plan: planned, rings: planned.rings }], before).values()];
+    return isBornFenced([{ pod, plan: planned }], true);
   };
-  t.strictSame([isBorn({}), isBorn({ 'sidecar.istio.io/status': '{}' })], [[true], [false]]);
+  t.strictSame([isBorn({}), isBorn({ 'sidecar.istio.io/status': '{}' })], [true, false]);
 });

@@ -3,10 +3,11 @@ import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
 import { createPodIndex } from '../../../src/modes/gateway/pod-index.ts';
 import { matches } from '../../matches.ts';
 import { podOf, tempoPod } from './pods.ts';
+import { takingLists } from './whole-lists.ts';
 
 function setUp() {
   const lines: string[] = [];
-  return { lines, podIndex: createPodIndex({ warn: (_, line) => lines.push(line) }) };
+  return { lines, podIndex: takingLists(createPodIndex({ warn: (_, line) => lines.push(line) })) };
 }
 
 const member = (name: string, parts: Partial<Pod>, ...rings: string[]) => ({

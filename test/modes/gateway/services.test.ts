@@ -1,4 +1,5 @@
 import t from 'tap';
+import { groupBy } from '../../../src/base/process/group-by.ts';
 import { readService, type Service } from '../../../src/inputs/kubernetes/service-watch.ts';
 import {
   findRingServices,
@@ -27,7 +28,12 @@ const LOKI: ServedPod = { pod: podOf(lokiPod()), rings: [{ cluster: 'loki', port
 
 /** One line for each ring, ClusterIP and port. */
 function ways(one: Service, ...members: ServedPod[]): string[] {
-  return [...findRingServices([one], members)].flatMap(([cluster, all]) =>
+  return [
+    ...findRingServices(
+      [one],
+      groupBy(members, ({ pod }) => pod.namespace),
+    ),
+  ].flatMap(([cluster, all]) =>
     all.map(
       ({ address, port, pods }) => `${cluster} ${address}:${port} ${pods.map((to) => `${to.address}:${to.port}`)}`,
     ),
@@ -76,6 +82,9 @@ t.test('ready pods come before running ones, and each ClusterIP leads to its own
 
 t.test('pods and Services are bounded', async (t) => {
   const pods = Array.from({ length: SERVICE_PODS_MAX + 1 }, (_, i) => tempo(`10.0.0.${i}`));
-  const found = findRingServices(new Array(RING_SERVICES_MAX + 1).fill(service()), pods).get('tempo');
+  const found = findRingServices(
+    new Array(RING_SERVICES_MAX + 1).fill(service()),
+    groupBy(pods, ({ pod }) => pod.namespace),
+  ).get('tempo');
   t.strictSame([found?.length, found?.[0]?.pods.length], [RING_SERVICES_MAX, SERVICE_PODS_MAX]);
 });

@@ -59,7 +59,7 @@ async function joinedReleases({ hasFence, quarantine }: { readonly hasFence: boo
     pod: { namespace: 'default', name, addresses: [address], labels: {}, finished: false },
     rings: [{ cluster }],
   });
-  index.take([podOf('prod-0', OURS, config.cluster), podOf('dr-0', THEIRS, 'dr')]);
+  index.take({ added: [podOf('prod-0', OURS, config.cluster), podOf('dr-0', THEIRS, 'dr')], removed: [] });
   const admission = createAdmission({ ...NO_ADMISSION_RULES, byListing: true, dns });
   let atMs = START_MS;
   const pods = otherPodsOf(index.directory, { ring: config.cluster, isObserving: true, cidrs: [], dns: [] }, () => 0);
