@@ -1,7 +1,9 @@
+import { spawnSync } from 'node:child_process';
 import t from 'tap';
 import { stringify } from 'yaml';
 import { cutList, LARGE_CHARACTERS } from '../../../src/modes/sidecar/manifests/list-parts.ts';
-import { member, objectsOf, rewrite, workload } from './pods.ts';
+import { DIST } from '../../commands/cli/fence-process.ts';
+import { APP, member, OPTIONS, objectsOf, rewrite, workload } from './pods.ts';
 
 const annotations = { notes: `- ${'x'.repeat(LARGE_CHARACTERS / 2)} && more\n- {\n` };
 const ITEMS = Array.from({ length: 8 }, (_, i) =>
@@ -43,4 +45,15 @@ t.test('a mistake in a later part is reported at its line of the file', async (t
   const text = YAML.replace('name: app-7', 'name: app: 7');
   const line = text.split('\n').findIndex((one) => one.includes('app: 7')) + 1;
   t.throws(() => rewrite(text), RegExp(`^in.yaml:${line}: not valid YAML`));
+});
+
+t.test('a List needs far less memory than its whole syntax tree', async (t) => {
+  const args = Array.from({ length: 1_000 }, () => 'a');
+  const items = Array.from({ length: 100 }, (_, i) =>
+    workload(member({}, { containers: [{ ...APP, args }] }), 'Deployment', { name: `app-${i}` }),
+  );
+  const command = ['--max-old-space-size=64', DIST, 'inject', '--image', OPTIONS.image, '-'];
+  const input = stringify({ ...LIST, items }, AS_KUBECTL);
+  const { status, stderr } = spawnSync(process.execPath, command, { input, maxBuffer: 4 * input.length });
+  t.equal(status, 0, `${stderr}`.slice(0, 300));
 });

@@ -2,6 +2,7 @@ import { connect, createServer } from 'node:net';
 import t from 'tap';
 import type { Direction } from '../../../src/core/policy/decide.ts';
 import { createStreams } from '../../../src/proxy/tcp/streams.ts';
+import { freePort } from '../../commands/cli/fence-process.ts';
 import { lacks, matches } from '../../matches.ts';
 import { framed, MESSAGE, marked, type PathCase, pathCases } from '../cases.ts';
 import { dropped, fenceTo, frames, handTimers, makeContext, received, rejected, startFence } from '../harness.ts';
@@ -417,9 +418,7 @@ t.test('draining a rejected stream is bounded in bytes and in time', async (t) =
 
 t.test('the app down, then up: reset, counted, and one fault for each change', async (t) => {
   const made = makeContext({ stage: 'enforce' });
-  const gone = await startRecorder();
-  const { port } = gone;
-  gone.server.close();
+  const port = await freePort();
   const fence = await startFence(made, port);
   t.equal(fence.streams.appUp(), undefined);
   for (let i = 0; i < 3; i++) {
@@ -449,9 +448,7 @@ t.test('the app down, then up: reset, counted, and one fault for each change', a
 
 t.test('a peer that takes no connection is no fault of ours', async (t) => {
   const made = makeContext({ stage: 'label' });
-  const gone = await startRecorder();
-  gone.server.close();
-  const fence = await startFence(made, gone.port, { direction: 'outbound' });
+  const fence = await startFence(made, await freePort(), { direction: 'outbound' });
   const app = await dial(fence.port);
   app.socket.write(MESSAGE);
   t.equal(await app.ended(), 'reset');
