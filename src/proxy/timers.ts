@@ -22,7 +22,7 @@ export interface TimerQueue extends Timers {
 
 /** A timer of at least LONG_MS may be SLACK_MS late, so that many share a wake-up, or need none because traffic comes first. */
 const LONG_MS = 1_000;
-const SLACK_MS = 100;
+const SLACK_MS = 250;
 
 /** The timers of one duration, in the order in which they expire. Setting or refreshing a timer appends it, so nothing has to be sorted. */
 class Row extends LinkedList<QueuedTimer> {

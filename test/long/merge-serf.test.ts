@@ -5,6 +5,7 @@
 
 import type { Test } from 'tap';
 import t from 'tap';
+import { REST_MS } from '../../src/control/fence/rest.ts';
 import { type Agent, allAlive, startAgent, startRing } from '../interop/serf-agents.ts';
 import type { Fence } from '../lab/fence.ts';
 import { createLab, type Lab } from '../lab/lab.ts';
@@ -166,4 +167,22 @@ t.test('at enforce: a careless fence lets the merge in, and the others name it',
   await waitFor(strict, 'the alarm', alarmed, ALARM_MS);
   t.comment(`alarm ${Date.now() - startMs} ms after the merge began`);
   await assertTold(t, strict, a2.endpoint.replace(/:\d+$/, ''));
+});
+
+t.test('a fence at rest logs a merge within 10 s, although no frame has a foreign label', { skip }, async (t) => {
+  const lab = createLab({ name: 'merger' });
+  t.teardown(() => lab.close());
+  const hosts = ['a1', 'a2', 'b1'].map((name) => lab.addHost(name));
+  const admin = { address: '0.0.0.0:9746' };
+  const [fence] = await Promise.all(
+    hosts.map((host, i) => host.fence({ ...config(i < 2 ? 'a' : 'b', 'observe'), admin })),
+  );
+  const [[, a2], [b1]] = await Promise.all([
+    startRing(lab, hosts.slice(0, 2), 'ipv4'),
+    startRing(lab, hosts.slice(2), 'ipv4'),
+  ]);
+  if (fence === undefined || a2 === undefined || b1 === undefined) throw new Error('the rings have not started');
+  await new Promise((resolve) => setTimeout(resolve, 2.5 * REST_MS));
+  await b1.join(a2);
+  await t.resolves(fence.process().waitFor(/RINGS MERGE: b1 at/, 10_000));
 });

@@ -8,7 +8,7 @@ import { createLab, type Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'go']);
-/** A round of 500 ms, six times as long where no step is ahead, and the time that two connections in a row are given. */
+/** A few rounds of 500 ms, and the time that two connections in a row are given. */
 const ASKED_MS = 20_000;
 
 t.setTimeout(120_000);

@@ -83,7 +83,7 @@ t.test('long timers that end close together need one wake-up', async (t) => {
   let nowMs = 0;
   let fired = 0;
   const queue = createTimerQueue(() => nowMs);
-  for (nowMs of [0, 40, 90, 200]) queue.set(1_000, () => fired++);
+  for (nowMs of [0, 40, 240, 300]) queue.set(1_000, () => fired++);
   queue.run(queue.nextMs() ?? 0);
   t.equal(fired, 3);
 });

@@ -35,22 +35,43 @@ export function untilMultiple(clock: Pick<Clock, 'now'>, intervalMs: number): nu
   return leftMs > EARLY_MS ? leftMs : leftMs + intervalMs;
 }
 
+interface Ticker {
+  readonly acts: Set<() => void>;
+  cancel(): void;
+}
+
+/** The running timers of each clock, by their interval. */
+const tickers = new WeakMap<Clock, Map<number, Ticker>>();
+
 /**
- * Calls `act` whenever the clock reaches a multiple of `intervalMs`, until the returned function is called. So a hundred fences wake the
+ * Calls `act` whenever the clock reaches a multiple of `intervalMs`, until the returned function is called. So a hundred fences share one timer and wake the
  * process once, and not a hundred times: waking costs more than most of what they do. Calls that were missed are skipped.
  */
 export function every(clock: Clock, intervalMs: number, act: () => void): () => void {
+  const running = tickers.get(clock) ?? new Map<number, Ticker>();
+  const ticker = running.get(intervalMs) ?? startTicker(clock, intervalMs);
+  tickers.set(clock, running.set(intervalMs, ticker));
+  const own = (): void => act();
+  ticker.acts.add(own);
+  return () => {
+    if (!ticker.acts.delete(own) || ticker.acts.size > 0) return;
+    ticker.cancel();
+    running.delete(intervalMs);
+  };
+}
+
+function startTicker(clock: Clock, intervalMs: number): Ticker {
+  const ticker: Ticker = { acts: new Set(), cancel() {} };
   let dueMs = 0;
-  let cancel = () => {};
   const wait = () => {
     const nowMs = clock.now();
     // A timer of Node may fire a little early.
     dueMs = (Math.floor(Math.max(nowMs, dueMs) / intervalMs) + 1) * intervalMs;
-    cancel = clock.after(Math.ceil(dueMs - nowMs), () => {
+    ticker.cancel = clock.after(Math.ceil(dueMs - nowMs), () => {
       wait();
-      act();
+      for (const act of [...ticker.acts]) if (ticker.acts.has(act)) act();
     });
   };
   wait();
-  return () => cancel();
+  return ticker;
 }

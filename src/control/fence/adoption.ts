@@ -75,8 +75,8 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     ...adoption,
     now: clock.now,
     stage: () => machine.stage(),
-    bounds: () => fence.incoming,
     members: () => Math.max(gossip?.size() ?? 0, admission.listed().length),
+    isResting: fence.rest.isResting,
     isStepAwaited() {
       const [next, goal] = [stageAbove(machine.stage()), fence.ring.leader.goal()];
       return (
@@ -97,6 +97,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     memory,
     probeIntervalMs: pace.intervalMs,
     answersKeptMs: pace.keptMs,
+    isResting: fence.rest.isResting,
     stage: () => machine.stage(),
     // A reload may change the stage and the label modes together. The new stage is judged by the new label modes.
     labelModes: () => fence.appLabel.of(fence.incoming),

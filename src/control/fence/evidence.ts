@@ -1,4 +1,4 @@
-/** Gathers what is known of the other members of a fence's ring, about once a second, and judges each step to another stage by it. */
+/** Gathers what is known of the other members of a fence's ring, at most once a second, and judges each step to another stage by it. */
 
 import { NO_QUARANTINE_RULES } from '../../core/gossip/merge/quarantine.ts';
 import type { PeerRecord, PeerTable } from '../../core/gossip/peers.ts';
@@ -40,6 +40,7 @@ import { stageAbove } from '../adoption/stage-guard.ts';
 import type { ProbeTarget } from '../probe/prober.ts';
 import { knownAddresses } from './known-addresses.ts';
 import { isProofExpiring, reasonsToPing } from './ping-reasons.ts';
+import { REST_MS } from './rest.ts';
 import type { AdoptionEvidence } from './state.ts';
 
 /** How long gathered evidence is used again, ms. To gather it anew means walking every table: some 20 ms for 10,000 members. */
@@ -53,6 +54,7 @@ export interface EvidenceParts {
   /** How long a round of questions takes now, and how long its answers count, ms. */
   probeIntervalMs(): number;
   answersKeptMs(): number;
+  isResting?(): boolean;
   /** `stage`, `labelModes` and `admission` may change while the fence runs. Each returns the same value until it does. */
   stage(): Stage;
   labelModes(): Situation['labelModes'];
@@ -125,7 +127,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   let spare: ReadonlySet<string> = new Set();
   let labellingSinceMs: Situation['labellingSinceMs'];
 
-  const look = (): EvidenceSnapshot => {
+  const look = (maxAgeMs = FRESH_MS): EvidenceSnapshot => {
     const nowMs = parts.now();
     leavers.note(parts.dns.listed(), nowMs);
     const given = { stage: parts.stage(), labelModes: parts.labelModes(), admission: parts.admission() };
@@ -134,7 +136,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       last?.situation.stage === given.stage &&
       last.situation.labelModes === given.labelModes &&
       last.admission === given.admission;
-    const fresh = last !== undefined && same && nowMs - last.situation.nowMs < FRESH_MS;
+    const fresh = last !== undefined && same && nowMs - last.situation.nowMs < maxAgeMs;
     if (!fresh || last === undefined) {
       const past = { watchedSinceMs, membersEvictedMs: membersEvictedMs(), labellingSinceMs, spare };
       last = takeSnapshot(parts, nowMs, given, past, rejections);
@@ -143,20 +145,21 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
     }
     return last;
   };
-  const step = (to: Stage): Step => {
-    const { steps, situation } = look();
+  /** While the fence rests, its last walk is recent enough to choose whom to ask. People and steps always get fresh evidence. */
+  const glance = (): EvidenceSnapshot => look(parts.isResting?.() ? REST_MS : FRESH_MS);
+  const step = (to: Stage, { steps, situation } = look()): Step => {
     const known = steps.get(to) ?? readiness(to, situation);
     steps.set(to, known);
     return known;
   };
   const firstObjector = (): string | undefined => {
     const next = stageAbove(parts.stage());
-    return next && step(next).against.find(({ address }) => address !== undefined)?.address;
+    return next && step(next, glance()).against.find(({ address }) => address !== undefined)?.address;
   };
   return {
     situation: () => look().situation,
     evidence: () => look().situation.evidence,
-    step,
+    step: (to) => step(to),
     firstObjector,
     leaversWithOldProof() {
       const { situation } = look();
@@ -197,10 +200,10 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       return knownAddresses(situation.evidence, records, situation.stage);
     },
     isSpare: (address) => look().spare.has(address),
-    targets: () => members(look().situation),
+    targets: () => members(glance().situation),
     pingTargets() {
       if (parts.stage() === 'observe') return [];
-      const { situation } = look();
+      const { situation } = glance();
       // An app gossips at one address of a dual-stack pod. A ping to the other is refused, and its fence would report the app as down.
       const dualStack = new Set(parts.dns.hosts().flat());
       const objector = firstObjector();
@@ -219,7 +222,8 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
             port: row.port,
             promising: row.fence?.outcome === 'fence',
             known: reasonsToPing(row, situation),
-            isDue: row.address === objector || paddings.has(row.address) || isProofExpiring(row, situation),
+            isDue: row.address === objector || paddings.has(row.address),
+            ...(isProofExpiring(row, situation) && { needsProof: true }),
             ...(paddings.has(row.address) && { paddedBytes: paddings.get(row.address) }),
           }))
       );

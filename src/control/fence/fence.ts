@@ -29,9 +29,11 @@ import { keepHoldCurrent } from './held-members.ts';
 import { composeInspection, type FenceInspection } from './inspection.ts';
 import { KernelPath } from './kernel-path.ts';
 import { NO_LEADER } from './leader.ts';
+import { isAdvancing } from './pace.ts';
 import type { FenceEnv, FenceParts, FenceRing } from './parts.ts';
 import { admissionSettings, stageRequestFor } from './reconfigure.ts';
 import { composeRepairs, type Repairs } from './repairs.ts';
+import { isWhole, Rest } from './rest.ts';
 import { FenceRuleSet, policyOf, type RulesChange } from './rules.ts';
 import type { FenceState } from './state.ts';
 
@@ -53,6 +55,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   readonly inspection: FenceInspection;
   readonly context: FenceContext;
   readonly adoption: FenceAdoption & FenceState['adoption'];
+  readonly rest: Rest;
   readonly path: Path;
   readonly engineReason: string;
   readonly #counterBuffer = new SharedArrayBuffer(COUNTER_BYTES);
@@ -137,6 +140,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     this.inspection = this.#createInspection(keys);
     this.context = this.#createContext(peers);
     const before = env.stateFile?.ringOf(config.name, config.label) ?? NO_RING;
+    this.rest = this.#createRest();
     const adoption = composeAdoption(this, before);
     const cutOffs = () => this.#cutOffs.all();
     this.#repairs = composeRepairs(this, adoption, () => this.#cutOffs);
@@ -305,6 +309,30 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     };
   }
 
+  #createRest(): Rest {
+    const { gossip } = this.inspection;
+    const { now } = this.env.clock;
+    return new Rest({
+      now,
+      windowMs: this.config.memory.windowMs,
+      signs: () => [
+        ...[this.config, this.rules.current, this.ring.leader.stages().join()],
+        ...[this.adoption.admission.listed(), this.adoption.admission.optional().size, this.#repairs.vetoed().length],
+        ...[gossip?.changes(), gossip?.appLabel(), this.path.appUp(), this.path.unmarked?.()],
+      ],
+      isBusy: () =>
+        isAdvancing(this, this.adoption.machine) ||
+        this.#cutOffs.hasTrouble() ||
+        this.adoption.loneApp.isQuiet() ||
+        this.path.isBlocked?.() === true,
+      // A warning that waits for the end of its grace period will come without any news.
+      isWell: () =>
+        isWhole(this.adoption.evidence.situation()) &&
+        gossip?.warnings(now(), -1).length === 0 &&
+        gossip.foreigners.suspects(now()).length === 0,
+    });
+  }
+
   #workerOptions(): WorkerOptions {
     const { config, inspection } = this;
     return {
@@ -328,6 +356,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     const unlisted = rejection.reason === 'peer_not_admitted' && this.rules.admission.awaitsDns(rejection.peer.address);
     const noted = unlisted ? { ...rejection, unlisted } : rejection;
     this.rejections.note(noted);
+    this.rest.noteNews();
     if (noted.wouldRejectAt === undefined) this.#kernelPath.noteRejection(noted.atMs);
     this.adoption.evidence.noteRejection(noted);
     this.env.sink.rejection(this.config.name, noted);
@@ -339,8 +368,10 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     const { gossip } = this.inspection;
     const unanswered = gossip?.openJoins.takeUnanswered();
     if (unanswered !== undefined) this.appLabel.noteUnansweredJoin(unanswered);
+    const isWalking = this.rest.beginWalk();
+    this.#kernelPath.look(!isWalking);
+    if (!isWalking) return;
     this.#tellHold();
-    this.#kernelPath.look();
     this.app.recheck();
     void this.#cutOffs.look();
     await this.adoption.watchPeers();

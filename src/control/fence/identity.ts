@@ -166,6 +166,7 @@ function composeKnownMembers(
     windowMs,
     before,
     answered: () => admission.answered(),
+    isResting: fence.rest.isResting,
     now() {
       const shared = new Set(gossip?.addressRules(context.now()).shared);
       return {

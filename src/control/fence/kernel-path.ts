@@ -1,11 +1,11 @@
 /** Opens and closes the kernel path of one fence. While it is open the fence sees only a sample of the gossip, so it asks the app for its members. */
 
 import { readStripped } from '../../core/policy/counters.ts';
-import { STAGE_INDEX } from '../../core/policy/stage.ts';
 import { whyKernelPathIsClosed } from '../adoption/readiness/kernel-path.ts';
-import { impossible, type StageMachine, stageAbove } from '../adoption/stage-guard.ts';
+import type { StageMachine } from '../adoption/stage-guard.ts';
 import { spokenTransport } from '../probe/ping.ts';
 import type { FenceEvidence } from './evidence.ts';
+import { isAdvancing } from './pace.ts';
 import type { FenceParts } from './parts.ts';
 import type { KernelPathState } from './state.ts';
 
@@ -23,6 +23,8 @@ export class KernelPath {
   #why: string | undefined = 'the fence has just started';
   #rejectedMs = 0;
   #stripped = 0;
+  /** When the open path needs a new member table; 0 while it is closed. */
+  #tableDueMs = 0;
   /** Whether the path has been open since the last time that a table was read with the path closed. */
   #hasMissedGossip = false;
 
@@ -42,20 +44,22 @@ export class KernelPath {
     this.#rejectedMs = atMs;
   }
 
-  /** Call it every few seconds. */
-  look(): void {
+  /** Call it every few seconds. While the fence rests, an open path is judged only when the next table is due. */
+  look(isResting = false): void {
     const { config, rules } = this.#fence;
     if (config.mode.kind !== 'transparent' || !config.mode.kernelPath) return;
+    const stripped = readStripped(this.#fence.counterBuffers());
+    if (isResting && stripped === this.#stripped && this.#fence.context.now() < this.#tableDueMs) return;
     const situation = this.#parts.evidence.situation();
     const { nowMs, tableMs, windowMs } = situation;
-    const stripped = readStripped(this.#fence.counterBuffers());
     if (stripped > this.#stripped) this.noteRejection(nowMs);
     this.#stripped = stripped;
     this.#why = whyKernelPathIsClosed(situation, { ...config.mode, ...this.#facts(nowMs) });
     const isOpen = this.#why === undefined;
     if (isOpen !== (rules.current.isKernelPathOpen ?? false)) void this.#fence.setRules({ isKernelPathOpen: isOpen });
+    this.#tableDueMs = isOpen ? tableMs + Math.min(TABLE_EVERY_MS, windowMs / 2) : 0;
     // Without a new table at the closing, a member whose join the sample has missed would look split off.
-    const isDue = isOpen ? nowMs - tableMs > Math.min(TABLE_EVERY_MS, windowMs / 2) : this.#hasMissedGossip;
+    const isDue = isOpen ? nowMs > this.#tableDueMs : this.#hasMissedGossip;
     this.#hasMissedGossip ||= isOpen;
     if (isDue) void this.#readTable();
   }
@@ -65,18 +69,14 @@ export class KernelPath {
   }
 
   #facts(nowMs: number) {
-    const { config, inspection, path, ring, tls } = this.#fence;
-    const { machine } = this.#parts;
+    const { config, inspection, path, tls } = this.#fence;
     const { gossip } = inspection;
-    const [stage, goal] = [machine.stage(), ring.leader.goal() ?? config.goal];
-    const next = stageAbove(stage);
-    const wantsMore = goal === undefined ? machine.auto() : STAGE_INDEX[goal] > STAGE_INDEX[stage];
     const findings = gossip && [gossip.alarms(nowMs), gossip.warnings(nowMs), gossip.quarantineRules(nowMs).instances];
     return {
       isDskit: tls.streams.tls === undefined && spokenTransport(this.#fence.counterBuffers()) === 'dskit',
       isAppUp: path.appUp() === true,
       hasSecondLabel: config.secondLabel !== undefined,
-      isAdvancing: wantsMore && next !== undefined && !impossible(next, config) && machine.heldFrom() === undefined,
+      isAdvancing: isAdvancing(this.#fence, this.#parts.machine),
       hasMergeFindings: findings?.some((found = []) => found.length > 0) ?? false,
       rejectedMs: this.#rejectedMs,
     };

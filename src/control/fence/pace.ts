@@ -1,14 +1,15 @@
-/** How many members a fence asks, and how often: a few at rest, and all of them while a step waits for fresh answers. */
+/** How many members a fence asks, and how often: usually a few, and all of them while a step waits for fresh answers. */
 
-import type { Stage } from '../../core/policy/stage.ts';
+import { isBelow, type Stage } from '../../core/policy/stage.ts';
 import { answerLifeMs } from '../adoption/readiness/situation.ts';
-import { impossible, type StageBounds, stageAbove } from '../adoption/stage-guard.ts';
+import { impossible, type StageMachine, stageAbove } from '../adoption/stage-guard.ts';
+import type { FenceParts } from './parts.ts';
 
-/** While no higher stage is possible, no step waits for the members' answers, and a round takes this many times as long. */
-const NO_STEP_FACTOR = 6;
+/** The members that are asked within one `probeInterval`: usually, and at most. A larger ring takes longer instead of more CPU. */
+export const MEMBERS_PER_INTERVAL = { usual: 2, max: 1_000 } as const;
 
-/** The members that are asked within one `probeInterval`: at rest, and at most. A larger ring takes longer instead of more CPU. */
-export const MEMBERS_PER_INTERVAL = { atRest: 2, max: 1_000 } as const;
+/** While the fence rests (rest.ts), a round begins only once in this many `probeInterval`s at most. */
+export const REST_FACTOR = 3;
 
 /** For how many rounds all members are asked after a request for a step, so that a second request finds their answers fresh. */
 export const REQUEST_ROUNDS = 12;
@@ -16,11 +17,21 @@ export const REQUEST_ROUNDS = 12;
 /** A step that the elected gateway wants may be blocked on another node for days. After the first `period`, all are asked only for the part `asking` of each, ms. */
 export const WAITING_MS = { period: 20 * 60_000, asking: 2 * 60_000 } as const;
 
-/** How long a round of a fence at `stage` among `members` takes, ms. `bounds` are the stages that it can be at. */
-export function askIntervalMs(probeIntervalMs: number, stage: Stage, bounds: StageBounds, members = 0): number {
+/** Whether `auto` or the ring's spec wants a higher stage, which the fence can have. */
+export function isAdvancing(
+  { config, ring }: Pick<FenceParts, 'config' | 'ring'>,
+  machine: Pick<StageMachine, 'stage' | 'auto' | 'heldFrom'>,
+): boolean {
+  const [stage, goal] = [machine.stage(), ring.leader.goal() ?? config.goal];
   const next = stageAbove(stage);
-  const hasStep = next !== undefined && impossible(next, bounds) === undefined;
-  return probeIntervalMs * Math.max(hasStep ? 1 : NO_STEP_FACTOR, members / MEMBERS_PER_INTERVAL.max);
+  const wantsMore = goal === undefined ? machine.auto() : isBelow(stage, goal);
+  return (
+    wantsMore &&
+    next !== undefined &&
+    !isBelow(config.ownStage ?? next, next) &&
+    !impossible(next, config) &&
+    machine.heldFrom() === undefined
+  );
 }
 
 export interface PaceSources {
@@ -30,8 +41,8 @@ export interface PaceSources {
   /** Ms since the epoch. */
   now(): number;
   stage(): Stage;
-  bounds(): StageBounds;
   members(): number;
+  isResting(): boolean;
   /** Whether the elected gateway wants the next step, and the last answers have nothing against it. */
   isStepAwaited(): boolean;
 }
@@ -46,20 +57,23 @@ export class Pace {
     this.#sources = sources;
   }
 
-  readonly intervalMs = (): number => {
-    const { probeIntervalMs, stage, bounds, members } = this.#sources;
-    return askIntervalMs(probeIntervalMs, stage(), bounds(), members());
-  };
+  /** How long a round takes, ms. */
+  readonly intervalMs = (): number =>
+    this.#sources.probeIntervalMs * Math.max(1, this.#sources.members() / MEMBERS_PER_INTERVAL.max);
 
   /** How long an answer counts, ms. At rest each member has had its next turn by then. A step needs younger ones. */
   readonly keptMs = (): number =>
-    answerLifeMs(this.intervalMs()) + 2 * this.#sources.members() * this.#sources.probeIntervalMs;
+    answerLifeMs(this.intervalMs()) + (REST_FACTOR + 2) * this.#sources.members() * this.#sources.probeIntervalMs;
 
   /** How many members without news the round asks that begins now. */
   readonly quota = (): number =>
     this.#needsAll()
       ? Number.POSITIVE_INFINITY
-      : Math.round((MEMBERS_PER_INTERVAL.atRest * this.intervalMs()) / this.#sources.probeIntervalMs);
+      : Math.round((MEMBERS_PER_INTERVAL.usual * this.intervalMs()) / this.#sources.probeIntervalMs);
+
+  /** Whether the next round can wait, if the last one began `sinceMs` ago. */
+  readonly canWait = (sinceMs: number): boolean =>
+    sinceMs < REST_FACTOR * this.#sources.probeIntervalMs && this.#sources.isResting() && !this.#needsAll();
 
   /** Notes that somebody has asked this fence for a step. */
   noteRequest(): void {

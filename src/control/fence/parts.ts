@@ -24,6 +24,7 @@ import type { RecentRejections } from '../telemetry/recent-rejections.ts';
 import type { Engines } from './engines.ts';
 import type { FenceInspection } from './inspection.ts';
 import type { RingLeader } from './leader.ts';
+import type { Rest } from './rest.ts';
 import type { RulesChange } from './rules.ts';
 
 /** What the fences of one ring share. */
@@ -114,6 +115,7 @@ export interface FenceParts {
   readonly proofs: LabelProofs;
   readonly inspection: FenceInspection;
   readonly tls: FenceTls;
+  readonly rest: Pick<Rest, 'isResting' | 'noteNews'>;
   readonly path: DataPath;
   counterBuffers(): readonly ArrayBufferLike[];
   /** Changes the rules from the next frame on. Resolves once the engine's thread uses them too. The caller judges whether the change is safe. */

@@ -38,7 +38,8 @@ export function createProbes(
   { pace, stage, targets, pingTargets, firstObjector, transportBefore }: ProbesOptions,
 ): Probes {
   const { context, ring } = fence;
-  const { intervalMs, quota, keptMs } = pace;
+  const { intervalMs, quota, keptMs, canWait } = pace;
+  const onNews = (): void => fence.rest.noteNews();
   const { clock, network, adminPort, isPod } = fence.env;
   const { mode, encryption } = fence.config;
   const pinger = createPinger({
@@ -64,6 +65,8 @@ export function createProbes(
     clock,
     intervalMs,
     quota,
+    canWait,
+    onNews,
     targets: pingTargets,
     isGone({ name }) {
       const state = name === undefined ? undefined : fence.inspection.gossip?.stateOf(name);
@@ -80,6 +83,8 @@ export function createProbes(
     clock,
     intervalMs,
     quota,
+    canWait,
+    onNews,
     keptMs,
     firstObjector,
     stage,
@@ -94,6 +99,7 @@ export function createProbes(
   });
   const refresh = async (): Promise<void> => {
     pace.noteRequest();
+    onNews();
     await Promise.all([fleet.refresh(), prober.refresh()]);
   };
   return { prober, fleet, pinger, askAdmin, refresh };

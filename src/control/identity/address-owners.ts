@@ -87,7 +87,7 @@ const ASKED_MAX = 16;
 interface ForeignerWatchOptions {
   readonly gossip: Pick<GossipView, 'foreigners'>;
   readonly fleet: Pick<Fleet, 'meet' | 'guarded'>;
-  members(): readonly { readonly address: string }[];
+  members(): Parameters<Fleet['meet']>[0];
   /** Asks only the members, without secondary checks, because a fence of ours at the address would vouch for our own member. */
   readonly call: IdentityProbe;
   now(): number;
@@ -119,7 +119,7 @@ export function createForeignerWatch({
     );
   };
   const look = async (): Promise<void> => {
-    await Promise.all([askByName(), fleet.meet(members().map(({ address }) => address))]);
+    await Promise.all([askByName(), fleet.meet(members())]);
     for (const { member, address, label, atMs } of fleet.guarded()) foreigners.guarded(member, address, label, atMs);
   };
   let looking: Promise<void> | undefined;

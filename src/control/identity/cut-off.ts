@@ -98,6 +98,10 @@ export class CutOffWatch {
     return [...this.#troubles.values()].flatMap(({ cutOff }) => cutOff ?? []);
   }
 
+  hasTrouble(): boolean {
+    return this.#troubles.size > 0;
+  }
+
   /** The app and the member at the address list each other. That ends a lost join also where the fence cannot read their gossip. */
   noteJoined(address: string): void {
     if (this.#troubles.get(address)?.cutOff?.cause.code === 'join_lost') this.#troubles.delete(address);

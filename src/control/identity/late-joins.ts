@@ -4,7 +4,7 @@
  * can come with it. They learn the rest by their own gossip, which passes their fences.
  */
 
-import { type Clock, untilMultiple } from '../../base/process/clock.ts';
+import { type Clock, every } from '../../base/process/clock.ts';
 import { addressText } from '../../core/gossip/gossip.ts';
 import type { QuarantineSet } from '../../core/gossip/merge/quarantine.ts';
 import type { OpenJoin, OpenJoins } from '../../core/gossip/open-joins.ts';
@@ -100,7 +100,6 @@ export function createLateJoins(options: LateJoinsOptions): LateJoins {
     if (typeof attempt.outcome !== 'string') joins.renew(join.address, clock.now());
   };
   const look = () => {
-    cancel = clock.after(untilMultiple(clock, LOOK_EVERY_MS), look);
     const nowMs = clock.now();
     const open = joins.all(nowMs);
     if (open.length === 0 && attempts.size === 0) return;
@@ -123,7 +122,10 @@ export function createLateJoins(options: LateJoinsOptions): LateJoins {
       [...attempts].flatMap(([address, { outcome }]) =>
         typeof outcome === 'string' ? [] : { address, veto: outcome },
       ),
-    start: look,
+    start() {
+      cancel = every(clock, LOOK_EVERY_MS, look);
+      look();
+    },
     stop() {
       isStopped = true;
       cancel();

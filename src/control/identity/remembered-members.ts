@@ -19,6 +19,8 @@ export interface RememberedMembersOptions {
   now(): Pick<RingNow, 'evidence' | 'isShared' | 'ownMs'>;
   /** Whether DNS has answered since the start. Until then members are admitted from memory, which is no new evidence. */
   answered(): boolean;
+  /** Whether no member can have come or gone since the last look. */
+  isResting?(): boolean;
   transport(): RingMemory['transport'];
   app(): RingMemory['app'];
   /** It is given the joins of `before`. Undefined while inspection is off. */
@@ -70,12 +72,13 @@ export function createRememberedMembers(options: RememberedMembersOptions): Reme
     });
   };
   const look = () => {
-    renew();
+    const isDue = clock.now() - writtenMs >= windowMs * WRITE_AFTER;
+    if (isDue || !options.isResting?.()) renew();
     const isChanged =
       !sameMembers(known, written) ||
       options.app() !== writtenApp ||
       JSON.stringify(joins()) !== JSON.stringify(writtenJoins);
-    if (isChanged || clock.now() - writtenMs >= windowMs * WRITE_AFTER) write();
+    if (isChanged || isDue) write();
   };
   return {
     of(address) {

@@ -1,6 +1,7 @@
 /** Asks the admin APIs at the members' addresses what their fences guard, and at which stage they are. */
 
 import { type IncomingMessage, request } from 'node:http';
+import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../base/process/clock.ts';
 import { groupBy } from '../../base/process/group-by.ts';
 import { REJECT_REASONS, type RejectReason } from '../../core/policy/reason.ts';
@@ -26,12 +27,17 @@ export const FIRST_WAIT_LED_MS = 200;
 
 type OwnRing = Pick<FenceConfig, 'cluster' | 'label' | 'isLabelShared' | 'takesAppLabel'>;
 
+type Member = Pick<Evidence, 'address'> & Partial<Pick<Evidence, 'name' | 'state' | 'changedMs' | 'listed'>>;
+
 interface FleetOptions {
   readonly clock: Clock;
   /** How long a round takes, how many addresses without news it asks, and how long an answer counts (fence/pace.ts). */
   intervalMs(): number;
   quota(): number;
   keptMs(): number;
+  canWait?(sinceMs: number): boolean;
+  /** Called when an answer differs from the one before. */
+  onNews?(): void;
   /** The stage of our own fence. */
   stage(): Stage;
   /** An address that is asked in every round. */
@@ -46,7 +52,7 @@ interface FleetOptions {
   readonly share?: Share;
   ring(): OwnRing;
   /** The other members; asked for at the start of a round, once a second while there are none. */
-  targets(): readonly (Pick<Evidence, 'address'> & Partial<Pick<Evidence, 'name' | 'changedMs' | 'listed'>>)[];
+  targets(): readonly Member[];
   /** Whether the address is admitted now. Nobody else is asked. */
   admits(address: string): boolean;
 }
@@ -61,8 +67,8 @@ export interface Fleet {
    * asks the first FIRST_ASKED_MAX that are admitted, and does not check the members' names.
    */
   first(addresses: readonly string[]): Promise<readonly Stage[]>;
-  /** Asks those of `addresses` that were not asked yet, at most FLEET_IN_FLIGHT_MAX. Resolves when they have answered. Never rejects. */
-  meet(addresses: readonly string[]): Promise<void>;
+  /** Asks the addresses that were not asked yet, or not since a member came to life there, at most FLEET_IN_FLIGHT_MAX. Resolves when they have answered. Never rejects. */
+  meet(members: readonly Member[]): Promise<void>;
   /** Whether a fence of the ring at `address` last said that its app is alone. */
   isAloneAt(address: string): boolean;
   /** The members that the fences guard, by their last answers. */
@@ -107,6 +113,7 @@ export function createFleet(options: FleetOptions): Fleet {
     const asked = mayShare ? (told ?? (await share(`fence ${address}`, () => ask(address)))) : await ask(address);
     const answer = asked.outcome === 'fences' ? asked : (told ?? asked);
     const before = answers.get(address);
+    if (!isDeepStrictEqual(answer, before?.answer)) options.onNews?.();
     // Fences take their steps together, so the others may have left our stage too.
     if (stageIn(before?.answer) === options.stage() && (stageIn(answer) ?? options.stage()) !== options.stage())
       turns.reset();
@@ -119,6 +126,7 @@ export function createFleet(options: FleetOptions): Fleet {
   const rounds = createRounds<string>({
     clock,
     intervalMs,
+    canWait: options.canWait,
     inFlightMax: FLEET_IN_FLIGHT_MAX,
     begin() {
       const admitted = targets().filter(({ address }) => admits(address));
@@ -179,8 +187,12 @@ export function createFleet(options: FleetOptions): Fleet {
         });
       });
     },
-    async meet(addresses) {
-      const fresh = [...new Set(addresses)].filter((address) => !answers.has(address) && admits(address));
+    async meet(members) {
+      const isNew = ({ address, state, changedMs = 0 }: Member): boolean =>
+        (answers.get(address)?.atMs ?? -1) < (state === 'alive' ? changedMs : 0);
+      const fresh = [...new Set(members.filter(isNew).map(({ address }) => address))].filter(admits);
+      // A foreigner must not wait behind a hundred members that come back from a partition.
+      fresh.sort((a, b) => Number(answers.has(a)) - Number(answers.has(b)));
       await Promise.all(fresh.slice(0, FLEET_IN_FLIGHT_MAX).map((address) => visit(address)));
     },
     isAloneAt(address) {

@@ -27,6 +27,8 @@ export interface ProbeTarget extends Partial<Pick<Candidate, 'known' | 'isDue'>>
   readonly port: number;
   /** Its fence is known to take the label by now, so its silence does not make it rest. */
   readonly promising?: boolean;
+  /** It must show the label again in this round. Unless it has its turn anyway, it gets only a datagram, because no other answer has a label. */
+  readonly needsProof?: boolean;
   /** Its datagram is padded to this size. The prober sends such a ping besides the ordinary one, to see whether fragments arrive. */
   readonly paddedBytes?: number | undefined;
 }
@@ -60,6 +62,9 @@ interface ProberOptions {
   /** How long a round takes, unless thousands do not answer, and how many members without news it asks (fence/pace.ts). */
   intervalMs(): number;
   quota(): number;
+  canWait?(sinceMs: number): boolean;
+  /** Called when an answer differs from the one before. */
+  onNews?(): void;
   /** Asked for at the start of a round, once a second while there are none. Of several members at one address and port, any may answer. */
   targets(): readonly ProbeTarget[];
   /** Whether the member has died or left since the round began. */
@@ -114,6 +119,8 @@ export function createProber({
   clock,
   intervalMs,
   quota,
+  canWait,
+  onNews,
   targets,
   isGone,
   pinger,
@@ -123,6 +130,8 @@ export function createProber({
   let entries = new Map<string, Entry>();
   let round: PingRound | undefined;
   const turns = new Turns();
+  /** The keys of those that have their turn in this round. */
+  let chosen: ReadonlySet<string> = new Set();
 
   const mayAsk = (entry: Entry): boolean => entry.target.promising === true || !rests(entry, clock.now(), intervalMs());
 
@@ -165,8 +174,10 @@ export function createProber({
       isAsExpected: answers(packet) && answers(stream),
       isDue: target.isDue === true,
     }));
-    const chosen = turns.next(candidates, quota());
-    const asked = [...kept].flatMap(([key, entry]) => (chosen.has(key) && mayAsk(entry) ? entry.target : []));
+    chosen = turns.next(candidates, quota());
+    const asked = [...kept].flatMap(([key, entry]) =>
+      (chosen.has(key) || entry.target.needsProof) && mayAsk(entry) ? entry.target : [],
+    );
     if (asked.length > 0) return asked;
     endRound();
     // All rest.
@@ -188,8 +199,10 @@ export function createProber({
       return first.outcome === 'silent' && !isGone(target) ? ping(target) : first;
     });
     const before = entry?.[leg];
+    if (result.outcome === 'unable') turns.repeat(keyOf(address, port));
     if (entry === undefined || before === undefined || result.outcome === 'unable') return;
     entry[leg] = legAfter(before, askedMs, clock.now(), result);
+    if (answers(before) !== answers(entry[leg])) onNews?.();
     if (result.outcome === 'answered' && result.label === 'own') onOwn(target.address);
   };
 
@@ -213,9 +226,13 @@ export function createProber({
   const rounds = createRounds<ProbeTarget>({
     clock,
     intervalMs,
+    canWait,
     inFlightMax: PROBES_IN_FLIGHT_MAX,
     begin,
-    visit: (target) => visit(target, round),
+    async visit(target) {
+      if (chosen.has(keyOf(target.address, target.port))) await visit(target, round);
+      else if (round?.packet !== undefined) await ask(target, 'packet', round.packet);
+    },
     end: endRound,
   });
 

@@ -22,6 +22,8 @@ interface RoundsOptions<T> {
   readonly clock: Clock;
   /** How long a round takes at least; asked at its start. */
   intervalMs(): number;
+  /** Whether the next round can wait another half interval, if the last one began `sinceMs` ago. */
+  readonly canWait?: ((sinceMs: number) => boolean) | undefined;
   readonly inFlightMax: number;
   /** The targets of the round that starts now. None: there is no round, and they are asked for again soon. Undefined: again after half an interval. */
   begin(): readonly T[] | undefined;
@@ -39,10 +41,19 @@ interface Rounds {
 }
 
 /** A late timer or a clock that jumped makes visits late, but never more than `inFlightMax` at a time. */
-export function createRounds<T>({ clock, intervalMs, inFlightMax, begin, visit, end }: RoundsOptions<T>): Rounds {
+export function createRounds<T>({
+  clock,
+  intervalMs,
+  canWait,
+  inFlightMax,
+  begin,
+  visit,
+  end,
+}: RoundsOptions<T>): Rounds {
   /** Tells visits of a stopped run from those of the next one. */
   let run = 0;
   let running = false;
+  let beganMs = Number.NEGATIVE_INFINITY;
   let cancel = () => {};
 
   const later = (delayMs: number, act: () => void) => {
@@ -51,7 +62,9 @@ export function createRounds<T>({ clock, intervalMs, inFlightMax, begin, visit, 
   };
 
   const round = (): void => {
-    const targets = begin()?.slice(0, ROUND_TARGETS_MAX);
+    const isWaiting = canWait?.(clock.now() - beganMs) === true;
+    if (!isWaiting) beganMs = clock.now();
+    const targets = isWaiting ? undefined : begin()?.slice(0, ROUND_TARGETS_MAX);
     if (targets === undefined || targets.length === 0) {
       later(targets === undefined ? intervalMs() / 2 : Math.min(intervalMs(), IDLE_MS), round);
       return;

@@ -17,6 +17,7 @@ interface Turn extends Pick<Candidate, 'known' | 'isAsExpected'> {
   /** The number of the last round that asked it. */
   round: number;
   triesLeft: number;
+  isUnasked?: boolean;
 }
 
 export class Turns {
@@ -26,6 +27,12 @@ export class Turns {
   /** Makes every member news. */
   reset(): void {
     this.#turns.clear();
+  }
+
+  /** The member's question could not be sent. If it was about news, it has another of its tries. */
+  repeat(key: string): void {
+    const turn = this.#turns.get(key);
+    if (turn !== undefined) turn.isUnasked = true;
   }
 
   /** The keys of those with news, and of `quota` others. */
@@ -42,8 +49,8 @@ export class Turns {
       const last = before.get(key);
       const isNews = last?.known !== known;
       const hasSurprised = last?.isAsExpected === true && !isAsExpected;
-      const tries =
-        isNews || hasSurprised ? TRIES : isAsExpected ? 0 : Math.max(last.triesLeft, Number(hasOneRecovered));
+      const isDone = isAsExpected && !last?.isUnasked;
+      const tries = isNews || hasSurprised ? TRIES : isDone ? 0 : Math.max(last.triesLeft, Number(hasOneRecovered));
       const turn = { known, isAsExpected, round: last?.round ?? 0, triesLeft: Math.max(0, tries - 1) };
       this.#turns.set(key, turn);
       if (tries > 0 || isDue) turn.round = round;

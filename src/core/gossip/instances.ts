@@ -72,6 +72,8 @@ export class Instances {
   readonly #keys: BoundedTable<Writable<KvKey>>;
   readonly #instances: BoundedTable<Writable<KvInstance>>;
   #tooLong = 0;
+  /** Grows whenever an instance comes, moves or changes its state. */
+  changes = 0;
 
   constructor(limits: { readonly kvKeys: number; readonly instances: number }, identity: Identity) {
     this.#identity = identity;
@@ -167,6 +169,7 @@ export class Instances {
     const known = this.#instances.get(tableKey);
     const same = known?.address === instance.address ? known : undefined;
     const ip = same === undefined ? hostOf(instance.address) : same.ip;
+    if (same?.state !== instance.state) this.changes++;
     // At first, a later heartbeat may only come from a better informed peer.
     const beatsOutside =
       same?.outside !== undefined &&

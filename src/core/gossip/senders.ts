@@ -27,6 +27,9 @@ export const ANY_PORT = 0;
 
 export class SenderTable {
   readonly #table: BoundedTable<SenderRecord>;
+  /** Grows with each frame whose label is foreign, or not the one that its sender had before. A new sender is compared with the last one. */
+  changes = 0;
+  #lastLabelState: LabelState | undefined;
 
   constructor(limit: number) {
     this.#table = new BoundedTable(limit);
@@ -74,6 +77,8 @@ export class SenderTable {
     };
     record.lastMs = atMs;
     if (!answer) {
+      if (labelState === 'foreign' || labelState !== (record.labelState ?? this.#lastLabelState)) this.changes++;
+      this.#lastLabelState = labelState;
       record.labelState = labelState;
       if (labelState === 'own') record.ownLabelMs = atMs;
     }

@@ -178,6 +178,9 @@ export class GossipView {
   readonly appLabel = () => this.#appLabel;
   /** The last frame that showed that the app treats another ring's pod as a living member. */
   readonly otherPodSighting = () => this.#otherPodSighting;
+  /** Grows whenever gossip says something new of members, instances or labels. Pings and heartbeats say nothing new. */
+  readonly changes = () =>
+    this.#members.changes + this.#merge.changes + this.#instances.changes + this.#senders.changes;
   /** How many members gossip names, living or gone. */
   readonly size = () => this.#members.size;
   /** The member that sends from an address which it does not advertise. */
@@ -417,9 +420,8 @@ export class GossipView {
     return this.#merge.raised;
   }
 
-  warnings(nowMs: number): MergeWarning[] {
+  warnings(nowMs: number, graceMs = this.#options.graceMs): MergeWarning[] {
     this.#prune(nowMs);
-    const { graceMs } = this.#options;
     const removed = this.quarantineSet(nowMs)?.instances;
     const options = { identity: this.#identity, graceMs, limit: this.#limits.warnings, removed };
     const former = new Set(this.#former(nowMs));

@@ -196,7 +196,7 @@ const limits = z
       '10s',
       100,
       HOUR_MS,
-      'How often members get a labelled ping, and their fences are polled: two at rest, and all that have changed or that a step waits for',
+      'How often members get a labelled ping, and their fences are polled: two in turn, and all that have changed or that a step waits for',
     ),
     settle: duration(
       '30s',

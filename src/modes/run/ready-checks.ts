@@ -1,5 +1,6 @@
 /** Asks every data path now and then whether it is ready, keeps the answers for /readyz and /startupz, and logs each change once. */
 
+import { type Clock, every, SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import type { Fence } from '../../control/fence/fence.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 
@@ -23,7 +24,7 @@ export interface ReadyChecks {
   /** Resolves when every path has answered, or after CHECK_WAIT_MS. */
   check(): Promise<void>;
   /** Checks at the interval from now on. */
-  start(): void;
+  start(clock?: Clock): void;
   /** Ends the checks; from then on no fence is ready, because of `why`. */
   end(why: string): void;
 }
@@ -40,7 +41,7 @@ export function createReadyChecks(
 ): ReadyChecks {
   const checks = new Map<string, PathCheck>();
   const atStart = new Set(fences.map(({ config }) => config.name));
-  let timer: NodeJS.Timeout | undefined;
+  let cancel: (() => void) | undefined;
   let ticks = 0;
   let ended: string | undefined;
 
@@ -80,12 +81,12 @@ export function createReadyChecks(
       await Promise.race([Promise.all(current().map((check) => check.ask())), late]);
       clearTimeout(wait);
     },
-    start() {
-      timer ??= setInterval(tick, TICK_MS);
+    start(clock = SYSTEM_CLOCK) {
+      cancel ??= every(clock, TICK_MS, tick);
     },
     end(why) {
       ended = why;
-      clearInterval(timer);
+      cancel?.();
     },
   };
 }

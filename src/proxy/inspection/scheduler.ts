@@ -27,7 +27,7 @@ const BUSY_INTERVAL_MS = 10;
  * The interval between runs while the queues are empty, in ms. Another thread wakes the scheduler only for urgent frames, so its queues are
  * polled. Each poll evicts the CPU caches that the next datagrams on this core need, so a few long runs are better than many short ones.
  */
-const IDLE_INTERVAL_MS = 500;
+const IDLE_INTERVAL_MS = 1_000;
 /** The interval while a fence has used up its byte budget, so that it continues soon after the budget allows. */
 const THROTTLED_INTERVAL_MS = 100;
 /** Bytes of one queue before the next has its turn. */

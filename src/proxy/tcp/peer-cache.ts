@@ -1,8 +1,8 @@
 /** Keeps what the rules said about a peer from one TCP connection to the next. */
 import { CachedPeer } from '../judge.ts';
 
-/** Peers that are cached for each direction; half a kilobyte each. */
-const PEERS_MAX = 1_024;
+/** Peers that are cached for each direction; half a kilobyte each. A whole ring must fit, because a member whose tag is forgotten is pinged before its next broadcast. */
+const PEERS_MAX = 10_000;
 
 /** Returns what is cached of a peer from one connection to the next. */
 export type PeerCache = (address: string, port: number) => CachedPeer;

@@ -2,7 +2,9 @@
  * The transparent mode: the kernel rules (kernel/rules.ts) bring the gossip port's traffic to the proxy port, so the app stays as it is and sees
  * its peers' addresses. The engine's thread carries it, except for connections that need node's sockets. Needs Linux and CAP_NET_RAW.
  */
+
 import { closeSync, openSync, readFile } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { every, SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import { sameBytes } from '../../core/protocol/label.ts';
@@ -232,6 +234,8 @@ export function createTransparentPath(
       // The app ends once the kernel has taken its leave message, which may still be in the fence.
       const isBusy = ({ waitingFrames, streamsOutbound }: OpenCounts) => waitingFrames + streamsOutbound > 0;
       const flushEndMs = Math.min(endMs, performance.now() + worker.waits.waitMs + FLUSH_MS);
+      // The engine's thread publishes its counts late, and at once when it takes rules.
+      await Promise.race([fence?.takeRules(worker.rules()), sleep(DRAIN_CHECK_MS, undefined, { ref: false })]);
       await waitWhile(async () => fence !== undefined && isBusy(counts()), flushEndMs);
     },
     stop: close,
@@ -253,7 +257,7 @@ async function waitWhile(holds: () => Promise<boolean>, endMs: number): Promise<
   while (await holds()) {
     const leftMs = endMs - performance.now();
     if (leftMs <= 0) return;
-    await new Promise((resolve) => setTimeout(resolve, Math.min(leftMs, DRAIN_CHECK_MS)));
+    await sleep(Math.min(leftMs, DRAIN_CHECK_MS));
   }
 }
 

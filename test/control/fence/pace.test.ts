@@ -1,5 +1,5 @@
 import t from 'tap';
-import { Pace, REQUEST_ROUNDS, WAITING_MS } from '../../../src/control/fence/pace.ts';
+import { Pace, REQUEST_ROUNDS, REST_FACTOR, WAITING_MS } from '../../../src/control/fence/pace.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 
 const INTERVAL_MS = 10_000;
@@ -8,8 +8,7 @@ function stand(nowMs = 0) {
   const state = { nowMs, stage: 'accept' as Stage, members: 1_000, isAwaited: false };
   const pace = new Pace({
     ...{ probeIntervalMs: INTERVAL_MS, settleMs: 30_000, now: () => state.nowMs, stage: () => state.stage },
-    ...{ members: () => state.members, isStepAwaited: () => state.isAwaited },
-    bounds: () => ({ labelModes: { sends: 'none', takes: 'none', wire: 'none' }, ceiling: undefined }),
+    ...{ members: () => state.members, isResting: () => true, isStepAwaited: () => state.isAwaited },
   });
   /** The times of the rounds that ask everybody. */
   const fullRounds = (untilMs: number) => {
@@ -21,12 +20,15 @@ function stand(nowMs = 0) {
   return { state, pace, fullRounds };
 }
 
-t.test('at rest the rate is the same at every size and stage, and no answer expires before its turn', async (t) => {
+t.test('the usual rate is the same at every size and stage, and no answer expires before its turn', async (t) => {
   const { state, pace } = stand();
   for (state.stage of ['observe', 'label', 'enforce'] as const)
     for (state.members of [20, 1_000, 10_000]) {
       t.equal(pace.intervalMs() / pace.quota(), INTERVAL_MS / 2);
-      t.ok(pace.keptMs() > (state.members / (pace.quota() / 2)) * pace.intervalMs());
+      t.equal(pace.intervalMs(), state.members > 1_000 ? 10 * INTERVAL_MS : INTERVAL_MS);
+      t.ok(
+        pace.keptMs() > (state.members / (pace.quota() / 2)) * Math.max(pace.intervalMs(), REST_FACTOR * INTERVAL_MS),
+      );
     }
 });
 
@@ -53,4 +55,11 @@ t.test('a step that is blocked elsewhere costs a tenth of the rounds, at the sam
   });
   t.equal(early?.length, period / INTERVAL_MS);
   t.strictSame(late, early);
+});
+
+t.test('the rounds of a resting fence wait, unless a step needs their answers', async (t) => {
+  const { pace } = stand();
+  t.strictSame([INTERVAL_MS, REST_FACTOR * INTERVAL_MS].map(pace.canWait), [true, false]);
+  pace.noteRequest();
+  t.notOk(pace.canWait(INTERVAL_MS));
 });

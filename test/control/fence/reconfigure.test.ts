@@ -2,14 +2,13 @@
 
 import t, { type Test } from 'tap';
 import type { Readiness } from '../../../src/control/adoption/readiness/readiness.ts';
-import { askIntervalMs } from '../../../src/control/fence/pace.ts';
 import { reconfigureAll } from '../../../src/control/fence/reconfigure.ts';
 import type { RulesChange } from '../../../src/control/fence/rules.ts';
 import { parseAddress } from '../../../src/core/protocol/address.ts';
 import { judge } from '../../../src/proxy/judge.ts';
 import { alive, foreignFrame, frame } from '../../core/gossip/frames.ts';
 import { matches } from '../../matches.ts';
-import { NONE, stepTo } from '../adoption/stages.ts';
+import { stepTo } from '../adoption/stages.ts';
 import { configOf } from './config-kit.ts';
 import { createFence } from './fence-kit.ts';
 
@@ -89,23 +88,6 @@ t.test('while the stage is not known yet, a named one ends that, and nothing els
   t.ok(machine.starting());
   t.equal(await fence.reconfigure(configOf({ stage: 'enforce' })), undefined);
   matches(t, [machine.starting(), machine.stage(), machine.origin()], [false, 'enforce', 'config']);
-});
-
-t.test('members are asked less often while no step is ahead', async (t) => {
-  const open = { labelModes: NONE, ceiling: undefined };
-  const low = { labelModes: NONE, ceiling: { stage: 'accept', why: 'egress' } } as const;
-  t.strictSame(
-    [askIntervalMs(10, 'label', open), askIntervalMs(10, 'enforce', open), askIntervalMs(10, 'accept', low)],
-    [10, 60, 60],
-  );
-  t.strictSame(
-    [1_000, 5_000].flatMap((members) => [
-      askIntervalMs(10, 'label', open, members),
-      askIntervalMs(10, 'enforce', open, members),
-    ]),
-    [10, 60, 50, 60],
-    'a large ring takes longer',
-  );
 });
 
 t.test('a stage is judged by the label modes that come with it', async (t) => {

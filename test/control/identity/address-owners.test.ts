@@ -168,7 +168,7 @@ function outsidersStand(members: readonly string[], answers: (name: string | und
   const guarded: Guarded[] = [];
   const look = createForeignerWatch({
     gossip: ring,
-    fleet: { meet: async (addresses) => void met.push([...addresses]), guarded: () => guarded },
+    fleet: { meet: async (members) => void met.push(members.map(({ address }) => address)), guarded: () => guarded },
     members: () => ring.members(NOW_MS),
     async call(_, [member]) {
       called.push(member?.name);

@@ -281,11 +281,11 @@ t.test('who is new is asked at once, and whom each fence guards is known', async
   state.answers
     .set('10.0.1.1', fences(fence('a'), fence('x', { label: OTHER }), fence('a', { label: OTHER }), fence(null)))
     .set('10.0.1.2', { outcome: 'unknown', problem: 'not_json' });
-  const met = fleet.meet([...many, '10.0.1.1']);
+  const met = fleet.meet([...many, '10.0.1.1'].map((address) => ({ address })));
   await clock.pass(state.askMs);
   await met;
   t.strictSame(state.asked, many.slice(1, FLEET_IN_FLIGHT_MAX + 1), 'admitted ones, so many at a time');
-  const again = fleet.meet(many);
+  const again = fleet.meet(many.map((address) => ({ address })));
   await clock.pass(state.askMs);
   await again;
   t.strictSame(state.asked, many.slice(1), 'each once');
@@ -294,6 +294,14 @@ t.test('who is new is asked at once, and whom each fence guards is known', async
     { member: 'a', label: undefined, address: '10.0.1.1', atMs },
     { member: 'x', label: Buffer.from('prod.logs'), address: '10.0.1.1', atMs },
   ]);
+  state.asked.length = 0;
+  const changedMs = clock.now();
+  void fleet.meet([
+    { address: '10.0.1.1', state: 'alive', changedMs },
+    { address: '10.0.1.2', state: 'dead', changedMs },
+    { address: '10.0.1.3', state: 'alive', changedMs: atMs },
+  ]);
+  t.strictSame(state.asked, ['10.0.1.1'], 'a new member at a known address does not wait for a round');
 });
 
 const FENCE = { label: 'c0ffee', member: 'a', stage: 'label', starting: false };

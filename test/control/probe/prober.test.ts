@@ -20,7 +20,7 @@ const UNABLE: PingResult = { outcome: 'unable' };
 const A: ProbeTarget = { name: 'a', address: '10.0.0.1', port: 7946 };
 const B: ProbeTarget = { name: 'b', address: 'fd00::2', port: 7946 };
 
-function stand(datagrams = true) {
+function stand(datagrams = true, quota = 2) {
   const clock = createFakeClock();
   const state = {
     targets: [A, B] as readonly ProbeTarget[],
@@ -53,7 +53,7 @@ function stand(datagrams = true) {
   const prober = createProber({
     clock,
     intervalMs: () => INTERVAL_MS,
-    quota: () => 2,
+    quota: () => quota,
     targets: () => state.targets,
     isGone: ({ name }) => name !== undefined && state.gone === name,
     pinger,
@@ -248,4 +248,13 @@ t.test('at rest two of many are pinged in a round, and before a step all whose a
   state.asked.length = 0;
   await Promise.all([prober.refresh(new Set(['10.0.0.7'])), clock.pass(100)]);
   t.strictSame(state.asked, ['stream 10.0.0.7 a']);
+});
+
+t.test('a proof is renewed by a datagram alone', async (t) => {
+  const { clock, prober, state } = stand(true, 0);
+  prober.start();
+  await clock.pass(INTERVAL_MS - 1);
+  Object.assign(state, { targets: [{ ...A, needsProof: true }, B], asked: [], own: [] });
+  await clock.pass(INTERVAL_MS);
+  t.strictSame([state.asked, state.own], [['packet 10.0.0.1 a'], [A.address]]);
 });

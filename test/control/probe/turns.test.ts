@@ -12,7 +12,7 @@ function stand(odd: string) {
   });
   const rounds = (length: number, quota: number) =>
     Array.from({ length }, () => [...turns.next([...'0123456789'].map(candidateOf), quota)].join(''));
-  return { state, rounds, first: rounds(TRIES + 1, 0) };
+  return { turns, state, rounds, first: rounds(TRIES + 1, 0) };
 }
 
 t.test('all are asked at the start, and then in turn', async (t) => {
@@ -34,4 +34,13 @@ t.test('unexpected answers get half of the quota, and are all checked when one h
   t.strictSame(rounds(4, 2), ['07', '18', '29', '37']);
   state.odd = '89';
   t.strictSame(rounds(2, 0), ['89', '']);
+});
+
+t.test('a question about news that could not be sent is repeated, a few times', async (t) => {
+  const { turns, state, rounds } = stand('');
+  state.suspect = '4';
+  for (let i = 0; i <= TRIES; i++) {
+    t.strictSame(rounds(1, 0), [i < TRIES ? '4' : '']);
+    turns.repeat('4');
+  }
 });

@@ -4,12 +4,12 @@ import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
-import t, { type Test } from 'tap';
+import t from 'tap';
 import { resolveFence } from '../../../src/inputs/config/resolve.ts';
 import { configSchema } from '../../../src/inputs/config/schema.ts';
 import { openFilesLimit, openFilesNeeded } from '../../../src/modes/run/open-files.ts';
 import { createReadyChecks, MISSES_MAX, SILENT_TICKS_MAX } from '../../../src/modes/run/ready-checks.ts';
-import { settle } from '../../base/process/fake-clock.ts';
+import { createFakeClock, settle } from '../../base/process/fake-clock.ts';
 import { DIST } from '../../commands/cli/fence-process.ts';
 import { lacks, matches } from '../../matches.ts';
 import { PATIENCE_MS } from '../../proxy/sockets.ts';
@@ -70,14 +70,12 @@ t.test('forwarding needs no app, outlasts single misses, and goes on after the e
 });
 
 /** Starts the checks; the result lets so many of their ticks pass. */
-function startByHand(t: Test, readiness: ReturnType<typeof createReadyChecks>): (ticks: number) => Promise<void> {
-  const calls = t.capture(globalThis, 'setInterval');
-  readiness.start();
-  const tick = calls()[0]?.args[0] as () => void;
-  calls.restore();
+function startByHand(readiness: ReturnType<typeof createReadyChecks>): (ticks: number) => Promise<void> {
+  const clock = createFakeClock();
+  readiness.start(clock);
   return async (ticks) => {
     for (let i = 0; i < ticks; i++) {
-      tick();
+      await clock.pass(1_000);
       await settle();
     }
   };
@@ -89,7 +87,7 @@ t.test('readiness falls after several misses in a row, which do not wait for a l
   const readiness = createReadyChecks([fence('a', async () => answer)], log, 10_000);
   for (answer of [[], ['lost'], ['lost'], [], ['gone']]) await readiness.check();
   t.strictSame(lines, ['info a ready']);
-  await startByHand(t, readiness)(MISSES_MAX - 1);
+  await startByHand(readiness)(MISSES_MAX - 1);
   t.strictSame(readiness.of('a'), ['gone']);
 });
 
@@ -99,7 +97,7 @@ t.test('a fence is checked at the longer interval only while it is ready', async
     asked++;
     return answer;
   };
-  const pass = startByHand(t, createReadyChecks([fence('a', path)], recorder().log, 1_000, 5_000));
+  const pass = startByHand(createReadyChecks([fence('a', path)], recorder().log, 1_000, 5_000));
   await pass(4);
   answer = [];
   await pass(1);
@@ -114,7 +112,7 @@ t.test('a path that is slow stays ready; one that fails or hangs does not, and h
   const failing = fence('a', () => Promise.reject(new Error(`EMFILE ${++asked}`)));
   const slow = fence('b', () => new Promise((resolve) => answers.push(resolve)));
   const readiness = createReadyChecks([failing, slow], recorder().log);
-  const pass = startByHand(t, readiness);
+  const pass = startByHand(readiness);
   await pass(2);
   t.strictSame(readiness.of('a'), ['readiness cannot be told: EMFILE 2']);
   t.strictSame(readiness.of('b'), ['not started yet']);

@@ -183,7 +183,7 @@ t.test('what comes from another thread waits for the next look, unless it is urg
   };
   const waits = Array.from({ length: 20 }, () => send(false));
   t.ok(
-    waits.every((ms) => ms > 0 && ms <= 500),
+    waits.every((ms) => ms > 0 && ms <= 1_000),
     `${waits}`,
   );
   t.ok(send(true) <= 10);

@@ -1,6 +1,8 @@
 /** Values that come from files, and follow them while the fence runs: keys and certificates are rotated without a restart. */
+
 import { constants } from 'node:fs';
 import { open } from 'node:fs/promises';
+import { every, SYSTEM_CLOCK } from '../../../base/process/clock.ts';
 import { sameBytes } from '../../../core/protocol/label.ts';
 
 /** Time between two reads of the files, ms. A change is taken up once two reads agree, so within twice that. */
@@ -64,7 +66,7 @@ export async function openWatchedFiles<T extends object>(options: WatchedFilesOp
   let problem: string | undefined;
   let lastRead: T | string | undefined;
   let reading: Promise<void> | undefined;
-  let timer: NodeJS.Timeout | undefined;
+  let cancel: (() => void) | undefined;
 
   const setProblem = (why: string | undefined) => {
     if (why === problem) return;
@@ -104,10 +106,9 @@ export async function openWatchedFiles<T extends object>(options: WatchedFilesOp
     problem: () => problem,
     check,
     start() {
-      timer ??= setInterval(() => void check(), WATCH_INTERVAL_MS);
-      timer.unref();
+      cancel ??= every(SYSTEM_CLOCK, WATCH_INTERVAL_MS, () => void check());
     },
-    stop: () => clearInterval(timer),
+    stop: () => cancel?.(),
   };
 }
 

@@ -5,7 +5,7 @@
 import { type MessagePort, parentPort, receiveMessageOnPort } from 'node:worker_threads';
 import { PodDirectory } from '../../../core/gossip/merge/pod-directory.ts';
 import { StartError } from '../../contract.ts';
-import { createRenewals } from '../hold/lease.ts';
+import { createRenewals, RENEW_EVERY_MS } from '../hold/lease.ts';
 import { EPOLLIN, inNamespace, loadSyscalls, SystemError } from '../syscalls.ts';
 import { RawIo } from '../tcp/raw-socket.ts';
 import { createDatagramBatches } from '../udp/batch.ts';
@@ -14,10 +14,13 @@ import { Loop } from './loop.ts';
 import type { FenceStart, FromFence, FromWorker, ToWorker } from './messages.ts';
 import { createWorkerFence, type WorkerFence, type WorkerThread } from './worker-fence.ts';
 
-/** The longest wait, ms: it bounds how late a message is read if the eventfd were lost. */
-const WAIT_MAX_MS = 1_000;
-/** How late the status of a fence may be, ms. It is not written at every turn, because there may be a hundred fences. */
+/**
+ * The status of the fences is written at most this often, ms, because there may be a hundred. No wait ends for that alone: the next turn comes with the
+ * renewal of the leases at the latest.
+ */
 const PUBLISH_MS = 100;
+/** The longest wait, ms. It bounds how late a status is where no lease is renewed, and how late a message is read if the eventfd were lost. */
+const WAIT_MAX_MS = RENEW_EVERY_MS + PUBLISH_MS;
 
 interface OpenFence {
   readonly fence: WorkerFence;
@@ -35,8 +38,6 @@ class EngineWorker {
   /** There may be a message. */
   #woken = false;
   #publishedMs = Number.NEGATIVE_INFINITY;
-  /** Whether the last turn may have changed a status that is not published yet. */
-  #isBehind = true;
 
   constructor(port: MessagePort, thread: WorkerThread) {
     this.#port = port;
@@ -61,7 +62,6 @@ class EngineWorker {
       const isDue = loop.now() - this.#publishedMs >= PUBLISH_MS;
       if (isDue || this.#woken) this.#readMessages();
       if (isDue) this.#publish(loop.now());
-      this.#isBehind = !isDue;
     }
     for (const { sockets } of this.#fences.values()) sockets.stop();
     loop.close();
@@ -82,8 +82,7 @@ class EngineWorker {
   /** Decides the frames that have waited too long. Returns how long the loop may wait. */
   #waitMs(): number {
     const nowMs = performance.now();
-    // Counted from the last publication. Counted from now, this wake-up would leave the next lease renewal unpublished in its turn, and so on for ever.
-    let waitMs = this.#isBehind ? Math.ceil(this.#publishedMs + PUBLISH_MS - nowMs) : WAIT_MAX_MS;
+    let waitMs = WAIT_MAX_MS;
     for (const [number, fence] of this.#waiting) {
       const nextMs = fence.expire(nowMs);
       if (nextMs === undefined) this.#waiting.delete(number);
@@ -119,6 +118,7 @@ class EngineWorker {
     switch (message.type) {
       case 'rules':
         fence.takeRules(message.rules);
+        sockets.publish();
         fence.post({ type: 'rules', revision: message.revision });
         break;
       case 'answered':
