@@ -15,13 +15,14 @@ import { DSKIT_GATEWAYS, DSKIT_SIDECARS } from './dskit-rings.ts';
 import { FLOOD_AND_START } from './flood-and-start.ts';
 import { KERNEL_PATH } from './kernel-path.ts';
 import { LARGE_CLUSTER } from './large-cluster.ts';
-import { QUIET_GATEWAY, QUIET_SIDECARS } from './quiet-rings.ts';
+import { PLAYED_RINGS } from './played-rings.ts';
+import { QUIET_GATEWAY } from './quiet-rings.ts';
 import type { Pace, Section } from './section.ts';
 
 const SECTIONS: readonly Section[] = [
   DSKIT_SIDECARS,
   DSKIT_GATEWAYS,
-  QUIET_SIDECARS,
+  PLAYED_RINGS,
   QUIET_GATEWAY,
   LARGE_CLUSTER,
   CONNECTIONS,

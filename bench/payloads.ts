@@ -61,7 +61,7 @@ function numberIn(body: Buffer): number {
 }
 
 const CONNECTION_BYTES = 300;
-const DIGEST_BYTES = 16;
+export const DIGEST_BYTES = 16;
 /** So many different packets, sent in turn. */
 const VARIANTS = 16;
 export const BULK_BYTES = 10_000_000;
@@ -77,7 +77,7 @@ export interface Payloads {
 export const LABEL_HEADER = Buffer.from(encodeLabelHeader(Buffer.from(LABEL)));
 
 /** dskit's packet connections: `1 len from packet md5(packet)`. */
-function dskitFraming(from: string): { readonly prefix: Buffer; connection(packet: Buffer): Buffer } {
+export function dskitFraming(from: string): { readonly prefix: Buffer; connection(packet: Buffer): Buffer } {
   const prefix = Buffer.concat([Buffer.of(1, from.length), Buffer.from(from)]);
   return { prefix, connection: (packet) => Buffer.concat([prefix, packet, createHash('md5').update(packet).digest()]) };
 }

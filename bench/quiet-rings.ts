@@ -1,32 +1,12 @@
-/** What sidecars and gateways cost in serf rings in which nothing happens. */
-import { join } from 'node:path';
-import type { Fence } from '../test/lab/fence.ts';
+/** What a gateway costs in serf rings in which nothing happens. */
 import type { LabPod } from '../test/lab/gateway.ts';
 import type { Lab } from '../test/lab/lab.ts';
 import { arrivedAt, openUdpArm, sendDatagrams } from './datagrams.ts';
 import { gossipPacket } from './payloads.ts';
 import { CORES, pin, sleep, start, usageOver } from './processes.ts';
 import { figure, median, megabytes, type Pace, percent, ratio, type Section } from './section.ts';
-import {
-  APP_UID,
-  addAddresses,
-  addSender,
-  fenceConfig,
-  GOSSIP_PORT,
-  guard,
-  IMAGE_ENV,
-  inLab,
-  openGateway,
-  SENDERS,
-} from './stand.ts';
+import { APP_UID, addSender, GOSSIP_PORT, guard, inLab, openGateway, SENDERS } from './stand.ts';
 
-const PLAY_PEERS = [
-  '--import',
-  join(import.meta.dirname, '..', 'scripts', 'typescript.mjs'),
-  join(import.meta.dirname, 'played-peers.ts'),
-];
-const SMALL_RING = 20;
-const LARGE_RING = 200;
 const RINGS = 6;
 const PODS = 60;
 const NEW_PODS = 7;
@@ -34,50 +14,7 @@ const JOIN_PAUSE_MS = 50;
 /** Datagrams a second that the fences of quiet pods carry: each member sends a ping and an ack, and gets both. */
 const QUIET_RATE = 4 * PODS;
 
-export const QUIET_SIDECARS: Section = {
-  title: 'A sidecar in a quiet serf ring',
-  method: ({ windowMs }) =>
-    `A real serf agent with its default intervals, behind a fence with \`admit.cidrs\`. The other members are played: they have no fences, answer pings and
-push/pulls, and ping the agent once a second. Both rings are measured over the same ${windowMs / 1_000} s.`,
-  columns: ['the fence', 'its member', `fence ÷ fence among ${SMALL_RING}`, "the fence's memory"],
-  measure: (addRow, { settleMs, windowMs }) =>
-    inLab((smallLab) =>
-      inLab(async (largeLab) => {
-        const rings = [await startRing(largeLab, LARGE_RING), await startRing(smallLab, SMALL_RING)] as const;
-        await sleep(settleMs);
-        const measureRing = async ({ fence, memberPid, size }: Ring) => ({
-          ...(await usageOver({ fence: [fence.process().pid], member: [memberPid] }, windowMs)),
-          size,
-          alive: await fence.metric('members', { state: 'alive' }),
-        });
-        const [large, small] = await Promise.all([measureRing(rings[0]), measureRing(rings[1])]);
-        for (const { fence, member, size, alive } of [small, large]) {
-          await addRow(`a quiet serf ring of ${size}`, async () => {
-            if (alive !== size) throw new Error(`the fence knows ${alive} of ${size} members`);
-            return [percent(fence.cpu), percent(member.cpu), ratio(fence.cpu / small.fence.cpu), megabytes(fence.mb)];
-          });
-        }
-      }),
-    ),
-};
-
-interface Ring {
-  readonly size: number;
-  readonly fence: Fence;
-  /** The agent behind the fence. */
-  readonly memberPid: number;
-}
-
-async function startRing(lab: Lab, size: number): Promise<Ring> {
-  const [fenced, others] = [lab.addHost('fenced'), lab.addHost('others')];
-  const addresses = addAddresses(others, 11, size - 1);
-  await others.spawn(process.execPath, [...PLAY_PEERS, fenced.ipv4, ...addresses]).waitFor(/^up$/);
-  const fence = await fenced.fence(fenceConfig(), { env: IMAGE_ENV });
-  const agent = fenced.spawn('serf', serfArgs(fenced.ipv4, addresses[0]), { uid: APP_UID });
-  return { size, fence, memberPid: agent.pid };
-}
-
-function serfArgs(address: string, seed: string | undefined): readonly string[] {
+export function serfArgs(address: string, seed: string | undefined): readonly string[] {
   return [
     ...['agent', `-node=member-${address}`, `-bind=${address}:${GOSSIP_PORT}`, `-rpc-addr=${address}:7373`],
     ...['-log-level=err', ...(seed === undefined ? [] : [`-retry-join=${seed}`, '-retry-interval=1s'])],

@@ -1,0 +1,116 @@
+/** How the cost of a sidecar grows with its ring, and how it compares with the last release. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { ringTagOf } from '../src/core/protocol/ring-tag.ts';
+import { buildDskitPod } from '../test/interop/build.ts';
+import { buildRelease, copyDist, type Dist, RELEASED } from '../test/lab/dist.ts';
+import { startFence } from '../test/lab/fence.ts';
+import type { Lab } from '../test/lab/lab.ts';
+import { ipBatch } from '../test/lab/netns.ts';
+import { LABEL } from './payloads.ts';
+import type { PlayedRing } from './played-peers.ts';
+import { sleep, type Usage, usageOver } from './processes.ts';
+import { serfArgs } from './quiet-rings.ts';
+import { megabytes, NO_FIGURE, percent, ratio, type Section } from './section.ts';
+import { APP_UID, fenceConfig, GOSSIP_PORT, IMAGE_ENV, inLab } from './stand.ts';
+
+const PLAY_PEERS = [
+  '--import',
+  ...['../scripts/typescript.mjs', 'played-peers.ts'].map((file) => join(import.meta.dirname, file)),
+];
+const PEERS_CIDR = '10.99.0.0/16';
+
+interface Ring extends Pick<PlayedRing, 'app'> {
+  readonly size: number;
+  /** The fence of the real member. */
+  readonly fence: 'today' | 'released' | 'none';
+}
+
+const SMALL = { size: 20, fence: 'today' } as const;
+const LARGE = { ...SMALL, size: 1_000 } as const;
+const RINGS = {
+  unfenced: { ...LARGE, app: 'serf', fence: 'none' },
+  largeSerf: { ...LARGE, app: 'serf' },
+  largeDskit: { ...LARGE, app: 'dskit' },
+  dskit: { ...SMALL, app: 'dskit' },
+  released: { ...SMALL, app: 'serf', fence: 'released' },
+  serf: { ...SMALL, app: 'serf' },
+} as const satisfies Record<string, Ring>;
+type Name = keyof typeof RINGS;
+
+const ROWS: readonly { readonly title: string; readonly ring: Name; readonly against?: Name }[] = [
+  { title: `the release ${RELEASED} in a quiet serf ring of 20`, ring: 'released' },
+  { title: 'a quiet serf ring of 20', ring: 'serf', against: 'released' },
+  { title: 'a quiet serf ring of 1,000', ring: 'largeSerf', against: 'serf' },
+  { title: 'a played dskit ring of 20', ring: 'dskit' },
+  { title: 'a played dskit ring of 1,000', ring: 'largeDskit', against: 'dskit' },
+];
+
+export const PLAYED_RINGS: Section = {
+  title: 'A sidecar in small and large rings',
+  method: ({ settleMs, windowMs }) =>
+    `One real member with its default intervals, behind a fence with \`admit.cidrs\`. The other members and their fences are played: they answer pings, push/pulls and
+polls, and ping the member as often as it pings them. Played dskit members each have an instance, send four heartbeats a second in all, and return each broadcast.
+All rings are measured over the same ${windowMs / 1_000} s, after ${(2 * settleMs) / 1_000} s. A fence's own packets are those that leave its host, less those of the same member without a fence.`,
+  columns: ['the fence', 'its member', 'fence ÷ the row above', "the fence's memory", 'own packets a second'],
+  measure: (addRow, { settleMs, windowMs }) =>
+    inLab(async (lab) => {
+      const dists = { today: copyDist(), released: buildRelease(RELEASED), none: undefined };
+      for (const { remove } of [dists.today, dists.released]) process.once('exit', remove);
+      const started = [];
+      for (const [name, ring] of Object.entries(RINGS))
+        started.push({ name, measure: await startRing(lab, name, ring, dists[ring.fence]) });
+      // A member that has joined a large ring tells everybody about everybody for a while.
+      await sleep(2 * settleMs);
+      const measured = await Promise.all(started.map(async ({ name, measure }) => [name, await measure(windowMs)]));
+      const costs = Object.fromEntries(measured) as Record<Name, Cost>;
+      for (const { title, ring, against } of ROWS) {
+        const { fence, member, packets } = costs[ring];
+        await addRow(title, async () => [
+          ...[percent(fence.cpu), percent(member.cpu)],
+          against === undefined ? NO_FIGURE : ratio(fence.cpu / costs[against].fence.cpu),
+          megabytes(fence.mb),
+          ring === 'largeSerf' ? (packets - costs.unfenced.packets).toFixed(1) : NO_FIGURE,
+        ]);
+      }
+    }),
+};
+
+interface Cost extends Record<'fence' | 'member', Usage> {
+  /** How many leave the member's host in a second. */
+  readonly packets: number;
+}
+
+/** Returns the function that measures the ring. */
+async function startRing(
+  lab: Lab,
+  name: string,
+  { size, app }: Ring,
+  dist: Dist | undefined,
+): Promise<(windowMs: number) => Promise<Cost>> {
+  const [host, others] = [lab.addHost(name.toLowerCase()), lab.addHost(`${name.toLowerCase()}-peers`)];
+  ipBatch(others.namespace, [`route add local ${PEERS_CIDR} dev lo`]);
+  ipBatch(host.namespace, [`route add ${PEERS_CIDR} via ${others.ipv4}`]);
+  // The handshakes of fenced members carry the ring's tag.
+  const tag = `tcp sport ${GOSSIP_PORT} tcp flags syn tcp window set ${ringTagOf(LABEL)}`;
+  others.exec('nft', [`table ip played { chain out { type filter hook output priority filter; ${tag}; }; }`]);
+  const addresses = Array.from({ length: size - 1 }, (_, i) => `10.99.${Math.floor(i / 250)}.${(i % 250) + 1}`);
+  const played: PlayedRing = { app, appAddress: host.ipv4, addresses };
+  await others.spawn(process.execPath, [...PLAY_PEERS, JSON.stringify(played)]).waitFor(/^up$/);
+  const fence = dist && (await startFence(host, dist, fenceConfig(), { env: IMAGE_ENV }));
+  const [member, seed = ''] = [`member-${host.ipv4}`, addresses[0]];
+  const env = { GOMAXPROCS: '1', HEARTBEAT: '5s' };
+  const { pid } =
+    app === 'serf'
+      ? host.spawn('serf', serfArgs(host.ipv4, seed), { uid: APP_UID })
+      : host.spawn(await buildDskitPod(), [member, member, host.ipv4, seed], { env });
+  const sent = (): number => Number(/eth0:(?:\s+(\d+)){10}/.exec(readFileSync(`/proc/${pid}/net/dev`, 'utf8'))?.[1]);
+  return async (windowMs) => {
+    const before = sent();
+    const usage = await usageOver({ fence: fence ? [fence.process().pid] : [], member: [pid] }, windowMs);
+    const packets = (1_000 * (sent() - before)) / windowMs;
+    const alive = (await fence?.metric('members', { state: 'alive' })) ?? size;
+    if (alive !== size) throw new Error(`the fence of ${name} knows ${alive} of ${size} members`);
+    return { ...usage, packets };
+  };
+}
