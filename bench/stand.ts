@@ -55,14 +55,13 @@ export function addSender(lab: Lab): Host {
   return host;
 }
 
-/** Gives `host` so many further addresses, from 10.77.0.`first` on, and returns them. */
-export function addAddresses(host: Host, first: number, count: number): readonly string[] {
+/** Gives `host` so many further addresses, from 10.77.0.`first` on. */
+function addAddresses(host: Host, first: number, count: number): void {
   const addresses = Array.from({ length: count }, (_, i) => `10.77.0.${first + i}`);
   ipBatch(
     host.namespace,
     addresses.map((address) => `addr add ${address}/24 dev eth0`),
   );
-  return addresses;
 }
 
 /** Lets a host make thousands of short connections a second. With the kernel's defaults it runs out of ports, which no proxy can help. */

@@ -1,6 +1,7 @@
 /** Compares what the members of each ring list with the pods of the cluster. What was not read is never well. No I/O. */
 
 import { groupBy, groups } from '../../base/process/group-by.ts';
+import { memoize } from '../../base/process/memoize.ts';
 import { count } from '../../base/terminal/text.ts';
 import type { ListedInstance } from '../../control/ring/orphans.ts';
 import { instanceIds } from '../../core/gossip/gossip.ts';
@@ -270,17 +271,11 @@ function lists(reader: Reader, other: Reader): boolean {
   return selvesOf(other).some((self) => reader.members.has(self));
 }
 
-const selves = new WeakMap<Reader, readonly string[]>();
-
 /** The members that a pod lists at its own addresses. */
-function selvesOf(reader: Reader): readonly string[] {
-  const known = selves.get(reader);
-  if (known !== undefined) return known;
+const selvesOf = memoize((reader: Reader): readonly string[] => {
   const own = [...reader.members].filter(([, { address }]) => reader.pod.addresses.includes(address));
-  const texts = own.map(([text]) => text);
-  selves.set(reader, texts);
-  return texts;
-}
+  return own.map(([text]) => text);
+});
 
 /** The names of the pods, in groups between which nobody lists anybody. */
 function partsOf(readers: readonly Reader[]): readonly (readonly string[])[] {

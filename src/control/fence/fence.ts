@@ -325,7 +325,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
         this.#cutOffs.hasTrouble() ||
         this.adoption.loneApp.isQuiet() ||
         this.path.isBlocked?.() === true,
-      // A warning that waits for the end of its grace period will come without any news.
+      // A warning that waits for the end of its grace period will come without any news. A negative grace period lists those too.
       isWell: () =>
         isWhole(this.adoption.evidence.situation()) &&
         gossip?.warnings(now(), -1).length === 0 &&

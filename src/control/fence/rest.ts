@@ -1,4 +1,4 @@
-/** Decides when a fence may rest. To walk its tables costs as much as its ring is large, so without news in a healthy ring it does that seldom. No I/O. */
+/** Decides when a fence may rest. A walk reads all of its tables, and costs more in a larger ring. So a fence in a healthy ring without news walks seldom. No I/O. */
 
 import { knowsMembers, type Situation, whyUnreadable } from '../adoption/readiness/situation.ts';
 import { isForeigner } from '../adoption/readiness/standing.ts';

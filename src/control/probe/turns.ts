@@ -1,4 +1,4 @@
-/** Chooses whom a round of questions asks. At rest that is a few members in turn, whatever the ring's size. All others are asked when there is news. No I/O. */
+/** Chooses whom a round of questions asks. Without news that is a few members in turn, whatever the ring's size. All others are asked when there is news. No I/O. */
 
 /** How often in a row a member is asked after news, until it gives the expected answer. A fence that has just started knows neither its stage nor its member. */
 export const TRIES = 3;

@@ -71,7 +71,6 @@ export function createGateway(options: GatewayOptions): Gateway {
   const differences = new Differences<Known>();
   const byApp = new LiveGroups<Known>(appOfMember);
   const byRing = new LiveGroups<Known>(({ rings = [] }) => rings.map(({ cluster }) => cluster));
-  const onThisNode = new LiveGroups<Known>(({ pod }) => (pod.node === options.node ? pod.uid : []));
   /** By namespace. A join must not be taken to a sibling, which may not listen. */
   const joinTargets = new LiveGroups<Known>(({ pod, origin }) => (origin?.siblingOf ? [] : pod.namespace));
   let selected: readonly Known[] = [];
@@ -115,7 +114,6 @@ export function createGateway(options: GatewayOptions): Gateway {
     const changes = differences.take(selected);
     for (const { pod } of changes.removed) known.delete(pod.uid);
     for (const one of changes.added) known.set(one.pod.uid, one);
-    onThisNode.apply(changes);
     byApp.apply(changes);
     kept.take(byApp.all, advanced, options.settings());
     for (const ring of byRing.apply(changes)) {
@@ -135,7 +133,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     // A fence that knows half of its ring would cut the other half.
     if (node.isStopped || cluster === undefined) return;
     plan(cluster);
-    const here = new Map([...onThisNode.all.values()].flat().map((one) => [one.pod.uid, one]));
+    const here = new Map(selected.filter(({ pod }) => pod.node === options.node).map((one) => [one.pod.uid, one]));
     options.addresses.find([...here.values()].flatMap(({ pod }) => (isMissingAddress(pod) ? pod.uid : [])));
     for (const [uid, keeper] of keepers) if (!here.has(uid)) keeper.release();
     for (const [uid, one] of here) {

@@ -1,4 +1,4 @@
-/** At rest a fence asks few members, so a step may look safe by old answers. That is enough to show, and not enough to take the step. Pure. */
+/** Without news a fence asks few members, so a step may look safe by old answers. That is enough to show, and not enough to take the step. Pure. */
 
 import { isBelow } from '../../../core/policy/stage.ts';
 import { readiness, type Step } from './readiness.ts';

@@ -118,6 +118,7 @@ class EngineWorker {
     switch (message.type) {
       case 'rules':
         fence.takeRules(message.rules);
+        // A fence that drains sends its rules to get current counts.
         sockets.publish();
         fence.post({ type: 'rules', revision: message.revision });
         break;
