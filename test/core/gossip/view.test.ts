@@ -42,6 +42,16 @@ t.test('a table that the fence has asked its app for counts like one that passed
   t.strictSame([stateAfter(1_000), stateAfter(31_000)], ['alive', 'dead'], 'whom it lacks for long is gone');
 });
 
+t.test('only news counts as a change', async (t) => {
+  const ring = newRing();
+  const isNews = (message: Parameters<typeof ring.message>[1]) => {
+    const before = ring.changes();
+    ring.message(frame(), message);
+    return ring.changes() > before;
+  };
+  t.strictSame([alive('a'), alive('a'), ping('a'), suspect('a')].map(isNews), [true, false, false, true]);
+});
+
 t.test("the app's label against the settings", async (t) => {
   const ring = newRing();
   const said = () => [appLabelMismatch(ring.appLabel(), 'none'), appLabelMismatch(ring.appLabel(), 'own')].map(String);
