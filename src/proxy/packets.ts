@@ -4,7 +4,7 @@
  */
 
 import { createQuarantine, NO_QUARANTINE_RULES } from '../core/gossip/merge/quarantine.ts';
-import { FOR_MEMBERS_ONLY, quarantinePacket } from '../core/gossip/merge/quarantine-messages.ts';
+import { FOR_MEMBERS_ONLY, type PacketPart, quarantinePacket } from '../core/gossip/merge/quarantine-messages.ts';
 import { isSkipped } from '../core/gossip/read-gossip.ts';
 import { appSealForm, type Direction, type FrameState, labelStateOf, wireSealForm } from '../core/policy/decide.ts';
 import type { ShieldReason } from '../core/policy/reason.ts';
@@ -61,7 +61,7 @@ export interface PacketGate {
    * describe are to be sent. Returns false if the packet is dropped, which is counted with its reason, or if it waits.
    *
    * A packet can wait only if `keep` is given. Then `keep` is called, and nothing is counted or learned yet. The function that it returns
-   * is called once, and must pass a copy of the packet again, without `keep`.
+   * must pass a copy of the packet again, without `keep`. It is called once, or twice for a datagram that leaves in two parts.
    *
    * `nowMs` is the time on the context's clock at which the packet's batch arrived, or the current time for a packet that waited. An empty
    * packet counts as unlabelled (memberlist label.go).
@@ -109,6 +109,8 @@ class Gate implements PacketGate, SeenFrame {
   #packet: Uint8Array = NO_BYTES;
   #packetAt = 0;
   #bodyAt = 0;
+  /** Set while a packet that has waited is passed again. `isRest`: only its broadcasts have yet to leave. */
+  #resumed: { readonly again: () => void; readonly isRest: boolean } | undefined;
 
   constructor(context: FenceContext, direction: Direction, transport: Transport, isGossip: boolean) {
     this.#context = context;
@@ -136,9 +138,13 @@ class Gate implements PacketGate, SeenFrame {
     const ruling = decideFrame(context, this, view);
     const { decision } = ruling;
     const rejected = decision.verdict === 'reject';
+    if (this.#resumed?.isRest) {
+      const mayLeave = !rejected && !context.pendingFrames.isUnanswered(peer.address);
+      return mayLeave && payload.keepOnlyBroadcasts() && this.#send(ruling);
+    }
     const asksFirst = !rejected && this.direction === 'outbound' && this.#asksFirst(ruling, nowMs);
     if (keep !== undefined && (asksFirst || isAboutPeer(decision.reason)) && this.#waits(keep, asksFirst)) return false;
-    if (asksFirst && !this.#leavesWithoutWaiting(nowMs)) return false;
+    if (asksFirst && !this.#leavesWithoutWaiting(nowMs, keep)) return false;
     recordRuling(context, this, peer, view, ruling, nowMs, length);
     if (this.#isWorthInspecting(ruling, nowMs) && context.payload.room(rejected, at + length - this.#bodyAt)) {
       this.#inspect(rejected, nowMs);
@@ -199,14 +205,19 @@ class Gate implements PacketGate, SeenFrame {
   }
 
   /**
-   * Whether to send a packet with broadcasts that cannot wait any longer. While the check of its member is unanswered, only a probe is
-   * sent, with the broadcasts stripped.
+   * Whether to send a packet with broadcasts that cannot wait any longer. While the check of its member is unanswered, only its vital
+   * messages are sent. A datagram's broadcasts follow after the answer, because one of them may refute a suspicion, and memberlist repeats
+   * each only a few times.
    */
-  #leavesWithoutWaiting(nowMs: number): boolean {
+  #leavesWithoutWaiting(nowMs: number, keep?: Keep): boolean {
     const { pendingFrames, counters } = this.#context;
     if (!pendingFrames.isUnanswered(this.peer.address)) this.peer.checked(nowMs);
-    else if (this.#payload.isUrgent()) this.#payload.stripBroadcasts();
-    else {
+    else if (this.#payload.isUrgent()) {
+      this.#payload.stripBroadcasts();
+      const again = this.handshake ? undefined : (keep?.() ?? this.#resumed?.again);
+      const peer = unclearPeerOf(this.peer, this.direction, true, true);
+      if (again !== undefined) pendingFrames.wait(peer, this.bytes, () => this.#resume(again, true));
+    } else {
       counters.dropped('backlog_full');
       return false;
     }
@@ -218,9 +229,18 @@ class Gate implements PacketGate, SeenFrame {
     let again: (() => void) | undefined;
     const isReal = this.handshake || this.peer.known(this.#context).sentTo(this.#context.now());
     const peer = unclearPeerOf(this.peer, this.direction, isReal, mayHaveLeft, mayHaveLeft && this.#payload.isUrgent());
-    if (!this.#context.pendingFrames.wait(peer, this.bytes, () => again?.())) return false;
+    if (!this.#context.pendingFrames.wait(peer, this.bytes, () => again && this.#resume(again, false))) return false;
     again = keep();
     return true;
+  }
+
+  #resume(again: () => void, isRest: boolean): void {
+    this.#resumed = { again, isRest };
+    try {
+      again();
+    } finally {
+      this.#resumed = undefined;
+    }
   }
 
   /**
@@ -317,7 +337,7 @@ export class PacketPayload {
   #opened: OpenedFrame | undefined;
   #tried = false;
   #walked: ReturnType<typeof decodePacket> | undefined;
-  #withoutBroadcasts = false;
+  #part: PacketPart = 'all';
 
   constructor(context: FenceContext, channel: PacketChannel) {
     this.#context = context;
@@ -335,7 +355,7 @@ export class PacketPayload {
     this.#opened = undefined;
     this.#tried = false;
     this.#walked = undefined;
-    this.#withoutBroadcasts = false;
+    this.#part = 'all';
     if (this.#channel.direction === 'outbound') notePacketOfApp(this.#context, memory, at, end);
   }
 
@@ -373,15 +393,16 @@ export class PacketPayload {
 
   /** Whether the packet carries broadcasts, or may because it cannot be decoded. */
   hasBroadcasts(): boolean {
-    if (this.#withoutBroadcasts) return false;
+    if (this.#part === 'vital') return false;
     const { messages, failures } = this.#walk();
     return failures.length > 0 || !messages.every(mayOvertakeBroadcasts);
   }
 
-  /** Whether the packet has a probe or the answer to one, which can be sent without the broadcasts. */
+  /** Whether the packet has messages that are sent ahead of its broadcasts. On a connection that costs the broadcasts, which only a probe is worth. */
   isUrgent(): boolean {
     const { messages, failures } = this.#walk();
-    if (failures.length > 0 || !messages.some(({ type }) => PROBES.has(type))) return false;
+    const urgent = this.#channel.transport === 'native' ? VITAL : PROBES;
+    if (failures.length > 0 || !messages.some(({ type }) => urgent.has(type))) return false;
     return messages.every((message) => mayOvertakeBroadcasts(message) || isBroadcast(message));
   }
 
@@ -393,8 +414,15 @@ export class PacketPayload {
     const { messages, failures } = this.#walk();
     if (failures.length > 0 || !messages.every((message) => VITAL.has(message.type) || isBroadcast(message)))
       return false;
-    this.#withoutBroadcasts = messages.some(isBroadcast);
+    if (messages.some(isBroadcast)) this.#part = 'vital';
     return messages.some(({ type }) => VITAL.has(type));
+  }
+
+  /** Strips all but the broadcasts. Returns false if those were stripped already, because the address has a new owner. */
+  keepOnlyBroadcasts(): boolean {
+    if (this.#part === 'vital') return false;
+    this.#part = 'broadcasts';
+    return true;
   }
 
   #walk(): ReturnType<typeof decodePacket> {
@@ -403,10 +431,10 @@ export class PacketPayload {
     return this.#walked;
   }
 
-  /** Whether `rewrite` may change the body: there are keys, quarantine is on, or broadcasts are to be stripped. */
+  /** Whether `rewrite` may change the body: there are keys, quarantine is on, or only a part is to be sent. */
   mayChange(): boolean {
     const { payload } = this.#context;
-    if (payload.quarantine() !== undefined || this.#withoutBroadcasts) return true;
+    if (payload.quarantine() !== undefined || this.#part !== 'all') return true;
     return payload.keyring() !== undefined && (this.#channel.direction === 'inbound' || resealsForWire(this.#context));
   }
 
@@ -419,7 +447,7 @@ export class PacketPayload {
     if (!this.mayChange()) return this.body();
     const { payload, snapshot } = this.#context;
     const { direction } = this.#channel;
-    const quarantine = payload.quarantine() ?? (this.#withoutBroadcasts ? NOBODY_FOREIGN : undefined);
+    const quarantine = payload.quarantine() ?? (this.#part === 'all' ? undefined : NOBODY_FOREIGN);
     const reseals = direction === 'inbound' || payload.reseal();
     this.#open();
     if (this.#isCiphertext()) return this.body();
@@ -428,7 +456,7 @@ export class PacketPayload {
     let kept = plain;
     if (quarantine !== undefined) {
       const way = { ...this.#channel, answer: false };
-      const { packet, stripped, dropped } = quarantinePacket(plain, quarantine, way, this.#withoutBroadcasts);
+      const { packet, stripped, dropped } = quarantinePacket(plain, quarantine, way, this.#part);
       this.#context.counters.quarantined(stripped, dropped);
       if (packet === undefined) return undefined;
       kept = packet;

@@ -110,8 +110,8 @@ export function throughGate(
   direction: Direction,
   peer: Endpoint,
   keep?: Keep,
+  gate = createPacketGate(context, direction, 'native'),
 ): Buffer | undefined {
-  const gate = createPacketGate(context, direction, 'native');
   const known = new CachedPeer(peer.address, peer.port);
   return gate.pass(packet, 0, packet.length, known, context.now(), keep) ? Buffer.from(passedPacket(gate)) : undefined;
 }

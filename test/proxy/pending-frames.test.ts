@@ -10,6 +10,7 @@ import { encodeFencePing, encodeMessage } from '../../src/core/protocol/messages
 import { encodeCompound } from '../../src/core/protocol/packet.ts';
 import { type FenceContext, NO_PAYLOAD_ACCESS, type UnclearPeer } from '../../src/proxy/contract.ts';
 import { ListenPath } from '../../src/proxy/listen/listen.ts';
+import { createPacketGate } from '../../src/proxy/packets.ts';
 import {
   ASK_AGAIN_MS,
   createTimedPendingFrames,
@@ -712,8 +713,9 @@ function tenantScene(stage: Stage = 'enforce') {
     },
     /** As a path gives it to the gate: it may wait. */
     leave(packet: Buffer) {
+      const gate = createPacketGate(context, 'outbound', 'native');
       const pass = (keep?: () => () => void) => {
-        const out = throughGate(context, packet, 'outbound', PEER, keep);
+        const out = throughGate(context, packet, 'outbound', PEER, keep, gate);
         if (out !== undefined) sent.push(out);
       };
       pass(() => () => pass());
@@ -774,7 +776,7 @@ t.test(
   },
 );
 
-t.test('a probe does not wait for a slow answer: it leaves without its broadcasts', async (t) => {
+t.test('a probe does not wait for a slow answer: its broadcasts follow later', async (t) => {
   const one = tenantScene();
   const withNews = Buffer.from(encodeCompound([PING, GOSSIP]));
   const hasBroadcasts = () => one.sent.map((sent) => sent.includes(GOSSIP));
@@ -788,7 +790,24 @@ t.test('a probe does not wait for a slow answer: it leaves without its broadcast
   one.pass(5_000);
   t.strictSame([one.sent.length, one.asked.length], [2, 1], 'other news waits on, for the same question');
   one.answer();
-  t.strictSame([hasBroadcasts(), rejected(one.reading())], [[false, false, true], {}]);
+  t.strictSame([hasBroadcasts(), rejected(one.reading())], [[false, false, true, true, true], {}]);
+  t.equal(one.sent.filter((sent) => sent.includes(PING)).length, 2, 'no probe is sent twice');
+});
+
+t.test('a suspicion goes ahead too, and what it leaves behind reaches only the member', async (t) => {
+  const suspicion = Buffer.from(encodeMessage({ type: 'suspect', Incarnation: 1, Node: 'them', From: 'us' }));
+  for (const end of ['a new owner', 'no answer']) {
+    const one = tenantScene();
+    one.leave(Buffer.from(encodeCompound([suspicion, GOSSIP])));
+    one.pass(PROBE_WAIT_MS);
+    if (end === 'no answer') one.pass(60_000);
+    else one.answer(PEER.address);
+    t.strictSame(
+      one.sent.map((sent) => [sent.includes(suspicion), sent.includes(GOSSIP)]),
+      [[true, false]],
+      end,
+    );
+  }
 });
 
 t.test('broadcasts that cannot wait any longer do not leave without an answer', async (t) => {

@@ -64,7 +64,7 @@ export function shareAnswers<Answer>(): (key: string, ask: () => Promise<Answer>
 /** An answer is slow if it takes this much longer than the fastest reply to the same question, ms. */
 const SLOW_ANSWER_MS = 50;
 /** Distance explains at most this much of an answer's time, ms: two round trips between continents. So a member that was never fast counts as slow too. */
-const DISTANCE_MAX_MS = 400;
+const DISTANCE_MAX_MS = 700;
 /** The pause after a slow answer is this many times as long as its delay. */
 const PAUSE_FACTOR = 4;
 /** The longest pause, ms. A refutation waits that long too, and must arrive within memberlist's suspicion timeout of four seconds or more. */

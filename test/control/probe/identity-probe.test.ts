@@ -165,7 +165,7 @@ t.test("the fences of one process share a member's answer, but not its silence",
 
 t.test('slow answers make fewer questions, and not more', async (t) => {
   for (const [tookMs, pauseMs] of [
-    [500, 400],
+    [800, 400],
     [1_400, 1_000],
   ] as const) {
     const { clock, pings, witnessed, one } = fencesOfOneProcess();

@@ -46,8 +46,7 @@ interface QuarantinedPacket {
 }
 
 interface Work extends KvWork {
-  /** Whether to remove all messages of FOR_MEMBERS_ONLY, whichever member they are about. */
-  readonly withoutBroadcasts: boolean;
+  readonly part: PacketPart;
   dropped: number;
   visitsLeft: number;
 }
@@ -66,20 +65,20 @@ export const FOR_MEMBERS_ONLY: ReadonlySet<number | undefined> = new Set([
   MESSAGE_TYPE.indirectPing,
 ]);
 
-/**
- * `withoutBroadcasts` also removes the messages of FOR_MEMBERS_ONLY, which leaves probes, their answers, and suspect and dead messages.
- * Never throws.
- */
+/** `broadcasts` are the messages of FOR_MEMBERS_ONLY. `vital` is the rest: probes, their answers, and suspect and dead messages. */
+export type PacketPart = 'all' | 'vital' | 'broadcasts';
+
+/** Also removes the messages that are not of `part`, whichever member they are about. Never throws. */
 export function quarantinePacket(
   packet: Uint8Array,
   set: QuarantineSet,
   way: FrameWay,
-  withoutBroadcasts = false,
+  part: PacketPart = 'all',
 ): QuarantinedPacket {
   const body = removeCrc(packet);
   if (!body.ok || UNTOUCHED.has(body.value[0])) return { packet, stripped: 0, dropped: 0 };
   const bounds = { visitsLeft: PACKET_MESSAGES_MAX, expandedLeft: PACKET_EXPANDED_MAX_BYTES };
-  const work = { set, way, withoutBroadcasts, stripped: 0, dropped: 0, ...bounds };
+  const work = { set, way, part, stripped: 0, dropped: 0, ...bounds };
   const kept = visit(body.value, 0, work);
   const { stripped, dropped } = work;
   if (kept === body.value) return { packet, stripped, dropped };
@@ -92,8 +91,8 @@ function visit(command: Uint8Array, depth: number, work: Work): Uint8Array | und
   const type = command[0];
   if (type === MESSAGE_TYPE.compound) return depth < PACKET_DEPTH_MAX ? visitCompound(command, depth, work) : command;
   if (type === MESSAGE_TYPE.compress) return depth < PACKET_DEPTH_MAX ? visitCompress(command, depth, work) : command;
+  if (work.part === (FOR_MEMBERS_ONLY.has(type) ? 'vital' : 'broadcasts')) return undefined;
   if (UNTOUCHED.has(type)) return command;
-  if (work.withoutBroadcasts && FOR_MEMBERS_ONLY.has(type)) return undefined;
   if (type === MESSAGE_TYPE.user) return visitUser(command, work);
   const message = decodeMessage(command);
   if (!message.ok) return command;

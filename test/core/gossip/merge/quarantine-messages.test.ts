@@ -163,9 +163,9 @@ t.test('of any packet, exactly the messages of no bad fate are left, in order', 
 t.test('without broadcasts, only what failure detection needs is left', async (t) => {
   const vital = [ping('a-2', 'a-1'), suspect('a-2'), dead('a-2')].map(encodeMessage);
   const packet = addCrc(encodeCompound([good, ...vital, Uint8Array.of(8, 1, 2)]));
-  const { packet: left, stripped } = quarantinePacket(packet, SET, frame(), true);
+  const { packet: left, stripped } = quarantinePacket(packet, SET, frame(), 'vital');
   t.strictSame([hex(left), stripped], [hex(addCrc(encodeCompound(vital))), 0]);
-  t.equal(quarantinePacket(good, SET, frame(), true).packet, undefined);
+  t.equal(quarantinePacket(good, SET, frame(), 'vital').packet, undefined);
 });
 
 t.test('total on garbage', async (t) => {
