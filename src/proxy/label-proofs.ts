@@ -13,8 +13,8 @@ export interface LabelProofs {
 /** Addresses whose place in the table of peers is remembered, because inspection asks twice for each alive message. */
 const PROVEN_KEPT = 256;
 
-/** While another ring may have the label too, no address counts as having shown it. */
-export function createLabelProofs(peers: PeerTable, isShared: () => boolean | undefined): LabelProofs {
+/** `isShared` says that the label at an address may be another ring's. That address does not count as having shown it. */
+export function createLabelProofs(peers: PeerTable, isShared: (address: string) => boolean | undefined): LabelProofs {
   const found = new BoundedTable<PeerHandle>(PROVEN_KEPT);
   const find = (address: string): PeerHandle | undefined => {
     const bytes = parseAddress(address);
@@ -26,10 +26,10 @@ export function createLabelProofs(peers: PeerTable, isShared: () => boolean | un
   return {
     ownLabelMs(address) {
       const bytes = parseAddress(address);
-      return bytes === undefined || isShared() ? 0 : peers.ownLabelMs(bytes);
+      return bytes === undefined || isShared(address) ? 0 : peers.ownLabelMs(bytes);
     },
     isProven(address, nowMs) {
-      const peer = isShared() ? undefined : (found.get(address) ?? find(address));
+      const peer = isShared(address) ? undefined : (found.get(address) ?? find(address));
       return peer !== undefined && (peer.memory(nowMs) & MEMORY.proven) !== 0;
     },
   };

@@ -1,6 +1,7 @@
 /** Examines an address that may be cut off (identity/cut-off.ts). It asks no more than it must, because the address may be a foreigner's, and sends no member's name. */
 
 import { addressText } from '../../core/gossip/gossip.ts';
+import { lacksListing } from '../../core/policy/admission.ts';
 import { isBelow, type Stage } from '../../core/policy/stage.ts';
 import { NODE_STATE, type PushPullNode } from '../../core/protocol/messages.ts';
 import { wouldCut } from '../adoption/readiness/readiness.ts';
@@ -89,12 +90,16 @@ function hidesOurFence({ inspection: { gossip }, config, context }: FenceParts, 
 }
 
 async function askFence(fence: FenceParts, adoption: FenceAdoption, address: string): Promise<Answers> {
-  const answer =
-    fence.ring.leader.fencesAt(address) ??
-    (fence.env.adminPort === 0 ? undefined : await adoption.probes.askAdmin(address));
+  const told = fence.ring.leader.fencesAt(address);
+  const answer = told ?? (fence.env.adminPort === 0 ? undefined : await adoption.probes.askAdmin(address));
   if (answer?.outcome !== 'fences') return { fence: answer?.outcome ?? 'unknown' };
   const ours = answer.fences.find((one) => isOfRing(one, fence.config));
-  if (ours === undefined) return { fence: 'foreign' };
+  // A ring of the same name in another cluster has a finding of its own.
+  const isNamesake =
+    told === undefined &&
+    lacksListing(fence.context.admission(), address) &&
+    ours?.installation !== fence.config.installation;
+  if (ours === undefined || isNamesake) return { fence: 'foreign' };
   return { fence: 'ours', member: ours.member ?? undefined, told: toldBy(ours, fence, adoption) };
 }
 

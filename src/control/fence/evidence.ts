@@ -301,7 +301,7 @@ function takeSnapshot(
     members: gossip?.members(nowMs) ?? [],
     records,
     admission,
-    isLabelShared: settings.isLabelShared,
+    isLabelShared: settings.isLabelShared || admission.needsListing,
     secondAddress: (address: string) => gossip?.secondAddress(address),
   };
   const spare = spareAddresses({
@@ -329,7 +329,7 @@ function takeSnapshot(
     ...known,
     evidence,
     rejected: rejections.lately(nowMs, evidence),
-    policy: { ...labelModes, ...settings, stage },
+    policy: { ...labelModes, ...settings, stage, needsListing: admission.needsListing },
   });
   const joinSources = { ...known, local, tableMs, evidence };
   gossip?.indirectJoins.forget((join) => isJoinOver(join, joinSources));

@@ -4,6 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { monotonicNow } from '../../base/process/clock.ts';
 import { NO_OTHER_PODS, type OtherPods, trackOtherPods } from '../../core/gossip/merge/other-pods.ts';
 import { createPeerTable, type PeerTable, peerTableBytes } from '../../core/gossip/peers.ts';
+import { lacksListing } from '../../core/policy/admission.ts';
 import { COUNTER_BYTES, createCounters } from '../../core/policy/counters.ts';
 import type { AppModes } from '../../core/policy/learned-label.ts';
 import type { FenceConfig, ListenMode } from '../../inputs/config/resolve.ts';
@@ -129,7 +130,10 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     this.rejections = createRecentRejections({ windowMs: config.memory.windowMs });
     this.#peersBuffer = new SharedArrayBuffer(peerTableBytes(config.memory.peers));
     const peers = createPeerTable(this.#peersBuffer, config.memory);
-    this.proofs = createLabelProofs(peers, () => this.#config.isLabelShared);
+    this.proofs = createLabelProofs(
+      peers,
+      (address) => this.#config.isLabelShared || lacksListing(this.rules.admission, address),
+    );
     this.#pendingFrames = createTimedPendingFrames({
       canAsk: () => canAsk(this.rules.current.admission),
       starting: () => this.rules.current.starting,

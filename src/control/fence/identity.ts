@@ -3,6 +3,7 @@
  * members belong to another cluster. Each is asked by its name, because a member answers to no other.
  */
 
+import { lacksListing } from '../../core/policy/admission.ts';
 import { type LabelMode, type Stage, wireLabelMode } from '../../core/policy/stage.ts';
 import { parseAddress } from '../../core/protocol/address.ts';
 import type { FenceAdmission } from '../../inputs/discovery/admission.ts';
@@ -13,7 +14,7 @@ import { createAddressOwners, createForeignerWatch } from '../identity/address-o
 import { type MissingMembers, watchMissingMembers } from '../identity/missing-members.ts';
 import { createRememberedMembers, type RememberedMembers } from '../identity/remembered-members.ts';
 import { createLabelCheck, createTemporaryAdmission } from '../identity/temporary-admission.ts';
-import { isOfRing } from '../probe/fleet.ts';
+import { type AdminAnswer, isOfRing } from '../probe/fleet.ts';
 import { createIdentityProbe, type IdentityProbe } from '../probe/identity-probe.ts';
 import { spokenTransport } from '../probe/ping.ts';
 import type { ProbeTarget } from '../probe/prober.ts';
@@ -61,12 +62,19 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
   let isStopped = false;
   // A question may come up after a pause, when the pod's network is closed already.
   const round = () => (isStopped ? undefined : probes.pinger.round(labelMode()));
+  const ofRing = (answer: AdminAnswer | undefined) =>
+    answer?.outcome === 'fences' ? answer.fences.filter((other) => isOfRing(other, fence.config)) : [];
   const isFenced = async (address: string) => {
     if (adminPort === 0 || isStopped) return false;
-    const answer = await probes.askAdmin(address);
-    return answer.outcome === 'fences' && answer.fences.some((other) => isOfRing(other, fence.config));
+    // The API server lists a new pod seconds after it starts. Until then only a gateway of this cluster can vouch for it.
+    const isUnlisted = lacksListing(context.admission(), address);
+    const told = isUnlisted ? fence.ring.leader.fencesAt(address) : undefined;
+    if (ofRing(told).length > 0) return true;
+    const fences = ofRing(await probes.askAdmin(address));
+    return fences.some(({ installation }) => !isUnlisted || installation === fence.config.installation);
   };
-  const showsLabel = createLabelCheck({
+  const showsLabel = async (address: string) => !lacksListing(context.admission(), address) && checkLabel(address);
+  const checkLabel = createLabelCheck({
     round: () => (labelMode() === 'own' && !fence.config.isLabelShared ? round() : undefined),
     port: own.port,
     ownLabelMs,

@@ -4,8 +4,15 @@ import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import type { AdmissionConfig } from '../../inputs/discovery/admission.ts';
 import { nearestPossible, type StageMachine, type StageRequest } from '../adoption/stage-guard.ts';
 
-export function admissionSettings({ cidrs, sources, pods, names, graceMs }: FenceConfig): AdmissionConfig {
-  return { cidrs, sources, pods, names, graceMs };
+export function admissionSettings({
+  cidrs,
+  sources,
+  pods,
+  names,
+  graceMs,
+  needsListing,
+}: FenceConfig): AdmissionConfig {
+  return { cidrs, sources, pods, names, graceMs, needsListing };
 }
 
 /** The change of stage that `next` needs, because it names another stage than `before`, or because its label modes rule the present stage out. */

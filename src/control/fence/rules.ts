@@ -66,7 +66,9 @@ export class FenceRuleSet {
   /** Takes effect with the next frame of this thread. */
   change(change: RulesChange): void {
     const before = this.#current;
-    const { stage, policy, admission, starting, addresses = before.addresses } = change;
+    const { stage, admission, starting, addresses = before.addresses } = change;
+    const { needsListing } = admission ?? before.admission;
+    const policy = needsListing === before.policy.needsListing ? change.policy : { ...change.policy, needsListing };
     const hasNewPolicy = stage !== undefined || policy !== undefined;
     const { isKernelPathOpen = before.isKernelPathOpen && !hasNewPolicy } = change;
     this.#current = {

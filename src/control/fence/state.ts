@@ -1,6 +1,7 @@
 /** A fence as its ring, the metrics and the admin API read it: live values, and nothing that changes the fence but a request for a stage or a rejoin. */
 
 import { advertisedPortText, type Bypass } from '../../core/gossip/advertised-port.ts';
+import type { PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
 import { otherPortsText } from '../../core/gossip/other-ports.ts';
 import type { PeerRecord, PeerTable } from '../../core/gossip/peers.ts';
 import type { Seals } from '../../core/gossip/seals.ts';
@@ -33,7 +34,7 @@ import type { OwnAddresses } from './own-addresses.ts';
 export interface FenceState {
   /** The configuration in force. A reload replaces it, so do not keep it. */
   readonly config: FenceConfig;
-  readonly env: { readonly stateFile?: Pick<StateFile, 'problem'> | undefined };
+  readonly env: { readonly stateFile?: Pick<StateFile, 'problem'> | undefined; readonly pods?: PodDirectory };
   /** The label modes in force: the written ones, and those that were learned from the app. */
   readonly labelModes: AppModes;
   /** `learned` is undefined until the app has shown its label, and where the fence learns nothing. */
@@ -64,7 +65,7 @@ export interface FenceState {
   readonly tls: Pick<FenceTls, 'notAfterMs' | 'problem'>;
   readonly adoption: {
     readonly machine: StageMachine;
-    readonly admission: Pick<FenceAdmission, 'sources' | 'expected'>;
+    readonly admission: Pick<FenceAdmission, 'sources' | 'expected' | 'namedBy'>;
     readonly evidence: AdoptionEvidence;
     /** The listed addresses that no living member has. Empty while the app's members are not known. */
     missing(): readonly MissingMember[];

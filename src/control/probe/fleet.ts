@@ -242,6 +242,8 @@ export interface AnsweredFence {
   readonly wantedLabel?: string | null | undefined;
   /** As in FenceConfig. */
   readonly isLabelConfirmed?: boolean | undefined;
+  /** As in FenceConfig. */
+  readonly installation?: string | undefined;
   /** The name of its app in gossip; null while it does not know it. */
   readonly member: string | null;
   readonly stage: Stage;
@@ -289,6 +291,7 @@ function readFence(value: unknown): AnsweredFence | undefined {
     label,
     wantedLabel,
     isLabelConfirmed,
+    installation,
     member,
     stage: named,
     starting,
@@ -306,6 +309,7 @@ function readFence(value: unknown): AnsweredFence | undefined {
     label,
     ...(proposes && { wantedLabel }),
     ...(isLabelConfirmed === true && { isLabelConfirmed }),
+    ...(typeof installation === 'string' && installation.length <= MEMBER_MAX_CHARS && { installation }),
     member,
     stage,
     starting,

@@ -32,6 +32,8 @@ export interface AdmissionRules {
   readonly asksMembers: boolean;
   /** Addresses at which the member that gossip lists no longer answers. */
   readonly newOwners: readonly string[];
+  /** Whether the rules name every member now, so that the label admits nobody else. A ring in another cluster may have the same name. */
+  readonly needsListing?: boolean;
   /** The ClusterIPs through which the app may join its ring. Only a gateway knows them. */
   readonly services?: readonly RingService[];
 }
@@ -54,6 +56,7 @@ export interface Admission {
   /** False when nothing is configured, so that everybody is admitted: callers warn of that. */
   readonly hasRules: boolean;
   readonly asksMembers: boolean;
+  readonly needsListing?: boolean | undefined;
   /** Whether a CIDR or DNS names the address, and no misnamed members are known there. */
   admits(address: string): boolean;
   /** Whether only a DNS entry is missing: no CIDR could name the address, and no misnamed members are known there. */
@@ -86,6 +89,7 @@ export function createAdmission(rules: AdmissionRules): Admission {
     revision: ++revisions,
     hasRules,
     asksMembers,
+    needsListing: rules.needsListing,
     services: (rules.services ?? []).filter(({ address }) => !judge(address)),
     admits(address) {
       if (!hasRules) return true;
@@ -103,6 +107,11 @@ export function createAdmission(rules: AdmissionRules): Admission {
     shared: (address) => shared.size > 0 && shared.has(canonicalAddress(address) ?? ''),
     hasNewOwner: (address) => newOwners.size > 0 && newOwners.has(canonicalAddress(address) ?? ''),
   };
+}
+
+/** Whether the address is kept out even if it shows the ring's label. */
+export function lacksListing(admission: Admission, address: string): boolean {
+  return admission.needsListing === true && !admission.admits(address);
 }
 
 /** Reads `10.0.0.0/8`, `fd00::/8` or an address alone, which stands for one host; undefined for anything else. */

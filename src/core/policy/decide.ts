@@ -94,6 +94,8 @@ export interface PolicySettings extends AppModes {
   readonly stage: Stage;
   /** Another ring may have the label too, so a peer must be admitted although it shows the label. */
   readonly isLabelShared?: boolean | undefined;
+  /** As in AdmissionRules. */
+  readonly needsListing?: boolean | undefined;
   /** An inbound frame with this label counts as `own`, and the app gets it with the label that it demands. */
   readonly secondLabel?: Uint8Array | undefined;
   /** What happens from `accept` on to TLS that the fence does not terminate. */
@@ -137,7 +139,7 @@ const tables = new Map<string, Snapshot['table']>();
 /** Decides every combination of facts. Settings that differ only in the bytes of labels, or in limits, share a table. */
 export function createSnapshot(settings: PolicySettings): Snapshot {
   const { stage, takes, wire, appLabel, secondLabel, isLabelShared = false, unterminatedTls, shield } = settings;
-  const labels = `${appLabel !== undefined} ${secondLabel !== undefined} ${isLabelShared}`;
+  const labels = `${appLabel !== undefined} ${secondLabel !== undefined} ${isLabelShared} ${settings.needsListing === true}`;
   const key = `${stage} ${takes} ${wire} ${labels} ${unterminatedTls} ${shield}`;
   const table = tables.get(key) ?? tableOf(settings);
   tables.set(key, table);
@@ -217,7 +219,8 @@ function labelVerdict(
   settings: PolicySettings,
 ): StageVerdict {
   const { wire, takes, appLabel, secondLabel, isLabelShared } = settings;
-  const view = isLabelShared ? { ...known, proven: false } : known;
+  const goesByAddress = isLabelShared || (settings.needsListing && !known.admitted);
+  const view = goesByAddress ? { ...known, proven: false } : known;
   if (isMalformed(state)) return { verdict: 'reject', reason: state };
   if (state === 'foreign') return { verdict: 'reject', reason: 'label_foreign' };
   if (state === 'opaque') {
@@ -227,7 +230,7 @@ function labelVerdict(
   if (direction === 'outbound')
     return outboundVerdict(view, rewriteTo(wireLabelMode(stage, wire), state, appLabel !== undefined));
   const rewrite = takes === 'any' ? 'keep' : rewriteTo(takes, state, (appLabel ?? secondLabel) !== undefined);
-  if (state === 'own') return isLabelShared ? admissionVerdict(view, rewrite) : { verdict: 'pass', rewrite };
+  if (state === 'own') return goesByAddress ? admissionVerdict(view, rewrite) : { verdict: 'pass', rewrite };
   if (stage === 'enforce') return { verdict: 'reject', reason: 'label_missing' };
   return admissionVerdict(view, rewrite);
 }

@@ -41,6 +41,10 @@ export interface FenceConfig {
   readonly secondLabel?: Uint8Array | undefined;
   /** Whether another ring may have the label too. It then proves no membership, and only the admission rules do. */
   readonly isLabelShared?: boolean | undefined;
+  /** Whether the label admits only listed addresses, while the sources are current (leader/outside-members.ts). */
+  readonly needsListing?: boolean | undefined;
+  /** Set with `needsListing`. It tells the fences of this cluster's gateways from those of a ring with the same name elsewhere. */
+  readonly installation?: string | undefined;
   /** Whether nobody has named the ring of this sidecar, so that the label of its apps may become the ring's (run/ring-label.ts). */
   readonly takesAppLabel?: boolean | undefined;
   /** Whether all of that sidecar's peers once had its label. Above `observe` it then keeps the label. */

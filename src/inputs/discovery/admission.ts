@@ -48,6 +48,7 @@ export interface AdmissionConfig {
   readonly pods?: PodSelection | undefined;
   readonly names: readonly string[];
   readonly graceMs: number;
+  readonly needsListing?: boolean | undefined;
 }
 
 interface FenceAdmissionOptions {
@@ -114,6 +115,7 @@ export class FenceAdmission {
       onProblem: ({ kind, name }, why) => {
         // The watch of the pods reports its own problems.
         if (kind === 'dns') onFault(dnsFault(name, why, this.sources()));
+        this.#updateRules();
       },
     });
     this.#rules = this.#makeRules();
@@ -199,8 +201,12 @@ export class FenceAdmission {
   /** Whether nothing is admitted by CIDR or DNS, and the list of the ring's pods is current. */
   admitsOnlyPods(): boolean {
     const sources = this.sources();
-    const areCurrentPods = sources.every(({ kind, problem }) => kind === 'pods' && problem === undefined);
-    return this.#cidrs.length === 0 && sources.length > 0 && areCurrentPods && this.answered();
+    const arePods = sources.length > 0 && sources.every(({ kind }) => kind === 'pods');
+    return this.#cidrs.length === 0 && arePods && this.#isCurrent();
+  }
+
+  #isCurrent(): boolean {
+    return this.answered() && this.sources().every(({ problem }) => problem === undefined);
   }
 
   /** Whether every source has answered at least once. */
@@ -304,6 +310,7 @@ export class FenceAdmission {
       shared: merged([this.#gossip.shared, shared], this.#rules.shared),
       asksMembers: this.#options.asksMembers,
       newOwners: changed,
+      ...(this.#config.needsListing && this.#isCurrent() && { needsListing: true }),
       ...(services && { services }),
     };
   }

@@ -110,6 +110,7 @@ export function createPodLists(clock: Clock): PodLists {
     setProblem(problem) {
       failure = problem === undefined ? undefined : { problem, asOfMs: failure?.asOfMs ?? clock.now() };
       for (const check of waiting) check();
+      for (const { onChange } of watchers) onChange();
     },
     of: (ring) => ({
       watch(onChange) {

@@ -21,6 +21,7 @@ import { isSelected } from './selection.ts';
 
 /** How long the gateway waits for the API server before it uses the previous gateway's pods, ms. */
 const API_WAIT_MS = 5_000;
+const NO_ANSWER = 'the API server has not answered yet';
 
 /** The GossipRing objects. */
 export interface RingObjects {
@@ -71,7 +72,12 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
   let isStopped = false;
   let hasTold = false;
   let hasWaited = false;
+  let isFromFile = false;
   const onChange = () => {
+    if (isFromFile && told() !== undefined) {
+      isFromFile = false;
+      options.onProblem(pods.problem());
+    }
     options.onChange();
     memory?.changed();
   };
@@ -80,7 +86,7 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
   const pods = createMemberWatch(settings, {
     ...watched,
     onProblem(why) {
-      options.onProblem(why);
+      options.onProblem(why ?? (isFromFile ? NO_ANSWER : undefined));
       sayPods(why);
     },
   });
@@ -165,7 +171,9 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
     if (ringObjects?.isListing() === true || (gateways && gateways.known() === undefined)) options.onChange();
     if (told() !== undefined || remembered === undefined) return;
     const count = remembered.pods.length;
-    log.warn({}, `the API server has not answered yet: using the ${count} pods that the previous gateway knew`);
+    isFromFile = true;
+    options.onProblem(pods.problem() ?? NO_ANSWER);
+    log.warn({}, `${NO_ANSWER}: using the ${count} pods that the previous gateway knew`);
     options.onChange();
   };
   return {

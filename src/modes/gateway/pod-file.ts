@@ -71,7 +71,11 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
     if (cluster === undefined) return;
     const annotations = Object.fromEntries(cluster.annotations);
     const pods = cluster.pods.map((pod) => (options.isSelected(pod) ? pod : optedOut(pod)));
-    const state = { version: VERSION, atMs: options.wallNow(), ...cluster, pods, annotations };
+    // An earlier release refuses a spec with these keys, and they count only while the API server answers.
+    const stored = (spec: unknown) => ({ ...fieldsOf(spec), needsListing: undefined, installation: undefined });
+    const specs =
+      cluster.specs && Object.fromEntries(Object.entries(cluster.specs).map(([name, spec]) => [name, stored(spec)]));
+    const state = { version: VERSION, atMs: options.wallNow(), ...cluster, pods, annotations, specs };
     try {
       await replaceFile(file, `${JSON.stringify(state)}\n`);
       onProblem(undefined);

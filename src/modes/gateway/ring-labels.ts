@@ -8,20 +8,25 @@ export interface RingLabels {
   readonly label?: string | undefined;
   readonly secondLabel?: string | undefined;
   readonly isLabelShared?: boolean | undefined;
+  readonly needsListing?: boolean | undefined;
+  readonly installation?: string | undefined;
 }
 
-type FenceLabels = Pick<FenceConfig, 'label' | 'secondLabel' | 'isLabelShared'>;
+type FenceLabels = Pick<FenceConfig, keyof RingLabels>;
 
 /** Reads them from a status or from the pod file, and leaves out what is missing or unusable. */
 export function readRingLabels({
   label,
   secondLabel,
   isLabelShared,
+  needsListing,
+  installation,
 }: { readonly [Key in keyof RingLabels]?: unknown }): RingLabels {
   return {
     ...(isLabel(label) && { label }),
     ...(isLabel(secondLabel) && { secondLabel }),
     ...(isLabelShared === true && { isLabelShared }),
+    ...(needsListing === true && typeof installation === 'string' && { needsListing, installation }),
   };
 }
 
@@ -33,19 +38,27 @@ function isLabel(value: unknown): value is string {
 export function withoutLabels<Fields extends { readonly [Key in keyof RingLabels]?: unknown }>(
   fields: Fields,
 ): Omit<Fields, keyof RingLabels> {
-  const { label: _label, secondLabel: _second, isLabelShared: _isShared, ...others } = fields;
+  const {
+    label: _label,
+    secondLabel: _second,
+    isLabelShared: _isShared,
+    needsListing: _needs,
+    installation: _by,
+    ...others
+  } = fields;
   return others;
 }
 
 export function fenceLabelsOf(
   ring: string,
-  { label = ring, secondLabel, isLabelShared }: RingLabels = {},
+  { label = ring, secondLabel, isLabelShared, needsListing, installation }: RingLabels = {},
 ): FenceLabels {
   const encoder = new TextEncoder();
   return {
     label: encoder.encode(label),
     ...(secondLabel !== undefined && { secondLabel: encoder.encode(secondLabel) }),
     ...(isLabelShared && { isLabelShared }),
+    ...(needsListing && { needsListing, installation }),
   };
 }
 
@@ -54,12 +67,12 @@ export function ringLabelsOf({
   cluster,
   label,
   secondLabel,
-  isLabelShared,
+  ...others
 }: FenceLabels & Pick<FenceConfig, 'cluster'>): RingLabels {
   const text = Buffer.from(label).toString();
   return readRingLabels({
     label: text === cluster ? undefined : text,
     secondLabel: secondLabel && Buffer.from(secondLabel).toString(),
-    isLabelShared,
+    ...others,
   });
 }

@@ -36,6 +36,7 @@ import {
   SIGNATURE_HEADER,
   signReport,
 } from './messages.ts';
+import { findOutsideMembers } from './outside-members.ts';
 import { digestOf, type RingStatus } from './status.ts';
 import { mustTake } from './step.ts';
 import { BACK_STAGE, pinnedStage } from './way-back.ts';
@@ -305,6 +306,9 @@ function reportOf(
     ring: ring.name,
     cutOff: cutOff && { ...cutOff, who: cutOff.who.slice(0, LISTED_MAX.outsiders) },
     ...wayBackFacts(ring, report),
+    ...(ring.fences.some(({ config }) => config.needsListing)
+      ? { needsListing: true }
+      : { outsideMembers: findOutsideMembers(ring.fences, options.statusOf(ring.name)?.outsideMembers) }),
     otherStages: STAGES.filter((stage) => others.includes(stage)),
     fences: report.fences
       .map(({ config, app, stage, starting, auto, isHeld, step, needsFreshAnswers, settleMs }) => ({

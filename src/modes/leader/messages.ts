@@ -92,6 +92,9 @@ const reportedRing = z.object({
   outsiders: z.array(z.string()),
   /** Addresses of living members that no admission rule names. Left out while no fence knows the members. */
   unadmitted: z.array(z.string()).optional(),
+  /** As in the ring's status. `outsideMembers` is left out while they are not known, and where they do not matter. */
+  needsListing: z.boolean().optional(),
+  outsideMembers: z.array(z.string().max(64)).optional(),
   /** The facts of its first finding `cut_off`, escaped. */
   cutOff: z.object({ ring: z.string(), who: z.array(z.string()), why: z.string() }).optional(),
   /** The escaped names of members that are proven to be ours, and are cut off only because they have no fence above `accept`. */

@@ -3,6 +3,7 @@
 import { groups } from '../../base/process/group-by.ts';
 import { stageAbove } from '../../control/adoption/stage-guard.ts';
 import { isBelow, STAGE_INDEX } from '../../core/policy/stage.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
 import { headlineOf } from '../../report/admin/overview/verdict.ts';
 import { type Finding, found, oneOfEachCode, ranked, worstFirst } from '../../report/findings/finding.ts';
 import { nameList, sentences } from '../../report/findings/words.ts';
@@ -21,7 +22,7 @@ export interface Judged {
 export function judgeRing(
   facts: RingFacts,
   decision: StepDecision,
-  { labelProblem, wentBack }: Pick<RingStatus, 'labelProblem' | 'wentBack'>,
+  { labelProblem, wentBack, outsideMembers }: Pick<RingStatus, 'outsideMembers' | 'labelProblem' | 'wentBack'>,
 ): Judged {
   const { nodes, refusal, gatewayProblems = [] } = facts;
   const reports = nodes.flatMap(({ report }) => report ?? []);
@@ -52,6 +53,12 @@ export function judgeRing(
     Math.max(...indices) - Math.min(...indices) > 1 && found('stages_apart', stages),
     wentBack && found('protection_reduced', wentBack.members),
     labelProblem !== undefined && found('shared_label', labelProblem),
+    outsideMembers &&
+      found(
+        'admits_by_label',
+        outsideMembers.map((address) => escapeText(address)),
+        '',
+      ),
     ...gatewayProblems,
   ]);
   // The worst verdict may be that of an earlier release, which reports no findings.

@@ -10,6 +10,7 @@ import { withoutFigures } from '../../report/findings/released.ts';
 import { sentences } from '../../report/findings/words.ts';
 import { newestOf } from './fleet-steps.ts';
 import { LISTED_MAX, type ReportedRing } from './messages.ts';
+import { decideListing } from './outside-members.ts';
 import type { RingFacts } from './ring-facts.ts';
 import { type Judged, judgeRing, silenceOf, silentAmong } from './ring-findings.ts';
 import { decideLabel, type LabelFacts } from './ring-label.ts';
@@ -58,6 +59,8 @@ export function ringStatusOf(facts: RingFacts): {
     admittedByLabel: admittedByLabel(facts, reports),
   });
   const { labelProblem } = labels.status;
+  const { isWritten } = facts.labelFacts;
+  const listing = decideListing({ ...facts, isWritten, reports, isComplete: nodes.every(({ isFresh }) => isFresh) });
   const wentBack = wayBack(facts);
   const undecided = undecidedParting(facts, reports);
   const decision = decideStep({
@@ -78,7 +81,7 @@ export function ringStatusOf(facts: RingFacts): {
   const portsTaken = nodes.reduce((sum, node) => sum + (node.portsTaken ?? 0), 0);
   const isUnfenced = portsTaken > 0 && portsTaken >= facts.pods;
   const stages = isKnown || isUnfenced ? [...decision.stages] : (before?.stages ?? []);
-  const judged = judgeRing(facts, decision, { labelProblem, wentBack });
+  const judged = judgeRing(facts, decision, { labelProblem, wentBack, ...listing });
   const findings = { ...judged.verdict, head: clipped(judged.verdict.head), text: clipped(judged.verdict.text) };
   const [ofKind, isolated] = VERDICTS[findings.kind] ?? UNSURE;
   const verdict = rowOf(findings).object?.reason ?? ofKind;
@@ -91,6 +94,7 @@ export function ringStatusOf(facts: RingFacts): {
     ring: facts.ring,
     settings: written,
     ...labels.status,
+    ...listing,
     labelProblem: labelProblem && clipped(labelProblem),
     app: facts.app,
     members: facts.pods,
@@ -171,8 +175,20 @@ export function idleStatusOf(
   message: string,
   keepsSettings = false,
 ): RingStatus {
-  const { settings, label, isLabelShared, appLabels, heldAt, raisedTo, stages, goal, goalSource, configured } =
-    (keepsSettings && facts.before) || {};
+  const {
+    settings,
+    label,
+    isLabelShared,
+    appLabels,
+    heldAt,
+    raisedTo,
+    stages,
+    goal,
+    goalSource,
+    configured,
+    needsListing,
+    outsideMembers,
+  } = (keepsSettings && facts.before) || {};
   const conditions = [{ type: 'Ready', status: 'False', reason, message } as const];
   return {
     ...frameOf(facts, conditions),
@@ -183,7 +199,7 @@ export function idleStatusOf(
     label,
     isLabelShared,
     appLabels,
-    ...{ heldAt, raisedTo, stages, goal, goalSource, configured },
+    ...{ heldAt, raisedTo, stages, goal, goalSource, configured, needsListing, outsideMembers },
   };
 }
 

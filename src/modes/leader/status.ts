@@ -53,6 +53,16 @@ export const statusSchema = z.object({
     .optional()
     .describe('While the label changes: the coming or the former one, which the fences accept too.'),
   isLabelShared: z.boolean().optional().describe('Another ring has the label too, so it admits nobody by itself.'),
+  needsListing: z
+    .boolean()
+    .optional()
+    .describe(
+      "The label admits only the ring's pods and what admit names, while the gateways' list of pods is current.",
+    ),
+  outsideMembers: z
+    .array(z.string())
+    .optional()
+    .describe('Addresses of members that no rule names. Because of them the label admits everybody who shows it.'),
   appLabels: z.array(z.string()).optional().describe("The labels that the ring's apps set."),
   labelProblem: z
     .string()

@@ -62,6 +62,7 @@ function briefOf(fence: FenceState) {
     ringKey: ringKeyOf(config),
     ...(wantedLabel !== undefined && { wantedLabel }),
     ...(config.isLabelConfirmed && { isLabelConfirmed: true }),
+    ...(config.installation !== undefined && { installation: config.installation }),
     member: inspection.gossip?.app() ?? null,
     stage: machine.stage(),
     origin: machine.origin(),

@@ -1,5 +1,7 @@
 /** The findings about a fence's sources of members: those that admit nobody or whose answers are old, and peers that no source lists. */
+
 import type { FenceState } from '../../control/fence/state.ts';
+import { KNOCKS_WINDOW_MS } from '../../control/telemetry/knock-counts.ts';
 import { dnsText, type PeerText } from '../../control/telemetry/peer-text.ts';
 import { NOT_LISTED_YET } from '../../core/policy/reason.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -12,13 +14,31 @@ const PROBLEM_BYTES = 300;
 /** How many rejections are looked through, and how old they may be, ms. */
 const REJECTIONS_MAX = 500;
 const LATELY_MS = 60_000;
+/** How long the API server may take to list a new pod, ms. */
+const LISTED_WITHIN_MS = 15_000;
 
 export function admissionFindings(fence: FenceState, peerText: PeerText): Finding[] {
   const stale = fence.adoption.admission.sources().flatMap((source) => {
     const why = whyStale(source);
     return why === undefined ? [] : found('admission_stale', why, escapeText(source.name));
   });
-  return [...stale, ...unlisted(fence, peerText)];
+  return [...stale, ...namesakes(fence), ...unlisted(fence, peerText)];
+}
+
+/** Only connections count, because a datagram may be forged. */
+function namesakes({ config, rejections, context, env }: FenceState): Finding[] {
+  const refused = (config.needsListing ? rejections.rejections(REJECTIONS_MAX) : [])
+    .filter((row) => row.direction === 'inbound' && row.labelState === 'own' && row.reason === 'peer_not_admitted')
+    .filter(({ kind, wouldRejectAt }) => kind === 'stream' && wouldRejectAt === undefined)
+    .filter(
+      ({ firstMs, lastMs }) =>
+        context.now() - firstMs >= LISTED_WITHIN_MS && context.now() - lastMs <= KNOCKS_WINDOW_MS,
+    )
+    .map(({ peer }) => peer.address)
+    .filter((address) => !context.admission().admits(address));
+  const who = new Set(refused);
+  for (const { pod, address } of env.pods?.at(who) ?? []) if (pod.isSelected) who.delete(address);
+  return who.size === 0 ? [] : [found('namesake_refused', [...who].sort(), '')];
 }
 
 function whyStale({ kind, name, lastSuccessMs, problem, addresses }: SourceStatus): string | undefined {

@@ -611,6 +611,24 @@ const ROWS = {
     object: { reason: 'SharedLabel' },
     say: (what: string) => what,
   },
+  admits_by_label: {
+    scope: 'leader',
+    level: 'warning',
+    summary: 'The ring has members that no rule names, so its label admits everybody who shows it.',
+    remedy: "Name those members in `admit.cidrs` of the ring's spec.",
+    object: { reason: 'OutsideMembers' },
+    say: (who: readonly string[]) =>
+      `The label admits everybody who shows it, because no rule names the members at ${nameList(who)}. A ring of the same name in another cluster could merge with this one. Name those members in spec.admit.cidrs.`,
+  },
+  namesake_refused: {
+    level: 'warning',
+    summary: "A sender with the ring's label is refused, because it is not a pod of the ring and no rule names it.",
+    remedy:
+      "If it is your member, add its address to `admit.cidrs` of the ring's spec. Otherwise correct the addresses that it joins.",
+    object: { reason: 'NamesakeRefused' },
+    say: (who: readonly string[]) =>
+      `Gossip with this ring's label was refused from ${nameList(who)}, where the ring has no pod. A ring of the same name may run in another cluster. If the sender is your member, add its address to spec.admit.cidrs.`,
+  },
   suspicious_label: {
     level: 'warning',
     summary: "The ring's label looks like a mistake, such as a variable that was not replaced.",

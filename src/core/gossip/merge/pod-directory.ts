@@ -65,6 +65,13 @@ export class PodDirectory {
     for (const pods of this.#byName.values()) yield* pods;
   }
 
+  /** The pods that have or had one of the addresses. It walks all pods, unless there is no address. */
+  at(wanted: ReadonlySet<string | undefined>): (PodAddress & { readonly pod: DirectoryPod })[] {
+    return [...(wanted.size > 0 ? this.all() : [])].flatMap((pod) =>
+      pod.addresses.filter(({ address }) => wanted.has(address)).map((one) => ({ ...one, pod })),
+    );
+  }
+
   /** Whether a pod of the ring is listed at the address now. */
   hasAddress(ring: string, address: string): boolean {
     return this.#addresses.has(ring, address);

@@ -1,0 +1,78 @@
+/**
+ * Decides whether a ring's label admits an address that no rule names. Staging and production often have rings of one name, so it does not, unless people
+ * have written that name, or the ring had such members when the gateways first looked. No I/O.
+ */
+import { isForeigner } from '../../control/adoption/readiness/standing.ts';
+import type { FenceState } from '../../control/fence/state.ts';
+import { isLiving } from '../../core/gossip/members.ts';
+import type { ReportedRing } from './messages.ts';
+import type { RingStatus } from './status.ts';
+
+/** The addresses that a status keeps. Others take their place once a rule names them. */
+const KEPT_MAX = 32;
+/** How long fences listen before they know who sends to them, ms: two of memberlist's push/pull intervals. */
+export const LISTEN_MS = 60_000;
+
+export type ListingStatus = Pick<RingStatus, 'needsListing' | 'outsideMembers'>;
+
+/** The addresses that only the label admits at the fences of one node, with those of `kept` that no rule names yet. Undefined while they are not known. */
+export function findOutsideMembers(fences: readonly FenceState[], kept: readonly string[] = []): string[] | undefined {
+  const found = new Set(fences.flatMap(admittedByLabel));
+  // Gossip goes on naming a pod that has ended or moved.
+  for (const { pod, address, isPrevious } of fences[0]?.env.pods?.at(found) ?? [])
+    if (isPrevious || pod.listing !== 'placed') found.delete(address);
+  const outside = [...new Set([...kept, ...found])].filter((address) =>
+    fences.every(({ adoption }) => !adoption.own.has(address) && adoption.admission.namedBy(address) === undefined),
+  );
+  return outside.length > 0 || fences.some(hasListened) ? outside.slice(0, KEPT_MAX) : undefined;
+}
+
+function admittedByLabel({ adoption, context, inspection }: FenceState): string[] {
+  const { evidence, stage, nowMs } = adoption.evidence.situation();
+  const members = evidence.filter(
+    (row) => isLiving(row) && !isForeigner(row) && (row.showsLabel || stage !== 'observe'),
+  );
+  // Behind NAT a member sends from an address that gossip does not name.
+  const senders = context.peers.records(nowMs, 'addresses').filter(({ lastOwnMs }) => nowMs - lastOwnMs <= LISTEN_MS);
+  const joins = inspection.gossip?.indirectJoins
+    .all()
+    .filter(({ direction, hasLabel }) => direction === 'inbound' && hasLabel);
+  return [...members, ...senders, ...(joins ?? [])].flatMap(({ address }) =>
+    context.admission().admits(address) ? [] : address,
+  );
+}
+
+/** At `observe` a member that is found later loses nothing, and stands against the next step. */
+function hasListened({ adoption: { machine, evidence }, context }: FenceState): boolean {
+  const { tableMs, watchedSinceMs } = evidence.situation();
+  const isObserving = !machine.starting() && machine.stage() === 'observe';
+  return (isObserving && tableMs > 0) || context.now() - watchedSinceMs >= LISTEN_MS;
+}
+
+export interface ListingFacts {
+  readonly isWritten: boolean;
+  readonly before: ListingStatus | undefined;
+  readonly reports: readonly Pick<ReportedRing, 'needsListing' | 'outsideMembers'>[];
+  /** Whether every node has answered just now. */
+  readonly isComplete: boolean;
+  /** As in RingFacts. */
+  readonly selectedAddresses?: ReadonlySet<string> | undefined;
+}
+
+export function decideListing({
+  isWritten,
+  before,
+  reports,
+  isComplete,
+  selectedAddresses,
+}: ListingFacts): ListingStatus {
+  if (isWritten) return {};
+  // The fences still know it after somebody has deleted the object.
+  if (before?.needsListing || reports.some(({ needsListing }) => needsListing)) return { needsListing: true };
+  const isKnown =
+    isComplete && reports.length > 0 && reports.every(({ outsideMembers }) => outsideMembers !== undefined);
+  const all = [isKnown ? undefined : before, ...reports].flatMap((one) => one?.outsideMembers ?? []);
+  const outside = [...new Set(all)].filter((address) => !selectedAddresses?.has(address)).sort();
+  if (outside.length > 0) return { outsideMembers: outside.slice(0, KEPT_MAX) };
+  return isKnown ? { needsListing: true } : {};
+}
