@@ -19,7 +19,7 @@ export const WATCH_SECONDS = 120;
 /** How much longer than that a watch may stay open, in ms. */
 export const WATCH_GRACE_MS = 10_000;
 
-/** Bytes of one answer, and of one event of a watch. The server stores no object over 1.5 MB; a page of pods has some 2 MB. */
+/** Bytes of an answer that are in memory at once. Lists and watches are read object by object, and the server stores none over 1.5 MB. */
 export const ANSWER_MAX_BYTES = 32 * 1024 * 1024;
 
 /** The idle time before TCP keep-alive probes, in ms. */
@@ -133,7 +133,9 @@ export function createApi(settings: ApiSettings, clock: Clock): WritableApi & Pa
       try {
         limit.set(ANSWER_MAX_MS, `${url} gave no complete answer within ${ANSWER_MAX_MS / 1_000} s`);
         const reader = createListReader(take);
-        for await (const chunk of bounded(url, await open(url, query, limit.signal))) reader.push(chunk);
+        for await (const chunk of await open(url, query, limit.signal)) {
+          if (reader.push(chunk) > ANSWER_MAX_BYTES) throw tooLong(url, ANSWER_MAX_BYTES);
+        }
         return reader.end();
       } catch (error) {
         if (error instanceof SyntaxError) throw notKubernetes(url);
@@ -233,23 +235,15 @@ async function readText(file: string | undefined): Promise<string | undefined> {
   }
 }
 
-async function readBody(url: string, response: AsyncIterable<Buffer>, maxBytes?: number): Promise<string> {
+async function readBody(url: string, response: AsyncIterable<Buffer>, maxBytes = ANSWER_MAX_BYTES): Promise<string> {
   const chunks: Buffer[] = [];
-  for await (const chunk of bounded(url, response, maxBytes)) chunks.push(chunk);
-  return Buffer.concat(chunks).toString('utf8');
-}
-
-async function* bounded(
-  url: string,
-  response: AsyncIterable<Buffer>,
-  maxBytes = ANSWER_MAX_BYTES,
-): AsyncGenerator<Buffer, void> {
   let size = 0;
   for await (const chunk of response) {
     size += chunk.length;
     if (size > maxBytes) throw tooLong(url, maxBytes);
-    yield chunk;
+    chunks.push(chunk);
   }
+  return Buffer.concat(chunks).toString('utf8');
 }
 
 /** Parses one event per line. */

@@ -70,7 +70,12 @@ export function readRingObject(object: unknown): RingObject | undefined {
   };
 }
 
-/** Of several objects with one name, the first in this order counts. */
-export function oldestFirst(a: RingObject, b: RingObject): number {
-  return `${a.created} ${a.namespace}` < `${b.created} ${b.namespace}` ? -1 : 1;
+/** How often the ring had moved to another object when this one's status was written. */
+export function handoversOf({ status }: RingObject): number {
+  return Number(status['handovers'] ?? 0);
+}
+
+/** Of several objects with one name, the first in this order counts. A former object keeps its status where its namespace refuses writes. */
+export function rulingFirst(a: RingObject, b: RingObject): number {
+  return handoversOf(b) - handoversOf(a) || (`${a.created} ${a.namespace}` < `${b.created} ${b.namespace}` ? -1 : 1);
 }

@@ -14,8 +14,8 @@ const OPEN = 0x7b;
 const CLOSE = 0x7d;
 
 export interface ListReader {
-  /** Throws a SyntaxError when an object is not valid JSON. */
-  push(chunk: Buffer): void;
+  /** Returns how many bytes it holds. Throws a SyntaxError when an object is not valid JSON. */
+  push(chunk: Buffer): number;
   /** Returns the rest of the list, with a 0 in place of each object. Throws a SyntaxError when that is not valid JSON. */
   end(): unknown;
 }
@@ -54,6 +54,7 @@ export function createListReader(take: (object: unknown) => void): ListReader {
       }
       if (depth >= OBJECT_DEPTH) object.push(chunk.subarray(from));
       else frame += chunk.toString('latin1', from);
+      return object.reduce((bytes, { length }) => bytes + length, frame.length);
     },
     end: () => JSON.parse(frame),
   };

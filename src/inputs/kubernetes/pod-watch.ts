@@ -1,6 +1,6 @@
 /** The selected pods of a cluster: as they are now, and as they change. */
 import type { KubernetesApi } from './api.ts';
-import { type Pod, readPod } from './pod.ts';
+import { type Pod, readKeptPod, readPod } from './pod.ts';
 import { type Collection, createWatch, listAll, type Watch, type WatchOptions } from './watch.ts';
 
 interface PodWatchOptions extends WatchOptions {
@@ -68,6 +68,6 @@ function podPaths(namespaces: readonly string[]): readonly string[] {
 /** Makes one collection for each selector and named namespace. Label selectors have no "or", and RBAC may allow only those namespaces. */
 function podCollections(selector: readonly string[], namespaces: readonly string[]): readonly Collection<Pod>[] {
   return [...new Set(selector)].flatMap((labelSelector) =>
-    podPaths(namespaces).map((path) => ({ path, query: { labelSelector }, read: readPod })),
+    podPaths(namespaces).map((path) => ({ path, query: { labelSelector }, read: readKeptPod })),
   );
 }

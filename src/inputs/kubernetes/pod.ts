@@ -33,6 +33,10 @@ export interface Pod {
   /** The ports that the kubelet probes by HTTP or gRPC, if there are any. */
   readonly httpPorts?: readonly number[];
   readonly mesh?: MeshSettings;
+  /** Set if it has AWAIT_CONTAINER. */
+  readonly awaitsFence?: true;
+  /** Set if a container may enter the network namespaces of other pods, as a gateway must. */
+  readonly isPrivileged?: true;
 }
 
 export interface Container {
@@ -48,6 +52,9 @@ export interface ContainerPort {
 
 /** The prefix of the annotations that configure the gateway for a pod or a namespace. */
 export const ANNOTATION_PREFIX = 'ringfence.dev/';
+
+/** The init container that holds an app back until its pod has a fence. */
+export const AWAIT_CONTAINER = 'ringfence-await';
 
 /** Reads an object of `/api/v1/pods`; undefined when it is not a pod. */
 export function readPod(object: unknown): Pod | undefined {
@@ -82,7 +89,27 @@ export function readPod(object: unknown): Pod | undefined {
     containers: running.map(readContainer),
     ...(httpPorts.length > 0 && { httpPorts }),
     ...(mesh && { mesh }),
+    ...(listOf(initContainers).some((one) => fieldsOf(one)['name'] === AWAIT_CONTAINER) && { awaitsFence: true }),
+    ...(running.some(isPrivileged) && { isPrivileged: true }),
   };
+}
+
+function isPrivileged(container: unknown): boolean {
+  const { privileged, capabilities } = fieldsOf(fieldsOf(container)['securityContext']);
+  return privileged === true || listOf(fieldsOf(capabilities)['add']).includes('SYS_ADMIN');
+}
+
+/** What a watch keeps of a pod's annotations. Some 30 are known, and a gateway needs none that is longer than a ring's name. */
+export const ANNOTATIONS_MAX = { count: 64, bytes: 2_048 } as const;
+
+/** Like `readPod`, for pods that are kept: Kubernetes allows 256 KiB of annotations in each. */
+export function readKeptPod(object: unknown): Pod | undefined {
+  const pod = readPod(object);
+  const kept = Object.entries(pod?.annotations ?? {})
+    .slice(0, ANNOTATIONS_MAX.count)
+    // A slice of a string would keep the whole string in memory.
+    .map(([key, text]) => [key, Buffer.from(text).toString('utf8', 0, ANNOTATIONS_MAX.bytes)]);
+  return pod && { ...pod, annotations: Object.fromEntries(kept) };
 }
 
 /** The annotations that are ours, without their prefix. */

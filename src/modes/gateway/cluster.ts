@@ -29,6 +29,8 @@ export interface RingObjects {
   isListing(): boolean;
   /** As `KnownCluster.specs`. Undefined while they are not known. */
   ringSettings(): KnownCluster['specs'];
+  /** As `KnownCluster.ringNames`. Undefined while they are not known. */
+  ringNames(): readonly string[] | undefined;
   /** What they say of the apps of their rings. */
   keptApps(): readonly KeptApp[];
 }
@@ -132,6 +134,7 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
     if (all === undefined || (gateways !== undefined && otherGateways === undefined)) return undefined;
     hasTold = true;
     const specs = ringObjects && (ringObjects.ringSettings() ?? memory?.atStart?.specs);
+    const ringNames = ringObjects?.ringNames() ?? memory?.atStart?.ringNames;
     const annotations = new Map(namespaces.namespaces().map((one) => [one.name, one.annotations]));
     const slices = hasAnswered(endpoints)
       ? endpoints.objects().filter(({ pods }) => pods.length > 0)
@@ -142,6 +145,7 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
       services: knownServices(),
       slices,
       ...(specs && { specs }),
+      ...(ringNames && { ringNames }),
       ...(otherGateways && { otherGateways }),
     };
   };

@@ -16,6 +16,7 @@ import { type KnownPod, type Origin, type PodPlan, planPod, type SpecOf } from '
 import type { KnownCluster } from './pod-file.ts';
 import type { PodIndex } from './pod-index.ts';
 import { type KeepersNode, type LocalPod, PodKeeper, type PodKeeperOptions, TICK_MS } from './pod-keeper.ts';
+import { RingBounds } from './ring-bounds.ts';
 import { readRingLabels, withoutLabels } from './ring-labels.ts';
 import { selectPods } from './selection.ts';
 import { findRingServices } from './services.ts';
@@ -100,7 +101,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     const { pods, annotations, otherGateways } = cluster;
     const specOf = specsIn(cluster);
     const specsOf = memoize(({ rings = [] }: PodPlan) => JSON.stringify(rings.map(({ cluster }) => specOf(cluster))));
-    const specs = { specOf, specsOf };
+    const specs = { specOf, specsOf, bounds: new RingBounds(byRing.all, cluster.ringNames) };
     // A step may have been taken since the last look.
     const before = advanced;
     advanced = advancedRings(all());
@@ -118,8 +119,11 @@ export function createGateway(options: GatewayOptions): Gateway {
     kept.take(byApp.all, advanced, options.settings());
     for (const ring of byRing.apply(changes)) {
       const members = byRing.all.get(ring);
-      if (members === undefined) births.delete(ring);
-      else births.set(ring, isBornFenced(members, births.get(ring) === true));
+      if (members === undefined) {
+        births.delete(ring);
+        // A refused ring may have room now.
+        refresh();
+      } else births.set(ring, isBornFenced(members, births.get(ring) === true));
     }
     joinTargets.apply(changes);
     options.podLists.take(byRing.all, findRingServices(cluster.services ?? [], joinTargets.all));
@@ -207,7 +211,7 @@ function know(
   from: Pod,
   origin: Origin,
   ofNamespace: Pod['annotations'],
-  { specOf, specsOf }: { readonly specOf: SpecOf; specsOf(plan: PodPlan): string },
+  { specOf, specsOf, bounds }: { readonly specOf: SpecOf; readonly bounds: RingBounds; specsOf(plan: PodPlan): string },
   options: GatewayOptions,
   before?: Known,
 ): Known {
@@ -218,11 +222,12 @@ function know(
     before?.from === from &&
     before.settings === settings &&
     before.ofNamespace === ofNamespace &&
+    (before.plan.waitingRing === undefined || !bounds.hasRoomFor(from, before.plan.waitingRing)) &&
     before.specs === specsOf(before.plan);
   if (isSame && isDeepStrictEqual(before.pod.addresses, addresses) && isDeepStrictEqual(before.origin, origin))
     return before;
   const pod = { ...from, addresses };
-  const own = planPod({ pod, ofNamespace, origin }, settings, specOf, options.leaderOf !== undefined);
+  const own = planPod({ pod, ofNamespace, origin }, settings, specOf, options.leaderOf !== undefined, bounds);
   const plan = pod.node === options.node ? own : sharedPlan(own);
   return { from, origin, ofNamespace, pod, plan, settings, specs: specsOf(plan), rings: plan.rings ?? before?.rings };
 }

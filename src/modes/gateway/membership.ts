@@ -45,7 +45,7 @@ export function findMemberships(
       why: `lists no port that gateway.ports names: name its gossip port there, or by ${ANNOTATION_PREFIX}port`,
     };
   }
-  const found: Membership[] = [];
+  const found = new Map<string, Membership>();
   for (const port of ports) {
     const name = fillIn(annotated.cluster ?? gateway.cluster, pod, port);
     if (typeof name !== 'string') return name;
@@ -55,7 +55,7 @@ export function findMemberships(
     if (typeof cluster !== 'string') return cluster;
     const problem = fenceSchema.shape.cluster.safeParse(cluster).error?.issues[0];
     if (problem !== undefined) return { why: `has a ring whose name is not a valid cluster label: ${problem.message}` };
-    const same = found.find((one) => one.cluster === cluster);
+    const same = found.get(cluster);
     if (same !== undefined) {
       const rings = `two rings of one name (${cluster}), on the ports ${same.port} and ${port}`;
       return {
@@ -64,9 +64,9 @@ export function findMemberships(
     }
     const isWritten =
       (annotated.cluster ?? renamed) !== undefined || (!gateway.isKnownApp && gateway.cluster !== DEFAULT_CLUSTER);
-    found.push({ port, cluster, entries, ...(isWritten && { isWritten }) });
+    found.set(cluster, { port, cluster, entries, ...(isWritten && { isWritten }) });
   }
-  return found;
+  return [...found.values()];
 }
 
 /** A pod need not list its ports. So if none matches, a port that the settings give by number is used anyway. */

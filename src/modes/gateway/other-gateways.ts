@@ -53,7 +53,8 @@ export function watchOtherGateways(
     known: () =>
       watches.every((watch) => watch.synced() || refused.has(watch))
         ? {
-            ofOtherInstallation: firstOf(others.pods().filter(({ running }) => running)),
+            // Anybody can give a pod the labels of a gateway.
+            ofOtherInstallation: firstOf(others.pods().filter(({ running, isPrivileged }) => running && isPrivileged)),
             ofEarlierRelease: firstOf(earlier.pods()),
           }
         : undefined,

@@ -15,6 +15,7 @@ import { ANNOTATION_PREFIX, type Pod } from '../../inputs/kubernetes/pod.ts';
 import { essentialFault, type PodAnnotations, readAnnotated, settingsOf } from './annotations.ts';
 import { type KnownApp, OF_RELEASE } from './known-apps.ts';
 import { findMemberships, type Membership, type Unknown } from './membership.ts';
+import { RingBounds } from './ring-bounds.ts';
 import { fenceLabelsOf, type RingLabels, withoutLabels } from './ring-labels.ts';
 import { generalSettings } from './unasked-rings.ts';
 import { stageSettings, type WrittenStage, writtenStageOf } from './written-stage.ts';
@@ -27,6 +28,8 @@ export interface Origin {
   readonly hasAppName?: true;
   /** Why the pod of a known app gets no ring, as words that follow its name. */
   readonly whySkipped?: string;
+  /** Why it may be in another ring, in the same form. Its own ring leaves `observe` only by a person's decision then. */
+  readonly doubt?: string;
   /** Set for a sibling: a pod of the same app, release and namespace as members of these rings. It is a member of those on whose port it listens. */
   readonly siblingOf?: readonly Membership[];
 }
@@ -58,6 +61,8 @@ export interface PodPlan {
   readonly isStageAnnotated?: boolean;
   /** Why the spec of one of its rings does not fit it. Only that spec's stage counts then. */
   readonly specConflict?: string;
+  /** As `RingBounds.admit` gives it. */
+  readonly waitingRing?: string;
   /** Undefined where it has fences. */
   readonly alone: Skipped | undefined;
   /** What is wrong, and stops nothing: words that follow the pod's name. */
@@ -83,6 +88,7 @@ export function planPod(
   gateway: GatewayFile,
   specOf: SpecOf = () => undefined,
   isCoordinated = false,
+  bounds: RingBounds = new RingBounds(),
 ): PodPlan {
   const { pod, ofNamespace, origin = {} } = known;
   const leave = (why: string, isMistake: boolean, rings?: readonly Membership[]): PodPlan => {
@@ -91,7 +97,10 @@ export function planPod(
   if (pod.finished) return leave('has finished', false, []);
   if (origin.whySkipped !== undefined) return leave(origin.whySkipped, false, []);
   const annotations = readAnnotated(pod.annotations, ofNamespace);
-  const found = ringsOf(known, annotations, gateway);
+  const wanted = ringsOf(known, annotations, gateway);
+  const { rings: admitted, refusal, ...waiting } = bounds.admit(pod, 'why' in wanted ? [] : wanted);
+  if (refusal !== undefined && admitted.length === 0) return { ...leave(refusal, false, []), ...waiting };
+  const found = 'why' in wanted ? wanted : admitted;
   const rings = 'why' in found ? undefined : found;
   const unfit = whyUnfit(known, annotations);
   if (unfit !== undefined) return leave(unfit, false, rings);
@@ -114,6 +123,7 @@ export function planPod(
   const warnings = [
     ...found.flatMap(labelWarnings),
     ...annotations.faults.values(),
+    ...(refusal === undefined ? [] : [refusal]),
     ...(specConflict === undefined
       ? []
       : [`runs without the spec of its ring, which does not fit it: ${specConflict}`]),
@@ -136,6 +146,7 @@ export function planPod(
     written,
     isStageAnnotated: annotations.values.stage !== undefined && configs.some(({ ownStage }) => ownStage !== undefined),
     ...(specConflict && { specConflict }),
+    ...waiting,
     alone: undefined,
     warnings,
   };

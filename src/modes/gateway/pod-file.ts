@@ -32,6 +32,8 @@ export interface KnownCluster {
   readonly slices?: readonly EndpointSlice[];
   /** The accepted specs, each with its ring's labels (ring-labels.ts), by the name of their GossipRing object. Older releases do not write them. */
   readonly specs?: Readonly<Record<string, unknown>> | undefined;
+  /** The names of the objects that stand for a ring. Older releases do not write them. */
+  readonly ringNames?: readonly string[];
   /** As `OtherRings.previous`. Gossip may still name a pod there. Only the file has them, and older releases do not write them. */
   readonly previous?: readonly PodAddresses[];
   /** As `KeptApps.list`. Only the file has them, and older releases do not write them. */
@@ -109,9 +111,8 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
 async function load({ file, wallNow, onProblem }: PodFileOptions): Promise<KnownCluster | undefined> {
   try {
     const text = new TextDecoder().decode(await readSmallFile(file, FILE_MAX_BYTES));
-    const { version, atMs, pods, annotations, services, slices, specs, previous, kept, otherGateways } = fieldsOf(
-      JSON.parse(text),
-    );
+    const { version, atMs, pods, annotations, services, slices, specs, ringNames, previous, kept, otherGateways } =
+      fieldsOf(JSON.parse(text));
     if (version !== VERSION || !Array.isArray(pods) || !pods.every(isPod)) throw new Error('it is of another release');
     if (wallNow() - Number(atMs) > AGE_MAX_MS) return undefined;
     return {
@@ -120,6 +121,7 @@ async function load({ file, wallNow, onProblem }: PodFileOptions): Promise<Known
       ...(Array.isArray(services) && { services: services.filter(isService) }),
       ...(Array.isArray(slices) && { slices: slices.filter(isSlice) }),
       ...(Array.isArray(previous) && { previous: previous.filter(hasAddresses) }),
+      ...(Array.isArray(ringNames) && { ringNames: ringNames.map(String) }),
       ...(Array.isArray(kept) && { kept: kept.filter(isKeptApp) }),
       ...(otherGateways !== undefined && { otherGateways: textsOf(otherGateways) }),
       ...(specs !== undefined && { specs: fieldsOf(specs) }),

@@ -52,7 +52,9 @@ export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
       byAddress.apply(changes);
       otherRings.take(changes, slices);
       for (const cluster of byRing.apply(changes)) {
-        const found = doubtOf((byRing.all.get(cluster) ?? []).map(({ pod }) => pod));
+        const found = doubtOf(
+          (byRing.all.get(cluster) ?? []).flatMap(({ pod }) => (pod.addresses.length > 0 ? pod : [])),
+        );
         const doubt = found && escapeText(found, DOUBT_BYTES);
         if (doubt === undefined) doubts.delete(cluster);
         else if (doubt !== doubts.get(cluster)) {

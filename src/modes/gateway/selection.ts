@@ -80,8 +80,12 @@ export function selectPods<One extends Planned>(
 
   const admitting = unasked.length > 0 ? admittingOf(planned) : [];
   for (const app of unasked) {
-    const whySkipped = whyNotGuarded(app, otherGateways, admitting);
-    if (whySkipped === undefined) planned.push(...planApp(app, 'table', ports, plan));
+    const doubt = app.kept?.isAdvanced ? undefined : whyAdmitted(app, admitting);
+    // Any team may write `admit`, so it takes no fence away.
+    const whySkipped = whyNotGuarded(app, otherGateways) ?? (app.kept?.naming === 'table' ? undefined : doubt);
+    const planDoubted = (pod: Pod, origin: Origin): One =>
+      plan(pod, doubt === undefined ? origin : { ...origin, doubt });
+    if (whySkipped === undefined) planned.push(...planApp(app, 'table', ports, planDoubted));
     else planned.push(...ofTable(app).map(([pod, origin]) => plan(pod, { ...origin, whySkipped })));
   }
   return planned;
@@ -166,20 +170,16 @@ function admittingOf(planned: readonly Planned[]): readonly Admitting[] {
   return groups(all, keyOf).map(([first]) => first);
 }
 
-/**
- * Why an app that only the table has found gets no ring: its pods may be in one already, whose fences would take them for foreigners then. `admitting` are the
- * fences that admit more than their ring's pods.
- */
-function whyNotGuarded(
-  app: App,
-  { ofEarlierRelease, ofOtherInstallation }: OtherGateways,
-  admitting: readonly Admitting[],
-): string | undefined {
+/** Why an app that only the table has found gets no ring beside other gateways. */
+function whyNotGuarded(app: App, { ofEarlierRelease, ofOtherInstallation }: OtherGateways): string | undefined {
   if (ofEarlierRelease !== undefined)
     return `is of a known app, which gets no fences while the gateway ${ofEarlierRelease} of an earlier release runs`;
-  if (app.kept?.isAdvanced) return undefined;
-  if (ofOtherInstallation !== undefined)
-    return `may be guarded by the gateway ${ofOtherInstallation} of another installation: if it is not, add it to gateway.selector`;
+  if (app.kept?.isAdvanced || ofOtherInstallation === undefined) return undefined;
+  return `may be guarded by the gateway ${ofOtherInstallation} of another installation: if it is not, add it to gateway.selector`;
+}
+
+/** Why the pods of such an app may be in a ring already, whose fences would take them for foreigners. */
+function whyAdmitted(app: App, admitting: readonly Admitting[]): string | undefined {
   const unnamed = ofTable(app).filter(([{ annotations }]) => annotations['cluster'] === undefined);
   const fence = admitting.find(({ port, cidrs, sources, namespace }) => {
     const pods = unnamed.filter(([pod, { app }]) => gossipPorts(pod, app?.ports ?? []).includes(port));

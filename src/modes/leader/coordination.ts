@@ -7,7 +7,7 @@ import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { WritableApi } from '../../inputs/kubernetes/api.ts';
 import { Election } from '../../inputs/kubernetes/election.ts';
-import { createRingWatch, objectNameOf, oldestFirst, type RingObject } from '../../inputs/kubernetes/gossip-ring.ts';
+import { createRingWatch, objectNameOf, type RingObject, rulingFirst } from '../../inputs/kubernetes/gossip-ring.ts';
 import { createPodWatch, type PodWatch } from '../../inputs/kubernetes/pod-watch.ts';
 import type { Watch } from '../../inputs/kubernetes/watch.ts';
 import { hasToken, type WriteToken } from '../../report/admin/auth.ts';
@@ -112,6 +112,10 @@ export class Coordination implements RingObjects {
     return this.#settings?.byName ?? (this.#isWithoutCrd ? {} : undefined);
   }
 
+  ringNames(): readonly string[] | undefined {
+    return this.#objects.synced() ? [...this.#statuses.keys(), ...this.#resting.keys()] : undefined;
+  }
+
   keptApps(): readonly KeptApp[] {
     return this.#keptApps;
   }
@@ -175,12 +179,13 @@ export class Coordination implements RingObjects {
     const resting = new Map<string, RingStatus>();
     const byName = new Map<string, unknown>();
     let hasNewSpec = false;
-    for (const object of this.#objects.objects().toSorted(oldestFirst)) {
+    for (const object of this.#objects.objects().toSorted(rulingFirst)) {
       const isNew = !this.#read.has(object);
       if (isNew) this.#read.set(object, readStatus(object.status));
       const status = this.#read.get(object);
       hasNewSpec ||= isNew && status?.observedGeneration !== object.generation;
-      if (status?.ring !== undefined && !statuses.has(object.name)) statuses.set(object.name, status);
+      if (statuses.has(object.name)) continue;
+      if (status?.ring !== undefined) statuses.set(object.name, status);
       if (status?.ring === undefined && status?.stages !== undefined) resting.set(object.name, status);
       const settings = { ...status?.settings, ...readRingLabels(status ?? {}) };
       if (Object.keys(settings).length > 0 && !byName.has(object.name)) byName.set(object.name, settings);
@@ -200,7 +205,7 @@ export class Coordination implements RingObjects {
     const isOurs = (status: RingStatus) =>
       status.release === release && (this.#keptUid === undefined || status.installation === this.#keptUid);
     this.#keptApps = [...statuses.values()].filter(isOurs).flatMap(keptAppsOf);
-    const digest = digestOf([settings, this.#keptApps]);
+    const digest = digestOf([settings, this.#keptApps, this.ringNames()]);
     if (digest !== this.#settings?.digest) {
       this.#settings = { digest, byName: settings };
       this.#options.onSettings();

@@ -1,7 +1,7 @@
 /** The work of the elected gateway: it asks all nodes, and writes what follows into the rings' objects. It is the only writer. */
 
 import type { Clock } from '../../base/process/clock.ts';
-import { groupBy } from '../../base/process/group-by.ts';
+import { groupBy, groups } from '../../base/process/group-by.ts';
 import { inLanes } from '../../base/process/lanes.ts';
 import type { Settling } from '../../control/adoption/settling.ts';
 import type { GatewayAddress } from '../../control/fence/leader.ts';
@@ -19,7 +19,8 @@ import {
 } from '../../inputs/kubernetes/gossip-ring.ts';
 import type { Finding } from '../../report/findings/finding.ts';
 import type { KnownMember } from '../gateway/gateway.ts';
-import { hasOptedOut } from '../gateway/plan.ts';
+import { hasOptedOut, hasSidecar } from '../gateway/plan.ts';
+import { nameOf } from '../gateway/survey.ts';
 import { eventsOf } from './events.ts';
 import { type AskGateway, type DigestedRoster, gather, type NodeAnswer } from './gather.ts';
 import type { NodeFacts } from './ring-facts.ts';
@@ -28,6 +29,7 @@ import {
   acceptSpec,
   appOf,
   countMembers,
+  isAtHome,
   type ListedRing,
   labelFactsOf,
   listRings,
@@ -54,6 +56,8 @@ const DELETE_ADVANCED_AFTER_MS = 30 * 24 * 3_600_000;
 const GATEWAY_PROBLEMS_MAX = 3;
 /** Objects that are written at a time. */
 const WRITTEN_AT_ONCE = 4;
+/** The time that the objects of one namespace get in a round, ms. Those that miss their turn come first in the next. */
+const NAMESPACE_MAX_MS = 2_000;
 /** The pause after the API server has refused to write an object, ms. */
 const REFUSED_PAUSE_MS = 30_000;
 
@@ -88,11 +92,12 @@ interface ClusterFacts {
 /** What the leader remembers of an object between rounds. */
 interface Memory {
   settling?: Settling | undefined;
+  tendedMs?: number;
   writtenMs?: number;
   /** Of the status that was last written, as `ringStatusOf` gives it. */
   gist?: string;
   notBeforeMs?: number;
-  /** Whether the API server forbade the last write of its status, and in which words. */
+  /** Set if the gateways lacked the right to the last write of its status. */
   forbidden?: string | undefined;
 }
 
@@ -155,7 +160,7 @@ export class Leader {
   async #work(): Promise<void> {
     const { ask, clock, pods, objects } = this.#options;
     const gateways = this.#options.gateways();
-    const placed = listRings(pods() ?? [], []).flatMap((listed) =>
+    const placed = listRings(pods() ?? [], objects()).flatMap((listed) =>
       [...listed.nodes, ...siblingNodesOf(listed)].map((node) => ({ ring: listed.ring, node })),
     );
     const nodes = new Map(
@@ -189,7 +194,13 @@ export class Leader {
     this.#memories = new Map([...work.keys()].map((key) => [key, this.#memories.get(key) ?? {}]));
     // Until the nodes have the new rosters, they judge the next step by the other fences' former stages.
     this.#isStepping = [...this.#rosters].some(([ring, { digest }]) => rosters.get(ring)?.digest !== digest);
-    await inLanes(work, WRITTEN_AT_ONCE, ([key, tend]) => this.#guarded(key, tend));
+    const byNamespace = groups([...work], ([key]) => key.slice(0, key.indexOf('/')));
+    await inLanes(byNamespace, WRITTEN_AT_ONCE, async (ofNamespace) => {
+      const untilMs = clock.now() + NAMESPACE_MAX_MS;
+      const tendedMs = (key: string): number => this.#memories.get(key)?.tendedMs ?? 0;
+      for (const [key, tend] of ofNamespace.toSorted(([a], [b]) => tendedMs(a) - tendedMs(b)))
+        if (clock.now() < untilMs) await this.#guarded(key, tend);
+    });
   }
 
   /** One object that cannot be written must not hold up the others. */
@@ -197,6 +208,7 @@ export class Leader {
     const { clock, log, isLeader } = this.#options;
     const memory = this.#memories.get(key) as Memory;
     if (this.#stopped.signal.aborted || !isLeader() || clock.now() < (memory.notBeforeMs ?? 0)) return;
+    memory.tendedMs = clock.now();
     try {
       await tend(memory);
     } catch (error) {
@@ -220,13 +232,14 @@ export class Leader {
         this.#stopped.signal,
       );
     const object = ring.object ?? (readRingObject(await made()) as RingObject);
-    const factsOf = (node: string) => this.#nodeFacts(node, ring.ring);
+    const factsOf = (node: string) => this.#nodeFacts(node, ring);
     const withSiblings = siblingNodesOf(ring)
       .map(factsOf)
       .filter(({ report, waiting }) => report !== undefined || waiting.length > 0);
     const nodes = [...ring.nodes.map(factsOf), ...withSiblings];
     const reports = nodes.flatMap(({ report }) => report ?? []);
     const isHere = ({ subject = '' }: Finding) => Number(ring.nodes.includes(subject));
+    const doubted = ring.pods.find(({ origin }) => origin?.doubt !== undefined);
     const { status, gist, settling, isRelabelling } = ringStatusOf({
       ...this.#frameOf(object),
       ...acceptSpec(object, ring, settings),
@@ -246,6 +259,7 @@ export class Leader {
       ofPods: writtenStagesOf(ring),
       gatewayProblems: gatewayProblems.toSorted((a, b) => isHere(b) - isHere(a)).slice(0, GATEWAY_PROBLEMS_MAX),
       hasOptedOut: ring.pods.every(hasOptedOut),
+      doubt: doubted && escapeText(`${nameOf(doubted.pod)} ${doubted.origin?.doubt}`, 1_000),
       settling: memory.settling,
     });
     memory.settling = settling;
@@ -253,7 +267,13 @@ export class Leader {
     const isNear = settling !== undefined || (status.step !== undefined && status.silentNodes?.length === 0);
     this.#isStepping ||= isNear || hasNewSettings || isRelabelling;
     const namings = namingsOf(ring, settings, nodes, status);
-    await this.#write(object, { ...status, ...(namings && { release: this.#options.release, namings }) }, memory, gist);
+    const ofPods = {
+      ...(namings && { release: this.#options.release, namings }),
+      namespaces: [...ring.namespaces],
+      handovers: ring.handovers || undefined,
+      startUnfenced: (status.members ?? 0) - ring.pods.filter(({ pod }) => pod.awaitsFence || hasSidecar(pod)).length,
+    };
+    await this.#write(object, { ...status, ...ofPods }, memory, gist);
   }
 
   /** An object that stands for no ring. `used` is the ring of its name, whose object is another one. */
@@ -292,15 +312,18 @@ export class Leader {
     };
   }
 
-  #nodeFacts(node: string, ring: string): NodeFacts {
+  #nodeFacts(node: string, { ring, namespaces }: ListedRing): NodeFacts {
     const { last, isFresh = false, silence } = this.#answers.get(node) ?? {};
-    const waiting = last?.report.waiting.filter(({ rings }) => rings.includes(ring)) ?? [];
+    // A Pending pod of another namespace may have a fence already. Both texts begin with the pod's namespace.
+    const counts = (text: string): boolean => isAtHome({ namespaces }, text.slice(0, text.indexOf('/')));
+    const waiting = last?.report.waiting.filter(({ rings, text }) => rings.includes(ring) && counts(text)) ?? [];
+    const report = last?.report.rings.find((one) => one.ring === ring);
     return {
       node: escapeText(node, 253),
       waiting: waiting.map(({ text }) => text),
       portsTaken: waiting.filter(({ isPortTaken }) => isPortTaken).length,
       isIdle: last?.report.idleRings?.includes(ring),
-      report: last?.report.rings.find((one) => one.ring === ring),
+      report: report && { ...report, fences: report.fences.filter(({ name }) => counts(name)) },
       isFresh,
       silence,
       fleetStep: last?.report.fleetSteps?.find((one) => one.ring === ring),
@@ -325,7 +348,10 @@ export class Leader {
       memory.forbidden = undefined;
       memory.gist = gist;
     } catch (error) {
-      memory.forbidden = error instanceof ApiError && error.status === 403 ? error.message : undefined;
+      // An admission policy answers 403 too, and may concern one namespace alone. Only the words tell it from a missing right.
+      const lacksRight =
+        error instanceof ApiError && error.status === 403 && error.message.includes('cannot update resource');
+      memory.forbidden = lacksRight ? error.message : undefined;
       throw error;
     }
     for (const event of eventsOf(before, status)) {

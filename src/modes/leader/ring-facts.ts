@@ -43,6 +43,8 @@ export interface RingFacts {
   readonly gatewayProblems?: readonly Finding[];
   /** Whether none of its pods wants a gateway's fence. */
   readonly hasOptedOut?: boolean;
+  /** As in Origin, with the pod's name, escaped. */
+  readonly doubt?: string | undefined;
   /** The accepted spec, as it was written and as it was read. */
   readonly written: RingStatus['settings'];
   readonly spec: RingSpec;

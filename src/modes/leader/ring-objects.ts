@@ -6,7 +6,8 @@ import { escapeText } from '../../core/protocol/codec/text.ts';
 import { isPattern } from '../../inputs/config/gateway.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import { type RingSpec, readRingSpec } from '../../inputs/config/ring-spec.ts';
-import { objectNameOf, oldestFirst, type RingObject } from '../../inputs/kubernetes/gossip-ring.ts';
+import { handoversOf, objectNameOf, type RingObject, rulingFirst } from '../../inputs/kubernetes/gossip-ring.ts';
+import { listOf, textOf } from '../../inputs/kubernetes/pod.ts';
 import type { KnownMember } from '../gateway/gateway.ts';
 import { BY_SELECTOR, isBySelector, membersByApp, namingOf } from '../gateway/kept-apps.ts';
 import { planPod } from '../gateway/plan.ts';
@@ -14,7 +15,7 @@ import { nameOf } from '../gateway/survey.ts';
 import { appsToSetApart } from '../gateway/umbrella.ts';
 import type { NodeFacts, RingFacts } from './ring-facts.ts';
 import type { LabelFacts } from './ring-label.ts';
-import { type RingStatus, readStatus } from './status.ts';
+import { digestOf, type RingStatus, readStatus } from './status.ts';
 
 const APP_MAX_BYTES = 63;
 /** Every gateway watches every object. A ring with more apps has a written name, which needs no memory. */
@@ -33,27 +34,72 @@ export interface ListedRing {
   /** Where its object is, or is to be made. */
   readonly namespace: string;
   readonly object: RingObject | undefined;
+  /** As in its status. */
+  readonly namespaces: readonly string[];
+  readonly handovers: number;
 }
 
-/**
- * Anybody may make an object of any name in their own namespace. So an object is chosen only in a namespace that has pods of the ring. It stays the ring's
- * while the ring has pods anywhere, because its own namespace may have none for a moment.
- */
+/** Anybody may make an object of any name in their own namespace, or a pod that names any ring. So only those in the ring's own namespaces count. */
 export function listRings(pods: readonly KnownMember[], objects: readonly RingObject[]): readonly ListedRing[] {
-  const byName = groupBy(objects.toSorted(oldestFirst), ({ name }) => name);
+  const byName = groupBy(objects.toSorted(rulingFirst), ({ name }) => name);
   const rings = groupBy(pods, ({ rings = [] }) => rings.map(({ cluster }) => cluster));
-  return [...rings].map(([ring, all]) => {
+  return [...rings].flatMap(([ring, naming]) => {
+    const named = byName.get(objectNameOf(ring)) ?? [];
+    const last = named.find(({ status }) => 'ring' in status) ?? named.find(({ status }) => 'namespaces' in status);
+    const namespaces = namespacesOf(ring, naming, last);
+    const all = naming.filter(({ pod }) => isAtHome({ namespaces }, pod.namespace));
+    if (all.length === 0) return [];
     const members = all.filter(({ origin }) => origin?.siblingOf === undefined);
     const siblings = all.filter(({ origin }) => origin?.siblingOf !== undefined);
-    const namespaces = all.map(({ pod }) => pod.namespace);
-    const named = byName.get(objectNameOf(ring));
-    const object =
-      named?.find(({ status }) => 'ring' in status) ?? named?.find(({ namespace }) => namespaces.includes(namespace));
+    const homes = all.map(({ pod }) => pod.namespace);
+    const object = objectOf(named, last, homes);
+    const handovers = last === undefined ? 0 : handoversOf(last) + Number(object !== last);
     // A pod with a mistake in its settings keeps the fence that it has.
     const guarded = members.filter(({ plan }) => plan.fences.length > 0 || plan.alone?.isMistake === true);
     const nodes = [...new Set(guarded.flatMap(({ pod }) => pod.node ?? []))].sort();
-    return { ring, pods: members, siblings, nodes, namespace: object?.namespace ?? commonest(namespaces), object };
+    return {
+      ring,
+      pods: members,
+      siblings,
+      nodes,
+      namespace: object?.namespace ?? commonest(homes),
+      object,
+      namespaces,
+      handovers,
+    };
   });
+}
+
+/** Where the ring's members run, or last ran. A name that nobody wrote has its namespace in it, so such a pod need not run yet. */
+function namespacesOf(ring: string, pods: readonly KnownMember[], last: RingObject | undefined): readonly string[] {
+  const before = listOf(last?.status['namespaces']).map(textOf);
+  const counts = ({ pod, rings = [] }: KnownMember): boolean =>
+    pod.running ||
+    before.includes(pod.namespace) ||
+    rings.some(({ cluster, isWritten }) => cluster === ring && !isWritten);
+  const now = new Set(pods.filter(counts).map(({ pod }) => pod.namespace));
+  return now.size > 0 ? [...now].sort() : before;
+}
+
+/** A ring that has never run may be any namespace's. */
+export function isAtHome({ namespaces }: Pick<ListedRing, 'namespaces'>, namespace: string): boolean {
+  return namespaces.length === 0 || namespaces.includes(namespace);
+}
+
+/**
+ * A ring that spans namespaces keeps its object while that namespace has no pod, because its members may depend on the settings. It takes no new spec
+ * meanwhile (`acceptSpec`), and a spec in one of `homes` replaces it.
+ */
+function objectOf(
+  named: readonly RingObject[],
+  last: RingObject | undefined,
+  homes: readonly string[],
+): RingObject | undefined {
+  const own = named.filter(({ namespace }) => homes.includes(namespace));
+  if (last === undefined || own.includes(last)) return last ?? own[0];
+  // An earlier release has not written the namespaces.
+  const hasSpanned = listOf(last.status['namespaces'] ?? homes).some((one) => homes.includes(textOf(one)));
+  return own.find(({ spec }) => Object.keys(spec).length > 0) ?? (hasSpanned ? last : own[0]);
 }
 
 /** The nodes that have only siblings of the ring, and so may have no fence in it. */
@@ -94,7 +140,10 @@ export function namingsOf(
   nodes: readonly NodeFacts[],
   { stages = [], step, heldAt, settings = {} }: Pick<RingStatus, 'stages' | 'step' | 'heldAt' | 'settings'>,
 ): RingStatus['namings'] {
-  const apps = [...membersByApp([...pods, ...siblings])];
+  // Only its addresses show whether a new known app is in another ring already, and a kept naming would give it a ring for good.
+  const apps = [...membersByApp([...pods, ...siblings])].filter(
+    ([, members]) => stages.length > 0 || namingOf(members) !== 'table',
+  );
   const isKnown = nodes.every(({ isFresh, report }) => isFresh && report?.otherStages.length === 0);
   const isOpen = isKnown && step === undefined && stages.join() === 'observe';
   const isWritten = pods.some(({ rings = [] }) => rings.some((ring) => ring.isWritten));
@@ -134,11 +183,14 @@ function commonest(texts: readonly string[]): string {
 
 /** The spec that the ring goes by. Where the present one is wrong, that is the last one that was accepted. */
 export function acceptSpec(
-  { spec, status }: RingObject,
-  { pods }: ListedRing,
+  { spec, status, namespace }: RingObject,
+  { pods, namespaces }: ListedRing,
   gateway: GatewayFile,
 ): Pick<RingFacts, 'written' | 'spec' | 'refusal'> {
-  const read = readRingSpec(spec);
+  const mayRule = isAtHome({ namespaces }, namespace) || digestOf(spec) === digestOf(status['settings']);
+  const read = mayRule
+    ? readRingSpec(spec)
+    : { why: `no member runs in this namespace, so write it in ${namespaces[0]}` };
   const why = 'why' in read ? read.why : conflictOf(read.settings, pods, gateway);
   if ('settings' in read && why === undefined) return { written: spec, spec: read.settings, refusal: undefined };
   const written = readStatus(status)?.settings;

@@ -149,10 +149,11 @@ function foreignersOf({ foreigners, foreignAddresses, outsiders, unadmitted }: R
 }
 
 /** Two releases are parted only by a person's decision: a stage in the spec, or a written `quarantine: true`. */
-function undecidedParting({ spec }: RingFacts, reports: readonly ReportedRing[]): readonly string[] {
+function undecidedParting({ spec, doubt }: RingFacts, reports: readonly ReportedRing[]): readonly string[] {
   const to = stageAbove(highestOf(reports.flatMap(({ fences }) => fences.map(({ stage }) => stage))) ?? 'observe');
   const hasQuarantine = reports.every((report) => report.hasQuarantine ?? spec.quarantine);
   const isDecided = hasQuarantine || (spec.stage !== undefined && spec.stage !== 'auto');
+  if (doubt !== undefined && to === 'accept' && !isDecided) return [`${doubt}, or write stage: enforce in this spec`];
   if (!wouldPartReleases(to, reports.flatMap(foreignersOf), isDecided)) return [];
   return [
     'It gossips with another release, perhaps on purpose. For one ring, give the pods of both one ringfence.dev/cluster. For two, write stage: enforce in the specs of both',
@@ -168,6 +169,12 @@ function unreportedAnnotations({ ofPods, spec }: RingFacts, fences: ReportedRing
 
 type Frame = Pick<RingFacts, 'nowMs' | 'installation' | 'generation' | 'before'>;
 
+const KEPT_WHILE_IDLE: readonly (keyof RingStatus)[] = [
+  ...(['settings', 'namespaces', 'handovers'] as const),
+  ...(['label', 'isLabelShared', 'appLabels', 'needsListing', 'outsideMembers'] as const),
+  ...(['heldAt', 'raisedTo', 'stages', 'goal', 'goalSource', 'configured'] as const),
+];
+
 /** The status of an object that stands for no ring. Its settings and its stage stay for the time when the ring's pods come back. */
 export function idleStatusOf(
   facts: Frame,
@@ -175,32 +182,9 @@ export function idleStatusOf(
   message: string,
   keepsSettings = false,
 ): RingStatus {
-  const {
-    settings,
-    label,
-    isLabelShared,
-    appLabels,
-    heldAt,
-    raisedTo,
-    stages,
-    goal,
-    goalSource,
-    configured,
-    needsListing,
-    outsideMembers,
-  } = (keepsSettings && facts.before) || {};
   const conditions = [{ type: 'Ready', status: 'False', reason, message } as const];
-  return {
-    ...frameOf(facts, conditions),
-    members: 0,
-    fenced: 0,
-    verdict: reason,
-    settings,
-    label,
-    isLabelShared,
-    appLabels,
-    ...{ heldAt, raisedTo, stages, goal, goalSource, configured, needsListing, outsideMembers },
-  };
+  const kept = Object.fromEntries(KEPT_WHILE_IDLE.map((key) => [key, keepsSettings ? facts.before?.[key] : undefined]));
+  return { ...frameOf(facts, conditions), members: 0, fenced: 0, verdict: reason, ...kept };
 }
 
 function frameOf({ nowMs, installation, generation, before }: Frame, found: readonly Stated[]) {

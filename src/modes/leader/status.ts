@@ -40,6 +40,11 @@ export const statusSchema = z.object({
   installation: z.string().describe("The UID of the gateways' Lease. Gateways follow no step of another installation."),
   conditions: z.array(condition).describe('Ready, Isolated, Reconciling and Stalled.'),
   ring: z.string().optional().describe("The ring's name, escaped. Absent where the object stands for no ring."),
+  namespaces: z
+    .array(z.string())
+    .optional()
+    .describe("Where the ring's members run, or last ran. Objects and Pending pods in other namespaces do not count."),
+  handovers: count.optional().describe('How often the ring has moved to an object in another namespace.'),
   settings: z
     .record(z.string(), z.unknown())
     .optional()
@@ -78,6 +83,11 @@ export const statusSchema = z.object({
     ),
   members: count.optional().describe('The pods of the ring.'),
   fenced: count.optional().describe('How many of them have a fence of a gateway that answers.'),
+  startUnfenced: count
+    .optional()
+    .describe(
+      'How many of them would start before their fence after a reboot, because webhook.awaitGateway has not changed them.',
+    ),
   foreign: count.optional().describe('Members of other rings that are alive in this one.'),
   stage: stage.optional().describe('The lowest stage of any fence.'),
   stages: z

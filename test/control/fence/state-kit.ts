@@ -111,7 +111,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
         request: unknown,
         changes: () => [],
       },
-      admission: { expected: () => [], sources: () => [] },
+      admission: { expected: () => [], namedBy: () => undefined, sources: () => [] },
       missing: () => [],
       loneApp: { isAlone: () => false, unmet: () => [] },
       own: { has: () => true, port: 7946 },

@@ -1,0 +1,60 @@
+/** Bounds the rings that one namespace can bring to the gateways. A ring that exists is never refused. No I/O. */
+import { objectNameOf } from '../../inputs/kubernetes/gossip-ring.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import type { Membership } from './membership.ts';
+
+/** A server of Consul has two. */
+export const PORTS_PER_POD_MAX = 16;
+export const RINGS_PER_NAMESPACE_MAX = 500;
+
+interface Admitted {
+  readonly rings: readonly Membership[];
+  /** Words that follow the pod's name. */
+  readonly refusal?: string;
+  /** A ring for which the namespace has no room now. */
+  readonly waitingRing?: string;
+}
+
+export class RingBounds {
+  readonly #existing: Set<string>;
+  readonly #counts = new Map<string, number>();
+
+  /** `rings` has the pods of each ring so far. `objects` are the names of the rings' objects, by which all nodes agree. */
+  constructor(
+    rings: ReadonlyMap<string, readonly { readonly pod: Pod }[]> = new Map(),
+    objects: readonly string[] = [],
+  ) {
+    this.#existing = new Set(objects);
+    for (const [ring, [first]] of rings) this.#add(ring, first?.pod.namespace ?? '');
+  }
+
+  /** Returns the rings that the pod may be a member of, and counts the new ones. */
+  admit(pod: Pod, wanted: readonly Membership[]): Admitted {
+    const hasManyPorts = wanted.length > PORTS_PER_POD_MAX;
+    const refused = new Set<Membership>();
+    for (const ring of wanted.filter(({ cluster }) => !this.#existing.has(objectNameOf(cluster)))) {
+      if (hasManyPorts || !this.hasRoomFor(pod, ring.cluster)) refused.add(ring);
+      else this.#add(ring.cluster, pod.namespace);
+    }
+    const [first] = refused;
+    if (first === undefined) return { rings: wanted };
+    const which = `the new ring ${first.cluster} on port ${first.port}${refused.size > 1 ? ` and ${refused.size - 1} more` : ''}`;
+    const bound = hasManyPorts
+      ? `a pod may have ${PORTS_PER_POD_MAX} gossip ports`
+      : `a namespace may have ${RINGS_PER_NAMESPACE_MAX} rings`;
+    return {
+      rings: wanted.filter((ring) => !refused.has(ring)),
+      refusal: `gets no fence for ${which}: ${bound}`,
+      ...(!hasManyPorts && { waitingRing: first.cluster }),
+    };
+  }
+
+  hasRoomFor({ namespace }: Pod, ring: string): boolean {
+    return this.#existing.has(objectNameOf(ring)) || (this.#counts.get(namespace) ?? 0) < RINGS_PER_NAMESPACE_MAX;
+  }
+
+  #add(ring: string, namespace: string): void {
+    this.#existing.add(objectNameOf(ring));
+    this.#counts.set(namespace, (this.#counts.get(namespace) ?? 0) + 1);
+  }
+}
