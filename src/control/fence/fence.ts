@@ -20,6 +20,7 @@ import { canAsk, createTimedPendingFrames, type TimedPendingFrames } from '../..
 import { type FirstStage, firstStage } from '../adoption/starter.ts';
 import { NO_RING } from '../adoption/state-file.ts';
 import type { CutOffWatch } from '../identity/cut-off.ts';
+import type { Neighbours } from '../identity/neighbours.ts';
 import { createRecentRejections, type RecentRejections } from '../telemetry/recent-rejections.ts';
 import { composeAdoption, type FenceAdoption } from './adoption.ts';
 import { AdvertisedPortCheck } from './advertised-port.ts';
@@ -30,6 +31,7 @@ import { keepHoldCurrent } from './held-members.ts';
 import { composeInspection, type FenceInspection } from './inspection.ts';
 import { KernelPath } from './kernel-path.ts';
 import { NO_LEADER } from './leader.ts';
+import { composeNeighbours } from './neighbours.ts';
 import { isAdvancing } from './pace.ts';
 import type { FenceEnv, FenceParts, FenceRing } from './parts.ts';
 import { admissionSettings, stageRequestFor } from './reconfigure.ts';
@@ -65,6 +67,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   readonly #advertisedPort = new AdvertisedPortCheck(this);
   readonly #repairs: Repairs;
   readonly #cutOffs: CutOffWatch;
+  readonly #neighbours: Neighbours | undefined;
   readonly #kernelPath: KernelPath;
   readonly #tellHold: () => void;
   #config: FenceConfig;
@@ -149,6 +152,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     const cutOffs = () => this.#cutOffs.all();
     this.#repairs = composeRepairs(this, adoption, () => this.#cutOffs);
     this.#cutOffs = composeCutOffWatch(this, adoption, this.#repairs.vetoed);
+    this.#neighbours = composeNeighbours(this, adoption);
     this.#tellHold = keepHoldCurrent(this, adoption.evidence, before);
     this.#kernelPath = new KernelPath(this, adoption);
     const { rejoin, withoutKeys, vetoed } = this.#repairs;
@@ -259,7 +263,13 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     const otherPods = (): OtherPods => {
       const { stripsOtherRings, cluster: ring, cidrs } = this.config;
       if (podsIn === undefined || !stripsOtherRings) return NO_OTHER_PODS;
-      return podsIn({ ring, cidrs, isObserving: isObserving(), dns: this.adoption.admission.listedByDns() });
+      return podsIn({
+        ring,
+        cidrs,
+        isObserving: isObserving(),
+        dns: this.adoption.admission.listedByDns(),
+        places: isObserving() ? undefined : this.#neighbours?.places(),
+      });
     };
     return composeInspection({
       config,
@@ -378,6 +388,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     this.#tellHold();
     this.app.recheck();
     void this.#cutOffs.look();
+    if (this.config.stripsOtherRings && this.rules.current.policy.stage !== 'observe') void this.#neighbours?.look();
     await this.adoption.watchPeers();
     if (gossip !== undefined) this.env.sink.findings(this.config.name, gossip, monotonicNow());
   }

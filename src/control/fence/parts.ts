@@ -1,7 +1,7 @@
 /** What a fence gets from its ring and its process, and what its parts get from the fence. */
 
 import type { Clock } from '../../base/process/clock.ts';
-import type { PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
+import type { DirectoryPod, PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
 import type { Contact } from '../../core/gossip/open-joins.ts';
 import type { GossipView } from '../../core/gossip/view.ts';
 import type { AppModes, LearnedLabel } from '../../core/policy/learned-label.ts';
@@ -63,6 +63,8 @@ export interface FenceEnv {
   readonly podAt?: GatewayState['podAt'];
   /** The pods of all rings, according to the API server. */
   readonly pods?: PodDirectory;
+  /** Whether the gateway of the pod's node finds the pod at the address now. */
+  readonly podHasAddress?: (pod: DirectoryPod, address: string) => Promise<boolean>;
   /** Whether the app was gossiping before the fence started. By default the app is taken to be new. */
   readonly foundRunning?: boolean;
   /** The app's former fences that an operator had taken down, by ring. */

@@ -360,11 +360,11 @@ export async function answersToLabel(
 /** Pings whoever is there, on a connection like that of a push/pull with these options. Never rejects. */
 export function pingAs(
   options: Omit<PushPullOptions, 'limits'>,
-  member: Endpoint,
+  member: Endpoint & { readonly name?: string },
   waitMs?: number,
 ): Promise<PingResult> {
   const frames = createPingFrames(options.label, options.seal, options.labelMode);
-  return pingStream({ ...options, frames }, { ...member, name: undefined }, nextSeqNo(), waitMs);
+  return pingStream({ ...options, frames }, { name: undefined, ...member }, nextSeqNo(), waitMs);
 }
 
 interface StreamPingOptions extends MemberStreamOptions {

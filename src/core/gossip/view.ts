@@ -156,6 +156,8 @@ export class GossipView {
   #appLabel: AppLabel | undefined;
   #otherPodSighting: Contact | undefined;
   #declaredLeft: QuarantineScope['declaredLeft'];
+  /** The last member or instance of another ring's pod that the app was found to have. */
+  lastMet: { readonly name: string; readonly address: string; readonly atMs: number } | undefined;
   /** The members in our own gossip that may belong, or are proven to belong, to another cluster. */
   readonly foreigners: Foreigners;
   /** Whether the app advertises a port that leads past the fence. Undefined where it cannot. */
@@ -523,7 +525,9 @@ export class GossipView {
   }
 
   #noteOtherPod(source: FrameSource, member: Tuple): void {
-    if (this.isOtherPod(member, source.atMs)) this.#otherPodSighting = contactOf(source);
+    if (!this.isOtherPod(member, source.atMs)) return;
+    this.#otherPodSighting = contactOf(source);
+    this.lastMet = { ...member, atMs: source.atMs };
   }
 
   /** The rules by which entries are stripped at `atMs`; undefined while quarantine is off. */

@@ -5,7 +5,7 @@
 import { type ContainerPort, fieldsOf, listOf, type Pod, readAddress, textOf, textsOf } from './pod.ts';
 import { type Collection, createWatch, type Watch, type WatchOptions } from './watch.ts';
 
-export type PodAddresses = Pick<Pod, 'namespace' | 'name' | 'addresses'>;
+export type PodAddresses = Pick<Pod, 'namespace' | 'name' | 'addresses'> & Partial<Pick<Pod, 'node'>>;
 
 /** A Service has several slices when it has many pods, or two address families. */
 export interface EndpointSlice {
@@ -59,8 +59,10 @@ export function readEndpointSlice(object: unknown, isGossipPort: IsGossipPort): 
 }
 
 function readEndpoint(endpoint: unknown, namespace: string): readonly PodAddresses[] {
-  const { targetRef, addresses } = fieldsOf(endpoint);
+  const { targetRef, addresses, nodeName: node } = fieldsOf(endpoint);
   const { kind, name } = fieldsOf(targetRef);
   if (kind !== 'Pod' || typeof name !== 'string') return [];
-  return [{ namespace, name, addresses: listOf(addresses).flatMap(readAddress) }];
+  return [
+    { namespace, name, addresses: listOf(addresses).flatMap(readAddress), ...(typeof node === 'string' && { node }) },
+  ];
 }

@@ -1,7 +1,7 @@
 /** Watches for gateways that do not find the same rings as this one: those of another installation, and those of an earlier release in this one. */
-import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { type Pod, readPod } from '../../inputs/kubernetes/pod.ts';
 import { createPodWatch, type PodWatch } from '../../inputs/kubernetes/pod-watch.ts';
-import type { WatchOptions } from '../../inputs/kubernetes/watch.ts';
+import { listAll, type WatchOptions } from '../../inputs/kubernetes/watch.ts';
 import { APP_LABEL, RELEASE_LABEL } from './known-apps.ts';
 
 /** The chart puts it on the pods of gateways that have the table of known apps. */
@@ -9,6 +9,20 @@ const FINDS_MEMBERS_LABEL = 'ringfence.dev/finds-members';
 
 /** Selects the gateways of every installation and release. Only the pods of a DaemonSet have the second label. */
 export const GATEWAY_PODS = `${APP_LABEL}=ringfence,pod-template-generation`;
+
+/** The gateways of one installation on a node. Rejects with an ApiError. */
+export function listGatewaysOn(
+  api: WatchOptions['api'],
+  { namespace, release }: { readonly namespace: string; readonly release: string },
+  node: string,
+  signal: AbortSignal,
+): Promise<readonly Pod[]> {
+  const query = {
+    labelSelector: `${GATEWAY_PODS},${RELEASE_LABEL}=${release}`,
+    fieldSelector: `spec.nodeName=${node}`,
+  };
+  return listAll(api, [{ path: `/api/v1/namespaces/${namespace}/pods`, query, read: readPod }], signal);
+}
 
 /** One pod of each kind, as `namespace/name`. */
 export interface OtherGateways {

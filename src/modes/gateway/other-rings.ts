@@ -32,6 +32,7 @@ type Source = SelectedPod | EndpointSlice;
 
 interface Mention {
   readonly source: Source;
+  readonly node: string | undefined;
   readonly addresses: readonly string[];
 }
 
@@ -71,7 +72,7 @@ export function createOtherRings(now: () => number = monotonicNow): OtherRings {
       for (const source of [...selected.removed, ...removed])
         edit(source, (all) => all.filter((one) => one.source !== source));
       for (const source of [...selected.added, ...added])
-        edit(source, (all, { addresses }) => all.concat({ source, addresses }));
+        edit(source, (all, { addresses, node }) => all.concat({ source, addresses, node }));
 
       const changed = [...touched].flatMap(([id, name]) => {
         const last = directory.get(name);
@@ -101,9 +102,11 @@ function podAfter(
   const services = mentions.flatMap(({ source }) => ('service' in source ? source.service : [])).sort();
   // A slice lags behind its pods.
   const told = selected?.pod.addresses ?? mentions.flatMap(({ addresses }) => addresses);
+  const node = selected?.pod.node ?? mentions[0]?.node;
   return {
     namespace,
     name,
+    ...(node !== undefined && { node }),
     rings: selected?.rings?.map(({ cluster }) => cluster) ?? [],
     isSelected: selected !== undefined,
     services: services.length > 0 ? services : (last?.services ?? []),

@@ -42,3 +42,15 @@ export async function isMisplaced(
   };
   return owners.some((owner) => owner !== uid && (!owners.includes(uid) || isListedThere(owner)));
 }
+
+/** Whether this node has given the address to that pod and to no other, and a network namespace has it now. */
+export async function isPlacedHere(
+  { namespace, name, address }: Readonly<Record<'namespace' | 'name' | 'address', string>>,
+  nodeAddresses: Pick<NodeAddresses, 'ownersOf'>,
+  namespaces: Pick<Namespaces, 'find'>,
+): Promise<boolean> {
+  if (namespaces.find([address]) === undefined) return false;
+  // An EndpointSlice is all that is known of some pods, so the results are matched by name.
+  const uid = `${namespace}/${name}`;
+  return (await nodeAddresses.ownersOf({ uid, namespace, name, addresses: [address] })).join() === uid;
+}

@@ -1,11 +1,9 @@
 /** Asks the other gateways of this node and installation which pods they guard. There is one during an update. */
 import { get, type IncomingMessage } from 'node:http';
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
-import { fieldsOf, type Pod, readPod } from '../../inputs/kubernetes/pod.ts';
-import { listAll } from '../../inputs/kubernetes/watch.ts';
+import { fieldsOf, type Pod } from '../../inputs/kubernetes/pod.ts';
 import { readBody } from '../../report/admin/server.ts';
-import { RELEASE_LABEL } from './known-apps.ts';
-import { GATEWAY_PODS } from './other-gateways.ts';
+import { listGatewaysOn } from './other-gateways.ts';
 
 /** Less than the timeout of the chart's readiness probe, ms. */
 const ASK_WITHIN_MS = 2_500;
@@ -27,15 +25,10 @@ export async function askPredecessors(
   port: number,
 ): Promise<readonly Predecessor[]> {
   if (installation === undefined) return [];
-  const { namespace, release, pod: own } = installation;
   const signal = AbortSignal.timeout(ASK_WITHIN_MS);
-  const query = {
-    labelSelector: `${GATEWAY_PODS},${RELEASE_LABEL}=${release}`,
-    fieldSelector: `spec.nodeName=${node}`,
-  };
   try {
-    const pods = await listAll(api, [{ path: `/api/v1/namespaces/${namespace}/pods`, query, read: readPod }], signal);
-    const others = pods.filter(({ name, finished, leaving }) => name !== own && !finished && !leaving);
+    const pods = await listGatewaysOn(api, installation, node, signal);
+    const others = pods.filter(({ name, finished, leaving }) => name !== installation.pod && !finished && !leaving);
     return (await Promise.all(others.map((pod) => askOne(pod, port, signal)))).flat();
   } catch (error) {
     return [{ name: 'another gateway', guards: `the gateways cannot be listed: ${(error as Error).message}` }];

@@ -58,6 +58,7 @@ export interface FollowerOptions {
   /** Why the fence of that name is not ready. */
   notReady(fence: string): readonly string[];
   localPods(): readonly LocalPod[];
+  isPlacedHere(pod: NonNullable<Question['pod']>): Promise<boolean>;
   /** The status of the ring's object, if a leader of this installation wrote it. */
   statusOf(ring: string): RingStatus | undefined;
   /** As in RingLeader. */
@@ -154,7 +155,9 @@ export class Follower {
   async answer(body: string, token: string): Promise<AdminResponse> {
     const question = readQuestion(body);
     if (question === undefined) return failure(400, 'the body is not a question of the elected gateway');
-    const { node, rings, gateway, localPods } = this.#options;
+    const { node, rings, gateway, localPods, isPlacedHere } = this.#options;
+    if (question.pod !== undefined)
+      return this.#signed({ node, rings: [], waiting: [], hasPod: await isPlacedHere(question.pod) }, question, token);
     if (!gateway().apiServer().isKnown) return failure(503, 'it has not listed the pods yet');
     this.#keep(question.rosters);
     const reported: ReportedRing[] = [];

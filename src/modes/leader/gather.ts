@@ -22,22 +22,26 @@ const ASKED_AT_ONCE = 32;
 export const SILENT_AFTER_MS = 15_000;
 
 /** Resolves with the report of the gateway at `address`, or with why there is none, escaped. Never rejects. */
-export type AskGateway = (address: string, rosters: Question['rosters']) => Promise<NodeReport | string>;
+export type AskGateway = (
+  address: string,
+  rosters: Question['rosters'],
+  pod?: Question['pod'],
+) => Promise<NodeReport | string>;
 
 /** A gateway that does not know the newest token is asked again with each former one that is still valid. */
 export function createGatewayAsker(port: number, writeToken: WriteToken): AskGateway {
-  return (host, rosters) =>
-    askWith(validTokens(writeToken), { host, port, signal: AbortSignal.timeout(ASK_WITHIN_MS) }, rosters);
+  return (host, rosters, pod) =>
+    askWith(validTokens(writeToken), { host, port, signal: AbortSignal.timeout(ASK_WITHIN_MS) }, { rosters, pod });
 }
 
 async function askWith(
   [token, ...former]: readonly string[],
   { host, port, signal }: { readonly host: string; readonly port: number; readonly signal: AbortSignal },
-  rosters: Question['rosters'],
+  about: Omit<Question, 'nonce'>,
 ): ReturnType<AskGateway> {
   if (token === undefined) return 'there is no write token to sign the question with';
   const nonce = randomUUID();
-  const question = JSON.stringify({ nonce, rosters } satisfies Question);
+  const question = JSON.stringify({ nonce, ...about } satisfies Question);
   const headers = { 'content-type': 'application/json', authorization: signBody(token, question, Date.now()) };
   const asked = request({ host, port, method: 'POST', path: REPORT_PATH, headers, signal, agent: false });
   try {
@@ -48,7 +52,7 @@ async function askWith(
     if (response.statusCode === 404) return 'its gateway is of an earlier release';
     if (response.statusCode !== 200) {
       const refusal = readRefusal(body);
-      if (isWrongToken(refusal) && former.length > 0) return askWith(former, { host, port, signal }, rosters);
+      if (isWrongToken(refusal) && former.length > 0) return askWith(former, { host, port, signal }, about);
       return `its gateway refuses: ${escapeText(String(refusal['error']), 200)}`;
     }
     if (!isSigned(token, nonce, body, String(response.headers[SIGNATURE_HEADER])))

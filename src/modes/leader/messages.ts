@@ -40,6 +40,8 @@ export const questionSchema = z.object({
   nonce: z.string().max(64),
   /** For each ring of the node. The roster itself is left out where the node has reported that it has this digest. */
   rosters: z.array(z.object({ ring: z.string(), digest: z.string(), roster: roster.optional() })),
+  /** Asks only whether the node has this pod at this address. The report answers in `hasPod`. */
+  pod: z.object({ namespace: z.string(), name: z.string(), address: z.string() }).optional(),
 });
 export type Question = z.output<typeof questionSchema>;
 
@@ -124,6 +126,7 @@ export const reportSchema = z.object({
   waiting: z.array(z.object({ rings: z.array(z.string()), text: z.string(), isPortTaken: z.boolean().optional() })),
   /** The rings none of whose pods on this node listens on the gossip port. */
   idleRings: z.array(z.string()).optional(),
+  hasPod: z.boolean().optional(),
   fleetSteps: z.array(fleetStepSchema.extend({ ring: z.string() })).optional(),
 });
 export type NodeReport = z.output<typeof reportSchema>;

@@ -15,13 +15,15 @@ import { SPLIT_RINGS_TEXT } from '../../core/gossip/merge/texts.ts';
 import { whyText } from '../../core/gossip/seals.ts';
 import { readCounters } from '../../core/policy/counters.ts';
 import { listingOf } from '../../core/policy/source.ts';
-import { escapeBytes } from '../../core/protocol/codec/text.ts';
+import { escapeBytes, escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found, ranked } from './finding.ts';
 import { admissionFindings } from './of-admission.ts';
 import { awayFinding, marksFinding } from './of-hold.ts';
 
 /** Peers that have a finding of their own. The last of those counts the others. */
 const PEERS_MAX = 5;
+/** How long a meeting with another ring is reported, ms. The fence cannot see when that ring has been cleaned. */
+const MET_SHOWN_MS = 3_600_000;
 
 export interface FenceSurroundings {
   /** Only `ringfence gateway` has it. */
@@ -85,7 +87,11 @@ function warningsOf(fence: FenceState, { gateway }: FenceSurroundings): Candidat
   const left = { dns: 'left DNS', pods: 'was last listed as a pod', both: 'was last listed' }[
     listingOf(config.sources)
   ];
+  const met = fence.inspection.gossip?.lastMet;
   return [
+    met &&
+      context.now() - met.atMs <= MET_SHOWN_MS &&
+      found('met_other_ring', `${escapeText(met.name)} (${met.address})`, ''),
     config.labelWarning !== undefined && found('suspicious_label', config.labelWarning),
     ...(stage === 'enforce' ? keptOut(fence) : [found('not_protected', stage), halfLabelled(fence)]),
     ...admissionFindings(fence, gateway?.peerText ?? peerTextOf(config.sources)),

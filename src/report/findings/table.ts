@@ -611,6 +611,17 @@ const ROWS = {
     object: { reason: 'SharedLabel' },
     say: (what: string) => what,
   },
+  met_other_ring: {
+    level: 'warning',
+    alert: alert('MetOtherRing', 'warning', '1m'),
+    summary:
+      "A member has met another ring. Unless fences guard that ring too, it may keep this ring's instances and send them its data.",
+    remedy:
+      "Run `ringfence check`, or open the ring page of the other app, and forget this ring's instances there. `webhook.awaitGateway` prevents the next time.",
+    object: { reason: 'MetOtherRing' },
+    say: (who: string) =>
+      `This ring has met ${who} of another ring. The fences take that ring out of this one. Unless fences guard it too, it may keep this ring's members and instances, and send them its data. Run "ringfence check", or open /ring or /ingester/ring of that member, and forget this ring's instances there.`,
+  },
   admits_by_label: {
     scope: 'leader',
     level: 'warning',

@@ -36,6 +36,7 @@ t.test('the objects of an uninstalled installation count only until the Lease is
   let told: readonly string[] = [];
   const coordination: Coordination = new Coordination({
     notReady: () => [],
+    isPlacedHere: async () => false,
     ...{ api, clock, node: 'n', token: '', log: { info() {}, warn() {} }, ask: unused, gateway: unused },
     ...{ rings: () => [], localPods: () => [], members: () => undefined },
     settingsProblem: unused,

@@ -32,6 +32,7 @@ t.test('a gateway answers only a signed question, and the leader takes only a si
   const clock = createFakeClock();
   const gateway = { apiServer: () => ({ isKnown: true }), pods: () => [] } as unknown as GatewayState;
   const follower = new Follower({
+    isPlacedHere: async () => false,
     notReady: () => [],
     ...{ clock, node: 'n1', rings: () => [], gateway: () => gateway, localPods: () => [] },
     ...{ ask: async () => 'nobody answers', statusOf: () => undefined, isLed: () => true, isNew: () => false },

@@ -43,6 +43,7 @@ function startLeader() {
 async function reportOf(fence: FenceState): Promise<ReportedRing> {
   const rings = ringsOf([fence]);
   const follower = new Follower({
+    isPlacedHere: async () => false,
     notReady: () => [],
     ...{ clock: createFakeClock(), node: 'n1', rings: () => rings.list(), gateway: gatewayState, localPods: () => [] },
     ...{ ask: async () => 'nobody answers', statusOf: () => undefined, isLed: () => true, isNew: () => false },

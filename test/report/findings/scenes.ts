@@ -97,6 +97,7 @@ export async function overNodes(
   for (const { gateway, rings, notReady } of gateways) {
     const { node } = gateway;
     const follower = new Follower({
+      isPlacedHere: async () => false,
       ...{ clock: createFakeClock(), node, notReady, rings: () => rings.list(), gateway: () => gateway },
       ...{ ask: async () => 'nobody answers', statusOf: () => undefined, isLed: () => true, isNew: () => false },
       localPods: () => [],

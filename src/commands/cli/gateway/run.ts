@@ -21,6 +21,7 @@ import { KeptApps } from '../../../modes/gateway/kept-apps.ts';
 import { listensIn } from '../../../modes/gateway/listeners.ts';
 import { createNamespaces, hasOwnNamespace } from '../../../modes/gateway/node/namespaces.ts';
 import { createNodeAddresses, readResults } from '../../../modes/gateway/node/node-addresses.ts';
+import { isPlacedHere } from '../../../modes/gateway/placement.ts';
 import { createPodIndex } from '../../../modes/gateway/pod-index.ts';
 import type { PodPast } from '../../../modes/gateway/pod-keeper.ts';
 import { askPredecessors } from '../../../modes/gateway/predecessors.ts';
@@ -28,7 +29,9 @@ import { createTakeover } from '../../../modes/gateway/takeover.ts';
 import { createUnselectedPods } from '../../../modes/gateway/unselected-pods.ts';
 import { createGatewayView } from '../../../modes/gateway/view.ts';
 import { Coordination, type Installation } from '../../../modes/leader/coordination.ts';
+import type { FollowerOptions } from '../../../modes/leader/follower.ts';
 import { createGatewayAsker } from '../../../modes/leader/gather.ts';
+import { createPodWitness } from '../../../modes/leader/pod-witness.ts';
 import { logSink, processState } from '../../../modes/run/process.ts';
 import { createReadyChecks } from '../../../modes/run/ready-checks.ts';
 import { watchConfig } from '../../../modes/run/reload.ts';
@@ -90,6 +93,12 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
     for (const { level, text } of config.notes) log[level]({}, text);
     const calls = await loadCalls();
     const token = new GatewayToken(config.admin.writeToken, { env: process.env, api, clock, log });
+    const installation = installationOf(process.env);
+    const questions: Pick<FollowerOptions, 'node' | 'ask' | 'isPlacedHere'> = {
+      node,
+      ask: createGatewayAsker(config.admin.address.port, token),
+      isPlacedHere: (pod) => isPlacedHere(pod, addresses, namespaces),
+    };
     const env: GuardEnv = {
       rings,
       sink: logSink(log, (name) => configOf(name)?.cluster ?? name),
@@ -101,6 +110,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       isPod: podIndex.isPod,
       podAt: podIndex.podAt,
       pods: podIndex.directory,
+      podHasAddress: createPodWitness({ ...questions, api, installation }),
       adminPort: config.admin.address.port,
       writeToken: token,
       onStarted: (fence) => coordination?.follower.takeSteps([{ name: fence.config.cluster, fences: [fence] }]),
@@ -116,14 +126,13 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
         return undefined;
       },
     });
-    const installation = installationOf(process.env);
     coordination =
       installation &&
       new Coordination({
-        ...{ api, clock, log, node, token, installation },
+        ...{ api, clock, log, token, installation },
         settings: () => settings,
         settingsProblem: () => reload.last().problem,
-        ask: createGatewayAsker(config.admin.address.port, token),
+        ...questions,
         rings: () => rings.list(),
         gateway: () => view,
         notReady: (fence) => readiness.of(fence),

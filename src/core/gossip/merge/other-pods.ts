@@ -15,6 +15,12 @@ export interface PodScope {
   readonly cidrs: readonly Cidr[];
   /** The addresses that DNS lists for the ring, without those in their grace period. */
   readonly dns: readonly string[];
+  /** Members and instances that are proven to be of other rings' pods, although they have other names (identity/neighbours.ts), by `placeOf`. */
+  readonly places?: readonly string[] | undefined;
+}
+
+export function placeOf(name: string, address: string | undefined): string {
+  return `${address} ${name}`;
 }
 
 export interface OtherPods {
@@ -75,11 +81,14 @@ export function otherPodsOf(directory: PodDirectory, scope: PodScope, ownLabelMs
       .some((pod) => directory.isOutside(ring, pod) && pod.addresses.some((one) => one.address === address));
   const isAt = (isExempt: boolean) => (name: string, address: string | undefined) =>
     isKnownAt(name, address) && placesOf(name).some((one) => one.address === address && one.isExempt === isExempt);
+  const isNamedAt = isAt(false);
+  const proven = new Set(scope.places);
+  const provenNames = new Set(scope.places?.map((place) => place.slice(place.indexOf(' ') + 1)));
   return {
     scope,
     revision: () => directory.revision,
-    hasName,
-    has: isAt(false),
+    hasName: (name) => provenNames.has(name) || hasName(name),
+    has: (name, address) => (provenNames.has(name) && proven.has(placeOf(name, address))) || isNamedAt(name, address),
     isExempt: isAt(true),
     looksForeign(name) {
       if (isObserving || cidrs.length > 0 || !hasName(name)) return false;
@@ -98,7 +107,12 @@ export function trackOtherPods(directory: PodDirectory, ownLabelMs: OwnLabelMs):
       [revision, hasAny] = [directory.revision, directory.hasPodsOutside(scope.ring)];
     if (!hasAny) return NO_OTHER_PODS;
     const last = pods.scope;
-    if (last?.dns !== scope.dns || last.cidrs !== scope.cidrs || last.isObserving !== scope.isObserving)
+    if (
+      last?.dns !== scope.dns ||
+      last.cidrs !== scope.cidrs ||
+      last.isObserving !== scope.isObserving ||
+      last.places !== scope.places
+    )
       pods = otherPodsOf(directory, scope, ownLabelMs);
     return pods;
   };

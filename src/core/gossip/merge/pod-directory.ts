@@ -10,6 +10,7 @@ export interface PodName {
 
 /** A pod that the gateway's selector matches, or one behind a Service with a gossip port. Structured-clone safe. */
 export interface DirectoryPod extends PodName {
+  readonly node?: string;
   /** The names of its rings when it was last listed. Empty where they are not known. */
   readonly rings: readonly string[];
   /** Whether the selector matched it then. Otherwise only its Services say whose it is. */

@@ -27,7 +27,7 @@ import type { ForeignInstances, Instances } from '../instances.ts';
 import type { Member, Members } from '../members.ts';
 import type { MergeWatch } from './alarms.ts';
 import type { ForeignTable } from './foreign-table.ts';
-import { NO_OTHER_PODS, type OtherPods, type PodScope } from './other-pods.ts';
+import { NO_OTHER_PODS, type OtherPods, type PodScope, placeOf } from './other-pods.ts';
 
 /** A foreigner's instance that our app has in a dskit ring. */
 interface HeldInstance {
@@ -163,19 +163,15 @@ function foreignInstances(
     has(id, address) {
       if (!hasId(id)) return false;
       const host = hostOf(address);
-      const key = instanceKey(id, host);
+      const key = placeOf(id, host);
       return isStrippedName?.(id) || (!ownPlaces.has(key) && (places.has(key) || pods.has(id, host)));
     },
   };
 }
 
-function instanceKey(id: string, address: string | undefined): string {
-  return `${address} ${id}`;
-}
-
 /** The keys of a member's instances in any ring. */
 function instanceKeys({ name, address }: Tuple): string[] {
-  return instanceIds(name).map((id) => instanceKey(id, address));
+  return instanceIds(name).map((id) => placeOf(id, address));
 }
 
 /** Both `strip` (a foreigner's alive entry) and `drop` (anything else) take the entry out; they are counted apart. */

@@ -1,0 +1,29 @@
+/** Gives the search for other rings' members (identity/neighbours.ts) its connections, and what one fence knows. */
+import { Neighbours } from '../identity/neighbours.ts';
+import { pingAs } from '../probe/ping.ts';
+import { pushPull } from '../probe/push-pull.ts';
+import type { FenceAdoption } from './adoption.ts';
+import { bareConnection } from './app-connection.ts';
+import type { FenceParts } from './parts.ts';
+
+/** Undefined outside of a gateway, and while inspection is off. */
+export function composeNeighbours(fence: FenceParts, { own }: FenceAdoption): Neighbours | undefined {
+  const { pods, podHasAddress: hasAddress } = fence.env;
+  const [{ gossip }, { now, admission }, { port }] = [fence.inspection, fence.context, own];
+  if (pods === undefined || hasAddress === undefined || gossip === undefined) return undefined;
+  // The app met them without its fence.
+  const bare = () => bareConnection(fence, fence.app.transport() ?? 'native');
+  return new Neighbours({
+    ...{ ring: fence.config.cluster, port, pods, hasAddress, now },
+    members: () => gossip.members(now()),
+    instances: () => gossip.instances(now()).instances,
+    mayBeOurs: (address, sinceMs = Number.POSITIVE_INFINITY) =>
+      admission().admits(address) || own.has(address) || fence.proofs.ownLabelMs(address) > sinceMs,
+    answers: async (member) => (await pingAs(bare(), member)).outcome === 'answered',
+    tableAt: (address) => pushPull({ ...bare(), readsInstances: true }, { address, port }, []),
+    onMet({ name, address }) {
+      gossip.lastMet = { name, address, atMs: now() };
+    },
+    hasMet: () => gossip.lastMet !== undefined,
+  });
+}

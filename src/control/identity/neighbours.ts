@@ -1,0 +1,194 @@
+/**
+ * Finds the members and dskit instances of other rings' pods that are not named as their pods. Two proofs are needed: the member answers to its name at an
+ * address, and the gateway of that node knows the address as the other pod's. The API server alone names old addresses after a power cut.
+ */
+import { BoundedTable } from '../../core/gossip/bounded.ts';
+import { hostOf, instanceIds, type Tuple } from '../../core/gossip/gossip.ts';
+import type { KvInstance } from '../../core/gossip/instances.ts';
+import { isLiving, type MemberView } from '../../core/gossip/members.ts';
+import { placeOf } from '../../core/gossip/merge/other-pods.ts';
+import type { DirectoryPod, PodAddress, PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
+import { merged } from '../../inputs/discovery/resolver.ts';
+import type { PushPullAnswer } from '../probe/push-pull.ts';
+import { writerOf } from './late-joins.ts';
+
+/** The pods that are asked in one round, and how many of them for their whole state, which may have megabytes. */
+const ASKED_MAX = { pods: 16, tables: 2 } as const;
+/** As many as a ring may have members. */
+const KEPT_MAX = 10_000;
+/** Names of one pod. Its app may take a new one at each start. */
+const NAMES_MAX = 64;
+/** The pause after a pod was asked, ms. It doubles each time. */
+const PAUSE_FIRST_MS = 2_000;
+/** An instance without a heartbeat for this long no longer runs at its address, ms. dskit sends one every 5 to 15 s. */
+export const STOPPED_MS = 30_000;
+/** How far the clocks of two nodes may differ, ms. */
+const SKEW_MS = 5_000;
+
+type Member = Pick<MemberView, 'name' | 'address' | 'port' | 'state'>;
+type Instance = Pick<KvInstance, 'id' | 'ip' | 'state' | 'latestTimestamp'>;
+
+export interface NeighboursOptions {
+  readonly ring: string;
+  /** The gossip port. */
+  readonly port: number;
+  readonly pods: PodDirectory;
+  now(): number;
+  /** What the ring's gossip names. */
+  members(): readonly Member[];
+  instances(): readonly Instance[];
+  /** Whether the address is admitted, or has shown the ring's label since `sinceMs`. */
+  mayBeOurs(address: string, sinceMs?: number): boolean;
+  answers(member: Tuple): Promise<boolean>;
+  /** Reads the state of the member at the address, and tells it nothing. */
+  tableAt(address: string): Promise<PushPullAnswer>;
+  /** Asks the gateway of the pod's node. */
+  hasAddress(pod: DirectoryPod, address: string): Promise<boolean>;
+  /** Gets a proven foreigner that the ring's gossip names. */
+  onMet(foreigner: Pick<Tuple, 'name' | 'address'>): void;
+  /** Whether there has been one. */
+  hasMet(): boolean;
+}
+
+/** Another ring's pod at its present address. */
+interface Neighbour extends PodAddress {
+  readonly pod: DirectoryPod;
+  /** The names of its member and the ids of its instances. */
+  readonly names: Set<string>;
+  pauseMs: number;
+  dueMs: number;
+}
+
+interface Unexplained {
+  readonly members: readonly Member[];
+  readonly instances: readonly Instance[];
+}
+
+export class Neighbours {
+  readonly #options: NeighboursOptions;
+  readonly #known = new BoundedTable<Neighbour>(KEPT_MAX);
+  #places: readonly string[] = [];
+  #isLooking = false;
+
+  constructor(options: NeighboursOptions) {
+    this.#options = options;
+  }
+
+  /** As in PodScope. The same array until they change. */
+  places(): readonly string[] {
+    return this.#places;
+  }
+
+  /** Call it every few seconds. Never rejects. */
+  async look(): Promise<void> {
+    if (this.#isLooking) return;
+    this.#isLooking = true;
+    const odd = this.#unexplained();
+    this.#publish(odd);
+    const room = { tables: ASKED_MAX.tables as number };
+    const asked = this.#dueFor(odd).map((neighbour) => this.#ask(neighbour, odd, room));
+    // The pod's network namespace may disappear meanwhile.
+    await Promise.allSettled(asked);
+    if (asked.length > 0) this.#publish(this.#unexplained());
+    this.#isLooking = false;
+  }
+
+  /** The members at addresses that are not ours, and the instances that no member of ours accounts for. */
+  #unexplained(): Unexplained {
+    const { members, instances, mayBeOurs, now } = this.#options;
+    const all = members();
+    const ours = new Set(all.flatMap((one) => (isLiving(one) && mayBeOurs(one.address) ? instanceIds(one.name) : [])));
+    const isOdd = (one: Instance): boolean => !mayBeOurs(one.ip ?? '') || hasStopped(one, now());
+    return {
+      members: all.filter(({ address, state }) => state !== 'left' && !mayBeOurs(address)),
+      instances: instances().filter((one) => one.state !== 'LEFT' && !ours.has(one.id) && isOdd(one)),
+    };
+  }
+
+  #dueFor({ members, instances }: Unexplained): readonly Neighbour[] {
+    const { pods, now } = this.#options;
+    const places = new Set(this.#places);
+    // The directory tells by itself whose a name is that a pod has.
+    const isOpen = (name: string, address = ''): boolean =>
+      !places.has(placeOf(name, address)) && instanceIds(name).every((id) => pods.named(id).length === 0);
+    const named = new Set(members.flatMap(({ name, address }) => (isOpen(name, address) ? address : [])));
+    const held = new Set(instances.flatMap(({ id, ip }) => (isOpen(id, ip) ? ip : [])));
+    const present = [
+      ...pods.at(named),
+      ...pods.at(held).flatMap(({ pod }) => pod.addresses.map((one) => ({ ...one, pod }))),
+    ];
+    const neighbours = present
+      .filter((one) => this.#isNeighbour(one))
+      .map((one) => {
+        const neighbour = this.#known.get(one.address) ?? {
+          ...one,
+          names: new Set(),
+          pauseMs: PAUSE_FIRST_MS,
+          dueMs: 0,
+        };
+        this.#known.put(one.address, neighbour, false);
+        return neighbour;
+      });
+    const due = [...new Set(neighbours)].filter(({ dueMs }) => dueMs <= now());
+    return due.sort((a, b) => a.dueMs - b.dueMs).slice(0, ASKED_MAX.pods);
+  }
+
+  #isNeighbour({ pod: name, address, sinceMs }: Omit<Neighbour, 'names' | 'pauseMs' | 'dueMs'>): boolean {
+    const { pods, ring, mayBeOurs } = this.#options;
+    const pod = pods.get(name);
+    const isThere =
+      pod?.listing === 'placed' && pod.addresses.some((one) => one.address === address && !one.isPrevious);
+    return isThere && pods.isOutside(ring, pod) && !mayBeOurs(address, sinceMs);
+  }
+
+  async #ask(neighbour: Neighbour, odd: Unexplained, room: { tables: number }): Promise<void> {
+    const { port, answers, tableAt, hasAddress, now } = this.#options;
+    const { pod, address, names, sinceMs } = neighbour;
+    const member = odd.members.findLast((one) => one.address === address && !names.has(one.name));
+    const found = member !== undefined && (await answers(member)) ? instanceIds(member.name) : [];
+    if (found.length === 0 && odd.instances.some(({ ip }) => pod.addresses.some((one) => one.address === ip))) {
+      if (room.tables-- <= 0) return;
+      const table = await tableAt(address);
+      const { rows = [], instances = [] } = table.outcome === 'table' ? table : {};
+      const name = writerOf(rows, port, (at) => at === address)?.Name;
+      // A former owner of the address, who may be ours, has had no heartbeat since the pod got it.
+      const beating = instances.filter(
+        (one) => one.state !== 'LEFT' && hostOf(one.address) === address && one.timestamp * 1_000 > sinceMs + SKEW_MS,
+      );
+      if (name !== undefined && (await answers({ name, address, port })))
+        found.push(...instanceIds(name), ...beating.map(({ id }) => id));
+    }
+    neighbour.dueMs = now() + neighbour.pauseMs;
+    neighbour.pauseMs *= 2;
+    if (found.length > 0 && (await hasAddress(pod, address)))
+      for (const name of found.slice(0, NAMES_MAX - names.size)) names.add(name);
+  }
+
+  #publish({ members, instances }: Unexplained): void {
+    const { pods, ring, now } = this.#options;
+    this.#known.prune((neighbour) => !this.#isNeighbour(neighbour));
+    const isOurName = (name: string): boolean => pods.named(name).some(({ rings }) => rings.includes(ring));
+    const placesAt = (addressesOf: (neighbour: Neighbour) => readonly string[]): ReadonlySet<string> =>
+      new Set(
+        this.#known
+          .values()
+          .flatMap((one) =>
+            [...one.names].flatMap((name) =>
+              isOurName(name) ? [] : addressesOf(one).map((address) => placeOf(name, address)),
+            ),
+          ),
+      );
+    const present = placesAt(({ address }) => [address]);
+    const named = [...members, ...instances.map(({ id, ip = '' }) => ({ name: id, address: ip }))];
+    const met = named.find(({ name, address }) => present.has(placeOf(name, address)));
+    if (met !== undefined && !this.#places.includes(placeOf(met.name, met.address))) this.#options.onMet(met);
+    // After a reboot the other ring still has instances at its pods' previous addresses. Those may be ours by now, so such a place counts only until the app has dropped the instance.
+    const previous = placesAt(({ pod }) => (this.#options.hasMet() ? pod.addresses.map(({ address }) => address) : []));
+    const stopped = instances.filter((one) => hasStopped(one, now())).map(({ id, ip = '' }) => placeOf(id, ip));
+    this.#places = merged([present, stopped.filter((place) => previous.has(place))], this.#places);
+  }
+}
+
+function hasStopped({ latestTimestamp }: Instance, nowMs: number): boolean {
+  return nowMs - latestTimestamp * 1_000 > STOPPED_MS;
+}

@@ -1,0 +1,39 @@
+/** Asks the gateway of a pod's node whether the pod has an address. It needs no leader, because the question comes after power cuts. */
+import type { FenceEnv } from '../../control/fence/parts.ts';
+import { shareAnswers } from '../../control/probe/shared-answers.ts';
+import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { listGatewaysOn } from '../gateway/other-gateways.ts';
+import type { Installation } from './coordination.ts';
+import type { FollowerOptions } from './follower.ts';
+
+const LIST_WITHIN_MS = 3_000;
+
+interface WitnessOptions extends Pick<FollowerOptions, 'node' | 'ask' | 'isPlacedHere'> {
+  readonly api: KubernetesApi;
+  /** Outside of the chart only this node's pods can be confirmed. */
+  readonly installation: Installation | undefined;
+}
+
+/** The result rejects with an ApiError. */
+export function createPodWitness({
+  node: here,
+  api,
+  installation,
+  ask,
+  isPlacedHere,
+}: WitnessOptions): NonNullable<FenceEnv['podHasAddress']> {
+  const [askOnce, listOnce] = [shareAnswers<boolean>(), shareAnswers<readonly Pod[]>()];
+  return ({ namespace, name, node = here }, address) =>
+    askOnce(`${namespace}/${name} ${address}`, async () => {
+      const pod = { namespace, name, address };
+      if (node === here || installation === undefined) return isPlacedHere(pod);
+      const gateways = await listOnce(node, () =>
+        listGatewaysOn(api, installation, node, AbortSignal.timeout(LIST_WITHIN_MS)),
+      );
+      const answers = await Promise.all(
+        gateways.flatMap(({ addresses: [at] }) => (at === undefined ? [] : ask(at, [], pod))),
+      );
+      return answers.some((answer) => typeof answer !== 'string' && answer.hasPod === true);
+    });
+}
