@@ -6,14 +6,15 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Certificates } from '../../inputs/config/secrets/certificates.ts';
 import type { Endpoint } from '../../proxy/contract.ts';
 import { type AdminResponse, failure } from '../../report/admin/http.ts';
+import { boundConnections, Room } from '../../report/admin/room.ts';
 import { listen, readBody } from '../../report/admin/server.ts';
 
 /** The API server takes objects of up to 3 MiB, and a review adds little. */
 export const REVIEW_MAX_BYTES = 4 * 1024 * 1024;
-/** The limit for all request bodies in memory at once. */
-export const BODIES_MAX_BYTES = 32 * 1024 * 1024;
+/** The limit for all request bodies that are arriving, and again for all that await their answer. */
+export const BODIES_MAX_BYTES = 16 * 1024 * 1024;
 /** The API server opens a connection for each pod under review, and a ReplicaSet creates up to 500 at once. */
-const CONNECTIONS_MAX = 1_024;
+export const CONNECTIONS_MAX = 1_024;
 /** For a TLS handshake, and for a request to arrive, ms. The API server has given up by then. */
 const REQUEST_TIMEOUT_MS = 10_000;
 /** In ms. Longer than the API server's 90 s, because it does not repeat a review that it sent on a connection that was just closing. */
@@ -70,7 +71,7 @@ export async function startListener({
     certificates === undefined ? createServer(HTTP_OPTIONS) : createRotatingServer(certificates, onFailure);
   const route = createRouter(routes);
   let isDraining = false;
-  server.maxConnections = CONNECTIONS_MAX;
+  boundConnections(server, CONNECTIONS_MAX);
   server.on('request', async (request: IncomingMessage, response: ServerResponse) => {
     const { status, contentType, body } = await route(request).catch((error: Error) => {
       onFailure(error.message);
@@ -114,6 +115,7 @@ function createRotatingServer(certificates: () => Certificates, onFailure: (why:
 
 function createRouter(routes: Routes): (request: IncomingMessage) => Promise<AdminResponse> {
   const tooLong = () => new HttpError(413, `a body has at most ${REVIEW_MAX_BYTES} bytes`);
+  const arriving = new Room(BODIES_MAX_BYTES);
   let reservedBytes = 0;
   return async (request) => {
     const { method, url = '', headers } = request;
@@ -122,12 +124,12 @@ function createRouter(routes: Routes): (request: IncomingMessage) => Promise<Adm
     if (method === 'GET') return route('');
     const bytes = Number(headers['content-length'] ?? REVIEW_MAX_BYTES);
     if (bytes > REVIEW_MAX_BYTES) throw tooLong();
+    const body = await readBody(request, bytes).finally(arriving.enter(request.socket, bytes));
+    if (body === undefined) throw tooLong();
     if (reservedBytes + bytes > BODIES_MAX_BYTES)
       throw new HttpError(503, `open requests exceed ${BODIES_MAX_BYTES} bytes`);
     reservedBytes += bytes;
     try {
-      const body = await readBody(request, bytes);
-      if (body === undefined) throw tooLong();
       return await route(body);
     } finally {
       reservedBytes -= bytes;

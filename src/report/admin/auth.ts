@@ -9,6 +9,9 @@ export type WriteToken = string | { valid(): readonly string[] };
 /** Earlier releases neither send nor read the code, and go by these exact words. */
 const WRONG_TOKEN = { error: 'wrong token', code: 'wrong_token' } as const;
 
+/** Istio's sidecar passes on the connections of other pods from this address. Its ::6 for IPv6 is no loopback address. */
+const MESH_SOURCE = /^(::ffff:)?127\.0\.0\.6$/i;
+
 /** Whether a parsed answer is the refusal after which a client tries its next token. */
 export function isWrongToken(answer: unknown): boolean {
   const { code, error } = (answer ?? {}) as Readonly<Record<string, unknown>>;
@@ -48,7 +51,8 @@ export function denyWrite(request: AdminRequest, writeToken: WriteToken): AdminR
     const fault = ageFault(authorization, Date.now());
     return fault === undefined ? undefined : failure(403, fault);
   }
-  if (!isLoopback(remoteAddress)) return failure(403, 'changing a stage needs loopback or the write token');
+  if (!isLoopback(remoteAddress) || MESH_SOURCE.test(remoteAddress))
+    return failure(403, 'changing a stage needs loopback or the write token');
   // A name that was rebound to loopback shows in Host and Origin (DNS rebinding).
   if (!isLocalHost(headers.host) || (headers.origin !== undefined && !isLocalOrigin(headers.origin))) {
     return failure(403, 'without the write token, Host and Origin must be a loopback address or localhost');

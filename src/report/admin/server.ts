@@ -9,21 +9,20 @@ import { type AdminResponse, failure, QUESTION_MAX_BYTES, REPORT_PATH } from './
 import { OverviewFeed } from './overview/feed.ts';
 import type { Story } from './overview/model.ts';
 import { overviewOf } from './overview/overview.ts';
+import { boundConnections, Room } from './room.ts';
 import { PEER_PATHS, route } from './routes.ts';
 import type { ProcessState } from './state.ts';
 
 /** A request for a stage is far smaller than this. */
 export const BODY_MAX_BYTES = 4 * 1024;
 /** Large questions that are read at a time. Their signature can be checked only afterwards, so anybody could fill memory with them. */
-const QUESTIONS_MAX = 8;
-let questions = 0;
+export const QUESTIONS_MAX = 8;
+const questions = new Room(QUESTIONS_MAX);
 const HEADER_MAX_BYTES = 8 * 1024;
 const HEADERS_TIMEOUT_MS = 5_000;
 const REQUEST_TIMEOUT_MS = 10_000;
 const KEEP_ALIVE_MS = 5_000;
 export const CONNECTIONS_MAX = 128;
-/** Connections of one client address. A client that holds connections open must not lock out the probes of /healthz and /readyz. */
-export const CONNECTIONS_PER_CLIENT_MAX = 32;
 
 export interface AdminServer {
   /** Where it listens. */
@@ -65,8 +64,7 @@ export async function startAdmin(view: ProcessState, options: AdminOptions): Pro
     },
     (request, response) => void handle(view, feed, options, request, response),
   );
-  server.maxConnections = CONNECTIONS_MAX;
-  boundEachClient(server);
+  boundConnections(server, CONNECTIONS_MAX);
   await listen(server, 'the admin API', options);
   const bound = server.address();
   const port = bound !== null && typeof bound === 'object' ? bound.port : options.address.port;
@@ -79,25 +77,6 @@ export async function startAdmin(view: ProcessState, options: AdminOptions): Pro
         server.closeAllConnections();
       }),
   };
-}
-
-function boundEachClient(server: Server): void {
-  // At most CONNECTIONS_MAX entries: an address goes with its last connection.
-  const open = new Map<string, number>();
-  server.on('connection', (socket) => {
-    const client = socket.remoteAddress ?? '';
-    const count = open.get(client) ?? 0;
-    if (count >= CONNECTIONS_PER_CLIENT_MAX) {
-      socket.destroy();
-      return;
-    }
-    open.set(client, count + 1);
-    socket.once('close', () => {
-      const left = (open.get(client) ?? 1) - 1;
-      if (left > 0) open.set(client, left);
-      else open.delete(client);
-    });
-  });
 }
 
 /** Rejects with an AdminStartError that begins with `name`. */
@@ -181,12 +160,11 @@ async function respond(
   const path = mark < 0 ? target : target.slice(0, mark);
   if (isForPeers && !PEER_PATHS.has(path)) return failure(404, 'only other fences are answered here');
   const query = new URLSearchParams(mark < 0 ? '' : target.slice(mark + 1));
-  const isQuestion = path === REPORT_PATH && view.report !== undefined && questions < QUESTIONS_MAX;
-  const maxBytes = isQuestion ? QUESTION_MAX_BYTES : BODY_MAX_BYTES;
-  questions += Number(isQuestion);
-  const body = await readBody(request, maxBytes).finally(() => {
-    questions -= Number(isQuestion);
-  });
+  const isSmall = Number(request.headers['content-length']) <= BODY_MAX_BYTES;
+  const isLargeQuestion = path === REPORT_PATH && view.report !== undefined && !isSmall;
+  const maxBytes = isLargeQuestion ? QUESTION_MAX_BYTES : BODY_MAX_BYTES;
+  const leave = isLargeQuestion ? questions.enter(request.socket) : undefined;
+  const body = await readBody(request, maxBytes).finally(leave);
   if (body === undefined) return failure(413, `a body has at most ${maxBytes} bytes`);
   const {
     accept,

@@ -3,12 +3,14 @@ import { once } from 'node:events';
 import { copyFileSync } from 'node:fs';
 import { type ClientRequest, createServer, type IncomingMessage } from 'node:http';
 import { type RequestOptions, request } from 'node:https';
+import type { Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
-import { BODIES_MAX_BYTES, REVIEW_MAX_BYTES } from '../../../src/modes/webhook/server.ts';
+import { BODIES_MAX_BYTES, CONNECTIONS_MAX, REVIEW_MAX_BYTES } from '../../../src/modes/webhook/server.ts';
 import { eventually, freePort, ringfence, start } from '../../commands/cli/fence-process.ts';
 import { createAuthority } from '../../lab/certificates.ts';
 import { containing, matches } from '../../matches.ts';
+import { dial } from '../../proxy/sockets.ts';
 import { INJECT, member, reviewOf } from './pods.ts';
 
 const folder = t.testdir();
@@ -98,9 +100,16 @@ t.test('bad requests and bounds', async (t) => {
   matches(t, await answerTo(chunked), { status: 413 });
   const length = BODIES_MAX_BYTES / REVIEW_MAX_BYTES;
   const slow = await Promise.all(Array.from({ length }, () => announce(REVIEW_MAX_BYTES)));
-  matches(t, await post(REVIEW), { status: 503 });
+  matches(t, await post(REVIEW), PATCHED, 'slow requests make room');
+  await eventually('one of them is closed', async () => slow.filter((sent) => sent.destroyed).length === 1);
   for (const sent of slow) sent.destroy();
-  await eventually('room again', async () => (await post(REVIEW)).status === 200);
+});
+
+t.test('idle connections shut out no review', async (t) => {
+  const idle: Socket[] = [];
+  t.teardown(() => idle.forEach((socket) => void socket.destroy()));
+  while (idle.length < CONNECTIONS_MAX) idle.push((await dial(port)).socket);
+  matches(t, await post(REVIEW), PATCHED);
 });
 
 t.test('a start that cannot work says why', async (t) => {

@@ -1,14 +1,17 @@
 /** The admin server on a socket: bounds, broken requests, a busy port. */
 
+import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import t from 'tap';
+import { denyWrite } from '../../../src/report/admin/auth.ts';
+import { json, REPORT_PATH } from '../../../src/report/admin/http.ts';
 import {
   AdminStartError,
   BODY_MAX_BYTES,
-  CONNECTIONS_PER_CLIENT_MAX,
+  CONNECTIONS_MAX,
+  QUESTIONS_MAX,
   startAdmin,
 } from '../../../src/report/admin/server.ts';
-import { eventually } from '../../commands/cli/fence-process.ts';
 import { lacks, matches, rejects } from '../../matches.ts';
 import { dial, PATIENCE_MS, until } from '../../proxy/sockets.ts';
 import { adminFence, processOf } from './helpers.ts';
@@ -119,35 +122,55 @@ t.test('a busy port is one clear line', async (t) => {
   });
 });
 
-t.test('one client that sits on connections does not keep another out', async (t) => {
-  const { port } = await start(t);
-  const sitters: Socket[] = [];
-  t.teardown(() => sitters.forEach((socket) => void socket.destroy()));
-  let refused = 0;
-  for (let i = 0; i < 200; i++) {
-    const socket = connect({ port, host: '127.0.0.1' });
-    socket.on('error', () => {});
-    socket.on('close', () => refused++);
-    sitters.push(socket);
+const ON_LINUX = { skip: process.platform !== 'linux' && 'only Linux has all of 127.0.0.0/8' };
+const JSON_POST = { method: 'POST', headers: { 'content-type': 'application/json' } };
+
+/** Opens a connection from an address that no other `client` has. The server closes it at the end of the test. */
+async function sit(port: number, client: number): Promise<Socket> {
+  const socket = connect({ port, host: '127.0.0.1', localAddress: `127.0.1.${client + 1}` });
+  await once(socket, 'connect');
+  return socket.on('error', () => {}).resume();
+}
+
+t.test('idle connections from many addresses do not shut out a probe', ON_LINUX, async (t) => {
+  const { port, url } = await start(t);
+  const idle: Socket[] = [];
+  while (idle.length < CONNECTIONS_MAX) idle.push(await sit(port, idle.length));
+  t.equal((await fetch(`${url}/healthz`)).status, 200);
+  await until('the oldest connection is closed', () => idle[0]?.destroyed === true);
+  t.equal(idle[0]?.bytesRead, 0, 'it was evicted, and got no 408');
+});
+
+t.test("slow questions do not shut out the leader's", ON_LINUX, async (t) => {
+  const server = await startAdmin({ ...processOf(), report: async (body) => json(200, body.length) }, ANY);
+  t.teardown(() => server.stop());
+  const { port } = server.address;
+  for (let client = 0; client < QUESTIONS_MAX; client++) {
+    const socket = await sit(port, client);
+    socket.write(`POST ${REPORT_PATH} HTTP/1.1\r\nHost: a\r\nContent-Length: 99999\r\nExpect: 100-continue\r\n\r\n`);
+    await once(socket, 'data');
   }
-  const ask = (localAddress: string) =>
-    new Promise<string>((resolve) => {
-      const socket = connect({ port, host: '127.0.0.1', localAddress });
-      let got = '';
-      socket.on('data', (chunk) => {
-        got += chunk.toString('latin1');
-      });
-      socket.on('error', () => {});
-      socket.on('close', () => resolve(got));
-      socket.setTimeout(PATIENCE_MS, () => socket.destroy());
-      socket.write('GET /healthz HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n');
-    });
-  // Connections are taken in the order of their arrival: this one comes after all of those.
-  t.equal(await ask('127.0.0.1'), '', 'the sitter gets no more');
-  await until('all others are closed', () => refused >= 200 - CONNECTIONS_PER_CLIENT_MAX);
-  if (process.platform === 'linux') matches(t, await ask('127.0.0.2'), /200 OK/, 'another address is served');
-  for (const socket of sitters) socket.destroy();
-  await eventually('so is the sitter once it has left', async () => /200 OK/.test(await ask('127.0.0.1')));
+  const answer = await fetch(`http://127.0.0.1:${port}${REPORT_PATH}`, { ...JSON_POST, body: 'x'.repeat(500_000) });
+  t.equal(await answer.json(), 500_000);
+});
+
+t.test("a client behind a mesh's sidecar needs the token", async (t) => {
+  const refusalOf = (remoteAddress: string, authorization?: string): number | undefined => {
+    const headers = { contentType: 'application/json', host: 'localhost', authorization };
+    const request = { method: 'POST', path: '/', query: new URLSearchParams(), body: '', headers, remoteAddress };
+    return denyWrite(request, 'secret')?.status;
+  };
+  for (const address of ['127.0.0.6', '::ffff:127.0.0.6', '::6'])
+    t.strictSame([refusalOf(address), refusalOf(address, 'Bearer secret')], [403, undefined], address);
+  t.equal(refusalOf('127.0.0.60'), undefined);
+});
+
+t.test('a local command writes at any loopback address of the server', ON_LINUX, async (t) => {
+  for (const address of ['127.0.0.2', '127.0.0.6']) {
+    const { port, fence } = await start(t, adminFence(), { address: { address, port: 0 } });
+    await fetch(`http://${address}:${port}/api/v1/stage`, { ...JSON_POST, body: '{"stage":"label"}' });
+    t.equal(fence.stage(), 'label', address);
+  }
 });
 
 t.test('stopping ends idle connections', async (t) => {

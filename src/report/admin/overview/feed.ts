@@ -4,7 +4,7 @@ import { type Clock, every } from '../../../base/process/clock.ts';
 import { time } from '../http.ts';
 import type { Overview, ServerTime } from './model.ts';
 
-/** A quarter of the server's connections and half of one client's (server.ts), so that probes and scrapes always find one. */
+/** Listeners get a quarter of the server's connections (server.ts), so that they alone never fill it. */
 export const LISTENERS_MAX = 32;
 export const LISTENERS_PER_CLIENT_MAX = 16;
 
