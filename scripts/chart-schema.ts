@@ -2,6 +2,7 @@
 import * as z from 'zod';
 import { RELOADABLE } from '../src/inputs/config/reload.ts';
 import { configJsonSchema } from '../src/inputs/config/schema.ts';
+import { APP_LABEL, KNOWN_APPS, MEMBER_LABEL } from '../src/modes/gateway/known-apps.ts';
 
 const text = z.string().min(1);
 /** Kubernetes checks these parts itself. */
@@ -108,4 +109,11 @@ export function renderChartSchema(): string {
 export function renderLiveSettings(): string {
   const lines = RELOADABLE.map((path) => `- ${path.replace('fences.*', 'gateway')}\n`);
   return `# Made by \`npm run docs\`. These values replace no gateway, and neither do they in an entry of gateway.rings.\n${lines.join('')}`;
+}
+
+/** The labels by which a gateway without a selector finds members. The API server asks the webhook only about such pods. */
+export function renderMemberSelectors(): string {
+  const ofApps = KNOWN_APPS.map(({ name, selector }) => (name ? `${APP_LABEL}=${name},${selector}` : selector));
+  const lines = [`${MEMBER_LABEL.key}=${MEMBER_LABEL.value}`, ...ofApps].map((one) => `- ${JSON.stringify(one)}\n`);
+  return `# Made by \`npm run docs\`. Without gateway.selector, only pods that fit one of these selectors can wait for their fence.\n${lines.join('')}`;
 }

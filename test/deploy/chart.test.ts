@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { parse } from 'yaml';
-import { renderChartSchema, renderLiveSettings } from '../../scripts/chart-schema.ts';
+import { renderChartSchema, renderLiveSettings, renderMemberSelectors } from '../../scripts/chart-schema.ts';
 import { monitoringFiles } from '../../scripts/monitoring/files.ts';
 import { VERSION } from '../../src/base/process/version.ts';
 import { parseConfig } from '../../src/inputs/config/load.ts';
@@ -13,6 +13,7 @@ const read = (name: string) => readFileSync(`deploy/chart/${name}`, 'utf8');
 t.test('the schema of its values has the settings of the program: npm run docs', async (t) => {
   t.equal(read('values.schema.json'), renderChartSchema());
   t.equal(read('files/live-settings.yaml'), renderLiveSettings());
+  t.equal(read('files/member-selectors.yaml'), renderMemberSelectors());
 });
 
 t.test(

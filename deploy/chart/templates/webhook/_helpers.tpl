@@ -31,3 +31,34 @@ name: {{ include "ringfence.webhook.name" . }}
 namespace: {{ .Release.Namespace | quote }}
 labels: {{- include "ringfence.webhook.labels" . | nindent 2 }}
 {{- end }}
+
+{{/* Turns a label selector into a CEL expression about the new pod. An objectSelector cannot say "one of these selectors". */}}
+{{- define "ringfence.webhook.fits" -}}
+{{- $terms := list }}
+{{- range regexFindAll `([^,(]|\([^)]*\))+` . -1 }}
+  {{- $key := regexFind `[^\s=!]+` . | toJson }}
+  {{- $term := printf "has(object.metadata.labels) && %s in object.metadata.labels" $key }}
+  {{- with regexFind `[=(].*` . }}
+    {{- $term = printf "%s && object.metadata.labels[%s] in %s" $term $key (nospace . | trimAll "=()" | splitList "," | toJson) }}
+  {{- end }}
+  {{- $terms = append $terms (printf (ternary "!(%s)" "%s" (regexMatch `!|\snotin\s+\(` .)) $term) }}
+{{- end }}
+{{- join " && " $terms }}
+{{- end }}
+
+{{/* A CEL expression for the pods whose labels can make them members. Only the program can read a selector with a variable, so every pod fits that one. */}}
+{{- define "ringfence.webhook.may-be-member" -}}
+{{- $selectors := .Values.gateway.selector | default (.Files.Get "files/member-selectors.yaml" | fromYamlArray) }}
+{{- range $index, $selector := ternary (list $selectors) $selectors (kindIs "string" $selectors) }}
+  {{- if $index }} || {{ end }}({{ if contains "${" $selector }}true{{ else }}{{ include "ringfence.webhook.fits" $selector }}{{ end }})
+{{- end }}
+{{- end }}
+
+{{/*
+A CEL expression for the pods that may use an image which needs the chart's pull secrets. Before Kubernetes 1.35 every pod may use the node's copy, unless
+AlwaysPullImages is on. That plugin runs before the webhooks, and leaves no container with another policy than Always.
+*/}}
+{{- define "ringfence.webhook.may-pull" -}}
+has(object.spec.imagePullSecrets) && {{ toJson .Values.imagePullSecrets }}.all(needed, object.spec.imagePullSecrets.exists(own, has(own.name) && own.name == needed.name))
+{{- if lt (regexFind "[0-9]+" .Capabilities.KubeVersion.Minor | int) 35 }} || object.spec.containers.exists(one, one.imagePullPolicy != "Always"){{ end }}
+{{- end }}

@@ -92,8 +92,20 @@ webhooks:
     namespaceSelector:
       matchExpressions:
         - { key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, kube-node-lease] }
+        {{- $namespaces := .Values.gateway.namespaces }}
+        {{- if and $namespaces (not (contains "${" (toJson $namespaces))) }}
+        - { key: kubernetes.io/metadata.name, operator: In, values: {{ toJson $namespaces }} }
+        {{- end }}
     objectSelector:
       matchExpressions:
         - { key: app.kubernetes.io/name, operator: NotIn, values: [ringfence, ringfence-webhook, ringfence-remover] }
+    matchConditions:
+      - name: may-be-member
+        expression: {{ include "ringfence.webhook.may-be-member" . | quote }}
+      {{- if .Values.imagePullSecrets }}
+      # A pod that cannot pull the init container's image would never start.
+      - name: may-pull
+        expression: {{ include "ringfence.webhook.may-pull" . | quote }}
+      {{- end }}
   {{- end }}
 {{- end }}
