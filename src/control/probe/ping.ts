@@ -367,6 +367,12 @@ export function pingAs(
   return pingStream({ ...options, frames }, { name: undefined, ...member }, nextSeqNo(), waitMs);
 }
 
+/**
+ * A ping that waits for a slow member opens another connection if the last has had no handshake after this time, ms. The kernel repeats a lost SYN only after
+ * a second, so two losses would make a living member look absent.
+ */
+export const REDIAL_MS = 400;
+
 interface StreamPingOptions extends MemberStreamOptions {
   readonly clock: Clock;
   readonly frames: PingFrames;
@@ -392,6 +398,7 @@ function pingStream(
       if (settled) return;
       settled = true;
       cancel();
+      cancelRedial?.();
       // After an answer the connection ends in order, so that the member logs no error.
       if (result.outcome === 'answered') socket.destroySoon();
       else socket.destroy();
@@ -401,8 +408,16 @@ function pingStream(
     let cancel = answerTimeout(clock, waitMs, (heard) => {
       // A member that is asked for another name hangs up at once. A connection that stays open has a slow member behind it.
       if (isThere && slowMs > 0) cancel = answerTimeout(clock, slowMs, giveUp);
-      else giveUp(heard);
+      else if (redial === undefined) giveUp(heard);
+      else void redial.then(settle);
     });
+    let redial: Promise<PingResult> | undefined;
+    const dialAgain = (heard: boolean): void => {
+      if (isThere || !heard) return;
+      redial = pingStream(options, target, seqNo, waitMs - REDIAL_MS, slowMs);
+      void redial.then((result) => result.outcome === 'answered' && settle(result));
+    };
+    const cancelRedial = slowMs > 0 && waitMs >= 2 * REDIAL_MS ? answerTimeout(clock, REDIAL_MS, dialAgain) : undefined;
     let seen: Uint8Array = NO_BYTES;
     socket.on('data', (chunk: Buffer) => {
       if (settled) return;
