@@ -49,7 +49,7 @@ imagePullSecrets: []
 # one. Running gateways take a changed token within seconds.
 writeToken: { secret: "", key: token }
 
-# For 7 dskit pods or 55 quiet serf pods on a node (docs/performance.md).
+# For 10 dskit pods or 60 quiet serf pods on a node (docs/performance.md).
 # No limit on CPU: a throttled gateway delays the gossip of its whole node.
 resources:
   requests: { cpu: 200m, memory: 256Mi }

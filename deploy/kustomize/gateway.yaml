@@ -228,6 +228,14 @@ spec:
                 ring:
                   type: string
                   description: The ring's name, escaped. Absent where the object stands for no ring.
+                namespaces:
+                  type: array
+                  description: Where the ring's members run, or last ran. Objects and Pending pods in other namespaces do not count.
+                  items:
+                    type: string
+                handovers:
+                  type: integer
+                  description: How often the ring has moved to an object in another namespace.
                 settings:
                   type: object
                   description: The last spec that was accepted. The gateways go by this.
@@ -241,6 +249,14 @@ spec:
                 isLabelShared:
                   type: boolean
                   description: Another ring has the label too, so it admits nobody by itself.
+                needsListing:
+                  type: boolean
+                  description: The label admits only the ring's pods and what admit names, while the gateways' list of pods is current.
+                outsideMembers:
+                  type: array
+                  description: Addresses of members that no rule names. Because of them the label admits everybody who shows it.
+                  items:
+                    type: string
                 appLabels:
                   type: array
                   description: The labels that the ring's apps set.
@@ -265,6 +281,9 @@ spec:
                 fenced:
                   type: integer
                   description: How many of them have a fence of a gateway that answers.
+                startUnfenced:
+                  type: integer
+                  description: How many of them would start before their fence after a reboot, because webhook.awaitGateway has not changed them.
                 foreign:
                   type: integer
                   description: Members of other rings that are alive in this one.

@@ -90,8 +90,14 @@ export async function startGateway(node: Host, dist: Dist, settings: object, lau
   };
 }
 
-/** Prepares `node` for gateways, and starts none. `common`: the settings that each of them has. */
-export function installGateway(node: Host, dist: Dist, common: object, launchOther?: Launch): InstalledGateway {
+/** Prepares `node` for gateways, and starts none. `common`: the settings that each of them has. With `asChart` they may lead. */
+export function installGateway(
+  node: Host,
+  dist: Dist,
+  common: object,
+  launchOther?: Launch,
+  asChart = false,
+): InstalledGateway {
   const dir = join(dist.root, `gateway-${node.name}`);
   const [netns, tools, results] = [join(dir, 'netns'), join(dir, 'tools'), join(dir, 'results')];
   for (const each of [netns, tools]) mkdirSync(each, { recursive: true });
@@ -114,7 +120,7 @@ export function installGateway(node: Host, dist: Dist, common: object, launchOth
     writeFileSync(
       file,
       JSON.stringify({
-        admin: { address: admin() },
+        admin: { address: admin(), ...(asChart && { writeToken: 'the-token-of-a-lab-gateway' }) },
         stateFile: join(state, 'state.json'),
         gateway: { ...common, ...settings },
       }),
@@ -127,6 +133,7 @@ export function installGateway(node: Host, dist: Dist, common: object, launchOth
         '-u',
         'NODE_OPTIONS',
         `PATH=${tools}:${process.env['PATH']}`,
+        ...(asChart ? ['RELEASE_NAME=ringfence', 'POD_NAMESPACE=ringfence', `POD_NAME=gateway-${runs}`] : []),
         dist.node,
         '--max-semi-space-size=4',
         dist.entry,

@@ -1,12 +1,16 @@
 /** With `webhook.awaitGateway` no app is faster than its fence: neither when many pods start at once, nor after a power cut. */
+
 import t, { type Test } from 'tap';
-import { type Cluster, startCluster } from '../kubernetes/rig/nodes/cluster.ts';
+import { type Cluster, sleep, startCluster } from '../kubernetes/rig/nodes/cluster.ts';
 import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
-import { FENCED, isOfRing, NAMESPACE, prepareRings } from '../kubernetes/rig/nodes/rings.ts';
+import { statusOf } from '../kubernetes/rig/nodes/ring-objects.ts';
+import { FENCED, isOfRing, leakedToControls, NAMESPACE, prepareRings, RENAMED } from '../kubernetes/rig/nodes/rings.ts';
 import { scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
 import { requireNodes } from '../lab/tools.ts';
 
 const skip = requireNodes();
+const REBOOTS = Number(process.env['REBOOTS'] ?? 5);
+const MEET_WITHIN_MS = 30_000;
 const SIZE = 4;
 const WHOLE_WITHIN_MS = 60_000;
 
@@ -16,17 +20,23 @@ t.test('apps that wait for their fence', { skip }, async (t) => {
   const version = await gateways.loadVersion(t, cluster);
   await gateways.createNamespace(cluster);
   await gateways.install(cluster, version, 'gateway.stage=enforce', 'webhook.awaitGateway=true', 'webhook.replicas=1');
+  const expected = { size: SIZE, rings: RENAMED };
   await t.test('new pods', async (t) => {
-    await scene(t, cluster, { size: SIZE }, () => startRings(cluster, SIZE));
+    await scene(t, cluster, expected, () => startRings(cluster, SIZE, {}, RENAMED));
     await assertAwaited(t, cluster);
+    for (const ring of FENCED) t.equal((await statusOf(cluster, ring)).startUnfenced, 0);
   });
-  await t.test('a reboot', async (t) => {
-    await scene(t, cluster, { size: SIZE, withinMs: WHOLE_WITHIN_MS }, async () => {
-      await cluster.cutPower(1);
-      await cluster.boot(1);
+  for (let turn = 1; turn <= REBOOTS && t.passing(); turn++)
+    await t.test(`reboot ${turn}`, async (t) => {
+      const node = turn % 2 === 1 ? 1 : 2;
+      await scene(t, cluster, { ...expected, withinMs: WHOLE_WITHIN_MS }, async () => {
+        await cluster.cutPower(node);
+        await cluster.boot(node);
+        await sleep(MEET_WITHIN_MS);
+      });
+      await assertAwaited(t, cluster);
+      t.strictSame(await leakedToControls(cluster), [], 'the unfenced rings have nothing of the fenced ones');
     });
-    await assertAwaited(t, cluster);
-  });
 });
 
 /** The members of the fenced rings, and no others, have the init container. It says nothing unless it gives up. */

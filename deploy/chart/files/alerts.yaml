@@ -587,3 +587,12 @@ groups:
           summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}No gateway leads, so each node judges alone and the GossipRing objects are not kept up to date."
           description: Gateways need the CRD, their rights, the write token and the API server.
           runbook_url: docs/findings.md#ringfencenoleader
+      - alert: RingfenceMetOtherRing
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"met_other_ring"})
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member has met another ring. Unless fences guard that ring too, it may keep this ring's instances and send them its data."
+          description: Run `ringfence status` for the details. Run `ringfence check`, or open the ring page of the other app, and forget this ring's instances there. `webhook.awaitGateway` prevents the next time.
+          runbook_url: docs/findings.md#ringfencemetotherring

@@ -214,7 +214,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     const { admission, machine } = this.adoption;
     const admitted = admissionSettings(next);
     if (!isDeepStrictEqual(admitted, admissionSettings(this.#config))) {
-      this.#config = { ...this.#config, ...admitted };
+      this.#config = { ...this.#config, ...admitted, installation: next.installation };
       admission.change(admitted);
       await this.setRules({ admission: admission.rules() });
     }

@@ -34,7 +34,11 @@ import type { OwnAddresses } from './own-addresses.ts';
 export interface FenceState {
   /** The configuration in force. A reload replaces it, so do not keep it. */
   readonly config: FenceConfig;
-  readonly env: { readonly stateFile?: Pick<StateFile, 'problem'> | undefined; readonly pods?: PodDirectory };
+  readonly env: {
+    readonly stateFile?: Pick<StateFile, 'problem'> | undefined;
+    readonly pods?: PodDirectory;
+    readonly foundRunning?: boolean;
+  };
   /** The label modes in force: the written ones, and those that were learned from the app. */
   readonly labelModes: AppModes;
   /** `learned` is undefined until the app has shown its label, and where the fence learns nothing. */

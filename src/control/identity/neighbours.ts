@@ -25,8 +25,8 @@ export const STOPPED_MS = 30_000;
 /** How far the clocks of two nodes may differ, ms. */
 const SKEW_MS = 5_000;
 
-type Member = Pick<MemberView, 'name' | 'address' | 'port' | 'state'>;
-type Instance = Pick<KvInstance, 'id' | 'ip' | 'state' | 'latestTimestamp'>;
+type Member = Pick<MemberView, 'name' | 'address' | 'port' | 'state' | 'addressSinceMs'>;
+type Instance = Pick<KvInstance, 'id' | 'ip' | 'state' | 'latestTimestamp' | 'firstSeenMs'>;
 
 export interface NeighboursOptions {
   readonly ring: string;
@@ -160,8 +160,9 @@ export class Neighbours {
     }
     neighbour.dueMs = now() + neighbour.pauseMs;
     neighbour.pauseMs *= 2;
-    if (found.length > 0 && (await hasAddress(pod, address)))
-      for (const name of found.slice(0, NAMES_MAX - names.size)) names.add(name);
+    const ours = namedBefore(odd, address, sinceMs - STOPPED_MS);
+    const theirs = found.filter((name) => !ours.includes(name)).slice(0, NAMES_MAX - names.size);
+    if (theirs.length > 0 && (await hasAddress(pod, address))) for (const name of theirs) names.add(name);
   }
 
   #publish({ members, instances }: Unexplained): void {
@@ -191,4 +192,12 @@ export class Neighbours {
 
 function hasStopped({ latestTimestamp }: Instance, nowMs: number): boolean {
   return nowMs - latestTimestamp * 1_000 > STOPPED_MS;
+}
+
+/** The names that our gossip had at the address by then. Two releases may use the same, and the dead member of ours is not the new owner's. */
+function namedBefore({ members, instances }: Unexplained, address: string, byMs: number): readonly string[] {
+  return [
+    ...members.flatMap((one) => (one.address === address && one.addressSinceMs < byMs ? instanceIds(one.name) : [])),
+    ...instances.flatMap(({ id, ip, firstSeenMs }) => (ip === address && firstSeenMs < byMs ? id : [])),
+  ];
 }

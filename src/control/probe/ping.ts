@@ -371,7 +371,7 @@ export function pingAs(
  * A ping that waits for a slow member opens another connection if the last has had no handshake after this time, ms. The kernel repeats a lost SYN only after
  * a second, so two losses would make a living member look absent.
  */
-export const REDIAL_MS = 400;
+const REDIAL_MS = 400;
 
 interface StreamPingOptions extends MemberStreamOptions {
   readonly clock: Clock;

@@ -206,7 +206,7 @@ export class FenceAdmission {
   }
 
   #isCurrent(): boolean {
-    return this.answered() && this.sources().every(({ problem }) => problem === undefined);
+    return this.answered() && this.sources().every(({ kind, problem }) => kind !== 'pods' || problem === undefined);
   }
 
   /** Whether every source has answered at least once. */

@@ -98,10 +98,10 @@ export function createGateway(options: GatewayOptions): Gateway {
 
   /** Plans the pods of all nodes, and tells the rings their members. */
   const plan = (cluster: KnownCluster) => {
-    const { pods, annotations, otherGateways } = cluster;
+    const { pods, annotations, otherGateways, ringNames } = cluster;
     const specOf = specsIn(cluster);
     const specsOf = memoize(({ rings = [] }: PodPlan) => JSON.stringify(rings.map(({ cluster }) => specOf(cluster))));
-    const specs = { specOf, specsOf, bounds: new RingBounds(byRing.all, cluster.ringNames) };
+    const specs = { specOf, specsOf, bounds: new RingBounds(byRing.all, ringNames) };
     // A step may have been taken since the last look.
     const before = advanced;
     advanced = advancedRings(all());
@@ -110,7 +110,7 @@ export function createGateway(options: GatewayOptions): Gateway {
       pods,
       options.settings(),
       (pod, origin) => know(pod, origin, annotations.get(pod.namespace) ?? NONE, specs, options, known.get(pod.uid)),
-      { kept, otherGateways },
+      { kept, otherGateways, ringNames },
     );
     const changes = differences.take(selected);
     for (const { pod } of changes.removed) known.delete(pod.uid);

@@ -32,7 +32,7 @@ export interface KnownCluster {
   readonly slices?: readonly EndpointSlice[];
   /** The accepted specs, each with its ring's labels (ring-labels.ts), by the name of their GossipRing object. Older releases do not write them. */
   readonly specs?: Readonly<Record<string, unknown>> | undefined;
-  /** The names of the objects that stand for a ring. Older releases do not write them. */
+  /** The names of the objects of rings that have or had fences. Older releases do not write them. */
   readonly ringNames?: readonly string[];
   /** As `OtherRings.previous`. Gossip may still name a pod there. Only the file has them, and older releases do not write them. */
   readonly previous?: readonly PodAddresses[];

@@ -8,6 +8,7 @@ import { groupBy, groups } from '../../base/process/group-by.ts';
 import { createAdmission, NO_ADMISSION_RULES } from '../../core/policy/admission.ts';
 import { DEFAULT_CLUSTER, type GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { FenceConfig, TransparentMode } from '../../inputs/config/resolve.ts';
+import { objectNameOf } from '../../inputs/kubernetes/gossip-ring.ts';
 import { ANNOTATION_PREFIX, type Pod } from '../../inputs/kubernetes/pod.ts';
 import { matchesSelector } from '../../inputs/kubernetes/selector.ts';
 import { type KeptApp, type KeptApps, type Naming, outlastsSelector } from './kept-apps.ts';
@@ -32,6 +33,8 @@ interface Planned {
 export interface Circumstances {
   readonly kept?: Pick<KeptApps, 'get'>;
   readonly otherGateways?: OtherGateways | undefined;
+  /** As in KnownCluster. */
+  readonly ringNames?: readonly string[] | undefined;
 }
 
 /** The living pods of one app in one release and namespace. */
@@ -51,7 +54,7 @@ export function selectPods<One extends Planned>(
   pods: readonly Pod[],
   settings: Pick<GatewayFile, 'selector' | 'cluster' | 'ports'>,
   plan: (pod: Pod, origin: Origin) => One,
-  { kept, otherGateways = {} }: Circumstances = {},
+  { kept, otherGateways = {}, ringNames = [] }: Circumstances = {},
 ): readonly One[] {
   const { selector, cluster, ports } = settings;
   const idOf = (pod: Pod) => (pod.finished ? undefined : appIdOf(pod));
@@ -78,11 +81,17 @@ export function selectPods<One extends Planned>(
     else planned.push(...planApp(app, naming, ports, plan));
   }
 
+  const hasHadFences = (app: App): boolean =>
+    app.kept?.naming === 'table' ||
+    ofTable(app)
+      .slice(0, 1)
+      .some((one) => plan(...one).rings?.some(({ cluster }) => ringNames.includes(objectNameOf(cluster))));
   const admitting = unasked.length > 0 ? admittingOf(planned) : [];
   for (const app of unasked) {
     const doubt = app.kept?.isAdvanced ? undefined : whyAdmitted(app, admitting);
     // Any team may write `admit`, so it takes no fence away.
-    const whySkipped = whyNotGuarded(app, otherGateways) ?? (app.kept?.naming === 'table' ? undefined : doubt);
+    const whySkipped =
+      whyNotGuarded(app, otherGateways) ?? (doubt === undefined || hasHadFences(app) ? undefined : doubt);
     const planDoubted = (pod: Pod, origin: Origin): One =>
       plan(pod, doubt === undefined ? origin : { ...origin, doubt });
     if (whySkipped === undefined) planned.push(...planApp(app, 'table', ports, planDoubted));

@@ -113,7 +113,8 @@ export class Coordination implements RingObjects {
   }
 
   ringNames(): readonly string[] | undefined {
-    return this.#objects.synced() ? [...this.#statuses.keys(), ...this.#resting.keys()] : undefined;
+    if (!this.#objects.synced()) return undefined;
+    return [...this.#statuses, ...this.#resting].flatMap(([name, { stages }]) => (stages?.length ? name : []));
   }
 
   keptApps(): readonly KeptApp[] {

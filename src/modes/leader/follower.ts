@@ -36,7 +36,7 @@ import {
   SIGNATURE_HEADER,
   signReport,
 } from './messages.ts';
-import { findOutsideMembers } from './outside-members.ts';
+import { findOutsideMembers, type ListingStatus } from './outside-members.ts';
 import { digestOf, type RingStatus } from './status.ts';
 import { mustTake } from './step.ts';
 import { BACK_STAGE, pinnedStage } from './way-back.ts';
@@ -258,6 +258,13 @@ function wayBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfen
   return { unfencedMembers: [...names].slice(0, LISTED_MAX.against), canGoBack };
 }
 
+function listingFacts({ name, fences }: Ring, { isNew, statusOf }: FollowerOptions): ListingStatus {
+  if (fences.some(({ config }) => config.needsListing)) return { needsListing: true };
+  // A ring that is born behind fences has no members from before.
+  const isBorn = isNew(name) && fences.every(({ env }) => env.foundRunning === false);
+  return { outsideMembers: isBorn ? [] : findOutsideMembers(fences, statusOf(name)?.outsideMembers) };
+}
+
 function reportOf(
   ring: Ring,
   report: RingReport,
@@ -309,9 +316,7 @@ function reportOf(
     ring: ring.name,
     cutOff: cutOff && { ...cutOff, who: cutOff.who.slice(0, LISTED_MAX.outsiders) },
     ...wayBackFacts(ring, report),
-    ...(ring.fences.some(({ config }) => config.needsListing)
-      ? { needsListing: true }
-      : { outsideMembers: findOutsideMembers(ring.fences, options.statusOf(ring.name)?.outsideMembers) }),
+    ...listingFacts(ring, options),
     otherStages: STAGES.filter((stage) => others.includes(stage)),
     fences: report.fences
       .map(({ config, app, stage, starting, auto, isHeld, step, needsFreshAnswers, settleMs }) => ({

@@ -1,7 +1,7 @@
 /** The work of the elected gateway: it asks all nodes, and writes what follows into the rings' objects. It is the only writer. */
 
 import type { Clock } from '../../base/process/clock.ts';
-import { groupBy, groups } from '../../base/process/group-by.ts';
+import { groupBy } from '../../base/process/group-by.ts';
 import { inLanes } from '../../base/process/lanes.ts';
 import type { Settling } from '../../control/adoption/settling.ts';
 import type { GatewayAddress } from '../../control/fence/leader.ts';
@@ -101,6 +101,8 @@ interface Memory {
   forbidden?: string | undefined;
 }
 
+type Tend = (memory: Memory) => Promise<void>;
+
 /** One term of office. A new leader needs nothing of the last one but the objects. */
 export class Leader {
   readonly #options: LeaderOptions;
@@ -109,6 +111,8 @@ export class Leader {
   #rosters: ReadonlyMap<string, DigestedRoster> = new Map();
   /** By `namespace/name`. */
   #memories = new Map<string, Memory>();
+  /** The namespaces in which an object is being written. */
+  readonly #writing = new Set<string>();
   #isStepping = false;
   #isWorking = false;
   #endedMs = 0;
@@ -187,24 +191,38 @@ export class Leader {
       gatewayProblems: this.#options.gatewayProblems(),
     };
     const used = new Map(rings.map((ring) => [objectNameOf(ring.ring), ring]));
-    const work = new Map<string, (memory: Memory) => Promise<void>>();
+    const work = new Map<string, Tend>();
     for (const object of all)
       work.set(keyOf(object), (memory) => this.#tendIdle(object, used.get(object.name), memory));
     for (const [name, ring] of used) work.set(keyOf({ ...ring, name }), (memory) => this.#tend(ring, cluster, memory));
     this.#memories = new Map([...work.keys()].map((key) => [key, this.#memories.get(key) ?? {}]));
     // Until the nodes have the new rosters, they judge the next step by the other fences' former stages.
     this.#isStepping = [...this.#rosters].some(([ring, { digest }]) => rosters.get(ring)?.digest !== digest);
-    const byNamespace = groups([...work], ([key]) => key.slice(0, key.indexOf('/')));
-    await inLanes(byNamespace, WRITTEN_AT_ONCE, async (ofNamespace) => {
-      const untilMs = clock.now() + NAMESPACE_MAX_MS;
-      const tendedMs = (key: string): number => this.#memories.get(key)?.tendedMs ?? 0;
-      for (const [key, tend] of ofNamespace.toSorted(([a], [b]) => tendedMs(a) - tendedMs(b)))
-        if (clock.now() < untilMs) await this.#guarded(key, tend);
-    });
+    const byNamespace = groupBy([...work], ([key]) => key.slice(0, key.indexOf('/')));
+    await inLanes(byNamespace, WRITTEN_AT_ONCE, (ofOne) => this.#tendNamespace(...ofOne));
+  }
+
+  /** Ends within NAMESPACE_MAX_MS. A write that hangs goes on, and only its own namespace waits for it. */
+  async #tendNamespace(namespace: string, work: readonly (readonly [string, Tend])[]): Promise<void> {
+    const { clock } = this.#options;
+    const untilMs = clock.now() + NAMESPACE_MAX_MS;
+    const tendedMs = (key: string): number => this.#memories.get(key)?.tendedMs ?? 0;
+    for (const [key, tend] of work.toSorted(([a], [b]) => tendedMs(a) - tendedMs(b))) {
+      if (this.#writing.has(namespace) || clock.now() >= untilMs) return;
+      this.#writing.add(namespace);
+      await new Promise<void>((resolve) => {
+        const cancel = clock.after(untilMs - clock.now(), resolve);
+        void this.#guarded(key, tend).finally(() => {
+          this.#writing.delete(namespace);
+          cancel();
+          resolve();
+        });
+      });
+    }
   }
 
   /** One object that cannot be written must not hold up the others. */
-  async #guarded(key: string, tend: (memory: Memory) => Promise<void>): Promise<void> {
+  async #guarded(key: string, tend: Tend): Promise<void> {
     const { clock, log, isLeader } = this.#options;
     const memory = this.#memories.get(key) as Memory;
     if (this.#stopped.signal.aborted || !isLeader() || clock.now() < (memory.notBeforeMs ?? 0)) return;

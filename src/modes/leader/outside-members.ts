@@ -17,29 +17,33 @@ export type ListingStatus = Pick<RingStatus, 'needsListing' | 'outsideMembers'>;
 
 /** The addresses that only the label admits at the fences of one node, with those of `kept` that no rule names yet. Undefined while they are not known. */
 export function findOutsideMembers(fences: readonly FenceState[], kept: readonly string[] = []): string[] | undefined {
-  const found = new Set(fences.flatMap(admittedByLabel));
-  // Gossip goes on naming a pod that has ended or moved.
-  for (const { pod, address, isPrevious } of fences[0]?.env.pods?.at(found) ?? [])
-    if (isPrevious || pod.listing !== 'placed') found.delete(address);
-  const outside = [...new Set([...kept, ...found])].filter((address) =>
-    fences.every(({ adoption }) => !adoption.own.has(address) && adoption.admission.namedBy(address) === undefined),
+  const isUnnamed = (address: string): boolean =>
+    fences.every(({ adoption }) => !adoption.own.has(address) && adoption.admission.namedBy(address) === undefined);
+  const found = new Set(fences.flatMap(admittedByLabel).filter(isUnnamed));
+  // A pod that has ended or moved is remembered for a while. If its address goes on sending, it may have gone to an outside member.
+  const former = (fences[0]?.env.pods?.at(found) ?? []).filter(
+    ({ pod, isPrevious }) => isPrevious || pod.listing !== 'placed',
   );
-  return outside.length > 0 || fences.some(hasListened) ? outside.slice(0, KEPT_MAX) : undefined;
+  for (const { address } of former) found.delete(address);
+  const outside = [...new Set([...kept.filter(isUnnamed), ...found])];
+  if (outside.length > 0) return outside.slice(0, KEPT_MAX);
+  const sending = new Set(former.length > 0 ? fences.flatMap((fence) => sendersOf(fence, LISTEN_MS)) : []);
+  return fences.some(hasListened) && !former.some(({ address }) => sending.has(address)) ? [] : undefined;
 }
 
-function admittedByLabel({ adoption, context, inspection }: FenceState): string[] {
-  const { evidence, stage, nowMs } = adoption.evidence.situation();
-  const members = evidence.filter(
-    (row) => isLiving(row) && !isForeigner(row) && (row.showsLabel || stage !== 'observe'),
-  );
-  // Behind NAT a member sends from an address that gossip does not name.
-  const senders = context.peers.records(nowMs, 'addresses').filter(({ lastOwnMs }) => nowMs - lastOwnMs <= LISTEN_MS);
-  const joins = inspection.gossip?.indirectJoins
-    .all()
-    .filter(({ direction, hasLabel }) => direction === 'inbound' && hasLabel);
-  return [...members, ...senders, ...(joins ?? [])].flatMap(({ address }) =>
-    context.admission().admits(address) ? [] : address,
-  );
+function admittedByLabel(fence: FenceState): readonly string[] {
+  const { evidence, stage, windowMs } = fence.adoption.evidence.situation();
+  const isActive = stage !== 'observe';
+  const members = evidence.filter((row) => isLiving(row) && !isForeigner(row) && (row.showsLabel || isActive));
+  const joins = fence.inspection.gossip?.indirectJoins.all().filter(({ hasLabel }) => hasLabel || isActive) ?? [];
+  // A member may be down just now, or send from behind NAT.
+  return [...members, ...joins].map(({ address }) => address).concat(sendersOf(fence, windowMs));
+}
+
+function sendersOf({ context: { peers, now } }: FenceState, withinMs: number): readonly string[] {
+  return peers
+    .records(now(), 'addresses')
+    .flatMap(({ address, lastOwnMs }) => (now() - lastOwnMs <= withinMs ? address : []));
 }
 
 /** At `observe` a member that is found later loses nothing, and stands against the next step. */

@@ -45,7 +45,7 @@ export function listRings(pods: readonly KnownMember[], objects: readonly RingOb
   const rings = groupBy(pods, ({ rings = [] }) => rings.map(({ cluster }) => cluster));
   return [...rings].flatMap(([ring, naming]) => {
     const named = byName.get(objectNameOf(ring)) ?? [];
-    const last = named.find(({ status }) => 'ring' in status) ?? named.find(({ status }) => 'namespaces' in status);
+    const last = named.find(({ status }) => 'ring' in status) ?? named.find(({ status }) => 'stages' in status);
     const namespaces = namespacesOf(ring, naming, last);
     const all = naming.filter(({ pod }) => isAtHome({ namespaces }, pod.namespace));
     if (all.length === 0) return [];
@@ -72,7 +72,9 @@ export function listRings(pods: readonly KnownMember[], objects: readonly RingOb
 
 /** Where the ring's members run, or last ran. A name that nobody wrote has its namespace in it, so such a pod need not run yet. */
 function namespacesOf(ring: string, pods: readonly KnownMember[], last: RingObject | undefined): readonly string[] {
-  const before = listOf(last?.status['namespaces']).map(textOf);
+  // An earlier release has not written them.
+  const presumed = listOf(last?.status['stages']).length > 0 ? [last?.namespace] : [];
+  const before = listOf(last?.status['namespaces'] ?? presumed).map(textOf);
   const counts = ({ pod, rings = [] }: KnownMember): boolean =>
     pod.running ||
     before.includes(pod.namespace) ||
@@ -88,7 +90,7 @@ export function isAtHome({ namespaces }: Pick<ListedRing, 'namespaces'>, namespa
 
 /**
  * A ring that spans namespaces keeps its object while that namespace has no pod, because its members may depend on the settings. It takes no new spec
- * meanwhile (`acceptSpec`), and a spec in one of `homes` replaces it.
+ * meanwhile (`acceptSpec`), and a spec that is then written in one of `homes` replaces it.
  */
 function objectOf(
   named: readonly RingObject[],
@@ -99,7 +101,12 @@ function objectOf(
   if (last === undefined || own.includes(last)) return last ?? own[0];
   // An earlier release has not written the namespaces.
   const hasSpanned = listOf(last.status['namespaces'] ?? homes).some((one) => homes.includes(textOf(one)));
-  return own.find(({ spec }) => Object.keys(spec).length > 0) ?? (hasSpanned ? last : own[0]);
+  if (!hasSpanned) return own[0];
+  return (
+    own.find(
+      ({ spec, generation, status }) => Object.keys(spec).length > 0 && generation !== status['observedGeneration'],
+    ) ?? last
+  );
 }
 
 /** The nodes that have only siblings of the ring, and so may have no fence in it. */

@@ -1,12 +1,10 @@
 /** Holds the app of a new member back until the gateway has given its pod a fence, by an init container. No I/O. */
 import { valueAt } from '../../inputs/config/file/fields.ts';
 import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';
-import { fieldsOf, listOf, textOf } from '../../inputs/kubernetes/pod.ts';
+import { AWAIT_CONTAINER, fieldsOf, listOf, textOf } from '../../inputs/kubernetes/pod.ts';
 import { jsonPatch, type PatchOperation, withValue } from '../sidecar/changes.ts';
 import { gatewayRingsOf, type Policy } from './decide.ts';
 import type { NewPod } from './review.ts';
-
-const CONTAINER = 'ringfence-await';
 
 /** After a boot a gateway needs some ten seconds. An app starts without a fence after this time, so that a missing gateway stops nothing. */
 const WAIT_MAX = '60s';
@@ -23,7 +21,7 @@ export function awaitGatewayPatch(
   if (gatewayRingsOf(pod.summary, namespace, gateway) === undefined) return [];
   const spec = fieldsOf(fieldsOf(pod.object)['spec']);
   const others = listOf(spec['initContainers']);
-  if (others.some((container) => fieldsOf(container)['name'] === CONTAINER)) return [];
+  if (others.some((container) => fieldsOf(container)['name'] === AWAIT_CONTAINER)) return [];
   const app = listOf(spec['containers']).find(hasEnoughMemory);
   if (app === undefined || !hasEnoughMemory(spec)) return [];
   const container = containerOf(image, app, spec);
@@ -46,7 +44,7 @@ function containerOf(image: string, app: unknown, spec: unknown): object {
     pick(valueAt(app, ['resources', kind]), ['cpu', 'memory', 'ephemeral-storage']);
   const context = { ...fieldsOf(valueAt(spec, ['securityContext'])), ...fieldsOf(valueAt(app, ['securityContext'])) };
   return {
-    name: CONTAINER,
+    name: AWAIT_CONTAINER,
     image,
     // The gateway has brought the image to the node, and the pod may lack the secret to pull it.
     imagePullPolicy: 'IfNotPresent',

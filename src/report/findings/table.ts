@@ -629,7 +629,7 @@ const ROWS = {
     remedy: "Name those members in `admit.cidrs` of the ring's spec.",
     object: { reason: 'OutsideMembers' },
     say: (who: readonly string[]) =>
-      `The label admits everybody who shows it, because no rule names the members at ${nameList(who)}. A ring of the same name in another cluster could merge with this one. Name those members in spec.admit.cidrs.`,
+      `The label admits everybody who shows it, because the ring has or had members at ${nameList(who)} that no rule names. A ring of the same name in another cluster could merge with this one. Add those addresses to spec.admit.cidrs. Once this warning has ended, remove those that are not yours any more.`,
   },
   namesake_refused: {
     level: 'warning',

@@ -1,5 +1,5 @@
 import { createSocket } from 'node:dgram';
-import type { Socket } from 'node:net';
+import { Socket } from 'node:net';
 import t from 'tap';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { answerTimeout, PACKET_WAIT_MS, type PingerOptions } from '../../../src/control/probe/ping.ts';
@@ -20,6 +20,7 @@ import { addCrc, encodeCompound } from '../../../src/core/protocol/packet.ts';
 import type { Transport } from '../../../src/core/protocol/stream-header.ts';
 import type { FenceConfig } from '../../../src/inputs/config/resolve.ts';
 import { noteStreamOfApp } from '../../../src/proxy/app.ts';
+import { OWN_NETWORK } from '../../../src/proxy/network.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { addPacketLabel } from '../../core/protocol/wire-kit.ts';
 import { matches } from '../../matches.ts';
@@ -326,6 +327,14 @@ t.test('what is an answer on a connection', { jobs: 8 }, async (t) => {
       t.strictSame(await round.stream(target(port)), expected);
     });
   }
+});
+
+t.test('a member whose first two connections get no handshake is not taken for absent', async (t) => {
+  const port = await tcp(t, (frame, socket) => socket.end(ack(pingIn(frame).SeqNo)));
+  let dials = 0;
+  const connect: typeof OWN_NETWORK.connect = (to) => (++dials <= 2 ? new Socket() : OWN_NETWORK.connect(to));
+  const round = roundOf(t, { clock: SYSTEM_CLOCK, network: { ...OWN_NETWORK, connect } });
+  t.strictSame(await round.stream(target(port), 10_000, 1_000), answered(undefined));
 });
 
 t.test('nobody listens', async (t) => {

@@ -5,6 +5,7 @@ import {
   canonicalAddress,
   createAdmission,
   createIdentity,
+  lacksListing,
   matchesName,
   NO_ADMISSION_RULES,
   NO_IDENTITY_RULES,
@@ -279,4 +280,12 @@ t.test('an IPv4-mapped network is given as IPv4, and others as they are', async 
   t.strictSame(unmapped('::ffff:10.0.0.0', 104), parseCidr('10.0.0.0/8'));
   t.strictSame(unmapped('::ffff:0:0', 95), parseCidr('::ffff:0:0/95'));
   t.strictSame(unmapped('fd00::', 112), parseCidr('fd00::/112'));
+});
+
+t.test('an address lacks a listing only where one is needed', async (t) => {
+  const lacking = (needsListing: boolean) => {
+    const admission = createAdmission({ ...NO_ADMISSION_RULES, byListing: true, dns: ['10.0.0.1'], needsListing });
+    return ['10.0.0.1', '10.0.0.2'].filter((address) => lacksListing(admission, address));
+  };
+  t.strictSame([lacking(true), lacking(false)], [['10.0.0.2'], []]);
 });

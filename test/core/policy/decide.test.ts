@@ -392,3 +392,12 @@ t.test('a shared label proves no peer, and a second label is always replaced', a
   t.equal(said(decide({ direction: 'inbound', state: 'own' }, ADMITTED, changing)), 'pass:add');
   t.equal(said(decide({ direction: 'outbound', state: 'own' }, ADMITTED, changing)), 'pass:keep');
 });
+
+t.test('where a listing is needed, the label admits only admitted peers', async (t) => {
+  const snapshot = createSnapshot({ ...PRE_LABEL, sends: 'own', takes: 'own', stage: 'enforce', needsListing: true });
+  for (const direction of ['inbound', 'outbound'] as const) {
+    const saidOf = (view: PeerView) => said(decide({ direction, state: 'own' }, view, snapshot));
+    const atRecycled = { admitted: true, proven: true, foreign: true };
+    t.strictSame([ADMITTED, PROVEN, atRecycled].map(saidOf), ['pass:keep', 'peer_not_admitted', 'pass:keep']);
+  }
+});

@@ -22,6 +22,7 @@ t.test('answers like DNS, and knows who is gone', async (t) => {
   const told: string[] = [];
   const watches = ['one', 'two'].map((ring) => rings.of(ring).watch(() => told.push(ring)));
   const changedBy = (members: Member[]) => {
+    told.length = 0;
     rings.take(byRing(members));
     return told.splice(0);
   };
@@ -33,6 +34,7 @@ t.test('answers like DNS, and knows who is gone', async (t) => {
   await clock.pass(1_500);
   await first;
   rings.setProblem('no connection');
+  t.strictSame(told, ['one', 'two'], 'fences learn at once that the list is not current');
   await t.rejects(lookUp(rings, 'one'), /no connection/);
   rings.setProblem(undefined);
 

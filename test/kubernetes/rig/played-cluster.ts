@@ -67,6 +67,8 @@ export interface RealGateway {
 
 export interface PlayedCluster {
   readonly server: ApiServer;
+  /** The token of the chart's ServiceAccount. */
+  readonly accountToken: string;
   /** Creates the chart's objects of one kind. */
   install(kind: keyof typeof PATHS): Promise<unknown>;
   /** `rings` has the ring of each of the node's pods. */
@@ -122,6 +124,7 @@ export async function startPlayedCluster(
 
   return {
     server,
+    accountToken: status.token,
     install,
     async addNode(rings) {
       const { node, place, address } = await addGatewayPod();
@@ -208,7 +211,9 @@ async function playNode(
     const { nonce, rosters } = JSON.parse(await text(request)) as Question;
     const rings = [...stages].map(([ring, { stage }]) => {
       const [to, label] = [stageAbove(stage), Buffer.from(ring).toString('hex')];
-      const fences = pods.filter((pod) => pod.ring === ring).map((pod) => reportedFence(pod.address, { stage, label }));
+      const fences = pods
+        .filter((pod) => pod.ring === ring)
+        .map((pod) => reportedFence(pod.address, { name: `${NAMESPACE}/${pod.address}`, stage, label }));
       const next = to && { to, isUnsafe: false, against: [], againstTotal: 0 };
       const roster = rosters.find((one) => one.ring === ring)?.digest;
       const verdict = { kind: 'own', head: `${ring} is isolated`, text: '', short: 'Isolated' };

@@ -69,7 +69,8 @@ t.test(
   async (t) => {
     const gateway = (name: string, namespace: string, release: string, more = {}) => {
       const labels = { 'app.kubernetes.io/name': 'ringfence', 'app.kubernetes.io/instance': release, ...more };
-      return makePod(name, { ...labels, 'pod-template-generation': '1' }, [], { namespace });
+      const spec = { containers: [{ securityContext: { capabilities: { add: ['SYS_ADMIN'] } } }] };
+      return makePod(name, { ...labels, 'pod-template-generation': '1' }, [], { namespace, spec });
     };
     const pods = [
       gateway('new', 'ringfence', 'ours', { 'ringfence.dev/finds-members': 'true' }),
@@ -78,6 +79,7 @@ t.test(
       makePod('bare', { 'app.kubernetes.io/name': 'ringfence', 'app.kubernetes.io/instance': 'theirs' }, [], {}),
       makePod('unnamed', { 'app.kubernetes.io/name': 'ringfence', 'pod-template-generation': '1' }, [], {}),
       { ...gateway('pending', 'tenant', 'theirs'), status: { phase: 'Pending' } },
+      { ...gateway('unprivileged', 'tenant', 'theirs'), spec: {} },
       gateway('second', 'elsewhere', 'theirs'),
     ];
     t.strictSame((await start(t, pods)).known?.otherGateways, {

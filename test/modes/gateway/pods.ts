@@ -149,7 +149,7 @@ export function gatewayPod(node: string, parts: Parts = {}): object {
   const status = { conditions: [{ type: 'Ready', status: 'True' }] };
   return makePod(`ringfence-${node}`, labels, [], {
     namespace: 'ringfence',
-    spec: { nodeName: node },
+    spec: { nodeName: node, containers: [{ name: 'app', securityContext: { capabilities: { add: ['SYS_ADMIN'] } } }] },
     status,
     ...parts,
   });

@@ -152,3 +152,29 @@ t.test('the apps of an umbrella release leave their common ring once all its fen
     'default/r/tempo': 'selector',
   });
 });
+
+t.test('a ring is ruled from where its members run, or last ran', async (t) => {
+  const running = (namespace: string) => {
+    const one = member(namespace, namespace);
+    return { ...one, pod: { ...one.pod, running: true } };
+  };
+  const ruling = (namespace: string, namespaces: string[]) =>
+    object(namespace, '2001', { stage: 'accept' }, { ring: 'tempo', namespaces });
+  const ringOf = (...given: Parameters<typeof listRings>) => listRings(...given)[0] as ListedRing;
+  const moved = ringOf([member('a', 'n1'), running('b')], [ruling('a', [])]);
+  t.strictSame([moved.namespace, moved.object, moved.pods.length, moved.handovers], ['b', undefined, 1, 1]);
+  for (const status of [{ namespaces: ['b'] }, {}]) {
+    const resting = object('b', '2002', {}, { ...status, stages: ['enforce'] });
+    t.strictSame(listRings([member('a', 'n1')], [object('a', '2001'), resting]), [], 'it is scaled to zero');
+    t.equal(ringOf([member('b', 'n1')], [object('a', '2001'), resting]).object, resting, 'and comes back');
+  }
+  const spanning = ruling('a', ['a', 'b']);
+  t.strictSame(ringOf([running('a'), running('b')], [spanning]).namespaces, ['a', 'b']);
+  const duplicate = object('b', '2002', { stage: 'observe' }, { observedGeneration: 1 });
+  const inRollout = ringOf([running('b')], [spanning, duplicate]);
+  t.equal(inRollout.object, spanning);
+  matches(t, acceptSpec(spanning, inRollout, GATEWAY), {
+    refusal: /no member runs in this namespace, so write it in b/,
+  });
+  t.equal(ringOf([running('b')], [spanning, { ...duplicate, generation: 2 }]).namespace, 'b');
+});

@@ -129,3 +129,16 @@ t.test('without quarantine: true, both name and address must be those of a pod o
   scope = { byGossip: true, pods: PODS };
   t.strictSame([strips('loki-0', 2), strips('mimir-0', 9)], [true, true], 'quarantine: true goes further');
 });
+
+t.test('a proven name counts at its address alone', async (t) => {
+  const { seen, directory } = setUp(podAt('loki-0', [A, B]), podAt('loki-1', [C]));
+  const pods = seen({ places: [`${A} a name`] });
+  t.strictSame(
+    [pods.has('a name', A), pods.has('a name', B), pods.hasName('a name'), pods.looksForeign('a name')],
+    [true, false, true, false],
+  );
+  t.strictSame(
+    directory.at(new Set([B])).map(({ pod, address }) => [pod.name, address]),
+    [['loki-0', B]],
+  );
+});

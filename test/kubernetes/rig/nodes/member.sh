@@ -1,13 +1,14 @@
 #!/bin/sh
 # member.sh APP SERVICE...: what a member's pod runs. The log is on the node, so that it outlives the pod.
 # As in Tempo, the member's name is that of the pod with a random suffix, new at every start. Alertmanager names itself.
-name=$HOSTNAME-$(head -c 8 /proc/sys/kernel/random/uuid)
+instance=$HOSTNAME$NAME_SUFFIX
+name=$instance-$(head -c 8 /proc/sys/kernel/random/uuid)
 app=$1
 shift
 exec >>"/logs/$HOSTNAME.log" 2>&1
 [ -z "$GOSSIP_KEY_FILE" ] || GOSSIP_KEY=$(head -n 1 "$GOSSIP_KEY_FILE")
 case $app in
-  dskit) exec dskit-pod "$name" "$HOSTNAME" "$POD_IP" "$@" ;;
+  dskit) exec dskit-pod "$name" "$instance" "$POD_IP" "$@" ;;
   serf) exec serf agent -node "$name" -bind "$POD_IP:7946" -rpc-addr 0.0.0.0:7373 $(printf ' -retry-join %s' "$@") -retry-interval 2s -encrypt "$GOSSIP_KEY" ;;
   alertmanager)
     exec alertmanager --config.file=/etc/alertmanager/alertmanager.yml --storage.path=/alertmanager --log.level=debug \

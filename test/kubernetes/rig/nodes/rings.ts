@@ -37,6 +37,8 @@ export interface Ring {
   readonly isFenced: boolean;
   /** Its pods' `app.kubernetes.io/name`. By default serf and dskit have none. */
   readonly chart?: string;
+  /** Follows the pod's name in those of its member and its instance, so that gateways do not know them by the pod's. It begins with a hyphen. */
+  readonly suffix?: string;
 }
 
 /** For each app a ring that gateways guard, and a control ring that they leave alone. */
@@ -47,6 +49,8 @@ export const RINGS: readonly Ring[] = [
   { name: 'control-dskit', app: 'dskit', isFenced: false },
 ];
 export const FENCED = RINGS.filter(({ isFenced }) => isFenced);
+/** The same rings, with members that are not named as their pods. */
+export const RENAMED: readonly Ring[] = RINGS.map((ring) => ({ ...ring, suffix: '-member' }));
 
 /** What one member knows. */
 export interface View {
@@ -98,6 +102,7 @@ export function applyRing(cluster: Cluster, ring: Ring, replicas: number, placem
     env: [
       { name: 'POD_IP', valueFrom: { fieldRef: { fieldPath: 'status.podIP' } } },
       { name: 'CLUSTER_LABEL', value: label },
+      { name: 'NAME_SUFFIX', value: ring.suffix ?? '' },
     ],
     ports,
     ...(isProbed && { livenessProbe: { tcpSocket: { port }, initialDelaySeconds: 20, periodSeconds: 5 } }),
@@ -200,6 +205,16 @@ export async function viewOf(cluster: Cluster, ring: Ring, pod: Pod): Promise<Vi
   const view = await { serf: serfView, dskit: dskitView, alertmanager: alertmanagerView }[ring.app](cluster, pod);
   if (!view.name.startsWith(`${pod.name}-`)) throw new Error(`${view.name} answers at the address of ${pod.name}`);
   return view;
+}
+
+/** The members and instances of the fenced rings that the control rings know. */
+export async function leakedToControls(cluster: Cluster): Promise<readonly string[]> {
+  const pods = await memberPods(cluster);
+  const views = RINGS.filter(({ isFenced }) => !isFenced).flatMap((ring) =>
+    pods.filter(({ name }) => isOfRing(ring, name)).map((pod) => viewOf(cluster, ring, pod)),
+  );
+  const known = new Set((await Promise.all(views)).flatMap((view) => view.known));
+  return [...known].filter((name) => FENCED.some((ring) => isOfRing(ring, name)));
 }
 
 async function serfView(cluster: Cluster, pod: Pod): Promise<View> {

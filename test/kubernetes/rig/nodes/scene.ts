@@ -30,16 +30,16 @@ export interface Expected {
 }
 
 /** Starts all rings without any fence, and waits until they are whole. */
-export async function startRings(cluster: Cluster, size: number, placement?: Placement): Promise<void> {
+export async function startRings(cluster: Cluster, size: number, placement?: Placement, rings = RINGS): Promise<void> {
   // One pod comes first, because pods that start together may each find only themselves.
   for (const replicas of [1, size]) {
-    await resizeRings(cluster, replicas, placement);
-    await waitUntil('the rings are whole', async () => (await survey(cluster, replicas)).problems);
+    await resizeRings(cluster, replicas, placement, rings);
+    await waitUntil('the rings are whole', async () => (await survey(cluster, replicas, undefined, rings)).problems);
   }
 }
 
-export async function resizeRings(cluster: Cluster, size: number, placement?: Placement): Promise<void> {
-  await Promise.all(RINGS.map((ring) => applyRing(cluster, ring, size, placement)));
+export async function resizeRings(cluster: Cluster, size: number, placement?: Placement, rings = RINGS): Promise<void> {
+  await Promise.all(rings.map((ring) => applyRing(cluster, ring, size, placement)));
 }
 
 /**
@@ -106,7 +106,8 @@ function problemsOf(ring: Ring, { pod, alive, known, heartbeats }: View, all: re
   const isStale = (instance: string) => Date.now() / 1_000 - (heartbeats?.[instance] ?? 0) > HEARTBEAT_MAX_AGE_S;
   const findings = {
     'lacks the members': all.map(({ name }) => name).filter((name) => !alive.includes(name)),
-    'has no fresh heartbeat of': ring.app === 'dskit' ? all.map((view) => view.pod.name).filter(isStale) : [],
+    'has no fresh heartbeat of':
+      ring.app === 'dskit' ? all.map((view) => `${view.pod.name}${ring.suffix ?? ''}`).filter(isStale) : [],
     'knows the foreigners': ring.isFenced ? known.filter((name) => !isOfRing(ring, name)) : [],
   };
   return Object.entries(findings).flatMap(([what, names]) =>

@@ -1,0 +1,82 @@
+/** Which members and instances are proven to be of another ring's pod, although they have other names. */
+import t from 'tap';
+import { Neighbours, type NeighboursOptions, STOPPED_MS } from '../../../src/control/identity/neighbours.ts';
+import type { PushPullAnswer } from '../../../src/control/probe/push-pull.ts';
+import { type DirectoryPod, PodDirectory } from '../../../src/core/gossip/merge/pod-directory.ts';
+import { row } from '../../core/gossip/frames.ts';
+
+const [THEIRS, FORMER] = ['10.0.0.9', '10.0.0.1'];
+const NOW_MS = 1_000_000_000;
+const LISTED_MS = NOW_MS - 20_000;
+const POD: DirectoryPod = {
+  ...{ namespace: 'other', name: 'pod-0', rings: [], isSelected: false, services: ['other/gossip'], listing: 'placed' },
+  addresses: [THEIRS, FORMER].map((address) => ({ address, isPrevious: address === FORMER, sinceMs: LISTED_MS })),
+};
+const member = (name: string, address = THEIRS) =>
+  ({ name, address, port: 7946, state: 'alive', addressSinceMs: NOW_MS }) as const;
+const instance = (id: string, ip: string, ageMs: number) => {
+  const timestamp = (NOW_MS - ageMs) / 1_000;
+  return {
+    id,
+    ip,
+    address: `${ip}:9095`,
+    state: 'ACTIVE',
+    firstSeenMs: NOW_MS,
+    timestamp,
+    latestTimestamp: timestamp,
+  } as const;
+};
+
+/** The member x runs at THEIRS. FORMER is ours by now. */
+function scene(change: Partial<NeighboursOptions>) {
+  const [pods, met, asked] = [new PodDirectory(), [] as string[], [] as string[]];
+  pods.apply({ changed: [POD], forgotten: [] });
+  const neighbours = new Neighbours({
+    ...{ ring: 'ours', port: 7946, pods, now: () => NOW_MS, members: () => [member('x')], instances: () => [] },
+    mayBeOurs: (address) => address === FORMER,
+    answers: async ({ name }) => asked.push(name) > 0 && name === 'x',
+    tableAt: async () =>
+      ({
+        outcome: 'table',
+        rows: [row('x', 'alive', THEIRS)],
+        instances: change.instances?.(),
+      }) as unknown as PushPullAnswer,
+    hasAddress: async () => true,
+    onMet: ({ name }) => met.push(name),
+    hasMet: () => met.length > 0,
+    ...change,
+  });
+  return { pods, met, asked, look: () => neighbours.look().then(() => neighbours.places()) };
+}
+
+t.test('it takes both the answer and the word of the node', async (t) => {
+  const { look, met, asked, pods } = scene({});
+  t.strictSame([await look(), await look(), met, asked], [[`${THEIRS} x`], [`${THEIRS} x`], ['x'], ['x']]);
+  pods.apply({ changed: [{ ...POD, listing: 'unlisted' }], forgotten: [] });
+  t.strictSame(await look(), [], 'the proof ends with the pod');
+  t.strictSame(await scene({ hasAddress: async () => false }).look(), [], 'only the API server lists the address');
+  t.strictSame(await scene({ members: () => [member('our-dead')] }).look(), [], 'the address was recycled');
+  const ourNamesake = { ...instance('x', THEIRS, 60_000), firstSeenMs: 0 };
+  t.strictSame(await scene({ instances: () => [ourNamesake] }).look(), [], 'ours had that name and address first');
+  t.strictSame(await scene({ mayBeOurs: () => true }).look(), [], 'a rule admits the address');
+});
+
+t.test("an instance of another name is the pod's if it beats there, unlike that of a former owner", async (t) => {
+  const instances = () => [instance('beats', THEIRS, 1_000), instance('our-dead', THEIRS, 21_000)];
+  t.strictSame(await scene({ members: () => [], instances }).look(), [`${THEIRS} beats`, `${THEIRS} x`]);
+});
+
+t.test("at the pod's previous address, only a stopped instance of a ring that was met counts", async (t) => {
+  const counts = async (ageMs: number, members = [member('x')]) =>
+    (await scene({ members: () => members, instances: () => [instance('x', FORMER, ageMs)] }).look()).includes(
+      `${FORMER} x`,
+    );
+  t.equal(await counts(STOPPED_MS + 1_000), true);
+  t.equal(await counts(1_000), false, 'it beats');
+  t.equal(await counts(STOPPED_MS + 1_000, []), false, 'the rings have not met');
+  t.equal(
+    await counts(STOPPED_MS + 1_000, [member('x'), member('x-0123abcd', FORMER)]),
+    false,
+    'our member has its name',
+  );
+});
