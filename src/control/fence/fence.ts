@@ -389,8 +389,11 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     this.app.recheck();
     void this.#cutOffs.look();
     if (this.config.stripsOtherRings && this.rules.current.policy.stage !== 'observe') void this.#neighbours?.look();
+    const logFindings = (): void => gossip && this.env.sink.findings(this.config.name, gossip, monotonicNow());
+    // A merge that is known already must not wait for peers that do not answer.
+    if (gossip?.alarmsRaised()) logFindings();
     await this.adoption.watchPeers();
-    if (gossip !== undefined) this.env.sink.findings(this.config.name, gossip, monotonicNow());
+    logFindings();
   }
 }
 
