@@ -163,20 +163,43 @@ t.test('a ring among neighbours', { skip }, async (t) => {
   ];
   await staging.setPods([namesake, late, outage].map((host) => ({ host, name: host.name, release: 'loki' })));
   for (const { name } of [namesake, late, outage]) await staging.process().waitFor(RegExp(`guards default/${name},`));
-  // Each would be refused by its own fence, if no fence of the ring answered at the address that it dials.
-  const dial = async (host: Host) => (await APPS.serf(lab, host, 'ipv4')).join(first);
+  const stranger = await APPS.serf(lab, namesake, 'ipv4');
 
   await t.test('a ring of the same name in another cluster stays out, and is named', async (t) => {
-    t.equal(await dial(namesake), false);
+    t.equal(await stranger.join(first), false);
     await until('the object names it', statusOf, RegExp(`refused from ${namesake.ipv4}, .* spec.admit.cidrs`));
     t.strictSame((await first.known()).toSorted(), ['loki-0', 'loki-1', 'loki-2']);
     t.not((await statusOf()).verdict, 'CutOff');
   });
 
   await t.test('the join of a sender is made up for once it is listed', async (t) => {
-    t.equal(await dial(late), false);
+    t.equal(await (await APPS.serf(lab, late, 'ipv4')).join(first), false);
     await addPod('default', 'late', {}, runningStatus(late), { nodeName: 'other' });
     await until('it is in the ring', second.alive, /"late"/);
+  });
+
+  await t.test('a written name admits by the label, and an outside member from that time keeps the rule', async (t) => {
+    const writeName = (name: string | null) =>
+      call('PATCH', `${podsOf('default')}/loki-0`, { metadata: { annotations: { 'ringfence.dev/cluster': name } } });
+    await writeName(RING);
+    await until('it joins', () => stranger.join(first), /true/);
+    // From here on the gateways know as little as after an upgrade.
+    await call('DELETE', `${podsOf('default')}/late?gracePeriodSeconds=0`);
+    await writeName(null);
+    await until('the ring is told', statusOf, RegExp(`has or had members at ${namesake.ipv4} `));
+    const former = gateway.process();
+    await startNext(3);
+    await former.kill('SIGTERM');
+    await gateway.process().waitFor(/this gateway leads/);
+    await sleep(ROUND_MS);
+    t.strictSame(
+      [(await statusOf()).needsListing, await stranger.join(second)],
+      [undefined, true],
+      'also after a restart',
+    );
+    await setSpec('default', { admit: { cidrs: [namesake.ipv4, late.ipv4] } });
+    await until('named members need no label', statusOf, /"needsListing":true/);
+    t.equal(await stranger.join(second), true);
   });
 
   await t.test('without the API server the label admits', async (t) => {
