@@ -68,19 +68,15 @@ function createProgram(finish: Finish): Command {
     .addOption(new Option('-o, --output <format>', 'the same as --json').choices(['json']))
     .action(async (flags: CheckFlags) => finish((await import('./check.ts')).check(flags)));
   addOffline(program, finish);
-  program
-    .command('run')
-    .description('run the fences of a configuration')
-    .requiredOption('-c, --config <file>', 'configuration file')
-    .action(async ({ config }: { config: string }) => {
-      const engines = (await import('../../control/fence/engines.ts')).createEngines();
-      await engines.prepare(config);
-      try {
-        await finish((await import('./run.ts')).run(config, engines));
-      } finally {
-        await engines.settled();
-      }
-    });
+  addConfigCommand(program, 'run', 'run the fences of a configuration', async (config: string) => {
+    const engines = (await import('../../control/fence/engines.ts')).createEngines();
+    await engines.prepare(config);
+    try {
+      await finish((await import('./run.ts')).run(config, engines));
+    } finally {
+      await engines.settled();
+    }
+  });
   program
     .command('demo')
     .description('run two small clusters on loopback, and show what a fence does about a recycled IP')
@@ -129,6 +125,20 @@ function createProgram(finish: Finish): Command {
   return program;
 }
 
+/** Adds a sub-command that takes its configuration as `FILE` or as `-c FILE`. */
+function addConfigCommand(program: Command, name: string, summary: string, act: (file: string) => Promise<void>): void {
+  program
+    .command(name)
+    .description(summary)
+    .argument('[file]', 'configuration file')
+    .option('-c, --config <file>', 'configuration file, in place of the argument')
+    .action((argument: string | undefined, { config }: { readonly config?: string }) => {
+      const [file, second] = [argument, config].filter((given) => given !== undefined);
+      if (file !== undefined && second === undefined) return act(file);
+      throw new CliError(EXIT.usage, [`ringfence: ${name} needs exactly one configuration: FILE or -c FILE`]);
+    });
+}
+
 type GatewayCommandFlags = DryRunFlags &
   GatewayFlags & { readonly config?: string; readonly dryRun?: boolean; readonly remove?: boolean };
 
@@ -141,11 +151,12 @@ async function gatewayCommand({ config, dryRun, remove, ...flags }: GatewayComma
 
 /** Sub-commands that need nothing but files. */
 function addOffline(program: Command, finish: Finish): void {
-  program
-    .command('check-config')
-    .description('check a configuration file, and print what it would run')
-    .argument('<file>', 'configuration file')
-    .action(async (file: string) => finish(await (await import('./config.ts')).checkConfig(file)));
+  addConfigCommand(
+    program,
+    'check-config',
+    'check a configuration file, and print what it would run',
+    async (file: string) => finish(await (await import('./config.ts')).checkConfig(file)),
+  );
   program
     .command('schema')
     .description('print the JSON Schema of the configuration')

@@ -19,14 +19,15 @@ t.test('version, help, usage', async (t) => {
   const commit = stderr.exec(told.stderr)?.[1];
   t.strictSame(JSON.parse((await ringfence(['version', '--json'])).stdout), { version, commit });
   matches(t, await ringfence(['--version']), { code: 0, stdout: `ringfence ${version}\n` });
-  matches(t, await ringfence(['--help']), { code: 0, stdout: /check-config <file>/ });
+  matches(t, await ringfence(['--help']), { code: 0, stdout: /check-config \[options\] \[file\]/ });
   const wrong: readonly [readonly string[], RegExp][] = [
     [[], /Usage: ringfence/],
     [['bogus'], /unknown command 'bogus'/],
-    [['run'], /required option '-c, --config <file>' not specified/],
+    [['run'], /^ringfence: run needs exactly one configuration: FILE or -c FILE\n$/],
     [['run', '-c'], /argument missing/],
-    [['run', '-c', 'f', 'g'], /too many arguments/],
-    [['check-config'], /missing required argument 'file'/],
+    [['run', '-c', 'f', 'g'], /run needs exactly one configuration/],
+    [['run', 'f', 'g'], /too many arguments/],
+    [['check-config'], /check-config needs exactly one configuration/],
     [['status', '--bogus'], /unknown option '--bogus'/],
     [['stage', 'strict'], /^ringfence: no stage named strict; there are: observe, accept, label, enforce\n$/],
     [['status', '--admin', 'nonsense'], /^ringfence: --admin must be an http URL/],
@@ -43,6 +44,8 @@ t.test('configuration errors are 78, a line each', async (t) => {
   const bad = join(dir, 'bad.yaml');
   for (const args of [
     ['check-config', bad],
+    ['check-config', '-c', bad],
+    ['run', bad],
     ['run', '-c', bad],
     ['intercept', '-c', bad],
   ]) {

@@ -60,7 +60,7 @@ t.test("with the README's file a step outlives a restart", async (t) => {
   const [file, url] = [join(folder, 'ringfence.yaml'), `http://127.0.0.1:${admin}`];
   writeFileSync(file, stringify(config));
   const askNewFence = async (...args: readonly string[]) => {
-    const fence = start(['run', '-c', file]);
+    const fence = start(['run', file]);
     await opened(fence);
     const answer = await ringfence([...args, '--admin', url]);
     fence.child.kill();
