@@ -1,3 +1,4 @@
+# This workflow has not run on GitHub. actionlint accepts it, and the step for cgroups follows runc's source.
 name: CI
 
 on:
@@ -19,7 +20,7 @@ jobs:
     # .ci/run needs root on Debian, and makes network namespaces. It begins on the oldest supported Node.js, and installs the recommended one itself.
     container:
       image: node:20-bookworm
-      options: --privileged --init
+      options: --privileged --init --cgroupns=private
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -32,4 +33,17 @@ jobs:
           cache-dependency-path: test/**/go.sum
       - name: Let root use the runner's checkout
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # The tests give runc memory limits. On cgroup v2, a cgroup can pass the memory controller to its children only while it has no process of its own.
+      # So the job's processes move into a child. Later steps follow the container's first process there, and runc makes its cgroups beside that child.
+      - name: Delegate the memory controller to the containers of the tests
+        shell: bash
+        run: |
+          cd /sys/fs/cgroup
+          mkdir job
+          mapfile -t pids < cgroup.procs
+          for pid in "${pids[@]}"; do
+            # A process may have ended since the list was read.
+            echo "$pid" > job/cgroup.procs || [ ! -e "/proc/$pid" ]
+          done
+          echo +memory > cgroup.subtree_control
       - run: .ci/run
