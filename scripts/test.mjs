@@ -1,7 +1,8 @@
 /**
  * What `npm test` runs: the unit tests, with the pure core covered, and the tests of kernel rules and real members as far as the machine allows. What
  * is left out is said loudly; with CI=true nothing may be, except real Kubernetes nodes. `--unit` runs the unit tests alone, `--kubernetes`, `--long` and `--soak` what `npm run test:kubernetes`,
- * `npm run ci:long` and `npm run soak` are for, and other arguments are parts of the paths to run. The last line is `N passed, N failed`, counted in assertions.
+ * `npm run ci:long` and `npm run soak` are for, and other arguments are parts of the paths to run. With `--long`, `--part=NAME` runs a part of
+ * long-parts.ts. `--list` prints the chosen files and runs none. The last line is `N passed, N failed`, counted in assertions.
  */
 import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync, rmSync } from 'node:fs';
@@ -11,6 +12,7 @@ import { runTests } from './run-tests.mjs';
 import './typescript.mjs';
 
 const { LAB_TOOLS, missingTools, NO_NODES, TOOLS } = await import('../test/lab/tools.ts');
+const { LONG_PARTS, longPartOf } = await import('./long-parts.ts');
 
 process.chdir(fileURLToPath(new URL('..', import.meta.url)));
 const CI = process.env.CI === 'true';
@@ -27,7 +29,7 @@ const HEAVY = /^test\/(long\/(adoption-|encryption\.)|kubernetes\/rig\/(rings|si
 /** It waits for timers of some twenty minutes: begun first, it runs beside the others. */
 const IDLE = 'test/long/default-timers.test.ts';
 /** What a run takes on two cores, minutes, once Go has built the members. */
-const MINUTES = { short: 8, long: 150, kubernetes: 13, soak: 100, unit: 6 };
+const MINUTES = { short: 8, long: minutesOf(LONG_PARTS), kubernetes: 13, soak: 100, unit: 6 };
 /** Tests that run only when they are asked for. */
 const APART = { long: 'long/', kubernetes: 'kubernetes/rig/', soak: 'soak/' };
 /** After how many minutes a file of real members counts as hanging. A soak may be set to last a day. */
@@ -36,11 +38,22 @@ const HANGING = { short: 20, long: 60, kubernetes: 60, soak: 25 * 60 };
 const args = process.argv.slice(2);
 const parts = args.filter((arg) => !arg.startsWith('--'));
 const kind = Object.keys(APART).find((name) => args.includes(`--${name}`)) ?? 'short';
+const longParts = args.filter((arg) => arg.startsWith('--part')).map(findLongPart);
 const files = readdirSync('test', { recursive: true })
   .filter((name) => name.endsWith('.test.ts') && kindOf(name) === kind)
   .map((name) => `test/${name}`)
   .filter((name) => parts.length === 0 || parts.some((part) => name.includes(part)))
+  .filter((name) => longParts.length === 0 || longParts.includes(longPartOf(name)))
   .sort((a, b) => Number(b === IDLE) - Number(a === IDLE) || (a < b ? -1 : 1));
+if (args.includes('--list')) {
+  console.log(
+    files
+      .map((file) => (kind === 'long' ? `${longPartOf(file).name} ${file}` : file))
+      .sort()
+      .join('\n'),
+  );
+  process.exit(0);
+}
 const isReal = (file) => /^test\/(interop|netns|long|soak|kubernetes\/rig)\//.test(file);
 const isPure = (file) => PURE.some((folder) => file.startsWith(`test/${folder}/`));
 const real = args.includes('--unit') ? [] : files.filter(isReal);
@@ -69,6 +82,17 @@ await suite('kernel rules and real members', together, {
 });
 report();
 
+function findLongPart(flag) {
+  const part = LONG_PARTS.find(({ name }) => flag === `--part=${name}`);
+  if (kind === 'long' && part !== undefined) return part;
+  console.error(`Write npm run ci:long -- --part=NAME, with one of: ${LONG_PARTS.map(({ name }) => name).join(', ')}`);
+  process.exit(64);
+}
+
+function minutesOf(chosen) {
+  return chosen.reduce((sum, { minutes }) => sum + minutes, 0);
+}
+
 function kindOf(name) {
   return Object.keys(APART).find((one) => name.startsWith(APART[one])) ?? 'short';
 }
@@ -86,7 +110,8 @@ function introduce() {
   const needed = Object.keys(TOOLS).filter((tool) => needs(LAB_TOOLS.includes(tool) ? 'LAB_TOOLS' : `'${tool}'`));
   const missing = missingTools(needed);
   const hasLab = !missing.some((tool) => LAB_TOOLS.includes(tool));
-  const minutes = (kind === 'short' ? MINUTES.unit : 0) + (real.length > 0 && hasLab ? MINUTES[kind] : 0);
+  const realMinutes = longParts.length > 0 ? minutesOf(longParts) : MINUTES[kind];
+  const minutes = (kind === 'short' ? MINUTES.unit : 0) + (real.length > 0 && hasLab ? realMinutes : 0);
   console.log(
     `Node ${process.versions.node}: ${texts.length - real.length} files of unit tests, ${real.length} with kernel rules or real members`,
   );

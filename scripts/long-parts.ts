@@ -1,0 +1,31 @@
+/** The parts of `npm run ci:long`. Each must end within 40 minutes on two cores: divide one that comes near that. */
+
+export interface LongPart {
+  readonly name: string;
+  /** An estimate for two cores, once Go has built the members and the programs of the nodes are installed. */
+  readonly minutes: number;
+  /** How the names of its files begin. */
+  readonly prefixes: readonly string[];
+}
+
+const OTHER: LongPart = { name: 'other', minutes: 20, prefixes: [] };
+
+/** A file belongs to the first part that fits it. So a new file that no row names runs in `nodes-other` or in `other`. */
+export const LONG_PARTS: readonly LongPart[] = [
+  { name: 'nodes-ci', minutes: 28, prefixes: ['nodes-labels', 'nodes-tutorial', 'nodes-readme', 'nodes-days'] },
+  { name: 'nodes-unfenced', minutes: 24, prefixes: ['nodes-neighbours', 'nodes-await-gateway'] },
+  { name: 'nodes-starts', minutes: 27, prefixes: ['nodes-reboot', 'nodes-late-label'] },
+  { name: 'nodes-objects', minutes: 25, prefixes: ['nodes-ring-object'] },
+  { name: 'nodes-away', minutes: 28, prefixes: ['nodes-goal', 'nodes-gone', 'nodes-hold'] },
+  { name: 'nodes-other', minutes: 17, prefixes: ['nodes-'] },
+  { name: 'load', minutes: 20, prefixes: ['flood', 'memberlist', 'starved'] },
+  { name: 'adoption', minutes: 25, prefixes: ['adoption-', 'encryption'] },
+  { name: 'timers', minutes: 30, prefixes: ['default-timers', 'consul-', 'ring-life', 'recycled'] },
+  { name: 'frames', minutes: 20, prefixes: ['differential', 'arm64'] },
+  OTHER,
+];
+
+/** `file` is a path that begins with `test/long/`. */
+export function longPartOf(file: string): LongPart {
+  return LONG_PARTS.find(({ prefixes }) => prefixes.some((prefix) => file.startsWith(`test/long/${prefix}`))) ?? OTHER;
+}
