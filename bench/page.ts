@@ -1,4 +1,4 @@
-/** Measures the figures of docs/page.md: one listen fence that knows 1,000 members, and an outsider that knocks all the time. Linux only. */
+/** Measures the page's figures in docs/design/evidence.md: one listen fence that knows 1,000 members, and an outsider that knocks all the time. Linux only. */
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Browser, Page } from 'playwright-core';

@@ -1,4 +1,4 @@
-# Rules for Prometheus, explained in docs/monitoring.md. `npm run docs` writes them from scripts/monitoring.
+# Rules for Prometheus, explained in docs/oncall/alerts.md. `npm run docs` writes them from scripts/monitoring.
 groups:
   - name: ringfence
     rules:
@@ -102,8 +102,8 @@ groups:
           severity: critical
         annotations:
           summary: Members of another cluster are alive in ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}.
-          description: Data may reach the wrong cluster. Run `ringfence status` to see who they are and who brought them, then split the rings with admission rules and quarantine.
-          runbook_url: docs/monitoring.md#ringfenceringsmerged
+          description: Data may reach the wrong cluster. Run `ringfence status` to see who they are and who brought them, then part the rings with admission rules and quarantine.
+          runbook_url: docs/oncall/alerts.md#ringfenceringsmerged
       - alert: RingfenceForeignInstances
         expr: |-
           (
@@ -121,7 +121,7 @@ groups:
         annotations:
           summary: Instances of another cluster are in the dskit rings of {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}.
           description: Data may reach the wrong cluster. Run `ringfence status` to see them, then turn quarantine on, or forget them on the app's ring page.
-          runbook_url: docs/monitoring.md#ringfenceforeigninstances
+          runbook_url: docs/oncall/alerts.md#ringfenceforeigninstances
       - alert: RingfenceRingSplit
         expr: |-
           (
@@ -135,7 +135,7 @@ groups:
         annotations:
           summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} is split.
           description: Listed members run, and do not gossip with the others. Run `ringfence status` to see the halves, and `ringfence rejoin` to join them without a restart.
-          runbook_url: docs/monitoring.md#ringfenceringsplit
+          runbook_url: docs/oncall/alerts.md#ringfenceringsplit
       - alert: RingfenceMergeSuspected
         expr: |-
           (
@@ -152,8 +152,8 @@ groups:
           severity: warning
         annotations:
           summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} has members or instances that do not look like its own.
-          description: Run `ringfence status` to see who they are. If they are yours, add them to `admit`; if not, split the rings.
-          runbook_url: docs/monitoring.md#ringfencemergesuspected
+          description: Run `ringfence status` to see who they are. If they are yours, add them to `admit`; if not, part the rings.
+          runbook_url: docs/oncall/alerts.md#ringfencemergesuspected
       - alert: RingfenceForeignerKnocking
         expr: sum by (cluster, ring) (increase(ringfence_knocks_total[5m])) > 0
         for: 15m
@@ -162,7 +162,7 @@ groups:
         annotations:
           summary: A foreign sender keeps sending gossip to ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}.
           description: Fences reject these frames, except at observe. Run `ringfence status` to see the sender. If it is yours, admit it or give it a fence; if not, make its cluster forget the address.
-          runbook_url: docs/monitoring.md#ringfenceforeignerknocking
+          runbook_url: docs/oncall/alerts.md#ringfenceforeignerknocking
       - alert: RingfenceNotProtected
         expr: |-
           (
@@ -176,7 +176,7 @@ groups:
         annotations:
           summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} is not protected yet.
           description: Fences below enforce let unlabelled frames in, and at observe all frames. Run `ringfence status --fleet` to see which members block the next stage.
-          runbook_url: docs/monitoring.md#ringfencenotprotected
+          runbook_url: docs/oncall/alerts.md#ringfencenotprotected
       - alert: RingfenceSafeToAdvance
         expr: |-
           sum by (cluster, ring, to) (
@@ -202,7 +202,7 @@ groups:
         annotations:
           summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} can safely advance to {{ $labels.to }}.
           description: "Every fence that has this step to take calls it safe. Run `ringfence stage {{ $labels.to }}` at each of them (at a gateway with `--ring`), or set `stage: auto`."
-          runbook_url: docs/monitoring.md#ringfencesafetoadvance
+          runbook_url: docs/oncall/alerts.md#ringfencesafetoadvance
       - alert: RingfenceFenceWithoutApp
         expr: |-
           ringfence_fences > (
@@ -217,7 +217,7 @@ groups:
         annotations:
           summary: A fence of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} does not reach its app, at {{ or $labels.pod $labels.instance }}{{ with $labels.node }} on {{ . }}{{ end }}.
           description: That member is out of the ring. Run `ringfence status` there to see which app it is, and check that it runs and listens on the gossip port.
-          runbook_url: docs/monitoring.md#ringfencefencewithoutapp
+          runbook_url: docs/oncall/alerts.md#ringfencefencewithoutapp
       - alert: RingfenceAppWithoutFence
         expr: |-
           sum by (cluster, ring) (ring:ringfence_members:max{state="alive"}) - sum by (cluster, ring) (ringfence_fences) > 0
@@ -232,7 +232,7 @@ groups:
         annotations:
           summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} has more living members than fences.
           description: Foreigners can enter through a member without a fence. Run `ringfence status --fleet` to find it. If all have a fence, Prometheus does not scrape them all.
-          runbook_url: docs/monitoring.md#ringfenceappwithoutfence
+          runbook_url: docs/oncall/alerts.md#ringfenceappwithoutfence
       - alert: RingfenceDown
         expr: |-
           (
@@ -250,7 +250,7 @@ groups:
         annotations:
           summary: Ringfence does not answer at {{ or $labels.pod $labels.instance }}{{ with $labels.node }} on {{ . }}{{ end }}.
           description: If the process is down, its apps are cut off from their rings, or gossip unfenced. Read its log, and start it again.
-          runbook_url: docs/monitoring.md#ringfencedown
+          runbook_url: docs/oncall/alerts.md#ringfencedown
       - alert: RingfenceWasAway
         expr: |-
           max by (cluster, ring) (
@@ -265,7 +265,7 @@ groups:
         annotations:
           summary: A fence of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} was down, frozen or short of CPU for more than 30 s within an hour.
           description: Run `ringfence status` to see for how long, and what the kernel passed unread and dropped meanwhile. Look for restarts, and for limits on memory and CPU.
-          runbook_url: docs/monitoring.md#ringfencewasaway
+          runbook_url: docs/oncall/alerts.md#ringfencewasaway
       - alert: RingfencePodsWaiting
         expr: ringfence_gateway_pods{state="waiting"} > 0
         for: 5m
@@ -274,7 +274,7 @@ groups:
         annotations:
           summary: Gateway {{ or $labels.pod $labels.instance }}{{ with $labels.node }} on {{ . }}{{ end }} has pods that wait for their fence.
           description: A pod normally gets its fence within a second. Run `ringfence status` there to see each pod and the cause.
-          runbook_url: docs/monitoring.md#ringfencepodswaiting
+          runbook_url: docs/oncall/alerts.md#ringfencepodswaiting
       - alert: RingfenceKeysOpenNothing
         expr: |-
           (
@@ -288,7 +288,7 @@ groups:
         annotations:
           summary: Fences of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} have keys that decrypt none of its gossip.
           description: Gossip passes unread, so the shield, quarantine and merge alarms miss it. Run `ringfence status` to see whether the app or `encryption.keyFiles` lacks the ring's key.
-          runbook_url: docs/monitoring.md#ringfencekeysopennothing
+          runbook_url: docs/oncall/alerts.md#ringfencekeysopennothing
       - alert: RingfenceMemberKeyDiffers
         expr: |-
           (
@@ -302,7 +302,7 @@ groups:
         annotations:
           summary: A member cannot join ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}, because its gossip key differs.
           description: Run `ringfence status` to see its address, and give its app the ring's current key.
-          runbook_url: docs/monitoring.md#ringfencememberkeydiffers
+          runbook_url: docs/oncall/alerts.md#ringfencememberkeydiffers
       - alert: RingfenceAdmissionStale
         expr: |-
           max by (cluster, ring) (
@@ -333,7 +333,7 @@ groups:
         annotations:
           summary: Fences of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} do not learn of new members.
           description: DNS or the API server fails, or a name lists nobody, so new members may be rejected. Run `ringfence status` to see the name and the error.
-          runbook_url: docs/monitoring.md#ringfenceadmissionstale
+          runbook_url: docs/oncall/alerts.md#ringfenceadmissionstale
       - alert: RingfenceReloadFailed
         expr: max by (cluster, ring) (ringfence_fences and on (cluster, namespace, pod, job, instance) ringfence_config_last_reload_successful == 0)
         for: 5m
@@ -342,7 +342,7 @@ groups:
         annotations:
           summary: Fences of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} could not reload their configuration file.
           description: They run with their earlier settings. Run `ringfence status` to see why, and correct the file before they restart.
-          runbook_url: docs/monitoring.md#ringfencereloadfailed
+          runbook_url: docs/oncall/alerts.md#ringfencereloadfailed
       - alert: RingfenceCertificateProblem
         expr: |-
           (
@@ -361,7 +361,7 @@ groups:
         annotations:
           summary: A fence of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} has a certificate that is unusable or expires within a day.
           description: Without a valid certificate its member is cut off. Run `ringfence status` to see the cause, and renew the files.
-          runbook_url: docs/monitoring.md#ringfencecertificateproblem
+          runbook_url: docs/oncall/alerts.md#ringfencecertificateproblem
       - alert: RingfenceMemberCutOff
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"cut_off"})
         for: 0m
@@ -370,7 +370,7 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member is cut off: Ringfence keeps it from its own ring."
           description: Run `ringfence status` for the details. The finding's sentence has the command or the setting that ends it.
-          runbook_url: docs/findings.md#ringfencemembercutoff
+          runbook_url: docs/oncall/findings.md#ringfencemembercutoff
       - alert: RingfenceWrongAddress
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"wrong_address"})
         for: 5m
@@ -379,7 +379,7 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member advertises an address that is not its own, such as 127.0.0.1, so the others cannot reach it."
           description: Run `ringfence status` for the details. Let the app advertise the address that it sends from, in Kubernetes that of its pod. Behind NAT, let the advertised address lead to it for TCP and UDP.
-          runbook_url: docs/findings.md#ringfencewrongaddress
+          runbook_url: docs/oncall/findings.md#ringfencewrongaddress
       - alert: RingfenceMembersNeverMet
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"never_met"})
         for: 5m
@@ -388,7 +388,7 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The apps run, and each is alone. Alertmanagers then send each notification several times."
           description: Run `ringfence status` for the details. Give each app the others to join (--cluster.peer, join_members or retry_join), open the gossip port between them for TCP and UDP, and restart them one by one.
-          runbook_url: docs/findings.md#ringfencemembersnevermet
+          runbook_url: docs/oncall/findings.md#ringfencemembersnevermet
       - alert: RingfenceNodeSilent
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"node_silent"})
         for: 10m
@@ -397,7 +397,7 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The gateway of a node with members does not answer the elected gateway, so the ring does not advance."
           description: Run `ringfence status` for the details. Look at that node and at its gateway's log. Let gateways reach each other's admin port.
-          runbook_url: docs/findings.md#ringfencenodesilent
+          runbook_url: docs/oncall/findings.md#ringfencenodesilent
       - alert: RingfencePortNotFenced
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"gossip_past_fence|port_not_fenced"})
         for: 5m
@@ -406,7 +406,7 @@ groups:
         annotations:
           summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "gossip_past_fence" }}The app advertises its own port, so its gossip goes past the fence.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip uses a port that the fence does not guard, so rings can merge through it.{{ end }}'
           description: Run `ringfence status` for the details. {{ if eq $labels.code "gossip_past_fence" }}Let the app advertise the fence's port, or use a transparent fence.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip on the fenced port, or add the other one to `transparent.peerPorts`. If a mesh takes the port, exclude it from the mesh.{{ end }}
-          runbook_url: docs/findings.md#ringfenceportnotfenced
+          runbook_url: docs/oncall/findings.md#ringfenceportnotfenced
       - alert: RingfenceDeadInstance
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"dead_instance"})
         for: 5m
@@ -415,7 +415,7 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: An instance in dskit's hash rings has no member and no heartbeat, and can block writes and rollouts."
           description: Run `ringfence status` for the details. Bring its pod back, or forget it by the app's own request, which `ringfence check` prints.
-          runbook_url: docs/findings.md#ringfencedeadinstance
+          runbook_url: docs/oncall/findings.md#ringfencedeadinstance
       - alert: RingfenceUdpBlocked
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"udp_blocked"})
         for: 5m
@@ -424,7 +424,7 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Datagrams between members do not arrive while connections do, so updates spread only with the next push/pull."
           description: Run `ringfence status` for the details. Open the gossip port for UDP in both directions, in firewalls, security groups and NetworkPolicies.
-          runbook_url: docs/findings.md#ringfenceudpblocked
+          runbook_url: docs/oncall/findings.md#ringfenceudpblocked
       - alert: RingfenceSeveralRings
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"several_rings"})
         for: 15m
@@ -433,7 +433,7 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The pods under this name may be several rings, which the fences do not keep apart."
           description: Run `ringfence status` for the details. Give the pods of each ring a name of their own with the annotation `ringfence.dev/cluster`.
-          runbook_url: docs/findings.md#ringfenceseveralrings
+          runbook_url: docs/oncall/findings.md#ringfenceseveralrings
       - alert: RingfenceNotGossip
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"not_gossip"})
         for: 15m
@@ -442,7 +442,7 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The app speaks another protocol on the fenced port, such as Alloy's gossip inside HTTP/2."
           description: Run `ringfence status` for the details. Fence the app's memberlist port instead. If it has none, remove the fence, which rejects such traffic from accept on.
-          runbook_url: docs/findings.md#ringfencenotgossip
+          runbook_url: docs/oncall/findings.md#ringfencenotgossip
       - alert: RingfenceMembersUnknown
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"members_unknown"})
         for: 1h
@@ -451,7 +451,7 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The fences cannot read who is in the ring, so they would miss a merge."
           description: Run `ringfence status` for the details. Give the fences the ring's keys or certificates, and leave inspection on. A ring of one member needs nothing.
-          runbook_url: docs/findings.md#ringfencemembersunknown
+          runbook_url: docs/oncall/findings.md#ringfencemembersunknown
       - alert: RingfenceOutsideOfRules
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"outside_rules"})
         for: 15m
@@ -460,7 +460,7 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The ring has members or instances that its admission rules do not name."
           description: Run `ringfence status` for the details. If they are yours, add them to `admit`.
-          runbook_url: docs/findings.md#ringfenceoutsideofrules
+          runbook_url: docs/oncall/findings.md#ringfenceoutsideofrules
       - alert: RingfenceIsolationUnproven
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"no_identity_rules|still_looking|members_unproven|members_missing|instances_without_member|pods_unreported"})
         for: 1h
@@ -469,7 +469,7 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"no_identity_rules\" }}No rule says who belongs to the ring, and some members show neither the label nor a fence.{{ end }}{{ if eq $labels.code \"still_looking\" }}The fences have not learned the members yet.{{ end }}{{ if eq $labels.code \"members_unproven\" }}Some members show neither the label nor a fence.{{ end }}{{ if eq $labels.code \"members_missing\" }}Listed members are not in the ring. That is usual during a rollout.{{ end }}{{ if eq $labels.code \"instances_without_member\" }}Instances in dskit's rings have no living member. That is usual during a rollout.{{ end }}{{ if eq $labels.code \"pods_unreported\" }}Not every pod of the ring has a fence that has reported.{{ end }}"
           description: "Run `ringfence status` for the details. {{ if eq $labels.code \"no_identity_rules\" }}Say who belongs: admit.dns, admit.pods, admit.cidrs or admit.names.{{ end }}{{ if eq $labels.code \"still_looking\" }}If that lasts, check that the app has joined another member.{{ end }}{{ if eq $labels.code \"members_unproven\" }}Give every member a fence.{{ end }}{{ if eq $labels.code \"members_missing\" }}If that lasts, check that their apps run.{{ end }}{{ if eq $labels.code \"instances_without_member\" }}If they are gone for good, forget them on the app's ring page.{{ end }}{{ if eq $labels.code \"pods_unreported\" }}The status of the gateway on the node of such a pod says why.{{ end }}"
-          runbook_url: docs/findings.md#ringfenceisolationunproven
+          runbook_url: docs/oncall/findings.md#ringfenceisolationunproven
       - alert: RingfenceRingWithoutFence
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"no_fence"})
         for: 1h
@@ -478,7 +478,7 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: No pod of the ring has a fence."
           description: Run `ringfence status` for the details. The status of the gateway on the node of such a pod says why.
-          runbook_url: docs/findings.md#ringfenceringwithoutfence
+          runbook_url: docs/oncall/findings.md#ringfenceringwithoutfence
       - alert: RingfenceNothingFenced
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"nothing_fenced"})
         for: 1h
@@ -487,7 +487,7 @@ groups:
         annotations:
           summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The process has no fence, and knows of no ring on another node."
           description: "`ringfence gateway --dry-run` lists the pods that gateways find."
-          runbook_url: docs/findings.md#ringfencenothingfenced
+          runbook_url: docs/oncall/findings.md#ringfencenothingfenced
       - alert: RingfenceRingStalled
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"spec_refused|held_down"})
         for: 15m
@@ -496,7 +496,7 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"spec_refused\" }}The spec of the ring's GossipRing is refused.{{ end }}{{ if eq $labels.code \"held_down\" }}An operator took the ring below the stage that is written for it.{{ end }}"
           description: Run `ringfence status` for the details. {{ if eq $labels.code "spec_refused" }}Correct the spec.{{ end }}{{ if eq $labels.code "held_down" }}Advance it with `ringfence stage --fleet`, or write the lower stage.{{ end }}
-          runbook_url: docs/findings.md#ringfenceringstalled
+          runbook_url: docs/oncall/findings.md#ringfenceringstalled
       - alert: RingfenceStagesApart
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"stages_apart"})
         for: 2m
@@ -505,7 +505,7 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Fences of the ring are more than one stage apart, and cut each other off."
           description: Run `ringfence status` for the details. Remove the stage annotations of its pods, or open the ring with `ringfence stage observe --fleet --force`.
-          runbook_url: docs/findings.md#ringfencestagesapart
+          runbook_url: docs/oncall/findings.md#ringfencestagesapart
       - alert: RingfenceProtectionReduced
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"protection_reduced"})
         for: 5m
@@ -514,7 +514,7 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: `auto` took the ring back to accept, because a member without a fence was cut off."
           description: Run `ringfence status` for the details. Give every member a fence. The ring then advances again by itself.
-          runbook_url: docs/findings.md#ringfenceprotectionreduced
+          runbook_url: docs/oncall/findings.md#ringfenceprotectionreduced
       - alert: RingfenceGatewayPending
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"gateway_pending"})
         for: 15m
@@ -523,7 +523,7 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A node's gateway cannot be scheduled."
           description: Run `ringfence status` for the details. Free room on that node, or lower the chart's `resources.requests`.
-          runbook_url: docs/findings.md#ringfencegatewaypending
+          runbook_url: docs/oncall/findings.md#ringfencegatewaypending
       - alert: RingfencePodsNotListed
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"pods_not_listed"})
         for: 5m
@@ -532,7 +532,7 @@ groups:
         annotations:
           summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The API server has not listed the pods yet, so the gateway fences none."
           description: Check the gateway's rights, and its way to the API server.
-          runbook_url: docs/findings.md#ringfencepodsnotlisted
+          runbook_url: docs/oncall/findings.md#ringfencepodsnotlisted
       - alert: RingfenceStateNotSaved
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"state_not_saved"})
         for: 15m
@@ -541,7 +541,7 @@ groups:
         annotations:
           summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The state file cannot be written, so a restart may come back at another stage."
           description: Make the directory of `stateFile` writable.
-          runbook_url: docs/findings.md#ringfencestatenotsaved
+          runbook_url: docs/oncall/findings.md#ringfencestatenotsaved
       - alert: RingfenceWebhookCertificateExpires
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"webhook_certificate_expires"})
         for: 15m
@@ -550,7 +550,7 @@ groups:
         annotations:
           summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The webhook's certificate expires within a week. After that, the API server cannot ask it about new pods."
           description: Renew it. The replicas take the new files without a restart.
-          runbook_url: docs/findings.md#ringfencewebhookcertificateexpires
+          runbook_url: docs/oncall/findings.md#ringfencewebhookcertificateexpires
       - alert: RingfenceKeysUnreadable
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"keys_unreadable"})
         for: 15m
@@ -559,7 +559,7 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A key file cannot be read, so the keys that were read before stay in use."
           description: Run `ringfence status` for the details. Correct the file before the process restarts.
-          runbook_url: docs/findings.md#ringfencekeysunreadable
+          runbook_url: docs/oncall/findings.md#ringfencekeysunreadable
       - alert: RingfenceAppLabelDiffers
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"app_label_differs"})
         for: 5m
@@ -568,7 +568,7 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: An app's frames do not carry the label that the settings of its fence expect."
           description: Run `ringfence status` for the details. Correct `app.sends`, or the app's label.
-          runbook_url: docs/findings.md#ringfenceapplabeldiffers
+          runbook_url: docs/oncall/findings.md#ringfenceapplabeldiffers
       - alert: RingfenceJoinPending
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"join_vetoed|join_needs_keys"})
         for: 5m
@@ -577,7 +577,7 @@ groups:
         annotations:
           summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "join_vetoed" }}A join failed before both members had their fences, and making up for it might merge two rings.{{ end }}{{ if eq $labels.code "join_needs_keys" }}A join failed before both members had their fences, and cannot be made up for without the gossip keys.{{ end }}'
           description: Run `ringfence status` for the details. {{ if eq $labels.code "join_vetoed" }}If this lasts, turn quarantine on, or forget a foreign instance on the app's ring page. If the entry is yours, correct the admission rules.{{ end }}{{ if eq $labels.code "join_needs_keys" }}Give the fence the keys (encryption.keyFiles), or have the app join again.{{ end }}
-          runbook_url: docs/findings.md#ringfencejoinpending
+          runbook_url: docs/oncall/findings.md#ringfencejoinpending
       - alert: RingfenceNoLeader
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"no_leader"})
         for: 5m
@@ -586,7 +586,7 @@ groups:
         annotations:
           summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}No gateway leads, so each node judges alone and the GossipRing objects are not kept up to date."
           description: Gateways need the CRD, their rights, the write token and the API server.
-          runbook_url: docs/findings.md#ringfencenoleader
+          runbook_url: docs/oncall/findings.md#ringfencenoleader
       - alert: RingfenceMetOtherRing
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"met_other_ring"})
         for: 1m
@@ -595,4 +595,4 @@ groups:
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member has met another ring. Unless fences guard that ring too, it may keep this ring's instances and send them its data."
           description: Run `ringfence status` for the details. Run `ringfence check`, or open the ring page of the other app, and forget this ring's instances there. `webhook.awaitGateway` prevents the next time.
-          runbook_url: docs/findings.md#ringfencemetotherring
+          runbook_url: docs/oncall/findings.md#ringfencemetotherring

@@ -6,7 +6,7 @@ import { renderCrd } from './crd.ts';
 import { monitoringFiles } from './monitoring/files.ts';
 import { withSettings } from './settings-table.ts';
 
-const page = new URL('../docs/configuration.md', import.meta.url);
+const page = new URL('../docs/reference/settings.md', import.meta.url);
 writeFileSync(page, withSettings(readFileSync(page, 'utf8')));
 writeFileSync(new URL('../deploy/chart/values.schema.json', import.meta.url), renderChartSchema());
 writeFileSync(new URL('../deploy/chart/files/crd.yaml', import.meta.url), renderCrd());

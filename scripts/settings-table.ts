@@ -1,4 +1,4 @@
-/** The settings in docs/configuration.md: tables that are made from the schema, one for each part of the file. */
+/** The settings in docs/reference/settings.md: tables that are made from the schema, one for each part of the file. */
 
 import * as z from 'zod';
 import { RELOADABLE } from '../src/inputs/config/reload.ts';

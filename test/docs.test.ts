@@ -18,14 +18,14 @@ import { containing, matches } from './matches.ts';
 const read = (file: string): string => readFileSync(file, 'utf8');
 const PAGES: readonly string[] = [
   'README.md',
-  ...readdirSync('docs')
+  ...readdirSync('docs', { recursive: true, encoding: 'utf8' })
     .filter((name) => name.endsWith('.md'))
     .map((name) => `docs/${name}`),
 ];
 const OTHERS: readonly string[] = ['ARCHITECTURE.md', 'CONTRIBUTING.md', 'SECURITY.md', 'CHANGELOG.md'];
 
-const metrics = read('docs/metrics.md');
-const configuration = read('docs/configuration.md');
+const metrics = read('docs/reference/metrics.md');
+const configuration = read('docs/reference/settings.md');
 
 /** The words in the first column of the table under the heading `title`. */
 function wordsUnder(title: string): string[] {
@@ -50,7 +50,7 @@ t.test('every metric is explained, and no page names one that does not exist', a
   for (const name of tables) matches(t, metrics, containing(`\`${name}`), name);
   const process = ['config_last_reload_successful', 'config_last_reload_success_timestamp_seconds', 'build_info'];
   const webhook = WEBHOOK_METRICS.map(({ name }) => name);
-  for (const name of webhook) matches(t, read('docs/webhook.md'), containing(`\`${name}`), name);
+  for (const name of webhook) matches(t, read('docs/reference/webhook.md'), containing(`\`${name}`), name);
   const known = new Set([...tables, ...webhook, ...process.map((name) => `ringfence_${name}`)]);
   for (const page of PAGES) {
     for (const [name] of read(page).matchAll(/\bringfence_[a-z_]+/g)) t.ok(known.has(name), `${page}: ${name}`);
@@ -74,10 +74,11 @@ t.test('every configuration in the documents loads', async (t) => {
   }
 });
 
-t.test('the figures in the README are those of the last benchmark, but for its spread', async (t) => {
+t.test('the figures in the manual are those of the last benchmark, but for its spread', async (t) => {
   const results = read('bench/RESULTS.md');
   const measured = (row: RegExp): number => Number((row.exec(results)?.[1] ?? '').replaceAll(',', ''));
-  const said = (row: RegExp): number => Number((row.exec(read('README.md'))?.[1] ?? '').replaceAll(',', ''));
+  const figures = read('README.md') + read('docs/design/evidence.md');
+  const said = (row: RegExp): number => Number((row.exec(figures)?.[1] ?? '').replaceAll(',', ''));
   for (const [name, figure, result] of [
     [
       'datagrams',

@@ -1,4 +1,4 @@
-# Selects the member pods, names their rings, and configures their fences. It takes every setting of `gateway` in docs/configuration.md, for example
+# Selects the member pods, names their rings, and configures their fences. It takes every setting of `gateway` in docs/reference/settings.md, for example
 #   gateway:
 #     stage: auto                                     # advance by itself; without a stage: observe, until a ring's spec or `ringfence stage` changes it
 #     selector: app.kubernetes.io/part-of=memberlist  # only these pods; without a selector also known apps, and members without the label
@@ -9,10 +9,10 @@
 # `enabled: false` installs no gateway, for clusters that allow only the webhook.
 gateway: { enabled: true }
 
-# Adds a fence as a sidecar to new pods that opt in: docs/webhook.md.
+# Adds a fence as a sidecar to new pods that opt in: docs/install/webhook.md.
 webhook:
   enabled: false
-  # Holds the apps of new members back until the gateway has given their pods a fence: docs/kubernetes.md. It works without `enabled`.
+  # Holds the apps of new members back until the gateway has given their pods a fence: docs/install/kubernetes.md. It works without `enabled`.
   awaitGateway: false
   # What happens while no replica answers. Fail: pods that opted in wait. Ignore: they start without a fence, and their ring may reject them.
   failurePolicy: Fail
@@ -49,7 +49,7 @@ imagePullSecrets: []
 # one. Running gateways take a changed token within seconds.
 writeToken: { secret: "", key: token }
 
-# For 10 dskit pods or 60 quiet serf pods on a node (docs/performance.md).
+# For 10 dskit pods or 60 quiet serf pods on a node (docs/operate/sizing.md).
 # No limit on CPU: a throttled gateway delays the gossip of its whole node.
 resources:
   requests: { cpu: 200m, memory: 256Mi }
@@ -62,7 +62,7 @@ tolerations: [{ operator: Exists }]
 # By default the chart makes a high class that never evicts a pod: on a full node a new gateway waits. "" is no class.
 # priorityClassName: system-node-critical
 
-# Where the container runtime keeps the network namespaces of pods, if not in /run/netns: docs/platforms.md.
+# Where the container runtime keeps the network namespaces of pods, if not in /run/netns: docs/install/platforms.md.
 # netnsDir: /run/docker/netns
 
 # For the gateways and the pods that remove them. The chart adds what keeps meshes out, and keeps these pods off Fargate and virtual nodes.

@@ -1,4 +1,4 @@
-# Values for the chart alertmanager of prometheus-community, with `ringfence inject` or the webhook (docs/sidecar.md).
+# Values for the chart alertmanager of prometheus-community, with `ringfence inject` or the webhook (docs/install/sidecars.md).
 podAnnotations:
   # The chart does not label its pods as members. They gossip when replicaCount is 2 or more.
   ringfence.dev/inject: enabled

@@ -1,4 +1,4 @@
-# Values for the chart loki, with `ringfence inject` or the webhook (docs/sidecar.md).
+# Values for the chart loki, with `ringfence inject` or the webhook (docs/install/sidecars.md).
 loki:
   podAnnotations:
     # The ring's headless Service. Where the release's name lacks "loki", the chart calls it RELEASE-loki-memberlist.

@@ -1,4 +1,4 @@
-# Values for the chart mimir-distributed, with `ringfence inject` or the webhook (docs/sidecar.md).
+# Values for the chart mimir-distributed, with `ringfence inject` or the webhook (docs/install/sidecars.md).
 global:
   podAnnotations:
     # The ring's headless Service. Where the release's name lacks "mimir", the chart calls it RELEASE-mimir-gossip-ring.

@@ -1,4 +1,4 @@
-# Values for the chart tempo-distributed, with `ringfence inject` or the webhook (docs/sidecar.md).
+# Values for the chart tempo-distributed, with `ringfence inject` or the webhook (docs/install/sidecars.md).
 tempo:
   podAnnotations:
     # The ring's headless Service. Where the release's name lacks "tempo", the chart calls it RELEASE-tempo-gossip-ring.

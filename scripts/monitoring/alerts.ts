@@ -1,4 +1,4 @@
-/** The rules for Prometheus. The table of findings gives most of them; those written out here have their runbooks in docs/monitoring.md. */
+/** The rules for Prometheus. The table of findings gives most of them; those written out here have their runbooks in docs/oncall/alerts.md. */
 import { LONG_AWAY_MS } from '../../src/control/telemetry/away.ts';
 import { FINDING_CODES, FINDINGS, type FindingCode } from '../../src/report/findings/table.ts';
 import {
@@ -89,7 +89,7 @@ const WRITTEN_ALERTS: readonly Alert[] = [
     ...ruleOf('merged'),
     summary: `Members of another cluster are alive in ring ${THE_RING}.`,
     description:
-      'Data may reach the wrong cluster. Run `ringfence status` to see who they are and who brought them, then split the rings with admission rules and quarantine.',
+      'Data may reach the wrong cluster. Run `ringfence status` to see who they are and who brought them, then part the rings with admission rules and quarantine.',
   },
   {
     ...ruleOf('foreign_instances', ['merged']),
@@ -107,7 +107,7 @@ const WRITTEN_ALERTS: readonly Alert[] = [
     ...ruleOf('merge_suspected', ['merged', 'foreign_instances']),
     summary: `Ring ${THE_RING} has members or instances that do not look like its own.`,
     description:
-      'Run `ringfence status` to see who they are. If they are yours, add them to `admit`; if not, split the rings.',
+      'Run `ringfence status` to see who they are. If they are yours, add them to `admit`; if not, part the rings.',
   },
   {
     name: 'RingfenceForeignerKnocking',
@@ -231,7 +231,7 @@ function byCode(codes: readonly FindingCode[], key: 'summary' | 'remedy'): strin
   return codes.length === 1 ? codes.map((code) => FINDINGS[code][key]).join() : cases.join('');
 }
 
-/** Every other alert of the table. It has the label `code`, and docs/findings.md is its runbook. */
+/** Every other alert of the table. It has the label `code`, and docs/oncall/findings.md is its runbook. */
 export const FINDING_ALERTS: readonly Alert[] = FINDING_CODES.flatMap((code) => {
   const { alert, scope } = FINDINGS[code];
   if (alert === undefined || WRITTEN_ALERTS.some(({ name }) => name === alert.name)) return [];
@@ -248,9 +248,9 @@ export const FINDING_ALERTS: readonly Alert[] = FINDING_CODES.flatMap((code) => 
 
 export const ALERTS: readonly Alert[] = [...WRITTEN_ALERTS, ...FINDING_ALERTS];
 
-/** A path below docs. */
+/** A path below docs/oncall. */
 export function runbookOf({ name }: Pick<Alert, 'name'>): string {
-  return `${FINDING_ALERTS.some((one) => one.name === name) ? 'findings' : 'monitoring'}.md#${name.toLowerCase()}`;
+  return `${FINDING_ALERTS.some((one) => one.name === name) ? 'findings' : 'alerts'}.md#${name.toLowerCase()}`;
 }
 
 /** One group, because its rules run in order: the alerts read what was just recorded. */
@@ -264,7 +264,7 @@ export function ruleGroups(): object {
     expr,
     for: lasts,
     labels: { severity },
-    annotations: { summary, description, runbook_url: `docs/${runbookOf({ name })}` },
+    annotations: { summary, description, runbook_url: `docs/oncall/${runbookOf({ name })}` },
   }));
   return { groups: [{ name: 'ringfence', rules: [...records, ...alerts] }] };
 }

@@ -111,14 +111,14 @@ const REJECTIONS: readonly Panel[] = [
   graph('steps', {
     title: 'Findings',
     description:
-      'How many sidecars or gateways have each finding. docs/findings.md says what a code means, and what to do.',
+      'How many sidecars or gateways have each finding. docs/oncall/findings.md says what a code means, and what to do.',
     queries: {
       [`${THE_RING}: {{code}}`]: `count by (${RING}, code) (${select('ringfence_finding', SCOPE.cluster, 'ring=~"$ring|"')})`,
     },
   }),
   graph('bars', {
     title: 'Rejected frames by reason',
-    description: 'Inbound and outbound. docs/metrics.md explains each reason.',
+    description: 'Inbound and outbound. docs/reference/metrics.md explains each reason.',
     queries: { [`${THE_RING}: {{reason}}`]: perBar('ringfence_rejected_total', `${RING}, reason`) },
   }),
   graph('bars', {
@@ -135,7 +135,7 @@ const REJECTIONS: readonly Panel[] = [
   graph('steps', {
     title: 'Merge alarms and warnings',
     description:
-      'An alarm is proof of a foreign member, and a warning is a suspicion. docs/merged-rings.md says how to split the rings.',
+      'An alarm is proof of a foreign member, and a warning is a suspicion. docs/oncall/merged-rings.md says how to part the rings.',
     queries: {
       [`${THE_RING}: alarms`]: gauge('ringfence_merge_alarms'),
       [`${THE_RING}: warnings`]: gauge('ringfence_merge_warnings'),

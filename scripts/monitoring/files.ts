@@ -5,14 +5,14 @@ import { DASHBOARD } from './dashboard.ts';
 import { findingsPage } from './findings-page.ts';
 
 const HEADER =
-  '# Rules for Prometheus, explained in docs/monitoring.md. `npm run docs` writes them from scripts/monitoring.\n';
+  '# Rules for Prometheus, explained in docs/oncall/alerts.md. `npm run docs` writes them from scripts/monitoring.\n';
 
 /** Each text by its path in the repository. */
 export function monitoringFiles(): Readonly<Record<string, string>> {
   const alerts = HEADER + stringify(ruleGroups(), { lineWidth: 0 });
   const dashboard = `${JSON.stringify(DASHBOARD, null, 2)}\n`;
   return {
-    'docs/findings.md': findingsPage(),
+    'docs/oncall/findings.md': findingsPage(),
     'deploy/alerts.yaml': alerts,
     'deploy/dashboard.json': dashboard,
     'deploy/chart/files/alerts.yaml': alerts,

@@ -317,7 +317,7 @@ t.test(
       exp_annotations: {
         summary: `Ringfence does not answer at ${where}.`,
         description: ALERTS.find(({ name }) => name === 'RingfenceDown')?.description,
-        runbook_url: 'docs/monitoring.md#ringfencedown',
+        runbook_url: 'docs/oncall/alerts.md#ringfencedown',
       },
     }));
     const input_series = Object.values(targets).map((labels) => ({

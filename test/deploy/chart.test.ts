@@ -36,7 +36,7 @@ t.test('the example in its values loads', async (t) => {
 });
 
 t.test('the documents have every value', async (t) => {
-  const table = readFileSync('docs/kubernetes.md', 'utf8')
+  const table = readFileSync('docs/reference/chart.md', 'utf8')
     .match(/^\| `.*$/gm)
     ?.join('\n');
   for (const name of Object.keys(JSON.parse(renderChartSchema()).properties).filter((one) => one !== 'global'))

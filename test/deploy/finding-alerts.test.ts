@@ -61,7 +61,7 @@ t.test('an alert that several findings share has the words of the one that stand
     exp_annotations: {
       summary: "Ring tempo: The spec of the ring's GossipRing is refused.",
       description: 'Run `ringfence status` for the details. Correct the spec.',
-      runbook_url: 'docs/findings.md#ringfenceringstalled',
+      runbook_url: 'docs/oncall/findings.md#ringfenceringstalled',
     },
   };
   const input_series = [{ series: 'ringfence_finding{ring="tempo", code="spec_refused"}', values: '1x15' }];

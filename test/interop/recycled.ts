@@ -148,7 +148,7 @@ export async function showMerge(t: Test, name: string): Promise<void> {
     const lines = fences.slice(0, 2).flatMap((fence) => fence.lines());
     const wanted = [
       new RegExp(`b1 at .*; ${tenant.endpoint} brought it, in the member table of a ring`),
-      /To split the rings/,
+      /To part the rings/,
     ];
     return wanted.every((text) => lines.some((line) => text.test(line))) ? undefined : lines.slice(-5).join('\n');
   });

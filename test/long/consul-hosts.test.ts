@@ -1,5 +1,5 @@
 /**
- * Real Consul on hosts with a firewall and containers, as docs/hosts.md sets it up. Two clusters have one datacenter name and one gossip key, and the
+ * Real Consul on hosts with a firewall and containers, as docs/install/hosts.md sets it up. Two clusters have one datacenter name and one gossip key, and the
  * second gets an address of the first. The same happens in two labs: one with fences, and one without.
  */
 import { setTimeout as sleep } from 'node:timers/promises';

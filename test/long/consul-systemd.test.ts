@@ -1,4 +1,4 @@
-/** The commands of docs/hosts.md, read from the page, on three machines with real systemd and real Consul. Then the days of such machines. */
+/** The commands of docs/install/hosts.md, read from the page, on three machines with real systemd and real Consul. Then the days of such machines. */
 import { execFileSync } from 'node:child_process';
 import { cpSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -22,7 +22,7 @@ import { lacks, matches } from '../matches.ts';
 import { furnish, setupOf } from '../netns/host-kit.ts';
 
 const skip = requireConsul();
-const PAGE = readFileSync('docs/hosts.md', 'utf8');
+const PAGE = readFileSync('docs/install/hosts.md', 'utf8');
 const PACKAGE = '/usr/local/lib/node_modules/ringfence';
 const TOKEN = 'a-token-of-the-lab';
 const NEW_KEY = Buffer.alloc(32, 8).toString('base64');
@@ -43,7 +43,7 @@ t.setTimeout(1_200_000);
 /** The first block of code after a heading of the page. */
 function blockAfter(heading: string): string {
   const [, block] = /^```\w+\n(.*?)^```$/ms.exec(PAGE.split(`### ${heading}\n`)[1] ?? '') ?? [];
-  if (block === undefined) throw new Error(`docs/hosts.md has no code after "${heading}"`);
+  if (block === undefined) throw new Error(`docs/install/hosts.md has no code after "${heading}"`);
   return block;
 }
 
@@ -78,7 +78,7 @@ const untilItWorks = (machine: Machine, script: string) =>
     return ok ? undefined : output;
   });
 
-t.test('docs/hosts.md under systemd', { skip }, async (t) => {
+t.test('docs/install/hosts.md under systemd', { skip }, async (t) => {
   const lab = createLab({ name: 'systemd' });
   const machines: Machine[] = [];
   t.teardown(async () => {

@@ -1,4 +1,4 @@
-/** Runs the commands of docs/tutorial.md on real nodes, and compares what they print with what the page shows. CI runs it. */
+/** Runs the commands of docs/start/tutorial.md on real nodes, and compares what they print with what the page shows. CI runs it. */
 import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { buildImage } from '../kubernetes/rig/image.ts';
@@ -8,7 +8,7 @@ import { loadAlertmanagerImage } from '../kubernetes/rig/nodes/member-images.ts'
 import { requireNodes } from '../lab/tools.ts';
 
 const skip = requireNodes();
-const PAGE = readFileSync('docs/tutorial.md', 'utf8');
+const PAGE = readFileSync('docs/start/tutorial.md', 'utf8');
 /** These commands only read, so they are repeated until their output fits, as a reader would do. All others run once. */
 const ONLY_READS = /^kubectl (get|logs) | (cluster show|silence query)$/;
 const LEFT_OUT = '...';

@@ -63,7 +63,7 @@ async function mergeTwo(t: Test, name: string): Promise<Merged> {
   return { fences, ours, theirs };
 }
 
-/** As docs/merged-rings.md says: every fence reloads its rules, and then all climb. */
+/** As docs/oncall/merged-rings.md says: every fence reloads its rules, and then all climb. */
 async function atLabel({ fences, ours }: Merged, quarantine: boolean): Promise<void> {
   for (const fence of fences) {
     const config = JSON.parse(readFileSync(fence.configFile, 'utf8'));

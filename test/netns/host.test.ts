@@ -220,7 +220,12 @@ t.test('refusals', { skip }, async (t) => {
     ]);
   };
   const clean = setupOf(host);
-  matches(t, intercept({}), { ok: false, output: /set transparent\.host \(docs\/hosts\.md\)/ }, 'without the setting');
+  matches(
+    t,
+    intercept({}),
+    { ok: false, output: /set transparent\.host \(docs\/install\/hosts\.md\)/ },
+    'without the setting',
+  );
   matches(t, intercept({ host: { user: 'no-such-user' } }), {
     ok: false,
     output: /this host has no user no-such-user/,

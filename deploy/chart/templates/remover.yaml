@@ -1,6 +1,6 @@
 {{- if include "ringfence.has-gateway" . }}
 # The kernel rules in the pods outlive the gateways, and would keep rings closed. So before `helm uninstall` takes the gateways away, a pod on each node removes
-# the rules, also where no gateway runs. This file also works alone, for rules that deleted gateways have left behind (docs/kubernetes.md).
+# the rules, also where no gateway runs. This file also works alone, for rules that deleted gateways have left behind (docs/operate/remove.md).
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:

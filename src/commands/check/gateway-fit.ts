@@ -1,4 +1,4 @@
-/** Whether gateways could run on a cluster, by what its nodes, namespaces and pods say. docs/platforms.md has the grounds for each rule. No I/O. */
+/** Whether gateways could run on a cluster, by what its nodes, namespaces and pods say. docs/install/platforms.md has the grounds for each rule. No I/O. */
 
 import { groups } from '../../base/process/group-by.ts';
 import { shellWord } from '../../core/protocol/codec/text.ts';

@@ -150,7 +150,7 @@ export function formatReport(report: CheckReport, context: string | undefined): 
     ...(unchecked.length === 0 ? [] : ['', 'Not checked, because their ring is not known:', ...unchecked.map(item)]),
     ...(strays.length === 0 ? [] : ['', STRAYS_HEAD, ...strays.map(item)]),
     ...(unread.length === 0 ? [] : ['', ...unread]),
-    ...(isHarmed ? ['', 'docs/check.md says what to do about each verdict.'] : []),
+    ...(isHarmed ? ['', 'docs/start/check.md says what to do about each verdict.'] : []),
     '',
     ...(removal === null ? gatewayLines(report) : removalLines(removal)),
   ];

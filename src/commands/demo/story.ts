@@ -142,10 +142,10 @@ export async function playMerge(play: Play, fences: StoryFences, partCommand: st
   } while (!pods.running('tempo-blue').some(hasGreens));
   chapters.add('The next dial gets through. The two rings are one. Blue can tell, as it has seen the green label.');
   chapters.end(
-    'The steps below need a file and safety checks, which the demo lacks. Split its rings by force:',
+    'The steps below need a file and safety checks, which the demo lacks. Part its rings by force:',
     partCommand,
   );
-  narrator.print(`\nTo split the rings, run this in a second terminal:\n\n${partCommand}\n`);
+  narrator.print(`\nTo part the rings, run this in a second terminal:\n\n${partCommand}\n`);
   for (;;) {
     summarise(play, fences.rejected());
     await sleep(SUMMARY_MS / speed, undefined, { signal });

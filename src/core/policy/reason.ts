@@ -59,7 +59,7 @@ export const REASON_INDEX = Object.fromEntries(REJECT_REASONS.map((reason, i) =>
 /** Shown instead of the reason's sentence for a peer that only lacks its DNS entry: most often a new member of ours. */
 export const NOT_LISTED_YET = 'DNS does not list it yet';
 
-/** What each reason means, for people: the status and docs/metrics.md show it. */
+/** What each reason means, for people: the status and docs/reference/metrics.md show it. */
 export const REASON_SENTENCES = {
   label_empty: 'The label header announces a label of zero bytes; memberlist refuses it too.',
   label_truncated: 'The frame ended inside its label header.',

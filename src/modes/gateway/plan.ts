@@ -76,7 +76,7 @@ export interface Skipped {
   readonly isMistake: boolean;
 }
 
-/** The name of the container in which a sidecar's fence runs (docs/sidecar.md). */
+/** The name of the container in which a sidecar's fence runs (docs/install/sidecars.md). */
 export const FENCE_CONTAINER = 'ringfence';
 
 /** The accepted spec of the GossipRing object of a ring, and the labels in its status. */
@@ -199,7 +199,7 @@ function labelWarnings({ cluster }: Membership): string[] {
 /** Why a gateway skips the pod whatever its settings are: the pod cannot be fenced, or has opted out. */
 function whyUnfit({ pod }: KnownPod, { values }: PodAnnotations): string | undefined {
   if (pod.hostNetwork) {
-    return 'is on the network of its node (hostNetwork), where a gateway installs no rules: run a fence on that node (docs/hosts.md)';
+    return 'is on the network of its node (hostNetwork), where a gateway installs no rules: run a fence on that node (docs/install/hosts.md)';
   }
   if (values.fence === false) return `has opted out (${ANNOTATION_PREFIX}fence: off)`;
   if (hasSidecar(pod)) return 'has a fence of its own, in a sidecar';

@@ -1,4 +1,4 @@
-/** Which stage a ring should have, and which source says so. Pure. docs/adoption.md has the table of the sources. */
+/** Which stage a ring should have, and which source says so. Pure. docs/reference/stage-sources.md has the table of the sources. */
 import { stageAbove } from '../../control/adoption/stage-guard.ts';
 import { highestOf, isBelow, lowestOf, type Stage } from '../../core/policy/stage.ts';
 import { STAGE_SOURCES, type WrittenStage } from '../gateway/written-stage.ts';

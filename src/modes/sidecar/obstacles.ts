@@ -36,7 +36,7 @@ function shape({ object, spec }: Target): string | undefined {
 
 function host({ pod, spec }: Target): string | undefined {
   if (pod.hostNetwork) {
-    return "is on the network of its node (hostNetwork), where a fence would catch the whole node's gossip: turn hostNetwork off, or run a fence on the node (docs/hosts.md)";
+    return "is on the network of its node (hostNetwork), where a fence would catch the whole node's gossip: turn hostNetwork off, or run a fence on the node (docs/install/hosts.md)";
   }
   const systems = [valueAt(spec, ['os', 'name']), valueAt(spec, ['nodeSelector', 'kubernetes.io/os'])];
   return systems.includes('windows')

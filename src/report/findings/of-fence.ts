@@ -11,7 +11,7 @@ import { peerTextOf } from '../../control/telemetry/peer-text.ts';
 import { appLabelMismatch } from '../../core/gossip/app-label.ts';
 import { mismatchText } from '../../core/gossip/key-fit.ts';
 import { isLiving } from '../../core/gossip/members.ts';
-import { SPLIT_RINGS_TEXT } from '../../core/gossip/merge/texts.ts';
+import { PART_RINGS_TEXT } from '../../core/gossip/merge/texts.ts';
 import { whyText } from '../../core/gossip/seals.ts';
 import { readCounters } from '../../core/policy/counters.ts';
 import { listingOf } from '../../core/policy/source.ts';
@@ -174,7 +174,7 @@ function whyLabelIsFixed({ config, adoption }: FenceState): string | undefined {
 function inspectionNotes({ inspection: { gossip }, context }: FenceState): Candidates {
   if (gossip === undefined) return [found('inspection_off')];
   return [
-    gossip.alarms(context.now()).length > 0 && found('merge_alarm', SPLIT_RINGS_TEXT),
+    gossip.alarms(context.now()).length > 0 && found('merge_alarm', PART_RINGS_TEXT),
     !gossip.canTellMerges() && found('merges_undetectable'),
     gossip.warmingUp(context.now()) && found('warming_up'),
   ];

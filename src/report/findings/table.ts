@@ -50,7 +50,7 @@ const ROWS = {
     verdict: 'merged',
     alert: alert('RingsMerged', 'critical', '1m'),
     summary: 'Members of another cluster are alive in the ring, so data may reach the wrong cluster.',
-    remedy: 'Split the rings with admission rules and quarantine, in both of them.',
+    remedy: 'Part the rings with admission rules and quarantine, in both of them.',
     say: ({ ring, others, foreign, living }: InRing<{ others: string; foreign: number; living: number }>) => ({
       head: `${ring} has merged with ${others}`,
       text: `${figure(foreign)} of its ${some(living, 'member')} ${foreign === 1 ? 'belongs' : 'belong'} to ${others}.`,
@@ -131,7 +131,7 @@ const ROWS = {
     hasOwnPlace: true,
     say: ({ ring, advertised, fence }: InRing<{ advertised: string; fence: string }>) => ({
       head: `Gossip of ${ring} goes past its fence`,
-      text: `The app advertises ${advertised}. Let it advertise ${fence}, or use a transparent fence (docs/hosts.md).`,
+      text: `The app advertises ${advertised}. Let it advertise ${fence}, or use a transparent fence (docs/install/hosts.md).`,
       short: 'Gossip goes past the fence',
     }),
   },
@@ -177,7 +177,7 @@ const ROWS = {
     verdict: 'unsure',
     alert: alert('MergeSuspected', 'warning'),
     summary: 'The ring has members or instances that do not look like its own.',
-    remedy: 'If they are yours, add them to `admit`; if not, split the rings.',
+    remedy: 'If they are yours, add them to `admit`; if not, part the rings.',
     say: ({
       ring,
       warned,
@@ -725,7 +725,7 @@ const ROWS = {
     level: 'warning',
     summary: 'The DSCP marks of some members do not arrive, so the kernel protects less while a fence is away.',
     remedy:
-      'The fence there may be missing, older, still at observe or set to send no marks, or the network may reset DSCP (docs/hold.md).',
+      'The fence there may be missing, older, still at observe or set to send no marks, or the network may reset DSCP (docs/design/hold.md).',
     say: ({ who, losses }: { who: string; losses: Names }, remedy: string) =>
       `NO DSCP MARKS from ${who}: ${losses.join('; and ')}. ${remedy}`,
   },

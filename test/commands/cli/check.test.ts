@@ -62,7 +62,7 @@ MERGED  c.default  1 member
   - The cluster label is missing at all of its members, so any other ring without one can merge with it.
 well    a.default  2 members, label 'a?[2J'
 
-docs/check.md says what to do about each verdict.
+docs/start/check.md says what to do about each verdict.
 
 Gateways could run on this cluster.
   - A gateway needs the Pod Security level privileged, and is as good as root on its node. Kernel modules and admission policies cannot be read from here.

@@ -16,10 +16,13 @@ const ENV = {
 
 const read = (file: string): string => readFileSync(file, 'utf8');
 const filesIn = (folder: string, ending: string) =>
-  readdirSync(folder).flatMap((name) => (name.endsWith(ending) ? join(folder, name) : []));
+  readdirSync(folder, { recursive: true, encoding: 'utf8' }).flatMap((name) =>
+    name.endsWith(ending) ? join(folder, name) : [],
+  );
 const examplesIn = (file: string): readonly string[] =>
   file.endsWith('.yaml') ? [read(file)] : (read(file).match(/(?<=```yaml\n)fences:.*?(?=```)/gs) ?? []);
-const [OF_README = ''] = examplesIn('README.md');
+const PAGE = 'docs/install/containers.md';
+const [OF_PAGE = ''] = examplesIn(PAGE);
 
 t.test('no example pins the stage of a fence', async (t) => {
   const pinning = ['README.md', ...filesIn('docs', '.md'), ...filesIn('config', '.yaml')].filter((file) =>
@@ -35,20 +38,20 @@ t.test('only a variable with an empty default may leave the stage out', async (t
   for (const stage of ['', `\${EMPTY}`]) t.throws(() => load(stage), /stage/);
 });
 
-t.test("the README's file has what its commands need", async (t) => {
-  matches(t, parseConfig(OF_README, 'README.md', ENV), {
+t.test('the file for containers has what its commands need', async (t) => {
+  matches(t, parseConfig(OF_PAGE, PAGE, ENV), {
     admin: { address: { address: '0.0.0.0' }, writeToken: ENV.RINGFENCE_TOKEN },
     stateFile: '/var/lib/ringfence/state.json',
   });
-  matches(t, read('README.md'), containing('\ninstall -d -o 7946 -g 7946 /var/lib/ringfence\n'));
+  matches(t, read(PAGE), containing('\ninstall -d -o 7946 -g 7946 /var/lib/ringfence\n'));
 });
 
-t.test("with the README's file a step outlives a restart", async (t) => {
+t.test('with the file for containers a step outlives a restart', async (t) => {
   const [gossip, app, admin] = [await freePort(), await freePort(), await freePort()];
   t.teardown((await echoApp(app)).close);
   // The fence is moved to loopback and to the test's folder, so that it needs no root.
   const folder = t.testdir();
-  const config = parse(OF_README);
+  const config = parse(OF_PAGE);
   Object.assign(config.fences[0], {
     transparent: undefined,
     limits: { drainGrace: '0s' },

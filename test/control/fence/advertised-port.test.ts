@@ -83,7 +83,7 @@ for (const [name, setup] of Object.entries({ plain: {}, encrypted: { isEncrypted
       kind: 'unsure',
       code: 'gossip_past_fence',
       head: 'Gossip of blue goes past its fence',
-      text: `The app advertises ${advertised}. Let it advertise ${wanted}, or use a transparent fence (docs/hosts.md).`,
+      text: `The app advertises ${advertised}. Let it advertise ${wanted}, or use a transparent fence (docs/install/hosts.md).`,
       short: 'Gossip goes past the fence',
     });
     matches(t, rings[0]?.problems, [/^traces: PORT NOT FENCED: .* Consul /]);

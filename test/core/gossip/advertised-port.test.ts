@@ -82,5 +82,5 @@ t.test("members' packets show that the advertised port is redirected to the fenc
 
 t.test('the text names both ports, and both ways out', async (t) => {
   const text = advertisedPortText({ advertised: APP, fence: 'port 8301' });
-  matches(t, text, /^the app advertises 10\.0\.0\.1:18301, .*advertise port 8301\..*docs\/hosts\.md/);
+  matches(t, text, /^the app advertises 10\.0\.0\.1:18301, .*advertise port 8301\..*docs\/install\/hosts\.md/);
 });

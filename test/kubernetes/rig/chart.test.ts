@@ -57,7 +57,7 @@ t.test('by default the alerts are a ConfigMap with the rule file', { skip }, asy
   t.throws(() => renderChart({ alerts: { docsUrl: 'wiki/ringfence' } }), /alerts\/docsUrl/);
 });
 
-t.test('what the platforms of docs/platforms.md need', { skip }, async (t) => {
+t.test('what the platforms of docs/install/platforms.md need', { skip }, async (t) => {
   const podOf = (daemonSet: KubernetesObject) => daemonSet.spec.template.spec;
   const netnsOf = (daemonSet: KubernetesObject) =>
     podOf(daemonSet).volumes.find(({ name }: KubernetesObject) => name === 'netns').hostPath;
@@ -345,7 +345,8 @@ t.test('the chart on an API server', { skip }, async (t) => {
   });
 
   t.test("the manual's remover needs nothing else of the release", async (t) => {
-    const command = /^helm (template .*) \| kubectl apply/m.exec(readFileSync('docs/kubernetes.md', 'utf8'))?.[1] ?? '';
+    const command =
+      /^helm (template .*) \| kubectl apply/m.exec(readFileSync('docs/operate/remove.md', 'utf8'))?.[1] ?? '';
     const { ok, output } = await run(...command.split(' '));
     t.ok(ok, output);
     await addNamespace('bare', 'privileged');

@@ -90,7 +90,7 @@ t.test('the image', { skip }, async (t) => {
     matches(t, capabilities, /CapPrm:\s+0+203000\nCapEff:\s+0+202000/, 'NET_ADMIN is permitted, and not effective');
     await until('the state file', () => statSync(join(state, 'state.json')).uid === UID);
 
-    const page = readFileSync('docs/kubernetes.md', 'utf8');
+    const page = readFileSync('docs/install/kubernetes.md', 'utf8');
     const [dryRun = [], status = []] = [...page.matchAll(/^kubectl exec -n ringfence ds\/ringfence -- (.*)$/gm)].map(
       ([, command = '']) => command.replace(/ +#.*/, '').split(' '),
     );

@@ -67,7 +67,8 @@ t.test('a selector and a Role are enough', { skip }, async (t) => {
   };
 
   await says('without the Role', /namespaces\/traces\/pods answers 403: a Role/);
-  const [, rights = ''] = /```yaml\n(apiVersion: rbac[^`]+)/.exec(readFileSync('docs/admission.md', 'utf8')) ?? [];
+  const [, rights = ''] =
+    /```yaml\n(apiVersion: rbac[^`]+)/.exec(readFileSync('docs/operate/admission.md', 'utf8')) ?? [];
   for (const object of parseAllDocuments(rights).map((one) => one.toJS())) {
     const path = `/apis/${object.apiVersion}/namespaces/traces/${object.kind.toLowerCase()}s`;
     await server.call('POST', `${path}?fieldValidation=Strict`, object);

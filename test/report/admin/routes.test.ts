@@ -99,7 +99,7 @@ t.test('the status says what a fence does not protect', async (t) => {
   const merged = { inspection: { gossip: mergedRing() }, context: { now: () => START_MS + 60_000 } };
   matches(t, await notes({ ...merged, adoption: { machine: { stage: () => 'observe' } } }), [
     'NOT PROTECTED YET: at observe every frame passes, those with a foreign label too.',
-    /^To split the rings: /,
+    /^To part the rings: /,
   ]);
 });
 

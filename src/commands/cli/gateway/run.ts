@@ -231,9 +231,9 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
 
 const NOT_INSTALLED = 'the chart has not installed this gateway';
 const NAMESPACES_ELSEWHERE =
-  "no pod of this node can be fenced, because the container runtime keeps network namespaces in another directory: name it in the chart's value netnsDir (docs/platforms.md)";
+  "no pod of this node can be fenced, because the container runtime keeps network namespaces in another directory: name it in the chart's value netnsDir (docs/install/platforms.md)";
 const RULES_STAY =
-  'the kernel rules stay in the pods for the next gateway. If none follows, they keep new members out of rings from accept on, until `ringfence gateway --remove` runs on this node (docs/kubernetes.md#rules-that-are-left-behind)';
+  'the kernel rules stay in the pods for the next gateway. If none follows, they keep new members out of rings from accept on, until `ringfence gateway --remove` runs on this node (docs/operate/remove.md#rules-that-are-left-behind)';
 
 /** The chart's DaemonSet sets these variables. */
 function installationOf({

@@ -130,7 +130,7 @@ function noteLines(head: string, note: unknown): readonly Block[] {
 
 /** A gateway needs no admission rules for this, because it knows the pods of each ring. */
 const SPLIT_ADVICE =
-  'annotate the pods or their namespace with ringfence.dev/quarantine=on, and go to accept (docs/merged-rings.md)';
+  'annotate the pods or their namespace with ringfence.dev/quarantine=on, and go to accept (docs/oncall/merged-rings.md)';
 
 function line(head: Text, text: Text): Block {
   return field(head, text, NAME_WIDTH);

@@ -56,9 +56,9 @@ export const CAPTURE_SENTENCES = {
   interfaces_limit: 'a pcapng section has too many interfaces',
   no_hex: 'text without a packet in hex: take a capture with tcpdump -w FILE, or print one with tcpdump -x',
   app_log:
-    'a log, not a capture: look up memberlist\'s lines in docs/troubleshooting.md. To find merged or split rings, run "ringfence check" on Kubernetes, or take a capture with tcpdump -w FILE',
+    'a log, not a capture: look up memberlist\'s lines in docs/oncall/messages.md. To find merged or split rings, run "ringfence check" on Kubernetes, or take a capture with tcpdump -w FILE',
   member_list:
-    'a member list, not a capture: on Kubernetes, "ringfence check" compares such lists with the pods and finds merged or split rings. Elsewhere take a capture with tcpdump -w FILE. docs/troubleshooting.md explains the lines of the app\'s log',
+    'a member list, not a capture: on Kubernetes, "ringfence check" compares such lists with the pods and finds merged or split rings. Elsewhere take a capture with tcpdump -w FILE. docs/oncall/messages.md explains the lines of the app\'s log',
   summaries_only: 'summaries of packets without their bytes: run tcpdump or tshark with -w FILE, or with -x',
   base64: 'base64, not hex: decode a capture with base64 -d, and one packet with base64 -d | xxd',
   hex_line: 'hex with other characters among its digits: copy the line again',

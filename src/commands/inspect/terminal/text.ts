@@ -45,7 +45,7 @@ function section(title: string, keys: number, heads: readonly string[], rows: re
 function verdictLines(report: Report): Block[] {
   const { findings, observations, labels } = report;
   const unlabelled =
-    'No labels: nothing in this gossip tells one ring from another. Give each ring a label (docs/adoption.md).';
+    'No labels: nothing in this gossip tells one ring from another. Give each ring a label (docs/operate/stages.md).';
   const hasMerged = findings.some(({ kind }) => kind === 'rings_merged' || kind === 'merged_tuple');
   return [
     headline(report),
@@ -54,7 +54,7 @@ function verdictLines(report: Report): Block[] {
     ...observations.slice(0, OBSERVATIONS_SHOWN).flatMap((observation) => findingLines(observation, '  ? ')),
     ...moreLines(observations.length, OBSERVATIONS_SHOWN),
     ...(labels.length === 1 && labels[0]?.label === null ? [paragraph('  ', unlabelled)] : []),
-    ...(hasMerged ? ['  docs/merged-rings.md explains how to split the rings.'] : []),
+    ...(hasMerged ? ['  docs/oncall/merged-rings.md explains how to part the rings.'] : []),
   ];
 }
 

@@ -1,4 +1,4 @@
-/** Whether connections between members may bypass the fence (docs/kernel-path.md). Pure. */
+/** Whether connections between members may bypass the fence (docs/design/kernel-path.md). Pure. */
 
 import { isLiving } from '../../../core/gossip/members.ts';
 import { type WhenDown, wireLabelMode } from '../../../core/policy/stage.ts';

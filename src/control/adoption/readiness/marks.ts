@@ -1,4 +1,4 @@
-/** Whose DSCP marks arrive, and what the ring would lose without them while a fence is away (docs/hold.md). Pure. */
+/** Whose DSCP marks arrive, and what the ring would lose without them while a fence is away (docs/design/hold.md). Pure. */
 
 import { type Stage, wireLabelMode } from '../../../core/policy/stage.ts';
 import type { Evidence } from './evidence.ts';

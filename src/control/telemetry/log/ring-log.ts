@@ -4,7 +4,7 @@
  */
 
 import type { MergeAlarm } from '../../../core/gossip/merge/alarms.ts';
-import { alarmText, SPLIT_RINGS_TEXT, warningText } from '../../../core/gossip/merge/texts.ts';
+import { alarmText, PART_RINGS_TEXT, warningText } from '../../../core/gossip/merge/texts.ts';
 import type { MergeWarning } from '../../../core/gossip/merge/warnings.ts';
 import type { Listing } from '../../../core/policy/source.ts';
 import { whoText } from '../../adoption/readiness/texts.ts';
@@ -77,7 +77,7 @@ export function createMergeLog(log: Levels, ringOf = (fence: string) => fence): 
         ),
       );
       // This line has no field `finding`, because people count merged members by that field.
-      if (now.isMerged && ![before, ...others].some((one) => one?.isMerged)) log.error({ fence }, SPLIT_RINGS_TEXT);
+      if (now.isMerged && ![before, ...others].some((one) => one?.isMerged)) log.error({ fence }, PART_RINGS_TEXT);
     },
   };
 }

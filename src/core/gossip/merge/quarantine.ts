@@ -1,5 +1,5 @@
 /**
- * Quarantine splits merged rings: it strips the entries of other clusters' members (foreigners) from gossip, so that they die out. This
+ * Quarantine parts merged rings: it strips the entries of other clusters' members (foreigners) from gossip, so that they die out. This
  * file has its rules and what they mean for one entry; quarantine-messages.ts applies them to packets and streams.
  *
  * - Alive entries of foreigners are stripped in both directions, whoever repeats them. A foreigner refutes its death with an alive message

@@ -6,8 +6,8 @@ import type { Mention } from './foreign-table.ts';
 import type { MergeWarning } from './warnings.ts';
 
 /** What to do after an alarm. */
-export const SPLIT_RINGS_TEXT =
-  'To split the rings: define who belongs (admit), set quarantine: true at every fence of both rings, and advance to accept, or to label if both rings share a network (docs/merged-rings.md).';
+export const PART_RINGS_TEXT =
+  'To part the rings: define who belongs (admit), set quarantine: true at every fence of both rings, and advance to accept, or to label if both rings share a network (docs/oncall/merged-rings.md).';
 
 const MESSAGES = { alive: 'an alive message', frame: 'a frame' } as const;
 
@@ -49,7 +49,7 @@ export function warningText(warning: MergeWarning): string {
   }
   const end = leaving
     ? 'quarantine removes it within minutes of its last heartbeat'
-    : `if it is not yours, split the rings, then forget ${escapeText(name)} on the ring page of a member of yours: ${ringPage(key)}`;
+    : `if it is not yours, part the rings, then forget ${escapeText(name)} on the ring page of a member of yours: ${ringPage(key)}`;
   const whence = warning.fromOtherRing === true ? '; it was in another ring before' : '';
   return `${who} is an instance of the ring "${escapeText(key)}", and ${why}${whence}; ${end}`;
 }

@@ -1,5 +1,5 @@
 /**
- * The kernel rules of the kernel path (docs/kernel-path.md). While the fence keeps it open (kernel-path.ts), connections between members bypass the fence.
+ * The kernel rules of the kernel path (docs/design/kernel-path.md). While the fence keeps it open (kernel-path.ts), connections between members bypass the fence.
  *
  * Each connection is proven by its own handshake: the peer's half of it must carry a DSCP mark and a tag of the ring, which that peer's rules give only to
  * their own members. A SYN has a tag only if it has taken the sender's kernel path. So what one fence dials, or takes as a sample, the other sees too.

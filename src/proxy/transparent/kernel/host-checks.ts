@@ -97,7 +97,7 @@ export function refuseHostNetwork({ netns, initialSysctls, devices }: NamespaceF
         ? `interface ${devices[0]} is a device of the machine`
         : undefined;
   if (why === undefined) return undefined;
-  return `${why}: a pod's rules would intercept the gossip of the whole host. To fence an app on a host, set transparent.host (docs/hosts.md). A pod needs hostNetwork: false`;
+  return `${why}: a pod's rules would intercept the gossip of the whole host. To fence an app on a host, set transparent.host (docs/install/hosts.md). A pod needs hostNetwork: false`;
 }
 
 /**

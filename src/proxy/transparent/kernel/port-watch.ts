@@ -31,7 +31,7 @@ export function neighbourOf(address: Uint8Array): Uint8Array {
 
 /** The cause and its remedy, for a fence that knows nothing of the mesh. */
 export function takenText(ports: readonly number[]): string {
-  return `another program, such as a mesh's proxy, takes the connections of gossip port ${ports.join(' or ')}: exclude the port from the mesh in both directions (docs/kubernetes.md#service-meshes)`;
+  return `another program, such as a mesh's proxy, takes the connections of gossip port ${ports.join(' or ')}: exclude the port from the mesh in both directions (docs/install/networks.md#service-meshes)`;
 }
 
 export class PortWatch {

@@ -1,4 +1,4 @@
-/** A merge as the overview tells it: which foreigners came in, which member brought them, and the steps of docs/merged-rings.md that split the rings. */
+/** A merge as the overview tells it: which foreigners came in, which member brought them, and the steps of docs/oncall/merged-rings.md that part the rings. */
 
 import { groups } from '../../../base/process/group-by.ts';
 import { foreignAmong } from '../../../control/ring/deviations.ts';
@@ -24,7 +24,7 @@ const DOUBT_REMEDY: Merge['remedy'] = {
   text: 'A warning is a suspicion, and no proof of a merge.',
   steps: [
     { text: 'If they are yours, name them in the admission rules (admit).', code: null },
-    { text: 'If they are not, split the rings as docs/merged-rings.md says.', code: null },
+    { text: 'If they are not, part the rings as docs/oncall/merged-rings.md says.', code: null },
   ],
 };
 
@@ -63,7 +63,7 @@ export function mergeOf(ring: RingReading, next: NextStep | null, isGateway: boo
     arrivals,
     warnings,
     remedy: {
-      head: 'Split the rings again',
+      head: 'Part the rings again',
       text: `No app is restarted. Your members list the foreigners as failed within a minute or two. ${DATA_TEXT} If the two were joined on purpose, give both one ${isGateway ? `${ANNOTATION_PREFIX}cluster` : 'cluster label'} instead.`,
       steps: [
         quarantineStep(ring, isGateway),

@@ -86,7 +86,7 @@ export type Verdict = Answer<'own' | 'no_merge_seen' | 'unsure' | 'split' | 'mer
   readonly code?: string | undefined;
 };
 
-/** docs/findings.md lists the codes. */
+/** docs/oncall/findings.md lists the codes. */
 export interface ShownFinding {
   readonly code: string;
   /** A `problem` needs a person now, a `warning` needs a look, and a `note` needs nobody. */
@@ -285,7 +285,7 @@ export interface Merge {
   readonly arrivals: Bounded<Arrival>;
   /** Merge warnings, a sentence each. */
   readonly warnings: Bounded<string>;
-  /** What to do: "Split the rings again". */
+  /** What to do: "Part the rings again". */
   readonly remedy: { readonly head: string; readonly text: string; readonly steps: readonly RemedyStep[] };
 }
 

@@ -55,7 +55,7 @@ alertmanager.main.monitoring: 1 of 1 member
   monitoring/alertmanager-main-0  WARNING: has a wrong annotation: ringfence.dev/shield must be one of on, off, true, false, not "maybe"
 
 tempo.traces: 1 of 2 members
-  traces/tempo-querier-1          NO FENCE: is on the network of its node (hostNetwork), where a gateway installs no rules: run a fence on that node (docs/hosts.md)
+  traces/tempo-querier-1          NO FENCE: is on the network of its node (hostNetwork), where a gateway installs no rules: run a fence on that node (docs/install/hosts.md)
   traces/tempo-ingester-0         port 7946, stage accept, on node-1
 
 In no ring that is known:
@@ -98,7 +98,7 @@ t.test('one node, as JSON', async (t) => {
             namespace: 'traces',
             name: 'tempo-querier-1',
             node: 'node-2',
-            why: 'is on the network of its node (hostNetwork), where a gateway installs no rules: run a fence on that node (docs/hosts.md)',
+            why: 'is on the network of its node (hostNetwork), where a gateway installs no rules: run a fence on that node (docs/install/hosts.md)',
             warnings: [],
             port: 7946,
             fenced: false,

@@ -53,7 +53,7 @@ for (const reason of ['app_log', 'member_list'] as const) {
       );
     }
     matches(t, CAPTURE_SENTENCES[reason], /ringfence check/);
-    matches(t, CAPTURE_SENTENCES[reason], /docs\/troubleshooting\.md/);
+    matches(t, CAPTURE_SENTENCES[reason], /docs\/oncall\/messages\.md/);
   });
 }
 

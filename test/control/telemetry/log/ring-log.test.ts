@@ -29,7 +29,7 @@ t.test('one line for a finding, whatever happens again', async (t) => {
   const ring = mergedRing();
   for (let second = 3; second < 9; second++) merges.look('traces', ring, START_MS + second * 1_000);
   t.equal(lines.length, 2);
-  matches(t, lines[1], /^error \{"fence":"traces"\} To split the rings: /, 'no finding of its own');
+  matches(t, lines[1], /^error \{"fence":"traces"\} To part the rings: /, 'no finding of its own');
   matches(
     t,
     lines[0],
@@ -81,14 +81,14 @@ t.test('outsiders that came with a ring of their own: what to do is said with th
   t.equal(lines.length, 1);
   const brought = { ...alone, name: 'b-2', broughtBy: { address: '10.0.0.8', port: 7946 } };
   merges.look('traces', { alarms: () => [], warnings: () => [alone, brought] }, 0);
-  matches(t, lines.slice(1), [/b-2 .*10\.0\.0\.8:7946 brought it/, /^error .*To split the rings/]);
+  matches(t, lines.slice(1), [/b-2 .*10\.0\.0\.8:7946 brought it/, /^error .*To part the rings/]);
   merges.look('traces', { alarms: () => [], warnings: () => [] }, 0);
   const instance = { ...alone, kind: 'instance', key: 'collectors/ring', fromOtherRing: true } as const;
   merges.look('traces', { alarms: () => [], warnings: () => [instance] }, 0);
   matches(
     t,
     lines.slice(-2),
-    [/b-1 .*it was in another ring before/, /^error .*To split the rings/],
+    [/b-1 .*it was in another ring before/, /^error .*To part the rings/],
     'of an instance too',
   );
 });

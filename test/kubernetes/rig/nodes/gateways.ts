@@ -1,4 +1,4 @@
-/** The chart on real nodes, by the commands of docs/kubernetes.md. */
+/** The chart on real nodes, by the commands of docs/install/kubernetes.md. */
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

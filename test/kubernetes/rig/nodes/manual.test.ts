@@ -1,4 +1,4 @@
-/** docs/kubernetes.md on real nodes beside running rings, and then the upgrade from the last release and back. */
+/** docs/install/kubernetes.md on real nodes beside running rings, and then the upgrade from the last release and back. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';

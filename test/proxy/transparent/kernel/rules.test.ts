@@ -151,7 +151,7 @@ t.test('the host network', async (t) => {
   matches(
     t,
     why(4026531833, undefined),
-    /initial network namespace.*transparent\.host \(docs\/hosts\.md\).*hostNetwork/,
+    /initial network namespace.*transparent\.host \(docs\/install\/hosts\.md\).*hostNetwork/,
   );
   matches(t, why(4026531992, false), /initial network namespace/);
   matches(t, why(4026532177, true), /initial network namespace/, 'whatever its number');

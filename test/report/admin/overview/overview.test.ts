@@ -125,7 +125,7 @@ t.test('gossip that goes past a listen fence is the headline, and stays a proble
   table?.row(row('prod-0', 'alive', '10.0.0.0'));
   table?.end(START_MS);
   const said =
-    'Gossip of tempo.prod goes past its fence. The app advertises 10.0.0.0:7946. Let it advertise port 8301, or use a transparent fence (docs/hosts.md).';
+    'Gossip of tempo.prod goes past its fence. The app advertises 10.0.0.0:7946. Let it advertise port 8301, or use a transparent fence (docs/install/hosts.md).';
   t.equal(await verdictOf(withoutPackets()), `unsure: ${said}`);
   fence.merge('dev-0', '10.9.0.1');
   matches(t, await ringOf(withoutPackets()), {
