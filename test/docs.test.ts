@@ -113,12 +113,17 @@ function anchorsOf(text: string): Set<string> {
   );
 }
 
-t.test('links between the documents lead to a file and a heading', async (t) => {
+t.test('links between the documents lead to a file and a heading, also in the npm package', async (t) => {
+  const packed: readonly string[] = ['README.md', ...JSON.parse(read('package.json')).files];
   const prose = (file: string): string => read(file).replace(/^```[\s\S]*?^```$/gm, '');
   for (const file of [...PAGES, ...OTHERS]) {
     for (const [, path = '', anchor] of prose(file).matchAll(/\]\((?!https?:)([^)#]*)(?:#([^)]+))?\)/g)) {
       const target = path === '' ? file : join(dirname(file), path);
       t.ok(existsSync(target), `${file} -> ${target}`);
+      t.ok(
+        packed.some((entry) => `${target}/`.startsWith(`${entry}/`)),
+        `${file} -> ${target} is packed`,
+      );
       if (anchor !== undefined) t.ok(anchorsOf(prose(target)).has(anchor), `${file} -> ${target}#${anchor}`);
     }
   }
@@ -132,3 +137,74 @@ t.test('every alert leads to its runbook, which has its severity and delay', asy
     matches(t, read(page), new RegExp(`### ${alert}\n\n${labels.severity}, after ${delay},`, 'i'), alert);
   }
 });
+
+/** People keep copies of the rules of 7a4247a and e2560e7, whose runbooks were in this page. */
+const RELEASED_RUNBOOKS = 'docs/monitoring.md';
+const RELEASED_ALERTS = [
+  'RingsMerged',
+  'ForeignInstances',
+  'RingSplit',
+  'MergeSuspected',
+  'ForeignerKnocking',
+  'NotProtected',
+  'SafeToAdvance',
+  'FenceWithoutApp',
+  'AppWithoutFence',
+  'Down',
+  'WasAway',
+  'PodsWaiting',
+  'KeysOpenNothing',
+  'MemberKeyDiffers',
+  'AdmissionStale',
+  'ReloadFailed',
+  'CertificateProblem',
+];
+
+t.test('every released runbook_url leads on to its entry', async (t) => {
+  for (const name of RELEASED_ALERTS.map((one) => `Ringfence${one}`))
+    matches(
+      t,
+      read(RELEASED_RUNBOOKS),
+      containing(`## ${name}\n\n[What to do](oncall/alerts.md#${name.toLowerCase()})`),
+      name,
+    );
+});
+
+t.test('the pages that messages, comments and deployed files name are there', async (t) => {
+  const files = ['src', 'deploy', 'config', 'scripts', 'bench'].flatMap((folder) =>
+    readdirSync(folder, { recursive: true, encoding: 'utf8' }).map((name) => join(folder, name)),
+  );
+  for (const file of files.filter((name) => /\.(tsx?|yaml|json|md|service|txt)$/.test(name))) {
+    for (const [named, page = '', anchor] of read(file).matchAll(/\b(docs\/[\w/-]+\.md)(?:#([\w-]+))?/g))
+      t.ok(existsSync(page) && (anchor === undefined || anchorsOf(read(page)).has(anchor)), `${file} -> ${named}`);
+  }
+});
+
+t.test("the README's index has every page", async (t) => {
+  const [, index = ''] = read('README.md').split('\n## Manual\n');
+  t.strictSame(
+    PAGES.filter((page) => !index.includes(`(${page})`)),
+    ['README.md', RELEASED_RUNBOOKS],
+  );
+});
+
+t.test(
+  'from the README to an enforced ring and its runbook, a Kubernetes user reads at most 6,000 words',
+  async (t) => {
+    const wordsOf = (page: string): number => read(page).trim().split(/\s+/).length;
+    const way = [
+      'start/concepts',
+      'start/tutorial',
+      'install/kubernetes',
+      'operate/stages',
+      'oncall/runbook',
+      'oncall/cut-off',
+      'oncall/merged-rings',
+      'oncall/split-rings',
+    ];
+    const readme = wordsOf('README.md');
+    const all = way.reduce((sum, page) => sum + wordsOf(`docs/${page}.md`), readme);
+    t.ok(readme <= 800, `the README has ${readme} words`);
+    t.ok(all <= 6_000, `the way has ${all} words`);
+  },
+);
