@@ -84,7 +84,9 @@ function fullOf(fence: FenceState) {
     ...arriving.map((row) => [row.address, 'arrive'] as const),
     ...missing.map((row) => [row.address, 'missing'] as const),
   ]);
+  const labelledPeers = labelledPeersOf(fence).filter((peer) => rows.every(({ address }) => address !== peer));
   return {
+    ...(labelledPeers.length > 0 && { labelledPeers }),
     at: time(fence.context.now()),
     next: nextStage(fence) ?? null,
     readyToAdvance: readyToAdvance(fence),
@@ -97,6 +99,15 @@ function fullOf(fence: FenceState) {
     removable: evidence.removable(),
     dns: showDns(fence),
   };
+}
+
+/** A fence that has restarted knows no members until the next push/pull. It does know the admitted addresses that lately showed the label. */
+function labelledPeersOf({ adoption, context }: FenceState): readonly string[] {
+  const { tableMs, nowMs, windowMs } = adoption.evidence.situation();
+  return (tableMs > 0 ? [] : context.peers.records(nowMs, 'addresses'))
+    .flatMap(({ address, lastOwnMs }) => (nowMs - lastOwnMs <= windowMs ? address : []))
+    .filter((address) => context.admission().admits(address) && !adoption.own.has(address))
+    .slice(0, ADOPTION_ROWS_MAX);
 }
 
 /** Every other stage that the fence can be at, in order. */

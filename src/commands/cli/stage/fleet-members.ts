@@ -71,6 +71,7 @@ export async function fleetOf(flags: FleetFlags): Promise<Fleet> {
   const rows = listOf(fence['members']).map(fieldsOf);
   const total = fence['membersTotal'];
   const members = rows
+    .concat(listOf(fence['labelledPeers']).map((address) => ({ address, foreignLabel: null })))
     .filter(({ address }) => typeof address === 'string')
     .map(({ name, address, state, inDns, foreignLabel, quarantined }) => ({
       name: textOf(name),

@@ -69,8 +69,8 @@ t.test('the Compose example', { skip }, async (t) => {
   });
 
   await t.test('one command opens the ring', async (t) => {
-    // The other fence has just restarted, and knows no members yet.
-    exec('fence-2', 'ringfence stage observe --fleet --force');
+    // This fence has just restarted, and knows no members yet.
+    exec('fence-1', 'ringfence stage observe --fleet --force');
     t.strictSame(stages(), ['observe', 'observe']);
   });
 });
