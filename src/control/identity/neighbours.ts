@@ -83,14 +83,18 @@ export class Neighbours {
   async look(): Promise<void> {
     if (this.#isLooking) return;
     this.#isLooking = true;
+    // The pod's network namespace may disappear while its addresses are read.
+    await this.#round().catch(() => {});
+    this.#isLooking = false;
+  }
+
+  async #round(): Promise<void> {
     const odd = this.#unexplained();
     this.#publish(odd);
     const room = { tables: ASKED_MAX.tables as number };
     const asked = this.#dueFor(odd).map((neighbour) => this.#ask(neighbour, odd, room));
-    // The pod's network namespace may disappear meanwhile.
     await Promise.allSettled(asked);
     if (asked.length > 0) this.#publish(this.#unexplained());
-    this.#isLooking = false;
   }
 
   /** The members at addresses that are not ours, and the instances that no member of ours accounts for. */

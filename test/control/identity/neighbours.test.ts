@@ -80,3 +80,14 @@ t.test("at the pod's previous address, only a stopped instance of a ring that wa
     'our member has its name',
   );
 });
+
+t.test('a round that fails does not end the search', async (t) => {
+  let calls = 0;
+  const { look } = scene({
+    mayBeOurs() {
+      if (calls++ === 0) throw new Error('the namespace is gone');
+      return false;
+    },
+  });
+  t.strictSame([await look(), await look()], [[], [`${THEIRS} x`]]);
+});
