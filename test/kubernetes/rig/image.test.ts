@@ -109,7 +109,8 @@ t.test('the image', { skip }, async (t) => {
 
     gateway.start();
     await until('a fence again', async () => (await fences().catch(() => 0)) > 0);
-    const [, command = ''] = /`kubectl exec -n ringfence POD -- (.*)`/.exec(page) ?? [];
+    const [, command = ''] =
+      /`kubectl exec -n ringfence POD -- (.*)`/.exec(readFileSync('docs/operate/remove.md', 'utf8')) ?? [];
     matches(t, container.exec(...command.split(' ')), /the gateway here has released all pods/);
     isBare();
   });
