@@ -14,7 +14,7 @@ import { createAddressOwners, createForeignerWatch } from '../identity/address-o
 import { type MissingMembers, watchMissingMembers } from '../identity/missing-members.ts';
 import { createRememberedMembers, type RememberedMembers } from '../identity/remembered-members.ts';
 import { createLabelCheck, createTemporaryAdmission } from '../identity/temporary-admission.ts';
-import { type AdminAnswer, isOfRing } from '../probe/fleet.ts';
+import { fencesOfRing } from '../probe/fleet.ts';
 import { createIdentityProbe, type IdentityProbe } from '../probe/identity-probe.ts';
 import { spokenTransport } from '../probe/ping.ts';
 import type { ProbeTarget } from '../probe/prober.ts';
@@ -62,15 +62,13 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
   let isStopped = false;
   // A question may come up after a pause, when the pod's network is closed already.
   const round = () => (isStopped ? undefined : probes.pinger.round(labelMode()));
-  const ofRing = (answer: AdminAnswer | undefined) =>
-    answer?.outcome === 'fences' ? answer.fences.filter((other) => isOfRing(other, fence.config)) : [];
   const isFenced = async (address: string) => {
     if (adminPort === 0 || isStopped) return false;
     // The API server lists a new pod seconds after it starts. Until then only a gateway of this cluster can vouch for it.
     const isUnlisted = lacksListing(context.admission(), address);
     const told = isUnlisted ? fence.ring.leader.fencesAt(address) : undefined;
-    if (ofRing(told).length > 0) return true;
-    const fences = ofRing(await probes.askAdmin(address));
+    if (fencesOfRing(told, fence.config).length > 0) return true;
+    const fences = fencesOfRing(await probes.askAdmin(address), fence.config);
     return fences.some(({ installation }) => !isUnlisted || installation === fence.config.installation);
   };
   const showsLabel = async (address: string) => !lacksListing(context.admission(), address) && checkLabel(address);

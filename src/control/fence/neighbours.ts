@@ -11,7 +11,7 @@ export function composeNeighbours(fence: FenceParts, { own }: FenceAdoption): Ne
   const { pods, podHasAddress: hasAddress } = fence.env;
   const [{ gossip }, { now, admission }, { port }] = [fence.inspection, fence.context, own];
   if (pods === undefined || hasAddress === undefined || gossip === undefined) return undefined;
-  // The app met them without its fence.
+  // The other ring met the app while it had no fence, so its members are asked as the app itself would ask them.
   const bare = () => bareConnection(fence, fence.app.transport() ?? 'native');
   return new Neighbours({
     ...{ ring: fence.config.cluster, port, pods, hasAddress, now },

@@ -14,7 +14,7 @@ import { createForeignRemoval } from '../identity/foreign-removal.ts';
 import type { JoinFacts } from '../identity/join-veto.ts';
 import { createLateJoins, type LateJoins } from '../identity/late-joins.ts';
 import { type Rejoined, type RejoinOptions, rejoin } from '../identity/rejoin.ts';
-import { type AnsweredFence, isOfRing } from '../probe/fleet.ts';
+import { fencesOfRing } from '../probe/fleet.ts';
 import { type PushPullAnswer, pushPull } from '../probe/push-pull.ts';
 import { shareAnswers } from '../probe/shared-answers.ts';
 import type { FenceAdoption } from './adoption.ts';
@@ -164,7 +164,6 @@ function ringNow(
   const { adminPort } = fence.env;
   const { gossip } = fence.inspection;
   const { stage } = machine;
-  const isOurs = (other: AnsweredFence) => isOfRing(other, fence.config);
   if (fence.config.sources.length === 0) return 'no source lists the members: set admit.dns or admit.pods';
   if (!admission.answered()) return 'the sources have not listed the members yet';
   return {
@@ -172,7 +171,7 @@ function ringNow(
     async stageConflict(address) {
       const answer =
         fence.ring.leader.fencesAt(address) ?? (adminPort === 0 ? undefined : await probes.askAdmin(address));
-      const ours = answer?.outcome === 'fences' ? answer.fences.filter((one) => isOurs(one) && !one.starting) : [];
+      const ours = fencesOfRing(answer, fence.config).filter((one) => !one.starting);
       const far = ours.find((one) => Math.abs(STAGE_INDEX[one.stage] - STAGE_INDEX[stage()]) > 1);
       return (
         far &&
@@ -181,7 +180,7 @@ function ringNow(
     },
     async proves({ name, address }, sinceMs) {
       const told = fence.ring.leader.fencesAt(address);
-      const isGuarded = told?.outcome === 'fences' && told.fences.some((one) => isOurs(one) && one.member === name);
+      const isGuarded = fencesOfRing(told, fence.config).some((one) => one.member === name);
       const pingMs = fence.config.isLabelShared ? 0 : (gossip?.labelledPingMs(address) ?? 0);
       const labelMs = Math.max(fence.proofs.ownLabelMs(address), pingMs);
       return isGuarded || labelMs >= sinceMs || identity.isProven(address);

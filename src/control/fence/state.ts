@@ -179,6 +179,17 @@ export function peerRecords({ context }: Pick<FenceState, 'context'>, nowMs: num
     .map((record) => (admission.shared(record.address) ? { ...record, ambiguous: true } : record));
 }
 
+/** Addresses that showed the ring's label within `withinMs` before `nowMs`. */
+export function labelledSenders(
+  { context }: Pick<FenceState, 'context'>,
+  withinMs: number,
+  nowMs = context.now(),
+): readonly string[] {
+  return context.peers
+    .records(nowMs, 'addresses')
+    .flatMap(({ address, lastOwnMs }) => (nowMs - lastOwnMs <= withinMs ? address : []));
+}
+
 /** Addresses that showed a foreign label within the memory window: on rejected frames, or in `records`, which are kept at every stage. */
 export function foreignAddresses(
   { config, rejections }: Pick<FenceState, 'config' | 'rejections'>,

@@ -46,7 +46,7 @@ export interface NeighboursOptions {
   hasAddress(pod: DirectoryPod, address: string): Promise<boolean>;
   /** Gets a proven foreigner that the ring's gossip names. */
   onMet(foreigner: Pick<Tuple, 'name' | 'address'>): void;
-  /** Whether there has been one. */
+  /** Whether the ring's gossip has ever named a proven foreigner. */
   hasMet(): boolean;
 }
 
@@ -74,7 +74,7 @@ export class Neighbours {
     this.#options = options;
   }
 
-  /** As in PodScope. The same array until they change. */
+  /** The proven members and instances, each by `placeOf`. Returns the same array until they change. */
   places(): readonly string[] {
     return this.#places;
   }
@@ -112,14 +112,14 @@ export class Neighbours {
   #dueFor({ members, instances }: Unexplained): readonly Neighbour[] {
     const { pods, now } = this.#options;
     const places = new Set(this.#places);
-    // The directory tells by itself whose a name is that a pod has.
-    const isOpen = (name: string, address = ''): boolean =>
+    // A member that is named as a pod needs no question, because the pod directory knows that pod's ring.
+    const needsProof = (name: string, address = ''): boolean =>
       !places.has(placeOf(name, address)) && instanceIds(name).every((id) => pods.named(id).length === 0);
-    const named = new Set(members.flatMap(({ name, address }) => (isOpen(name, address) ? address : [])));
-    const held = new Set(instances.flatMap(({ id, ip }) => (isOpen(id, ip) ? ip : [])));
+    const ofMembers = new Set(members.flatMap(({ name, address }) => (needsProof(name, address) ? address : [])));
+    const ofInstances = new Set(instances.flatMap(({ id, ip }) => (needsProof(id, ip) ? ip : [])));
     const present = [
-      ...pods.at(named),
-      ...pods.at(held).flatMap(({ pod }) => pod.addresses.map((one) => ({ ...one, pod }))),
+      ...pods.at(ofMembers),
+      ...pods.at(ofInstances).flatMap(({ pod }) => pod.addresses.map((one) => ({ ...one, pod }))),
     ];
     const neighbours = present
       .filter((one) => this.#isNeighbour(one))

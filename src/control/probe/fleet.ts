@@ -102,9 +102,7 @@ export function createFleet(options: FleetOptions): Fleet {
   const turns = new Turns();
   /** The stage of the ring's fence in an answer, once that fence knows its stage and its member. */
   const stageIn = (answer: AdminAnswer | undefined): Stage | undefined =>
-    answer?.outcome === 'fences'
-      ? answer.fences.find((one) => !one.starting && one.member !== null && isOfRing(one, ring()))?.stage
-      : undefined;
+    fencesOfRing(answer, ring()).find((one) => !one.starting && one.member !== null)?.stage;
 
   const visit = async (address: string, mayShare = false): Promise<void> => {
     // The rules may have changed since the round began.
@@ -197,7 +195,7 @@ export function createFleet(options: FleetOptions): Fleet {
     },
     isAloneAt(address) {
       const answer = leader?.fencesAt(address) ?? answers.get(address)?.answer;
-      return answer?.outcome === 'fences' && answer.fences.some((fence) => fence.isAppAlone && isOfRing(fence, ring()));
+      return fencesOfRing(answer, ring()).some((fence) => fence.isAppAlone);
     },
     guarded() {
       return [...answers].flatMap(([address, { answer, atMs }]) =>
@@ -334,6 +332,11 @@ export function isOfRing({ cluster, label }: AnsweredFence, ring: OwnRing): bool
   // No leader tells a sidecar that its label was copied.
   const goesByLabel = !ring.isLabelShared && !ring.takesAppLabel;
   return cluster === ringIdOf(ring) || (goesByLabel && label === Buffer.from(ring.label).toString('hex'));
+}
+
+/** The ring's fences in an answer. Empty if no fence has answered. */
+export function fencesOfRing(answer: AdminAnswer | undefined, ring: OwnRing): readonly AnsweredFence[] {
+  return answer?.outcome === 'fences' ? answer.fences.filter((fence) => isOfRing(fence, ring)) : [];
 }
 
 /** The fence of the member `name` among those of one answer, or why none is known to be its. */

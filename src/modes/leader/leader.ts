@@ -92,6 +92,7 @@ interface ClusterFacts {
 /** What the leader remembers of an object between rounds. */
 interface Memory {
   settling?: Settling | undefined;
+  /** When the object last had its turn. The one that has waited longest comes first in its namespace. */
   tendedMs?: number;
   writtenMs?: number;
   /** Of the status that was last written, as `ringStatusOf` gives it. */
@@ -333,7 +334,7 @@ export class Leader {
   #nodeFacts(node: string, { ring, namespaces }: ListedRing): NodeFacts {
     const { last, isFresh = false, silence } = this.#answers.get(node) ?? {};
     // A Pending pod of another namespace may have a fence already. Both texts begin with the pod's namespace.
-    const counts = (text: string): boolean => isAtHome({ namespaces }, text.slice(0, text.indexOf('/')));
+    const counts = (text: string): boolean => isAtHome(namespaces, text.slice(0, text.indexOf('/')));
     const waiting = last?.report.waiting.filter(({ rings, text }) => rings.includes(ring) && counts(text)) ?? [];
     const report = last?.report.rings.find((one) => one.ring === ring);
     return {

@@ -94,7 +94,7 @@ const reportedRing = z.object({
   outsiders: z.array(z.string()),
   /** Addresses of living members that no admission rule names. Left out while no fence knows the members. */
   unadmitted: z.array(z.string()).optional(),
-  /** As in the ring's status. `outsideMembers` is left out while they are not known, and where they do not matter. */
+  /** As in the ring's status. `outsideMembers` is left out while they are not known, and with `needsListing`. */
   needsListing: z.boolean().optional(),
   outsideMembers: z.array(z.string().max(64)).optional(),
   /** The facts of its first finding `cut_off`, escaped. */

@@ -3,7 +3,7 @@
  * have written that name, or the ring had such members when the gateways first looked. No I/O.
  */
 import { isForeigner } from '../../control/adoption/readiness/standing.ts';
-import type { FenceState } from '../../control/fence/state.ts';
+import { type FenceState, labelledSenders } from '../../control/fence/state.ts';
 import { isLiving } from '../../core/gossip/members.ts';
 import type { ReportedRing } from './messages.ts';
 import type { RingStatus } from './status.ts';
@@ -11,7 +11,7 @@ import type { RingStatus } from './status.ts';
 /** The addresses that a status keeps. Others take their place once a rule names them. */
 const KEPT_MAX = 32;
 /** How long fences listen before they know who sends to them, ms: two of memberlist's push/pull intervals. */
-export const LISTEN_MS = 60_000;
+const LISTEN_MS = 60_000;
 
 export type ListingStatus = Pick<RingStatus, 'needsListing' | 'outsideMembers'>;
 
@@ -19,7 +19,7 @@ export type ListingStatus = Pick<RingStatus, 'needsListing' | 'outsideMembers'>;
 export function findOutsideMembers(fences: readonly FenceState[], kept: readonly string[] = []): string[] | undefined {
   const isUnnamed = (address: string): boolean =>
     fences.every(({ adoption }) => !adoption.own.has(address) && adoption.admission.namedBy(address) === undefined);
-  const found = new Set(fences.flatMap(admittedByLabel).filter(isUnnamed));
+  const found = new Set(fences.flatMap(memberAddressesOf).filter(isUnnamed));
   // A pod that has ended or moved is remembered for a while. If its address goes on sending, it may have gone to an outside member.
   const former = (fences[0]?.env.pods?.at(found) ?? []).filter(
     ({ pod, isPrevious }) => isPrevious || pod.listing !== 'placed',
@@ -27,23 +27,17 @@ export function findOutsideMembers(fences: readonly FenceState[], kept: readonly
   for (const { address } of former) found.delete(address);
   const outside = [...new Set([...kept.filter(isUnnamed), ...found])];
   if (outside.length > 0) return outside.slice(0, KEPT_MAX);
-  const sending = new Set(former.length > 0 ? fences.flatMap((fence) => sendersOf(fence, LISTEN_MS)) : []);
+  const sending = new Set(former.length > 0 ? fences.flatMap((fence) => labelledSenders(fence, LISTEN_MS)) : []);
   return fences.some(hasListened) && !former.some(({ address }) => sending.has(address)) ? [] : undefined;
 }
 
-function admittedByLabel(fence: FenceState): readonly string[] {
+function memberAddressesOf(fence: FenceState): readonly string[] {
   const { evidence, stage, windowMs } = fence.adoption.evidence.situation();
   const isActive = stage !== 'observe';
   const members = evidence.filter((row) => isLiving(row) && !isForeigner(row) && (row.showsLabel || isActive));
   const joins = fence.inspection.gossip?.indirectJoins.all().filter(({ hasLabel }) => hasLabel || isActive) ?? [];
   // A member may be down just now, or send from behind NAT.
-  return [...members, ...joins].map(({ address }) => address).concat(sendersOf(fence, windowMs));
-}
-
-function sendersOf({ context: { peers, now } }: FenceState, withinMs: number): readonly string[] {
-  return peers
-    .records(now(), 'addresses')
-    .flatMap(({ address, lastOwnMs }) => (now() - lastOwnMs <= withinMs ? address : []));
+  return [...members, ...joins].map(({ address }) => address).concat(labelledSenders(fence, windowMs));
 }
 
 /** At `observe` a member that is found later loses nothing, and stands against the next step. */

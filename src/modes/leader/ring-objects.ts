@@ -43,11 +43,11 @@ export interface ListedRing {
 export function listRings(pods: readonly KnownMember[], objects: readonly RingObject[]): readonly ListedRing[] {
   const byName = groupBy(objects.toSorted(rulingFirst), ({ name }) => name);
   const rings = groupBy(pods, ({ rings = [] }) => rings.map(({ cluster }) => cluster));
-  return [...rings].flatMap(([ring, naming]) => {
+  return [...rings].flatMap(([ring, claimants]) => {
     const named = byName.get(objectNameOf(ring)) ?? [];
     const last = named.find(({ status }) => 'ring' in status) ?? named.find(({ status }) => 'stages' in status);
-    const namespaces = namespacesOf(ring, naming, last);
-    const all = naming.filter(({ pod }) => isAtHome({ namespaces }, pod.namespace));
+    const namespaces = namespacesOf(ring, claimants, last);
+    const all = claimants.filter(({ pod }) => isAtHome(namespaces, pod.namespace));
     if (all.length === 0) return [];
     const members = all.filter(({ origin }) => origin?.siblingOf === undefined);
     const siblings = all.filter(({ origin }) => origin?.siblingOf !== undefined);
@@ -72,7 +72,7 @@ export function listRings(pods: readonly KnownMember[], objects: readonly RingOb
 
 /** Where the ring's members run, or last ran. A name that nobody wrote has its namespace in it, so such a pod need not run yet. */
 function namespacesOf(ring: string, pods: readonly KnownMember[], last: RingObject | undefined): readonly string[] {
-  // An earlier release has not written them.
+  // A status of an earlier release names no namespaces. If its ring has run, it ran in the object's.
   const presumed = listOf(last?.status['stages']).length > 0 ? [last?.namespace] : [];
   const before = listOf(last?.status['namespaces'] ?? presumed).map(textOf);
   const counts = ({ pod, rings = [] }: KnownMember): boolean =>
@@ -83,8 +83,8 @@ function namespacesOf(ring: string, pods: readonly KnownMember[], last: RingObje
   return now.size > 0 ? [...now].sort() : before;
 }
 
-/** A ring that has never run may be any namespace's. */
-export function isAtHome({ namespaces }: Pick<ListedRing, 'namespaces'>, namespace: string): boolean {
+/** Whether `namespace` is among a ring's `namespaces`. A ring that has never run has none, and any namespace may claim it. */
+export function isAtHome(namespaces: readonly string[], namespace: string): boolean {
   return namespaces.length === 0 || namespaces.includes(namespace);
 }
 
@@ -194,7 +194,7 @@ export function acceptSpec(
   { pods, namespaces }: ListedRing,
   gateway: GatewayFile,
 ): Pick<RingFacts, 'written' | 'spec' | 'refusal'> {
-  const mayRule = isAtHome({ namespaces }, namespace) || digestOf(spec) === digestOf(status['settings']);
+  const mayRule = isAtHome(namespaces, namespace) || digestOf(spec) === digestOf(status['settings']);
   const read = mayRule
     ? readRingSpec(spec)
     : { why: `no member runs in this namespace, so write it in ${namespaces[0]}` };

@@ -1,7 +1,9 @@
 /** Why a member cannot have a sidecar. Each check returns undefined, or text that follows the pod's name and ends with the fix. */
+
 import { valueAt } from '../../inputs/config/file/fields.ts';
 import { whyMeshTakes } from '../../inputs/kubernetes/mesh.ts';
 import { ANNOTATION_PREFIX, listOf } from '../../inputs/kubernetes/pod.ts';
+import { parseQuantity } from '../../inputs/kubernetes/quantity.ts';
 import { isFields } from './changes.ts';
 import { CONTAINER_NAMES, resourcesOf, VOLUME_NAMES } from './containers.ts';
 import { adminPortOf, appUids, isListenMode, ringsOf, type SidecarOptions, type Target, uidOf } from './target.ts';
@@ -99,12 +101,9 @@ function plainContainer({ spec }: Target, options: SidecarOptions): string | und
   return `runs to completion (restartPolicy: ${policy}), and would never end with the fence as a plain container: leave out --plain-container`;
 }
 
-const UNITS: Readonly<Record<string, number>> = { m: 1e-3, M: 1e6, G: 1e9, Mi: 2 ** 20, Gi: 2 ** 30 };
-
 function resources(target: Target): string | undefined {
   const { requests, limits } = resourcesOf(target);
-  const amount = (text = '') => Number.parseFloat(text) * (UNITS[text.replace(/[\d.]+/, '')] ?? 1);
-  const kind = (['cpu', 'memory'] as const).find((one) => amount(requests[one]) > amount(limits[one]));
+  const kind = (['cpu', 'memory'] as const).find((one) => parseQuantity(requests[one]) > parseQuantity(limits[one]));
   if (kind === undefined) return undefined;
   return `requests more ${kind} for the fence (${requests[kind]}) than its limit (${limits[kind]}): set ${ANNOTATION_PREFIX}${kind}-request and ${ANNOTATION_PREFIX}${kind}-limit`;
 }

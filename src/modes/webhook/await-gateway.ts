@@ -1,7 +1,9 @@
 /** Holds the app of a new member back until the gateway has given its pod a fence, by an init container. No I/O. */
+
 import { valueAt } from '../../inputs/config/file/fields.ts';
 import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';
 import { AWAIT_CONTAINER, fieldsOf, listOf, textOf } from '../../inputs/kubernetes/pod.ts';
+import { parseQuantity } from '../../inputs/kubernetes/quantity.ts';
 import { jsonPatch, type PatchOperation, withValue } from '../sidecar/changes.ts';
 import { gatewayRingsOf, type Policy } from './decide.ts';
 import type { NewPod } from './review.ts';
@@ -18,10 +20,9 @@ export function awaitGatewayPatch(
   namespace: Namespace,
   { gateway, image }: Policy,
 ): readonly PatchOperation[] {
-  if (gatewayRingsOf(pod.summary, namespace, gateway) === undefined) return [];
+  if (pod.summary.awaitsFence || gatewayRingsOf(pod.summary, namespace, gateway) === undefined) return [];
   const spec = fieldsOf(fieldsOf(pod.object)['spec']);
   const others = listOf(spec['initContainers']);
-  if (others.some((container) => fieldsOf(container)['name'] === AWAIT_CONTAINER)) return [];
   const app = listOf(spec['containers']).find(hasEnoughMemory);
   if (app === undefined || !hasEnoughMemory(spec)) return [];
   const container = containerOf(image, app, spec);
@@ -29,12 +30,9 @@ export function awaitGatewayPatch(
   return jsonPatch(pod.object, withValue(pod.object, ['spec', 'initContainers'], [container, ...others]));
 }
 
-/** Whether the memory limit of a container or a pod lets the command run. The limit is a quantity such as 64Mi, 1G, 1e9 or 1500m. */
+/** Whether the memory limit of a container or a pod lets the command run. */
 function hasEnoughMemory(owner: unknown): boolean {
-  const limit = textOf(valueAt(owner, ['resources', 'limits', 'memory']));
-  const [, prefix = ' ', binary] = /([mkKMGTPE])(i?)$/.exec(limit) ?? [];
-  const power = prefix === 'm' ? -1 : ' KMGTPE'.indexOf(prefix.toUpperCase());
-  const bytes = Number.parseFloat(limit) * (binary ? 1_024 : 1_000) ** power;
+  const bytes = parseQuantity(textOf(valueAt(owner, ['resources', 'limits', 'memory'])));
   return !bytes || bytes >= MEMORY_MIN_BYTES;
 }
 

@@ -6,7 +6,7 @@ import { marksOf } from '../../control/adoption/readiness/marks.ts';
 import type { Step } from '../../control/adoption/readiness/readiness.ts';
 import type { Belonging } from '../../control/adoption/readiness/standing.ts';
 import type { FenceState } from '../../control/fence/state.ts';
-import { nextStage, readyToAdvance, wantedLabelOf } from '../../control/fence/state.ts';
+import { labelledSenders, nextStage, readyToAdvance, wantedLabelOf } from '../../control/fence/state.ts';
 import { REFUSALS_MAX } from '../../control/probe/fleet.ts';
 import { judgedMembers } from '../../control/ring/members.ts';
 import { sourceText } from '../../core/policy/source.ts';
@@ -102,10 +102,11 @@ function fullOf(fence: FenceState) {
 }
 
 /** A fence that has restarted knows no members until the next push/pull. It does know the admitted addresses that lately showed the label. */
-function labelledPeersOf({ adoption, context }: FenceState): readonly string[] {
+function labelledPeersOf(fence: FenceState): readonly string[] {
+  const { adoption, context } = fence;
   const { tableMs, nowMs, windowMs } = adoption.evidence.situation();
-  return (tableMs > 0 ? [] : context.peers.records(nowMs, 'addresses'))
-    .flatMap(({ address, lastOwnMs }) => (nowMs - lastOwnMs <= windowMs ? address : []))
+  if (tableMs > 0) return [];
+  return labelledSenders(fence, windowMs, nowMs)
     .filter((address) => context.admission().admits(address) && !adoption.own.has(address))
     .slice(0, ADOPTION_ROWS_MAX);
 }
