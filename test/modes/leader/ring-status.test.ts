@@ -216,3 +216,16 @@ t.test('a ring loses its stage once a mesh has taken the gossip port of all its 
   t.strictSame(stagesWith(1), ['enforce']);
   t.strictSame(stagesWith(2), []);
 });
+
+t.test('a ring whose pods another ring admits leaves observe only by a stage in its spec', async (t) => {
+  const fence = { ...reportedFence('a'), auto: true, settleMs: 0 };
+  const nodes = [{ ...node('n1'), report: reportedRing([fence]) }];
+  const doubt = 'traces/tempo-0 may be in the ring loki';
+  const ofPods = [{ stage: 'auto', source: 'gateway.stage' }] as const;
+  t.ok(statusOf(nodes, { ofPods }).step, 'without doubt it advances');
+  matches(t, statusOf(nodes, { ofPods, doubt }), {
+    step: undefined,
+    next: { against: [/ring loki, or write stage: enforce/] },
+  });
+  t.ok(statusOf([node('n1', ACCEPTING)], { ...ACCEPT, doubt }).step);
+});
