@@ -14,7 +14,7 @@ import { createOtherRings, type OtherRings } from './other-rings.ts';
 import { doubtOf, nameOf } from './survey.ts';
 
 interface IndexedPod {
-  readonly pod: Pick<Pod, 'namespace' | 'name' | 'addresses' | 'labels' | 'finished' | 'ready'>;
+  readonly pod: Pick<Pod, 'namespace' | 'name' | 'addresses' | 'labels' | 'annotations' | 'finished' | 'ready'>;
   /** As in PodPlan. */
   readonly rings: readonly Pick<Membership, 'cluster'>[] | undefined;
 }

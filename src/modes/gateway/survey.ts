@@ -81,9 +81,10 @@ export function nameOf({ namespace, name }: Pick<Pod, 'namespace' | 'name'>): st
   return `${namespace}/${name}`;
 }
 
-/** Charts that one release installs share its name, so by default their rings do too. */
-export function doubtOf(members: readonly Pick<Pod, 'labels'>[]): string | undefined {
-  const apps = new Set(members.flatMap(({ labels }) => labels[APP_LABEL] ?? []));
+/** Charts that one release installs share its name, so by default their rings do too. A pod that names its ring by its own annotation is there on purpose. */
+export function doubtOf(members: readonly Pick<Pod, 'labels' | 'annotations'>[]): string | undefined {
+  const unnamed = members.filter(({ annotations }) => annotations['cluster'] === undefined);
+  const apps = new Set(unnamed.flatMap(({ labels }) => labels[APP_LABEL] ?? []));
   if (apps.size < 2) return undefined;
   const names = [...apps].sort(compare).join(', ');
   return `its members are of several apps (${names}): if these are rings of their own, put {${APP_LABEL}} into gateway.cluster`;

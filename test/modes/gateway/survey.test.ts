@@ -46,3 +46,14 @@ t.test(
     );
   },
 );
+
+t.test('a pod that names its ring raises no doubt, and ends none about the others', async (t) => {
+  const app = (name: string, annotations = {}): object =>
+    lokiPod({ name, annotations, labels: { 'app.kubernetes.io/name': name } });
+  const moved = app('loki-distributed', { 'ringfence.dev/cluster': 'loki.default' });
+  t.strictSame(
+    survey(app('loki'), moved).rings.map(({ members, doubt }) => [members.length, doubt]),
+    [[2, undefined]],
+  );
+  matches(t, survey(app('loki'), app('shop'), moved).rings, [{ doubt: /several apps \(loki, shop\)/ }]);
+});

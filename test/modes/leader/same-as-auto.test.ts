@@ -57,7 +57,7 @@ async function joinedReleases({ hasFence, quarantine }: { readonly hasFence: boo
   const [config, dns] = [configOf({ stage: 'auto', ...(quarantine && { quarantine }) }), [OURS]];
   const index = createPodIndex({ warn() {} });
   const podOf = (name: string, address: string, cluster: string) => ({
-    pod: { namespace: 'default', name, addresses: [address], labels: {}, finished: false },
+    pod: { namespace: 'default', name, addresses: [address], labels: {}, annotations: {}, finished: false },
     rings: [{ cluster }],
   });
   index.take({ added: [podOf('prod-0', OURS, config.cluster), podOf('dr-0', THEIRS, 'dr')], removed: [] });
