@@ -11,11 +11,16 @@ export const PART_RINGS_TEXT =
 
 const MESSAGES = { alive: 'an alive message', frame: 'a frame' } as const;
 
+/** The gossip port of a peer that dialled us may be unknown, and is 0 then. */
+function peerText(peer: Mention['peer']): string {
+  return peer.port === 0 ? peer.address : formatEndpoint(peer);
+}
+
 /** As in `a push/pull answer of 10.0.0.9:7946 (stream that our app dialled, native)`. */
 export function mentionText({ message, by, peer, direction, transport, kind, answer, rejected }: Mention): string {
   if (message === 'fence') return `the fence at ${peer.address}`;
   const what = message === 'pushPull' ? (answer ? 'a push/pull answer' : 'a push/pull') : MESSAGES[message];
-  const who = by === 'peer' ? `of ${formatEndpoint(peer)}` : `of our own app to ${formatEndpoint(peer)}`;
+  const who = by === 'peer' ? `of ${peerText(peer)}` : `of our own app to ${peerText(peer)}`;
   const dialled = direction === 'inbound' ? 'from outside' : 'from our app';
   const frame = kind === 'stream' ? `stream dialled ${dialled}` : `packet ${dialled}`;
   return `${what} ${who} (${frame}, ${transport}${rejected ? ', rejected' : ''})`;
@@ -44,7 +49,7 @@ export function warningText(warning: MergeWarning): string {
   const why = whyText(warning);
   if (kind === 'member') {
     const { broughtBy } = warning;
-    const how = `; ${broughtBy && formatEndpoint(broughtBy)} brought it, in the member table of a ring that knew none of your members`;
+    const how = `; ${broughtBy && peerText(broughtBy)} brought it, in the member table of a ring that knew none of your members`;
     return `${who} is a member of this ring, and ${why}${broughtBy === undefined ? '' : how}`;
   }
   const end = leaving

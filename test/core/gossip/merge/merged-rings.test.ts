@@ -217,6 +217,10 @@ t.test('whoever brought it', async (t) => {
     answer: true,
     rejected: false,
   };
+  t.equal(
+    mentionText({ ...base, by: 'app', direction: 'inbound', peer: { address: '10.0.0.9', port: 0 } }),
+    'a push/pull answer of our own app to 10.0.0.9 (stream dialled from outside, dskit)',
+  );
   t.equal(mentionText(base), 'a push/pull answer of [fd00::1]:7 (stream dialled from our app, dskit)');
   t.equal(
     mentionText({ ...base, by: 'app', answer: false, message: 'alive', kind: 'packet' }),
