@@ -49,7 +49,7 @@ export function judgeRing(
     gap,
     ...oneOfEachCode([...cutOff, ...reports.flatMap(({ findings = [] }) => findings)]),
     refusal !== undefined && found('spec_refused', refusal),
-    isHeld && found('held_down', { stage: heldAt, next: stageAbove(heldAt) ?? heldAt }),
+    isHeld && found('held_down', { id: facts.ring, stage: heldAt, next: stageAbove(heldAt) ?? heldAt }),
     Math.max(...indices) - Math.min(...indices) > 1 && found('stages_apart', stages),
     wentBack && found('protection_reduced', wentBack.members),
     labelProblem !== undefined && found('shared_label', labelProblem),

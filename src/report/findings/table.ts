@@ -422,8 +422,8 @@ const ROWS = {
     remedy: 'Advance it with `ringfence stage --fleet`, or write the lower stage.',
     object: { reason: 'Held', effect: 'stalled' },
     hasOwnPlace: true,
-    say: ({ stage, next }: Record<'stage' | 'next', Stage>) =>
-      `An operator took the ring down to ${stage}, which outranks the spec, the values and auto. To take that back, run ringfence stage ${next} --fleet --ring NAME in a gateway's pod.`,
+    say: ({ id, stage, next }: { id: string; stage: Stage; next: Stage }) =>
+      `An operator took the ring down to ${stage}, which outranks the spec, the values and auto. To take that back, run ringfence stage ${next} --fleet --ring ${shellWord(id)} in a gateway's pod.`,
   },
   stages_apart: {
     scope: 'leader',

@@ -30,6 +30,12 @@ export function problemsBesidePods({ findings = [] }: Answered = {}): readonly s
   return findingsAt({ findings }, 'problem').flatMap(({ fences, text }) => (fences.length === 0 ? text : []));
 }
 
+/** A gateway's problems, without those of other rings if one is chosen. */
+export function gatewayProblems(gateway: Answered | null, chosen: string | undefined): readonly string[] {
+  const all = findingsAt(gateway ?? {}, 'problem');
+  return all.flatMap(({ ring = chosen, text }) => (chosen === undefined || ring === chosen ? text : []));
+}
+
 /** The sentence, with its title in colour. */
 export function findingText(finding: Pick<ShownFinding, 'code' | 'text'>): Text {
   const { title = '' } = rowOf(finding);

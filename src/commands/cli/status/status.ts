@@ -10,6 +10,7 @@ import type { Overview, RingOverview } from '../../../report/admin/overview/mode
 import type { FenceStatus, Status } from '../../../report/admin/status.ts';
 import { adoptionFences, adoptionPath, callAdmin, fieldsOf, listOf, noSuchFence, noSuchRing } from '../client/admin.ts';
 import { clusterLines, clusterRows } from '../client/cluster.ts';
+import { gatewayProblems } from '../client/findings.ts';
 import { askOverview, chosenRings, chosenVerdict } from '../client/overview.ts';
 import { fenceLines } from './fence.ts';
 import { printReport } from './findings.ts';
@@ -87,7 +88,9 @@ export function summaryOf(status: Status, overview: Overview, flags: StatusFlags
     node === undefined || isAllHere ? [] : clusterLines(overview, flags.ring),
     [
       ...(node === undefined ? [] : [nodeHeading(node, flags.ring)]),
-      ...(overview.gateway?.problems ?? []).map((text) => paragraph('', [toned('bad', 'PROBLEM'), `: ${text}`], 2)),
+      ...gatewayProblems(overview.gateway, flags.ring).map((text) =>
+        paragraph('', [toned('bad', 'PROBLEM'), `: ${text}`], 2),
+      ),
       ...awayLines(overview.away, Date.now()),
     ],
     ...(node === undefined ? [] : podParts(node, flags.ring, POD_LINES)),

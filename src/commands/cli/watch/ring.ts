@@ -10,7 +10,7 @@ import type {
   Overview,
   RingOverview,
 } from '../../../report/admin/overview/model.ts';
-import { findingsAt, findingText } from '../client/findings.ts';
+import { findingsAt, findingText, gatewayProblems } from '../client/findings.ts';
 import { headOf, sentenceOf } from '../client/overview.ts';
 import { DRAWING_WIDTH, drawRing, MARKS } from './drawing.ts';
 import { awayLines, listed, membersView, problemLine, whoText } from './lists.ts';
@@ -23,7 +23,7 @@ const BESIDE_MIN = 30;
 
 export function ringView(ring: RingOverview, { gateway, away }: Overview): Block[] {
   const parts = [
-    [...awayLines(away), ...gatewayLines(gateway), ...ring.problems.map(problemLine)],
+    [...awayLines(away), ...gatewayLines(gateway, ring.id), ...ring.problems.map(problemLine)],
     [picture(ring)],
     ring.merge === null ? [] : mergeLines(ring.merge),
     ladderLines(ring.ladder),
@@ -33,11 +33,11 @@ export function ringView(ring: RingOverview, { gateway, away }: Overview): Block
   return parts.flatMap((part) => (part.length === 0 ? [] : ['', ...part])).slice(1);
 }
 
-function gatewayLines(gateway: GatewayOverview | null): Block[] {
+function gatewayLines(gateway: GatewayOverview | null, ring: string): Block[] {
   if (gateway === null) return [];
   const without = gateway.counts.waiting + gateway.counts.alone;
   const hint = toned('warn', `This node has ${count(without, 'pod')} without a fence: press 4.`);
-  return [...gateway.problems.map(problemLine), ...(without > 0 ? [hint] : [])];
+  return [...gatewayProblems(gateway, ring).map(problemLine), ...(without > 0 ? [hint] : [])];
 }
 
 function picture(ring: RingOverview): Block {

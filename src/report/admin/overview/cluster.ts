@@ -93,7 +93,7 @@ export function clusterProblems(gateway: GatewayState): readonly ShownFinding[] 
   const problem = (code: string, text: string) => showFinding({ code, level: 'problem', text }, true);
   const stalled = rings.flatMap(({ id, progress, isStalled, findings }) => {
     const { code = '' } = findings?.find((one) => rowOf(one).object?.effect === 'stalled') ?? {};
-    return isStalled ? problem(code, `${shortName(id)}: ${progress}`) : [];
+    return isStalled ? { ...problem(code, `${shortName(id)}: ${progress}`), ring: id } : [];
   });
   const silence = `No answer from ${nameList(silent)}, so no ring with pods there advances.`;
   return [...(silent.length === 0 ? [] : [problem('node_silent', silence)]), ...stalled.slice(0, STALLED_MAX)];

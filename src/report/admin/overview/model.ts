@@ -95,6 +95,8 @@ export interface ShownFinding {
   /** What tells it from other findings of its code, if its text has figures that change. */
   readonly subject?: string | undefined;
   readonly remedy: string | null;
+  /** Set where a gateway's finding is about one ring alone. */
+  readonly ring?: string;
   /** The fences of this process that have the problem. Empty for all other findings. */
   readonly fences: readonly string[];
   /** False if the answer tells it in another place too, such as the headline. */

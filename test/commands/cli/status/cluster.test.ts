@@ -70,3 +70,10 @@ t.test('only the leader has the series of all rings', async (t) => {
     'ringfence_ring_stalled{ring="loki.logs"} 1',
   ]);
 });
+
+t.test("--ring shows the ring's own problem, and not that of another ring", async (t) => {
+  const rings = RINGS.map((one) => ({ ...one, progress: 'It is held.', isStalled: true }));
+  const text = await (await serve(t, { ...LED, rings })).status('--ring', 'tempo.prod');
+  matches(t, text, /PROBLEM: No answer from node-7.*\nPROBLEM: tempo\.prod: It is held/);
+  lacks(t, text, /loki/);
+});
