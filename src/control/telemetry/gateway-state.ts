@@ -18,10 +18,17 @@ export interface GatewayState {
   readonly peerText: PeerText;
   /** The pods of the ring with this escaped name, on all nodes, also those that do not run yet. */
   podsOf(ring: string): readonly { readonly name: string; readonly ready?: true }[];
-  /** The pod that has the address now, and its rings, escaped. Undefined where none has it, or several. */
+  /** The pod that has the address now, its rings, and why gateways skip it if they do, escaped. Undefined where none has it, or several. */
   podAt(
     address: string,
-  ): { readonly name: string; readonly namespace?: string; readonly rings: readonly string[] } | undefined;
+  ):
+    | {
+        readonly name: string;
+        readonly namespace?: string;
+        readonly rings: readonly string[];
+        readonly whySkipped?: string;
+      }
+    | undefined;
 }
 
 export interface LocalPodState {

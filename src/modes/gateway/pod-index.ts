@@ -11,12 +11,14 @@ import type { EndpointSlice } from '../../inputs/kubernetes/endpoint-watch.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { Membership } from './membership.ts';
 import { createOtherRings, type OtherRings } from './other-rings.ts';
+import type { PodPlan } from './plan.ts';
 import { doubtOf, nameOf } from './survey.ts';
 
 interface IndexedPod {
   readonly pod: Pick<Pod, 'namespace' | 'name' | 'addresses' | 'labels' | 'annotations' | 'finished' | 'ready'>;
   /** As in PodPlan. */
   readonly rings: readonly Pick<Membership, 'cluster'>[] | undefined;
+  readonly plan?: Pick<PodPlan, 'alone'>;
 }
 
 export interface PodIndex {
@@ -55,7 +57,7 @@ export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
         const found = doubtOf(
           (byRing.all.get(cluster) ?? []).flatMap(({ pod }) => (pod.addresses.length > 0 ? pod : [])),
         );
-        const doubt = found && escapeText(found, DOUBT_BYTES);
+        const doubt = found && escapeText(found, WHY_BYTES);
         if (doubt === undefined) doubts.delete(cluster);
         else if (doubt !== doubts.get(cluster)) {
           doubts.set(cluster, doubt);
@@ -76,6 +78,8 @@ export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
         name: escapeText(only.pod.name),
         namespace: only.pod.namespace,
         rings: (only.rings ?? []).map(ringIdOf),
+        // A pod with a mistake in its settings keeps the fence that it has.
+        ...(only.plan?.alone?.isMistake === false && { whySkipped: escapeText(only.plan.alone.why, WHY_BYTES) }),
       };
     },
     podsOf: (ring) =>
@@ -88,7 +92,7 @@ export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
   };
 }
 
-const DOUBT_BYTES = 500;
+const WHY_BYTES = 500;
 
 function ringText(rings: IndexedPod['rings']): string {
   const names = (rings ?? []).map(({ cluster }) => escapeText(cluster));

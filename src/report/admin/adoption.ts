@@ -31,7 +31,7 @@ export function adoptionOf(
   return {
     version,
     ...node,
-    fences: fences.map((fence) => (brief ? briefOf(fence) : { ...briefOf(fence), ...fullOf(fence) })),
+    fences: fences.map((fence) => (brief ? briefOf(fence) : { ...briefOf(fence), ...fullOf(fence, gateway) })),
   };
 }
 
@@ -75,7 +75,7 @@ function briefOf(fence: FenceState) {
   };
 }
 
-function fullOf(fence: FenceState) {
+function fullOf(fence: FenceState, gateway: ProcessState['gateway']) {
   const { evidence } = fence.adoption;
   const rows = [...evidence.evidence()].sort(livingFirst);
   const judged = new Map<string | undefined, Belonging>(judgedMembers(fence).map((one) => [one.member.name, one]));
@@ -92,9 +92,11 @@ function fullOf(fence: FenceState) {
     readyToAdvance: readyToAdvance(fence),
     steps: possibleSteps(fence).map((to) => showStep(evidence.step(to))),
     membersTotal: rows.length,
-    members: rows
-      .slice(0, ADOPTION_ROWS_MAX)
-      .map((row) => ({ ...showMember(row, judged.get(row.name)), marks: marks.get(row.address) ?? null })),
+    members: rows.slice(0, ADOPTION_ROWS_MAX).map((row) => ({
+      ...showMember(row, judged.get(row.name)),
+      marks: marks.get(row.address) ?? null,
+      whySkipped: gateway?.podAt(row.address)?.whySkipped,
+    })),
     fallbacks: showFallbacks(fence, ADOPTION_ROWS_MAX),
     removable: evidence.removable(),
     dns: showDns(fence),

@@ -48,3 +48,11 @@ t.test('a ring that may be several is said once', async (t) => {
   matches(t, lines, [/^the ring one may be several rings under one name: its members are of several apps/]);
   t.equal(lines.length, 1);
 });
+
+t.test('a pod with a mistake in its settings does not count as skipped', async (t) => {
+  for (const isMistake of [false, true]) {
+    const { podIndex } = setUp();
+    podIndex.take([{ ...member('a', { addresses: ['10.0.0.3'] }), plan: { alone: { why: 'is odd', isMistake } } }]);
+    t.equal(podIndex.podAt('10.0.0.3')?.whySkipped, isMistake ? undefined : 'is odd');
+  }
+});

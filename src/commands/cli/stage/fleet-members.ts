@@ -24,6 +24,8 @@ export interface Member {
   /** It has shown the label of another cluster. */
   readonly isForeign: boolean;
   readonly isQuarantined: boolean;
+  /** Why gateways give its pod no fence, as words that follow the pod's name. It may still run a fence of its own. */
+  readonly whySkipped: string | undefined;
 }
 
 export interface Fleet {
@@ -31,6 +33,8 @@ export interface Fleet {
   readonly admin: string;
   /** What a request calls the ring, hex. */
   readonly label: string;
+  /** What `--ring` calls it. */
+  readonly ring: string;
   /** The members that have, or may have, a fence in another process. */
   readonly members: readonly Member[];
   /** How many further members the fence knows but did not list. */
@@ -73,19 +77,21 @@ export async function fleetOf(flags: FleetFlags): Promise<Fleet> {
   const members = rows
     .concat(listOf(fence['labelledPeers']).map((address) => ({ address, foreignLabel: null })))
     .filter(({ address }) => typeof address === 'string')
-    .map(({ name, address, state, inDns, foreignLabel, quarantined }) => ({
+    .map(({ name, address, state, inDns, foreignLabel, quarantined, whySkipped }) => ({
       name: textOf(name),
       address: String(address),
       isGone: state === 'dead' || state === 'left',
       isExpected: state === 'alive' || state === 'suspect' || inDns === true,
       isForeign: foreignLabel !== null,
       isQuarantined: quarantined === true,
+      whySkipped: textOf(whySkipped),
     }));
   const { node } = answer;
   const list = () => listGateways(admin, node, LIST_MS).then((found) => (typeof found === 'string' ? [] : found));
   return {
     admin,
     label: keyOf(first),
+    ring: textOf(first['cluster']) ?? '',
     members: members.filter(({ name, isForeign }) => isForeign || name === undefined || !here.has(name)),
     more: typeof total === 'number' ? total - rows.length : 0,
     gateways: node === undefined ? undefined : { told: toldGateways(admin, answer, first['cluster']), listed: list() },

@@ -8,6 +8,7 @@ import { print, Refusal } from '../../../base/terminal/print.ts';
 import { type Text, toned } from '../../../base/terminal/text.ts';
 import { STARTING_WHY } from '../../../control/adoption/stage-guard.ts';
 import { STAGES, type Stage } from '../../../core/policy/stage.ts';
+import { shellWord } from '../../../core/protocol/codec/text.ts';
 import { hasToken, isWrongToken } from '../../../report/admin/auth.ts';
 import {
   type AdminCall,
@@ -105,7 +106,11 @@ export async function openFleet(flags: FleetFlags, timeMs: number = OPEN_MS): Pr
 export async function stepFleet(stage: string, flags: FleetFlags, timeMs: number = STEP_MS): Promise<number> {
   const fleet = await fleetOf(flags);
   const { force = false } = flags;
-  const there = toned('command', `ringfence stage ${stage}${force ? ' --force' : ''}`);
+  const ring =
+    fleet.gateways === undefined
+      ? ''
+      : ` --ring ${shellWord(fleet.ring)}   # in the gateway's pod on each member's node`;
+  const there = toned('command', `ringfence stage ${stage}${force ? ' --force' : ''}${ring}`);
   const goal: Goal = {
     stages: stage === 'observe' ? OPEN_STAGES : [stage],
     needsGateways: true,
@@ -298,11 +303,15 @@ function whoText({ name, address }: Member): string {
 }
 
 function sayMember(asked: Member, answer: Answer, goal: Goal): Said {
-  const { name, isGone } = asked;
+  const { name, isGone, whySkipped } = asked;
   const who = whoText(asked);
   if ('why' in answer) {
+    const skipped =
+      whySkipped === undefined || answer.isRefusal
+        ? ''
+        : ` (Gateways skip this pod, because it ${whySkipped}. Run nothing there unless it has a fence.)`;
     // A refusal proves that something runs there, even if gossip says that the member is dead.
-    if (answer.isRefusal || !goal.mayBeSilent(asked)) return { isOk: false, text: `${who}: ${answer.why}` };
+    if (answer.isRefusal || !goal.mayBeSilent(asked)) return { isOk: false, text: `${who}: ${answer.why}${skipped}` };
     return {
       isOk: true,
       text: `${who}: ${isGone ? 'dead or left' : 'not a member'} according to gossip, and no fence answers`,

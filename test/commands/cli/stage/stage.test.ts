@@ -346,12 +346,17 @@ t.test('a fence that fails between the check and the step is named', async (t) =
   });
 });
 
-/** The gateway of node-HOST. Its leader has told it the gateways at the hosts `told`, and its one pod is at 127.0.0.(HOST + 10). */
+/** The gateway of node-HOST. Its leader has told it the gateways at the hosts `told`, and its one pod is at 127.0.0.(HOST + 10). The pod at 127.0.0.30 has opted out. */
 async function gatewayAt(t: Test, host: number, port: number, fence: FenceState, told: readonly number[]) {
   const gateways = () => told.map((one) => ({ node: `node-${one}`, address: `127.0.0.${one}` }));
   const rings = new Rings({ leaderOf: () => ({ ...NO_LEADER, gateways }) });
   rings.add(fence);
-  const gateway = gatewayState({ node: `node-${host}`, addressesOf: () => [`127.0.0.${host + 10}`] });
+  const gateway = gatewayState({
+    node: `node-${host}`,
+    addressesOf: () => [`127.0.0.${host + 10}`],
+    podAt: (address) =>
+      address === '127.0.0.30' ? { name: 'bare', rings: [], whySkipped: 'has opted out' } : undefined,
+  });
   const address = { address: `127.0.0.${host}`, port };
   const admin = await startAdmin({ ...processWith(rings), gateway }, { address, writeToken: TOKEN });
   t.teardown(() => admin.stop());
@@ -421,4 +426,19 @@ t.test('the command says when a restart would undo its step', async (t) => {
   const step = (stage: Stage) => ringfence(['stage', stage, '--force', '--admin', `http://127.0.0.2:${port}`]);
   matches(t, warningsOf(await step('accept')), [/a restart undoes this step/]);
   t.strictSame(warningsOf(await step('enforce')), []);
+});
+
+t.test('a pod that gateways skip is named with the reason, and the way back works at a gateway', async (t) => {
+  const port = await freePort();
+  const here = knowing(at('bare', 30));
+  await gatewayAt(t, 1, port, here, [1]);
+  const skipped = /bare 127.0.0.30: connection refused.*because it has opted out/;
+  matches(t, await openAll(t, port), { code: 1, stderr: [skipped, /^run there/] });
+  matches(t, await stepAll(t, port, 'accept'), {
+    code: 1,
+    stderr: [/no fence went/, skipped, /ringfence stage accept --ring blue +# in the gateway's pod/],
+  });
+  t.equal(here.stage(), 'observe');
+  await ringfence(['stage', 'accept', '--ring', 'blue', '--admin', `http://127.0.0.1:${port}`, '--token', TOKEN]);
+  t.equal(here.stage(), 'accept');
 });
