@@ -10,12 +10,21 @@ import { createOtherRings } from '../../../src/modes/gateway/other-rings.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { alertmanagerPod, makePod, podOf, tempoPod } from './pods.ts';
 
-/** Starts beside an API server that has `pods` and nothing else. `stored` is what the pod file has. A list of gateways awaits `ofGateways` first. */
-async function open(t: Test, pods: readonly object[], stored = {}, selector?: string[], ofGateways = async () => {}) {
+/** Starts beside an API server that has `pods` and nothing else. `stored` is what the pod file has. A list of gateways awaits `ofGateways` first, and every list `ofAll`. */
+async function open(
+  t: Test,
+  pods: readonly object[],
+  stored = {},
+  selector?: string[],
+  ofGateways = async () => {},
+  ofAll?: Promise<void>,
+) {
+  const problems: (string | undefined)[] = [];
   const changes = { count: 0 };
   const clock = createFakeClock();
   const api: KubernetesApi = {
     async get(path, { labelSelector = '' }, take) {
+      if (ofAll !== undefined) await ofAll;
       if (labelSelector.includes('name=ringfence')) await ofGateways();
       for (const one of path.endsWith('/pods') ? pods : []) {
         const { namespace, labels } = podOf(one);
@@ -34,11 +43,11 @@ async function open(t: Test, pods: readonly object[], stored = {}, selector?: st
     installation: { namespace: 'ringfence', release: 'ours' },
     file: join(t.testdir({ pods: text }), 'pods'),
     onChange: () => void changes.count++,
-    onProblem() {},
+    onProblem: (why) => void problems.push(why),
   });
   cluster.start();
   await clock.pass(1);
-  return { cluster, clock, kept, changes };
+  return { cluster, clock, kept, changes, problems };
 }
 
 async function start(...args: Parameters<typeof open>) {
@@ -116,5 +125,19 @@ t.test('a gateway waits only some seconds for the list of gateways', async (t) =
   await clock.pass(5_000);
   t.ok(changes.count > before, 'the gateway looks again');
   t.equal(cluster.known()?.pods.length, 1);
+  await cluster.stop();
+});
+
+t.test("the use of the file's pods is a problem until the API server answers", async (t) => {
+  let answer = (): void => {};
+  const answered = new Promise<void>((resolve) => (answer = resolve));
+  const stored = { pods: [podOf(tempoPod())] };
+  const { cluster, clock, problems } = await open(t, [], stored, undefined, undefined, answered);
+  await clock.pass(5_000);
+  t.equal(cluster.known()?.pods.length, 1);
+  t.equal(problems.at(-1), 'the API server has not answered yet');
+  answer();
+  await clock.pass(1);
+  t.equal(problems.at(-1), undefined);
   await cluster.stop();
 });

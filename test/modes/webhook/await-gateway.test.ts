@@ -58,3 +58,7 @@ t.test("the container has the app's user, unless that is root", async (t) => {
   t.strictSame(contextOf({ runAsUser: 10_001 }, {}), [10_001, undefined]);
   t.strictSame(contextOf({ runAsUser: 0 }, {}), [7946, undefined]);
 });
+
+t.test('the container uses the image on the node, because the pod may lack the secret to pull it', async (t) => {
+  t.equal(addedTo({}, 'imagePullPolicy'), 'IfNotPresent');
+});
