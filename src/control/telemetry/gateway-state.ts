@@ -19,9 +19,7 @@ export interface GatewayState {
   /** The pods of the ring with this escaped name, on all nodes, also those that do not run yet. */
   podsOf(ring: string): readonly { readonly name: string; readonly ready?: true }[];
   /** The pod that has the address now, its rings, and why gateways skip it if they do, escaped. Undefined where none has it, or several. */
-  podAt(
-    address: string,
-  ):
+  podAt(address: string):
     | {
         readonly name: string;
         readonly namespace?: string;
@@ -74,6 +72,8 @@ export function clusterRings(gateway: GatewayState | undefined): readonly Cluste
 /** A ring over all nodes. Its texts are escaped. */
 export interface ClusterRing {
   readonly id: string;
+  /** Its GossipRing. */
+  readonly object?: { readonly namespace: string; readonly name: string } | undefined;
   readonly app: string;
   /** Its pods, those of them with a fence, and the members of other rings that are alive in it. */
   readonly members: number;

@@ -65,6 +65,8 @@ export class Coordination implements RingObjects {
   #statuses: ReadonlyMap<string, RingStatus> = new Map();
   /** The same for rings that have no pods now, and keep their stage for the next ones. */
   #resting: ReadonlyMap<string, RingStatus> = new Map();
+  /** The object that each status was read from. */
+  readonly #origins = new WeakMap<RingStatus, ClusterRing['object']>();
   #settings: { readonly digest: string; readonly byName: Readonly<Record<string, unknown>> } | undefined;
   #keptApps: readonly KeptApp[] = [];
   /** The Lease's uid that `#keptApps` were chosen by. */
@@ -125,7 +127,9 @@ export class Coordination implements RingObjects {
   cluster(): ClusterState {
     const leader = this.#leader();
     if ('why' in leader) return { why: escapeText(leader.why, WHY_MAX_BYTES) };
-    const rings = [...this.#statuses.values()].flatMap((status) => clusterRingOf(this.#own(status)) ?? []);
+    const rings = [...this.#statuses.values()].flatMap(
+      (status) => clusterRingOf(this.#own(status), this.#origins.get(status)) ?? [],
+    );
     return {
       leader: escapeText(leader.holder, 253),
       isLeader: this.#term !== undefined,
@@ -184,6 +188,7 @@ export class Coordination implements RingObjects {
       const isNew = !this.#read.has(object);
       if (isNew) this.#read.set(object, readStatus(object.status));
       const status = this.#read.get(object);
+      if (isNew && status !== undefined) this.#origins.set(status, { namespace: object.namespace, name: object.name });
       hasNewSpec ||= isNew && status?.observedGeneration !== object.generation;
       if (statuses.has(object.name)) continue;
       if (status?.ring !== undefined) statuses.set(object.name, status);
@@ -291,7 +296,7 @@ function keptAppsOf({ namings = {}, stages = [], step }: RingStatus): readonly K
   });
 }
 
-export function clusterRingOf(status: RingStatus | undefined): ClusterRing | undefined {
+export function clusterRingOf(status: RingStatus | undefined, object?: ClusterRing['object']): ClusterRing | undefined {
   if (status?.ring === undefined || status.findings === undefined) return undefined;
   const {
     ring: id,
@@ -309,6 +314,7 @@ export function clusterRingOf(status: RingStatus | undefined): ClusterRing | und
   );
   return {
     id,
+    object,
     app,
     members,
     fenced,

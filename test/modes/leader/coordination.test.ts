@@ -5,6 +5,7 @@ import { gatewaySchema } from '../../../src/inputs/config/gateway-schema.ts';
 import type { WritableApi } from '../../../src/inputs/kubernetes/api.ts';
 import { Coordination } from '../../../src/modes/leader/coordination.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { matches } from '../../matches.ts';
 
 const unused = (): never => {
   throw new Error('a gateway that does not lead has no use for this');
@@ -15,6 +16,7 @@ const ringOf = (name: string, installation: string, naming: string) => ({
   status: {
     ...{ ring: name, installation, release: 'ours', observedGeneration: 1, conditions: [] },
     ...{ stages: ['enforce'], namings: { [name]: naming } },
+    findings: { kind: 'own', head: '', text: '', short: '' },
   },
 });
 
@@ -26,7 +28,7 @@ t.test('the objects of an uninstalled installation count only until the Lease is
     async get(path, _, take) {
       if (path.endsWith('/leases')) {
         await leaseListed;
-        take({ metadata: { uid: 'present', resourceVersion: '1' } });
+        take({ metadata: { uid: 'present', resourceVersion: '1' }, spec: { holderIdentity: 'other' } });
       } else for (const ring of [ringOf('old', 'former', 'release'), ringOf('new', 'present', 'selector')]) take(ring);
       return { metadata: { resourceVersion: '1' }, items: [] };
     },
@@ -37,7 +39,15 @@ t.test('the objects of an uninstalled installation count only until the Lease is
   const coordination: Coordination = new Coordination({
     notReady: () => [],
     isPlacedHere: async () => false,
-    ...{ api, clock, node: 'n', token: '', log: { info() {}, warn() {} }, ask: unused, gateway: unused },
+    ...{
+      api,
+      clock,
+      node: 'n',
+      token: 'a-token-of-sixteen-characters',
+      log: { info() {}, warn() {} },
+      ask: unused,
+      gateway: unused,
+    },
     ...{ rings: () => [], localPods: () => [], members: () => undefined },
     settingsProblem: unused,
     settings: () => gatewaySchema(fenceSchema.shape).parse({}),
@@ -52,5 +62,6 @@ t.test('the objects of an uninstalled installation count only until the Lease is
   await clock.pass(2_000);
   t.strictSame(told, ['new']);
   t.strictSame(coordination.keptApps(), [{ id: 'new', naming: 'release', isAdvanced: true, isBySelector: true }]);
+  matches(t, coordination.cluster(), { rings: [{ id: 'new', object: { namespace: 'default', name: 'new' } }] });
   await coordination.stop();
 });

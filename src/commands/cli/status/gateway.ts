@@ -10,6 +10,7 @@ import { type Fields, fieldsOf, listOf, noSuchRing, textOf } from '../client/adm
 import { findingsAt, findingText, problemsBesidePods } from '../client/findings.ts';
 import { type Choice, chosenRings, chosenVerdict } from '../client/overview.ts';
 import { belongingLines, firstOf, namesText, readinessTone } from './findings.ts';
+import { stepLines } from './ring-summary.ts';
 
 /** Lines in a list of pods. The rest is counted; --json has all. */
 const POD_LINES = { max: 12, flag: '--json' };
@@ -111,7 +112,7 @@ function ringLines(ring: Fields, judged: RingOverview | undefined, said: Verdict
     ...problemsBesidePods(judged).map((text) => line(toned('bad', 'PROBLEM'), text)),
     ...findings(toned('bad', 'ALARM'), alarms),
     ...findings(toned('warn', 'warning'), warnings),
-    ...(hasAlarms(ring) ? [line('to do', SPLIT_ADVICE)] : []),
+    ...(hasAlarms(ring) ? toDoLines(judged) : []),
     ...(doubt === undefined ? [] : [line(toned('warn', 'DOUBTFUL'), doubt)]),
     ...nextLines(ring, judged),
     ...noteLines('', fieldsOf(ring['next'])['marksNote']),
@@ -131,6 +132,11 @@ function noteLines(head: string, note: unknown): readonly Block[] {
 /** A gateway needs no admission rules for this, because it knows the pods of each ring. */
 const SPLIT_ADVICE =
   'annotate the pods or their namespace with ringfence.dev/quarantine=on, and go to accept (docs/oncall/merged-rings.md)';
+
+function toDoLines(judged: RingOverview | undefined): readonly Block[] {
+  if (!judged?.merge?.certain) return [line('to do', SPLIT_ADVICE)];
+  return [line('to do', `${judged.merge.remedy.head}.`), ...stepLines(judged.merge)];
+}
 
 function line(head: Text, text: Text): Block {
   return field(head, text, NAME_WIDTH);

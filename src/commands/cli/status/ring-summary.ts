@@ -148,14 +148,17 @@ function obstacleLines({ against }: NextStep, flags: string): Block[] {
   return bounded(lines, against.total, flags);
 }
 
-/** After a merge the next step is the remedy. The next stage is mentioned only with what speaks against it. */
-function remedyLines({ ring: { ladder }, detailFlags }: ShownRing, { remedy }: Merge): Block[] {
+export function stepLines({ remedy }: Pick<Merge, 'remedy'>): Block[] {
   const indent = ' '.repeat(NAME_WIDTH + 3);
-  const steps = remedy.steps.flatMap(({ text, code }, i) => [
+  return remedy.steps.flatMap(({ text, code }, i) => [
     paragraph(`${indent}${i + 1}. `, text),
     ...(code?.split('\n') ?? []).map((one) => () => [[`${indent}   `, toned('command', one)]]),
   ]);
-  const lines = [line('next', [toned('strong', `${remedy.head}.`), ` ${remedy.text}`]), ...steps];
+}
+
+/** After a merge the next step is the remedy. The next stage is mentioned only with what speaks against it. */
+function remedyLines({ ring: { ladder }, detailFlags }: ShownRing, { remedy }: Merge): Block[] {
+  const lines = [line('next', [toned('strong', `${remedy.head}.`), ` ${remedy.text}`]), ...stepLines({ remedy })];
   const { next, advice } = ladder;
   if (next === null) return lines;
   return [

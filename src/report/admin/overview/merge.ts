@@ -2,6 +2,7 @@
 
 import { groups } from '../../../base/process/group-by.ts';
 import { foreignAmong } from '../../../control/ring/deviations.ts';
+import { type ClusterRing, clusterRings, type GatewayState } from '../../../control/telemetry/gateway-state.ts';
 import { tupleKey } from '../../../core/gossip/gossip.ts';
 import type { MergeAlarm } from '../../../core/gossip/merge/alarms.ts';
 import { mentionText, warningText } from '../../../core/gossip/merge/texts.ts';
@@ -9,7 +10,7 @@ import { escapeBytes, escapeText, shellWord } from '../../../core/protocol/codec
 import { ANNOTATION_PREFIX } from '../../../inputs/kubernetes/pod.ts';
 import type { RingReading } from '../../findings/reading.ts';
 import { clustersOf, clustersOfInstances, foreignersIn } from '../../findings/reading.ts';
-import { bounded, nameList, some, withFullStop } from '../../findings/words.ts';
+import { bounded, nameList, sentences, some, withFullStop } from '../../findings/words.ts';
 import { time } from '../http.ts';
 import type { Arrival, Merge, NextStep, RemedyStep } from './model.ts';
 
@@ -18,6 +19,8 @@ const ROWS_MAX = 10;
 
 const DATA_TEXT =
   "Data that was written during the merge stays where it went: what the other ring's ingesters took is in that ring's storage, and your queries no longer find it.";
+
+const BEHIND_TEXT = 'Otherwise a dskit app there keeps your instances as dead ingesters, and its writes fail.';
 
 const DOUBT_REMEDY: Merge['remedy'] = {
   head: 'Find out which cluster they belong to',
@@ -28,7 +31,8 @@ const DOUBT_REMEDY: Merge['remedy'] = {
   ],
 };
 
-export function mergeOf(ring: RingReading, next: NextStep | null, isGateway: boolean): Merge | null {
+export function mergeOf(ring: RingReading, next: NextStep | null, gateway: GatewayState | undefined): Merge | null {
+  const [isGateway, all] = [gateway !== undefined, clusterRings(gateway)];
   const foreigners = foreignersIn(ring);
   const keys = new Set(foreigners.map(({ member }) => tupleKey(member)));
   const alarms = ring.alarms.filter((alarm) => keys.has(tupleKey(alarm)));
@@ -57,6 +61,7 @@ export function mergeOf(ring: RingReading, next: NextStep | null, isGateway: boo
     if (warnings.total === 0) return null;
     return { certain: false, head: some(warnings.total, 'merge warning'), arrivals, warnings, remedy: DOUBT_REMEDY };
   }
+  const needsQuarantine = foreigners.some(({ member }) => ring.otherRingAt(member.address) === undefined);
   return {
     certain: true,
     head: `${some(foreigners.length, 'foreign member')} came in from ${clustersOf(foreigners)}`,
@@ -66,9 +71,8 @@ export function mergeOf(ring: RingReading, next: NextStep | null, isGateway: boo
       head: 'Part the rings again',
       text: `No app is restarted. Your members list the foreigners as failed within a minute or two. ${DATA_TEXT} If the two were joined on purpose, give both one ${isGateway ? `${ANNOTATION_PREFIX}cluster` : 'cluster label'} instead.`,
       steps: [
-        quarantineStep(ring, isGateway),
-        ...advanceStep(next),
-        ...otherRingSteps(ring, next),
+        ...(specSteps(ring.id, all, needsQuarantine) ?? [quarantineStep(ring, isGateway), ...advanceStep(next)]),
+        ...otherRingSteps(ring, next, all),
         causeStep(ring, alarms),
       ],
     },
@@ -83,6 +87,20 @@ function showArrival(alarms: readonly [MergeAlarm, ...MergeAlarm[]]): Arrival {
     at: time(broughtBy.atMs),
     text: `Brought by ${mentionText(broughtBy)}.`,
   };
+}
+
+/** Undefined unless an elected gateway moves the ring's fences. Foreigners that are not known pods need quarantine. */
+function specSteps(
+  id: string | undefined,
+  all: readonly ClusterRing[],
+  needsQuarantine = false,
+): RemedyStep[] | undefined {
+  const ring = all.find((one) => one.id === id && one.fenced > 0);
+  if (ring?.object === undefined) return undefined;
+  const patch = `{"spec": {"stage": "enforce"${needsQuarantine ? ', "quarantine": true' : ''}}}`;
+  const code = `kubectl patch gossipring -n ${ring.object.namespace} ${ring.object.name} --type=merge -p '${patch}'`;
+  const held = ring.findings?.find((one) => one.code === 'held_down');
+  return [{ text: sentences(`Write a stage into the spec of ${ring.id}.`, held?.text ?? false), code }];
 }
 
 function quarantineStep({ cluster, fences, lowest, members }: RingReading, isGateway: boolean): RemedyStep {
@@ -124,11 +142,13 @@ function advanceStep(next: NextStep | null): RemedyStep[] {
 }
 
 /** A ring that stays behind keeps our instances, and goes on writing to them. Only a gateway knows the other ring's name, and so its command. */
-function otherRingSteps(ring: RingReading, next: NextStep | null): RemedyStep[] {
+function otherRingSteps(ring: RingReading, next: NextStep | null, all: readonly ClusterRing[]): RemedyStep[] {
   const others = groups(foreignersIn(ring), (one) => ring.otherRingAt(one.member.address) ?? clustersOf([one]));
   const ours = `--ring ${shellWord(ring.id)}`;
-  return others.slice(0, ROWS_MAX).map((members) => {
+  return others.slice(0, ROWS_MAX).flatMap((members) => {
     const name = ring.otherRingAt(members[0].member.address);
+    const bySpec = specSteps(name, all);
+    if (bySpec !== undefined) return bySpec.map((step) => ({ ...step, text: `${step.text} ${BEHIND_TEXT}` }));
     const hasCommand = name !== undefined && next?.to === 'accept' && next.command.includes(ours);
     return {
       text: `Do the same for ${name ?? clustersOf(members)} at its own fences, or have its team forget your instances on its ring page. Otherwise a dskit app there keeps them as dead ingesters, and its writes fail.`,

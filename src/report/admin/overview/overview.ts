@@ -83,7 +83,7 @@ function ringOverview(
     verdict,
     ...knocked,
     ladder,
-    merge: mergeOf(ring, ladder.next, target.isGateway),
+    merge: mergeOf(ring, ladder.next, gateway),
     living: { ...living, total: living.own + living.foreign + living.unknown },
     ...tablesOf(ring, ring.next?.against.map(({ objection }) => objection) ?? [], rowsMax),
     ...aboutFindings(findings, verdict),

@@ -1,6 +1,6 @@
 /** A gateway speaks of the rings of all nodes, in its status, its overview and its metrics. */
 import t, { type Test } from 'tap';
-import type { ClusterRing, ClusterState } from '../../../../src/control/telemetry/gateway-state.ts';
+import type { ClusterRing, ClusterState, GatewayState } from '../../../../src/control/telemetry/gateway-state.ts';
 import type { Overview } from '../../../../src/report/admin/overview/model.ts';
 import { startAdmin } from '../../../../src/report/admin/server.ts';
 import { lacks, matches } from '../../../matches.ts';
@@ -21,11 +21,14 @@ const RINGS = [
 ];
 const LED = { leader: 'ringfence-a', isLeader: false, rings: RINGS };
 
-/** The node has one fence, which finds tempo.prod isolated. */
-async function serve(t: Test, cluster: ClusterState) {
-  const fence = fedFence();
+/** The node has one fence, which finds tempo.prod isolated unless a foreigner's address is given. */
+async function serve(t: Test, cluster: ClusterState, foreigner?: string) {
+  const fence = fedFence(foreigner === undefined ? {} : { stage: 'observe' });
   fence.pass(60_000);
-  const state = { ...processOf(fence), gateway: gatewayState({ cluster: () => cluster }) };
+  if (foreigner !== undefined) fence.merge('dev-0', foreigner);
+  const podAt: GatewayState['podAt'] = (address) =>
+    address === '10.9.0.1' ? { name: 'dev-0', rings: ['tempo.dev'] } : undefined;
+  const state = { ...processOf(fence), gateway: gatewayState({ cluster: () => cluster, podAt }) };
   const admin = await startAdmin(state, { address: { address: '127.0.0.1', port: 0 }, writeToken: '' });
   t.teardown(() => admin.stop());
   const url = `http://127.0.0.1:${admin.address.port}`;
@@ -76,4 +79,22 @@ t.test("--ring shows the ring's own problem, and not that of another ring", asyn
   const text = await (await serve(t, { ...LED, rings })).status('--ring', 'tempo.prod');
   matches(t, text, /PROBLEM: No answer from node-7.*\nPROBLEM: tempo\.prod: It is held/);
   lacks(t, text, /loki/);
+});
+
+t.test('behind an elected gateway, merged rings are parted by their specs', async (t) => {
+  const findings = [{ code: 'held_down', level: 'problem', text: 'It is held.' }] as const;
+  const rings = ['prod', 'dev'].map((namespace) =>
+    ring(`tempo.${namespace}`, 'merged', 'It has merged', { object: { namespace, name: 'tempo' }, findings }),
+  );
+  const { status } = await serve(t, { ...LED, rings }, '10.9.0.1');
+  for (const text of [await status(), await status('--verbose')]) {
+    t.strictSame(text.match(/kubectl .*/g), [
+      `kubectl patch gossipring -n prod tempo --type=merge -p '{"spec": {"stage": "enforce"}}'`,
+      `kubectl patch gossipring -n dev tempo --type=merge -p '{"spec": {"stage": "enforce"}}'`,
+    ]);
+    matches(t, text, /spec of tempo\.prod\. It is held\./);
+    lacks(t, text, /quarantine=on/);
+  }
+  const unknown = await serve(t, { ...LED, rings }, '10.9.0.2');
+  matches(t, await unknown.status(), /-n prod tempo .*"enforce", "quarantine": true/);
 });
