@@ -3,7 +3,7 @@
 import { groupBy } from '../../../base/process/group-by.ts';
 import { type Block, field, paragraph } from '../../../base/terminal/layout.ts';
 import { count, type Text, toned } from '../../../base/terminal/text.ts';
-import { STAGES } from '../../../core/policy/stage.ts';
+import { STAGES, type Stage } from '../../../core/policy/stage.ts';
 import { shellWord } from '../../../core/protocol/codec/text.ts';
 import type { Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
 import { type Fields, fieldsOf, listOf, noSuchRing, textOf } from '../client/admin.ts';
@@ -116,7 +116,7 @@ function ringLines(ring: Fields, judged: RingOverview | undefined, said: Verdict
     ...(doubt === undefined ? [] : [line(toned('warn', 'DOUBTFUL'), doubt)]),
     ...nextLines(ring, judged),
     ...noteLines('', fieldsOf(ring['next'])['marksNote']),
-    ...peers.map((row) => rejectedLine(fieldsOf(row))),
+    ...peers.map((row) => rejectedLine(fieldsOf(row), fieldsOf(ring['stages']))),
     ...moreLine({ total: rejected['total'], shown: peers }),
     ...[...findingsAt(judged ?? {}, 'warning'), ...findingsAt(judged ?? {}, 'note')].map((one) =>
       line('note', findingText(one)),
@@ -198,10 +198,14 @@ function objectionLine({ text, fences }: Fields, total: unknown): string {
   return `${textOf(text)}${who}`;
 }
 
-function rejectedLine({ address, why, directions, reason, label, wouldRejectAt, count: frames }: Fields): Block {
+function rejectedLine(
+  { address, why, directions, reason, label, wouldRejectAt, count: frames }: Fields,
+  stages: Fields,
+): Block {
   const stage = textOf(wouldRejectAt);
-  const head = stage === undefined ? 'rejected' : toned('warn', 'passes');
-  const until = stage === undefined ? '' : `; ${stage} will reject it`;
+  const isPast = STAGES.findIndex((one) => one in stages) >= STAGES.indexOf(stage as Stage);
+  const head = stage === undefined ? 'rejected' : toned('warn', isPast ? 'passed' : 'passes');
+  const until = stage === undefined ? '' : isPast ? `; that was before ${stage}` : `; ${stage} will reject it`;
   const sent = textOf(label) === '' ? '' : ` with the label "${textOf(label)}"`;
   const ways = listOf(directions).map((direction) => (direction === 'outbound' ? 'to' : 'from'));
   return line(

@@ -175,3 +175,10 @@ t.test('a node full of pods fits a screen, and what is odd is said at all', asyn
   matches(t, odd, /^ {2}DOUBTFUL {2}two apps\n {2}next {6}advances by itself; w$/m);
   matches(t, odd, /^API server: has not listed the pods yet$/m);
 });
+
+t.test('frames that passed at an earlier stage are told in the past tense', async (t) => {
+  const rejected = { shown: [{ address: '10.0.0.9', wouldRejectAt: 'accept' }] };
+  const textAt = (stages: Fields): string => String(formatGateway({ rings: [{ name: 'one', stages, rejected }] }, 0));
+  matches(t, textAt({ enforce: 1 }), /passed .*; that was before accept/);
+  matches(t, textAt({ observe: 1, accept: 1 }), /passes .*; accept will reject it/);
+});
