@@ -67,6 +67,8 @@ export interface Cluster {
   readonly watches: readonly [PodWatch, NamespaceWatch];
   start(): void;
   stop(): Promise<void>;
+  /** As `PodFile.discard`. */
+  discardFile(): Promise<void>;
 }
 
 export async function createCluster(options: ClusterOptions): Promise<Cluster> {
@@ -186,6 +188,7 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
     isCurrent: () => pods.synced() && namespaces.synced() && pods.problem() === undefined,
     changed: onChange,
     former,
+    discardFile: async () => memory?.discard(),
     watches: [pods, namespaces],
     start() {
       pods.start();

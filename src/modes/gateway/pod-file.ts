@@ -3,6 +3,7 @@
  * would otherwise keep blocking their gossip.
  */
 
+import { rm } from 'node:fs/promises';
 import type { Clock } from '../../base/process/clock.ts';
 import { replaceFile } from '../../control/adoption/state-file.ts';
 import { readSmallFile } from '../../inputs/config/secrets/watched-files.ts';
@@ -48,6 +49,8 @@ export interface PodFile {
   /** Called when the pods have changed. The file is written soon after. */
   changed(): void;
   stop(): Promise<void>;
+  /** Deletes the file, and writes it no more. Never rejects. */
+  discard(): Promise<void>;
 }
 
 interface PodFileOptions {
@@ -68,9 +71,10 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
   const { file, clock, known, onProblem } = options;
   let cancel: (() => void) | undefined;
   let writing: Promise<void> | undefined;
+  let isDiscarded = false;
   const write = async () => {
     const cluster = known();
-    if (cluster === undefined) return;
+    if (cluster === undefined || isDiscarded) return;
     const annotations = Object.fromEntries(cluster.annotations);
     const pods = cluster.pods.map((pod) => (options.isSelected(pod) ? pod : optedOut(pod)));
     // An earlier release refuses a spec with these keys, and they count only while the API server answers.
@@ -98,6 +102,11 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
     atStart: await load(options),
     changed() {
       cancel ??= clock.after(WRITE_AFTER_MS, begin);
+    },
+    async discard() {
+      isDiscarded = true;
+      await writing;
+      await rm(file, { force: true }).catch((error: Error) => onProblem(`${file} cannot be deleted: ${error.message}`));
     },
     async stop() {
       cancelRenewal();

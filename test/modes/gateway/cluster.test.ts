@@ -1,4 +1,5 @@
 /** What a gateway takes over from the one before it, and which other gateways it sees. */
+import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import type { KubernetesApi } from '../../../src/inputs/kubernetes/api.ts';
@@ -140,4 +141,12 @@ t.test("the use of the file's pods is a problem until the API server answers", a
   await clock.pass(1);
   t.equal(problems.at(-1), undefined);
   await cluster.stop();
+});
+
+t.test('a discarded pod file is not written again when the gateway ends', async (t) => {
+  const { cluster } = await open(t, [tempoPod()]);
+  await cluster.discardFile();
+  cluster.changed();
+  await cluster.stop();
+  t.strictSame(readdirSync(t.testdirName), []);
 });

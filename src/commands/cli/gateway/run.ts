@@ -197,7 +197,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
     const retire = async () => {
       const [left] = await Promise.all([gateway.retire(), coordination?.stop()]);
       // The rings gossip without fences from now on, so a later installation must not go on at their stages.
-      await env.stateFile?.discard();
+      await Promise.all([env.stateFile?.discard(), cluster.discardFile()]);
       return left;
     };
     const gatewayNotReady = createTakeover({
