@@ -33,7 +33,7 @@ spec:
           {{- include "ringfence.container" . | nindent 10 }}
           # The job asks running gateways to release all pods at once. A ring in which only some members still send the label would lose members.
           # The saved stages are removed with the rules, also where no gateway runs, so a later installation starts at observe.
-          command: [sh, -c, sleep 10; rm -f /var/lib/ringfence/state.json; exec ringfence gateway --remove]
+          command: [sh, -c, sleep 10; rm -f /var/lib/ringfence/state.json /var/lib/ringfence/state.json.pods; exec ringfence gateway --remove]
           securityContext: {{- include "ringfence.rights" . | nindent 12 }}
           volumeMounts:
             - { name: state, mountPath: /var/lib/ringfence }

@@ -145,7 +145,7 @@ spec:
           image: "$image"
           imagePullPolicy: IfNotPresent
           command: [sh, -c, 'cd /removal; until [ -s at ] && [ \\$(date +%s) -ge \\$(cat at) ]; do sleep 0.2; done;
-            rm -f /var/lib/ringfence/state.json; ringfence gateway --remove >log 2>&1; echo \\$? >code; exec sleep infinity']
+            rm -f /var/lib/ringfence/state.json /var/lib/ringfence/state.json.pods; ringfence gateway --remove >log 2>&1; echo \\$? >code; exec sleep infinity']
           env: [{ name: NODE, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }]
           resources: { requests: { cpu: 50m } }
           securityContext: { runAsUser: 7946, runAsGroup: 7946, readOnlyRootFilesystem: true, allowPrivilegeEscalation: true,
