@@ -8,7 +8,7 @@ import { answerTimeout } from './ping.ts';
 import type { PingResult, PingRound, ProbeTarget } from './prober.ts';
 import { askAlone, type Share, shareAnswers } from './shared-answers.ts';
 
-/** How long an answer may take, ms: a little less than frames wait for it by default. */
+/** How long the secondary checks may take, ms: a little less than frames wait for it by default. */
 const ANSWER_WAIT_MS = 1_800;
 /** How long a member may take to answer, ms. By then it is also known whether anybody takes connections there. */
 const MEMBER_WAIT_MS = 1_700;
@@ -62,8 +62,8 @@ export function createIdentityProbe({
     const others = secondaryChecks.map((knows) => async (): Promise<Outcome | undefined> => {
       return (await knows(address)) ? 'answered' : undefined;
     });
-    if (named.length === 0) return firstAnswer(clock, others, 'silent');
-    return firstAnswer(clock, [callAll, ...others], 'late', isPatient);
+    if (named.length === 0) return firstAnswer(clock, undefined, others);
+    return firstAnswer(clock, callAll, others, isPatient);
   };
   const once = shareAnswers<Outcome>();
   return (address, members, isPatient = false) => {
@@ -80,30 +80,31 @@ export function createIdentityProbe({
 }
 
 /**
- * Tries `steps` in order, each once the one before has no answer or took STEP_MS. The first answer counts; `otherwise`: there was none in time. If
- * `isPatient`, the first step is waited for beyond that time.
+ * Asks the members and then `others`, each once the one before has no answer or took STEP_MS. The first answer counts. The members' pings have their own
+ * timeout and are always awaited: giving up on them a moment early would turn "nobody is there" into "could not ask", which admits a remembered address.
  */
 function firstAnswer(
   clock: Clock,
-  steps: readonly (() => Promise<Outcome | undefined>)[],
-  otherwise: Outcome,
+  askMembers: (() => Promise<Outcome>) | undefined,
+  others: readonly (() => Promise<Outcome | undefined>)[],
   isPatient = false,
 ): Promise<Outcome> {
+  const steps = askMembers === undefined ? others : [askMembers, ...others];
   return new Promise((resolve) => {
     const outcomes: (Outcome | undefined)[] = [];
     let taken = 0;
-    let isFirstOpen = true;
+    let isMemberOpen = askMembers !== undefined;
     let isOverdue = false;
     let cancelStep = () => {};
     /** `heard`: whether an answer would have been heard. */
     const settle = (heard = true) => {
       cancelStep();
       cancelWait();
-      resolve(outcomeOf(outcomes) ?? (heard ? otherwise : 'late'));
+      resolve(outcomeOf(outcomes) ?? (heard ? 'silent' : 'late'));
     };
     const cancelWait = answerTimeout(clock, ANSWER_WAIT_MS, (heard) => {
       isOverdue = true;
-      if (!isPatient || !isFirstOpen) settle(heard);
+      if (!isMemberOpen) settle(heard);
     });
     const step = () => {
       cancelStep();
@@ -112,8 +113,8 @@ function firstAnswer(
       cancelStep = clock.after(isPatient && taken === 1 ? PATIENT_STEP_MS : STEP_MS, step);
       void ask().then((outcome) => {
         outcomes.push(outcome);
-        if (ask === steps[0]) isFirstOpen = false;
-        if (outcome === 'answered' || outcomes.length === steps.length || (isOverdue && !isFirstOpen)) settle();
+        if (ask === askMembers) isMemberOpen = false;
+        if (outcome === 'answered' || outcomes.length === steps.length || (isOverdue && !isMemberOpen)) settle();
         else if (outcomes.length === taken) step();
       });
     };

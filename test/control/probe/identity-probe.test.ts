@@ -34,18 +34,23 @@ t.test('silence says nothing where somebody could not be asked', async (t) => {
   t.equal(await stand({ round: () => undefined }).call(ADDRESS, [MEMBER]), 'unable');
 });
 
-t.test('nobody says anything in time', async (t) => {
-  const stream = () => new Promise<PingResult>(() => {});
-  const { clock, call } = stand({ round: () => ({ packet: undefined, stream, close() {} }) });
-  let outcome: string | undefined;
-  const over = call(ADDRESS, [MEMBER]).then((found) => {
-    outcome = found;
-  });
-  await clock.pass(1_799);
-  t.equal(outcome, undefined);
-  await clock.pass(1);
-  await over;
-  t.equal(outcome, 'late');
+t.test('a ping that a busy process ends late still decides', async (t) => {
+  for (const [result, outcome] of [
+    [{ outcome: 'silent', because: 'absent' }, 'nobody'],
+    [{ outcome: 'unable', because: 'late' }, 'late'],
+    [ANSWERED, 'answered'],
+  ] as const) {
+    const stream = () => new Promise<PingResult>((resolve) => clock.after(3_400, () => resolve(result)));
+    const { clock, call } = stand({
+      round: () => ({ packet: undefined, stream, close() {} }),
+      secondaryChecks: [() => new Promise(() => {})],
+    });
+    const over = call(ADDRESS, [MEMBER]);
+    await clock.pass(1_800);
+    await new Promise(setImmediate);
+    await clock.pass(1_600);
+    t.equal(await over, outcome);
+  }
 });
 
 t.test('the fence is asked only if the member does not answer in time, and nobody by a datagram', async (t) => {
