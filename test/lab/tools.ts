@@ -17,6 +17,9 @@ interface Check {
   works(): boolean;
 }
 
+/** The loader expands $LIB. The `faketime` command is not used, because it fails where an earlier process with its id left a semaphore behind. */
+export const FAKETIME_LIBRARY = '/usr/$LIB/faketime/libfaketimeMT.so.1';
+
 const LAB = 'kernel rules, and rings of real members';
 
 export const TOOLS = {
@@ -44,7 +47,7 @@ export const TOOLS = {
   'aarch64-linux-gnu-gcc': { for: "the kernel's headers for arm64", works: () => hasHeaders('aarch64-linux-gnu-gcc') },
   'qemu-system-aarch64': { for: 'an arm64 machine', works: () => works('qemu-system-aarch64', ['--version']) },
   mmdebstrap: { for: 'an arm64 machine', works: () => works('mmdebstrap', ['--version']) },
-  faketime: { for: 'clocks that jump', works: () => works('faketime', ['-f', '+0', 'true']) },
+  faketime: { for: 'clocks that jump', works: hasFaketime },
   setcap: { for: 'programs with rights of their own', works: () => works('setcap', ['-h']) },
   buildah: { for: 'the image', works: () => works('buildah', ['--version']) && works('runc', ['--version']) },
   busybox: { for: "Alpine's env and ip", works: () => works('busybox', ['true']) },
@@ -75,6 +78,11 @@ function hasHeaders(compiler: string): boolean {
   return works(compiler, ['-E', '-include', 'sys/socket.h', '-']);
 }
 
+function hasFaketime(): boolean {
+  const env = { ...process.env, LD_PRELOAD: FAKETIME_LIBRARY, FAKETIME: '2001-06-01 00:00:00' };
+  return spawnSync('date', ['+%Y'], { env, encoding: 'utf8' }).stdout === '2001\n';
+}
+
 function hasKoffi(): boolean {
   try {
     createRequire(import.meta.url)('koffi');
@@ -103,8 +111,12 @@ export function requireNodes(): string | false {
   ]);
 }
 
+/** A tool that works is noted in the environment, so the test files that the runner starts do not try it again. */
 export function missingTools(tools: readonly Tool[]): readonly Tool[] {
-  return tools.filter((tool) => !TOOLS[tool].works());
+  const working = new Set(process.env['WORKING_TOOLS']?.split(','));
+  for (const tool of tools) if (!working.has(tool) && TOOLS[tool].works()) working.add(tool);
+  process.env['WORKING_TOOLS'] = [...working].join();
+  return tools.filter((tool) => !working.has(tool));
 }
 
 /**

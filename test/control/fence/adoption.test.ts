@@ -1,12 +1,11 @@
 /** Where a fence starts, and what it keeps over restarts, as processes. */
 
-import { execFileSync } from 'node:child_process';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
 import { echoApp, eventually, freePort, ringfence } from '../../commands/cli/fence-process.ts';
-import { requireTools } from '../../lab/tools.ts';
+import { FAKETIME_LIBRARY, requireTools } from '../../lab/tools.ts';
 import { including, matches } from '../../matches.ts';
 import { adoption, ask, force, get, linesOf, metric, OWN, PING, place, pushPull, run, said } from './adoption-kit.ts';
 
@@ -201,18 +200,6 @@ t.jobs = 2;
 
 const HOUR_MS = 3_600_000;
 
-/** Where the `faketime` command finds its library. */
-function faketimeLibrary(): string {
-  const preload = execFileSync('faketime', ['-f', '+0', 'printenv', 'LD_PRELOAD'], { encoding: 'utf8' }).trim();
-  // The variant for programs with threads lies beside it.
-  return (
-    preload
-      .split(':')
-      .at(-1)
-      ?.replace(/libfaketime\.so\.1$/, 'libfaketimeMT.so.1') ?? ''
-  );
-}
-
 t.test(
   'a wall clock that jumps moves no stage, forgets no peer, and stops no log',
   { skip: requireTools(['faketime']) },
@@ -225,11 +212,16 @@ t.test(
     const app = await echoApp(where.appPort);
     t.teardown(() => app.close());
     const fence = await run(t, where, {
-      LD_PRELOAD: faketimeLibrary(),
+      LD_PRELOAD: FAKETIME_LIBRARY,
       FAKETIME_TIMESTAMP_FILE: offset,
       FAKETIME_NO_CACHE: '1',
       FAKETIME_DONT_FAKE_MONOTONIC: '1',
       DONT_FAKE_MONOTONIC: '1',
+    });
+    // The library cannot clean up after a process that is killed.
+    t.teardown(() => {
+      for (const name of ['faketime_shm', 'sem.faketime_sem'])
+        rmSync(`/dev/shm/${name}_${fence.child.pid}`, { force: true });
     });
     await pushPull(where);
     await eventually('auto settles', async () =>
