@@ -1,8 +1,8 @@
 /** What sidecars and gateways cost in a ring of real dskit members, as Tempo, Loki and Mimir run them. */
 import { buildDskitPod } from '../test/interop/build.ts';
 import type { LabDns } from '../test/lab/dns.ts';
-import { fetchIn } from '../test/lab/fence.ts';
 import type { LabPod } from '../test/lab/gateway.ts';
+import { fetchIn } from '../test/lab/http.ts';
 import type { Host, Lab } from '../test/lab/lab.ts';
 import { parseMetrics, sumMetric } from '../test/lab/metrics.ts';
 import { sleep, type Usage, usageOver } from './processes.ts';

@@ -1,8 +1,8 @@
 /** What a gateway pays for the pods of other rings. */
 import { join } from 'node:path';
 import { copyDist } from '../test/lab/dist.ts';
-import { fetchIn } from '../test/lab/fence.ts';
 import { API_URL, installGateway, podManifest, runningStatus } from '../test/lab/gateway.ts';
+import { fetchIn } from '../test/lab/http.ts';
 import type { Lab } from '../test/lab/lab.ts';
 import { memoryMb, sleep, usageOver } from './processes.ts';
 import { megabytes, type Pace, percent, ratio, type Section } from './section.ts';

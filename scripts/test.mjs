@@ -5,8 +5,9 @@
  * long-parts.ts. `--list` prints the chosen files and runs none. The last line is `N passed, N failed`, counted in assertions.
  */
 import { spawnSync } from 'node:child_process';
-import { readdirSync, readFileSync, rmSync } from 'node:fs';
-import { availableParallelism } from 'node:os';
+import { chmodSync, copyFileSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { availableParallelism, tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { runTests } from './run-tests.mjs';
 import './typescript.mjs';
@@ -26,8 +27,10 @@ const REAL_JOBS = { short: 4, long: 3, kubernetes: 2, soak: 1 };
 const ALONE = /^test\/(long\/(flood|memberlist|nodes-|starved)|kubernetes\/rig\/nodes\/)/;
 /** These run many fences with shortened timers, or large sealed tables. Two of them together fill two cores. */
 const HEAVY = /^test\/(long\/(adoption-|encryption\.)|kubernetes\/rig\/(rings|sidecar)\/)/;
-/** It waits for timers of some twenty minutes: begun first, it runs beside the others. */
-const IDLE = 'test/long/default-timers.test.ts';
+/** These take long and mostly wait. Begun first, they run beside the others. */
+const FIRST = /^test\/(long\/default-timers|netns\/mesh|proxy\/transparent\/tcp\/same-tests)/;
+/** A file that sets up tap's root test, has snapshots, loads other test files or measures its process cannot share that process. */
+const NEEDS_OWN_PROCESS = /^t\.(?!test)|matchSnapshot|runOverRaw|memoryUsage|getActiveResourcesInfo|\/proc\/self/m;
 /** What a run takes on two cores, minutes, once Go has built the members. */
 const MINUTES = { short: 8, long: minutesOf(LONG_PARTS), kubernetes: 13, soak: 100, unit: 6 };
 /** Tests that run only when they are asked for. */
@@ -44,7 +47,7 @@ const files = readdirSync('test', { recursive: true })
   .map((name) => `test/${name}`)
   .filter((name) => parts.length === 0 || parts.some((part) => name.includes(part)))
   .filter((name) => longParts.length === 0 || longParts.includes(longPartOf(name)))
-  .sort((a, b) => Number(b === IDLE) - Number(a === IDLE) || (a < b ? -1 : 1));
+  .sort((a, b) => Number(FIRST.test(b)) - Number(FIRST.test(a)) || (a < b ? -1 : 1));
 if (args.includes('--list')) {
   console.log(
     files
@@ -63,19 +66,18 @@ const totals = { passed: 0, failed: 0, skipped: [] };
 const hasOpenssl = missingTools(['openssl']).length === 0;
 const units = files.filter((file) => !isReal(file) && !isPure(file)).filter(hasCertificates);
 introduce();
-// The slowest are among these; begun first, they leave no core idle at the end.
-await suite('unit tests', units, { jobs: availableParallelism(), timeoutMs: 10 * MINUTE_MS });
 rmSync(COVERAGE, { recursive: true, force: true });
-await suite('unit tests of the pure core', pure, {
-  jobs: availableParallelism(),
-  timeoutMs: 10 * MINUTE_MS,
-  env: parts.length === 0 ? { NODE_V8_COVERAGE: COVERAGE } : {},
-});
-if (pure.length > 0 && parts.length === 0) checkCoverage();
 const alone = real.filter((file) => ALONE.test(file));
 const together = real.filter((file) => !ALONE.test(file));
-await suite('real members that need the whole machine', alone, { jobs: 1, timeoutMs: 40 * MINUTE_MS });
-await suite('kernel rules and real members', together, {
+if (kind === 'short') keepCompiledCode();
+await suite('unit tests', batchesOf([...pure, ...units]), {
+  jobs: availableParallelism() + 1,
+  timeoutMs: 10 * MINUTE_MS,
+  envOf: (file) => (parts.length === 0 && isPure(file) ? { NODE_V8_COVERAGE: COVERAGE } : {}),
+});
+if (pure.length > 0 && parts.length === 0) checkCoverage();
+await suite('real members that need the whole machine', batchesOf(alone), { jobs: 1, timeoutMs: 40 * MINUTE_MS });
+await suite('kernel rules and real members', batchesOf(together), {
   jobs: REAL_JOBS[kind],
   isHeavy: (file) => HEAVY.test(file),
   timeoutMs: HANGING[kind] * MINUTE_MS,
@@ -122,13 +124,36 @@ function introduce() {
   );
 }
 
-async function suite(title, paths, options) {
-  if (paths.length === 0) return;
-  console.log(`\n${title}: ${paths.length} files`);
-  const { passed, failed, skipped } = await runTests(paths, options);
-  totals.passed += passed;
-  totals.failed += failed;
-  totals.skipped.push(...skipped);
+/** The unit tests of a module, such as test/core/gossip, share a process. */
+function batchesOf(paths) {
+  const batches = new Map();
+  for (const file of paths) {
+    const isApart = isReal(file) || NEEDS_OWN_PROCESS.test(readFileSync(file, 'utf8'));
+    const key = isApart ? file : `${isPure(file)} ${dirname(file).split('/', 3)}`;
+    batches.set(key, [...(batches.get(key) ?? []), file]);
+  }
+  return [...batches.values()];
+}
+
+/** Fences run as other users, who may not be able to read the checkout. So code-cache.cjs is copied to a folder in which each user can make its own. */
+function keepCompiledCode() {
+  const folder = mkdtempSync(join(tmpdir(), 'ringfence-code-'));
+  process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
+  const preload = join(folder, 'code-cache.cjs');
+  copyFileSync('scripts/code-cache.cjs', preload);
+  chmodSync(preload, 0o644);
+  chmodSync(folder, 0o1777);
+  process.env.NODE_OPTIONS = `${process.env.NODE_OPTIONS ?? ''} --require ${JSON.stringify(preload)}`;
+}
+
+async function suite(title, batches, options) {
+  if (batches.length === 0) return;
+  console.log(`${title}: ${batches.flat().length} files`);
+  for (const { passed, failed, skipped } of await runTests(batches, options)) {
+    totals.passed += passed;
+    totals.failed += failed;
+    totals.skipped.push(...skipped);
+  }
 }
 
 function checkCoverage() {

@@ -13,7 +13,7 @@ import { alive, BASE, mergedRing, ringPair } from '../core/gossip/merged-ring.ts
 import { requireTools } from '../lab/tools.ts';
 import { podState } from '../report/admin/gateway-state.ts';
 import { interpolate, panelOf } from './dashboard.ts';
-import { promtool, RULE_FILE, testRules } from './promtool.ts';
+import { asOneGroup, promtool, RULE_FILE, testRules } from './promtool.ts';
 import { gossipOf, inputSeries, type Kind, NOW_MS, type Scene, type Setup, seriesName } from './scenes.ts';
 
 const skip = requireTools(['promtool']);
@@ -252,12 +252,12 @@ const SETUPS: Readonly<Record<string, Setup>> = {
   'in Kubernetes, the third member behind a sidecar': { kinds: ['gateway', 'sidecar'], inKubernetes: true },
 };
 
-async function testGroup(name: string, scene: Case, setup: Setup): Promise<object> {
+async function testGroup(name: string, scene: Case, setup: Setup) {
   const { minutes, fires = {} } = scene;
   const shows = setup.lacksFindings ? (scene.isDown ? {} : { [OWN]: 'Cannot tell' }) : (scene.shows ?? {});
-  const cluster = setup.inKubernetes ? { cluster: 'eu' } : {};
+  const cluster = setup.inKubernetes ? { cluster: name } : {};
   const alerts = {
-    expr: 'count by (alertname, cluster, ring, to) (ALERTS{alertstate="firing"})',
+    expr: `count by (alertname, cluster, ring, to) (ALERTS{alertstate="firing", cluster=~"|${name}|all is well"})`,
     exp_samples: Object.entries(fires).map(([alert, labels]) => ({
       labels: seriesName('', { alertname: `Ringfence${alert}`, ...cluster, ...labels }),
       value: 1,
@@ -275,7 +275,13 @@ async function testGroup(name: string, scene: Case, setup: Setup): Promise<objec
   return {
     name,
     interval: '1m',
-    input_series: await inputSeries(scene, setup, minutes, RULES + panels.map(({ expr }) => expr)),
+    input_series: await inputSeries(
+      scene,
+      setup,
+      cluster.cluster ?? '',
+      minutes,
+      RULES + panels.map(({ expr }) => expr),
+    ),
     promql_expr_test: [alerts, ...panels].map((one) => ({
       ...one,
       expr: `# ${name}\n${one.expr}`,
@@ -299,7 +305,8 @@ t.test('every alert that is written out has a scene in which it fires', async (t
 for (const [title, setup] of Object.entries(SETUPS)) {
   t.test(title, { skip }, async (t) => {
     const cases = Object.entries(CASES).filter(([, { only }]) => only === undefined || only === setup.kinds[1]);
-    testRules(t, await Promise.all(cases.map(([name, scene]) => testGroup(name, scene, setup))));
+    const groups = await Promise.all(cases.map(([name, scene]) => testGroup(name, scene, setup)));
+    testRules(t, setup.inKubernetes ? [asOneGroup(groups)] : groups);
   });
 }
 

@@ -33,7 +33,7 @@ export interface Scene {
 export interface Setup {
   /** What guards the first two members, and what the third. */
   readonly kinds: readonly [Kind, Kind];
-  /** Targets have Kubernetes' labels. The scene plays in the cluster eu, and the cluster us has healthy rings of the same names and addresses. */
+  /** Targets have Kubernetes' labels. Each scene plays in a cluster of its own, with the same names and addresses as the others. */
   readonly inKubernetes: boolean;
   /** The pages have no `ringfence_finding`, like those of releases up to e2560e7. */
   readonly lacksFindings?: boolean;
@@ -129,15 +129,20 @@ async function play(
   return recording;
 }
 
-/** The `input_series` of a scene, for the metrics that `queries` names. */
-export async function inputSeries(scene: Scene, setup: Setup, minutes: number, queries: string): Promise<object[]> {
+/** The `input_series` of a scene, for the metrics that `queries` names. They go stale after `minutes`. */
+export async function inputSeries(
+  scene: Scene,
+  setup: Setup,
+  cluster: string,
+  minutes: number,
+  queries: string,
+): Promise<object[]> {
   const names = new Set(queries.match(/ringfence_\w+/g));
   if (setup.lacksFindings) names.delete('ringfence_finding');
   const wanted = new RegExp(`^(${[...names].join('|')})\\b`);
-  const played = await play(scene, setup, setup.inKubernetes ? 'eu' : '', minutes, wanted);
-  const healthy = setup.inKubernetes ? await play({}, setup, 'us', minutes, wanted) : [];
-  return [...played, ...healthy].map(([series, values]) => ({
+  const played = await play(scene, setup, cluster, minutes, wanted);
+  return [...played].map(([series, values]) => ({
     series,
-    values: Array.from({ length: minutes + 1 }, (_, minute) => values[minute] ?? 'stale').join(' '),
+    values: Array.from({ length: minutes + 2 }, (_, minute) => values[minute] ?? 'stale').join(' '),
   }));
 }

@@ -4,7 +4,8 @@ import type { ObjectionCode, Readiness } from '../../src/control/adoption/readin
 import type { StageOrigin } from '../../src/control/adoption/stage-guard.ts';
 import type { Stage } from '../../src/core/policy/stage.ts';
 import type { AdoptionFence } from '../../src/report/admin/adoption.ts';
-import { type Fence, fetchIn } from '../lab/fence.ts';
+import type { Fence } from '../lab/fence.ts';
+import { fetchIn } from '../lab/http.ts';
 import type { Host } from '../lab/lab.ts';
 import { eventually } from './peers.ts';
 
@@ -64,9 +65,9 @@ export interface StageAnswer {
 
 /** POSTs a stage from inside the host. */
 export async function askStage(host: Host, stage: Stage, force = false): Promise<StageAnswer> {
-  const body = JSON.stringify(force ? { stage, force } : { stage });
+  const json = force ? { stage, force } : { stage };
   try {
-    return { ok: true, text: await fetchIn(host, STAGE_URL, '-H', 'content-type: application/json', '-d', body) };
+    return { ok: true, text: await fetchIn(host, STAGE_URL, { json }) };
   } catch (error) {
     return { ok: false, text: (error as Error).message };
   }

@@ -1,5 +1,5 @@
 /** Debian's prometheus-alertmanager (0.25: it predates labels) in a lab's hosts. */
-import { fetchIn } from '../lab/fence.ts';
+import { fetchIn } from '../lab/http.ts';
 import type { Host, Lab } from '../lab/lab.ts';
 import type { LabProcess } from '../lab/process.ts';
 
@@ -60,14 +60,14 @@ export async function startAlertmanager(
     endpoint,
     process,
     async silence(name, comment) {
-      const body = JSON.stringify({
+      const json = {
         matchers: [{ name: 'alertname', value: name, isRegex: false, isEqual: true }],
         startsAt: new Date().toISOString(),
         endsAt: new Date(Date.now() + 3_600_000).toISOString(),
         createdBy: host.name,
         comment,
-      });
-      const answer = await fetchIn(host, `${API}/silences`, '-H', 'Content-Type: application/json', '-d', body);
+      };
+      const answer = await fetchIn(host, `${API}/silences`, { json });
       return (JSON.parse(answer) as { silenceID: string }).silenceID;
     },
     async silences() {

@@ -1,7 +1,7 @@
 /** What the tests of real Consul share: an agent's settings, and what it says of its two pools. */
 import { spawnSync } from 'node:child_process';
 import { FENCE_UID } from '../lab/dist.ts';
-import { fetchIn } from '../lab/fence.ts';
+import { fetchIn } from '../lab/http.ts';
 import type { Host } from '../lab/lab.ts';
 import { PATIENCE_MS } from '../lab/process.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';

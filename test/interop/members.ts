@@ -2,7 +2,8 @@
 import type { Test } from 'tap';
 import { peekPacketLabel } from '../../src/core/protocol/label.ts';
 import { decodePacket } from '../../src/core/protocol/packet.ts';
-import { type Fence, fetchIn } from '../lab/fence.ts';
+import type { Fence } from '../lab/fence.ts';
+import { fetchIn } from '../lab/http.ts';
 import type { Host, Lab } from '../lab/lab.ts';
 import { PATIENCE_MS } from '../lab/process.ts';
 import { buildMember, type MemberlistVersion } from './build.ts';
@@ -17,7 +18,6 @@ const STREAM_MESSAGE_BYTES = 1_500_000;
 const FULL_DATAGRAM_BYTES = { ipv4: 1_466, ipv6: 1_446 } as const;
 /** SeqNo of the raw ping (memberlist/raw_ping.go), which its ack must carry. */
 const RAW_PING_SEQ = 4242;
-const JSON_BODY = 'content-type: application/json';
 
 export type Family = 'ipv4' | 'ipv6';
 
@@ -149,13 +149,6 @@ export async function rawPing({ version, from, to, port, family = 'ipv4', label 
 /** Moves every fence to `stage` through the admin API, safe or not. */
 export async function moveTo(stage: string, fences: ReadonlyMap<Host, Fence>): Promise<void> {
   for (const host of fences.keys()) {
-    await fetchIn(
-      host,
-      'http://127.0.0.1:9746/api/v1/stage',
-      '-H',
-      JSON_BODY,
-      '-d',
-      JSON.stringify({ stage, force: true }),
-    );
+    await fetchIn(host, 'http://127.0.0.1:9746/api/v1/stage', { json: { stage, force: true } });
   }
 }

@@ -1,11 +1,12 @@
 /** Real peers in a lab's hosts: the Go programs beside this file, told what to do over a Unix socket. */
+
 import { connect, type Socket } from 'node:net';
 import { join } from 'node:path';
 import type { Host, Lab } from '../lab/lab.ts';
 import { type LabProcess, PATIENCE_MS } from '../lab/process.ts';
+import { pause } from '../pause.ts';
 
 export const GOSSIP_PORT = 7946;
-const POLL_MS = 100;
 
 /** Bytes that were sent or arrived. */
 export interface Digest {
@@ -90,12 +91,12 @@ export async function eventually(
   timeoutMs: number,
   failing: () => string | undefined | Promise<string | undefined>,
 ): Promise<void> {
-  const deadlineMs = Date.now() + timeoutMs;
+  const startMs = Date.now();
   for (;;) {
     const why = await failing();
     if (why === undefined) return;
-    if (Date.now() > deadlineMs) throw new Error(`${what}: not within ${timeoutMs} ms: ${why}`);
-    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+    if (Date.now() - startMs > timeoutMs) throw new Error(`${what}: not within ${timeoutMs} ms: ${why}`);
+    await pause(startMs);
   }
 }
 

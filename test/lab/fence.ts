@@ -1,15 +1,15 @@
 /** A fence of the lab: the built program, in a host's namespace, with the rights that it has in production and no more. */
-import { execFile } from 'node:child_process';
+
 import { chmodSync, chownSync, mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
+import { pause } from '../pause.ts';
 import { type Dist, FENCE_UID } from './dist.ts';
+import { fetchIn } from './http.ts';
 import type { Host } from './lab.ts';
 import { parseMetrics, type Sample, sumMetric } from './metrics.ts';
 import { type LabProcess, PATIENCE_MS } from './process.ts';
 
 const ADMIN = '127.0.0.1:9746';
-const POLL_MS = 100;
 
 export interface FenceOptions {
   /** Whether to run `ringfence intercept` first. Default: when the configuration says `transparent`. */
@@ -61,7 +61,11 @@ export async function startFence(host: Host, dist: Dist, config: unknown, option
   chmodSync(configFile, 0o644);
 
   const cli = (...args: readonly string[]) => host.exec(dist.node, [dist.entry, ...args], options.env);
-  if (options.intercept ?? /["\s]transparent["\s]*:/.test(text)) cli('intercept', '-c', configFile);
+  if (options.intercept ?? /["\s]transparent["\s]*:/.test(text)) {
+    const intercept = host.spawn(dist.node, [dist.entry, 'intercept', '-c', configFile], { env: options.env ?? {} });
+    const code = await intercept.exited();
+    if (code !== 0) throw new Error(`ringfence intercept failed (${code}): ${intercept.lines().join('\n')}`);
+  }
 
   const capabilities = `-all,+net_raw${options.hasNetAdmin ? ',+net_admin' : ''}`;
   const launch = () =>
@@ -70,8 +74,6 @@ export async function startFence(host: Host, dist: Dist, config: unknown, option
       [
         ...['--pdeathsig', 'KILL', '--reuid', String(FENCE_UID), '--regid', String(FENCE_UID), '--clear-groups'],
         ...[`--inh-caps=${capabilities}`, `--ambient-caps=${capabilities}`, `--bounding-set=${capabilities}`],
-        // tap's hooks write files at the end that this user may not write, and a fence that cannot end hangs.
-        ...(options.env?.['NODE_OPTIONS'] === undefined ? ['env', '-u', 'NODE_OPTIONS'] : []),
         ...[dist.node, dist.entry, 'run', '-c', configFile],
       ],
       options.env === undefined ? {} : { env: options.env },
@@ -110,11 +112,11 @@ function fenceHandle(
     status: () => fence.get('/api/v1/status'),
     setStage: (stage, ...flags) => cli('stage', stage, '--admin', `http://${ADMIN}`, ...flags),
     async waitUntil(state, timeoutMs = PATIENCE_MS) {
-      const deadlineMs = Date.now() + timeoutMs;
+      const startMs = Date.now();
       let why = '';
       // What holds up the test's process meanwhile (other hosts' commands) may outlast the deadline: the last look comes after it.
       for (let last = false; !last; ) {
-        last = Date.now() >= deadlineMs;
+        last = Date.now() - startMs >= timeoutMs;
         if (!current().running()) throw new Error(`the fence ended:\n${current().lines().slice(-20).join('\n')}`);
         try {
           await text(state === 'healthy' ? '/healthz' : '/readyz');
@@ -122,7 +124,7 @@ function fenceHandle(
         } catch (error) {
           why = (error as Error).message;
         }
-        await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+        await pause(startMs);
       }
       throw new Error(
         `the fence was not ${state} in ${timeoutMs} ms: ${why}\n${current().lines().slice(-20).join('\n')}`,
@@ -135,27 +137,4 @@ function fenceHandle(
     kill9: () => current().kill('SIGKILL'),
   };
   return fence;
-}
-
-/** GETs a page from inside the host; rejects on an HTTP status of 400 and above with the body. */
-export async function fetchIn(host: Host, url: string, ...curlArgs: readonly string[]): Promise<string> {
-  const args = [
-    'netns',
-    'exec',
-    host.namespace,
-    'curl',
-    '-sS',
-    '--fail-with-body',
-    '--max-time',
-    String(PATIENCE_MS / 1_000),
-    ...curlArgs,
-    url,
-  ];
-  try {
-    const { stdout } = await promisify(execFile)('ip', args, { maxBuffer: 16 * 1024 * 1024, timeout: 2 * PATIENCE_MS });
-    return stdout;
-  } catch (error) {
-    const { stdout = '', stderr = '', message } = error as Error & { stdout?: string; stderr?: string };
-    throw new Error(`GET ${url}: ${`${stderr}${stdout}`.trim() || message}`, { cause: error });
-  }
 }

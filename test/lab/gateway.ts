@@ -2,7 +2,7 @@
 import { chownSync, cpSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Dist, FENCE_UID } from './dist.ts';
-import { fetchIn } from './fence.ts';
+import { fetchIn } from './http.ts';
 import type { Host } from './lab.ts';
 import type { LabProcess } from './process.ts';
 
@@ -72,7 +72,7 @@ export async function startGateway(node: Host, dist: Dist, settings: object, lau
   gateway.start(settings);
   await gateway.process().waitFor(/admin API on/);
   const put = async (kind: string, objects: readonly object[]) => {
-    await fetchIn(node, `${API_URL}/${kind}`, '-X', 'PUT', '--data-binary', JSON.stringify(objects));
+    await fetchIn(node, `${API_URL}/${kind}`, { method: 'PUT', json: objects });
   };
   return {
     ...gateway,
@@ -130,8 +130,6 @@ export function installGateway(
       ...[`--inh-caps=${RIGHTS}`, `--ambient-caps=${RIGHTS}`, `--bounding-set=${RIGHTS},${TOOLS_RIGHTS}`],
       ...[
         'env',
-        '-u',
-        'NODE_OPTIONS',
         `PATH=${tools}:${process.env['PATH']}`,
         ...(asChart ? ['RELEASE_NAME=ringfence', 'POD_NAMESPACE=ringfence', `POD_NAME=gateway-${runs}`] : []),
         dist.node,
@@ -173,8 +171,7 @@ export function installGateway(
       ),
     async post(path, content = {}) {
       const url = `http://${admin()}${path}`;
-      const body = ['-X', 'POST', '-H', 'content-type: application/json', '-d', JSON.stringify(content)];
-      return JSON.parse(await fetchIn(node, url, ...body)) as unknown;
+      return JSON.parse(await fetchIn(node, url, { json: content })) as unknown;
     },
     get: async (path) => JSON.parse(await fetchIn(node, `http://${admin()}${path}`)) as unknown,
   };

@@ -7,7 +7,15 @@ import { getPriority, setPriority, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { copyDist, type Dist } from './dist.ts';
 import { type Fence, type FenceOptions, startFence } from './fence.ts';
-import { addNamespace, inNamespace, ip, namespaceName, removeNamespace, removeStaleNamespaces } from './netns.ts';
+import {
+  addNamespace,
+  inNamespace,
+  ip,
+  ipBatch,
+  namespaceName,
+  removeNamespace,
+  removeStaleNamespaces,
+} from './netns.ts';
 import { type LabProcess, PATIENCE_MS, startProcess } from './process.ts';
 
 /**
@@ -174,19 +182,22 @@ function createFiles() {
 function addSwitch(namespace: string): void {
   addNamespace(namespace);
   // Without snooping, neighbour discovery's multicast needs no querier.
-  ip('-n', namespace, 'link', 'add', 'br0', 'type', 'bridge', 'mcast_snooping', '0', 'forward_delay', '0');
-  ip('-n', namespace, 'link', 'set', 'br0', 'up');
+  ipBatch(namespace, ['link add br0 type bridge mcast_snooping 0 forward_delay 0', 'link set br0 up']);
 }
 
 type Addresses = { readonly ipv4: string | false; readonly ipv6: string | false };
 
 function plugIn(namespace: string, bridge: string, port: string, { ipv4, ipv6 }: Addresses, mtu: number): void {
-  ip('-n', bridge, 'link', 'add', port, 'type', 'veth', 'peer', 'name', 'eth0', 'netns', namespace);
-  ip('-n', bridge, 'link', 'set', port, 'master', 'br0', 'mtu', String(mtu), 'up');
-  ip('-n', namespace, 'link', 'set', 'eth0', 'mtu', String(mtu));
-  if (ipv4 !== false) ip('-n', namespace, 'addr', 'add', `${ipv4}/24`, 'dev', 'eth0');
-  if (ipv6 !== false) ip('-n', namespace, 'addr', 'add', `${ipv6}/64`, 'dev', 'eth0', 'nodad');
-  ip('-n', namespace, 'link', 'set', 'eth0', 'up');
+  ipBatch(bridge, [
+    `link add ${port} type veth peer name eth0 netns ${namespace}`,
+    `link set ${port} master br0 mtu ${mtu} up`,
+  ]);
+  ipBatch(namespace, [
+    `link set eth0 mtu ${mtu}`,
+    ...(ipv4 === false ? [] : [`addr add ${ipv4}/24 dev eth0`]),
+    ...(ipv6 === false ? [] : [`addr add ${ipv6}/64 dev eth0 nodad`]),
+    'link set eth0 up',
+  ]);
 }
 
 /** The processes that hosts have started. A gateway enters other hosts for moments, and must not be killed with them. */

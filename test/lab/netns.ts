@@ -51,10 +51,9 @@ const ADD_WITH_OWN_USERS = `
 export function addNamespace(name: string, hasOwnUsers = false): void {
   if (hasOwnUsers) run('sh', ['-ec', ADD_WITH_OWN_USERS, 'sh', name]);
   else ip('netns', 'add', name);
-  ip('-n', name, 'link', 'set', 'lo', 'up');
   inNamespace(name, 'sh', [
-    '-c',
-    'for c in all default lo; do echo 1 > /proc/sys/net/ipv4/conf/$c/rp_filter; done; ' +
+    '-ec',
+    'ip link set lo up; for c in all default lo; do echo 1 > /proc/sys/net/ipv4/conf/$c/rp_filter; done; ' +
       'for c in all default; do echo 0 > /proc/sys/net/ipv6/conf/$c/accept_dad; echo 0 > /proc/sys/net/ipv6/conf/$c/accept_ra; done',
   ]);
 }

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import t from 'tap';
 import { routingCommands } from '../../src/proxy/transparent/kernel/rules.ts';
 import { copyDist } from '../lab/dist.ts';
-import { fetchIn } from '../lab/fence.ts';
 import { installGateway } from '../lab/gateway.ts';
+import { fetchIn } from '../lab/http.ts';
 import { createLab } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 import { containing, matches } from '../matches.ts';
@@ -62,17 +62,19 @@ t.test('two pods and an outsider', { skip }, async (t) => {
   }
 
   await t.test('other fences ask at the address of the pod', async (t) => {
-    const ask = (path: string, ...more: string[]) =>
-      fetchIn(bare.host, `http://${a1.host.ipv4}:9746${path}`, ...more).then(
+    const ask = (path: string, options = {}) =>
+      fetchIn(bare.host, `http://${a1.host.ipv4}:9746${path}`, options).then(
         JSON.parse,
         (error: Error) => error.message,
       );
     matches(t, await ask('/api/v1/adoption?brief=true'), { fences: [{ stage: 'enforce' }] });
     matches(t, await ask('/api/v1/peers'), /only other fences are answered here/);
-    const wish = ['-H', 'content-type: application/json', '-d', '{"fence":"a1","stage":"label"}'];
-    matches(t, await ask('/api/v1/stage', ...wish), /needs loopback or the write token/);
-    matches(t, await ask('/api/v1/stage', ...wish, '-H', 'authorization: Bearer secret'), { stage: 'label' });
-    const inside = fetchIn(a1.host, 'http://127.0.0.1:9746/api/v1/stage', ...wish);
+    const wish = { json: { fence: 'a1', stage: 'label' } };
+    matches(t, await ask('/api/v1/stage', wish), /needs loopback or the write token/);
+    matches(t, await ask('/api/v1/stage', { ...wish, headers: { authorization: 'Bearer secret' } }), {
+      stage: 'label',
+    });
+    const inside = fetchIn(a1.host, 'http://127.0.0.1:9746/api/v1/stage', wish);
     await t.rejects(inside, /needs loopback or the write token/, 'the app may not change the stage of its fence');
   });
 });

@@ -2,8 +2,8 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { copyDist } from '../lab/dist.ts';
-import { fetchIn } from '../lab/fence.ts';
 import { API_URL, startGateway } from '../lab/gateway.ts';
+import { fetchIn } from '../lab/http.ts';
 import { createLab, type Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 import { containing, matches } from '../matches.ts';
@@ -49,7 +49,7 @@ t.test('two fences in one pod', { skip }, async (t) => {
     await gateway.process().waitFor(/guards default\/a/, undefined, mark);
   };
   /** The pod goes on running. */
-  const unselect = () => fetchIn(node, `${API_URL}/pods`, '-X', 'PUT', '--data-binary', '[]');
+  const unselect = () => fetchIn(node, `${API_URL}/pods`, { method: 'PUT', json: [] });
   await select();
   await checkLabels(t, a, far);
 

@@ -2,8 +2,8 @@
 import t, { type Test } from 'tap';
 import type { Status } from '../../src/report/admin/status.ts';
 import { buildRelease, copyDist, RELEASED, requireRelease } from '../lab/dist.ts';
-import { fetchIn } from '../lab/fence.ts';
 import { startGateway } from '../lab/gateway.ts';
+import { fetchIn } from '../lab/http.ts';
 import { createLab, type Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 import { lacks, matches } from '../matches.ts';

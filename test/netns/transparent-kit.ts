@@ -1,15 +1,17 @@
 /** What the tests of the transparent path share: stand-in members (transparent-app.cjs), a fence's configuration, counters. */
+
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { type Fence, fetchIn } from '../lab/fence.ts';
+import type { Fence } from '../lab/fence.ts';
+import { fetchIn } from '../lab/http.ts';
 import { createLab, type Host, type HostOptions, type Lab } from '../lab/lab.ts';
 import { type LabProcess, PATIENCE_MS } from '../lab/process.ts';
+import { pause } from '../pause.ts';
 
 const APP = readFileSync(join(import.meta.dirname, 'transparent-app.cjs'), 'utf8');
 const APP_UID = 65_534;
-const POLL_MS = 50;
 /** How long a line that must not come is waited for, ms. */
 const SILENCE_MS = 400;
 
@@ -124,10 +126,10 @@ export const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve
 
 /** Waits until `is` holds. */
 export async function until(what: string, is: () => boolean | Promise<boolean>): Promise<void> {
-  const endMs = Date.now() + PATIENCE_MS;
+  const startMs = Date.now();
   while (!(await is())) {
-    if (Date.now() > endMs) throw new Error(`${what}: not within ${PATIENCE_MS / 1_000} s`);
-    await sleep(POLL_MS);
+    if (Date.now() - startMs > PATIENCE_MS) throw new Error(`${what}: not within ${PATIENCE_MS / 1_000} s`);
+    await pause(startMs);
   }
 }
 

@@ -1,4 +1,5 @@
 /** The built program as a process, an app that echoes, and free ports, for the tests of this room. */
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createSocket } from 'node:dgram';
 import { closeSync, mkdirSync, openSync, rmSync, statSync } from 'node:fs';
@@ -6,12 +7,10 @@ import { createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { pause } from '../../pause.ts';
 import { PATIENCE_MS } from '../../proxy/sockets.ts';
 
 export const DIST = fileURLToPath(new URL('../../../dist/ringfence.js', import.meta.url));
-
-/** Between two looks at what is waited for, ms. */
-const LOOK_MS = 20;
 
 export interface Finished {
   readonly code: number | null;
@@ -61,12 +60,12 @@ export async function eventually<Value>(
   probe: () => Promise<Value | undefined | false>,
   instead = () => '',
 ): Promise<Value> {
-  const end = performance.now() + PATIENCE_MS;
+  const startMs = Date.now();
   for (;;) {
     const value = await probe().catch(() => undefined);
     if (value !== undefined && value !== false) return value;
-    if (performance.now() > end) throw new Error(`not within ${PATIENCE_MS} ms: ${what}${instead()}`);
-    await new Promise((resolve) => setTimeout(resolve, LOOK_MS));
+    if (Date.now() - startMs > PATIENCE_MS) throw new Error(`not within ${PATIENCE_MS} ms: ${what}${instead()}`);
+    await pause(startMs);
   }
 }
 

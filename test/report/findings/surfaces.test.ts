@@ -18,7 +18,7 @@ import { FINDING_CODES, FINDINGS, type FindingCode } from '../../../src/report/f
 import { createMetrics } from '../../../src/report/metrics/metrics.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { interpolate, panelOf } from '../../deploy/dashboard.ts';
-import { alertingFor, testRules } from '../../deploy/promtool.ts';
+import { alertingFor, asOneGroup, testRules } from '../../deploy/promtool.ts';
 import { requireTools } from '../../lab/tools.ts';
 import { PROPERTY } from '../../property.ts';
 import { processOf } from '../admin/helpers.ts';
@@ -165,8 +165,11 @@ t.test('the alerts and the dashboard, by promtool', { skip: requireTools(['promt
   const tests = [...scraped].map(([name, { pages, codes }]) => {
     const alerted = codes.filter((code) => code !== 'merge_suspected' || !codes.includes('merged'));
     const verdict = { labels: '{}', value: texts.indexOf(PANEL[FINDINGS[codes[0]].verdict ?? 'own']) };
-    const panel = { expr: `# ${name}\nsum(${interpolate(expr, { ring: RING })})`, exp_samples: [verdict] };
+    const panel = {
+      expr: `# ${name}\nsum(${interpolate(expr, { cluster: name, ring: RING })})`,
+      exp_samples: [verdict],
+    };
     return alertingFor(name, pages, alerted, panel);
   });
-  testRules(t, tests);
+  testRules(t, [asOneGroup(tests)]);
 });

@@ -170,7 +170,8 @@ async function uninstall(t: Test, cluster: Cluster): Promise<void> {
     await sleep(WATCH_MS);
   });
   t.equal(await podsWithRules(), 0, 'no pod has kernel rules any more');
-  for (const node of NODES) t.equal(await cluster.onNode(node, 'ls', '/var/lib/ringfence'), '', 'no stored file is left');
+  for (const node of NODES)
+    t.equal(await cluster.onNode(node, 'ls', '/var/lib/ringfence'), '', 'no stored file is left');
 }
 
 function installReleased(t: Test, cluster: Cluster, released: gateways.Version): Promise<unknown> {

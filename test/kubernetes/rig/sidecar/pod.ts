@@ -1,6 +1,6 @@
 /** The life of a pod under a kubelet: the order in which its containers start and stop, their hooks and probes. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { fetchIn } from '../../../lab/fence.ts';
+import { fetchIn, type RequestOptions } from '../../../lab/http.ts';
 import type { Host } from '../../../lab/lab.ts';
 import type { LabProcess } from '../../../lab/process.ts';
 import { until } from '../../../netns/transparent-kit.ts';
@@ -75,8 +75,8 @@ export class Pod {
   }
 
   /** Asks from the node; rejects unless the answer is a success. */
-  get(port: number, path: string, ...curlArgs: readonly string[]): Promise<string> {
-    return fetchIn(this.#node, `http://${this.sandbox.host.ipv4}:${port}${path}`, ...curlArgs);
+  get(port: number, path: string, options?: RequestOptions): Promise<string> {
+    return fetchIn(this.#node, `http://${this.sandbox.host.ipv4}:${port}${path}`, options);
   }
 
   logs(): string {
@@ -125,7 +125,7 @@ export class Pod {
 
   /** Resolves with why the probe failed. */
   #ask({ httpGet: { port, path }, timeoutSeconds }: Probe): Promise<string | undefined> {
-    return this.get(port, path, '--max-time', `${timeoutSeconds}`).then(
+    return this.get(port, path, { timeoutMs: timeoutSeconds * 1_000 }).then(
       () => undefined,
       (error: Error) => error.message,
     );
