@@ -50,8 +50,7 @@ async function ringOf(
     fences: [
       {
         ...{ name: 'ring', cluster: LABEL, stage, admit: { dns: [`${NAME}.`] }, limits: { drainGrace: '0s' } },
-        // The ring lives while the fence does not: what happens afterwards is the fence's work.
-        transparent: { whenDown: 'open' },
+        transparent: {},
       },
     ],
     ...more,
@@ -64,8 +63,8 @@ async function ringOf(
   return { lab, dns, ring, fences: new Map(started) };
 }
 
-/** Restarts the fence of `one` without DNS; `meanwhile` it is down. */
-async function restart({ dns, fences, ring }: Scene, meanwhile = async () => {}): Promise<void> {
+/** Restarts the fence of `one` without DNS. The host of `dying` goes while the fence is down. */
+async function restart({ dns, fences, ring }: Scene, dying?: Peer): Promise<void> {
   const fence = fences.get('one') as Fence;
   await eventually('the fence knows who is there', 60_000, async () => {
     const { fences: rows } = (await fence.get('/api/v1/members')) as {
@@ -78,8 +77,17 @@ async function restart({ dns, fences, ring }: Scene, meanwhile = async () => {})
   await new Promise((resolve) => setTimeout(resolve, 1_500));
   dns.answer(false);
   await fence.stop();
-  await meanwhile();
-  await fence.start('ready');
+  // The ring stands still while the fence is down, or a slow start would bury its member. What happens afterwards is the fence's work.
+  const signalAll = (signal: NodeJS.Signals) => {
+    for (const peer of ring) if (peer !== dying) process.kill(peer.process.pid, signal);
+  };
+  signalAll('SIGSTOP');
+  try {
+    await dying?.host.remove();
+    await fence.start('ready');
+  } finally {
+    signalAll('SIGCONT');
+  }
 }
 
 async function goesOn(t: Test, ring: readonly Peer[]): Promise<void> {
@@ -98,7 +106,7 @@ t.test('with a state file members without fences stay, and a new tenant stays ou
   chownSync(dir, FENCE_UID, FENCE_UID);
   const scene = await ringOf(t, lab, ['one'], 'accept', { stateFile: join(dir, 'state.json') });
   const [one, two, three, four] = scene.ring as [Peer, Peer, Peer, Peer];
-  await restart(scene, () => four.host.remove());
+  await restart(scene, four);
   await eventually('the dead one is buried', 60_000, async () => {
     const seen = await Promise.all([one, two, three].map((peer) => peer.members()));
     return seen.some((names) => names.includes('four')) ? `${seen.join('; ')}` : undefined;
@@ -121,11 +129,7 @@ t.test('without one, fences speak for their members', { skip }, async (t) => {
 t.test('without one, and with no admin API to ask, labels do', { skip }, async (t) => {
   const lab = createLab({ name: 'relabel' });
   const scene = await ringOf(t, lab, ['one', 'two', 'three', 'four'], 'label', {}, NEW);
-  // Without its fence the member drops labelled frames. So the ring stands still meanwhile, or a slow start would bury the member.
-  const signalAll = async (signal: NodeJS.Signals) => {
-    for (const peer of scene.ring) process.kill(peer.process.pid, signal);
-  };
-  await restart(scene, () => signalAll('SIGSTOP')).finally(() => signalAll('SIGCONT'));
+  await restart(scene);
   await goesOn(t, scene.ring);
   // The others showed their label unasked. This one has sent nothing, so the fence must ask it.
   const host = lab.addHost('five');
