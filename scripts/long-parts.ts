@@ -8,11 +8,11 @@ export interface LongPart {
   readonly prefixes: readonly string[];
 }
 
-const OTHER: LongPart = { name: 'other', minutes: 20, prefixes: [] };
+const OTHER: LongPart = { name: 'other', minutes: 10, prefixes: [] };
 
 /** A file belongs to the first part that fits it. So a new file that no row names runs in `nodes-other` or in `other`. */
 export const LONG_PARTS: readonly LongPart[] = [
-  { name: 'nodes-ci', minutes: 28, prefixes: ['nodes-labels', 'nodes-tutorial', 'nodes-readme', 'nodes-days'] },
+  { name: 'nodes-ci', minutes: 19, prefixes: ['nodes-labels', 'nodes-tutorial', 'nodes-readme', 'nodes-days'] },
   { name: 'nodes-unfenced', minutes: 24, prefixes: ['nodes-neighbours', 'nodes-await-gateway'] },
   { name: 'nodes-starts', minutes: 27, prefixes: ['nodes-reboot', 'nodes-late-label'] },
   { name: 'nodes-objects', minutes: 25, prefixes: ['nodes-ring-object'] },

@@ -36,9 +36,10 @@ const RANDOM_LIST = /(rejections|peers)(\.rows)?$/;
 /** Sentences that name whichever member or fence came first. */
 const RANDOM_NAMES = /(notes\[\]|findings\[\]\.(text|subject)|facts\[Fences\]\.value)$/;
 
-/** Keeps addresses and the names of members. */
+/** Keeps addresses and the names of members. The age of an answer is dropped, because it is told only once the answer is old. */
 const masked = (text: string) =>
   text
+    .replace(/ \(said \d+ s ago\)|, said \d+ s ago/g, '')
     .replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, 'TIME')
     .replace(/(\b10\.77\.0\.\d+|\bfd77::[\da-f]+|\b[rb]\d\b|:7946\b)|\d+(?:[.,]\d+)*/g, (_, kept) => kept ?? '#');
 
