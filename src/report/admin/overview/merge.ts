@@ -32,7 +32,7 @@ const DOUBT_REMEDY: Merge['remedy'] = {
 };
 
 export function mergeOf(ring: RingReading, next: NextStep | null, gateway: GatewayState | undefined): Merge | null {
-  const [isGateway, all] = [gateway !== undefined, clusterRings(gateway)];
+  const isGateway = gateway !== undefined;
   const foreigners = foreignersIn(ring);
   const keys = new Set(foreigners.map(({ member }) => tupleKey(member)));
   const alarms = ring.alarms.filter((alarm) => keys.has(tupleKey(alarm)));
@@ -61,6 +61,7 @@ export function mergeOf(ring: RingReading, next: NextStep | null, gateway: Gatew
     if (warnings.total === 0) return null;
     return { certain: false, head: some(warnings.total, 'merge warning'), arrivals, warnings, remedy: DOUBT_REMEDY };
   }
+  const all = clusterRings(gateway);
   const needsQuarantine = foreigners.some(({ member }) => ring.otherRingAt(member.address) === undefined);
   return {
     certain: true,
