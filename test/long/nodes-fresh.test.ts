@@ -12,7 +12,7 @@ t.test('the directory of network namespaces', { skip }, async (t) => {
   const cluster = await startCluster(t);
   const version = await gateways.loadVersion(t, cluster);
   await gateways.createNamespace(cluster);
-  const log = () => cluster.run('kubectl', 'logs', '-n', 'ringfence', 'ds/ringfence');
+  const log = async () => (await gateways.logLines(cluster)).map(({ msg }) => msg).join('\n');
 
   await t.test('does not exist yet', async (t) => {
     for (const node of NODES) {
@@ -23,8 +23,15 @@ t.test('the directory of network namespaces', { skip }, async (t) => {
     lacks(t, await log(), ADVICE);
   });
 
-  await t.test('is another one', async (t) => {
-    await gateways.upgrade(cluster, version, 'netnsDir=/run/docker/netns');
-    matches(t, await log(), ADVICE);
+  await t.test('is another one: the new gateway says so, and the old ones stay', async (t) => {
+    const readyGateways = () => cluster.pods('ringfence', 'app.kubernetes.io/name=ringfence');
+    const before = await readyGateways();
+    const flags = ['--reuse-values', '--set=netnsDir=/run/docker/netns', '--wait', '--timeout=30s'];
+    await t.rejects(gateways.helm(cluster, 'upgrade', version.chart, ...flags), /UPGRADE FAILED/);
+    await waitUntil('the new gateway says why it is not ready', async () => {
+      const text = await log();
+      return RegExp(`is not ready: .*${ADVICE.source}`).test(text) ? [] : [text];
+    });
+    t.strictSame(await readyGateways(), before);
   });
 });
