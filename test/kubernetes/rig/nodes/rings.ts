@@ -84,11 +84,15 @@ export interface Placement {
   readonly isProbed?: boolean;
   /** The cluster label that new pods of a dskit ring set themselves. */
   readonly label?: string;
+  /** Whether new pods of a dskit ring leave the ring before they end, as ingesters do. */
+  readonly saysGoodbye?: boolean;
+  /** The annotations of new pods. */
+  readonly annotations?: Readonly<Record<string, string>>;
 }
 
-/** Creates a ring or changes its size. All new pods start at once, and a pod that is one too many ends without a goodbye. */
+/** Creates a ring or changes its size. All new pods start at once, and by default a pod that is one too many ends without a goodbye. */
 export function applyRing(cluster: Cluster, ring: Ring, replicas: number, placement: Placement = {}): Promise<void> {
-  const { joins = ring.name, alsoJoins, isSibling, node, isProbed, label = '' } = placement;
+  const { joins = ring.name, alsoJoins, isSibling, node, isProbed, label = '', saysGoodbye, annotations } = placement;
   const { image, ports, foundBy } = APPS[ring.app];
   const port = ports[0].containerPort;
   const metadata = { name: ring.name, namespace: NAMESPACE };
@@ -102,6 +106,7 @@ export function applyRing(cluster: Cluster, ring: Ring, replicas: number, placem
     env: [
       { name: 'POD_IP', valueFrom: { fieldRef: { fieldPath: 'status.podIP' } } },
       { name: 'CLUSTER_LABEL', value: label },
+      { name: 'INGESTER_FLAGS', value: saysGoodbye ? '-ingester.heartbeat-period=2s' : '' },
       { name: 'NAME_SUFFIX', value: ring.suffix ?? '' },
     ],
     ports,
@@ -119,7 +124,7 @@ export function applyRing(cluster: Cluster, ring: Ring, replicas: number, placem
   const spec = {
     ...(node === undefined ? { topologySpreadConstraints: [spread] } : { nodeName: `node${node}` }),
     automountServiceAccountToken: false,
-    terminationGracePeriodSeconds: 1,
+    terminationGracePeriodSeconds: saysGoodbye ? 60 : 1,
     containers: [container],
     volumes: [{ name: 'logs', hostPath: { path: '/var/log/members', type: 'DirectoryOrCreate' } }],
   };
@@ -140,7 +145,7 @@ export function applyRing(cluster: Cluster, ring: Ring, replicas: number, placem
         podManagementPolicy: 'Parallel',
         updateStrategy: { type: 'OnDelete' },
         selector: { matchLabels: own },
-        template: { metadata: { labels }, spec },
+        template: { metadata: { labels, annotations }, spec },
       },
     },
   ]);
