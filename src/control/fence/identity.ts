@@ -50,7 +50,7 @@ export interface FenceIdentity {
 
 export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceIdentity {
   const { context } = fence;
-  const { clock, adminPort } = fence.env;
+  const { clock, adminPort, pods } = fence.env;
   const { gossip } = fence.inspection;
   const { admission, evidence, probes, own, stage } = parts;
   const { ownLabelMs } = fence.proofs;
@@ -67,7 +67,8 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     // The API server lists a new pod seconds after it starts. Until then only a gateway of this cluster can vouch for it.
     const isUnlisted = lacksListing(context.admission(), address);
     const told = isUnlisted ? fence.ring.leader.fencesAt(address) : undefined;
-    if (fencesOfRing(told, fence.config).length > 0) return true;
+    // The leader's roster keeps a deleted pod's fence for seconds, so it vouches only for an address at which no earlier pod is known.
+    if (fencesOfRing(told, fence.config).length > 0 && pods?.at(new Set([address])).length === 0) return true;
     const fences = fencesOfRing(await probes.askAdmin(address), fence.config);
     return fences.some(({ installation }) => !isUnlisted || installation === fence.config.installation);
   };
@@ -195,6 +196,7 @@ function composeKnownMembers(
     windowMs,
     remembering,
     isNamed: (address) => stage() === 'observe' || context.admission().admits(address),
+    isListedPod: (address) => admission.namedBy(address) === 'listing' && !admission.listedByDns().includes(address),
     byListing: () => fence.config.sources.length > 0,
     answeredMs: () => admission.answeredMs(),
     call,

@@ -25,6 +25,8 @@ interface TemporaryAdmissionOptions {
   readonly remembering: Pick<RememberedMembers, 'of' | 'confirm'>;
   /** Whether the rules name the address, or nothing is rejected. */
   isNamed(address: string): boolean;
+  /** Whether the API server lists a pod of the ring at the address. The list then takes over, so that no admission outlasts the pod. */
+  isListedPod(address: string): boolean;
   /** Whether DNS decides who is admitted. */
   byListing(): boolean;
   /** When every source had answered for the first time. Undefined until then. */
@@ -64,7 +66,8 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
     cancel = undefined;
     const before = letIn.size;
     for (const [address, { sinceMs, untilMs, isUnnamed }] of letIn) {
-      if (clock.now() >= untilMs || (isUnnamed ? hasAnswered() : hasDns(sinceMs))) letIn.delete(address);
+      const hasExpired = clock.now() >= untilMs || (isUnnamed ? hasAnswered() : hasDns(sinceMs));
+      if (hasExpired || options.isListedPod(address)) letIn.delete(address);
     }
     if (letIn.size < before) publish();
     if (letIn.size > 0) cancel = clock.after(LOOK_EVERY_MS, look);

@@ -21,6 +21,7 @@ function stand() {
   const now = {
     known: known as Remembered | undefined,
     named: false,
+    isPodListed: false,
     byListing: true,
     dnsMs: undefined as number | undefined,
     outcome: 'silent' as PingResult['outcome'],
@@ -35,6 +36,7 @@ function stand() {
     windowMs: WINDOW_MS,
     remembering: { of: () => now.known, confirm: (address) => confirmed.push(address) },
     isNamed: () => now.named,
+    isListedPod: () => now.isPodListed,
     byListing: () => now.byListing,
     answeredMs: () => now.dnsMs,
     async call(address, members) {
@@ -93,6 +95,17 @@ t.test('without memory a fence speaks for a peer; no single datagram has it aske
   t.strictSame(it.asked, []);
   t.equal(await it.ask(CALLED), true);
   t.strictSame(it.letIn(), [ADDRESS]);
+});
+
+t.test('once a new pod is listed, the list alone admits it, so its address goes when the pod does', async (t) => {
+  const it = stand();
+  it.now.fenced = true;
+  await it.ask(CALLED);
+  await it.clock.pass(3_000);
+  t.strictSame(it.letIn(), [ADDRESS]);
+  it.now.isPodListed = true;
+  await it.clock.pass(1_000);
+  t.strictSame(it.letIn(), []);
 });
 
 t.test('where DNS admits nobody, nobody is asked', async (t) => {

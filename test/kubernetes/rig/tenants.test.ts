@@ -76,6 +76,27 @@ t.test('a ring among neighbours', { skip }, async (t) => {
   await until('the members meet', () => second.join(first), /true/);
   await until('the ring is at enforce', statusOf, /"needsListing":true.*"stages":\["enforce"\]/);
 
+  await t.test("a deleted pod's address admits nobody, although the leader's roster still has its fence", async (t) => {
+    const labels = { 'app.kubernetes.io/part-of': 'memberlist', 'app.kubernetes.io/instance': 'mimir' };
+    const metadata = { labels, annotations: { 'ringfence.dev/stage': 'accept' } };
+    const [survivor, crashed] = [await addMember('mimir-0', metadata), await addMember('mimir-1', metadata)];
+    await until('the members meet', () => crashed.join(survivor), /true/);
+    const mimir = () => statusOf('default', 'mimir.default');
+    await until('the ring is at accept', mimir, /"fenced":2.*"needsListing":true.*"stages":\["accept"\]/);
+    // One round collects the fences, and the next one hands out the roster.
+    await sleep(2 * ROUND_MS);
+
+    // A real pod loses its network before the API server drops it, so its fence answers no more questions.
+    const host = hosts.pop() as Host;
+    const refuse = 'chain input { type filter hook input priority 0; tcp dport 9746 reject with tcp reset; }';
+    host.exec('nft', [`table inet gone { ${refuse}; }`]);
+    await crashed.process.kill('SIGKILL');
+    await call('DELETE', `${podsOf('default')}/mimir-1?gracePeriodSeconds=0`);
+    await until('its fence has ended', () => host.exec('ss', ['-Hltn']).trim(), /^""$/);
+    host.exec('nft', ['flush ruleset']);
+    t.equal(await (await APPS.serf(lab, host, 'ipv4')).join(survivor), false);
+  });
+
   await t.test('an older object and a Pending pod in another namespace do not count', async (t) => {
     await setSpec('rings', { stage: 'observe' });
     await until('the leader has seen the spec', () => statusOf('rings'), /"observedGeneration":2/);
