@@ -1,6 +1,6 @@
 /** The commands of docs/install/hosts.md, read from the page, on three machines with real systemd and real Consul. Then the days of such machines. */
 import { execFileSync } from 'node:child_process';
-import { cpSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { copyFileSync, cpSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import { parseDocument } from 'yaml';
@@ -66,7 +66,7 @@ function installPrograms(disk: string): void {
   symlinkSync(`${PACKAGE}/dist/ringfence.js`, onDisk(disk, '/usr/local/bin/ringfence'));
   cpSync(process.execPath, onDisk(disk, '/usr/local/bin/node'));
   const consul = execFileSync('sh', ['-c', 'command -v consul'], { encoding: 'utf8' }).trim();
-  cpSync(consul, onDisk(disk, '/usr/local/bin/consul'), { dereference: true });
+  copyFileSync(consul, onDisk(disk, '/usr/local/bin/consul'));
 }
 
 const journalOf = (machine: Machine, unit: string) => machine.sh(`journalctl --sync; journalctl -o cat -u ${unit}`);
