@@ -18,13 +18,14 @@ const OLD_ADDRESS = '192.0.2.9';
 const READ_MS = 5_000;
 
 const SCENES = [
-  { name: 'the selector fits the other ring', isSelected: true, quarantine: undefined },
+  // After a reboot, an app's push/pulls can go to dead and foreign members for minutes.
+  { name: 'the selector fits the other ring, and no push/pull passes', isSelected: true, hasNoPushPull: true },
   { name: 'only its Service tells of the other ring', isSelected: false, quarantine: undefined },
   { name: 'its Service still lists an old address', isSelected: false, quarantine: undefined, isLate: true },
   { name: 'quarantine: false', isSelected: true, quarantine: false },
 ];
 
-for (const { name, isSelected, quarantine, isLate } of SCENES) {
+for (const { name, isSelected, quarantine, isLate, hasNoPushPull } of SCENES) {
   t.test(name, { skip }, async (t) => {
     const lab = createLab({ name: 'gw-others' });
     const dist = copyDist();
@@ -50,7 +51,7 @@ for (const { name, isSelected, quarantine, isLate } of SCENES) {
     }
     await giveFences(1);
     const peers = await Promise.all(
-      hosts.map((host) => startKv(lab, host, { family: 'ipv4', label: '', skipCheck: false })),
+      hosts.map((host) => startKv(lab, host, { family: 'ipv4', label: '', skipCheck: false, hasNoPushPull })),
     );
     const [fenced, early, foreign] = peers as [Peer, Peer, Peer];
     const run = async (peer: Peer, command: string) =>
@@ -69,13 +70,18 @@ for (const { name, isSelected, quarantine, isLate } of SCENES) {
     await run(early, `join ${foreign.endpoint}`);
     await run(early, `join ${fenced.endpoint}`);
     await until('the join is merged', async () => /instances.*red-1/.test(await view(fenced)));
-    if (isLate) await pause(READ_MS);
+    // The app's broadcasts about the other ring end meanwhile.
+    if (isLate || hasNoPushPull) await pause(READ_MS);
     t.equal(await view(early), MERGED);
     t.equal(await view(fenced), quarantine === false ? MERGED : OWN);
     if (quarantine === false) return;
     if (isLate) await gateway.setEndpointSlices([sliceOf(hosts[2] as Host)]);
     await giveFences(2);
-    const isClean = async () => ((await view(early)) === OWN ? undefined : view(early));
+    const isClean = async () => {
+      // This is the heartbeat that every real instance writes.
+      await fenced.command(`cas ${RING_KEY} ${fenced.name}`);
+      return (await view(early)) === OWN ? undefined : view(early);
+    };
     await t.resolves(eventually('the pod that ran without a fence is clean', CLEAN_MS, isClean));
     t.equal(await view(fenced), OWN);
     await t.resolves(gateway.process().waitFor(/members of another ring, so the fence told it that they left: blue-0/));

@@ -28,9 +28,15 @@ export async function shares(t: Test, from: Peer, to: Peer, id: string, key = RI
 export function startKv(
   lab: Lab,
   host: Host,
-  how: { readonly family: Family; readonly label: string; readonly skipCheck: boolean },
+  how: {
+    readonly family: Family;
+    readonly label: string;
+    readonly skipCheck: boolean;
+    readonly hasNoPushPull?: boolean | undefined;
+  },
 ): Promise<Peer> {
   const args = ['-bind', host[how.family], '-port', String(GOSSIP_PORT), '-cluster-label', how.label];
   if (how.skipCheck) args.push('-cluster-label-verification-disabled');
+  if (how.hasNoPushPull) args.push('-push-pull', '0');
   return buildKv().then((program) => startPeer(lab, host, program, args, endpointOf(host, how.family)));
 }

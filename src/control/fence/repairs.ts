@@ -102,7 +102,12 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   });
   const removal = createForeignRemoval({
     clock,
-    toApp: (contact, rows) => fence.app.tell(contact, rows),
+    async toApp(contact, rows) {
+      // The app's own push/pulls would show its foreign instances too, but for minutes they may go only to dead and foreign members.
+      const answer = await toApp(contact, rows);
+      if (answer.outcome === 'table') gossip.appInstances(answer.instances ?? [], context.now());
+      return answer;
+    },
     sighting: gossip.otherPodSighting,
     isOtherPod: (member) => gossip.isOtherPod(member, context.now()),
     onFound: (members) => gossip.setDeclaredLeft(members),

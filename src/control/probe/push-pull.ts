@@ -3,7 +3,7 @@
 import type { Clock } from '../../base/process/clock.ts';
 import type { LabelMode } from '../../core/policy/stage.ts';
 import { ByteQueue } from '../../core/protocol/codec/byte-queue.ts';
-import { createKvReader, decodeRingDesc, RING_CODEC, type RingInstance } from '../../core/protocol/dskit-ring.ts';
+import { createKvReader, decodeRingDesc, type KeyedInstance, RING_CODEC } from '../../core/protocol/dskit-ring.ts';
 import { openSealedStream } from '../../core/protocol/encryption.ts';
 import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
 import { encodePushPull, type PushPullNode } from '../../core/protocol/messages.ts';
@@ -28,9 +28,6 @@ export interface PushPullOptions extends MemberStreamOptions {
   /** Whether dskit's rings in the answer are read. */
   readonly readsInstances?: boolean;
 }
-
-/** `key` names its ring. */
-type KeyedInstance = RingInstance & { readonly key: string };
 
 export type PushPullAnswer =
   /** `instances` is undefined unless all of dskit's rings were read. Other transports have none. */

@@ -1,6 +1,12 @@
 /** What dskit keeps in gossip: the keys of its KV store, and the instances in its rings. The tables are bounded and keep the latest. */
 import type { Identity, Outside } from '../policy/admission.ts';
-import { decodeRingDesc, type KvPair, RING_CODEC, type RingInstance } from '../protocol/dskit-ring.ts';
+import {
+  decodeRingDesc,
+  type KeyedInstance,
+  type KvPair,
+  RING_CODEC,
+  type RingInstance,
+} from '../protocol/dskit-ring.ts';
 import { BoundedTable } from './bounded.ts';
 import { hostOf, NAME_MAX_CHARS } from './gossip.ts';
 import { isLiving, type Member } from './members.ts';
@@ -112,6 +118,12 @@ export class Instances {
       // An instance that is missing from the app's complete value is no longer in its ring.
       if (instance.key === key && atMs - instance.lastSeenMs > JUST_NAMED_MS) instance.state = 'LEFT';
     }
+  }
+
+  /** Notes an instance that the app has named when the fence asked it. */
+  noteAnswered(instance: KeyedInstance, atMs: number, warmingUp: boolean): void {
+    if (instance.key.length > NAME_MAX_CHARS) this.#tooLong++;
+    else this.#instance(instance.key, instance, atMs, { atStart: warmingUp, isNewKey: false });
   }
 
   /** Returns the live records, which the caller must not change. */

@@ -1,7 +1,7 @@
 /** The ring as its gossip shows it. Inspection feeds this view with what it reads in frames, and the rest of the fence queries it. */
 
 import { createIdentity, type IdentityRules } from '../policy/admission.ts';
-import type { KvPair } from '../protocol/dskit-ring.ts';
+import type { KeyedInstance, KvPair } from '../protocol/dskit-ring.ts';
 import type { SealForm } from '../protocol/encryption.ts';
 import { type Message, NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
 import { type AddressRules, trackAddressRules } from './address-rules.ts';
@@ -324,6 +324,15 @@ export class GossipView {
     for (const row of rows) this.node(source, row);
     this.#members.keepOnly(new Set(rows.map(({ Name }) => Name)), atMs);
     this.#tableMs = atMs;
+  }
+
+  /** Notes those of the app's dskit instances that are other rings' pods, because quarantine can declare only a known instance left. */
+  appInstances(instances: readonly KeyedInstance[], atMs: number): void {
+    const pods = this.#otherPods();
+    for (const instance of instances) {
+      if (pods.has(instance.id, hostOf(instance.address)))
+        this.#instances.noteAnswered(instance, atMs, this.#merge.warmingUp(atMs));
+    }
   }
 
   kv(source: FrameSource, pair: KvPair): void {

@@ -160,6 +160,9 @@ export interface RingInstance {
   readonly tokens: number;
 }
 
+/** `key` names its ring. */
+export type KeyedInstance = RingInstance & { readonly key: string };
+
 /**
  * The instances of a ring key's value, at most RING_ENTRIES_MAX (`entries_limit`); `type_unexpected` for any codec but RING_CODEC. Never throws. The
  * length that the value claims is checked against `maxBytes` before it is decompressed.

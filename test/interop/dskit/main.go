@@ -38,6 +38,7 @@ type settings struct {
 	compression string
 	debug       bool
 	tokens      int
+	pushPull    time.Duration
 	commands    string
 	tlsCert     string
 	tlsKey      string
@@ -58,6 +59,7 @@ func main() {
 	flag.StringVar(&s.compression, "compression", "lzw", "lzw or snappy")
 	flag.BoolVar(&s.debug, "debug", false, "log every packet and stream")
 	flag.IntVar(&s.tokens, "tokens", 128, "tokens of each instance that is written")
+	flag.DurationVar(&s.pushPull, "push-pull", 5*time.Second, "memberlist.pullpush-interval; 0 switches it off")
 	flag.StringVar(&s.commands, "commands", "", "Unix socket to make and take commands from, instead of standard input")
 	flag.StringVar(&s.tlsCert, "tls-cert", "", "memberlist.tls-cert-path; TLS is on with it")
 	flag.StringVar(&s.tlsKey, "tls-key", "", "memberlist.tls-key-path")
@@ -100,7 +102,7 @@ func configure(s settings) (memberlist.KVConfig, error) {
 	cfg.ClusterLabelVerificationDisabled = s.skipCheck
 	cfg.EnableCompression = !s.noCompress
 	cfg.CompressionAlgorithm = s.compression
-	cfg.PushPullInterval = 5 * time.Second
+	cfg.PushPullInterval = s.pushPull
 	cfg.LeaveTimeout = 2 * time.Second
 	cfg.BroadcastTimeoutForLocalUpdatesOnShutdown = time.Second
 	cfg.TCPTransport.BindAddrs = []string{s.bind}
