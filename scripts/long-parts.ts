@@ -13,14 +13,14 @@ const OTHER: LongPart = { name: 'other', minutes: 10, prefixes: [] };
 /** A file belongs to the first part that fits it. So a new file that no row names runs in `nodes-other` or in `other`. */
 export const LONG_PARTS: readonly LongPart[] = [
   { name: 'nodes-ci', minutes: 19, prefixes: ['nodes-labels', 'nodes-tutorial', 'nodes-readme', 'nodes-days'] },
-  { name: 'nodes-unfenced', minutes: 24, prefixes: ['nodes-neighbours', 'nodes-await-gateway'] },
-  { name: 'nodes-starts', minutes: 27, prefixes: ['nodes-reboot', 'nodes-late-label'] },
-  { name: 'nodes-objects', minutes: 25, prefixes: ['nodes-ring-object'] },
-  { name: 'nodes-away', minutes: 28, prefixes: ['nodes-goal', 'nodes-gone', 'nodes-hold'] },
+  { name: 'nodes-unfenced', minutes: 12, prefixes: ['nodes-neighbours', 'nodes-await-gateway'] },
+  { name: 'nodes-starts', minutes: 19, prefixes: ['nodes-reboot', 'nodes-late-label'] },
+  { name: 'nodes-objects', minutes: 16, prefixes: ['nodes-ring-object'] },
+  { name: 'nodes-away', minutes: 22, prefixes: ['nodes-goal', 'nodes-gone', 'nodes-hold'] },
   { name: 'nodes-other', minutes: 17, prefixes: ['nodes-'] },
   { name: 'load', minutes: 8, prefixes: ['flood', 'memberlist', 'starved'] },
   { name: 'adoption', minutes: 20, prefixes: ['adoption-', 'encryption'] },
-  { name: 'timers', minutes: 30, prefixes: ['default-timers', 'consul-', 'ring-life', 'recycled'] },
+  { name: 'timers', minutes: 25, prefixes: ['default-timers', 'consul-', 'ring-life', 'recycled'] },
   { name: 'frames', minutes: 20, prefixes: ['differential', 'arm64'] },
   OTHER,
 ];
