@@ -1,5 +1,7 @@
 /** What a quarantine set knows, and the rules that the ring makes for it. */
 import t from 'tap';
+import { NAME_MAX_CHARS } from '../../../../src/core/gossip/gossip.ts';
+import { NO_OTHER_PODS } from '../../../../src/core/gossip/merge/other-pods.ts';
 import { createQuarantine, NO_QUARANTINE_RULES } from '../../../../src/core/gossip/merge/quarantine.ts';
 import { createGossipView, type GossipViewOptions } from '../../../../src/core/gossip/view.ts';
 import { parseCidr } from '../../../../src/core/policy/admission.ts';
@@ -183,6 +185,22 @@ t.test('what of foreigners our app has in the rings, as it says itself', async (
   matches(t, held(START_MS + 6_000), [{ timestamp: 8 }]);
   ring.kv(appFrame({ atMs: START_MS + 20_000, kind: 'stream' }), pair(own));
   t.strictSame(held(START_MS + 22_000), undefined, 'its whole state lacks it');
+});
+
+t.test("another ring's instance in the app's answer is declared left, although no gossip names it", async (t) => {
+  const pods = {
+    ...NO_OTHER_PODS,
+    scope: { ring: 'a', isObserving: false, cidrs: [], dns: [] },
+    hasName: (name: string) => name === 'b-1',
+    has: (name: string, address?: string) => name === 'b-1' && address === '192.0.2.1',
+  };
+  const ring = newRing({ quarantining: () => true, quarantineScope: () => ({ byGossip: false, pods }) });
+  const held = { key: 'ring', id: 'b-1', address: '192.0.2.1:9095', timestamp: 7 };
+  const foreign = { ...held, state: 'ACTIVE', zone: '', tokens: 0, registered: 0, readOnly: false } as const;
+  const namesake = { ...foreign, key: 'other', address: '10.0.0.1:9095' };
+  ring.appInstances([foreign, namesake, { ...foreign, key: 'k'.repeat(NAME_MAX_CHARS + 1) }], START_MS);
+  t.strictSame(ring.quarantineRules(START_MS).instances, [held]);
+  t.equal(ring.evictions().kv_keys, 1, 'a key that is too long is counted');
 });
 
 // Quarantine heals a merged ring: the model of gossip-model.ts, merged on purpose.
