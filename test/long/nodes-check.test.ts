@@ -8,7 +8,7 @@ import { encodePushPull } from '../../src/core/protocol/messages.ts';
 import { DSKIT_STREAM } from '../../src/core/protocol/stream-header.ts';
 import { createStreamReader } from '../../src/core/protocol/stream-message.ts';
 import { DIST } from '../commands/cli/fence-process.ts';
-import { type Cluster, startCluster, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
+import { type Cluster, type Pod, startCluster, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
 import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
 import { setSpec, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
 import {
@@ -151,7 +151,12 @@ t.test('ringfence check', { skip }, async (t) => {
   });
 
   await t.test('a dead instance is named, and the printed request forgets it', async (t) => {
+    const { node, address } = (await memberPods(cluster)).find(({ name }) => name === 'healthy-1') as Pod;
     await applyRing(cluster, HEALTHY, 1, labelOf(HEALTHY));
+    // The node refuses connections to the dead address. Dials that time out would block dskit's three writers of packets, which can split this unfenced ring.
+    const route = (verb: string) => cluster.onNode(node, 'ip', 'route', verb, 'local', address, 'dev', 'lo');
+    await route('add');
+    t.teardown(() => route('delete'));
     await untilVerdict('dead_instance');
     t.comment((await check(cluster)).output);
     const { text, commands = [] } = (await ringOf())?.findings[0] ?? {};
