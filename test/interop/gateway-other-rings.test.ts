@@ -78,8 +78,8 @@ for (const { name, isSelected, quarantine, isLate, hasNoPushPull } of SCENES) {
     if (isLate) await gateway.setEndpointSlices([sliceOf(hosts[2] as Host)]);
     await giveFences(2);
     const isClean = async () => {
-      // This is the heartbeat that every real instance writes.
-      await fenced.command(`cas ${RING_KEY} ${fenced.name}`);
+      // Without push/pulls, only a heartbeat, which every real instance writes, brings the pod a frame of the hash ring.
+      if (hasNoPushPull) await fenced.command(`cas ${RING_KEY} ${fenced.name}`);
       return (await view(early)) === OWN ? undefined : view(early);
     };
     await t.resolves(eventually('the pod that ran without a fence is clean', CLEAN_MS, isClean));
