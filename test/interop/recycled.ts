@@ -48,12 +48,13 @@ export interface Ours {
 
 interface OursOptions extends Pick<Cell, 'transport' | 'family'> {
   readonly stage: Stage;
+  readonly whenDown?: 'closed';
 }
 
 export async function startOurs(
   t: Test,
   name: string,
-  { stage, transport, family = 'ipv4' }: OursOptions,
+  { stage, transport, family = 'ipv4', whenDown }: OursOptions,
 ): Promise<Ours> {
   const lab = createLab({ name });
   t.teardown(() => lab.close());
@@ -66,7 +67,8 @@ export async function startOurs(
     );
   const fence = (host: Host) => {
     dns.use(host);
-    const ring = { name: 'ring', cluster: 'ours', stage, transparent: { port: GOSSIP_PORT }, app: { transport } };
+    const transparent = { port: GOSSIP_PORT, whenDown };
+    const ring = { name: 'ring', cluster: 'ours', stage, transparent, app: { transport } };
     const admin = { address: family === 'ipv4' ? '0.0.0.0:9746' : '[::]:9746' };
     return host.fence({ admin, fences: [{ ...ring, admit: { dns: [`${NAME}.`] } }] });
   };
@@ -127,9 +129,14 @@ const cut = (protocol: 'udp' | 'tcp', address: string) =>
 /**
  * Plays it in a lab called `name`, at `observe`, where the fences let the rings merge. They must say at once who came, with whose ring, and what to do.
  * That takes a first table that is the other ring's alone: so ours reach the old address only when its new owner has its ring, and send no news there in packets.
+ * The fence must also read that table. By default the kernel passes it unread after a stall of half a second, as on a busy machine, so these fences are closed while they are away.
  */
 export async function showMerge(t: Test, name: string): Promise<void> {
-  const { lab, fences, peers, list, start } = await startOurs(t, name, { stage: 'observe', transport: 'native' });
+  const { lab, fences, peers, list, start } = await startOurs(t, name, {
+    stage: 'observe',
+    transport: 'native',
+    whenDown: 'closed',
+  });
   const [first, second, dies] = peers as [Peer, Peer, Peer];
   const kept = [first, second];
   const theirs = [await start(lab.addHost('b1'), 'plain', [])];
@@ -150,7 +157,9 @@ export async function showMerge(t: Test, name: string): Promise<void> {
       new RegExp(`b1 at .*; ${tenant.endpoint} brought it, in the member table of a ring`),
       /To part the rings/,
     ];
-    return wanted.every((text) => lines.some((line) => text.test(line))) ? undefined : lines.slice(-5).join('\n');
+    if (wanted.every((text) => lines.some((line) => text.test(line)))) return undefined;
+    // The summaries of frames repeat every ten seconds, and would hide what the fences have concluded.
+    return lines.filter((line) => !line.includes('"wouldRejectAt"')).join('\n');
   });
   await t.resolves(said, 'who came, with whose ring, and what to do');
 }
