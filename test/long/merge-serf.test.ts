@@ -131,7 +131,9 @@ t.test('at observe', { skip }, async (t) => {
   await b.b1.join(a1);
   await waitFor(fence, "B's members are seen under its label", knowsForeign, 10_000);
   await growAndChange(lab, [a1, a2]);
-  const healthy = await ringOf(fence);
+  // The fence reads a frame after it has forwarded it, so serf knows of a new member first.
+  const knowsNewest = ({ members }: RingView) => members.rows.some(({ name }) => name === 'a4');
+  const healthy = await waitFor(fence, 'the newest member is seen', knowsNewest, 10_000);
   t.strictSame(
     healthy.members.rows.map(({ name, state }) => `${name} ${state}`).sort(),
     ['a1 alive', 'a2 alive', 'a3 left', 'a4 alive'],
