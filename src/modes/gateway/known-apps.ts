@@ -22,6 +22,8 @@ export interface KnownApp extends Pick<GatewayFile, 'ports' | 'cluster'> {
   readonly selector: string;
   /** The app mostly runs without gossip, and neither its pod nor a page shows whether it does. */
   readonly mayNotGossip?: true;
+  /** The revision of the table that added the row. Unset for revision 1. */
+  readonly since?: number;
 }
 
 /** It has the app's name in it, so that two apps of one release are two rings, and neither takes the name of a ring with MEMBER_LABEL. */
@@ -63,12 +65,32 @@ export const KNOWN_APPS: readonly KnownApp[] = [
   // Grafana's jsonnet, whose members join the Service gossip-ring of their namespace.
   { selector: 'gossip_ring_member=true', ports: ['gossip-ring'], cluster: 'gossip-ring.{namespace}' },
   { selector: 'loki_gossip_member=true', ports: ['gossip-ring'], cluster: 'loki.gossip-ring.{namespace}' },
+  // Tempo's jsonnet lists no gossip port. Tempo's operator and Bitnami's chart set the same label, but name a release.
+  {
+    selector: `tempo-gossip-member=true,!${RELEASE_LABEL}`,
+    ports: [7946],
+    cluster: 'tempo.gossip-ring.{namespace}',
+    since: 2,
+  },
+  // Bitnami's charts. The port decides, because Mimir's query-frontend lists it and lacks the chart's gossip label.
+  { name: 'grafana-loki', selector: RELEASE_LABEL, ports: ['http-memberlist'], cluster: OF_RELEASE, since: 2 },
+  { name: 'grafana-mimir', selector: RELEASE_LABEL, ports: ['http-memberlist'], cluster: OF_RELEASE, since: 2 },
+  { name: 'grafana-tempo', selector: RELEASE_LABEL, ports: ['http-memberlist'], cluster: OF_RELEASE, since: 2 },
+  // VictoriaMetrics' operator.
+  { name: 'vmalertmanager', selector: RELEASE_LABEL, ports: ['mesh-*'], cluster: OF_RELEASE, since: 2 },
+  // With one replica Alertmanager's chart lists no gossip port, but Alertmanager still listens on its default.
+  { name: 'alertmanager', selector: RELEASE_LABEL, ports: [9094], cluster: OF_RELEASE, since: 2 },
 ];
 
-/** The values of APP_LABEL in the charts that set MEMBER_LABEL, and in the table. */
-export const KNOWN_NAMES: readonly string[] = [
-  ...new Set(['cortex', 'loki', 'mimir', ...KNOWN_APPS.flatMap(({ name }) => name ?? [])]),
-].sort();
+/** The chart puts this number on the gateways' pods, so that gateways can tell which rows the others lack (other-gateways.ts). */
+export const TABLE_REVISION = Math.max(...KNOWN_APPS.map(({ since = 1 }) => since));
+
+/** The values of APP_LABEL in the charts that set MEMBER_LABEL, and in these rows. */
+export function namesOf(rows: readonly KnownApp[]): readonly string[] {
+  return [...new Set(['cortex', 'loki', 'mimir', ...rows.flatMap(({ name }) => name ?? [])])].sort();
+}
+
+export const KNOWN_NAMES = namesOf(KNOWN_APPS);
 
 export function hasMemberLabel({ labels }: Pick<Pod, 'labels'>): boolean {
   return labels[MEMBER_LABEL.key] === MEMBER_LABEL.value;

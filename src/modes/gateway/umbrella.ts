@@ -3,8 +3,11 @@
 import { groups } from '../../base/process/group-by.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { Naming } from './kept-apps.ts';
-import { APP_LABEL, hasMemberLabel, KNOWN_NAMES, RELEASE_LABEL } from './known-apps.ts';
+import { APP_LABEL, hasMemberLabel, KNOWN_APPS, namesOf, RELEASE_LABEL } from './known-apps.ts';
 import { hasSidecar } from './plan.ts';
+
+/** Apps of later rows may already share a release's ring by the members' label. Counting them would rename it in an upgrade. */
+const SEPARATE_APPS = namesOf(KNOWN_APPS.filter(({ since }) => since === undefined));
 
 /**
  * The apps that need a ring with their own name. `apps` has the pods by `appIdOf`, and `namingOf` says how an app's ring is named so far. Only known names
@@ -17,7 +20,7 @@ export function appsToSetApart(
   const rivals = [...apps].flatMap(([id, pods]) => {
     const { namespace, labels } = pods[0] as Pod;
     const { [APP_LABEL]: name = '', [RELEASE_LABEL]: release } = labels;
-    if (!release || !KNOWN_NAMES.includes(name)) return [];
+    if (!release || !SEPARATE_APPS.includes(name)) return [];
     const [naming, members] = [namingOf(id), pods.filter(hasMemberLabel)];
     const isNamed = members.length > 0 && members.every(({ annotations }) => annotations['cluster'] !== undefined);
     if (isNamed || (naming === undefined ? members.length === 0 : naming !== 'release')) return [];

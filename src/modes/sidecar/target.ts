@@ -94,7 +94,10 @@ function appOf(pod: Pod, values: AnnotationValues): KnownApp | undefined {
   const isMember =
     'inject' in pod.annotations || hasMemberLabel(pod) || listedPorts(pod, values.port ?? GATEWAY.ports).length > 0;
   const hasName = values.cluster !== undefined || RELEASE_LABEL in pod.labels;
-  return isMember && hasName ? undefined : knownAppOf(pod);
+  if (isMember && hasName) return undefined;
+  const app = knownAppOf(pod);
+  // Before its row was added, such a pod could only get a sidecar with a configured ring, whose settings must stay.
+  return app?.since !== undefined && !hasDefaultName({ values }) ? undefined : app;
 }
 
 /** An upgrade of the injector may bring a known app its first fences, which must not start above `observe`. A sidecar's `auto` cannot stop below `enforce`. */
@@ -176,7 +179,7 @@ export function imageNames({ spec }: Target): readonly string[] {
 }
 
 /** Whether nobody has named the pod's ring, so that its apps' label may become the ring's. */
-export function hasDefaultName({ values }: Target): boolean {
+export function hasDefaultName({ values }: Pick<Target, 'values'>): boolean {
   return values.cluster === undefined && values['config-map'] === undefined;
 }
 

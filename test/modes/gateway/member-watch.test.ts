@@ -69,12 +69,12 @@ function setUp(t: Test, pods: object[], selector?: string[], slow = 'nothing') {
   };
 }
 
-t.test('known apps and their siblings come by six watches, and no other pod', async (t) => {
+t.test('known apps and their siblings come by seven watches, and no other pod', async (t) => {
   const canary = pod('canary', 'loki', { 'app.kubernetes.io/component': 'canary' });
   const pods = [tempoPod({ name: 'a' }), alertmanagerPod({ name: 'b' }), pod('c', 'cortex'), canary, pod('x', 'web')];
   const { names, watch, watchers } = setUp(t, pods);
   t.strictSame(await names(), ['a', 'b', 'c']);
-  t.strictSame([watch.synced(), watchers.size], [true, 6]);
+  t.strictSame([watch.synced(), watchers.size], [true, 7]);
 });
 
 t.test('a written selector is the only watch', async (t) => {
@@ -97,7 +97,7 @@ t.test(
     t.strictSame([await names(), watch.synced()], [['a', 'b', 'c', 'e'], true]);
     world.slow = 'nothing';
     answer();
-    t.strictSame([await names(), watchers.size], [['a', 'b', 'c', 'd', 'e', 'f'], 8]);
+    t.strictSame([await names(), watchers.size], [['a', 'b', 'c', 'd', 'e', 'f'], 9]);
 
     const lists = world.lists.length;
     add(pod('g', 'shop', MEMBER));

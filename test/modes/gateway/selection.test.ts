@@ -46,6 +46,9 @@ const MEMBER = { 'app.kubernetes.io/part-of': 'memberlist' };
 const PART = { 'app.kubernetes.io/component': 'part' };
 const LOKI_STACK = of('lokistack', 'logs', { 'loki.grafana.com/gossip': 'true' });
 const TEMPO_STACK = of('tempo', 'traces', { 'tempo-gossip-member': 'true', ...PART });
+const TEMPO_JSONNET = { app: 'ingester', 'tempo-gossip-member': 'true' };
+const bitnami = (name: string, app: string, labels = {}) =>
+  pod(name, of(`grafana-${app}`, 'r', { [`${app}-gossip-member`]: 'true', ...labels }), ['http-memberlist', 7946]);
 
 const APPS: Readonly<Record<string, readonly [pods: readonly object[], ring: string]>> = {
   'tempo-distributed': [
@@ -90,6 +93,21 @@ const APPS: Readonly<Record<string, readonly [pods: readonly object[], ring: str
     [pod('a', { loki_gossip_member: 'true' }, ['gossip-ring', 7946])],
     'loki.gossip-ring.default: a:7946',
   ],
+  "Tempo's jsonnet": [
+    [pod('a', TEMPO_JSONNET), pod('frontend', { app: 'query-frontend' })],
+    'tempo.gossip-ring.default: a:7946',
+  ],
+  "Bitnami's Loki": [
+    [bitnami('a', 'loki'), pod('index-gateway', of('grafana-loki', 'r', { 'loki-gossip-member': 'true' }))],
+    'grafana-loki.r.default: a:7946 index-gateway:7946?',
+  ],
+  "Bitnami's Mimir": [
+    [bitnami('a', 'mimir'), pod('frontend', of('grafana-mimir', 'r'), ['http-memberlist', 7946])],
+    'grafana-mimir.r.default: a:7946 frontend:7946',
+  ],
+  "Bitnami's Tempo": [[bitnami('a', 'tempo')], 'grafana-tempo.r.default: a:7946'],
+  vmalertmanager: [[pod('a', of('vmalertmanager', 'vm'), ['mesh-tcp', 9094])], 'vmalertmanager.vm.default: a:9094'],
+  'alertmanager with one replica': [[pod('a', of('alertmanager', 'm'))], 'alertmanager.m.default: a:9094'],
 };
 
 t.test('every known app is one ring, with nothing typed', async (t) => {
@@ -103,6 +121,19 @@ t.test('a written selector takes the pods that it fits, under the names that the
   const pods = [alertmanagerPod({ name: 'a' })];
   t.strictSame(ringsOf(pods, 'selector: alertmanager'), ['main.default: a:9094']);
   matches(t, fenceOf(pods, 'selector: alertmanager, stage: enforce'), { stage: 'enforce', auto: false });
+});
+
+t.test('pods that were selected before their row was added keep their ring and their stage', async (t) => {
+  const labelled = [bitnami('a', 'loki', MEMBER), bitnami('b', 'tempo', MEMBER)];
+  t.strictSame(ringsOf(labelled), ['r.default: a:7946 b:7946']);
+  const cases: readonly (readonly [pod: object, settings: string, cluster: string])[] = [
+    [bitnami('a', 'tempo', MEMBER), '', 'r.default'],
+    [bitnami('a', 'mimir'), 'selector: mimir-gossip-member,', 'r.default'],
+    [pod('a', TEMPO_JSONNET), 'selector: tempo-gossip-member, cluster: traces,', 'traces'],
+    [pod('a', { ...TEMPO_JSONNET, ...MEMBER }), 'cluster: traces,', 'traces'],
+  ];
+  for (const [one, settings, cluster] of cases)
+    matches(t, fenceOf([one], `${settings} stage: enforce`), { cluster, stage: 'enforce' }, settings);
 });
 
 t.test('a sibling has the release, the namespace and the name of a member', async (t) => {
