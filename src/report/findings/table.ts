@@ -640,6 +640,13 @@ const ROWS = {
     say: (who: readonly string[]) =>
       `Gossip with this ring's label was refused from ${nameList(who)}, where the ring has no pod. A ring of the same name may run in another cluster. If the sender is your member, add its address to spec.admit.cidrs.`,
   },
+  second_port_unfenced: {
+    level: 'warning',
+    summary: 'Members also gossip on a second port that has no fence, so another cluster can join them there.',
+    remedy: 'Add the annotation `ringfence.dev/extra-ports` to their pod template. The port becomes a separate ring.',
+    object: { reason: 'SecondPortUnfenced' },
+    say: withFullStop,
+  },
   suspicious_label: {
     level: 'warning',
     summary: "The ring's label looks like a mistake, such as a variable that was not replaced.",
@@ -778,6 +785,7 @@ const ROWS = {
     say: (ports: readonly number[]) =>
       `The app can still dial these peers on other ports than ${ports.join(', ')}: if they gossip on one, add it to transparent.peerPorts.`,
   },
+  wan_port_unfenced: { level: 'note', say: withFullStop },
   admits_by_address: {
     level: 'note',
     say: () =>
