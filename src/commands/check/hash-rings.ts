@@ -1,7 +1,9 @@
 /** Reads the hash rings of a ring of dskit members. Gossip brings every hash ring to every member, so one of them is asked. */
 
 import { groups } from '../../base/process/group-by.ts';
-import { pagePathsOf, withoutMember } from '../../control/ring/orphans.ts';
+import { isStale, type ListedInstance, withoutMember } from '../../control/ring/orphans.ts';
+import { hashRingRows, pagesOf } from '../../core/gossip/hash-ring-table.ts';
+import { HEARTBEAT_MS } from '../../core/gossip/instances.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { ANSWER_MAX_BYTES, type PageLimits, type PageReader } from '../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
@@ -16,7 +18,7 @@ const LIMITS: PageLimits = { maxMs: 5_000, maxBytes: ANSWER_MAX_BYTES };
 /** The apps have up to ten hash rings. */
 const KEYS_MAX = 32;
 /** How many members are asked for the hash rings, and how many kinds of pods for the page that forgets an instance. */
-const TRIED_MAX = { members: 2, components: 12 } as const;
+const TRIED_MAX = { members: 2, components: 16 } as const;
 
 export interface ReadMember {
   readonly pod: Pod;
@@ -53,7 +55,7 @@ async function readStore(
   pods: readonly Pod[],
 ): Promise<HashRings> {
   const { keys = [], nowS = Number.NaN } = reading.store ?? {};
-  const rings: HashRing[] = [];
+  const values = new Map<string, readonly ListedInstance[]>();
   let why = keys.length > KEYS_MAX ? `${pod.name} has more than ${KEYS_MAX} of them` : undefined;
   for (const key of keys.slice(0, KEYS_MAX)) {
     const page = await get(`${reading.server}/memberlist?${new URLSearchParams({ viewKey: key, format: 'json' })}`);
@@ -62,20 +64,55 @@ async function readStore(
       why ??= whyUnread(`the key ${escapeText(key)} at ${pod.name}`, page, 'a hash ring');
       continue;
     }
-    const odd = withoutMember(instances, reading.members, nowS).find(({ id }) => !pods.some(({ name }) => name === id));
-    rings.push({ key, instances, page: odd && (await findPage(get, key, odd.id, all)) });
+    values.set(key, instances);
+  }
+  const hasHeartbeat = (instance: ListedInstance) => !isStale(instance, nowS, HEARTBEAT_MS / 1_000);
+  const keysInUse = [...values].filter(([, instances]) => instances.some(hasHeartbeat)).map(([key]) => key);
+  const rings: HashRing[] = [];
+  for (const [key, instances] of values) {
+    const orphans = withoutMember(instances, reading.members, nowS);
+    const podless = orphans.filter(({ id }) => !pods.some(({ name }) => name === id));
+    const page = podless[0] && (await findPage(get, key, podless[0].id, likelyServersFirst(all, instances)));
+    rings.push({
+      key,
+      instances,
+      rows: hashRingRows(key, keysInUse),
+      page: page === 'none' ? undefined : page,
+      isUnused: page === 'none' && !keysInUse.includes(key) && podless.length === orphans.length,
+    });
   }
   return { rings, nowS, whyUnread: why };
 }
 
-/** Apps serve the page of a hash ring at different paths, and only in some of their components. So it is looked for, and must list the instance. */
-async function findPage(get: Get, key: string, id: string, all: readonly ReadMember[]): Promise<string | undefined> {
-  const components = groups(all, ({ pod }) => pod.labels[COMPONENT_LABEL] ?? '').slice(0, TRIED_MAX.components);
-  for (const path of pagePathsOf(key)) {
-    for (const [{ reading }] of components) {
+/** One pod of each component. The components that are in a hash ring usually serve its page, so they come first. */
+function likelyServersFirst(all: readonly ReadMember[], instances: readonly ListedInstance[]): readonly ReadMember[] {
+  const ids = new Set(instances.map(({ id }) => id));
+  const isInstance = ({ pod }: ReadMember) => Number(ids.has(pod.name));
+  // Grafana's jsonnet puts the component into the label `name`.
+  const componentOf = ({ pod: { labels } }: ReadMember) => labels[COMPONENT_LABEL] ?? labels['name'] ?? '';
+  return groups(
+    all.toSorted((a, b) => isInstance(b) - isInstance(a)),
+    componentOf,
+  ).map(([first]) => first);
+}
+
+/**
+ * Only some components serve the page of a hash ring, and it shows the key that they use now. So it counts only if it lists
+ * the instance. `none`: no component has such a page. Undefined: not all of them answered.
+ */
+async function findPage(
+  get: Get,
+  key: string,
+  id: string,
+  servers: readonly ReadMember[],
+): Promise<string | 'none' | undefined> {
+  let haveAllAnswered = servers.length <= TRIED_MAX.components;
+  for (const { reading } of servers.slice(0, TRIED_MAX.components)) {
+    for (const path of pagesOf(hashRingRows(key))) {
       const page = await get(`${reading.server}${path}`);
       if (typeof page === 'string' && readRingPage(page)?.includes(id)) return `${reading.server}${path}`;
+      haveAllAnswered &&= typeof page === 'string' || page.status === 404;
     }
   }
-  return undefined;
+  return haveAllAnswered ? 'none' : undefined;
 }

@@ -1,27 +1,30 @@
 /** Judges the instances in dskit's hash rings, by which the apps route their data: which are another ring's, and which are dead. No I/O. */
 
+import { groupBy, groups } from '../../base/process/group-by.ts';
 import { count } from '../../base/terminal/text.ts';
 import {
+  autoForgetS,
+  gracePeriodS,
   isStale,
+  type ListedHashRing,
   type ListedInstance,
   percentEncoded,
-  prospectOf,
   RESTART_MAX_S,
   withoutMember,
 } from '../../control/ring/orphans.ts';
 import { escapeText, shellWord } from '../../core/protocol/codec/text.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { DEAD_INSTANCE_ADVICE } from '../../report/findings/table.ts';
+import { sentences } from '../../report/findings/words.ts';
 import { type Finding, findingOf } from './finding.ts';
 import type { ListedMember } from './pages.ts';
 import { someOf } from './some-of.ts';
 
-export interface HashRing {
-  /** Its key in dskit's store. */
-  readonly key: string;
-  readonly instances: readonly ListedInstance[];
+export interface HashRing extends ListedHashRing {
   /** The API server's path to the page that forgets its instances. It is looked for only if one of them has neither a member nor a pod. */
   readonly page: string | undefined;
+  /** No instance has a recent heartbeat, and no component shows the key on a page. */
+  readonly isUnused: boolean;
 }
 
 export interface HashRings {
@@ -53,24 +56,50 @@ const SAY_FORGOTTEN = "2>&1 | sed 's/.*status code 302.*/forgotten/'";
 
 type Placed = ListedInstance & { readonly ring: HashRing };
 
-export function judgeInstances(facts: InstanceFacts): { findings: readonly Finding[]; owners: readonly string[] } {
-  const { rings, members, pods, nowS, areMembersWrong, whyUnread } = facts;
+export interface InstanceVerdict {
+  readonly findings: readonly Finding[];
+  /** Sentences that change no verdict. */
+  readonly notes: readonly string[];
+  /** The other rings and pods that instances belong to. */
+  readonly owners: readonly string[];
+}
+
+/**
+ * `awaited`: its pod exists, but has not joined for a long time. `unclear`: its last heartbeat is recent. `expiring`: the app
+ * will forget it. `restarting`: it may still come back.
+ */
+type OrphanState = 'dead' | 'awaited' | 'unclear' | 'expiring' | 'restarting';
+
+function stateOf(orphan: Placed, { pods, nowS }: InstanceFacts): OrphanState {
+  const graceS = gracePeriodS(orphan, orphan.ring, pods);
+  if (graceS === Number.POSITIVE_INFINITY) return isStale(orphan, nowS, RESTART_MAX_S) ? 'awaited' : 'restarting';
+  if (graceS === 0) return isStale(orphan, nowS) ? 'dead' : 'unclear';
+  if (isStale(orphan, nowS, graceS)) return 'dead';
+  return isStale(orphan, nowS) && autoForgetS(orphan.ring) !== undefined ? 'expiring' : 'restarting';
+}
+
+export function judgeInstances(facts: InstanceFacts): InstanceVerdict {
+  const { rings, members, nowS, areMembersWrong, whyUnread } = facts;
   const owners = new Set<string>();
-  const [foreign, dead, awaited, unclear]: [Placed[], Placed[], Placed[], Placed[]] = [[], [], [], []];
-  for (const ring of rings) {
-    const orphans = new Set(areMembersWrong ? [] : withoutMember(ring.instances, members, nowS));
+  const foreign: Placed[] = [];
+  const orphans: Placed[] = [];
+  for (const ring of rings.filter(({ isUnused }) => !isUnused)) {
+    const memberless = new Set(areMembersWrong ? [] : withoutMember(ring.instances, members, nowS));
     for (const instance of ring.instances) {
-      const [owner, placed] = [facts.ownerOf(instance), { ...instance, ring }];
+      const owner = facts.ownerOf(instance);
       if (owner !== undefined) {
         owners.add(owner);
-        foreign.push(placed);
-      } else if (orphans.has(instance)) {
-        const prospect = prospectOf(instance, ring, pods);
-        if (prospect === 'stays') (isStale(instance, nowS) ? dead : unclear).push(placed);
-        else if (isStale(instance, nowS, RESTART_MAX_S)) (prospect === 'has_pod' ? awaited : dead).push(placed);
-      }
+        foreign.push({ ...instance, ring });
+      } else if (memberless.has(instance)) orphans.push({ ...instance, ring });
     }
   }
+  // An instance that is dead in one hash ring is dead in all of them.
+  const deadIds = new Set(orphans.filter((one) => stateOf(one, facts) === 'dead').map(({ id }) => id));
+  const byState = groupBy(orphans, (one) => (deadIds.has(one.id) ? 'dead' : stateOf(one, facts)));
+  const inState = (state: OrphanState): readonly Placed[] => byState.get(state) ?? [];
+  const dead = inState('dead');
+  const awaited = inState('awaited');
+  const unclear = inState('unclear');
   const findings = [
     foreign.length > 0 && foreignFinding(foreign, someOf([...owners].sort()), facts),
     dead.length > 0 && deadFinding(dead, facts),
@@ -82,38 +111,72 @@ export function judgeInstances(facts: InstanceFacts): { findings: readonly Findi
     unclear.length > 0 &&
       findingOf(
         'instances_without_member',
-        `Its hash rings have ${count(unclear.length, 'instance')} with neither a member nor a pod: ${listOf(unclear)}. The last heartbeat is recent, so check again in a minute.`,
+        `Its hash rings have ${countIds(unclear, 'instance')} with neither a member nor a pod: ${listOf(unclear)}. The last heartbeat is recent, so check again in a minute.`,
       ),
     whyUnread !== undefined && findingOf('members_unknown', `Its hash rings could not all be read: ${whyUnread}.`),
   ];
-  return { findings: findings.filter((one) => one !== false), owners: [...owners] };
+  return {
+    findings: findings.filter((one) => one !== false),
+    notes: [...unusedNotes(rings), ...expiringNotes(inState('expiring'))],
+    owners: [...owners],
+  };
+}
+
+function unusedNotes(rings: readonly HashRing[]): readonly string[] {
+  const keys = rings.filter(({ isUnused }) => isUnused).map(({ key }) => escapeText(key));
+  if (keys.length === 0) return [];
+  return [
+    `No component seems to use ${someOf(keys)} any more: no instance there has a recent heartbeat, and no known ring page shows it. Such leftovers do no harm.`,
+  ];
+}
+
+function expiringNotes(expiring: readonly Placed[]): readonly string[] {
+  if (expiring.length === 0) return [];
+  const minutes = expiring.reduce((most, { ring }) => Math.max(most, (autoForgetS(ring) ?? 0) / 60), 0);
+  return [
+    `The app should forget ${countIds(expiring, 'dead instance')} by itself within ${minutes} minutes of the last heartbeat: ${listOf(expiring)}.`,
+  ];
 }
 
 function foreignFinding(foreign: readonly Placed[], owners: string, facts: InstanceFacts): Finding {
-  const what = `Its hash rings have ${count(foreign.length, 'instance')} of ${owners}, so its data may go there: ${listOf(foreign)}.`;
+  const what = `Its hash rings have ${countIds(foreign, 'instance')} of ${owners}, so its data may go there: ${listOf(foreign)}.`;
   if (facts.areMembersWrong) return findingOf('foreign_instances', what);
   const cost = 'Data that went there stays there, and such instances come back while the rings can reach each other.';
   return withForgetting(findingOf('foreign_instances', `${what} ${cost}`), foreign, facts);
 }
 
 function deadFinding(dead: readonly Placed[], facts: InstanceFacts): Finding {
-  const what = `Its hash rings have ${count(dead.length, 'dead instance')}, with neither a member nor a pod: ${listOf(dead)}.`;
+  const what = `Its hash rings have ${countIds(dead, 'dead instance')}, with neither a member nor a pod: ${listOf(dead)}.`;
   return withForgetting(findingOf('dead_instance', `${what} ${DEAD_INSTANCE_ADVICE}`), dead, facts);
 }
 
 /** Adds the app's own requests that forget the instances. */
 function withForgetting(finding: Finding, instances: readonly Placed[], { kubectl }: InstanceFacts): Finding {
-  const commands = instances.slice(0, COMMANDS_MAX).flatMap(({ id, ring: { page } }) => {
+  // Each instance's entries stay together, so that the limit does not leave all of them half forgotten.
+  const entries = groups(instances, ({ id }) => id).flat();
+  const all = entries.flatMap(({ id, ring: { page } }) => {
     if (page === undefined) return [];
     return `${kubectl} create --raw ${shellWord(`${page}?forget=${percentEncoded(id)}`)} -f /dev/null ${SAY_FORGOTTEN}`;
   });
-  const lead = commands.length === instances.length ? 'To forget' : `To forget ${commands.length} of them`;
-  const how = commands.length > 0 ? `${lead}, run:` : "The app's ring page has a button Forget for each instance.";
-  return { ...finding, text: `${finding.text} ${how}`, ...(commands.length > 0 && { commands }) };
+  const commands = [...new Set(all)].slice(0, COMMANDS_MAX);
+  const pageless = [...new Set(entries.flatMap(({ ring }) => (ring.page === undefined ? escapeText(ring.key) : [])))];
+  const isComplete = pageless.length === 0 && all.length <= COMMANDS_MAX;
+  const text = sentences(
+    finding.text,
+    pageless.length > 0 && `No page was found for ${someOf(pageless)}: use the Forget button on the app's ring page.`,
+    commands.length > 0 && (isComplete ? 'To forget, run:' : `To forget ${commands.length} of them, run:`),
+  );
+  return { ...finding, text, ...(commands.length > 0 && { commands }) };
+}
+
+function countIds(instances: readonly Placed[], noun: string): string {
+  return count(new Set(instances.map(({ id }) => id)).size, noun);
 }
 
 function listOf(instances: readonly Placed[]): string {
-  return someOf(
-    instances.map(({ id, ip, ring }) => `${escapeText(id)}${ip ? ` at ${ip}` : ''} in ${escapeText(ring.key)}`),
-  );
+  const texts = groups(instances, ({ id, ip }) => `${ip} ${id}`).map((same) => {
+    const [{ id, ip }] = same;
+    return `${escapeText(id)}${ip ? ` at ${ip}` : ''} in ${someOf(same.map(({ ring }) => escapeText(ring.key)))}`;
+  });
+  return someOf(texts);
 }

@@ -14,7 +14,7 @@ import { nameOf, type RingSurvey } from '../../modes/gateway/survey.ts';
 import type { RingStatus } from '../../modes/leader/status.ts';
 import type { FindingCode } from '../../report/findings/table.ts';
 import { type Finding, findingOf, rankOf, type Verdict } from './finding.ts';
-import { type HashRings, judgeInstances } from './instances.ts';
+import { type HashRings, type InstanceVerdict, judgeInstances } from './instances.ts';
 import { allAloneText, wrongAddresses } from './joining.ts';
 import { labelFindings, labelsOf } from './labels.ts';
 import type { LabelSettings, ListedMember } from './pages.ts';
@@ -37,6 +37,8 @@ export interface RingCheck {
   /** The pods of each part of a split ring, the largest part first. */
   readonly parts: readonly (readonly string[])[];
   readonly findings: readonly Finding[];
+  /** Sentences that change no verdict. */
+  readonly notes: readonly string[];
 }
 
 export interface Facts {
@@ -185,6 +187,7 @@ function checkRing(ring: RingSurvey, cluster: Cluster): RingCheck {
     mergedWith: [...new Set([...mergedWith, ...instances.owners])].sort(),
     parts: parts.length > 1 ? parts : [],
     findings,
+    notes: instances.notes,
   };
 }
 
@@ -207,9 +210,9 @@ function instancesOf(
   cluster: Cluster,
   members: readonly ListedMember[],
   known: readonly Finding[],
-): ReturnType<typeof judgeInstances> {
+): InstanceVerdict {
   const hashRings = cluster.hashRings.get(ring.cluster);
-  if (hashRings === undefined) return { findings: [], owners: [] };
+  if (hashRings === undefined) return { findings: [], notes: [], owners: [] };
   return judgeInstances({
     ...hashRings,
     members,

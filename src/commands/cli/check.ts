@@ -141,7 +141,8 @@ export function formatReport(report: CheckReport, context: string | undefined): 
   const ringLines = (ring: RingCheck) => {
     const { words, tone } = OUTCOMES[ring.verdict];
     const head = [padded(toned(tone, words), verdictWidth), '  ', padded(toned('strong', ring.ring), nameWidth), '  '];
-    return [paragraph(head, factsOf(ring)), ...ring.findings.flatMap(findingLines)];
+    const notes = ring.notes.map((note) => item(`Note: ${note}`));
+    return [paragraph(head, factsOf(ring)), ...ring.findings.flatMap(findingLines), ...notes];
   };
   const isHarmed = rings.some(({ mergedWith, parts }) => mergedWith.length + parts.length > 0);
   return [

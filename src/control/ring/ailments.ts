@@ -2,16 +2,18 @@
 
 import { groups } from '../../base/process/group-by.ts';
 import { instanceIds } from '../../core/gossip/gossip.ts';
+import { hashRingRows } from '../../core/gossip/hash-ring-table.ts';
 import { isLiving } from '../../core/gossip/members.ts';
+import { keysWithHeartbeats, unusedKeys } from '../../core/gossip/unused-keys.ts';
 import { isHostLocal, type WrongAddress } from '../../core/gossip/wrong-addresses.ts';
 import { knowsMembers, lately } from '../adoption/readiness/situation.ts';
 import type { FenceState } from '../fence/state.ts';
 import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
-import { isStale, type ListedInstance, withoutMember } from './orphans.ts';
+import { isStale, type ListedHashRing, type ListedInstance, withoutMember } from './orphans.ts';
 
 /** An instance without a member, whose heartbeat is overdue. Its texts are not escaped. */
 export interface Orphan extends ListedInstance {
-  readonly ring: { readonly key: string; readonly instances: readonly ListedInstance[] };
+  readonly ring: ListedHashRing;
   /** For how long it has had neither a member nor a heartbeat, ms. */
   readonly silentMs: number;
 }
@@ -29,9 +31,13 @@ export function orphansOf({ inspection: { gossip }, adoption, context }: FenceSt
   const members = gossip.members(nowMs);
   const present = members.filter((member) => isLiving(member) && !member.isFormer);
   const gone = members.filter((member) => !isLiving(member));
+  const keysInUse = keysWithHeartbeats(instances, nowMs);
+  const unused = unusedKeys(instances, nowMs);
   return groups(instances, ({ key }) => key).flatMap((same) => {
+    const [{ key }] = same;
+    if (unused.has(key)) return [];
     const listed = same.map((one) => ({ ...one, heartbeatS: one.latestTimestamp, isLeaving: one.state === 'LEAVING' }));
-    const ring = { key: same[0].key, instances: listed };
+    const ring = { key, instances: listed, rows: hashRingRows(key, keysInUse) };
     return withoutMember(listed, present, nowMs / 1_000)
       .filter(isOverdue)
       .flatMap((one) => {

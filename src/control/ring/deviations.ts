@@ -4,6 +4,7 @@ import { instanceIds, tupleKey } from '../../core/gossip/gossip.ts';
 import type { KvInstance } from '../../core/gossip/instances.ts';
 import { isLiving } from '../../core/gossip/members.ts';
 import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
+import { unusedKeys } from '../../core/gossip/unused-keys.ts';
 import { escapeBytes } from '../../core/protocol/codec/text.ts';
 import { standingsOf } from '../adoption/readiness/standing.ts';
 import type { FenceState } from '../fence/state.ts';
@@ -45,11 +46,12 @@ export function oddInstancesOf({ inspection: { gossip }, adoption, context }: Fe
   const living = gossip.members(nowMs).filter(isLiving);
   const addresses = new Set(living.map(({ address }) => address));
   const ids = new Set(living.flatMap(({ name }) => instanceIds(name)));
+  const unused = unusedKeys(instances, nowMs);
   return instances.flatMap(({ key, id, ip }): OddInstance[] => {
     const standing = standingOf(id, ip);
     const found = { key, id, ip, label: undefined };
     if (standing.is === 'foreign') return [{ ...found, kind: 'foreign', label: standing.label }];
-    if (standing.is === 'outside') return [{ ...found, kind: 'outside' }];
+    if (standing.is === 'outside' && !unused.has(key)) return [{ ...found, kind: 'outside' }];
     if (standing.is === 'former') return [{ ...found, kind: 'no_member' }];
     return ip === undefined || addresses.has(ip) || ids.has(id) ? [] : [{ ...found, kind: 'no_member' }];
   });

@@ -1,6 +1,7 @@
 /** The instances in dskit's hash rings that have no member, and the apps' own request that forgets one. Fences and `ringfence check` both go by this. Pure. */
 
 import { instanceIds } from '../../core/gossip/gossip.ts';
+import type { HashRingRow } from '../../core/gossip/hash-ring-table.ts';
 import { encodeText } from '../../core/protocol/codec/text.ts';
 
 /** An instance of a hash ring that has not left. */
@@ -14,6 +15,14 @@ export interface ListedInstance {
   readonly isLeaving: boolean;
 }
 
+export interface ListedHashRing {
+  /** Its key in dskit's store. */
+  readonly key: string;
+  readonly instances: readonly ListedInstance[];
+  /** Empty for an unknown key. */
+  readonly rows: readonly HashRingRow[];
+}
+
 /** A pod of the ring, also one that does not run yet. */
 export interface RingPod {
   readonly name: string;
@@ -22,7 +31,7 @@ export interface RingPod {
 
 /** dskit's default heartbeat timeout, in seconds. Heartbeats may be rarer or off, so their age counts only for an instance without a member. */
 const HEARTBEAT_TIMEOUT_S = 60;
-/** How long a restart may take, and how long the apps may take to forget an instance by themselves, in seconds. */
+/** How long a restart may take, in seconds. */
 export const RESTART_MAX_S = 600;
 
 export const isStale = (
@@ -44,23 +53,32 @@ export function withoutMember<Instance extends ListedInstance>(
 }
 
 /**
- * What becomes of an instance without a member. `has_pod`: it keeps its entry for that pod, and must not be forgotten. `may_end`: it may come back, or the
- * app may forget it, within RESTART_MAX_S. `stays`: nothing will end it. `ring` has all instances of its hash ring, and `pods` is empty where they are not known.
+ * For how many seconds an instance without a member may still come back, or be forgotten by the app. It is infinite if the
+ * instance keeps its entry for a pod that exists, and 0 if waiting will not help. `pods` is empty if they are not known.
  */
-export function prospectOf(
+export function gracePeriodS(
   { id, isLeaving }: ListedInstance,
-  ring: { readonly key: string; readonly instances: readonly ListedInstance[] },
+  ring: ListedHashRing,
   pods: readonly RingPod[],
-): 'has_pod' | 'may_end' | 'stays' {
+): number {
   const names = new Set(pods.map(({ name }) => name));
-  if (names.has(id)) return 'has_pod';
+  if (names.has(id)) return Number.POSITIVE_INFINITY;
+  const autoForget = autoForgetS(ring);
+  if (autoForget !== undefined) return Math.max(RESTART_MAX_S, autoForget + HEARTBEAT_TIMEOUT_S);
   const unready = pods.filter(({ ready }) => !ready);
   // A StatefulSet creates a pod only once those before it are ready. Instances without their pods' names could be those of any pod.
   const mayComeBack = ring.instances.some((one) => names.has(one.id))
     ? unready.some(({ name }) => precedes(name, id))
     : isLeaving || unready.length > 0;
-  // Only ingesters hold data that nobody else has. The apps forget most other instances by themselves, or work around them.
-  return mayComeBack || !isOfIngesters(ring.key) ? 'may_end' : 'stays';
+  return mayComeBack || ring.rows.length === 0 ? RESTART_MAX_S : 0;
+}
+
+/** When the app forgets a dead instance by itself, if it does. If the app is not certain, the slowest candidate counts. */
+export function autoForgetS({ rows }: ListedHashRing): number | undefined {
+  const minutes = rows.flatMap(({ forgetsAfterMinutes }) =>
+    forgetsAfterMinutes === 'never' ? [] : forgetsAfterMinutes,
+  );
+  return minutes.length === 0 ? undefined : 60 * Math.max(...minutes);
 }
 
 function precedes(pod: string, other: string): boolean {
@@ -68,18 +86,6 @@ function precedes(pod: string, other: string): boolean {
     (name) => /^(.*)-(\d+)$/.exec(name) ?? [],
   );
   return set === otherSet && Number(ordinal) < Number(otherOrdinal);
-}
-
-function isOfIngesters(key: string): boolean {
-  return key.split('/').at(-1) === 'ring' && !key.startsWith('rulers/');
-}
-
-/** The paths at which Cortex, Mimir, Loki, Tempo or Pyroscope may serve the page of the hash ring with this key. */
-export function pagePathsOf(key: string): readonly string[] {
-  const name = key.split('/').at(-1) ?? '';
-  if (name === 'ring') return isOfIngesters(key) ? ['/ingester/ring', '/ring'] : ['/ruler/ring'];
-  if (name === 'alertmanager') return ['/multitenant_alertmanager/ring'];
-  return /^[a-z-]+$/.test(name) ? [...new Set([`/${name}/ring`, `/${name.replaceAll('-', '')}/ring`])] : [];
 }
 
 /** Anybody who can gossip may have chosen an id, so none of its characters may mean anything to a URL, a shell or a terminal. */

@@ -1,12 +1,18 @@
 /** The findings about a ring's own health: troubles that it would have without fences too. */
 import { groups } from '../../base/process/group-by.ts';
-import { pagePathsOf, percentEncoded, prospectOf, RESTART_MAX_S } from '../../control/ring/orphans.ts';
+import type { Orphan } from '../../control/ring/ailments.ts';
+import { gracePeriodS, percentEncoded } from '../../control/ring/orphans.ts';
+import { pagesOf } from '../../core/gossip/hash-ring-table.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found } from './finding.ts';
 import { type RingReading, whoAt } from './reading.ts';
+import { compareText } from './words.ts';
 
-/** How long an instance must have been without its member, ms. A member that was given up by mistake is back within the shortest of these. */
-const DEAD_AFTER_MS = { stays: 45_000, may_end: RESTART_MAX_S * 1_000, has_pod: Number.POSITIVE_INFINITY } as const;
+/** How long an instance must have been without its member, in ms. A member that was wrongly declared dead is back by then. */
+const DEAD_AFTER_MIN_MS = 45_000;
+
+/** How many requests the finding prints. One process is in at most this many hash rings. */
+const REQUESTS_MAX = 8;
 
 /** Of findings that explain each other only the cause is given: a wrong address loses the acks, and a member that is apart leaves its instance behind. */
 export function healthFindings(reading: RingReading): (Finding | false)[] {
@@ -39,17 +45,29 @@ function deadInstances(reading: RingReading): Finding | false {
     ...oddInstances.flatMap(({ kind, ip }) => (kind === 'foreign' ? ip : [])),
   ]);
   const pods = reading.pods();
-  const dead = orphans
-    .filter((one) => !spared.has(one.ip) && one.silentMs >= DEAD_AFTER_MS[prospectOf(one, one.ring, pods)])
-    .sort((a, b) => (a.id < b.id ? -1 : 1));
+  const candidates = orphans.filter(({ ip }) => !spared.has(ip));
+  const isOverdue = (one: Orphan) =>
+    one.silentMs >= Math.max(DEAD_AFTER_MIN_MS, gracePeriodS(one, one.ring, pods) * 1_000);
+  // An instance that is dead in one hash ring is dead in all of them.
+  const deadIds = new Set(candidates.filter(isOverdue).map(({ id }) => id));
+  const dead = candidates.filter(({ id }) => deadIds.has(id)).sort((a, b) => compareText(a.id, b.id));
   if (dead[0] === undefined) return false;
-  const { id, ring } = dead[0];
-  const [path = '/PAGE', otherPath] = pagePathsOf(ring.key);
+  const { id } = dead[0];
+  const entries = dead.filter((one) => one.id === id);
   return found('dead_instance', {
     ring: reading.cluster,
     who: dead.map((one) => escapeText(one.id)),
     keys: dead.map((one) => escapeText(one.ring.key)).sort(),
-    request: `curl -d forget=${percentEncoded(id)} http://HOST:HTTP_PORT${path}`,
-    otherPath,
+    ...forgetRequests(id, entries),
   });
+}
+
+/** The requests that forget one instance in each of its hash rings. If no page is known, only the form field is given. */
+function forgetRequests(id: string, entries: readonly Orphan[]): { request: string; otherPath: string | undefined } {
+  const field = `forget=${percentEncoded(id)}`;
+  // The sentence names the alternative page last, so its request comes last too.
+  const pages = entries.map(({ ring }) => pagesOf(ring.rows)).sort((a, b) => a.length - b.length);
+  const paths = [...new Set(pages.flatMap((some) => some.slice(0, 1)))].slice(-REQUESTS_MAX);
+  const requests = paths.map((path) => `curl -d ${field} http://HOST:HTTP_PORT${path}`);
+  return { request: requests.join('; ') || field, otherPath: pages.at(-1)?.[1] };
 }

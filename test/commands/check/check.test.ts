@@ -27,6 +27,7 @@ t.test('a whole ring with a label of its own is well, and nothing but GET is sen
       mergedWith: [],
       parts: [],
       findings: [],
+      notes: [],
     },
   ]);
   t.strictSame([...new Set(asked.map((line) => line.split(' ')[0]))], ['GET']);

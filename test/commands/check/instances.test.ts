@@ -2,12 +2,22 @@
 import { execFileSync } from 'node:child_process';
 import t, { type Test } from 'tap';
 import { matches } from '../../matches.ts';
-import { gossip, hashRing, instanceOf, listOf, NOW_S, type PlayedPod, ring } from './played-cluster.ts';
+import {
+  gossip,
+  hashRing,
+  instanceOf,
+  instancesOf,
+  listOf,
+  NOW_S,
+  type PlayedPod,
+  ring,
+  store,
+} from './played-cluster.ts';
 import { check, findings, start, verdicts } from './run-check.ts';
 
 const GONE = (ageS: number, more: object = {}) => ({ addr: '10.9.9.9:9095', timestamp: NOW_S - ageS, ...more });
-const forget = (id: string) =>
-  `kubectl create --raw '/api/v1/namespaces/default/pods/a-0:3200/proxy/ingester/ring?forget=${id}' -f /dev/null 2>&1 | sed 's/.*status code 302.*/forgotten/'`;
+const forget = (id: string, path = '/ingester/ring') =>
+  `kubectl create --raw '/api/v1/namespaces/default/pods/a-0:3200/proxy${path}?forget=${id}' -f /dev/null 2>&1 | sed 's/.*status code 302.*/forgotten/'`;
 
 async function firstRing(t: Test, pods: readonly PlayedPod[]) {
   return (await check(t, { pods })).rings[0];
@@ -89,23 +99,81 @@ t.test('an ingester that restarts keeps its entry, and is never to be forgotten'
   t.strictSame(await verdicts(t, { pods: a }), ['a.default dead_instance']);
 });
 
-t.test(
-  'a pod that a StatefulSet has yet to create, and an instance that holds no data, have ten minutes',
-  async (t) => {
-    const [ready, replaying] = [ring('a', 1), ring('a', 1, 'a', { name: 'a-1', status: {} })];
-    const pods = [...ready, ...replaying];
-    const verdictWith = async (others: object, key = 'collectors/ring') => {
-      gossip(pods);
-      hashRing(pods, others, key);
-      return (await firstRing(t, pods))?.verdict;
-    };
-    t.equal(await verdictWith({ 'a-2': GONE(599) }), 'well');
-    t.equal(await verdictWith({ 'a-2': GONE(601) }), 'dead_instance');
-    t.equal(await verdictWith({ 'other-2': GONE(61) }), 'dead_instance');
-    t.equal(await verdictWith({ 'other-2': GONE(599) }, 'collectors/distributor'), 'well');
-    t.equal(await verdictWith({ 'other-2': GONE(601) }, 'collectors/distributor'), 'dead_instance');
-  },
-);
+t.test('a pod that a StatefulSet has yet to create, and an instance of an unknown key, have ten minutes', async (t) => {
+  const [ready, replaying] = [ring('a', 1), ring('a', 1, 'a', { name: 'a-1', status: {} })];
+  const pods = [...ready, ...replaying];
+  const verdictWith = async (others: object, key = 'collectors/ring') => {
+    gossip(pods);
+    hashRing(pods, others, key);
+    return (await firstRing(t, pods))?.verdict;
+  };
+  t.equal(await verdictWith({ 'a-2': GONE(599) }), 'well');
+  t.equal(await verdictWith({ 'a-2': GONE(601) }), 'dead_instance');
+  t.equal(await verdictWith({ 'other-2': GONE(61) }), 'dead_instance');
+  t.equal(await verdictWith({ 'other-2': GONE(599) }, 'collectors/new'), 'well');
+  t.equal(await verdictWith({ 'other-2': GONE(601) }, 'collectors/new'), 'dead_instance');
+});
+
+t.test('the fix covers every hash ring that lists the dead instance', async (t) => {
+  const a = ring('a', 2);
+  const value = { ingesters: instancesOf(a, { 'a-2': GONE(180) }) };
+  store(
+    a,
+    { 'collectors/ring': value, 'collectors/pattern-ring': value, 'collectors/index-gateway': value },
+    {
+      '/ring': 'collectors/ring',
+      '/pattern/ring': 'collectors/pattern-ring',
+      '/indexgateway/ring': 'collectors/index-gateway',
+    },
+  );
+  matches(t, await firstRing(t, a), {
+    findings: [{ commands: ['/ring', '/pattern/ring', '/indexgateway/ring'].map((path) => forget('a-2', path)) }],
+    notes: [],
+  });
+});
+
+t.test('an instance is a note for as long as its app takes to forget it', async (t) => {
+  const a = ring('a', 2);
+  const withCompactor = (ageS: number, otherKey: string) => {
+    const compactors = { ingesters: instancesOf(a, { 'a-2': GONE(ageS) }) };
+    store(a, { 'collectors/compactor': compactors, [otherKey]: { ingesters: instancesOf(a) } });
+    return firstRing(t, a);
+  };
+  const [ofMimir, ofLoki] = ['collectors/querier', 'collectors/scheduler'];
+  matches(t, await withCompactor(1_800, ofMimir), { verdict: 'well', notes: [/within 40 minutes.*a-2 at/] });
+  matches(t, await withCompactor(2_500, ofMimir), { verdict: 'dead_instance', notes: [] });
+  matches(t, await withCompactor(1_800, ofLoki), { verdict: 'dead_instance' });
+});
+
+t.test('no page is guessed for an unknown key', async (t) => {
+  const a = ring('a', 2);
+  store(
+    a,
+    { 'collectors/new': { ingesters: instancesOf(a, { 'a-2': GONE(900) }) } },
+    { '/new/ring': 'collectors/new' },
+  );
+  const { report, asked } = await start(t, { pods: a });
+  const [finding] = (await report).rings[0]?.findings ?? [];
+  t.strictSame([finding?.kind, finding?.commands], ['dead_instance', undefined]);
+  t.notOk(asked.some((line) => line.includes('/new/ring')));
+});
+
+t.test('a key that no component uses any more is a note', async (t) => {
+  const a = ring('a', 2);
+  const values = {
+    'multi-zone/store-gateway': { ingesters: instancesOf(a) },
+    'collectors/store-gateway': { ingesters: { 'old-0': GONE(86_400) } },
+  };
+  store(a, values, { '/store-gateway/ring': 'multi-zone/store-gateway' });
+  matches(t, await firstRing(t, a), { verdict: 'well', notes: [/to use collectors\/store-gateway any more/] });
+
+  const pending = ring('a', 1, 'a', { name: 'old-0', status: { phase: 'Pending' } });
+  matches(t, await firstRing(t, [...a, ...pending]), { verdict: 'unknown', notes: [] }, 'its pod does not start');
+  for (const { pages } of a) pages['3200/store-gateway/ring'] = 401;
+  matches(t, await firstRing(t, a), { verdict: 'dead_instance', notes: [] }, 'the page could not be read');
+  store(a, values, { '/store-gateway/ring': 'collectors/store-gateway' });
+  matches(t, await firstRing(t, a), { verdict: 'dead_instance', notes: [] }, 'a component still reads it');
+});
 
 t.test('no instance is called dead while the ring is split', async (t) => {
   const a = ring('a', 3);
@@ -128,7 +196,9 @@ t.test('the page that forgets is looked for, and an id stays text in its command
   t.strictSame([url.pathname.split('/proxy')[1], url.searchParams.getAll('forget')], ['/ring', [id]]);
 
   for (const { pages } of a) pages['3200/ring'] = JSON.stringify({ shards: [{ id: 'of-another-hash-ring' }] });
-  matches(t, await findings(t, { pods: a }), [/^dead_instance: .*has a button Forget for each instance\.$/]);
+  matches(t, await findings(t, { pods: a }), [
+    /^dead_instance: .*No page was found for collectors\/ring: use the Forget button.*page\.$/,
+  ]);
 });
 
 t.test('a hash ring that cannot be read leaves the ring unknown, unless another member shows it', async (t) => {

@@ -77,13 +77,33 @@ export const instanceOf = ({ object, self }: PlayedPod, ageS = 0) => ({
 
 /** Gives the pods a hash ring of ingesters with their own instances and the `others`, and its page. Call it after `gossip`. */
 export function hashRing(pods: readonly PlayedPod[], others: object = {}, key = 'collectors/ring'): void {
-  const ingesters = Object.assign({}, ...pods.map((pod) => instanceOf(pod)), others);
-  const Store = { [key]: { CodecID: 'ringDesc' }, partitions: { CodecID: 'partitionRingDesc' } };
+  store(pods, { [key]: { ingesters: instancesOf(pods, others) } }, { '/ingester/ring': key });
+}
+
+export const instancesOf = (pods: readonly PlayedPod[], others: object = {}): object =>
+  Object.assign({}, ...pods.map((pod) => instanceOf(pod)), others);
+
+type StoredValue = { ingesters: object } | { partitions: unknown; owners: unknown };
+
+/** Gives the pods these keys. `routes` maps the paths of the ring pages to the keys that they show. Call it after `gossip`. */
+export function store(
+  pods: readonly PlayedPod[],
+  values: Record<string, StoredValue>,
+  routes: Record<string, string> = {},
+): void {
+  const Store: Record<string, object> = {};
+  const added: PlayedPod['pages'] = {};
+  for (const [key, value] of Object.entries(values)) {
+    Store[key] = { CodecID: 'ingesters' in value ? 'ringDesc' : 'partitionRingDesc' };
+    added[`3200/memberlist?${key}`] = JSON.stringify(value);
+  }
+  for (const [path, key] of Object.entries(routes)) {
+    const { ingesters } = values[key] as { ingesters: object };
+    added[`3200${path}`] = JSON.stringify({ shards: Object.keys(ingesters).map((id) => ({ id })) });
+  }
   for (const { pages } of pods) {
     const { SortedMembers } = JSON.parse(pages['3200/memberlist'] as string);
-    pages['3200/memberlist'] = listOf(SortedMembers, { Now: new Date(NOW_S * 1_000), Store });
-    pages[`3200/memberlist?${key}`] = JSON.stringify({ ingesters });
-    pages['3200/ingester/ring'] = JSON.stringify({ shards: Object.keys(ingesters).map((id) => ({ id })) });
+    Object.assign(pages, added, { '3200/memberlist': listOf(SortedMembers, { Now: new Date(NOW_S * 1_000), Store }) });
   }
 }
 

@@ -55,6 +55,41 @@ t.test('an instance that may be alive, come back or have left is not called dead
   t.equal(await isDead(fence, { adoption: { cutOffs: () => [UNFENCED] } }), false, 'a member is cut off');
 });
 
+/** A ring whose gossip has listed prod-0 in the `live` keys, and a long-dead instance in the `stale` keys, for two minutes. */
+async function withKeys(live: readonly string[], stale: readonly string[], address = '10.0.0.7', ageMs = 180_000) {
+  const fence = fedFence();
+  const name = (key: string, pair: ReturnType<typeof ringPair>) =>
+    fence.inspection.gossip?.kv({ ...BASE, atMs: fence.context.now() }, { ...pair, key });
+  for (let s = 0; s < 120; s += 10) {
+    fence.pass(10_000);
+    for (const key of live) name(key, ringPair('prod-0', '10.0.0.0', fence.context.now()));
+    for (const key of stale) name(key, ringPair('prod-7', address, START_MS - ageMs));
+  }
+  const { rings } = await overviewAt(processOf(fence));
+  return rings[0]?.findings ?? [];
+}
+
+t.test("the requests that forget an instance cover all of its hash rings, at the app's own paths", async (t) => {
+  const requestOf = async (...keys: string[]) => /send "(.*)"(.*)/.exec((await withKeys(keys, keys))[0]?.text ?? '');
+  const curl = (path: string) => `curl -d forget=prod-7 http://HOST:HTTP_PORT${path}`;
+  const ofLoki = await requestOf('collectors/ring', 'collectors/pattern-ring', 'rulers/rulers');
+  t.equal(ofLoki?.[1], ['/ring', '/pattern/ring', '/ruler/ring'].map(curl).join('; '));
+  t.equal((await requestOf('collectors/segment-writer-ring'))?.[1], curl('/ring-segment-writer'));
+  const ofAnyApp = await requestOf('collectors/ring', 'collectors/distributor');
+  t.equal(ofAnyApp?.[1], ['/distributor/ring', '/ingester/ring'].map(curl).join('; '));
+  matches(t, ofAnyApp?.[2], /some apps call \/ring\.$/);
+});
+
+t.test('an instance in a key that no component uses is a note, also at an address that is not allowed', async (t) => {
+  const day = 86_400_000;
+  for (const address of ['10.0.0.7', '10.9.9.9']) {
+    const findings = await withKeys(['collectors/ring'], ['collectors/store-gateway'], address, day);
+    matches(t, findings[0], { code: 'instances_without_member', level: 'note' });
+  }
+  const withoutIngesters = await withKeys(['collectors/distributor'], ['collectors/ring'], '10.0.0.7', day);
+  matches(t, withoutIngesters[0], { code: 'dead_instance' });
+});
+
 t.test('an app behind NAT blames its own address only if no ack reaches it', async (t) => {
   const withoutAcksOf = (...addresses: string[]) => {
     const fence = fedFence();

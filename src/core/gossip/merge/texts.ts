@@ -1,6 +1,7 @@
 /** Merge alarms and warnings in words, for the log, the API and the status. Everything that came from the network is escaped. */
 import { formatEndpoint } from '../../protocol/address.ts';
 import { escapeBytes, escapeText } from '../../protocol/codec/text.ts';
+import { hashRingRows, pagesOf } from '../hash-ring-table.ts';
 import type { MergeAlarm } from './alarms.ts';
 import type { Mention } from './foreign-table.ts';
 import type { MergeWarning } from './warnings.ts';
@@ -54,13 +55,17 @@ export function warningText(warning: MergeWarning): string {
   }
   const end = leaving
     ? 'quarantine removes it within minutes of its last heartbeat'
-    : `if it is not yours, part the rings, then forget ${escapeText(name)} on the ring page of a member of yours: ${ringPage(key)}`;
+    : `if it is not yours, separate the rings, then forget ${escapeText(name)} on the ring page of one of your members${pagesText(key)}`;
   const whence = warning.fromOtherRing === true ? '; it was in another ring before' : '';
   return `${who} is an instance of the ring "${escapeText(key)}", and ${why}${whence}; ${end}`;
 }
 
-/** The page on which Tempo, Mimir and Loki show the ring of a KV key. `collectors/ring` is the ingesters'; others have their component's name. */
-function ringPage(key: string): string {
-  const component = key.slice(key.lastIndexOf('/') + 1);
-  return component === 'ring' ? '/ingester/ring (in Loki /ring)' : `/${escapeText(component)}/ring`;
+/** As in `: /ingester/ring (Tempo, Mimir, Cortex) or /ring (Loki, Pyroscope)`. Empty for an unknown key. */
+function pagesText(key: string): string {
+  const rows = hashRingRows(key);
+  const pages = pagesOf(rows).map((page) => {
+    const apps = rows.filter((row) => row.page === page).map(({ app }) => app);
+    return apps.length === rows.length ? page : `${page} (${apps.join(', ')})`;
+  });
+  return pages.length === 0 ? '' : `: ${pages.join(' or ')}`;
 }

@@ -3,6 +3,7 @@ import type { IdentityRules, Outside } from '../../policy/admission.ts';
 import type { FrameSource } from '../gossip.ts';
 import { type ForeignInstances, HEARTBEAT_MS, type KvInstance } from '../instances.ts';
 import type { Member } from '../members.ts';
+import { unusedKeys } from '../unused-keys.ts';
 
 /** A member or instance that has looked foreign for longer than the grace period. That is a suspicion of a merge, not proof. */
 export interface MergeWarning {
@@ -41,7 +42,7 @@ interface WarningOptions {
  */
 export function mergeWarnings(
   members: Iterable<Member>,
-  instances: Iterable<KvInstance>,
+  instances: readonly KvInstance[],
   nowMs: number,
   { identity, graceMs, limit, removed }: WarningOptions,
 ): MergeWarning[] {
@@ -55,7 +56,9 @@ export function mergeWarnings(
     const row = { addressRules, name, address, key: undefined, leaving: false, sinceMs: firstSeenMs, broughtBy };
     out.push({ kind: 'member', outside, ...row });
   }
+  const unused = unusedKeys(instances, nowMs);
   for (const instance of instances) {
+    if (unused.has(instance.key)) continue;
     const { id, address, key, outside, firstSeenMs } = instance;
     const fromOtherRing = instance.fromOtherRing && outside !== undefined;
     if (instance.state === 'LEFT' || (!fromOtherRing && nowMs - firstSeenMs <= graceMs)) continue;

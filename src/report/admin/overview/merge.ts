@@ -4,6 +4,7 @@ import { groups } from '../../../base/process/group-by.ts';
 import { foreignAmong } from '../../../control/ring/deviations.ts';
 import { type ClusterRing, clusterRings, type GatewayState } from '../../../control/telemetry/gateway-state.ts';
 import { tupleKey } from '../../../core/gossip/gossip.ts';
+import { hashRingRows, pagesOf } from '../../../core/gossip/hash-ring-table.ts';
 import type { MergeAlarm } from '../../../core/gossip/merge/alarms.ts';
 import { mentionText, warningText } from '../../../core/gossip/merge/texts.ts';
 import { escapeBytes, escapeText, shellWord } from '../../../core/protocol/codec/text.ts';
@@ -44,7 +45,9 @@ export function mergeOf(ring: RingReading, next: NextStep | null, gateway: Gatew
   const warnings = bounded(ring.warnings, ROWS_MAX, (warning) => withFullStop(warningText(warning)));
   const instances = foreignAmong(ring.oddInstances);
   if (foreigners.length === 0 && instances.length > 0) {
-    const forget = { text: "Forget those that remain on the app's ring page, such as /ingester/ring.", code: null };
+    const pages = pagesOf([...new Set(instances.map(({ key }) => key))].flatMap((key) => hashRingRows(key)));
+    const where = pages.length === 0 ? '' : ` Depending on the app and the hash ring, that is ${pages.join(' or ')}.`;
+    const forget = { text: `Forget those that remain on the app's ring page.${where}`, code: null };
     return {
       certain: true,
       head: `${some(instances.length, 'foreign instance')} came in from ${clustersOfInstances(ring, instances)}`,

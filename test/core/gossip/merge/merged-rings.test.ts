@@ -257,11 +257,16 @@ t.test('warnings name the rule that is broken', async (t) => {
   };
   t.equal(
     warningText({ ...instance, kind: 'instance', outside: 'name' }),
-    'i-1 at h:1 is an instance of the ring "collectors/k\\x22", and its name matches none of admit.names; if it is not yours, part the rings, then forget i-1 on the ring page of a member of yours: /k\\x22/ring',
+    'i-1 at h:1 is an instance of the ring "collectors/k\\x22", and its name matches none of admit.names; if it is not yours, separate the rings, then forget i-1 on the ring page of one of your members',
   );
   t.equal(
     warningText({ ...instance, kind: 'instance_without_member', outside: undefined, key: 'collectors/ring' }),
-    'i-1 at h:1 is an instance of the ring "collectors/ring", and no member of the gossip is at its address; if it is not yours, part the rings, then forget i-1 on the ring page of a member of yours: /ingester/ring (in Loki /ring)',
+    'i-1 at h:1 is an instance of the ring "collectors/ring", and no member of the gossip is at its address; if it is not yours, separate the rings, then forget i-1 on the ring page of one of your members: /ingester/ring (Tempo, Mimir, Cortex) or /ring (Loki, Pyroscope)',
+  );
+  matches(
+    t,
+    warningText({ ...instance, kind: 'instance', outside: 'name', key: 'collectors/pattern-ring' }),
+    /your members: \/pattern\/ring$/,
   );
   matches(
     t,

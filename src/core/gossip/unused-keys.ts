@@ -1,0 +1,32 @@
+/**
+ * dskit never deletes the key of a hash ring. When a component is turned off or moves to another prefix, its last
+ * instances stay in gossip for ever, where they do no harm and no page can remove them.
+ */
+import { hashRingRows } from './hash-ring-table.ts';
+import { HEARTBEAT_MS, type KvInstance } from './instances.ts';
+
+type Heartbeat = Pick<KvInstance, 'key' | 'state' | 'latestTimestamp'>;
+
+/** The keys in which some instance has a recent heartbeat. */
+export function keysWithHeartbeats(instances: readonly Heartbeat[], nowMs: number): ReadonlySet<string> {
+  const recent = instances.filter(
+    ({ state, latestTimestamp }) => state !== 'LEFT' && nowMs - latestTimestamp * 1_000 <= HEARTBEAT_MS,
+  );
+  return new Set(recent.map(({ key }) => key));
+}
+
+/**
+ * The keys that no component uses any more, as far as gossip shows. Gossip shows who writes a key, but not who reads it.
+ * So a silent ring of ingesters counts as an outage, unless another ring that holds data has replaced it.
+ */
+export function unusedKeys(instances: readonly Heartbeat[], nowMs: number): ReadonlySet<string> {
+  const live = keysWithHeartbeats(instances, nowMs);
+  // Heartbeats can be turned off, and then their age says nothing.
+  if (live.size === 0) return live;
+  const silent = [...new Set(instances.map(({ key }) => key))].filter((key) => !live.has(key));
+  return new Set([...live].some(holdsData) ? silent : silent.filter((key) => !holdsData(key)));
+}
+
+function holdsData(key: string): boolean {
+  return hashRingRows(key).some((row) => row.holdsData);
+}
