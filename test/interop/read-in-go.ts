@@ -1,7 +1,7 @@
 /** Asks Go's own code, built as `vectors read`, what it makes of frames that somebody else wrote. */
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
-import type { Vector } from '../core/protocol/golden.ts';
+import { asDecoded, type Vector } from '../core/protocol/golden.ts';
 import { PATIENCE_MS } from '../lab/process.ts';
 import { buildVectors, type VectorOrigin } from './build.ts';
 
@@ -35,7 +35,7 @@ export async function readInGo(origin: VectorOrigin, written: readonly Written[]
   }
   child.stdin.end();
   const answers: Record<string, unknown>[] = [];
-  for await (const line of createInterface({ input: child.stdout })) answers.push(JSON.parse(line));
+  for await (const line of createInterface({ input: child.stdout })) answers.push(JSON.parse(line, asDecoded));
   if (answers.length !== written.length) throw new Error(`${answers.length} answers: ${Buffer.concat(errors)}`);
   return answers;
 }

@@ -4,6 +4,7 @@ import { compress } from 'snappyjs';
 import t from 'tap';
 import { decodeSnappy } from '../../src/core/protocol/codec/snappy.ts';
 import { encodeText } from '../../src/core/protocol/codec/text.ts';
+import { PARTITION_RING_CODEC } from '../../src/core/protocol/dskit-partitions.ts';
 import { decodeKvPair, encodeKvPair, RING_CODEC } from '../../src/core/protocol/dskit-ring.ts';
 import { DOCUMENTS, readPairs, unhex, value } from '../core/protocol/golden.ts';
 import { requireTools } from '../lab/tools.ts';
@@ -51,15 +52,13 @@ function comparable(fact: unknown): unknown {
 const MUTATED_PAIRS = 4_000;
 
 t.test('what dskit makes of broken pairs and rings, so do we', { skip }, async (t) => {
-  const pairs = DOCUMENTS.flatMap(({ vectors }) => vectors).filter(
-    ({ kind, hex }) => kind === 'kv' && hex !== '' && value(decodeKvPair(unhex(hex))).codec !== 'partitionRingDesc',
-  );
+  const pairs = DOCUMENTS.flatMap(({ vectors }) => vectors).filter(({ kind, hex }) => kind === 'kv' && hex !== '');
   const below = random(20_261_122);
   const written = Array.from({ length: MUTATED_PAIRS }, (_, i): Written => {
     const bytes = unhex(pairs[i % pairs.length]?.hex ?? '');
     const pair = value(decodeKvPair(bytes));
     // Mostly inside the Snappy block, or hardly a change would get past it.
-    const inside = pair.codec === RING_CODEC && i % 4 > 0;
+    const inside = [RING_CODEC, PARTITION_RING_CODEC].includes(pair.codec) && i % 4 > 0;
     const plain = inside ? mutate(value(decodeSnappy(pair.value, 2 ** 20)), below) : undefined;
     const broken = plain === undefined ? mutate(bytes, below) : encodeKvPair({ ...pair, value: compress(plain) });
     return { kind: 'kv', bytes: broken, expected: {} };

@@ -1,6 +1,13 @@
 /** Values of dskit ring keys for the tests. */
-import { encodeProto } from '../../../src/core/protocol/codec/protobuf.ts';
+import { encodeProto, type ProtoField } from '../../../src/core/protocol/codec/protobuf.ts';
 import { encodeSnappy } from '../../../src/core/protocol/codec/snappy.ts';
+import {
+  OWNER_DELETED,
+  PARTITION_STATES,
+  type Partition,
+  type PartitionOwner,
+  type PartitionRingDesc,
+} from '../../../src/core/protocol/dskit-partitions.ts';
 
 export interface DescInstance {
   readonly id: string;
@@ -32,4 +39,43 @@ export function ringDesc(instances: readonly DescInstance[]): Uint8Array {
     ]),
   );
   return encodeSnappy(encodeProto(entries.map((entry) => [1, entry])));
+}
+
+export function partition(id: number, state: Partition['state'] = 'active', stateChangedS = 1): Partition {
+  return { id, state, stateChangedS };
+}
+
+/** The owner of the partition whose number ends `id`. */
+export function owner(id: string, updatedS = 1, isDeleted = false): PartitionOwner {
+  return { id, partition: Number(/\d+$/.exec(id)), isDeleted, updatedS };
+}
+
+/** A `PartitionRingDesc` as dskit stores it, without tokens. */
+export function partitionRingDesc({ partitions = [], owners = [] }: Partial<PartitionRingDesc>): Uint8Array {
+  const entry = (key: number | string, value: readonly ProtoField[]) =>
+    encodeProto([
+      [1, key],
+      [2, encodeProto(value)],
+    ]);
+  const partitionFields = partitions.map(
+    ({ id, state, stateChangedS }): ProtoField => [
+      1,
+      entry(id, [
+        [2, PARTITION_STATES.indexOf(state)],
+        [3, stateChangedS],
+        [4, id],
+      ]),
+    ],
+  );
+  const ownerFields = owners.map(
+    ({ id, partition, isDeleted, updatedS }): ProtoField => [
+      2,
+      entry(id, [
+        [1, partition],
+        [2, isDeleted ? OWNER_DELETED : 1],
+        [3, updatedS],
+      ]),
+    ],
+  );
+  return encodeSnappy(encodeProto([...partitionFields, ...ownerFields]));
 }

@@ -2,6 +2,8 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { decodeAlertmanagerFrame } from '../../../src/core/protocol/alertmanager.ts';
+import { encodeText } from '../../../src/core/protocol/codec/text.ts';
+import { decodePartitionRing, PARTITION_RING_CODEC } from '../../../src/core/protocol/dskit-partitions.ts';
 import {
   createKvReader,
   decodeKvPair,
@@ -52,13 +54,32 @@ export interface Vector {
 
 const directory = join(import.meta.dirname, '..', '..', 'fixtures', 'vectors');
 
-/** Leaves out what dskit's partition rings hold: nothing here reads them. */
-const known = (key: string, value: unknown) => (key === 'partitions' || key === 'owners' ? undefined : value);
+/** A partition or an owner as the Go program describes it. */
+interface GoEntry {
+  readonly id: unknown;
+  readonly state: string;
+  readonly timestamp: number;
+  readonly partition?: number;
+}
+
+/** A reviver for the Go program's JSON. It reduces partitions and their owners to the fields that our decoder returns. */
+export function asDecoded(key: string, value: unknown): unknown {
+  const entries = value as readonly GoEntry[];
+  if (key === 'partitions') return entries.map(({ id, state, timestamp }) => ({ id, state, stateChangedS: timestamp }));
+  if (key !== 'owners') return value;
+  return entries.map(({ id, partition, state, timestamp }) => ({
+    id,
+    partition,
+    isDeleted: state === 'deleted',
+    updatedS: timestamp,
+  }));
+}
 
 export const DOCUMENTS = readdirSync(directory)
   .filter((name) => name.endsWith('.json'))
   .map(
-    (name) => JSON.parse(readFileSync(join(directory, name), 'utf8'), known) as { origin: string; vectors: Vector[] },
+    (name) =>
+      JSON.parse(readFileSync(join(directory, name), 'utf8'), asDecoded) as { origin: string; vectors: Vector[] },
   );
 
 export const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex');
@@ -155,7 +176,13 @@ function pairFacts({ value: bytes, ...pair }: KvPair): object {
     const instances = value(decodeRingDesc(pair.codec, bytes)).sort((a, b) => (a.id < b.id ? -1 : 1));
     return instances.length === 0 ? pair : { ...pair, instances };
   }
-  return bytes.length === 0 || pair.codec === 'partitionRingDesc' ? pair : { ...pair, valueHex: hex(bytes) };
+  if (pair.codec === PARTITION_RING_CODEC) {
+    const desc = value(decodePartitionRing(bytes));
+    const partitions = desc.partitions.toSorted((a, b) => a.id - b.id);
+    const owners = desc.owners.toSorted((a, b) => Buffer.compare(encodeText(a.id), encodeText(b.id)));
+    return { ...pair, ...(partitions.length > 0 && { partitions }), ...(owners.length > 0 && { owners }) };
+  }
+  return bytes.length === 0 ? pair : { ...pair, valueHex: hex(bytes) };
 }
 
 /** The frames of one Alertmanager connection, and what follows the frame that makes it a stream. */

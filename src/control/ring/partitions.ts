@@ -1,0 +1,205 @@
+/**
+ * Judges dskit's partition rings: which partitions have no live owner, and which owners belong to another cluster. The
+ * fences and `ringfence check` both use this. Pure.
+ *
+ * What dskit's own partition ring and lifecycler were seen to do when a partition has no live owner:
+ *
+ * - Tempo's way to query, from every partition, fails whatever the partition's state is. A query with a lookback period
+ *   fails for an active partition, and for an inactive one until that period is over.
+ * - Starting the owner again fixes queries at once. This is the only immediate fix.
+ * - Making the partition inactive (`change_state`) does not fix queries. The lifecycler of any other partition deletes
+ *   it once it has been inactive for `delete_inactive_partition_after` (13 hours by default), and then queries work.
+ * - That deletion never happens while an owner is registered, as one that was killed still is. No page removes an
+ *   owner or deletes a partition. The owner must start again, and then remove itself in a graceful shutdown.
+ */
+
+import { groups } from '../../base/process/group-by.ts';
+import { instanceIds } from '../../core/gossip/gossip.ts';
+import type { Partition, PartitionOwner, PartitionRingDesc } from '../../core/protocol/dskit-partitions.ts';
+import { isStale, RESTART_MAX_S, type RingPod } from './orphans.ts';
+
+/** Pass tombstones too: they tell when an owner left, and so tell a restart from a scale-down. */
+export interface PartitionRing extends PartitionRingDesc {
+  /** Its key in dskit's store. */
+  readonly key: string;
+}
+
+/** An instance in any hash ring of the same store. */
+export interface OwnerInstance {
+  readonly id: string;
+  /** In Unix seconds. */
+  readonly heartbeatS: number;
+  readonly hasLeft: boolean;
+  /** Whether it is proven to belong to another cluster. */
+  readonly isForeign: boolean;
+}
+
+/** What is known of the cluster besides its partition rings. */
+export interface PartitionContext {
+  readonly instances: readonly OwnerInstance[];
+  /** The members that are alive. `isForeign`: proven to belong to another cluster. */
+  readonly members: readonly { readonly name: string; readonly isForeign: boolean }[];
+  /** The ring's pods, including those that do not run yet. Empty if they are not known. */
+  readonly pods: readonly RingPod[];
+  /** In Unix seconds. */
+  readonly nowS: number;
+}
+
+/** Its texts are not escaped. */
+export interface UnownedPartition extends Partition {
+  readonly key: string;
+  /** The IDs of the owners that are still registered. None of them is alive. */
+  readonly deadOwners: readonly string[];
+  /** A pod that should own it, and has not registered within RESTART_MAX_S. Then that pod is the problem. */
+  readonly pod: string | undefined;
+  /** False if queries fail only within the app's lookback period, which may be over. */
+  readonly failsQueries: boolean;
+  /** Whether making it inactive leads to its deletion. */
+  readonly canDeactivate: boolean;
+}
+
+/** Its texts are not escaped. */
+export interface ForeignOwner {
+  readonly key: string;
+  readonly id: string;
+  /** The ID of the foreign instance. */
+  readonly instanceId: string;
+  readonly partition: number;
+}
+
+export interface PartitionProblems {
+  readonly unowned: readonly UnownedPartition[];
+  readonly foreignOwners: readonly ForeignOwner[];
+}
+
+/** How long a partition may lack a live owner if no pod is expected to own it, in seconds. Gossip needs some of that. */
+export const UNOWNED_GRACE_S = 60;
+
+/** The longest default lookback period, Mimir's `query_ingesters_within`, in seconds. */
+const LOOKBACK_MAX_S = 13 * 3_600;
+
+/** The key of Tempo's partition ring, without its prefix. Tempo queries every partition, whatever its state. */
+const TEMPO_KEY = 'livestore-partitions';
+
+export function judgePartitions(rings: readonly PartitionRing[], context: PartitionContext): PartitionProblems {
+  const ids = indexIds(context);
+  return {
+    unowned: rings.flatMap((ring) => unownedPartitions(ring, ids, context)),
+    foreignOwners: rings.flatMap((ring) => foreignOwners(ring, ids)),
+  };
+}
+
+/** The form fields of the partition ring's page that make a partition inactive. Use them only if `canDeactivate`. */
+export function deactivationForm({ id }: Pick<Partition, 'id'>): string {
+  return `action=change_state&partition_id=${id}&partition_state=PartitionInactive`;
+}
+
+/** What is known about each instance ID. */
+interface IdIndex {
+  readonly live: ReadonlySet<string>;
+  readonly own: ReadonlySet<string>;
+  readonly foreign: ReadonlySet<string>;
+  readonly heartbeatS: ReadonlyMap<string, number>;
+}
+
+function indexIds({ instances, members, pods, nowS }: PartitionContext): IdIndex {
+  const live = new Set<string>();
+  const own = new Set(pods.map(({ name }) => name));
+  const foreign = new Set<string>();
+  const heartbeatS = new Map<string, number>();
+  for (const instance of instances) {
+    const { id } = instance;
+    (instance.isForeign ? foreign : own).add(id);
+    heartbeatS.set(id, Math.max(instance.heartbeatS, heartbeatS.get(id) ?? 0));
+    if (!instance.hasLeft && !isStale(instance, nowS)) live.add(id);
+  }
+  // Heartbeats can be turned off, and a starting owner registers before its instance does, so a member counts too.
+  for (const { name, isForeign } of members) {
+    for (const id of instanceIds(name)) {
+      live.add(id);
+      if (!isForeign) own.add(id);
+    }
+  }
+  return { live, own, foreign, heartbeatS };
+}
+
+function instanceIdOf({ id, partition }: PartitionOwner): string {
+  const suffix = `/${partition}`;
+  return id.endsWith(suffix) ? id.slice(0, -suffix.length) : id;
+}
+
+/** Owners have no address, and two clusters can use the same IDs. So an ID that is also ours proves nothing. */
+function foreignOwners({ key, owners }: PartitionRing, ids: IdIndex): ForeignOwner[] {
+  return owners
+    .filter(({ isDeleted }) => !isDeleted)
+    .map((owner) => ({ key, id: owner.id, instanceId: instanceIdOf(owner), partition: owner.partition }))
+    .filter(({ instanceId }) => ids.foreign.has(instanceId) && !ids.own.has(instanceId))
+    .sort((a, b) => (a.id < b.id ? -1 : 1));
+}
+
+function unownedPartitions(ring: PartitionRing, ids: IdIndex, { pods, nowS }: PartitionContext): UnownedPartition[] {
+  const ownerIds = ring.owners.map(instanceIdOf);
+  // If no owner's ID is known, the owners' hash ring is in another store, and their health cannot be seen from here.
+  const canSeeOwners = ownerIds.some((id) => ids.own.has(id) || ids.foreign.has(id));
+  const ownersByPartition = new Map(
+    groups(ring.owners, ({ partition }) => String(partition)).map((same) => [same[0].partition, same]),
+  );
+  const ownerPods = findOwnerPods(ownerIds, pods);
+  const unowned: UnownedPartition[] = [];
+  for (const partition of ring.partitions) {
+    const effect = effectOnQueries(ring.key, partition, nowS);
+    const owners = ownersByPartition.get(partition.id) ?? [];
+    const registered = owners.filter(({ isDeleted }) => !isDeleted);
+    if (effect === 'none' || registered.some((owner) => !canSeeOwners || ids.live.has(instanceIdOf(owner)))) continue;
+    const lastOwnedS = owners.reduce(
+      (latest, owner) => Math.max(latest, owner.updatedS, ids.heartbeatS.get(instanceIdOf(owner)) ?? 0),
+      0,
+    );
+    const pod = ownerPods.byOrdinal.get(partition.id);
+    const mayComeBack = pod !== undefined || ownerPods.lowestUnready < partition.id || ownerPods.byOrdinal.size === 0;
+    if (nowS - lastOwnedS <= (mayComeBack ? RESTART_MAX_S : UNOWNED_GRACE_S)) continue;
+    unowned.push({
+      ...partition,
+      key: ring.key,
+      deadOwners: registered.map(({ id }) => id).sort(),
+      pod,
+      failsQueries: effect === 'fail',
+      canDeactivate: partition.state !== 'inactive' && registered.length === 0 && pod === undefined,
+    });
+  }
+  return unowned.sort((a, b) => a.id - b.id);
+}
+
+/** What the partition does to queries while it has no live owner. */
+function effectOnQueries(key: string, { state, stateChangedS }: Partition, nowS: number): 'fail' | 'may_fail' | 'none' {
+  if (state === 'deleted') return 'none';
+  if (state === 'active' || key.endsWith(TEMPO_KEY)) return 'fail';
+  return state === 'inactive' && nowS - stateChangedS <= LOOKBACK_MAX_S ? 'may_fail' : 'none';
+}
+
+interface OwnerPods {
+  /** A pod's name for each ordinal, which is also the ID of its partition. Empty if the owners' pods are not known. */
+  readonly byOrdinal: ReadonlyMap<number, string>;
+  /** A StatefulSet creates a pod only once those before it are ready. Infinity if all are ready. */
+  readonly lowestUnready: number;
+}
+
+/** Finds the pods of the owners' StatefulSets, of which there is one for each zone. */
+function findOwnerPods(ownerIds: readonly string[], pods: readonly RingPod[]): OwnerPods {
+  const statefulSets = new Set(ownerIds.map((id) => splitOrdinal(id)?.statefulSet));
+  const byOrdinal = new Map<number, string>();
+  let lowestUnready = Number.POSITIVE_INFINITY;
+  for (const { name, ready } of pods) {
+    const parts = splitOrdinal(name);
+    if (parts === undefined || !statefulSets.has(parts.statefulSet)) continue;
+    byOrdinal.set(parts.ordinal, name);
+    if (!ready) lowestUnready = Math.min(lowestUnready, parts.ordinal);
+  }
+  return { byOrdinal, lowestUnready };
+}
+
+function splitOrdinal(name: string): { readonly statefulSet: string; readonly ordinal: number } | undefined {
+  const at = name.lastIndexOf('-');
+  const digits = name.slice(at + 1);
+  return at > 0 && /^\d+$/.test(digits) ? { statefulSet: name.slice(0, at), ordinal: Number(digits) } : undefined;
+}

@@ -1,0 +1,111 @@
+/** dskit's partition ring, by which Tempo 3, and Mimir and Loki with Kafka, route their data. Mirrors ring/partition_ring_desc.proto. */
+
+import { ProtoReader } from './codec/protobuf.ts';
+import { decodeSnappy } from './codec/snappy.ts';
+import { RING_DESC_MAX_BYTES, RING_ENTRIES_MAX } from './limits.ts';
+import { failed, type Parsed } from './reason.ts';
+
+/** The codec of a key whose value is a partition ring: Snappy around a protobuf `PartitionRingDesc`. */
+export const PARTITION_RING_CODEC = 'partitionRingDesc';
+
+/** `PartitionState`, by number. The JSON of dskit's /memberlist page has the same numbers. */
+export const PARTITION_STATES = ['unknown', 'pending', 'active', 'inactive', 'deleted'] as const;
+export type PartitionState = (typeof PARTITION_STATES)[number];
+
+/** The `OwnerState` of an owner that was removed. */
+export const OWNER_DELETED = 2;
+
+export interface Partition {
+  readonly id: number;
+  readonly state: PartitionState;
+  /** When the state last changed, in Unix seconds. */
+  readonly stateChangedS: number;
+}
+
+export interface PartitionOwner {
+  /** The ID of its instance in a hash ring. An instance that owns several partitions appends `/PARTITION`. */
+  readonly id: string;
+  readonly partition: number;
+  readonly isDeleted: boolean;
+  /** When it was added or deleted, in Unix seconds. Owners have no heartbeat. */
+  readonly updatedS: number;
+}
+
+/** Includes tombstones, which dskit gossips for some minutes after a deletion. */
+export interface PartitionRingDesc {
+  readonly partitions: readonly Partition[];
+  readonly owners: readonly PartitionOwner[];
+}
+
+/** Decodes the value of a key with PARTITION_RING_CODEC. Accepts at most RING_ENTRIES_MAX partitions and owners together. Never throws. */
+export function decodePartitionRing(value: Uint8Array, maxBytes = RING_DESC_MAX_BYTES): Parsed<PartitionRingDesc> {
+  const desc = decodeSnappy(value, maxBytes);
+  if (!desc.ok) return desc;
+  const reader = new ProtoReader(desc.value);
+  // If a key is repeated, its last entry counts.
+  const partitions = new Map<number, Partition>();
+  const owners = new Map<string, PartitionOwner>();
+  while (reader.next()) {
+    if (reader.field === 1) {
+      const partition = readPartition(reader);
+      partitions.set(partition.id, partition);
+    } else if (reader.field === 2) {
+      const owner = readOwner(reader);
+      owners.set(owner.id, owner);
+    }
+    if (partitions.size + owners.size > RING_ENTRIES_MAX) return failed('entries_limit', reader.valueAt);
+  }
+  return reader.failure ?? { ok: true, value: { partitions: [...partitions.values()], owners: [...owners.values()] } };
+}
+
+/** Reads the map entry at the cursor of `desc`, which may lack its key or its value. A malformed entry fails `desc`. */
+function readPartition(desc: ProtoReader): Partition {
+  const entry = desc.entry('number', 'bytes');
+  let id = 0;
+  let value: Omit<Partition, 'id'> = { state: 'unknown', stateChangedS: 0 };
+  while (entry.next()) {
+    if (entry.field === 1) id = entry.int32();
+    else if (entry.field === 2) value = readPartitionDesc(entry);
+  }
+  desc.failure ??= entry.failure;
+  return { id, ...value };
+}
+
+/** dskit drops a ring in which any field is malformed, so the fields that we do not use are checked too. */
+function readPartitionDesc(entry: ProtoReader): Omit<Partition, 'id'> {
+  const reader = entry.message();
+  let state: PartitionState = 'unknown';
+  let stateChangedS = 0;
+  while (reader.next()) {
+    if (reader.field === 1) reader.countPacked();
+    else if (reader.field === 2) state = PARTITION_STATES[reader.int32()] ?? 'unknown';
+    else if (reader.field === 3) stateChangedS = reader.int64();
+    else if (reader.field <= 6) reader.int64();
+  }
+  entry.failure ??= reader.failure;
+  return { state, stateChangedS };
+}
+
+function readOwner(desc: ProtoReader): PartitionOwner {
+  const entry = desc.entry('bytes', 'bytes');
+  let id = '';
+  let value: Omit<PartitionOwner, 'id'> = { partition: 0, isDeleted: false, updatedS: 0 };
+  while (entry.next()) {
+    if (entry.field === 1) id = entry.text();
+    else if (entry.field === 2) value = readOwnerDesc(entry);
+  }
+  desc.failure ??= entry.failure;
+  return { id, ...value };
+}
+
+function readOwnerDesc(entry: ProtoReader): Omit<PartitionOwner, 'id'> {
+  const reader = entry.message();
+  const owner = { partition: 0, isDeleted: false, updatedS: 0 };
+  while (reader.next()) {
+    if (reader.field === 1) owner.partition = reader.int32();
+    else if (reader.field === 2) owner.isDeleted = reader.int32() === OWNER_DELETED;
+    else if (reader.field === 3) owner.updatedS = reader.int64();
+  }
+  entry.failure ??= reader.failure;
+  return owner;
+}
