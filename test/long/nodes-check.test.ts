@@ -132,6 +132,17 @@ t.test('ringfence check', { skip }, async (t) => {
     matches(t, output, /^6 of 6 rings in viewer need attention.*pods\/proxy.*The nodes could not be read/s);
   });
 
+  await t.test('with port-forwards in place of pods/proxy, it reads the same', async (t) => {
+    const kubectl = (...args: string[]) => cluster.run('kubectl', '-n', 'rings', ...args);
+    await kubectl('create', 'role', 'forwarder', '--verb=create', '--resource=pods/portforward');
+    await kubectl('create', 'rolebinding', 'forwarder', '--role=forwarder', '--serviceaccount=rings:viewer');
+    const ringsOf = async (...flags: string[]) =>
+      (await check(cluster, '--json', '-n', 'rings', ...flags))
+        .report()
+        .rings.map(({ ring, verdict, read }) => `${ring} ${verdict} ${read}`);
+    t.strictSame(await ringsOf('--context', 'viewer'), await ringsOf());
+  });
+
   const ringOf = async () =>
     (await check(cluster, '-A', '-o', 'json')).report().rings.find(({ ring }) => ring === 'healthy.rings');
   const untilVerdict = (wanted: string) =>

@@ -1,7 +1,6 @@
 /** Checks a cluster from outside: finds the rings as a gateway would, reads their members' pages, and judges them. It only reads. */
 
 import { createHash } from 'node:crypto';
-import { setMaxListeners } from 'node:events';
 import type { Clock } from '../../base/process/clock.ts';
 import { groups } from '../../base/process/group-by.ts';
 import { inLanes } from '../../base/process/lanes.ts';
@@ -22,11 +21,14 @@ import { type PendingGateway, pendingGateways } from '../../modes/gateway/pendin
 import { hasSidecar } from '../../modes/gateway/plan.ts';
 import { nameOf, type RingSurvey, surveyPods, withNamespaces } from '../../modes/gateway/survey.ts';
 import { type RingStatus, readStatus } from '../../modes/leader/status.ts';
+import { withDeadline } from './deadline.ts';
 import { type GatewayFit, judgeFit, readNode } from './gateway-fit.ts';
 import { findGoneGateways } from './gone-gateways.ts';
 import { readHashRings } from './hash-rings.ts';
 import type { HashRings } from './instances.ts';
 import type { ListedMember } from './pages.ts';
+import { PodClient } from './pod-client.ts';
+import type { PortForwarder } from './port-forward.ts';
 import { type Reading, readPodPages } from './read-pod.ts';
 import { INSTALLATIONS, type Removal, removalOf } from './removal.ts';
 import { someOf } from './some-of.ts';
@@ -54,6 +56,7 @@ const LOOKUPS_MAX = 50;
 
 export interface CheckOptions {
   readonly api: KubernetesApi & PageReader;
+  readonly forwarder: PortForwarder;
   readonly clock: Clock;
   readonly gateway: GatewayFile;
   readonly target: Target;
@@ -81,6 +84,7 @@ export interface CheckReport {
 export async function checkCluster(options: CheckOptions): Promise<CheckReport> {
   const { api, clock, gateway, target, chart } = options;
   const kubectl = commandFor('kubectl', target);
+  const client = new PodClient(api, options.forwarder);
   const unread: string[] = [];
   const optional = <T>(what: string, list: Promise<readonly T[]>): Promise<readonly T[] | undefined> =>
     list.catch((error: unknown) => {
@@ -109,7 +113,7 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
   const readable = gateway.selector === undefined ? pods.filter((pod) => !knownAppOf(pod)?.mayNotGossip) : pods;
   const { rings, others } = surveyPods(withNamespaces(readable, namespaces), gateway);
 
-  const searching = within(clock, SEARCH_MAX_MS, (deadline) =>
+  const searching = withDeadline(clock, SEARCH_MAX_MS, (deadline) =>
     optional(
       'pods outside of the rings',
       searchPods(api, (pod) => likelyGossipPort(pod) !== undefined, gateway.namespaces, deadline),
@@ -123,23 +127,23 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
   const hashRings = new Map<string, HashRings>();
   const facts = { rings, readings, hashRings, stages, gone, kubectl };
   const endMs = clock.now() + PAGES_MAX_MS + HASH_RINGS.moreMs;
-  await within(clock, PAGES_MAX_MS, async (deadline) => {
-    await readPages(rings, readings, options, deadline);
+  await withDeadline(clock, PAGES_MAX_MS, async (deadline) => {
+    await readPages(rings, readings, client, options, deadline);
     const split = checkRings({ ...facts, otherPods: [] }).filter(({ findings }) =>
       findings.some(({ kind }) => kind === 'split'),
     );
     if (split.length === 0) return;
     await new Promise<void>((resolve) => clock.after(SECOND_LOOK_MS, resolve));
     const again = rings.filter(({ cluster }) => split.some(({ ring }) => ring === cluster));
-    await readPages(again, readings, options, deadline);
+    await readPages(again, readings, client, options, deadline);
   });
-  await within(clock, endMs - clock.now(), (deadline) =>
+  await withDeadline(clock, endMs - clock.now(), (deadline) =>
     inLanes(rings, HASH_RINGS.lanes, async (ring) => {
       const members = podsOf(ring).flatMap((pod) => {
         const reading = readings.get(pod.uid);
         return reading?.kind === 'read' ? { pod, reading } : [];
       });
-      const found = await readHashRings(api, members, podsOf(ring), deadline);
+      const found = await readHashRings(client, members, podsOf(ring), deadline);
       if (found !== undefined) hashRings.set(ring.cluster, found);
     }),
   );
@@ -170,19 +174,12 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
   };
 }
 
-/** Runs `work` with a signal that is aborted after `maxMs`. */
-async function within<T>(clock: Clock, maxMs: number, work: (deadline: AbortSignal) => Promise<T>): Promise<T> {
-  const deadline = new AbortController();
-  setMaxListeners(LANES, deadline.signal);
-  const cancel = clock.after(maxMs, () => deadline.abort(new ApiError(`that took more than ${maxMs / 1_000} s`)));
-  return work(deadline.signal).finally(cancel);
-}
-
 /** Adds the readings of the running pods of `rings`. A second reading for which no time is left does not replace the first. */
 async function readPages(
   rings: readonly RingSurvey[],
   readings: Map<string, Reading>,
-  { api, onProgress }: CheckOptions,
+  client: PodClient,
+  { onProgress }: CheckOptions,
   deadline: AbortSignal,
 ): Promise<void> {
   // The rings take turns, so that one whose pods do not answer leaves time for the others.
@@ -200,7 +197,7 @@ async function readPages(
   let read = 0;
   onProgress(read, pods.size);
   await inLanes(pods, LANES, async (pod) => {
-    const found = await readPodPages(api, pod, gossipPorts.get(pod), deadline);
+    const found = await readPodPages(client, pod, gossipPorts.get(pod), deadline);
     const reading = found.kind === 'read' ? { ...found, members: shared(found.members) } : found;
     if (!deadline.aborted || !readings.has(pod.uid)) readings.set(pod.uid, reading);
     onProgress(++read, pods.size);

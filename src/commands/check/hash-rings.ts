@@ -5,12 +5,14 @@ import { isStale, type ListedInstance, withoutMember } from '../../control/ring/
 import { hashRingRows, pagesOf } from '../../core/gossip/hash-ring-table.ts';
 import { HEARTBEAT_MS } from '../../core/gossip/instances.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
-import { ANSWER_MAX_BYTES, type PageLimits, type PageReader } from '../../inputs/kubernetes/api.ts';
+import { ANSWER_MAX_BYTES, type PageLimits } from '../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { COMPONENT_LABEL } from '../../modes/gateway/known-apps.ts';
+import type { RingPage } from './forget-command.ts';
 import type { HashRing, HashRings } from './instances.ts';
 import { readHashRing, readRingPage } from './pages.ts';
+import type { PodClient } from './pod-client.ts';
 import { type ReadPod, TIME_IS_OVER, whyUnread } from './read-pod.ts';
 
 /** 500 instances with 512 tokens each make some 3 MB. */
@@ -25,54 +27,32 @@ export interface ReadMember {
   readonly reading: ReadPod;
 }
 
-type Get = (path: string) => Promise<string | ApiError>;
-
 /** Undefined where no member has a store, as in a ring of Alertmanagers. Never rejects. */
 export async function readHashRings(
-  api: PageReader,
+  client: PodClient,
   members: readonly ReadMember[],
   pods: readonly Pod[],
   deadline: AbortSignal,
 ): Promise<HashRings | undefined> {
-  const get: Get = (path) => api.page(path, LIMITS, deadline).catch((error: ApiError) => error);
   // A member that has just started may not have heard of all instances yet.
   const informed = members
     .filter(({ reading }) => reading.store !== undefined)
     .sort((a, b) => b.reading.members.length - a.reading.members.length);
-  let found: HashRings | undefined;
+  let store: Store | undefined;
   for (const member of informed.slice(0, TRIED_MAX.members)) {
-    found = await readStore(get, member, informed, pods);
-    if (found.whyUnread === undefined) break;
-    if (deadline.aborted) return { ...found, whyUnread: TIME_IS_OVER };
+    store = await readStore(client, member, deadline);
+    if (store.whyUnread === undefined || deadline.aborted) break;
   }
-  return found;
-}
-
-async function readStore(
-  get: Get,
-  { pod, reading }: ReadMember,
-  all: readonly ReadMember[],
-  pods: readonly Pod[],
-): Promise<HashRings> {
-  const { keys = [], nowS = Number.NaN } = reading.store ?? {};
-  const values = new Map<string, readonly ListedInstance[]>();
-  let why = keys.length > KEYS_MAX ? `${pod.name} has more than ${KEYS_MAX} of them` : undefined;
-  for (const key of keys.slice(0, KEYS_MAX)) {
-    const page = await get(`${reading.server}/memberlist?${new URLSearchParams({ viewKey: key, format: 'json' })}`);
-    const instances = page instanceof ApiError ? undefined : readHashRing(page);
-    if (instances === undefined) {
-      why ??= whyUnread(`the key ${escapeText(key)} at ${pod.name}`, page, 'a hash ring');
-      continue;
-    }
-    values.set(key, instances);
-  }
+  if (store === undefined) return undefined;
+  const { values, reading, nowS } = store;
   const hasHeartbeat = (instance: ListedInstance) => !isStale(instance, nowS, HEARTBEAT_MS / 1_000);
   const keysInUse = [...values].filter(([, instances]) => instances.some(hasHeartbeat)).map(([key]) => key);
   const rings: HashRing[] = [];
   for (const [key, instances] of values) {
     const orphans = withoutMember(instances, reading.members, nowS);
     const podless = orphans.filter(({ id }) => !pods.some(({ name }) => name === id));
-    const page = podless[0] && (await findPage(get, key, podless[0].id, likelyServersFirst(all, instances)));
+    const page =
+      podless[0] && (await findPage(client, key, podless[0].id, likelyServersFirst(informed, instances), deadline));
     rings.push({
       key,
       instances,
@@ -81,7 +61,30 @@ async function readStore(
       isUnused: page === 'none' && !keysInUse.includes(key) && podless.length === orphans.length,
     });
   }
-  return { rings, nowS, whyUnread: why };
+  return { rings, nowS, whyUnread: store.whyUnread && (deadline.aborted ? TIME_IS_OVER : store.whyUnread) };
+}
+
+/** What one member has in dskit's store. */
+interface Store {
+  readonly reading: ReadPod;
+  readonly nowS: number;
+  readonly values: ReadonlyMap<string, readonly ListedInstance[]>;
+  readonly whyUnread: string | undefined;
+}
+
+function readStore(client: PodClient, { pod, reading }: ReadMember, deadline: AbortSignal): Promise<Store> {
+  const { keys = [], nowS = Number.NaN } = reading.store ?? {};
+  return client.visit(pod, reading.httpPort, deadline, async (session) => {
+    const values = new Map<string, readonly ListedInstance[]>();
+    let why = keys.length > KEYS_MAX ? `${pod.name} has more than ${KEYS_MAX} of them` : undefined;
+    for (const key of keys.slice(0, KEYS_MAX)) {
+      const page = await session.get(`/memberlist?${new URLSearchParams({ viewKey: key, format: 'json' })}`, LIMITS);
+      const instances = page instanceof ApiError ? undefined : readHashRing(page);
+      if (instances !== undefined) values.set(key, instances);
+      else why ??= whyUnread(`the key ${escapeText(key)} at ${pod.name}`, page, 'a hash ring');
+    }
+    return { reading, nowS, values, whyUnread: why };
+  });
 }
 
 /** One pod of each component. The components that are in a hash ring usually serve its page, so they come first. */
@@ -101,18 +104,23 @@ function likelyServersFirst(all: readonly ReadMember[], instances: readonly List
  * the instance. `none`: no component has such a page. Undefined: not all of them answered.
  */
 async function findPage(
-  get: Get,
+  client: PodClient,
   key: string,
   id: string,
   servers: readonly ReadMember[],
-): Promise<string | 'none' | undefined> {
+  deadline: AbortSignal,
+): Promise<RingPage | 'none' | undefined> {
   let haveAllAnswered = servers.length <= TRIED_MAX.components;
-  for (const { reading } of servers.slice(0, TRIED_MAX.components)) {
-    for (const path of pagesOf(hashRingRows(key))) {
-      const page = await get(`${reading.server}${path}`);
-      if (typeof page === 'string' && readRingPage(page)?.includes(id)) return `${reading.server}${path}`;
-      haveAllAnswered &&= typeof page === 'string' || page.status === 404;
-    }
+  for (const { pod, reading } of servers.slice(0, TRIED_MAX.components)) {
+    const found = await client.visit(pod, reading.httpPort, deadline, async (session) => {
+      for (const path of pagesOf(hashRingRows(key))) {
+        const page = await session.get(path, LIMITS);
+        if (typeof page === 'string' && readRingPage(page)?.includes(id)) return { server: session.server(), path };
+        haveAllAnswered &&= typeof page === 'string' || page.status === 404;
+      }
+      return undefined;
+    });
+    if (found !== undefined) return found;
   }
   return haveAllAnswered ? 'none' : undefined;
 }

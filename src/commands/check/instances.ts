@@ -8,21 +8,21 @@ import {
   isStale,
   type ListedHashRing,
   type ListedInstance,
-  percentEncoded,
   RESTART_MAX_S,
   withoutMember,
 } from '../../control/ring/orphans.ts';
-import { escapeText, shellWord } from '../../core/protocol/codec/text.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { DEAD_INSTANCE_ADVICE } from '../../report/findings/table.ts';
 import { sentences } from '../../report/findings/words.ts';
 import { type Finding, findingOf } from './finding.ts';
+import { forgetCommand, type RingPage } from './forget-command.ts';
 import type { ListedMember } from './pages.ts';
 import { someOf } from './some-of.ts';
 
 export interface HashRing extends ListedHashRing {
-  /** The API server's path to the page that forgets its instances. It is looked for only if one of them has neither a member nor a pod. */
-  readonly page: string | undefined;
+  /** The page that forgets its instances. It is looked for only if one of them has neither a member nor a pod. */
+  readonly page: RingPage | undefined;
   /** No instance has a recent heartbeat, and no component shows the key on a page. */
   readonly isUnused: boolean;
 }
@@ -50,9 +50,6 @@ export interface InstanceFacts extends HashRings {
 
 /** The commands that one finding prints. */
 const COMMANDS_MAX = 20;
-
-/** The app confirms the request with a redirect, which kubectl prints as an error. Real errors pass. */
-const SAY_FORGOTTEN = "2>&1 | sed 's/.*status code 302.*/forgotten/'";
 
 type Placed = ListedInstance & { readonly ring: HashRing };
 
@@ -154,10 +151,7 @@ function deadFinding(dead: readonly Placed[], facts: InstanceFacts): Finding {
 function withForgetting(finding: Finding, instances: readonly Placed[], { kubectl }: InstanceFacts): Finding {
   // Each instance's entries stay together, so that the limit does not leave all of them half forgotten.
   const entries = groups(instances, ({ id }) => id).flat();
-  const all = entries.flatMap(({ id, ring: { page } }) => {
-    if (page === undefined) return [];
-    return `${kubectl} create --raw ${shellWord(`${page}?forget=${percentEncoded(id)}`)} -f /dev/null ${SAY_FORGOTTEN}`;
-  });
+  const all = entries.flatMap(({ id, ring: { page } }) => (page === undefined ? [] : forgetCommand(page, id, kubectl)));
   const commands = [...new Set(all)].slice(0, COMMANDS_MAX);
   const pageless = [...new Set(entries.flatMap(({ ring }) => (ring.page === undefined ? escapeText(ring.key) : [])))];
   const isComplete = pageless.length === 0 && all.length <= COMMANDS_MAX;

@@ -28,10 +28,10 @@ export async function connect(target: Target): Promise<Connection> {
   const flags = flagsFor('kubectl', target);
   await needKubeconfig(target);
   // kubectl explains a wrong kubeconfig or a failed login itself. Its proxy would only answer 500.
-  await firstOutput(kubectl([...flags, 'api-versions'], 'inherit'), 'reach the cluster');
+  await firstOutput(spawnKubectl([...flags, 'api-versions'], 'inherit'), 'reach the cluster');
   const context =
     target.context ??
-    (await firstOutput(kubectl([...flags, 'config', 'current-context'], 'pipe'), '').catch(() => undefined));
+    (await firstOutput(spawnKubectl([...flags, 'config', 'current-context'], 'pipe'), '').catch(() => undefined));
 
   const folder = mkdtempSync(join(tmpdir(), 'ringfence-'));
   process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
@@ -43,7 +43,7 @@ export async function connect(target: Target): Promise<Connection> {
     '--reject-methods=^(POST|PUT|PATCH|DELETE|CONNECT)$',
     '--append-server-path',
   ];
-  await firstOutput(kubectl([...flags, ...proxy], 'pipe'), 'start its proxy');
+  await firstOutput(spawnKubectl([...flags, ...proxy], 'pipe'), 'start its proxy');
   return { context: context?.trim(), api: createApi({ server: PROXY_URL, socketPath }, SYSTEM_CLOCK) };
 }
 
@@ -52,7 +52,7 @@ async function needKubeconfig({ kubeconfig }: Target): Promise<void> {
   // kubectl writes the parts one by one, so the colon is its first output only if there is no name.
   const names = ['config', 'view', '--output=jsonpath={.clusters[*].name}:'];
   const listed = await firstOutput(
-    kubectl([...flagsFor('kubectl', { kubeconfig }), ...names], 'pipe'),
+    spawnKubectl([...flagsFor('kubectl', { kubeconfig }), ...names], 'pipe'),
     'read the kubeconfig',
   );
   if (listed.trim() !== ':' || settingsInPod(process.env) !== undefined) return;
@@ -60,9 +60,18 @@ async function needKubeconfig({ kubeconfig }: Target): Promise<void> {
   throw new CliError(EXIT.failure, [`ringfence: check: ${why}`]);
 }
 
-function kubectl(args: readonly string[], stderr: 'inherit' | 'pipe'): ChildProcess {
+const children = new Set<ChildProcess>();
+
+function stopChildren(): void {
+  for (const child of children) child.kill();
+}
+
+/** The child ends with this process at the latest. */
+export function spawnKubectl(args: readonly string[], stderr: 'inherit' | 'pipe'): ChildProcess {
   const child = spawn('kubectl', args, { stdio: ['inherit', 'pipe', stderr] });
-  process.once('exit', () => child.kill());
+  process.off('exit', stopChildren).once('exit', stopChildren);
+  children.add(child);
+  child.once('close', () => children.delete(child));
   return child;
 }
 

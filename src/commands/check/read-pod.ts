@@ -1,7 +1,7 @@
-/** Asks one pod for its member list and its label, through the API server's proxy to pods. */
+/** Asks one pod for its member list and its cluster label. */
 
 import { instanceIds } from '../../core/gossip/gossip.ts';
-import type { PageLimits, PageReader } from '../../inputs/kubernetes/api.ts';
+import type { PageLimits } from '../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { APP_LABEL } from '../../modes/gateway/known-apps.ts';
@@ -14,14 +14,14 @@ import {
   readDskitLabel,
   readDskitMembers,
 } from './pages.ts';
+import { type Page, type PodClient, type PodSession, UnreachableError } from './pod-client.ts';
 
 export type AppName = 'dskit' | 'alertmanager';
 
 export interface ReadPod extends MemberList {
   readonly kind: 'read';
   readonly app: AppName;
-  /** The API server's path to the pod's HTTP port. */
-  readonly server: string;
+  readonly httpPort: number;
   readonly settings: LabelSettings | undefined;
 }
 
@@ -61,8 +61,8 @@ interface App {
   readonly name: AppName;
   readonly membersPath: string;
   readMembers(text: string): MemberList | 'off' | undefined;
-  /** The paths to try, where `pod` is that of the pod's object and `server` that of its HTTP port. */
-  labelPaths(pod: string, server: string): readonly string[];
+  /** The pages that may show the label, or `manifest` if only the pod's flags do. */
+  readonly labelSource: readonly string[] | 'manifest';
   readLabel(text: string): LabelSettings | undefined;
 }
 
@@ -71,10 +71,7 @@ const DSKIT: App = {
   membersPath: '/memberlist',
   readMembers: readDskitMembers,
   // Those of Mimir, Loki and Cortex, of Tempo, and of Pyroscope. The whole configuration is much longer, so it is the last resort.
-  labelPaths: (_pod, server) =>
-    ['/config?mode=diff', '/status/config?mode=diff', '/api/v1/status/config', '/config', '/status/config'].map(
-      (path) => `${server}${path}`,
-    ),
+  labelSource: ['/config?mode=diff', '/status/config?mode=diff', '/api/v1/status/config', '/config', '/status/config'],
   readLabel: readDskitLabel,
 };
 
@@ -82,13 +79,13 @@ const ALERTMANAGER: App = {
   name: 'alertmanager',
   membersPath: '/api/v2/status',
   readMembers: readAlertmanagerMembers,
-  labelPaths: (pod) => [pod],
+  labelSource: 'manifest',
   readLabel: readAlertmanagerLabel,
 };
 
 /** Once `deadline` is aborted, the pod counts as unread. `gossipPort` is undefined for a pod that may not be a member. */
 export async function readPodPages(
-  api: PageReader,
+  client: PodClient,
   pod: Pod,
   gossipPort: number | undefined,
   deadline: AbortSignal,
@@ -98,64 +95,70 @@ export async function readPodPages(
     usesAlertmanagerPort || pod.labels[APP_LABEL] === 'alertmanager' || 'alertmanager' in pod.labels;
   const ports = httpPortsOf(pod, usesAlertmanagerPort ? [ALERTMANAGER_PORTS.http] : []);
   const [likely, other] = isAlertmanager ? [ALERTMANAGER, DSKIT] : [DSKIT, ALERTMANAGER];
-  const reading = await readAs(likely, { api, pod, ports, deadline });
+  const reading = await readAs(likely, { client, pod, ports, deadline });
   if (reading.kind !== 'unread' || !reading.hasNoPage || gossipPort === undefined) return reading;
   // A selector may have found the pod, and then its labels need not say which app it runs.
-  const second = await readAs(other, { api, pod, ports, deadline });
+  const second = await readAs(other, { client, pod, ports, deadline });
   return second.kind === 'unread' && second.advertises === undefined ? reading : second;
 }
 
 interface Asking {
-  readonly api: PageReader;
+  readonly client: PodClient;
   readonly pod: Pod;
   readonly ports: readonly number[];
   readonly deadline: AbortSignal;
 }
 
-async function readAs(app: App, { api, pod, ports, deadline }: Asking): Promise<Reading> {
-  const pods = `/api/v1/namespaces/${encodeURIComponent(pod.namespace)}/pods`;
-  const name = encodeURIComponent(pod.name);
-  const get = (path: string): Promise<string | ApiError> =>
-    api.page(path, PAGE_LIMITS, deadline).catch((error: ApiError) => error);
-
-  let why: string | undefined;
-  let hasNoPage = true;
+async function readAs(app: App, asking: Asking): Promise<Reading> {
+  const { client, pod, ports, deadline } = asking;
+  const failures: UnreadPod[] = [];
   for (const port of ports) {
-    let server = `${pods}/${name}:${port}/proxy`;
-    let page = await get(`${server}${app.membersPath}`);
-    // That is how Go's servers answer plain HTTP on a port with TLS.
-    if (page instanceof ApiError && page.status === 400) {
-      server = `${pods}/https:${name}:${port}/proxy`;
-      page = await get(`${server}${app.membersPath}`);
-    }
-    const list = page instanceof ApiError ? undefined : app.readMembers(page);
-    if (list === 'off') return { kind: 'off' };
-    // A reverse proxy, such as Loki's gateway, shows the page of another pod.
-    if (list?.members.some(({ address }) => pod.addresses.includes(address))) {
-      let settings: LabelSettings | undefined;
-      for (const path of app.labelPaths(`${pods}/${name}`, server)) {
-        const text = await get(path);
-        settings = text instanceof ApiError ? undefined : app.readLabel(text);
-        if (settings !== undefined) break;
-      }
-      return { kind: 'read', app: app.name, server, ...list, settings };
-    }
-    const self = list && selfIn(list, pod);
-    if (self !== undefined) {
-      const advertises = { app: app.name, address: self.address, isAlone: list?.members.length === 1 };
-      return {
-        kind: 'unread',
-        why: `it advertises ${self.address}, which its pod does not have`,
-        hasNoPage: false,
-        advertises,
-      };
-    }
+    const reading = await client.visit(pod, port, deadline, (session) => readPort(app, session, asking));
+    if (reading.kind !== 'unread' || reading.advertises !== undefined) return reading;
     if (deadline.aborted) return { kind: 'unread', why: TIME_IS_OVER, hasNoPage: false };
-    hasNoPage &&= typeof page === 'string' || page.status === 401 || page.status === 404;
-    const what = `${app.membersPath} on port ${port}`;
-    why ??= list ? `${what} does not list the pod's own address` : whyUnread(what, page, 'a member list');
+    failures.push(reading);
   }
-  return { kind: 'unread', why: why ?? 'it lists no HTTP port', hasNoPage };
+  return {
+    kind: 'unread',
+    why: failures[0]?.why ?? 'it lists no HTTP port',
+    hasNoPage: failures.every(({ hasNoPage }) => hasNoPage),
+  };
+}
+
+async function readPort(app: App, session: PodSession, asking: Asking): Promise<Reading> {
+  const page = await session.get(app.membersPath, PAGE_LIMITS);
+  const { pod, port } = session.server();
+  const list = page instanceof ApiError ? undefined : app.readMembers(page);
+  if (list === 'off') return { kind: 'off' };
+  // A reverse proxy, such as Loki's gateway, shows the page of another pod.
+  if (list?.members.some(({ address }) => pod.addresses.includes(address)))
+    return { kind: 'read', app: app.name, httpPort: port, ...list, settings: await readLabel(app, session, asking) };
+  const self = list && selfIn(list, pod);
+  if (self !== undefined) {
+    return {
+      kind: 'unread',
+      why: `it advertises ${self.address}, which its pod does not have`,
+      hasNoPage: false,
+      advertises: { app: app.name, address: self.address, isAlone: list?.members.length === 1 },
+    };
+  }
+  const what = `${app.membersPath} on port ${port}`;
+  return {
+    kind: 'unread',
+    why: list ? `${what} does not list the pod's own address` : whyUnread(what, page, 'a member list'),
+    hasNoPage: typeof page === 'string' || page.status === 401 || page.status === 404,
+  };
+}
+
+async function readLabel(app: App, session: PodSession, asking: Asking): Promise<LabelSettings | undefined> {
+  const parse = (page: Page) => (page instanceof ApiError ? undefined : app.readLabel(page));
+  if (app.labelSource === 'manifest')
+    return parse(await asking.client.manifest(asking.pod, PAGE_LIMITS, asking.deadline));
+  for (const path of app.labelSource) {
+    const settings = parse(await session.get(path, PAGE_LIMITS));
+    if (settings !== undefined) return settings;
+  }
+  return undefined;
 }
 
 /** dskit's page does not say which member wrote it, but by default a member is named after its pod. */
@@ -172,17 +175,21 @@ function httpPortsOf({ containers, httpPorts = [] }: Pod, defaults: readonly num
 export const TIME_IS_OVER = 'the time for the whole check was over';
 
 /** Why the page `what` is not the `expected` one. */
-export function whyUnread(what: string, page: string | ApiError, expected: string): string {
+export function whyUnread(what: string, page: Page, expected: string): string {
   if (typeof page === 'string')
     return /^\s*</.test(page)
       ? `${what} answers in HTML, as a login page or an old release does`
       : `${what} is not ${expected}`;
+  if (page instanceof UnreachableError) {
+    const ofProxy = page.isProxyForbidden
+      ? `${what} is forbidden: your role needs the verb get on pods/proxy`
+      : `the API server cannot reach ${what}: the app is down, or a NetworkPolicy, a firewall or a mesh is in the way`;
+    return `${ofProxy}. A port-forward failed too: ${page.message}`;
+  }
   const { status, exceededBytes } = page;
   if (exceededBytes !== undefined) return `${what} is larger than ${exceededBytes / 1024 / 1024} MiB`;
-  if (status === 403) return `${what} is forbidden: your role needs the verb get on pods/proxy`;
   if (status === 404) return `it has no ${what}`;
   if (status === 401) return `${what} demands a login (401)`;
   if (status !== undefined && status >= 300 && status < 400) return `${what} redirects (${status}), perhaps to a login`;
-  if (status !== undefined && status < 500) return `${what} answers ${status}`;
-  return `the API server cannot reach ${what}: the app is down, or a NetworkPolicy, a firewall or a mesh is in the way`;
+  return status === undefined ? `${what} does not answer` : `${what} answers ${status}`;
 }

@@ -113,7 +113,7 @@ END`;
       `The gateways' image is not known. Export it, with its tag, as RINGFENCE_IMAGE. The nodes may still list it: ${kubectl} get nodes -o yaml | grep ringfence`,
     netnsDir === undefined && "If you had set the chart's netnsDir, export that as RINGFENCE_NETNS_DIR.",
     pullSecrets.length > 0 &&
-      `A node that no longer has the image needs the pull secret ${someOf(pullSecrets)}. If the namespace ${namespace} is gone, create both again for such a node.`,
+      `The pods need the pull secret ${someOf(pullSecrets)}. From Kubernetes 1.35 on, that is so even on nodes that still have the image. If the namespace ${namespace} is gone, first create it and the secret again.`,
     down.length > 0 &&
       `Nodes that are not ready are left out: ${someOf(down)}. Members that still run there are cut off until their pods are replaced.`,
   ];

@@ -15,6 +15,7 @@ import { type CheckReport, checkCluster } from '../check/check.ts';
 import type { Finding, Verdict } from '../check/finding.ts';
 import type { GatewayFit } from '../check/gateway-fit.ts';
 import { connect, PROXY_URL } from '../check/kubectl.ts';
+import { kubectlForwarder } from '../check/port-forward.ts';
 import type { Removal } from '../check/removal.ts';
 import type { Target } from '../check/target.ts';
 import type { RingCheck } from '../check/verdict.ts';
@@ -65,6 +66,7 @@ export async function check(flags: CheckFlags): Promise<number> {
   const { onProgress, end } = showProgress();
   const report = await checkCluster({
     api,
+    forwarder: kubectlForwarder(flags, SYSTEM_CLOCK),
     clock: SYSTEM_CLOCK,
     gateway,
     target: flags,

@@ -221,7 +221,12 @@ t.test('the removal leaves out nodes where it cannot run, and text that a shell 
   const { command = '', notes } = (await check(t, cluster)).removal ?? {};
   t.strictSame(command.match(/(?<=NotIn, values: \[")[\w-]+/g), ['down', 'virtual']);
   t.equal(command.includes('odd'), false);
-  matches(t, notes, [/RINGFENCE_IMAGE/, /RINGFENCE_NETNS_DIR/, /pull secret pull\./, /left out: down\./]);
+  matches(t, notes, [
+    /RINGFENCE_IMAGE/,
+    /RINGFENCE_NETNS_DIR/,
+    /pull secret pull\. From Kubernetes 1\.35 on/,
+    /left out: down\./,
+  ]);
   matches(t, await check(t, { ...cluster, forbidden: /clusterrolebindings/ }), {
     unread: [/^The ClusterRoleBindings.*may not list/],
     removal: { command: /RINGFENCE_IMAGE/ },
@@ -255,8 +260,8 @@ t.test('what was not read is said, and is not well', async (t) => {
     Object.assign(a[i + 1]?.pages ?? {}, { '3200/memberlist': page });
   const pending = ring('b', 1, 'b', { status: { phase: 'Pending' } });
   t.strictSame(await findings(t, { pods: [...a, ...pending, played(consulClientPod())] }), [
-    'unknown: a-1 could not be read: /memberlist on port 3200 is forbidden: your role needs the verb get on pods/proxy.',
-    'unknown: a-2 could not be read: the API server cannot reach /memberlist on port 3200: the app is down, or a NetworkPolicy, a firewall or a mesh is in the way.',
+    'unknown: a-1 could not be read: /memberlist on port 3200 is forbidden: your role needs the verb get on pods/proxy. A port-forward failed too: it is turned off.',
+    'unknown: a-2 could not be read: the API server cannot reach /memberlist on port 3200: the app is down, or a NetworkPolicy, a firewall or a mesh is in the way. A port-forward failed too: it is turned off.',
     'unknown: a-3 could not be read: /memberlist on port 3200 demands a login (401).',
     'unknown: a-4 could not be read: /memberlist on port 3200 is not a member list.',
     "unknown: a-5 could not be read: /memberlist on port 3200 does not list the pod's own address.",

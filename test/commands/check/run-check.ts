@@ -2,9 +2,13 @@
 import type { Test } from 'tap';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { checkCluster, PAGES_MAX_MS, SECOND_LOOK_MS } from '../../../src/commands/check/check.ts';
+import type { PortForwarder } from '../../../src/commands/check/port-forward.ts';
 import { createApi } from '../../../src/inputs/kubernetes/api.ts';
+import { ApiError } from '../../../src/inputs/kubernetes/api-error.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { gatewayOf, type Played, serveCluster } from './played-cluster.ts';
+
+export const NO_FORWARDS: PortForwarder = { open: () => Promise.reject(new ApiError('it is turned off')) };
 
 /** The second look comes at once. `endTime` uses up the time of the whole check. */
 export async function start(t: Test, cluster: Played, settings = '') {
@@ -19,6 +23,7 @@ export async function start(t: Test, cluster: Played, settings = '') {
   const report = checkCluster({
     // No request times out, however busy the machine is.
     api: createApi({ server: 'http://localhost', socketPath }, createFakeClock()),
+    forwarder: NO_FORWARDS,
     clock: { ...SYSTEM_CLOCK, after },
     gateway: gatewayOf(settings),
     target: {},

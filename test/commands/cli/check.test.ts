@@ -1,10 +1,23 @@
 /** `ringfence check` as its user sees it, with a kubectl that leads to a played cluster. test/long/nodes-check.test.ts has the real ones. */
+import { execFile } from 'node:child_process';
 import { chmodSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { dirname, join } from 'node:path';
+import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
 import { matches } from '../../matches.ts';
 import { lokiPod, pendingGatewayPod } from '../../modes/gateway/pods.ts';
-import { gossip, hashRing, type Played, played, ring, ringObject, serveCluster } from '../check/played-cluster.ts';
+import {
+  gossip,
+  hashRing,
+  type Played,
+  type PlayedPod,
+  played,
+  ring,
+  ringObject,
+  serveCluster,
+} from '../check/played-cluster.ts';
 import { eventually, ringfence, start } from './fence-process.ts';
 
 const KUBECTL = `#!/bin/sh
@@ -12,6 +25,10 @@ echo "$*" >>"$FOLDER/calls"
 case "$*" in
   *--kubeconfig\\ empty\\ config\\ view*) printf : ;;
   --context\\ wrong*) echo 'error: context "wrong" does not exist' >&2; exit 1 ;;
+  *port-forward*)
+    echo $$ >>"$FOLDER/forwards"
+    [ -n "$POD_PORT" ] || { echo 'error: pods "a-0" is forbidden: User "dev" cannot create resource' >&2; exit 1; }
+    echo "Forwarding from 127.0.0.1:$POD_PORT -> 3200"; exec sleep 120 ;;
   *current-context) echo prod ;;
   *proxy*)
     for word; do case $word in --unix-socket=*) ln -s "$SOCKET" "\${word#*=}" ;; esac; done
@@ -34,14 +51,23 @@ async function prepare(t: Test, cluster: Played) {
     TMPDIR: temporary,
   };
   const read = (name: string) => readFileSync(join(folder, name), 'utf8');
-  const isProxyGone = () => {
+  const isGone = (pid: string) => {
     try {
-      return /\) Z /.test(readFileSync(`/proc/${read('pid').trim()}/stat`, 'utf8'));
+      return /\) Z /.test(readFileSync(`/proc/${pid}/stat`, 'utf8'));
     } catch {
       return true;
     }
   };
-  return { env, asked, read, isProxyGone, check: (...flags: string[]) => ringfence(['check', ...flags], env) };
+  const isProxyGone = () => isGone(read('pid').trim());
+  const areForwardsGone = async () => read('forwards').trim().split('\n').every(isGone);
+  return {
+    env,
+    asked,
+    read,
+    isProxyGone,
+    areForwardsGone,
+    check: (...flags: string[]) => ringfence(['check', ...flags], env),
+  };
 }
 
 t.test('findings first, a line for each ring, and then the command', async (t) => {
@@ -138,6 +164,53 @@ t.test('a check that is stopped leaves no proxy behind', async (t) => {
   await finished;
   await eventually('the proxy has ended', async () => isProxyGone());
   t.strictSame(readdirSync(env.TMPDIR), []);
+});
+
+/** Serves the pod's pages on loopback, as at the end of a port-forward. */
+async function servePod(t: Test, { pages }: PlayedPod) {
+  const requests: string[] = [];
+  const server = createServer(async (request, response) => {
+    const { pathname, searchParams } = new URL(request.url ?? '', 'http://localhost');
+    requests.push(`${request.method} ${pathname} ${Buffer.concat(await request.toArray())}`);
+    const key = searchParams.get('viewKey');
+    const page = request.method === 'POST' ? 302 : (pages[`3200${pathname}${key === null ? '' : `?${key}`}`] ?? 404);
+    if (typeof page === 'number') response.writeHead(page).end();
+    else if (page !== 'silent') response.end(page);
+  });
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+  t.teardown(() => server.close().closeAllConnections());
+  return { requests, POD_PORT: `${(server.address() as AddressInfo).port}` };
+}
+
+t.test('where pods/proxy is blocked, the check and its fix use port-forwards, and leave none behind', async (t) => {
+  const pods = ring('a', 1);
+  hashRing(pods, { "a'1": { addr: '10.9.9.9:9095', timestamp: 1 } });
+  const { env, read, check, areForwardsGone } = await prepare(t, { pods, forbidden: /\/proxy\// });
+  matches(t, await check(), { code: 4, stdout: /get on pods\/proxy.*create on pods\/portforward/ });
+
+  const { requests, POD_PORT } = await servePod(t, pods[0]);
+  const { code, stdout } = await ringfence(['check', '--json', '--context', 'my prod'], { ...env, POD_PORT });
+  t.equal(code, 2);
+  t.ok(requests.every((line) => line.startsWith('GET ')));
+  const [command] = JSON.parse(stdout).rings[0].findings[0].commands;
+  const run = (more: object) => promisify(execFile)('sh', ['-c', command], { env: { ...env, ...more } });
+  t.equal((await run({ POD_PORT })).stdout, 'forgotten\n');
+  t.equal(requests.at(-1), 'POST /ingester/ring forget=a%271');
+  matches(t, read('calls'), /\n--context my prod port-forward --address 127.0.0.1 -n default pod\/a-0 :3200\n$/);
+  await t.rejects(run({}), /is forbidden/);
+  await eventually('the port-forwards have ended', areForwardsGone);
+});
+
+t.test('a check that is stopped leaves no port-forward behind', async (t) => {
+  const pods = ring('a', 1);
+  pods[0].pages['3200/memberlist'] = 'silent';
+  const { env, areForwardsGone } = await prepare(t, { pods, forbidden: /\/proxy\// });
+  const { requests, POD_PORT } = await servePod(t, pods[0]);
+  const { child, finished } = start(['check'], { ...env, POD_PORT });
+  await eventually('a page is asked for', async () => requests.length > 0);
+  child.kill('SIGTERM');
+  await finished;
+  await eventually('the port-forward has ended', areForwardsGone);
 });
 
 t.test('a gateway that waits for room is named, also when none runs yet', async (t) => {

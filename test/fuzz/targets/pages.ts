@@ -15,6 +15,7 @@ import {
   played,
   ring,
 } from '../../commands/check/played-cluster.ts';
+import { NO_FORWARDS } from '../../commands/check/run-check.ts';
 import { alertmanagerPod, podOf } from '../../modes/gateway/pods.ts';
 import { assertPrintable, joinSections, sectionsOf } from '../checks.ts';
 import { JSON_CHOICES, withOddValues } from '../json.ts';
@@ -90,7 +91,15 @@ export const target = defineTarget({
   async run(body, odd) {
     const [members = '', settings = ''] = sectionsOf(body).map((page) => withOddValues(page.toString(), odd));
     const api = apiOf(members, settings);
-    const report = await checkCluster({ api, clock: CLOCK, gateway: GATEWAY, target: {}, chart: '', onProgress() {} });
+    const report = await checkCluster({
+      api,
+      forwarder: NO_FORWARDS,
+      clock: CLOCK,
+      gateway: GATEWAY,
+      target: {},
+      chart: '',
+      onProgress() {},
+    });
     ok(report.rings.length === 3, 'no page makes a ring disappear');
     assertPrintable(render(formatReport(report, undefined)));
   },

@@ -1,0 +1,27 @@
+/** Time limits for the steps of a check. */
+
+import { setMaxListeners } from 'node:events';
+import type { Clock } from '../../base/process/clock.ts';
+import { ApiError } from '../../inputs/kubernetes/api-error.ts';
+
+/** Runs `work` with a signal that is aborted after `maxMs`, or when `outer` is. Its reason is an ApiError. */
+export async function withDeadline<T>(
+  clock: Clock,
+  maxMs: number,
+  work: (deadline: AbortSignal) => Promise<T>,
+  outer?: AbortSignal,
+): Promise<T> {
+  const deadline = new AbortController();
+  // Every request that is under way listens to it, and the callers bound their number.
+  setMaxListeners(0, deadline.signal);
+  const follow = () => deadline.abort(outer?.reason);
+  if (outer?.aborted) follow();
+  outer?.addEventListener('abort', follow);
+  const cancel = clock.after(maxMs, () => deadline.abort(new ApiError(`that took more than ${maxMs / 1_000} s`)));
+  try {
+    return await work(deadline.signal);
+  } finally {
+    cancel();
+    outer?.removeEventListener('abort', follow);
+  }
+}

@@ -1,0 +1,122 @@
+/** Reaches a pod's port through `kubectl port-forward`, for clusters in which the API server's proxy does not. */
+
+import { once } from 'node:events';
+import { get as httpGet, type IncomingMessage } from 'node:http';
+import { get as httpsGet } from 'node:https';
+import type { Clock } from '../../base/process/clock.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import type { PageLimits } from '../../inputs/kubernetes/api.ts';
+import { ApiError } from '../../inputs/kubernetes/api-error.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { withDeadline } from './deadline.ts';
+import { spawnKubectl } from './kubectl.ts';
+import { flagsFor, type Target } from './target.ts';
+
+const LOOPBACK = '127.0.0.1';
+
+/** How long kubectl may take to open a port-forward, in ms. */
+export const START_MAX_MS = 10_000;
+
+/** How much of kubectl's output is kept, and how much of its error is shown. */
+const OUTPUT_MAX_CHARS = 4_096;
+const ERROR_MAX_CHARS = 200;
+
+export interface Tunnel {
+  /** Rejects with an ApiError, which has a status if the app answered with one other than 200. */
+  page(path: string, isTls: boolean, limits: PageLimits, deadline: AbortSignal): Promise<string>;
+  close(): void;
+}
+
+export interface PortForwarder {
+  /** Rejects with an ApiError whose message names no pod, so that pods with the same cause can be reported together. */
+  open(pod: Pod, port: number, deadline: AbortSignal): Promise<Tunnel>;
+}
+
+/** kubectl chooses a free local port, so that no other program's port is mistaken for the pod's. */
+export function portForwardArgs({ namespace, name }: Pod, port: number): readonly string[] {
+  return ['port-forward', '--address', LOOPBACK, '-n', namespace, `pod/${name}`, `:${port}`];
+}
+
+export function kubectlForwarder(target: Target, clock: Clock): PortForwarder {
+  return {
+    async open(pod, port, deadline) {
+      const child = spawnKubectl([...flagsFor('kubectl', target), ...portForwardArgs(pod, port)], 'pipe');
+      const close = () => void child.kill();
+      const started = (signal: AbortSignal) =>
+        new Promise<number>((resolve, reject) => {
+          let output = '';
+          let errors = '';
+          child.stdout?.on('data', (chunk: Buffer) => {
+            output = `${output}${chunk}`.slice(0, OUTPUT_MAX_CHARS);
+            const [, localPort] = /^Forwarding from 127\.0\.0\.1:(\d+) ->/m.exec(output) ?? [];
+            if (localPort !== undefined) resolve(Number(localPort));
+          });
+          child.stderr?.on('data', (chunk: Buffer) => {
+            errors = `${errors}${chunk}`.slice(-OUTPUT_MAX_CHARS);
+          });
+          child.on('error', ({ message }) => reject(new ApiError(message)));
+          child.on('close', () => reject(new ApiError(explain(errors, pod))));
+          if (signal.aborted) reject(signal.reason);
+          signal.addEventListener('abort', () => reject(signal.reason));
+        });
+      try {
+        const localPort = await withDeadline(clock, START_MAX_MS, started, deadline);
+        return {
+          page: (path, isTls, { maxMs, maxBytes }, outer) =>
+            withDeadline(clock, maxMs, (signal) => fetchPage({ localPort, path, isTls, maxBytes, signal }), outer),
+          close,
+        };
+      } catch (error) {
+        close();
+        throw error;
+      }
+    },
+  };
+}
+
+function explain(errors: string, pod: Pod): string {
+  if (/forbidden/i.test(errors)) return 'your role needs the verb create on pods/portforward';
+  const lastLine = errors.trim().split('\n').at(-1) || 'kubectl exited without a message';
+  return escapeText(lastLine.replaceAll('"', "'").replaceAll(pod.name, 'POD').slice(0, ERROR_MAX_CHARS));
+}
+
+interface PageRequest {
+  readonly localPort: number;
+  readonly path: string;
+  readonly isTls: boolean;
+  readonly maxBytes: number;
+  readonly signal: AbortSignal;
+}
+
+async function fetchPage({ localPort, path, isTls, maxBytes, signal }: PageRequest): Promise<string> {
+  const options = {
+    host: LOOPBACK,
+    port: localPort,
+    path,
+    signal,
+    agent: false,
+    headers: { accept: 'application/json' },
+  };
+  // The API server's proxy does not verify a pod's certificate either. No credentials are sent.
+  const request = isTls ? httpsGet({ ...options, rejectUnauthorized: false }) : httpGet(options);
+  // An error after the headers also ends the body, which reports it.
+  request.on('error', () => {});
+  try {
+    const [response] = (await once(request, 'response')) as [IncomingMessage];
+    // kubectl may end the port-forward if a connection is reset, so the body of an error is read too.
+    const chunks: Buffer[] = [];
+    let size = 0;
+    for await (const chunk of response as AsyncIterable<Buffer>) {
+      size += chunk.length;
+      if (size > maxBytes) throw new ApiError('the page is too large', { exceededBytes: maxBytes });
+      chunks.push(chunk);
+    }
+    const { statusCode: status = 0 } = response;
+    if (status !== 200) throw new ApiError(`the app answers ${status}`, { status });
+    return Buffer.concat(chunks).toString('utf8');
+  } catch (cause) {
+    throw cause instanceof ApiError ? cause : new ApiError('the app does not answer', { cause });
+  } finally {
+    request.destroy();
+  }
+}
