@@ -1,8 +1,6 @@
 /** Checks a cluster from outside: finds the rings as a gateway would, reads their members' pages, and judges them. It only reads. */
 
-import { createHash } from 'node:crypto';
 import type { Clock } from '../../base/process/clock.ts';
-import { groups } from '../../base/process/group-by.ts';
 import { inLanes } from '../../base/process/lanes.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
@@ -14,30 +12,26 @@ import { listNamespaces } from '../../inputs/kubernetes/namespace-watch.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { listPods, listPodsAt, searchPods } from '../../inputs/kubernetes/pod-watch.ts';
 import { listAll } from '../../inputs/kubernetes/watch.ts';
+import { likelyGossipPorts } from '../../modes/gateway/gossip-ports.ts';
 import { knownAppOf } from '../../modes/gateway/known-apps.ts';
 import { listMembers } from '../../modes/gateway/member-watch.ts';
 import { GATEWAY_PODS } from '../../modes/gateway/other-gateways.ts';
 import { type PendingGateway, pendingGateways } from '../../modes/gateway/pending-gateways.ts';
-import { hasSidecar } from '../../modes/gateway/plan.ts';
-import { nameOf, type RingSurvey, surveyPods, withNamespaces } from '../../modes/gateway/survey.ts';
+import { type RingSurvey, surveyPods, withNamespaces } from '../../modes/gateway/survey.ts';
 import { type RingStatus, readStatus } from '../../modes/leader/status.ts';
 import { withDeadline } from './deadline.ts';
 import { type GatewayFit, judgeFit, readNode } from './gateway-fit.ts';
 import { findGoneGateways } from './gone-gateways.ts';
 import { readHashRings } from './hash-rings.ts';
 import type { HashRings } from './instances.ts';
-import type { ListedMember } from './pages.ts';
 import { PodClient } from './pod-client.ts';
 import type { PortForwarder } from './port-forward.ts';
-import { type Reading, readPodPages } from './read-pod.ts';
+import { MemberReader } from './read-members.ts';
 import { INSTALLATIONS, type Removal, removalOf } from './removal.ts';
-import { someOf } from './some-of.ts';
-import { likelyGossipPort, straysOf } from './strays.ts';
+import { peerKey, peersOf, podsOf } from './rings.ts';
+import { findStrays, sortStrays } from './strays.ts';
 import { commandFor, type Target } from './target.ts';
-import { checkRings, podsOf, type RingCheck, unexplainedAddresses } from './verdict.ts';
-
-/** How many pods are asked at a time. */
-const LANES = 50;
+import { checkRings, type RingCheck, unexplainedAddresses } from './verdict.ts';
 
 /** How long all pages together may take, in ms. The pods that are left then count as unread. */
 export const PAGES_MAX_MS = 45_000;
@@ -68,9 +62,9 @@ export interface CheckOptions {
 export interface CheckReport {
   /** The worst first. */
   readonly rings: readonly RingCheck[];
-  /** Sentences on pods that look like members and are in no ring. They were not checked. */
+  /** Sentences on pods that look like members, and could not be checked. They leave the cluster unknown. */
   readonly unchecked: readonly string[];
-  /** Sentences on other pods that have a gossip port. Nothing else says that they gossip. */
+  /** Sentences on pods with a gossip port that is in no checked ring. Some may be in `unchecked` too. */
   readonly strays: readonly string[];
   /** Sentences on the lists that the API server did not give. */
   readonly unread: readonly string[];
@@ -111,97 +105,64 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
   const installation = installations?.[0];
   // The pods of an app that may not gossip at all are named as strays, so that they leave no cluster unknown for good.
   const readable = gateway.selector === undefined ? pods.filter((pod) => !knownAppOf(pod)?.mayNotGossip) : pods;
-  const { rings, others } = surveyPods(withNamespaces(readable, namespaces), gateway);
+  const survey = surveyPods(withNamespaces(readable, namespaces), gateway);
+  const selected = survey.rings;
 
   const searching = withDeadline(clock, SEARCH_MAX_MS, (deadline) =>
     optional(
       'pods outside of the rings',
-      searchPods(api, (pod) => likelyGossipPort(pod) !== undefined, gateway.namespaces, deadline),
+      searchPods(api, (pod) => likelyGossipPorts(pod).length > 0, gateway.namespaces, deadline),
     ),
   );
 
-  const readings = new Map<string, Reading>();
+  const reader = new MemberReader(client, options.onProgress);
+  const { readings } = reader;
   const statuses = objects.flatMap(({ status }) => readStatus(status) ?? []);
-  const stages = stagesOf(rings, statuses, gateways ?? []);
-  const gone = findGoneGateways({ rings, statuses, gateways, hasBinding: installation !== undefined });
+  const stages = stagesOf(selected, statuses, gateways ?? []);
+  const gone = findGoneGateways({ rings: selected, statuses, gateways, hasBinding: installation !== undefined });
   const hashRings = new Map<string, HashRings>();
-  const facts = { rings, readings, hashRings, stages, gone, kubectl };
+  const facts = { readings, hashRings, stages, gone, kubectl };
   const endMs = clock.now() + PAGES_MAX_MS + HASH_RINGS.moreMs;
-  await withDeadline(clock, PAGES_MAX_MS, async (deadline) => {
-    await readPages(rings, readings, client, options, deadline);
-    const split = checkRings({ ...facts, otherPods: [] }).filter(({ findings }) =>
+  const { rings, unchecked, strays } = await withDeadline(clock, PAGES_MAX_MS, async (deadline) => {
+    await reader.readRings(selected, selected, deadline);
+    const searched = withNamespaces((await searching) ?? [], namespaces);
+    const apps = findStrays({ survey, watched: readable, searched });
+    await reader.readStrays(apps, deadline);
+    const sorted = sortStrays(apps, selected, readings);
+    const all = [...selected, ...sorted.rings];
+    const split = checkRings({ ...facts, rings: all, otherPods: [] }).filter(({ findings }) =>
       findings.some(({ kind }) => kind === 'split'),
     );
-    if (split.length === 0) return;
-    await new Promise<void>((resolve) => clock.after(SECOND_LOOK_MS, resolve));
-    const again = rings.filter(({ cluster }) => split.some(({ ring }) => ring === cluster));
-    await readPages(again, readings, client, options, deadline);
+    if (split.length > 0) {
+      await new Promise<void>((resolve) => clock.after(SECOND_LOOK_MS, resolve));
+      const again = all.filter(({ cluster }) => split.some(({ ring }) => ring === cluster));
+      await reader.readRings(again, all, deadline);
+    }
+    return { ...sorted, rings: all };
   });
   await withDeadline(clock, endMs - clock.now(), (deadline) =>
     inLanes(rings, HASH_RINGS.lanes, async (ring) => {
-      const members = podsOf(ring).flatMap((pod) => {
-        const reading = readings.get(pod.uid);
-        return reading?.kind === 'read' ? { pod, reading } : [];
+      const members = peersOf(ring).flatMap((peer) => {
+        const reading = readings.get(peerKey(peer));
+        return reading?.kind === 'read' ? { pod: peer.pod, reading } : [];
       });
       const found = await readHashRings(client, members, podsOf(ring), deadline);
       if (found !== undefined) hashRings.set(ring.cluster, found);
     }),
   );
 
-  const otherPods = await lookUp(unexplainedAddresses(facts), options);
-  const surveyed = new Set([...rings.flatMap(podsOf), ...others.map(({ pod }) => pod)]);
-  // A gateway leaves a known app with sidecars alone, so it has no ring for it.
-  const withSidecars = readable.filter((pod) => pod.running && !surveyed.has(pod) && hasSidecar(pod)).map(nameOf);
-  const named = new Set([...[...surveyed].map(nameOf), ...withSidecars]);
-  const strays = straysOf(((await searching) ?? []).filter((pod) => !named.has(nameOf(pod))));
+  const otherPods = await lookUp(unexplainedAddresses({ rings, readings, hashRings }), options);
   const isInstalled = gateways !== undefined && gateways.length > 0;
   return {
-    rings: checkRings({ ...facts, otherPods, statuses: gateways?.some(({ ready }) => ready) ? statuses : [] }),
-    unchecked: [
-      ...groups(others, ({ plan }) => plan.alone?.why ?? '').map(
-        (same) => `${someOf(same.map(({ pod }) => nameOf(pod)))}: such a pod ${same[0].plan.alone?.why}.`,
-      ),
-      ...(withSidecars.length === 0
-        ? []
-        : [`${someOf(withSidecars)}: such a pod has a sidecar. Ask it: ringfence status --fleet.`]),
-    ],
+    rings: checkRings({ ...facts, rings, otherPods, statuses: gateways?.some(({ ready }) => ready) ? statuses : [] }),
+    unchecked,
     strays,
     unread: unread.sort(),
-    gateway: judgeFit({ rings, nodes, namespaces, isInstalled, target, chart }),
+    gateway: judgeFit({ rings: selected, nodes, namespaces, isInstalled, target, chart }),
     pendingGateways: pendingGateways(gateways ?? []),
     // The removal takes the rules of every installation, so there is none while any gateway runs.
     removal: hasNoGateway && gone.size > 0 ? removalOf(installation, nodes ?? [], kubectl) : null,
   };
-}
-
-/** Adds the readings of the running pods of `rings`. A second reading for which no time is left does not replace the first. */
-async function readPages(
-  rings: readonly RingSurvey[],
-  readings: Map<string, Reading>,
-  client: PodClient,
-  { onProgress }: CheckOptions,
-  deadline: AbortSignal,
-): Promise<void> {
-  // The rings take turns, so that one whose pods do not answer leaves time for the others.
-  const inTurns = rings.flatMap((ring) => podsOf(ring).map((pod, i) => ({ pod, i }))).sort((a, b) => a.i - b.i);
-  const pods = new Set(inTurns.map(({ pod }) => pod).filter(({ running, leaving }) => running && !leaving));
-  const gossipPorts = new Map(rings.flatMap(({ members }) => members.map(({ pod, port }) => [pod, port])));
-  // The members of a whole ring all list the same, and 500 copies of 500 members would take much memory.
-  const lists = new Map<string, readonly ListedMember[]>();
-  const shared = (members: readonly ListedMember[]) => {
-    const key = createHash('sha256').update(JSON.stringify(members)).digest('base64');
-    const list = lists.get(key) ?? members;
-    lists.set(key, list);
-    return list;
-  };
-  let read = 0;
-  onProgress(read, pods.size);
-  await inLanes(pods, LANES, async (pod) => {
-    const found = await readPodPages(client, pod, gossipPorts.get(pod), deadline);
-    const reading = found.kind === 'read' ? { ...found, members: shared(found.members) } : found;
-    if (!deadline.aborted || !readings.has(pod.uid)) readings.set(pod.uid, reading);
-    onProgress(++read, pods.size);
-  });
 }
 
 /** The pods at these addresses, in all namespaces that the user may see. An address that cannot be looked up stays unexplained. */

@@ -13,13 +13,14 @@ export const VERDICTS = [
   'verification_off',
   'shared_label',
   'unknown',
+  'no_gossip',
   'well',
 ] as const;
 export type Verdict = (typeof VERDICTS)[number];
 
 export interface Finding {
   readonly code: FindingCode;
-  readonly kind: Exclude<Verdict, 'well'>;
+  readonly kind: Exclude<Verdict, 'no_gossip' | 'well'>;
   readonly text: string;
   /** Lines for a shell that end it. The check never runs them. */
   readonly commands?: readonly string[];
@@ -29,8 +30,9 @@ export interface Finding {
 export function findingOf(code: FindingCode, text: string): Finding {
   return {
     kind:
-      VERDICTS.filter((kind) => kind !== 'well').find((kind) => kind === code || kind === FINDINGS[code].verdict) ??
-      'unknown',
+      VERDICTS.filter((kind) => kind !== 'no_gossip' && kind !== 'well').find(
+        (kind) => kind === code || kind === FINDINGS[code].verdict,
+      ) ?? 'unknown',
     text,
     code,
   };

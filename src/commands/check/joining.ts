@@ -9,12 +9,13 @@ import { someOf } from './some-of.ts';
 const SETTINGS: Readonly<Record<AppName, Record<'join' | 'advertise', string>>> = {
   dskit: { join: 'memberlist.join_members', advertise: 'memberlist.advertise_addr' },
   alertmanager: { join: '--cluster.peer', advertise: '--cluster.advertise-address' },
+  cortex_alertmanager: { join: '-alertmanager.cluster.peers', advertise: '-alertmanager.cluster.advertise-address' },
 };
 
 /** The words for a ring in which every member lists only itself. */
 export function allAloneText(members: readonly { readonly pod: Pod; readonly app: AppName }[]): string {
   const app = members[0]?.app ?? 'dskit';
-  const harm = app === 'alertmanager' ? ', so each sends its own notifications' : '';
+  const harm = app === 'dskit' ? '' : ', so each sends its own notifications';
   return `Its members have not found each other: ${someOf(members.map(({ pod }) => pod.name))} list only themselves${harm}. Let ${SETTINGS[app].join} name the others, as through a headless Service that also publishes pods that are not ready, and open the gossip port for TCP and UDP. Then restart them one by one.`;
 }
 

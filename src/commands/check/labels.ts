@@ -2,10 +2,10 @@
 
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { hasSidecar } from '../../modes/gateway/plan.ts';
-import type { RingSurvey } from '../../modes/gateway/survey.ts';
 import type { FindingCode } from '../../report/findings/table.ts';
 import { type Finding, findingOf } from './finding.ts';
 import type { LabelSettings } from './pages.ts';
+import type { CheckedRing } from './rings.ts';
 import { someOf } from './some-of.ts';
 
 interface Labelled {
@@ -17,9 +17,9 @@ export const labelsOf = (readers: readonly Labelled[]): readonly string[] =>
   [...new Set(readers.flatMap(({ settings }) => settings?.label ?? []))].sort();
 
 export function labelFindings(
-  ring: RingSurvey,
+  ring: CheckedRing,
   readers: readonly Labelled[],
-  ringsWithLabel: ReadonlyMap<string, readonly RingSurvey[]>,
+  ringsWithLabel: ReadonlyMap<string, readonly CheckedRing[]>,
 ): readonly Finding[] {
   const who = (fits: (settings: LabelSettings | undefined) => boolean): string | undefined => {
     const names = readers.filter(({ settings }) => fits(settings)).map(({ pod }) => pod.name);

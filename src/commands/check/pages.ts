@@ -78,6 +78,24 @@ export function readAlertmanagerMembers(text: string): MemberList | 'off' | unde
   return members && { members, ...(typeof ownName === 'string' && { ownName }) };
 }
 
+/**
+ * `/multitenant_alertmanager/status` of Cortex and Mimir, which exists only as HTML. It gives no member's port but its own.
+ * Mimir's Alertmanager never gossips by itself, and its page has only a state.
+ */
+export function readCortexAlertmanagerMembers(text: string): MemberList | 'off' | undefined {
+  if (/gossip-based clustering is disabled|<h1>Alertmanager Status: /.test(text)) return 'off';
+  const field = (name: string) => RegExp(`<dt>${name}</dt><dd>([^<]*)</dd>`).exec(text)?.[1];
+  const ownName = field('Name');
+  const port = Number(field('Port'));
+  if (ownName === undefined || !Number.isInteger(port)) return undefined;
+  const rows = Array.from(text.matchAll(/<tr><td>([^<]*)<\/td><td>([^<]*)<\/td><\/tr>/g), ([, name, host]) => ({
+    name,
+    host,
+  }));
+  const members = readList(rows, ({ name, host }) => [name, host, port]);
+  return members && { members, ownName };
+}
+
 /** The configuration of a dskit app, whole or only where it differs from the defaults. Nothing but its `memberlist` section is looked at. */
 export function readDskitLabel(text: string): LabelSettings | undefined {
   const start = text.search(/^memberlist:$/m);

@@ -11,12 +11,17 @@ import {
   type MemberList,
   readAlertmanagerLabel,
   readAlertmanagerMembers,
+  readCortexAlertmanagerMembers,
   readDskitLabel,
   readDskitMembers,
 } from './pages.ts';
 import { type Page, type PodClient, type PodSession, UnreachableError } from './pod-client.ts';
+import type { Peer } from './rings.ts';
 
-export type AppName = 'dskit' | 'alertmanager';
+export type AppName = 'dskit' | 'alertmanager' | 'cortex_alertmanager';
+
+/** `sibling`: the pod may not be a member. `second_port`: it is a member of another ring too, by another port. */
+export type Role = 'member' | 'sibling' | 'second_port';
 
 export interface ReadPod extends MemberList {
   readonly kind: 'read';
@@ -27,7 +32,7 @@ export interface ReadPod extends MemberList {
 
 export type Reading =
   | ReadPod
-  /** The app runs without memberlist. */
+  /** The app has not started memberlist, as Tempo's query-frontend never does. */
   | { readonly kind: 'off' }
   | UnreadPod;
 
@@ -37,6 +42,8 @@ export interface UnreadPod {
   readonly why: string;
   /** The pod has answered on each of its HTTP ports, and has no member list. */
   readonly hasNoPage: boolean;
+  /** Set if it has HTTP ports, and each has answered 404. */
+  readonly isNotFound?: boolean;
   /** Set if the app lists itself at an address that is not its pod's. */
   readonly advertises?: Advertised;
 }
@@ -55,51 +62,79 @@ const PAGE_LIMITS: PageLimits = { maxMs: 5_000, maxBytes: 4 * 1024 * 1024 };
 const HTTP_PORT_NAMES = ['http-metrics', 'prom-metrics', 'http', 'http2', 'web', 'http-web', 'metrics'];
 const PORTS_MAX = 3;
 /** Alertmanager's defaults. Kafka uses the same two, so they count only in a pod that is known as a member. */
-const ALERTMANAGER_PORTS = { http: 9093, gossip: 9094 } as const;
+export const ALERTMANAGER_PORTS = { http: 9093, gossip: 9094 } as const;
 
 interface App {
   readonly name: AppName;
   readonly membersPath: string;
   readMembers(text: string): MemberList | 'off' | undefined;
-  /** The pages that may show the label, or `manifest` if only the pod's flags do. */
-  readonly labelSource: readonly string[] | 'manifest';
-  readLabel(text: string): LabelSettings | undefined;
+  readLabel(session: PodSession, asking: Asking): Promise<LabelSettings | undefined>;
 }
+
+/** Those of Mimir, Loki and Cortex, of Tempo, and of Pyroscope. The whole configuration is much longer, so it is the last resort. */
+const CONFIG_PATHS = [
+  '/config?mode=diff',
+  '/status/config?mode=diff',
+  '/api/v1/status/config',
+  '/config',
+  '/status/config',
+];
 
 const DSKIT: App = {
   name: 'dskit',
   membersPath: '/memberlist',
   readMembers: readDskitMembers,
-  // Those of Mimir, Loki and Cortex, of Tempo, and of Pyroscope. The whole configuration is much longer, so it is the last resort.
-  labelSource: ['/config?mode=diff', '/status/config?mode=diff', '/api/v1/status/config', '/config', '/status/config'],
-  readLabel: readDskitLabel,
+  async readLabel(session) {
+    for (const path of CONFIG_PATHS) {
+      const page = await session.get(path, PAGE_LIMITS);
+      const settings = page instanceof ApiError ? undefined : readDskitLabel(page);
+      if (settings !== undefined) return settings;
+    }
+    return undefined;
+  },
 };
 
 const ALERTMANAGER: App = {
   name: 'alertmanager',
   membersPath: '/api/v2/status',
   readMembers: readAlertmanagerMembers,
-  labelSource: 'manifest',
-  readLabel: readAlertmanagerLabel,
+  async readLabel(_session, { client, pod, deadline }) {
+    const manifest = await client.manifest(pod, PAGE_LIMITS, deadline);
+    return manifest instanceof ApiError ? undefined : readAlertmanagerLabel(manifest);
+  },
 };
 
-/** Once `deadline` is aborted, the pod counts as unread. `gossipPort` is undefined for a pod that may not be a member. */
-export async function readPodPages(
-  client: PodClient,
-  pod: Pod,
-  gossipPort: number | undefined,
-  deadline: AbortSignal,
-): Promise<Reading> {
-  const usesAlertmanagerPort = gossipPort === ALERTMANAGER_PORTS.gossip;
-  const isAlertmanager =
-    usesAlertmanagerPort || pod.labels[APP_LABEL] === 'alertmanager' || 'alertmanager' in pod.labels;
+const CORTEX_ALERTMANAGER: App = {
+  name: 'cortex_alertmanager',
+  membersPath: '/multitenant_alertmanager/status',
+  readMembers: readCortexAlertmanagerMembers,
+  // Cortex has no setting for this ring's label.
+  readLabel: async () => ({ label: '', isVerified: true }),
+};
+
+/** Once `deadline` is aborted, the pod counts as unread. */
+export async function readPodPages(client: PodClient, peer: Peer, role: Role, deadline: AbortSignal): Promise<Reading> {
+  const { pod, port } = peer;
+  const usesAlertmanagerPort = role === 'member' && port === ALERTMANAGER_PORTS.gossip;
   const ports = httpPortsOf(pod, usesAlertmanagerPort ? [ALERTMANAGER_PORTS.http] : []);
-  const [likely, other] = isAlertmanager ? [ALERTMANAGER, DSKIT] : [DSKIT, ALERTMANAGER];
-  const reading = await readAs(likely, { client, pod, ports, deadline });
-  if (reading.kind !== 'unread' || !reading.hasNoPage || gossipPort === undefined) return reading;
-  // A selector may have found the pod, and then its labels need not say which app it runs.
-  const second = await readAs(other, { client, pod, ports, deadline });
-  return second.kind === 'unread' && second.advertises === undefined ? reading : second;
+  const [likely, ...others] = appsToTry(peer, role);
+  const first = await readAs(likely, { client, pod, ports, deadline });
+  if (first.kind !== 'unread' || !first.hasNoPage) return first;
+  for (const app of others) {
+    const reading = await readAs(app, { client, pod, ports, deadline });
+    if (reading.kind !== 'unread' || reading.advertises !== undefined) return reading;
+  }
+  return first;
+}
+
+/** A selector may have found a member, and then its labels need not say which app it runs. */
+function appsToTry({ pod, port }: Peer, role: Role): readonly [App, ...App[]] {
+  const isAlertmanager = pod.labels[APP_LABEL] === 'alertmanager' || 'alertmanager' in pod.labels;
+  if (role === 'sibling') return [isAlertmanager ? ALERTMANAGER : DSKIT];
+  // dskit's page is about the pod's first port.
+  if (role === 'second_port') return [CORTEX_ALERTMANAGER, ALERTMANAGER];
+  if (isAlertmanager || port === ALERTMANAGER_PORTS.gossip) return [ALERTMANAGER, CORTEX_ALERTMANAGER, DSKIT];
+  return [DSKIT, ALERTMANAGER];
 }
 
 interface Asking {
@@ -122,6 +157,7 @@ async function readAs(app: App, asking: Asking): Promise<Reading> {
     kind: 'unread',
     why: failures[0]?.why ?? 'it lists no HTTP port',
     hasNoPage: failures.every(({ hasNoPage }) => hasNoPage),
+    isNotFound: failures.length > 0 && failures.every(({ isNotFound }) => isNotFound),
   };
 }
 
@@ -132,7 +168,7 @@ async function readPort(app: App, session: PodSession, asking: Asking): Promise<
   if (list === 'off') return { kind: 'off' };
   // A reverse proxy, such as Loki's gateway, shows the page of another pod.
   if (list?.members.some(({ address }) => pod.addresses.includes(address)))
-    return { kind: 'read', app: app.name, httpPort: port, ...list, settings: await readLabel(app, session, asking) };
+    return { kind: 'read', app: app.name, httpPort: port, ...list, settings: await app.readLabel(session, asking) };
   const self = list && selfIn(list, pod);
   if (self !== undefined) {
     return {
@@ -147,18 +183,8 @@ async function readPort(app: App, session: PodSession, asking: Asking): Promise<
     kind: 'unread',
     why: list ? `${what} does not list the pod's own address` : whyUnread(what, page, 'a member list'),
     hasNoPage: typeof page === 'string' || page.status === 401 || page.status === 404,
+    isNotFound: page instanceof ApiError && page.status === 404,
   };
-}
-
-async function readLabel(app: App, session: PodSession, asking: Asking): Promise<LabelSettings | undefined> {
-  const parse = (page: Page) => (page instanceof ApiError ? undefined : app.readLabel(page));
-  if (app.labelSource === 'manifest')
-    return parse(await asking.client.manifest(asking.pod, PAGE_LIMITS, asking.deadline));
-  for (const path of app.labelSource) {
-    const settings = parse(await session.get(path, PAGE_LIMITS));
-    if (settings !== undefined) return settings;
-  }
-  return undefined;
 }
 
 /** dskit's page does not say which member wrote it, but by default a member is named after its pod. */

@@ -1,25 +1,178 @@
-/** Names the pods that look as if they gossip, and that no checked ring has. Only their ports speak for that, so they change no verdict. No I/O. */
+/**
+ * Strays are pods that look as if they gossip, on a port that no selected ring covers. Those that show a member list are
+ * checked as rings too, and the others are named. No I/O.
+ */
 
 import { groups } from '../../base/process/group-by.ts';
-import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import { APP_LABEL, installationOf } from '../../modes/gateway/known-apps.ts';
-import { nameOf } from '../../modes/gateway/survey.ts';
+import { ANNOTATION_PREFIX, type Pod } from '../../inputs/kubernetes/pod.ts';
+import { likelyGossipPorts } from '../../modes/gateway/gossip-ports.ts';
+import { APP_LABEL, knownAppOf, RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
+import { hasOptedOut, hasSidecar, type KnownPod } from '../../modes/gateway/plan.ts';
+import { doubtOf, nameOf, type Survey } from '../../modes/gateway/survey.ts';
+import { ALERTMANAGER_PORTS, type Reading } from './read-pod.ts';
+import { type CheckedRing, type Peer, peerKey, peersOf } from './rings.ts';
 import { someOf } from './some-of.ts';
 
-/** memberlist's default. Alertmanager's 9094 counts only by its name, because Kafka uses that number too. */
-const MEMBERLIST_PORT = 7946;
-const GOSSIP_PORT_NAME = /gossip|memberlist|serf|cluster-?peer|^mesh-(tcp|udp)$/;
-
-/** The port at which the pod seems to gossip. */
-export function likelyGossipPort({ containers }: Pod): number | undefined {
-  const listed = containers.flatMap(({ ports }) => ports);
-  return listed.find(({ name, port }) => port === MEMBERLIST_PORT || GOSSIP_PORT_NAME.test(name))?.port;
+/** The strays of one app on one port. */
+export interface StrayApp {
+  readonly name: string;
+  readonly peers: readonly [Peer, ...Peer[]];
+  /**
+   * `nameless`: the pods are selected, but their ring is not known. `sidecar`: a known app that gateways leave to its
+   * sidecars. `second_port`: they are in a ring by another port. `unselected`: only their ports speak for them.
+   */
+  readonly kind: 'nameless' | 'sidecar' | 'second_port' | 'unselected';
+  /** Why a gateway skips the pods, as words that follow "such a pod". */
+  readonly why: string;
+  /** The app mostly runs without gossip and has no page that shows it, or its owners have opted out. */
+  readonly isExempt: boolean;
 }
 
-/** One sentence for each app. An app with one pod has nobody to gossip with, although its chart lists the port. */
-export function straysOf(pods: readonly Pod[]): readonly string[] {
-  const appOf = (pod: Pod) => installationOf(pod) ?? `${pod.namespace}/${pod.labels[APP_LABEL] ?? pod.labels['app']}`;
-  return groups(pods, appOf)
-    .filter((same) => same.length > 1)
-    .map((same) => `${someOf(same.map(nameOf))}, at port ${likelyGossipPort(same[0])}.`);
+export interface StrayFacts {
+  readonly survey: Survey;
+  /** The pods that a gateway's watches list. */
+  readonly watched: readonly Pod[];
+  /** All running pods that list a likely gossip port. */
+  readonly searched: readonly KnownPod[];
+}
+
+export interface SortedStrays {
+  readonly rings: readonly CheckedRing[];
+  /** Sentences on pods that look like members and were not checked. */
+  readonly unchecked: readonly string[];
+  /** Sentences on all pods with a gossip port that is in no checked ring. */
+  readonly strays: readonly string[];
+}
+
+type Readings = ReadonlyMap<string, Reading>;
+type Stray = Peer & Pick<StrayApp, 'kind' | 'why' | 'isExempt'>;
+
+const releaseOf = ({ labels }: Pod): string | undefined => labels[RELEASE_LABEL] ?? labels['release'];
+
+/** As gateways name the rings of known apps, and with the port. */
+function ringNameOf({ pod, port }: Peer): string {
+  const app = pod.labels[APP_LABEL] ?? pod.labels['app'] ?? pod.labels['name'];
+  return `${[app, releaseOf(pod), pod.namespace].filter(Boolean).join('.')}:${port || '?'}`;
+}
+
+export function findStrays({ survey, watched, searched }: StrayFacts): readonly StrayApp[] {
+  const inRings = survey.rings.flatMap(peersOf);
+  const covered = new Set(inRings.map(peerKey));
+  const seen = new Set(inRings.map(({ pod }) => pod.uid));
+  const members = new Set(survey.rings.flatMap((ring) => ring.members.map(({ pod }) => pod.uid)));
+  const strays: Stray[] = [];
+  const add = (pod: Pod, kind: Stray['kind'], why: string, isExempt = false) => {
+    if (!seen.has(pod.uid)) strays.push({ pod, port: likelyGossipPorts(pod)[0]?.port ?? 0, kind, why, isExempt });
+    seen.add(pod.uid);
+  };
+
+  for (const pod of new Set(inRings.map((peer) => peer.pod))) {
+    // Kafka, which a chart may install beside the members, uses Alertmanager's number too.
+    const listed = members.has(pod.uid) ? pod.containers.flatMap(({ ports }) => ports) : [];
+    const likely = [...likelyGossipPorts(pod), ...listed.filter(({ port }) => port === ALERTMANAGER_PORTS.gossip)];
+    for (const port of new Set(likely.map((one) => one.port))) {
+      const why = `has a second gossip port, which only the annotation ${ANNOTATION_PREFIX}extra-ports fences`;
+      if (pod.running && !pod.leaving && !covered.has(peerKey({ pod, port })))
+        strays.push({ pod, port, kind: 'second_port', why, isExempt: false });
+    }
+  }
+  for (const { pod, plan } of survey.others) add(pod, 'nameless', plan.alone?.why ?? 'is in no ring');
+  for (const pod of watched.filter((one) => one.running && hasSidecar(one)))
+    add(pod, 'sidecar', 'has a sidecar. Ask it: ringfence status --fleet');
+  for (const known of searched.filter(({ pod }) => !pod.leaving)) {
+    const { pod } = known;
+    const isExempt = knownAppOf(pod)?.mayNotGossip === true || (hasOptedOut(known) && !hasSidecar(pod));
+    add(pod, 'unselected', 'is not selected: add it to gateway.selector and gateway.ports', isExempt);
+  }
+  return groups(strays, (one) => `${ringNameOf(one)} ${one.isExempt} ${one.why}`).map((peers) => {
+    const [{ kind, why, isExempt }] = peers;
+    return { name: ringNameOf(peers[0]), peers, kind, why, isExempt };
+  });
+}
+
+/** `selected` are the rings that a gateway would find. */
+export function sortStrays(
+  apps: readonly StrayApp[],
+  selected: readonly CheckedRing[],
+  readings: Readings,
+): SortedStrays {
+  const kindsOf = ({ peers }: StrayApp) => peers.map((peer) => readings.get(peerKey(peer))?.kind);
+  // A selected ring already reports such pods, as members that lack its labels.
+  const isInSelectedRing = (app: StrayApp) => selected.some((ring) => mayBeOneRing(app.peers, ring.members, readings));
+  const readable = apps.filter((app) => kindsOf(app).includes('read') && !isInSelectedRing(app));
+  const rest = apps.filter((app) => !readable.includes(app));
+  const isIdle = (app: StrayApp) => kindsOf(app).every((kind) => kind === 'off');
+  // An app with one pod has nobody to gossip with, although its chart lists the port.
+  const named = rest.filter(({ kind, peers }) => kind !== 'unselected' || peers.length > 1);
+  const sentenceOf = (app: StrayApp): string => {
+    const who = someOf(app.peers.map(({ pod }) => nameOf(pod)));
+    if (!isFoundByPort(app)) return `${who}: such a pod ${app.why}.`;
+    const where = `${who}, at port ${app.peers[0].port}`;
+    if (isIdle(app)) return `${where}, where nothing gossips now.`;
+    return app.kind === 'second_port' ? `${where}: such a pod ${app.why}.` : `${where}.`;
+  };
+  return {
+    rings: joinApps(readable, readings).map(ringOf),
+    unchecked: named.filter((app) => !app.isExempt && !isIdle(app)).map(sentenceOf),
+    strays: named.filter(isFoundByPort).map(sentenceOf),
+  };
+}
+
+const isFoundByPort = ({ kind }: StrayApp): boolean => kind === 'unselected' || kind === 'second_port';
+
+/**
+ * Where each component has its own app label, one ring looks like several apps. So apps of one namespace that gossip
+ * together are taken for one ring, unless their releases differ. A false alarm of a merge would be worse.
+ */
+function joinApps(apps: readonly StrayApp[], readings: Readings): readonly (readonly [StrayApp, ...StrayApp[]])[] {
+  const left = new Set(apps);
+  const rings: [StrayApp, ...StrayApp[]][] = [];
+  for (const first of left) {
+    left.delete(first);
+    const ring: [StrayApp, ...StrayApp[]] = [first];
+    for (const one of ring) {
+      for (const other of left) {
+        const isSame = one.name === other.name || mayBeOneRing(one.peers, other.peers, readings);
+        if (isSame && left.delete(other)) ring.push(other);
+      }
+    }
+    rings.push(ring);
+  }
+  return rings;
+}
+
+function mayBeOneRing(strays: StrayApp['peers'], others: readonly Peer[], readings: Readings): boolean {
+  const [{ pod }] = strays;
+  const release = releaseOf(pod);
+  const near = others.filter(
+    (other) => other.pod.namespace === pod.namespace && (release === undefined || release === releaseOf(other.pod)),
+  );
+  return listsAny(strays, near, readings) || listsAny(near, strays, readings);
+}
+
+function listsAny(readers: readonly Peer[], peers: readonly Peer[], readings: Readings): boolean {
+  // The port of a pod that lists none is 0.
+  const endpoints = new Set(peers.flatMap(({ pod, port }) => pod.addresses.map((address) => `${address} ${port}`)));
+  const lists = readers.flatMap((reader) => {
+    const reading = readings.get(peerKey(reader));
+    return reading?.kind === 'read' ? [reading.members] : [];
+  });
+  return [...new Set(lists)].some((members) =>
+    members.some(({ address, port }) => endpoints.has(`${address} ${port}`) || endpoints.has(`${address} 0`)),
+  );
+}
+
+function ringOf(apps: readonly [StrayApp, ...StrayApp[]]): CheckedRing {
+  const members = apps.flatMap(({ peers }) => peers);
+  const names = [...new Set(apps.map(({ name }) => name))].sort();
+  return {
+    cluster: names[0] ?? '',
+    members,
+    siblings: [],
+    doubt: doubtOf(members.map(({ pod }) => pod)),
+    whyUnselected: [
+      ...new Set(apps.map(({ why }) => `Gateways would skip these pods. Each ${why}.`)),
+      ...(names.length > 1 ? [`${someOf(names)} gossip together, and are taken for one ring.`] : []),
+    ],
+  };
 }

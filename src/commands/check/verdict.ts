@@ -10,7 +10,7 @@ import { formatEndpoint } from '../../core/protocol/address.ts';
 import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
-import { nameOf, type RingSurvey } from '../../modes/gateway/survey.ts';
+import { nameOf } from '../../modes/gateway/survey.ts';
 import type { RingStatus } from '../../modes/leader/status.ts';
 import type { FindingCode } from '../../report/findings/table.ts';
 import { type Finding, findingOf, rankOf, type Verdict } from './finding.ts';
@@ -19,15 +19,18 @@ import { allAloneText, wrongAddresses } from './joining.ts';
 import { labelFindings, labelsOf } from './labels.ts';
 import type { LabelSettings, ListedMember } from './pages.ts';
 import type { AppName, Reading, UnreadPod } from './read-pod.ts';
+import { type CheckedRing, peerKey, peersOf, podsOf } from './rings.ts';
 import { someOf } from './some-of.ts';
 
 export interface RingCheck {
   readonly ring: string;
-  /** The kind of its first finding. */
+  /** The kind of its first finding. Without one it is `well`, or `no_gossip` if none of its pods gossips. */
   readonly verdict: Verdict;
   /** The running pods that gossip, or whose pages could not be read. */
   readonly members: number;
   readonly read: number;
+  /** The running pods that are selected as members, but do not gossip. */
+  readonly idle: number;
   /** The labels that its members set. An empty one stands for none. */
   readonly labels: readonly string[];
   /** The lowest stage of its fences, if gateways guard all of its pods. */
@@ -42,8 +45,8 @@ export interface RingCheck {
 }
 
 export interface Facts {
-  readonly rings: readonly RingSurvey[];
-  /** By the pod's UID. A pod that does not run has none. */
+  readonly rings: readonly CheckedRing[];
+  /** By `peerKey`. A pod that does not run has none. */
   readonly readings: ReadonlyMap<string, Reading>;
   /** The pods outside of all rings that have an address of `unexplainedAddresses`. */
   readonly otherPods: readonly Pod[];
@@ -62,6 +65,7 @@ export interface Facts {
 /** A pod whose member list was read. */
 interface Reader {
   readonly pod: Pod;
+  readonly ring: CheckedRing;
   readonly app: AppName;
   readonly members: ReadonlyMap<string, ListedMember>;
   readonly settings: LabelSettings | undefined;
@@ -69,14 +73,13 @@ interface Reader {
 
 /** The facts, arranged for looking up. */
 interface Cluster extends Facts {
-  readonly readers: ReadonlyMap<string, Reader>;
+  readonly readersOfRing: ReadonlyMap<string, readonly Reader[]>;
+  /** By the pod's UID. It has one for each of its rings. */
+  readonly readersOfPod: ReadonlyMap<string, readonly Reader[]>;
   readonly podsAt: ReadonlyMap<string, readonly Pod[]>;
-  readonly ringsOfPod: ReadonlyMap<string, readonly RingSurvey[]>;
-  readonly ringsWithLabel: ReadonlyMap<string, readonly RingSurvey[]>;
+  readonly ringsOfPod: ReadonlyMap<string, readonly CheckedRing[]>;
+  readonly ringsWithLabel: ReadonlyMap<string, readonly CheckedRing[]>;
 }
-
-export const podsOf = ({ members, siblings }: RingSurvey): readonly Pod[] =>
-  [...members, ...siblings].map(({ pod }) => pod);
 
 /** The addresses of members and instances that no pod of any ring has. */
 export function unexplainedAddresses({
@@ -97,22 +100,27 @@ export function unexplainedAddresses({
 /** The worst ring comes first. */
 export function checkRings(facts: Facts): readonly RingCheck[] {
   const pods = new Map([...facts.otherPods, ...facts.rings.flatMap(podsOf)].map((pod) => [pod.uid, pod]));
-  const readers = new Map<string, Reader>();
+  const readers: Reader[] = [];
   // Pods that list the same members share one list.
   const indexed = new Map<readonly ListedMember[], Reader['members']>();
-  for (const pod of pods.values()) {
-    const reading = facts.readings.get(pod.uid);
-    if (reading?.kind !== 'read') continue;
-    const members = indexed.get(reading.members) ?? new Map(reading.members.map((member) => [textOf(member), member]));
-    indexed.set(reading.members, members);
-    readers.set(pod.uid, { pod, app: reading.app, members, settings: reading.settings });
+  for (const ring of facts.rings) {
+    for (const peer of peersOf(ring)) {
+      const reading = facts.readings.get(peerKey(peer));
+      if (reading?.kind !== 'read') continue;
+      const members =
+        indexed.get(reading.members) ?? new Map(reading.members.map((member) => [textOf(member), member]));
+      indexed.set(reading.members, members);
+      readers.push({ pod: peer.pod, ring, app: reading.app, members, settings: reading.settings });
+    }
   }
+  const readersOfRing = groupBy(readers, ({ ring }) => ring.cluster);
   const cluster: Cluster = {
     ...facts,
-    readers,
+    readersOfRing,
+    readersOfPod: groupBy(readers, ({ pod }) => pod.uid),
     podsAt: groupBy(pods.values(), ({ addresses }) => addresses),
     ringsOfPod: groupBy(facts.rings, (ring) => podsOf(ring).map(({ uid }) => uid)),
-    ringsWithLabel: groupBy(facts.rings, (ring) => labelsOf(podsOf(ring).flatMap(({ uid }) => readers.get(uid) ?? []))),
+    ringsWithLabel: groupBy(facts.rings, (ring) => labelsOf(readersOfRing.get(ring.cluster) ?? [])),
   };
   const withoutPods = [...facts.gone.keys()]
     .filter((name) => !facts.rings.some((ring) => ring.cluster === name))
@@ -124,8 +132,8 @@ export function checkRings(facts: Facts): readonly RingCheck[] {
 
 const textOf = (member: ListedMember): string => `${member.name} at ${formatEndpoint(member)}`;
 
-function checkRing(ring: RingSurvey, cluster: Cluster): RingCheck {
-  const readers = podsOf(ring).flatMap(({ uid }) => cluster.readers.get(uid) ?? []);
+function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
+  const readers = cluster.readersOfRing.get(ring.cluster) ?? [];
   const listed = new Map([...new Set(readers.map(({ members }) => members))].flatMap((members) => [...members]));
   const outsiders = [...listed.values()].filter((member) => !isOwn(member, ring, cluster));
   const owners = outsiders.map((member) => ({ member, owner: ownerOfMember(member, ring, cluster) }));
@@ -133,7 +141,7 @@ function checkRing(ring: RingSurvey, cluster: Cluster): RingCheck {
   const unexplained = owners.filter(({ owner }) => owner === undefined).map(({ member }) => textOf(member));
   const mergedWith = [...new Set(foreign.flatMap(({ owner }) => owner ?? []))].sort();
   const parts = partsOf(readers);
-  const unread = unreadPods(ring, [...listed.values()], cluster);
+  const { unread, idle } = silentPods(ring, [...listed.values()], cluster);
   const advertised = unread.flatMap(({ pod, advertises }) => (advertises ? { pod, ...advertises } : []));
   const stage = cluster.stages.get(ring.cluster);
   const members = readers.length + unread.length;
@@ -174,20 +182,23 @@ function checkRing(ring: RingSurvey, cluster: Cluster): RingCheck {
   }
   if (podsOf(ring).length === 0)
     find('members_unknown', 'None of its pods was found. If the gateways had a selector, give it with -c FILE.');
-  else if (podsOf(ring).every(({ uid }) => !cluster.readings.has(uid)))
+  else if (peersOf(ring).every((peer) => !cluster.readings.has(peerKey(peer))))
     find('members_unknown', 'None of its pods runs.');
+  else if (members === 0 && idle < ring.members.length)
+    find('members_unknown', 'None of its running pods gossips, and its other pods do not run.');
   findings.sort((a, b) => rankOf(a.kind) - rankOf(b.kind));
   return {
     ring: ring.cluster,
-    verdict: findings[0]?.kind ?? 'well',
+    verdict: findings[0]?.kind ?? (members === 0 ? 'no_gossip' : 'well'),
     members,
     read: readers.length,
+    idle,
     labels: labelsOf(readers),
     stage: stage ?? null,
     mergedWith: [...new Set([...mergedWith, ...instances.owners])].sort(),
     parts: parts.length > 1 ? parts : [],
     findings,
-    notes: instances.notes,
+    notes: [...(ring.whyUnselected ?? []), ...instances.notes],
   };
 }
 
@@ -195,7 +206,7 @@ const WRONG_MEMBERS: readonly FindingCode[] = ['cut_off', 'merged', 'wrong_addre
 const BROKEN: readonly FindingCode[] = [...WRONG_MEMBERS, 'foreign_instances', 'dead_instance', 'udp_blocked'];
 
 /** Fences see what no page shows, so a ring is not well while its object says that it is broken. */
-function toldByObject(ring: RingSurvey, { statuses }: Cluster): readonly Finding[] {
+function toldByObject(ring: CheckedRing, { statuses }: Cluster): readonly Finding[] {
   const told = statuses?.find((status) => status.ring === ringIdOf(ring))?.findings;
   // An earlier release tells only the kind, and a later one may have other codes.
   const code = [told?.code, told?.kind].map((name) => BROKEN.find((one) => one === name)).find(Boolean);
@@ -206,7 +217,7 @@ function toldByObject(ring: RingSurvey, { statuses }: Cluster): readonly Finding
 
 /** `known` are the findings about the ring's members. */
 function instancesOf(
-  ring: RingSurvey,
+  ring: CheckedRing,
   cluster: Cluster,
   members: readonly ListedMember[],
   known: readonly Finding[],
@@ -224,7 +235,7 @@ function instancesOf(
 }
 
 /** Pods on the network of their node share its address, so there the port tells the rings apart. */
-function isOwn({ address, port }: ListedMember, ring: RingSurvey, { podsAt, ringsOfPod }: Cluster): boolean {
+function isOwn({ address, port }: ListedMember, ring: CheckedRing, { podsAt, ringsOfPod }: Cluster): boolean {
   return (podsAt.get(address) ?? []).some(
     ({ uid, hostNetwork }) =>
       ringsOfPod.get(uid)?.includes(ring) && (!hostNetwork || ring.members.some((member) => member.port === port)),
@@ -235,32 +246,35 @@ function isOwn({ address, port }: ListedMember, ring: RingSurvey, { podsAt, ring
  * The ring or the pod that a listed member surely belongs to. Its address alone proves nothing: it may be that of an own member that has just died. So
  * the pod that has the address must list the same member, or else have the member's name.
  */
-function ownerOfMember(member: ListedMember, ring: RingSurvey, cluster: Cluster): string | undefined {
-  const isSame = ({ uid, name }: Pod) =>
-    cluster.readers.get(uid)?.members.has(textOf(member)) ?? instanceIds(member.name).includes(name);
-  return foreignOwnerAt(member.address, isSame, ring, cluster);
+function ownerOfMember(member: ListedMember, ring: CheckedRing, cluster: Cluster): string | undefined {
+  const proof: Proof = {
+    isShownBy: ({ members }) => members.has(textOf(member)),
+    isPodName: (name, wasRead) => !wasRead && instanceIds(member.name).includes(name),
+  };
+  return foreignOwnerAt(member.address, proof, ring, cluster);
 }
 
 /** The same for an instance, which by default has the name of its pod and of its member. */
-function ownerOfInstance({ id, ip = '' }: ListedInstance, ring: RingSurvey, cluster: Cluster): string | undefined {
-  const isSame = ({ uid, name }: Pod) => {
-    const reader = cluster.readers.get(uid);
-    const members = reader === undefined ? [] : selvesOf(reader).flatMap((self) => reader.members.get(self) ?? []);
-    return name === id || members.some((member) => instanceIds(member.name).includes(id));
+function ownerOfInstance({ id, ip = '' }: ListedInstance, ring: CheckedRing, cluster: Cluster): string | undefined {
+  const proof: Proof = {
+    isShownBy: (reader) =>
+      selvesOf(reader).some((self) => instanceIds(reader.members.get(self)?.name ?? '').includes(id)),
+    isPodName: (name) => name === id,
   };
-  return foreignOwnerAt(ip, isSame, ring, cluster);
+  return foreignOwnerAt(ip, proof, ring, cluster);
 }
 
-function foreignOwnerAt(
-  address: string,
-  isSame: (pod: Pod) => boolean,
-  ring: RingSurvey,
-  cluster: Cluster,
-): string | undefined {
-  const pod = cluster.podsAt
-    .get(address)
-    ?.filter(({ uid }) => !cluster.ringsOfPod.get(uid)?.includes(ring))
-    .find(isSame);
+/** What proves that a member or an instance is a certain pod's. */
+interface Proof {
+  isShownBy(reader: Reader): boolean;
+  isPodName(name: string, wasRead: boolean): boolean;
+}
+
+function foreignOwnerAt(address: string, proof: Proof, ring: CheckedRing, cluster: Cluster): string | undefined {
+  const pods = cluster.podsAt.get(address)?.filter(({ uid }) => !cluster.ringsOfPod.get(uid)?.includes(ring)) ?? [];
+  const reader = pods.flatMap(({ uid }) => cluster.readersOfPod.get(uid) ?? []).find(proof.isShownBy);
+  if (reader !== undefined) return reader.ring.cluster;
+  const pod = pods.find(({ uid, name }) => proof.isPodName(name, cluster.readersOfPod.has(uid)));
   if (pod === undefined) return undefined;
   const rings = cluster.ringsOfPod.get(pod.uid);
   if (rings !== undefined) return rings[0]?.cluster;
@@ -295,17 +309,28 @@ function partsOf(readers: readonly Reader[]): readonly (readonly string[])[] {
   return parts.sort((a, b) => b.length - a.length);
 }
 
-/** A sibling that surely has no page, such as a cache, counts only if a member lists it. One that does not answer may be a member that is cut off. */
-function unreadPods(
-  { members, siblings }: RingSurvey,
+/**
+ * The running pods without a member list. A pod that does not answer may be a member that is cut off. One that surely has no
+ * such page counts only if a member lists it: it is a sibling such as a cache, or a component that never loads memberlist.
+ */
+function silentPods(
+  ring: CheckedRing,
   listed: readonly ListedMember[],
   { readings }: Cluster,
-): readonly (UnreadPod & { readonly pod: Pod })[] {
+): { readonly unread: readonly (UnreadPod & { readonly pod: Pod })[]; readonly idle: number } {
   const addresses = new Set(listed.map(({ address }) => address));
-  return [...members, ...siblings].flatMap(({ pod, origin }) => {
-    const reading = readings.get(pod.uid);
-    if (reading?.kind !== 'unread') return [];
-    const isListed = pod.addresses.some((address) => addresses.has(address));
-    return origin.siblingOf !== undefined && reading.hasNoPage && !isListed ? [] : { pod, ...reading };
-  });
+  const members = new Set(ring.members);
+  const unread: (UnreadPod & { readonly pod: Pod })[] = [];
+  let idle = 0;
+  for (const peer of peersOf(ring)) {
+    const reading = readings.get(peerKey(peer));
+    if (reading === undefined || reading.kind === 'read') continue;
+    const isMember = members.has(peer);
+    const isListed = peer.pod.addresses.some((address) => addresses.has(address));
+    // A 404 means that only if other pods of the app have the page.
+    const lacksPage = (one: UnreadPod) => (isMember ? one.isNotFound === true && listed.length > 0 : one.hasNoPage);
+    if (reading.kind === 'unread' && (isListed || !lacksPage(reading))) unread.push({ pod: peer.pod, ...reading });
+    else if (isMember) idle++;
+  }
+  return { unread, idle };
 }

@@ -11,6 +11,7 @@ import { count, padded, type Tone, toned, widthOf } from '../../base/terminal/te
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import { parseConfig } from '../../inputs/config/load.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
+import { ANNOTATION_PREFIX } from '../../inputs/kubernetes/pod.ts';
 import { type CheckReport, checkCluster } from '../check/check.ts';
 import type { Finding, Verdict } from '../check/finding.ts';
 import type { GatewayFit } from '../check/gateway-fit.ts';
@@ -43,6 +44,7 @@ const OUTCOMES: Readonly<Record<Verdict, { readonly words: string; readonly tone
   verification_off: { words: 'NOT VERIFIED', tone: 'warn', exit: 3 },
   shared_label: { words: 'SHARED LABEL', tone: 'warn', exit: 3 },
   unknown: { words: 'UNKNOWN', tone: 'warn', exit: 4 },
+  no_gossip: { words: 'no gossip', tone: 'dim', exit: EXIT.ok },
   well: { words: 'well', tone: 'good', exit: EXIT.ok },
 };
 
@@ -78,8 +80,8 @@ export async function check(flags: CheckFlags): Promise<number> {
   if (flags.json === true || flags.output === 'json')
     process.stdout.write(`${JSON.stringify({ context: context ?? null, ...report }, null, 2)}\n`);
   else print(formatReport(report, context));
-  const worst = report.rings[0]?.verdict ?? 'unknown';
-  return OUTCOMES[worst === 'well' && report.unchecked.length > 0 ? 'unknown' : worst].exit;
+  const { exit } = OUTCOMES[report.rings[0]?.verdict ?? 'unknown'];
+  return exit === EXIT.ok && report.unchecked.length > 0 ? OUTCOMES.unknown.exit : exit;
 }
 
 function chartFolder(): string {
@@ -129,8 +131,11 @@ function showProgress(): { onProgress(read: number, total: number): void; end():
 
 const item = (text: string): Block => paragraph('  - ', text);
 
-const STRAYS_HEAD =
-  'These pods have a gossip port too, and were not checked. A gateway.selector in -c FILE can name them:';
+const UNCHECKED_HEAD = 'These pods look like members, and could not be checked:';
+
+const UNCHECKED_HINT = `To leave out an app that you do not want to fence, annotate its pods with ${ANNOTATION_PREFIX}fence=off, or use --namespace.`;
+
+const STRAYS_HEAD = 'These pods list a gossip port that is in no checked ring. They do not change the result:';
 
 function findingLines({ text, commands = [] }: Finding): Block[] {
   return [item(text), ...commands.map((line) => ['    ', toned('command', line)])];
@@ -146,12 +151,14 @@ export function formatReport(report: CheckReport, context: string | undefined): 
     const notes = ring.notes.map((note) => item(`Note: ${note}`));
     return [paragraph(head, factsOf(ring)), ...ring.findings.flatMap(findingLines), ...notes];
   };
+  const harmless = strays.filter((text) => !unchecked.includes(text));
   const isHarmed = rings.some(({ mergedWith, parts }) => mergedWith.length + parts.length > 0);
   return [
-    headlineOf(rings, context === undefined ? '' : ` in ${context}`),
+    headlineOf(report, context === undefined ? '' : ` in ${context}`),
     ...(rings.length === 0 ? [] : ['', ...rings.flatMap(ringLines)]),
-    ...(unchecked.length === 0 ? [] : ['', 'Not checked, because their ring is not known:', ...unchecked.map(item)]),
-    ...(strays.length === 0 ? [] : ['', STRAYS_HEAD, ...strays.map(item)]),
+    ...(unchecked.length === 0 ? [] : ['', UNCHECKED_HEAD, ...unchecked.map(item)]),
+    ...(harmless.length < strays.length ? [UNCHECKED_HINT] : []),
+    ...(harmless.length === 0 ? [] : ['', STRAYS_HEAD, ...harmless.map(item)]),
     ...(unread.length === 0 ? [] : ['', ...unread]),
     ...(isHarmed ? ['', 'docs/start/check.md says what to do about each verdict.'] : []),
     '',
@@ -185,19 +192,23 @@ function gatewayLines({ gateway, pendingGateways }: CheckReport): Block[] {
   ];
 }
 
-function headlineOf(rings: readonly RingCheck[], where: string): string {
+function headlineOf({ rings, unchecked }: CheckReport, where: string): string {
   if (rings.length === 0)
     return `No ring was found${where}. For an app that is not known, give a gateway.selector with -c FILE.`;
-  const found = rings.filter(({ verdict }) => verdict !== 'well').length;
-  if (found === 0)
-    return rings.length === 1 ? `The one ring${where} is well.` : `All ${rings.length} rings${where} are well.`;
-  return `${found} of ${count(rings.length, 'ring')}${where} ${found === 1 ? 'needs' : 'need'} attention.`;
+  const all = `${count(rings.length, 'ring')}${where}`;
+  const found = rings.filter(({ verdict }) => OUTCOMES[verdict].exit !== EXIT.ok).length;
+  if (found > 0) return `${found} of ${all} ${found === 1 ? 'needs' : 'need'} attention.`;
+  if (unchecked.length > 0) return `The check is incomplete: it found no problem in ${all}, but had to skip some pods.`;
+  const idle = rings.filter(({ verdict }) => verdict === 'no_gossip').length;
+  if (idle > 0) return `No problem was found in ${all}. In ${idle} of them no pod gossips.`;
+  return rings.length === 1 ? `The one ring${where} is well.` : `All ${all} are well.`;
 }
 
-function factsOf({ members, read, labels, stage, verdict }: RingCheck): string {
-  if (members === 0 && verdict === 'well') return 'runs without memberlist';
+function factsOf({ members, read, idle, labels, stage, verdict }: RingCheck): string {
+  if (verdict === 'no_gossip') return 'runs without memberlist';
   return [
     read === members ? count(members, 'member') : `${read} of ${count(members, 'member')} read`,
+    ...(idle === 0 ? [] : [`${count(idle, 'pod')} without gossip`]),
     ...labels.filter((label) => label !== '').map((label) => `label '${label}'`),
     ...(stage === null ? [] : [`fenced at ${stage}`]),
   ].join(', ');

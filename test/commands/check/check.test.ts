@@ -22,6 +22,7 @@ t.test('a whole ring with a label of its own is well, and nothing but GET is sen
       verdict: 'well',
       members: 3,
       read: 3,
+      idle: 0,
       labels: ['a'],
       stage: null,
       mergedWith: [],
@@ -347,8 +348,8 @@ t.test('Alertmanager by its status and its flags, and an app without memberlist'
   const loki = played(lokiPod());
   loki.pages['3100/memberlist'] = "This instance doesn't use memberlist.";
   matches(t, (await check(t, { pods: [alertmanager, loki] })).rings, [
+    { verdict: 'no_gossip', members: 0 },
     { verdict: 'well', members: 1, labels: ['ns/main'] },
-    { verdict: 'well', members: 0 },
   ]);
 });
 
@@ -371,7 +372,7 @@ t.test('Alertmanagers that a selector has found, and that have not found each ot
   const pod = played(makePod('alerts-0', { team: 'ops' }, [['web', 8080]], {}));
   pod.pages['8080/api/v2/status'] = JSON.stringify({ cluster: { status: 'disabled', peers: [] } });
   const { rings } = await check(t, { pods: [pod] }, 'selector: team=ops, ports: [6783], cluster: alerts');
-  matches(t, rings, [{ verdict: 'well', members: 0 }], 'on any port, and replicas without gossip are no finding');
+  matches(t, rings, [{ verdict: 'no_gossip', members: 0 }], 'on any port, and replicas without gossip are no finding');
 });
 
 t.test('a member that advertises an address which is not its own', async (t) => {
@@ -422,19 +423,19 @@ t.test('a page that is huge, HTML or behind a login leaves the ring unknown, wit
   ]);
 });
 
-t.test('pods with a gossip port and without a ring are named, and change no verdict', async (t) => {
-  const app = (name: string, size: number, port: readonly [string, number]) =>
-    Array.from({ length: size }, (_, i) => played(makePod(`${name}-${i}`, { app: name }, [port], {})));
-  const others = [
-    app('speaker', 2, ['', 7946]),
-    app('single', 1, ['gossip-tcp', 9094]),
-    app('kafka', 2, ['external', 9094]),
-  ];
-  matches(t, await check(t, { pods: [...ring('a', 2), ...others.flat()] }), {
-    rings: [{ verdict: 'well' }],
-    unchecked: [],
-    strays: ['default/speaker-0 and default/speaker-1, at port 7946.'],
-  });
+t.test('pods that are selected and do not gossip change no verdict, unless no pod gossips', async (t) => {
+  const a = ring('a', 4);
+  gossip([a[0], a[1]]);
+  const idle = a.slice(2);
+  a[2].pages['3200/memberlist'] = "This instance doesn't use memberlist.";
+  Object.assign(a[3]?.pages ?? {}, { '3200/memberlist': 404 });
+  matches(t, (await check(t, { pods: a })).rings, [{ verdict: 'well', members: 2, idle: 2 }]);
+  matches(t, (await check(t, { pods: [a[2]] })).rings, [{ verdict: 'no_gossip', members: 0, idle: 1 }]);
+  matches(t, await findings(t, { pods: idle }), [/^unknown: a-3 could not be read/], 'no pod has the page');
+  const pending = ring('a', 1, 'a', { status: { phase: 'Pending' } });
+  matches(t, await findings(t, { pods: [a[2], ...pending] }), [/^unknown: None of its running pods gossips/]);
+  gossip([a[0], a[1]], ...idle.slice(1).map(({ self }) => self));
+  matches(t, await findings(t, { pods: a }), [/^unknown: a-3 could not be read/], 'the members list it');
 });
 
 t.test("Bitnami's Alertmanager is found beside its Prometheus, and Grafana leaves no cluster unknown", async (t) => {
@@ -474,6 +475,7 @@ t.test("Bitnami's Alertmanager is found beside its Prometheus, and Grafana leave
   );
   matches(t, await check(t, { pods: [alertmanager, server, ...grafanas] }), {
     rings: [{ ring: 'alertmanager.mon.default', members: 1, read: 1 }],
+    unchecked: [],
     strays: ['default/a and default/b, at port 9094.'],
   });
   const { rings } = surveyPods(

@@ -7,7 +7,7 @@ import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
 import { matches } from '../../matches.ts';
-import { lokiPod, pendingGatewayPod } from '../../modes/gateway/pods.ts';
+import { lokiPod, makePod, pendingGatewayPod } from '../../modes/gateway/pods.ts';
 import {
   gossip,
   hashRing,
@@ -117,6 +117,23 @@ t.test('the exit code is that of the worst ring, also with --json', async (t) =>
     t.equal(result.code, code);
     matches(t, JSON.parse(result.stdout), { context: 'prod', rings: verdicts.map((verdict) => ({ verdict })) });
   }
+});
+
+t.test('the headline says that all is well only if every ring gossips and no pod was skipped', async (t) => {
+  const cluster: Played = { pods: [] };
+  const { check } = await prepare(t, cluster);
+  const idle = ring('b', 1);
+  idle[0].pages['3200/memberlist'] = "This instance doesn't use memberlist.";
+  cluster.pods = [...ring('a', 1), ...idle];
+  matches(t, await check(), {
+    code: 0,
+    stdout: /^No problem was found in 2 rings in prod\. In 1 of them no pod gossips/,
+  });
+  cluster.pods = [...cluster.pods, ...['x', 'y'].map((name) => played(makePod(name, {}, [['', 7946]], {})))];
+  const { code, stdout } = await check();
+  t.equal(code, 4);
+  matches(t, stdout, /^The check is incomplete.*could not be checked:\n {2}- default\/x and default\/y, at port 7946/s);
+  t.equal(stdout.match(/at port 7946/g)?.length, 1);
 });
 
 t.test('a check that cannot run says why', async (t) => {

@@ -1,0 +1,91 @@
+/** Reads the member lists of many pods side by side, and keeps them. */
+
+import { createHash } from 'node:crypto';
+import { inLanes } from '../../base/process/lanes.ts';
+import type { ListedMember } from './pages.ts';
+import type { PodClient } from './pod-client.ts';
+import { ALERTMANAGER_PORTS, type Reading, type Role, readPodPages } from './read-pod.ts';
+import { type CheckedRing, type Peer, peerKey, peersOf } from './rings.ts';
+import type { StrayApp } from './strays.ts';
+
+/** How many pods are asked at a time. */
+const LANES = 50;
+
+/** How many pods of a stray app are asked before it counts as an app without a known page. */
+const STRAY_SAMPLE = 2;
+
+type Task = Peer & { readonly role: Role };
+
+const isRunning = ({ pod }: Peer): boolean => pod.running && !pod.leaving;
+
+export class MemberReader {
+  /** By `peerKey`. A pod that does not run has none. */
+  readonly readings = new Map<string, Reading>();
+  readonly #client: PodClient;
+  readonly #onProgress: (read: number, total: number) => void;
+  /** The members of a whole ring all list the same, and 500 copies of 500 members would take much memory. */
+  readonly #lists = new Map<string, readonly ListedMember[]>();
+
+  constructor(client: PodClient, onProgress: (read: number, total: number) => void) {
+    this.#client = client;
+    this.#onProgress = onProgress;
+  }
+
+  /** Reads the pods of `rings`, which are among `allRings`. */
+  readRings(rings: readonly CheckedRing[], allRings: readonly CheckedRing[], deadline: AbortSignal): Promise<void> {
+    const onOtherPorts = allRings.flatMap(peersOf).filter(({ port }) => port !== ALERTMANAGER_PORTS.gossip);
+    const hasOtherPort = new Set(onOtherPorts.map(({ pod }) => pod.uid));
+    const taskOf = ({ pod, port }: Peer, role: Role): Task => {
+      const isSecondPort = port === ALERTMANAGER_PORTS.gossip && hasOtherPort.has(pod.uid);
+      return { pod, port, role: isSecondPort ? 'second_port' : role };
+    };
+    const tasks = rings.map(({ members, siblings }) => [
+      ...members.map((peer) => taskOf(peer, 'member')),
+      ...siblings.map((peer) => taskOf(peer, 'sibling')),
+    ]);
+    return this.#read(tasks, deadline);
+  }
+
+  async readStrays(apps: readonly StrayApp[], deadline: AbortSignal): Promise<void> {
+    const tasks = apps
+      .filter(({ isExempt }) => !isExempt)
+      .map(({ peers, kind }) => {
+        const role = kind === 'second_port' ? kind : 'member';
+        return peers.filter(isRunning).map(({ pod, port }): Task => ({ pod, port, role }));
+      });
+    await this.#read(
+      tasks.map((ofApp) => ofApp.slice(0, STRAY_SAMPLE)),
+      deadline,
+    );
+    const hasAnswered = (task: Task) => (this.readings.get(peerKey(task))?.kind ?? 'unread') !== 'unread';
+    await this.#read(
+      tasks.filter((ofApp) => ofApp.some(hasAnswered)).map((ofApp) => ofApp.slice(STRAY_SAMPLE)),
+      deadline,
+    );
+  }
+
+  /** A second reading for which no time is left does not replace the first. */
+  async #read(byRing: readonly (readonly Task[])[], deadline: AbortSignal): Promise<void> {
+    // The rings take turns, so that one whose pods do not answer leaves time for the others.
+    const tasks = byRing
+      .flatMap((ofRing) => ofRing.filter(isRunning).map((task, turn) => ({ task, turn })))
+      .sort((a, b) => a.turn - b.turn)
+      .map(({ task }) => task);
+    if (tasks.length === 0) return;
+    let read = 0;
+    this.#onProgress(read, tasks.length);
+    await inLanes(tasks, LANES, async (task) => {
+      const found = await readPodPages(this.#client, task, task.role, deadline);
+      const reading = found.kind === 'read' ? { ...found, members: this.#shared(found.members) } : found;
+      if (!deadline.aborted || !this.readings.has(peerKey(task))) this.readings.set(peerKey(task), reading);
+      this.#onProgress(++read, tasks.length);
+    });
+  }
+
+  #shared(members: readonly ListedMember[]): readonly ListedMember[] {
+    const key = createHash('sha256').update(JSON.stringify(members)).digest('base64');
+    const list = this.#lists.get(key) ?? members;
+    this.#lists.set(key, list);
+    return list;
+  }
+}
