@@ -659,8 +659,9 @@ spec:
         app.kubernetes.io/name: ringfence
         app.kubernetes.io/instance: ringfence
         app.kubernetes.io/version: "0.1.0"
-        # The gateways tell an upgrade or a rollback by pods that lack it.
+        # The gateways tell an upgrade or a rollback by pods that lack these labels, or have a lower number.
         ringfence.dev/finds-members: "true"
+        ringfence.dev/known-apps: "2"
         istio.io/dataplane-mode: none
         kuma.io/sidecar-injection: disabled
         sidecar.istio.io/inject: "false"

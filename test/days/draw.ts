@@ -63,7 +63,7 @@ export interface Operation {
 export type Round = readonly Operation[];
 export type Day = readonly Round[];
 
-/** What cannot be played beside an operation on the cluster. A node without power takes no command, and the last release knows fewer sources of a stage. */
+/** What cannot be played beside an operation on the cluster. A node without power takes no command, and a rollback sets the chart's values itself. */
 const CLASHES: Partial<Record<Kind, readonly Kind[]>> = {
   'cut-power': ['kill', 'recycle', 'rotate-key', 'lower'],
   'roll-back': ['stage', 'lower'],

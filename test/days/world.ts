@@ -91,20 +91,18 @@ export class World {
 }
 
 function helmArguments({ version, stage, stageOfRing, rollout }: Values): readonly string[] {
-  // The chart of the last release can neither mount keys nor annotate its pods.
-  const isReleased = version.image.endsWith(RELEASED);
   const rings = RING_NAMES.map((name) => ({
     ring: `*.${name}`,
     stage: stageOfRing[name],
-    ...(name === 'sealed' && !isReleased && { encryption: { keyFiles: ['/etc/ringfence/gossip/keys'] } }),
+    ...(name === 'sealed' && { encryption: { keyFiles: ['/etc/ringfence/gossip/keys'] } }),
   }));
   const values = [
     ...gateways.imageValues(version.image),
     ...gateways.QUICK_CLIMB,
-
     gateways.BUSY_NODE,
     `gateway.stage=${stage}`,
-    ...(isReleased ? [] : [...KEY_MOUNT, `podAnnotations.rollout=number-${rollout}`]),
+    ...KEY_MOUNT,
+    `podAnnotations.rollout=number-${rollout}`,
   ];
   return [version.chart, ...gateways.set(values), '--set-json', `gateway.rings=${JSON.stringify(rings)}`];
 }

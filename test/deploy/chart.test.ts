@@ -6,6 +6,8 @@ import { renderChartSchema, renderLiveSettings, renderMemberSelectors } from '..
 import { monitoringFiles } from '../../scripts/monitoring/files.ts';
 import { VERSION } from '../../src/base/process/version.ts';
 import { parseConfig } from '../../src/inputs/config/load.ts';
+import { TABLE_REVISION } from '../../src/modes/gateway/known-apps.ts';
+import { REVISION_LABEL } from '../../src/modes/gateway/other-gateways.ts';
 import { containing, matches } from '../matches.ts';
 
 const read = (name: string) => readFileSync(`deploy/chart/${name}`, 'utf8');
@@ -14,6 +16,10 @@ t.test('the schema of its values has the settings of the program: npm run docs',
   t.equal(read('values.schema.json'), renderChartSchema());
   t.equal(read('files/live-settings.yaml'), renderLiveSettings());
   t.equal(read('files/member-selectors.yaml'), renderMemberSelectors());
+  t.ok(
+    read('templates/daemonset.yaml').includes(`${REVISION_LABEL}: "${TABLE_REVISION}"`),
+    'the revision of the known apps',
+  );
 });
 
 t.test(

@@ -22,7 +22,7 @@ const ROOT = join(import.meta.dirname, '..', '..');
 const BUILT = join(ROOT, 'dist');
 
 /** The commit of the last release. */
-export const RELEASED = 'e2560e7';
+export const RELEASED = 'adc8b49';
 
 /** Copies `source` (dist/, or RINGFENCE_DIST) and koffi; throws when there is no build. */
 export function copyDist(source: string = process.env['RINGFENCE_DIST'] ?? BUILT): Dist {
@@ -46,13 +46,18 @@ export function requireRelease(commit: string): string | false {
   return !isThere && `this clone does not go back to ${commit}`;
 }
 
+/** Writes the files of an earlier commit into `dir`, with the packages of this one. Without `paths` it writes all files. */
+export function unpackRelease(commit: string, dir: string, paths: readonly string[] = []): void {
+  const source = execFileSync('git', ['-C', ROOT, 'archive', commit, ...paths], { maxBuffer: 256 * 1024 * 1024 });
+  execFileSync('tar', ['-x', '-C', dir], { input: source });
+  symlinkSync(join(ROOT, 'node_modules'), join(dir, 'node_modules'));
+}
+
 /** Builds an earlier commit beside this one, with the packages of this one. */
 export function buildRelease(commit: string): Dist {
   const dir = mkdtempSync(join(tmpdir(), 'ringfence-older-'));
   try {
-    const source = execFileSync('git', ['-C', ROOT, 'archive', commit], { maxBuffer: 256 * 1024 * 1024 });
-    execFileSync('tar', ['-x', '-C', dir], { input: source });
-    symlinkSync(join(ROOT, 'node_modules'), join(dir, 'node_modules'));
+    unpackRelease(commit, dir);
     execFileSync(process.execPath, ['scripts/build.mjs'], { cwd: dir });
     return copyDist(join(dir, 'dist'));
   } finally {

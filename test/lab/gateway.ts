@@ -46,6 +46,8 @@ export interface InstalledGateway {
   isReady(): Promise<boolean>;
   /** Starts the next one, beside the one that runs. `settings`, of `gateway` in its configuration, replace those of before. */
   start(settings?: object): void;
+  /** Makes the next ones run another build, with the same state. */
+  use(build: Dist): void;
   /** `ringfence gateway --remove`, as root. */
   removeRules(): Promise<{ readonly ok: boolean; readonly output: string }>;
 }
@@ -109,6 +111,7 @@ export function installGateway(
   // Each run has an address of its own, as the next pod of a DaemonSet has.
   let runs = 0;
   let settings = {};
+  let { entry } = dist;
   const admin = () => `127.0.0.${runs}:${ADMIN_PORT}`;
   const state = join(dir, 'state');
   mkdirSync(state);
@@ -134,7 +137,7 @@ export function installGateway(
         ...(asChart ? ['RELEASE_NAME=ringfence', 'POD_NAMESPACE=ringfence', `POD_NAME=gateway-${runs}`] : []),
         dist.node,
         '--max-semi-space-size=4',
-        dist.entry,
+        entry,
       ],
       ...['gateway', '-c', file, '--node', node.name, '--netns', netns, '--cni-results', results],
     ]);
@@ -152,6 +155,9 @@ export function installGateway(
     start(next = settings) {
       settings = next;
       started.push(launch());
+    },
+    use(build) {
+      entry = build.entry;
     },
     removeRules: () => node.run(dist.node, [dist.entry, 'gateway', '--remove', '--netns', netns]),
     setSandboxes(pods) {

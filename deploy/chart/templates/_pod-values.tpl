@@ -1,7 +1,7 @@
 {{/* The labels of gateways and hook pods: the user's, and those that keep meshes out. A mesh's proxy would cut gateways off from each other, and keep a job from ending. */}}
 {{- define "ringfence.pod-labels" -}}
 {{- $noMesh := dict "sidecar.istio.io/inject" "false" "istio.io/dataplane-mode" "none" "kuma.io/sidecar-injection" "disabled" }}
-{{- $reserved := concat (include "ringfence.labels" . | fromYaml | keys) (list "ringfence.dev/finds-members" "pod-template-generation") }}
+{{- $reserved := concat (include "ringfence.labels" . | fromYaml | keys) (list "ringfence.dev/finds-members" "ringfence.dev/known-apps" "pod-template-generation") }}
 {{- include "ringfence.add-entries" (dict "name" "podLabels" "written" .Values.podLabels "own" $noMesh "reserved" $reserved) }}
 {{- end }}
 

@@ -19,8 +19,9 @@ spec:
   template:
     metadata:
       labels: {{- include "ringfence.labels" . | nindent 8 }}
-        # The gateways tell an upgrade or a rollback by pods that lack it.
+        # The gateways tell an upgrade or a rollback by pods that lack these labels, or have a lower number.
         ringfence.dev/finds-members: "true"
+        ringfence.dev/known-apps: "2"
         {{- include "ringfence.pod-labels" . | nindent 8 }}
       annotations: {{- include "ringfence.pod-annotations" . | nindent 8 }}
         kubectl.kubernetes.io/default-container: gateway

@@ -11,6 +11,8 @@ export interface GatewayState {
   pods(): readonly LocalPodState[];
   /** The addresses of the pod that the fence of that name guards. */
   addressesOf(fence: string): readonly string[];
+  /** The gossip ports without a fence on which fenced pods of this node listen, escaped. */
+  unfencedPorts(): readonly UnfencedPort[];
   apiServer(): ApiServerState;
   cluster(): ClusterState;
   /** For each ring that may really be several, the reason. The keys are escaped. */
@@ -44,6 +46,18 @@ export interface LocalPodState {
 /** Whether a pod has a fence, is waiting for one, or is skipped (`alone`), be it for a good reason or for a mistake in its settings. */
 export const POD_STATES = ['fenced', 'waiting', 'alone'] as const;
 export type PodState = (typeof POD_STATES)[number];
+
+export interface UnfencedPort {
+  /** The ring in which the pod has its fence. */
+  readonly ring: string;
+  /** `namespace/name`. */
+  readonly pod: string;
+  readonly port: number;
+  /** Consul's ring between datacenters. */
+  readonly isWan: boolean;
+  /** Sentences with the setting that fences the port. */
+  readonly advice: string;
+}
 
 export interface ApiServerState {
   /** Whether all pods are known, from the API server or from the previous gateway's file. */

@@ -75,6 +75,9 @@ export const ANNOTATIONS = {
   fence: onOrOff.describe('`off` skips the pod; `on` is for a pod whose namespace says off.'),
   cluster: clusterTemplate.describe('The name of its ring, in place of `gateway.cluster`.'),
   port: ports.describe('Its gossip port, in place of `gateway.ports`; several with commas between them.'),
+  'extra-ports': ports.describe(
+    'Further gossip ports, with commas. Each becomes the ring `port-PORT.RING`, which starts at `observe`.',
+  ),
   stage: stage.unwrap().describe('As `gateway.stage`.'),
   sends: sends.unwrap().describe('As `gateway.app.sends`.'),
   takes: takes.unwrap().describe('As `gateway.app.takes`.'),

@@ -4,6 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { Differences, LiveGroups } from '../../base/process/differences.ts';
 import { memoize } from '../../base/process/memoize.ts';
 import type { RingLeader } from '../../control/fence/leader.ts';
+import type { UnfencedPort } from '../../control/telemetry/gateway-state.ts';
 import { BoundedTable } from '../../core/gossip/bounded.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import { readRingSpec } from '../../inputs/config/ring-spec.ts';
@@ -12,6 +13,7 @@ import { objectNameOf } from '../../inputs/kubernetes/gossip-ring.ts';
 import { fieldsOf, type Pod } from '../../inputs/kubernetes/pod.ts';
 import { appOfMember } from './kept-apps.ts';
 import { type FormerPods, removeLeftovers } from './node/leftovers.ts';
+import { OpenPorts } from './open-ports.ts';
 import { type KnownPod, type Origin, type PodPlan, planPod, type SpecOf } from './plan.ts';
 import type { KnownCluster } from './pod-file.ts';
 import type { PodIndex } from './pod-index.ts';
@@ -39,6 +41,8 @@ export interface GatewayOptions extends PodKeeperOptions {
 
 export interface Gateway {
   pods(): readonly LocalPod[];
+  /** As in OpenPorts. */
+  unfencedPorts(): readonly UnfencedPort[];
   /** The selected pods of all nodes. */
   members(): readonly KnownMember[];
   /** Something that the options tell has changed. */
@@ -79,6 +83,7 @@ export function createGateway(options: GatewayOptions): Gateway {
   /** The result of `advancedRings` at the last look. */
   let advanced: ReadonlyMap<string, boolean> = new Map();
   const births = new Map<string, boolean>();
+  const openPorts = new OpenPorts(options.listens);
   let isPlanned = false;
   let cancel = () => {};
 
@@ -109,7 +114,11 @@ export function createGateway(options: GatewayOptions): Gateway {
     selected = selectPods(
       pods,
       options.settings(),
-      (pod, origin) => know(pod, origin, annotations.get(pod.namespace) ?? NONE, specs, options, known.get(pod.uid)),
+      (pod, origin) => {
+        const ofNamespace = annotations.get(pod.namespace) ?? NONE;
+        const olderGateway = otherGateways?.ofEarlierRevision;
+        return know({ pod, origin, ofNamespace, olderGateway }, specs, options, known.get(pod.uid));
+      },
       { kept, otherGateways, ringNames },
     );
     const changes = differences.take(selected);
@@ -164,11 +173,17 @@ export function createGateway(options: GatewayOptions): Gateway {
       if (one !== undefined && keeper.checkPorts(one)) refresh();
       keeper.renewRules();
     }
+    const fenced = [...keepers].flatMap(([uid, { wanted, fences }]) => {
+      const one = known.get(uid);
+      return one !== undefined && wanted?.file !== undefined && fences.length > 0 ? { ...one, file: wanted.file } : [];
+    });
+    openPorts.check(fenced, clock.now());
     node.workAll();
   };
 
   return {
     pods: () => all().flatMap((keeper) => keeper.status() ?? []),
+    unfencedPorts: () => openPorts.unfenced(),
     members: () => selected,
     refresh,
     start: tick,
@@ -208,9 +223,7 @@ function fileToGuard({ wanted }: PodKeeper): string | undefined {
 
 /** Plans anew only what has changed: each change of one pod would cost as much as all of them. */
 function know(
-  from: Pod,
-  origin: Origin,
-  ofNamespace: Pod['annotations'],
+  { pod: from, origin, ofNamespace, olderGateway }: KnownPod & { readonly origin: Origin },
   { specOf, specsOf, bounds }: { readonly specOf: SpecOf; readonly bounds: RingBounds; specsOf(plan: PodPlan): string },
   options: GatewayOptions,
   before?: Known,
@@ -222,14 +235,16 @@ function know(
     before?.from === from &&
     before.settings === settings &&
     before.ofNamespace === ofNamespace &&
+    before.olderGateway === olderGateway &&
     (before.plan.waitingRing === undefined || !bounds.hasRoomFor(from, before.plan.waitingRing)) &&
     before.specs === specsOf(before.plan);
   if (isSame && isDeepStrictEqual(before.pod.addresses, addresses) && isDeepStrictEqual(before.origin, origin))
     return before;
   const pod = { ...from, addresses };
-  const own = planPod({ pod, ofNamespace, origin }, settings, specOf, options.leaderOf !== undefined, bounds);
+  const facts = { pod, ofNamespace, origin, olderGateway };
+  const own = planPod(facts, settings, specOf, options.leaderOf !== undefined, bounds);
   const plan = pod.node === options.node ? own : sharedPlan(own);
-  return { from, origin, ofNamespace, pod, plan, settings, specs: specsOf(plan), rings: plan.rings ?? before?.rings };
+  return { ...facts, from, plan, settings, specs: specsOf(plan), rings: plan.rings ?? before?.rings };
 }
 
 /** Each workload has one or two plans. */

@@ -1,5 +1,5 @@
 /**
- * The apps whose members are found without a setting, although their pods lack the label of Grafana's charts. docs/design/finding-members.md names the charts and
+ * The apps whose members are found without a setting, although their pods lack the label of Grafana's charts. docs/install/platforms.md names the charts and
  * versions that the table was checked against. No I/O.
  */
 import { memoize } from '../../base/process/memoize.ts';

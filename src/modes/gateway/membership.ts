@@ -14,6 +14,8 @@ export interface Membership {
   readonly cluster: string;
   /** Set where people chose the name. It is the ring's label then, whatever label the apps set. */
   readonly isWritten?: boolean;
+  /** Set for a ring that the annotation `extra-ports` adds (extra-ports.ts). */
+  readonly isExtra?: true;
   /** The entries of `gateway.rings` that are about the ring. */
   readonly entries: GatewayFile['rings'];
 }

@@ -2,10 +2,13 @@
 import { type Pod, readPod } from '../../inputs/kubernetes/pod.ts';
 import { createPodWatch, type PodWatch } from '../../inputs/kubernetes/pod-watch.ts';
 import { listAll, type WatchOptions } from '../../inputs/kubernetes/watch.ts';
-import { APP_LABEL, RELEASE_LABEL } from './known-apps.ts';
+import { APP_LABEL, RELEASE_LABEL, TABLE_REVISION } from './known-apps.ts';
 
 /** The chart puts it on the pods of gateways that have the table of known apps. */
 const FINDS_MEMBERS_LABEL = 'ringfence.dev/finds-members';
+
+/** Has the TABLE_REVISION of a gateway. Those of revision 1 lack it. */
+export const REVISION_LABEL = 'ringfence.dev/known-apps';
 
 /** Selects the gateways of every installation and release. Only the pods of a DaemonSet have the second label. */
 export const GATEWAY_PODS = `${APP_LABEL}=ringfence,pod-template-generation`;
@@ -30,6 +33,8 @@ export interface OtherGateways {
   readonly ofOtherInstallation?: string | undefined;
   /** An upgrade or a rollback is under way. Its pod is listed some seconds before it guards anything. */
   readonly ofEarlierRelease?: string | undefined;
+  /** The same for a release that may have the table of known apps, but lacks its latest rows and the annotation `extra-ports`. */
+  readonly ofEarlierRevision?: string | undefined;
 }
 
 export interface OtherGatewaysWatch {
@@ -61,7 +66,7 @@ export function watchOtherGateways(
   };
   const others = open(`${RELEASE_LABEL},${RELEASE_LABEL}!=${release}`, []);
   // Such a pod takes fences away, so only one in the gateways' own namespace counts.
-  const earlier = open(`${RELEASE_LABEL}=${release},!${FINDS_MEMBERS_LABEL}`, [namespace]);
+  const earlier = open(`${RELEASE_LABEL}=${release},${REVISION_LABEL}!=${TABLE_REVISION}`, [namespace]);
   const watches = [others, earlier];
   return {
     known: () =>
@@ -69,7 +74,8 @@ export function watchOtherGateways(
         ? {
             // Anybody can give a pod the labels of a gateway.
             ofOtherInstallation: firstOf(others.pods().filter(({ running, isPrivileged }) => running && isPrivileged)),
-            ofEarlierRelease: firstOf(earlier.pods()),
+            ofEarlierRelease: firstOf(earlier.pods().filter(({ labels }) => !(FINDS_MEMBERS_LABEL in labels))),
+            ofEarlierRevision: firstOf(earlier.pods().filter(hasEarlierRevision)),
           }
         : undefined,
     start() {
@@ -79,6 +85,11 @@ export function watchOtherGateways(
       for (const watch of watches) watch.stop();
     },
   };
+}
+
+/** The watch also lists the gateways of later revisions, which make allowances for this one themselves. */
+function hasEarlierRevision({ labels }: Pod): boolean {
+  return Number(labels[REVISION_LABEL] ?? 1) < TABLE_REVISION;
 }
 
 /** A deleted pod stays listed for as long as its node is down. */

@@ -2,7 +2,7 @@
 
 import { suspectLabel } from '../../inputs/config/file/suspicious-label.ts';
 import { fenceFileOf, isPattern } from '../../inputs/config/gateway.ts';
-import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import type { GatewayFile, RingSettings } from '../../inputs/config/gateway-schema.ts';
 import { formatPath } from '../../inputs/config/issues.ts';
 import { chooseProxyPorts } from '../../inputs/config/proxy-ports.ts';
 import { fixedSettingsOf } from '../../inputs/config/reload.ts';
@@ -13,6 +13,7 @@ import type { FenceFile } from '../../inputs/config/schema.ts';
 import { type MeshSettings, meshOf, whyMeshTakes } from '../../inputs/kubernetes/mesh.ts';
 import { ANNOTATION_PREFIX, type Pod } from '../../inputs/kubernetes/pod.ts';
 import { essentialFault, type PodAnnotations, readAnnotated, settingsOf } from './annotations.ts';
+import { extraRings } from './extra-ports.ts';
 import { type KnownApp, OF_RELEASE } from './known-apps.ts';
 import { findMemberships, type Membership, type Unknown } from './membership.ts';
 import { RingBounds } from './ring-bounds.ts';
@@ -28,6 +29,8 @@ export interface Origin {
   readonly hasAppName?: true;
   /** Why the pod of a known app gets no ring, as words that follow its name. */
   readonly whySkipped?: string;
+  /** Set with `whySkipped` while gateways run whose table lacks the app. */
+  readonly isSuspended?: true;
   /** Why it may be in another ring, in the same form. Its own ring leaves `observe` only by a person's decision then. */
   readonly doubt?: string;
   /** Set for a sibling: a pod of the same app, release and namespace as members of these rings. It is a member of those on whose port it listens. */
@@ -41,6 +44,8 @@ export interface KnownPod {
   /** The annotations of its namespace, as `Pod.annotations` has them. */
   readonly ofNamespace: Readonly<Record<string, string>>;
   readonly origin?: Origin;
+  /** As `OtherGateways.ofEarlierRevision`. */
+  readonly olderGateway?: string | undefined;
   /** Only a forecast needs it. */
   readonly namespaceMesh?: MeshSettings | undefined;
 }
@@ -51,6 +56,8 @@ export interface PodPlan {
    * Undefined if a ring's name is not known, so that the pod counts as neither foreign nor own.
    */
   readonly rings: readonly Membership[] | undefined;
+  /** Rings that it would be a member of if no older gateway ran. They have no fences on any node, so their former stages no longer hold. */
+  readonly suspendedRings?: readonly Membership[];
   /** The fences to run for it, one for each ring. */
   readonly fences: readonly FenceConfig[];
   /** The settings that cannot change while the fences run, as text. A plan with another text needs new fences. */
@@ -95,9 +102,10 @@ export function planPod(
     return { rings, fences: [], fixedSettings: '', alone: { why, isMistake }, warnings: [] };
   };
   if (pod.finished) return leave('has finished', false, []);
-  if (origin.whySkipped !== undefined) return leave(origin.whySkipped, false, []);
   const annotations = readAnnotated(pod.annotations, ofNamespace);
-  const wanted = ringsOf(known, annotations, gateway);
+  const { wanted, suspendedRings } = wantedRings(known, annotations, gateway);
+  const suspended = suspendedRings.length > 0 && { suspendedRings };
+  if (origin.whySkipped !== undefined) return { ...leave(origin.whySkipped, false, []), ...suspended };
   const { rings: admitted, refusal, ...waiting } = bounds.admit(pod, 'why' in wanted ? [] : wanted);
   if (refusal !== undefined && admitted.length === 0) return { ...leave(refusal, false, []), ...waiting };
   const found = 'why' in wanted ? wanted : admitted;
@@ -109,8 +117,9 @@ export function planPod(
   if ('why' in found) return leave(found.why, true);
   if (pod.addresses.length === 0) return leave('has no address yet', false, rings);
 
-  const isUnasked =
+  const isAppUnasked =
     origin.app !== undefined || (origin.hasAppName === true && !found.some(({ isWritten }) => isWritten));
+  const isUnasked = found.map(({ isExtra }) => isAppUnasked || isExtra === true);
   const written = found.map((ring) => writtenStageOf(pod, annotations, ring, gateway));
   const fencesBy = (spec: SpecOf) => fencesOf(pod, found, annotations, gateway, spec, written, isUnasked);
   const specified = fencesBy(specOf);
@@ -123,6 +132,9 @@ export function planPod(
   const warnings = [
     ...found.flatMap(labelWarnings),
     ...annotations.faults.values(),
+    ...suspendedRings.map(
+      ({ port }) => `has no fence on port ${port} while the gateway ${known.olderGateway} of an earlier release runs`,
+    ),
     ...(refusal === undefined ? [] : [refusal]),
     ...(specConflict === undefined
       ? []
@@ -131,11 +143,11 @@ export function planPod(
   const labels = found.map(({ cluster }) => specOf(cluster)?.label ?? cluster);
   const fixedSettings = [...fences.map(fixedSettingsOf), JSON.stringify(labels)].join();
   // Earlier releases fenced no pod of a mesh, and the mesh may keep other members from having a fence. So such a pod takes its ring's stage, or `observe`.
-  const start = { isCoordinated, isUnasked: isUnasked || meshOf(pod.mesh) !== undefined };
+  const startOf = (i: number) => ({ isCoordinated, isUnasked: isUnasked[i] || meshOf(pod.mesh) !== undefined });
   const configs = fences.map(
     (fence, i): FenceConfig => ({
       ...resolveFence(fence),
-      ...(fence.stage && written[i] && stageSettings(written[i], start)),
+      ...(fence.stage && written[i] && stageSettings(written[i], startOf(i))),
       ...fenceLabelsOf(fence.cluster, specOf(fence.cluster)),
     }),
   );
@@ -147,6 +159,7 @@ export function planPod(
     isStageAnnotated: annotations.values.stage !== undefined && configs.some(({ ownStage }) => ownStage !== undefined),
     ...(specConflict && { specConflict }),
     ...waiting,
+    ...suspended,
     alone: undefined,
     warnings,
   };
@@ -160,6 +173,20 @@ export function forecastPod(known: KnownPod, gateway: GatewayFile): PodPlan {
   return why === undefined || plan.alone !== undefined
     ? plan
     : { ...plan, fences: [], alone: { why, isMistake: false } };
+}
+
+/** An older gateway removes the fences that it does not know from its node. Above `accept` that would cut the ring, so all nodes drop them at once. */
+function wantedRings(
+  known: KnownPod,
+  annotations: PodAnnotations,
+  gateway: GatewayFile,
+): { readonly wanted: readonly Membership[] | Unknown; readonly suspendedRings: readonly Membership[] } {
+  const own = ringsOf(known, annotations, gateway);
+  if ('why' in own) return { wanted: own, suspendedRings: [] };
+  const extra = extraRings(known.pod, annotations.values, own, gateway.rings);
+  if (known.origin?.isSuspended) return { wanted: [], suspendedRings: [...own, ...extra] };
+  if (known.olderGateway !== undefined) return { wanted: own, suspendedRings: extra };
+  return { wanted: [...own, ...extra], suspendedRings: [] };
 }
 
 function ringsOf(
@@ -215,7 +242,7 @@ export function hasSidecar({ containers }: Pod): boolean {
   return containers.some(({ name }) => name === FENCE_CONTAINER);
 }
 
-/** One for each ring, as a file would have them. `isUnasked`: the rings have their names from the table of known apps. */
+/** One for each ring, as a file would have them. `isUnasked`: for each ring, whether unasked-rings.ts applies. */
 function fencesOf(
   pod: Pod,
   rings: readonly Membership[],
@@ -223,16 +250,20 @@ function fencesOf(
   gateway: GatewayFile,
   specOf: SpecOf,
   stages: readonly (WrittenStage | undefined)[],
-  isUnasked: boolean,
+  isUnasked: readonly boolean[],
 ): readonly FenceFile[] {
   // A ring's object outranks the annotations of its namespace, and those of the pod outrank both.
   const ofPod = settingsOf(readAnnotated(pod.annotations, {}));
-  const fences = rings.map(({ port, cluster, entries }, i) => {
-    const name = `${pod.namespace}/${pod.name}${rings.length > 1 ? `:${port}` : ''}`;
+  const hasSeveral = rings.filter(({ isExtra }) => !isExtra).length > 1;
+  const fences = rings.map(({ port, cluster, entries, isExtra }, i) => {
+    // The state file and the metrics go by the name, so an extra ring leaves the names of the others alone.
+    const name = `${pod.namespace}/${pod.name}${hasSeveral || isExtra ? `:${port}` : ''}`;
+    // Annotations that describe the app's transport and label are about its first ring.
+    const fitted = (settings: RingSettings) => (isExtra ? { ...settings, app: undefined, wire: undefined } : settings);
     const spec = withoutLabels(specOf(cluster) ?? {});
-    const written = { gateway, entries, annotated: settingsOf(annotations) };
-    const general = isUnasked ? generalSettings(written) : written;
-    const closer = [general.annotated, spec, ofPod];
+    const written = { gateway, entries, annotated: fitted(settingsOf(annotations)) };
+    const general = isUnasked[i] ? generalSettings(written) : written;
+    const closer = [general.annotated, spec, fitted(ofPod)];
     const fence = fenceFileOf(general.gateway, general.entries, closer, { name, cluster, port });
     // The elected gateway takes the whole ring to that stage, so no fence may start at one of its own, or advance by itself.
     if (spec.stage !== undefined) return { ...fence, stage: undefined };

@@ -12,7 +12,7 @@ import { objectNameOf } from '../../inputs/kubernetes/gossip-ring.ts';
 import { ANNOTATION_PREFIX, type Pod } from '../../inputs/kubernetes/pod.ts';
 import { matchesSelector } from '../../inputs/kubernetes/selector.ts';
 import { type KeptApp, type KeptApps, type Naming, outlastsSelector } from './kept-apps.ts';
-import { appIdOf, hasMemberLabel, installationOf, knownAppOf } from './known-apps.ts';
+import { appIdOf, hasMemberLabel, installationOf, knownAppOf, TABLE_REVISION } from './known-apps.ts';
 import { gossipPorts, listedPorts, type Membership } from './membership.ts';
 import type { OtherGateways } from './other-gateways.ts';
 import { hasSidecar, type Origin, type PodPlan } from './plan.ts';
@@ -77,7 +77,9 @@ export function selectPods<One extends Planned>(
       (outlastsSelector(known) && all.every((pod) => !hasMemberLabel(pod) || isSelected(pod, settings)));
     const app = { pods: findsMore ? all : selected, selected, kept: known };
     const naming = isMixed && selected.length > 0 ? 'release' : apart.has(id) ? 'app' : namingFor(app, selector, plan);
-    if (naming === 'table' && selected.length === 0) unasked.push(app);
+    // An older gateway cannot name the ring of a pod without a release, even if it selects the pod.
+    const isLeftOut = isSuspended(app, otherGateways) && selected.every((pod) => installationOf(pod) === undefined);
+    if (naming === 'table' && (selected.length === 0 || isLeftOut)) unasked.push(app);
     else planned.push(...planApp(app, naming, ports, plan));
   }
 
@@ -95,7 +97,10 @@ export function selectPods<One extends Planned>(
     const planDoubted = (pod: Pod, origin: Origin): One =>
       plan(pod, doubt === undefined ? origin : { ...origin, doubt });
     if (whySkipped === undefined) planned.push(...planApp(app, 'table', ports, planDoubted));
-    else planned.push(...ofTable(app).map(([pod, origin]) => plan(pod, { ...origin, whySkipped })));
+    else {
+      const skipped: Origin = isSuspended(app, otherGateways) ? { whySkipped, isSuspended: true } : { whySkipped };
+      planned.push(...ofTable(app).map(([pod, origin]) => plan(pod, { ...origin, ...skipped })));
+    }
   }
   return planned;
 }
@@ -179,10 +184,19 @@ function admittingOf(planned: readonly Planned[]): readonly Admitting[] {
   return groups(all, keyOf).map(([first]) => first);
 }
 
+/** Whether a gateway runs whose table lacks all of the app's rows. It would take the fences away on its node alone. */
+function isSuspended(app: App, { ofEarlierRevision }: OtherGateways): boolean {
+  if (ofEarlierRevision === undefined) return false;
+  const rows = ofTable(app).map(([, origin]) => origin.app);
+  return rows.length > 0 && rows.every((row) => row?.since === TABLE_REVISION);
+}
+
 /** Why an app that only the table has found gets no ring beside other gateways. */
-function whyNotGuarded(app: App, { ofEarlierRelease, ofOtherInstallation }: OtherGateways): string | undefined {
-  if (ofEarlierRelease !== undefined)
-    return `is of a known app, which gets no fences while the gateway ${ofEarlierRelease} of an earlier release runs`;
+function whyNotGuarded(app: App, others: OtherGateways): string | undefined {
+  const { ofEarlierRelease, ofEarlierRevision, ofOtherInstallation } = others;
+  const older = isSuspended(app, others) ? ofEarlierRevision : ofEarlierRelease;
+  if (older !== undefined)
+    return `is of a known app, which gets no fences while the gateway ${older} of an earlier release runs`;
   if (app.kept?.isAdvanced || ofOtherInstallation === undefined) return undefined;
   return `may be guarded by the gateway ${ofOtherInstallation} of another installation: if it is not, add it to gateway.selector`;
 }
@@ -214,9 +228,11 @@ interface AppRings {
 }
 
 function ringsOf(members: readonly Planned[]): AppRings {
-  const distinct = (some: readonly Planned[]) => [
-    ...new Map(some.flatMap(({ rings = [] }) => rings).map((ring) => [`${ring.port} ${ring.cluster}`, ring])).values(),
-  ];
+  const distinct = (some: readonly Planned[]) => {
+    // An extra ring belongs to the pods that have its port, not to their siblings.
+    const rings = some.flatMap(({ rings = [] }) => rings).filter(({ isExtra }) => !isExtra);
+    return [...new Map(rings.map((ring) => [`${ring.port} ${ring.cluster}`, ring])).values()];
+  };
   return {
     all: distinct(members),
     usual: distinct(members.filter(({ pod }) => pod.annotations['cluster'] === undefined)),

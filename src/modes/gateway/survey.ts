@@ -3,6 +3,7 @@ import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { adviceForGateway, uncoveredPorts } from './extra-ports.ts';
 import { APP_LABEL } from './known-apps.ts';
 import { forecastPod, type KnownPod, type Origin, type PodPlan } from './plan.ts';
 import { selectPods } from './selection.ts';
@@ -29,6 +30,8 @@ interface PlannedPod {
   readonly pod: Pod;
   readonly origin: Origin;
   readonly plan: PodPlan;
+  /** The gossip ports that a fenced pod lists besides those of its rings. Only the gateway of its node sees whether it listens there. */
+  readonly unfencedPorts: readonly { readonly port: number; readonly isWan: boolean; readonly advice: string }[];
 }
 
 /** A pod, by one of its gossip ports. */
@@ -49,16 +52,17 @@ export function withNamespaces(pods: readonly Pod[], namespaces: readonly Namesp
 export function surveyPods(pods: readonly KnownPod[], gateway: GatewayFile, node?: string): Survey {
   const known = new Map(pods.map((one) => [one.pod, one]));
   const planned = selectPods([...known.keys()], gateway, (pod, origin) => {
-    const plan = forecastPod({ ofNamespace: {}, ...known.get(pod), pod, origin }, gateway);
-    return { pod, origin, plan, rings: plan.rings };
+    const facts = { ofNamespace: {}, ...known.get(pod), pod, origin };
+    const plan = forecastPod(facts, gateway);
+    return { pod, origin, plan, rings: plan.rings, unfencedPorts: listedUnfencedPorts(facts, plan) };
   })
     .filter(({ pod }) => !pod.finished && (node === undefined || pod.node === node))
     .sort((a, b) => compare(nameOf(a.pod), nameOf(b.pod)));
   const rings = new Map<string, Member[]>();
-  for (const { pod, origin, plan } of planned) {
+  for (const { pod, origin, plan, unfencedPorts } of planned) {
     for (const { cluster, port } of plan.rings ?? []) {
       const fence = plan.fences.find((one) => one.cluster === cluster);
-      rings.set(cluster, [...(rings.get(cluster) ?? []), { pod, origin, plan, port, fence }]);
+      rings.set(cluster, [...(rings.get(cluster) ?? []), { pod, origin, plan, unfencedPorts, port, fence }]);
     }
   }
   return {
@@ -75,6 +79,11 @@ export function surveyPods(pods: readonly KnownPod[], gateway: GatewayFile, node
       }),
     others: planned.filter(({ plan }) => (plan.rings ?? []).length === 0),
   };
+}
+
+function listedUnfencedPorts(known: KnownPod, { rings = [], fences }: PodPlan): PlannedPod['unfencedPorts'] {
+  const listed = fences.length === 0 ? [] : uncoveredPorts(known.pod, rings).filter(({ isListed }) => isListed);
+  return listed.map((one) => ({ port: one.port, isWan: one.isWan, advice: adviceForGateway(known, one) }));
 }
 
 export function nameOf({ namespace, name }: Pick<Pod, 'namespace' | 'name'>): string {

@@ -10,7 +10,7 @@ import { nameOf } from './survey.ts';
 
 interface ViewOptions {
   readonly node: string;
-  readonly gateway: Pick<Gateway, 'pods'>;
+  readonly gateway: Pick<Gateway, 'pods' | 'unfencedPorts'>;
   readonly podIndex: Pick<PodIndex, 'isKnown' | 'doubts' | 'peerText' | 'podAt' | 'podsOf'>;
   readonly cluster: GatewayState['cluster'];
   /** As `createUnselectedPods` returns it. */
@@ -32,6 +32,12 @@ export function createGatewayView({
     pods: () => gateway.pods().map(podState),
     addressesOf: (fence) =>
       gateway.pods().find(({ plan }) => plan.fences.some(({ name }) => name === fence))?.pod.addresses ?? [],
+    unfencedPorts: () =>
+      gateway.unfencedPorts().map((one) => ({
+        ...one,
+        ring: showCluster(one.ring),
+        pod: escapeText(one.pod, WORDS_BYTES),
+      })),
     apiServer() {
       const problem = watches.map((watch) => watch.problem()).find((why) => why !== undefined);
       return {

@@ -36,6 +36,7 @@ import {
   namingsOf,
   selectedAddresses,
   siblingNodesOf,
+  suspendedObjects,
   writtenStagesOf,
 } from './ring-objects.ts';
 import { differs, idleStatusOf, ringStatusOf } from './ring-status.ts';
@@ -193,8 +194,11 @@ export class Leader {
     };
     const used = new Map(rings.map((ring) => [objectNameOf(ring.ring), ring]));
     const work = new Map<string, Tend>();
-    for (const object of all)
-      work.set(keyOf(object), (memory) => this.#tendIdle(object, used.get(object.name), memory));
+    const suspended = new Set(suspendedObjects(members).map(keyOf));
+    for (const object of all) {
+      const key = keyOf(object);
+      work.set(key, (memory) => this.#tendIdle(object, used.get(object.name), suspended.has(key), memory));
+    }
     for (const [name, ring] of used) work.set(keyOf({ ...ring, name }), (memory) => this.#tend(ring, cluster, memory));
     this.#memories = new Map([...work.keys()].map((key) => [key, this.#memories.get(key) ?? {}]));
     // Until the nodes have the new rosters, they judge the next step by the other fences' former stages.
@@ -296,12 +300,17 @@ export class Leader {
   }
 
   /** An object that stands for no ring. `used` is the ring of its name, whose object is another one. */
-  async #tendIdle(object: RingObject, used: ListedRing | undefined, memory: Memory): Promise<void> {
+  async #tendIdle(
+    object: RingObject,
+    used: ListedRing | undefined,
+    isSuspended: boolean,
+    memory: Memory,
+  ): Promise<void> {
     const frame = this.#frameOf(object);
     // It may stand for a ring of another release of the chart.
     if (used === undefined && frame.before === undefined && readStatus(object.status) !== undefined) return;
     const isDuplicate = used?.pods.some(({ pod }) => pod.namespace === object.namespace) === true;
-    const status = isDuplicate
+    const idle = isDuplicate
       ? idleStatusOf(frame, 'Duplicate', `The ring's object is the one in ${used?.namespace}.`)
       : idleStatusOf(
           frame,
@@ -309,6 +318,8 @@ export class Leader {
           'No selected pod in this namespace is a member of a ring of this name.',
           used === undefined,
         );
+    // The members of a suspended ring gossip without fences, so it must start at `observe` when it gets them back.
+    const status: RingStatus = isSuspended ? { ...idle, stages: undefined, raisedTo: undefined } : idle;
     const sinceMs = Date.parse(
       frame.before?.verdict === status.verdict ? (status.conditions[0]?.lastTransitionTime ?? '') : '',
     );

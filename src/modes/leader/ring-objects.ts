@@ -109,6 +109,13 @@ function objectOf(
   );
 }
 
+/** The objects of the rings that have no fences while an older gateway runs. A pod speaks only for its own namespace. */
+export function suspendedObjects(pods: readonly KnownMember[]): readonly Pick<RingObject, 'namespace' | 'name'>[] {
+  return pods.flatMap(({ pod: { namespace }, plan: { suspendedRings = [] } }) =>
+    suspendedRings.map(({ cluster }) => ({ namespace, name: objectNameOf(cluster) })),
+  );
+}
+
 /** The nodes that have only siblings of the ring, and so may have no fence in it. */
 export function siblingNodesOf({ siblings, nodes }: ListedRing): readonly string[] {
   const all = new Set(siblings.flatMap(({ pod }) => pod.node ?? []));

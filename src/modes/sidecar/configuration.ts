@@ -4,6 +4,8 @@ import { valueAt } from '../../inputs/config/file/fields.ts';
 import { suspectLabel } from '../../inputs/config/file/suspicious-label.ts';
 import { ConfigError, parseConfig } from '../../inputs/config/load.ts';
 import { ANNOTATION_PREFIX, fieldsOf, listOf } from '../../inputs/kubernetes/pod.ts';
+import type { AnnotationValues } from '../gateway/annotations.ts';
+import { adviceOn, onPodTemplate, uncoveredPorts } from '../gateway/extra-ports.ts';
 import { fillIn, type Membership, type Unknown } from '../gateway/membership.ts';
 import type { Fields } from './changes.ts';
 import { MOUNTS } from './containers.ts';
@@ -16,6 +18,8 @@ import {
   selectorOf,
   type Target,
   uidOf,
+  withoutAppPorts,
+  withoutFixedStage,
 } from './target.ts';
 
 /** The pod fills in its own namespace: manifests often name none, or get another one later. */
@@ -28,6 +32,7 @@ const DRAIN_MAX_SECONDS = 3_600;
 /** Annotations whose only effect is on the generated file. */
 const FILE_ANNOTATIONS = [
   'cluster',
+  'extra-ports',
   'stage',
   'sends',
   'takes',
@@ -51,6 +56,8 @@ export interface Admit {
 export interface FencedRing {
   readonly port: number;
   readonly cluster: string;
+  /** As in Membership. */
+  readonly isExtra?: true;
   /** Undefined without a rule. */
   readonly admit: Admit | undefined;
 }
@@ -95,20 +102,21 @@ function planRings(target: Target, options: SidecarOptions, namespace: string): 
   if ('why' in real) return real;
   if ('why' in written) return written;
   const rings: FencedRing[] = [];
-  for (const [i, { port, cluster }] of written.entries()) {
+  for (const [i, { port, cluster, isExtra }] of written.entries()) {
     const admit = admissionOf(moved, real[i] as Membership, options);
     if (admit !== undefined && 'why' in admit) return admit;
-    rings.push({ port, cluster, admit });
+    rings.push({ port, cluster, admit, ...(isExtra && { isExtra }) });
   }
   return rings;
 }
 
 /** The admission rule: from annotations if there are any, otherwise the ring's Service, otherwise its pods. */
 function admissionOf(target: Target, ring: Membership, options: SidecarOptions): Admit | Unknown | undefined {
-  const { pod, values, around } = target;
+  const { pod, around } = target;
+  const values = ring.isExtra ? valuesOfExtraRing(target) : target.values;
   const { 'admit-cidrs': cidrs, 'admit-dns': names, 'admit-pods': byPods } = values;
   const { service, selectors } = around.identify?.(ring.cluster) ?? {};
-  const labels = ringLabels(target);
+  const labels = ringLabels(target, ring);
   const selector = typeof byPods === 'string' ? [byPods] : (selectors ?? (labels && [selectorOf(labels)]));
   const pods = selector && byPods !== false ? { selector } : undefined;
   if (cidrs === undefined && names === undefined && !byPods) {
@@ -128,14 +136,16 @@ function admissionOf(target: Target, ring: Membership, options: SidecarOptions):
 }
 
 function fileOf(target: Target, rings: readonly FencedRing[]): Fields {
-  const { stage, wire, shield, quarantine, sends, takes, transport, 'app-port': appPorts } = target.values;
+  const { shield, quarantine, 'app-port': appPorts } = target.values;
   const { 'when-down': whenDown, 'dscp-marks': dscpMarks, 'kernel-path': kernelPath } = target.values;
   const proxyPorts = freePorts(target, rings);
-  const fences = rings.map(({ port, cluster, admit }, i) => {
+  const hasSeveral = rings.filter(({ isExtra }) => !isExtra).length > 1;
+  const fences = rings.map(({ port, cluster, admit, isExtra }, i) => {
+    const { stage, wire, sends, takes, transport } = isExtra ? valuesOfExtraRing(target) : target.values;
     const app = { address: appPorts && podEndpoint(appPorts[i]), sends, takes, transport };
     const transparent = { port, proxyPort: proxyPorts[i], uid: uidOf(target), whenDown, dscpMarks, kernelPath };
     return {
-      name: rings.length === 1 ? 'gossip' : `gossip-${port}`,
+      name: hasSeveral || isExtra ? `gossip-${port}` : 'gossip',
       ...{ cluster, stage, wire, shield, quarantine },
       ...(isListenMode(target) ? { listen: podEndpoint(port) } : { transparent }),
       app: Object.values(app).some(Boolean) ? app : undefined,
@@ -147,6 +157,15 @@ function fileOf(target: Target, rings: readonly FencedRing[]): Fields {
   const writeToken = target.values['token-secret'] && `\${RINGFENCE_TOKEN:-}`;
   const admin = { address: `[::]:${adminPortOf(target)}`, writeToken };
   return { fences, admin, stateFile: `${MOUNTS.state.mountPath}/state.json` };
+}
+
+/**
+ * An extra ring starts at `observe`. The annotations that describe the app's transport and label are about its first ring. So are a DNS name and a
+ * selector: they list pods that never join the extra ring, and would block its steps.
+ */
+function valuesOfExtraRing({ values }: Target): AnnotationValues {
+  const { wire, sends, takes, transport, 'admit-dns': names, 'admit-pods': byPods, ...shared } = values;
+  return withoutFixedStage(byPods === undefined ? shared : { ...shared, 'admit-pods': byPods !== false });
 }
 
 /** The pod's address in brackets, which the configuration accepts for IPv4 and IPv6. */
@@ -214,7 +233,20 @@ function findWarnings(target: Target, rings: readonly FencedRing[]): string[] {
     const ports = `bind port ${target.values['app-port']?.join(', ')} and advertise ${rings.map(({ port }) => port).join(', ')}`;
     warnings.push(`is in listen mode, which guards inbound gossip only${ceiling}: the app must ${ports}`);
   }
-  return [...warnings, ...hostPortWarnings(target, rings), ...strayKeyWarnings(target)];
+  return [
+    ...warnings,
+    ...uncoveredPortWarnings(target, rings),
+    ...hostPortWarnings(target, rings),
+    ...strayKeyWarnings(target),
+  ];
+}
+
+function uncoveredPortWarnings(target: Target, rings: readonly FencedRing[]): string[] {
+  const listed = uncoveredPorts(withoutAppPorts(target), rings).filter(({ isListed }) => isListed);
+  return listed.map(
+    (one) =>
+      `gets no fence on its gossip port ${one.port}. ${adviceOn(one, target.values['extra-ports'], onPodTemplate)}`,
+  );
 }
 
 function hostPortWarnings({ containers }: Target, rings: readonly FencedRing[]): string[] {

@@ -6,8 +6,10 @@ import { gatewaySchema } from '../../inputs/config/gateway-schema.ts';
 import type { MeshSettings } from '../../inputs/kubernetes/mesh.ts';
 import { ANNOTATION_PREFIX, fieldsOf, listOf, type Pod, readPod, textOf } from '../../inputs/kubernetes/pod.ts';
 import { type AnnotationValues, type PodAnnotations, readAnnotated } from '../gateway/annotations.ts';
+import { extraRings } from '../gateway/extra-ports.ts';
 import {
   APP_LABEL,
+  COMPONENT_LABEL,
   hasMemberLabel,
   type KnownApp,
   knownAppOf,
@@ -101,7 +103,7 @@ function appOf(pod: Pod, values: AnnotationValues): KnownApp | undefined {
 }
 
 /** An upgrade of the injector may bring a known app its first fences, which must not start above `observe`. A sidecar's `auto` cannot stop below `enforce`. */
-function withoutFixedStage({ stage, ...values }: AnnotationValues): AnnotationValues {
+export function withoutFixedStage({ stage, ...values }: AnnotationValues): AnnotationValues {
   if (stage === undefined || stage === 'accept' || stage === 'label') return values;
   return { ...values, stage: stage === 'enforce' ? 'auto' : stage };
 }
@@ -141,17 +143,23 @@ export function whyNoMember({ object, pod, values, around, app }: Target): strin
 }
 
 export function ringsOf(target: Target): readonly Membership[] | Unknown {
-  // In listen mode, the port that the app binds is no ring of its own, whatever its name is.
-  const containers = target.pod.containers.map(({ name, ports }) => ({
-    name,
-    ports: ports.filter(({ port }) => !target.values['app-port']?.includes(port)),
-  }));
+  const pod = withoutAppPorts(target);
   const settings = { cluster: `${ANNOTATION_PREFIX}cluster`, ports: `${ANNOTATION_PREFIX}port` };
-  return findMemberships({ ...target.pod, containers }, target, { ...defaultsOf(target), rings: [] }, settings);
+  const own = findMemberships(pod, target, { ...defaultsOf(target), rings: [] }, settings);
+  return 'why' in own ? own : [...own, ...extraRings(pod, target.values, own, [])];
 }
 
-/** The labels that all members of the pod's ring have; undefined where the ring's name has none in it. */
-export function ringLabels(target: Target): Texts | undefined {
+/** In listen mode, the port that the app binds is no ring of its own, whatever its name is. */
+export function withoutAppPorts({ pod, values }: Target): Pod {
+  const containers = pod.containers.map(({ name, ports }) => ({
+    name,
+    ports: ports.filter(({ port }) => !values['app-port']?.includes(port)),
+  }));
+  return { ...pod, containers };
+}
+
+/** The labels that all members of the pod's ring have; undefined where the ring's name has none in it. An extra ring has only the pods of one component. */
+export function ringLabels(target: Target, { isExtra }: Pick<Membership, 'isExtra'>): Texts | undefined {
   const { pod, values, app } = target;
   const template = values.cluster ?? defaultsOf(target).cluster;
   const isOfApp = (key: string, value: string) =>
@@ -161,7 +169,8 @@ export function ringLabels(target: Target): Texts | undefined {
   );
   if (used.length === 0) return undefined;
   const member = hasMemberLabel(pod) ? { [MEMBER_LABEL.key]: MEMBER_LABEL.value } : {};
-  return { ...Object.fromEntries(used), ...member };
+  const component = isExtra && pod.labels[COMPONENT_LABEL];
+  return { ...Object.fromEntries(used), ...member, ...(component && { [COMPONENT_LABEL]: component }) };
 }
 
 export function selectorOf(labels: Texts): string {

@@ -643,7 +643,8 @@ const ROWS = {
   second_port_unfenced: {
     level: 'warning',
     summary: 'Members also gossip on a second port that has no fence, so another cluster can join them there.',
-    remedy: 'Add the annotation `ringfence.dev/extra-ports` to their pod template. The port becomes a separate ring.',
+    remedy:
+      'Add the annotation `ringfence.dev/extra-ports` to their namespace or pod template. The port becomes a separate ring.',
     object: { reason: 'SecondPortUnfenced' },
     say: withFullStop,
   },

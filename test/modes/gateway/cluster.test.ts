@@ -7,6 +7,8 @@ import { ApiError } from '../../../src/inputs/kubernetes/api-error.ts';
 import { matchesSelector } from '../../../src/inputs/kubernetes/selector.ts';
 import { createCluster } from '../../../src/modes/gateway/cluster.ts';
 import { KeptApps } from '../../../src/modes/gateway/kept-apps.ts';
+import { TABLE_REVISION } from '../../../src/modes/gateway/known-apps.ts';
+import { REVISION_LABEL } from '../../../src/modes/gateway/other-gateways.ts';
 import { createOtherRings } from '../../../src/modes/gateway/other-rings.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { alertmanagerPod, makePod, podOf, tempoPod } from './pods.ts';
@@ -74,6 +76,8 @@ for (const isAdvanced of [false, true]) {
   });
 }
 
+const FINDS_MEMBERS = { 'ringfence.dev/finds-members': 'true' };
+
 t.test(
   'gateways of another installation count anywhere, and those of an earlier release only in its own',
   async (t) => {
@@ -83,7 +87,9 @@ t.test(
       return makePod(name, { ...labels, 'pod-template-generation': '1' }, [], { namespace, spec });
     };
     const pods = [
-      gateway('new', 'ringfence', 'ours', { 'ringfence.dev/finds-members': 'true' }),
+      gateway('new', 'ringfence', 'ours', { ...FINDS_MEMBERS, [REVISION_LABEL]: `${TABLE_REVISION}` }),
+      gateway('next', 'ringfence', 'ours', { ...FINDS_MEMBERS, [REVISION_LABEL]: `${TABLE_REVISION + 1}` }),
+      gateway('released', 'ringfence', 'ours', FINDS_MEMBERS),
       gateway('copy', 'tenant', 'ours'),
       { ...gateway('old', 'ringfence', 'ours'), status: { phase: 'Pending' } },
       makePod('bare', { 'app.kubernetes.io/name': 'ringfence', 'app.kubernetes.io/instance': 'theirs' }, [], {}),
@@ -95,6 +101,7 @@ t.test(
     t.strictSame((await start(t, pods)).known?.otherGateways, {
       ofOtherInstallation: 'elsewhere/second',
       ofEarlierRelease: 'ringfence/old',
+      ofEarlierRevision: 'ringfence/released',
     });
   },
 );

@@ -98,7 +98,7 @@ export function setUp(t: Test, written = '', kept = new KeptApps(), leader?: { r
   const podIndex = createPodIndex({ warn: say } as unknown as Log);
   const view = createGatewayView({ node: 'node-1', gateway, podIndex, watches: [], cluster: () => ({ why: '' }) });
   const states = () => view.pods().map(({ name, state, why }) => `${name} ${state}${why ? `: ${why}` : ''}`);
-  return { clock, gateway, fences, spaces, world, lines, after, done, podLists, states, kept };
+  return { clock, gateway, fences, spaces, world, lines, after, done, podLists, states, kept, view };
 }
 
 export const LEARNED = { label: Uint8Array.of(1), wire: 'own' } as const;

@@ -95,6 +95,28 @@ export function legacyMimirPod(parts: Parts = {}): object {
   );
 }
 
+/** An ingester of Bitnami's chart grafana-tempo. */
+export function bitnamiTempoPod(parts: Parts = {}): object {
+  const labels = {
+    'app.kubernetes.io/name': 'grafana-tempo',
+    'app.kubernetes.io/instance': 'traces',
+    'app.kubernetes.io/component': 'ingester',
+    'tempo-gossip-member': 'true',
+  };
+  return makePod('traces-grafana-tempo-ingester-0', labels, [['http-memberlist', 7946]], parts);
+}
+
+/** An Alertmanager of the chart cortex. It gossips on 9094 unless it is sharded. */
+export function cortexAlertmanagerPod(parts: Parts = {}): object {
+  const ports: readonly Port[] = [
+    ['http-metrics', 8080],
+    ['gossip', 7946],
+    ['alert-clu-tcp', 9094],
+    ['alert-clu-udp', 9094],
+  ];
+  return makePod('cortex-alertmanager-0', helmLabels('cortex', 'metrics', 'alertmanager'), ports, parts);
+}
+
 const SERF_LAN: readonly Port[] = [
   ['serflan-tcp', 8301],
   ['serflan-udp', 8301],

@@ -17,7 +17,7 @@ const FENCED = { ...PLAN, fences: [fenceState().fence.config] };
 const viewOf = (pods: readonly LocalPod[], problem?: string) =>
   createGatewayView({
     node: 'node-1',
-    gateway: { pods: () => pods },
+    gateway: { pods: () => pods, unfencedPorts: () => [] },
     podIndex: {
       isKnown: () => problem === undefined,
       doubts: () => new Map([['a"', 'why']]),

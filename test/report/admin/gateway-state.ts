@@ -6,6 +6,7 @@ import { adminFence, REJECTION } from './helpers.ts';
 
 export const gatewayState = (change: Partial<GatewayState> = {}): GatewayState => ({
   node: 'node-1',
+  unfencedPorts: () => [],
   pods: () => [],
   addressesOf: () => [],
   apiServer: () => ({ isKnown: true, lastAnswerMs: 5_000, problem: undefined }),

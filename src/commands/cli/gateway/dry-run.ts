@@ -2,6 +2,7 @@
 
 import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
+import { groups } from '../../../base/process/group-by.ts';
 import { count } from '../../../base/terminal/text.ts';
 import type { GatewayFile } from '../../../inputs/config/gateway-schema.ts';
 import type { FenceConfig } from '../../../inputs/config/resolve.ts';
@@ -12,6 +13,7 @@ import { MEMBER_LABEL } from '../../../modes/gateway/known-apps.ts';
 import { listMembers } from '../../../modes/gateway/member-watch.ts';
 import type { KnownPod } from '../../../modes/gateway/plan.ts';
 import { type Member, nameOf, type Survey, surveyPods, withNamespaces } from '../../../modes/gateway/survey.ts';
+import { nameList } from '../../../report/findings/words.ts';
 import { readGatewayFile } from '../config.ts';
 
 export interface DryRunFlags {
@@ -53,12 +55,13 @@ export async function readPods(
 }
 
 function toJson({ rings, others }: Survey): object {
-  const about = ({ pod, plan }: Survey['others'][number]) => ({
+  const about = ({ pod, plan, unfencedPorts }: Survey['others'][number]) => ({
     namespace: pod.namespace,
     name: pod.name,
     node: pod.node ?? null,
     why: plan.alone?.why ?? null,
     warnings: plan.warnings,
+    unfencedPorts: unfencedPorts.map(({ port, advice }) => ({ port, advice })),
   });
   return {
     rings: rings.map(({ cluster, members, siblings, doubt }) => ({
@@ -102,12 +105,23 @@ function formatSurvey({ rings, others }: Survey, { selector, namespaces }: Gatew
         ...member.plan.warnings.map((warning) => line(member, `WARNING: ${warning}`)),
       ]),
       ...siblings.map((sibling) => line(sibling, siblingText(sibling))),
+      ...unfencedPortLines([...members, ...siblings]),
     ]),
     ...(others.length === 0
       ? []
       : [['In no ring that is known:', ...others.map((one) => line(one, `NO FENCE: ${one.plan.alone?.why}`))]]),
   ];
   return parts.map((lines) => lines.map((text) => text.replace(/[^\x20-\x7e]/g, '?')).join('\n')).join('\n\n');
+}
+
+/** Each port once, because all pods of a workload have the same. */
+function unfencedPortLines(members: readonly Member[]): string[] {
+  const all = members.flatMap(({ pod, unfencedPorts }) => unfencedPorts.map((one) => ({ ...one, pod })));
+  return groups(all, ({ port, advice }) => `${port} ${advice}`).map((same) => {
+    const [{ port, isWan, advice }] = same;
+    const pods = nameList(same.map(({ pod }) => nameOf(pod)));
+    return `  ${isWan ? 'NOTE' : 'WARNING'}: gossip port ${port} of ${pods} gets no fence. ${advice}.`;
+  });
 }
 
 function memberText({ pod, port, fence, plan }: Member): string {

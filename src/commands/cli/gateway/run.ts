@@ -13,8 +13,10 @@ import { NO_LEADER } from '../../../control/fence/leader.ts';
 import { Rings } from '../../../control/ring/rings.ts';
 import { createLog } from '../../../control/telemetry/log/log.ts';
 import { formatAddress, formatEndpoint, parseAddress } from '../../../core/protocol/address.ts';
+import type { FenceConfig } from '../../../inputs/config/resolve.ts';
 import { createPodLists } from '../../../inputs/discovery/pod-lists.ts';
 import { type Cluster, createCluster, sayProblem } from '../../../modes/gateway/cluster.ts';
+import { isExtraFence } from '../../../modes/gateway/extra-ports.ts';
 import { createGateway } from '../../../modes/gateway/gateway.ts';
 import { type GuardEnv, guardPod, removeGatewayRules } from '../../../modes/gateway/guard.ts';
 import { KeptApps } from '../../../modes/gateway/kept-apps.ts';
@@ -181,7 +183,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
           ...env,
           ...past,
           report: coordination?.follower.answerInPod,
-          stateFile: stateFor(past, env.stateFile),
+          stateFile: stateFor(past, fences, env.stateFile),
         }),
     });
     const readiness = createReadyChecks(rings.fences, log, READY_INTERVAL_MS);
@@ -245,13 +247,24 @@ function installationOf({
 }
 
 /** The state file without the stages that may be stale for the pod, whose fences then ask their peers. */
-function stateFor({ foundRunning, needsTrial, wasNotAdvanced }: PodPast, stateFile?: StateFile): StateFile | undefined {
+function stateFor(
+  { foundRunning, needsTrial, wasNotAdvanced }: PodPast,
+  fences: readonly FenceConfig[],
+  stateFile?: StateFile,
+): StateFile | undefined {
   if (stateFile === undefined) return undefined;
   // The ring of a new pod, or of one that has run without rules, may have advanced since the stage was stored.
   if (!foundRunning || needsTrial) return { ...stateFile, stageOf: () => undefined };
-  if (!wasNotAdvanced) return stateFile;
-  // `observe` stays, because an operator's hold is stored with it.
-  return { ...stateFile, stageOf: (...fence) => (stateFile.stageOf(...fence) === 'observe' ? 'observe' : undefined) };
+  // An extra ring may have run without fences since, as after a rollback.
+  const doubted = fences.filter((fence) => wasNotAdvanced || isExtraFence(fence)).map(({ name }) => name);
+  return {
+    ...stateFile,
+    stageOf(name, label) {
+      const stage = stateFile.stageOf(name, label);
+      // `observe` stays, because an operator's hold is stored with it.
+      return stage === 'observe' || !doubted.includes(name) ? stage : undefined;
+    },
+  };
 }
 
 /** The system calls, with the capabilities to enter network namespaces and to mark sockets if this process may have them. */

@@ -2,6 +2,7 @@
 import { parse } from 'yaml';
 import { valueAt } from '../../../inputs/config/file/fields.ts';
 import { fieldsOf, listOf, textOf, textsOf } from '../../../inputs/kubernetes/pod.ts';
+import type { Membership } from '../../gateway/membership.ts';
 import type { Fields } from '../changes.ts';
 import { serviceDnsName } from '../configuration.ts';
 import { CONFIG_ANNOTATION } from '../containers.ts';
@@ -10,9 +11,7 @@ import { type RingIdentity, ringLabels, ringsOf, SOME_NAMESPACE, selectorOf, why
 import { type KubernetesObject, ownerOf } from './objects.ts';
 import type { Workload } from './workloads.ts';
 
-interface Member extends Workload {
-  readonly port: number;
-}
+type Member = Workload & Pick<Membership, 'port' | 'isExtra'>;
 
 export interface Identity extends RingIdentity {
   /** A Service that fits, but lists a pod only once it is ready. */
@@ -33,8 +32,11 @@ export function identifyRings(
   const rings = new Map<string, Member[]>();
   for (const member of members) {
     const found = ringsOf(member.target);
-    for (const { cluster, port } of 'why' in found ? [] : found) {
-      rings.set(keyOf(cluster), [...(rings.get(keyOf(cluster)) ?? []), { ...member, port }]);
+    for (const { cluster, port, isExtra } of 'why' in found ? [] : found) {
+      rings.set(keyOf(cluster), [
+        ...(rings.get(keyOf(cluster)) ?? []),
+        { ...member, port, ...(isExtra && { isExtra }) },
+      ]);
     }
   }
   const services = objects.filter(({ type }) => type === 'Service');
@@ -61,7 +63,7 @@ function identify(ring: readonly Member[], all: readonly Workload[], services: r
 /** Prefers the labels in the ring's name, which also match members outside the input. If they match `others` too, the workload's own selector is used. */
 function selectorsFor(member: Member, others: readonly Workload[]): string[] {
   const { target, object } = member;
-  const labels = ringLabels(target);
+  const labels = ringLabels(target, member);
   const own = selectorOf(textsOf(valueAt(object.value, ['spec', 'selector', 'matchLabels']) ?? target.pod.labels));
   const chosen = labels === undefined || others.some((other) => fits(labels, object, other)) ? own : selectorOf(labels);
   // An earlier run may have seen more of the ring than this one.
@@ -110,7 +112,8 @@ export function fencesIn(pod: unknown): readonly unknown[] {
   }
 }
 
-function earlierFence({ given, port }: Member): unknown {
+function earlierFence({ given, port, isExtra }: Member): unknown {
   const fences = fencesIn(given);
-  return fences.length === 1 ? fences[0] : fences.find((one) => textOf(valueAt(one, ['name'])).endsWith(`-${port}`));
+  const named = (name: string) => fences.find((one) => valueAt(one, ['name']) === name);
+  return named(`gossip-${port}`) ?? (isExtra ? undefined : named('gossip'));
 }

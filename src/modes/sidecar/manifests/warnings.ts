@@ -164,12 +164,12 @@ function lostLabelModes({ given }: Workload, pod: unknown): string | undefined {
 }
 
 function newLabel({ given }: Workload, pod: unknown): string | undefined {
-  const [before, after] = [given, pod].map((one) =>
-    fencesIn(one)
-      .map((fence) => textOf(valueAt(fence, ['cluster'])))
-      .join(', '),
+  const [former = [], present = []] = [given, pod].map((one) =>
+    fencesIn(one).map((fence) => textOf(valueAt(fence, ['cluster']))),
   );
-  if (!before || !after || before === after) return undefined;
+  // A further ring changes no label.
+  if (present.length === 0 || former.every((label, i) => label === present[i])) return undefined;
+  const [before, after] = [former.join(', '), present.join(', ')];
   return `CHANGES ITS LABEL from ${before} to ${after}, so old and new pods are foreign to each other: take the ring to observe first`;
 }
 

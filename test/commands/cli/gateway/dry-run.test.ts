@@ -4,7 +4,14 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { containing, matches } from '../../../matches.ts';
-import { alertmanagerPod, consulClientPod, consulServerPod, lokiPod, tempoPod } from '../../../modes/gateway/pods.ts';
+import {
+  alertmanagerPod,
+  consulClientPod,
+  consulServerPod,
+  cortexAlertmanagerPod,
+  lokiPod,
+  tempoPod,
+} from '../../../modes/gateway/pods.ts';
 import { ringfence } from '../fence-process.ts';
 
 const TRACES = { metadata: { uid: 'n-1', name: 'traces', annotations: { 'ringfence.dev/stage': 'accept' } } };
@@ -67,6 +74,30 @@ In no ring that is known:
   t.equal(asked.includes('/api/v1/pods'), false, 'it never lists all pods');
 });
 
+t.test('a second gossip port is named once, with the annotation that fences it', async (t) => {
+  const pods = [
+    cortexAlertmanagerPod({ name: 'a' }),
+    cortexAlertmanagerPod({ name: 'b' }),
+    consulServerPod({ name: 'c' }),
+  ];
+  const { look } = await serve(t, pods, 'stage: auto');
+  t.equal(
+    (await look()).stdout,
+    `3 of 3 pods would be fenced, in 2 rings
+
+consul.consul.default: 1 of 1 member
+  default/c  port 8301, stage auto, on node-1
+  NOTE: gossip port 8302 of default/c gets no fence. That is Consul's WAN gossip, whose members may be in other clusters. Only if all of them run behind fences here, run "kubectl annotate --overwrite namespace default ringfence.dev/extra-ports=8302".
+
+metrics.default: 2 of 2 members
+  default/a  port 7946, stage auto, on node-1
+  default/b  port 7946, stage auto, on node-1
+  WARNING: gossip port 9094 of default/a and default/b gets no fence. While it is open, another cluster can join there. To fence it as a separate ring, run "kubectl annotate --overwrite namespace default ringfence.dev/extra-ports=9094".
+`,
+  );
+  matches(t, JSON.parse((await look('--json')).stdout).rings[1].pods[0].unfencedPorts, [{ port: 9094 }]);
+});
+
 t.test('a pod without the label is named with its ring, and a known app with the stage that it stops at', async (t) => {
   const reader = tempoPod({ name: 'reader', labels: { 'app.kubernetes.io/part-of': 'shop' } });
   const { look } = await serve(t, [tempoPod(), reader, alertmanagerPod()], 'stage: label');
@@ -100,6 +131,7 @@ t.test('one node, as JSON', async (t) => {
             node: 'node-2',
             why: 'is on the network of its node (hostNetwork), where a gateway installs no rules: run a fence on that node (docs/install/hosts.md)',
             warnings: [],
+            unfencedPorts: [],
             port: 7946,
             fenced: false,
             stage: null,
