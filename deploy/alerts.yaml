@@ -211,16 +211,46 @@ groups:
               * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
               group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
           )
+          unless (
+            (
+              ringfence_fences - (
+                ringfence_app_idle{fence=""}
+                or ringfence_app_idle
+                  * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
+                  group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
+              )
+              or ringfence_fences
+            ) <= (
+              ringfence_app_up{fence=""}
+              or ringfence_app_up
+                * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
+                group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
+            )
+            and on (cluster, ring) (
+              ringfence_app_up{fence=""}
+              or ringfence_app_up
+                * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
+                group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
+            ) > 0
+          )
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: A fence of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} does not reach its app, at {{ or $labels.pod $labels.instance }}{{ with $labels.node }} on {{ . }}{{ end }}.
-          description: That member is out of the ring. Run `ringfence status` there to see which app it is, and check that it runs and listens on the gossip port.
+          description: That member is out of the ring, or no app of the ring gossips. Run `ringfence status` there to see which app it is, and check that it runs and listens on the gossip port.
           runbook_url: docs/oncall/alerts.md#ringfencefencewithoutapp
       - alert: RingfenceAppWithoutFence
         expr: |-
-          sum by (cluster, ring) (ring:ringfence_members:max{state="alive"}) - sum by (cluster, ring) (ringfence_fences) > 0
+          sum by (cluster, ring) (ring:ringfence_members:max{state="alive"}) - sum by (cluster, ring) (
+            ringfence_fences - (
+              ringfence_app_idle{fence=""}
+              or ringfence_app_idle
+                * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
+                group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
+            )
+            or ringfence_fences
+          ) > 0
           unless (
             max by (cluster, ring) (ringfence_finding{code=~"merged"})
             or (sum by (cluster, ring) (ring:ringfence_members_belonging:max{belongs="foreign"}) > 0)

@@ -53,6 +53,14 @@ const silent = [
 /** Finds the webhook's replicas. They export a version like fences do, but carry no gossip. */
 const webhooks = `last_over_time(ringfence_webhook_failures_total[${REMEMBERED}])\nor up{container="webhook"}`;
 
+const appsUp = block(withRing(EVERYWHERE, 'ringfence_app_up'));
+
+/** Earlier releases export no idle apps, so all of their fences count. */
+const fencesInUse = `ringfence_fences - ${block(withRing(EVERYWHERE, 'ringfence_app_idle'))}\nor ringfence_fences`;
+
+/** If no app of a ring gossips, its fences may guard the wrong port. So idle apps are exempt only while another app of the ring is up. */
+const onlyIdleAppsAreDown = `${block(fencesInUse)} <= ${appsUp}\nand on (${RING}) ${appsUp} > 0`;
+
 export function codesOfAlert(name: string): readonly FindingCode[] {
   return FINDING_CODES.filter((code) => FINDINGS[code].alert?.name === name);
 }
@@ -136,16 +144,16 @@ const WRITTEN_ALERTS: readonly Alert[] = [
   {
     name: 'RingfenceFenceWithoutApp',
     severity: 'warning',
-    expr: `ringfence_fences > ${block(withRing(EVERYWHERE, 'ringfence_app_up'))}`,
+    expr: `ringfence_fences > ${appsUp}\nunless ${block(onlyIdleAppsAreDown)}`,
     for: '10m',
     summary: `A fence of ring ${THE_RING} does not reach its app, at ${THE_TARGET}.`,
     description:
-      'That member is out of the ring. Run `ringfence status` there to see which app it is, and check that it runs and listens on the gossip port.',
+      'That member is out of the ring, or no app of the ring gossips. Run `ringfence status` there to see which app it is, and check that it runs and listens on the gossip port.',
   },
   {
     name: 'RingfenceAppWithoutFence',
     severity: 'warning',
-    expr: `${perRing('ringfence_members', 'state="alive"')} - sum by (${RING}) (ringfence_fences) > 0\nunless ${standing(['merged'])}`,
+    expr: `${perRing('ringfence_members', 'state="alive"')} - sum by (${RING}) ${block(fencesInUse)} > 0\nunless ${standing(['merged'])}`,
     for: '15m',
     summary: `Ring ${THE_RING} has more living members than fences.`,
     description:

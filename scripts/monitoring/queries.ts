@@ -98,8 +98,9 @@ export function having({ cluster, ring }: Scope, codes: readonly FindingCode[], 
   return `max by (${by}) (${select('ringfence_finding', cluster, ring, `code=~"${codes.join('|')}"`)})`;
 }
 
+/** `idle` is left out, because an idle fence knows nothing about its ring. */
 export function codesOfVerdict(verdict: VerdictKind): readonly FindingCode[] {
-  return FINDING_CODES.filter((code) => FINDINGS[code].verdict === verdict);
+  return FINDING_CODES.filter((code) => FINDINGS[code].verdict === verdict && code !== 'idle');
 }
 
 /** These need a person before the ring takes a step, although the step would cut nobody off. */

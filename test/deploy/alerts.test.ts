@@ -6,7 +6,7 @@ import { ALERTS, FINDING_ALERTS } from '../../scripts/monitoring/alerts.ts';
 import type { GossipView } from '../../src/core/gossip/view.ts';
 import type { Source } from '../../src/core/policy/source.ts';
 import { row, situation } from '../control/adoption/readiness/evidence-rows.ts';
-import type { StateChange } from '../control/fence/state-kit.ts';
+import { IDLE, type StateChange } from '../control/fence/state-kit.ts';
 import { rejection } from '../control/telemetry/helpers.ts';
 import { foreignFrame } from '../core/gossip/frames.ts';
 import { alive, BASE, mergedRing, ringPair } from '../core/gossip/merged-ring.ts';
@@ -26,6 +26,8 @@ interface Case extends Scene {
   readonly only?: Kind;
   /** The labels of each firing alert, by its name after "Ringfence". */
   readonly fires?: Readonly<Record<string, Readonly<Record<string, string>>>>;
+  /** An alert that fires once for each sidecar or gateway of tempo. */
+  readonly firesAtEach?: string;
   /** What panels show for tempo, by their title. */
   readonly shows?: Readonly<Record<string, string | number>>;
 }
@@ -190,6 +192,18 @@ const CASES: Readonly<Record<string, Case>> = {
     third: { path: { appUp: () => false }, inspection: { gossip: mergedRing() } },
     fires: { FenceWithoutApp: TEMPO },
   },
+  'an app is idle': {
+    minutes: 16,
+    all: { inspection: { gossip: gossipOf([1, 2]) } },
+    third: IDLE,
+    shows: { [OWN]: 'Yes' },
+  },
+  'no app of the ring gossips': { minutes: 11, all: IDLE, firesAtEach: 'FenceWithoutApp' },
+  "an idle pod's fence does not stand in for a member's": {
+    minutes: 16,
+    third: IDLE,
+    fires: { AppWithoutFence: TEMPO },
+  },
   'a member has no fence': {
     minutes: 16,
     all: { inspection: { gossip: gossipOf([1, 2, 3, 4]) } },
@@ -253,14 +267,15 @@ const SETUPS: Readonly<Record<string, Setup>> = {
 };
 
 async function testGroup(name: string, scene: Case, setup: Setup) {
-  const { minutes, fires = {} } = scene;
+  const { minutes, firesAtEach, fires = firesAtEach === undefined ? {} : { [firesAtEach]: TEMPO } } = scene;
+  const targets = setup.kinds[0] === 'sidecar' ? 3 : 2;
   const shows = setup.lacksFindings ? (scene.isDown ? {} : { [OWN]: 'Cannot tell' }) : (scene.shows ?? {});
   const cluster = setup.inKubernetes ? { cluster: name } : {};
   const alerts = {
     expr: `count by (alertname, cluster, ring, to) (ALERTS{alertstate="firing", cluster=~"|${name}|all is well"})`,
     exp_samples: Object.entries(fires).map(([alert, labels]) => ({
       labels: seriesName('', { alertname: `Ringfence${alert}`, ...cluster, ...labels }),
-      value: 1,
+      value: alert === firesAtEach ? targets : 1,
     })),
   };
   const panels = Object.entries(shows).map(([title, shown]) => {

@@ -19,7 +19,7 @@ const skip = requireTools(['promtool']);
 t.test('every headline that can mean trouble has an alert, and every alert is as its rows say', async (t) => {
   t.strictSame(
     FINDING_CODES.filter((code) => FINDINGS[code].verdict && !FINDINGS[code].alert),
-    ['opted_out', 'no_gossip', 'isolated'],
+    ['opted_out', 'no_gossip', 'idle', 'isolated'],
   );
   for (const { alert } of Object.values(FINDINGS))
     if (alert !== undefined)

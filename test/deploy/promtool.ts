@@ -42,17 +42,29 @@ const alertsOf = (codes: readonly FindingCode[]) => [
 
 /** A test for `testRules`: once these metrics pages are scraped in the cluster `name`, the alerts of `codes` are pending, and no other finding's. */
 export function alertingFor(name: string, pages: readonly string[], codes: readonly FindingCode[], ...more: object[]) {
-  const input_series = pages.flatMap((page, i) =>
-    parseMetrics(page)
-      .filter((sample) => READ_BY_RULES.has(sample.name))
-      .map((one) => ({
-        series: seriesName(one.name, { ...one.labels, cluster: name, instance: `${i}` }),
-        values: `${one.value}`,
-      })),
-  );
   const alerts = {
     expr: `group by (alertname) (ALERTS{cluster="${name}", alertname=~"${alertsOf(FINDING_CODES).join('|')}"})`,
     exp_samples: alertsOf(codes).map((alertname) => ({ labels: seriesName('', { alertname }), value: 1 })),
   };
-  return { name, interval: '1m', input_series, promql_expr_test: [alerts, ...more] };
+  return { name, interval: '1m', input_series: seriesOf(name, pages), promql_expr_test: [alerts, ...more] };
+}
+
+/** A test for `testRules`: once these metrics pages are scraped, the named alerts are pending, and no other alert at all. */
+export function onlyAlerts(pages: readonly string[], alertnames: readonly string[] = []): object {
+  const alerts = {
+    expr: 'group by (alertname) (ALERTS)',
+    exp_samples: alertnames.map((alertname) => ({ labels: seriesName('', { alertname }), value: 1 })),
+  };
+  return { interval: '1m', input_series: seriesOf('test', pages), promql_expr_test: [alerts] };
+}
+
+function seriesOf(cluster: string, pages: readonly string[]): object[] {
+  return pages.flatMap((page, i) =>
+    parseMetrics(page)
+      .filter((sample) => READ_BY_RULES.has(sample.name))
+      .map((one) => ({
+        series: seriesName(one.name, { ...one.labels, cluster, instance: `${i}` }),
+        values: `${one.value}`,
+      })),
+  );
 }

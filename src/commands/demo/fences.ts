@@ -67,9 +67,9 @@ export async function openDemoFences(
   // Only metrics keep the others: the fence of a dead pod is not ready, and would list its last members for ever.
   const running = rings.fences;
   const readiness = createReadyChecks(running, { info: () => undefined, warn: () => undefined });
-  const page = createMetrics({ ...processState(rings, readiness.of), fences: all });
+  const page = createMetrics({ ...processState(rings, readiness), fences: all });
   const metrics = async () => ({ contentType: page.contentType, body: await page.render() });
-  const state = { ...processState(rings, readiness.of), metrics };
+  const state = { ...processState(rings, readiness), metrics };
   const admin = await startAdmin(state, { address: { address: '127.0.0.1', port: adminPort }, writeToken: '', story });
   readiness.start();
   return {

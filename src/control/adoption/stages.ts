@@ -50,6 +50,8 @@ export interface StageMachineOptions {
   needsFreshAnswers?(step: Step): boolean;
   /** Whether the app is known to be a ring of one, which has no peers to take a stage from. Default: never. */
   isAlone?(): boolean;
+  /** Whether the app has never opened its gossip port. The fence then follows its ring, and auto takes no steps. Default: never. */
+  isUnused?(): boolean;
   /** Whether the elected gateway takes the steps of auto. Default: never. */
   isLed?(): boolean;
   /** Why auto must leave a safe step to a person. Default: it may. */
@@ -69,6 +71,8 @@ export interface StageMachineOptions {
 export interface OwnedStageMachine extends StageMachine {
   /** Ends the start with `stage`. A later call has an effect only if peers answered late, and the stage is still the default one or `advancedAlone`. */
   begin(stage: Stage, origin: 'peers' | 'default', by: string): Promise<void>;
+  /** Moves a fence whose gossip port is unused to the stage of its ring. If the ring has advanced, an earlier manual step down no longer applies. */
+  follow(stage: Stage, by: string): Promise<void>;
   /** Whether auto has advanced as a ring of one since the start, and no peer's fence has told its stage since. */
   advancedAlone(): boolean;
   /** Turning auto on anew ends an operator's hold, unless `keepsHold` is set. */
@@ -100,6 +104,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
   };
   const isSetByHand = () => origin === 'api' && hand !== undefined && hand.goal === options.goal?.();
   const waitsForPeers = () => starting && options.isAlone?.() !== true;
+  const isUnused = () => options.isUnused?.() === true;
   const keep = () => options.keep(stage, auto.heldFrom());
   const changes = new Map<string, { readonly to: Stage; readonly origin: StageOrigin; count: number }>();
 
@@ -188,7 +193,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
       const goal = options.goal?.();
       return goal !== undefined && isBelow(goal, stage) && isSetByHand() ? undefined : goal;
     },
-    mayLook: () => !busy && !waitsForPeers(),
+    mayLook: () => !busy && !waitsForPeers() && !isUnused(),
     isLed: () => options.isLed?.() ?? false,
     whyNotAlone: (to) => options.whyNotAlone?.(to),
     bounds: options.bounds,
@@ -207,7 +212,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     movedByHandMs: () => hand?.atMs ?? 0,
     isRaised: () => isSetByHand() && hand?.isUp === true,
     fleetStep: () => (hand?.isFleet && auto.heldFrom() !== undefined ? { stage: hand.to, atMs: hand.atMs } : undefined),
-    waitsFor: auto.waitsFor,
+    waitsFor: () => (isUnused() ? undefined : auto.waitsFor()),
     request,
     refresh: async (wanted) => (needsRefresh(wanted) ? options.refresh() : undefined),
     refusal: (wanted) => (!busy && !starting && wanted.stage === stage ? undefined : weigh(wanted).refused),
@@ -221,6 +226,12 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
       await enter({ from: stage, to, origin: from, force: false, by, step: undefined });
       // Frames are waiting for the stage, so the write to disk is not awaited.
       void keep();
+    },
+    async follow(to, by) {
+      if (busy || (!starting && to === stage)) return;
+      if (isBelow(stage, to)) auto.noteHand(stage, to);
+      await enter({ from: stage, to, origin: 'peers', force: false, by, step: undefined });
+      await keep();
     },
     setAuto(on, keepsHold = false) {
       const before = auto.heldFrom();

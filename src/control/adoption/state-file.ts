@@ -241,10 +241,10 @@ function whyNotWritten(error: unknown): string {
 }
 
 /**
- * The file is JSON; version 1 has no `ring`. Times in ms are since the epoch. `heldFrom`, `app` and `joins` are optional, and releases that do not know them skip them.
+ * The file is JSON; version 1 has no `ring`. Times in ms are since the epoch. `heldFrom`, `app`, `appPort` and `joins` are optional, and releases that do not know them skip them.
  * Such a release would cut off an app whose label was learned. So it finds `observe` in `stage` then, and the real stage is in `app`.
  *
- *   {version: 2, fences: {NAME: {stage, heldFrom, label (hex), at, app: {label (hex), wire, takesAny, stage}, ring: {transport, joins: [{address, direction, hasLabel, members: [{name, address}]}], addresses: [{address, atMs, ownMs, sharedMs, members: [{name, port}]}]}}}}
+ *   {version: 2, fences: {NAME: {stage, heldFrom, label (hex), at, app: {label (hex), wire, takesAny, stage}, ring: {transport, appPort, joins: [{address, direction, hasLabel, members: [{name, address}]}], addresses: [{address, atMs, ownMs, sharedMs, members: [{name, port}]}]}}}}
  */
 const VERSION = 2;
 
@@ -265,6 +265,8 @@ export interface RingMemory {
   /** The transport that its members use, for a configuration that leaves that open. */
   readonly transport: 'native' | 'dskit' | undefined;
   readonly addresses: readonly Remembered[];
+  /** Whether the app has ever listened on its gossip port. Undefined while it may still be starting. */
+  readonly appPort?: 'used' | 'unused' | undefined;
   /** What the fence has learned from its app. */
   readonly app?: LearnedLabel;
   readonly joins?: readonly IndirectJoin[];
@@ -353,7 +355,7 @@ function readApp(value: unknown): { readonly app: LearnedLabel; readonly stage: 
 }
 
 /** The joins, and then the latest addresses, as far as they fit into `maxBytes`. */
-function formatRing({ transport, joins, addresses }: RingMemory, maxBytes: number): object {
+function formatRing({ transport, appPort, joins, addresses }: RingMemory, maxBytes: number): object {
   let left = maxBytes;
   const fits = (row: object): boolean => {
     left -= Buffer.byteLength(JSON.stringify(row)) + 1;
@@ -361,6 +363,7 @@ function formatRing({ transport, joins, addresses }: RingMemory, maxBytes: numbe
   };
   return {
     transport,
+    appPort,
     joins: joins?.filter(fits),
     addresses: addresses.toSorted((a, b) => b.atMs - a.atMs).filter(fits),
   };
@@ -380,13 +383,14 @@ function readEntry(value: unknown): (Omit<Entry, 'ring'> & { readonly ring: unkn
 /** Undefined when any part is damaged. */
 function readRing(value: unknown): RingMemory | undefined {
   if (!isRecord(value) || !Array.isArray(value['addresses'])) return undefined;
-  const { transport, joins = [] } = value;
+  const { transport, appPort, joins = [] } = value;
   if (!Array.isArray(joins) || joins.length > JOINS_MAX || !joins.every(isJoin)) return undefined;
   const addresses = value['addresses'].map(readAddress);
   if (!addresses.every((row) => row !== undefined)) return undefined;
   return {
     transport: transport === 'native' || transport === 'dskit' ? transport : undefined,
     addresses,
+    ...((appPort === 'used' || appPort === 'unused') && { appPort }),
     ...(joins.length > 0 && { joins }),
   };
 }

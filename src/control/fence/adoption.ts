@@ -29,6 +29,7 @@ import { createProbes, type Probes } from './probes.ts';
 import { createReadyWatch } from './ready-watch.ts';
 import { policyOf } from './rules.ts';
 import { guardsOutbound } from './state.ts';
+import { UnusedPort } from './unused-port.ts';
 
 export interface FenceAdoption {
   readonly machine: OwnedStageMachine;
@@ -38,6 +39,7 @@ export interface FenceAdoption {
   readonly probes: Probes;
   readonly own: OwnAddresses;
   readonly loneApp: LoneApp;
+  readonly unusedPort: UnusedPort;
   /** Finds out who an unknown peer is, while its frames wait. Calls `answered` at the end. */
   ask(peer: UnclearPeer): void;
   /**
@@ -113,23 +115,27 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     fenceAsked: (address) => env.adminPort === 0 || probes.fleet.asked(address),
     local: own,
     marks: () => marksReport(mode, fence.path.unmarked?.(), own),
+    followedStages: () => (unusedPort.isUnused() ? unusedPort.ringStages() : undefined),
     sealedWithoutKeys: () => appSeals(context) === true && context.payload.keyring() === undefined,
     hasWrongKeys: fence.inspection.keysMismatch,
     tlsWithoutCertificates: () => fence.config.tls === undefined && hasOutboundTls(fence.counterBuffers()),
   });
+  const machine = createMachine(fence, evidence, probes, () => unusedPort.isUnused());
+  const unusedPort: UnusedPort = new UnusedPort(fence, machine, probes.fleet, before);
   const identity = composeIdentity(fence, {
     before,
     admission,
     evidence,
     probes,
     own,
+    unusedPort,
     stage: () => machine.stage(),
   });
   const expected = () => admission.expected().filter((address) => !own.has(address));
   const loneApp = new LoneApp({
     now: clock.now,
     heardMs: () => (guardsOutbound(fence.config) ? gossip?.heardMs() : undefined),
-    expected,
+    expected: () => expected().filter((address) => !evidence.isIdle(address)),
     isReady() {
       // Gossip is never heard if it has another label, or is in TLS that passes unread.
       const situation = evidence.situation();
@@ -138,7 +144,6 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     isAloneAt: probes.fleet.isAloneAt,
   });
   const logFallbacks = watchFallbacks(fence, evidence);
-  const machine = createMachine(fence, evidence, probes);
   const starter = fence.firstStage.starting ? startFromPeers(fence, machine, admission, probes.fleet, own) : undefined;
   /** Open questions about each address. `answered` ends the wait of all its frames, so it is called after the last answer. */
   const asking = new Map<string, number>();
@@ -150,6 +155,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     probes,
     own,
     loneApp,
+    unusedPort,
     ask(peer) {
       starter?.seen(peer);
       const { address } = peer;
@@ -168,6 +174,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     missing: identity.missing.all,
     watchPeers() {
       logFallbacks();
+      void unusedPort.tick();
       void identity.missing.look();
       const leavers = evidence.leaversWithOldProof();
       if (leavers.size > 0) void probes.prober.refresh(leavers);
@@ -233,7 +240,12 @@ function admissionOf({ config, ring, env: { clock }, inspection: { gossip }, con
   });
 }
 
-function createMachine(fence: FenceParts, evidence: FenceEvidence, probes: Probes): OwnedStageMachine {
+function createMachine(
+  fence: FenceParts,
+  evidence: FenceEvidence,
+  probes: Probes,
+  isUnused: () => boolean,
+): OwnedStageMachine {
   const { firstStage: first } = fence;
   const { clock, stateFile } = fence.env;
   const { name, label, auto, adoption } = fence.config;
@@ -249,6 +261,7 @@ function createMachine(fence: FenceParts, evidence: FenceEvidence, probes: Probe
     step: (to) => evidence.step(to),
     needsFreshAnswers: evidence.needsFreshAnswers,
     isAlone: () => evidence.situation().alone,
+    isUnused,
     isLed: () => fence.ring.leader.decides(fence.config.ownStage),
     whyNotAlone: (to) =>
       whyNotAlone(to, evidence.situation(), {

@@ -80,7 +80,8 @@ function sightOf(
       const [pod, isListed] = [podAt(address), admission.namedBy(address) === 'listing'];
       const hasOtherLabel = !isListed && foreignPeers().has(address);
       const isOtherPod = pod?.rings.includes(ringIdOf(fence.config)) === false;
-      if (own.has(address) || hasOtherLabel || isOtherPod || adoption.evidence.isSpare(address)) return undefined;
+      const hasNoMember = adoption.evidence.isSpare(address) || adoption.evidence.isIdle(address);
+      if (own.has(address) || hasOtherLabel || isOtherPod || hasNoMember) return undefined;
       // Where gossip cannot be read, the only sign of life is that frames pass and the refusals have ended.
       const hasPassed = (afterMs: number) => passedMs() > (refusal?.lastMs ?? 0) + afterMs;
       const lacksLabel =

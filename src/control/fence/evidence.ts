@@ -24,6 +24,7 @@ import {
 } from '../adoption/readiness/evidence.ts';
 import { needsFreshAnswers } from '../adoption/readiness/fresh-answers.ts';
 import { labellingSince } from '../adoption/readiness/fully-fenced.ts';
+import { isIdle } from '../adoption/readiness/idle.ts';
 import { isJoinOver, wouldRejectJoin } from '../adoption/readiness/joins.ts';
 import { markQuarantined } from '../adoption/readiness/quarantined.ts';
 import { dropsUnasked, type Removable, readiness, removable, type Step } from '../adoption/readiness/readiness.ts';
@@ -93,6 +94,7 @@ export interface EvidenceParts {
   hasWrongKeys?(): Situation['hasWrongKeys'];
   tlsWithoutCertificates?(): boolean;
   marks?(): Situation['marks'];
+  followedStages?(): Situation['followedStages'];
 }
 
 export interface FenceEvidence extends AdoptionEvidence {
@@ -115,6 +117,10 @@ export interface FenceEvidence extends AdoptionEvidence {
   knownAddresses(): KnownAddresses;
   /** Whether a listed address belongs to a dual-stack member that gossips at its other one. */
   isSpare(address: string): boolean;
+  /** Whether a listed address belongs to an idle pod. */
+  isIdle(address: string): boolean;
+  /** Whether it did so within memory.window. */
+  wasIdle(address: string): boolean;
 }
 
 /** The time for which the fence has watched its ring counts from this call. Uses no timers. */
@@ -126,6 +132,8 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   let last: EvidenceSnapshot | undefined;
   let spare: ReadonlySet<string> = new Set();
   let labellingSinceMs: Situation['labellingSinceMs'];
+  /** When each address last belonged to an idle pod. Entries expire after memory.window. */
+  const lastIdleMs = new Map<string, number>();
 
   const look = (maxAgeMs = FRESH_MS): EvidenceSnapshot => {
     const nowMs = parts.now();
@@ -142,6 +150,8 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       last = takeSnapshot(parts, nowMs, given, past, rejections);
       ({ labellingSinceMs } = last.situation);
       ({ spare } = last);
+      for (const address of last.idleAddresses) lastIdleMs.set(address, nowMs);
+      for (const [address, atMs] of lastIdleMs) if (nowMs - atMs > parts.memory.windowMs) lastIdleMs.delete(address);
     }
     return last;
   };
@@ -197,13 +207,17 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
     },
     knownAddresses() {
       const { situation, records } = look();
-      return knownAddresses(situation.evidence, records, situation.stage);
+      return knownAddresses(withIdlePods(situation), records, situation.stage);
     },
     isSpare: (address) => look().spare.has(address),
-    targets: () => members(glance().situation),
+    isIdle: (address) => look().idleAddresses.has(address),
+    wasIdle: (address) => lastIdleMs.has(address),
+    targets: () => members({ evidence: withIdlePods(glance().situation) }),
     pingTargets() {
       if (parts.stage() === 'observe') return [];
       const { situation } = glance();
+      // Pings serve the fence's own steps, and a fence whose port is unused takes none.
+      if (situation.followedStages !== undefined) return [];
       // An app gossips at one address of a dual-stack pod. A ping to the other is refused, and its fence would report the app as down.
       const dualStack = new Set(parts.dns.hosts().flat());
       const objector = firstObjector();
@@ -229,6 +243,11 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       );
     },
   };
+}
+
+/** The evidence, and the rows of the idle pods. */
+function withIdlePods({ evidence, idle = [] }: Situation): readonly Evidence[] {
+  return [...evidence, ...idle];
 }
 
 function members({ evidence }: Pick<Situation, 'evidence'>): readonly Evidence[] {
@@ -272,6 +291,7 @@ interface EvidenceSnapshot {
   readonly admission: Admission;
   readonly records: readonly PeerRecord[];
   readonly spare: ReadonlySet<string>;
+  readonly idleAddresses: ReadonlySet<string>;
   readonly steps: Map<Stage, Step>;
   /** These are computed when they are first asked for, and kept, because anybody may read the admin API as often as they like. */
   fallbacks?: readonly Fallback[];
@@ -324,7 +344,9 @@ function takeSnapshot(
   });
   const { foreign } = gossip?.quarantineRules(nowMs) ?? NO_QUARANTINE_RULES;
   const stripped = [...(quarantine ? foreign : []), ...known.members.filter(({ isOtherPod }) => isOtherPod)];
-  const evidence = markQuarantined(gathered, { ...known, stripped });
+  const idle = gathered.filter((row) => isIdle(row, stage));
+  const expected = gathered.filter((row) => !isIdle(row, stage));
+  const evidence = markQuarantined(expected, { ...known, stripped });
   const rejected = rejectedTraffic({
     ...known,
     evidence,
@@ -343,6 +365,8 @@ function takeSnapshot(
     windowMs,
     answerLifeMs: parts.answersKeptMs(),
     evidence,
+    idle,
+    followedStages: parts.followedStages?.(),
     rejected,
     joins: gossip?.indirectJoins.all().filter((join) => wouldRejectJoin(join, joinSources)),
     watchedSinceMs,
@@ -373,7 +397,8 @@ function takeSnapshot(
       .slice(0, DNS_UNKNOWN_MAX)
       .map(({ kind, name }) => ({ kind, name: escapeText(name) })),
   };
-  return { situation, admission, records, spare, steps: new Map() };
+  const idleAddresses = new Set(idle.map(({ address }) => address));
+  return { situation, admission, records, spare, idleAddresses, steps: new Map() };
 }
 
 /** Returns when the counter was last seen to grow, ms; 0: never. To see it late is safe: the loss that it counts matters for longer. */

@@ -22,6 +22,7 @@ import type { FenceEvidence } from './evidence.ts';
 import type { OwnAddresses } from './own-addresses.ts';
 import type { FenceParts } from './parts.ts';
 import type { Probes } from './probes.ts';
+import type { UnusedPort } from './unused-port.ts';
 
 interface IdentityParts {
   /** What the state file remembers of the ring. */
@@ -31,6 +32,7 @@ interface IdentityParts {
   readonly probes: Probes;
   /** The app's addresses and gossip port. A member that is known only by its address is taken to have the same port. */
   readonly own: OwnAddresses;
+  readonly unusedPort: Pick<UnusedPort, 'state'>;
   stage(): Stage;
 }
 
@@ -94,6 +96,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
   const owners = createAddressOwners({
     clock,
     at: (address) => (stage() === 'observe' ? [] : known.at(address)),
+    wasIdle: (address) => stage() !== 'observe' && evidence.wasIdle(address),
     call,
     ownLabelMs,
     isNamed: (address, sinceMs) =>
@@ -160,7 +163,7 @@ interface KnownMembers {
 /** Knows members that the admission rules do not name: those from before the restart, and those that another member or fence vouches for. */
 function composeKnownMembers(
   fence: FenceParts,
-  { before, admission, evidence, stage }: IdentityParts,
+  { before, admission, evidence, unusedPort, stage }: IdentityParts,
   call: IdentityProbe,
 ): KnownMembers {
   const { context } = fence;
@@ -184,6 +187,7 @@ function composeKnownMembers(
     },
     transport: () => spokenTransport(fence.counterBuffers()),
     app: () => fence.appLabel.learned,
+    appPort: () => unusedPort.state(),
     joins: gossip?.indirectJoins,
     save: (known) => void stateFile?.remember(name, label, known),
   });

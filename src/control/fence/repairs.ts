@@ -172,7 +172,9 @@ function ringNow(
   if (fence.config.sources.length === 0) return 'no source lists the members: set admit.dns or admit.pods';
   if (!admission.answered()) return 'the sources have not listed the members yet';
   return {
-    addresses: admission.expected().filter((address) => !own.has(address) && !evidence.isSpare(address)),
+    addresses: admission
+      .expected()
+      .filter((address) => !own.has(address) && !evidence.isSpare(address) && !evidence.isIdle(address)),
     async stageConflict(address) {
       const answer =
         fence.ring.leader.fencesAt(address) ?? (adminPort === 0 ? undefined : await probes.askAdmin(address));

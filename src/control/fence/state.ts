@@ -30,6 +30,7 @@ import type { MissingMember } from '../identity/missing-members.ts';
 import type { Rejoined } from '../identity/rejoin.ts';
 import type { RecentRejections } from '../telemetry/recent-rejections.ts';
 import type { OwnAddresses } from './own-addresses.ts';
+import type { UnusedPort } from './unused-port.ts';
 
 export interface FenceState {
   /** The configuration in force. A reload replaces it, so do not keep it. */
@@ -74,6 +75,7 @@ export interface FenceState {
     /** The listed addresses that no living member has. Empty while the app's members are not known. */
     missing(): readonly MissingMember[];
     readonly loneApp: Pick<LoneApp, 'isAlone' | 'unmet'>;
+    readonly unusedPort: Pick<UnusedPort, 'isUnused' | 'isIdle' | 'ringStages'>;
     readonly own: OwnAddresses;
     /** The members, or the app itself, that a fence keeps from the ring. */
     cutOffs(): readonly CutOff[];

@@ -20,6 +20,8 @@ export interface AddressOwnersOptions {
   readonly clock: Clock;
   /** The members that gossip names at the address, living or gone. */
   at(address: string): readonly ProbeTarget[];
+  /** Whether an idle pod had the address recently. Gossip names nobody there, so only the pod's fence can show that it still has it. */
+  wasIdle(address: string): boolean;
   readonly call: IdentityProbe;
   /** When the address last showed the own label; 0: never. */
   ownLabelMs(address: string): number;
@@ -56,7 +58,7 @@ export function createAddressOwners(options: AddressOwnersOptions): AddressOwner
     if (isNew) options.onChange([...changed]);
   };
 
-  /** `isKnown` says whether gossip names a member at the address. */
+  /** `isKnown` says whether a member or an idle pod is known at the address. */
   const judge = (address: string, found: Outcome, isKnown: boolean, askedMs: number): void => {
     // Without an answer in time the address counts as changed. A broadcast that a member misses comes with the next push/pull, but a merge stays. If the
     // fence cannot ask at all, nothing changes, and an address that was silent before stays silent.
@@ -74,8 +76,9 @@ export function createAddressOwners(options: AddressOwnersOptions): AddressOwner
   const look = async (address: string): Promise<void> => {
     const askedMs = clock.now();
     const members = options.at(address);
-    const found = members.length === 0 ? 'silent' : await options.call(address, members, true);
-    judge(address, found, members.length > 0, askedMs);
+    const isKnown = members.length > 0 || options.wasIdle(address);
+    const found = isKnown ? await options.call(address, members, true) : 'silent';
+    judge(address, found, isKnown, askedMs);
   };
 
   return { ask: (address) => share(address, () => look(address)) };

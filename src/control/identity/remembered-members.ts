@@ -23,6 +23,7 @@ export interface RememberedMembersOptions {
   isResting?(): boolean;
   transport(): RingMemory['transport'];
   app(): RingMemory['app'];
+  appPort(): RingMemory['appPort'];
   /** It is given the joins of `before`. Undefined while inspection is off. */
   readonly joins?: Pick<IndirectJoins, 'all' | 'add'> | undefined;
   save(ring: RingMemory): void;
@@ -49,6 +50,7 @@ export function createRememberedMembers(options: RememberedMembersOptions): Reme
   let written: ReadonlyMap<string, Remembered> = known;
   let writtenMs = Number.NEGATIVE_INFINITY;
   let writtenApp = before.app;
+  let writtenAppPort = before.appPort;
   let writtenJoins = before.joins ?? [];
   for (const join of writtenJoins) options.joins?.add(join);
   const joins = () => options.joins?.all() ?? [];
@@ -62,11 +64,13 @@ export function createRememberedMembers(options: RememberedMembersOptions): Reme
     written = known;
     writtenMs = clock.now();
     writtenApp = options.app();
+    writtenAppPort = options.appPort();
     writtenJoins = joins();
     const transport = options.transport() ?? before.transport;
     options.save({
       transport,
       addresses: [...known.values()],
+      ...(writtenAppPort && { appPort: writtenAppPort }),
       ...(writtenApp && { app: writtenApp }),
       ...(writtenJoins.length > 0 && { joins: writtenJoins }),
     });
@@ -77,6 +81,7 @@ export function createRememberedMembers(options: RememberedMembersOptions): Reme
     const isChanged =
       !sameMembers(known, written) ||
       options.app() !== writtenApp ||
+      options.appPort() !== writtenAppPort ||
       JSON.stringify(joins()) !== JSON.stringify(writtenJoins);
     if (isChanged || isDue) write();
   };

@@ -7,9 +7,10 @@ import { groupBy } from '../../base/process/group-by.ts';
 import { REJECT_REASONS, type RejectReason } from '../../core/policy/reason.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
 import { formatAddress, parseAddress } from '../../core/protocol/address.ts';
+import { hexOf } from '../../core/protocol/codec/text.ts';
 import { type FenceConfig, ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Network } from '../../proxy/network.ts';
-import type { Evidence, FenceProblem, FenceReport } from '../adoption/readiness/evidence.ts';
+import type { Evidence, FenceProblem, FenceReport, UnusedFence } from '../adoption/readiness/evidence.ts';
 import { createRounds, ROUND_TARGETS_MAX, visitNow } from './rounds.ts';
 import { askAlone, type Share } from './shared-answers.ts';
 import { Turns } from './turns.ts';
@@ -71,6 +72,8 @@ export interface Fleet {
   meet(members: readonly Member[]): Promise<void>;
   /** Whether a fence of the ring at `address` last said that its app is alone. */
   isAloneAt(address: string): boolean;
+  /** The stages of the ring's fences that have our label, know their stage, and whose gossip port is in use. Each stage is listed once. */
+  gossipingStages(): readonly Stage[];
   /** The members that the fences guard, by their last answers. */
   guarded(): readonly Guarded[];
   /** Asks all addresses again where a fence answered, or the answer is older than two rounds. Resolves when that is done, or after REFRESH_WAIT_MS. Never rejects. */
@@ -100,9 +103,9 @@ export function createFleet(options: FleetOptions): Fleet {
   const { clock, intervalMs, ask, leader, share = askAlone, ring, targets, admits } = options;
   const answers = new Map<string, Answered>();
   const turns = new Turns();
-  /** The stage of the ring's fence in an answer, once that fence knows its stage and its member. */
+  /** The stage of the ring's fence in an answer, once that fence knows its stage, and its member or that it has none. */
   const stageIn = (answer: AdminAnswer | undefined): Stage | undefined =>
-    fencesOfRing(answer, ring()).find((one) => !one.starting && one.member !== null)?.stage;
+    fencesOfRing(answer, ring()).find((one) => !one.starting && (one.member !== null || one.isUnused))?.stage;
 
   const visit = async (address: string, mayShare = false): Promise<void> => {
     // The rules may have changed since the round began.
@@ -197,6 +200,14 @@ export function createFleet(options: FleetOptions): Fleet {
       const answer = leader?.fencesAt(address) ?? answers.get(address)?.answer;
       return fencesOfRing(answer, ring()).some((fence) => fence.isAppAlone);
     },
+    gossipingStages() {
+      const label = hexOf(ring().label);
+      const fences = [...answers.values()]
+        .filter(({ atMs }) => clock.now() - atMs <= options.keptMs())
+        .flatMap(({ answer }) => fencesOfRing(answer, ring()))
+        .filter((fence) => fence.label === label && !fence.starting && !fence.isUnused);
+      return STAGES.filter((stage) => fences.some((fence) => fence.stage === stage));
+    },
     guarded() {
       return [...answers].flatMap(([address, { answer, atMs }]) =>
         answer.outcome === 'fences' ? guardedBy(answer.fences, ring()).map((row) => ({ address, atMs, ...row })) : [],
@@ -249,6 +260,8 @@ export interface AnsweredFence {
   readonly starting: boolean;
   /** Whether its app hears none of the listed members (identity/lone-app.ts). */
   readonly isAppAlone?: boolean | undefined;
+  /** Whether its app has never opened the gossip port (fence/unused-port.ts). */
+  readonly isUnused?: boolean | undefined;
   /** The rejections by which it cuts off its own app (`isApp`), or the member at `address`. */
   readonly refusals?: readonly { readonly address: string; readonly reason: RejectReason; readonly isApp: boolean }[];
 }
@@ -294,6 +307,7 @@ function readFence(value: unknown): AnsweredFence | undefined {
     stage: named,
     starting,
     isAppAlone,
+    isUnused,
     refusals,
   } = fieldsOf(value);
   const stage = STAGES.find((known) => known === named);
@@ -312,6 +326,7 @@ function readFence(value: unknown): AnsweredFence | undefined {
     stage,
     starting,
     ...(isAppAlone === true && { isAppAlone }),
+    ...(isUnused === true && { isUnused }),
     ...(Array.isArray(refusals) && { refusals: refusals.slice(0, REFUSALS_MAX).flatMap(readRefusal) }),
   };
 }
@@ -339,18 +354,27 @@ export function fencesOfRing(answer: AdminAnswer | undefined, ring: OwnRing): re
   return answer?.outcome === 'fences' ? answer.fences.filter((fence) => isOfRing(fence, ring)) : [];
 }
 
+interface NoFenceOfMember {
+  readonly problem: FenceProblem;
+  readonly member?: string;
+  readonly unused?: UnusedFence;
+}
+
 /** The fence of the member `name` among those of one answer, or why none is known to be its. */
 function fenceOf(
   fences: readonly AnsweredFence[],
   ring: OwnRing,
   name: string | undefined,
-): { readonly fence: AnsweredFence } | { readonly problem: FenceProblem; readonly member?: string } {
+): { readonly fence: AnsweredFence } | NoFenceOfMember {
   const ours = fences.filter((fence) => isOfRing(fence, ring));
-  if (ours.length === 0) return { problem: 'other_cluster' };
+  const [first] = ours;
+  if (first === undefined) return { problem: 'other_cluster' };
+  if (ours.every(({ isUnused }) => isUnused))
+    return { problem: 'member_unknown', unused: { stage: first.stage, starting: first.starting } };
   const [fence, ...more] = ours.filter(({ member }) => member !== null && member === name);
   if (fence === undefined) {
     const mayBe = name === undefined || ours.some(({ member }) => member === null);
-    const member = ours.length === 1 ? ours[0]?.member : undefined;
+    const member = ours.length === 1 ? first.member : undefined;
     return { problem: mayBe ? 'member_unknown' : 'other_member', ...(member ? { member } : {}) };
   }
   // Two fences of one app that disagree are made up, or broken.

@@ -22,6 +22,8 @@ export interface FenceReading {
   readonly app: string | undefined;
   /** Whether it reached its app the last time that it tried. Undefined before the first try. */
   readonly isAppUp: boolean | undefined;
+  /** Whether its app has never opened the gossip port, and the fence is within one stage of its ring. */
+  readonly isIdle: boolean;
   /** The gossip port that its app is known by. */
   readonly port: number;
   readonly startedMs: number;
@@ -80,6 +82,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     config: fence.config,
     app: gossip?.app(),
     isAppUp: fence.path.appUp(),
+    isIdle: fence.adoption.unusedPort.isIdle(),
     port: fence.adoption.own.port,
     startedMs: situation.watchedSinceMs,
     stage: machine.stage(),

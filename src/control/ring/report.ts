@@ -34,8 +34,9 @@ interface JoinedFences {
   readonly nowMs: number;
   /** When the first of the fences started. */
   readonly startedMs: number;
-  /** Sorted by stage, so that the first is `lowest`. */
+  /** Sorted by stage. */
   readonly fences: readonly FenceReading[];
+  /** The first of them. Idle fences count only if there are no others. */
   readonly lowest: FenceReading;
   readonly next: RingStep | undefined;
   /** Whether any fence reads gossip. Otherwise members and merges are unknown. */
@@ -110,7 +111,9 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
     marks = joinMarks([marks ?? [], marksOf(fence.adoption.evidence.situation()) ?? []].flat());
     await nextTurn();
   }
-  const [lowest] = fences.sort((a, b) => STAGE_INDEX[a.stage] - STAGE_INDEX[b.stage]);
+  fences.sort((a, b) => STAGE_INDEX[a.stage] - STAGE_INDEX[b.stage]);
+  const active = fences.filter(({ isIdle }) => !isIdle);
+  const lowest = active[0] ?? fences[0];
   if (lowest === undefined) return undefined;
   const alarms = fences.flatMap((fence) => fence.alarms).sort((a, b) => a.broughtBy.atMs - b.broughtBy.atMs);
   const warnings = fences.flatMap((fence) => fence.warnings);
@@ -121,7 +124,7 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
     startedMs: Math.min(...fences.map(({ startedMs }) => startedMs)),
     fences,
     lowest,
-    next: nextStepOf(fences.filter(({ stage }) => stage === lowest.stage)),
+    next: nextStepOf(active.filter(({ stage }) => stage === lowest.stage)),
     inspects: informed.length > 0,
     members,
     memberStates: memberStates.sort((a, b) => b.alive - a.alive)[0],

@@ -1,6 +1,7 @@
 /** Finds out whether the app of a pod on this node uses its gossip ports for gossip, and which of the planned fences the pod should have because of that. */
 
 import type { FenceState } from '../../control/fence/state.ts';
+import { START_WITHIN_MS } from '../../control/fence/unused-port.ts';
 import { otherProtocolOf } from '../../control/ring/ailments.ts';
 import { HTTP2_TEXT } from '../../core/protocol/not-gossip.ts';
 import type { FenceConfig, TransparentMode } from '../../inputs/config/resolve.ts';
@@ -8,8 +9,6 @@ import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { knownAppOf } from './known-apps.ts';
 import type { KnownPod, PodPlan } from './plan.ts';
 
-/** How long a running pod may take to open its gossip port before the port counts as unused, ms. */
-export const START_WITHIN_MS = 30_000;
 /** For this long, ms, a pod's ports are checked at every call, because apps open them at their start. */
 const NEW_FOR_MS = 120_000;
 /** The time between two checks after that, ms. Each costs the kernel some 4 ms. */
@@ -74,11 +73,12 @@ export class AppPorts {
 
   /**
    * The plan without the fences that would guard nothing. A sibling gets a fence only once it listens. A known app gets it at once, and loses it if the pod
-   * is ready without listening, as a single Alertmanager is. A pod that people selected keeps it. `isAdvanced`: the pod's ring is above `observe`.
+   * is ready without listening, as a single Alertmanager is. A pod that people selected keeps it. So does a pod of an active ring, which is
+   * one that is above `observe` or has other pods that gossip.
    */
-  narrow({ pod, origin, plan }: Planned, isAdvanced = false): PodPlan {
+  narrow({ pod, origin, plan }: Planned, isRingActive = false): PodPlan {
     // After a reboot, the pod file and the API server still call a pod ready whose app has yet to start.
-    const mayOpen = pod.ready !== true || isAdvanced;
+    const mayOpen = pod.ready !== true || isRingActive;
     const fences = plan.fences.filter((fence) => this.#needsFence(pod, origin, portOf(fence), mayOpen));
     if (fences.length === plan.fences.length) return plan;
     if (fences.length > 0) return { ...plan, fences, fixedSettings: `${plan.fixedSettings} ${fences.map(portOf)}` };

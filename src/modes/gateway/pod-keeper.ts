@@ -84,8 +84,6 @@ export interface LocalPod {
   readonly why: string | undefined;
   /** Why its changed settings are not in force yet, as words that follow its name. */
   readonly waits: string | undefined;
-  /** Why its fences guard nothing, as words that follow its name. */
-  readonly unused?: string | undefined;
   /** Set where it has no fence because nothing listens on its gossip ports. */
   readonly isIdle?: true;
   /** Set where it has no fence because another program takes its gossip port. No gateway could give it one. */
@@ -166,7 +164,9 @@ export class PodKeeper {
     if (file !== this.#wanted?.file) this.#notBeforeMs = 0;
     if (this.#ports === undefined || this.#ports.file !== file) this.#ports = new AppPorts(file, listens, clock.now());
     this.#ports.check(one, this.fences, clock.now());
-    const plan = this.#ports.narrow(one, kept.get(appIdOf(one.pod))?.isAdvanced);
+    const isAdvanced = kept.get(appIdOf(one.pod))?.isAdvanced === true;
+    const othersGossip = this.fences.some(({ adoption }) => adoption.unusedPort.ringStages().length > 0);
+    const plan = this.#ports.narrow(one, isAdvanced || othersGossip);
     const settings = this.#wanted?.plan === plan ? this.#wanted.settings : JSON.stringify(configsOf(plan));
     this.#wanted = { pod: one.pod, plan, file, settings, isBystander: this.#ports.isBystander(one) };
     this.#isLeaving = one.pod.leaving;
@@ -193,7 +193,7 @@ export class PodKeeper {
     const waits = this.#refused && `has new settings that are not in force yet: ${this.#refused.why}`;
     const taken = this.#guard?.takenPorts;
     if (taken !== undefined) return { pod, plan, why: whyTaken(pod, taken), waits, isPortTaken: true };
-    if (this.#guard !== undefined) return { pod, plan, why: undefined, waits, unused: this.#ports?.whyUnused(plan) };
+    if (this.#guard !== undefined) return { pod, plan, why: undefined, waits };
     const noFile = file === undefined ? 'has no network namespace here yet' : 'gets its fence now';
     const why = plan.alone?.why ?? this.#problem ?? noFile;
     const isIdle = plan.fences.length === 0 && this.#ports?.whyUnused(plan) !== undefined;

@@ -63,8 +63,8 @@ function showCluster(cluster: string): string {
   return escapeText(cluster, Buffer.byteLength(cluster));
 }
 
-function podState({ pod, plan, waits, unused, isPortTaken, why = unused }: LocalPod): LocalPodState {
-  const expectsFence = plan.fences.length > 0 && unused === undefined && !isPortTaken;
+function podState({ pod, plan, waits, isPortTaken, why }: LocalPod): LocalPodState {
+  const expectsFence = plan.fences.length > 0 && !isPortTaken;
   const state = why === undefined ? 'fenced' : expectsFence ? 'waiting' : 'alone';
   // A pod that has a fence keeps it when its settings become wrong.
   const mistake = state === 'fenced' && plan.alone !== undefined ? [plan.alone.why] : [];

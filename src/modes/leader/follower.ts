@@ -20,6 +20,7 @@ import { knocksOf } from '../../report/admin/overview/knocks.ts';
 import { ringVerdict } from '../../report/admin/overview/verdict.ts';
 import { isNotable, oneOfEachCode, told } from '../../report/findings/finding.ts';
 import { cutOffFacts } from '../../report/findings/of-cut-off.ts';
+import type { FenceSurroundings } from '../../report/findings/of-fence.ts';
 import { ringFindings } from '../../report/findings/of-process.ts';
 import { foreignersIn, readingOf } from '../../report/findings/reading.ts';
 import type { LocalPod } from '../gateway/pod-keeper.ts';
@@ -49,14 +50,12 @@ const UNLED_MS = { after: 10_000, askEvery: 3_000 } as const;
 
 const WAITING_MAX_BYTES = 500;
 
-export interface FollowerOptions {
+export interface FollowerOptions extends Omit<FenceSurroundings, 'gateway'> {
   readonly clock: Clock;
   readonly node: string;
   readonly ask: AskGateway;
   rings(): readonly Ring[];
   gateway(): GatewayState;
-  /** Why the fence of that name is not ready. */
-  notReady(fence: string): readonly string[];
   localPods(): readonly LocalPod[];
   isPlacedHere(pod: NonNullable<Question['pod']>): Promise<boolean>;
   /** The status of the ring's object, if a leader of this installation wrote it. */
@@ -164,16 +163,13 @@ export class Follower {
     const addresses = new Map(
       localPods().flatMap(({ pod, plan }) => plan.fences.map(({ name }) => [name, pod.addresses])),
     );
-    const unused = new Set(
-      localPods().flatMap(({ plan, unused }) => (unused ? plan.fences.map(({ name }) => name) : [])),
-    );
     for (const ring of rings()) {
       // Read first, so that settings which change meanwhile are not taken for those that the fences judged by.
       const settings = digestOf(this.#options.statusOf(ring.name)?.settings);
       const report = await ring.report();
       if (report !== undefined)
         reported.push({
-          ...reportOf(ring, report, this.#options, addresses, unused),
+          ...reportOf(ring, report, this.#options, addresses),
           settings,
           roster: this.#rosters.get(ring.name)?.digest,
         });
@@ -189,8 +185,7 @@ export class Follower {
             ...(isPortTaken && { isPortTaken }),
           };
     });
-    const byRing = groupBy(localPods(), ({ plan }) => (plan.rings ?? []).map(({ cluster }) => cluster));
-    const idleRings = [...byRing].flatMap(([ring, pods]) => (pods.every(({ isIdle }) => isIdle) ? ring : []));
+    const idleRings = ringsWithoutGossip(localPods(), reported);
     return this.#signed(
       { node, rings: reported, waiting, ...(idleRings.length > 0 && { idleRings }) },
       question,
@@ -222,6 +217,17 @@ export class Follower {
     }
     this.#rosters = rosters;
   }
+}
+
+/** The rings in which no pod of this node listens on the gossip port, with or without a fence. */
+function ringsWithoutGossip(pods: readonly LocalPod[], reported: readonly ReportedRing[]): string[] {
+  const byRing = groupBy(pods, ({ plan }) => (plan.rings ?? []).map(({ cluster }) => cluster));
+  return [...byRing].flatMap(([ring, members]) => {
+    const fences = reported.find((one) => one.ring === ring)?.fences ?? [];
+    const unused = new Set(fences.flatMap(({ name, isUnused }) => (isUnused ? name : [])));
+    const isSilent = ({ isIdle, plan }: LocalPod) => isIdle || plan.fences.some(({ name }) => unused.has(name));
+    return members.every(isSilent) ? ring : [];
+  });
 }
 
 function readQuestion(body: string): Question | undefined {
@@ -270,10 +276,9 @@ function reportOf(
   report: RingReport,
   options: FollowerOptions,
   addresses: ReadonlyMap<string, readonly string[]>,
-  unused: ReadonlySet<string>,
 ): Omit<ReportedRing, 'settings'> {
   const gateway = options.gateway();
-  const findings = ringFindings(ring, report, { gateway, notReady: options.notReady });
+  const findings = ringFindings(ring, report, { ...options, gateway });
   const reading = readingOf(report, gateway);
   const { knocks } = knocksOf(reading);
   const { next } = report;
@@ -291,6 +296,7 @@ function reportOf(
           hasKeys: inspection.keys.count() > 0,
           ...refusedLabelsOf(fence),
           ...(adoption.loneApp.isAlone() && { isAppAlone: true }),
+          ...(adoption.unusedPort.isUnused() && { isUnused: true }),
         },
       ];
     }),
@@ -319,7 +325,7 @@ function reportOf(
     ...listingFacts(ring, options),
     otherStages: STAGES.filter((stage) => others.includes(stage)),
     fences: report.fences
-      .map(({ config, app, stage, starting, auto, isHeld, step, needsFreshAnswers, settleMs }) => ({
+      .map(({ config, app, stage, starting, auto, isHeld, isIdle, step, needsFreshAnswers, settleMs }) => ({
         ...{
           name: config.name,
           addresses: [...(addresses.get(config.name) ?? [])],
@@ -336,11 +342,11 @@ function reportOf(
           auto,
           isHeld,
           floor: config.floor,
-          isSafe: step?.readiness === 'safe' && !needsFreshAnswers,
+          // A leader of an earlier release would advance a ring in which no pod gossips.
+          isSafe: step?.readiness === 'safe' && !needsFreshAnswers && !isIdle,
           settleMs,
         },
         ...(needsFreshAnswers && { needsFreshAnswers }),
-        ...(unused.has(config.name) && { isUnused: true }),
       }))
       .sort((a, b) => (a.name < b.name ? -1 : 1)),
     verdict: ringVerdict(findings, reading, knocks),

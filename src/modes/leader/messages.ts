@@ -25,6 +25,8 @@ const rosterFence = z.object({
   starting: z.boolean(),
   /** Its app hears none of the listed members. */
   isAppAlone: z.boolean().optional(),
+  /** Its app has never opened the gossip port. */
+  isUnused: z.boolean().optional(),
 });
 export type RosterFence = z.output<typeof rosterFence>;
 
@@ -60,8 +62,6 @@ const reportedFence = rosterFence.extend({
   /** An operator took it down, or forced it open. */
   isHeld: z.boolean(),
   floor: stage,
-  /** Nothing listens on the gossip port of its pod. */
-  isUnused: z.boolean().optional(),
   /** Whether the step to its next stage is safe. */
   isSafe: z.boolean(),
   /** The step is safe only by old answers. `isSafe` is false then, because a leader of an earlier release reads only that. The fence asks again once the ring has a goal above its stage. */

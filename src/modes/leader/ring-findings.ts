@@ -31,7 +31,9 @@ export function judgeRing(
   const verdicts = [
     ...cutOff.map((one) => headlineOf([one])),
     // Of equal verdicts the first counts, and a ring is no better protected than at its lowest fence.
-    ...reports.toSorted((a, b) => lowestIndex(a) - lowestIndex(b)).map(({ verdict }) => verdict),
+    ...informed(reports)
+      .toSorted((a, b) => lowestIndex(a) - lowestIndex(b))
+      .map(({ verdict }) => verdict),
     ...(gap ? [headlineOf([gap])] : []),
   ];
   const worst = verdicts.reduce((a, b) => (worstFirst(b, a) < 0 ? b : a));
@@ -47,7 +49,9 @@ export function judgeRing(
   const indices = stages.map((stage) => STAGE_INDEX[stage]);
   const findings = ranked([
     gap,
-    ...oneOfEachCode([...cutOff, ...reports.flatMap(({ findings = [] }) => findings)]),
+    ...oneOfEachCode([...cutOff, ...reports.flatMap(({ findings = [] }) => findings)]).filter(
+      ({ code }) => code !== 'idle',
+    ),
     refusal !== undefined && found('spec_refused', refusal),
     isHeld && found('held_down', { id: facts.ring, stage: heldAt, next: stageAbove(heldAt) ?? heldAt }),
     Math.max(...indices) - Math.min(...indices) > 1 && found('stages_apart', stages),
@@ -66,6 +70,12 @@ export function judgeRing(
     verdict: { ...worst, text },
     findings: findings.filter(({ code }) => code !== 'isolated' || worst.kind === 'own'),
   };
+}
+
+/** A node that has only idle pods of the ring knows nothing about it, so its verdict counts only if there is no other. */
+function informed(reports: readonly ReportedRing[]): readonly ReportedRing[] {
+  const active = reports.filter(({ verdict }) => verdict.code !== 'idle');
+  return active.length > 0 ? active : reports;
 }
 
 function lowestIndex({ fences }: ReportedRing): number {

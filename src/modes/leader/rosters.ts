@@ -33,7 +33,7 @@ export function rostersOf(answers: ReadonlyMap<string, NodeAnswer>): ReadonlyMap
 }
 
 function rosterFenceOf(fence: RosterFence): RosterFence {
-  const { addresses, cluster, label, member, appLabel, refusedLabels, stage, starting, isAppAlone } = fence;
+  const { addresses, cluster, label, member, appLabel, refusedLabels, stage, starting, isAppAlone, isUnused } = fence;
   return {
     addresses,
     cluster,
@@ -44,5 +44,6 @@ function rosterFenceOf(fence: RosterFence): RosterFence {
     stage,
     starting,
     ...(isAppAlone && { isAppAlone }),
+    ...(isUnused && { isUnused }),
   };
 }

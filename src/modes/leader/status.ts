@@ -83,6 +83,7 @@ export const statusSchema = z.object({
     ),
   members: count.optional().describe('The pods of the ring.'),
   fenced: count.optional().describe('How many of them have a fence of a gateway that answers.'),
+  idle: count.optional().describe('How many of the fenced pods have never opened their gossip port.'),
   startUnfenced: count
     .optional()
     .describe(

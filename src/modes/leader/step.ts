@@ -10,7 +10,16 @@ import type { RingStatus } from './status.ts';
 export type Step = NonNullable<RingStatus['step']>;
 type Fence = Pick<
   ReportedFence,
-  'stage' | 'starting' | 'ownStage' | 'isRaised' | 'isHeld' | 'floor' | 'isSafe' | 'needsFreshAnswers' | 'settleMs'
+  | 'stage'
+  | 'starting'
+  | 'ownStage'
+  | 'isRaised'
+  | 'isHeld'
+  | 'floor'
+  | 'isUnused'
+  | 'isSafe'
+  | 'needsFreshAnswers'
+  | 'settleMs'
 >;
 
 export interface StepFacts extends Pick<GoalFacts, 'specified' | 'ofPods'> {
@@ -53,7 +62,13 @@ export function decideStep(facts: StepFacts): StepDecision {
   const movable = fences.filter(({ stage, ownStage }) => ownStage === undefined || isBelow(stage, ownStage));
   const behindAt = lowestOf(movable.map(({ stage }) => stage));
   const behind = (behindAt === undefined ? fences : movable).filter(({ stage }) => stage === (behindAt ?? lowest));
-  const isSafe = isComplete && behind.length > 0 && behind.every((fence) => fence.isSafe || fence.needsFreshAnswers);
+  // If only fences with an unused port know their stage, the evidence comes from those that are starting, such as a ring of one.
+  const witnesses = fences.some(isInUse) ? behind.filter(isInUse) : facts.fences.filter(isInUse);
+  const isSafe =
+    isComplete &&
+    behind.length > 0 &&
+    facts.fences.some(isInUse) &&
+    witnesses.every((fence) => fence.isSafe || fence.needsFreshAnswers);
   const highestOther = highestOf([...facts.otherStages, ...fences.map(({ stage, ownStage }) => ownStage && stage)]);
   const decided = (step?: Step, settling?: Settling): StepDecision => {
     return { stages, highestOther, goal, behindAt, isSafe, heldAt, step, settling };
@@ -74,9 +89,14 @@ export function decideStep(facts: StepFacts): StepDecision {
   const to = stageAbove(behindAt) as Stage;
   const settling = settle(facts.settling, to, nowMs);
   // A stage that people named is their decision, like a command.
-  const waitMs = to === goal.configured?.stage ? 0 : Math.max(...behind.map(({ settleMs }) => settleMs));
-  const isFresh = !behind.some(({ needsFreshAnswers }) => needsFreshAnswers);
+  const waitMs = to === goal.configured?.stage ? 0 : Math.max(0, ...witnesses.map(({ settleMs }) => settleMs));
+  const isFresh = !witnesses.some(({ needsFreshAnswers }) => needsFreshAnswers);
   return isFresh && settling.safeMs >= waitMs ? decided({ from: behindAt, to }) : decided(undefined, settling);
+}
+
+/** A fence whose app has never opened the gossip port has no evidence about a step, and takes it with the others. */
+function isInUse({ isUnused }: Fence): boolean {
+  return isUnused !== true;
 }
 
 function limited(goal: Goal | undefined, limit: Stage | undefined): Goal | undefined {

@@ -41,7 +41,7 @@ export async function startFences(
 ): Promise<RunningFences> {
   const { fences } = rings;
   const readiness = createReadyChecks(fences, log, CHECK_MS.notReady, CHECK_MS.ready);
-  const state = { ...processState(rings, readiness.of, files), notForwarding: readiness.notForwarding };
+  const state = processState(rings, readiness, files);
   const admin = await startAdmin(state, adminConfig);
   const started: Fence[] = [];
   try {
@@ -103,7 +103,7 @@ function fileProblem(code: 'config_refused' | 'state_not_saved', why: string | u
 /** What the admin API reads. `gateway`: of `ringfence gateway`. */
 export function processState(
   rings: Rings<Fence>,
-  notReady: ReadyChecks['of'],
+  readiness: Pick<ReadyChecks, 'of' | 'notForwarding'>,
   { config, stateFile }: ProcessFiles = {},
   gateway?: GatewayState,
 ): ProcessState {
@@ -113,7 +113,8 @@ export function processState(
     rings,
     fences,
     gateway,
-    notReady,
+    notReady: readiness.of,
+    notForwarding: readiness.notForwarding,
     fileProblems: () => [
       ...fileProblem('config_refused', config?.().problem),
       ...fileProblem('state_not_saved', stateFile?.()),

@@ -125,7 +125,9 @@ export class SidecarLabels {
     const { machine } = adoption;
     const [stage, heldFrom] = [machine.stage(), machine.heldFrom()];
     const isDefault = heldFrom === undefined && (machine.starting() || machine.origin() === 'default');
-    const next = { ...withLabel(config, label), stage: isDefault ? undefined : stage, learned: app.learned };
+    // A fence whose port is unused must go on following its ring, which an explicit stage would prevent.
+    const follows = adoption.unusedPort.isUnused() && config.stage === undefined;
+    const next = { ...withLabel(config, label), stage: isDefault || follows ? undefined : stage, learned: app.learned };
     const held = new Map(heldFrom === undefined ? [] : [[config.cluster, { stage, heldFrom }]]);
     const text = escapeBytes(label, label.length);
     old.say('info', `the ring's label is "${text}" now, so the fence starts again with it`, { label: text });

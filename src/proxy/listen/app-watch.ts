@@ -37,11 +37,15 @@ function probeApp(app: Endpoint): Promise<NodeJS.ErrnoException | undefined> {
   });
 }
 
-/**
- * Keeps `health` up to date while the app is down or was never reached; otherwise real connections do that. Returns a function that stops
- * the probes.
- */
-export function watchApp(app: Endpoint, health: AppHealth): () => void {
+export interface AppWatch {
+  /** Whether the last probe was refused, so that nothing listens on the port. */
+  isRefused(): boolean;
+  stop(): void;
+}
+
+/** Keeps `health` up to date while the app is down or was never reached; otherwise real connections do that. */
+export function watchApp(app: Endpoint, health: AppHealth): AppWatch {
+  let isRefused = false;
   let stopped = false;
   let probing = false;
   const probe = async (): Promise<void> => {
@@ -50,14 +54,18 @@ export function watchApp(app: Endpoint, health: AppHealth): () => void {
     const why = await probeApp(app);
     probing = false;
     if (stopped) return;
+    isRefused = why?.code === 'ECONNREFUSED';
     if (why === undefined) health.connected();
     else if (health.up() !== true) health.failed(why.message);
   };
   const timer = setInterval(() => void probe(), PROBE_INTERVAL_MS).unref();
   void probe();
-  return () => {
-    stopped = true;
-    clearInterval(timer);
+  return {
+    isRefused: () => isRefused,
+    stop() {
+      stopped = true;
+      clearInterval(timer);
+    },
   };
 }
 

@@ -16,7 +16,7 @@ import type { Keep } from '../judge.ts';
 import { createPacketGate, type PacketGate, passedPacket } from '../packets.ts';
 import { createNodeStreams } from '../tcp/node-sockets.ts';
 import type { Streams } from '../tcp/streams.ts';
-import { waitForAppToLeave, watchApp } from './app-watch.ts';
+import { type AppWatch, waitForAppToLeave, watchApp } from './app-watch.ts';
 import { BoundedSender, SentCounter } from './sender.ts';
 import { type Remote, Remotes, Sessions } from './sessions.ts';
 import { type BoundSockets, bindBoth, LocalSockets } from './sockets.ts';
@@ -51,7 +51,7 @@ export class ListenPath implements DataPath {
   #toPeers: BoundedSender | undefined;
   #sessions: Sessions | undefined;
   #guard: ListenGuard | undefined;
-  #stopWatch: (() => void) | undefined;
+  #appWatch: AppWatch | undefined;
   #stopped = false;
   #lastFaultMs = Number.NEGATIVE_INFINITY;
   /** The packet that is judged now. `#keep` reads it, so that no function is made for each packet. */
@@ -98,7 +98,7 @@ export class ListenPath implements DataPath {
     });
     this.#serveStreams(bound.tcp);
     this.#toPeers = this.#servePackets(bound.udp);
-    this.#stopWatch = watchApp(app, this.#health);
+    this.#appWatch = watchApp(app, this.#health);
     if (!isWildcard(listen.address)) return;
     const localSockets = new LocalSockets(bound.at, (udp) => void this.#servePackets(udp));
     this.#localSockets = localSockets;
@@ -187,6 +187,10 @@ export class ListenPath implements DataPath {
     return this.#health.up();
   }
 
+  isPortClosed(): boolean {
+    return this.#appWatch?.isRefused() ?? false;
+  }
+
   async notReady(): Promise<NotReady> {
     const { listen, app } = this.#options;
     return {
@@ -223,7 +227,7 @@ export class ListenPath implements DataPath {
   async stop(): Promise<Cut> {
     if (this.#stopped) return { streams: 0, sessions: 0 };
     this.#stopped = true;
-    this.#stopWatch?.();
+    this.#appWatch?.stop();
     this.#guard?.stop();
     const bound = this.#bound;
     this.#bound = undefined;

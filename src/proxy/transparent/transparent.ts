@@ -94,11 +94,14 @@ export function createTransparentPath(
       ? watchForMissingHold(hasHold, context.now, context.onFault)
       : undefined;
 
+  let isPortClosed = false;
   let checking: Promise<string | undefined> | undefined;
   /** Resolves to the reason why the app counts as down, or to undefined if it is up. */
   const checkApp = (): Promise<string | undefined> => {
-    checking ??= whyNoApp(options).then((why) => {
+    checking ??= listenerUids(network, port).then((uids) => {
+      const why = whyNoApp(uids, options);
       checking = undefined;
+      isPortClosed = uids.length === 0;
       if (why === undefined) health.connected();
       else health.failed(`nothing listens on TCP port ${port}`);
       return why;
@@ -184,6 +187,7 @@ export function createTransparentPath(
     },
     counts,
     appUp: () => health.up(),
+    isPortClosed: () => isPortClosed,
     bypassDropped: () => bypass?.dropped(),
     hasHold,
     isBlocked: () => blockage !== undefined,
@@ -230,7 +234,8 @@ export function createTransparentPath(
     counterBuffers: () => [memory.counterBuffer],
     async drain(graceMs) {
       const endMs = performance.now() + graceMs;
-      await waitWhile(async () => fence !== undefined && (await whyNoApp(options)) === undefined, endMs);
+      const isAppUp = async () => whyNoApp(await listenerUids(network, port), options) === undefined;
+      await waitWhile(async () => fence !== undefined && (await isAppUp()), endMs);
       // The app ends once the kernel has taken its leave message, which may still be in the fence.
       const isBusy = ({ waitingFrames, streamsOutbound }: OpenCounts) => waitingFrames + streamsOutbound > 0;
       const flushEndMs = Math.min(endMs, performance.now() + worker.waits.waitMs + FLUSH_MS);
@@ -324,9 +329,8 @@ export function engineEvents(
   };
 }
 
-/** Undefined when the app listens. It reads the listeners only once, because the app may start between two readings. */
-async function whyNoApp({ network, port, uid, appUid }: TransparentOptions): Promise<string | undefined> {
-  const uids = await listenerUids(network, port);
+/** Undefined when the app listens. `uids` are those of the programs that listen on its port. */
+function whyNoApp(uids: readonly number[], { port, uid, appUid }: TransparentOptions): string | undefined {
   const others = uids.filter((one) => one !== uid);
   if (others.some((one) => one === (appUid ?? one))) return undefined;
   if (others.length > 0) {

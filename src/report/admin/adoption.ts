@@ -2,6 +2,7 @@
 
 import { groups } from '../../base/process/group-by.ts';
 import type { Evidence, ProbeLeg } from '../../control/adoption/readiness/evidence.ts';
+import { unusedFenceOf } from '../../control/adoption/readiness/idle.ts';
 import { marksOf } from '../../control/adoption/readiness/marks.ts';
 import type { Step } from '../../control/adoption/readiness/readiness.ts';
 import type { Belonging } from '../../control/adoption/readiness/standing.ts';
@@ -71,15 +72,18 @@ function briefOf(fence: FenceState) {
     waitsFor: machine.waitsFor() ?? null,
     starting: machine.starting(),
     ...(adoption.loneApp.isAlone() && { isAppAlone: true }),
+    ...(adoption.unusedPort.isUnused() && { isUnused: true }),
     ...(refusals.length > 0 && { refusals: refusals.slice(0, REFUSALS_MAX) }),
   };
 }
 
 function fullOf(fence: FenceState, gateway: ProcessState['gateway']) {
   const { evidence } = fence.adoption;
-  const rows = [...evidence.evidence()].sort(livingFirst);
+  const situation = evidence.situation();
+  const idle = new Set(situation.idle);
+  const rows = [...evidence.evidence(), ...idle].sort(livingFirst);
   const judged = new Map<string | undefined, Belonging>(judgedMembers(fence).map((one) => [one.member.name, one]));
-  const { arriving = [], missing = [] } = marksOf(evidence.situation()) ?? {};
+  const { arriving = [], missing = [] } = marksOf(situation) ?? {};
   const marks = new Map([
     ...arriving.map((row) => [row.address, 'arrive'] as const),
     ...missing.map((row) => [row.address, 'missing'] as const),
@@ -95,6 +99,7 @@ function fullOf(fence: FenceState, gateway: ProcessState['gateway']) {
     members: rows.slice(0, ADOPTION_ROWS_MAX).map((row) => ({
       ...showMember(row, judged.get(row.name)),
       marks: marks.get(row.address) ?? null,
+      ...(idle.has(row) && { idle: unusedFenceOf(row) }),
       whySkipped: gateway?.podAt(row.address)?.whySkipped,
     })),
     fallbacks: showFallbacks(fence, ADOPTION_ROWS_MAX),

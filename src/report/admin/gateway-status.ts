@@ -35,17 +35,20 @@ export async function gatewayStatus(gateway: GatewayState, state: ProcessState) 
   };
 }
 
-export function podsStatus(pods: readonly LocalPodState[], { fences, notReady }: ProcessState) {
-  return pods.map(({ name, state, rings, why, faults }) => ({
-    name,
-    rings,
-    state,
-    why: why ?? null,
-    problems: [
-      ...faults,
-      ...fencesOf(name, fences).flatMap((fence) => problemsOf(fence, { notReady }).map(({ text }) => text)),
-    ],
-  }));
+export function podsStatus(pods: readonly LocalPodState[], process: ProcessState) {
+  return pods.map(({ name, state, rings, why, faults }) => {
+    const fences = fencesOf(name, process.fences);
+    const problems = fences.flatMap((fence) => problemsOf(fence, process).map(({ text }) => text));
+    const idlePorts = fences.flatMap(({ adoption }) => (adoption.unusedPort.isIdle() ? adoption.own.port : []));
+    return {
+      name,
+      rings,
+      state,
+      why: why ?? null,
+      problems: [...faults, ...problems],
+      ...(idlePorts.length > 0 && { idle: `nothing listens on port ${idlePorts.join(' or ')}` }),
+    };
+  });
 }
 
 function fencesOf(pod: string, fences: readonly FenceState[]): readonly FenceState[] {

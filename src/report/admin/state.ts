@@ -10,8 +10,6 @@ export interface ProcessState extends FindingSources {
   readonly rings: Pick<Rings, 'list' | 'reports'>;
   /** The fences that this API answers for: all of the process, or at a pod's address those of that pod. */
   readonly fences: readonly FenceState[];
-  /** As `notReady`, without the reasons that concern the app. Only `ringfence run` has it, because its app may wait for it. */
-  readonly notForwarding?: (fence: string) => readonly string[];
   /** A gateway's probes ask this in place of both, because an app that is down is no fault of the gateway. */
   readonly gatewayNotReady?: () => Promise<readonly string[]>;
   metrics(): Promise<{ readonly contentType: string; readonly body: string }>;

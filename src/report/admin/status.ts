@@ -58,6 +58,7 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
       takes: labelModes.takes,
       label: learned ? escapeBytes(learned.label, learned.label.length) : null,
       up: path.appUp() ?? null,
+      ...(fence.adoption.unusedPort.isIdle() && { idle: true }),
     },
     wire: labelModes.wire,
     admissionRules: context.admission().hasRules,

@@ -30,6 +30,8 @@ export interface FenceSurroundings {
   readonly gateway?: GatewayState | undefined;
   /** Why the fence of that name is not ready, as last checked; empty when it is. */
   notReady(fence: string): readonly string[];
+  /** As `notReady`, without the reasons that concern the app. */
+  notForwarding?(fence: string): readonly string[];
 }
 
 type Candidates = (Finding | false | undefined)[];
@@ -42,20 +44,22 @@ export function fencesFindings(
 ): Finding[] {
   // Fences at one stage have the same notes, apart from their figures. One that can detect merges stands for all.
   const canTell = ({ inspection }: FenceState) => Number(inspection.gossip?.canTellMerges() ?? false);
-  const sorted = fences.toSorted((a, b) => canTell(b) - canTell(a));
+  const active = fences.filter(({ adoption }) => !adoption.unusedPort.isIdle());
+  const sorted = active.toSorted((a, b) => canTell(b) - canTell(a));
   return ranked([
     ...fences.flatMap((fence) =>
       problemsOf(fence, surroundings).map((one) => ({ ...one, fences: [fence.config.name] })),
     ),
-    ...fences.flatMap((fence) => warningsOf(fence, surroundings)),
+    ...active.flatMap((fence) => warningsOf(fence, surroundings)),
     ...groups(sorted, ({ adoption }) => adoption.machine.stage()).flatMap(([fence]) => notesOf(fence)),
     awayFinding(fences),
     marksFinding(marks, fences.length),
   ]);
 }
 
-export function problemsOf(fence: FenceState, { notReady }: FenceSurroundings): Finding[] {
+export function problemsOf(fence: FenceState, { notReady, notForwarding = notReady }: FenceSurroundings): Finding[] {
   const { config, tls, inspection, adoption, labelModes } = fence;
+  const whyNotReady = adoption.unusedPort.isIdle() ? notForwarding : notReady;
   const [tlsProblem, keysProblem, failedJoins] = [
     tls.problem(),
     inspection.keys.problem(),
@@ -65,7 +69,7 @@ export function problemsOf(fence: FenceState, { notReady }: FenceSurroundings): 
   const checksLabel = adoption.machine.stage() !== 'observe' && labelModes.appLabel === undefined;
   const mismatch = checksLabel ? appLabelMismatch(inspection.gossip?.appLabel(), labelModes.sends) : undefined;
   return ranked([
-    ...notReady(config.name).map((why) => found('not_ready', why)),
+    ...whyNotReady(config.name).map((why) => found('not_ready', why)),
     ...otherPortsNote(fence)
       .concat(fence.path.whyTaken?.() ?? [])
       .map((what) => found('port_not_fenced', what)),

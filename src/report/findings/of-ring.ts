@@ -16,6 +16,7 @@ type Living = readonly JudgedMember[];
 /** Never empty. Gaps in what is known are reported only while no fault explains them. */
 export function gossipFindings(reading: RingReading): Finding[] {
   const { cluster: ring, doubt, fences } = reading;
+  if (reading.lowest.isIdle) return [found('idle', { ring, port: reading.lowest.port, fences: fences.length })];
   const living = reading.members.filter(isPresent);
   const [bypass] = fences.flatMap(({ bypass }) => bypass ?? []);
   const cutOff = cutOffFacts(reading).map((facts) => found('cut_off', facts));
@@ -94,7 +95,9 @@ function otherKeys(reading: RingReading): (Finding | false)[] {
 }
 
 /** The members are not known. A fence that has just started knows little, which is no reason for doubt. */
-function blind({ cluster: ring, fences }: RingReading, living: Living): Finding | undefined {
+function blind(reading: RingReading, living: Living): Finding | undefined {
+  const ring = reading.cluster;
+  const fences = reading.fences.filter(({ isIdle }) => !isIdle);
   if (living.length > 0 && fences.some(({ knowsMembers }) => knowsMembers)) return undefined;
   const [unreadable] = fences.flatMap(({ whyUnreadable }) => whyUnreadable ?? []);
   const isNew = fences.some(({ inspects, warmingUp, hasWrongKeys }) => inspects && warmingUp && !hasWrongKeys);

@@ -384,12 +384,23 @@ const ROWS = {
     scope: 'leader',
     level: 'note',
     verdict: 'no_merge_seen',
-    summary: "No pod of a known app listens on its gossip port, as with Grafana's replicas by default.",
+    summary: "No pod of the ring listens on its gossip port, as with Grafana's replicas by default.",
     object: { reason: 'NoGossip', effect: 'unready' },
     say: ({ ring }: InRing) => ({
       head: `${ring} runs without gossip`,
       text: 'None of its pods listens on the gossip port, so there is nothing to guard.',
       short: 'No gossip',
+    }),
+  },
+  idle: {
+    level: 'note',
+    verdict: 'no_merge_seen',
+    summary:
+      "The apps behind this process's fences have never opened the gossip port, as with Tempo's query-frontend. Their fences follow the ring's stage.",
+    say: ({ ring, port, fences }: InRing<{ port: number; fences: number }>) => ({
+      head: `${fences === 1 ? 'The app' : 'The apps'} of ${ring} here ${fences === 1 ? 'does' : 'do'} not gossip`,
+      text: `Nothing listens on port ${port}. That is normal for some components, such as a query-frontend. If the app should gossip, check its bind port.`,
+      short: 'Idle',
     }),
   },
   isolated: {

@@ -26,7 +26,8 @@ export function findingSeries(sources: FindingSources, scrapes: readonly (RingSc
       const isStale = scrape.states.every(({ path }) => path.appUp() === false);
       const { findings } = scrape;
       const labels = { ...('fence' in scrape && { fence: scrape.fence.config.name }), ring: scrape.id };
-      return seriesOf(isStale ? findings.filter(({ headline }) => headline === undefined) : findings, labels);
+      const isCurrent = ({ code, headline }: Finding) => !isStale || headline === undefined || code === 'idle';
+      return seriesOf(findings.filter(isCurrent), labels);
     }),
     ...led.flatMap(({ id, findings = [] }) =>
       seriesOf(

@@ -334,6 +334,12 @@ export const METRICS: readonly Metric[] = [
     read: ({ fences }) => [one(fences.filter(({ isAppUp }) => isAppUp).length)],
   },
   {
+    name: 'ringfence_app_idle',
+    type: 'gauge',
+    help: 'Fences whose app has never opened its gossip port, and that are within one stage of their ring.',
+    read: ({ fences }) => [one(fences.filter(({ isIdle }) => isIdle).length)],
+  },
+  {
     name: 'ringfence_forward_seconds',
     type: 'histogram',
     help: "Time from a passing frame's arrival (a stream: its header's) to its hand-over to the other side.",

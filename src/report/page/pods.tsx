@@ -8,9 +8,13 @@ const STATES = { fenced: 'fenced', waiting: 'waits for its fence', alone: 'skipp
 
 const COLUMNS: readonly Column<PodRow>[] = [
   { title: 'Pod', text: ({ name }) => name, isName: true },
-  { title: 'State', text: ({ state }) => STATES[state] },
+  { title: 'State', text: ({ state, idle }) => (idle === undefined ? STATES[state] : 'fenced, idle') },
   { title: 'Rings', text: ({ rings }) => rings.join(', '), isName: true },
-  { title: 'Remarks', text: ({ why, problems }) => [why ?? [], problems].flat().join('; '), isProse: true },
+  {
+    title: 'Remarks',
+    text: ({ why, idle, problems }) => [why ?? [], idle ?? [], problems].flat().join('; '),
+    isProse: true,
+  },
 ];
 
 export function Pods({ gateway }: { readonly gateway: GatewayOverview }): VNode {

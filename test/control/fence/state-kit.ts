@@ -24,6 +24,7 @@ export interface StateChange {
     readonly rejoin?: Adoption['rejoin'];
     readonly missing?: Adoption['missing'];
     readonly loneApp?: Adoption['loneApp'];
+    readonly unusedPort?: Adoption['unusedPort'];
     readonly own?: Adoption['own'];
     readonly joinsWithoutKeys?: Adoption['joinsWithoutKeys'];
     readonly cutOffs?: Adoption['cutOffs'];
@@ -31,6 +32,12 @@ export interface StateChange {
     readonly kernelPath?: Adoption['kernelPath'];
   };
 }
+
+/** The app has never opened its gossip port. */
+export const IDLE: StateChange = {
+  path: { appUp: () => false },
+  adoption: { unusedPort: { isUnused: () => true, isIdle: () => true, ringStages: () => [] } },
+};
 
 /** `fence` with the change. */
 export function changed(fence: FenceState, change: StateChange): FenceState {
@@ -47,6 +54,7 @@ export function changed(fence: FenceState, change: StateChange): FenceState {
       rejoin: change.adoption?.rejoin ?? fence.adoption.rejoin,
       missing: change.adoption?.missing ?? fence.adoption.missing,
       loneApp: change.adoption?.loneApp ?? fence.adoption.loneApp,
+      unusedPort: change.adoption?.unusedPort ?? fence.adoption.unusedPort,
       own: change.adoption?.own ?? fence.adoption.own,
       joinsWithoutKeys: change.adoption?.joinsWithoutKeys ?? fence.adoption.joinsWithoutKeys,
       cutOffs: change.adoption?.cutOffs ?? fence.adoption.cutOffs,
@@ -114,6 +122,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
       admission: { expected: () => [], namedBy: () => undefined, sources: () => [] },
       missing: () => [],
       loneApp: { isAlone: () => false, unmet: () => [] },
+      unusedPort: { isUnused: () => false, isIdle: () => false, ringStages: () => [] },
       own: { has: () => true, port: 7946 },
       rejoin: async () => [],
       joinsWithoutKeys: () => [],

@@ -29,6 +29,7 @@ function stand(over: Partial<AddressOwnersOptions> = {}) {
   const tenants = createAddressOwners({
     clock,
     at: () => now.members,
+    wasIdle: () => false,
     async call(_, members) {
       called.push(...members.map(({ name }) => name));
       return now.outcome;
@@ -63,6 +64,17 @@ t.test('where gossip has nobody, nobody is asked', async (t) => {
   now.members = [];
   await tenants.ask(ADDRESS);
   t.strictSame([changes, called], [[], []]);
+});
+
+t.test("nothing is sent to an idle pod's address once its fence no longer answers there", async (t) => {
+  const { tenants, changes, now } = stand({ wasIdle: () => true });
+  now.members = [];
+  now.outcome = 'answered';
+  await tenants.ask(ADDRESS);
+  t.strictSame(changes, []);
+  now.outcome = 'silent';
+  await tenants.ask(ADDRESS);
+  t.strictSame(changes, [[ADDRESS]]);
 });
 
 t.test('a new member of ours at an old address is let in by its label', async (t) => {

@@ -23,7 +23,7 @@ function stand(...aged: readonly number[]) {
       members: [],
     }),
   );
-  const now = { evidence: [] as ReturnType<typeof row>[], dns: true };
+  const now = { evidence: [] as ReturnType<typeof row>[], dns: true, appPort: undefined as RingMemory['appPort'] };
   const saved: RingMemory[] = [];
   const remembering = createRememberedMembers({
     clock,
@@ -33,6 +33,7 @@ function stand(...aged: readonly number[]) {
     answered: () => now.dns,
     transport: () => undefined,
     app: () => undefined,
+    appPort: () => now.appPort,
     save: (ring) => saved.push(ring),
   });
   return { clock, startMs, now, saved, remembering };
@@ -100,6 +101,18 @@ t.test('fences that started at different times write at the same moment', async 
   for (const count of counts) t.strictSame(await count, [0, 1]);
 });
 
+t.test('that the app has listened is written at the next look', async (t) => {
+  const { clock, now, saved, remembering } = stand();
+  remembering.start();
+  await clock.pass(LOOK_EVERY_MS);
+  now.appPort = 'used';
+  await clock.pass(LOOK_EVERY_MS);
+  t.strictSame(
+    saved.map(({ appPort }) => appPort),
+    [undefined, 'used'],
+  );
+});
+
 t.test('joins outlive a restart, and their end is written at the next look', async (t) => {
   const join: IndirectJoin = { address: A, direction: 'outbound', hasLabel: false, members: [] };
   const clock = createFakeClock();
@@ -109,6 +122,7 @@ t.test('joins outlive a restart, and their end is written at the next look', asy
     ...{ clock, windowMs: WINDOW_MS, answered: () => true, transport: () => undefined, app: () => undefined },
     before: { transport: undefined, addresses: [], joins: [join] },
     now: () => ({ evidence: [], isShared: () => false, ownMs: () => 0 }),
+    appPort: () => undefined,
     joins: { all: () => [...joins], add: (one) => joins.push(one) },
     save: (ring) => saved.push(ring.joins),
   }).start();

@@ -571,3 +571,18 @@ t.test("the ring's name tells whose a fence is, where the label does not", async
     fences: [{ cluster: 'copy' }],
   });
 });
+
+t.test('a fence whose port is unused says so, and its stage is not one that others follow', async (t) => {
+  const { clock, fleet, state } = stand();
+  state.targets = ['10.0.0.1', '10.0.0.2', '10.0.0.3', '10.0.0.4'];
+  state.answers
+    .set('10.0.0.1', readAdminAnswer(JSON.stringify({ fences: [fence(null, { stage: 'observe', isUnused: true })] })))
+    .set('10.0.0.2', fences(fence('b', { stage: 'label' })))
+    .set('10.0.0.3', fences(fence(null, { starting: true })))
+    .set('10.0.0.4', fences(fence('d', { stage: 'enforce', cluster: 'ours', label: OTHER })));
+  fleet.start();
+  t.teardown(fleet.stop);
+  await clock.pass(INTERVAL_MS);
+  matches(t, fleet.report('10.0.0.1', undefined), { unused: { stage: 'observe', starting: false } });
+  t.strictSame(fleet.gossipingStages(), ['label']);
+});

@@ -1,9 +1,10 @@
 import t from 'tap';
 import type { FenceState } from '../../../src/control/fence/state.ts';
+import { START_WITHIN_MS } from '../../../src/control/fence/unused-port.ts';
 import { describeNotGossip } from '../../../src/core/protocol/not-gossip.ts';
 import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
-import { AppPorts, START_WITHIN_MS } from '../../../src/modes/gateway/app-ports.ts';
+import { AppPorts } from '../../../src/modes/gateway/app-ports.ts';
 import { planPod } from '../../../src/modes/gateway/plan.ts';
 import { matches } from '../../matches.ts';
 import { podOf, tempoPod } from './pods.ts';

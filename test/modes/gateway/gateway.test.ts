@@ -1,7 +1,8 @@
 import t from 'tap';
 import type { Fence } from '../../../src/control/fence/fence.ts';
+import { START_WITHIN_MS } from '../../../src/control/fence/unused-port.ts';
 import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
-import { CHECK_EVERY_MS, START_WITHIN_MS } from '../../../src/modes/gateway/app-ports.ts';
+import { CHECK_EVERY_MS } from '../../../src/modes/gateway/app-ports.ts';
 import { ringLabelsOf } from '../../../src/modes/gateway/ring-labels.ts';
 import { wish } from '../../control/adoption/stages.ts';
 import { matches } from '../../matches.ts';
@@ -290,7 +291,7 @@ t.test('a pod without the label is admitted at once, and fenced from when it lis
   t.strictSame(states(), ['default/tempo-ingester-0 fenced', 'default/querier fenced']);
 });
 
-t.test('a pod that opens no gossip port is not called fenced, and a known app loses its fence', async (t) => {
+t.test('a pod that opens no gossip port keeps its fence, unless it is a ready pod of a known app', async (t) => {
   const { clock, gateway, spaces, world, after, done, states } = setUp(t);
   const ready = { conditions: [{ type: 'Ready', status: 'True' }] };
   spaces.set('a', '10.0.0.1').set('b', '10.0.0.2').set('c', '10.0.0.3');
@@ -306,9 +307,9 @@ t.test('a pod that opens no gossip port is not called fenced, and a known app lo
   await clock.pass(START_WITHIN_MS + 1_000);
   t.strictSame(done, ['remove b']);
   t.strictSame(states(), [
-    'default/tempo-ingester-0 alone: does not gossip: nothing listens on port 7946',
+    'default/tempo-ingester-0 fenced',
     'default/alertmanager-main-0 alone: does not gossip: nothing listens on port 9094',
-    'default/slow alone: does not gossip: nothing listens on port 9094',
+    'default/slow fenced',
   ]);
   await clock.pass(10 * START_WITHIN_MS);
   world.listening.add('a 7946').add('b 9094').add('c 9094');
@@ -319,4 +320,16 @@ t.test('a pod that opens no gossip port is not called fenced, and a known app lo
     'default/alertmanager-main-0 fenced',
     'default/slow fenced',
   ]);
+});
+
+t.test("a known app's idle pod keeps its fence while other pods of its ring gossip", async (t) => {
+  const { clock, gateway, spaces, world, after, states } = setUp(t);
+  spaces.set('b', '10.0.0.2');
+  gateway.start();
+  world.stage = 'observe';
+  world.gossipingStages = ['observe'];
+  const pod = alertmanagerPod(at('10.0.0.2', { conditions: [{ type: 'Ready', status: 'True' }] }));
+  await after(() => (world.pods = [podOf(pod)]));
+  await clock.pass(2 * START_WITHIN_MS);
+  t.strictSame(states(), ['default/alertmanager-main-0 fenced']);
 });

@@ -1,8 +1,8 @@
 /** A ring keeps its name and its fences while labels, the selector, other apps and other gateways come and go. */
 import t, { type Test } from 'tap';
+import { START_WITHIN_MS } from '../../../src/control/fence/unused-port.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
-import { START_WITHIN_MS } from '../../../src/modes/gateway/app-ports.ts';
 import { KeptApps } from '../../../src/modes/gateway/kept-apps.ts';
 import { wish } from '../../control/adoption/stages.ts';
 import { matches } from '../../matches.ts';

@@ -175,9 +175,10 @@ t.test('only a stage in the spec or a written quarantine parts two living releas
   t.equal(statusOf(on({ verdict: MERGED }), { ofPods }).step?.to, 'accept', 'leaked instances alone are healed');
 });
 
-t.test('a fence in front of a port on which nothing listens is not counted', async (t) => {
+t.test('an idle pod counts as fenced', async (t) => {
   const report = reportedRing([reportedFence('a'), { ...reportedFence('b'), isUnused: true }]);
-  t.equal(statusOf([{ ...node('n1'), report }]).fenced, 1);
+  const { fenced, idle } = statusOf([{ ...node('n1'), report }]);
+  t.strictSame([fenced, idle], [2, 1]);
 });
 
 t.test('a ring that is scaled to zero keeps its stage', async (t) => {

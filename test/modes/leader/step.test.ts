@@ -174,3 +174,15 @@ t.test('from any start the fences come within one stage at once, stay so, and co
   });
   t.strictSame(fc.check(walks, { seed: 1, numRuns: 5_000 }).counterexample, null);
 });
+
+t.test('a fence whose port is unused takes a step with the others, and is no evidence for one', async (t) => {
+  const unused = (stage: Stage) => fence(stage, { isUnused: true, isSafe: false, settleMs: 30_000 });
+  const stepOf = (...fences: Fence[]) => decide(fences, { nowMs: 10_000, settling: decide(fences).settling }).step;
+  t.strictSame(stepOf(fence('accept'), unused('accept')), { from: 'accept', to: 'label' });
+  t.strictSame(stepOf(fence('label', { isSafe: false }), unused('accept')), { from: 'accept', to: 'label' });
+  t.equal(stepOf(fence('accept', { isSafe: false }), unused('accept')), undefined);
+  t.equal(stepOf(unused('observe'), unused('observe')), undefined, 'no pod gossips');
+  const lone = (isSafe: boolean) => fence('observe', { starting: true, isSafe });
+  t.strictSame(stepOf(lone(true), unused('observe')), { from: 'observe', to: 'accept' });
+  t.equal(stepOf(lone(false), unused('observe')), undefined);
+});

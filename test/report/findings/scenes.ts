@@ -13,7 +13,7 @@ import { overviewOf } from '../../../src/report/admin/overview/overview.ts';
 import type { ProcessState } from '../../../src/report/admin/state.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { row, situation } from '../../control/adoption/readiness/evidence-rows.ts';
-import { changed, type StateChange } from '../../control/fence/state-kit.ts';
+import { changed, fenceState, IDLE, type StateChange } from '../../control/fence/state-kit.ts';
 import { alive } from '../../core/gossip/frames.ts';
 import { gatewayState, podState } from '../admin/gateway-state.ts';
 import { processOf } from '../admin/helpers.ts';
@@ -60,6 +60,15 @@ export function troubledFence(stage: Stage, troubles: readonly Trouble[], app = 
     fence.hear(alive('odd-0', '10.0.0.6'));
   }
   return troubles.reduce((state: FenceState, trouble) => changed(state, CHANGES[trouble]), fence);
+}
+
+/** The fence of a pod that does not gossip, and so has seen no member. */
+export function idleFence(stage: Stage): FenceState {
+  const { fence } = fenceState({
+    config: { name: 'frontend', cluster: RING, label: Buffer.from(RING) },
+    adoption: { machine: { stage: () => stage }, evidence: { situation: () => situation([], { tableMs: 0 }) } },
+  });
+  return changed(fence, IDLE);
 }
 
 export const overviewAt = (state: ProcessState) =>

@@ -66,6 +66,7 @@ const DESIGN: Readonly<Record<string, readonly string[]>> = {
   kernel_path_connections_total: ['fence'],
   table_evictions_total: ['fence', 'table'],
   app_up: ['fence'],
+  app_idle: ['fence'],
   admission_dns_last_success_timestamp_seconds: ['fence', 'name'],
   admission_pods_last_success_timestamp_seconds: ['fence'],
   admission_pods_addresses: ['fence'],

@@ -138,6 +138,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
         rings: () => rings.list(),
         gateway: () => view,
         notReady: (fence) => readiness.of(fence),
+        notForwarding: (fence) => readiness.notForwarding(fence),
         localPods: () => gateway.pods(),
         members: () => (cluster.isCurrent() && podIndex.isKnown() ? gateway.members() : undefined),
         onSettings: () => cluster.changed(),
@@ -195,7 +196,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       watches: cluster.watches,
       cluster: () => coordination?.cluster() ?? { why: NOT_INSTALLED, isStandalone: true },
     });
-    const state = processState(rings, readiness.of, { config: reload.last, stateFile: env.stateFile?.problem }, view);
+    const state = processState(rings, readiness, { config: reload.last, stateFile: env.stateFile?.problem }, view);
     const retire = async () => {
       const [left] = await Promise.all([gateway.retire(), coordination?.stop()]);
       // The rings gossip without fences from now on, so a later installation must not go on at their stages.

@@ -23,12 +23,11 @@ interface Context {
 
 export function fenceLines(fence: FenceStatus, { step, ring, verdict }: Context): Block[] {
   const ceiling = fence.ceiling === null ? '' : ` (at most ${fence.ceiling})`;
-  const ready = fence.ready ? toned('good', 'ready') : toned('bad', 'NOT READY');
   const noteLines = (level: Level) => findingsAt(fence, level).map((one) => row('note', findingText(one)));
   return [
-    [toned('strong', `${fence.name}: ${fence.stage}`), `${ceiling}, `, ready],
+    [toned('strong', `${fence.name}: ${fence.stage}`), `${ceiling}, `, stateText(fence)],
     row('cluster', `${fence.cluster}`),
-    ...fence.notReady.map((reason) => row(toned('bad', 'not ready'), `${reason}`)),
+    ...fence.notReady.map((reason) => row(fence.app.idle ? 'idle' : toned('bad', 'not ready'), `${reason}`)),
     ...belongingLines(ring, verdict, NAME_WIDTH),
     ...mergeLines(fence, true),
     ...noteLines('problem'),
@@ -41,6 +40,11 @@ export function fenceLines(fence: FenceStatus, { step, ring, verdict }: Context)
     ...settingLines(fence),
     ...noteLines('note'),
   ];
+}
+
+function stateText({ ready, app }: FenceStatus): Text {
+  if (app.idle) return 'idle';
+  return ready ? toned('good', 'ready') : toned('bad', 'NOT READY');
 }
 
 function row(name: Text, value: Text): Block {
@@ -97,7 +101,8 @@ function holdLines({ away, marks }: FenceStatus): Block[] {
 }
 
 function settingLines({ app, quarantine, encryption, ...fence }: FenceStatus): Block[] {
-  const health = app.up === null ? 'not tried yet' : app.up ? 'up' : toned('bad', 'DOWN');
+  const down = app.idle ? 'idle' : toned('bad', 'DOWN');
+  const health = app.up === null ? 'not tried yet' : app.up ? 'up' : down;
   const lines = [
     row('path', `${fence.mode} (${fence.engine}: ${fence.engineReason})`),
     row('app', [health, `; sends ${app.sends}, takes ${app.takes}; wire ${fence.wire}`]),

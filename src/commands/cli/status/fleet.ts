@@ -169,7 +169,15 @@ function fleetLines(fence: Fields, verdict?: Verdict): Block[] {
   ];
 }
 
+function idleRowOf({ address, port, idle }: Fields): readonly Text[] {
+  const { stage, starting } = fieldsOf(idle);
+  const fence = starting === true ? 'starting' : (textOf(stage) ?? '?');
+  const why = 'Nothing listens on its gossip port.';
+  return ['-', endpoint(textOf(address) ?? '-', textOf(port)), 'idle', '-', fence, '-', '-', '-', why];
+}
+
 function rowOf(member: Fields, atMs: number, listed: string): readonly Text[] {
+  if (member['idle'] !== undefined) return idleRowOf(member);
   const { name, address, port, state, inDns, lastOwn, unlabelled, probe, fence, foreignLabel, belongs } = member;
   const foreign = textOf(foreignLabel);
   const { outcome, problem } = fieldsOf(fence);

@@ -71,17 +71,19 @@ interface PodLines {
   readonly flag: string;
 }
 
-/** The pods that have a problem, and those without a fence. */
+/** The pods that have a problem, those without a fence, and those that do not gossip. */
 export function podParts(gateway: Fields, ring: string | undefined, bound: PodLines): (readonly Block[])[] {
   const pods = podsOf(gateway, ring);
   const troubled = pods
     .filter(({ state }) => state === 'fenced')
     .flatMap((pod) => listOf(pod['problems']).map((what) => [pod['name'], what] as const));
+  const idle = pods.filter((pod) => pod['idle'] !== undefined).map((pod) => [pod['name'], pod['idle']] as const);
   const without = pods.filter(({ state }) => state !== 'fenced').map(({ name, why }) => [name, why] as const);
   return [
     ...(pods.length === 0 && fieldsOf(gateway['apiServer'])['isKnown'] === true ? [[NO_PODS]] : []),
-    ...podList('Fenced, but with a problem:', troubled, bound),
-    ...podList('Without a fence:', without, bound),
+    ...podList(toned('warn', 'Fenced, but with a problem:'), troubled, bound),
+    ...podList(toned('warn', 'Without a fence:'), without, bound),
+    ...podList('Fenced and idle, which blocks no step:', idle, bound),
   ];
 }
 
@@ -215,12 +217,12 @@ function rejectedLine(
 }
 
 /** Pods with the same problem share a line. */
-function podList(title: string, rows: readonly (readonly [unknown, unknown])[], { max, flag }: PodLines): Block[][] {
+function podList(title: Text, rows: readonly (readonly [unknown, unknown])[], { max, flag }: PodLines): Block[][] {
   if (rows.length === 0) return [];
   const lines = [...groupBy(rows, ([, what]) => textOf(what) ?? '')].map(([what, pods]) =>
     paragraph('  ', `${namesText(pods.map(([name]) => textOf(name) ?? '-'))}: ${what}`, 4),
   );
-  return [[toned('warn', title), ...firstOf(lines, max, (more) => `  and ${more} more; see ${flag}`)]];
+  return [[title, ...firstOf(lines, max, (more) => `  and ${more} more; see ${flag}`)]];
 }
 
 function apiServerLine({ isKnown, lastAnswer, problem }: Fields, nowMs: number): Text {

@@ -105,12 +105,15 @@ function fencesText({ ladder }: RingOverview, fences: readonly FenceStatus[]): T
   const ahead = [...groupBy(fences, ({ stage }) => stage)]
     .filter(([stage]) => stage !== ladder.stage)
     .map(([stage, part]) => `${some(part)}at ${stage}`);
-  const notReady = fences.filter(({ ready }) => !ready);
-  const starting = fences.filter(({ adoption }) => fieldsOf(adoption)['starting'] === true);
+  const idle = fences.filter(({ app }) => app.idle);
+  const active = fences.filter(({ app }) => !app.idle);
+  const notReady = active.filter(({ ready }) => !ready);
+  const starting = active.filter(({ adoption }) => fieldsOf(adoption)['starting'] === true);
   return [
     only === undefined ? count(fences.length, 'fence') : `fence ${only.name}`,
     ahead.length === 0 ? ', ' : ` (${ahead.join(', ')}), `,
     notReady.length === 0 ? 'ready' : toned('bad', `${some(notReady)}NOT READY`),
+    idle.length === 0 ? '' : `, ${some(idle)}idle`,
     starting.length === 0 ? '' : [', ', toned('warn', `${some(starting)}STARTING (stage not known yet)`)],
   ];
 }

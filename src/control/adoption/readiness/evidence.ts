@@ -46,14 +46,27 @@ export const FENCE_PROBLEMS = [
 ] as const;
 export type FenceProblem = (typeof FENCE_PROBLEMS)[number];
 
+/** A fence of the ring whose app has never opened its gossip port (idle.ts). */
+export interface UnusedFence {
+  readonly stage: Stage;
+  readonly starting: boolean;
+}
+
 /** What the admin API at a member's address answered. */
 export type FenceReport =
   /** A fence that names our label, and the member that gossip has there. */
   | { readonly outcome: 'fence'; readonly atMs: number; readonly stage: Stage; readonly starting: boolean }
   /** The connection was refused. */
   | { readonly outcome: 'none'; readonly atMs: number }
-  /** `member`: the one that a fence with our label guards there, if gossip has none or another at the address. */
-  | { readonly outcome: 'unknown'; readonly atMs: number; readonly problem: FenceProblem; readonly member?: string };
+  | {
+      readonly outcome: 'unknown';
+      readonly atMs: number;
+      readonly problem: FenceProblem;
+      /** The member that a fence with our label guards there, if gossip has none or another at the address. */
+      readonly member?: string;
+      /** Set if that fence guards no member, because its gossip port is unused. */
+      readonly unused?: UnusedFence;
+    };
 
 /** One other member, an address that DNS lists without one, or another admitted address that sent unlabelled frames. Times in ms, 0 = never. */
 export interface Evidence extends GossipSigns {

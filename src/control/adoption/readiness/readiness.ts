@@ -15,6 +15,7 @@ import {
 } from '../../../core/policy/stage.ts';
 import type { Evidence, ProbeLeg } from './evidence.ts';
 import { isFullyFenced, QUIET_MS, withoutEarlierFrames } from './fully-fenced.ts';
+import { canJoinAt, isWithinOneStage, unusedFenceOf } from './idle.ts';
 import { joinText } from './joins.ts';
 import { exposedByStep } from './marks.ts';
 import { lossAt, rejectedText } from './rejected-traffic.ts';
@@ -103,7 +104,8 @@ export const NO_RULES_NOTE =
 
 /** Whether the fence can go to `to` from where it is. Several steps at once must meet the conditions of each. */
 export function readiness(to: Stage, situation: Situation): Step {
-  const { stage, evidence } = situation;
+  const { stage, evidence, followedStages } = situation;
+  if (followedStages !== undefined) return stepOfUnusedFence(to, followedStages);
   const superseded = supersededRows(evidence);
   const ours = evidence.filter((row) => !isForeigner(row) && !superseded.has(row));
   const up = STAGE_INDEX[to] > STAGE_INDEX[stage];
@@ -115,6 +117,7 @@ export function readiness(to: Stage, situation: Situation): Step {
         ...ringAgainst(steps, situation),
         ...trafficAgainst(to, situation),
         ...joinsAgainst(situation),
+        ...idleAgainst(to, situation),
         ...steps.flatMap((step) => upAgainst(step, ours, situation)),
       ]
     : to === stage
@@ -130,6 +133,26 @@ export function readiness(to: Stage, situation: Situation): Step {
     notes: up ? [...unmarkedNote(unmarked), ...upNotes(to, situation, ours, superseded)] : [],
     ...(unmarked.length > 0 && { unmarked }),
   };
+}
+
+/** The fence's app does not gossip, so a step cuts nobody off. The fence only has to stay within one stage of its ring. */
+function stepOfUnusedFence(to: Stage, ringStages: readonly Stage[]): Step {
+  const far = ringStages.find((stage) => !isWithinOneStage(stage, to));
+  const against: Objection[] = [];
+  if (ringStages.length === 0)
+    against.push(unknown('members_unknown', 'the app does not gossip, and no fence of a gossiping member is known'));
+  if (far !== undefined)
+    against.push(unknown('members_unknown', `the app does not gossip, and its ring has a fence at ${far}`));
+  return { to, readiness: verdictOf(against), against, againstTotal: against.length, notes: [] };
+}
+
+/** An idle pod may start to gossip at any time, so the ring does not leave its fence two stages behind. */
+function idleAgainst(to: Stage, { idle = [] }: Situation): Objection[] {
+  return idle.flatMap((row) => {
+    const fence = unusedFenceOf(row);
+    if (fence === undefined || canJoinAt(to, fence)) return [];
+    return against(row, 'fence_behind', false, `does not gossip, but its fence is still at ${fence.stage}`);
+  });
 }
 
 function verdictOf(against: readonly Objection[]): Readiness {
@@ -408,6 +431,9 @@ function farBehind(row: Evidence, { nowMs }: Situation): Objection | undefined {
 /** For a member that should be there and is not, as far as gossip knows. */
 function notThere(row: Evidence, situation: Situation): Objection {
   const { listed } = listingWords(situation);
+  const unused = unusedFenceOf(row);
+  if (unused !== undefined && !canJoinAt(situation.stage, unused))
+    return against(row, 'fence_behind', false, `does not gossip, but its fence is at ${unused.stage}`);
   if (row.state === undefined) return against(row, 'never_seen', false, `${listed}, never seen`);
   if (row.state === 'left') return against(row, 'never_seen', false, `${listed}, though it left the ring`);
   return against(

@@ -23,6 +23,10 @@ export interface Situation {
   readonly windowMs: number;
   readonly answerLifeMs: number;
   readonly evidence: readonly Evidence[];
+  /** The listed pods that do not gossip (idle.ts). They are not part of `evidence`. */
+  readonly idle?: readonly Evidence[];
+  /** Set if the fence's own gossip port is unused: the stages of the fences whose apps gossip. */
+  readonly followedStages?: readonly Stage[] | undefined;
   readonly rejected: readonly RejectedTraffic[];
   /** The joins that would be rejected when they are repeated (joins.ts). */
   readonly joins?: readonly IndirectJoin[] | undefined;

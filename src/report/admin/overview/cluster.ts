@@ -20,7 +20,9 @@ const NO_KNOCKS: Knocks = { kind: 'none', head: '', text: '', short: '' };
 /** The verdict of all nodes. This node's own counts where it is worse, because it is some seconds newer. */
 export function verdictOverCluster(own: Verdict, id: string, gateway: GatewayState | undefined): Verdict {
   const ring = clusterRings(gateway).find((one) => one.id === id);
-  return ring === undefined || worstFirst(own, ring.verdict) < 0 ? own : verdictOf(ring);
+  if (ring === undefined) return own;
+  // Idle fences know nothing about their ring.
+  return own.code !== 'idle' && worstFirst(own, ring.verdict) < 0 ? own : verdictOf(ring);
 }
 
 export interface StepOverCluster extends RingStep {

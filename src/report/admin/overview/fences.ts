@@ -25,7 +25,7 @@ export function factsOf(fences: readonly FenceState[], marks: Marks | undefined)
   });
   return [
     fact(fences.length === 1 ? 'Fence' : 'Fences', ({ config }) => [config.name]),
-    appFact(fences.map(({ path }) => path.appUp())),
+    appFact(fences),
     fact('Mode', ({ config, path }) => [`${config.mode.kind}, ${path.engine} engine`]),
     fact('Admitted addresses', admittedAddresses),
     fact('Admitted names', ({ config: { names } }) =>
@@ -64,8 +64,14 @@ export function aboutAbsences(fences: readonly FenceState[]): AwayOverview | nul
   };
 }
 
-function appFact(up: readonly (boolean | undefined)[]): RingOverview['facts'][number] {
-  if (up.length > 1) return { name: 'Apps', value: `${up.filter(Boolean).length} of ${up.length} answer` };
+function appFact(fences: readonly FenceState[]): RingOverview['facts'][number] {
+  const up = fences.map(({ path }) => path.appUp());
+  const idle = fences.filter(({ adoption }) => adoption.unusedPort.isIdle()).length;
+  if (up.length > 1) {
+    const answering = `${up.filter(Boolean).length} of ${up.length} answer`;
+    return { name: 'Apps', value: idle === 0 ? answering : `${answering}, ${idle} idle` };
+  }
+  if (idle > 0) return { name: 'App', value: 'idle' };
   return { name: 'App', value: up[0] === undefined ? 'not tried yet' : up[0] ? 'answers' : 'does not answer' };
 }
 

@@ -349,6 +349,8 @@ export interface PodRow {
   /** Why it has no fence, in words that follow its name. */
   readonly why: string | null;
   readonly problems: readonly string[];
+  /** Set if it has a fence and does not gossip: which ports are unused. */
+  readonly idle?: string;
 }
 
 /** What the demo has done so far. */

@@ -56,7 +56,11 @@ function stagesOf({ fences, members }: RingReading): Rung[] {
   return STAGES.map((stage) => ({ stage, does: DOES[stage], fences: all.filter((one) => one.stage === stage).length }));
 }
 
-function topAdvice({ lowest: { stage, config } }: RingReading): Advice {
+function topAdvice({ lowest: { stage, config, isIdle } }: RingReading): Advice {
+  if (isIdle) {
+    const text = 'If the app starts to gossip, it joins at that stage.';
+    return { kind: 'top', head: "An idle fence follows its ring's stage", text, short: `${stage}, follows the ring` };
+  }
   if (stage === 'enforce') {
     const text = `Only frames with the label ${shortName(escapeBytes(config.label, config.label.length))} get in.`;
     return { kind: 'top', head: 'At enforce, the last stage', text, short: 'enforce, the last stage' };

@@ -28,7 +28,7 @@ export function headlineOf(findings: readonly Finding[]): Verdict {
 export function ringVerdict(findings: readonly Finding[], ring: RingReading, knocks: Knocks): Verdict {
   const verdict = headlineOf(findings);
   const { kind } = verdict;
-  if (kind === 'cut_off' || kind === 'merged') return verdict;
+  if (kind === 'cut_off' || kind === 'merged' || verdict.code === 'idle') return verdict;
   const alarms = some(ring.alarms.length, 'merge alarm still stands', 'merge alarms still stand');
   const text = sentences(
     verdict.text,

@@ -8,7 +8,7 @@ import type { Stage } from '../../../../src/core/policy/stage.ts';
 import type { Status } from '../../../../src/report/admin/status.ts';
 import { buildImage } from '../image.ts';
 import { type Cluster, NODES, PATIENCE_MS, waitUntil } from './cluster.ts';
-import { FENCED, isOfRing, memberPods } from './rings.ts';
+import { FENCED, isOfRing, memberPods, type Ring } from './rings.ts';
 
 const ROOT = join(import.meta.dirname, '..', '..', '..', '..');
 const WAIT = ['--wait', `--timeout=${PATIENCE_MS / 1_000}s`];
@@ -113,6 +113,13 @@ export async function askGateways(cluster: Cluster, route: string): Promise<read
   return Promise.all(pods.map(({ address }) => cluster.getJson(`http://${address}:9746${route}`)));
 }
 
+/** The metrics page of every gateway. */
+export async function metricsPages(cluster: Cluster): Promise<readonly string[]> {
+  const pods = await cluster.pods('ringfence', 'app.kubernetes.io/name=ringfence');
+  const curl = ['curl', '-fsS', '--noproxy', '*', '--max-time', '10'];
+  return Promise.all(pods.map(({ address }) => cluster.run(...curl, `http://${address}:9746/metrics`)));
+}
+
 /** What the running gateways have logged. */
 export async function logLines(cluster: Cluster): Promise<readonly ({ time: string } & Record<string, unknown>)[]> {
   const ours = ['-n', 'ringfence', '-l', 'app.kubernetes.io/name=ringfence'];
@@ -126,9 +133,9 @@ export async function fences(cluster: Cluster): Promise<Status['fences']> {
 }
 
 /** Waits until every pod of the fenced rings has a fence at `stage`, and no other pod has one. */
-export function reachStage(cluster: Cluster, stage: Stage): Promise<void> {
+export function reachStage(cluster: Cluster, stage: Stage, rings: readonly Ring[] = FENCED): Promise<void> {
   const problems = async () => {
-    const pods = (await memberPods(cluster)).filter(({ name }) => FENCED.some((ring) => isOfRing(ring, name)));
+    const pods = (await memberPods(cluster)).filter(({ name }) => rings.some((ring) => isOfRing(ring, name)));
     const found = await fences(cluster);
     const names = (all: readonly { name: string }[]) => `${all.map(({ name }) => name.split('/').at(-1)).sort()}`;
     if (names(found) !== names(pods)) return [`there are fences for ${names(found)}, not for ${names(pods)}`];

@@ -1,6 +1,7 @@
 /** Rings of serf, dskit and Alertmanager as StatefulSets that join through a headless Service, and what their members say. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { ChartShape, Component } from '../../../lab/chart-shapes.ts';
 import { type Cluster, NODES, type NodeNumber, type Pod, waitUntil } from './cluster.ts';
 import { ALERTMANAGER_IMAGE, loadAlertmanagerImage, loadMembersImage, MEMBERS_IMAGE } from './member-images.ts';
 
@@ -39,6 +40,8 @@ export interface Ring {
   readonly chart?: string;
   /** Follows the pod's name in those of its member and its instance, so that gateways do not know them by the pod's. It begins with a hyphen. */
   readonly suffix?: string;
+  /** Set for a ring of chart-rings.ts. Its pods have the name of their component before their number. */
+  readonly shape?: ChartShape;
 }
 
 /** For each app a ring that gateways guard, and a control ring that they leave alone. */
@@ -181,7 +184,14 @@ export async function startHeir(cluster: Cluster, ring: Ring, crashed: Pod): Pro
   return (await find()) as Pod;
 }
 
-export const isOfRing = (ring: Ring, name: string): boolean => RegExp(`^${ring.name}-(${SIBLING}-)?\\d`).test(name);
+export function isOfRing(ring: Ring, name: string): boolean {
+  return componentOf(ring, name) !== undefined || RegExp(`^${ring.name}-(${SIBLING}-)?\\d`).test(name);
+}
+
+/** The component of a pod, member or instance, in a ring that has the shape of a chart. */
+export function componentOf(ring: Ring, name: string): Component | undefined {
+  return ring.shape?.components.find((component) => name.startsWith(`${ring.name}-${component.name}-`));
+}
 
 /** The ready pods of all rings. */
 export const memberPods = (cluster: Cluster): Promise<readonly Pod[]> =>
@@ -207,7 +217,7 @@ export function untilPods(cluster: Cluster, count: number): Promise<void> {
 
 /** Rejects when another member answers at the pod's address: after a power cut the API server still lists the old ones. */
 export async function viewOf(cluster: Cluster, ring: Ring, pod: Pod): Promise<View> {
-  const view = await { serf: serfView, dskit: dskitView, alertmanager: alertmanagerView }[ring.app](cluster, pod);
+  const view = await { serf: serfView, dskit: dskitView, alertmanager: alertmanagerView }[ring.app](cluster, pod, ring);
   if (!view.name.startsWith(`${pod.name}-`)) throw new Error(`${view.name} answers at the address of ${pod.name}`);
   return view;
 }
@@ -230,8 +240,8 @@ async function serfView(cluster: Cluster, pod: Pod): Promise<View> {
   return { pod, name: agent.name, alive, known: members.map(({ name }) => name) };
 }
 
-async function dskitView(cluster: Cluster, pod: Pod): Promise<View> {
-  const answer = await cluster.getJson(`http://${pod.address}:3200/`);
+async function dskitView(cluster: Cluster, pod: Pod, { shape }: Ring): Promise<View> {
+  const answer = await cluster.getJson(`http://${pod.address}:${shape?.httpPort ?? 3200}/`);
   const { name, alive, heartbeats } = answer as Required<Pick<View, 'name' | 'alive' | 'heartbeats'>>;
   return { pod, name, alive, heartbeats, known: [...alive, ...Object.keys(heartbeats)] };
 }

@@ -3,6 +3,7 @@ import type { Test } from 'tap';
 import { type Cluster, type NodeNumber, PATIENCE_MS, problemsAfterWaiting, waitUntil } from './cluster.ts';
 import {
   applyRing,
+  componentOf,
   isOfRing,
   memberLogs,
   memberPods,
@@ -17,7 +18,7 @@ import {
 const HEARTBEAT_MAX_AGE_S = 30;
 
 export interface Expected {
-  /** How many pods each ring has at the end. */
+  /** How many pods each ring has at the end, unless it has the shape of a chart. */
   readonly size: number;
   /** By default RINGS. */
   readonly rings?: readonly Ring[];
@@ -89,11 +90,13 @@ async function survey(
   const result = { views: [] as View[], problems: [] as string[] };
   for (const ring of rings) {
     const own = pods.filter(({ name }) => isOfRing(ring, name));
-    if (own.length !== size) {
-      result.problems.push(`${ring.name} has ${own.length} ready pods, not ${size}`);
+    const expected = ring.shape?.components.reduce((sum, { replicas }) => sum + replicas, 0) ?? size;
+    if (own.length !== expected) {
+      result.problems.push(`${ring.name} has ${own.length} ready pods, not ${expected}`);
       continue;
     }
-    const views = await Promise.all(own.map((pod) => viewOf(cluster, ring, pod)));
+    const isIdle = ({ name, alive }: View) => componentOf(ring, name)?.role === 'idle' && alive.length === 0;
+    const views = (await Promise.all(own.map((pod) => viewOf(cluster, ring, pod)))).filter((view) => !isIdle(view));
     result.views.push(...views);
     const mayListFailed = ({ pod }: View) => ring.app === 'serf' && rebooted?.has(pod.node) === true;
     const judged = views.map((view) => (mayListFailed(view) ? { ...view, known: view.alive } : view));
@@ -104,10 +107,11 @@ async function survey(
 
 function problemsOf(ring: Ring, { pod, alive, known, heartbeats }: View, all: readonly View[]): readonly string[] {
   const isStale = (instance: string) => Date.now() / 1_000 - (heartbeats?.[instance] ?? 0) > HEARTBEAT_MAX_AGE_S;
+  const ingesters = all.filter(({ name }) => (componentOf(ring, name)?.role ?? 'ingester') === 'ingester');
   const findings = {
     'lacks the members': all.map(({ name }) => name).filter((name) => !alive.includes(name)),
     'has no fresh heartbeat of':
-      ring.app === 'dskit' ? all.map((view) => `${view.pod.name}${ring.suffix ?? ''}`).filter(isStale) : [],
+      ring.app === 'dskit' ? ingesters.map((view) => `${view.pod.name}${ring.suffix ?? ''}`).filter(isStale) : [],
     'knows the foreigners': ring.isFenced ? known.filter((name) => !isOfRing(ring, name)) : [],
   };
   return Object.entries(findings).flatMap(([what, names]) =>

@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { cpSync, realpathSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { buildKv } from '../../../interop/build.ts';
+import { buildDskitPod, buildKv } from '../../../interop/build.ts';
 import type { Lab } from '../../../lab/lab.ts';
 import { PATIENCE_MS } from '../../../lab/process.ts';
 import type { RunningContainer } from '../container.ts';
@@ -88,7 +88,7 @@ export function appContainer(app: ContainedApp, service: string, port: number, b
   };
 }
 
-/** Both apps and a shell, from the programs of this machine. */
+/** The apps and a shell, from the programs of this machine. */
 export async function createAppImage(lab: Lab): Promise<Image> {
   const root = lab.directory(APP_IMAGE);
   const copy = (from: string, to: string) => cpSync(realpathSync(from), join(root, to));
@@ -99,5 +99,6 @@ export async function createAppImage(lab: Lab): Promise<Image> {
     for (const library of paths('ldd', [program])) copy(library, library);
   }
   copy(await buildKv(), 'bin/kv');
+  copy(await buildDskitPod(), 'bin/dskit-pod');
   return { root, entrypoint: ['sh', '-c'], env: ['PATH=/bin'], workingDirectory: '/' };
 }

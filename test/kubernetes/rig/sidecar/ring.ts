@@ -121,6 +121,6 @@ function newManifest(variant: Variant): string {
   );
 }
 
-function documents(...objects: readonly object[]): string {
+export function documents(...objects: readonly object[]): string {
   return objects.map((one) => stringify(one, { aliasDuplicateObjects: false })).join('---\n');
 }

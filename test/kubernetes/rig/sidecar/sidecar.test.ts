@@ -2,12 +2,13 @@
 import t, { type Test } from 'tap';
 import { LAB_TOOLS, requireTools } from '../../../lab/tools.ts';
 import { startApiServer } from '../api-server.ts';
+import { reachesEnforce } from './chart-ring.ts';
 import { startCluster } from './cluster.ts';
 import { byCommand, byWebhook } from './injectors.ts';
 import { type Ring, SERVICE, startRing, type Variant } from './ring.ts';
 import * as scenes from './scenes.ts';
 
-const skip = requireTools([...LAB_TOOLS, 'setcap', 'serf', 'go', 'k8s.io modules', 'buildah']);
+const skip = requireTools([...LAB_TOOLS, 'setcap', 'serf', 'go', 'k8s.io modules', 'buildah', 'promtool']);
 
 type Story = Readonly<Record<string, (t: Test, ring: Ring) => Promise<void>>>;
 
@@ -68,6 +69,7 @@ const RUNS: Readonly<Record<string, readonly [Variant, Story]>> = {
 
 t.test('injected pods', { skip }, async (t) => {
   const cluster = await startCluster(t, await startApiServer(t));
+  await t.test('a ring in the shape of tempo-distributed reaches enforce', (t) => reachesEnforce(t, cluster));
   for (const [title, [variant, own]] of Object.entries(RUNS)) {
     await t.test(title, async (t) => {
       const ring = await startRing(t, cluster, variant);

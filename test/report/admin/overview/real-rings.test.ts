@@ -20,6 +20,8 @@ import { ringsOf } from '../../../control/ring/rings-kit.ts';
 import { containing, lacks, matches } from '../../../matches.ts';
 import { gatewayState } from '../gateway-state.ts';
 
+const READY = { of: () => [], notForwarding: () => [] };
+
 const NET = '127.0.69';
 const TOKEN = 'a-token-for-the-page';
 const ADMIN_PORT = 19_769;
@@ -52,11 +54,7 @@ async function startPod(t: Test, name: string, cluster: string, stage: Stage) {
     adminPort: ADMIN_PORT,
   });
   t.teardown(() => fence.stop());
-  const api = await startApi(
-    t,
-    processState(ringsOf<Fence>([fence]), () => []),
-    listen.address,
-  );
+  const api = await startApi(t, processState(ringsOf<Fence>([fence]), READY), listen.address);
   await startFence(fence, { info() {} });
   const member = await startApp(t, name, listen, (arrivals) => createFencedTransport(fence.path, app, arrivals));
   return { ...api, fence, listen, join: (other: { listen: Endpoint }) => member.join(other.listen) };
@@ -175,7 +173,7 @@ t.test("a gateway's fences of one ring climb together", async (t) => {
   const fences = (await startRing(t, 'prod', 'observe')).map(({ fence }) => fence);
   const gateway = await startApi(
     t,
-    processState(ringsOf<Fence>(fences), () => [], {}, gatewayState()),
+    processState(ringsOf<Fence>(fences), READY, {}, gatewayState()),
     nextEndpoint().address,
   );
   const ring = await gateway.ring(

@@ -1,0 +1,100 @@
+/**
+ * Detects that the app has never opened its gossip port, and keeps the fence at the stage of its ring meanwhile. Without gossip the fence has no evidence
+ * to take steps by, and it must be at the right stage if the app starts to gossip later.
+ */
+import type { Clock } from '../../base/process/clock.ts';
+import { lowestOf, type Stage } from '../../core/policy/stage.ts';
+import type { FenceConfig } from '../../inputs/config/resolve.ts';
+import type { DataPath } from '../../proxy/contract.ts';
+import { isWithinOneStage } from '../adoption/readiness/idle.ts';
+import { answerLifeMs } from '../adoption/readiness/situation.ts';
+import { nearestPossible, type StageOrigin } from '../adoption/stage-guard.ts';
+import type { OwnedStageMachine } from '../adoption/stages.ts';
+import { startFrom } from '../adoption/starter.ts';
+import type { RingMemory } from '../adoption/state-file.ts';
+import type { Fleet } from '../probe/fleet.ts';
+import type { FenceParts } from './parts.ts';
+
+/** How long an app may take to open its gossip port before the port counts as unused, ms, unless memory.window is shorter. */
+export const START_WITHIN_MS = 30_000;
+
+/** These steps move a whole ring, but its other fences may report them a little later. */
+const RING_WIDE_ORIGINS: readonly StageOrigin[] = ['api', 'ring', 'config'];
+
+export interface UnusedPortFence extends Pick<FenceParts, 'say'> {
+  readonly config: FenceConfig;
+  readonly env: { readonly clock: Pick<Clock, 'now'> };
+  readonly path: Pick<DataPath, 'appUp' | 'isPortClosed'>;
+  readonly inspection: { readonly gossip: { appLabel(): unknown } | undefined };
+}
+
+type Machine = Pick<OwnedStageMachine, 'stage' | 'starting' | 'origin' | 'sinceMs' | 'follow'>;
+
+export class UnusedPort {
+  readonly #fence: UnusedPortFence;
+  readonly #machine: Machine;
+  readonly #fleet: Pick<Fleet, 'gossipingStages'>;
+  readonly #notBeforeMs: number;
+  #hasListened: boolean;
+  #wasUnused = false;
+
+  /** `before` is what the state file remembers. Earlier releases stored only the label that the app's gossip had. */
+  constructor(fence: UnusedPortFence, machine: Machine, fleet: Pick<Fleet, 'gossipingStages'>, before: RingMemory) {
+    this.#fence = fence;
+    this.#machine = machine;
+    this.#fleet = fleet;
+    this.#hasListened = before.appPort === 'used' || (before.app ?? fence.config.learned) !== undefined;
+    const graceMs = before.appPort === 'unused' ? 0 : Math.min(START_WITHIN_MS, fence.config.memory.windowMs);
+    this.#notBeforeMs = fence.env.clock.now() + graceMs;
+  }
+
+  /** The port stays `used` once the app has listened or gossiped: if such an app stops, it is a member that is down. */
+  state(): RingMemory['appPort'] {
+    const { path, inspection, env } = this.#fence;
+    this.#hasListened ||= path.appUp() === true || inspection.gossip?.appLabel() !== undefined;
+    if (this.#hasListened) return 'used';
+    return path.isPortClosed() && env.clock.now() >= this.#notBeforeMs ? 'unused' : undefined;
+  }
+
+  isUnused(): boolean {
+    return this.state() === 'unused';
+  }
+
+  /** Whether the port is unused, and the app could join its ring at any time. */
+  isIdle(): boolean {
+    if (!this.isUnused()) return false;
+    return this.#machine.starting() || this.ringStages().every((one) => isWithinOneStage(one, this.#machine.stage()));
+  }
+
+  /** The stages of the ring's other fences whose apps gossip. */
+  ringStages(): readonly Stage[] {
+    return this.#fleet.gossipingStages();
+  }
+
+  /** Call it every few seconds. */
+  async tick(): Promise<void> {
+    const isUnused = this.isUnused();
+    if (isUnused !== this.#wasUnused) this.#logChange(isUnused);
+    this.#wasUnused = isUnused;
+    const stage = isUnused ? this.#stageToFollow() : undefined;
+    if (stage !== undefined) await this.#machine.follow(stage, 'the app is idle, so the fence follows its ring');
+  }
+
+  #stageToFollow(): Stage | undefined {
+    const { config, env } = this.#fence;
+    const stages = this.ringStages();
+    // A stage in the fence's own configuration takes precedence.
+    if (stages.length === 0 || config.stage !== undefined) return undefined;
+    const isRecent = env.clock.now() - this.#machine.sinceMs() < answerLifeMs(config.adoption.probeIntervalMs);
+    if (isRecent && RING_WIDE_ORIGINS.includes(this.#machine.origin())) return undefined;
+    const { stage } = startFrom(stages, stages.length, config);
+    return nearestPossible(lowestOf([stage, config.ownStage]) ?? stage, config);
+  }
+
+  #logChange(isUnused: boolean): void {
+    const message = isUnused
+      ? 'the app has not opened its gossip port, so it counts as idle'
+      : 'the app is no longer idle: it has opened its gossip port';
+    this.#fence.say('info', message, { idle: isUnused });
+  }
+}

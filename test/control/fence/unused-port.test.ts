@@ -1,0 +1,106 @@
+import t from 'tap';
+import type { StageMachineOptions } from '../../../src/control/adoption/stages.ts';
+import { NO_RING, type RingMemory } from '../../../src/control/adoption/state-file.ts';
+import { START_WITHIN_MS, UnusedPort } from '../../../src/control/fence/unused-port.ts';
+import type { Stage } from '../../../src/core/policy/stage.ts';
+import type { FenceConfig } from '../../../src/inputs/config/resolve.ts';
+import { machineAt, wish } from '../adoption/stages.ts';
+import { configOf } from './config-kit.ts';
+
+interface Setup {
+  readonly config?: Partial<FenceConfig>;
+  readonly before?: Partial<RingMemory>;
+  readonly machine?: Partial<StageMachineOptions>;
+}
+
+/** A fence at observe whose app does not listen. */
+function stand({ config, before, machine: options }: Setup = {}) {
+  const start = { stage: 'observe', origin: 'default' } as const;
+  const { clock, machine } = machineAt('observe', { start, isUnused: () => port.isUnused(), ...options });
+  const world = { isUp: false, isClosed: true, appLabel: undefined as unknown, ring: [] as Stage[] };
+  const port: UnusedPort = new UnusedPort(
+    {
+      config: { ...configOf({}), stage: undefined, ...config },
+      env: { clock },
+      path: { appUp: () => world.isUp, isPortClosed: () => world.isClosed },
+      inspection: { gossip: { appLabel: () => world.appLabel } },
+      say() {},
+    },
+    machine,
+    { gossipingStages: () => world.ring },
+    { ...NO_RING, ...before },
+  );
+  const stageBeside = async (...ring: Stage[]) => {
+    world.ring = ring;
+    await port.tick();
+    return machine.stage();
+  };
+  return { clock, machine, port, world, stageBeside };
+}
+
+t.test('the port is unused once the app has had time to start, until the app listens', async (t) => {
+  const { clock, port, world } = stand();
+  t.equal(port.state(), undefined);
+  await clock.pass(START_WITHIN_MS);
+  t.equal(port.state(), 'unused');
+  world.isClosed = false;
+  t.equal(port.state(), undefined, 'a program that the fence cannot reach is not idle');
+  world.isUp = true;
+  t.equal(port.state(), 'used');
+  Object.assign(world, { isUp: false, isClosed: true });
+  t.equal(port.state(), 'used', 'an app that has stopped is not idle');
+});
+
+t.test('gossip from the app counts, also if no check has seen it listen', async (t) => {
+  const { clock, port, world } = stand();
+  world.appLabel = { labelState: 'none' };
+  await clock.pass(START_WITHIN_MS);
+  t.equal(port.state(), 'used');
+});
+
+t.test('a restarted fence goes by its state file', async (t) => {
+  t.equal(stand({ before: { appPort: 'unused' } }).port.state(), 'unused');
+  t.equal(stand({ before: { appPort: 'used' } }).port.state(), 'used');
+  const learned = { label: new Uint8Array(0), wire: 'none' } as const;
+  t.equal(stand({ before: { app: learned } }).port.state(), 'used', 'the file of an earlier release');
+  t.equal(stand({ config: { learned } }).port.state(), 'used', 'a fence that replaces another');
+});
+
+const UNUSED = { before: { appPort: 'unused' } } as const;
+
+t.test('the fence follows its ring up and down, while the port is unused', async (t) => {
+  const { machine, world, stageBeside } = stand({ ...UNUSED, machine: { starting: true } });
+  t.strictSame([await stageBeside(), machine.starting()], ['observe', true]);
+  t.strictSame([await stageBeside('enforce'), machine.starting()], ['enforce', false]);
+  t.equal(await stageBeside('accept', 'label'), 'accept');
+  world.isUp = true;
+  t.equal(await stageBeside('label'), 'accept');
+});
+
+t.test('a configured stage takes precedence, and a fence that it keeps two stages away is not idle', async (t) => {
+  for (const config of [{ stage: 'observe' }, { ownStage: 'observe' }] as const) {
+    const { port, stageBeside } = stand({ ...UNUSED, config });
+    t.strictSame([await stageBeside('accept'), port.isIdle()], ['observe', true]);
+    t.strictSame([await stageBeside('label'), port.isIdle(), port.isUnused()], ['observe', false, true]);
+  }
+});
+
+t.test('old answers do not undo an emergency command, and the fence advances with its ring afterwards', async (t) => {
+  const { clock, machine, stageBeside } = stand(UNUSED);
+  await stageBeside('enforce');
+  await machine.request(wish('observe', { force: true }));
+  t.strictSame([await stageBeside('enforce'), machine.heldFrom()], ['observe', 'enforce']);
+  await clock.pass(60_000);
+  t.strictSame([await stageBeside('accept'), machine.heldFrom()], ['accept', undefined]);
+});
+
+t.test('auto takes no step of its own meanwhile', async (t) => {
+  const { clock, machine, world } = stand({ ...UNUSED, machine: { auto: true } });
+  machine.start();
+  t.teardown(machine.stop);
+  await clock.pass(60_000);
+  t.strictSame([machine.stage(), machine.waitsFor()], ['observe', undefined]);
+  world.isUp = true;
+  await clock.pass(60_000);
+  t.equal(machine.stage(), 'accept');
+});

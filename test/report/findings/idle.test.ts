@@ -1,0 +1,29 @@
+import t from 'tap';
+import { changed } from '../../control/fence/state-kit.ts';
+import { matches } from '../../matches.ts';
+import { processOf } from '../admin/helpers.ts';
+import { idleFence, overNodes, overviewAt, troubledFence } from './scenes.ts';
+
+t.test("a node that has only an idle pod does not change the ring's verdict", async (t) => {
+  const { object, gateways } = await overNodes([troubledFence('enforce', []), idleFence('enforce')]);
+  matches(t, object, { verdict: 'Isolated', fenced: 2, idle: 1 });
+  t.equal(object.conditions.find(({ type }) => type === 'Ready')?.status, 'True');
+  for (const gateway of gateways) t.equal((await overviewAt(gateway)).verdict.code, 'isolated');
+});
+
+t.test('a ring that has only idle pods is not called protected', async (t) => {
+  const { object } = await overNodes([idleFence('enforce')]);
+  t.equal(object.conditions.find(({ type }) => type === 'Isolated')?.status, 'Unknown');
+  matches(t, (await overviewAt(processOf(idleFence('enforce')))).verdict, { code: 'idle', kind: 'no_merge_seen' });
+});
+
+t.test('an idle app is no problem, but missing kernel rules are', async (t) => {
+  const problems = async (fence: ReturnType<typeof idleFence>, path: readonly string[]) => {
+    const state = { ...processOf(fence), notReady: () => [...path, 'no app'], notForwarding: () => path };
+    return (await overviewAt(state)).rings[0]?.problems;
+  };
+  t.strictSame(await problems(idleFence('enforce'), []), []);
+  matches(t, await problems(idleFence('enforce'), ['no rules']), [/no rules/]);
+  const stopped = changed(troubledFence('enforce', []), { path: { appUp: () => false } });
+  matches(t, await problems(stopped, []), [/no app/]);
+});
