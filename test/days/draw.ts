@@ -1,7 +1,7 @@
 /** The operations of an ordinary day: drawn from a seed, printed, and read again for a replay. Pure. */
 import { createHash } from 'node:crypto';
 
-/** Each has an unfenced twin. Only `logs` joins again and again, by dskit's `rejoin_interval`, and only `sealed` has a gossip key. */
+/** Each has an unfenced twin. `traces` has the components of Tempo's chart (layout.ts). Only `logs` joins again and again, by dskit's `rejoin_interval`, and only `sealed` has a gossip key. */
 export const APPS = { traces: 'dskit', logs: 'dskit', agents: 'serf', sealed: 'serf' } as const;
 export type RingName = keyof typeof APPS;
 export const RING_NAMES = Object.keys(APPS) as readonly RingName[];

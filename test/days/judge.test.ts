@@ -18,7 +18,7 @@ const NOW_S = 100;
 function side(name: string, ...changes: Partial<Table>[]): Side {
   const pods = [`${name}-0`, `${name}-1`];
   const tables = pods.map((pod, i) => ({ pod, name: pod, alive: pods, gone: [], ...changes[i] }));
-  return { name, tables, givenUp: [] };
+  return { name, tables, idle: [], givenUp: [] };
 }
 
 function sight(fenced: Side, verdict: string, more: Partial<Sight['status']> = {}, twin = side('twin')): Sight {
@@ -152,4 +152,24 @@ t.test('a remedy is read from the message', async (t) => {
   t.strictSame(remedyIn('Run "ringfence stage accept --fleet".'), { command: ['stage', 'accept', '--fleet'] });
   t.strictSame(remedyIn('Set tls.unterminated: pass.'), { spec: { tls: { unterminated: 'pass' } }, restarts: false });
   t.equal(remedyIn('See "ringfence status".'), undefined);
+});
+
+t.test('only ingesters have heartbeats', async (t) => {
+  const heartbeats = { 'logs-0': NOW_S };
+  t.equal(outcome(sight(side('logs', { heartbeats }, { heartbeats, lacksInstance: true }), 'Isolated')), '');
+  t.equal(outcome(sight(side('logs', { heartbeats }, { heartbeats }), 'CutOff')), 'LOST');
+  const lost = side('logs', { heartbeats, alive: ['logs-0'] }, { heartbeats, lacksInstance: true });
+  t.equal(outcome(sight(lost, 'CutOff')), 'LOST', 'the others must still be alive');
+});
+
+t.test('an idle pod is not a member, and the ring must not miss it', async (t) => {
+  const idle = ['logs-5'];
+  t.equal(outcome(sight({ ...WHOLE, idle }, 'Isolated')), '');
+  const joined = side('logs', { alive: ['logs-0', 'logs-1', 'logs-5-0a1b2c3d'] });
+  t.equal(outcome(sight({ ...joined, idle }, 'Isolated')), 'FOREIGN');
+  const missing = { code: 'members_missing', level: 'note', text: 'Listed, but not in the ring: logs-5.' } as const;
+  const missed = sight({ ...WHOLE, idle }, 'NoMergeSeen', { allFindings: [missing] });
+  t.equal(outcome(missed), 'VERDICT');
+  t.equal(outcome(missed, after('lose-image 2')), '', 'no fence confirms that it is idle');
+  t.equal(outcome(missed, after('lose-image 2', { isUndone: true })), 'VERDICT');
 });

@@ -11,12 +11,17 @@ export interface Table {
   readonly gone: readonly string[];
   /** Of dskit: the last heartbeat of each ring instance, in seconds since the epoch. */
   readonly heartbeats?: Readonly<Record<string, number>>;
+  /** Of dskit: the member is no ingester, so it has no heartbeat in those tables. */
+  readonly lacksInstance?: boolean;
 }
 
 export interface Side {
   /** The names of its pods are this and a number. */
   readonly name: string;
+  /** Of the pods that gossip. */
   readonly tables: readonly Table[];
+  /** The pods that have the members' labels and never gossip. */
+  readonly idle: readonly string[];
   /** The members that still run, and that another one has declared dead in this round, once for each time. */
   readonly givenUp: readonly string[];
 }
@@ -105,6 +110,8 @@ export function judge(sight: Sight, circumstances: Circumstances): Judgement {
 
   if (status?.stage === 'observe' && !wasOpen) faults.push('FOREIGN: the ring is open, and nobody has opened it');
 
+  faults.push(...idleFaultsIn(sight, circumstances));
+
   const isSuspected = status?.findings?.code === 'merge_suspected';
   if (isSuspected && living.length + remains.length === 0)
     faults.push('VERDICT: it suspects a merge, and no table has a foreigner');
@@ -149,6 +156,22 @@ export function judgeGivenUp(
     : { faults: [`LOST: ${[...new Set(fenced.givenUp)].join(', ')} ran, and was declared dead`], exceptions: [] };
 }
 
+/** Findings that say that a pod should be in the ring. */
+const MISSING_MEMBER_CODES = ['cut_off', 'split', 'never_met', 'members_missing'];
+
+/** An idle pod is in no table, and the ring does not miss it. Only the pod's own fence can confirm that, if it runs and is near the ring's stage. */
+function idleFaultsIn({ fenced, status }: Sight, circumstances: Circumstances): readonly string[] {
+  const isUnconfirmed =
+    happened(circumstances, ['lower']) || (happened(circumstances, ['lose-image']) && !circumstances.isUndone);
+  const findings = isUnconfirmed ? [] : (status?.allFindings ?? []);
+  return fenced.idle.flatMap((pod) => {
+    if (fenced.tables.some(({ alive }) => alive.some((name) => name.startsWith(`${pod}-`))))
+      return `FOREIGN: the ring has the idle pod ${pod}`;
+    const missing = findings.find(({ code, text }) => MISSING_MEMBER_CODES.includes(code) && text.includes(pod));
+    return missing === undefined ? [] : `VERDICT: it takes the idle pod ${pod} for a member: ${missing.text}`;
+  });
+}
+
 function fittingVerdicts({ fenced, freshFromS }: Sight, circumstances: Circumstances): readonly string[] {
   const { hasTls, lacksKey, isUndone } = circumstances;
   const isBlind =
@@ -173,7 +196,8 @@ export const readyOf = (status: Sight['status']) => status?.conditions.find(({ t
 /** Empty for a whole ring. */
 export function gapsIn({ tables }: Side, freshFromS: number): readonly string[] {
   return tables.flatMap(({ pod, alive, heartbeats }) => {
-    const isHeard = (other: Table) => heartbeats === undefined || (heartbeats[other.pod] ?? 0) >= freshFromS;
+    const isHeard = (other: Table) =>
+      heartbeats === undefined || other.lacksInstance || (heartbeats[other.pod] ?? 0) >= freshFromS;
     return tables.flatMap((other) => {
       if (!alive.includes(other.name)) return `${pod} lacks ${other.pod}`;
       return isHeard(other) ? [] : `${pod} has no fresh heartbeat of ${other.pod}`;

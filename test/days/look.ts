@@ -3,6 +3,7 @@ import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, statSync, wri
 import { join } from 'node:path';
 import { NODES } from '../kubernetes/rig/nodes/cluster.ts';
 import type { KubernetesObject } from '../kubernetes/rig/tools.ts';
+import type { Role } from '../lab/chart-shapes.ts';
 import { containerOf, listPods, podsPath } from './api.ts';
 import { APPS } from './draw.ts';
 import type { Side, Sight, Table } from './judge.ts';
@@ -27,9 +28,13 @@ export async function look(world: World, pair: Pair, marks: LogMarks, sinceMs: n
   const freshFromS = Math.floor(Math.max(sinceMs, Date.now() - HEARTBEAT_MAX_AGE_MS) / 1_000);
   const sideOf = async (name: string): Promise<Side> => {
     const pods = await listPods(world.api, name);
-    if (pods.length !== pair.size) throw new Error(`${name} has ${pods.length} pods, not ${pair.size}`);
+    const expected = pair.indices.length;
+    if (pods.length !== expected) throw new Error(`${name} has ${pods.length} pods, not ${expected}`);
+    const idle = pods.filter((pod) => roleOf(pod) === 'idle');
     const tables = await Promise.all(
-      pods.map((pod) => (APPS[pair.name] === 'serf' ? serfTable : dskitTable)(world, pod)),
+      pods
+        .filter((pod) => !idle.includes(pod))
+        .map((pod) => (APPS[pair.name] === 'serf' ? serfTable : dskitTable)(world, pod)),
     );
     const givenUp = logFiles(world)
       .filter((file) => file.includes(`/members/${name}-`))
@@ -38,15 +43,26 @@ export async function look(world: World, pair: Pair, marks: LogMarks, sinceMs: n
           `${readFileSync(file).subarray(marks.get(file))}`.match(/(?<=(Marking|EventMemberFailed:) )\S+/g) ?? [],
       )
       .filter((member) => tables.some((table) => table.name === member));
-    return { name, tables, givenUp };
+    return { name, tables, idle: idle.map(({ metadata }) => metadata.name), givenUp };
   };
   const [fenced, twin] = (await Promise.all(pair.groups.map(sideOf))) as [Side, Side];
   return { fenced, twin, status: await pair.status(), freshFromS };
 }
 
-async function dskitTable({ api }: World, { metadata }: KubernetesObject): Promise<Table> {
+function roleOf({ spec }: KubernetesObject): Role {
+  return spec.containers[0].env.find(({ name }: { name: string }) => name === 'ROLE').value;
+}
+
+async function dskitTable({ api }: World, pod: KubernetesObject): Promise<Table> {
+  const { metadata } = pod;
   const answer = await api<Table>('GET', `${podsPath(metadata.namespace)}/${metadata.name}:3200/proxy/`);
-  return { ...answer, name: ownName(metadata.name, answer.name), pod: metadata.name, gone: [] };
+  return {
+    ...answer,
+    name: ownName(metadata.name, answer.name),
+    pod: metadata.name,
+    gone: [],
+    lacksInstance: roleOf(pod) !== 'ingester',
+  };
 }
 
 /** By the id of their container. */

@@ -5,7 +5,7 @@ import { untilReplaced, type Version } from '../kubernetes/rig/nodes/gateways.ts
 import type { KubernetesObject } from '../kubernetes/rig/tools.ts';
 import { containerOf, isRunning, listPods, nodeOf, podsPath, signal } from './api.ts';
 import type { Kind, RingKind, Round } from './draw.ts';
-import { heirOf, type Pair, range, stageAnnotation } from './pair.ts';
+import { heirOf, type Pair, stageAnnotation } from './pair.ts';
 import { say } from './progress.ts';
 import { newKey, type World } from './world.ts';
 
@@ -37,7 +37,7 @@ const ON_A_RING: Record<RingKind, (pair: Pair, context: Context) => Promise<unkn
 
   roll: (pair) => pair.roll(),
 
-  restart: (pair) => pair.replace(range(0, pair.size)),
+  restart: (pair) => pair.replace(pair.indices),
 
   /** A killed process comes back in its pod, and a killed pod at a new address. */
   async kill(pair, { world, words: [number, what] }) {

@@ -1,11 +1,12 @@
 /** A fenced ring and its unfenced twin. Whatever happens to the members of one happens to those of the other at the same time. */
 import type { RingStatus } from '../../src/modes/leader/status.ts';
 import { sleep, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
+import { type Component, GOSSIP_PORT, labelsOf, portsOf, TEMPO } from '../lab/chart-shapes.ts';
 import { APPS, type RingName } from './draw.ts';
+import { componentOf, firstSizeOf, idlePodsOf } from './layout.ts';
 import type { Template } from './pods.ts';
 import type { World } from './world.ts';
 
-const FIRST_SIZE = 3;
 /** As `minReadySeconds`: a new pod is in its Service's DNS record before the next one starts. */
 const READY_MS = 2_000;
 const TLS_FLAGS = [
@@ -16,13 +17,14 @@ const TLS_FLAGS = [
   'insecure-skip-verify',
 ];
 
-export const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i);
+const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i);
 export const heirOf = (group: string): string => `heir-of-${group}`;
 
 export class Pair {
   readonly name: RingName;
   /** The fenced ring's group of pods, and the twin's. */
   readonly groups: readonly [string, string];
+  /** The number of pods that gossip. */
   size = 0;
   label = 'none';
   hasTls = false;
@@ -41,11 +43,17 @@ export class Pair {
     return `release-${this.#generation}.${this.name}`;
   }
 
+  /** The numbers of all pods, the idle ones included. */
+  get indices(): readonly number[] {
+    return this.#indicesAt(this.size);
+  }
+
   async onBoth(act: (group: string) => Promise<unknown>): Promise<void> {
     await Promise.all(this.groups.map(act));
   }
 
-  template(group: string): Template {
+  /** Without a component, a member of dskit is an ingester. All keep dskit's default timers, which the judge's waits are made for. */
+  template(group: string, component?: Component): Template {
     const flags = [
       '-ingester.heartbeat-period=3s',
       ...(this.name === 'logs' ? ['-memberlist.rejoin-interval=15s'] : []),
@@ -55,17 +63,21 @@ export class Pair {
       INGESTER_FLAGS: flags.join(' '),
       CLUSTER_LABEL: this.label === 'none' ? '' : `${this.label}-${group}`,
       GOSSIP_KEY_FILE: this.name === 'sealed' ? '/secrets/gossip-key' : '',
+      ROLE: component?.role ?? 'ingester',
     };
-    const selected = {
-      'app.kubernetes.io/part-of': 'memberlist',
-      'app.kubernetes.io/instance': `release-${this.#generation}`,
-    };
-    return { group, app: APPS[this.name], joins: group, labels: group === this.name ? selected : {}, env };
+    const release = `release-${this.#generation}`;
+    const selected = component
+      ? labelsOf(TEMPO, release, component)
+      : { 'app.kubernetes.io/part-of': 'memberlist', 'app.kubernetes.io/instance': release };
+    const ports = component ? portsOf(TEMPO) : [{ name: 'gossip', containerPort: GOSSIP_PORT }];
+    return { group, app: APPS[this.name], joins: group, labels: group === this.name ? selected : {}, ports, env };
   }
 
   async start(indices: readonly number[]): Promise<void> {
     await this.onBoth((group) =>
-      Promise.all(indices.map((index) => this.#world.pods.start(this.template(group), index))),
+      Promise.all(
+        indices.map((index) => this.#world.pods.start(this.template(group, componentOf(this.name, index)), index)),
+      ),
     );
     await sleep(READY_MS);
   }
@@ -76,14 +88,18 @@ export class Pair {
   }
 
   async roll(): Promise<void> {
-    for (const index of range(0, this.size).reverse()) await this.replace([index]);
+    for (const index of this.indices.toReversed()) await this.replace([index]);
   }
 
-  /** The first pod starts alone, and all others at once. */
+  /** The first member starts with only the idle pods, and all others at once. At size 0 the idle pods stop too. */
   async scale(size: number): Promise<void> {
     if (this.size === 0 && size > 1) await this.scale(1);
-    if (size > this.size) await this.start(range(this.size, size));
-    else await this.onBoth((group) => this.#world.pods.end(group, range(size, this.size)));
+    const [before, after] = [this.indices, this.#indicesAt(size)];
+    if (size > this.size) await this.start(after.filter((index) => !before.includes(index)));
+    else {
+      const surplus = before.filter((index) => !after.includes(index));
+      await this.onBoth((group) => this.#world.pods.end(group, surplus));
+    }
     this.size = size;
   }
 
@@ -98,10 +114,10 @@ export class Pair {
   async create(): Promise<void> {
     this.#generation++;
     await this.annotateNamespace('enforce');
-    await this.scale(FIRST_SIZE);
+    await this.scale(firstSizeOf(this.name));
     await waitUntil(`${this.ring} is at enforce`, async () => {
       const status = await this.status();
-      return status?.stage === 'enforce' && status.fenced === this.size ? [] : [`${JSON.stringify(status)}`];
+      return status?.stage === 'enforce' && (status.fenced ?? 0) >= this.size ? [] : [`${JSON.stringify(status)}`];
     });
     await this.annotateNamespace(null);
   }
@@ -116,6 +132,10 @@ export class Pair {
 
   async status(): Promise<RingStatus | undefined> {
     return (await this.#world.api<{ status?: RingStatus }>('GET', this.#objectPath())).status;
+  }
+
+  #indicesAt(size: number): readonly number[] {
+    return size === 0 ? [] : [...range(0, size), ...idlePodsOf(this.name)];
   }
 
   #objectPath(): string {

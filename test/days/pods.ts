@@ -18,6 +18,7 @@ export interface Template {
   /** The group whose Service they dial. */
   readonly joins: string;
   readonly labels: Readonly<Record<string, string>>;
+  readonly ports: readonly { readonly name: string; readonly containerPort: number }[];
   readonly env: Readonly<Record<string, string>>;
 }
 
@@ -100,7 +101,7 @@ export class Pods {
   }
 }
 
-function manifestOf({ group, app, joins, labels, env }: Template, index: number, node: NodeNumber): object {
+function manifestOf({ group, app, joins, labels, ports, env }: Template, index: number, node: NodeNumber): object {
   const folders = Object.entries({ logs: '/var/log/members', secrets: '/var/lib/member-secrets' });
   const container = {
     name: 'member',
@@ -110,7 +111,7 @@ function manifestOf({ group, app, joins, labels, env }: Template, index: number,
       { name: 'POD_IP', valueFrom: { fieldRef: { fieldPath: 'status.podIP' } } },
       ...Object.entries(env).map(([name, value]) => ({ name, value })),
     ],
-    ports: [{ name: 'gossip', containerPort: 7946 }],
+    ports,
     resources: { requests: { cpu: '50m' } },
     volumeMounts: folders.map(([name]) => ({ name, mountPath: `/${name}` })),
   };
