@@ -117,7 +117,7 @@ export class Pair {
     await this.scale(firstSizeOf(this.name));
     await waitUntil(`${this.ring} is at enforce`, async () => {
       const status = await this.status();
-      return status?.stage === 'enforce' && (status.fenced ?? 0) >= this.size ? [] : [`${JSON.stringify(status)}`];
+      return status?.stage === 'enforce' && status.fenced === this.indices.length ? [] : [`${JSON.stringify(status)}`];
     });
     await this.annotateNamespace(null);
   }

@@ -42,6 +42,12 @@ t.test('a second port is reported and fenced, and a rollback leaves no rules of 
   await gateway.setPods(pods({}));
   await gateway.process().waitFor(/Gossip port 9094 of default\/cortex has no fence/, 120_000);
   matches(t, (await printed()).replace(/\s+/g, ' '), containing('ringfence.dev/extra-ports=9094'));
+  matches(
+    t,
+    JSON.stringify(await gateway.get('/api/v1/overview')),
+    containing('extra-ports=9094'),
+    'the web UI has it',
+  );
 
   await gateway.setPods(pods({ 'ringfence.dev/extra-ports': '9094' }));
   await until('the port has a fence', async () => (await fences()).length === 3);
