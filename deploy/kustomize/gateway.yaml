@@ -281,6 +281,9 @@ spec:
                 fenced:
                   type: integer
                   description: How many of them have a fence of a gateway that answers.
+                idle:
+                  type: integer
+                  description: How many of the fenced pods have never opened their gossip port.
                 startUnfenced:
                   type: integer
                   description: How many of them would start before their fence after a reboot, because webhook.awaitGateway has not changed them.
