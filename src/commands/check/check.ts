@@ -105,7 +105,8 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
   const installation = installations?.[0];
   // The pods of an app that may not gossip at all are named as strays, so that they leave no cluster unknown for good.
   const readable = gateway.selector === undefined ? pods.filter((pod) => !knownAppOf(pod)?.mayNotGossip) : pods;
-  const survey = surveyPods(withNamespaces(readable, namespaces), gateway);
+  const watched = withNamespaces(readable, namespaces);
+  const survey = surveyPods(watched, gateway);
   const selected = survey.rings;
 
   const searching = withDeadline(clock, SEARCH_MAX_MS, (deadline) =>
@@ -126,7 +127,7 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
   const { rings, unchecked, strays } = await withDeadline(clock, PAGES_MAX_MS, async (deadline) => {
     await reader.readRings(selected, selected, deadline);
     const searched = withNamespaces((await searching) ?? [], namespaces);
-    const apps = findStrays({ survey, watched: readable, searched });
+    const apps = findStrays({ survey, watched, searched });
     await reader.readStrays(apps, deadline);
     const sorted = sortStrays(apps, selected, readings);
     const all = [...selected, ...sorted.rings];

@@ -1,6 +1,7 @@
 /** Reads the member lists of many pods side by side, and keeps them. */
 
 import { createHash } from 'node:crypto';
+import { groupBy } from '../../base/process/group-by.ts';
 import { inLanes } from '../../base/process/lanes.ts';
 import type { ListedMember } from './pages.ts';
 import type { PodClient } from './pod-client.ts';
@@ -14,9 +15,16 @@ const LANES = 50;
 /** How many pods of a stray app are asked before it counts as an app without a known page. */
 const STRAY_SAMPLE = 2;
 
+const DSKIT_PORT = 7946;
+
 type Task = Peer & { readonly role: Role };
 
 const isRunning = ({ pod }: Peer): boolean => pod.running && !pod.leaving;
+
+/** Of a pod's gossip ports, the one that dskit's page is taken to be about: its default, or else one that is not Alertmanager's. */
+function mainPort(ports: readonly number[]): number | undefined {
+  return ports.includes(DSKIT_PORT) ? DSKIT_PORT : ports.find((port) => port !== ALERTMANAGER_PORTS.gossip);
+}
 
 export class MemberReader {
   /** By `peerKey`. A pod that does not run has none. */
@@ -33,11 +41,10 @@ export class MemberReader {
 
   /** Reads the pods of `rings`, which are among `allRings`. */
   readRings(rings: readonly CheckedRing[], allRings: readonly CheckedRing[], deadline: AbortSignal): Promise<void> {
-    const onOtherPorts = allRings.flatMap(peersOf).filter(({ port }) => port !== ALERTMANAGER_PORTS.gossip);
-    const hasOtherPort = new Set(onOtherPorts.map(({ pod }) => pod.uid));
+    const peersByPod = groupBy(allRings.flatMap(peersOf), ({ pod }) => pod.uid);
     const taskOf = ({ pod, port }: Peer, role: Role): Task => {
-      const isSecondPort = port === ALERTMANAGER_PORTS.gossip && hasOtherPort.has(pod.uid);
-      return { pod, port, role: isSecondPort ? 'second_port' : role };
+      const ports = peersByPod.get(pod.uid)?.map((peer) => peer.port) ?? [];
+      return { pod, port, role: ports.length > 1 && port !== mainPort(ports) ? 'second_port' : role };
     };
     const tasks = rings.map(({ members, siblings }) => [
       ...members.map((peer) => taskOf(peer, 'member')),

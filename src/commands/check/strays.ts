@@ -3,13 +3,14 @@
  * checked as rings too, and the others are named. No I/O.
  */
 
-import { groups } from '../../base/process/group-by.ts';
-import { ANNOTATION_PREFIX, type Pod } from '../../inputs/kubernetes/pod.ts';
+import { groupBy, groups } from '../../base/process/group-by.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { adviceForGateway, uncoveredPorts } from '../../modes/gateway/extra-ports.ts';
 import { likelyGossipPorts } from '../../modes/gateway/gossip-ports.ts';
 import { APP_LABEL, knownAppOf, RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
 import { hasOptedOut, hasSidecar, type KnownPod } from '../../modes/gateway/plan.ts';
 import { doubtOf, nameOf, type Survey } from '../../modes/gateway/survey.ts';
-import { ALERTMANAGER_PORTS, type Reading } from './read-pod.ts';
+import type { Reading } from './read-pod.ts';
 import { type CheckedRing, type Peer, peerKey, peersOf } from './rings.ts';
 import { someOf } from './some-of.ts';
 
@@ -31,7 +32,7 @@ export interface StrayApp {
 export interface StrayFacts {
   readonly survey: Survey;
   /** The pods that a gateway's watches list. */
-  readonly watched: readonly Pod[];
+  readonly watched: readonly KnownPod[];
   /** All running pods that list a likely gossip port. */
   readonly searched: readonly KnownPod[];
 }
@@ -56,28 +57,25 @@ function ringNameOf({ pod, port }: Peer): string {
 }
 
 export function findStrays({ survey, watched, searched }: StrayFacts): readonly StrayApp[] {
-  const inRings = survey.rings.flatMap(peersOf);
-  const covered = new Set(inRings.map(peerKey));
-  const seen = new Set(inRings.map(({ pod }) => pod.uid));
-  const members = new Set(survey.rings.flatMap((ring) => ring.members.map(({ pod }) => pod.uid)));
+  const peersByPod = groupBy(survey.rings.flatMap(peersOf), ({ pod }) => pod.uid);
+  const seen = new Set(peersByPod.keys());
   const strays: Stray[] = [];
   const add = (pod: Pod, kind: Stray['kind'], why: string, isExempt = false) => {
     if (!seen.has(pod.uid)) strays.push({ pod, port: likelyGossipPorts(pod)[0]?.port ?? 0, kind, why, isExempt });
     seen.add(pod.uid);
   };
 
-  for (const pod of new Set(inRings.map((peer) => peer.pod))) {
-    // Kafka, which a chart may install beside the members, uses Alertmanager's number too.
-    const listed = members.has(pod.uid) ? pod.containers.flatMap(({ ports }) => ports) : [];
-    const likely = [...likelyGossipPorts(pod), ...listed.filter(({ port }) => port === ALERTMANAGER_PORTS.gossip)];
-    for (const port of new Set(likely.map((one) => one.port))) {
-      const why = `has a second gossip port, which only the annotation ${ANNOTATION_PREFIX}extra-ports fences`;
-      if (pod.running && !pod.leaving && !covered.has(peerKey({ pod, port })))
-        strays.push({ pod, port, kind: 'second_port', why, isExempt: false });
+  for (const known of watched) {
+    const { pod } = known;
+    const peers = peersByPod.get(pod.uid);
+    if (peers === undefined || !pod.running || pod.leaving) continue;
+    for (const uncovered of uncoveredPorts(pod, peers)) {
+      const why = `has a second gossip port without a fence. ${adviceForGateway(known, uncovered)}`;
+      strays.push({ pod, port: uncovered.port, kind: 'second_port', why, isExempt: false });
     }
   }
   for (const { pod, plan } of survey.others) add(pod, 'nameless', plan.alone?.why ?? 'is in no ring');
-  for (const pod of watched.filter((one) => one.running && hasSidecar(one)))
+  for (const { pod } of watched.filter((one) => one.pod.running && hasSidecar(one.pod)))
     add(pod, 'sidecar', 'has a sidecar. Ask it: ringfence status --fleet');
   for (const known of searched.filter(({ pod }) => !pod.leaving)) {
     const { pod } = known;
@@ -102,8 +100,7 @@ export function sortStrays(
   const readable = apps.filter((app) => kindsOf(app).includes('read') && !isInSelectedRing(app));
   const rest = apps.filter((app) => !readable.includes(app));
   const isIdle = (app: StrayApp) => kindsOf(app).every((kind) => kind === 'off');
-  // An app with one pod has nobody to gossip with, although its chart lists the port.
-  const named = rest.filter(({ kind, peers }) => kind !== 'unselected' || peers.length > 1);
+  const named = rest.filter(isWorthNaming);
   const sentenceOf = (app: StrayApp): string => {
     const who = someOf(app.peers.map(({ pod }) => nameOf(pod)));
     if (!isFoundByPort(app)) return `${who}: such a pod ${app.why}.`;
@@ -116,6 +113,14 @@ export function sortStrays(
     unchecked: named.filter((app) => !app.isExempt && !isIdle(app)).map(sentenceOf),
     strays: named.filter(isFoundByPort).map(sentenceOf),
   };
+}
+
+function isWorthNaming({ kind, peers }: StrayApp): boolean {
+  const [{ pod, port }] = peers;
+  // An Alertmanager's default port was only a guess if its pod does not list it.
+  if (kind === 'second_port') return pod.containers.some(({ ports }) => ports.some((one) => one.port === port));
+  // An app with one pod has nobody to gossip with, although its chart lists the port.
+  return kind !== 'unselected' || peers.length > 1;
 }
 
 const isFoundByPort = ({ kind }: StrayApp): boolean => kind === 'unselected' || kind === 'second_port';

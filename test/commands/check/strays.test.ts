@@ -88,11 +88,23 @@ function showMembers(pods: readonly PlayedPod[], ...others: PlayedPod['self'][])
     pages[STATUS_PAGE] = `<dl><dt>Name</dt><dd>${self.Name}</dd><dt>Port</dt><dd>9094</dd></dl><table>${rows}</table>`;
 }
 
+t.test('a port that the annotation extra-ports fences is not taken for the first ring', async (t) => {
+  const pods = ring('a', 2, 'a', { annotations: { 'ringfence.dev/extra-ports': '7000' } });
+  t.strictSame(await verdicts(t, { pods }), ['port-7000.a.default unknown', 'a.default well']);
+});
+
+t.test("an Alertmanager component's default port counts only if it gossips there", async (t) => {
+  const pods = ring('a', 2, 'a', { labels: { 'app.kubernetes.io/component': 'alertmanager' } });
+  matches(t, await check(t, { pods }), { rings: [{ verdict: 'well' }], unchecked: [], strays: [] });
+  showMembers(pods);
+  t.strictSame(await verdicts(t, { pods }), ['tempo.a.default:9094 no_label', 'a.default well']);
+});
+
 t.test("a member's second gossip port is read as a ring of its own, or named", async (t) => {
   const alertmanagers = cortexAlertmanagers();
   const pods = [...ring('a', 2), ...alertmanagers];
   const first = { ring: 'a.default', verdict: 'well', members: 2, idle: 2 };
-  const sentence = /^default\/am-0 and default\/am-1, at port 9094: .*extra-ports/;
+  const sentence = /^default\/am-0 and default\/am-1, at port 9094: .*annotate .*extra-ports=9094/;
   matches(t, await check(t, { pods }), { rings: [first], unchecked: [sentence], strays: [sentence] });
 
   showMembers(alertmanagers, { Name: 'foreign', Addr: '10.9.9.9', Port: 9094 });
