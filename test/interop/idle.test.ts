@@ -103,7 +103,7 @@ t.test('sidecars at auto', { skip }, async (t) => {
   await untilVerdict(ingester, 'isolated');
   await t.test('no alert is pending', async (t) => testRules(t, [onlyAlerts(await Promise.all(hosts.map(metricsAt)))]));
   const { output } = await frontend.run('status');
-  matches(t, output, /does not gossip.*Nothing listens on port 7946.*red: enforce; fence ring, ready, idle/s);
+  matches(t, output, /are idle.*Nothing listens on their gossip port 7946.*red: enforce; fence ring, ready, idle/s);
   matches(t, (await ingester.run('status', '--fleet', '--verbose')).output, /:7946 +idle +- +enforce/);
 
   await fetchIn(frontendHost, 'http://127.0.0.1:3200/gossip', { method: 'POST' });

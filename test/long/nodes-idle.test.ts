@@ -41,7 +41,7 @@ t.test('idle pods', { skip }, async (t) => {
     'the status lists the idle pods': async (t) => {
       const text = await ringfence(cluster, 'status');
       t.comment(text);
-      matches(t, text, /Fenced and idle, which blocks no step:\n.*tempo-(backend-scheduler|query-frontend)-0/s);
+      matches(t, text, /Fenced and idle:\n.*tempo-(backend-scheduler|query-frontend)-0/s);
       t.notOk(/Without a fence|with a problem|PROBLEM/.test(text));
       matches(t, await statusOf(cluster, LOKI_RING), { members: 6, fenced: 6, idle: 3 });
     },

@@ -241,10 +241,10 @@ function whyNotWritten(error: unknown): string {
 }
 
 /**
- * The file is JSON; version 1 has no `ring`. Times in ms are since the epoch. `heldFrom`, `app`, `appPort` and `joins` are optional, and releases that do not know them skip them.
+ * The file is JSON; version 1 has no `ring`. Times in ms are since the epoch. `heldFrom`, `app`, `appPort`, `podUid` and `joins` are optional, and releases that do not know them skip them.
  * Such a release would cut off an app whose label was learned. So it finds `observe` in `stage` then, and the real stage is in `app`.
  *
- *   {version: 2, fences: {NAME: {stage, heldFrom, label (hex), at, app: {label (hex), wire, takesAny, stage}, ring: {transport, appPort, joins: [{address, direction, hasLabel, members: [{name, address}]}], addresses: [{address, atMs, ownMs, sharedMs, members: [{name, port}]}]}}}}
+ *   {version: 2, fences: {NAME: {stage, heldFrom, label (hex), at, app: {label (hex), wire, takesAny, stage}, ring: {transport, appPort, podUid, joins: [{address, direction, hasLabel, members: [{name, address}]}], addresses: [{address, atMs, ownMs, sharedMs, members: [{name, port}]}]}}}}
  */
 const VERSION = 2;
 
@@ -267,6 +267,8 @@ export interface RingMemory {
   readonly addresses: readonly Remembered[];
   /** Whether the app has ever listened on its gossip port. Undefined while it may still be starting. */
   readonly appPort?: 'used' | 'unused' | undefined;
+  /** At a gateway: the pod that `appPort` is about. A StatefulSet gives its name to the next pod. */
+  readonly podUid?: string | undefined;
   /** What the fence has learned from its app. */
   readonly app?: LearnedLabel;
   readonly joins?: readonly IndirectJoin[];
@@ -355,7 +357,7 @@ function readApp(value: unknown): { readonly app: LearnedLabel; readonly stage: 
 }
 
 /** The joins, and then the latest addresses, as far as they fit into `maxBytes`. */
-function formatRing({ transport, appPort, joins, addresses }: RingMemory, maxBytes: number): object {
+function formatRing({ transport, appPort, podUid, joins, addresses }: RingMemory, maxBytes: number): object {
   let left = maxBytes;
   const fits = (row: object): boolean => {
     left -= Buffer.byteLength(JSON.stringify(row)) + 1;
@@ -364,6 +366,7 @@ function formatRing({ transport, appPort, joins, addresses }: RingMemory, maxByt
   return {
     transport,
     appPort,
+    podUid,
     joins: joins?.filter(fits),
     addresses: addresses.toSorted((a, b) => b.atMs - a.atMs).filter(fits),
   };
@@ -383,7 +386,7 @@ function readEntry(value: unknown): (Omit<Entry, 'ring'> & { readonly ring: unkn
 /** Undefined when any part is damaged. */
 function readRing(value: unknown): RingMemory | undefined {
   if (!isRecord(value) || !Array.isArray(value['addresses'])) return undefined;
-  const { transport, appPort, joins = [] } = value;
+  const { transport, appPort, podUid, joins = [] } = value;
   if (!Array.isArray(joins) || joins.length > JOINS_MAX || !joins.every(isJoin)) return undefined;
   const addresses = value['addresses'].map(readAddress);
   if (!addresses.every((row) => row !== undefined)) return undefined;
@@ -391,6 +394,7 @@ function readRing(value: unknown): RingMemory | undefined {
     transport: transport === 'native' || transport === 'dskit' ? transport : undefined,
     addresses,
     ...((appPort === 'used' || appPort === 'unused') && { appPort }),
+    ...(typeof podUid === 'string' && podUid.length <= NAME_MAX_CHARS && { podUid }),
     ...(joins.length > 0 && { joins }),
   };
 }

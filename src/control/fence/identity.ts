@@ -167,7 +167,7 @@ function composeKnownMembers(
   call: IdentityProbe,
 ): KnownMembers {
   const { context } = fence;
-  const { clock, stateFile } = fence.env;
+  const { clock, stateFile, podUid } = fence.env;
   const { gossip } = fence.inspection;
   const { name, label, memory } = fence.config;
   const { windowMs } = memory;
@@ -189,7 +189,7 @@ function composeKnownMembers(
     app: () => fence.appLabel.learned,
     appPort: () => unusedPort.state(),
     joins: gossip?.indirectJoins,
-    save: (known) => void stateFile?.remember(name, label, known),
+    save: (known) => void stateFile?.remember(name, label, { ...known, podUid }),
   });
   const recall = (address: string) => {
     const bytes = parseAddress(address);

@@ -67,6 +67,8 @@ export interface FenceEnv {
   readonly podHasAddress?: (pod: DirectoryPod, address: string) => Promise<boolean>;
   /** Whether the app was gossiping before the fence started. By default the app is taken to be new. */
   readonly foundRunning?: boolean;
+  /** At a gateway: the UID of the app's pod. */
+  readonly podUid?: string;
   /** The app's former fences that an operator had taken down, by ring. */
   readonly held?: ReadonlyMap<string, HeldStage>;
 }

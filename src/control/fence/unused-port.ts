@@ -10,8 +10,7 @@ import { isWithinOneStage } from '../adoption/readiness/idle.ts';
 import { answerLifeMs } from '../adoption/readiness/situation.ts';
 import { nearestPossible, type StageOrigin } from '../adoption/stage-guard.ts';
 import type { OwnedStageMachine } from '../adoption/stages.ts';
-import { startFrom } from '../adoption/starter.ts';
-import type { RingMemory } from '../adoption/state-file.ts';
+import { NO_RING, type RingMemory } from '../adoption/state-file.ts';
 import type { Fleet } from '../probe/fleet.ts';
 import type { FenceParts } from './parts.ts';
 
@@ -23,7 +22,7 @@ const RING_WIDE_ORIGINS: readonly StageOrigin[] = ['api', 'ring', 'config'];
 
 export interface UnusedPortFence extends Pick<FenceParts, 'say'> {
   readonly config: FenceConfig;
-  readonly env: { readonly clock: Pick<Clock, 'now'> };
+  readonly env: { readonly clock: Pick<Clock, 'now'>; readonly podUid?: string };
   readonly path: Pick<DataPath, 'appUp' | 'isPortClosed'>;
   readonly inspection: { readonly gossip: { appLabel(): unknown } | undefined };
 }
@@ -43,8 +42,10 @@ export class UnusedPort {
     this.#fence = fence;
     this.#machine = machine;
     this.#fleet = fleet;
-    this.#hasListened = before.appPort === 'used' || (before.app ?? fence.config.learned) !== undefined;
-    const graceMs = before.appPort === 'unused' ? 0 : Math.min(START_WITHIN_MS, fence.config.memory.windowMs);
+    const isSamePod = before.podUid === undefined || before.podUid === fence.env.podUid;
+    const { appPort, app } = isSamePod ? before : NO_RING;
+    this.#hasListened = appPort === 'used' || (app ?? fence.config.learned) !== undefined;
+    const graceMs = appPort === 'unused' ? 0 : Math.min(START_WITHIN_MS, fence.config.memory.windowMs);
     this.#notBeforeMs = fence.env.clock.now() + graceMs;
   }
 
@@ -87,8 +88,9 @@ export class UnusedPort {
     if (stages.length === 0 || config.stage !== undefined) return undefined;
     const isRecent = env.clock.now() - this.#machine.sinceMs() < answerLifeMs(config.adoption.probeIntervalMs);
     if (isRecent && RING_WIDE_ORIGINS.includes(this.#machine.origin())) return undefined;
-    const { stage } = startFrom(stages, stages.length, config);
-    return nearestPossible(lowestOf([stage, config.ownStage]) ?? stage, config);
+    // While the ring is at two stages, either will do. To prefer one would undo the steps of the leader.
+    if (!this.#machine.starting() && stages.includes(this.#machine.stage())) return undefined;
+    return nearestPossible(lowestOf([...stages, config.ownStage]) as Stage, config);
   }
 
   #logChange(isUnused: boolean): void {

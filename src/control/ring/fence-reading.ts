@@ -24,6 +24,8 @@ export interface FenceReading {
   readonly isAppUp: boolean | undefined;
   /** Whether its app has never opened the gossip port, and the fence is within one stage of its ring. */
   readonly isIdle: boolean;
+  /** Whether it knows another fence of the ring whose app gossips. */
+  readonly knowsGossipingFence: boolean;
   /** The gossip port that its app is known by. */
   readonly port: number;
   readonly startedMs: number;
@@ -83,6 +85,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     app: gossip?.app(),
     isAppUp: fence.path.appUp(),
     isIdle: fence.adoption.unusedPort.isIdle(),
+    knowsGossipingFence: fence.adoption.unusedPort.ringStages().length > 0,
     port: fence.adoption.own.port,
     startedMs: situation.watchedSinceMs,
     stage: machine.stage(),

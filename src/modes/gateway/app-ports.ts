@@ -73,12 +73,12 @@ export class AppPorts {
 
   /**
    * The plan without the fences that would guard nothing. A sibling gets a fence only once it listens. A known app gets it at once, and loses it if the pod
-   * is ready without listening, as a single Alertmanager is. A pod that people selected keeps it. So does a pod of an active ring, which is
-   * one that is above `observe` or has other pods that gossip.
+   * is ready without listening, as a single Alertmanager is. A pod that people selected keeps it, and so does one of an app with
+   * idle components. `isAdvanced`: the pod's ring is above `observe`.
    */
-  narrow({ pod, origin, plan }: Planned, isRingActive = false): PodPlan {
+  narrow({ pod, origin, plan }: Planned, isAdvanced = false): PodPlan {
     // After a reboot, the pod file and the API server still call a pod ready whose app has yet to start.
-    const mayOpen = pod.ready !== true || isRingActive;
+    const mayOpen = pod.ready !== true || isAdvanced;
     const fences = plan.fences.filter((fence) => this.#needsFence(pod, origin, portOf(fence), mayOpen));
     if (fences.length === plan.fences.length) return plan;
     if (fences.length > 0) return { ...plan, fences, fixedSettings: `${plan.fixedSettings} ${fences.map(portOf)}` };
@@ -95,7 +95,7 @@ export class AppPorts {
     // The webhook cannot tell a sibling that fits a row from a known app, and lets it wait for its fence.
     if (origin?.siblingOf !== undefined)
       return isOpen === true || (pod.ready !== true && knownAppOf(pod) !== undefined);
-    return origin?.app === undefined || isOpen !== false || mayOpen;
+    return origin?.app === undefined || origin.app.hasIdlePods === true || isOpen !== false || mayOpen;
   }
 }
 

@@ -22,6 +22,8 @@ export interface KnownApp extends Pick<GatewayFile, 'ports' | 'cluster'> {
   readonly selector: string;
   /** The app mostly runs without gossip, and neither its pod nor a page shows whether it does. */
   readonly mayNotGossip?: true;
+  /** Some of the app's components never open the gossip port. Their pods keep their fences, so that they count as idle. */
+  readonly hasIdlePods?: true;
   /** The revision of the table that added the row. Unset for revision 1. */
   readonly since?: number;
 }
@@ -32,7 +34,13 @@ export const OF_RELEASE = `{${APP_LABEL}}.{${RELEASE_LABEL}}.{namespace}`;
 /** The first row that fits a pod counts. A row whose `ports` has only names fits only pods that list such a port. */
 export const KNOWN_APPS: readonly KnownApp[] = [
   // Tempo's operator.
-  { name: 'tempo', selector: `${RELEASE_LABEL},tempo-gossip-member`, ports: ['http-memberlist'], cluster: OF_RELEASE },
+  {
+    name: 'tempo',
+    selector: `${RELEASE_LABEL},tempo-gossip-member`,
+    ports: ['http-memberlist'],
+    cluster: OF_RELEASE,
+    hasIdlePods: true,
+  },
   // Tempo as one binary, which lists no gossip port. Every pod of tempo-distributed has a component.
   { name: 'tempo', selector: `${RELEASE_LABEL},!${COMPONENT_LABEL}`, ports: [7946], cluster: OF_RELEASE },
   // Loki's operator.
@@ -41,8 +49,9 @@ export const KNOWN_APPS: readonly KnownApp[] = [
     selector: `${RELEASE_LABEL},loki.grafana.com/gossip`,
     ports: ['gossip-ring'],
     cluster: OF_RELEASE,
+    hasIdlePods: true,
   },
-  { name: 'pyroscope', selector: RELEASE_LABEL, ports: ['*memberlist*'], cluster: OF_RELEASE },
+  { name: 'pyroscope', selector: RELEASE_LABEL, ports: ['*memberlist*'], cluster: OF_RELEASE, hasIdlePods: true },
   {
     selector: 'alertmanager,app.kubernetes.io/managed-by=prometheus-operator',
     ports: ['mesh-*'],
@@ -63,19 +72,37 @@ export const KNOWN_APPS: readonly KnownApp[] = [
   // Only the ring of the datacenter. The one between datacenters has members in other clusters.
   { selector: 'app=consul,release', ports: ['serflan-*'], cluster: 'consul.{release}.{namespace}' },
   // Grafana's jsonnet, whose members join the Service gossip-ring of their namespace.
-  { selector: 'gossip_ring_member=true', ports: ['gossip-ring'], cluster: 'gossip-ring.{namespace}' },
-  { selector: 'loki_gossip_member=true', ports: ['gossip-ring'], cluster: 'loki.gossip-ring.{namespace}' },
+  {
+    selector: 'gossip_ring_member=true',
+    ports: ['gossip-ring'],
+    cluster: 'gossip-ring.{namespace}',
+    hasIdlePods: true,
+  },
+  {
+    selector: 'loki_gossip_member=true',
+    ports: ['gossip-ring'],
+    cluster: 'loki.gossip-ring.{namespace}',
+    hasIdlePods: true,
+  },
   // Tempo's jsonnet lists no gossip port. Tempo's operator and Bitnami's chart set the same label, but name a release.
   {
     selector: `tempo-gossip-member=true,!${RELEASE_LABEL}`,
     ports: [7946],
     cluster: 'tempo.gossip-ring.{namespace}',
+    hasIdlePods: true,
     since: 2,
   },
   // Bitnami's charts. The port decides, because Mimir's query-frontend lists it and lacks the chart's gossip label.
-  { name: 'grafana-loki', selector: RELEASE_LABEL, ports: ['http-memberlist'], cluster: OF_RELEASE, since: 2 },
-  { name: 'grafana-mimir', selector: RELEASE_LABEL, ports: ['http-memberlist'], cluster: OF_RELEASE, since: 2 },
-  { name: 'grafana-tempo', selector: RELEASE_LABEL, ports: ['http-memberlist'], cluster: OF_RELEASE, since: 2 },
+  ...['grafana-loki', 'grafana-mimir', 'grafana-tempo'].map(
+    (name): KnownApp => ({
+      name,
+      selector: RELEASE_LABEL,
+      ports: ['http-memberlist'],
+      cluster: OF_RELEASE,
+      hasIdlePods: true,
+      since: 2,
+    }),
+  ),
   // VictoriaMetrics' operator.
   { name: 'vmalertmanager', selector: RELEASE_LABEL, ports: ['mesh-*'], cluster: OF_RELEASE, since: 2 },
   // With one replica Alertmanager's chart lists no gossip port, but Alertmanager still listens on its default.

@@ -64,6 +64,9 @@ export interface KeepersNode {
 }
 
 export interface PodPast {
+  readonly podUid: string;
+  /** This gateway has guarded the pod before, perhaps with other fences. */
+  readonly wasGuarded: boolean;
   /** Its app gossips already. */
   readonly foundRunning: boolean;
   /** Its last rules were removed because they blocked its gossip, or another program took its gossip port. */
@@ -85,7 +88,7 @@ export interface LocalPod {
   /** Why its changed settings are not in force yet, as words that follow its name. */
   readonly waits: string | undefined;
   /** Set where it has no fence because nothing listens on its gossip ports. */
-  readonly isIdle?: true;
+  readonly hasNoListener?: true;
   /** Set where it has no fence because another program takes its gossip port. No gateway could give it one. */
   readonly isPortTaken?: true;
 }
@@ -124,6 +127,7 @@ export class PodKeeper {
   #former: readonly Fence[] = [];
   /** Whether its deletion had begun when the API server last told of it. */
   #isLeaving = false;
+  #wasGuarded = false;
   #isBusy = false;
   #problem: string | undefined;
   /** Whether the problem is one of TAKEN. */
@@ -164,9 +168,7 @@ export class PodKeeper {
     if (file !== this.#wanted?.file) this.#notBeforeMs = 0;
     if (this.#ports === undefined || this.#ports.file !== file) this.#ports = new AppPorts(file, listens, clock.now());
     this.#ports.check(one, this.fences, clock.now());
-    const isAdvanced = kept.get(appIdOf(one.pod))?.isAdvanced === true;
-    const othersGossip = this.fences.some(({ adoption }) => adoption.unusedPort.ringStages().length > 0);
-    const plan = this.#ports.narrow(one, isAdvanced || othersGossip);
+    const plan = this.#ports.narrow(one, kept.get(appIdOf(one.pod))?.isAdvanced);
     const settings = this.#wanted?.plan === plan ? this.#wanted.settings : JSON.stringify(configsOf(plan));
     this.#wanted = { pod: one.pod, plan, file, settings, isBystander: this.#ports.isBystander(one) };
     this.#isLeaving = one.pod.leaving;
@@ -196,8 +198,14 @@ export class PodKeeper {
     if (this.#guard !== undefined) return { pod, plan, why: undefined, waits };
     const noFile = file === undefined ? 'has no network namespace here yet' : 'gets its fence now';
     const why = plan.alone?.why ?? this.#problem ?? noFile;
-    const isIdle = plan.fences.length === 0 && this.#ports?.whyUnused(plan) !== undefined;
-    return { pod, plan: this.#isTaken ? { ...plan, fences: [] } : plan, why, waits, ...(isIdle && { isIdle }) };
+    const hasNoListener = plan.fences.length === 0 && this.#ports?.whyUnused(plan) !== undefined;
+    return {
+      pod,
+      plan: this.#isTaken ? { ...plan, fences: [] } : plan,
+      why,
+      waits,
+      ...(hasNoListener && { hasNoListener }),
+    };
   }
 
   /** Closes the fences and removes their rules. If that fails, it resolves with the pod's name and why. */
@@ -311,6 +319,8 @@ export class PodKeeper {
       const families = this.#families.length > 0 ? this.#families : pod.addresses.slice(0, 1).map(familyOf);
       const app = kept.get(appIdOf(pod));
       const past = {
+        podUid: pod.uid,
+        wasGuarded: this.#wasGuarded,
         foundRunning: pod.running,
         needsTrial: this.#needsTrial,
         wasNotAdvanced: app !== undefined && app.naming !== 'release' && !app.isAdvanced,
@@ -323,6 +333,7 @@ export class PodKeeper {
       this.#checkAgainMs = clock.now() + CHECK_AGAIN_MS;
       this.#settings = JSON.stringify(configs.map((config) => ({ ...config, defaultStage: undefined })));
       this.#former = [];
+      this.#wasGuarded = true;
       for (const fence of guard.fences) rings.add(fence);
       this.#problem = undefined;
       this.#isTaken = false;

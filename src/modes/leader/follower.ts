@@ -225,7 +225,8 @@ function ringsWithoutGossip(pods: readonly LocalPod[], reported: readonly Report
   return [...byRing].flatMap(([ring, members]) => {
     const fences = reported.find((one) => one.ring === ring)?.fences ?? [];
     const unused = new Set(fences.flatMap(({ name, isUnused }) => (isUnused ? name : [])));
-    const isSilent = ({ isIdle, plan }: LocalPod) => isIdle || plan.fences.some(({ name }) => unused.has(name));
+    const isSilent = ({ hasNoListener, plan }: LocalPod) =>
+      hasNoListener || plan.fences.some(({ name }) => unused.has(name));
     return members.every(isSilent) ? ring : [];
   });
 }

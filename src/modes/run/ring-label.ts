@@ -125,8 +125,8 @@ export class SidecarLabels {
     const { machine } = adoption;
     const [stage, heldFrom] = [machine.stage(), machine.heldFrom()];
     const isDefault = heldFrom === undefined && (machine.starting() || machine.origin() === 'default');
-    // A fence whose port is unused must go on following its ring, which an explicit stage would prevent.
-    const follows = adoption.unusedPort.isUnused() && config.stage === undefined;
+    // An app that has not listened yet may be idle. Its fence must be free to follow the ring, which an explicit stage would prevent.
+    const follows = adoption.unusedPort.state() !== 'used' && config.stage === undefined;
     const next = { ...withLabel(config, label), stage: isDefault || follows ? undefined : stage, learned: app.learned };
     const held = new Map(heldFrom === undefined ? [] : [[config.cluster, { stage, heldFrom }]]);
     const text = escapeBytes(label, label.length);

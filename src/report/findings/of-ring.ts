@@ -16,7 +16,8 @@ type Living = readonly JudgedMember[];
 /** Never empty. Gaps in what is known are reported only while no fault explains them. */
 export function gossipFindings(reading: RingReading): Finding[] {
   const { cluster: ring, doubt, fences } = reading;
-  if (reading.lowest.isIdle) return [found('idle', { ring, port: reading.lowest.port, fences: fences.length })];
+  const { isIdle, port, knowsGossipingFence } = reading.lowest;
+  if (isIdle) return [found('idle', { ring, port, othersGossip: knowsGossipingFence })];
   const living = reading.members.filter(isPresent);
   const [bypass] = fences.flatMap(({ bypass }) => bypass ?? []);
   const cutOff = cutOffFacts(reading).map((facts) => found('cut_off', facts));

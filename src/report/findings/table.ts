@@ -397,11 +397,18 @@ const ROWS = {
     verdict: 'no_merge_seen',
     summary:
       "The apps behind this process's fences have never opened the gossip port, as with Tempo's query-frontend. Their fences follow the ring's stage.",
-    say: ({ ring, port, fences }: InRing<{ port: number; fences: number }>) => ({
-      head: `${fences === 1 ? 'The app' : 'The apps'} of ${ring} here ${fences === 1 ? 'does' : 'do'} not gossip`,
-      text: `Nothing listens on port ${port}. That is normal for some components, such as a query-frontend. If the app should gossip, check its bind port.`,
-      short: 'Idle',
-    }),
+    say: ({ ring, port, othersGossip }: InRing<{ port: number; othersGossip: boolean }>) =>
+      othersGossip
+        ? {
+            head: `The local pods of ${ring} are idle`,
+            text: `Nothing listens on their gossip port ${port}. That is normal for some components, such as a query-frontend.`,
+            short: 'Idle',
+          }
+        : {
+            head: `No gossip seen in ${ring}`,
+            text: `Nothing listens on port ${port} here, and no other fence reports gossip. If the app should gossip, check which port it binds.`,
+            short: 'No gossip seen',
+          },
   },
   isolated: {
     level: 'note',

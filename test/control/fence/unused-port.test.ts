@@ -21,7 +21,7 @@ function stand({ config, before, machine: options }: Setup = {}) {
   const port: UnusedPort = new UnusedPort(
     {
       config: { ...configOf({}), stage: undefined, ...config },
-      env: { clock },
+      env: { clock, podUid: 'uid-2' },
       path: { appUp: () => world.isUp, isPortClosed: () => world.isClosed },
       inspection: { gossip: { appLabel: () => world.appLabel } },
       say() {},
@@ -63,6 +63,9 @@ t.test('a restarted fence goes by its state file', async (t) => {
   t.equal(stand({ before: { appPort: 'used' } }).port.state(), 'used');
   const learned = { label: new Uint8Array(0), wire: 'none' } as const;
   t.equal(stand({ before: { app: learned } }).port.state(), 'used', 'the file of an earlier release');
+  const used = { appPort: 'used', app: learned } as const;
+  t.equal(stand({ before: { ...used, podUid: 'uid-2' } }).port.state(), 'used');
+  t.equal(stand({ before: { ...used, podUid: 'uid-1' } }).port.state(), undefined, 'an earlier pod of the same name');
   t.equal(stand({ config: { learned } }).port.state(), 'used', 'a fence that replaces another');
 });
 
@@ -72,6 +75,7 @@ t.test('the fence follows its ring up and down, while the port is unused', async
   const { machine, world, stageBeside } = stand({ ...UNUSED, machine: { starting: true } });
   t.strictSame([await stageBeside(), machine.starting()], ['observe', true]);
   t.strictSame([await stageBeside('enforce'), machine.starting()], ['enforce', false]);
+  t.equal(await stageBeside('label', 'enforce'), 'enforce', 'it stays at either stage of a ring that has two');
   t.equal(await stageBeside('accept', 'label'), 'accept');
   world.isUp = true;
   t.equal(await stageBeside('label'), 'accept');
@@ -91,6 +95,7 @@ t.test('old answers do not undo an emergency command, and the fence advances wit
   await machine.request(wish('observe', { force: true }));
   t.strictSame([await stageBeside('enforce'), machine.heldFrom()], ['observe', 'enforce']);
   await clock.pass(60_000);
+  t.equal(await stageBeside('observe', 'enforce'), 'observe', 'the command has missed a member');
   t.strictSame([await stageBeside('accept'), machine.heldFrom()], ['accept', undefined]);
 });
 

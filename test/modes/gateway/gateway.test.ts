@@ -322,14 +322,13 @@ t.test('a pod that opens no gossip port keeps its fence, unless it is a ready po
   ]);
 });
 
-t.test("a known app's idle pod keeps its fence while other pods of its ring gossip", async (t) => {
+t.test('a ready pod keeps its fence if its app is known to have idle components', async (t) => {
   const { clock, gateway, spaces, world, after, states } = setUp(t);
   spaces.set('b', '10.0.0.2');
   gateway.start();
   world.stage = 'observe';
-  world.gossipingStages = ['observe'];
-  const pod = alertmanagerPod(at('10.0.0.2', { conditions: [{ type: 'Ready', status: 'True' }] }));
-  await after(() => (world.pods = [podOf(pod)]));
+  const pod = podOf(tempoPod(at('10.0.0.2', { conditions: [{ type: 'Ready', status: 'True' }] })));
+  await after(() => (world.pods = [{ ...pod, labels: { 'tempo-gossip-member': 'true' } }]));
   await clock.pass(2 * START_WITHIN_MS);
-  t.strictSame(states(), ['default/alertmanager-main-0 fenced']);
+  t.strictSame(states(), ['default/tempo-ingester-0 fenced']);
 });

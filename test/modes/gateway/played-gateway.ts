@@ -41,8 +41,6 @@ export function setUp(t: Test, written = '', kept = new KeptApps(), leader?: { r
     otherGateways: {} as OtherGateways,
     /** The stage at which new fences are. */
     stage: 'label' as Stage,
-    /** The stages at which the fences see other pods gossip. */
-    gossipingStages: [] as readonly Stage[],
     code: 'tool_failed',
     /** What the last guard was told. */
     held: undefined as PodPast['held'] | undefined,
@@ -82,7 +80,7 @@ export function setUp(t: Test, written = '', kept = new KeptApps(), leader?: { r
       done.push(`open ${file} ${fences.map(({ cluster }) => cluster).join()}`);
       const { isPortTaken } = world;
       return {
-        ...fakeGuard(file, isPortTaken ? [] : fences, done, podLists, world),
+        ...fakeGuard(file, isPortTaken ? [] : fences, done, podLists, world.stage),
         takenPorts: isPortTaken ? [7946] : undefined,
         isOutdated: () => world.isPortTaken !== isPortTaken,
       };
@@ -110,7 +108,7 @@ function fakeGuard(
   configs: readonly FenceConfig[],
   done: string[],
   podLists: PodLists,
-  world: { readonly stage: Stage; readonly gossipingStages: readonly Stage[] },
+  stage: Stage,
 ): Omit<Guard, 'isOutdated'> {
   const watches = configs.map(({ name, cluster }) => podLists.of(cluster).watch(() => done.push(`refresh ${name}`)));
   const end = (how: string) => async () => {
@@ -124,11 +122,8 @@ function fakeGuard(
           config,
           inspection: {},
           app: { learned: LEARNED },
-          adoption: {
-            machine: machineAt(world.stage).machine,
-            unusedPort: { ringStages: () => world.gossipingStages },
-          },
-        }) as unknown as Fence,
+          adoption: { machine: machineAt(stage).machine },
+        }) as Fence,
     ),
     renewRules: async () => {},
     blockage: () => undefined,

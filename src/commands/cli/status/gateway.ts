@@ -83,7 +83,7 @@ export function podParts(gateway: Fields, ring: string | undefined, bound: PodLi
     ...(pods.length === 0 && fieldsOf(gateway['apiServer'])['isKnown'] === true ? [[NO_PODS]] : []),
     ...podList(toned('warn', 'Fenced, but with a problem:'), troubled, bound),
     ...podList(toned('warn', 'Without a fence:'), without, bound),
-    ...podList('Fenced and idle, which blocks no step:', idle, bound),
+    ...podList('Fenced and idle:', idle, bound),
   ];
 }
 

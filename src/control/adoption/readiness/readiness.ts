@@ -142,7 +142,7 @@ function stepOfUnusedFence(to: Stage, ringStages: readonly Stage[]): Step {
   if (ringStages.length === 0)
     against.push(unknown('members_unknown', 'the app does not gossip, and no fence of a gossiping member is known'));
   if (far !== undefined)
-    against.push(unknown('members_unknown', `the app does not gossip, and its ring has a fence at ${far}`));
+    against.push(unknown('members_unknown', `another fence of the ring is at ${far}, more than one stage from ${to}`));
   return { to, readiness: verdictOf(against), against, againstTotal: against.length, notes: [] };
 }
 

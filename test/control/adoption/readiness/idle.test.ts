@@ -70,7 +70,7 @@ t.test("an idle pod's own fence may go within one stage of the members that goss
   t.strictSame(judge('label', following('accept', 'label')), ['safe']);
   t.strictSame(judge('label', following('observe', 'accept')), [
     'unknown',
-    'the app does not gossip, and its ring has a fence at observe',
+    'another fence of the ring is at observe, more than one stage from label',
   ]);
   t.strictSame(judge('label', following()), [
     'unknown',
