@@ -315,7 +315,9 @@ export class Leader {
       : idleStatusOf(
           frame,
           'NoPods',
-          'No selected pod in this namespace is a member of a ring of this name.',
+          isSuspended
+            ? 'The pods of this ring have no fences while a gateway of an earlier release runs.'
+            : 'No selected pod in this namespace is a member of a ring of this name.',
           used === undefined,
         );
     // The members of a suspended ring gossip without fences, so it must start at `observe` when it gets them back.

@@ -6,17 +6,14 @@ import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import { limitHeapGrowth } from '../../../base/process/heap.ts';
 import { takeSignals } from '../../../base/process/signals.ts';
 import { VERSION } from '../../../base/process/version.ts';
-import type { StateFile } from '../../../control/adoption/state-file.ts';
 import { createEngines } from '../../../control/fence/engines.ts';
 import type { Fence } from '../../../control/fence/fence.ts';
 import { NO_LEADER } from '../../../control/fence/leader.ts';
 import { Rings } from '../../../control/ring/rings.ts';
 import { createLog } from '../../../control/telemetry/log/log.ts';
 import { formatAddress, formatEndpoint, parseAddress } from '../../../core/protocol/address.ts';
-import type { FenceConfig } from '../../../inputs/config/resolve.ts';
 import { createPodLists } from '../../../inputs/discovery/pod-lists.ts';
 import { type Cluster, createCluster, sayProblem } from '../../../modes/gateway/cluster.ts';
-import { isExtraFence } from '../../../modes/gateway/extra-ports.ts';
 import { createGateway } from '../../../modes/gateway/gateway.ts';
 import { type GuardEnv, guardPod, removeGatewayRules } from '../../../modes/gateway/guard.ts';
 import { KeptApps } from '../../../modes/gateway/kept-apps.ts';
@@ -25,8 +22,8 @@ import { createNamespaces, hasOwnNamespace } from '../../../modes/gateway/node/n
 import { createNodeAddresses, readResults } from '../../../modes/gateway/node/node-addresses.ts';
 import { isPlacedHere } from '../../../modes/gateway/placement.ts';
 import { createPodIndex } from '../../../modes/gateway/pod-index.ts';
-import type { PodPast } from '../../../modes/gateway/pod-keeper.ts';
 import { askPredecessors } from '../../../modes/gateway/predecessors.ts';
+import { stateFor } from '../../../modes/gateway/stored-stages.ts';
 import { createTakeover } from '../../../modes/gateway/takeover.ts';
 import { createUnselectedPods } from '../../../modes/gateway/unselected-pods.ts';
 import { createGatewayView } from '../../../modes/gateway/view.ts';
@@ -245,27 +242,6 @@ function installationOf({
   POD_NAME: pod,
 }: NodeJS.ProcessEnv): Installation | undefined {
   return release && namespace && pod ? { release, namespace, pod } : undefined;
-}
-
-/** The state file without the stages that may be stale for the pod, whose fences then ask their peers. */
-function stateFor(
-  { foundRunning, needsTrial, wasNotAdvanced }: PodPast,
-  fences: readonly FenceConfig[],
-  stateFile?: StateFile,
-): StateFile | undefined {
-  if (stateFile === undefined) return undefined;
-  // The ring of a new pod, or of one that has run without rules, may have advanced since the stage was stored.
-  if (!foundRunning || needsTrial) return { ...stateFile, stageOf: () => undefined };
-  // An extra ring may have run without fences since, as after a rollback.
-  const doubted = fences.filter((fence) => wasNotAdvanced || isExtraFence(fence)).map(({ name }) => name);
-  return {
-    ...stateFile,
-    stageOf(name, label) {
-      const stage = stateFile.stageOf(name, label);
-      // `observe` stays, because an operator's hold is stored with it.
-      return stage === 'observe' || !doubted.includes(name) ? stage : undefined;
-    },
-  };
 }
 
 /** The system calls, with the capabilities to enter network namespaces and to mark sockets if this process may have them. */
