@@ -25,6 +25,7 @@ const GUIDES: Readonly<Record<string, readonly FindingCode[]>> = {
   'merged-rings.md': ['merged', 'foreign_instances', 'merge_suspected'],
   'split-rings.md': ['split'],
   'health.md': ['wrong_address', 'never_met', 'dead_instance', 'udp_blocked', 'not_gossip'],
+  'partition-rings.md': ['partition_without_owner', 'foreign_partition_owners', 'partition_ring_unread'],
   'runbook.md#a-gateway-is-down': ['node_silent'],
   'runbook.md#open-the-ring': ['held_down'],
   '../operate/admission.md': [

@@ -437,6 +437,15 @@ groups:
           summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "gossip_past_fence" }}The app advertises its own port, so its gossip goes past the fence.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip uses a port that the fence does not guard, so rings can merge through it.{{ end }}'
           description: Run `ringfence status` for the details. {{ if eq $labels.code "gossip_past_fence" }}Let the app advertise the fence's port, or use a transparent fence.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip on the fenced port, or add the other one to `transparent.peerPorts`. If a mesh takes the port, exclude it from the mesh.{{ end }}
           runbook_url: docs/oncall/findings.md#ringfenceportnotfenced
+      - alert: RingfencePartitionWithoutOwner
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"partition_without_owner"})
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A partition in a partition ring has no live owner, so queries for recent data fail."
+          description: Run `ringfence status` for the details. Start its owner again, for example by scaling the StatefulSet back up.
+          runbook_url: docs/oncall/findings.md#ringfencepartitionwithoutowner
       - alert: RingfenceDeadInstance
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"dead_instance"})
         for: 5m
@@ -626,3 +635,12 @@ groups:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member has met another ring. Unless fences guard that ring too, it may keep this ring's instances and send them its data."
           description: Run `ringfence status` for the details. Run `ringfence check`, or open the ring page of the other app, and forget this ring's instances there. `webhook.awaitGateway` prevents the next time.
           runbook_url: docs/oncall/findings.md#ringfencemetotherring
+      - alert: RingfenceForeignPartitionOwners
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"foreign_partition_owners"})
+        for: 15m
+        labels:
+          severity: info
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A partition ring has owners from another cluster. Queries can go to them while the rings are merged."
+          description: Run `ringfence status` for the details. Separate the rings. The owners stay registered, so check that each partition also has an owner of yours.
+          runbook_url: docs/oncall/findings.md#ringfenceforeignpartitionowners

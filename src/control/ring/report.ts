@@ -21,6 +21,7 @@ import { disputedAmong, type OddInstance, oddInstancesOf, otherKeysOf, type Spli
 import { type FenceReading, readFence } from './fence-reading.ts';
 import { informedFences, type JudgedMember, joinMembers, judgedMembers } from './members.ts';
 import { nextStepOf, type RingStep } from './next-step.ts';
+import { NO_PARTITION_FACTS, type PartitionFacts, partitionFactsOf } from './partition-facts.ts';
 
 export interface RingReport extends JoinedFences {
   /** The ring's name, escaped. */
@@ -56,6 +57,8 @@ interface JoinedFences {
   readonly oddInstances: readonly OddInstance[];
   /** As the fence that knows most sees them. */
   readonly orphans: readonly Orphan[];
+  /** As the fence that knows most sees them. */
+  readonly partitions: PartitionFacts;
   /** Addresses of members that cannot exchange encrypted gossip with an app. */
   readonly otherKeys: readonly string[];
   /** For each address, the record of the fence that heard from it last. */
@@ -84,6 +87,7 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
   const oddInstances: OddInstance[] = [];
   const otherKeys = new Set<string>();
   let orphans: readonly Orphan[] = [];
+  let partitions = NO_PARTITION_FACTS;
   let split: Split | undefined;
   let marks: Marks | undefined;
   let nowMs = 0;
@@ -97,6 +101,7 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
     if (informed.includes(fence)) memberLists[informed.indexOf(fence)] = judgedMembers(fence);
     if (informed.includes(fence)) oddInstances.push(...oddInstancesOf(fence));
     if (informed[0] === fence) orphans = orphansOf(fence);
+    if (informed[0] === fence) partitions = partitionFactsOf(fence);
     if (fence.path.appUp() !== false) for (const one of fence.adoption.missing()) missing.set(one.address, one);
     const half = splitOf(fence);
     if (half !== undefined && half.here.length > (split?.here.length ?? -1)) split = half;
@@ -135,6 +140,7 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
     split,
     oddInstances: groups(oddInstances, ({ key, id }) => JSON.stringify([key, id])).map(([first]) => first),
     orphans,
+    partitions,
     otherKeys: [...otherKeys].sort(),
     peers: [...peers.values()],
     foreignPeers,

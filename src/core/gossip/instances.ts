@@ -1,5 +1,6 @@
 /** What dskit keeps in gossip: the keys of its KV store, and the instances in its rings. The tables are bounded and keep the latest. */
 import type { Identity, Outside } from '../policy/admission.ts';
+import { PARTITION_RING_CODEC } from '../protocol/dskit-partitions.ts';
 import {
   decodeRingDesc,
   type KeyedInstance,
@@ -10,6 +11,7 @@ import {
 import { BoundedTable } from './bounded.ts';
 import { hostOf, NAME_MAX_CHARS } from './gossip.ts';
 import { isLiving, type Member } from './members.ts';
+import { PartitionRings, type ValueKind } from './partition-rings.ts';
 
 /** A key or an instance that gossip has not named for this long is forgotten, in ms. dskit itself drops an instance minutes after it left. */
 export const KV_SILENT_MS = 60 * 60_000;
@@ -58,8 +60,7 @@ export interface KvInstance extends RingInstance {
 interface PairView {
   /** Whether quarantine strips the instance before it reaches the app. */
   strips(instance: RingInstance): boolean;
-  /** Whether the app wrote the pair, and it holds the app's complete value of the key. */
-  readonly whole: boolean;
+  readonly kind: ValueKind;
 }
 
 /** An instance that was named within this time, in ms, may have reached the app only after the app wrote its pair. */
@@ -77,6 +78,7 @@ export class Instances {
   #identity: Identity;
   readonly #keys: BoundedTable<Writable<KvKey>>;
   readonly #instances: BoundedTable<Writable<KvInstance>>;
+  readonly partitionRings = new PartitionRings();
   #tooLong = 0;
   /** Grows whenever an instance comes, moves or changes its state. */
   changes = 0;
@@ -105,7 +107,9 @@ export class Instances {
     const known = this.#keys.get(key);
     const firstSeenMs = known?.firstSeenMs ?? atMs;
     const read = codec === RING_CODEC && value.length > 0 ? decodeRingDesc(codec, value) : undefined;
-    const unreadable = (known?.unreadable ?? 0) + (read?.ok === false ? 1 : 0);
+    const isRead =
+      codec === PARTITION_RING_CODEC ? this.partitionRings.note(pair, atMs, view.kind) : read?.ok !== false;
+    const unreadable = (known?.unreadable ?? 0) + (isRead ? 0 : 1);
     const row = { key, codec, bytes: value.length, deleted, firstSeenMs, lastSeenMs: atMs, unreadable };
     this.#keys.put(key, row, false);
     if (read?.ok !== true) return;
@@ -113,7 +117,7 @@ export class Instances {
     for (const instance of read.value) {
       if (!view.strips(instance)) this.#instance(key, instance, atMs, { atStart: warmingUp, isNewKey });
     }
-    if (!view.whole) return;
+    if (view.kind !== 'whole_of_app') return;
     for (const instance of this.#instances.values()) {
       // An instance that is missing from the app's complete value is no longer in its ring.
       if (instance.key === key && atMs - instance.lastSeenMs > JUST_NAMED_MS) instance.state = 'LEFT';
@@ -163,6 +167,7 @@ export class Instances {
   }
 
   prune(nowMs: number): void {
+    this.partitionRings.prune(nowMs - KV_SILENT_MS);
     this.#keys.prune(({ lastSeenMs }) => nowMs - lastSeenMs > KV_SILENT_MS);
     this.#instances.prune(({ lastSeenMs }) => nowMs - lastSeenMs > KV_SILENT_MS);
   }

@@ -55,6 +55,7 @@ import { type NamedAddress, UnconfirmedPods } from './merge/unconfirmed-pods.ts'
 import { type MergeWarning, mergeWarnings } from './merge/warnings.ts';
 import { type Contact, contactOf, OpenJoins } from './open-joins.ts';
 import { type IsUnfenced, OtherPorts } from './other-ports.ts';
+import type { GossipedPartitionRing } from './partition-rings.ts';
 import { SecondAddresses } from './second-addresses.ts';
 import { ANY_PORT, SenderTable } from './senders.ts';
 import { WrongAddresses } from './wrong-addresses.ts';
@@ -339,6 +340,7 @@ export class GossipView {
     if (!isOwnGossip(source)) return;
     const byPeer = isFromPeer(source);
     const set = byPeer ? this.quarantineSet(source.atMs) : undefined;
+    const wholeKind = byPeer ? 'whole_of_peer' : 'whole_of_app';
     this.#instances.note(pair, source.atMs, this.#merge.warmingUp(source.atMs), {
       // Our app does not see what is stripped from a peer's frame.
       strips: (instance) => {
@@ -346,7 +348,7 @@ export class GossipView {
         if (state !== 'LEFT') this.#unconfirmed.note({ name, address: hostOf(address) }, source.atMs, !byPeer);
         return set !== undefined && stripsInstance(instance, set, true);
       },
-      whole: !byPeer && source.kind === 'stream',
+      kind: source.kind === 'stream' ? wholeKind : 'change',
     });
   }
 
@@ -418,6 +420,10 @@ export class GossipView {
   instances(nowMs: number): { readonly keys: KvKey[]; readonly instances: KvInstance[] } {
     this.#prune(nowMs);
     return { keys: [...this.#instances.keys()], instances: [...this.#instances.all()] };
+  }
+
+  partitionRings(): GossipedPartitionRing[] {
+    return this.#instances.partitionRings.all();
   }
 
   /** The active alarms, the newest first. */

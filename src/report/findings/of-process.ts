@@ -5,6 +5,7 @@ import type { Rings } from '../../control/ring/rings.ts';
 import { clusterRings, type GatewayState } from '../../control/telemetry/gateway-state.ts';
 import { type Finding, found, ranked } from './finding.ts';
 import { type FenceSurroundings, fencesFindings } from './of-fence.ts';
+import { partitionFindings } from './of-partitions.ts';
 import { unfencedPortFindings } from './of-ports.ts';
 import { refusedReleases } from './of-releases.ts';
 import { gossipFindings } from './of-ring.ts';
@@ -39,6 +40,7 @@ export function ringFindings(ring: Pick<Ring, 'fences'>, report: RingReport, sou
   const reading = readingOf(report, sources.gateway);
   return ranked([
     ...gossipFindings(reading),
+    ...partitionFindings(reading),
     ...refusedReleases(reading),
     ...unfencedPortFindings(report.id, sources.gateway),
     ...fencesFindings(ring.fences, report.marks, sources),

@@ -31,6 +31,18 @@ function unproven({ who, living }: Among): string {
 export const DEAD_INSTANCE_ADVICE =
   'A dead instance keeps its tokens, so writes and queries can fail, and new ingesters may not become ready. If its pod can come back with its disk, bring it back. Otherwise forget it, which gives up the data that only it had not flushed.';
 
+/** What helps a partition without a live owner. control/ring/partitions.ts says what was seen to work. */
+export const UNOWNED_PARTITION_ADVICE =
+  'Start its owner again, for example by scaling the StatefulSet back up. Making the partition inactive stops writes to it, but queries can keep failing until it is deleted, by default 13 hours later.';
+
+/** Partitions without a live owner. `pods` should own them, and `deadOwners` are still registered. */
+export type UnownedFacts = Readonly<Record<'ids' | 'keys' | 'pods' | 'deadOwners', Names>>;
+
+function unownedText({ ids, keys }: UnownedFacts): string {
+  const isOne = new Set(ids).size === 1;
+  return `${isOne ? 'Partition' : 'Partitions'} ${nameList(ids)} in ${nameList(keys)} ${isOne ? 'has' : 'have'} no live owner`;
+}
+
 const ROWS = {
   // Headlines.
   cut_off: {
@@ -133,6 +145,26 @@ const ROWS = {
       head: `Gossip of ${ring} goes past its fence`,
       text: `The app advertises ${advertised}. Let it advertise ${fence}, or use a transparent fence (docs/install/hosts.md).`,
       short: 'Gossip goes past the fence',
+    }),
+  },
+  partition_without_owner: {
+    level: 'problem',
+    verdict: 'unsure',
+    alert: alert('PartitionWithoutOwner', 'critical'),
+    summary: 'A partition in a partition ring has no live owner, so queries for recent data fail.',
+    remedy: 'Start its owner again, for example by scaling the StatefulSet back up.',
+    object: { reason: 'PartitionWithoutOwner', effect: 'unready', hasEvent: true },
+    say: (facts: InRing<UnownedFacts>) => ({
+      head: `${facts.ring} has ${facts.ids.length === 1 ? 'a partition' : 'partitions'} without an owner`,
+      text: sentences(
+        `${unownedText(facts)}, so queries for recent data fail.`,
+        facts.pods.length > 0 ? `Find out why ${nameList(facts.pods)} has not joined.` : UNOWNED_PARTITION_ADVICE,
+        facts.pods.length === 0 &&
+          facts.deadOwners.length > 0 &&
+          `It is not deleted while ${nameList(facts.deadOwners)} is still registered as an owner.`,
+        'See docs/oncall/partition-rings.md.',
+      ),
+      short: `${some(facts.ids.length, 'partition')} without an owner`,
     }),
   },
   dead_instance: {
@@ -640,6 +672,22 @@ const ROWS = {
     say: (who: string) =>
       `This ring has met ${who} of another ring. The fences take that ring out of this one. Unless fences guard it too, it may keep this ring's members and instances, and send them its data. Run "ringfence check", or open /ring or /ingester/ring of that member, and forget this ring's instances there.`,
   },
+  foreign_partition_owners: {
+    level: 'warning',
+    alert: alert('ForeignPartitionOwners', 'info', '15m'),
+    summary: 'A partition ring has owners from another cluster. Queries can go to them while the rings are merged.',
+    remedy: 'Separate the rings. The owners stay registered, so check that each partition also has an owner of yours.',
+    object: { reason: 'ForeignPartitionOwners' },
+    say: ({ who, keys }: Record<'who' | 'keys', Names>) =>
+      `Another cluster's instances own partitions in ${nameList(keys)}: ${nameList(who)}. Queries can go to them while the rings are merged, and quarantine does not remove owners. Check that each partition also has an owner of yours. See docs/oncall/partition-rings.md.`,
+  },
+  partition_ring_unread: {
+    level: 'warning',
+    summary: 'A partition ring is malformed or too large. The fences forward it, but may miss its problems.',
+    remedy: "Check the owners on the app's partition ring page.",
+    say: ({ keys, reasons }: Record<'keys' | 'reasons', Names>, remedy: string) =>
+      `The partition ring ${nameList(keys)} could not be read (${nameList(reasons)}), and was forwarded unchanged. ${remedy}`,
+  },
   admits_by_label: {
     scope: 'leader',
     level: 'warning',
@@ -803,6 +851,16 @@ const ROWS = {
     level: 'note',
     say: (ports: readonly number[]) =>
       `The app can still dial these peers on other ports than ${ports.join(', ')}: if they gossip on one, add it to transparent.peerPorts.`,
+  },
+  inactive_partition_without_owner: {
+    level: 'note',
+    say: (facts: UnownedFacts) =>
+      `${unownedText(facts)}. That is normal for an inactive partition after a scale-down, but queries fail until it has been inactive for the app's lookback period.`,
+  },
+  codec_unread: {
+    level: 'note',
+    say: (keys: Names) =>
+      `These keys are forwarded unread, because they hold neither a hash ring nor a partition ring: ${nameList(keys)}.`,
   },
   wan_port_unfenced: { level: 'note', say: withFullStop },
   admits_by_address: {

@@ -3,11 +3,13 @@ import { encodeProto, type ProtoField } from '../../../src/core/protocol/codec/p
 import { encodeSnappy } from '../../../src/core/protocol/codec/snappy.ts';
 import {
   OWNER_DELETED,
+  PARTITION_RING_CODEC,
   PARTITION_STATES,
   type Partition,
   type PartitionOwner,
   type PartitionRingDesc,
 } from '../../../src/core/protocol/dskit-partitions.ts';
+import type { KvPair } from '../../../src/core/protocol/dskit-ring.ts';
 
 export interface DescInstance {
   readonly id: string;
@@ -78,4 +80,16 @@ export function partitionRingDesc({ partitions = [], owners = [] }: Partial<Part
     ],
   );
   return encodeSnappy(encodeProto([...partitionFields, ...ownerFields]));
+}
+
+/** Tempo's partition ring as gossip carries it. */
+export function partitionPair(desc: Partial<PartitionRingDesc>): KvPair {
+  const value = partitionRingDesc(desc);
+  return {
+    key: 'collectors/livestore-partitions',
+    value,
+    codec: PARTITION_RING_CODEC,
+    deleted: false,
+    updateTimeMs: 0,
+  };
 }

@@ -14,7 +14,8 @@ import type { ProcessState } from '../../../src/report/admin/state.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { row, situation } from '../../control/adoption/readiness/evidence-rows.ts';
 import { changed, fenceState, IDLE, type StateChange } from '../../control/fence/state-kit.ts';
-import { alive } from '../../core/gossip/frames.ts';
+import { alive, frame } from '../../core/gossip/frames.ts';
+import { partition, partitionPair } from '../../core/gossip/ring-desc-fixture.ts';
 import { gatewayState, podState } from '../admin/gateway-state.ts';
 import { processOf } from '../admin/helpers.ts';
 import { fedFence } from '../admin/overview/fed-fence.ts';
@@ -41,7 +42,9 @@ const CHANGES = {
   join_needs_keys: { adoption: { joinsWithoutKeys: () => ['10.0.0.8'] } },
   admission_stale: { adoption: { admission: { sources: () => [EMPTY_NAME] } } },
   objects: { adoption: { evidence: { step: (to) => readiness(to, situation(UNADMITTED, { stage: 'observe' })) } } },
-  // Gossip brings these three.
+  // Gossip brings these.
+  partition_without_owner: {},
+  partition_ring_unread: {},
   merged: {},
   merge_suspected: {},
   members_unproven: {},
@@ -59,6 +62,11 @@ export function troubledFence(stage: Stage, troubles: readonly Trouble[], app = 
     fence.reports.set('odd-0', { outcome: 'unknown', problem: 'other_cluster', atMs: fence.context.now() });
     fence.hear(alive('odd-0', '10.0.0.6'));
   }
+  const pushPull = frame({ atMs: fence.context.now(), kind: 'stream' });
+  const unowned = partitionPair({ partitions: [partition(0)] });
+  if (troubles.includes('partition_without_owner')) fence.inspection.gossip?.kv(pushPull, unowned);
+  if (troubles.includes('partition_ring_unread'))
+    fence.inspection.gossip?.kv(pushPull, { ...unowned, key: 'malformed', value: Uint8Array.of(0xff) });
   return troubles.reduce((state: FenceState, trouble) => changed(state, CHANGES[trouble]), fence);
 }
 

@@ -43,6 +43,7 @@ function expectedAt(stage: Stage, given: readonly Trouble[], isDoubted = false) 
   const hidden = [
     isDoubted && 'split',
     given.includes('merged') && 'merge_suspected',
+    (isDoubted || given.includes('split') || given.includes('cut_off')) && 'partition_without_owner',
     (isDoubted || given.some((one) => ['cut_off', 'merged', 'split', 'merge_suspected'].includes(one))) &&
       'members_unproven',
   ];
@@ -70,7 +71,7 @@ async function checkProcess(state: ProcessState, own: readonly FindingCode[], al
   const { findings = [], verdict } = ring;
   assert.deepEqual(codesOf(findings.filter(isNotable)), all, 'the page');
   assert.deepEqual([verdict.code, overview.verdict.kind], [all[0], FINDINGS[all[0]].verdict], 'the headline');
-  const ofFence = own.filter((code) => !hasHeadline([code]));
+  const ofFence = own.filter((code) => !hasHeadline([code]) && code !== 'partition_ring_unread');
   assert.deepEqual(codesOf(status.fences[0]?.findings.filter(isNotable)), ofFence, 'the status as JSON');
   const logged = own.filter((code) => FINDINGS[code].level !== 'note' && !FINDINGS[code].isLoggedAtOnce);
   assert.deepEqual(await loggedBy(state), logged, 'the log');
@@ -121,13 +122,16 @@ t.test('gateways on up to three nodes, and the object', async (t) => {
     const { object, gateways } = await overNodes(fences, { hasSilentNode, isDoubted });
     const ofNodes = given.map((one) => expectedAt(stage, one, isDoubted));
     const all = completed([...ofNodes.flat(), hasSilentNode && 'node_silent']);
-    const verdict = COLUMN[FINDINGS[all[0]].verdict ?? 'own'];
+    const isUnowned = all.includes('partition_without_owner');
+    const verdict =
+      all[0] === 'partition_without_owner' ? 'PartitionWithoutOwner' : COLUMN[FINDINGS[all[0]].verdict ?? 'own'];
     const isBroken = ['CutOff', 'Merged', 'Split'].includes(verdict);
     assert.deepEqual([codesOf(object.allFindings), object.findings?.code, object.verdict], [all, all[0], verdict]);
-    assert.equal(object.conditions[0]?.status, isBroken || hasSilentNode ? 'False' : 'True', 'Ready');
+    assert.equal(object.conditions[0]?.status, isBroken || hasSilentNode || isUnowned ? 'False' : 'True', 'Ready');
     const events = [
       isBroken && verdict,
       verdict === 'CutOff' && all.includes('merged') && 'Merged',
+      isUnowned && 'PartitionWithoutOwner',
       all.includes('certificate_problem') && 'Certificate',
       all.includes('keys_wrong') && 'WrongKeys',
     ];

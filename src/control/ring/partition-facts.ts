@@ -1,0 +1,50 @@
+/** What one fence has read of dskit's partition rings, and which of the app's keys it cannot read. Texts are not escaped. */
+
+import type { KvKey } from '../../core/gossip/instances.ts';
+import { PARTITION_RING_CODEC } from '../../core/protocol/dskit-partitions.ts';
+import { RING_CODEC } from '../../core/protocol/dskit-ring.ts';
+import type { CodecReason } from '../../core/protocol/reason.ts';
+import { knowsMembers, lately } from '../adoption/readiness/situation.ts';
+import { standingsOf } from '../adoption/readiness/standing.ts';
+import type { FenceState } from '../fence/state.ts';
+import type { OwnerInstance, PartitionRing } from './partitions.ts';
+
+export interface PartitionFacts {
+  /** The rings that are known well enough to be judged. */
+  readonly rings: readonly PartitionRing[];
+  /** Empty without such rings. */
+  readonly instances: readonly OwnerInstance[];
+  readonly unreadRings: readonly { readonly key: string; readonly reason: CodecReason }[];
+  /** The keys that hold neither a hash ring nor a partition ring. */
+  readonly otherKeys: readonly Pick<KvKey, 'key' | 'codec'>[];
+}
+
+export const NO_PARTITION_FACTS: PartitionFacts = { rings: [], instances: [], unreadRings: [], otherKeys: [] };
+
+export function partitionFactsOf({ inspection: { gossip }, adoption, context }: FenceState): PartitionFacts {
+  if (gossip === undefined) return NO_PARTITION_FACTS;
+  const nowMs = context.now();
+  const situation = adoption.evidence.situation();
+  const { keys, instances } = gossip.instances(nowMs);
+  const all = gossip.partitionRings();
+  const rings = knowsMembers(situation) ? all.filter(({ wholeMs }) => lately(wholeMs, situation)) : [];
+  const unreadRings = all.flatMap(({ key, unread }) =>
+    unread !== undefined && lately(unread.atMs, situation) ? { key, reason: unread.reason } : [],
+  );
+  const otherKeys = keys.filter(
+    ({ key, codec, deleted }) => key !== '' && !deleted && codec !== RING_CODEC && codec !== PARTITION_RING_CODEC,
+  );
+  if (rings.length === 0) return { ...NO_PARTITION_FACTS, unreadRings, otherKeys };
+  const standingOf = standingsOf(gossip.signs(nowMs), situation.evidence);
+  return {
+    rings,
+    instances: instances.map(({ id, ip, state, latestTimestamp }) => ({
+      id,
+      heartbeatS: latestTimestamp,
+      hasLeft: state === 'LEFT',
+      isForeign: standingOf(id, ip).is === 'foreign',
+    })),
+    unreadRings,
+    otherKeys,
+  };
+}

@@ -1,0 +1,156 @@
+/** dskit's partition rings as our app has them. Values are merged as in dskit's `PartitionRingDesc.Merge`. The tables are bounded. */
+import {
+  decodePartitionRing,
+  type Partition,
+  type PartitionOwner,
+  type PartitionRingDesc,
+} from '../protocol/dskit-partitions.ts';
+import type { KvPair } from '../protocol/dskit-ring.ts';
+import type { CodecReason } from '../protocol/reason.ts';
+import { BoundedTable } from './bounded.ts';
+import { NAME_MAX_CHARS } from './gossip.ts';
+
+/** An app has a few partition rings. */
+export const PARTITION_RINGS_MAX = 64;
+
+/** Partitions and owners in all rings together: enough for 2,500 partitions with an owner in each of three zones. */
+export const PARTITION_ENTRIES_MAX = 10_000;
+
+/** An entry that changed within this time, in ms, may have reached the app only after the app wrote its value. */
+const JUST_CHANGED_MS = 10_000;
+
+/** A broadcast has only what changed. A push/pull has the whole value of its writer. */
+export type ValueKind = 'change' | 'whole_of_peer' | 'whole_of_app';
+
+export interface GossipedPartitionRing extends PartitionRingDesc {
+  readonly key: string;
+  /** When a whole value was last read; 0 if none was. Without one, owners may be missing. */
+  readonly wholeMs: number;
+  /** The last value that could not be read, or did not fit into the tables. */
+  readonly unread: { readonly atMs: number; readonly reason: CodecReason } | undefined;
+}
+
+/** What the merge needs to know of a partition or an owner. */
+interface Version {
+  readonly atS: number;
+  readonly isDeleted: boolean;
+}
+
+/** The partitions or the owners of one ring. */
+class Entries<Entry extends Partition | PartitionOwner> {
+  readonly #rows = new Map<Entry['id'], { readonly entry: Entry; readonly changedMs: number }>();
+  readonly #versionOf: (entry: Entry) => Version;
+
+  constructor(versionOf: (entry: Entry) => Version) {
+    this.#versionOf = versionOf;
+  }
+
+  get size(): number {
+    return this.#rows.size;
+  }
+
+  all(): Entry[] {
+    return Array.from(this.#rows.values(), ({ entry }) => entry);
+  }
+
+  /** The later entry wins, and a deletion wins within the same second. */
+  merge(entries: readonly Entry[], atMs: number): void {
+    for (const entry of entries) {
+      const known = this.#rows.get(entry.id);
+      if (known === undefined || isNewer(this.#versionOf(entry), this.#versionOf(known.entry)))
+        this.#rows.set(entry.id, { entry, changedMs: atMs });
+    }
+  }
+
+  /** Takes the app's whole value for the truth. A tombstone outlasts the app's own, because it says when an owner left. */
+  replace(entries: readonly Entry[], atMs: number): void {
+    const ofApp = new Map<Entry['id'], Entry>(entries.map((entry) => [entry.id, entry]));
+    for (const [id, { entry, changedMs }] of this.#rows) {
+      if (atMs - changedMs <= JUST_CHANGED_MS) continue;
+      const current = ofApp.get(id);
+      if (current !== undefined) this.#rows.set(id, { entry: current, changedMs });
+      else if (!this.#versionOf(entry).isDeleted) this.#rows.delete(id);
+    }
+    this.merge(entries, atMs);
+  }
+
+  pruneTombstones(beforeMs: number): void {
+    for (const [id, { entry, changedMs }] of this.#rows) {
+      if (changedMs < beforeMs && this.#versionOf(entry).isDeleted) this.#rows.delete(id);
+    }
+  }
+}
+
+function isNewer(version: Version, known: Version): boolean {
+  return version.atS > known.atS || (version.atS === known.atS && version.isDeleted && !known.isDeleted);
+}
+
+interface RingState {
+  readonly key: string;
+  readonly partitions: Entries<Partition>;
+  readonly owners: Entries<PartitionOwner>;
+  lastSeenMs: number;
+  wholeMs: number;
+  unread: GossipedPartitionRing['unread'];
+}
+
+function emptyRing(key: string, atMs: number): RingState {
+  return {
+    key,
+    partitions: new Entries(({ stateChangedS, state }) => ({ atS: stateChangedS, isDeleted: state === 'deleted' })),
+    owners: new Entries(({ updatedS, isDeleted }) => ({ atS: updatedS, isDeleted })),
+    lastSeenMs: atMs,
+    wholeMs: 0,
+    unread: undefined,
+  };
+}
+
+export class PartitionRings {
+  readonly #rings = new BoundedTable<RingState>(PARTITION_RINGS_MAX);
+
+  /** Notes a pair with PARTITION_RING_CODEC from our own gossip. Returns false if its value could not be read. */
+  note({ key, value, deleted }: KvPair, atMs: number, kind: ValueKind): boolean {
+    if (deleted) this.#rings.delete(key);
+    if (deleted || value.length === 0) return true;
+    const ring = this.#rings.get(key) ?? emptyRing(key, atMs);
+    ring.lastSeenMs = atMs;
+    this.#rings.put(key, ring, false);
+    const read = decodePartitionRing(value);
+    if (!read.ok) {
+      ring.unread = { atMs, reason: read.reason };
+      return false;
+    }
+    const { partitions, owners } = read.value;
+    const apply = kind === 'whole_of_app' ? 'replace' : 'merge';
+    ring.partitions[apply](partitions, atMs);
+    ring.owners[apply](owners, atMs);
+    if (kind !== 'change') ring.wholeMs = atMs;
+    if (this.#size() <= PARTITION_ENTRIES_MAX && owners.every(({ id }) => id.length <= NAME_MAX_CHARS)) return true;
+    // A part of a ring would show partitions without their owners, so none of it is kept.
+    this.#rings.put(key, { ...emptyRing(key, atMs), unread: { atMs, reason: 'entries_limit' } }, false);
+    return false;
+  }
+
+  all(): GossipedPartitionRing[] {
+    return this.#rings.values().map(({ key, partitions, owners, wholeMs, unread }) => ({
+      key,
+      partitions: partitions.all(),
+      owners: owners.all(),
+      wholeMs,
+      unread,
+    }));
+  }
+
+  /** Forgets the rings that gossip has not named since `beforeMs`, and tombstones from before then. */
+  prune(beforeMs: number): void {
+    this.#rings.prune(({ lastSeenMs }) => lastSeenMs < beforeMs);
+    for (const { partitions, owners } of this.#rings.values()) {
+      partitions.pruneTombstones(beforeMs);
+      owners.pruneTombstones(beforeMs);
+    }
+  }
+
+  #size(): number {
+    return this.#rings.values().reduce((total, { partitions, owners }) => total + partitions.size + owners.size, 0);
+  }
+}
