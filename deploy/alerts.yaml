@@ -635,6 +635,15 @@ groups:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member has met another ring. Unless fences guard that ring too, it may keep this ring's instances and send them its data."
           description: Run `ringfence status` for the details. Run `ringfence check`, or open the ring page of the other app, and forget this ring's instances there. `webhook.awaitGateway` prevents the next time.
           runbook_url: docs/oncall/findings.md#ringfencemetotherring
+      - alert: RingfenceStateNearLimit
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"state_near_limit"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The app's state, such as Alertmanager's silences, is above 75% of a limit. Above the limit, fences at accept or higher reject it, and new members cannot join."
+          description: Run `ringfence status` for the details. Raise `limits.userStateBytes`, or the limit that the finding names, on every fence of the ring.
+          runbook_url: docs/oncall/findings.md#ringfencestatenearlimit
       - alert: RingfenceForeignPartitionOwners
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"foreign_partition_owners"})
         for: 15m

@@ -28,6 +28,7 @@ const GUIDES: Readonly<Record<string, readonly FindingCode[]>> = {
   'partition-rings.md': ['partition_without_owner', 'foreign_partition_owners', 'partition_ring_unread'],
   'runbook.md#a-gateway-is-down': ['node_silent'],
   'runbook.md#open-the-ring': ['held_down'],
+  '../design/shield-and-floods.md#large-state': ['state_near_limit'],
   '../operate/admission.md': [
     'outside_rules',
     'no_identity_rules',

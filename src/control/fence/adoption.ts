@@ -29,6 +29,7 @@ import { createProbes, type Probes } from './probes.ts';
 import { createReadyWatch } from './ready-watch.ts';
 import { policyOf } from './rules.ts';
 import { guardsOutbound } from './state.ts';
+import { largeStateOf } from './state-size.ts';
 import { UnusedPort } from './unused-port.ts';
 
 export interface FenceAdoption {
@@ -118,6 +119,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     followedStages: () => (unusedPort.isUnused() ? unusedPort.ringStages() : undefined),
     sealedWithoutKeys: () => appSeals(context) === true && context.payload.keyring() === undefined,
     hasWrongKeys: fence.inspection.keysMismatch,
+    oversizeState: () => largeStateOf(1, gossip, fence.incoming, clock.now()),
     tlsWithoutCertificates: () => fence.config.tls === undefined && hasOutboundTls(fence.counterBuffers()),
   });
   const machine = createMachine(fence, evidence, probes, () => unusedPort.isUnused());

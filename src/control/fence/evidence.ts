@@ -93,6 +93,7 @@ export interface EvidenceParts {
   sealedWithoutKeys(): boolean;
   hasWrongKeys?(): Situation['hasWrongKeys'];
   tlsWithoutCertificates?(): boolean;
+  oversizeState?(): Situation['oversizeState'];
   marks?(): Situation['marks'];
   followedStages?(): Situation['followedStages'];
 }
@@ -384,6 +385,7 @@ function takeSnapshot(
     sealedWithoutKeys: parts.sealedWithoutKeys(),
     hasWrongKeys: parts.hasWrongKeys?.(),
     tlsWithoutCertificates: parts.tlsWithoutCertificates,
+    oversizeState: parts.oversizeState?.(),
     marks: parts.marks?.(),
     listing: listingOf(dns.sources()),
     // What an app sends to another port may bypass its fence, and a join through a Service is too rare to be seen soon.

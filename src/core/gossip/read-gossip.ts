@@ -341,10 +341,14 @@ class StreamInspection {
     const gossip = this.#gossip;
     let table: (ReadTable & { readonly names: string[]; listsPeer: boolean; left: number }) | undefined;
     let appTable: AppTableReader | undefined;
+    let compressedBytes: number | undefined;
     return createTableReader({
+      compressed: (_algorithm, bytes) => {
+        compressedBytes = bytes;
+      },
       pushPull: (header) => {
         if (!isFromPeer(this.#source)) appTable = gossip.advertisedPort?.readTable();
-        gossip.pushPull(this.#source, header);
+        gossip.pushPull(this.#source, { ...header, compressedBytes });
         table = { header, names: [], listsPeer: false, left: header.nodes };
         this.#excerpt.add(() => `push/pull${header.join ? ' join' : ''} ${header.nodes} members`);
         if (this.#isDskit) this.#kv = createKvReader((pair) => gossip.kv(this.#source, pair));

@@ -7,6 +7,7 @@ import { type Message, NODE_STATE, type PushPullNode } from '../protocol/message
 import { type AddressRules, trackAddressRules } from './address-rules.ts';
 import { AdvertisedPort } from './advertised-port.ts';
 import { type AppLabel, appLabelAfter } from './app-label.ts';
+import type { AppStateSize } from './app-state-size.ts';
 import { BoundedTable } from './bounded.ts';
 import { formerAmong } from './former-members.ts';
 import {
@@ -119,6 +120,8 @@ export interface PushPullHeader {
   readonly nodes: number;
   readonly userStateBytes: number;
   readonly join: boolean;
+  /** The size of the whole message on the wire, if it was compressed. */
+  readonly compressedBytes?: number | undefined;
 }
 
 /** A member table that was read whole. */
@@ -155,6 +158,7 @@ export class GossipView {
   #tableMs = 0;
   #heardMs = 0;
   #appLabel: AppLabel | undefined;
+  #appStateSize: AppStateSize | undefined;
   #otherPodSighting: Contact | undefined;
   #declaredLeft: QuarantineScope['declaredLeft'];
   /** The last member or instance of another ring's pod that the app was found to have. */
@@ -179,6 +183,8 @@ export class GossipView {
   readonly appAddress = () => this.#members.get(this.#members.app.name ?? '')?.address;
   /** The label on our own app's last frame. */
   readonly appLabel = () => this.#appLabel;
+  /** The size of the state in our own app's last push/pull. */
+  readonly appStateSize = () => this.#appStateSize;
   /** The last frame that showed that the app treats another ring's pod as a living member. */
   readonly otherPodSighting = () => this.#otherPodSighting;
   /** Grows whenever gossip says something new of members, instances or labels. Pings and heartbeats say nothing new. */
@@ -282,9 +288,11 @@ export class GossipView {
   }
 
   /** A push/pull begins; its rows follow. */
-  pushPull(source: FrameSource, { join }: PushPullHeader): void {
+  pushPull(source: FrameSource, { join, userStateBytes, compressedBytes }: PushPullHeader): void {
     if (join) this.openJoins.join(source);
-    if (isOwnGossip(source)) this.#merge.ownTable(source.atMs);
+    if (!isOwnGossip(source)) return;
+    this.#merge.ownTable(source.atMs);
+    if (!isFromPeer(source)) this.#appStateSize = { atMs: source.atMs, bytes: userStateBytes, compressedBytes };
   }
 
   /** A row of a push/pull. */
@@ -321,7 +329,7 @@ export class GossipView {
       ...{ atMs, transport, peer: { address, port: 0 }, direction: 'inbound', kind: 'stream' },
       ...{ labelState: 'none', label: new Uint8Array(0), rejected: false, answer: true },
     };
-    this.pushPull(source, { nodes: rows.length, userStateBytes: 0, join: false });
+    this.#merge.ownTable(atMs);
     for (const row of rows) this.node(source, row);
     this.#members.keepOnly(new Set(rows.map(({ Name }) => Name)), atMs);
     this.#tableMs = atMs;

@@ -165,7 +165,7 @@ const limits = z
     userStateBytes: count(
       USER_STATE_MAX_BYTES,
       2 ** 30,
-      "Bytes of the app's own state in one push/pull towards the app, such as Alertmanager's silences, or of one user message on a stream. The default is the limit of today's memberlist; older releases have none.",
+      "Bytes of the app's own state in one push/pull towards the app, such as Alertmanager's silences, or of one user message on a stream. The default is the limit of memberlist v0.6.0. Tempo, Loki, Mimir and apps with an older memberlist, such as Alertmanager 0.35, have none, so there only the fence rejects a larger state.",
     ),
     decompressedBytes: count(
       DECOMPRESSED_MAX_BYTES,

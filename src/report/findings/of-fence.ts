@@ -19,6 +19,7 @@ import { escapeBytes, escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found, ranked } from './finding.ts';
 import { admissionFindings } from './of-admission.ts';
 import { awayFinding, marksFinding } from './of-hold.ts';
+import { stateSizeFinding } from './of-state-size.ts';
 
 /** Peers that have a finding of their own. The last of those counts the others. */
 const PEERS_MAX = 5;
@@ -96,6 +97,7 @@ function warningsOf(fence: FenceState, { gateway }: FenceSurroundings): Candidat
     met &&
       context.now() - met.atMs <= MET_SHOWN_MS &&
       found('met_other_ring', `${escapeText(met.name)} (${met.address})`, ''),
+    stateSizeFinding(fence),
     config.labelWarning !== undefined && found('suspicious_label', config.labelWarning),
     ...(stage === 'enforce' ? keptOut(fence) : [found('not_protected', stage), halfLabelled(fence)]),
     ...admissionFindings(fence, gateway?.peerText ?? peerTextOf(config.sources)),

@@ -672,6 +672,16 @@ const ROWS = {
     say: (who: string) =>
       `This ring has met ${who} of another ring. The fences take that ring out of this one. Unless fences guard it too, it may keep this ring's members and instances, and send them its data. Run "ringfence check", or open /ring or /ingester/ring of that member, and forget this ring's instances there.`,
   },
+  state_near_limit: {
+    level: 'warning',
+    alert: alert('StateNearLimit', 'warning', '15m'),
+    summary:
+      "The app's state, such as Alertmanager's silences, is above 75% of a limit. Above the limit, fences at accept or higher reject it, and new members cannot join.",
+    remedy: 'Raise `limits.userStateBytes`, or the limit that the finding names, on every fence of the ring.',
+    object: { reason: 'StateNearLimit' },
+    say: ({ size, isOver, raise }: { size: string; isOver: boolean; raise: string }) =>
+      `The app's state is ${size}, which is ${isOver ? 'above' : 'close to'} the limit. Fences at accept or higher reject a state above the limit, so new members cannot join. To allow it, ${raise}.`,
+  },
   foreign_partition_owners: {
     level: 'warning',
     alert: alert('ForeignPartitionOwners', 'info', '15m'),

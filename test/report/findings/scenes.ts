@@ -45,6 +45,7 @@ const CHANGES = {
   // Gossip brings these.
   partition_without_owner: {},
   partition_ring_unread: {},
+  state_near_limit: {},
   merged: {},
   merge_suspected: {},
   members_unproven: {},
@@ -67,6 +68,10 @@ export function troubledFence(stage: Stage, troubles: readonly Trouble[], app = 
   if (troubles.includes('partition_without_owner')) fence.inspection.gossip?.kv(pushPull, unowned);
   if (troubles.includes('partition_ring_unread'))
     fence.inspection.gossip?.kv(pushPull, { ...unowned, key: 'malformed', value: Uint8Array.of(0xff) });
+  if (troubles.includes('state_near_limit')) {
+    const header = { nodes: 0, userStateBytes: 16 * 2 ** 20, join: false };
+    fence.inspection.gossip?.pushPull({ ...pushPull, answer: true }, header);
+  }
   return troubles.reduce((state: FenceState, trouble) => changed(state, CHANGES[trouble]), fence);
 }
 

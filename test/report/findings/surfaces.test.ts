@@ -134,6 +134,7 @@ t.test('gateways on up to three nodes, and the object', async (t) => {
       isUnowned && 'PartitionWithoutOwner',
       all.includes('certificate_problem') && 'Certificate',
       all.includes('keys_wrong') && 'WrongKeys',
+      all.includes('state_near_limit') && 'StateNearLimit',
     ];
     assert.deepEqual(
       eventsOf(undefined, object).map(({ reason }) => reason),

@@ -4,6 +4,7 @@
  */
 
 import { appLabelMismatch } from '../../../core/gossip/app-label.ts';
+import { oversizeStateText } from '../../../core/gossip/app-state-size.ts';
 import { endpointKey } from '../../../core/gossip/gossip.ts';
 import { isLiving } from '../../../core/gossip/members.ts';
 import {
@@ -189,6 +190,8 @@ function ringAgainst(steps: readonly Stage[], situation: Situation): Objection[]
   if (steps.includes('accept') && mismatch !== undefined) rows.push({ ...unknown('app_label', mismatch), cuts: true });
   else if (steps.includes('accept') && needsTranslation(situation.labelModes))
     rows.push({ ...unknown('app_label', WRITTEN_MODES_TEXT), cuts: true });
+  if (steps.includes('accept') && situation.oversizeState !== undefined)
+    rows.push({ ...unknown('would_reject', oversizeStateText(situation.oversizeState)), cuts: true });
   if (steps.includes('label') && situation.sealedWithoutKeys) {
     rows.push(
       unknown(

@@ -1,6 +1,7 @@
 /** Everything that a step to another stage is judged by. */
 
 import type { AppLabel } from '../../../core/gossip/app-label.ts';
+import type { LargeState } from '../../../core/gossip/app-state-size.ts';
 import type { IndirectJoin } from '../../../core/gossip/indirect-joins.ts';
 import type { AppModes } from '../../../core/policy/learned-label.ts';
 import type { Listing, Source } from '../../../core/policy/source.ts';
@@ -30,6 +31,8 @@ export interface Situation {
   readonly rejected: readonly RejectedTraffic[];
   /** The joins that would be rejected when they are repeated (joins.ts). */
   readonly joins?: readonly IndirectJoin[] | undefined;
+  /** Set if the app's state exceeds a limit of the shield. */
+  readonly oversizeState?: LargeState | undefined;
   readonly watchedSinceMs: number;
   readonly inspects: boolean;
   /** When a full member table was last seen. */

@@ -1,0 +1,59 @@
+/** The size of the app's own state in a push/pull, such as Alertmanager's silences, and the fence's limits that it counts against. */
+
+export interface AppStateSize {
+  readonly atMs: number;
+  readonly bytes: number;
+  /** The size of the whole push/pull on the wire. Undefined if it was not compressed. */
+  readonly compressedBytes: number | undefined;
+}
+
+/** The settings under `limits`, in bytes. */
+export type StateLimits = Readonly<Record<'userStateBytes' | 'decompressedBytes' | 'holdBytes', number>>;
+
+export interface LimitUse {
+  readonly setting: keyof StateLimits;
+  readonly bytes: number;
+  readonly limitBytes: number;
+}
+
+export interface LargeState {
+  readonly bytes: number;
+  /** Never empty. */
+  readonly uses: readonly LimitUse[];
+}
+
+/** The share of a limit above which the fence warns. */
+export const WARNING_SHARE = 0.75;
+
+/** The limits of which the state uses more than `share`. A compressed push/pull is buffered and decompressed whole, so two more limits apply to it. */
+export function limitsUsedAbove(share: number, size: AppStateSize, limits: StateLimits): LimitUse[] {
+  const { bytes, compressedBytes } = size;
+  const uses: LimitUse[] = [{ setting: 'userStateBytes', bytes, limitBytes: limits.userStateBytes }];
+  if (compressedBytes !== undefined) {
+    uses.push(
+      { setting: 'decompressedBytes', bytes, limitBytes: limits.decompressedBytes },
+      { setting: 'holdBytes', bytes: compressedBytes, limitBytes: limits.holdBytes },
+    );
+  }
+  return uses.filter((use) => use.bytes > share * use.limitBytes);
+}
+
+const KIB = 1024;
+const MIB = 1024 * KIB;
+
+/** "16.2 MiB". */
+export function sizeText(bytes: number): string {
+  return bytes < MIB ? `${Number((bytes / KIB).toFixed(1))} KiB` : `${Number((bytes / MIB).toFixed(1))} MiB`;
+}
+
+/** "raise limits.userStateBytes (now 20 MiB) on every fence of the ring". */
+export function raiseLimitsText(uses: readonly LimitUse[]): string {
+  const settings = uses.map(({ setting, limitBytes }) => `limits.${setting} (now ${sizeText(limitBytes)})`);
+  const needsRestart = uses.some(({ setting }) => setting === 'holdBytes');
+  return `raise ${settings.join(' and ')} on every fence of the ring${needsRestart ? ', and restart the fences' : ''}`;
+}
+
+/** Why a step to `accept` is not safe. */
+export function oversizeStateText({ bytes, uses }: LargeState): string {
+  return `every push/pull with the app's state, whose ${sizeText(bytes)} exceed a limit: ${raiseLimitsText(uses)}`;
+}
