@@ -7,6 +7,7 @@ export const VERDICTS = [
   'cut_off',
   'merged',
   'split',
+  'partition_without_owner',
   'dead_instance',
   'gateways_gone',
   'no_label',

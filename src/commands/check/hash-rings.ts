@@ -1,18 +1,19 @@
-/** Reads the hash rings of a ring of dskit members. Gossip brings every hash ring to every member, so one of them is asked. */
+/** Reads the hash rings and partition rings of a ring of dskit members. Gossip brings all of them to every member, so one of them is asked. */
 
 import { groups } from '../../base/process/group-by.ts';
 import { isStale, type ListedInstance, withoutMember } from '../../control/ring/orphans.ts';
 import { hashRingRows, pagesOf } from '../../core/gossip/hash-ring-table.ts';
 import { HEARTBEAT_MS } from '../../core/gossip/instances.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
+import type { PartitionRingDesc } from '../../core/protocol/dskit-partitions.ts';
 import { ANSWER_MAX_BYTES, type PageLimits } from '../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { COMPONENT_LABEL } from '../../modes/gateway/known-apps.ts';
 import type { RingPage } from './forget-command.ts';
 import type { HashRing, HashRings } from './instances.ts';
-import { readHashRing, readRingPage } from './pages.ts';
-import type { PodClient } from './pod-client.ts';
+import { readHashRing, readPartitionRing, readRingPage } from './pages.ts';
+import type { PodClient, PodSession } from './pod-client.ts';
 import { type ReadPod, TIME_IS_OVER, whyUnread } from './read-pod.ts';
 
 /** 500 instances with 512 tokens each make some 3 MB. */
@@ -41,10 +42,12 @@ export async function readHashRings(
   let store: Store | undefined;
   for (const member of informed.slice(0, TRIED_MAX.members)) {
     store = await readStore(client, member, deadline);
-    if (store.whyUnread === undefined || deadline.aborted) break;
+    if ((store.hashRings.whyUnread ?? store.partitionRings.whyUnread) === undefined || deadline.aborted) break;
   }
   if (store === undefined) return undefined;
-  const { values, reading, nowS } = store;
+  const { reading, hashRings, partitionRings } = store;
+  const { nowS = Number.NaN, otherKeys = [] } = reading.store ?? {};
+  const { values } = hashRings;
   const hasHeartbeat = (instance: ListedInstance) => !isStale(instance, nowS, HEARTBEAT_MS / 1_000);
   const keysInUse = [...values].filter(([, instances]) => instances.some(hasHeartbeat)).map(([key]) => key);
   const rings: HashRing[] = [];
@@ -61,30 +64,64 @@ export async function readHashRings(
       isUnused: page === 'none' && !keysInUse.includes(key) && podless.length === orphans.length,
     });
   }
-  return { rings, nowS, whyUnread: store.whyUnread && (deadline.aborted ? TIME_IS_OVER : store.whyUnread) };
+  return {
+    rings,
+    nowS,
+    whyUnread: hashRings.whyUnread,
+    partitionRings: Array.from(partitionRings.values, ([key, ring]) => ({ key, ...ring })),
+    whyPartitionsUnread: partitionRings.whyUnread,
+    otherKeys,
+  };
 }
 
 /** What one member has in dskit's store. */
 interface Store {
   readonly reading: ReadPod;
-  readonly nowS: number;
-  readonly values: ReadonlyMap<string, readonly ListedInstance[]>;
+  readonly hashRings: Values<readonly ListedInstance[]>;
+  readonly partitionRings: Values<PartitionRingDesc>;
+}
+
+interface Values<Value> {
+  /** By key. */
+  readonly values: ReadonlyMap<string, Value>;
+  /** Set if some keys could not be read. */
   readonly whyUnread: string | undefined;
 }
 
+interface Format<Value> {
+  readonly name: string;
+  read(text: string): Value | undefined;
+}
+
+const HASH_RING = { name: 'a hash ring', read: readHashRing };
+const PARTITION_RING = { name: 'a partition ring', read: readPartitionRing };
+
 function readStore(client: PodClient, { pod, reading }: ReadMember, deadline: AbortSignal): Promise<Store> {
-  const { keys = [], nowS = Number.NaN } = reading.store ?? {};
-  return client.visit(pod, reading.httpPort, deadline, async (session) => {
-    const values = new Map<string, readonly ListedInstance[]>();
-    let why = keys.length > KEYS_MAX ? `${pod.name} has more than ${KEYS_MAX} of them` : undefined;
-    for (const key of keys.slice(0, KEYS_MAX)) {
-      const page = await session.get(`/memberlist?${new URLSearchParams({ viewKey: key, format: 'json' })}`, LIMITS);
-      const instances = page instanceof ApiError ? undefined : readHashRing(page);
-      if (instances !== undefined) values.set(key, instances);
-      else why ??= whyUnread(`the key ${escapeText(key)} at ${pod.name}`, page, 'a hash ring');
-    }
-    return { reading, nowS, values, whyUnread: why };
-  });
+  const { keys = [], partitionKeys = [] } = reading.store ?? {};
+  return client.visit(pod, reading.httpPort, deadline, async (session) => ({
+    reading,
+    hashRings: await readValues(session, keys, HASH_RING, deadline),
+    partitionRings: await readValues(session, partitionKeys, PARTITION_RING, deadline),
+  }));
+}
+
+async function readValues<Value>(
+  session: PodSession,
+  keys: readonly string[],
+  format: Format<Value>,
+  deadline: AbortSignal,
+): Promise<Values<Value>> {
+  const { pod } = session.server();
+  const values = new Map<string, Value>();
+  let why = keys.length > KEYS_MAX ? `${pod.name} has more than ${KEYS_MAX} of them` : undefined;
+  for (const key of keys.slice(0, KEYS_MAX)) {
+    const page = await session.get(`/memberlist?${new URLSearchParams({ viewKey: key, format: 'json' })}`, LIMITS);
+    const value = page instanceof ApiError ? undefined : format.read(page);
+    if (value !== undefined) values.set(key, value);
+    else if (deadline.aborted) return { values, whyUnread: TIME_IS_OVER };
+    else why ??= whyUnread(`the key ${escapeText(key)} at ${pod.name}`, page, format.name);
+  }
+  return { values, whyUnread: why };
 }
 
 /** One pod of each component. The components that are in a hash ring usually serve its page, so they come first. */

@@ -11,13 +11,14 @@ import {
   RESTART_MAX_S,
   withoutMember,
 } from '../../control/ring/orphans.ts';
+import type { PartitionRing } from '../../control/ring/partitions.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { DEAD_INSTANCE_ADVICE } from '../../report/findings/table.ts';
 import { sentences } from '../../report/findings/words.ts';
 import { type Finding, findingOf } from './finding.ts';
 import { forgetCommand, type RingPage } from './forget-command.ts';
-import type { ListedMember } from './pages.ts';
+import type { ListedMember, StoreIndex } from './pages.ts';
 import { someOf } from './some-of.ts';
 
 export interface HashRing extends ListedHashRing {
@@ -33,6 +34,9 @@ export interface HashRings {
   readonly nowS: number;
   /** Set if some of them could not be read. */
   readonly whyUnread: string | undefined;
+  readonly partitionRings: readonly PartitionRing[];
+  readonly whyPartitionsUnread: string | undefined;
+  readonly otherKeys: StoreIndex['otherKeys'];
 }
 
 export interface InstanceFacts extends HashRings {

@@ -1,8 +1,18 @@
 /** Reads what members say about themselves over HTTP. Every function returns undefined for a text that is not the page it expects. No I/O. */
 import { parse } from 'yaml';
+import { groups } from '../../base/process/group-by.ts';
 import type { ListedInstance } from '../../control/ring/orphans.ts';
 import { hostOf } from '../../core/gossip/gossip.ts';
+import {
+  OWNER_DELETED,
+  PARTITION_RING_CODEC,
+  PARTITION_STATES,
+  type Partition,
+  type PartitionOwner,
+  type PartitionRingDesc,
+} from '../../core/protocol/dskit-partitions.ts';
 import { INSTANCE_STATES, RING_CODEC } from '../../core/protocol/dskit-ring.ts';
+import { RING_ENTRIES_MAX } from '../../core/protocol/limits.ts';
 import { fieldsOf, listOf, readAddress, textOf } from '../../inputs/kubernetes/pod.ts';
 
 /** A member that another member holds to be alive. */
@@ -16,8 +26,18 @@ export interface MemberList {
   readonly members: readonly ListedMember[];
   /** The app's own name in gossip, where the page says it. */
   readonly ownName?: string;
-  /** The keys of dskit's store that may hold a hash ring, and the app's time in Unix seconds. */
-  readonly store?: { readonly keys: readonly string[]; readonly nowS: number };
+  readonly store?: StoreIndex;
+}
+
+/** What dskit's store holds. */
+export interface StoreIndex {
+  /** The keys that may hold a hash ring. */
+  readonly keys: readonly string[];
+  readonly partitionKeys: readonly string[];
+  /** One key of each other codec. Mimir's HA tracker alone can have thousands. */
+  readonly otherKeys: readonly { readonly key: string; readonly codec: string }[];
+  /** The app's time, in Unix seconds. */
+  readonly nowS: number;
 }
 
 export interface LabelSettings {
@@ -35,13 +55,21 @@ export function readDskitMembers(text: string): MemberList | 'off' | undefined {
   const { SortedMembers, Store, Now } = fieldsOf(parseJson(text));
   const members = readList(SortedMembers, ({ Name, Addr, Port }) => [Name, Addr, Port]);
   if (members === undefined || Store === undefined) return members && { members };
-  const keys = Object.entries(fieldsOf(Store)).flatMap(([key, value]) => {
+  const entries = Object.entries(fieldsOf(Store)).flatMap(([key, value]) => {
     const { CodecID: codec, Deleted: isDeleted } = fieldsOf(value);
     // Cortex names no codec, and keeps a key for each pair of Prometheus replicas too.
-    const mayBeRing = codec === undefined ? !key.includes('ha-tracker/') : codec === RING_CODEC;
-    return mayBeRing && isDeleted !== true ? key : [];
+    if (isDeleted === true || (codec === undefined && key.includes('ha-tracker/'))) return [];
+    return { key, codec: codec === undefined ? RING_CODEC : textOf(codec) };
   });
-  return { members, store: { keys, nowS: Date.parse(textOf(Now)) / 1_000 } };
+  const keysWith = (codec: string) => entries.filter((one) => one.codec === codec).map(({ key }) => key);
+  const others = entries.filter(({ codec }) => codec !== RING_CODEC && codec !== PARTITION_RING_CODEC);
+  const store = {
+    keys: keysWith(RING_CODEC),
+    partitionKeys: keysWith(PARTITION_RING_CODEC),
+    otherKeys: groups(others, ({ codec }) => codec).map(([first]) => first),
+    nowS: Date.parse(textOf(Now)) / 1_000,
+  };
+  return { members, store };
 }
 
 /** One key of dskit's store, from `/memberlist?viewKey=KEY&format=json`. A value that is no hash ring has no instances. */
@@ -59,6 +87,35 @@ export function readHashRing(text: string): readonly ListedInstance[] | undefine
       instances.push({ id, ip: hostOf(addr), heartbeatS: timestamp, isLeaving: state === 'LEAVING' });
   }
   return instances;
+}
+
+/** A key with a partition ring, from the same page. Go leaves out the fields that are zero, and writes an empty map as null. */
+export function readPartitionRing(text: string): PartitionRingDesc | undefined {
+  const value = fieldsOf(parseJson(text));
+  const partitionEntries = entriesOf(value['partitions']);
+  const ownerEntries = entriesOf(value['owners']);
+  if (partitionEntries === undefined || ownerEntries === undefined) return undefined;
+  if (partitionEntries.length + ownerEntries.length > RING_ENTRIES_MAX) return undefined;
+  const partitions: Partition[] = [];
+  for (const [id, { state = 0, stateTimestamp = 0 }] of partitionEntries) {
+    if (!/^-?\d{1,10}$/.test(id) || typeof state !== 'number' || typeof stateTimestamp !== 'number') return undefined;
+    partitions.push({ id: Number(id), state: PARTITION_STATES[state] ?? 'unknown', stateChangedS: stateTimestamp });
+  }
+  const owners: PartitionOwner[] = [];
+  for (const [id, { ownedPartition: partition = 0, state = 0, updatedTimestamp: updatedS = 0 }] of ownerEntries) {
+    if (typeof partition !== 'number' || typeof state !== 'number' || typeof updatedS !== 'number') return undefined;
+    owners.push({ id, partition, isDeleted: state === OWNER_DELETED, updatedS });
+  }
+  return { partitions, owners };
+}
+
+/** The entries of a Go map of structs. */
+function entriesOf(map: unknown): readonly (readonly [string, Readonly<Record<string, unknown>>])[] | undefined {
+  if (map === null) return [];
+  const isObject = (value: unknown) => typeof value === 'object' && value !== null && !Array.isArray(value);
+  const entries = Object.entries(fieldsOf(map));
+  if (!isObject(map) || !entries.every(([, value]) => isObject(value))) return undefined;
+  return entries.map(([key, value]) => [key, fieldsOf(value)]);
 }
 
 /** The ids on the page of one hash ring, such as `/ingester/ring`, asked for JSON. */

@@ -35,7 +35,7 @@ export class UnreachableError extends ApiError {
 
 export interface PodSession {
   get(path: string, limits: PageLimits): Promise<Page>;
-  /** Valid once the app has answered a request. */
+  /** Its route and `isTls` are known once the app has answered a request. */
   server(): PodServer;
 }
 

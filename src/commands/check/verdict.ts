@@ -14,10 +14,11 @@ import { nameOf } from '../../modes/gateway/survey.ts';
 import type { RingStatus } from '../../modes/leader/status.ts';
 import type { FindingCode } from '../../report/findings/table.ts';
 import { type Finding, findingOf, rankOf, type Verdict } from './finding.ts';
-import { type HashRings, type InstanceVerdict, judgeInstances } from './instances.ts';
+import { type HashRings, type InstanceFacts, type InstanceVerdict, judgeInstances } from './instances.ts';
 import { allAloneText, wrongAddresses } from './joining.ts';
 import { labelFindings, labelsOf } from './labels.ts';
 import type { LabelSettings, ListedMember } from './pages.ts';
+import { partitionVerdict } from './partitions.ts';
 import type { AppName, Reading, UnreadPod } from './read-pod.ts';
 import { type CheckedRing, peerKey, peersOf, podsOf } from './rings.ts';
 import { someOf } from './some-of.ts';
@@ -165,7 +166,7 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
     find('members_missing', 'Not all of its members list each other. If pods are starting, check again in a minute.');
   }
   const told = toldByObject(ring, cluster);
-  const instances = instancesOf(ring, cluster, [...listed.values()], [...findings, ...told]);
+  const instances = judgeStore(ring, cluster, [...listed.values()], [...findings, ...told]);
   findings.push(...instances.findings);
   findings.push(...told.filter(({ kind }) => kind === 'unknown' || !findings.some((one) => one.kind === kind)));
   if (parts.length < 2 && ring.doubt !== undefined)
@@ -203,7 +204,13 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
 }
 
 const WRONG_MEMBERS: readonly FindingCode[] = ['cut_off', 'merged', 'wrong_address', 'split', 'never_met'];
-const BROKEN: readonly FindingCode[] = [...WRONG_MEMBERS, 'foreign_instances', 'dead_instance', 'udp_blocked'];
+const BROKEN: readonly FindingCode[] = [
+  ...WRONG_MEMBERS,
+  'foreign_instances',
+  'partition_without_owner',
+  'dead_instance',
+  'udp_blocked',
+];
 
 /** Fences see what no page shows, so a ring is not well while its object says that it is broken. */
 function toldByObject(ring: CheckedRing, { statuses }: Cluster): readonly Finding[] {
@@ -215,8 +222,8 @@ function toldByObject(ring: CheckedRing, { statuses }: Cluster): readonly Findin
   return [findingOf(code, text.replace(/[^ -~]/g, '?'))];
 }
 
-/** `known` are the findings about the ring's members. */
-function instancesOf(
+/** Judges the hash rings and the partition rings. `known` are the findings about the ring's members. */
+function judgeStore(
   ring: CheckedRing,
   cluster: Cluster,
   members: readonly ListedMember[],
@@ -224,14 +231,22 @@ function instancesOf(
 ): InstanceVerdict {
   const hashRings = cluster.hashRings.get(ring.cluster);
   if (hashRings === undefined) return { findings: [], notes: [], owners: [] };
-  return judgeInstances({
+  const facts: InstanceFacts = {
     ...hashRings,
     members,
     pods: podsOf(ring),
     areMembersWrong: known.some(({ code }) => WRONG_MEMBERS.includes(code) || code === 'gateways_gone'),
     ownerOf: (instance) => ownerOfInstance(instance, ring, cluster),
     kubectl: cluster.kubectl,
-  });
+  };
+  const ofInstances = judgeInstances(facts);
+  const foreignMembers = members.filter((member) => ownerOfMember(member, ring, cluster) !== undefined);
+  const ofPartitions = partitionVerdict(facts, new Set(foreignMembers));
+  return {
+    findings: [...ofInstances.findings, ...ofPartitions.findings],
+    notes: [...ofInstances.notes, ...ofPartitions.notes],
+    owners: ofInstances.owners,
+  };
 }
 
 /** Pods on the network of their node share its address, so there the port tells the rings apart. */

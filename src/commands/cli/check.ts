@@ -38,6 +38,7 @@ const OUTCOMES: Readonly<Record<Verdict, { readonly words: string; readonly tone
   cut_off: { words: 'CUT OFF', tone: 'bad', exit: 2 },
   merged: { words: 'MERGED', tone: 'bad', exit: 2 },
   split: { words: 'SPLIT', tone: 'bad', exit: 2 },
+  partition_without_owner: { words: 'NO OWNER', tone: 'bad', exit: 2 },
   dead_instance: { words: 'DEAD INSTANCE', tone: 'bad', exit: 2 },
   gateways_gone: { words: 'GATEWAYS GONE', tone: 'bad', exit: 2 },
   no_label: { words: 'NO LABEL', tone: 'warn', exit: 3 },

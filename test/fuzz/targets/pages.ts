@@ -76,6 +76,16 @@ function pageSeeds(): Buffer[] {
         shards: [{ id: 'a-9' }],
       }),
     ),
+    joinSections(
+      listOf(selves(OURS), {
+        Now: '2026-01-01T00:00:00Z',
+        Store: { parts: { CodecID: 'partitionRingDesc' }, seed: { CodecID: 'json' } },
+      }),
+      JSON.stringify({
+        partitions: { 0: { state: 2 }, 7: { id: 7, state: 2, stateTimestamp: 1 } },
+        owners: { 'a-0': { state: 1 }, 'a-7': { ownedPartition: 7, state: 1, updatedTimestamp: 1 } },
+      }),
+    ),
     joinSections("This instance doesn't use memberlist.", ''),
     joinSections(
       JSON.stringify({ cluster: { status: 'ready', peers } }),

@@ -1,0 +1,87 @@
+/** Words what control/ring/partitions.ts finds in a ring's partition rings, and names the keys that were not read. No I/O. */
+
+import { groups } from '../../base/process/group-by.ts';
+import { judgePartitions, type UnownedPartition } from '../../control/ring/partitions.ts';
+import { escapeText } from '../../core/protocol/codec/text.ts';
+import { UNOWNED_PARTITION_ADVICE } from '../../report/findings/table.ts';
+import { sentences } from '../../report/findings/words.ts';
+import { type Finding, findingOf } from './finding.ts';
+import type { InstanceFacts } from './instances.ts';
+import type { ListedMember } from './pages.ts';
+import { someOf } from './some-of.ts';
+
+const SEE_MANUAL = 'See docs/oncall/partition-rings.md.';
+
+/** `foreignMembers` are those of `facts.members` that are proven to be another ring's. */
+export function partitionVerdict(
+  facts: InstanceFacts,
+  foreignMembers: ReadonlySet<ListedMember>,
+): { readonly findings: readonly Finding[]; readonly notes: readonly string[] } {
+  const { partitionRings, whyPartitionsUnread, otherKeys, areMembersWrong } = facts;
+  const instances =
+    partitionRings.length === 0 ? [] : facts.rings.flatMap((ring) => (ring.isUnused ? [] : ring.instances));
+  const problems = judgePartitions(partitionRings, {
+    instances: instances.map((instance) => ({
+      id: instance.id,
+      heartbeatS: instance.heartbeatS,
+      hasLeft: false,
+      isForeign: facts.ownerOf(instance) !== undefined,
+    })),
+    members: facts.members.map((member) => ({ name: member.name, isForeign: foreignMembers.has(member) })),
+    pods: facts.pods,
+    nowS: facts.nowS,
+  });
+  // An owner that is cut off, or in the other half of a split ring, only looks dead.
+  const unowned = areMembersWrong ? [] : problems.unowned;
+  const failing = unowned.filter(({ failsQueries }) => failsQueries);
+  const inactive = unowned.filter(({ failsQueries }) => !failsQueries);
+  const foreign = problems.foreignOwners.map(({ id, key }) => `${escapeText(id)} in ${escapeText(key)}`);
+  const others = otherKeys.map(({ key, codec }) => `${escapeText(key)} (${escapeText(codec)})`);
+  const findings = [
+    ...groups(failing, ({ key }) => key).map(unownedFinding),
+    foreign.length > 0 &&
+      findingOf(
+        'foreign_partition_owners',
+        `Its partition rings have owners from another cluster: ${someOf(foreign)}. Forgetting their instances does not remove them, so check that each partition also has an owner of yours. ${SEE_MANUAL}`,
+      ),
+    whyPartitionsUnread !== undefined &&
+      findingOf('partition_ring_unread', `Its partition rings could not all be read: ${whyPartitionsUnread}.`),
+  ];
+  const notes = [
+    ...groups(inactive, ({ key }) => key).map(
+      (same) =>
+        `${unownedText(same)}. That is normal for an inactive partition after a scale-down, but queries fail until it has been inactive for the app's lookback period.`,
+    ),
+    others.length > 0 &&
+      `Keys that hold neither a hash ring nor a partition ring were not read, such as ${someOf(others)}.`,
+  ];
+  return { findings: findings.filter((one) => one !== false), notes: notes.filter((one) => one !== false) };
+}
+
+/** Partitions of one key. */
+type Unowned = readonly [UnownedPartition, ...UnownedPartition[]];
+
+function unownedText(partitions: Unowned): string {
+  const ids = someOf(partitions.map(({ id }) => String(id)));
+  const where = `in ${escapeText(partitions[0].key)}`;
+  return partitions.length === 1
+    ? `Partition ${ids} ${where} has no live owner`
+    : `Partitions ${ids} ${where} have no live owner`;
+}
+
+/** It has no command, because no request to the app fixes queries. */
+function unownedFinding(partitions: Unowned): Finding {
+  const pods = partitions.flatMap(({ pod }) => pod ?? []);
+  const podless = partitions.filter(({ pod }) => pod === undefined);
+  const deadOwners = podless.flatMap((one) => one.deadOwners.map((id) => escapeText(id)));
+  return findingOf(
+    'partition_without_owner',
+    sentences(
+      `${unownedText(partitions)}, so queries for recent data fail.`,
+      pods.length > 0 && `Find out why ${someOf(pods)} ${pods.length === 1 ? 'has' : 'have'} not joined.`,
+      podless.length > 0 && UNOWNED_PARTITION_ADVICE,
+      deadOwners.length > 0 && `It is not deleted while a dead owner is still registered: ${someOf(deadOwners)}.`,
+      SEE_MANUAL,
+    ),
+  );
+}
