@@ -250,6 +250,8 @@ export interface DataPath {
   appUp(): boolean | undefined;
   /** Whether the last check confirmed that no program listens on the app's port. An app that is only unreachable does not count. */
   isPortClosed(): boolean;
+  /** The same by a new check. Undefined where that cannot be done at once. */
+  isPortClosedNow?(): boolean | undefined;
   /** The kernel's fail-closed drops; undefined where this path has none or the process may not read them. */
   bypassDropped?(): BypassDropped | undefined;
   /** Whether the installed kernel rules include the hold. Rules from an earlier release do not. */

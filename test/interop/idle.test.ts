@@ -102,6 +102,7 @@ t.test('sidecars at auto', { skip }, async (t) => {
   await untilStage(fences, 'enforce');
   await untilVerdict(ingester, 'isolated');
   await t.test('no alert is pending', async (t) => testRules(t, [onlyAlerts(await Promise.all(hosts.map(metricsAt)))]));
+  t.equal((await statusOf(frontend)).fences[0]?.ring?.members.alive, 0, 'the joins that nobody answered are not read');
   const { output } = await frontend.run('status');
   matches(t, output, /are idle.*Nothing listens on their gossip port 7946.*red: enforce; fence ring, ready, idle/s);
   matches(t, (await ingester.run('status', '--fleet', '--verbose')).output, /:7946 +idle +- +enforce/);

@@ -288,6 +288,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       replacedLabel: () => rules.snapshot.app?.label,
       appDemands: () => ({ label: this.labelModes.takes === 'own', encryption: appSeals(this.context) === true }),
       isAdmitted: (address) => this.context.admission().admits(address),
+      hasNoListener: () => this.adoption.unusedPort.hasNoListener(),
       onExcerpt: (source, text) => {
         this.appLabel.noteFrame(source);
         this.rejections.excerpt(source, text);

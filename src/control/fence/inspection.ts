@@ -1,7 +1,7 @@
 /** Builds the parts of a fence that read gossip behind the label: the keys, inspection, which feeds the gossip view, and quarantine. */
 
 import { every, SYSTEM_CLOCK } from '../../base/process/clock.ts';
-import { type AppDemands, asAppTreats, type FrameSource, isFromPeer } from '../../core/gossip/gossip.ts';
+import { type AppDemands, asAppTreats, type FrameSource, isFromPeer, isOwnGossip } from '../../core/gossip/gossip.ts';
 import { createKeyFit, KEYS_MISMATCH_TEXT, type KeyFit } from '../../core/gossip/key-fit.ts';
 import type { OtherPods } from '../../core/gossip/merge/other-pods.ts';
 import type { PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
@@ -81,6 +81,8 @@ interface InspectionOptions {
   replacedLabel(): Uint8Array | undefined;
   appDemands(): AppDemands;
   isAdmitted(address: string): boolean;
+  /** Whether the app has not opened its gossip port yet. */
+  hasNoListener(): boolean;
   /** What an inspected frame held, escaped. */
   onExcerpt(source: FrameSource, text: () => string): void;
   onFault(fault: Fault): void;
@@ -233,17 +235,22 @@ function createInspector(
   gossip: GossipView,
   seals: Seals,
   open: OpenFrame | undefined,
-  { onExcerpt, appDemands, isAdmitted }: InspectionOptions,
+  { onExcerpt, appDemands, isAdmitted, hasNoListener }: InspectionOptions,
 ): Inspector {
   const treated = (source: FrameSource, isEncrypted: boolean) =>
     asAppTreats(source, isEncrypted, appDemands(), isAdmitted);
   const budget = { ...STREAM_BUDGET, sealedBytes: SEALED_HELD_BYTES };
+  // Members send their tables to an idle pod when they join. No later gossip would correct those, so members that die would look alive and foreign.
+  const isUndelivered = (source: FrameSource) =>
+    source.direction === 'inbound' && !source.answer && isOwnGossip(source) && hasNoListener();
   return {
     packet(source, bytes) {
+      if (isUndelivered(source)) return;
       seals.packet(source, bytes);
       onExcerpt(source, inspectPacket(gossip, treated(source, looksEncrypted(bytes)), bytes, open).excerpt);
     },
     stream(source) {
+      if (isUndelivered(source)) return { push: () => false, end() {} };
       if (source.labelState === 'malformed' || source.labelState === 'opaque') {
         const push = (head: Uint8Array): boolean => {
           onExcerpt(source, () => describeNotGossip(head));

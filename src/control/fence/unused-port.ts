@@ -23,7 +23,7 @@ const RING_WIDE_ORIGINS: readonly StageOrigin[] = ['api', 'ring', 'config'];
 export interface UnusedPortFence extends Pick<FenceParts, 'say'> {
   readonly config: FenceConfig;
   readonly env: { readonly clock: Pick<Clock, 'now'>; readonly podUid?: string };
-  readonly path: Pick<DataPath, 'appUp' | 'isPortClosed'>;
+  readonly path: Pick<DataPath, 'appUp' | 'isPortClosed' | 'isPortClosedNow'>;
   readonly inspection: { readonly gossip: { appLabel(): unknown } | undefined };
 }
 
@@ -59,6 +59,11 @@ export class UnusedPort {
 
   isUnused(): boolean {
     return this.state() === 'unused';
+  }
+
+  /** Whether the app has never listened, and does not now. A frame that a peer has just sent has then reached nobody. */
+  hasNoListener(): boolean {
+    return this.state() !== 'used' && (this.#fence.path.isPortClosedNow?.() ?? this.isUnused());
   }
 
   /** Whether the port is unused, and the app could join its ring at any time. */

@@ -24,7 +24,7 @@ import { uidOfUser } from './kernel/users.ts';
 import { listenersOn } from './listeners.ts';
 import type { TransparentOptions } from './options.ts';
 import { takeNetRaw } from './sockets.ts';
-import { type Family, inNamespace, loadSyscalls } from './syscalls.ts';
+import { type Family, inNamespace, loadSyscalls, type Syscalls } from './syscalls.ts';
 import type { OpenStreams } from './tcp/streams.ts';
 import type { EngineFence, EngineFenceEvents, LinuxEngine } from './thread/engine.ts';
 import {
@@ -42,7 +42,9 @@ import {
  */
 const APP_CHECK_MS = 1_000;
 const APP_CHECKS_SKIPPED_WHILE_UP = 4;
-/** The same interval while the fence drains. It is short, because shutdown waits for it. */
+/** A check on demand that found the port closed counts for this long, ms, so that a flood cannot cause one for each frame. */
+const CLOSED_FRESH_MS = 20;
+/** The interval of the periodic check while the fence drains. It is short, because shutdown waits for it. */
 const DRAIN_CHECK_MS = 200;
 /** How long the fence goes on forwarding the last frames of an app that has exited, ms, in addition to the time that they may wait for a lookup. */
 const FLUSH_MS = 1_000;
@@ -95,6 +97,10 @@ export function createTransparentPath(
       : undefined;
 
   let isPortClosed = false;
+  /** When `isPortClosedNow` last found the port closed. */
+  let closedMs = Number.NEGATIVE_INFINITY;
+  /** The system calls in the app's network namespace, once the fence has started. */
+  let appCalls: Syscalls | undefined;
   let checking: Promise<string | undefined> | undefined;
   /** Resolves to the reason why the app counts as down, or to undefined if it is up. */
   const checkApp = (): Promise<string | undefined> => {
@@ -142,6 +148,7 @@ export function createTransparentPath(
     engine: 'linux',
     async start() {
       refuseStart(uid);
+      appCalls = inNamespace(await loadSyscalls(), network.namespace);
       families = network.inside(hasIpv6) ? [4, 6] : [4];
       if (families.length === 1)
         context.onFault({ code: 'ipv6_absent', message: 'this network namespace has no IPv6: only IPv4 is fenced' });
@@ -188,6 +195,13 @@ export function createTransparentPath(
     counts,
     appUp: () => health.up(),
     isPortClosed: () => isPortClosed,
+    isPortClosedNow() {
+      if (fence === undefined || appCalls === undefined) return undefined;
+      if (context.now() - closedMs < CLOSED_FRESH_MS) return true;
+      const listeners = listenersOn(appCalls, port);
+      if (listeners?.length === 0) closedMs = context.now();
+      return listeners && listeners.length === 0;
+    },
     bypassDropped: () => bypass?.dropped(),
     hasHold,
     isBlocked: () => blockage !== undefined,
