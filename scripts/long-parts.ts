@@ -17,6 +17,7 @@ export const LONG_PARTS: readonly LongPart[] = [
   { name: 'nodes-starts', minutes: 19, prefixes: ['nodes-reboot', 'nodes-late-label'] },
   { name: 'nodes-objects', minutes: 16, prefixes: ['nodes-ring-object'] },
   { name: 'nodes-away', minutes: 22, prefixes: ['nodes-goal', 'nodes-gone', 'nodes-hold'] },
+  { name: 'nodes-idle', minutes: 10, prefixes: ['nodes-idle'] },
   { name: 'nodes-other', minutes: 17, prefixes: ['nodes-'] },
   { name: 'load', minutes: 8, prefixes: ['flood', 'memberlist', 'starved'] },
   { name: 'adoption', minutes: 20, prefixes: ['adoption-', 'encryption'] },
