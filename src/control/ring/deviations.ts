@@ -32,8 +32,8 @@ export function splitOf({ adoption, inspection, context, path }: FenceState): Sp
 
 /** An instance in one of dskit's rings that is not clearly a member's. Its texts are not escaped. */
 export interface OddInstance extends Pick<KvInstance, 'key' | 'id' | 'ip'> {
-  /** `foreign`: it has the name and address of another ring's member. `outside`: it breaks the admission rules. `no_member`: it was ours and died, or no living member has its name or its address. */
-  readonly kind: 'foreign' | 'outside' | 'no_member';
+  /** `foreign`: it has the name and address of another ring's member. `outside`: it breaks the admission rules. `no_member`: it was ours and died, or no living member has its name or its address. `unused_key`: no component uses its hash ring any more. */
+  readonly kind: 'foreign' | 'outside' | 'no_member' | 'unused_key';
   /** The label of a foreign instance's cluster, where gossip showed it. */
   readonly label: Uint8Array | undefined;
 }
@@ -51,9 +51,10 @@ export function oddInstancesOf({ inspection: { gossip }, adoption, context }: Fe
     const standing = standingOf(id, ip);
     const found = { key, id, ip, label: undefined };
     if (standing.is === 'foreign') return [{ ...found, kind: 'foreign', label: standing.label }];
-    if (standing.is === 'outside' && !unused.has(key)) return [{ ...found, kind: 'outside' }];
-    if (standing.is === 'former') return [{ ...found, kind: 'no_member' }];
-    return ip === undefined || addresses.has(ip) || ids.has(id) ? [] : [{ ...found, kind: 'no_member' }];
+    const hasMember = ip === undefined || addresses.has(ip) || ids.has(id);
+    if (hasMember && standing.is !== 'outside' && standing.is !== 'former') return [];
+    if (unused.has(key)) return [{ ...found, kind: 'unused_key' }];
+    return [{ ...found, kind: standing.is === 'outside' ? 'outside' : 'no_member' }];
   });
 }
 

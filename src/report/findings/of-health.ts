@@ -62,12 +62,12 @@ function deadInstances(reading: RingReading): Finding | false {
   });
 }
 
-/** The requests that forget one instance in each of its hash rings. If no page is known, only the form field is given. */
-function forgetRequests(id: string, entries: readonly Orphan[]): { request: string; otherPath: string | undefined } {
+/** The requests that forget one instance in each of its hash rings. Undefined if no page is known. */
+function forgetRequests(id: string, entries: readonly Orphan[]): Record<'request' | 'otherPath', string | undefined> {
   const field = `forget=${percentEncoded(id)}`;
   // The sentence names the alternative page last, so its request comes last too.
   const pages = entries.map(({ ring }) => pagesOf(ring.rows)).sort((a, b) => a.length - b.length);
   const paths = [...new Set(pages.flatMap((some) => some.slice(0, 1)))].slice(-REQUESTS_MAX);
   const requests = paths.map((path) => `curl -d ${field} http://HOST:HTTP_PORT${path}`);
-  return { request: requests.join('; ') || field, otherPath: pages.at(-1)?.[1] };
+  return { request: requests.join('; ') || undefined, otherPath: pages.at(-1)?.[1] };
 }

@@ -36,10 +36,13 @@ export function gossipFindings(reading: RingReading): Finding[] {
   const gap = blind(reading, living) ?? outsideRules(reading, living) ?? unproven(reading, living);
   if (gap !== undefined) return [gap];
   const { missing, oddInstances } = reading;
+  const withoutMember = oddInstances.filter(({ kind }) => kind === 'no_member');
+  const unusedKeys = oddInstances.flatMap(({ kind, key }) => (kind === 'unused_key' ? escapeText(key) : []));
   const among = { ring, living: living.length };
   return ranked([
     missing.length > 0 && found('members_missing', { ...among, who: whoAt(reading, missing) }),
-    oddInstances.length > 0 && found('instances_without_member', { ...among, who: idsOf(oddInstances) }),
+    withoutMember.length > 0 && found('instances_without_member', { ...among, who: idsOf(withoutMember) }),
+    unusedKeys.length > 0 && found('hash_ring_unused', unusedKeys.sort()),
     found('isolated', { ...among, stage: reading.lowest.stage }),
   ]);
 }

@@ -180,12 +180,14 @@ const ROWS = {
       keys,
       request,
       otherPath,
-    }: InRing<{ who: Names; keys: Names; request: string; otherPath: string | undefined }>) => ({
+    }: InRing<{ who: Names; keys: Names; request: string | undefined; otherPath: string | undefined }>) => ({
       head: `${ring} has ${new Set(who).size === 1 ? 'a dead instance' : 'dead instances'}`,
       text: sentences(
         `dskit lists ${nameList(who)} in ${nameList(keys)}, without a member or a heartbeat.`,
         DEAD_INSTANCE_ADVICE,
-        `For that, send "${request}" to a member that serves that page${otherPath ? `, which some apps call ${otherPath}` : ''}.`,
+        request === undefined
+          ? "To forget it, use the Forget button on the app's ring page."
+          : `For that, send "${request}" to a member that serves that page${otherPath ? `, which some apps call ${otherPath}` : ''}.`,
       ),
       short: some(new Set(who).size, 'dead instance'),
     }),
@@ -866,6 +868,11 @@ const ROWS = {
     level: 'note',
     say: (facts: UnownedFacts) =>
       `${unownedText(facts)}. That is normal for an inactive partition after a scale-down, but queries fail until it has been inactive for the app's lookback period.`,
+  },
+  hash_ring_unused: {
+    level: 'note',
+    say: (keys: Names) =>
+      `No component uses the hash ring ${nameList(keys)} any more. Its old instances stay in gossip, and do no harm.`,
   },
   codec_unread: {
     level: 'note',

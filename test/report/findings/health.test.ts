@@ -84,7 +84,9 @@ t.test('an instance in a key that no component uses is a note, also at an addres
   const day = 86_400_000;
   for (const address of ['10.0.0.7', '10.9.9.9']) {
     const findings = await withKeys(['collectors/ring'], ['collectors/store-gateway'], address, day);
-    matches(t, findings[0], { code: 'instances_without_member', level: 'note' });
+    t.equal(findings[0]?.code, 'isolated');
+    const note = findings.find(({ code }) => code === 'hash_ring_unused');
+    matches(t, note, { level: 'note', text: /collectors\/store-gateway/ });
   }
   const withoutIngesters = await withKeys(['collectors/distributor'], ['collectors/ring'], '10.0.0.7', day);
   matches(t, withoutIngesters[0], { code: 'dead_instance' });
