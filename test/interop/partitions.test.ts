@@ -1,6 +1,5 @@
 /** dskit's real partition ring: what the fences find in it, and the fixes that docs/oncall/partition-rings.md gives. */
 import t, { type Test } from 'tap';
-import { deactivationForm } from '../../src/control/ring/partitions.ts';
 import type { Overview } from '../../src/report/admin/overview/model.ts';
 import { copyDist } from '../lab/dist.ts';
 import type { Fence } from '../lab/fence.ts';
@@ -113,7 +112,7 @@ t.test('the fixes work on dskit, and making a partition inactive is not enough',
   const ownOwner = start(own);
   await expect('/query', /^\["store-0","store-1"\]/);
 
-  await ask('/partition-ring', '-d', deactivationForm({ id: 1 }));
+  await ask('/partition-ring', '-d', 'action=change_state&partition_id=1&partition_state=PartitionInactive');
   await ownOwner.kill('SIGTERM');
   await expect('/query?lookback=1s', /^\["store-0"\]/);
   await new Promise((resolve) => setTimeout(resolve, 2 * DELETE_AFTER_S * 1_000));

@@ -82,10 +82,15 @@ export function autoForgetS({ rows }: ListedHashRing): number | undefined {
 }
 
 function precedes(pod: string, other: string): boolean {
-  const [[, set, ordinal] = [], [, otherSet, otherOrdinal] = []] = [pod, other].map(
-    (name) => /^(.*)-(\d+)$/.exec(name) ?? [],
-  );
-  return set === otherSet && Number(ordinal) < Number(otherOrdinal);
+  const [first, second] = [splitOrdinal(pod), splitOrdinal(other)];
+  return first !== undefined && first.statefulSet === second?.statefulSet && first.ordinal < second.ordinal;
+}
+
+/** Undefined unless the name has the form of a StatefulSet's pod. */
+export function splitOrdinal(name: string): { readonly statefulSet: string; readonly ordinal: number } | undefined {
+  const at = name.lastIndexOf('-');
+  const digits = name.slice(at + 1);
+  return at > 0 && /^\d+$/.test(digits) ? { statefulSet: name.slice(0, at), ordinal: Number(digits) } : undefined;
 }
 
 /** Anybody who can gossip may have chosen an id, so none of its characters may mean anything to a URL, a shell or a terminal. */

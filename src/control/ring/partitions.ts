@@ -16,7 +16,7 @@
 import { groups } from '../../base/process/group-by.ts';
 import { instanceIds } from '../../core/gossip/gossip.ts';
 import type { Partition, PartitionOwner, PartitionRingDesc } from '../../core/protocol/dskit-partitions.ts';
-import { isStale, RESTART_MAX_S, type RingPod } from './orphans.ts';
+import { isStale, RESTART_MAX_S, type RingPod, splitOrdinal } from './orphans.ts';
 
 /** Pass tombstones too: they tell when an owner left, and so tell a restart from a scale-down. */
 export interface PartitionRing extends PartitionRingDesc {
@@ -54,8 +54,6 @@ export interface UnownedPartition extends Partition {
   readonly pod: string | undefined;
   /** False if queries fail only within the app's lookback period, which may be over. */
   readonly failsQueries: boolean;
-  /** Whether making it inactive leads to its deletion. */
-  readonly canDeactivate: boolean;
 }
 
 /** Its texts are not escaped. */
@@ -89,17 +87,14 @@ export function judgePartitions(rings: readonly PartitionRing[], context: Partit
   };
 }
 
-/** The form fields of the partition ring's page that make a partition inactive. Use them only if `canDeactivate`. */
-export function deactivationForm({ id }: Pick<Partition, 'id'>): string {
-  return `action=change_state&partition_id=${id}&partition_state=PartitionInactive`;
-}
-
 /** What is known about each instance ID. */
 interface IdIndex {
   readonly live: ReadonlySet<string>;
   readonly own: ReadonlySet<string>;
   readonly foreign: ReadonlySet<string>;
   readonly heartbeatS: ReadonlyMap<string, number>;
+  /** Whether members are named after their instances or pods, so that a live owner would show as a member. */
+  readonly haveMembersIds: boolean;
 }
 
 function indexIds({ instances, members, pods, nowS }: PartitionContext): IdIndex {
@@ -113,6 +108,7 @@ function indexIds({ instances, members, pods, nowS }: PartitionContext): IdIndex
     heartbeatS.set(id, Math.max(instance.heartbeatS, heartbeatS.get(id) ?? 0));
     if (!instance.hasLeft && !isStale(instance, nowS)) live.add(id);
   }
+  const haveMembersIds = members.some(({ name }) => instanceIds(name).some((id) => own.has(id)));
   // Heartbeats can be turned off, and a starting owner registers before its instance does, so a member counts too.
   for (const { name, isForeign } of members) {
     for (const id of instanceIds(name)) {
@@ -120,7 +116,7 @@ function indexIds({ instances, members, pods, nowS }: PartitionContext): IdIndex
       if (!isForeign) own.add(id);
     }
   }
-  return { live, own, foreign, heartbeatS };
+  return { live, own, foreign, heartbeatS, haveMembersIds };
 }
 
 function instanceIdOf({ id, partition }: PartitionOwner): string {
@@ -139,8 +135,8 @@ function foreignOwners({ key, owners }: PartitionRing, ids: IdIndex): ForeignOwn
 
 function unownedPartitions(ring: PartitionRing, ids: IdIndex, { pods, nowS }: PartitionContext): UnownedPartition[] {
   const ownerIds = ring.owners.map(instanceIdOf);
-  // If no owner's ID is known, the owners' hash ring is in another store, and their health cannot be seen from here.
-  const canSeeOwners = ownerIds.some((id) => ids.own.has(id) || ids.foreign.has(id));
+  // The owners' hash ring may be in another store. Then only the members' names can show that an owner is alive.
+  const canSeeOwners = ids.haveMembersIds || ownerIds.some((id) => ids.own.has(id) || ids.foreign.has(id));
   const ownersByPartition = new Map(
     groups(ring.owners, ({ partition }) => String(partition)).map((same) => [same[0].partition, same]),
   );
@@ -164,7 +160,6 @@ function unownedPartitions(ring: PartitionRing, ids: IdIndex, { pods, nowS }: Pa
       deadOwners: registered.map(({ id }) => id).sort(),
       pod,
       failsQueries: effect === 'fail',
-      canDeactivate: partition.state !== 'inactive' && registered.length === 0 && pod === undefined,
     });
   }
   return unowned.sort((a, b) => a.id - b.id);
@@ -196,10 +191,4 @@ function findOwnerPods(ownerIds: readonly string[], pods: readonly RingPod[]): O
     if (!ready) lowestUnready = Math.min(lowestUnready, parts.ordinal);
   }
   return { byOrdinal, lowestUnready };
-}
-
-function splitOrdinal(name: string): { readonly statefulSet: string; readonly ordinal: number } | undefined {
-  const at = name.lastIndexOf('-');
-  const digits = name.slice(at + 1);
-  return at > 0 && /^\d+$/.test(digits) ? { statefulSet: name.slice(0, at), ordinal: Number(digits) } : undefined;
 }

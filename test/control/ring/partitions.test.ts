@@ -37,12 +37,12 @@ const leftAgo = (seconds: number) => owner('store-1', NOW_S - seconds, true);
 
 t.test('a scale-down leaves a partition without an owner', async (t) => {
   const expected = { ...partition(1), key: TEMPO, pod: undefined, failsQueries: true };
-  t.strictSame(judge([]).unowned, [{ ...expected, deadOwners: [], canDeactivate: true }]);
+  t.strictSame(judge([]).unowned, [{ ...expected, deadOwners: [] }]);
   t.strictSame(unownedIds([leftAgo(UNOWNED_GRACE_S)]), []);
   t.strictSame(unownedIds([leftAgo(UNOWNED_GRACE_S + 1)]), [1]);
   t.strictSame(
     judge([owner('store-1')], { instances: [instance('store-1', { heartbeatS: NOW_S - 61 })] }).unowned,
-    [{ ...expected, deadOwners: ['store-1'], canDeactivate: false }],
+    [{ ...expected, deadOwners: ['store-1'] }],
     'dskit never deletes a partition whose dead owner is registered',
   );
 });
@@ -74,7 +74,7 @@ t.test('a restart has time', async (t) => {
   }
   const pods = [{ name: 'store-1' }];
   const [stuck] = judge([], { pods }).unowned;
-  t.strictSame([stuck?.pod, stuck?.canDeactivate], ['store-1', false]);
+  t.equal(stuck?.pod, 'store-1');
   const crashed = [instance('store-1', { heartbeatS: NOW_S - 300 })];
   t.strictSame(unownedIds([owner('store-1')], { pods, instances: crashed }), [], 'from the last heartbeat of a crash');
 });
@@ -101,6 +101,11 @@ t.test('the harm depends on the state and on the app', async (t) => {
 
 t.test('owners whose hash ring is in another store are not called dead', async (t) => {
   t.strictSame(unownedIds([], {}, { owners: [owner('custom-0')] }), [1]);
+});
+
+t.test('owners are dead if all of them are gone and forgotten', async (t) => {
+  const members = [{ name: 'store-0-0a1b2c3d', isForeign: false }];
+  t.strictSame(unownedIds([], { members }, { owners: [owner('gone-0'), owner('gone-1')] }), [0, 1]);
 });
 
 t.test("an owner is foreign only if its ID is a foreign instance's and none of ours", async (t) => {
