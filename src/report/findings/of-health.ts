@@ -58,6 +58,7 @@ function deadInstances(reading: RingReading): Finding | false {
     ring: reading.cluster,
     who: dead.map((one) => escapeText(one.id)),
     keys: dead.map((one) => escapeText(one.ring.key)).sort(),
+    unknownKeys: entries.flatMap(({ ring }) => (ring.rows.length === 0 ? escapeText(ring.key) : [])).sort(),
     ...forgetRequests(id, entries),
   });
 }

@@ -36,8 +36,11 @@ export function gossipFindings(reading: RingReading): Finding[] {
   const gap = blind(reading, living) ?? outsideRules(reading, living) ?? unproven(reading, living);
   if (gap !== undefined) return [gap];
   const { missing, oddInstances } = reading;
-  const withoutMember = oddInstances.filter(({ kind }) => kind === 'no_member');
-  const unusedKeys = oddInstances.flatMap(({ kind, key }) => (kind === 'unused_key' ? escapeText(key) : []));
+  const unused = inUnusedKeys(reading);
+  const withoutMember = oddInstances.filter(
+    (one) => one.kind === 'no_member' || (one.kind === 'unused_key' && !unused.has(one)),
+  );
+  const unusedKeys = Array.from(unused, ({ key }) => escapeText(key));
   const among = { ring, living: living.length };
   return ranked([
     missing.length > 0 && found('members_missing', { ...among, who: whoAt(reading, missing) }),
@@ -45,6 +48,14 @@ export function gossipFindings(reading: RingReading): Finding[] {
     unusedKeys.length > 0 && found('hash_ring_unused', unusedKeys.sort()),
     found('isolated', { ...among, stage: reading.lowest.stage }),
   ]);
+}
+
+/** A key without heartbeats is still in use if a pod has the name of one of its instances: that component is down. */
+function inUnusedKeys({ oddInstances, pods }: RingReading): ReadonlySet<OddInstance> {
+  const silent = oddInstances.filter(({ kind }) => kind === 'unused_key');
+  const podNames = new Set(silent.length === 0 ? [] : pods().map(({ name }) => name));
+  const keysWithPods = new Set(silent.filter(({ id }) => podNames.has(id)).map(({ key }) => key));
+  return new Set(silent.filter(({ key }) => !keysWithPods.has(key)));
 }
 
 function merged(reading: RingReading, living: Living): Finding | undefined {

@@ -161,7 +161,7 @@ const ROWS = {
         facts.pods.length > 0 ? `Find out why ${nameList(facts.pods)} has not joined.` : UNOWNED_PARTITION_ADVICE,
         facts.pods.length === 0 &&
           facts.deadOwners.length > 0 &&
-          `It is not deleted while ${nameList(facts.deadOwners)} is still registered as an owner.`,
+          `The partition cannot be deleted while ${nameList(facts.deadOwners)} is still registered as an owner.`,
         'See docs/oncall/partition-rings.md.',
       ),
       short: `${some(facts.ids.length, 'partition')} without an owner`,
@@ -180,7 +180,10 @@ const ROWS = {
       keys,
       request,
       otherPath,
-    }: InRing<{ who: Names; keys: Names; request: string | undefined; otherPath: string | undefined }>) => ({
+      unknownKeys,
+    }: InRing<
+      Record<'who' | 'keys' | 'unknownKeys', Names> & Record<'request' | 'otherPath', string | undefined>
+    >) => ({
       head: `${ring} has ${new Set(who).size === 1 ? 'a dead instance' : 'dead instances'}`,
       text: sentences(
         `dskit lists ${nameList(who)} in ${nameList(keys)}, without a member or a heartbeat.`,
@@ -188,6 +191,9 @@ const ROWS = {
         request === undefined
           ? "To forget it, use the Forget button on the app's ring page."
           : `For that, send "${request}" to a member that serves that page${otherPath ? `, which some apps call ${otherPath}` : ''}.`,
+        request !== undefined &&
+          unknownKeys.length > 0 &&
+          `No page is known for ${nameList(unknownKeys)}: use the Forget button on the app's ring page.`,
       ),
       short: some(new Set(who).size, 'dead instance'),
     }),
@@ -872,7 +878,7 @@ const ROWS = {
   hash_ring_unused: {
     level: 'note',
     say: (keys: Names) =>
-      `No component uses the hash ring ${nameList(keys)} any more. Its old instances stay in gossip, and do no harm.`,
+      `No instance in the hash ring ${nameList(keys)} has a recent heartbeat. That is normal if its component was turned off or moved to another key.`,
   },
   codec_unread: {
     level: 'note',

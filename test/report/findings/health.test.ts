@@ -56,7 +56,13 @@ t.test('an instance that may be alive, come back or have left is not called dead
 });
 
 /** A ring whose gossip has listed prod-0 in the `live` keys, and a long-dead instance in the `stale` keys, for two minutes. */
-async function withKeys(live: readonly string[], stale: readonly string[], address = '10.0.0.7', ageMs = 180_000) {
+async function withKeys(
+  live: readonly string[],
+  stale: readonly string[],
+  address = '10.0.0.7',
+  ageMs = 180_000,
+  pods?: { name: string }[],
+) {
   const fence = fedFence();
   const name = (key: string, pair: ReturnType<typeof ringPair>) =>
     fence.inspection.gossip?.kv({ ...BASE, atMs: fence.context.now() }, { ...pair, key });
@@ -65,7 +71,10 @@ async function withKeys(live: readonly string[], stale: readonly string[], addre
     for (const key of live) name(key, ringPair('prod-0', '10.0.0.0', fence.context.now()));
     for (const key of stale) name(key, ringPair('prod-7', address, START_MS - ageMs));
   }
-  const { rings } = await overviewAt(processOf(fence));
+  const { rings } = await overviewAt({
+    ...processOf(fence),
+    ...(pods && { gateway: gatewayState({ podsOf: () => pods }) }),
+  });
   return rings[0]?.findings ?? [];
 }
 
@@ -78,6 +87,8 @@ t.test("the requests that forget an instance cover all of its hash rings, at the
   const ofAnyApp = await requestOf('collectors/ring', 'collectors/distributor');
   t.equal(ofAnyApp?.[1], ['/distributor/ring', '/ingester/ring'].map(curl).join('; '));
   matches(t, ofAnyApp?.[2], /some apps call \/ring\.$/);
+  const withUnknownKey = await requestOf('collectors/ring', 'collectors/novel');
+  matches(t, withUnknownKey?.[2], /No page is known for collectors\/novel/);
 });
 
 t.test('an instance in a key that no component uses is a note, also at an address that is not allowed', async (t) => {
@@ -90,6 +101,10 @@ t.test('an instance in a key that no component uses is a note, also at an addres
   }
   const withoutIngesters = await withKeys(['collectors/distributor'], ['collectors/ring'], '10.0.0.7', day);
   matches(t, withoutIngesters[0], { code: 'dead_instance' });
+  const withPod = await withKeys(['collectors/ring'], ['collectors/store-gateway'], '10.0.0.7', day, [
+    { name: 'prod-7' },
+  ]);
+  t.equal(withPod[0]?.code, 'instances_without_member', 'the component is down');
 });
 
 t.test('an app behind NAT blames its own address only if no ack reaches it', async (t) => {
