@@ -42,6 +42,8 @@ const HASH_RINGS = { moreMs: 10_000, lanes: 8 } as const;
 /** How long the search through all pods may take, in ms. It runs beside the rest. */
 const SEARCH_MAX_MS = 15_000;
 
+const SEARCH_FAILED = 'Any pods that no selector matches, because the search for them failed.';
+
 /** A pod that has just started is alone for a moment. So a ring that looks split is read again after this long, in ms. */
 export const SECOND_LOOK_MS = 3_000;
 
@@ -156,7 +158,7 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
   const isInstalled = gateways !== undefined && gateways.length > 0;
   return {
     rings: checkRings({ ...facts, rings, otherPods, statuses: gateways?.some(({ ready }) => ready) ? statuses : [] }),
-    unchecked,
+    unchecked: (await searching) === undefined ? [...unchecked, SEARCH_FAILED] : unchecked,
     strays,
     unread: unread.sort(),
     gateway: judgeFit({ rings: selected, nodes, namespaces, isInstalled, target, chart }),

@@ -128,8 +128,9 @@ async function readValues<Value>(
 function likelyServersFirst(all: readonly ReadMember[], instances: readonly ListedInstance[]): readonly ReadMember[] {
   const ids = new Set(instances.map(({ id }) => id));
   const isInstance = ({ pod }: ReadMember) => Number(ids.has(pod.name));
-  // Grafana's jsonnet puts the component into the label `name`.
-  const componentOf = ({ pod: { labels } }: ReadMember) => labels[COMPONENT_LABEL] ?? labels['name'] ?? '';
+  // Grafana's jsonnet puts the component into the label `name`, followed by the zone.
+  const componentOf = ({ pod: { labels } }: ReadMember) =>
+    (labels[COMPONENT_LABEL] ?? labels['name'] ?? '').replace(/-zone-\w+$/, '');
   return groups(
     all.toSorted((a, b) => isInstance(b) - isInstance(a)),
     componentOf,

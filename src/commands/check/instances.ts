@@ -135,7 +135,7 @@ function expiringNotes(expiring: readonly Placed[]): readonly string[] {
   if (expiring.length === 0) return [];
   const minutes = expiring.reduce((most, { ring }) => Math.max(most, (autoForgetS(ring) ?? 0) / 60), 0);
   return [
-    `The app should forget ${countIds(expiring, 'dead instance')} by itself within ${minutes} minutes of the last heartbeat: ${listOf(expiring)}.`,
+    `The app may forget ${countIds(expiring, 'dead instance')} by itself within ${minutes} minutes of the last heartbeat: ${listOf(expiring)}. Check again after that time.`,
   ];
 }
 

@@ -80,7 +80,8 @@ function unownedFinding(partitions: Unowned): Finding {
       `${unownedText(partitions)}, so queries for recent data fail.`,
       pods.length > 0 && `Find out why ${someOf(pods)} ${pods.length === 1 ? 'has' : 'have'} not joined.`,
       podless.length > 0 && UNOWNED_PARTITION_ADVICE,
-      deadOwners.length > 0 && `It is not deleted while a dead owner is still registered: ${someOf(deadOwners)}.`,
+      deadOwners.length > 0 &&
+        `A partition cannot be deleted while a dead owner is still registered: ${someOf(deadOwners)}.`,
       SEE_MANUAL,
     ),
   );

@@ -176,7 +176,7 @@ function ringOf(apps: readonly [StrayApp, ...StrayApp[]]): CheckedRing {
     siblings: [],
     doubt: doubtOf(members.map(({ pod }) => pod)),
     whyUnselected: [
-      ...new Set(apps.map(({ why }) => `Gateways would skip this ring, because such a pod ${why}.`)),
+      ...new Set(apps.map(({ why }) => `Gateways would skip this ring because of a pod that ${why}.`)),
       ...(names.length > 1 ? [`${someOf(names)} gossip together, and are taken for one ring.`] : []),
     ],
   };

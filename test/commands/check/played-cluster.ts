@@ -26,7 +26,7 @@ export interface Played {
   namespaces?: readonly object[];
   gossiprings?: readonly object[];
   bindings?: readonly object[];
-  /** Paths that answer 403. */
+  /** Paths or field selectors that answer 403. */
   forbidden?: RegExp;
 }
 
@@ -160,7 +160,7 @@ export async function serveCluster(t: Test, cluster: Played): Promise<{ socketPa
 
 function answer(cluster: Played, { pathname, searchParams }: URL): Page {
   const { pods, nodes = [node('node-1')], namespaces = [], gossiprings, forbidden } = cluster;
-  if (forbidden?.test(pathname)) return 403;
+  if (forbidden?.test(pathname) || forbidden?.test(searchParams.get('fieldSelector') ?? '')) return 403;
   const list = (items: readonly object[]) => JSON.stringify({ metadata: { resourceVersion: '7' }, items });
   if (pathname === '/api/v1/nodes') return list(nodes);
   if (pathname === '/api/v1/namespaces') return list(namespaces);

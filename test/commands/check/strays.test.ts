@@ -51,6 +51,11 @@ t.test("pods that only lack a selected ring's labels are no merge", async (t) =>
   matches(t, (await check(t, { pods })).rings, [{ verdict: 'unknown', findings: [{ code: 'outside_rules' }] }]);
 });
 
+t.test('a failed search for other pods leaves the check incomplete', async (t) => {
+  const report = await check(t, { pods: ring('a', 2), forbidden: /phase=Running/ });
+  matches(t, report, { rings: [{ verdict: 'well' }], unchecked: [/the search for them failed/] });
+});
+
 t.test('an app without a known page stays unchecked, after two of its pods were asked', async (t) => {
   const kafka = ['k-0', 'k-1'].map((name) => played(makePod(name, { app: 'kafka' }, [['external', 9094]], {})));
   const optedOut = unknownApp('quiet', 2, {}, { annotations: { 'ringfence.dev/fence': 'off' } });
