@@ -9,6 +9,11 @@ import type { RunningContainer } from '../container.ts';
 import type { Image } from '../image.ts';
 
 export const APP_IMAGE = 'apps';
+export const APP_SECURITY_CONTEXT = {
+  readOnlyRootFilesystem: true,
+  allowPrivilegeEscalation: false,
+  capabilities: { drop: ['ALL'] },
+};
 
 export interface ContainedApp {
   /** Shell commands. They start the member in the background and have it join `$seed`, unless that is empty. */
@@ -84,7 +89,7 @@ export function appContainer(app: ContainedApp, service: string, port: number, b
       ...Object.entries(values).map(([name, value]) => ({ name, value })),
     ],
     ports: [{ containerPort: port }],
-    securityContext: { readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } },
+    securityContext: APP_SECURITY_CONTEXT,
   };
 }
 

@@ -6,7 +6,7 @@ import { onlyAlerts, testRules } from '../../../deploy/promtool.ts';
 import { eventually } from '../../../interop/peers.ts';
 import { type Component, GOSSIP_PORT, labelsOf, memberLabelsOf, portsOf, TEMPO } from '../../../lab/chart-shapes.ts';
 import { fetchIn } from '../../../lab/http.ts';
-import { APP_IMAGE } from './apps.ts';
+import { APP_IMAGE, APP_SECURITY_CONTEXT } from './apps.ts';
 import type { Cluster } from './cluster.ts';
 import { byCommand } from './injectors.ts';
 import type { Pod } from './pod.ts';
@@ -91,6 +91,7 @@ function deploymentOf(component: Component): object {
       { name: 'INGESTER_FLAGS', value: TEMPO.flags.join(' ') },
     ],
     ports: portsOf(TEMPO),
+    securityContext: APP_SECURITY_CONTEXT,
   };
   const template = {
     metadata: { labels, annotations: { 'ringfence.dev/stage': 'auto' } },
