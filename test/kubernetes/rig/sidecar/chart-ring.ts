@@ -23,15 +23,15 @@ export async function reachesEnforce(t: Test, cluster: Cluster): Promise<void> {
   await cluster.apply(RELEASE, documents(account, service()));
   const members: Pod[] = [];
   const idle: Pod[] = [];
-  for (const component of TEMPO.components) {
-    await byCommand('--admit-pods')(t, cluster, RELEASE, documents(deploymentOf(component)));
-    for (let i = 0; i < component.replicas; i++) {
-      const pod = await cluster.takePod(t, RELEASE);
-      await cluster.report(pod, false);
-      await pod.start();
-      await cluster.report(pod, true);
-      (component.role === 'idle' ? idle : members).push(pod);
-    }
+  await byCommand('--admit-pods')(t, cluster, RELEASE, documents(...TEMPO.components.map(deploymentOf)));
+  const podCount = TEMPO.components.reduce((sum, { replicas }) => sum + replicas, 0);
+  for (let i = 0; i < podCount; i++) {
+    const pod = await cluster.takePod(t, RELEASE);
+    await cluster.report(pod, false);
+    await pod.start();
+    await cluster.report(pod, true);
+    const component = TEMPO.components.find(({ name }) => pod.name.startsWith(`${RELEASE}-${name}-`));
+    (component?.role === 'idle' ? idle : members).push(pod);
   }
   const all = [...members, ...idle];
   await until('every fence is at enforce', all, stageOf, 'enforce');
