@@ -58,6 +58,7 @@ const round = createPinger({
   streams: { transport, ...(tls === undefined ? {} : { tls: tlsTerms(tls) }) },
   clock: {
     now,
+    wallNow: Date.now,
     after(delayMs, act) {
       const timer = setTimeout(act, delayMs);
       return () => clearTimeout(timer);

@@ -1,9 +1,14 @@
-/** The clock of the process. It is monotonic, so a wall clock that jumps changes no wait. */
+/**
+ * The two clocks of the process. Durations and timers use the monotonic clock, so a correction of the machine's time
+ * changes no wait. A time that is compared with another machine's, shown or stored uses the wall clock.
+ */
 
 /** Passed to whatever waits, so that tests need not wait. */
 export interface Clock {
-  /** Milliseconds since the epoch. Never runs backwards. */
+  /** The monotonic clock, ms. It starts at the wall clock's time, but does not follow later corrections. */
   now(): number;
+  /** The machine's wall clock, ms since the epoch. It jumps in either direction when NTP corrects it. */
+  wallNow(): number;
   /** Calls `act` once, after `delayMs`. The returned function cancels it. The timer does not keep the process alive. */
   after(delayMs: number, act: () => void): () => void;
 }
@@ -18,12 +23,22 @@ const TIMER_MAX_MS = 2 ** 31 - 1;
 
 export const SYSTEM_CLOCK: Clock = {
   now: monotonicNow,
+  wallNow: () => Date.now(),
   after(delayMs, act) {
     const timer = setTimeout(act, Math.min(Math.max(delayMs, 0), TIMER_MAX_MS));
     timer.unref();
     return () => clearTimeout(timer);
   },
 };
+
+/** Like `AbortSignal.timeout`, but on `clock`. */
+export function timeoutSignal(clock: Clock, delayMs: number): AbortSignal {
+  const controller = new AbortController();
+  clock.after(delayMs, () =>
+    controller.abort(new DOMException('The operation was aborted due to timeout', 'TimeoutError')),
+  );
+  return controller.signal;
+}
 
 /** How early a timer of Node may fire, ms. */
 const EARLY_MS = 2;

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { type Clock, every, untilMultiple } from '../../../src/base/process/clock.ts';
+import { type Clock, every, timeoutSignal, untilMultiple } from '../../../src/base/process/clock.ts';
 import { createFakeClock } from './fake-clock.ts';
 
 t.test('what repeats is called at the same moments, whenever it began, until it is stopped', async (t) => {
@@ -18,7 +18,7 @@ t.test('what repeats is called at the same moments, whenever it began, until it 
 t.test('an early timer makes no second call, and a late one no burst', async (t) => {
   const callsWith = async (errorMs: number) => {
     const fake = createFakeClock(0);
-    const clock: Clock = { now: fake.now, after: (ms, act) => fake.after(Math.max(1, ms + errorMs), act) };
+    const clock: Clock = { ...fake, after: (ms, act) => fake.after(Math.max(1, ms + errorMs), act) };
     const calls: number[] = [];
     every(clock, 1_000, () => calls.push(clock.now()));
     await fake.pass(4_500);
@@ -31,4 +31,14 @@ t.test('an early timer makes no second call, and a late one no burst', async (t)
 t.test('a timer that fires a little early waits for the multiple after the one that it was set for', async (t) => {
   const waits = [5_000, 5_000.5, 5_400, 5_999.2].map((nowMs) => untilMultiple({ now: () => nowMs }, 1_000));
   t.strictSame(waits, [1_000, 1_000, 600, 1_001]);
+});
+
+t.test('a timeout signal aborts after its delay, whatever the wall clock does', async (t) => {
+  const clock = createFakeClock();
+  const signal = timeoutSignal(clock, 3_000);
+  clock.stepWall(3_600_000);
+  await clock.pass(2_999);
+  t.equal(signal.aborted, false);
+  await clock.pass(1);
+  t.equal(signal.reason.name, 'TimeoutError');
 });

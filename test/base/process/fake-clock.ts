@@ -4,6 +4,8 @@ import type { Clock } from '../../../src/base/process/clock.ts';
 export interface FakeClock extends Clock {
   /** Moves on by `ms`, and makes every call that falls due on the way, in order. */
   pass(ms: number): Promise<void>;
+  /** Moves only the wall clock, as a correction by NTP does. A negative `ms` sets it back. */
+  stepWall(ms: number): void;
   /** Calls that are planned. */
   planned(): number;
 }
@@ -26,10 +28,15 @@ export function hurried<T>(begin: () => T): T {
 
 export function createFakeClock(startMs = 1_800_000_000_000): FakeClock {
   let nowMs = startMs;
+  let wallAheadMs = 0;
   let order = 0;
   const calls = new Map<number, { readonly atMs: number; readonly act: () => void }>();
   return {
     now: () => nowMs,
+    wallNow: () => nowMs + wallAheadMs,
+    stepWall(ms) {
+      wallAheadMs += ms;
+    },
     after(delayMs, act) {
       const id = order++;
       calls.set(id, { atMs: nowMs + Math.max(0, delayMs), act });

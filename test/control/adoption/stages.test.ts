@@ -303,7 +303,7 @@ t.test('looks that came too late prove nothing', async (t) => {
   let nowMs = 0;
   const late = machineAt('accept', {
     auto: true,
-    clock: { now: () => clock.now() + nowMs, after: clock.after },
+    clock: { ...clock, now: () => clock.now() + nowMs },
   });
   late.machine.start();
   await clock.pass(30_000);

@@ -30,7 +30,7 @@ export const UNABLE = { outcome: 'unable' };
 export const answered = (label: 'own' | 'none' | undefined) => ({ outcome: 'answered', label });
 
 /** On which no wait for an answer ends: whoever is waited for answers, or is known to be silent by other signs. */
-const PATIENT: Clock = { now: SYSTEM_CLOCK.now, after: () => () => undefined };
+const PATIENT: Clock = { ...SYSTEM_CLOCK, after: () => () => undefined };
 
 export function pingerOf(more: Partial<PingerOptions> & { mode?: FenceConfig['mode'] } = {}) {
   const { context } = makeContext();

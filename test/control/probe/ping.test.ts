@@ -349,9 +349,7 @@ function stand() {
   const clock = createFakeClock();
   const skew = { ms: 0 };
   const over: boolean[] = [];
-  const cancel = answerTimeout({ now: () => clock.now() + skew.ms, after: clock.after }, WAIT_MS, (heard) =>
-    over.push(heard),
-  );
+  const cancel = answerTimeout({ ...clock, now: () => clock.now() + skew.ms }, WAIT_MS, (heard) => over.push(heard));
   return { clock, skew, over, cancel };
 }
 

@@ -26,7 +26,7 @@ function stand({ visitMs, targets }: Stand) {
   };
   const startedMs = clock.now();
   const rounds = createRounds<number>({
-    clock: { now: () => clock.now() + skew.ms, after: clock.after },
+    clock: { ...clock, now: () => clock.now() + skew.ms },
     intervalMs: () => seen.intervalMs,
     inFlightMax: IN_FLIGHT_MAX,
     begin() {

@@ -18,6 +18,7 @@ import { startApiServer } from './api-server.ts';
 const HURRY = 20;
 const clock: Clock = {
   now: () => SYSTEM_CLOCK.now() * HURRY,
+  wallNow: SYSTEM_CLOCK.wallNow,
   after: (ms, act) => SYSTEM_CLOCK.after(ms / HURRY, act),
 };
 

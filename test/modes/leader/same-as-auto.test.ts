@@ -125,7 +125,7 @@ async function pausesUntilStep(pausesMs: readonly number[]) {
     look = act;
     return () => {};
   };
-  const clock = { now: () => nowMs, after };
+  const clock = { now: () => nowMs, wallNow: () => nowMs, after };
   const { machine } = machineAt('observe', { auto: true, clock, settleMs: () => SETTLE_MS, random: () => 0 });
   machine.start();
   const [lead, report] = [startLeader(), reportedRing([reportedFence(OURS, { settleMs: SETTLE_MS })])];

@@ -41,7 +41,7 @@ export function adminFence(change: StateChange = {}, more: MachineChange = {}): 
   const { labelModes, ceiling } = { ...fence.config, ...change.config };
   const changes: StageChange[] = [];
   const machine = createStageMachine({
-    clock: { now: () => 5_000, after: () => () => {} },
+    clock: { now: () => 5_000, wallNow: () => 5_000, after: () => () => {} },
     start: { stage, origin: 'config' },
     starting: false,
     auto: false,
