@@ -10,7 +10,9 @@ const FILES = readdirSync('test/long', { recursive: true, encoding: 'utf8' })
   .map((name) => `test/long/${name}`);
 
 const list = (...args: readonly string[]) =>
-  spawnSync(process.execPath, ['scripts/test.mjs', '--long', '--list', ...args], { encoding: 'utf8' });
+  spawnSync(process.execPath, ['--import', './scripts/typescript.mjs', 'scripts/test.ts', 'long', '--list', ...args], {
+    encoding: 'utf8',
+  });
 
 t.test('the parts together have every file once, and take in new files', async (t) => {
   const { stdout } = list(...LONG_PARTS.map(({ name }) => `--part=${name}`));

@@ -20,7 +20,7 @@ const MODULES = [
   ...['modes/run', 'modes/gateway', 'modes/leader', 'modes/sidecar', 'modes/webhook'],
   ...['commands/check', 'commands/inspect', 'commands/demo', 'commands/cli'],
 ];
-/** Folders without I/O and clock: `now` is an argument. All that they hold is tested by its own tests (scripts/test.mjs). */
+/** Folders without I/O and clock: `now` is an argument. All that they hold is tested by its own tests (scripts/tiers.ts). */
 const PURE = ['core/', 'commands/inspect/capture/', 'control/adoption/readiness/'];
 /** What they may import of node: values and functions only. */
 const PURE_MODULES: Record<string, readonly string[] | 'all'> = {

@@ -16,9 +16,11 @@ t.test('each file of a batch is judged by itself', async (t) => {
     'passes.mjs': test('t.pass();'),
   };
   const folder = t.testdir(files);
-  const script = `import('./scripts/run-tests.mjs').then(({ runTests }) => runTests([process.argv.slice(1)], { jobs: 1, timeoutMs: 120_000 }))`;
+  const script = `import('./scripts/run-tests.ts').then(({ runTests }) => runTests([process.argv.slice(1)], { jobs: 1, timeoutMs: 120_000 }))`;
   const paths = Object.keys(files).map((name) => `${folder}/${name}`);
-  const output = execFileSync(process.execPath, ['-e', script, ...paths], { encoding: 'utf8' });
+  const output = execFileSync(process.execPath, ['--import', './scripts/typescript.mjs', '-e', script, ...paths], {
+    encoding: 'utf8',
+  });
   const rows = [...output.matchAll(/^ {2}(ok|FAILED) .*\/(\w+)\.mjs .* (\d+) passed$/gm)];
   t.strictSame(
     rows.map((row) => row.slice(1).join(' ')),

@@ -24,7 +24,7 @@ interface OnHost {
 /** As `requireTools`, for a test of Consul. */
 export function requireConsul(): string | false {
   const hasConsul = spawnSync('consul', ['version']).status === 0;
-  return requireTools(LAB_TOOLS) || (!hasConsul && 'LEFT OUT: needs consul on the PATH; conda-forge has 1.7');
+  return requireTools(LAB_TOOLS) || (!hasConsul && 'needs consul on the PATH; conda-forge has 1.7');
 }
 
 /** The configuration file of a server. With 0 `servers` it joins those that exist. */

@@ -126,8 +126,8 @@ export function missingTools(tools: readonly Tool[]): readonly Tool[] {
 export function requireTools(tools: readonly Tool[]): string | false {
   const missing = missingTools(tools);
   if (missing.length === 0) return false;
-  const reason = `LEFT OUT: needs ${missing.map((tool) => (tool === 'root' ? 'root and network namespaces' : tool)).join(', ')}`;
+  const reason = `needs ${missing.map((tool) => (tool === 'root' ? 'root and network namespaces' : tool)).join(', ')}`;
   const { CI } = process.env;
-  if (CI === 'true') throw new Error(`${reason} (CI=true: nothing may be left out)`);
+  if (CI === 'true') throw new Error(`${reason} (CI=true: no test may be skipped)`);
   return reason;
 }

@@ -1,37 +1,61 @@
 // Runs test files in node processes, and reads the TAP that they print.
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 
 const LOADER = new URL('typescript.mjs', import.meta.url).href;
 const TOGETHER = fileURLToPath(new URL('run-together.mjs', import.meta.url));
-const groups = new Set();
+const groups = new Set<number>();
 
 for (const [signal, code] of [
   ['SIGINT', 130],
   ['SIGTERM', 143],
-]) {
+] as const) {
   process.once(signal, () => {
     for (const pid of groups) endGroup(pid);
     process.exit(code);
   });
 }
 
+export interface FileResult {
+  readonly file: string;
+  /** Counted in assertions, like `failed`. */
+  passed: number;
+  failed: number;
+  /** The name of each skipped test, with the reason. */
+  readonly skipped: string[];
+  /** Everything that the file printed, except for its passed assertions. */
+  readonly output: string[];
+  readonly startMs: number;
+  endMs: number;
+}
+
+export interface RunOptions {
+  /** How many batches run at a time. */
+  readonly jobs: number;
+  /** Stops a batch that hangs. It is not a limit on speed. */
+  readonly timeoutMs: number;
+  /** Additional environment variables for the batch that starts with this file. */
+  readonly envOf?: (file: string) => NodeJS.ProcessEnv;
+  /** Only one heavy file runs at a time. */
+  readonly isHeavy?: (file: string) => boolean;
+}
+
 /**
- * Runs `batches`, `jobs` at a time, in their order. A batch is a list of files that share a process, whose environment `envOf` extends.
- * Prints a line for each file, and of one that fails everything but its passed assertions.
- * A comment that begins with `NOTE: ` is printed in any case, and one that begins with `PROGRESS: ` at once.
- * Of the files for which `isHeavy` holds, one runs at a time.
- * `timeoutMs` ends a batch that hangs; it is no limit on speed. Gives for each file the numbers of assertions, and what was skipped with its reason.
+ * Runs `batches` in their order. A batch is a list of files that share a process.
+ * Prints one line for each file, and the output of those that fail. A TAP comment that starts with `NOTE: ` is always
+ * printed, and one that starts with `PROGRESS: ` is printed immediately.
  */
-export async function runTests(batches, { jobs, timeoutMs, envOf = () => ({}), isHeavy = () => false }) {
-  const results = [];
+export async function runTests(batches: readonly string[][], options: RunOptions): Promise<FileResult[]> {
+  const { jobs, timeoutMs, envOf = () => ({}), isHeavy = () => false } = options;
+  const results: FileResult[] = [];
   const heavy = batches.filter((files) => files.some(isHeavy));
   const waiting = batches.filter((files) => !files.some(isHeavy));
-  const worker = async (_, number) => {
+  const worker = async (_: unknown, number: number) => {
     const next = () => (number === 0 ? heavy.shift() : undefined) ?? waiting.shift();
     for (let files = next(); files !== undefined; files = next()) {
-      const ran = await runBatch(files, timeoutMs, envOf(files[0]));
+      const ran = await runBatch(files, timeoutMs, envOf(files[0] ?? ''));
       ran.forEach(print);
       results.push(...ran);
       // A file that ends its process does not keep the following ones from running.
@@ -42,12 +66,13 @@ export async function runTests(batches, { jobs, timeoutMs, envOf = () => ({}), i
   return results;
 }
 
-function print({ file, passed, failed, output, seconds }) {
+function print({ file, passed, failed, output, startMs, endMs }: FileResult): void {
+  const seconds = (endMs - startMs) / 1_000;
   for (const line of output) if (failed > 0 || /^\s*# NOTE: /.test(line)) console.log(line);
   console.log(`  ${failed > 0 ? 'FAILED' : 'ok'} ${file} ${seconds.toFixed(1)} s, ${passed} passed`);
 }
 
-async function runBatch(files, timeoutMs, env) {
+async function runBatch(files: readonly string[], timeoutMs: number, env: NodeJS.ProcessEnv): Promise<FileResult[]> {
   const child = spawn(process.execPath, ['--import', LOADER, ...(files.length > 1 ? [TOGETHER] : []), ...files], {
     // A process group of its own, so that everything a hanging test started can be ended with it.
     detached: true,
@@ -56,39 +81,43 @@ async function runBatch(files, timeoutMs, env) {
     // What the program prints must not depend on the terminal that the tests were started in.
     env: { ...process.env, FORCE_COLOR: undefined, TERM: 'xterm', TAP_TIMEOUT: String(timeoutMs / 1_000), ...env },
   });
-  groups.add(child.pid);
-  const results = [];
-  const begin = () =>
-    results.push({
-      file: files[results.length],
-      startMs: performance.now(),
-      passed: 0,
-      failed: 0,
-      skipped: [],
-      output: [],
-    });
-  begin();
-  const read = (line) => (line === `# FILE: ${files[results.length]}` ? begin() : count(results.at(-1), line));
+  const { pid } = child;
+  if (pid === undefined) throw new Error(`cannot start ${process.execPath}`);
+  groups.add(pid);
+  let current = emptyResult(files[0] ?? '');
+  const results = [current];
+  const read = (line: string) => {
+    const nextFile = files[results.length];
+    if (nextFile === undefined || line !== `# FILE: ${nextFile}`) return count(current, line);
+    current.endMs = performance.now();
+    current = emptyResult(nextFile);
+    results.push(current);
+  };
   for (const stream of [child.stdout, child.stderr]) createInterface({ input: stream }).on('line', read);
   const timer = setTimeout(() => {
     read(`the process was ended after ${timeoutMs / 1_000} s`);
-    endGroup(child.pid);
+    endGroup(pid);
   }, timeoutMs);
-  const [code, signal] = await new Promise((resolve) => child.once('close', (...ended) => resolve(ended)));
+  const [code, signal] = await once(child, 'close');
+  current.endMs = performance.now();
   clearTimeout(timer);
-  endGroup(child.pid);
-  groups.delete(child.pid);
+  endGroup(pid);
+  groups.delete(pid);
   // A failed assertion explains the exit code 1. Any other bad or early end is a crash, which fails a file as much as an assertion does.
   const isExplained = code === 0 || (code === 1 && results.some(({ failed }) => failed > 0));
-  if (!isExplained || results.length < files.length) fail(results.at(-1), `ended with ${code ?? signal}`);
+  if (!isExplained || results.length < files.length) fail(current, `ended with ${code ?? signal}`);
   for (const result of results) {
     if (result.passed + result.failed + result.skipped.length === 0) fail(result, 'asserted nothing');
   }
-  const endMsOf = (i) => results[i + 1]?.startMs ?? performance.now();
-  return results.map((result, i) => ({ ...result, seconds: (endMsOf(i) - result.startMs) / 1_000 }));
+  return results;
 }
 
-function count(result, line) {
+function emptyResult(file: string): FileResult {
+  const now = performance.now();
+  return { file, passed: 0, failed: 0, skipped: [], output: [], startMs: now, endMs: now };
+}
+
+function count(result: FileResult, line: string): void {
   const [, not, name = ''] = /^\s*(not )?ok \d+(?: - (.*))?$/.exec(line) ?? [undefined, undefined, undefined];
   const skip = /^(.*?)\s*# SKIP ?(.*)$/i.exec(name);
   if (skip !== null) result.skipped.push(`${skip[1]}: ${skip[2]}`);
@@ -99,12 +128,12 @@ function count(result, line) {
   else if (!/^\s*ok \d/.test(line)) result.output.push(line);
 }
 
-function fail(result, why) {
+function fail(result: FileResult, why: string): void {
   result.output.push(`${result.file} ${why}`);
   result.failed ||= 1;
 }
 
-function endGroup(pid) {
+function endGroup(pid: number): void {
   try {
     process.kill(-pid, 'SIGKILL');
   } catch {

@@ -19,8 +19,12 @@ import {
 import { ApiError, connectionError } from '../../../src/inputs/kubernetes/api-error.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { createAuthority } from '../../lab/certificates.ts';
+import { requireTools } from '../../lab/tools.ts';
 import { matches } from '../../matches.ts';
+import { skipFileIf } from '../../platform.ts';
 import { until } from '../../proxy/sockets.ts';
+
+await skipFileIf(requireTools(['openssl']));
 
 const dir = mkdtempSync(join(tmpdir(), 'ringfence-api-'));
 t.teardown(() => rmSync(dir, { recursive: true, force: true }));

@@ -9,8 +9,12 @@ import type { Fault, StreamSettings } from '../../../../src/proxy/contract.ts';
 import { hurried } from '../../../base/process/fake-clock.ts';
 import { eventually, freePort, start } from '../../../commands/cli/fence-process.ts';
 import { createAuthority } from '../../../lab/certificates.ts';
+import { requireTools } from '../../../lab/tools.ts';
 import { lacks, matches } from '../../../matches.ts';
+import { skipFileIf } from '../../../platform.ts';
 import { until } from '../../../proxy/sockets.ts';
+
+await skipFileIf(requireTools(['openssl']));
 
 const dir = mkdtempSync(join(tmpdir(), 'ringfence-certs-'));
 t.teardown(() => rmSync(dir, { recursive: true, force: true }));

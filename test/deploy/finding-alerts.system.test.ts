@@ -1,4 +1,4 @@
-/** The alerts that the table of findings gives. report/findings/surfaces.test.ts has generated rings; these are the findings that it does not generate. */
+/** The alerts that the table of findings gives. report/findings/surfaces.system.test.ts has generated rings; these are the findings that it does not generate. */
 import t from 'tap';
 import { ALERTS } from '../../scripts/monitoring/alerts.ts';
 import { createWebhookMetrics } from '../../src/modes/webhook/metrics.ts';

@@ -1,0 +1,171 @@
+/**
+ * Runs one tier of tiers.ts: `test.ts TIER [TEXT...] [--list] [--part=NAME...]`.
+ *
+ * TEXT selects the files whose path contains it, and `--part` a part of long-parts.ts. `--list` prints the selected
+ * files instead of running them. Skipped tests are listed at the end. With CI=true they fail the run, except for those
+ * on real Kubernetes nodes. The last line is `N passed, N failed`, counted in assertions.
+ */
+import { spawnSync } from 'node:child_process';
+import { readdirSync, rmSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { LAB_TOOLS, missingTools, NO_NODES, TOOLS } from '../test/lab/tools.ts';
+import { LONG_PARTS, type LongPart, longPartOf } from './long-parts.ts';
+import { type FileResult, runTests } from './run-tests.ts';
+import { onlyNodeOnPath, withCodeCache } from './test-environment.ts';
+import {
+  COVERED,
+  countsForCoverage,
+  GROUPS,
+  type Group,
+  groupOf,
+  HEAVY,
+  STARTS_FIRST,
+  sharesProcess,
+  TIERS,
+  type TierName,
+} from './tiers.ts';
+
+const MINUTE_MS = 60_000;
+const COVERAGE_DIRECTORY = 'build/coverage';
+
+process.chdir(join(import.meta.dirname, '..'));
+
+const [tierName, ...args] = process.argv.slice(2);
+const tier = parseTier(tierName);
+const texts = args.filter((arg) => !arg.startsWith('--'));
+const longParts = args.filter((arg) => arg.startsWith('--') && arg !== '--list').map(parseLongPart);
+const checksCoverage = tier === 'quick' && texts.length === 0;
+
+const matchingFiles = readdirSync('test', { recursive: true, encoding: 'utf8' })
+  .filter((name) => name.endsWith('.test.ts'))
+  .map((name) => `test/${name}`)
+  .filter((file) => texts.length === 0 || texts.some((text) => file.includes(text)))
+  .sort();
+const files = matchingFiles
+  .filter((file) => groupOf(file).tier === tier)
+  .filter((file) => longParts.length === 0 || longParts.includes(longPartOf(file)));
+
+if (args.includes('--list')) list();
+else await run();
+
+function parseTier(name = ''): TierName {
+  if (Object.hasOwn(TIERS, name)) return name as TierName;
+  return exitWithUsage(`The first argument must be a tier: ${Object.keys(TIERS).join(', ')}`);
+}
+
+function parseLongPart(flag: string): LongPart {
+  if (!flag.startsWith('--part'))
+    exitWithUsage(`Unknown option ${flag}. Use ${TIERS[tier].command} -- [TEXT] [--list]`);
+  const part = LONG_PARTS.find(({ name }) => flag === `--part=${name}`);
+  if (tier === 'long' && part !== undefined) return part;
+  const names = LONG_PARTS.map(({ name }) => name).join(', ');
+  return exitWithUsage(`Use npm run ci:long -- --part=NAME, with one of: ${names}`);
+}
+
+function exitWithUsage(message: string): never {
+  console.error(message);
+  process.exit(64);
+}
+
+function list(): void {
+  const lines = files.map((file) => (tier === 'long' ? `${longPartOf(file).name} ${file}` : file));
+  for (const line of lines.sort()) console.log(line);
+  mentionOtherTiers();
+}
+
+async function run(): Promise<void> {
+  const startMs = Date.now();
+  introduce();
+  if (checksCoverage) rmSync(COVERAGE_DIRECTORY, { recursive: true, force: true });
+  const env = tierEnvironment();
+  const results: FileResult[] = [];
+  for (const group of GROUPS) results.push(...(await runGroup(group, env)));
+
+  const skipped = results.flatMap((result) => result.skipped);
+  const problems: string[] = [];
+  if (files.length === 0) problems.push(`No test file of the ${tier} tier matches.`);
+  if (checksCoverage && !isCoverageSufficient()) problems.push('Coverage is too low.');
+  if (process.env['CI'] === 'true' && skipped.some((test) => !test.includes(NO_NODES))) {
+    problems.push('With CI=true, no test may be skipped.');
+  }
+  const passed = results.reduce((sum, result) => sum + result.passed, 0);
+  const failed = results.reduce((sum, result) => sum + result.failed, 0) + problems.length;
+
+  console.log('');
+  for (const test of skipped) console.log(`SKIPPED: ${test}`);
+  for (const problem of problems) console.log(problem);
+  mentionOtherTiers();
+  console.log(`${((Date.now() - startMs) / MINUTE_MS).toFixed(1)} minutes`);
+  console.log(`${passed} passed, ${failed} failed`);
+  process.exitCode = failed > 0 ? 1 : 0;
+}
+
+function introduce(): void {
+  console.log(`Node.js ${process.versions.node}, ${tier} tier: ${files.length} files`);
+  if (texts.length > 0) return;
+  const minutes = longParts.length > 0 ? longParts.reduce((sum, part) => sum + part.minutes, 0) : TIERS[tier].minutes;
+  console.log(`This takes about ${minutes} minutes on two cores.`);
+  if (tier === 'quick') return;
+  console.log('The first run takes longer, because Go builds the programs that the tests use.');
+  for (const tool of missingTools(LAB_TOOLS)) console.log(`MISSING ${tool}: skipping the tests of ${TOOLS[tool].for}`);
+}
+
+/** Tells the user about files that match the TEXT arguments but belong to another tier. */
+function mentionOtherTiers(): void {
+  if (texts.length === 0) return;
+  for (const [name, { command }] of Object.entries(TIERS)) {
+    const count = matchingFiles.filter((file) => groupOf(file).tier === name).length;
+    if (name === tier || count === 0) continue;
+    console.error(`Matching files in the ${name} tier: ${count}. To run them: ${command} -- ${texts.join(' ')}`);
+  }
+}
+
+function tierEnvironment(): NodeJS.ProcessEnv {
+  if (tier === 'quick') return onlyNodeOnPath();
+  if (tier === 'system') return withCodeCache();
+  return {};
+}
+
+async function runGroup(group: Group, env: NodeJS.ProcessEnv): Promise<FileResult[]> {
+  const members = files
+    .filter((file) => groupOf(file) === group)
+    .sort((a, b) => Number(STARTS_FIRST.test(b)) - Number(STARTS_FIRST.test(a)));
+  if (members.length === 0) return [];
+  console.log(`${group.title}: ${members.length} files`);
+  return runTests(batchesOf(members), {
+    jobs: group.jobs,
+    timeoutMs: group.timeoutMinutes * MINUTE_MS,
+    isHeavy: (file) => HEAVY.test(file),
+    envOf: (file) =>
+      checksCoverage && countsForCoverage(file) ? { ...env, NODE_V8_COVERAGE: COVERAGE_DIRECTORY } : env,
+  });
+}
+
+/** A batch is the files of one process: a single file, or those of a module such as test/core/gossip. */
+function batchesOf(paths: readonly string[]): string[][] {
+  const batches = new Map<string, string[]>();
+  for (const file of paths) {
+    const module = dirname(file).split('/', 3).join('/');
+    const key = sharesProcess(file) ? `${module} ${countsForCoverage(file)}` : file;
+    batches.set(key, [...(batches.get(key) ?? []), file]);
+  }
+  return [...batches.values()];
+}
+
+function isCoverageSufficient(): boolean {
+  const c8 = [
+    'node_modules/c8/bin/c8.js',
+    'report',
+    `--temp-directory=${COVERAGE_DIRECTORY}`,
+    '--all',
+    '--skip-full',
+    '--check-coverage',
+    '--lines=100',
+    '--functions=100',
+    '--statements=100',
+    // Strict indexing requires defaults (`bytes[i] ?? 0`) that no input reaches.
+    '--branches=97',
+    ...COVERED.map((directory) => `--include=src/${directory}/**`),
+  ];
+  return spawnSync(process.execPath, c8, { stdio: 'inherit' }).status === 0;
+}
