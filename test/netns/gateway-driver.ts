@@ -9,6 +9,7 @@ import { Rings } from '../../src/control/ring/rings.ts';
 import { createLog } from '../../src/control/telemetry/log/log.ts';
 import { parseConfig } from '../../src/inputs/config/load.ts';
 import { type Guard, guardPod } from '../../src/modes/gateway/guard.ts';
+import { openPodKernel } from '../../src/modes/gateway/node/pod-kernel.ts';
 import { logSink } from '../../src/modes/run/process.ts';
 import { InspectionScheduler } from '../../src/proxy/inspection/scheduler.ts';
 import { loadSyscalls } from '../../src/proxy/transparent/syscalls.ts';
@@ -26,12 +27,15 @@ const env = {
   writeToken: 'secret',
   rings: new Rings<Fence>(),
   log,
-  calls,
 };
 const guards: Guard[] = [];
 for (const { file, fences } of pods) {
   const startMs = performance.now();
-  const guard = await guardPod(file, parseConfig(JSON.stringify({ fences }), 'test', {}).fences, env);
+  const guard = await guardPod(
+    openPodKernel(calls, file),
+    parseConfig(JSON.stringify({ fences }), 'test', {}).fences,
+    env,
+  );
   guards.push(guard);
   for (const fence of guard.fences) env.rings.add(fence);
   process.stdout.write(`guarded ${file} in ${Math.round(performance.now() - startMs)} ms\n`);

@@ -5,7 +5,7 @@ import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
 import { limitHeapGrowth } from '../../base/process/heap.ts';
 import { type Signals, takeSignals } from '../../base/process/signals.ts';
 import { VERSION } from '../../base/process/version.ts';
-import { openStateFile, type StateFile } from '../../control/adoption/state-file.ts';
+import type { StateFile } from '../../control/adoption/state-file.ts';
 import { createEngines, type Engines } from '../../control/fence/engines.ts';
 import { Fence } from '../../control/fence/fence.ts';
 import { Rings } from '../../control/ring/rings.ts';
@@ -16,7 +16,7 @@ import { type Config, type FenceConfig, TAKE_APP_LABEL_VARIABLE } from '../../in
 import { FileError } from '../../inputs/config/secrets/watched-files.ts';
 import { openSelection } from '../../inputs/kubernetes/pod-selection.ts';
 import { openFilesWarning } from '../../modes/run/open-files.ts';
-import { logSink, type RunningFences, startFences } from '../../modes/run/process.ts';
+import { logSink, openState, type RunningFences, startFences } from '../../modes/run/process.ts';
 import { type ConfigWatch, type ConfigWatchOptions, reconfigureFences, watchConfig } from '../../modes/run/reload.ts';
 import { SidecarLabels } from '../../modes/run/ring-label.ts';
 import { StartError } from '../../proxy/contract.ts';
@@ -80,7 +80,7 @@ interface Running {
 /** Adds each fence to its ring before it starts. */
 async function open(start: Omit<ConfigWatchOptions, 'take'>, rings: Rings<Fence>, engines: Engines): Promise<Running> {
   const { config, log } = start;
-  const stateFile = await openState(config, log);
+  const stateFile = await openState(config, log, SYSTEM_CLOCK);
   const env = {
     sink: logSink(log),
     scheduler: new InspectionScheduler(),
@@ -128,19 +128,6 @@ function wayOut(error: StartError | AdminStartError): string {
   if (code === 'EADDRINUSE') return `. Stop what \`lsof -i :${port}\` shows, or change the setting ${setting}`;
   if (code !== 'EADDRNOTAVAIL' || !address.startsWith('127.')) return '';
   return `. On macOS, add it: sudo ifconfig lo0 alias ${address}/32`;
-}
-
-export function openState({ stateFile }: Config, log: Log): Promise<StateFile | undefined> {
-  if (stateFile === undefined) return Promise.resolve(undefined);
-  return openStateFile({
-    file: stateFile,
-    clock: SYSTEM_CLOCK,
-    wallNow: Date.now,
-    onProblem(why) {
-      if (why === undefined) log.info({}, 'the state file was written again');
-      else log.warn({}, `the state file: ${oneLine(why)}`);
-    },
-  });
 }
 
 /** First signal: drain, then stop. Second: stop at once. */

@@ -1,13 +1,23 @@
 /** Chooses the engine that carries a fence: node's sockets in listen mode, and in transparent mode the Linux engine, which all fences of the process share. */
 import { readFileSync } from 'node:fs';
-import type { FenceConfig } from '../../inputs/config/resolve.ts';
+import type { FenceConfig, ListenMode, TransparentMode } from '../../inputs/config/resolve.ts';
+import type { DataPath, FenceContext, StreamSettings, WorkerOptions } from '../../proxy/contract.ts';
+import { type Network, OWN_NETWORK } from '../../proxy/network.ts';
 import type { LinuxEngine } from '../../proxy/transparent/thread/engine.ts';
 
+/** What a fence gives its data path. */
+export interface PathParts {
+  readonly context: FenceContext;
+  readonly streams: StreamSettings;
+  readonly worker: WorkerOptions;
+  /** The buffer of the context's counters. */
+  readonly counterBuffer: ArrayBufferLike;
+}
+
 export interface EngineChoice {
-  /** Undefined: node's own sockets carry the fence. */
-  readonly linux: LinuxEngine | undefined;
   /** One line for the log and the status. */
   readonly why: string;
+  createPath(parts: PathParts): DataPath;
 }
 
 export interface Engines {
@@ -16,8 +26,11 @@ export interface Engines {
    * Starts nothing if the file cannot be read or has no transparent fence. `choose` starts what is missing.
    */
   prepare(file: string): Promise<void>;
-  /** Chooses by the fence's mode. */
-  choose(fence: Pick<FenceConfig, 'engine' | 'mode' | 'tls'>): Promise<EngineChoice>;
+  /**
+   * Chooses by the fence's mode. `network` is the app's namespace. The engine's thread reads `monotonicNow` and shares timestamps with the fence, so a
+   * transparent fence needs SYSTEM_CLOCK.
+   */
+  choose(fence: FenceConfig, network: Network): Promise<EngineChoice>;
   /** Resolves once no thread is still starting. A process that exits while one loads native code crashes, and its exit code is lost. */
   settled(): Promise<void>;
 }
@@ -54,22 +67,47 @@ export function createEngines(): Engines {
       // If this fails, the start of the fence reports it.
       void load(await engine());
     },
-    async choose({ engine: setting, mode, tls }) {
-      if (mode.kind === 'listen') {
-        const why = 'listen mode runs on Node.js sockets';
-        return { linux: undefined, why: setting === 'linux' ? `${why}; engine: linux has no effect there` : why };
-      }
+    async choose(fence, network) {
+      const { mode } = fence;
+      if (mode.kind === 'listen') return chooseListen(fence, mode);
       const linux = await engine();
       // If this fails, the start of the fence reports it.
       await load(linux);
-      const why = [
-        'transparent mode always uses the Linux engine',
-        ...(tls === undefined ? [] : ['Node.js handles its TLS connections']),
-      ];
-      return { linux, why: why.join('; ') };
+      return chooseTransparent(fence, mode, network, linux);
     },
     async settled() {
       await loading;
     },
+  };
+}
+
+async function chooseListen(fence: FenceConfig, { listen, app }: ListenMode): Promise<EngineChoice> {
+  const { ListenPath } = await import('../../proxy/listen/listen.ts');
+  const why = 'listen mode runs on Node.js sockets';
+  return {
+    why: fence.engine === 'linux' ? `${why}; engine: linux has no effect there` : why,
+    createPath({ context, streams, worker, counterBuffer }) {
+      const flood = { packetsPerSecond: fence.floodPacketsPerSecond, rules: worker.rules, counterBuffer };
+      return new ListenPath(context, { listen, app, streams, flood });
+    },
+  };
+}
+
+async function chooseTransparent(
+  fence: FenceConfig,
+  mode: TransparentMode,
+  network: Network,
+  linux: LinuxEngine,
+): Promise<EngineChoice> {
+  const { createTransparentPath, hostOptions } = await import('../../proxy/transparent/transparent.ts');
+  const { kind: _kind, kernelPath: _kernelPath, whenDown, dscpMarks, host, ...settings } = mode;
+  const ports = { ...settings, ...(host && (await hostOptions(host.user))) };
+  // A pod has not asked for a gateway's fence, so at `observe` that fence never cuts the pod off.
+  const hold = { whenDown, dscpMarks, opensAtObserve: whenDown !== 'closed' || network !== OWN_NETWORK };
+  const why = 'transparent mode always uses the Linux engine';
+  return {
+    why: fence.tls === undefined ? why : `${why}; Node.js handles its TLS connections`,
+    createPath: ({ context, streams, worker }) =>
+      createTransparentPath(context, { ...ports, hold, network, streams, worker }, linux),
   };
 }

@@ -1,7 +1,6 @@
 /** One fence: the rules for frames, the data path that carries them, inspection and adoption. */
 
 import { isDeepStrictEqual } from 'node:util';
-import { monotonicNow } from '../../base/process/clock.ts';
 import { NO_OTHER_PODS, type OtherPods, trackOtherPods } from '../../core/gossip/merge/other-pods.ts';
 import { createPeerTable, type PeerTable, peerTableBytes } from '../../core/gossip/peers.ts';
 import { lacksListing } from '../../core/policy/admission.ts';
@@ -15,7 +14,6 @@ import type { Cut, DataPath, Fault, FenceContext, Rejection, WorkerOptions } fro
 import { isAboutPeer } from '../../proxy/judge.ts';
 import { createLabelProofs, type LabelProofs } from '../../proxy/label-proofs.ts';
 import type { ListenPath } from '../../proxy/listen/listen.ts';
-import { OWN_NETWORK } from '../../proxy/network.ts';
 import { canAsk, createTimedPendingFrames, type TimedPendingFrames } from '../../proxy/pending-frames.ts';
 import { type FirstStage, firstStage } from '../adoption/starter.ts';
 import { NO_RING } from '../adoption/state-file.ts';
@@ -79,25 +77,14 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
    */
   static async create(config: FenceConfig, ring: FenceRing, env: FenceEnv): Promise<Fence> {
     // The files are read while the engine's thread starts, which takes a while.
-    const [secrets, { linux, why }] = await Promise.all([openSecrets(config, env), env.engines.choose(config)]);
-    const { mode, floodPacketsPerSecond: packetsPerSecond } = config;
-    const { streams } = secrets.tls;
-    if (mode.kind === 'listen') {
-      const { ListenPath } = await import('../../proxy/listen/listen.ts');
-      return new Fence(config, ring, env, secrets, why, (fence): DataPath => {
-        const flood = { packetsPerSecond, rules: () => fence.rules.current, counterBuffer: fence.#counterBuffer };
-        return new ListenPath(fence.context, { listen: mode.listen, app: mode.app, streams, flood });
-      });
-    }
-    if (linux === undefined) throw new TypeError('a transparent fence needs the Linux engine');
-    const { createTransparentPath, hostOptions } = await import('../../proxy/transparent/transparent.ts');
-    const { kind: _kind, kernelPath: _kernelPath, whenDown, dscpMarks, host, ...settings } = mode;
-    const ports = { ...settings, ...(host && (await hostOptions(host.user))) };
-    const { network } = env;
-    // A pod has not asked for a gateway's fence, so at `observe` that fence never cuts the pod off.
-    const hold = { whenDown, dscpMarks, opensAtObserve: whenDown !== 'closed' || network !== OWN_NETWORK };
-    return new Fence(config, ring, env, secrets, why, (fence) =>
-      createTransparentPath(fence.context, { ...ports, hold, network, streams, worker: fence.#workerOptions() }, linux),
+    const [secrets, engine] = await Promise.all([openSecrets(config, env), env.engines.choose(config, env.network)]);
+    return new Fence(config, ring, env, secrets, engine.why, (fence) =>
+      engine.createPath({
+        context: fence.context,
+        streams: secrets.tls.streams,
+        worker: fence.#workerOptions(),
+        counterBuffer: fence.#counterBuffer,
+      }),
     );
   }
 
@@ -141,7 +128,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       canAsk: () => canAsk(this.rules.current.admission),
       starting: () => this.rules.current.starting,
       ask: (peer) => this.adoption.ask(peer),
-      now: monotonicNow,
+      now: env.clock.now,
       ...waitLimitsOf(config),
     });
     this.inspection = this.#createInspection(keys);
@@ -277,7 +264,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       scheduler: env.scheduler,
       network: env.network,
       foundRunning: env.foundRunning,
-      now: monotonicNow,
+      now: env.clock.now,
       proven: proofs.isProven,
       // At observe quarantine changes nothing, and a reload that turns it on together with accept must be judged with it.
       quarantine: () => (isObserving() ? this.incoming : this.config).quarantine,
@@ -310,7 +297,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       peers,
       counters: createCounters(this.#counterBuffer),
       payload: this.inspection.payload,
-      now: monotonicNow,
+      now: env.clock.now,
       onRejection: (rejection) => this.#noteRejection(rejection),
       onLabelOverMtu: (datagram) =>
         this.adoption.evidence.noteRejection({
@@ -390,7 +377,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     this.app.recheck();
     void this.#cutOffs.look();
     if (this.config.stripsOtherRings && this.rules.current.policy.stage !== 'observe') void this.#neighbours?.look();
-    const logFindings = (): void => gossip && this.env.sink.findings(this.config.name, gossip, monotonicNow());
+    const logFindings = (): void => gossip && this.env.sink.findings(this.config.name, gossip, this.env.clock.now());
     // A merge that is known already must not wait for peers that do not answer.
     if (gossip?.alarmsRaised()) logFindings();
     await this.adoption.watchPeers();
@@ -399,10 +386,10 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
 }
 
 /** Rejects with a FileError when a file cannot be read. */
-async function openSecrets(config: FenceConfig, { sink, lastGoodFiles }: FenceEnv): Promise<Secrets> {
+async function openSecrets(config: FenceConfig, { sink, clock, lastGoodFiles }: FenceEnv): Promise<Secrets> {
   const onFault = (fault: Fault) => sink.fault(config.name, fault);
   const keys = await openGossipKeys(config.encryption.keyFiles, onFault, lastGoodFiles);
-  return { keys, tls: await openCertificates(config, monotonicNow, onFault, lastGoodFiles) };
+  return { keys, tls: await openCertificates(config, clock.now, onFault, lastGoodFiles) };
 }
 
 /** How long frames of unknown peers may wait, and how many bytes of them. */

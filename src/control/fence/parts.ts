@@ -50,7 +50,7 @@ export interface FenceEnv {
   readonly sink: FenceSink;
   readonly scheduler: InspectionScheduler;
   readonly clock: Clock;
-  readonly engines: Engines;
+  readonly engines: Pick<Engines, 'choose'>;
   readonly lastGoodFiles?: LastGoodFiles;
   /** Keeps stages across restarts. */
   readonly stateFile: StateFile | undefined;

@@ -8,23 +8,14 @@ import type { Rings } from '../../control/ring/rings.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 import type { FenceConfig, TransparentMode } from '../../inputs/config/resolve.ts';
 import { StartError } from '../../proxy/contract.ts';
-import {
-  installRules,
-  leaveOnlyWatch,
-  type RulesPlace,
-  removeRules,
-} from '../../proxy/transparent/kernel/intercept.ts';
-import { PortWatch } from '../../proxy/transparent/kernel/port-watch.ts';
 import { PROBE_EVERY_MS } from '../../proxy/transparent/kernel/port-watch-rules.ts';
 import type { FencePorts, InterceptOptions } from '../../proxy/transparent/kernel/rules.ts';
-import { openPodNetwork, type PodNetwork } from '../../proxy/transparent/pod-network.ts';
-import { type Family, inNamespace, type Syscalls } from '../../proxy/transparent/syscalls.ts';
+import type { Family } from '../../proxy/transparent/syscalls.ts';
 import type { WriteToken } from '../../report/admin/auth.ts';
-import { type AdminServer, startAdmin } from '../../report/admin/server.ts';
+import type { AdminServer } from '../../report/admin/server.ts';
 import type { ProcessState } from '../../report/admin/state.ts';
 import { startFence } from '../run/process.ts';
-import { withCapability } from './node/capabilities.ts';
-import { openToolShell } from './node/tool-shell.ts';
+import type { PodKernel, TakenPorts } from './node/pod-kernel.ts';
 import { hasRingReached, isObserving, proveFences, type RulesWatch, watchRules } from './rules-watch.ts';
 
 /** The name that the rules of every gateway carry: a later one may replace them, and a sidecar may not. */
@@ -42,7 +33,6 @@ export interface GuardEnv extends Omit<FenceEnv, 'network'> {
   /** Called as soon as a fence runs. The rules of an earlier gateway bring it gossip from then on, and its stored stage may be out of date. */
   onStarted?(fence: Fence): void;
   readonly log: Log;
-  readonly calls: Syscalls;
   /** The pod lost its rules because gossip did not get through them. At `observe` it gets them back only after a trial. */
   readonly needsTrial?: boolean;
   /** The address families in which the rules are tested until the fences have seen gossip. Default: both. */
@@ -68,13 +58,12 @@ export interface Guard {
   remove(): Promise<void>;
 }
 
-/** `file` stands for the pod's network namespace. Rejects with an Error that says why the pod cannot be guarded; then nothing is left in it. */
-export async function guardPod(file: string, configs: readonly FenceConfig[], env: GuardEnv): Promise<Guard> {
-  const network = openPodNetwork(env.calls, file);
+/** The guard closes `kernel` when it ends. Rejects with an Error that says why the pod cannot be guarded; then nothing is left in it. */
+export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[], env: GuardEnv): Promise<Guard> {
   const { families = [4, 6] } = env;
   const fences: Fence[] = [];
   const ports = configs.map((config) => portsOf(config).port);
-  const portWatch = new PortWatch(inNamespace(env.calls, network.namespace), ports);
+  const portWatch = kernel.watchPorts(ports);
   // The rules of the pod's last guard may know it already.
   const isTaken = portWatch.isTaken() === true;
   let probeAtMs = 0;
@@ -93,14 +82,14 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
     await answers?.stop();
     await Promise.all(fences.map((fence) => fence.stop()));
     portWatch.close();
-    network.close();
+    kernel.close();
   };
   let renewAtMs = 0;
   let renewGapMs = RENEW_GAP_MS;
   const install = async () => {
     renewAtMs = env.clock.now() + renewGapMs;
     renewGapMs *= 2;
-    const { limit } = await changeRules(network, (place) => installRules(rulesFor(fences), place));
+    const { limit } = await kernel.installRules(rulesFor(fences));
     if (limit !== undefined) warnOnce(env.log, `in some pods ${oneLine(limit)}`);
   };
   const renewRules = async () => {
@@ -115,19 +104,19 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
   };
   const openFences = async () => {
     for (const config of configs) {
-      const fence = await Fence.create(config, env.rings.of(config), { ...env, network });
+      const fence = await Fence.create(config, env.rings.of(config), { ...env, network: kernel.network });
       fences.push(fence);
       await startFence(fence, env.log);
       env.onStarted?.(fence);
     }
-    if (env.needsTrial && isObserving(fences)) await tryRules(network, fences, families, portWatch);
+    if (env.needsTrial && isObserving(fences)) await tryRules(kernel, fences, families, portWatch);
     // The sockets come first, so that redirected gossip finds them open.
     await install();
-    answers = await answerFences(network, fences, env);
+    answers = await answerFences(kernel, fences, env);
     watch = watchRules(fences, families, env.clock, env.log);
   };
   try {
-    await (isTaken ? changeRules(network, (place) => leaveOnlyWatch(configs.map(portsOf), place)) : openFences());
+    await (isTaken ? kernel.leaveOnlyWatch(configs.map(portsOf)) : openFences());
   } catch (error) {
     await leave();
     throw error;
@@ -150,30 +139,30 @@ export async function guardPod(file: string, configs: readonly FenceConfig[], en
     async remove() {
       await endChanges();
       // Nobody keeps this guard afterwards, so it must let go of the namespace in any case.
-      await changeRules(network, (place) => removeRules([OWNER], place)).finally(leave);
+      await kernel.removeRules(OWNER).finally(leave);
     },
   };
 }
 
 /** Proves the rules without sending any gossip through them. Resolves when the pod is to get its full rules. Otherwise it leaves none of its own, and rejects with a StartError. */
 async function tryRules(
-  network: PodNetwork,
+  kernel: PodKernel,
   fences: readonly Fence[],
   families: readonly Family[],
-  portWatch: PortWatch,
+  portWatch: TakenPorts,
 ): Promise<void> {
   // From `label` on, a pod without a fence is cut off, so the rules can only help it.
   if (await hasRingReached('label', fences)) return;
   // All gateways write the same table, and the other one would not notice that its rules are gone.
   if (await hasSecondGateway(fences))
     throw new StartError('other_fence', 'is left to another gateway, which has the same ports open');
-  await changeRules(network, (place) => installRules({ ...rulesFor(fences), isTrial: true }, place));
+  await kernel.installRules({ ...rulesFor(fences), isTrial: true });
   const why = await proveFences(fences, families).catch(
     (error: Error) => `the rules cannot be tested again now: ${error.message}`,
   );
   // The full rules stand aside where the port is taken, and the guard then reports that cause.
   if (why === undefined || portWatch.isTaken()) return;
-  await changeRules(network, (place) => removeRules([OWNER], place));
+  await kernel.removeRules(OWNER);
   // A gateway that came during the trial may have lost its rules to it. The full rules replace them.
   if (!(await hasSecondGateway(fences))) throw blockedError(why);
 }
@@ -199,25 +188,18 @@ function warnOnce(log: Log, text: string): void {
   warnings.set(log, given.add(text));
 }
 
-/** Gives `change` a shell with NET_ADMIN in the pod's namespace, for as long as it takes. */
-async function changeRules<T>({ inside }: PodNetwork, change: (place: RulesPlace) => Promise<T>): Promise<T> {
-  const { run, close } = inside(() => openToolShell(withCapability('net_admin')));
-  return change({ inside, run }).finally(close);
-}
-
-/** Removes a gateway's rules from the namespace that `file` stands for. Resolves to whether there were any. Rejects with a StartError. */
-export async function removeGatewayRules(calls: Syscalls, file: string): Promise<boolean> {
-  const network = openPodNetwork(calls, file);
+/** Removes a gateway's rules from the pod, and closes `kernel`. Resolves to whether there were any. Rejects with a StartError. */
+export async function removeGatewayRules(kernel: PodKernel): Promise<boolean> {
   try {
     // The init container of a sidecar may be installing its rules right now.
-    const { changes } = await changeRules(network, (place) => removeRules([OWNER], place, { needsTable: true }));
+    const { changes } = await kernel.removeRules(OWNER, { needsTable: true });
     return changes.length > 0;
   } catch (error) {
     // A sidecar's rules are its own. Docker keeps the node's namespace beside those of the pods, and no gateway installs rules there.
     if (error instanceof StartError && ['other_fence', 'host_network'].includes(error.code)) return false;
     throw error;
   } finally {
-    network.close();
+    kernel.close();
   }
 }
 
@@ -226,7 +208,7 @@ export async function removeGatewayRules(calls: Syscalls, file: string): Promise
  * alone.
  */
 async function answerFences(
-  network: PodNetwork,
+  kernel: PodKernel,
   fences: readonly Fence[],
   { adminPort: port, writeToken, log, rings, report }: GuardEnv,
 ): Promise<AdminServer | undefined> {
@@ -234,10 +216,9 @@ async function answerFences(
   const nothing = () => [];
   const view = { version: VERSION, rings, fences, notReady: nothing, fileProblems: nothing, metrics: noMetrics };
   try {
-    const socket = network.bindStream(port);
-    return await startAdmin(
+    return await kernel.startAdmin(
       { ...view, report },
-      { address: { address: '::', port }, socket, writeToken, isForPeers: true },
+      { address: { address: '::', port }, writeToken, isForPeers: true },
     );
   } catch (error) {
     const fence = fences[0]?.config.name;

@@ -1,7 +1,9 @@
 /** Starts, drains and stops the fences of a process together with their admin API. */
 
-import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import { type Clock, SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import { oneLine } from '../../base/process/exit.ts';
 import { VERSION } from '../../base/process/version.ts';
+import { openStateFile, type StateFile } from '../../control/adoption/state-file.ts';
 import type { Fence } from '../../control/fence/fence.ts';
 import type { FenceSink } from '../../control/fence/parts.ts';
 import type { Rings } from '../../control/ring/rings.ts';
@@ -122,6 +124,20 @@ export function processState(
   };
   const page = createMetrics(state, config);
   return { ...state, metrics: async () => ({ contentType: page.contentType, body: await page.render() }) };
+}
+
+/** Undefined if the configuration names no state file. */
+export function openState({ stateFile }: Config, log: Log, clock: Clock): Promise<StateFile | undefined> {
+  if (stateFile === undefined) return Promise.resolve(undefined);
+  return openStateFile({
+    file: stateFile,
+    clock,
+    wallNow: clock.wallNow,
+    onProblem(why) {
+      if (why === undefined) log.info({}, 'the state file was written again');
+      else log.warn({}, `the state file: ${oneLine(why)}`);
+    },
+  });
 }
 
 /** Sends what fences report to the log. `ringOf`: as in createMergeLog. */

@@ -1,7 +1,7 @@
 /** The admin server: node:http around the routes, with every bound named. */
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
-import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import { type Clock, SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import type { Endpoint } from '../../proxy/contract.ts';
 import { hasToken, type WriteToken } from './auth.ts';
@@ -51,10 +51,28 @@ export interface AdminOptions {
 
 /** Opens the admin API. Rejects with an AdminStartError that names the address. */
 export async function startAdmin(view: ProcessState, options: AdminOptions): Promise<AdminServer> {
+  const server = createAdminServer(view, options, SYSTEM_CLOCK);
+  await listen(server, 'the admin API', options);
+  return {
+    address: boundAddress(server, options),
+    stop: () =>
+      new Promise((resolve) => {
+        server.close(() => resolve());
+        server.closeAllConnections();
+      }),
+  };
+}
+
+/** The server of the admin API, before it listens. */
+export function createAdminServer(view: ProcessState, options: AdminOptions, clock: Clock): Server {
   const makeOverview = () =>
-    overviewOf(view, { admin: address, takesToken: hasToken(options.writeToken), story: options.story?.() });
-  const feed = new OverviewFeed(makeOverview, SYSTEM_CLOCK);
-  const server = createServer(
+    overviewOf(view, {
+      admin: boundAddress(server, options),
+      takesToken: hasToken(options.writeToken),
+      story: options.story?.(),
+    });
+  const feed = new OverviewFeed(makeOverview, clock);
+  const server: Server = createServer(
     {
       maxHeaderSize: HEADER_MAX_BYTES,
       headersTimeout: options.headersTimeoutMs ?? HEADERS_TIMEOUT_MS,
@@ -65,18 +83,13 @@ export async function startAdmin(view: ProcessState, options: AdminOptions): Pro
     (request, response) => void handle(view, feed, options, request, response),
   );
   boundConnections(server, CONNECTIONS_MAX);
-  await listen(server, 'the admin API', options);
+  return server;
+}
+
+/** The configured address, with the port that the system chose if that was 0. */
+function boundAddress(server: Server, { address }: AdminOptions): Endpoint {
   const bound = server.address();
-  const port = bound !== null && typeof bound === 'object' ? bound.port : options.address.port;
-  const address: Endpoint = { address: options.address.address, port };
-  return {
-    address,
-    stop: () =>
-      new Promise((resolve) => {
-        server.close(() => resolve());
-        server.closeAllConnections();
-      }),
-  };
+  return { address: address.address, port: bound !== null && typeof bound === 'object' ? bound.port : address.port };
 }
 
 /** Rejects with an AdminStartError that begins with `name`. */

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import { inLanes } from '../../../base/process/lanes.ts';
 import { removeGatewayRules } from '../../../modes/gateway/guard.ts';
+import { openPodKernel } from '../../../modes/gateway/node/pod-kernel.ts';
 import { DEFAULT_ADMIN } from '../../../report/admin/http.ts';
 import { callAdmin } from '../client/admin.ts';
 import { loadCalls } from './run.ts';
@@ -25,7 +26,7 @@ export async function removeNodeRules(directory: string): Promise<number> {
   let removed = 0;
   await inLanes(names, AT_ONCE, async (name) => {
     try {
-      if (await removeGatewayRules(calls, join(directory, name))) removed++;
+      if (await removeGatewayRules(openPodKernel(calls, join(directory, name)))) removed++;
     } catch (error) {
       if (NO_NAMESPACE.has((error as NodeJS.ErrnoException).code)) return;
       failed.push(`ringfence: the rules in ${name} stay: ${oneLine((error as Error).message)}`);

@@ -22,15 +22,18 @@ export interface Namespaces {
   stop(): void;
 }
 
-interface NamespacesOptions {
-  readonly directory: string;
-  readonly clock: Clock;
-  /** The addresses of the interfaces in a namespace, as formatAddress writes them. Throws when `file` stands for none, or not yet. */
-  addressesIn(file: string): readonly string[];
+export interface NamespaceListener {
   /** Called when the result of `find` may have changed. */
   onChange(): void;
   /** Why no namespaces are found, in one line; undefined once they are. */
   onProblem(why: string | undefined): void;
+}
+
+interface NamespacesOptions extends NamespaceListener {
+  readonly directory: string;
+  readonly clock: Clock;
+  /** The addresses of the interfaces in a namespace, as formatAddress writes them. Throws when `file` stands for none, or not yet. */
+  addressesIn(file: string): readonly string[];
 }
 
 interface Found {

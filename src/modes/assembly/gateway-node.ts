@@ -1,0 +1,34 @@
+/** All that a gateway needs from the machine that it runs on. */
+
+import type { FenceEnv } from '../../control/fence/parts.ts';
+import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import type { WritableApi } from '../../inputs/kubernetes/api.ts';
+import type { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
+import type { AdminOptions, AdminServer } from '../../report/admin/server.ts';
+import type { ProcessState } from '../../report/admin/state.ts';
+import type { NamespaceListener, Namespaces } from '../gateway/node/namespaces.ts';
+import type { PodKernel } from '../gateway/node/pod-kernel.ts';
+import type { ConfigWatch } from '../run/reload.ts';
+
+/** A `file` is what `Namespaces.find` returns for the network namespace of a pod. */
+export interface GatewayNode {
+  /** The environment variables of the gateway's process. */
+  readonly environment: NodeJS.ProcessEnv;
+  readonly api: WritableApi;
+  /** Creates the data path of each fence. */
+  readonly engines: FenceEnv['engines'];
+  readonly scheduler: InspectionScheduler;
+  /** Once the watch is started, `onChange` gets the settings of each new valid configuration. */
+  watchSettings(onChange: (settings: GatewayFile) => void): Promise<ConfigWatch>;
+  watchNamespaces(listener: NamespaceListener): Namespaces;
+  /** Whether the watched namespaces include the gateway's own. If not, the container runtime keeps them elsewhere. */
+  hasOwnNamespace(): boolean;
+  /** The addresses that the network plugin gave to each pod, in the format of libcni's cache. */
+  readCniResults(): Promise<string>;
+  /** Whether a process in the pod listens on the TCP port. Undefined if that is unknown. */
+  listens(file: string, port: number): boolean | undefined;
+  /** Throws if the namespace cannot be entered. */
+  openPod(file: string): PodKernel;
+  /** Serves the admin API at the gateway's own address. Rejects with an AdminStartError. */
+  startAdmin(state: ProcessState, options: AdminOptions): Promise<AdminServer>;
+}
