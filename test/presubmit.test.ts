@@ -35,6 +35,19 @@ const IMPURE_GLOBALS = new Set([
   ...['setTimeout', 'setInterval', 'setImmediate', 'queueMicrotask'],
 ]);
 
+/** Folders that take all their time from a Clock, so that tests and the simulation can control it. */
+const CLOCKED = ['control/', 'modes/gateway/', 'modes/leader/', 'modes/assembly/'];
+/** Files that take a Clock and still use the real one. */
+const REAL_CLOCK_ALLOWED = [
+  'base/process/clock.ts',
+  // It waits to reconnect with no socket open, and the timers of a Clock would let the process exit.
+  'commands/cli/client/events.ts',
+  // It passes SYSTEM_CLOCK to the server that it binds to a real socket.
+  'report/admin/server.ts',
+];
+const REAL_CLOCK =
+  /^(Date\.now|new Date(\(\))?|performance\.now|process\.hrtime|AbortSignal\.timeout|setTimeout|setInterval|monotonicNow|SYSTEM_CLOCK)$/;
+
 interface Import {
   readonly from: string;
   readonly names: readonly string[];
@@ -108,12 +121,33 @@ function impureGlobals(source: ts.SourceFile): string[] {
   return [...found];
 }
 
+/** The uses of the real clock in a source. A method such as `socket.setTimeout` counts too. */
+function realClockUses(source: ts.SourceFile): string[] {
+  const found = new Set<string>();
+  const visit = (node: ts.Node): void => {
+    const isName = ts.isIdentifier(node) || ts.isPropertyAccessExpression(node) || ts.isNewExpression(node);
+    if (isName && REAL_CLOCK.test(node.getText(source))) found.add(node.getText(source));
+    ts.forEachChild(node, visit);
+  };
+  visit(source);
+  return [...found];
+}
+
+function mustUseClock(file: string, source: ts.SourceFile): boolean {
+  const name = path.relative(SRC, file);
+  // The data path has its own timers, because the engine's thread has no event loop.
+  if (name.startsWith('proxy/') || REAL_CLOCK_ALLOWED.includes(name)) return false;
+  const takesClock = importsOf(source).some(({ names }) => names.includes('Clock'));
+  return takesClock || CLOCKED.some((folder) => name.startsWith(folder));
+}
+
 /** What is wrong with one file. */
 function faults(file: string, text: string): string[] {
   const source = ts.createSourceFile(file, text, ts.ScriptTarget.ES2023, true);
   const isPure = PURE.some((folder) => path.relative(SRC, file).startsWith(folder));
   const out = importsOf(source).flatMap((one) => importFault(file, one, isPure) ?? []);
   if (isPure) out.push(...impureGlobals(source).map((name) => `is pure, and uses ${name}`));
+  if (mustUseClock(file, source)) out.push(...realClockUses(source).map((name) => `must use its Clock, not ${name}`));
   if (!/^[a-z0-9]+(-[a-z0-9]+)*\.(d\.ts|tsx?|css|html|json)$/.test(path.basename(file)))
     out.push('its name is not kebab-case');
   return out.map((fault) => `${path.relative(ROOT, file)}: ${fault}`);
@@ -181,6 +215,11 @@ t.test('the rules can be broken', async (t) => {
     ['core/protocol/x.ts', 'const seed = Math.random();'],
     ['core/policy/x.ts', 'process.exit(1);'],
     ['report/page/x.tsx', "import { decide } from '../../core/policy/decide.ts';"],
+    ['control/fence/x.ts', 'const at = new Date();'],
+    ['control/fence/x.ts', "import { SYSTEM_CLOCK } from '../../base/process/clock.ts';"],
+    ['modes/leader/x.ts', 'const signal = AbortSignal.timeout(1);'],
+    ['modes/gateway/x.ts', "import { setTimeout as sleep } from 'node:timers/promises';"],
+    ['inputs/config/x.ts', "import type { Clock } from '../../base/process/clock.ts';\nconst now = Date.now;"],
     ['core/protocol/camelCase.ts', ''],
     ['core/protocol/snake_case.ts', ''],
   ];
@@ -190,6 +229,7 @@ t.test('the rules can be broken', async (t) => {
     ['report/admin/x.ts', "import type { Fault } from '../../proxy/contract.ts';"],
     ['proxy/x.ts', "import koffi from 'koffi';\nconst now = Date.now();"],
     ['commands/cli/x.ts', "const { runDemo } = await import('../demo/demo.ts');"],
+    ['control/fence/x.ts', 'const at = new Date(clock.wallNow());'],
     ['core/gossip/x.ts', 'const row = { process: 1 };\nrow.process;'],
   ];
   for (const [file, text] of good) t.equal(broken(file, text), 0, `${file}: ${text.trim()}`);

@@ -15,17 +15,17 @@ import { InspectionScheduler } from '../../src/proxy/inspection/scheduler.ts';
 import { loadSyscalls } from '../../src/proxy/transparent/syscalls.ts';
 
 const pods = JSON.parse(readFileSync(process.argv[2] as string, 'utf8')) as { file: string; fences: object }[];
-const log = createLog({ level: 'info', format: 'json', ownLabel: () => undefined } as never);
+const log = createLog({ level: 'info', format: 'json', clock: SYSTEM_CLOCK, ownLabel: () => undefined } as never);
 const calls = await loadSyscalls();
 const env = {
-  sink: logSink(log),
+  sink: logSink(log, SYSTEM_CLOCK),
   scheduler: new InspectionScheduler(),
   clock: SYSTEM_CLOCK,
   engines: createEngines(),
   stateFile: undefined,
   adminPort: 9746,
   writeToken: 'secret',
-  rings: new Rings<Fence>(),
+  rings: new Rings<Fence>({ clock: SYSTEM_CLOCK }),
   log,
 };
 const guards: Guard[] = [];

@@ -40,6 +40,19 @@ export function timeoutSignal(clock: Clock, delayMs: number): AbortSignal {
   return controller.signal;
 }
 
+/** The result of `work`, or undefined if it takes longer than `delayMs`. */
+export async function within<T>(clock: Clock, delayMs: number, work: Promise<T>): Promise<T | undefined> {
+  let cancel = (): void => {};
+  const late = new Promise<undefined>((resolve) => {
+    cancel = clock.after(delayMs, () => resolve(undefined));
+  });
+  try {
+    return await Promise.race([work, late]);
+  } finally {
+    cancel();
+  }
+}
+
 /** How early a timer of Node may fire, ms. */
 const EARLY_MS = 2;
 

@@ -63,7 +63,7 @@ async function install(options: InterceptOptions): Promise<InterceptResult> {
 /** The fence itself reports what is wrong with its state file. */
 async function readState({ stateFile: file }: Config): Promise<StateFile | undefined> {
   if (file === undefined) return undefined;
-  return openStateFile({ file, clock: SYSTEM_CLOCK, wallNow: Date.now, onProblem() {} });
+  return openStateFile({ file, clock: SYSTEM_CLOCK, onProblem() {} });
 }
 
 /** It looks up no user, because the app and its user may have been removed already. */

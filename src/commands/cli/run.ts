@@ -30,9 +30,10 @@ export async function run(file: string, engines = createEngines()): Promise<numb
   const { config, text } = readConfigWithText(file);
   expectFences(file, config);
   expectPodsKnown(file, config);
-  const rings = new Rings<Fence>();
+  const rings = new Rings<Fence>({ clock: SYSTEM_CLOCK });
   const configOf = (name: string) => rings.fences.find((fence) => fence.config.name === name)?.config;
   const log = createLog({
+    clock: SYSTEM_CLOCK,
     ...config.log,
     ownLabel: (name) => configOf(name)?.label,
     peerText: (name) => peerTextOf(configOf(name)?.sources ?? []),
@@ -51,7 +52,7 @@ export async function run(file: string, engines = createEngines()): Promise<numb
     // A reader of the next log line may send SIGHUP at once.
     running.watch.start();
     if (config.fences.some(({ mode }) => mode.kind === 'transparent' && mode.host !== undefined)) {
-      await (await import('../../modes/run/host-rules.ts')).keepHostRules(config, rings.fences, log);
+      await (await import('../../modes/run/host-rules.ts')).keepHostRules(config, rings.fences, log, SYSTEM_CLOCK);
     }
     limitHeapGrowth();
     log.info({ admin: formatEndpoint(address) }, `admin API on http://${formatEndpoint(address)}`);
@@ -82,7 +83,7 @@ async function open(start: Omit<ConfigWatchOptions, 'take'>, rings: Rings<Fence>
   const { config, log } = start;
   const stateFile = await openState(config, log, SYSTEM_CLOCK);
   const env = {
-    sink: logSink(log),
+    sink: logSink(log, SYSTEM_CLOCK),
     scheduler: new InspectionScheduler(),
     clock: SYSTEM_CLOCK,
     engines,
@@ -97,7 +98,8 @@ async function open(start: Omit<ConfigWatchOptions, 'take'>, rings: Rings<Fence>
       rings.add(await Fence.create(fence, rings.of(fence), { ...env, foundRunning: await isRunningOnHost(fence) }));
     }
     const watch = await watchConfig({ ...start, take: (next) => reconfigureFences(next, rings.fences) });
-    const running = await startFences(rings, config.admin, log, { config: watch.last, stateFile: stateFile?.problem });
+    const files = { config: watch.last, stateFile: stateFile?.problem };
+    const running = await startFences(rings, config.admin, log, files, SYSTEM_CLOCK);
     labels?.start();
     return { fences: running, watch, labels, stateFile };
   } catch (error) {

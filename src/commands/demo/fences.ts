@@ -59,7 +59,7 @@ export async function openDemoFences(
   };
   const shared = { sink, scheduler: new InspectionScheduler(), clock: SYSTEM_CLOCK, engines: createEngines() };
   const env = { ...shared, stateFile: undefined, adminPort: 0, network: OWN_NETWORK };
-  const rings = new Rings<Fence>();
+  const rings = new Rings<Fence>({ clock: SYSTEM_CLOCK });
   const fences = new Map<string, ListenFence>();
   for (const config of pods.map(configOf))
     fences.set(config.name, await Fence.createInside(config, rings.of(config), env));
@@ -71,7 +71,7 @@ export async function openDemoFences(
   const metrics = async () => ({ contentType: page.contentType, body: await page.render() });
   const state = { ...processState(rings, readiness), metrics };
   const admin = await startAdmin(state, { address: { address: '127.0.0.1', port: adminPort }, writeToken: '', story });
-  readiness.start();
+  readiness.start(SYSTEM_CLOCK);
   return {
     url: `http://${formatEndpoint(admin.address)}`,
     async connect({ name, endpoint }) {

@@ -28,8 +28,6 @@ const UNREAD = '.unread';
 interface StateFileOptions {
   readonly file: string;
   readonly clock: Clock;
-  /** The wall clock, ms since the epoch. The file's times are by it. */
-  wallNow(): number;
   /** What is wrong, in one line; undefined: the file was written again. */
   onProblem(why: string | undefined): void;
 }
@@ -59,7 +57,7 @@ export interface StateFile {
 export async function openStateFile(options: StateFileOptions): Promise<StateFile> {
   const { file, clock } = options;
   /** How far the wall clock is ahead of ours. */
-  const aheadMs = () => options.wallNow() - clock.now();
+  const aheadMs = () => clock.wallNow() - clock.now();
   let problem: string | undefined;
   const tell = (why: string | undefined) => {
     if (why === problem) return;
@@ -121,7 +119,7 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
       if (before?.stage === stage && before.heldFrom === heldFrom && problem === undefined) return Promise.resolve();
       // The newest is last, so that the oldest is dropped first.
       kept.delete(fence);
-      const at = new Date(options.wallNow()).toISOString();
+      const at = new Date(clock.wallNow()).toISOString();
       kept.set(fence, { stage, heldFrom, label: hexOf(label), at, ring: before?.ring ?? NO_RING });
       for (const name of kept.keys()) if (kept.size > FENCES_KEPT_MAX) kept.delete(name);
       return new Promise((resolve) => {

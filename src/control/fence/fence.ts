@@ -264,7 +264,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       scheduler: env.scheduler,
       network: env.network,
       foundRunning: env.foundRunning,
-      now: env.clock.now,
+      clock: env.clock,
       proven: proofs.isProven,
       // At observe quarantine changes nothing, and a reload that turns it on together with accept must be judged with it.
       quarantine: () => (isObserving() ? this.incoming : this.config).quarantine,

@@ -1,6 +1,6 @@
 /** Builds the parts of a fence that read gossip behind the label: the keys, inspection, which feeds the gossip view, and quarantine. */
 
-import { every, SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import { type Clock, every } from '../../base/process/clock.ts';
 import { type AppDemands, asAppTreats, type FrameSource, isFromPeer, isOwnGossip } from '../../core/gossip/gossip.ts';
 import { createKeyFit, KEYS_MISMATCH_TEXT, type KeyFit } from '../../core/gossip/key-fit.ts';
 import type { OtherPods } from '../../core/gossip/merge/other-pods.ts';
@@ -64,7 +64,7 @@ interface InspectionOptions {
   readonly network: Network;
   /** As in FenceEnv. */
   readonly foundRunning?: boolean | undefined;
-  now(): number;
+  readonly clock: Clock;
   /** Whether the address lately showed the own label. */
   proven(address: string, nowMs: number): boolean;
   /** Whether foreign members are stripped; asked about once a second, because a reload changes it. */
@@ -89,7 +89,7 @@ interface InspectionOptions {
 }
 
 export function composeInspection(options: InspectionOptions): FenceInspection {
-  const { config, keys, now } = options;
+  const { config, keys, clock } = options;
   const inspected = config.inspectBytesPerSecond > 0 ? openInspection(options, keys) : undefined;
   const quarantine = keepQuarantineCurrent(inspected?.gossip, options);
   const { reseal } = config.encryption;
@@ -111,8 +111,8 @@ export function composeInspection(options: InspectionOptions): FenceInspection {
     gossip: inspected?.gossip,
     seals: inspected?.seals,
     keys,
-    keysMismatch: () => (keys.keyring() === undefined ? undefined : inspected?.fit.mismatch(now())),
-    peerWithFittingKey: () => inspected?.fit.fittingPeer(now()),
+    keysMismatch: () => (keys.keyring() === undefined ? undefined : inspected?.fit.mismatch(clock.now())),
+    peerWithFittingKey: () => inspected?.fit.fittingPeer(clock.now()),
     start(onChange, onFindings) {
       quarantine.look();
       keys.start(() => {
@@ -122,7 +122,7 @@ export function composeInspection(options: InspectionOptions): FenceInspection {
       // A new pod may have the name of one of the app's members, which must go on passing.
       stopWatching ??= options.pods?.watch(() => quarantine.look() && onChange());
       let looks = 0;
-      stopLooking ??= every(SYSTEM_CLOCK, LOOK_INTERVAL_MS, () => {
+      stopLooking ??= every(clock, LOOK_INTERVAL_MS, () => {
         if (quarantine.look()) onChange();
         if (++looks % LOOKS_PER_FINDING === 0) onFindings();
       });
@@ -141,7 +141,8 @@ function isQuarantining({ quarantine, otherPods }: InspectionOptions): boolean {
 }
 
 function openInspection(options: InspectionOptions, keys: GossipKeys) {
-  const { config, scheduler, network, now, proven, mayChange, onFault } = options;
+  const { config, scheduler, network, proven, mayChange, onFault } = options;
+  const { now } = options.clock;
   const own = createOwnAddresses(config.mode, network, now);
   const { mode } = config;
   const gossip = createGossipView({
@@ -218,7 +219,7 @@ function keepQuarantineCurrent(gossip: GossipView | undefined, options: Inspecti
   let set: QuarantineSet | undefined;
   /** Reads the view's rules. Returns whether they changed. */
   const look = (): boolean => {
-    const latest = isQuarantining(options) ? gossip?.quarantineRules(options.now()) : undefined;
+    const latest = isQuarantining(options) ? gossip?.quarantineRules(options.clock.now()) : undefined;
     if (latest === rules) return false;
     rules = latest;
     set = latest === undefined ? undefined : createQuarantine(latest, options.otherPods());

@@ -57,7 +57,7 @@ export function createProbes(
     counterBuffers: () => fence.counterBuffers(),
     transportBefore,
   });
-  const askAdmin = createAdminAsker({ network, port: adminPort });
+  const askAdmin = createAdminAsker({ network, port: adminPort, clock });
   // A fence with another transport, other keys or other certificates may get another answer from the same member.
   const manner = JSON.stringify([fence.config.streams.transport, encryption, fence.config.tls]);
   const share = ring.answers.recent(manner, () => SHARED_PART * intervalMs());

@@ -408,6 +408,7 @@ interface AskOptions {
   readonly network: Network;
   /** The admin port of the peers, which is our own. */
   readonly port: number;
+  readonly clock: Clock;
   /** Shorter in tests. */
   readonly timeoutMs?: number;
 }
@@ -419,18 +420,19 @@ interface AskOptions {
 export function createAdminAsker({
   network,
   port,
+  clock,
   timeoutMs = ASK_TIMEOUT_MS,
 }: AskOptions): (address: string) => Promise<AdminAnswer> {
   return (address) =>
     new Promise((resolve) => {
       const socket = network.connect({ address, port });
       const settle = (answer: AdminAnswer) => {
-        clearTimeout(timer);
+        cancelTimeout();
         resolve(answer);
         socket.destroy();
       };
       const unknown = (problem: FenceProblem) => settle({ outcome: 'unknown', problem });
-      const timer = setTimeout(unknown, timeoutMs, 'timeout');
+      const cancelTimeout = clock.after(timeoutMs, () => unknown('timeout'));
       const fail = (error: NodeJS.ErrnoException) => settle(answerOfError(error));
       socket.on('error', fail);
       // Most members have no fence yet, and to make a request costs more than to find nobody.

@@ -1,6 +1,6 @@
 /** The rings of this process, by name. This is the only place where fences are grouped. */
 
-import { type Clock, SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import type { Clock } from '../../base/process/clock.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import { Discovery } from '../../inputs/discovery/discovery.ts';
 import { createDnsLookup, type DnsLookup } from '../../inputs/discovery/dns.ts';
@@ -14,7 +14,7 @@ import { Ring } from './ring.ts';
 export const IDLE_RINGS_MAX = 256;
 
 interface RingsOptions {
-  readonly clock?: Clock;
+  readonly clock: Clock;
   readonly dns?: DnsLookup;
   /** The pods of each ring, which only a gateway knows. */
   readonly pods?: Pick<PodLists, 'of'>;
@@ -31,7 +31,7 @@ export class Rings<Fence extends FenceState = FenceState> {
   readonly #pods: RingsOptions['pods'];
   readonly #leaderOf: RingsOptions['leaderOf'];
 
-  constructor({ clock = SYSTEM_CLOCK, dns = createDnsLookup(), pods, leaderOf }: RingsOptions = {}) {
+  constructor({ clock, dns = createDnsLookup({ clock }), pods, leaderOf }: RingsOptions) {
     this.#clock = clock;
     this.#dns = dns;
     this.#pods = pods;

@@ -7,7 +7,7 @@
  */
 import { Resolver } from 'node:dns/promises';
 import { isIP } from 'node:net';
-import { type Clock, SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import type { Clock } from '../../base/process/clock.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { readSmallFile } from '../config/secrets/watched-files.ts';
 import { parseDnsName } from '../config/units.ts';
@@ -35,7 +35,7 @@ interface LookupOptions {
   readonly servers?: readonly string[];
   /** Instead of reading /etc/resolv.conf. */
   readonly resolvConf?: () => Promise<ResolvConf>;
-  readonly clock?: Clock;
+  readonly clock: Clock;
 }
 
 /** Looks up one name; rejects with an Error that says why it cannot. Ends with `signal`. */
@@ -61,11 +61,7 @@ interface Known {
 }
 
 /** Makes a look-up that remembers the last answer of each name. Callers bound the names. */
-export function createDnsLookup({
-  servers,
-  resolvConf = readResolvConf,
-  clock = SYSTEM_CLOCK,
-}: LookupOptions = {}): DnsLookup {
+export function createDnsLookup({ servers, resolvConf = readResolvConf, clock }: LookupOptions): DnsLookup {
   const known = new Map<string, Known>();
   return async (text, signal) => {
     const { name, isService } = parseDnsName(text);

@@ -3,7 +3,7 @@
  * Clocks are never compared. Two may still believe that they lead for a moment, so the leader's writes must name the version that they replace.
  * The chart brings the Lease, but Argo CD never applies one, so a process makes a Lease that stays missing.
  */
-import type { Clock } from '../../base/process/clock.ts';
+import { type Clock, timeoutSignal } from '../../base/process/clock.ts';
 import type { WritableApi } from './api.ts';
 import { ApiError } from './api-error.ts';
 import { fieldsOf, listOf, textOf, textsOf } from './pod.ts';
@@ -115,7 +115,7 @@ export class Election {
     // A missing Lease is waited for as long as a silent holder: Helm makes it after the pods, and may fail if it exists by then.
     const isFree = this.#watch.problem() === undefined && (lease?.holder === '' || nowMs - this.#changedMs > LEASE_MS);
     if (!(lease?.holder === identity ? nowMs - this.#renewedMs >= RENEW_MS : isFree)) return;
-    this.#writing = this.#write(identity, AbortSignal.timeout(RENEW_MS)).finally(() => {
+    this.#writing = this.#write(identity, timeoutSignal(clock, RENEW_MS)).finally(() => {
       this.#writing = undefined;
     });
   }

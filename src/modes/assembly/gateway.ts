@@ -77,11 +77,12 @@ export class GatewayAssembly {
     this.log = createLog({
       ...config.log,
       ...(logDestination && { destination: logDestination }),
+      clock,
       nodeName,
       ownLabel: (name) => this.#configOf(name)?.label,
       peerText: () => this.#podIndex.peerText,
     });
-    this.#podIndex = createPodIndex(this.log);
+    this.#podIndex = createPodIndex(this.log, clock);
   }
 
   /** Starts to guard the node's pods. Rejects with an AdminStartError if the admin API cannot listen. */
@@ -96,7 +97,7 @@ export class GatewayAssembly {
     const token = new GatewayToken(config.admin.writeToken, { env: node.environment, api, clock, log });
     const questions: Pick<FollowerOptions, 'node' | 'ask' | 'isPlacedHere'> = {
       node: nodeName,
-      ask: createGatewayAsker(adminPort, token),
+      ask: createGatewayAsker(adminPort, token, clock),
       isPlacedHere: (pod) => isPlacedHere(pod, addresses, namespaces),
     };
     const stateFile = await openState(config, log, clock);
@@ -151,7 +152,7 @@ export class GatewayAssembly {
         'the CNI results (without them, the addresses of new pods come only from the API server)',
       ),
     });
-    const podHasAddress = createPodWitness({ ...questions, api, installation });
+    const podHasAddress = createPodWitness({ ...questions, api, clock, installation });
     const guardEnv: GuardEnv = { ...this.#guardEnv(node, token, stateFile), podHasAddress };
     const gateway = createGateway({
       node: nodeName,
@@ -197,7 +198,7 @@ export class GatewayAssembly {
       namespacesFault,
       apiServer: view.apiServer,
       pods: gateway.pods,
-      predecessors: () => askPredecessors(api, installation, nodeName, adminPort),
+      predecessors: () => askPredecessors(api, installation, nodeName, adminPort, clock),
     });
     const admin = await node.startAdmin(
       { ...state, gatewayNotReady, retire, report: coordination?.answer },
@@ -234,7 +235,7 @@ export class GatewayAssembly {
       clock,
       stateFile,
       writeToken,
-      sink: logSink(log, (name) => this.#configOf(name)?.cluster ?? name),
+      sink: logSink(log, clock, (name) => this.#configOf(name)?.cluster ?? name),
       scheduler: node.scheduler,
       engines: node.engines,
       lastGoodFiles: new Map(),

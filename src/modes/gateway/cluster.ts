@@ -157,7 +157,6 @@ export async function createCluster(options: ClusterOptions): Promise<Cluster> {
       : await openPodFile({
           file: options.file,
           clock,
-          wallNow: Date.now,
           known() {
             const cluster = told();
             return cluster && { ...cluster, previous: history.previous(), kept: kept.list() };

@@ -1,7 +1,7 @@
 /** Keeps the directory of pods in step with the API server's selected pods and EndpointSlices, and remembers the addresses that pods have had. No I/O. */
 
 import { isDeepStrictEqual } from 'node:util';
-import { monotonicNow } from '../../base/process/clock.ts';
+import type { Clock } from '../../base/process/clock.ts';
 import { type Changes, Differences } from '../../base/process/differences.ts';
 import { groups } from '../../base/process/group-by.ts';
 import { type DirectoryPod, PodDirectory, type PodName } from '../../core/gossip/merge/pod-directory.ts';
@@ -36,7 +36,7 @@ interface Mention {
   readonly addresses: readonly string[];
 }
 
-export function createOtherRings(now: () => number = monotonicNow): OtherRings {
+export function createOtherRings(clock: Clock): OtherRings {
   const directory = new PodDirectory();
   const sliceChanges = new Differences<EndpointSlice>();
   const mentions = new Map<string, readonly Mention[]>();
@@ -48,7 +48,7 @@ export function createOtherRings(now: () => number = monotonicNow): OtherRings {
       const changed = groups(pods, idOf).map((same): DirectoryPod => {
         const [{ namespace, name }] = same;
         const told = same.flatMap(({ addresses }) => addresses);
-        const addresses = addressesAfter(directory.get(same[0]), told, now());
+        const addresses = addressesAfter(directory.get(same[0]), told, clock.now());
         return { namespace, name, rings: [], isSelected: false, services: [], listing: 'unlisted', addresses };
       });
       for (const pod of changed) unlisted.set(idOf(pod), pod);
@@ -76,7 +76,7 @@ export function createOtherRings(now: () => number = monotonicNow): OtherRings {
 
       const changed = [...touched].flatMap(([id, name]) => {
         const last = directory.get(name);
-        const pod = podAfter(name, last, mentions.get(id) ?? [], now());
+        const pod = podAfter(name, last, mentions.get(id) ?? [], clock.now());
         unlisted.delete(id);
         if (pod.listing === 'unlisted') {
           mentions.delete(id);

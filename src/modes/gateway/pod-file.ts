@@ -56,8 +56,6 @@ export interface PodFile {
 interface PodFileOptions {
   readonly file: string;
   readonly clock: Clock;
-  /** ms since the epoch. */
-  wallNow(): number;
   /** What is known now; undefined: nothing. */
   known(): KnownCluster | undefined;
   /** Whether the gateway of an earlier release would watch the pod too. */
@@ -81,7 +79,7 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
     const stored = (spec: unknown) => ({ ...fieldsOf(spec), needsListing: undefined, installation: undefined });
     const specs =
       cluster.specs && Object.fromEntries(Object.entries(cluster.specs).map(([name, spec]) => [name, stored(spec)]));
-    const state = { version: VERSION, atMs: options.wallNow(), ...cluster, pods, annotations, specs };
+    const state = { version: VERSION, atMs: clock.wallNow(), ...cluster, pods, annotations, specs };
     try {
       await replaceFile(file, `${JSON.stringify(state)}\n`);
       onProblem(undefined);
@@ -117,13 +115,13 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
   };
 }
 
-async function load({ file, wallNow, onProblem }: PodFileOptions): Promise<KnownCluster | undefined> {
+async function load({ file, clock, onProblem }: PodFileOptions): Promise<KnownCluster | undefined> {
   try {
     const text = new TextDecoder().decode(await readSmallFile(file, FILE_MAX_BYTES));
     const { version, atMs, pods, annotations, services, slices, specs, ringNames, previous, kept, otherGateways } =
       fieldsOf(JSON.parse(text));
     if (version !== VERSION || !Array.isArray(pods) || !pods.every(isPod)) throw new Error('it is of another release');
-    if (wallNow() - Number(atMs) > AGE_MAX_MS) return undefined;
+    if (clock.wallNow() - Number(atMs) > AGE_MAX_MS) return undefined;
     return {
       pods: pods.map(restored),
       annotations: new Map(Object.entries(annotations as KnownCluster['annotations'])),

@@ -1,5 +1,6 @@
 /** Which pod has an address, according to the API server, and which rings may really be several. It words that for the log and the status. */
 
+import type { Clock } from '../../base/process/clock.ts';
 import { type Changes, LiveGroups } from '../../base/process/differences.ts';
 import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
@@ -38,13 +39,13 @@ export interface PodIndex {
   doubts(): ReadonlyMap<string, string>;
 }
 
-export function createPodIndex(log: Pick<Log, 'warn'>): PodIndex {
+export function createPodIndex(log: Pick<Log, 'warn'>, clock: Clock): PodIndex {
   const byAddress = new LiveGroups<IndexedPod>(({ pod }) => pod.addresses);
   const byRing = new LiveGroups<IndexedPod>(({ rings = [] }) => rings.map(({ cluster }) => cluster));
   const owners = byAddress.all;
   const doubts = new Map<string, string>();
   let isKnown = false;
-  const otherRings = createOtherRings();
+  const otherRings = createOtherRings(clock);
   return {
     take({ added, removed }, slices = []) {
       isKnown = true;

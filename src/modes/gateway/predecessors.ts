@@ -1,5 +1,6 @@
 /** Asks the other gateways of this node and installation which pods they guard. There is one during an update. */
 import { get, type IncomingMessage } from 'node:http';
+import { type Clock, timeoutSignal } from '../../base/process/clock.ts';
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
 import { fieldsOf, type Pod } from '../../inputs/kubernetes/pod.ts';
 import { readBody } from '../../report/admin/server.ts';
@@ -23,9 +24,10 @@ export async function askPredecessors(
   installation: Readonly<Record<'namespace' | 'release' | 'pod', string>> | undefined,
   node: string,
   port: number,
+  clock: Clock,
 ): Promise<readonly Predecessor[]> {
   if (installation === undefined) return [];
-  const signal = AbortSignal.timeout(ASK_WITHIN_MS);
+  const signal = timeoutSignal(clock, ASK_WITHIN_MS);
   try {
     const pods = await listGatewaysOn(api, installation, node, signal);
     const others = pods.filter(({ name, finished, leaving }) => name !== installation.pod && !finished && !leaving);

@@ -1,6 +1,6 @@
 /** A gateway's part in the cluster as a whole: it watches the rings' objects, follows the leader, and leads while it holds the Lease. */
 
-import { type Clock, every } from '../../base/process/clock.ts';
+import { type Clock, every, timeoutSignal } from '../../base/process/clock.ts';
 import type { ClusterRing, ClusterState } from '../../control/telemetry/gateway-state.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -152,7 +152,7 @@ export class Coordination implements RingObjects {
     this.#cancel();
     this.#objects.stop();
     this.#endTerm();
-    await this.#election.stop(AbortSignal.timeout(RESIGN_WITHIN_MS));
+    await this.#election.stop(timeoutSignal(this.#options.clock, RESIGN_WITHIN_MS));
   }
 
   #leader(): ReturnType<Election['leader']> {

@@ -2,7 +2,7 @@
 
 import { randomUUID } from 'node:crypto';
 import { request } from 'node:http';
-import type { Clock } from '../../base/process/clock.ts';
+import { type Clock, timeoutSignal } from '../../base/process/clock.ts';
 import { inLanes } from '../../base/process/lanes.ts';
 import type { GatewayAddress } from '../../control/fence/leader.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -29,20 +29,32 @@ export type AskGateway = (
 ) => Promise<NodeReport | string>;
 
 /** A gateway that does not know the newest token is asked again with each former one that is still valid. */
-export function createGatewayAsker(port: number, writeToken: WriteToken): AskGateway {
+export function createGatewayAsker(port: number, writeToken: WriteToken, clock: Clock): AskGateway {
   return (host, rosters, pod) =>
-    askWith(validTokens(writeToken), { host, port, signal: AbortSignal.timeout(ASK_WITHIN_MS) }, { rosters, pod });
+    askWith(
+      validTokens(writeToken),
+      { host, port, clock, signal: timeoutSignal(clock, ASK_WITHIN_MS) },
+      { rosters, pod },
+    );
+}
+
+interface Call {
+  readonly host: string;
+  readonly port: number;
+  readonly clock: Clock;
+  readonly signal: AbortSignal;
 }
 
 async function askWith(
   [token, ...former]: readonly string[],
-  { host, port, signal }: { readonly host: string; readonly port: number; readonly signal: AbortSignal },
+  call: Call,
   about: Omit<Question, 'nonce'>,
 ): ReturnType<AskGateway> {
   if (token === undefined) return 'there is no write token to sign the question with';
+  const { host, port, clock, signal } = call;
   const nonce = randomUUID();
   const question = JSON.stringify({ nonce, ...about } satisfies Question);
-  const headers = { 'content-type': 'application/json', authorization: signBody(token, question, Date.now()) };
+  const headers = { 'content-type': 'application/json', authorization: signBody(token, question, clock.wallNow()) };
   const asked = request({ host, port, method: 'POST', path: REPORT_PATH, headers, signal, agent: false });
   try {
     const response = await new Promise<Parameters<typeof readBody>[0]>((resolve, reject) => {
@@ -52,7 +64,7 @@ async function askWith(
     if (response.statusCode === 404) return 'its gateway is of an earlier release';
     if (response.statusCode !== 200) {
       const refusal = readRefusal(body);
-      if (isWrongToken(refusal) && former.length > 0) return askWith(former, { host, port, signal }, about);
+      if (isWrongToken(refusal) && former.length > 0) return askWith(former, call, about);
       return `its gateway refuses: ${escapeText(String(refusal['error']), 200)}`;
     }
     if (!isSigned(token, nonce, body, String(response.headers[SIGNATURE_HEADER])))

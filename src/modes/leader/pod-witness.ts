@@ -1,4 +1,6 @@
 /** Asks the gateway of a pod's node whether the pod has an address. It needs no leader, because the question comes after power cuts. */
+
+import { type Clock, timeoutSignal } from '../../base/process/clock.ts';
 import type { FenceEnv } from '../../control/fence/parts.ts';
 import { shareAnswers } from '../../control/probe/shared-answers.ts';
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
@@ -11,6 +13,7 @@ const LIST_WITHIN_MS = 3_000;
 
 interface WitnessOptions extends Pick<FollowerOptions, 'node' | 'ask' | 'isPlacedHere'> {
   readonly api: KubernetesApi;
+  readonly clock: Clock;
   /** Outside of the chart only this node's pods can be confirmed. */
   readonly installation: Installation | undefined;
 }
@@ -19,6 +22,7 @@ interface WitnessOptions extends Pick<FollowerOptions, 'node' | 'ask' | 'isPlace
 export function createPodWitness({
   node: here,
   api,
+  clock,
   installation,
   ask,
   isPlacedHere,
@@ -29,7 +33,7 @@ export function createPodWitness({
       const pod = { namespace, name, address };
       if (node === here || installation === undefined) return isPlacedHere(pod);
       const gateways = await listOnce(node, () =>
-        listGatewaysOn(api, installation, node, AbortSignal.timeout(LIST_WITHIN_MS)),
+        listGatewaysOn(api, installation, node, timeoutSignal(clock, LIST_WITHIN_MS)),
       );
       const answers = await Promise.all(
         gateways.flatMap(({ addresses: [at] }) => (at === undefined ? [] : ask(at, [], pod))),

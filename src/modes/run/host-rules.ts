@@ -3,7 +3,7 @@
  * That needs CAP_NET_ADMIN. Without it, the log says what is wrong.
  */
 
-import { type Clock, every, SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import { type Clock, every } from '../../base/process/clock.ts';
 import { oneLine } from '../../base/process/exit.ts';
 import type { Fence } from '../../control/fence/fence.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
@@ -22,14 +22,14 @@ export const TEST_MS = 2_000;
 export const CLASH_MS = 60_000;
 
 /** Goes on until the process ends. */
-export async function keepHostRules(config: Config, fences: readonly Fence[], log: Log): Promise<void> {
+export async function keepHostRules(config: Config, fences: readonly Fence[], log: Log, clock: Clock): Promise<void> {
   const stageOf = ({ name, floor }: FenceConfig) =>
     fences.find((fence) => fence.config.name === name)?.adoption.machine.stage() ?? floor;
   const { path } = fences.find((fence) => fence.config.mode.kind === 'transparent') as Fence;
   const hasRoutingChanged = watchRoutingRules(await loadSyscalls());
   const install = async () => installRules(await interceptOptionsOf(config, stageOf));
   const findClash = async () => findHostClash(await interceptOptionsOf(config, stageOf));
-  keepRules({ path, hasRoutingChanged, install, findClash, log, clock: SYSTEM_CLOCK });
+  keepRules({ path, hasRoutingChanged, install, findClash, log, clock });
 }
 
 export interface KeeperOptions {

@@ -1,6 +1,6 @@
 /** Starts, drains and stops the fences of a process together with their admin API. */
 
-import { type Clock, SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import { type Clock, within } from '../../base/process/clock.ts';
 import { oneLine } from '../../base/process/exit.ts';
 import { VERSION } from '../../base/process/version.ts';
 import { openStateFile, type StateFile } from '../../control/adoption/state-file.ts';
@@ -15,7 +15,6 @@ import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { LastReload } from '../../inputs/config/reload.ts';
 import type { Config } from '../../inputs/config/resolve.ts';
-import type { Cut } from '../../proxy/contract.ts';
 import { type AdminServer, startAdmin } from '../../report/admin/server.ts';
 import type { ProcessState } from '../../report/admin/state.ts';
 import { type Finding, found } from '../../report/findings/finding.ts';
@@ -40,6 +39,7 @@ export async function startFences(
   adminConfig: Config['admin'],
   log: Log,
   files: ProcessFiles,
+  clock: Clock,
 ): Promise<RunningFences> {
   const { fences } = rings;
   const readiness = createReadyChecks(fences, log, CHECK_MS.notReady, CHECK_MS.ready);
@@ -52,13 +52,13 @@ export async function startFences(
       await startFence(fence, log);
     }
   } catch (error) {
-    await Promise.all(started.map((fence) => withStopTimeout(fence.stop())));
+    await Promise.all(started.map((fence) => within(clock, STOP_TIMEOUT_MS, fence.stop())));
     await admin.stop();
     throw error;
   }
-  await readiness.check();
-  readiness.start();
-  const stopLog = logFindings(state, log, SYSTEM_CLOCK);
+  await readiness.check(clock);
+  readiness.start(clock);
+  const stopLog = logFindings(state, log, clock);
   return {
     admin,
     async drain() {
@@ -70,7 +70,7 @@ export async function startFences(
       readiness.end('stopping');
       await Promise.all(
         fences.map(async (running) => {
-          const cut = await withStopTimeout(running.stop());
+          const cut = await within(clock, STOP_TIMEOUT_MS, running.stop());
           const fence = running.config.name;
           if (cut === undefined) log.error({ fence }, `the data path did not stop within ${STOP_TIMEOUT_MS} ms`);
           else log.info({ fence, ...cut }, `stopped; cut ${cut.streams} streams and ${cut.sessions} sessions`);
@@ -132,7 +132,6 @@ export function openState({ stateFile }: Config, log: Log, clock: Clock): Promis
   return openStateFile({
     file: stateFile,
     clock,
-    wallNow: clock.wallNow,
     onProblem(why) {
       if (why === undefined) log.info({}, 'the state file was written again');
       else log.warn({}, `the state file: ${oneLine(why)}`);
@@ -141,10 +140,10 @@ export function openState({ stateFile }: Config, log: Log, clock: Clock): Promis
 }
 
 /** Sends what fences report to the log. `ringOf`: as in createMergeLog. */
-export function logSink(log: Log, ringOf?: (fence: string) => string): FenceSink {
+export function logSink(log: Log, clock: Clock, ringOf?: (fence: string) => string): FenceSink {
   return {
     findings: createMergeLog(log, ringOf).look,
-    absence: createAwayLog(log, SYSTEM_CLOCK),
+    absence: createAwayLog(log, clock),
     say: (fence, level, message, fields = {}) => log[level]({ fence, ...fields }, message),
     rejection: (fence, rejection) => log.rejection(fence, rejection),
     fault(fence, fault) {
@@ -159,19 +158,6 @@ const REACHABILITY_FAULTS: ReadonlySet<string> = new Set(['app_unreachable', 'ap
 
 /** A data path that hangs must not keep the process from ending. Normally it stops within milliseconds. */
 const STOP_TIMEOUT_MS = 5_000;
-
-/** Undefined when the data path does not stop in time. */
-async function withStopTimeout(stop: Promise<Cut>): Promise<Cut | undefined> {
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<undefined>((resolve) => {
-    timer = setTimeout(() => resolve(undefined), STOP_TIMEOUT_MS);
-  });
-  try {
-    return await Promise.race([stop, late]);
-  } finally {
-    clearTimeout(timer);
-  }
-}
 
 /** The fields of the log line about a fence that has started. */
 function describe({ config, path, engineReason, context, adoption, labelModes }: Fence): object {

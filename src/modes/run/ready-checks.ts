@@ -1,6 +1,6 @@
 /** Asks every data path now and then whether it is ready, keeps the answers for /readyz and /startupz, and logs each change once. */
 
-import { type Clock, every, SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import { type Clock, every, within } from '../../base/process/clock.ts';
 import type { Fence } from '../../control/fence/fence.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 
@@ -22,9 +22,9 @@ export interface ReadyChecks {
   /** The same without what concerns the app. It outlasts `end`, because a fence that drains still forwards. */
   notForwarding(fence: string): readonly string[];
   /** Resolves when every path has answered, or after CHECK_WAIT_MS. */
-  check(): Promise<void>;
+  check(clock: Clock): Promise<void>;
   /** Checks at the interval from now on. */
-  start(clock?: Clock): void;
+  start(clock: Clock): void;
   /** Ends the checks; from then on no fence is ready, because of `why`. */
   end(why: string): void;
 }
@@ -73,15 +73,10 @@ export function createReadyChecks(
       return checks.get(fence)?.ready.reasons ?? unchecked(fence);
     },
     notForwarding: (fence) => checks.get(fence)?.forwarding.reasons ?? unchecked(fence),
-    async check() {
-      let wait: NodeJS.Timeout | undefined;
-      const late = new Promise((resolve) => {
-        wait = setTimeout(resolve, CHECK_WAIT_MS);
-      });
-      await Promise.race([Promise.all(current().map((check) => check.ask())), late]);
-      clearTimeout(wait);
+    async check(clock) {
+      await within(clock, CHECK_WAIT_MS, Promise.all(current().map((check) => check.ask())));
     },
-    start(clock = SYSTEM_CLOCK) {
+    start(clock) {
       cancel ??= every(clock, TICK_MS, tick);
     },
     end(why) {

@@ -76,7 +76,7 @@ export class SidecarLabels {
       await fence.reconfigure({ ...fence.config, isLabelConfirmed: true });
     if (choose() === label) return;
     for (let ms = 0; ms < IDLE_WAIT_MS && hasOpenStreams(fence) && !this.#isStopped; ms += IDLE_CHECK_MS)
-      await sleep(IDLE_CHECK_MS);
+      await new Promise<void>((resolve) => this.#env.clock.after(IDLE_CHECK_MS, resolve));
     // The stage or the app's label may have changed meanwhile.
     if (choose() !== label && !this.#isStopped) await this.#replace(fence, Buffer.from(choose(), 'hex'));
   }
@@ -86,6 +86,7 @@ export class SidecarLabels {
     const listener = { clock: this.#env.clock, onChange() {}, onFault() {} };
     const subscription = this.#rings.of(config).discovery.subscribe(config.pods, listener);
     const ending = new AbortController();
+    // No socket is open yet at the start, so this timer must keep the process alive. The timers of a Clock do not.
     const late = sleep(LOOKUP_WAIT_MS, undefined, { signal: ending.signal });
     late.catch(() => {});
     const answers = await Promise.all(
@@ -108,7 +109,7 @@ export class SidecarLabels {
       .map((address) => ({ address, rank: Math.random() }))
       .sort((a, b) => a.rank - b.rank)
       .slice(0, FLEET_IN_FLIGHT_MAX);
-    const ask = createAdminAsker({ network, port });
+    const ask = createAdminAsker({ network, port, clock });
     const answers = await Promise.all(sample.map(({ address }) => ask(address)));
     return {
       // An address has one vote, however many fences it tells of.

@@ -48,7 +48,7 @@ export function denyWrite(request: AdminRequest, writeToken: WriteToken): AdminR
   if (authorization !== undefined) {
     if (!hasToken(writeToken)) return failure(403, 'no write token is configured');
     if (tokenUsedBy(request, writeToken) === undefined) return json(403, WRONG_TOKEN);
-    const fault = ageFault(authorization, Date.now());
+    const fault = ageFault(authorization, request.wallMs);
     return fault === undefined ? undefined : failure(403, fault);
   }
   if (!isLoopback(remoteAddress) || MESH_SOURCE.test(remoteAddress))

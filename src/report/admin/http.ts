@@ -27,6 +27,8 @@ export interface AdminRequest {
   readonly body: string;
   /** The client's address as text, without a zone. */
   readonly remoteAddress: string;
+  /** When the request arrived, by the wall clock. */
+  readonly wallMs: number;
 }
 
 export interface AdminResponse {

@@ -80,7 +80,7 @@ export function createAdminServer(view: ProcessState, options: AdminOptions, clo
       keepAliveTimeout: KEEP_ALIVE_MS,
       connectionsCheckingInterval: 1_000,
     },
-    (request, response) => void handle(view, feed, options, request, response),
+    (request, response) => void handle(view, feed, options, clock, request, response),
   );
   boundConnections(server, CONNECTIONS_MAX);
   return server;
@@ -130,6 +130,7 @@ async function handle(
   view: ProcessState,
   feed: OverviewFeed,
   options: AdminOptions,
+  clock: Clock,
   request: IncomingMessage,
   response: ServerResponse,
 ): Promise<void> {
@@ -137,7 +138,7 @@ async function handle(
   response.on('error', () => response.destroy());
   let answer: AdminResponse;
   try {
-    answer = await respond(view, feed, options, request);
+    answer = await respond(view, feed, options, clock, request);
   } catch {
     answer = failure(500, 'the request could not be answered');
   }
@@ -165,6 +166,7 @@ async function respond(
   view: ProcessState,
   feed: OverviewFeed,
   { writeToken, isForPeers = false }: AdminOptions,
+  clock: Clock,
   request: IncomingMessage,
 ): Promise<AdminResponse> {
   const target = request.url ?? '/';
@@ -197,6 +199,7 @@ async function respond(
       body,
       // Clients on loopback may change a stage, but in a pod loopback belongs to the app.
       remoteAddress: isForPeers ? '' : (request.socket.remoteAddress ?? '').replace(/%.*$/, ''),
+      wallMs: clock.wallNow(),
     },
     writeToken,
     feed,

@@ -43,9 +43,9 @@ export async function changeStage(
 }
 
 /** `?fleet=TIME` marks the requests of one `--fleet` command. It is not in the body, because earlier releases refuse a key that they do not know. */
-function fleetTimeOf({ query }: AdminRequest): number | undefined {
+function fleetTimeOf({ query, wallMs }: AdminRequest): number | undefined {
   const text = query.get('fleet') ?? '';
-  return /^\d{1,15}$/.test(text) ? Math.min(Number(text), Date.now() + SIGNED_LIFE_MS) : undefined;
+  return /^\d{1,15}$/.test(text) ? Math.min(Number(text), wallMs + SIGNED_LIFE_MS) : undefined;
 }
 
 /** Says how a restart would undo the step to `stage`. Undefined where the step outlives one. */

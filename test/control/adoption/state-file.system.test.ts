@@ -20,7 +20,11 @@ const WALL_MS = Date.UTC(2026, 0, 2, 3, 4, 5);
 async function opened(file: string) {
   const said: (string | undefined)[] = [];
   const clock = createFakeClock();
-  const state = await openStateFile({ file, clock, wallNow: () => WALL_MS, onProblem: (why) => said.push(why) });
+  const state = await openStateFile({
+    file,
+    clock: { ...clock, wallNow: () => WALL_MS },
+    onProblem: (why) => said.push(why),
+  });
   return { state, said, clock };
 }
 

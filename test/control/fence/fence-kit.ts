@@ -20,7 +20,7 @@ export const ENV: FenceEnv = {
 };
 
 export async function createFence(t: Test, config: FenceConfig, env: Partial<FenceEnv> = {}): Promise<Fence> {
-  const fence = await Fence.create(config, new Rings().of(config), { ...ENV, ...env });
+  const fence = await Fence.create(config, new Rings({ clock: SYSTEM_CLOCK }).of(config), { ...ENV, ...env });
   t.teardown(() => fence.stop());
   return fence;
 }

@@ -4,6 +4,7 @@ import { type AddressInfo, createServer, type Server, type Socket } from 'node:n
 import fc from 'fast-check';
 import type { Test } from 'tap';
 import t from 'tap';
+import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { NO_LEADER, type RingLeader } from '../../../src/control/fence/leader.ts';
 import {
   ADMIN_ANSWER_MAX_BYTES,
@@ -393,7 +394,7 @@ async function open(t: Test, server: Server): Promise<number> {
 
 /** With more time than any answer takes, unless told: what is known before its end was no time-out. */
 const askAt = (port: number, address = '127.0.0.1', timeoutMs = PATIENCE_MS) =>
-  createAdminAsker({ network: OWN_NETWORK, port, timeoutMs })(address);
+  createAdminAsker({ network: OWN_NETWORK, port, clock: SYSTEM_CLOCK, timeoutMs })(address);
 
 const http = async (t: Test, listener: RequestListener) => askAt(await open(t, createHttpServer(listener)));
 

@@ -22,7 +22,7 @@ async function checkStateFile(text: string): Promise<void> {
   const file = join(folder, 'state.json');
   writeFileSync(file, text);
   const onProblem = (why = '') => assertPrintable(why);
-  const state = await openStateFile({ file, clock: createFakeClock(), wallNow: () => NOW_MS, onProblem });
+  const state = await openStateFile({ file, clock: createFakeClock(NOW_MS), onProblem });
   const label = state.labelOf('gossip') ?? LABEL;
   for (const stage of [state.stageOf('gossip', label), state.heldFromOf('gossip', label)]) {
     ok(stage === undefined || STAGES.includes(stage), 'a stage is a known one');

@@ -1,6 +1,7 @@
 import { createSocket } from 'node:dgram';
 import type { Test } from 'tap';
 import t from 'tap';
+import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import {
   ANSWER_WAIT_MS,
   candidatesOf,
@@ -78,7 +79,11 @@ t.test('every failure has words', async (t) => {
     for (const type of ['A', 'AAAA']) zone.set(`ring.test ${type}`, { rcode });
     await rejects(t, ask(lookup), { message }, String(message));
   }
-  const nobody = createDnsLookup({ servers: [await deafPort(t)], resolvConf: async () => NO_SEARCH });
+  const nobody = createDnsLookup({
+    servers: [await deafPort(t)],
+    resolvConf: async () => NO_SEARCH,
+    clock: SYSTEM_CLOCK,
+  });
   await rejects(t, ask(nobody), { message: 'A of ring.test: no server there (connection refused)' });
 });
 

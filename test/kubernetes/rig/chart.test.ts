@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { parse, parseAllDocuments } from 'yaml';
 import { renderBase } from '../../../scripts/kustomize-base.ts';
+import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { Rings } from '../../../src/control/ring/rings.ts';
 import { RING_KIND, ringsPath } from '../../../src/inputs/kubernetes/gossip-ring.ts';
 import { startAdmin } from '../../../src/report/admin/server.ts';
@@ -286,7 +287,14 @@ t.test('the chart on an API server', { skip }, async (t) => {
     const retired: string[] = [];
     const metrics = async () => ({ contentType: '', body: '' });
     for (const node of NODES) {
-      const view = { version: '', rings: new Rings(), fences: [], notReady: () => [], fileProblems: () => [], metrics };
+      const view = {
+        version: '',
+        rings: new Rings({ clock: SYSTEM_CLOCK }),
+        fences: [],
+        notReady: () => [],
+        fileProblems: () => [],
+        metrics,
+      };
       const retire = async () => {
         retired.push(node);
         return [];

@@ -38,10 +38,10 @@ async function open(
     },
     watch: async () => ({ [Symbol.asyncIterator]: () => ({ next: () => new Promise<never>(() => {}) }) }),
   };
-  const text = JSON.stringify({ version: 1, atMs: Date.now(), pods: [], annotations: {}, ...stored });
+  const text = JSON.stringify({ version: 1, atMs: clock.wallNow(), pods: [], annotations: {}, ...stored });
   const kept = new KeptApps();
   const cluster = await createCluster({
-    ...{ api, clock, kept, history: createOtherRings(), log: { info() {}, warn() {} } },
+    ...{ api, clock, kept, history: createOtherRings(clock), log: { info() {}, warn() {} } },
     settings: { selector, namespaces: [], ports: [7946] },
     installation: { namespace: 'ringfence', release: 'ours' },
     file: join(t.testdir({ pods: text }), 'pods'),

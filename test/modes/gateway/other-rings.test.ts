@@ -1,4 +1,5 @@
 import t from 'tap';
+import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { otherPodsOf } from '../../../src/core/gossip/merge/other-pods.ts';
 import { createOtherRings, type OtherRings, UNLISTED_MAX } from '../../../src/modes/gateway/other-rings.ts';
 import { SCOPE } from '../../core/gossip/merge/pods.ts';
@@ -22,7 +23,7 @@ const foreign = (rings: Pick<OtherRings, 'directory'>) =>
 const TEMPO = member('tempo', 'tempo-0', '10.0.0.1');
 
 t.test('selected pods of other rings, and pods behind Services that have none of ours', async (t) => {
-  const rings = takingLists(createOtherRings());
+  const rings = takingLists(createOtherRings(SYSTEM_CLOCK));
   const [loki, querier] = [member('loki', 'loki-0', '10.0.0.2'), pod('querier-0', '10.0.0.4')];
   rings.take(
     [TEMPO, loki, selected(pod('unknown-0', '10.0.0.3'))],
@@ -38,7 +39,7 @@ t.test('selected pods of other rings, and pods behind Services that have none of
 });
 
 t.test("a pod's previous address counts too, also over a restart of the gateway", async (t) => {
-  const rings = takingLists(createOtherRings());
+  const rings = takingLists(createOtherRings(SYSTEM_CLOCK));
   const serfAt = (...addresses: string[]) => rings.take([TEMPO], [slice('serf', pod('serf-0', ...addresses))]);
   rings.remember([pod('serf-0', '10.0.0.1', 'fd00::1')]);
   rings.take([TEMPO], []);
@@ -51,7 +52,7 @@ t.test("a pod's previous address counts too, also over a restart of the gateway"
 });
 
 t.test('a new gateway knows the addresses that pods had left before the last one ended', async (t) => {
-  const [last, next] = [takingLists(createOtherRings()), takingLists(createOtherRings())];
+  const [last, next] = [takingLists(createOtherRings(SYSTEM_CLOCK)), takingLists(createOtherRings(SYSTEM_CLOCK))];
   const moved = pod('serf-0', '10.0.0.8');
   last.take([TEMPO], [slice('serf', pod('serf-0', '10.0.0.3'), pod('serf-1', '10.0.0.4'))]);
   last.take([TEMPO], [slice('serf', moved)]);
@@ -62,13 +63,13 @@ t.test('a new gateway knows the addresses that pods had left before the last one
 });
 
 t.test('a pod of ours outweighs one of the same name at its address', async (t) => {
-  const rings = takingLists(createOtherRings());
+  const rings = takingLists(createOtherRings(SYSTEM_CLOCK));
   rings.take([TEMPO, elsewhere('tempo-0', '10.0.0.1', 'fd00::9')], []);
   t.strictSame(foreign(rings), ['tempo-0 fd00::9']);
 });
 
 t.test('a namesake that gets the address which our pod has left is not surely foreign', async (t) => {
-  const rings = takingLists(createOtherRings());
+  const rings = takingLists(createOtherRings(SYSTEM_CLOCK));
   const namesake = (address: string) => elsewhere('tempo-0', address);
   const second = member('tempo', 'tempo-1', '10.0.0.9');
   rings.take([TEMPO, namesake('10.0.0.9')], []);
@@ -80,7 +81,7 @@ t.test('a namesake that gets the address which our pod has left is not surely fo
 });
 
 t.test('a pod without an address is known by its name, also after it has left its Service', async (t) => {
-  const rings = takingLists(createOtherRings());
+  const rings = takingLists(createOtherRings(SYSTEM_CLOCK));
   const [serf, querier] = [pod('serf-0', '10.0.0.5'), pod('querier-0', '10.0.0.4')];
   rings.take([TEMPO], [slice('gossip', TEMPO, querier), slice('queriers', querier), slice('serf', serf)]);
   rings.take([TEMPO, member('loki', 'loki-0')], [slice('gossip', TEMPO)]);
@@ -95,7 +96,7 @@ t.test('a pod without an address is known by its name, also after it has left it
 });
 
 t.test('every pod that may be ours is a namesake', async (t) => {
-  const rings = takingLists(createOtherRings());
+  const rings = takingLists(createOtherRings(SYSTEM_CLOCK));
   const names = ['pending', 'unselected', 'unknown', 'theirs'];
   const others = names.map((name, i) => elsewhere(name, `10.0.1.${i}`));
   const ours = [TEMPO, member('tempo', 'pending'), selected(pod('unknown', '10.0.0.3'))];
@@ -104,7 +105,7 @@ t.test('every pod that may be ours is a namesake', async (t) => {
 });
 
 t.test('the directory is told only what has changed, and forgets the pods that went first', async (t) => {
-  const rings = takingLists(createOtherRings());
+  const rings = takingLists(createOtherRings(SYSTEM_CLOCK));
   const many = Array.from({ length: UNLISTED_MAX }, (_, i) => member('loki', `loki-${i}`, `10.1.${i >> 8}.${i & 255}`));
   rings.take([TEMPO, ...many], [slice('loki', ...many)]);
   const told: unknown[] = [];

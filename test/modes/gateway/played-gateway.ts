@@ -95,7 +95,7 @@ export function setUp(t: Test, written = '', kept = new KeptApps(), leader?: { r
     await clock.pass(1);
     return [...done];
   };
-  const podIndex = createPodIndex({ warn: say } as unknown as Log);
+  const podIndex = createPodIndex({ warn: say } as unknown as Log, clock);
   const view = createGatewayView({ node: 'node-1', gateway, podIndex, watches: [], cluster: () => ({ why: '' }) });
   const states = () => view.pods().map(({ name, state, why }) => `${name} ${state}${why ? `: ${why}` : ''}`);
   return { clock, gateway, fences, spaces, world, lines, after, done, podLists, states, kept, view };

@@ -14,13 +14,12 @@ const cluster: KnownCluster = { pods: [podOf(tempoPod())], annotations: new Map(
 function setUp(t: Test, text?: string) {
   const file = join(t.testdir(text === undefined ? {} : { [NAME]: text }), NAME);
   const clock = createFakeClock();
-  const world = { nowMs: 1_800_000_000_000, known: undefined as KnownCluster | undefined };
+  const world = { known: undefined as KnownCluster | undefined };
   const problems: (string | undefined)[] = [];
   const open = () =>
     openPodFile({
       file,
       clock,
-      wallNow: () => world.nowMs,
       known: () => world.known,
       isSelected: hasMemberLabel,
       onProblem: (why) => problems.push(why),
@@ -42,7 +41,7 @@ t.test('what was known is there after a restart', async (t) => {
   t.strictSame(problems, [undefined], 'written once, and before the end');
   t.strictSame((await open()).atStart, cluster);
   t.equal(JSON.parse(readFileSync(file, 'utf8')).version, 1);
-  world.nowMs += DAY_MS + 1;
+  clock.stepWall(DAY_MS + 1);
   t.equal((await open()).atStart, undefined, 'but not for ever');
 });
 
@@ -119,7 +118,7 @@ t.test('the file of a cluster in which nothing changes does not get too old', as
   const { clock, world, open } = setUp(t);
   world.known = cluster;
   const memory = await open();
-  world.nowMs += DAY_MS;
+  clock.stepWall(DAY_MS);
   await clock.pass(3_600_000);
   await memory.stop();
   t.strictSame((await open()).atStart, cluster);

@@ -1,4 +1,5 @@
 import t from 'tap';
+import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
 import { createPodIndex } from '../../../src/modes/gateway/pod-index.ts';
 import { matches } from '../../matches.ts';
@@ -7,7 +8,7 @@ import { takingLists } from './whole-lists.ts';
 
 function setUp() {
   const lines: string[] = [];
-  return { lines, podIndex: takingLists(createPodIndex({ warn: (_, line) => lines.push(line) })) };
+  return { lines, podIndex: takingLists(createPodIndex({ warn: (_, line) => lines.push(line) }, SYSTEM_CLOCK)) };
 }
 
 const member = (name: string, parts: Partial<Pod>, ...rings: string[]) => ({

@@ -170,8 +170,9 @@ t.test(
     const cluster = { pods: PODS, annotations: new Map(), kept: kept.list() };
     const options = {
       file: join(dir, 'state.json.pods'),
-      clock: createFakeClock(),
-      wallNow: Date.now,
+      clock: createFakeClock(1_800_000_000_000),
+      // The last release takes its wall clock as an option.
+      wallNow: () => 1_800_000_000_000,
       known: () => cluster,
       isSelected: hasMemberLabel,
       onProblem: (why: string | undefined) => t.equal(why, undefined),

@@ -15,7 +15,7 @@ const RESTART = { podUid: 'uid-1', wasGuarded: false, foundRunning: true, needsT
 /** The stages at which the two fences start, after the last gateway had both at enforce. */
 async function stagesAfter(t: Test, change: Partial<typeof RESTART>, rewrite = (text: string) => text) {
   const file = join(t.testdir({}), 'state.json');
-  const open = () => openStateFile({ file, clock: createFakeClock(), wallNow: Date.now, onProblem() {} });
+  const open = () => openStateFile({ file, clock: createFakeClock(), onProblem() {} });
   const last = await open();
   for (const { name, label } of FENCES) {
     await last.save(name, label, 'enforce');

@@ -1,6 +1,7 @@
 /** When a gateway is ready, beside a played node and the admin API of the gateway that it replaces. */
 import { writeFileSync } from 'node:fs';
 import t, { type Test } from 'tap';
+import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
 import type { KubernetesApi } from '../../../src/inputs/kubernetes/api.ts';
@@ -100,6 +101,7 @@ t.test('the other gateways of the node are asked for their pods', async (t) => {
       { namespace: 'ringfence', release: 'r', pod: 'own' },
       'n',
       admin.address.port,
+      SYSTEM_CLOCK,
     );
   const guards = new Set(['ns/a', 'ns/b']);
   t.strictSame(await ask(), [

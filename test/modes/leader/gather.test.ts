@@ -1,4 +1,5 @@
 import t from 'tap';
+import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { Rings } from '../../../src/control/ring/rings.ts';
 import type { GatewayState } from '../../../src/control/telemetry/gateway-state.ts';
 import { Follower, ROSTER_LIFE_MS } from '../../../src/modes/leader/follower.ts';
@@ -20,7 +21,13 @@ import { matches } from '../../matches.ts';
 import { reportedFence, reportedRing } from './reports.ts';
 
 const TOKEN = 'a-token-of-the-chart';
-const EMPTY = { version: '', rings: new Rings(), fences: [], notReady: () => [], fileProblems: () => [] };
+const EMPTY = {
+  version: '',
+  rings: new Rings({ clock: SYSTEM_CLOCK }),
+  fences: [],
+  notReady: () => [],
+  fileProblems: () => [],
+};
 const reportOf = (node: string, ...rings: NodeReport['rings']): NodeReport => ({
   node,
   rings,
@@ -42,7 +49,7 @@ t.test('a gateway answers only a signed question, and the leader takes only a si
     const admin = await startAdmin(view, { address: { address: '127.0.0.1', port: 0 }, writeToken: TOKEN });
     t.teardown(() => admin.stop());
     return (token = TOKEN, rosters: Question['rosters'] = []) =>
-      createGatewayAsker(admin.address.port, token)('127.0.0.1', rosters);
+      createGatewayAsker(admin.address.port, token, SYSTEM_CLOCK)('127.0.0.1', rosters);
   };
   const ask = await open((question, token) => follower.answer(question, token));
   const fences = Array.from({ length: 5_000 }, (_, i) => reportedFence(`10.0.${i >> 8}.${i & 255}`));
@@ -152,7 +159,15 @@ t.test("a new owner of a gateway's address cannot retire others with the leader'
   const body = JSON.stringify({ nonce: 'a', rosters: [] });
   const statusOf = async (path: string, authorization: string) => {
     const headers = { contentType: 'application/json', authorization };
-    const request = { method: 'POST', path, query: new URLSearchParams(), headers, body, remoteAddress: '10.0.0.1' };
+    const request = {
+      method: 'POST',
+      path,
+      query: new URLSearchParams(),
+      headers,
+      body,
+      wallMs: Date.now(),
+      remoteAddress: '10.0.0.1',
+    };
     return (await route(view, request, TOKEN)).status;
   };
   const signature = signBody(TOKEN, body, Date.now());

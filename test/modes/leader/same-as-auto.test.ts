@@ -2,6 +2,7 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from 'tap';
+import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { whyNotAlone } from '../../../src/control/adoption/stage-guard.ts';
 import { composeEvidence } from '../../../src/control/fence/evidence.ts';
 import type { FenceState } from '../../../src/control/fence/state.ts';
@@ -55,7 +56,7 @@ async function reportOf(fence: FenceState): Promise<ReportedRing> {
 /** Two releases gossip together at observe for two minutes. `hasFence`: the other release's fence names its member. */
 async function joinedReleases({ hasFence, quarantine }: { readonly hasFence: boolean; readonly quarantine: boolean }) {
   const [config, dns] = [configOf({ stage: 'auto', ...(quarantine && { quarantine }) }), [OURS]];
-  const index = createPodIndex({ warn() {} });
+  const index = createPodIndex({ warn() {} }, SYSTEM_CLOCK);
   const podOf = (name: string, address: string, cluster: string) => ({
     pod: { namespace: 'default', name, addresses: [address], labels: {}, annotations: {}, finished: false },
     rings: [{ cluster }],

@@ -5,6 +5,7 @@ import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
+import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { resolveFence } from '../../../src/inputs/config/resolve.ts';
 import { configSchema } from '../../../src/inputs/config/schema.ts';
 import { openFilesLimit, openFilesNeeded } from '../../../src/modes/run/open-files.ts';
@@ -34,12 +35,12 @@ t.test('changes are logged once', async (t) => {
   const { lines, log } = recorder();
   const readiness = createReadyChecks([fence('a', async () => answer)], log);
   t.strictSame(readiness.of('a'), ['not started yet']);
-  await readiness.check();
-  await readiness.check();
+  await readiness.check(SYSTEM_CLOCK);
+  await readiness.check(SYSTEM_CLOCK);
   t.strictSame(readiness.of('a'), ['the app is not there']);
   answer = [];
-  await readiness.check();
-  await readiness.check();
+  await readiness.check(SYSTEM_CLOCK);
+  await readiness.check(SYSTEM_CLOCK);
   t.strictSame(readiness.of('a'), []);
   t.strictSame(lines, ['warn a not ready: the app is not there', 'info a ready']);
 });
@@ -47,10 +48,10 @@ t.test('changes are logged once', async (t) => {
 t.test('after the end nothing is ready', async (t) => {
   const { lines, log } = recorder();
   const readiness = createReadyChecks([fence('a', async () => [])], log);
-  readiness.start();
-  await readiness.check();
+  readiness.start(SYSTEM_CLOCK);
+  await readiness.check(SYSTEM_CLOCK);
   readiness.end('stopping');
-  await readiness.check();
+  await readiness.check(SYSTEM_CLOCK);
   t.strictSame(readiness.of('a'), ['stopping']);
   t.strictSame(lines, ['info a ready'], 'what is asked afterwards is not logged');
 });
@@ -60,7 +61,7 @@ t.test('forwarding needs no app, outlasts single misses, and goes on after the e
   const checks = createReadyChecks([fence('a', async () => answer, ['no app'])], recorder().log);
   const seen = [checks.notForwarding('a').join()];
   for (answer of [['no rules'], [], ['lost'], ['lost'], ['gone'], []]) {
-    await checks.check();
+    await checks.check(SYSTEM_CLOCK);
     seen.push(checks.notForwarding('a').join());
   }
   t.strictSame(seen, ['not started yet', 'no rules', '', '', '', 'gone', '']);
@@ -85,7 +86,7 @@ t.test('readiness falls after several misses in a row, which do not wait for a l
   let answer: readonly string[] = [];
   const { lines, log } = recorder();
   const readiness = createReadyChecks([fence('a', async () => answer)], log, 10_000);
-  for (answer of [[], ['lost'], ['lost'], [], ['gone']]) await readiness.check();
+  for (answer of [[], ['lost'], ['lost'], [], ['gone']]) await readiness.check(SYSTEM_CLOCK);
   t.strictSame(lines, ['info a ready']);
   await startByHand(readiness)(MISSES_MAX - 1);
   t.strictSame(readiness.of('a'), ['gone']);

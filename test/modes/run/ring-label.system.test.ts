@@ -4,6 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { Fence } from '../../../src/control/fence/fence.ts';
 import { readAdminAnswer } from '../../../src/control/probe/fleet.ts';
 import { Rings } from '../../../src/control/ring/rings.ts';
@@ -32,7 +33,10 @@ async function scene(t: Test, told: object, settings: object = {}, appLabel?: st
   });
   const adminPort = await freePort();
   await once(server.listen(adminPort, address), 'listening');
-  const rings = new Rings<Fence>({ dns: async () => ({ addresses: peer.isListed ? [own, address] : [own] }) });
+  const rings = new Rings<Fence>({
+    clock: SYSTEM_CLOCK,
+    dns: async () => ({ addresses: peer.isListed ? [own, address] : [own] }),
+  });
   const env = { ...ENV, adminPort };
   const labels = new SidecarLabels(rings, env, { info() {} });
   t.teardown(async () => {

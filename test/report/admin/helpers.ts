@@ -142,6 +142,7 @@ export function request(path: string, change: Partial<AdminRequest> = {}): Admin
     headers: { host: '127.0.0.1:9746' },
     body: '',
     remoteAddress: '127.0.0.1',
+    wallMs: Date.now(),
     ...change,
   };
 }

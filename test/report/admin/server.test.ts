@@ -158,7 +158,7 @@ t.test("a client behind a mesh's sidecar needs the token", async (t) => {
   const refusalOf = (remoteAddress: string, authorization?: string): number | undefined => {
     const headers = { contentType: 'application/json', host: 'localhost', authorization };
     const request = { method: 'POST', path: '/', query: new URLSearchParams(), body: '', headers, remoteAddress };
-    return denyWrite(request, 'secret')?.status;
+    return denyWrite({ ...request, wallMs: 0 }, 'secret')?.status;
   };
   for (const address of ['127.0.0.6', '::ffff:127.0.0.6', '::6'])
     t.strictSame([refusalOf(address), refusalOf(address, 'Bearer secret')], [403, undefined], address);

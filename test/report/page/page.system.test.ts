@@ -5,6 +5,7 @@ import { buffer } from 'node:stream/consumers';
 import { gunzipSync } from 'node:zlib';
 import type { Browser } from 'playwright-core';
 import t, { type Test } from 'tap';
+import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { Rings } from '../../../src/control/ring/rings.ts';
 import { startAdmin } from '../../../src/report/admin/server.ts';
 import { FENCE_RADIUS, seatingOf } from '../../../src/report/page/ring/geometry.ts';
@@ -241,7 +242,7 @@ t.test("a gateway shows other nodes' rings, and their names stay text", { skip }
     isStalled: false,
   };
   const cluster = () => ({ leader: 'ringfence-a', isLeader: false, rings: [ring] });
-  const rings = new Rings();
+  const rings = new Rings({ clock: SYSTEM_CLOCK });
   rings.add(fenceOf('a', 'tempo', []));
   const state = { ...processWith(rings), gateway: gatewayState({ cluster }) };
   const admin = await startAdmin(state, { address: { address: '127.0.0.1', port: 0 }, writeToken: '' });
@@ -254,7 +255,7 @@ t.test("a gateway shows other nodes' rings, and their names stay text", { skip }
 });
 
 t.test('a gateway shows its pods, also before it has a ring', { skip }, async (t) => {
-  const rings = new Rings();
+  const rings = new Rings({ clock: SYSTEM_CLOCK });
   const pods = [podState({ name: 'default/b', state: 'alone', why: 'uses the network of its node' })];
   const state = { ...processWith(rings), gateway: gatewayState({ pods: () => pods }) };
   const admin = await startAdmin(state, { address: { address: '127.0.0.1', port: 0 }, writeToken: TOKEN });

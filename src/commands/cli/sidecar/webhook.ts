@@ -43,7 +43,7 @@ export async function runWebhook({ logLevel, logFormat, ...flags }: WebhookFlags
     api: createApi(apiSettingsOf(apiServer), SYSTEM_CLOCK),
     policy: { ...sidecar, gateway: gatewayConfig === undefined ? undefined : readGatewayFile(gatewayConfig) },
   };
-  const log = createLog({ level: logLevel, format: logFormat, ownLabel: () => undefined });
+  const log = createLog({ level: logLevel, format: logFormat, clock: SYSTEM_CLOCK, ownLabel: () => undefined });
   const crashed = watchCrashes(log);
   const signals = takeSignals();
   try {

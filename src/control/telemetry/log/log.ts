@@ -1,6 +1,7 @@
 /** The log, on standard output. Rejections and faults that repeat are summed up, and text from the network is escaped. */
 
 import { type DestinationStream, type Logger, pino } from 'pino';
+import type { Clock } from '../../../base/process/clock.ts';
 import { styleOf, type Terminal } from '../../../base/terminal/style.ts';
 import { formatEndpoint } from '../../../core/protocol/address.ts';
 import { escapeBytes } from '../../../core/protocol/codec/text.ts';
@@ -35,6 +36,7 @@ export interface Log {
 }
 
 export interface LogOptions extends LogSettings {
+  readonly clock: Clock;
   /** The own label of a fence, for the lines about its rejections. */
   ownLabel(fence: string): Uint8Array | undefined;
   /** What a fence's lines about rejections say of the peer; dnsText unless given. */
@@ -48,6 +50,7 @@ export interface LogOptions extends LogSettings {
 
 /** Creates the log; `close` it before the process ends. */
 export function createLog(options: LogOptions): Log {
+  const { clock, summaryIntervalMs = SUMMARY_INTERVAL_MS } = options;
   const stdout =
     options.destination === undefined
       ? pino.destination({ dest: 1, sync: false, maxLength: LOG_BUFFER_MAX_BYTES })
@@ -59,7 +62,7 @@ export function createLog(options: LogOptions): Log {
     {
       level: options.level,
       base: null,
-      timestamp: pino.stdTimeFunctions.isoTime,
+      timestamp: () => `,"time":"${new Date(clock.wallNow()).toISOString()}"`,
       formatters: { level: (level) => ({ level }) },
     },
     formatted(sink, options),
@@ -72,8 +75,11 @@ export function createLog(options: LogOptions): Log {
     for (const line of sampler.flush()) write(line);
     faults.flush();
   };
-  const timer = setInterval(flush, options.summaryIntervalMs ?? SUMMARY_INTERVAL_MS);
-  timer.unref();
+  const flushAndRepeat = (): void => {
+    cancelFlush = clock.after(summaryIntervalMs, flushAndRepeat);
+    flush();
+  };
+  let cancelFlush = clock.after(summaryIntervalMs, flushAndRepeat);
   return {
     debug: (fields, message) => logger.debug(fields, message),
     info: (fields, message) => logger.info(fields, message),
@@ -88,7 +94,7 @@ export function createLog(options: LogOptions): Log {
       logger.level = level;
     },
     close() {
-      clearInterval(timer);
+      cancelFlush();
       flush();
       try {
         stdout?.flushSync();

@@ -4,6 +4,7 @@ import { createServer as createHttpServer } from 'node:http';
 import { createServer } from 'node:net';
 import type { Test } from 'tap';
 import t from 'tap';
+import { SYSTEM_CLOCK } from '../../../../src/base/process/clock.ts';
 import { CliError } from '../../../../src/base/process/exit.ts';
 import { openFleet, stepFleet } from '../../../../src/commands/cli/stage/fleet.ts';
 import type { Evidence } from '../../../../src/control/adoption/readiness/evidence.ts';
@@ -349,7 +350,7 @@ t.test('a fence that fails between the check and the step is named', async (t) =
 /** The gateway of node-HOST. Its leader has told it the gateways at the hosts `told`, and its one pod is at 127.0.0.(HOST + 10). The pod at 127.0.0.30 has opted out. */
 async function gatewayAt(t: Test, host: number, port: number, fence: FenceState, told: readonly number[]) {
   const gateways = () => told.map((one) => ({ node: `node-${one}`, address: `127.0.0.${one}` }));
-  const rings = new Rings({ leaderOf: () => ({ ...NO_LEADER, gateways }) });
+  const rings = new Rings({ clock: SYSTEM_CLOCK, leaderOf: () => ({ ...NO_LEADER, gateways }) });
   rings.add(fence);
   const gateway = gatewayState({
     node: `node-${host}`,

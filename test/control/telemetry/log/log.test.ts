@@ -1,5 +1,6 @@
 /** The log: sampled rejections, its formats, and text that attackers wrote. */
 import t from 'tap';
+import { SYSTEM_CLOCK } from '../../../../src/base/process/clock.ts';
 import {
   createLog,
   createSampler,
@@ -59,6 +60,7 @@ t.test("a flood at one fence does not hide another fence's peers", async (t) => 
 function capture(change: Partial<LogOptions> = {}) {
   const lines: string[] = [];
   const log = createLog({
+    clock: SYSTEM_CLOCK,
     level: 'info',
     format: 'json',
     ownLabel: () => Buffer.from('blue'),

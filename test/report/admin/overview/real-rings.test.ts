@@ -1,6 +1,7 @@
 /** The overview of members that gossip on loopback, each behind a fence with an admin API of its own. */
 
 import t, { type Test } from 'tap';
+import { SYSTEM_CLOCK } from '../../../../src/base/process/clock.ts';
 import { appOf, createFencedTransport } from '../../../../src/commands/demo/fences.ts';
 import { startMember, type TransportMaker } from '../../../../src/commands/demo/member.ts';
 import { LAN_TIMING } from '../../../../src/commands/demo/settings.ts';
@@ -49,10 +50,14 @@ async function startPod(t: Test, name: string, cluster: string, stage: Stage) {
     limits: { probeInterval: '500ms', mergeWarmUp: '1s' },
   });
   const mode = { kind: 'listen', listen, app, appInside: true } as const;
-  const fence = await Fence.createInside({ ...config, stage, ceiling: undefined, mode }, new Rings().of(config), {
-    ...ENV,
-    adminPort: ADMIN_PORT,
-  });
+  const fence = await Fence.createInside(
+    { ...config, stage, ceiling: undefined, mode },
+    new Rings({ clock: SYSTEM_CLOCK }).of(config),
+    {
+      ...ENV,
+      adminPort: ADMIN_PORT,
+    },
+  );
   t.teardown(() => fence.stop());
   const api = await startApi(t, processState(ringsOf<Fence>([fence]), READY), listen.address);
   await startFence(fence, { info() {} });
