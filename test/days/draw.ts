@@ -13,7 +13,7 @@ const PODS = ['0', '1', '2', '3'];
 /** Fences can hurt most at the top, so those stages are drawn twice as often. */
 const WRITTEN_STAGES = ['observe', 'accept', 'label', 'enforce', 'enforce', 'auto', 'auto'];
 
-interface Shape {
+export interface Shape {
   /** How often it is drawn, compared with the others. */
   readonly weight: number;
   /** The rings that it can be done to. Without them it is done to the cluster. */
@@ -23,7 +23,7 @@ interface Shape {
 }
 
 /** operations.ts says what each does. */
-const SHAPES = {
+export const SHAPES = {
   scale: { weight: 4, rings: RING_NAMES, words: [['0', '1', '2', '3', '4']] },
   roll: { weight: 2, rings: RING_NAMES, words: [] },
   restart: { weight: 1, rings: RING_NAMES, words: [] },
@@ -54,8 +54,8 @@ export const KINDS = Object.keys(SHAPES) as readonly Kind[];
 export type RingKind = { [K in Kind]: (typeof SHAPES)[K] extends { rings: unknown } ? K : never }[Kind];
 const shapeOf = (kind: Kind): Shape => SHAPES[kind];
 
-export interface Operation {
-  readonly kind: Kind;
+export interface Operation<K extends string = Kind> {
+  readonly kind: K;
   readonly ring: RingName | undefined;
   readonly words: readonly string[];
 }
@@ -80,11 +80,21 @@ function clash(a: Operation, b: Operation): boolean {
   return Boolean(CLASHES[a.kind]?.includes(b.kind) || CLASHES[b.kind]?.includes(a.kind));
 }
 
-/** A day of `count` operations. A longer day of the same seed begins with the same ones. */
-export function drawDay(seed: string, count: number, kinds = KINDS, rings = RING_NAMES): Day {
+export interface Dice {
+  /** From 0 to below 1. */
+  random(): number;
+  pick<T>(choices: readonly T[]): T;
+}
+
+export function createDice(seed: string): Dice {
   let draws = 0;
   const random = () => createHash('sha256').update(`${seed}/${draws++}`).digest().readUInt32BE() / 2 ** 32;
-  const pick = <T>(choices: readonly T[]) => choices[Math.floor(random() * choices.length)] as T;
+  return { random, pick: <T>(choices: readonly T[]) => choices[Math.floor(random() * choices.length)] as T };
+}
+
+/** A day of `count` operations. A longer day of the same seed begins with the same ones. */
+export function drawDay(seed: string, count: number, kinds = KINDS, rings = RING_NAMES): Day {
+  const { random, pick } = createDice(seed);
   const lots = kinds.flatMap((kind) => {
     const targets = shapeOf(kind).rings?.filter((ring) => rings.includes(ring)) ?? [undefined];
     return targets.flatMap((ring) => Array<Operation>(shapeOf(kind).weight).fill({ kind, ring, words: [] }));
@@ -106,14 +116,16 @@ export function drawDay(seed: string, count: number, kinds = KINDS, rings = RING
   return day;
 }
 
-export const printRound = (round: Round): string =>
-  round.map(({ kind, ring, words }) => [kind, ring ?? [], words].flat().join(' ')).join(', ');
+export const printOperation = ({ kind, ring, words }: Operation<string>): string =>
+  [kind, ring ?? [], words].flat().join(' ');
+
+export const printRound = (round: Round): string => round.map(printOperation).join(', ');
 
 export const printDay = (day: Day): string => day.map(printRound).join('; ');
 
 export function readDay(text: string): Day {
   return text.split(';').map((part) => {
-    const round = part.split(',').map(readOperation);
+    const round = part.split(',').map((one) => readOperation(one, SHAPES));
     for (const [i, one] of round.entries()) {
       const other = round.slice(0, i).find((earlier) => clash(earlier, one));
       if (other !== undefined) throw new Error(`these cannot be in one round: ${printRound([other, one])}`);
@@ -122,11 +134,12 @@ export function readDay(text: string): Day {
   });
 }
 
-function readOperation(text: string): Operation {
+export function readOperation<K extends string>(text: string, shapes: Readonly<Record<K, Shape>>): Operation<K> {
+  const kinds = Object.keys(shapes) as K[];
   const [first, ...given] = text.trim().split(/\s+/);
-  const kind = KINDS.find((one) => one === first);
-  if (kind === undefined) throw new Error(`"${first}" is none of the operations ${KINDS.join(', ')}`);
-  const { rings, words } = shapeOf(kind);
+  const kind = kinds.find((one) => one === first);
+  if (kind === undefined) throw new Error(`"${first}" is none of the operations ${kinds.join(', ')}`);
+  const { rings, words } = shapes[kind];
   const choices: Shape['words'] = rings === undefined ? words : [rings, ...words];
   if (given.length !== choices.length || given.some((word, i) => !choices[i]?.includes(word)))
     throw new Error(

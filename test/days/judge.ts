@@ -243,6 +243,14 @@ export function foreignersIn(
   return { living, remains: known.filter((one) => !living.includes(one)) };
 }
 
+/** Whether what this round has left would be held against the next. A twin may keep dead foreigners, unless a power cut has brought it those of running rings. */
+export function isSpoilt({ fenced, twin, freshFromS }: Sight): boolean {
+  const foreigners = (side: Side) => Object.values(foreignersIn(side, freshFromS)).flat();
+  const isBroken = [fenced, twin].some((side) => gapsIn(side, freshFromS).length > 0);
+  const hasLeftovers = foreigners(fenced).length + deadInstancesIn(fenced, freshFromS).length > 0;
+  return isBroken || hasLeftovers || foreigners(twin).some((name) => !name.startsWith('heir-'));
+}
+
 export interface Remedy {
   /** The arguments of `ringfence`. */
   readonly command?: readonly string[];

@@ -7,10 +7,8 @@ import { PATIENCE_MS, problemsAfterWaiting, sleep } from '../kubernetes/rig/node
 import { type Day, printDay, printRound, type Round } from './draw.ts';
 import {
   type Circumstances,
-  deadInstancesIn,
   falseAlarmsIn,
-  foreignersIn,
-  gapsIn,
+  isSpoilt,
   judge,
   judgeGivenUp,
   readyOf,
@@ -88,7 +86,8 @@ export class Player {
     say(
       `  ${watches.map(({ pair, sight }) => `${pair.name} ${sight?.status?.stage} ${sight?.status?.verdict}`).join(', ')}`,
     );
-    await this.#renew(watches.filter(isSpoilt).map(({ pair }) => pair));
+    const spoilt = watches.filter(({ hasFailed, sight }) => hasFailed || sight === undefined || isSpoilt(sight));
+    await this.#renew(spoilt.map(({ pair }) => pair));
   }
 
   /** With all faults over, every ring whose members the fences can know reaches its goal. */
@@ -217,16 +216,6 @@ export class Player {
     await keepEvidence(this.#world, folder, { faults, replay, load: loadavg(), sight });
     this.#t.fail(`${title}: ${faults.join('; ')}`, { diagnostic: false });
   }
-}
-
-/** Whether what this round has left would be held against the next. A twin may keep dead foreigners, unless a power cut has brought it those of running rings. */
-function isSpoilt({ hasFailed, sight }: Watch): boolean {
-  if (hasFailed || sight === undefined) return true;
-  const { fenced, twin, freshFromS } = sight;
-  const foreigners = (side: typeof twin) => Object.values(foreignersIn(side, freshFromS)).flat();
-  const isBroken = [fenced, twin].some((side) => gapsIn(side, freshFromS).length > 0);
-  const hasLeftovers = foreigners(fenced).length + deadInstancesIn(fenced, freshFromS).length > 0;
-  return isBroken || hasLeftovers || foreigners(twin).some((name) => !name.startsWith('heir-'));
 }
 
 export async function playDay(t: Test, world: World, day: Day): Promise<void> {
