@@ -1,0 +1,58 @@
+/** Draws a random scene from a seed. Pure. */
+
+import { createDice, type Dice, type RingName, type Shape } from '../days/draw.ts';
+import { RINGS, type Scene, type SceneKind, type SceneOperation, type Sequence, SHAPES } from './scene.ts';
+
+const MEMBER_KINDS: readonly SceneKind[] = ['scale', 'roll', 'restart', 'kill', 'recycle', 'label'];
+const STAGE_KINDS: readonly SceneKind[] = ['command', 'stage', 'lower', 'annotate-pod', 'stage-all'];
+const CLUSTER_KINDS: readonly SceneKind[] = [
+  'lose-gateway',
+  'lose-image',
+  'lose-api',
+  'upgrade',
+  'cut-power',
+  'set-clock',
+];
+/** Gateways refuse each other's signatures if their clocks differ by much more. */
+const DRAWN_CLOCK_OFFSETS = ['-10', '0', '+10'];
+
+/** A scene of `count` operations. A longer scene of the same seed begins with the same ones. */
+export function drawScene(seed: string, count: number): Scene {
+  const dice = createDice(seed);
+  const rounds: Sequence[][] = [];
+  for (let left = count; left > 0; ) {
+    const round: Sequence[] = [];
+    for (const sequence of drawRound(dice)) {
+      if (left > 0) round.push(sequence.slice(0, left));
+      left -= sequence.length;
+    }
+    rounds.push(round);
+  }
+  return rounds;
+}
+
+/** Stage changes go wrong when something else happens close to them, so each round piles several on one ring, and often disturbs the cluster. */
+function drawRound(dice: Dice): readonly Sequence[] {
+  const { random, pick } = dice;
+  const ring = pick(RINGS);
+  const sequences: Sequence[] = [];
+  if (random() < 0.6) sequences.push([drawOperation(dice, CLUSTER_KINDS, ring)]);
+
+  const changes = Array.from({ length: pick([1, 2, 2, 3]) }, () => drawOperation(dice, STAGE_KINDS, ring));
+  const sequel = pick([MEMBER_KINDS, ['lose-gateway'] as const, undefined]);
+  if (sequel !== undefined) changes.push(drawOperation(dice, sequel, ring));
+  sequences.push(changes);
+
+  if (random() < 0.2) sequences.push([drawOperation(dice, STAGE_KINDS, ring)]);
+  if (random() < 0.7) sequences.push([drawOperation(dice, MEMBER_KINDS, pick(RINGS))]);
+  return sequences;
+}
+
+function drawOperation({ pick }: Dice, kinds: readonly SceneKind[], ring: RingName): SceneOperation {
+  const shapeOf = (kind: SceneKind): Shape => SHAPES[kind];
+  const possible = kinds.filter((kind) => shapeOf(kind).rings?.includes(ring) ?? true);
+  const kind = pick(possible.flatMap((one) => Array<SceneKind>(shapeOf(one).weight).fill(one)));
+  const words = shapeOf(kind).words.map(pick);
+  if (kind === 'set-clock') words[1] = pick(DRAWN_CLOCK_OFFSETS);
+  return { kind, ring: shapeOf(kind).rings && ring, words };
+}

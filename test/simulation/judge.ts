@@ -1,0 +1,51 @@
+/** What must hold of a ring's stages and of its GossipRing's status. The judge of test/days checks the members and the verdict. */
+
+import { isBelow, lowestOf, STAGES } from '../../src/core/policy/stage.ts';
+import type { RingStatus } from '../../src/modes/leader/status.ts';
+import { readyOf } from '../days/judge.ts';
+import type { SimulatedRing } from './ring.ts';
+
+/** Each fault begins with STAGE or STATUS. While a gateway is down, its fences cannot move and no step goes up, so call this only once all run. */
+export function judgeStages(ring: SimulatedRing, status: RingStatus | undefined): readonly string[] {
+  const faults = stageFaults(ring);
+  return faults.length > 0 ? faults : statusFaults(ring, status);
+}
+
+function stageFaults(ring: SimulatedRing): readonly string[] {
+  const fences = ring.fences();
+  const faults: string[] = [];
+  // A new fence learns its stage when its app first gossips, which a single member never does.
+  if (fences.length < ring.size && ring.size > 1)
+    faults.push(`STAGE: only ${fences.length} of ${ring.size} members have a fence`);
+  for (const { pod, stage } of fences) {
+    const { lowest, highest } = ring.model.allowedStages(pod.spec.name === `${ring.name}-0`);
+    const allowed = lowest === highest ? lowest : `${lowest} to ${highest}`;
+    // Without a second member, nothing shows that a step up is safe.
+    const isTooLow = isBelow(stage, lowest) && ring.size > 1;
+    if (isTooLow || isBelow(highest, stage)) faults.push(`STAGE: ${pod.spec.name} is at ${stage}, not at ${allowed}`);
+  }
+  const indices = fences.map(({ stage }) => STAGES.indexOf(stage));
+  if (Math.max(...indices) - Math.min(...indices) > 1) faults.push('STAGE: its fences are more than one stage apart');
+  return faults;
+}
+
+function statusFaults(ring: SimulatedRing, status: RingStatus | undefined): readonly string[] {
+  if (status === undefined) return ['STATUS: the ring has no GossipRing with a status'];
+  const { model } = ring;
+  const faults: string[] = [];
+  const lowest = lowestOf(ring.fences().map(({ stage }) => stage));
+  const pods = ring.indices.length;
+  const isManual = model.mayHaveStep('down') || model.mayHaveStep('up');
+  if (lowest !== undefined && status.stage !== lowest)
+    faults.push(`STATUS: its stage is ${status.stage}, but the lowest fence is at ${lowest}`);
+  if (status.members !== pods || status.fenced !== pods)
+    faults.push(`STATUS: it has ${status.fenced} of ${status.members} pods fenced, but there are ${pods}`);
+  if (status.heldAt !== undefined && !model.mayHaveStep('down'))
+    faults.push(`STATUS: it is held at ${status.heldAt}, but no step down is in force`);
+  if (status.goalSource === 'operator' && !isManual)
+    faults.push('STATUS: its goal is from a manual step, but none is in force');
+  const ready = readyOf(status);
+  if (ready?.status !== 'True' && !isManual && model.podAnnotation === undefined && ring.size > 1)
+    faults.push(`STATUS: it is at its goal, but not Ready: ${ready?.message}`);
+  return faults;
+}

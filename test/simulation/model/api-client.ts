@@ -1,0 +1,128 @@
+/** A gateway's connection to the simulated API server. */
+
+import { EventEmitter, on } from 'node:events';
+import { type Query, WATCH_SECONDS, type WatchEvent, type WritableApi } from '../../../src/inputs/kubernetes/api.ts';
+import { connectionError, statusError } from '../../../src/inputs/kubernetes/api-error.ts';
+import { fieldsOf } from '../../../src/inputs/kubernetes/pod.ts';
+import type { ApiObject, ApiServer, Change } from './api-server.ts';
+import type { SimulatedProcess } from './process.ts';
+import { isSelected } from './selectors.ts';
+import { systemError } from './socket.ts';
+
+const SERVER = 'https://kubernetes';
+/** In each direction. */
+const LATENCY_MS = 3;
+const PATH = /^\/(?:api|apis\/[^/]+)\/v1\w*(?:\/namespaces\/([^/]+)(?=\/))?\/(\w+)(?:\/([^/]+))?(?:\/status)?$/;
+
+/** The route from all gateways to the API server. */
+export class ApiRoute {
+  readonly server: ApiServer;
+  isUp = true;
+  /** Each ends one open watch. */
+  readonly watches = new Set<() => void>();
+
+  constructor(server: ApiServer) {
+    this.server = server;
+  }
+
+  cut(): void {
+    this.isUp = false;
+    for (const end of this.watches) end();
+  }
+}
+
+export class ApiClient implements WritableApi {
+  readonly #process: SimulatedProcess;
+  readonly #route: ApiRoute;
+
+  constructor(process: SimulatedProcess, route: ApiRoute) {
+    this.#process = process;
+    this.#route = route;
+  }
+
+  async get(path: string, query: Query, take: (object: unknown) => void): Promise<unknown> {
+    const server = await this.#reachServer();
+    const { resource, namespace, name } = parsePath(path);
+    if (name !== '') throw new Error(`only lists can be read, not ${path}`);
+    const objects = server.list(resource).filter((object) => isWanted(object, namespace, query));
+    const metadata = { resourceVersion: `${server.version}` };
+    await this.#process.sleep(LATENCY_MS);
+    for (const object of objects) take(object);
+    return { metadata, items: [] };
+  }
+
+  async watch(path: string, query: Query, signal?: AbortSignal): Promise<AsyncIterable<WatchEvent>> {
+    const server = await this.#reachServer();
+    const { resource, namespace } = parsePath(path);
+    const connection = new EventEmitter();
+    const events = on(connection, 'event');
+    const send = (event?: WatchEvent) => this.#process.after(LATENCY_MS, () => connection.emit('event', event));
+    const unwatch = server.watch(Number(query['resourceVersion']), (change: Change) => {
+      if (change.resource === resource && isWanted(change.object, namespace, query)) send(change);
+    });
+    const end = (): void => {
+      unwatch();
+      cancelTimeout();
+      this.#route.watches.delete(end);
+      signal?.removeEventListener('abort', end);
+      send(undefined);
+    };
+    const cancelTimeout = this.#process.clock.after(WATCH_SECONDS * 1_000, () => {
+      send({ type: 'BOOKMARK', object: { metadata: { resourceVersion: `${server.version}` } } });
+      end();
+    });
+    this.#route.watches.add(end);
+    signal?.addEventListener('abort', end);
+    if (signal?.aborted) end();
+    return untilEnd(events);
+  }
+
+  async send(method: Parameters<WritableApi['send']>[0], path: string, body: unknown): Promise<unknown> {
+    const outcome = write(await this.#reachServer(), method, path, body);
+    await this.#process.sleep(LATENCY_MS);
+    if (typeof outcome === 'number') throw statusError(`${SERVER}${path}`, outcome, {}, undefined, true);
+    return outcome;
+  }
+
+  async #reachServer(): Promise<ApiServer> {
+    await this.#process.sleep(LATENCY_MS);
+    if (!this.#route.isUp) throw connectionError(SERVER, systemError('ECONNREFUSED'));
+    return this.#route.server;
+  }
+}
+
+async function* untilEnd(events: AsyncIterable<unknown[]>): AsyncGenerator<WatchEvent> {
+  for await (const [event] of events) {
+    if (event === undefined) return;
+    yield event as WatchEvent;
+  }
+}
+
+/** Returns the object, or the HTTP status of the refusal. */
+function write(server: ApiServer, method: string, path: string, body: unknown): ApiObject | undefined | number {
+  const key = parsePath(path);
+  const object = body as ApiObject;
+  if (method === 'POST') {
+    // Nothing reads Events.
+    if (key.resource === 'events') return object;
+    if (server.get({ ...key, name: object.metadata.name }) !== undefined) return 409;
+    return server.create(key.resource, { ...object, metadata: { ...object.metadata, namespace: key.namespace } });
+  }
+  const before = server.get(key);
+  if (before === undefined) return 404;
+  const { metadata, preconditions } = fieldsOf(body);
+  const { resourceVersion = before.metadata.resourceVersion } = fieldsOf(preconditions ?? metadata);
+  if (resourceVersion !== before.metadata.resourceVersion) return 409;
+  if (method === 'DELETE') return server.delete(key);
+  return method === 'PUT' ? server.replaceStatus(key, object.status) : server.patch(key, object);
+}
+
+function parsePath(path: string): { resource: string; namespace: string | undefined; name: string } {
+  const [, namespace, resource, name = ''] = PATH.exec(path) ?? [];
+  if (resource === undefined) throw new Error(`the path ${path} is not supported`);
+  return { resource, namespace, name: decodeURIComponent(name) };
+}
+
+function isWanted(object: ApiObject, namespace: string | undefined, query: Query): boolean {
+  return (namespace === undefined || object.metadata.namespace === namespace) && isSelected(object, query);
+}

@@ -1,0 +1,190 @@
+/** A fence's data path on the in-memory network. It uses the product's packet gates and stream code, in one thread. */
+
+import { every } from '../../../src/base/process/clock.ts';
+import type { PathParts } from '../../../src/control/fence/engines.ts';
+import type { Direction } from '../../../src/core/policy/decide.ts';
+import type { Stage } from '../../../src/core/policy/stage.ts';
+import { type AppHealth, createAppHealth } from '../../../src/proxy/app.ts';
+import type { Cut, DataPath, Endpoint, NotReady, OpenCounts } from '../../../src/proxy/contract.ts';
+import { Remotes } from '../../../src/proxy/listen/sessions.ts';
+import { createPacketGate, type PacketGate, passedPacket } from '../../../src/proxy/packets.ts';
+import { NodeSocket } from '../../../src/proxy/tcp/node-sockets.ts';
+import { createStreams, type Streams } from '../../../src/proxy/tcp/streams.ts';
+import type { Timers } from '../../../src/proxy/timers.ts';
+import { dial, type Listener } from './network.ts';
+import type { SimulatedProcess } from './process.ts';
+import { GOSSIP_PORT, type Sandbox } from './sandbox.ts';
+
+const APP_CHECK_MS = 1_000;
+
+export class MemoryPath implements DataPath {
+  readonly engine = 'linux';
+  readonly process: SimulatedProcess;
+  readonly #sandbox: Sandbox;
+  readonly #parts: PathParts;
+  readonly #health: AppHealth;
+  readonly #streams: Streams;
+  readonly #gates: Readonly<Record<Direction, PacketGate>>;
+  readonly #remotes = new Remotes();
+  #isStopped = false;
+  #stopAppChecks = (): void => {};
+
+  constructor(process: SimulatedProcess, sandbox: Sandbox, parts: PathParts) {
+    const { context, streams } = parts;
+    this.process = process;
+    this.#sandbox = sandbox;
+    this.#parts = parts;
+    this.#health = createAppHealth(context);
+    this.#streams = createStreams(context, streams, this.#health, timersOf(process));
+    this.#gates = {
+      inbound: createPacketGate(context, 'inbound', 'native'),
+      outbound: createPacketGate(context, 'outbound', 'native'),
+    };
+  }
+
+  /** Whether its sockets are open. */
+  get isOpen(): boolean {
+    return !this.#isStopped && !this.process.isDead;
+  }
+
+  get isResponsive(): boolean {
+    return !this.#isStopped && this.process.isRunning;
+  }
+
+  /** The stage by which it treats gossip. */
+  get stage(): Stage {
+    return this.#parts.worker.rules().policy.stage;
+  }
+
+  /** Whether the fence has yet to learn its first stage. */
+  get isStarting(): boolean {
+    return this.#parts.context.starting();
+  }
+
+  /** Whether it has told the kernel that the address is a member's. */
+  isMember(address: string): boolean {
+    const { addresses } = this.#parts.worker.rules();
+    if (addresses?.foreigners.includes(address)) return false;
+    return this.#parts.context.admission().admits(address) || addresses?.members.includes(address) === true;
+  }
+
+  takePacket(direction: Direction, remote: Endpoint, packet: Uint8Array): void {
+    const gate = this.#gates[direction];
+    const { peer } = this.#remotes.of(remote.address, remote.port);
+    const pass = (keep?: () => () => void): void => {
+      if (this.#isStopped || !gate.pass(packet, 0, packet.length, peer, this.process.clock.now(), keep)) return;
+      if (direction === 'outbound') this.#sandbox.send(GOSSIP_PORT, remote, passedPacket(gate));
+      else this.#sandbox.deliver(GOSSIP_PORT, Buffer.from(passedPacket(gate)), remote);
+    };
+    pass(() => () => pass());
+  }
+
+  /** Takes a connection that the rules have redirected. */
+  listenerFor(direction: Direction, peer: Endpoint): Listener {
+    const { process } = this;
+    const sandbox = this.#sandbox;
+    const dialOtherSide = (to = peer): NodeSocket =>
+      new NodeSocket(
+        direction === 'outbound'
+          ? sandbox.connect(process, to)
+          : dial(process, peer.address, () => sandbox.listenerAt(GOSSIP_PORT)),
+      );
+    return {
+      process,
+      accept: (socket) => {
+        if (this.#isStopped) socket.resetAndDestroy();
+        else this.#streams.accept(new NodeSocket(socket.pause()), { direction, peer, dial: dialOtherSide });
+      },
+    };
+  }
+
+  async start(): Promise<void> {
+    this.#sandbox.path = this;
+    this.#checkApp();
+    this.#stopAppChecks = every(this.process.clock, APP_CHECK_MS, () => this.#checkApp());
+  }
+
+  async stop(): Promise<Cut> {
+    this.#isStopped = true;
+    this.#stopAppChecks();
+    return { streams: this.#streams.stop(), sessions: 0 };
+  }
+
+  counts(): OpenCounts {
+    const { inbound, outbound } = this.#streams.counts();
+    const waitingFrames = this.#parts.context.pendingFrames.waiting();
+    return { sessions: 0, sessionEvictions: 0, streamsInbound: inbound, streamsOutbound: outbound, waitingFrames };
+  }
+
+  appUp(): boolean | undefined {
+    return this.#health.up();
+  }
+
+  isPortClosed(): boolean {
+    return !this.#sandbox.listens(GOSSIP_PORT);
+  }
+
+  isPortClosedNow(): boolean {
+    return this.isPortClosed();
+  }
+
+  hasHold(): boolean {
+    return this.#sandbox.hasRules;
+  }
+
+  async notReady(): Promise<NotReady> {
+    return {
+      path: this.#sandbox.hasRules ? [] : ['the kernel rules are not in place'],
+      app: this.isPortClosed() ? [`nothing listens on TCP port ${GOSSIP_PORT}`] : [],
+    };
+  }
+
+  answered(address?: string): void {
+    this.#parts.context.pendingFrames.answered(address);
+  }
+
+  // The rest concerns the engine's thread and the flood guard, which this path does not have.
+
+  async rulesChanged(): Promise<void> {}
+
+  payloadRulesChanged(): void {}
+
+  async drain(): Promise<void> {}
+
+  floodGuard(): undefined {
+    return undefined;
+  }
+
+  counterBuffers(): readonly ArrayBufferLike[] {
+    return [];
+  }
+
+  #checkApp(): void {
+    if (this.isPortClosed()) this.#health.failed(`nothing listens on TCP port ${GOSSIP_PORT}`);
+    else this.#health.connected();
+  }
+}
+
+/** The product's NODE_TIMERS share one timer, which would die with the first simulated process that uses it. */
+function timersOf(process: SimulatedProcess): Timers {
+  return {
+    set(delayMs, fire) {
+      let isOver = false;
+      const act = (): void => {
+        isOver = true;
+        fire();
+      };
+      let cancel = process.clock.after(delayMs, act);
+      return {
+        refresh() {
+          cancel();
+          if (!isOver) cancel = process.clock.after(delayMs, act);
+        },
+        clear() {
+          isOver = true;
+          cancel();
+        },
+      };
+    },
+  };
+}

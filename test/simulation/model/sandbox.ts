@@ -1,0 +1,79 @@
+/**
+ * The network namespace of an app's pod, with a model of the kernel rules. They redirect gossip to the fence, and fall back to filtering by address while the
+ * fence is down (docs/design/hold.md).
+ */
+
+import type { Socket } from 'node:net';
+import { isBelow } from '../../../src/core/policy/stage.ts';
+import type { Endpoint } from '../../../src/proxy/contract.ts';
+import type { MemoryPath } from './data-path.ts';
+import { dial, Host, latencyMs, type SynOutcome } from './network.ts';
+import type { SimulatedProcess } from './process.ts';
+
+export const GOSSIP_PORT = 7946;
+
+export class Sandbox extends Host {
+  hasRules = false;
+  /** The data path that started last. The kernel keeps its stage and its members after it has stopped. */
+  path: MemoryPath | undefined;
+
+  /** Sends a datagram from the app's gossip port. */
+  sendGossip(to: Endpoint, datagram: Uint8Array): void {
+    const peer = this.peerAt(to.address);
+    if (peer !== undefined && this.#bypassesFences(peer)) {
+      peer.deliver(to.port, datagram, { address: this.address, port: GOSSIP_PORT });
+      return;
+    }
+    const route = this.#routeFor(to.address);
+    if (route === 'passed') this.send(GOSSIP_PORT, to, datagram);
+    else if (route !== 'dropped') route.process.after(0, () => route.takePacket('outbound', to, datagram));
+  }
+
+  /** Opens a gossip connection of the app. */
+  dialGossip(app: SimulatedProcess, to: Endpoint): Socket {
+    return dial(app, this.address, () => {
+      const peer = this.peerAt(to.address);
+      if (peer !== undefined && this.#bypassesFences(peer)) return peer.listenerAt(to.port);
+      const route = this.#routeFor(to.address);
+      if (route === 'passed') return peer?.receiveSyn(to.port, this.address) ?? 'dropped';
+      return route === 'dropped' ? route : route.listenerFor('outbound', to);
+    });
+  }
+
+  override receiveDatagram(port: number, datagram: Uint8Array, from: Endpoint): void {
+    const route = port === GOSSIP_PORT ? this.#routeFor(from.address) : 'passed';
+    if (route === 'passed') this.deliver(port, datagram, from);
+    else if (route !== 'dropped') route.process.after(latencyMs(), () => route.takePacket('inbound', from, datagram));
+  }
+
+  override receiveSyn(port: number, from: string): SynOutcome {
+    const route = port === GOSSIP_PORT ? this.#routeFor(from) : 'passed';
+    if (route === 'passed') return this.listenerAt(port);
+    return route === 'dropped' ? route : route.listenerFor('inbound', { address: from, port: 0 });
+  }
+
+  /** Where the rules send gossip from or to `address`. A frozen fence gets what the fallback does not pass. */
+  #routeFor(address: string): MemoryPath | 'passed' | 'dropped' {
+    const { path } = this;
+    if (!this.hasRules || path === undefined || address === this.address) return 'passed';
+    if (path.isResponsive) return path;
+    if (path.stage === 'observe' || this.#isMutualMember(this.peerAt(address))) return 'passed';
+    return path.isOpen ? path : 'dropped';
+  }
+
+  /** The fallback passes a member only if its packets have DSCP marks, which the rules of a pod add for that pod's own members. */
+  #isMutualMember(peer: Host | undefined): peer is Sandbox {
+    if (!(peer instanceof Sandbox) || !this.hasRules || !peer.hasRules) return false;
+    return this.path?.isMember(peer.address) === true && peer.path?.isMember(this.address) === true;
+  }
+
+  /** An app whose fence is down cannot add or remove the ring's label, so the kernels of the other members let it gossip without one. */
+  #bypassesFences(peer: Host): boolean {
+    if (!(peer instanceof Sandbox) || !(needsBypass(this.path) || needsBypass(peer.path))) return false;
+    return this.#isMutualMember(peer);
+  }
+}
+
+function needsBypass(path: MemoryPath | undefined): boolean {
+  return path !== undefined && !path.isResponsive && !isBelow(path.stage, 'label');
+}

@@ -1,0 +1,173 @@
+/** Plays a scene round by round. After each round it waits until every ring has settled, and judges it. The first round with a fault ends the scene. */
+
+import { createHash } from 'node:crypto';
+import { highestOf, type Stage } from '../../src/core/policy/stage.ts';
+import { SHAPES as DAY_SHAPES, type Operation } from '../days/draw.ts';
+import { type Circumstances, falseAlarmsIn, isSpoilt, judge, judgeGivenUp, readyOf, remedyIn } from '../days/judge.ts';
+import { Cluster } from './cluster.ts';
+import { judgeStages } from './judge.ts';
+import { type LogLine, World } from './model/world.ts';
+import { perform } from './operations.ts';
+import type { SimulatedRing } from './ring.ts';
+import { RoundState } from './round.ts';
+import { printSceneRound, type Scene, type SceneRound } from './scene.ts';
+import { runStageCommand } from './stage-command.ts';
+
+const POLL_MS = 2_500;
+/** A ring has settled when nothing was wrong for this long. A silent member is declared dead sooner, and the leader has had three rounds. */
+const STEADY_MS = 15_000;
+/** A ring with an excused gap is watched for longer, because it may only be slow. */
+const STEADY_BROKEN_MS = 45_000;
+/** Enough for `auto` to take a ring from `observe` to `enforce` twice. */
+const SETTLE_MS = 360_000;
+/** The same while a gateway is down, when only the members are judged. The longest promise is that `auto` makes a ring whole within two minutes. */
+const SETTLE_MEMBERS_MS = 130_000;
+
+export interface Outcome {
+  /** Each begins with a ring's name and the promise that is broken. Empty if the scene passed. */
+  readonly faults: readonly string[];
+  /** The rounds that were played. */
+  readonly played: Scene;
+  readonly simulatedMs: number;
+  readonly lines: readonly LogLine[];
+  /** Of all log lines and their times. */
+  readonly digest: string;
+}
+
+/** The same scene and seed always have the same outcome. */
+export async function playScene(scene: Scene, seed: string): Promise<Outcome> {
+  const world = new World();
+  const cluster = new Cluster(world);
+  const played: SceneRound[] = [];
+  const faults: string[] = [];
+  try {
+    await world.run(seed, async () => {
+      await cluster.start();
+      for (const round of scene) {
+        played.push(round);
+        faults.push(...(await new RoundPlayer(cluster, round).play()));
+        if (faults.length > 0) return;
+      }
+    });
+  } catch (error) {
+    faults.push(`CRASH: ${(error as Error).stack}`);
+  }
+  const { lines, nowMs } = world;
+  const digest = createHash('sha256').update(JSON.stringify(lines)).digest('hex').slice(0, 12);
+  return { faults, played, simulatedMs: nowMs, lines, digest };
+}
+
+class RoundPlayer {
+  readonly #cluster: Cluster;
+  readonly #round: SceneRound;
+  readonly #state: RoundState;
+  #isUndone = false;
+
+  constructor(cluster: Cluster, round: SceneRound) {
+    this.#cluster = cluster;
+    this.#round = round;
+    this.#state = new RoundState(cluster);
+  }
+
+  /** Resolves with the faults. */
+  async play(): Promise<readonly string[]> {
+    const { world, rings } = this.#cluster;
+    const state = this.#state;
+    world.log('scene', `round: ${printSceneRound(this.#round)}`);
+    for (const ring of rings) {
+      ring.declaredDead = [];
+      const isOpen = ring.fences().some(({ stage }) => stage === 'observe');
+      if (isOpen || ring.model.allowedStages(true).lowest === 'observe') state.opened.add(ring);
+    }
+    await perform(state, this.#round);
+    if (state.faults.length > 0) return state.faults;
+    if (state.undos.length > 0) {
+      const faults = await this.#settleAll();
+      if (faults.length > 0) return faults;
+      await Promise.all(state.undos.map((undo) => undo()));
+    }
+    this.#isUndone = true;
+    const faults = await this.#settleAll();
+    if (faults.length > 0) return faults;
+    const losses = rings.flatMap((ring) => named(ring, judgeGivenUp(ring.look(), this.#circumstancesOf(ring)).faults));
+    if (losses.length > 0) return losses;
+    for (const ring of rings) ring.model.settle(highestOf(ring.fences().map(({ stage }) => stage)) ?? 'observe');
+    const spoilt = rings.filter((ring) => isSpoilt(ring.look())).map(({ name }) => name);
+    if (spoilt.length > 0) {
+      world.log('scene', `replacing ${spoilt.join(', ')}`);
+      await this.#cluster.renew(spoilt);
+    }
+    return [];
+  }
+
+  async #settleAll(): Promise<readonly string[]> {
+    return (await Promise.all(this.#cluster.rings.map(async (ring) => named(ring, await this.#settle(ring))))).flat();
+  }
+
+  /** Resolves with no faults once the ring has settled, or with those that remain when the time is over. */
+  async #settle(ring: SimulatedRing): Promise<readonly string[]> {
+    const { world } = this.#cluster;
+    const judgesStages = world.gateways.every(({ process }) => process?.isRunning);
+    const untilMs = world.nowMs + (judgesStages ? SETTLE_MS : SETTLE_MEMBERS_MS);
+    const followed = new Set<string>();
+    let steady = { state: '', sinceMs: world.nowMs };
+    let faults: readonly string[] = [];
+    while (world.nowMs < untilMs + (faults.length === 0 ? STEADY_BROKEN_MS : 0)) {
+      await world.sleep(POLL_MS);
+      if (ring.model.allowedStages(true).lowest === 'observe') this.#state.opened.add(ring);
+      const sight = ring.look();
+      const falseAlarms = falseAlarmsIn(sight);
+      if (falseAlarms.length > 0) return falseAlarms;
+      const judgement = judge(sight, this.#circumstancesOf(ring));
+      // A ring that is excused for a gap cannot advance.
+      const stageFaults = judgesStages && judgement.isWhole ? judgeStages(ring, ring.status()) : [];
+      faults = [...judgement.faults, ...stageFaults];
+      const stages = ring.fences().map(({ stage }) => stage);
+      const state = `${stages.join(' ')}, ${sight.status?.verdict}, ${sight.fenced.givenUp.length} declared dead, ${faults.length} faults`;
+      if (state !== steady.state) {
+        steady = { state, sinceMs: world.nowMs };
+        world.log('judge', `${ring.name}: ${[state, ...faults].join('; ')}`);
+      }
+      const steadyMs = judgement.isWhole ? STEADY_MS : STEADY_BROKEN_MS;
+      if (faults.length === 0 && world.nowMs - steady.sinceMs >= steadyMs) return [];
+      if (judgement.needsRemedy) await this.#followRemedy(ring, followed);
+    }
+    const says = `its status says: ${readyOf(ring.status())?.message}`;
+    return faults.length > 0 ? [...faults, says] : ['STAGE: the ring does not settle', says];
+  }
+
+  /** Runs the stage command that the ring's status recommends, unless that was done before. */
+  async #followRemedy(ring: SimulatedRing, followed: Set<string>): Promise<void> {
+    const words = remedyIn(readyOf(ring.status())?.message ?? '')?.command ?? [];
+    if (words[0] !== 'stage' || followed.has(words.join())) return;
+    followed.add(words.join());
+    const node = this.#cluster.world.gateway('1').process?.isRunning ? '1' : '2';
+    const command = {
+      stage: words[1] as Stage,
+      node,
+      fleet: words.includes('--fleet'),
+      force: words.includes('--force'),
+    };
+    await runStageCommand(this.#state, ring, command);
+  }
+
+  /** The round in the terms of an ordinary day. There, only `lower` can force fences apart. */
+  #circumstancesOf(ring: SimulatedRing): Circumstances {
+    const round = this.#round
+      .flat()
+      .filter((one): one is Operation & typeof one => one.kind in DAY_SHAPES && one.kind !== 'lower');
+    const lower: Operation = { kind: 'lower', ring: ring.name, words: ['observe', 'gateway'] };
+    return {
+      ring: ring.name,
+      round: this.#state.forcedApart.has(ring) ? [...round, lower] : round,
+      isUndone: this.#isUndone,
+      wasOpen: this.#state.opened.has(ring),
+      hasTls: false,
+      lacksKey: false,
+    };
+  }
+}
+
+function named(ring: SimulatedRing, faults: readonly string[]): readonly string[] {
+  return faults.map((fault) => `${ring.name}: ${fault}`);
+}

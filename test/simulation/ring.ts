@@ -1,0 +1,215 @@
+/** A fenced ring and its unfenced twin, as in test/days/pair.ts. Whatever happens to the pods of one happens to those of the other. */
+
+import type { TableEvent } from '../../src/commands/demo/table.ts';
+import type { Stage } from '../../src/core/policy/stage.ts';
+import { type RingStatus, readStatus } from '../../src/modes/leader/status.ts';
+import type { RingName } from '../days/draw.ts';
+import type { Side, Sight, Table } from '../days/judge.ts';
+import { firstSizeOf, idlePodsOf } from '../days/layout.ts';
+import type { ObjectKey } from './model/api-server.ts';
+import type { ClusterNode } from './model/node.ts';
+import { AppPod } from './model/pod.ts';
+import type { World } from './model/world.ts';
+import type { StageModel } from './stage-model.ts';
+
+const STAGE_ANNOTATION = 'ringfence.dev/stage';
+/** As `minReadySeconds`. */
+const READY_MS = 2_000;
+const REJOIN_INTERVAL_MS = 15_000;
+
+export interface FenceView {
+  readonly pod: AppPod;
+  /** The stage by which the fence, or else the kernel fallback, treats gossip. */
+  readonly stage: Stage;
+}
+
+export class SimulatedRing {
+  readonly name: RingName;
+  /** What the gateways call it. */
+  readonly id: string;
+  readonly model: StageModel;
+  /** The names of the fenced pods and of their twins are these and a number. */
+  readonly groups: readonly [string, string];
+  /** The number of pods that gossip. */
+  size = 0;
+  label = 'none';
+  /** The members that were declared dead, once for each time. */
+  declaredDead: string[] = [];
+  readonly #world: World;
+  readonly #release: string;
+  readonly #pods = new Map<string, AppPod>();
+
+  constructor(world: World, name: RingName, release: string, model: StageModel) {
+    this.#world = world;
+    this.#release = release;
+    this.name = name;
+    this.id = `${release}.${name}`;
+    this.model = model;
+    this.groups = [name, `twin-${name}`];
+  }
+
+  /** The numbers of all pods, the idle ones included. */
+  get indices(): readonly number[] {
+    return this.#indicesAt(this.size);
+  }
+
+  /** Starts the ring at `enforce`, which saves the time of the first steps. */
+  async create(): Promise<void> {
+    this.annotateNamespace('enforce');
+    await this.#world.sleep(100);
+    await this.scale(firstSizeOf(this.name));
+    await this.#world.sleep(10_000);
+    this.annotateNamespace(undefined);
+  }
+
+  async remove(): Promise<void> {
+    await Promise.all([...this.#pods.values()].map((pod) => pod.crash()));
+  }
+
+  /** The first member starts with only the idle pods, and all others at once. */
+  async scale(size: number): Promise<void> {
+    if (this.size === 0 && size > 1) await this.scale(1);
+    const before = this.indices;
+    const after = this.#indicesAt(size);
+    await this.#delete(before.filter((index) => !after.includes(index)));
+    await this.start(after.filter((index) => !before.includes(index)));
+    this.size = size;
+  }
+
+  async start(indices: readonly number[]): Promise<void> {
+    await Promise.all(this.groups.flatMap((group) => indices.map((index) => this.#createPod(group, index).start())));
+    await this.#world.sleep(READY_MS);
+  }
+
+  async replace(indices: readonly number[]): Promise<void> {
+    await this.#delete(indices);
+    await this.start(indices);
+  }
+
+  async roll(): Promise<void> {
+    for (const index of this.indices.toReversed()) await this.replace([index]);
+  }
+
+  /** The pod with that number, and its twin. */
+  podsAt(index: number): readonly AppPod[] {
+    return this.groups.flatMap((group) => this.#pods.get(`${group}-${index}`) ?? []);
+  }
+
+  /** Creates the pod of another ring, which the gateways do not select. One that is not quiet tries to join `group`, and a plain one has no label. */
+  createForeignPod(group: string, node: ClusterNode, manner: string): AppPod {
+    const foreignGroup = `heir-of-${group}`;
+    const app = {
+      label: manner === 'plain' ? '' : this.#labelOf(foreignGroup),
+      resolvePeers: () => (manner === 'quiet' ? [] : this.#addressesOf(group)),
+      onMemberEvent() {},
+    };
+    const name = `${foreignGroup}-${this.#world.api.version}`;
+    return new AppPod(node, { namespace: foreignGroup, name, labels: {}, annotations: {}, app });
+  }
+
+  annotateNamespace(stage: string | undefined): void {
+    this.#annotate({ resource: 'namespaces', name: this.name }, stage);
+  }
+
+  /** Annotates the first pod, and the pods that replace it. */
+  annotatePod(stage: Stage | undefined): void {
+    this.model.podAnnotation = stage;
+    this.#annotate({ resource: 'pods', namespace: this.name, name: `${this.name}-0` }, stage);
+  }
+
+  setSpecStage(stage: string | undefined): void {
+    this.#world.api.patch(this.#objectKey(), { spec: { stage: stage ?? null } });
+  }
+
+  status(): RingStatus | undefined {
+    return readStatus(this.#world.api.get(this.#objectKey())?.status);
+  }
+
+  /** The fences that have a stage. */
+  fences(): readonly FenceView[] {
+    return this.#podsOf(this.name).flatMap((pod) => {
+      const path = pod.sandbox?.isAttached && pod.sandbox.hasRules ? pod.sandbox.path : undefined;
+      return path === undefined || path.isStarting ? [] : { pod, stage: path.stage };
+    });
+  }
+
+  /** What the judge of test/days reads. */
+  look(): Sight {
+    const [fenced, twin] = this.groups;
+    return { fenced: this.#sideOf(fenced), twin: this.#sideOf(twin), status: this.status(), freshFromS: 0 };
+  }
+
+  #sideOf(group: string): Side {
+    const pods = this.#podsOf(group);
+    const tables = pods.flatMap(({ spec, member }): Table | [] => {
+      if (member === undefined) return [];
+      const names = (isAlive: boolean) =>
+        member
+          .members()
+          .filter(({ state }) => (state === 'alive' || state === 'suspect') === isAlive)
+          .map(({ name }) => name);
+      return { pod: spec.name, name: member.name, alive: names(true), gone: names(false) };
+    });
+    const idle = pods.filter(({ spec }) => spec.app === undefined).map(({ spec }) => spec.name);
+    const givenUp = this.declaredDead.filter((name) => tables.some((table) => table.name === name));
+    return { name: group, tables, idle, givenUp };
+  }
+
+  #createPod(group: string, index: number): AppPod {
+    const name = `${group}-${index}`;
+    const isFenced = group === this.name;
+    const stage = isFenced && index === 0 ? this.model.podAnnotation : undefined;
+    const app = {
+      label: this.#labelOf(group),
+      resolvePeers: () => this.#addressesOf(group),
+      rejoinIntervalMs: this.name === 'logs' ? REJOIN_INTERVAL_MS : undefined,
+      onMemberEvent: (event: TableEvent) => this.#recordEvent(name, event),
+    };
+    const pod = new AppPod(this.#world.nodes[index % 2] as ClusterNode, {
+      namespace: group,
+      name,
+      labels: isFenced
+        ? { 'app.kubernetes.io/part-of': 'memberlist', 'app.kubernetes.io/instance': this.#release }
+        : {},
+      annotations: stage === undefined ? {} : { [STAGE_ANNOTATION]: stage },
+      app: idlePodsOf(this.name).includes(index) ? undefined : app,
+    });
+    this.#pods.set(name, pod);
+    return pod;
+  }
+
+  async #delete(indices: readonly number[]): Promise<void> {
+    const pods = indices.flatMap((index) => this.podsAt(index));
+    await Promise.all(pods.map((pod) => pod.delete()));
+    for (const pod of pods) this.#pods.delete(pod.spec.name);
+  }
+
+  #recordEvent(pod: string, { kind, name }: TableEvent): void {
+    if (kind === 'died') this.declaredDead.push(name);
+    this.#world.log(pod, `${name} ${kind}`);
+  }
+
+  #annotate(key: ObjectKey, stage: string | undefined): void {
+    this.#world.api.patch(key, { metadata: { annotations: { [STAGE_ANNOTATION]: stage ?? null } } });
+  }
+
+  #labelOf(group: string): string {
+    return this.label === 'none' ? '' : `${this.label}-${group}`;
+  }
+
+  #podsOf(group: string): readonly AppPod[] {
+    return [...this.#pods.values()].filter(({ spec }) => spec.namespace === group);
+  }
+
+  #addressesOf(group: string): readonly string[] {
+    return this.#podsOf(group).flatMap(({ sandbox }) => (sandbox?.isAttached ? sandbox.address : []));
+  }
+
+  #indicesAt(size: number): readonly number[] {
+    return size === 0 ? [] : [...Array(size).keys(), ...idlePodsOf(this.name)];
+  }
+
+  #objectKey(): ObjectKey {
+    return { resource: 'gossiprings', namespace: this.name, name: this.id };
+  }
+}

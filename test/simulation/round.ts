@@ -1,0 +1,31 @@
+/** What the operations of one round share, and what they leave for the judge. */
+
+import type { Cluster } from './cluster.ts';
+import type { SimulatedRing } from './ring.ts';
+
+export class RoundState {
+  readonly cluster: Cluster;
+  /** Each ends a fault that lasts until the rings have been judged. They are then judged again. */
+  readonly undos: (() => Promise<unknown>)[] = [];
+  /** The rings in which a forced step has put fences two stages apart, where they reject each other's gossip. */
+  readonly forcedApart = new Set<SimulatedRing>();
+  /** The rings that were at `observe` or were sent there, so that foreign members may have joined. */
+  readonly opened = new Set<SimulatedRing>();
+  /** The stage commands that are running. */
+  readonly commands = new Set<{ readonly ring: SimulatedRing; overlaps: boolean }>();
+  /** The `expect` operations that were not met. */
+  readonly faults: string[] = [];
+  /** The last operation on each ring or gateway. */
+  readonly #queues = new Map<object, Promise<unknown>>();
+
+  constructor(cluster: Cluster) {
+    this.cluster = cluster;
+  }
+
+  /** Runs `act` once the earlier operations on all `subjects` have ended. Two operations cannot replace the same pod at the same time. */
+  inTurn(subjects: readonly object[], act: () => Promise<unknown>): Promise<unknown> {
+    const done = Promise.all(subjects.map((subject) => this.#queues.get(subject))).then(act);
+    for (const subject of subjects) this.#queues.set(subject, done);
+    return done;
+  }
+}

@@ -1,0 +1,55 @@
+/** The text of a scene. It extends that of an ordinary day (test/days/draw.ts) with more operations, and with `then`. Pure. */
+
+import { STAGES } from '../../src/core/policy/stage.ts';
+import { SHAPES as DAY, type Operation, printOperation, readOperation, type Shape } from '../days/draw.ts';
+
+/** `traces` has an idle pod. Only `logs` repeats its join. */
+export const RINGS = ['traces', 'logs', 'agents'] as const;
+export const NODES = ['1', '2'];
+
+const onRings = (shape: Shape): Shape => ({ ...shape, rings: RINGS });
+
+/** README.md says what each does. Those with the weight 0 are never drawn. */
+export const SHAPES = {
+  scale: onRings(DAY.scale),
+  roll: onRings(DAY.roll),
+  restart: onRings(DAY.restart),
+  kill: onRings(DAY.kill),
+  recycle: onRings(DAY.recycle),
+  label: DAY.label,
+  stage: onRings(DAY.stage),
+  lower: onRings(DAY.lower),
+  'stage-all': DAY['stage-all'],
+  'cut-power': DAY['cut-power'],
+  upgrade: DAY.upgrade,
+  'lose-gateway': DAY['lose-gateway'],
+  'lose-image': DAY['lose-image'],
+  'lose-api': DAY['lose-api'],
+  command: { weight: 12, rings: RINGS, words: [STAGES, ['fleet', 'fleet', 'gateway'], NODES, ['forced', 'checked']] },
+  'annotate-pod': { weight: 2, rings: RINGS, words: [[...STAGES, 'none', 'none']] },
+  'set-clock': { weight: 2, words: [NODES, ['-3600', '-10', '0', '+10', '+3600']] },
+  uninstall: { weight: 0, words: [] },
+  wait: { weight: 0, words: [['0.1', '1', '5', '15', '60', '600']] },
+  expect: { weight: 0, rings: RINGS, words: [STAGES] },
+} as const satisfies Record<string, Shape>;
+
+export type SceneKind = keyof typeof SHAPES;
+export type SceneOperation = Operation<SceneKind>;
+/** Operations that run one after the other. */
+export type Sequence = readonly SceneOperation[];
+/** Sequences that run at the same time. All rings are judged after each round. */
+export type SceneRound = readonly Sequence[];
+export type Scene = readonly SceneRound[];
+
+export function readScene(text: string): Scene {
+  const readSequence = (part: string): Sequence => part.split(/\sthen\s/).map((one) => readOperation(one, SHAPES));
+  return text.split(';').map((round) => round.split(',').map(readSequence));
+}
+
+export function printSceneRound(round: SceneRound): string {
+  return round.map((sequence) => sequence.map(printOperation).join(' then ')).join(', ');
+}
+
+export function printScene(scene: Scene): string {
+  return scene.map(printSceneRound).join('; ');
+}

@@ -1,0 +1,54 @@
+/** Runs `ringfence stage`, and tells the stage model what the command says that it did. */
+
+import { isBelow, STAGES, type Stage } from '../../src/core/policy/stage.ts';
+import type { SimulatedRing } from './ring.ts';
+import type { RoundState } from './round.ts';
+import type { ManualStep } from './stage-model.ts';
+
+export interface StageCommand {
+  readonly stage: Stage;
+  /** The number of the node whose gateway runs it. */
+  readonly node: string;
+  readonly fleet: boolean;
+  readonly force: boolean;
+}
+
+const STEP_IN_OUTPUT = new RegExp(`(${STAGES.join('|')}) -> (?:${STAGES.join('|')})`, 'g');
+/** A request that timed out may still be carried out. */
+const TIMEOUT_IN_OUTPUT = /no answer within/;
+
+export async function runStageCommand(round: RoundState, ring: SimulatedRing, command: StageCommand): Promise<void> {
+  const { world } = round.cluster;
+  const { stage, node, fleet, force } = command;
+  const running = { ring, overlaps: false };
+  for (const other of round.commands) {
+    if (other.ring !== ring) continue;
+    other.overlaps = true;
+    running.overlaps = true;
+  }
+  round.commands.add(running);
+  const { isOk, output } = await world.gateway(node).runStageCommand(stage, { ring: ring.id, fleet, force });
+  round.commands.delete(running);
+  world.log('scene', `ringfence stage ${stage} ${isOk ? 'succeeded' : 'failed'}:\n${output}`);
+
+  const origins = [...output.matchAll(STEP_IN_OUTPUT)].map(([, from]) => from as Stage);
+  const directions = new Set(origins.map((from): ManualStep['direction'] => (isBelow(from, stage) ? 'up' : 'down')));
+  const [direction] = directions;
+  // A forced step down reaches the gateways that missed it later.
+  const reachesAll = fleet && (isOk || (force && direction === 'down'));
+  if (direction !== undefined && directions.size === 1 && reachesAll && !running.overlaps) {
+    ring.model.recordFleetStep({ direction, stage });
+  } else {
+    const isUnclear = TIMEOUT_IN_OUTPUT.test(output) || output.includes('already at');
+    for (const possible of isUnclear ? (['up', 'down'] as const) : directions)
+      ring.model.recordPossibleStep({ direction: possible, stage });
+  }
+  if (stage === 'observe') round.opened.add(ring);
+  if (force && !(fleet && isOk)) recordDistance(round, ring, stage);
+}
+
+/** Records whether a fence that is forced to `stage` is two stages or more from another one. */
+export function recordDistance(round: RoundState, ring: SimulatedRing, stage: Stage): void {
+  const isFar = (other: Stage) => Math.abs(STAGES.indexOf(other) - STAGES.indexOf(stage)) > 1;
+  if (ring.fences().some((fence) => isFar(fence.stage))) round.forcedApart.add(ring);
+}

@@ -1,0 +1,111 @@
+/**
+ * The stage that a ring must end at, by the ranks in docs/reference/stage-sources.md. It shares no logic with the product. Where the manual allows several
+ * outcomes, as for two commands at the same time, it allows the range between them. Pure.
+ */
+
+import { highestOf, isBelow, lowestOf, STAGES, type Stage } from '../../src/core/policy/stage.ts';
+
+export type ConfiguredStage = Stage | 'auto';
+
+/** The sources that configure a stage for a whole ring, in the order of their rank. */
+const SOURCES = ['spec', 'namespace', 'values', 'default'] as const;
+export type Source = (typeof SOURCES)[number];
+
+export interface StageRange {
+  readonly lowest: Stage;
+  readonly highest: Stage;
+}
+
+/** A step by `ringfence stage`. */
+export interface ManualStep {
+  readonly direction: 'up' | 'down';
+  readonly stage: Stage;
+}
+
+export class StageModel {
+  /** The annotation of the ring's first pod. */
+  podAnnotation: Stage | undefined;
+  readonly #configured = new Map<Source, ConfiguredStage>();
+  /** Each manual step that may be the one in force. Undefined stands for none. */
+  #candidates: (ManualStep | undefined)[] = [undefined];
+  #isConfigurationSpreading = false;
+
+  constructor(values: ConfiguredStage | undefined, defaultStage: ConfiguredStage) {
+    if (values !== undefined) this.#configured.set('values', values);
+    this.#configured.set('default', defaultStage);
+  }
+
+  /** Applies changes that are made together. Undefined removes a source. */
+  configure(changes: Partial<Record<Source, ConfiguredStage | undefined>>): void {
+    const before = this.#configuredStage();
+    for (const source of SOURCES.filter((one) => one in changes)) {
+      const stage = changes[source];
+      if (stage === undefined) this.#configured.delete(source);
+      else this.#configured.set(source, stage);
+    }
+    if (this.#configuredStage() === before && !this.#configured.has('spec')) return;
+    // A step up ends when another stage is configured, but the gateways may miss a stage that lasts only briefly.
+    if (this.#candidates.some((step) => step?.direction === 'up')) this.#candidates.push(undefined);
+    this.#isConfigurationSpreading = true;
+  }
+
+  /** A `--fleet` command has moved the ring, while no other command ran. It replaces all earlier steps. */
+  recordFleetStep(step: ManualStep): void {
+    this.#candidates = [];
+    this.recordPossibleStep(step);
+  }
+
+  /** A command may have moved some fences. The others stay within one stage of them, so any stage between this step and the earlier ones is allowed. */
+  recordPossibleStep(step: ManualStep): void {
+    // A step up withdraws a step down. It lasts only if it goes above the configured stage, and never against a spec.
+    const isLasting = !this.#configured.has('spec') && isBelow(this.#configuredGoal(), step.stage);
+    if (step.direction === 'down' || isLasting) this.#candidates.push(step);
+    if (step.direction === 'up' && (!isLasting || this.#isConfigurationSpreading)) this.#candidates.push(undefined);
+  }
+
+  /** All gateways have had time to see the configuration. `reached` is the highest stage of any fence. */
+  settle(reached: Stage): void {
+    this.#isConfigurationSpreading = false;
+    const goal = this.#configuredGoal();
+    const hasEnded = (step?: ManualStep) => step?.direction === 'up' && !isBelow(goal, reached);
+    this.#candidates = this.#candidates.map((step) => (hasEnded(step) && !this.podAnnotation ? undefined : step));
+  }
+
+  /** Whether a manual step in that direction may be in force. */
+  mayHaveStep(direction: ManualStep['direction']): boolean {
+    return this.#candidates.some((step) => step?.direction === direction);
+  }
+
+  /** The stages that a fence may end at. */
+  allowedStages(isAnnotated: boolean): StageRange {
+    const goals = this.#candidates.map((step) => this.#goalWith(step));
+    const ofRing = rangeOf(goals);
+    const own = this.podAnnotation;
+    if (own === undefined) return ofRing;
+    const hasManualStep = this.#candidates.some((step) => step !== undefined);
+    if (hasManualStep || isBelow(ofRing.lowest, own)) return rangeOf([...goals, own]);
+    // The other fences stay within one stage of the annotated pod.
+    const beside = STAGES[STAGES.indexOf(own) + 1];
+    return rangeOf([isAnnotated ? own : (lowestOf([ofRing.lowest, beside]) as Stage)]);
+  }
+
+  #goalWith(step: ManualStep | undefined): Stage {
+    const goal = this.#configuredGoal();
+    if (step === undefined) return goal;
+    if (step.direction === 'down') return lowestOf([step.stage, goal]) as Stage;
+    return this.#configured.has('spec') ? goal : (highestOf([step.stage, goal]) as Stage);
+  }
+
+  #configuredStage(): ConfiguredStage {
+    return SOURCES.flatMap((source) => this.#configured.get(source) ?? [])[0] as ConfiguredStage;
+  }
+
+  #configuredGoal(): Stage {
+    const stage = this.#configuredStage();
+    return stage === 'auto' ? 'enforce' : stage;
+  }
+}
+
+function rangeOf(stages: readonly Stage[]): StageRange {
+  return { lowest: lowestOf(stages) as Stage, highest: highestOf(stages) as Stage };
+}
