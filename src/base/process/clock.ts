@@ -31,6 +31,19 @@ export const SYSTEM_CLOCK: Clock = {
   },
 };
 
+/**
+ * How far the wall clock is ahead of the monotonic one, ms. The two are not read at the same instant, so this is rounded
+ * to seconds. Otherwise a converted time would differ from one call to the next.
+ */
+export function wallAheadMs(clock: Pick<Clock, 'now' | 'wallNow'>): number {
+  return Math.round((clock.wallNow() - clock.now()) / 1_000) * 1_000;
+}
+
+/** Converts a time of `clock.now()` to the wall clock as it is set now. 0 means never, and stays 0. */
+export function wallTime(clock: Clock, ms: number): number {
+  return ms === 0 ? 0 : ms + wallAheadMs(clock);
+}
+
 /** Like `AbortSignal.timeout`, but on `clock`. */
 export function timeoutSignal(clock: Clock, delayMs: number): AbortSignal {
   const controller = new AbortController();

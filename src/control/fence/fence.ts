@@ -389,7 +389,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
 async function openSecrets(config: FenceConfig, { sink, clock, lastGoodFiles }: FenceEnv): Promise<Secrets> {
   const onFault = (fault: Fault) => sink.fault(config.name, fault);
   const keys = await openGossipKeys(config.encryption.keyFiles, onFault, lastGoodFiles);
-  return { keys, tls: await openCertificates(config, clock.now, onFault, lastGoodFiles) };
+  return { keys, tls: await openCertificates(config, clock.wallNow, onFault, lastGoodFiles) };
 }
 
 /** How long frames of unknown peers may wait, and how many bytes of them. */

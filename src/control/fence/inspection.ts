@@ -1,6 +1,6 @@
 /** Builds the parts of a fence that read gossip behind the label: the keys, inspection, which feeds the gossip view, and quarantine. */
 
-import { type Clock, every } from '../../base/process/clock.ts';
+import { type Clock, every, wallTime } from '../../base/process/clock.ts';
 import { type AppDemands, asAppTreats, type FrameSource, isFromPeer, isOwnGossip } from '../../core/gossip/gossip.ts';
 import { createKeyFit, KEYS_MISMATCH_TEXT, type KeyFit } from '../../core/gossip/key-fit.ts';
 import type { OtherPods } from '../../core/gossip/merge/other-pods.ts';
@@ -147,6 +147,7 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
   const { mode } = config;
   const gossip = createGossipView({
     startedMs: now(),
+    wallTime: (ms) => wallTime(options.clock, ms),
     foundRunning: options.foundRunning,
     warmUpMs: config.warmUpMs,
     windowMs: config.memory.windowMs,

@@ -8,13 +8,17 @@ import type { FenceParts } from './parts.ts';
 
 /** Undefined outside of a gateway, and while inspection is off. */
 export function composeNeighbours(fence: FenceParts, { own }: FenceAdoption): Neighbours | undefined {
-  const { pods, podHasAddress: hasAddress } = fence.env;
+  const { pods, podHasAddress: hasAddress, clock } = fence.env;
   const [{ gossip }, { now, admission }, { port }] = [fence.inspection, fence.context, own];
   if (pods === undefined || hasAddress === undefined || gossip === undefined) return undefined;
   // The other ring met the app while it had no fence, so its members are asked as the app itself would ask them.
   const bare = () => bareConnection(fence, fence.app.transport() ?? 'native');
   return new Neighbours({
-    ...{ ring: fence.config.cluster, port, pods, hasAddress, now },
+    ring: fence.config.cluster,
+    port,
+    pods,
+    hasAddress,
+    clock,
     members: () => gossip.members(now()),
     instances: () => gossip.instances(now()).instances,
     mayBeOurs: (address, sinceMs = Number.POSITIVE_INFINITY) =>

@@ -1,5 +1,6 @@
 /** A fence as its ring, the metrics and the admin API read it: live values, and nothing that changes the fence but a request for a stage or a rejoin. */
 
+import type { Clock } from '../../base/process/clock.ts';
 import { advertisedPortText, type Bypass } from '../../core/gossip/advertised-port.ts';
 import type { PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
 import { otherPortsText } from '../../core/gossip/other-ports.ts';
@@ -36,6 +37,7 @@ export interface FenceState {
   /** The configuration in force. A reload replaces it, so do not keep it. */
   readonly config: FenceConfig;
   readonly env: {
+    readonly clock: Clock;
     readonly stateFile?: Pick<StateFile, 'problem'> | undefined;
     readonly pods?: PodDirectory;
     readonly foundRunning?: boolean;

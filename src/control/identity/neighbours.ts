@@ -2,6 +2,8 @@
  * Finds the members and dskit instances of other rings' pods that are not named as their pods. Two proofs are needed: the member answers to its name at an
  * address, and the gateway of that node knows the address as the other pod's. The API server alone names old addresses after a power cut.
  */
+
+import { type Clock, wallTime } from '../../base/process/clock.ts';
 import { BoundedTable } from '../../core/gossip/bounded.ts';
 import { hostOf, instanceIds, type Tuple } from '../../core/gossip/gossip.ts';
 import type { KvInstance } from '../../core/gossip/instances.ts';
@@ -33,7 +35,7 @@ export interface NeighboursOptions {
   /** The gossip port. */
   readonly port: number;
   readonly pods: PodDirectory;
-  now(): number;
+  readonly clock: Clock;
   /** What the ring's gossip names. */
   members(): readonly Member[];
   instances(): readonly Instance[];
@@ -99,10 +101,10 @@ export class Neighbours {
 
   /** The members at addresses that are not ours, and the instances that no member of ours accounts for. */
   #unexplained(): Unexplained {
-    const { members, instances, mayBeOurs, now } = this.#options;
+    const { members, instances, mayBeOurs, clock } = this.#options;
     const all = members();
     const ours = new Set(all.flatMap((one) => (isLiving(one) && mayBeOurs(one.address) ? instanceIds(one.name) : [])));
-    const isOdd = (one: Instance): boolean => !mayBeOurs(one.ip ?? '') || hasStopped(one, now());
+    const isOdd = (one: Instance): boolean => !mayBeOurs(one.ip ?? '') || hasStopped(one, clock.wallNow());
     return {
       members: all.filter(({ address, state }) => state !== 'left' && !mayBeOurs(address)),
       instances: instances().filter((one) => one.state !== 'LEFT' && !ours.has(one.id) && isOdd(one)),
@@ -110,7 +112,7 @@ export class Neighbours {
   }
 
   #dueFor({ members, instances }: Unexplained): readonly Neighbour[] {
-    const { pods, now } = this.#options;
+    const { pods, clock } = this.#options;
     const places = new Set(this.#places);
     // A member that is named as a pod needs no question, because the pod directory knows that pod's ring.
     const needsProof = (name: string, address = ''): boolean =>
@@ -133,7 +135,7 @@ export class Neighbours {
         this.#known.put(one.address, neighbour, false);
         return neighbour;
       });
-    const due = [...new Set(neighbours)].filter(({ dueMs }) => dueMs <= now());
+    const due = [...new Set(neighbours)].filter(({ dueMs }) => dueMs <= clock.now());
     return due.sort((a, b) => a.dueMs - b.dueMs).slice(0, ASKED_MAX.pods);
   }
 
@@ -146,7 +148,7 @@ export class Neighbours {
   }
 
   async #ask(neighbour: Neighbour, odd: Unexplained, room: { tables: number }): Promise<void> {
-    const { port, answers, tableAt, hasAddress, now } = this.#options;
+    const { port, answers, tableAt, hasAddress, clock } = this.#options;
     const { pod, address, names, sinceMs } = neighbour;
     const member = odd.members.findLast((one) => one.address === address && !names.has(one.name));
     const found = member !== undefined && (await answers(member)) ? instanceIds(member.name) : [];
@@ -156,13 +158,14 @@ export class Neighbours {
       const { rows = [], instances = [] } = table.outcome === 'table' ? table : {};
       const name = writerOf(rows, port, (at) => at === address)?.Name;
       // A former owner of the address, who may be ours, has had no heartbeat since the pod got it.
+      const ownedFromMs = wallTime(clock, sinceMs) + SKEW_MS;
       const beating = instances.filter(
-        (one) => one.state !== 'LEFT' && hostOf(one.address) === address && one.timestamp * 1_000 > sinceMs + SKEW_MS,
+        (one) => one.state !== 'LEFT' && hostOf(one.address) === address && one.timestamp * 1_000 > ownedFromMs,
       );
       if (name !== undefined && (await answers({ name, address, port })))
         found.push(...instanceIds(name), ...beating.map(({ id }) => id));
     }
-    neighbour.dueMs = now() + neighbour.pauseMs;
+    neighbour.dueMs = clock.now() + neighbour.pauseMs;
     neighbour.pauseMs *= 2;
     const ours = namedBefore(odd, address, sinceMs - STOPPED_MS);
     const theirs = found.filter((name) => !ours.includes(name)).slice(0, NAMES_MAX - names.size);
@@ -170,7 +173,7 @@ export class Neighbours {
   }
 
   #publish({ members, instances }: Unexplained): void {
-    const { pods, ring, now } = this.#options;
+    const { pods, ring, clock } = this.#options;
     this.#known.prune((neighbour) => !this.#isNeighbour(neighbour));
     const isOurName = (name: string): boolean => pods.named(name).some(({ rings }) => rings.includes(ring));
     const placesAt = (addressesOf: (neighbour: Neighbour) => readonly string[]): ReadonlySet<string> =>
@@ -189,13 +192,15 @@ export class Neighbours {
     if (met !== undefined && !this.#places.includes(placeOf(met.name, met.address))) this.#options.onMet(met);
     // After a reboot the other ring still has instances at its pods' previous addresses. Those may be ours by now, so such a place counts only until the app has dropped the instance.
     const previous = placesAt(({ pod }) => (this.#options.hasMet() ? pod.addresses.map(({ address }) => address) : []));
-    const stopped = instances.filter((one) => hasStopped(one, now())).map(({ id, ip = '' }) => placeOf(id, ip));
+    const stopped = instances
+      .filter((one) => hasStopped(one, clock.wallNow()))
+      .map(({ id, ip = '' }) => placeOf(id, ip));
     this.#places = merged([present, stopped.filter((place) => previous.has(place))], this.#places);
   }
 }
 
-function hasStopped({ latestTimestamp }: Instance, nowMs: number): boolean {
-  return nowMs - latestTimestamp * 1_000 > STOPPED_MS;
+function hasStopped({ latestTimestamp }: Instance, wallMs: number): boolean {
+  return wallMs - latestTimestamp * 1_000 > STOPPED_MS;
 }
 
 /** The names that our gossip had at the address by then. Two releases may use the same, and the dead member of ours is not the new owner's. */

@@ -1,5 +1,6 @@
 /** What one fence sees of troubles that have nothing to do with foreigners or with fences: dead instances, lost datagrams, wrong addresses, other protocols. */
 
+import { wallAheadMs } from '../../base/process/clock.ts';
 import { groups } from '../../base/process/group-by.ts';
 import { instanceIds } from '../../core/gossip/gossip.ts';
 import { hashRingRows } from '../../core/gossip/hash-ring-table.ts';
@@ -21,31 +22,33 @@ export interface Orphan extends ListedInstance {
 /** Gossip that names an instance this long after its member's end, in ms, would have brought the news if the instance had left too. */
 const NEWS_MS = 15_000;
 
-export function orphansOf({ inspection: { gossip }, adoption, context }: FenceState): Orphan[] {
+export function orphansOf({ inspection: { gossip }, adoption, context, env }: FenceState): Orphan[] {
   const situation = adoption.evidence.situation();
   const nowMs = context.now();
+  const aheadMs = wallAheadMs(env.clock);
+  const wallMs = nowMs + aheadMs;
   const instances = gossip?.instances(nowMs).instances.filter(({ state }) => state !== 'LEFT') ?? [];
   const isOverdue = ({ latestTimestamp }: (typeof instances)[number]) =>
-    isStale({ heartbeatS: latestTimestamp }, nowMs / 1_000);
+    isStale({ heartbeatS: latestTimestamp }, wallMs / 1_000);
   if (gossip === undefined || !instances.some(isOverdue) || !knowsMembers(situation)) return [];
   const members = gossip.members(nowMs);
   const present = members.filter((member) => isLiving(member) && !member.isFormer);
   const gone = members.filter((member) => !isLiving(member));
-  const keysInUse = keysWithHeartbeats(instances, nowMs);
-  const unused = unusedKeys(instances, nowMs);
+  const keysInUse = keysWithHeartbeats(instances, wallMs);
+  const unused = unusedKeys(instances, wallMs);
   return groups(instances, ({ key }) => key).flatMap((same) => {
     const [{ key }] = same;
     if (unused.has(key)) return [];
     const listed = same.map((one) => ({ ...one, heartbeatS: one.latestTimestamp, isLeaving: one.state === 'LEAVING' }));
     const ring = { key, instances: listed, rows: hashRingRows(key, keysInUse) };
-    return withoutMember(listed, present, nowMs / 1_000)
+    return withoutMember(listed, present, wallMs / 1_000)
       .filter(isOverdue)
       .flatMap((one) => {
         const sinceMs = gone
           .filter(({ name, address }) => address === one.ip || instanceIds(name).includes(one.id))
           .reduce(
             (ms, { stateSinceMs }) => Math.max(ms, stateSinceMs),
-            Math.max(one.firstSeenMs, one.heartbeatS * 1_000),
+            Math.max(one.firstSeenMs, one.heartbeatS * 1_000 - aheadMs),
           );
         const isStillListed = one.lastSeenMs - sinceMs >= NEWS_MS && lately(one.lastSeenMs, situation);
         return isStillListed ? { ...one, ring, silentMs: nowMs - sinceMs } : [];

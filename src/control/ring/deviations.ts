@@ -1,5 +1,6 @@
 /** How a ring differs from what it should be, apart from foreign members: who is missing, who has another key, and odd instances in dskit's rings. */
 
+import { wallTime } from '../../base/process/clock.ts';
 import { instanceIds, tupleKey } from '../../core/gossip/gossip.ts';
 import type { KvInstance } from '../../core/gossip/instances.ts';
 import { isLiving } from '../../core/gossip/members.ts';
@@ -38,7 +39,7 @@ export interface OddInstance extends Pick<KvInstance, 'key' | 'id' | 'ip'> {
   readonly label: Uint8Array | undefined;
 }
 
-export function oddInstancesOf({ inspection: { gossip }, adoption, context }: FenceState): OddInstance[] {
+export function oddInstancesOf({ inspection: { gossip }, adoption, context, env }: FenceState): OddInstance[] {
   const nowMs = context.now();
   const instances = gossip?.instances(nowMs).instances.filter(({ state }) => state !== 'LEFT') ?? [];
   if (gossip === undefined || instances.length === 0) return [];
@@ -46,7 +47,7 @@ export function oddInstancesOf({ inspection: { gossip }, adoption, context }: Fe
   const living = gossip.members(nowMs).filter(isLiving);
   const addresses = new Set(living.map(({ address }) => address));
   const ids = new Set(living.flatMap(({ name }) => instanceIds(name)));
-  const unused = unusedKeys(instances, nowMs);
+  const unused = unusedKeys(instances, wallTime(env.clock, nowMs));
   return instances.flatMap(({ key, id, ip }): OddInstance[] => {
     const standing = standingOf(id, ip);
     const found = { key, id, ip, label: undefined };

@@ -1,6 +1,7 @@
 /** The report of a ring: what its fences know, joined into plain values. The status, the page, `ringfence watch` and a gateway's metrics format it. */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { Clock } from '../../base/process/clock.ts';
 import { groups } from '../../base/process/group-by.ts';
 import { tupleKey } from '../../core/gossip/gossip.ts';
 import type { MergeAlarm } from '../../core/gossip/merge/alarms.ts';
@@ -32,6 +33,8 @@ export interface RingReport extends JoinedFences {
 }
 
 interface JoinedFences {
+  /** All times of the report are by its `now()`. */
+  readonly clock: Clock;
   readonly nowMs: number;
   /** When the first of the fences started. */
   readonly startedMs: number;
@@ -119,12 +122,14 @@ export async function joinFences(ring: { readonly fences: readonly FenceState[] 
   fences.sort((a, b) => STAGE_INDEX[a.stage] - STAGE_INDEX[b.stage]);
   const active = fences.filter(({ isIdle }) => !isIdle);
   const lowest = active[0] ?? fences[0];
-  if (lowest === undefined) return undefined;
+  const clock = states[0]?.env.clock;
+  if (lowest === undefined || clock === undefined) return undefined;
   const alarms = fences.flatMap((fence) => fence.alarms).sort((a, b) => a.broughtBy.atMs - b.broughtBy.atMs);
   const warnings = fences.flatMap((fence) => fence.warnings);
   const instances = informed[0]?.inspection.gossip?.instances(nowMs).instances ?? [];
   const members = joinMembers(memberLists);
   return {
+    clock,
     nowMs,
     startedMs: Math.min(...fences.map(({ startedMs }) => startedMs)),
     fences,

@@ -49,7 +49,7 @@ export interface KvInstance extends RingInstance {
   readonly memberMs: number;
   /** Whether a source ever listed its address for a living member, with no other member known there. */
   readonly wasListed: boolean;
-  /** The latest `timestamp` that was seen. Gossip also repeats older ones. */
+  /** The latest `timestamp` that was seen, in seconds by the instance's wall clock. Gossip also repeats older ones. */
   readonly latestTimestamp: number;
   /** When a new heartbeat last came while it broke the identity rules; 0 = never. */
   readonly outsideBeatMs: number;
@@ -78,13 +78,19 @@ export class Instances {
   #identity: Identity;
   readonly #keys: BoundedTable<Writable<KvKey>>;
   readonly #instances: BoundedTable<Writable<KvInstance>>;
+  readonly #wallTime: (ms: number) => number;
   readonly partitionRings = new PartitionRings();
   #tooLong = 0;
   /** Grows whenever an instance comes, moves or changes its state. */
   changes = 0;
 
-  constructor(limits: { readonly kvKeys: number; readonly instances: number }, identity: Identity) {
+  constructor(
+    limits: { readonly kvKeys: number; readonly instances: number },
+    identity: Identity,
+    wallTime: (ms: number) => number,
+  ) {
     this.#identity = identity;
+    this.#wallTime = wallTime;
     this.#keys = new BoundedTable(limits.kvKeys);
     this.#instances = new BoundedTable(limits.instances);
   }
@@ -191,7 +197,7 @@ export class Instances {
     const beatsOutside =
       same?.outside !== undefined &&
       instance.timestamp > same.latestTimestamp &&
-      (atMs - same.firstSeenMs > JUST_NAMED_MS || instance.timestamp * 1_000 > same.firstSeenMs);
+      (atMs - same.firstSeenMs > JUST_NAMED_MS || instance.timestamp * 1_000 > this.#wallTime(same.firstSeenMs));
     this.#instances.put(
       tableKey,
       {
@@ -202,7 +208,7 @@ export class Instances {
         firstSeenMs: same?.firstSeenMs ?? atMs,
         lastSeenMs: atMs,
         atStart: same?.atStart ?? atStart,
-        fromOtherRing: known?.fromOtherRing ?? (!atStart && !isNewKey && wasElsewhere(instance, atMs)),
+        fromOtherRing: known?.fromOtherRing ?? (!atStart && !isNewKey && wasElsewhere(instance, this.#wallTime(atMs))),
         memberMs: same?.memberMs ?? 0,
         wasListed: same?.wasListed ?? false,
         latestTimestamp: Math.max(instance.timestamp, same?.latestTimestamp ?? 0),
@@ -219,8 +225,8 @@ export class Instances {
   }
 }
 
-function wasElsewhere({ registered }: RingInstance, nowMs: number): boolean {
-  return registered > 0 && nowMs - registered * 1_000 > REGISTERED_BEFORE_MS;
+function wasElsewhere({ registered }: RingInstance, wallMs: number): boolean {
+  return registered > 0 && wallMs - registered * 1_000 > REGISTERED_BEFORE_MS;
 }
 
 /** Recognises foreigners' instances in dskit's rings: those with a foreigner's name and address, unless an own member has both too. */

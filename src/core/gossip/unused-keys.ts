@@ -8,9 +8,9 @@ import { HEARTBEAT_MS, type KvInstance } from './instances.ts';
 type Heartbeat = Pick<KvInstance, 'key' | 'state' | 'latestTimestamp'>;
 
 /** The keys in which some instance has a recent heartbeat. */
-export function keysWithHeartbeats(instances: readonly Heartbeat[], nowMs: number): ReadonlySet<string> {
+export function keysWithHeartbeats(instances: readonly Heartbeat[], wallMs: number): ReadonlySet<string> {
   const recent = instances.filter(
-    ({ state, latestTimestamp }) => state !== 'LEFT' && nowMs - latestTimestamp * 1_000 <= HEARTBEAT_MS,
+    ({ state, latestTimestamp }) => state !== 'LEFT' && wallMs - latestTimestamp * 1_000 <= HEARTBEAT_MS,
   );
   return new Set(recent.map(({ key }) => key));
 }
@@ -19,8 +19,8 @@ export function keysWithHeartbeats(instances: readonly Heartbeat[], nowMs: numbe
  * The keys that no component uses any more, as far as gossip shows. Gossip shows who writes a key, but not who reads it.
  * So a silent ring of ingesters counts as an outage, unless another ring that holds data has replaced it.
  */
-export function unusedKeys(instances: readonly Heartbeat[], nowMs: number): ReadonlySet<string> {
-  const live = keysWithHeartbeats(instances, nowMs);
+export function unusedKeys(instances: readonly Heartbeat[], wallMs: number): ReadonlySet<string> {
+  const live = keysWithHeartbeats(instances, wallMs);
   // Heartbeats can be turned off, and then their age says nothing.
   if (live.size === 0) return live;
   const silent = [...new Set(instances.map(({ key }) => key))].filter((key) => !live.has(key));

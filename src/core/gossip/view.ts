@@ -70,6 +70,8 @@ export interface GossipViewOptions {
   readonly warmUpMs?: number;
   /** How long dead members are remembered, so that readiness waits for them: the window of the peer table. */
   readonly windowMs?: number;
+  /** Converts a time of the frames to the wall clock, which dskit's timestamps use. By default they are the same, as in a capture. */
+  wallTime?(ms: number): number;
   readonly identity: IdentityRules;
   /** How long something may look foreign before a warning, in ms. */
   readonly graceMs: number;
@@ -214,7 +216,7 @@ export class GossipView {
       { startedMs, warmUpMs, ownTuples, alarms: limits.alarms, provenSince, isConfirmed },
       foreign,
     );
-    const instances = new Instances(limits, identity);
+    const instances = new Instances(limits, identity, (ms) => this.#wallTime(ms));
     const tables = { members, foreign, merge, instances };
     this.#options = options;
     this.#limits = limits;
@@ -448,7 +450,8 @@ export class GossipView {
   warnings(nowMs: number, graceMs = this.#options.graceMs): MergeWarning[] {
     this.#prune(nowMs);
     const removed = this.quarantineSet(nowMs)?.instances;
-    const options = { identity: this.#identity, graceMs, limit: this.#limits.warnings, removed };
+    const wallMs = this.#wallTime(nowMs);
+    const options = { identity: this.#identity, graceMs, limit: this.#limits.warnings, removed, wallMs };
     const former = new Set(this.#former(nowMs));
     const mayBeForeign = (one: Member | KvInstance) => !former.has(one);
     return mergeWarnings(
@@ -522,6 +525,10 @@ export class GossipView {
 
   #otherPods(): OtherPods {
     return this.#options.quarantineScope?.().pods ?? NO_OTHER_PODS;
+  }
+
+  #wallTime(ms: number): number {
+    return this.#options.wallTime?.(ms) ?? ms;
   }
 
   /** The members and instances that were ours, and died. */

@@ -1,4 +1,6 @@
 /** The findings about dskit's partition rings, and about the keys in gossip that the fences do not read. */
+
+import { wallTime } from '../../base/process/clock.ts';
 import { isPresent } from '../../control/ring/members.ts';
 import { judgePartitions, type PartitionProblems, type UnownedPartition } from '../../control/ring/partitions.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -35,7 +37,7 @@ export function partitionFindings(reading: RingReading): (Finding | false)[] {
   ];
 }
 
-function judge({ partitions: { rings, instances }, members, pods, nowMs }: RingReading): PartitionProblems {
+function judge({ partitions: { rings, instances }, members, pods, clock, nowMs }: RingReading): PartitionProblems {
   if (rings.length === 0) return { unowned: [], foreignOwners: [] };
   return judgePartitions(rings, {
     instances,
@@ -43,7 +45,7 @@ function judge({ partitions: { rings, instances }, members, pods, nowMs }: RingR
       .filter(isPresent)
       .map(({ member, standing }) => ({ name: member.name, isForeign: standing.is === 'foreign' })),
     pods: pods(),
-    nowS: nowMs / 1_000,
+    nowS: wallTime(clock, nowMs) / 1_000,
   });
 }
 

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { type Clock, every, timeoutSignal, untilMultiple } from '../../../src/base/process/clock.ts';
+import { type Clock, every, timeoutSignal, untilMultiple, wallTime, within } from '../../../src/base/process/clock.ts';
 import { createFakeClock } from './fake-clock.ts';
 
 t.test('what repeats is called at the same moments, whenever it began, until it is stopped', async (t) => {
@@ -41,4 +41,22 @@ t.test('a timeout signal aborts after its delay, whatever the wall clock does', 
   t.equal(signal.aborted, false);
   await clock.pass(1);
   t.equal(signal.reason.name, 'TimeoutError');
+});
+
+t.test('a converted time follows a correction, but not the jitter between the two clocks', async (t) => {
+  const clock = createFakeClock(10_000);
+  clock.stepWall(-1);
+  t.equal(wallTime(clock, 9_000), 9_000);
+  clock.stepWall(60_000);
+  t.equal(wallTime(clock, 9_000), 69_000);
+  t.equal(wallTime(clock, 0), 0, 'never stays never');
+});
+
+t.test('work that takes too long has no result, and work that ends leaves no timer', async (t) => {
+  const clock = createFakeClock();
+  t.equal(await within(clock, 1_000, Promise.resolve('done')), 'done');
+  t.equal(clock.planned(), 0);
+  const late = within(clock, 1_000, new Promise(() => {}));
+  await clock.pass(1_000);
+  t.equal(await late, undefined);
 });

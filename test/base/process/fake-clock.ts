@@ -26,6 +26,13 @@ export function hurried<T>(begin: () => T): T {
   }
 }
 
+/** A clock whose process started while the machine's time was wrong by `errorMs`. NTP has set the time to `wallMs` since. */
+export function createCorrectedClock(wallMs: number, errorMs: number): FakeClock {
+  const clock = createFakeClock(wallMs + errorMs);
+  clock.stepWall(-errorMs);
+  return clock;
+}
+
 export function createFakeClock(startMs = 1_800_000_000_000): FakeClock {
   let nowMs = startMs;
   let wallAheadMs = 0;

@@ -4,6 +4,7 @@ import type { AdoptionEvidence, FenceState } from '../../../src/control/fence/st
 import { createRecentRejections } from '../../../src/control/telemetry/recent-rejections.ts';
 import { createAdmission, NO_ADMISSION_RULES } from '../../../src/core/policy/admission.ts';
 import { COUNTER_BYTES, type Counters, createCounters } from '../../../src/core/policy/counters.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { situation } from '../adoption/readiness/evidence-rows.ts';
 import { configOf } from './config-kit.ts';
 
@@ -78,7 +79,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
   const fence: FenceState = {
     config,
     labelModes: config.labelModes,
-    env: { stateFile: { problem: () => undefined } },
+    env: { clock: createFakeClock(), stateFile: { problem: () => undefined } },
     app: { learned: undefined },
     context: {
       now: () => 1_000_000,

@@ -3,6 +3,7 @@ import t from 'tap';
 import { Neighbours, type NeighboursOptions, STOPPED_MS } from '../../../src/control/identity/neighbours.ts';
 import type { PushPullAnswer } from '../../../src/control/probe/push-pull.ts';
 import { type DirectoryPod, PodDirectory } from '../../../src/core/gossip/merge/pod-directory.ts';
+import { createCorrectedClock, createFakeClock } from '../../base/process/fake-clock.ts';
 import { row } from '../../core/gossip/frames.ts';
 
 const [THEIRS, FORMER] = ['10.0.0.9', '10.0.0.1'];
@@ -32,7 +33,14 @@ function scene(change: Partial<NeighboursOptions>) {
   const [pods, met, asked] = [new PodDirectory(), [] as string[], [] as string[]];
   pods.apply({ changed: [POD], forgotten: [] });
   const neighbours = new Neighbours({
-    ...{ ring: 'ours', port: 7946, pods, now: () => NOW_MS, members: () => [member('x')], instances: () => [] },
+    ...{
+      ring: 'ours',
+      port: 7946,
+      pods,
+      clock: createFakeClock(NOW_MS),
+      members: () => [member('x')],
+      instances: () => [],
+    },
     mayBeOurs: (address) => address === FORMER,
     answers: async ({ name }) => asked.push(name) > 0 && name === 'x',
     tableAt: async () =>
@@ -90,4 +98,33 @@ t.test('a round that fails does not end the search', async (t) => {
     },
   });
   t.strictSame([await look(), await look()], [[], [`${THEIRS} x`]]);
+});
+
+t.test('heartbeats are compared with the wall clock, not with a process clock that started wrong', async (t) => {
+  for (const errorMs of [600_000, -600_000]) {
+    const placesWith = (change: Partial<NeighboursOptions>) => {
+      const { pods, look } = scene({ ...change, clock: createCorrectedClock(NOW_MS, errorMs) });
+      const addresses = POD.addresses.map((one) => ({ ...one, sinceMs: LISTED_MS + errorMs }));
+      pods.apply({ changed: [{ ...POD, addresses }], forgotten: [] });
+      return look();
+    };
+    const seen = (id: string, ip: string, ageMs: number) => ({
+      ...instance(id, ip, ageMs),
+      firstSeenMs: NOW_MS + errorMs,
+    });
+    const members = () => [{ ...member('x'), addressSinceMs: NOW_MS + errorMs }];
+    t.strictSame(
+      await placesWith({ members, instances: () => [seen('x', FORMER, 1_000)] }),
+      [`${THEIRS} x`],
+      `${errorMs} ms: our live instance is not taken for the other ring's`,
+    );
+    t.strictSame(
+      await placesWith({
+        members: () => [],
+        instances: () => [seen('beats', THEIRS, 1_000), seen('our-dead', THEIRS, 21_000)],
+      }),
+      [`${THEIRS} beats`, `${THEIRS} x`],
+      `${errorMs} ms: only the instance with a heartbeat is the pod's`,
+    );
+  }
 });

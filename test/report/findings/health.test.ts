@@ -1,6 +1,7 @@
 /** The findings about a ring's own health, from gossip to the headline and the object. test/interop/health.test.ts has real members. */
 import t from 'tap';
 import { eventsOf } from '../../../src/modes/leader/events.ts';
+import { createCorrectedClock } from '../../base/process/fake-clock.ts';
 import { changed, type StateChange } from '../../control/fence/state-kit.ts';
 import { alive, appFrame, dead, frame, ping, START_MS } from '../../core/gossip/frames.ts';
 import { BASE, ringPair } from '../../core/gossip/merged-ring.ts';
@@ -11,10 +12,10 @@ import { fedFence } from '../admin/overview/fed-fence.ts';
 import { overNodes, overviewAt, UNFENCED } from './scenes.ts';
 
 /** A ring whose member has died, and whose gossip has named its instance every 10 s since. */
-function afterDeath(seconds: number, id = 'prod-7', isStillNamed = true) {
-  const fence = fedFence();
+function afterDeath(seconds: number, id = 'prod-7', isStillNamed = true, clockErrorMs = 0) {
+  const fence = { ...fedFence(), env: { clock: createCorrectedClock(START_MS - clockErrorMs, clockErrorMs) } };
   const name = (one: string, address: string, beatMs: number) =>
-    fence.inspection.gossip?.kv({ ...BASE, atMs: fence.context.now() }, ringPair(one, address, beatMs));
+    fence.inspection.gossip?.kv({ ...BASE, atMs: fence.context.now() }, ringPair(one, address, beatMs - clockErrorMs));
   fence.hear(alive(id, '10.0.0.7'));
   name(id, '10.0.0.7', START_MS);
   fence.hear(dead(id));
@@ -39,6 +40,13 @@ t.test('a dead instance is named after a minute, and makes the ring unready', as
   matches(t, object, { verdict: 'DeadInstance', findings: { text: /"curl -d forget=prod%277%20%24x http:/ } });
   matches(t, object.conditions[0], { type: 'Ready', status: 'False', reason: 'DeadInstance' });
   matches(t, eventsOf(before.object, object), [{ type: 'Warning', reason: 'DeadInstance' }]);
+});
+
+t.test('the age of a heartbeat does not depend on a process clock that started wrong', async (t) => {
+  for (const errorMs of [600_000, -600_000]) {
+    t.equal(await isDead(afterDeath(60, 'prod-7', true, errorMs)), false, `${errorMs} ms`);
+    t.equal(await isDead(afterDeath(70, 'prod-7', true, errorMs)), true, `${errorMs} ms`);
+  }
 });
 
 t.test('an instance that may be alive, come back or have left is not called dead', async (t) => {

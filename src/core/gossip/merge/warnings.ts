@@ -30,6 +30,8 @@ export interface MergeWarning {
 interface WarningOptions {
   /** The rules by which `outside` was found. */
   readonly identity: IdentityRules;
+  /** The present time by the wall clock, to compare heartbeats with. */
+  readonly wallMs: number;
   readonly graceMs: number;
   readonly limit: number;
   /** Instances that quarantine removes. */
@@ -44,7 +46,7 @@ export function mergeWarnings(
   members: Iterable<Member>,
   instances: readonly KvInstance[],
   nowMs: number,
-  { identity, graceMs, limit, removed }: WarningOptions,
+  { identity, graceMs, limit, removed, wallMs }: WarningOptions,
 ): MergeWarning[] {
   const out: MergeWarning[] = [];
   const { cidrs, dns, listedBy = 'admit.dns' } = identity;
@@ -56,7 +58,7 @@ export function mergeWarnings(
     const row = { addressRules, name, address, key: undefined, leaving: false, sinceMs: firstSeenMs, broughtBy };
     out.push({ kind: 'member', outside, ...row });
   }
-  const unused = unusedKeys(instances, nowMs);
+  const unused = unusedKeys(instances, wallMs);
   for (const instance of instances) {
     if (unused.has(instance.key)) continue;
     const { id, address, key, outside, firstSeenMs } = instance;
@@ -72,12 +74,12 @@ export function mergeWarnings(
       fromOtherRing,
     };
     if (outside !== undefined) out.push({ kind: 'instance', outside, ...row });
-    else if (lacksMember(instance, nowMs)) out.push({ kind: 'instance_without_member', outside, ...row });
+    else if (lacksMember(instance, wallMs)) out.push({ kind: 'instance_without_member', outside, ...row });
   }
   return out.sort((a, b) => a.sinceMs - b.sinceMs).slice(0, limit);
 }
 
 /** Whether a live instance that came after the warm-up was never seen at a member's address. */
-function lacksMember({ atStart, ip, memberMs, timestamp }: KvInstance, nowMs: number): boolean {
-  return !atStart && ip !== undefined && memberMs === 0 && nowMs - timestamp * 1_000 <= HEARTBEAT_MS;
+function lacksMember({ atStart, ip, memberMs, timestamp }: KvInstance, wallMs: number): boolean {
+  return !atStart && ip !== undefined && memberMs === 0 && wallMs - timestamp * 1_000 <= HEARTBEAT_MS;
 }

@@ -34,7 +34,7 @@ export interface Certificates {
 /** Reads the certificate files once. Rejects with a FileError when one cannot be used. */
 export async function openCertificates(
   { streams, tls }: Pick<FenceConfig, 'streams' | 'tls'>,
-  now: () => number,
+  wallNow: () => number,
   onFault: (fault: Fault) => void,
   lastGood?: LastGoodFiles,
 ): Promise<FenceTls> {
@@ -43,7 +43,7 @@ export async function openCertificates(
     return { streams, notAfterMs: () => undefined, problem: () => undefined, check, start: () => {}, stop: () => {} };
   }
   const { clientAuth, verifyServer, serverName } = tls;
-  const { value, ...watched } = await watchCertificates(tls, now, onFault, lastGood);
+  const { value, ...watched } = await watchCertificates(tls, wallNow, onFault, lastGood);
   return {
     ...watched,
     streams: { ...streams, tls: { context: () => value().context, clientAuth, verifyServer, serverName } },
@@ -54,7 +54,7 @@ export async function openCertificates(
 /** Follows the files; while the key does not fit the certificate, the last good pair stays. Rejects with a FileError when there is none at first. */
 export function watchCertificates(
   tls: CertificateFiles,
-  now: () => number,
+  wallNow: () => number,
   onFault: (fault: Fault) => void,
   lastGood?: LastGoodFiles,
 ): Promise<WatchedFiles<Certificates>> {
@@ -71,7 +71,7 @@ export function watchCertificates(
       onFault({ code: 'tls_files_changed', message });
     },
     // An expired certificate is used with a warning, because the operator may be about to rotate it. Peers refuse it themselves.
-    fault: ({ certificate }) => ageProblem(certFile, certificate, now()),
+    fault: ({ certificate }) => ageProblem(certFile, certificate, wallNow()),
     broken: (why) => `the last good certificate stays in use: ${why}`,
     onProblem(why) {
       if (why === undefined) onFault({ code: 'tls_files_good', message: 'the certificate files are valid again' });
@@ -120,10 +120,10 @@ export function notAfter(certificate: X509Certificate): number {
   return Date.parse(certificate.validTo);
 }
 
-function ageProblem(file: string, certificate: X509Certificate, nowMs: number): string | undefined {
+function ageProblem(file: string, certificate: X509Certificate, wallMs: number): string | undefined {
   const { validFrom, validTo } = certificate;
-  const leftMs = notAfter(certificate) - nowMs;
+  const leftMs = notAfter(certificate) - wallMs;
   if (leftMs <= 0) return `${file}: the certificate has expired (${validTo})`;
-  if (Date.parse(validFrom) > nowMs) return `${file}: the certificate is not valid yet (from ${validFrom})`;
+  if (Date.parse(validFrom) > wallMs) return `${file}: the certificate is not valid yet (from ${validFrom})`;
   return leftMs < EXPIRY_WARNING_MS ? `${file}: the certificate expires soon (${validTo})` : undefined;
 }

@@ -414,7 +414,7 @@ t.test('the command says when a restart would undo its step', async (t) => {
     ]),
   );
   await listen(t, 2, port, fenceOf('b-1', { stage: 'enforce' }));
-  await listen(t, 3, port, { ...fenceOf('c-1'), env: {} });
+  await listen(t, 3, port, { ...fenceOf('c-1'), env: { clock: SYSTEM_CLOCK } });
   const warningsOf = ({ stdout }: { stdout: string }) =>
     stdout
       .split('\n')

@@ -6,8 +6,10 @@ import type { Test } from 'tap';
 import t from 'tap';
 import { type FenceTls, openCertificates } from '../../../../src/inputs/config/secrets/certificates.ts';
 import type { Fault, StreamSettings } from '../../../../src/proxy/contract.ts';
-import { hurried } from '../../../base/process/fake-clock.ts';
+import { createCorrectedClock, hurried } from '../../../base/process/fake-clock.ts';
 import { eventually, freePort, start } from '../../../commands/cli/fence-process.ts';
+import { configOf } from '../../../control/fence/config-kit.ts';
+import { createFence } from '../../../control/fence/fence-kit.ts';
 import { createAuthority } from '../../../lab/certificates.ts';
 import { requireTools } from '../../../lab/tools.ts';
 import { lacks, matches } from '../../../matches.ts';
@@ -207,4 +209,11 @@ t.test('a certificate file that breaks is seen in the status and the metrics, an
   );
   child.kill('SIGKILL');
   await finished;
+});
+
+t.test('a fence judges its certificate by the wall clock, not by a process clock that started wrong', async (t) => {
+  const clock = createCorrectedClock(Date.now(), -365 * DAY_MS);
+  const tls = { certFile: first.certFile, keyFile: first.keyFile, caFile: authority.certFile };
+  const fence = await createFence(t, configOf({ app: { transport: 'dskit-tls' }, tls }), { clock });
+  lacks(t, fence.tls.problem() ?? '', /not valid yet/);
 });
