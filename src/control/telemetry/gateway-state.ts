@@ -62,7 +62,7 @@ export interface UnfencedPort {
 export interface ApiServerState {
   /** Whether all pods are known, from the API server or from the previous gateway's file. */
   readonly isKnown: boolean;
-  /** When the watches were last known to be up to date, ms since the epoch; 0 if they never were. */
+  /** When the watches were last known to be up to date, by the wall clock; 0 if they never were. */
   readonly lastAnswerMs: number;
   /** Why the API server cannot be watched, in one line. Undefined while it can. */
   readonly problem: string | undefined;

@@ -1,5 +1,5 @@
 /** Reloads the configuration while the fences run. A new one applies as a whole or not at all; until then the old one stays in force. */
-import type { Clock } from '../../base/process/clock.ts';
+import { type Clock, wallTime } from '../../base/process/clock.ts';
 import type { Config } from './resolve.ts';
 import type { FenceFile } from './schema.ts';
 
@@ -33,7 +33,7 @@ export type ReloadResult =
 export interface LastReload {
   /** Whether the file's last content is in force. */
   readonly successful: boolean;
-  /** When a configuration was last put in force, by the clock. */
+  /** When a configuration was last put in force, by the wall clock. */
   readonly successMs: number;
   /** Why the last content is not in force, in one line. */
   readonly problem: string | undefined;
@@ -129,7 +129,11 @@ export function createReload(options: ReloadOptions): Reload {
       settle({ outcome: 'rejected', why: [why] });
       if (partlyTaken && !stopped) void begin();
     },
-    last: () => ({ successful: result.outcome === 'in_force', successMs, problem: problemOf(result) }),
+    last: () => ({
+      successful: result.outcome === 'in_force',
+      successMs: wallTime(clock, successMs),
+      problem: problemOf(result),
+    }),
     stop() {
       stopped = true;
       cancel();

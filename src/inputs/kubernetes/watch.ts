@@ -1,6 +1,6 @@
 /** Keeps a local copy of all objects of one kind: it lists them first, and then watches for changes. */
 import { isDeepStrictEqual } from 'node:util';
-import type { Clock } from '../../base/process/clock.ts';
+import { type Clock, wallTime } from '../../base/process/clock.ts';
 import { type KubernetesApi, type Query, WATCH_SECONDS } from './api.ts';
 import { ApiError } from './api-error.ts';
 import { fieldsOf } from './pod.ts';
@@ -51,7 +51,7 @@ export interface Watch<T> {
   objects(): readonly T[];
   /** Whether a first list has been read completely. */
   synced(): boolean;
-  /** When the server last answered, so that the objects were up to date, in ms; 0: never. On a healthy watch that is at most some two minutes ago. */
+  /** When the server last answered, so that the objects were up to date, by the wall clock; 0: never. On a healthy watch that is at most some two minutes ago. */
   lastAnswerMs(): number;
   /** What onProblem was last called with. */
   problem(): string | undefined;
@@ -213,7 +213,7 @@ function createSingleWatch<T extends { readonly uid: string }>(
     },
     objects: () => [...known.values()],
     synced: () => isSynced,
-    lastAnswerMs: () => lastAnswerMs,
+    lastAnswerMs: () => wallTime(clock, lastAnswerMs),
     isForbidden: () => failedWith === 403,
     isMissing: () => failedWith === 404,
     problem: () => problem,

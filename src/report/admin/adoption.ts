@@ -1,5 +1,6 @@
 /** `/api/v1/adoption` as a value: a fence's stage, which step is safe next, and which members block each step. Text from the network is escaped. */
 
+import type { Clock } from '../../base/process/clock.ts';
 import { groups } from '../../base/process/group-by.ts';
 import type { Evidence, ProbeLeg } from '../../control/adoption/readiness/evidence.ts';
 import { unusedFenceOf } from '../../control/adoption/readiness/idle.ts';
@@ -50,6 +51,7 @@ function showGateways(rings: ProcessState['rings']) {
 function briefOf(fence: FenceState) {
   const { config, adoption, inspection } = fence;
   const { machine } = adoption;
+  const { clock } = fence.env;
   const wantedLabel = wantedLabelOf(fence);
   const refusals = adoption
     .cutOffs()
@@ -67,7 +69,7 @@ function briefOf(fence: FenceState) {
     member: inspection.gossip?.app() ?? null,
     stage: machine.stage(),
     origin: machine.origin(),
-    since: time(machine.sinceMs()),
+    since: time(clock, machine.sinceMs()),
     auto: machine.auto(),
     waitsFor: machine.waitsFor() ?? null,
     starting: machine.starting(),
@@ -79,6 +81,7 @@ function briefOf(fence: FenceState) {
 
 function fullOf(fence: FenceState, gateway: ProcessState['gateway']) {
   const { evidence } = fence.adoption;
+  const { clock } = fence.env;
   const situation = evidence.situation();
   const idle = new Set(situation.idle);
   const rows = [...evidence.evidence(), ...idle].sort(livingFirst);
@@ -91,13 +94,13 @@ function fullOf(fence: FenceState, gateway: ProcessState['gateway']) {
   const labelledPeers = labelledPeersOf(fence).filter((peer) => rows.every(({ address }) => address !== peer));
   return {
     ...(labelledPeers.length > 0 && { labelledPeers }),
-    at: time(fence.context.now()),
+    at: time(clock, fence.context.now()),
     next: nextStage(fence) ?? null,
     readyToAdvance: readyToAdvance(fence),
     steps: possibleSteps(fence).map((to) => showStep(evidence.step(to))),
     membersTotal: rows.length,
     members: rows.slice(0, ADOPTION_ROWS_MAX).map((row) => ({
-      ...showMember(row, judged.get(row.name)),
+      ...showMember(row, judged.get(row.name), clock),
       marks: marks.get(row.address) ?? null,
       ...(idle.has(row) && { idle: unusedFenceOf(row) }),
       whySkipped: gateway?.podAt(row.address)?.whySkipped,
@@ -131,22 +134,22 @@ function showStep({ to, readiness, againstTotal, against, notes }: Step) {
 }
 
 /** The first `limit` fall-backs of a fence. */
-export function showFallbacks({ adoption }: FenceState, limit: number) {
+export function showFallbacks({ adoption, env: { clock } }: FenceState, limit: number) {
   return adoption.evidence
     .fallbacks()
     .slice(0, limit)
     .map(({ name, address, lastMs }) => ({
       name: name === undefined ? null : escapeText(name),
       address,
-      last: time(lastMs),
+      last: time(clock, lastMs),
     }));
 }
 
 /** Each source of the fence, and what it last answered. */
-export function showDns({ adoption }: FenceState) {
+export function showDns({ adoption, env: { clock } }: FenceState) {
   return adoption.admission.sources().map(({ lastSuccessMs, problem, addresses, ...source }) => ({
     name: escapeText(sourceText(source)),
-    lastSuccess: timeOrNull(lastSuccessMs),
+    lastSuccess: timeOrNull(clock, lastSuccessMs),
     problem: problem ?? null,
     addresses,
     kind: source.kind,
@@ -160,7 +163,7 @@ function livingFirst(a: Evidence, b: Evidence): number {
 }
 
 /** `belonging`: undefined where gossip names nobody at the address. */
-function showMember(row: Evidence, belonging: Belonging | undefined) {
+function showMember(row: Evidence, belonging: Belonging | undefined, clock: Clock) {
   const { probe, fence, unlabelled } = row;
   const { name, address, port, state, listed, admitted, ambiguous, foreignLabel, ownMs } = row;
   return {
@@ -173,9 +176,9 @@ function showMember(row: Evidence, belonging: Belonging | undefined) {
     ambiguous,
     foreignLabel: foreignLabel === undefined ? null : escapeBytes(foreignLabel),
     quarantined: row.quarantined === true,
-    lastOwn: timeOrNull(ownMs),
-    unlabelled: showUnlabelled(unlabelled),
-    probe: probe === undefined ? null : { packet: showLeg(probe.packet), stream: showLeg(probe.stream) },
+    lastOwn: timeOrNull(clock, ownMs),
+    unlabelled: showUnlabelled(unlabelled, clock),
+    probe: probe === undefined ? null : { packet: showLeg(probe.packet, clock), stream: showLeg(probe.stream, clock) },
     fence:
       fence === undefined
         ? null
@@ -183,21 +186,21 @@ function showMember(row: Evidence, belonging: Belonging | undefined) {
             outcome: fence.outcome,
             stage: fence.outcome === 'fence' ? fence.stage : null,
             problem: fence.outcome === 'unknown' ? fence.problem : null,
-            at: time(fence.atMs),
+            at: time(clock, fence.atMs),
           },
     belongs: belonging?.belongs ?? null,
     evidence: belonging?.evidence ?? null,
   };
 }
 
-function showLeg(leg: ProbeLeg | undefined) {
+function showLeg(leg: ProbeLeg | undefined, clock: Clock) {
   if (leg === undefined) return null;
   const { askedMs, answeredMs, answer, silentSinceMs } = leg;
   return {
-    asked: timeOrNull(askedMs),
-    answered: timeOrNull(answeredMs),
+    asked: timeOrNull(clock, askedMs),
+    answered: timeOrNull(clock, answeredMs),
     answer: answer ?? null,
-    silentSince: timeOrNull(silentSinceMs),
+    silentSince: timeOrNull(clock, silentSinceMs),
   };
 }
 

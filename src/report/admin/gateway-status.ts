@@ -2,7 +2,6 @@
 
 import { type Objection, objectionText } from '../../control/adoption/readiness/readiness.ts';
 import type { FenceState } from '../../control/fence/state.ts';
-import type { FenceReading } from '../../control/ring/fence-reading.ts';
 import type { RingReport } from '../../control/ring/report.ts';
 import type { GatewayState, LocalPodState } from '../../control/telemetry/gateway-state.ts';
 import type { PeerText } from '../../control/telemetry/peer-text.ts';
@@ -11,7 +10,7 @@ import { alarmText, warningText } from '../../core/gossip/merge/texts.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
 import { problemsOf } from '../findings/of-fence.ts';
 import { awayStatus, marksStatus } from './hold.ts';
-import { time, timeOrNull } from './http.ts';
+import { time } from './http.ts';
 import { type StepOverCluster, stepOverCluster } from './overview/cluster.ts';
 import type { ProcessState } from './state.ts';
 
@@ -30,7 +29,11 @@ export async function gatewayStatus(gateway: GatewayState, state: ProcessState) 
     node: gateway.node,
     rings: names.map((name) => ringStatus(name, reports.get(name), pods, gateway)),
     pods: podsStatus(pods, state),
-    apiServer: { isKnown, lastAnswer: timeOrNull(lastAnswerMs), problem: problem ?? null },
+    apiServer: {
+      isKnown,
+      lastAnswer: lastAnswerMs > 0 ? new Date(lastAnswerMs).toISOString() : null,
+      problem: problem ?? null,
+    },
     away: awayStatus(state.fences),
   };
 }
@@ -62,7 +65,7 @@ function ringStatus(
   pods: readonly LocalPodState[],
   gateway: GatewayState,
 ) {
-  const { fences = [], alarms = [], warnings = [], nowMs = 0, marks } = report ?? {};
+  const { fences = [], alarms = [], warnings = [], marks } = report ?? {};
   const next = report && stepOverCluster(report, gateway);
   const ours = pods.filter(({ rings }) => rings.includes(cluster));
   return {
@@ -78,7 +81,7 @@ function ringStatus(
     mergeWarnings: { total: warnings.length, shown: warnings.slice(0, ROWS_MAX).map(warningText) },
     doubt: gateway.doubts().get(cluster) ?? null,
     next: next === undefined ? null : nextStatus(next, gateway),
-    rejected: rejectedPeers(fences, nowMs, gateway),
+    rejected: report === undefined ? { total: 0, shown: [] } : rejectedPeers(report, gateway),
     marks: marksStatus(marks, fences.length),
   };
 }
@@ -110,7 +113,7 @@ export function sayObjection(row: Objection, peerText: PeerText): string {
 }
 
 /** The peers that a ring's fences rejected lately, or would reject at the next stage. Each is listed once for each reason. */
-function rejectedPeers(fences: readonly FenceReading[], nowMs: number, { peerText }: GatewayState) {
+function rejectedPeers({ fences, clock, nowMs }: RingReport, { peerText }: GatewayState) {
   const peers = new Map<string, RejectionRow[]>();
   for (const row of fences.flatMap(({ rejections }) => rejections)) {
     if (nowMs - row.lastMs > LATELY_MS) continue;
@@ -128,7 +131,7 @@ function rejectedPeers(fences: readonly FenceReading[], nowMs: number, { peerTex
       label,
       wouldRejectAt: wouldRejectAt ?? null,
       count: rows.reduce((sum, { count }) => sum + count, 0),
-      lastSeen: time(lastMs),
+      lastSeen: time(clock, lastMs),
     };
   });
   return { total: found.length, shown: found.sort((a, b) => b.count - a.count).slice(0, ROWS_MAX) };

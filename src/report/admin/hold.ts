@@ -12,10 +12,19 @@ const MISSING_MAX = 20;
 /** The absences of the last hour; null where there was none. `note` is null once they are no longer worth a sentence. */
 export function awayStatus(fences: readonly FenceState[]) {
   const away = awayOf(fences);
-  if (away === undefined) return null;
+  const clock = fences[0]?.env.clock;
+  if (away === undefined || clock === undefined) return null;
   const { count, ms, endMs, passed, dropped } = away;
   const note = awayFinding(fences)?.text ?? null;
-  return { fences: away.fences, count, seconds: Math.round(ms) / 1_000, until: time(endMs), passed, dropped, note };
+  return {
+    fences: away.fences,
+    count,
+    seconds: Math.round(ms) / 1_000,
+    until: time(clock, endMs),
+    passed,
+    dropped,
+    note,
+  };
 }
 
 /** Null where marks play no part, and while nothing is known of them. `note` is null where nothing would be lost. */

@@ -1,5 +1,6 @@
 /** Requests and responses as values, so that routes can be tested without a socket, and the formats that all answers share. */
 import type { Writable } from 'node:stream';
+import { type Clock, wallTime } from '../../base/process/clock.ts';
 
 /** Where commands look for the admin API without `--admin`. */
 export const DEFAULT_ADMIN = 'http://127.0.0.1:9746';
@@ -62,12 +63,12 @@ export function failure(status: number, error: string, headers: Readonly<Record<
   return json(status, { error }, headers);
 }
 
-/** A time as every answer writes it; `ms` since the epoch. */
-export function time(ms: number): string {
-  return new Date(ms).toISOString();
+/** A time of `clock.now()` as every answer writes it: by the wall clock. */
+export function time(clock: Clock, ms: number): string {
+  return new Date(wallTime(clock, ms)).toISOString();
 }
 
 /** Null for what never happened: undefined or 0. */
-export function timeOrNull(ms: number | undefined): string | null {
-  return ms === undefined || ms <= 0 ? null : time(ms);
+export function timeOrNull(clock: Clock, ms: number | undefined): string | null {
+  return ms === undefined || ms <= 0 ? null : time(clock, ms);
 }

@@ -1,5 +1,6 @@
 /** `/api/v1/members` as a value: the ring as its gossip shows it. Text from the network is escaped. */
 
+import type { Clock } from '../../base/process/clock.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import { type JudgedMember, judgedMembers } from '../../control/ring/members.ts';
 import type { KvInstance, KvKey } from '../../core/gossip/instances.ts';
@@ -26,9 +27,9 @@ function ringOf(fence: FenceState, limit: number): unknown {
   const { gossip } = fence.inspection;
   if (gossip === undefined) return null;
   const nowMs = fence.context.now();
-  const list = <Row>(rows: readonly Row[], show: (row: Row) => unknown) => ({
+  const list = <Row>(rows: readonly Row[], show: (row: Row, clock: Clock) => unknown) => ({
     total: rows.length,
-    rows: rows.slice(0, limit).map(show),
+    rows: rows.slice(0, limit).map((row) => show(row, fence.env.clock)),
   });
   const { keys, instances } = gossip.instances(nowMs);
   return {
@@ -55,7 +56,7 @@ function liveFirst({ member: a }: JudgedMember, { member: b }: JudgedMember): nu
   return a.name < b.name ? -1 : a.name > b.name ? 1 : 0;
 }
 
-function showMember({ member, shown, belongs, evidence }: JudgedMember): unknown {
+function showMember({ member, shown, belongs, evidence }: JudgedMember, clock: Clock): unknown {
   const { protocol, delegate, meta, labelState, sealForm, fenced, outside, foreignLabel } = member;
   const nodeMeta = decodeNodeMeta(meta);
   return {
@@ -63,16 +64,16 @@ function showMember({ member, shown, belongs, evidence }: JudgedMember): unknown
     address: member.address,
     port: member.port,
     state: member.state,
-    stateSince: time(member.stateSinceMs),
+    stateSince: time(clock, member.stateSinceMs),
     incarnation: member.incarnation,
     protocol: protocol ?? null,
     delegate: delegate ?? null,
     meta: escapeBytes(meta, NODE_META_MAX_BYTES),
     zone: nodeMeta === undefined ? null : escapeText(nodeMeta.zone),
     role: nodeMeta?.role ?? null,
-    firstSeen: time(member.firstSeenMs),
-    lastSeen: time(member.lastSeenMs),
-    lastHeard: timeOrNull(member.lastHeardMs),
+    firstSeen: time(clock, member.firstSeenMs),
+    lastSeen: time(clock, member.lastSeenMs),
+    lastHeard: timeOrNull(clock, member.lastHeardMs),
     labelState: labelState ?? null,
     sealForm: sealForm ?? null,
     app: member.app,
@@ -84,7 +85,7 @@ function showMember({ member, shown, belongs, evidence }: JudgedMember): unknown
   };
 }
 
-function showForeign(sighting: ForeignSighting & { readonly own: boolean }): unknown {
+function showForeign(sighting: ForeignSighting & { readonly own: boolean }, clock: Clock): unknown {
   const { name, address, port, label, firstMs, lastMs, broughtBy, own } = sighting;
   return {
     name: escapeText(name),
@@ -92,16 +93,16 @@ function showForeign(sighting: ForeignSighting & { readonly own: boolean }): unk
     port,
     label: escapeBytes(label),
     own,
-    firstSeen: time(firstMs),
-    lastSeen: time(lastMs),
-    broughtBy: showBringer(broughtBy),
+    firstSeen: time(clock, firstMs),
+    lastSeen: time(clock, lastMs),
+    broughtBy: showBringer(broughtBy, clock),
   };
 }
 
-function showBringer(bringer: Mention): unknown {
+function showBringer(bringer: Mention, clock: Clock): unknown {
   const { atMs, message, by, peer, direction, transport, kind, answer, rejected } = bringer;
   return {
-    at: time(atMs),
+    at: time(clock, atMs),
     text: mentionText(bringer),
     message,
     by,
@@ -114,19 +115,19 @@ function showBringer(bringer: Mention): unknown {
   };
 }
 
-function showKey({ key, codec, bytes, deleted, firstSeenMs, lastSeenMs, unreadable }: KvKey): unknown {
+function showKey({ key, codec, bytes, deleted, firstSeenMs, lastSeenMs, unreadable }: KvKey, clock: Clock): unknown {
   return {
     key: escapeText(key),
     codec: escapeText(codec),
     bytes,
     deleted,
     unreadable,
-    firstSeen: time(firstSeenMs),
-    lastSeen: time(lastSeenMs),
+    firstSeen: time(clock, firstSeenMs),
+    lastSeen: time(clock, lastSeenMs),
   };
 }
 
-function showInstance(instance: KvInstance): unknown {
+function showInstance(instance: KvInstance, clock: Clock): unknown {
   const { key, id, address, zone, state, timestamp, tokens, firstSeenMs, lastSeenMs, outside } = instance;
   return {
     key: escapeText(key),
@@ -138,27 +139,27 @@ function showInstance(instance: KvInstance): unknown {
     heartbeat: timestamp,
     tokens,
     outside: outside ?? null,
-    firstSeen: time(firstSeenMs),
-    lastSeen: time(lastSeenMs),
+    firstSeen: time(clock, firstSeenMs),
+    lastSeen: time(clock, lastSeenMs),
   };
 }
 
-function showAlarm(alarm: MergeAlarm): unknown {
+function showAlarm(alarm: MergeAlarm, clock: Clock): unknown {
   const { name, address, port, atMs, broughtBy, foreign, lastOwnMs } = alarm;
   return {
     text: alarmText(alarm),
     name: escapeText(name),
     address,
     port,
-    since: time(atMs),
-    lastSeen: time(lastOwnMs),
+    since: time(clock, atMs),
+    lastSeen: time(clock, lastOwnMs),
     label: escapeBytes(foreign.label),
-    broughtBy: showBringer(broughtBy),
-    foreignSighting: showBringer(foreign.broughtBy),
+    broughtBy: showBringer(broughtBy, clock),
+    foreignSighting: showBringer(foreign.broughtBy, clock),
   };
 }
 
-function showWarning(warning: MergeWarning): unknown {
+function showWarning(warning: MergeWarning, clock: Clock): unknown {
   const { kind, outside, name, address, key, leaving, sinceMs, broughtBy } = warning;
   return {
     text: warningText(warning),
@@ -169,6 +170,6 @@ function showWarning(warning: MergeWarning): unknown {
     key: key === undefined ? null : escapeText(key),
     leaving,
     broughtBy: broughtBy === undefined ? null : formatEndpoint(broughtBy),
-    since: time(sinceMs),
+    since: time(clock, sinceMs),
   };
 }

@@ -1,5 +1,6 @@
 /** `/api/v1/peers` and `/api/v1/rejections` as values: what a fence remembers of peers, and which frames it rejected lately. */
 
+import type { Clock } from '../../base/process/clock.ts';
 import { type FenceState, peerRecords } from '../../control/fence/state.ts';
 import { type PeerText, peerTextOf } from '../../control/telemetry/peer-text.ts';
 import type { PeerRecord } from '../../core/gossip/peers.ts';
@@ -21,7 +22,9 @@ export function peersOf(fences: readonly FenceState[]): unknown {
       return {
         name: fence.config.name,
         total: records.length,
-        peers: records.slice(0, PEERS_MAX).map((record) => showPeer(record, sealed.get(record.address))),
+        peers: records
+          .slice(0, PEERS_MAX)
+          .map((record) => showPeer(record, sealed.get(record.address), fence.env.clock)),
       };
     }),
   };
@@ -31,24 +34,26 @@ function latestMs({ lastOwnMs, lastNoneMs, lastForeignMs, lastSentMs, unlabelled
   return Math.max(lastOwnMs, lastNoneMs, lastForeignMs, lastSentMs, unlabelled?.lastMs ?? 0);
 }
 
-function showPeer(record: PeerRecord, sealed: SealedPeer | undefined) {
+function showPeer(record: PeerRecord, sealed: SealedPeer | undefined, clock: Clock) {
   return {
     address: record.address,
     port: record.port === 0 ? null : record.port,
     proven: record.proven,
     foreign: record.foreign,
     ambiguous: record.ambiguous,
-    lastOwn: timeOrNull(record.lastOwnMs),
-    lastUnlabelled: timeOrNull(record.lastNoneMs),
-    lastForeign: timeOrNull(record.lastForeignMs),
-    lastSent: timeOrNull(record.lastSentMs),
-    unlabelled: showUnlabelled(record.unlabelled),
+    lastOwn: timeOrNull(clock, record.lastOwnMs),
+    lastUnlabelled: timeOrNull(clock, record.lastNoneMs),
+    lastForeign: timeOrNull(clock, record.lastForeignMs),
+    lastSent: timeOrNull(clock, record.lastSentMs),
+    unlabelled: showUnlabelled(record.unlabelled, clock),
     sealed: showSealed(sealed),
   };
 }
 
-export function showUnlabelled(seen: PeerRecord['unlabelled']) {
-  return seen === undefined ? null : { count: seen.count, since: time(seen.sinceMs), last: time(seen.lastMs) };
+export function showUnlabelled(seen: PeerRecord['unlabelled'], clock: Clock) {
+  return seen === undefined
+    ? null
+    : { count: seen.count, since: time(clock, seen.sinceMs), last: time(clock, seen.lastMs) };
 }
 
 /** Whether the app and this peer can decrypt each other's gossip. Null if no encrypted gossip was seen. */
@@ -60,15 +65,15 @@ export function showSealed(peer: SealedPeer | undefined) {
 
 /** What `fences` rejected lately, the newest first, and what each reason means. */
 export function rejectionsOf(fences: readonly FenceState[], limit: number, peerText?: PeerText): unknown {
-  const rows = fences.map(({ config, rejections }) => ({
+  const rows = fences.map(({ config, rejections, env: { clock } }) => ({
     name: config.name,
     leftOut: rejections.leftOut(),
     rejections: rejections.rejections(limit).map(({ peer, firstMs, lastMs, unlisted, ...row }) => ({
       ...row,
       peer: formatEndpoint(peer),
       why: (peerText ?? peerTextOf(config.sources))({ peer, unlisted }) ?? null,
-      firstSeen: time(firstMs),
-      lastSeen: time(lastMs),
+      firstSeen: time(clock, firstMs),
+      lastSeen: time(clock, lastMs),
     })),
   }));
   const used = new Set(rows.flatMap((row) => row.rejections.map(({ reason }) => reason)));

@@ -35,6 +35,7 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
   const { config, context, path, rejections, inspection } = fence;
   const { labelModes } = fence;
   const { learned } = fence.app;
+  const { clock } = fence.env;
   const nowMs = context.now();
   const counters = readCounters(fence.counterBuffers());
   const open = path.counts();
@@ -75,7 +76,7 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
     foreignPeers: foreignAddresses(fence, nowMs, context.peers.records(nowMs, 'addresses')).size,
     foreignLabels: rejections
       .foreignLabels(nowMs, ROWS_MAX)
-      .map(({ label, count, lastMs }) => ({ label, count, lastSeen: time(lastMs) })),
+      .map(({ label, count, lastMs }) => ({ label, count, lastSeen: time(clock, lastMs) })),
     ring: ringStatus(fence, nowMs),
     inspectionSkipped: Object.fromEntries(Object.entries(inspection.skipped() ?? {}).filter(([, count]) => count > 0)),
     quarantine: { on: config.quarantine, foreigners: quarantinedMembers(fence, nowMs), ...counters.quarantined },
@@ -111,7 +112,7 @@ function sumBy<Row extends { readonly value: number }, Key extends string>(
 }
 
 /** Null while inspection is off. */
-function ringStatus({ inspection: { gossip } }: FenceState, nowMs: number) {
+function ringStatus({ inspection: { gossip }, env: { clock } }: FenceState, nowMs: number) {
   if (gossip === undefined) return null;
   const { keys, instances } = gossip.instances(nowMs);
   const findings = <Row>(
@@ -127,10 +128,13 @@ function ringStatus({ inspection: { gossip } }: FenceState, nowMs: number) {
     kvKeys: keys.length,
     instances: instances.length,
     // The newest first.
-    mergeAlarms: findings(gossip.alarms(nowMs), (alarm) => ({ since: time(alarm.atMs), text: alarmText(alarm) })),
+    mergeAlarms: findings(gossip.alarms(nowMs), (alarm) => ({
+      since: time(clock, alarm.atMs),
+      text: alarmText(alarm),
+    })),
     // Those that last longest first.
     mergeWarnings: findings(gossip.warnings(nowMs), (warning) => ({
-      since: time(warning.sinceMs),
+      since: time(clock, warning.sinceMs),
       text: warningText(warning),
     })),
     canTellMerges: gossip.canTellMerges(),
@@ -148,16 +152,19 @@ function quarantinedMembers({ config, inspection: { gossip } }: FenceState, nowM
 /** Null where the fence opens no TLS. */
 function tlsStatus({ tls }: FenceState) {
   const notAfterMs = tls.notAfterMs();
-  return notAfterMs === undefined ? null : { notAfter: time(notAfterMs), problem: tls.problem() ?? null };
+  return notAfterMs === undefined
+    ? null
+    : { notAfter: new Date(notAfterMs).toISOString(), problem: tls.problem() ?? null };
 }
 
 function adoptionStatus(fence: FenceState) {
   const { machine, evidence } = fence.adoption;
+  const { clock } = fence.env;
   const to = nextStage(fence);
   const step = to === undefined ? undefined : evidence.step(to);
   return {
     origin: machine.origin(),
-    since: time(machine.sinceMs()),
+    since: time(clock, machine.sinceMs()),
     starting: machine.starting(),
     auto: machine.auto(),
     waitsFor: machine.waitsFor() ?? null,

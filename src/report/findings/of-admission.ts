@@ -1,5 +1,6 @@
 /** The findings about a fence's sources of members: those that admit nobody or whose answers are old, and peers that no source lists. */
 
+import { type Clock, wallTime } from '../../base/process/clock.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import { KNOCKS_WINDOW_MS } from '../../control/telemetry/knock-counts.ts';
 import { dnsText, type PeerText } from '../../control/telemetry/peer-text.ts';
@@ -19,7 +20,7 @@ const LISTED_WITHIN_MS = 15_000;
 
 export function admissionFindings(fence: FenceState, peerText: PeerText): Finding[] {
   const stale = fence.adoption.admission.sources().flatMap((source) => {
-    const why = whyStale(source);
+    const why = whyStale(source, fence.env.clock);
     return why === undefined ? [] : found('admission_stale', why, escapeText(source.name));
   });
   return [...stale, ...namesakes(fence), ...unlisted(fence, peerText)];
@@ -41,9 +42,10 @@ function namesakes({ config, rejections, context, env }: FenceState): Finding[] 
   return who.size === 0 ? [] : [found('namesake_refused', [...who].sort(), '')];
 }
 
-function whyStale({ kind, name, lastSuccessMs, problem, addresses }: SourceStatus): string | undefined {
+function whyStale({ kind, name, lastSuccessMs, problem, addresses }: SourceStatus, clock: Clock): string | undefined {
   const why = problem === undefined ? '' : ` (${escapeText(problem, PROBLEM_BYTES)})`;
-  const [source, last] = [escapeText(name), `${addresses} addresses of ${new Date(lastSuccessMs).toISOString()}`];
+  const source = escapeText(name);
+  const last = `${addresses} addresses of ${new Date(wallTime(clock, lastSuccessMs)).toISOString()}`;
   if (kind === 'pods') {
     if (addresses === 0) return `No pods of ${source} are known${why}: nobody is admitted as one`;
     return why === '' ? undefined : `The pods of ${source} cannot be watched${why}: the ${last} stay admitted`;

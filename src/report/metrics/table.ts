@@ -3,6 +3,7 @@
  * fence has hundreds of series and a node up to a hundred pods. The label is not called `cluster`, which most Prometheus servers use for the Kubernetes cluster.
  */
 
+import { wallTime } from '../../base/process/clock.ts';
 import type { StageOrigin } from '../../control/adoption/stage-guard.ts';
 import { canEnter, type FenceState } from '../../control/fence/state.ts';
 import { countSuspects, foreignAmong } from '../../control/ring/deviations.ts';
@@ -360,8 +361,14 @@ export const METRICS: readonly Metric[] = [
     name: 'ringfence_admission_dns_last_success_timestamp_seconds',
     type: 'gauge',
     help: 'When a name of admit.dns last answered, seconds since the epoch; 0: never. A gateway has the earliest time of all names.',
-    ofFence: ({ fence }) => dnsNames(fence).map(({ name, lastSuccessMs }) => one(lastSuccessMs / 1000, { name })),
-    ofRing: ({ states }) => least(states.flatMap(dnsNames).map(({ lastSuccessMs }) => lastSuccessMs / 1000)),
+    ofFence: ({ fence }) =>
+      dnsNames(fence).map(({ name, lastSuccessMs }) => one(wallTime(fence.env.clock, lastSuccessMs) / 1000, { name })),
+    ofRing: ({ states }) =>
+      least(
+        states.flatMap((fence) =>
+          dnsNames(fence).map(({ lastSuccessMs }) => wallTime(fence.env.clock, lastSuccessMs) / 1000),
+        ),
+      ),
   },
   {
     name: 'ringfence_admission_dns_addresses',
@@ -374,7 +381,8 @@ export const METRICS: readonly Metric[] = [
     name: 'ringfence_admission_pods_last_success_timestamp_seconds',
     type: 'gauge',
     help: 'When the watch of admit.pods was last seen to work, seconds since the epoch; 0: it never listed a pod. Known pods stay admitted.',
-    ofFence: ({ fence }) => podLists(fence).map(({ lastSuccessMs }) => one(lastSuccessMs / 1000)),
+    ofFence: ({ fence }) =>
+      podLists(fence).map(({ lastSuccessMs }) => one(wallTime(fence.env.clock, lastSuccessMs) / 1000)),
     ofRing: ONE_WATCH,
   },
   {

@@ -136,7 +136,7 @@ export class OverviewFeed {
   }
 
   #timeEvent(): string {
-    return eventOf('time', JSON.stringify({ now: time(this.#clock.now()) } satisfies ServerTime));
+    return eventOf('time', JSON.stringify({ now: time(this.#clock, this.#clock.now()) } satisfies ServerTime));
   }
 }
 

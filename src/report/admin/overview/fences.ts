@@ -52,7 +52,8 @@ function holdFacts(fences: readonly FenceState[], marks: Marks | undefined): Rin
 /** Of all fences of the process. */
 export function aboutAbsences(fences: readonly FenceState[]): AwayOverview | null {
   const away = awayToTell(fences);
-  if (away === undefined) return null;
+  const clock = fences[0]?.env.clock;
+  if (away === undefined || clock === undefined) return null;
   return {
     isLong: isLong(away),
     head: capitalised(`${whoWasText(away, fences.length)} away ${lengthText(away)}`),
@@ -60,7 +61,7 @@ export function aboutAbsences(fences: readonly FenceState[]): AwayOverview | nul
       `The process was down, frozen or short of CPU. Meanwhile ${kernelText(away, figure)}.`,
       isLong(away) && 'Look for restarts, and for limits on memory and CPU.',
     ),
-    until: time(away.endMs),
+    until: time(clock, away.endMs),
   };
 }
 

@@ -1,5 +1,6 @@
 /** The senders whose frames were denied in the last hour (knocks), and the sentences about them. */
 
+import type { Clock } from '../../../base/process/clock.ts';
 import { groups } from '../../../base/process/group-by.ts';
 import { isKnock, KNOCKS_WINDOW_MS, type Knocker } from '../../../control/telemetry/knock-counts.ts';
 import { isLiving } from '../../../core/gossip/members.ts';
@@ -50,17 +51,17 @@ export function knocksOf(ring: RingReading): Pick<RingOverview, 'knocks' | 'outs
     outsiders: bounded(outsiders, OUTSIDERS_MAX, (row) => ({
       name: ring.foreignName(row.address, row.label),
       address: row.address,
-      ...showTotal(row),
+      ...showTotal(row, ring.clock),
     })),
     outsideClusters: bounded(clustersOf(outsiders), CLUSTERS_MAX, (row) => ({
-      ...showTotal(row),
+      ...showTotal(row, ring.clock),
       members: row.members,
     })),
   };
 }
 
-function showTotal({ label, rejected, letIn, lastMs }: Knocker | Cluster) {
-  return { cluster: label || null, rejected, letIn, last: time(lastMs) };
+function showTotal({ label, rejected, letIn, lastMs }: Knocker | Cluster, clock: Clock) {
+  return { cluster: label || null, rejected, letIn, last: time(clock, lastMs) };
 }
 
 /** Each address and label once. Unlabelled frames count for the cluster that their address is known by. */

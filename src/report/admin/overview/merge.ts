@@ -1,5 +1,6 @@
 /** A merge as the overview tells it: which foreigners came in, which member brought them, and the steps of docs/oncall/merged-rings.md that part the rings. */
 
+import type { Clock } from '../../../base/process/clock.ts';
 import { groups } from '../../../base/process/group-by.ts';
 import { foreignAmong } from '../../../control/ring/deviations.ts';
 import { type ClusterRing, clusterRings, type GatewayState } from '../../../control/telemetry/gateway-state.ts';
@@ -41,7 +42,7 @@ export function mergeOf(ring: RingReading, next: NextStep | null, gateway: Gatew
     alarms,
     ({ broughtBy, foreign }) => `${mentionText(broughtBy)} ${escapeBytes(foreign.label)}`,
   );
-  const arrivals = bounded(together, ROWS_MAX, showArrival);
+  const arrivals = bounded(together, ROWS_MAX, (alarms) => showArrival(alarms, ring.clock));
   const warnings = bounded(ring.warnings, ROWS_MAX, (warning) => withFullStop(warningText(warning)));
   const instances = foreignAmong(ring.oddInstances);
   if (foreigners.length === 0 && instances.length > 0) {
@@ -83,12 +84,12 @@ export function mergeOf(ring: RingReading, next: NextStep | null, gateway: Gatew
   };
 }
 
-function showArrival(alarms: readonly [MergeAlarm, ...MergeAlarm[]]): Arrival {
+function showArrival(alarms: readonly [MergeAlarm, ...MergeAlarm[]], clock: Clock): Arrival {
   const [{ broughtBy, foreign }] = alarms;
   return {
     cluster: escapeBytes(foreign.label),
     members: bounded(alarms, ROWS_MAX, ({ name, address }) => ({ name: escapeText(name), address })),
-    at: time(broughtBy.atMs),
+    at: time(clock, broughtBy.atMs),
     text: `Brought by ${mentionText(broughtBy)}.`,
   };
 }

@@ -88,7 +88,7 @@ function ringOverview(
     ...tablesOf(ring, ring.next?.against.map(({ objection }) => objection) ?? [], rowsMax),
     ...aboutFindings(findings, verdict),
     facts: factsOf(fences, ring.marks),
-    since: time(ring.startedMs),
+    since: time(ring.clock, ring.startedMs),
   };
 }
 

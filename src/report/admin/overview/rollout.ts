@@ -40,7 +40,7 @@ export interface CommandTarget {
 export function rolloutOf(ring: RingReading, step: StepOverCluster | undefined, target: CommandTarget): Ladder {
   return {
     stage: ring.lowest.stage,
-    since: time(ring.lowest.stageSinceMs),
+    since: time(ring.clock, ring.lowest.stageSinceMs),
     advice: step === undefined ? topAdvice(ring) : stepAdvice(ring.lowest.stage, step),
     rungs: stagesOf(ring),
     next: step === undefined ? null : nextOf(ring, step, target),

@@ -1,5 +1,6 @@
 /** The tables of a ring: members, peers and rejections. */
 
+import type { Clock } from '../../../base/process/clock.ts';
 import { groups } from '../../../base/process/group-by.ts';
 import type { Objection } from '../../../control/adoption/readiness/readiness.ts';
 import { hasForeignFence } from '../../../control/adoption/readiness/standing.ts';
@@ -70,7 +71,10 @@ function rankOf({ judged, doubtful, inTheWay }: MarkedMember): number {
   return inTheWay === 'cut' ? 2 : inTheWay === 'unknown' ? 3 : 4;
 }
 
-function showMember({ judged, doubtful, inTheWay }: MarkedMember, { fences, zones, nowMs }: RingReading): MemberRow {
+function showMember(
+  { judged, doubtful, inTheWay }: MarkedMember,
+  { fences, zones, clock, nowMs }: RingReading,
+): MemberRow {
   const { member, belongs, evidence } = judged;
   const { name, address, port, state, labelState, foreignLabel } = member;
   const local = belongs === 'own' ? fences.find(({ app }) => app === name) : undefined;
@@ -89,7 +93,7 @@ function showMember({ judged, doubtful, inTheWay }: MarkedMember, { fences, zone
     doubtful,
     inTheWay,
     fence: local?.stage ?? fenceOf(judged),
-    heard: lastTime(member.lastHeardMs ?? 0, nowMs),
+    heard: lastTime(member.lastHeardMs ?? 0, nowMs, clock),
   };
 }
 
@@ -98,9 +102,9 @@ function fenceOf({ shown }: JudgedMember): MemberRow['fence'] {
   return shown?.fence?.outcome === 'fence' ? shown.fence.stage : (shown?.fence?.outcome ?? 'unknown');
 }
 
-function lastTime(atMs: number, nowMs: number): LastTime {
+function lastTime(atMs: number, nowMs: number, clock: Clock): LastTime {
   if (atMs === 0) return null;
-  return nowMs - atMs <= LATELY_MS ? 'lately' : time(atMs);
+  return nowMs - atMs <= LATELY_MS ? 'lately' : time(clock, atMs);
 }
 
 function peersOf(ring: RingReading, nameAt: NameAt, rowsMax: number): Bounded<PeerRow> {
@@ -121,7 +125,7 @@ function peersOf(ring: RingReading, nameAt: NameAt, rowsMax: number): Bounded<Pe
       name: labelState === 'foreign' ? ring.foreignName(address, labels.get(address) ?? '') : nameAt(address),
       labelState,
       admitted: ring.lowest.admission.admits(address),
-      heard: lastTime(heardMs(record), ring.nowMs),
+      heard: lastTime(heardMs(record), ring.nowMs, ring.clock),
     };
   });
 }
@@ -154,8 +158,8 @@ function rejectionsOf(ring: RingReading, nameAt: NameAt): Bounded<RejectionRow> 
       excerpt: rows.find(({ excerpt }) => excerpt !== '')?.excerpt ?? '',
       wouldRejectAt: latest.wouldRejectAt ?? null,
       count: sum(rows, ({ count }) => count),
-      first: time(Math.min(...rows.map(({ firstMs }) => firstMs))),
-      last: time(latest.lastMs),
+      first: time(ring.clock, Math.min(...rows.map(({ firstMs }) => firstMs))),
+      last: time(ring.clock, latest.lastMs),
     };
   });
 }
