@@ -125,7 +125,7 @@ export class Election {
     const beganMs = clock.now();
     const annotations = { [PROBLEM_ANNOTATION]: (holderIdentity !== '' && problem()) || null };
     // The API server wants microseconds.
-    const renewTime = new Date(beganMs).toISOString().replace('Z', '000Z');
+    const renewTime = new Date(clock.wallNow()).toISOString().replace('Z', '000Z');
     const patch = {
       metadata: { resourceVersion: this.#lease?.version, annotations },
       spec: { holderIdentity, renewTime, leaseDurationSeconds: LEASE_MS / 1_000 },

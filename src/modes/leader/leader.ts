@@ -326,7 +326,7 @@ export class Leader {
       frame.before?.verdict === status.verdict ? (status.conditions[0]?.lastTransitionTime ?? '') : '',
     );
     const keptMs = status.stages?.some((stage) => stage !== 'observe') ? DELETE_ADVANCED_AFTER_MS : DELETE_AFTER_MS;
-    const isOver = frame.nowMs - Math.max(sinceMs, memory.writtenMs ?? 0) > keptMs;
+    const isOver = Math.min(frame.wallMs - sinceMs, frame.nowMs - (memory.writtenMs ?? 0)) > keptMs;
     if (!isOver || Object.keys(object.spec).length > 0) return this.#write(object, status, memory);
     // The version makes this fail if somebody has just written a spec.
     const preconditions = { uid: object.uid, resourceVersion: object.version };
@@ -338,6 +338,7 @@ export class Leader {
     const written = readStatus(status);
     return {
       nowMs: clock.now(),
+      wallMs: clock.wallNow(),
       installation,
       generation,
       before: written?.installation === installation ? written : undefined,
@@ -364,7 +365,7 @@ export class Leader {
 
   async #write(object: RingObject, status: RingStatus, memory: Memory, gist = digestOf(status)): Promise<void> {
     const { api, log, identity } = this.#options;
-    const { nowMs, before } = this.#frameOf(object);
+    const { nowMs, wallMs, before } = this.#frameOf(object);
     const areSentencesDue = gist !== memory.gist || nowMs - (memory.writtenMs ?? 0) >= FIGURES_EVERY_MS;
     if (!differs(before, status) && !(areSentencesDue && digestOf(before) !== digestOf(status))) return;
     const { uid, namespace, name, version: resourceVersion } = object;
@@ -388,7 +389,7 @@ export class Leader {
     }
     for (const event of eventsOf(before, status)) {
       log[event.type === 'Warning' ? 'warn' : 'info']({ ring: status.ring }, `${status.ring}: ${event.message}`);
-      const at = new Date(nowMs).toISOString();
+      const at = new Date(wallMs).toISOString();
       const told = {
         ...event,
         metadata: { generateName: `${name}.` },

@@ -28,6 +28,8 @@ export interface NodeFacts {
 
 export interface RingFacts {
   readonly nowMs: number;
+  /** The same time by the wall clock, for the times in the object. */
+  readonly wallMs: number;
   readonly installation: string;
   readonly generation: number;
   /** The ring's name, escaped. */

@@ -168,7 +168,7 @@ function unreportedAnnotations({ ofPods, spec }: RingFacts, fences: ReportedRing
   return ['A pod has a stage annotation, so the ring waits until all gateways are updated'];
 }
 
-type Frame = Pick<RingFacts, 'nowMs' | 'installation' | 'generation' | 'before'>;
+type Frame = Pick<RingFacts, 'wallMs' | 'installation' | 'generation' | 'before'>;
 
 const KEPT_WHILE_IDLE: readonly (keyof RingStatus)[] = [
   ...(['settings', 'namespaces', 'handovers'] as const),
@@ -188,8 +188,8 @@ export function idleStatusOf(
   return { ...frameOf(facts, conditions), members: 0, fenced: 0, verdict: reason, ...kept };
 }
 
-function frameOf({ nowMs, installation, generation, before }: Frame, found: readonly Stated[]) {
-  const now = new Date(nowMs).toISOString().replace(/\.\d+/, '');
+function frameOf({ wallMs, installation, generation, before }: Frame, found: readonly Stated[]) {
+  const now = new Date(wallMs).toISOString().replace(/\.\d+/, '');
   const conditions = found.map((one): Condition => {
     const last = before?.conditions.find(({ type, status }) => type === one.type && status === one.status);
     const lastTransitionTime = last?.lastTransitionTime ?? now;

@@ -10,6 +10,7 @@ const OWNER = { apiVersion: 'apps/v1', kind: 'DaemonSet', name: 'ours', uid: 'of
 t.test('a missing Lease is made, after Helm has had time to make its own', async (t) => {
   const clock = createFakeClock();
   const made: unknown[] = [];
+  let renewTime = '';
   const api: WritableApi = {
     async get(path, _, take) {
       if (path.endsWith('/pods'))
@@ -19,6 +20,7 @@ t.test('a missing Lease is made, after Helm has had time to make its own', async
     watch: async () => ({ [Symbol.asyncIterator]: () => ({ next: () => new Promise<never>(() => {}) }) }),
     async send(method, _, body) {
       if (method === 'POST') made.push((body as { metadata: { ownerReferences: unknown } }).metadata.ownerReferences);
+      ({ renewTime } = (body as { spec: { renewTime: string } }).spec);
       return { ...(body as object), metadata: { uid: 'made', resourceVersion: '2' } };
     },
   };
@@ -32,5 +34,11 @@ t.test('a missing Lease is made, after Helm has had time to make its own', async
   await clock.pass(LEASE_MS);
   t.strictSame(made, [[OWNER]]);
   t.strictSame([election.uid(), election.isLeader()], ['made', true]);
+  clock.stepWall(3_600_000);
+  await clock.pass(LEASE_MS);
+  t.ok(
+    Math.abs(clock.wallNow() - Date.parse(renewTime)) < LEASE_MS,
+    'renewTime follows a correction of the wall clock',
+  );
   await election.stop(AbortSignal.abort());
 });

@@ -26,6 +26,7 @@ function judge(nodes: readonly NodeFacts[], change: Partial<RingFacts> = {}) {
   const ring = { ring: 'tempo', app: 'tempo', pods: nodes.length, nodes, written: {}, spec: {}, refusal: undefined };
   return ringStatusOf({
     nowMs: 0,
+    wallMs: 0,
     ofPods: [undefined],
     installation: 'a',
     generation: 1,
@@ -146,7 +147,7 @@ t.test('a ring is not ready with fences two stages apart, and not isolated while
 
 t.test('merges, their ends and steps are Events, once each', async (t) => {
   const well = statusOf([node('n1')]);
-  const merged = statusOf([node('n1', { verdict: MERGED })], { before: well, nowMs: 60_000 });
+  const merged = statusOf([node('n1', { verdict: MERGED })], { before: well, wallMs: 60_000 });
   const stepping = statusOf([node('n1', ACCEPTING)], ACCEPT);
   const told = (before: RingStatus | undefined, after: RingStatus) =>
     eventsOf(before, after).map(({ type, reason }) => `${type} ${reason}`);
@@ -183,7 +184,7 @@ t.test('an idle pod counts as fenced', async (t) => {
 
 t.test('a ring that is scaled to zero keeps its stage', async (t) => {
   const running = statusOf([node('n1', { fences: [reportedFence('a', { stage: 'enforce' })] })]);
-  const before = idleStatusOf({ nowMs: 0, installation: 'a', generation: 1, before: running }, 'NoPods', '', true);
+  const before = idleStatusOf({ wallMs: 0, installation: 'a', generation: 1, before: running }, 'NoPods', '', true);
   t.strictSame([before.stages, statusOf([], { before }).stages], [['enforce'], ['enforce']]);
 });
 

@@ -31,7 +31,7 @@ function startLeader() {
   return (nowMs: number, report: ReportedRing) => {
     const { ring } = report;
     last = ringStatusOf({
-      ...{ nowMs, ring, installation: 'a', generation: 1, app: 'consul', pods: 1 },
+      ...{ nowMs, wallMs: nowMs, ring, installation: 'a', generation: 1, app: 'consul', pods: 1 },
       ...{ written: undefined, spec: {}, refusal: undefined, before: last?.status, settling: last?.settling },
       ofPods: [{ stage: 'auto', source: 'gateway.stage' }],
       nodes: [{ node: 'n1', report, waiting: [], isFresh: true, silence: undefined }],

@@ -92,7 +92,7 @@ export const SILENT: NodeFacts = { node: 'n9', waiting: [], report: undefined, i
 /** The object's status, as it is read back from the API server. */
 export function objectOf(nodes: readonly NodeFacts[], change: Partial<RingFacts> = {}): RingStatus {
   const { status } = ringStatusOf({
-    ...{ nowMs: 0, ring: RING, installation: 'a', generation: 1, app: 'tempo', pods: nodes.length, nodes },
+    ...{ nowMs: 0, wallMs: 0, ring: RING, installation: 'a', generation: 1, app: 'tempo', pods: nodes.length, nodes },
     ...{ written: {}, spec: {}, refusal: undefined, before: undefined, settling: undefined, ofPods: [undefined] },
     labelFacts: { ring: RING, isWritten: false, configuredStages: [], before: {}, othersWith: () => [] },
     ...change,
