@@ -6,7 +6,7 @@
 import { randomUUID } from 'node:crypto';
 import { lstat, open, rename, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import type { Clock } from '../../base/process/clock.ts';
+import { type Clock, wallAheadMs } from '../../base/process/clock.ts';
 import { NAME_MAX_CHARS } from '../../core/gossip/gossip.ts';
 import { type IndirectJoin, JOIN_MEMBERS_MAX, JOINS_MAX } from '../../core/gossip/indirect-joins.ts';
 import { canonicalAddress } from '../../core/policy/admission.ts';
@@ -56,8 +56,6 @@ export interface StateFile {
 /** Reads the file once. Never rejects. */
 export async function openStateFile(options: StateFileOptions): Promise<StateFile> {
   const { file, clock } = options;
-  /** How far the wall clock is ahead of ours. */
-  const aheadMs = () => clock.wallNow() - clock.now();
   let problem: string | undefined;
   const tell = (why: string | undefined) => {
     if (why === problem) return;
@@ -113,7 +111,8 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
     },
     stageOf: (fence, label) => entryOf(atStart, fence, label) && entryOf(kept, fence, label)?.stage,
     heldFromOf: (fence, label) => entryOf(kept, fence, label)?.heldFrom,
-    ringOf: (fence, label) => shifted(entryOf(atStart, fence, label)?.ring ?? NO_RING, -aheadMs()),
+    ringOf: (fence, label) =>
+      shifted(entryOf(atStart, fence, label)?.ring ?? NO_RING, -wallAheadMs(clock), clock.now()),
     save(fence, label, stage, heldFrom) {
       const before = entryOf(kept, fence, label);
       if (before?.stage === stage && before.heldFrom === heldFrom && problem === undefined) return Promise.resolve();
@@ -133,7 +132,7 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
     remember(fence, label, ring) {
       const before = entryOf(kept, fence, label);
       if (before === undefined) return Promise.resolve();
-      kept.set(fence, { ...before, ring: shifted(ring, aheadMs()) });
+      kept.set(fence, { ...before, ring: shifted(ring, wallAheadMs(clock)) });
       return write();
     },
     async discard() {
@@ -151,9 +150,12 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
   };
 }
 
-/** The same with times moved by `byMs`. 0 means never, and stays. */
-function shifted({ addresses, ...ring }: RingMemory, byMs: number): RingMemory {
-  const shift = (ms: number) => (ms === 0 ? 0 : Math.max(0, Math.round(ms + byMs)));
+/**
+ * The same with times moved by `byMs`. 0 means never, and stays. If the wall clock was set back since a time was stored,
+ * that time lies in the future and would count as recent for too long. So none is later than `latestMs`.
+ */
+function shifted({ addresses, ...ring }: RingMemory, byMs: number, latestMs = Number.POSITIVE_INFINITY): RingMemory {
+  const shift = (ms: number) => (ms === 0 ? 0 : Math.max(0, Math.round(Math.min(ms + byMs, latestMs))));
   const shiftAll = ({ atMs, ownMs, sharedMs, ...rest }: Remembered): Remembered => ({
     ...rest,
     atMs: shift(atMs),

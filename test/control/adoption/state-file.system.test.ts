@@ -176,6 +176,18 @@ t.test('what is remembered of a ring keeps its times, whatever the clocks of bot
   matches(t, JSON.parse(readFileSync(file, 'utf8')), { fences: { traces: { ring: { addresses: [] } } } });
 });
 
+t.test('no remembered time lies in the future after the wall clock was set back', async (t) => {
+  const file = join(t.testdir({}), 'state.json');
+  const clock = createFakeClock();
+  const first = await openStateFile({ file, clock, onProblem() {} });
+  const addresses = [member(1, { atMs: clock.now(), ownMs: clock.now() })];
+  await first.save('traces', BLUE, 'accept');
+  await first.remember('traces', BLUE, { transport: undefined, addresses });
+  clock.stepWall(-3_600_000);
+  const second = await openStateFile({ file, clock, onProblem() {} });
+  t.strictSame(second.ringOf('traces', BLUE).addresses, addresses);
+});
+
 t.test('a ring that is damaged costs no stage', async (t) => {
   const rows: readonly unknown[] = [
     7,

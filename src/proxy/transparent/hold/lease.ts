@@ -2,6 +2,8 @@
  * Renews a fence's lease in the kernel, and reports when the fence was away. It runs in the engine's thread, so the lease
  * lapses exactly when gossip would stand still.
  */
+
+import { wallAheadMs } from '../../../base/process/clock.ts';
 import type { Absence, FenceRules, HoldSettings } from '../../contract.ts';
 import type { Timers } from '../../timers.ts';
 import type { HoldChannel } from './channel.ts';
@@ -41,8 +43,9 @@ export interface LeaseOptions {
   readonly channel: HoldChannel;
   readonly settings: HoldSettings;
   readonly renewals: Renewals;
-  /** Milliseconds since the epoch. */
   now(): number;
+  /** The time of the last renewal is stored by the wall clock, because the next process reads it. */
+  wallNow(): number;
   rules(): FenceRules;
   /** Whether gossip cannot pass the fence. It then lets its lease lapse, as if it were late, so that the kernel passes its members. */
   isBlocked(): boolean;
@@ -78,10 +81,11 @@ export function keepLease(options: LeaseOptions): () => void {
     // A fence that is starting needs the lease, because it learns its stage from frames. Until then the kernel keeps the last process's facts and members.
     const isSteady = (nowMs - lateMs >= STEADY_MS || rules().starting) && !options.isBlocked();
     hasLapsed ||= !isSteady || lateMs === nowMs;
-    const seconds = secondsOf(nowMs);
+    const aheadMs = wallAheadMs(options);
+    const seconds = secondsOf(nowMs + aheadMs);
     // After a lapse the note must be read before it is overwritten.
     const isTaken =
-      hasLapsed || seconds === secondsOf(accountedMs ?? 0)
+      hasLapsed || secondsOf(nowMs) === secondsOf(accountedMs ?? 0)
         ? giveGreeted(isSteady ? ORDER.renew : ORDER.testGreeted)
         : giveGreeted(ORDER.renewAndNote, seconds);
     options.onRules(isTaken);
@@ -89,7 +93,7 @@ export function keepLease(options: LeaseOptions): () => void {
     if (!rules().starting) sync.step(rules());
     if (!isSteady && nowMs - (accountedMs ?? nowMs) < REPORT_EVERY_MS) return;
     if (hasLapsed) {
-      const absence = readAbsence(channel, accountedMs, nowMs);
+      const absence = readAbsence(channel, accountedMs, nowMs, aheadMs);
       if (absence !== undefined) onAbsence(absence);
       channel.give(writeOrder('lastRenewal'), seconds);
     }
@@ -105,8 +109,14 @@ function secondsOf(ms: number): number {
 }
 
 /** Undefined where no fence has run before, or where another process has only just handed over. */
-function readAbsence(channel: HoldChannel, accountedMs: number | undefined, nowMs: number): Absence | undefined {
-  const sinceMs = accountedMs ?? 1_000 * channel.read('lastRenewal');
+function readAbsence(
+  channel: HoldChannel,
+  accountedMs: number | undefined,
+  nowMs: number,
+  aheadMs: number,
+): Absence | undefined {
+  const noted = accountedMs === undefined ? channel.read('lastRenewal') : 0;
+  const sinceMs = accountedMs ?? (noted === 0 ? 0 : 1_000 * noted - aheadMs);
   const passed = takeCount(channel, ORDER.countPassed, 'passedBefore');
   const dropped = takeCount(channel, ORDER.countDropped, 'droppedBefore');
   const isHandover = accountedMs === undefined && nowMs - sinceMs < NOTED_GAP_MS && passed + dropped === 0;

@@ -56,7 +56,12 @@ export function openSockets(fence: WorkerFence): FenceSockets {
 function openHold({ thread, start, context, rules, post, status }: WorkerFence, settings: HoldSettings): () => void {
   const channel = openHoldChannel(thread.calls, start.port, start.families);
   const endLease = keepLease({
-    ...{ channel, settings, rules, renewals: thread.renewals, now: context.now },
+    channel,
+    settings,
+    rules,
+    renewals: thread.renewals,
+    now: context.now,
+    wallNow: Date.now,
     isBlocked: () => status.get(STATUS.isBlocked) === 1,
     onRules: (haveHold) => status.set(STATUS.hasHold, haveHold ? 1 : 0),
     onAbsence: (absence) => post({ type: 'absence', absence }),

@@ -23,6 +23,7 @@ function setUp(settings = HOLD) {
   const kernel = { hasHold: true, isGreeted: false, renewals: 0, passed: 0, notes: {} as Record<string, number> };
   const world = {
     nowMs: 1_800_000_000_000,
+    wallAheadMs: 0,
     rules: { policy: POLICY, admission: { ...NO_ADMISSION_RULES, dns: ['a', 'b'] }, starting: false } as FenceRules,
     isBlocked: false,
     absences: [] as Absence[],
@@ -63,6 +64,7 @@ function setUp(settings = HOLD) {
         return () => {};
       },
       now: () => world.nowMs,
+      wallNow: () => world.nowMs + world.wallAheadMs,
       rules: () => world.rules,
       onUnmarked: (addresses) => world.unmarked.push(addresses),
       onAbsence: (absence) => world.absences.push(absence),
@@ -167,6 +169,20 @@ t.test('the next process reports the gap, unless it took over at once', async (t
   kernel.passed += 3;
   start();
   t.strictSame(world.absences, [{ endMs: world.nowMs, ms: 60_600, passed: 3, dropped: 0 }]);
+});
+
+t.test('the gap between two processes is right after the wall clock was corrected', async (t) => {
+  for (const stepMs of [3_600_000, -3_600_000]) {
+    const { world, start, run } = setUp();
+    start();
+    world.wallAheadMs = stepMs;
+    run(5_000);
+    // The monotonic clock of the next process starts at the corrected time.
+    world.nowMs += stepMs + 60_000;
+    world.wallAheadMs = 0;
+    start();
+    t.strictSame(world.absences, [{ endMs: world.nowMs, ms: 60_000, passed: 0, dropped: 0 }], `${stepMs} ms`);
+  }
 });
 
 t.test('nothing is reported of marks before two checks above observe', async (t) => {
