@@ -124,9 +124,11 @@ const OWN_PROCESS = [
   'test/core/protocol/dskit-ring.',
   'test/proxy/tcp/relay.',
   'test/proxy/tls/alertmanager.',
-  // These run an engine loop for as long as their process lives.
-  'test/proxy/transparent/tcp/moving.',
-  'test/proxy/transparent/tcp/raw-socket.',
+  // These exit early on a machine that cannot run them.
+  'test/commands/cli/stage/stage.',
+  'test/proxy/transparent/syscalls.',
+  'test/proxy/transparent/tcp/',
+  'test/report/admin/overview/real-rings.',
   // tap finds snapshots by the name of the main script.
   'test/proxy/transparent/kernel/rules.',
 ];

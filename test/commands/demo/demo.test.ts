@@ -6,6 +6,7 @@ import t from 'tap';
 import { openerFor } from '../../../src/commands/demo/browser.ts';
 import { demo, demoCommand } from '../../../src/commands/demo/demo.ts';
 import { lacks, matches, rejects, throws } from '../../matches.ts';
+import { requireLoopbackRange } from '../../platform.ts';
 import { PATIENCE_MS } from '../../proxy/sockets.ts';
 import { start } from '../cli/fence-process.ts';
 
@@ -66,46 +67,50 @@ function rejected(metrics: string, pattern: RegExp): number {
     .reduce((sum, line) => sum + Number(line.slice(line.lastIndexOf(' '))), 0);
 }
 
-t.test('behind fences the rings stay three and three, and every attempt is counted', async (t) => {
-  const show = new Show(t, { fenced: true, net: '127.0.77' });
-  const [, url] = await show.line(/(http:\/\/127\.0\.0\.1:\d+)/);
-  await show.line(/blue-2 fence +rejects connections from 127\.0\.77\.2\d \(green-\d\): label_foreign "tempo-green"/);
-  await show.line(/was turned away: remote error: ringfence: label "tempo-green" is not accepted here/);
-  const early = rejected(await get(`${url}/metrics`), /reason="label_foreign"/);
-  t.ok(early > 0, 'counted within seconds');
-  await show.line(
-    /summary +tempo-blue 3 members · tempo-green 3 members · rejected [1-9]\d* packets, [1-9]\d* connections/,
-  );
-  const metrics = await get(`${url}/metrics`);
-  t.ok(rejected(metrics, /reason="label_foreign"/) > early, 'and it goes on');
-  t.equal(rejected(metrics, /reason="(?!label_foreign)/), 0, 'nothing else is rejected: no member is cut off');
-  matches(t, await get(`${url}/api/v1/rejections`), /"label": "tempo-green"/);
-  t.equal(await get(`${url}/readyz`), 'ready\n', 'pods that are gone make nobody unready');
-  const { story, rings } = JSON.parse(await get(`${url}/api/v1/overview`));
-  matches(t, story, {
-    ended: true,
-    steps: [
-      { text: /gossip side by side/ },
-      { text: /green-2 crashes/ },
-      { text: /turns it away/ },
-      { text: String },
-      { command: /--merge$/ },
-    ],
-  });
-  matches(t, rings, [{ merge: null, knocks: { kind: 'rejected' } }, { merge: null }], 'the page says the same');
-  lacks(t, show.text, /FOREIGN|another cluster\n/);
-  // Told by a timer of the same process: where others have the cores it is late too.
-  let ticks = 0;
-  const timer = setInterval(() => ticks++, 100);
-  t.equal(await show.end(), 0);
-  clearInterval(timer);
-  t.ok(ticks < 30, 'it ends within three seconds');
-  matches(t, show.text, /all members have left; the fences had rejected [1-9]/);
-  t.notOk(show.text.includes('\x1b'), 'no colour outside a terminal');
-  await t.rejects(get(`${url}/healthz`), 'the admin API is closed');
-});
+t.test(
+  'behind fences the rings stay three and three, and every attempt is counted',
+  { skip: requireLoopbackRange() },
+  async (t) => {
+    const show = new Show(t, { fenced: true, net: '127.0.77' });
+    const [, url] = await show.line(/(http:\/\/127\.0\.0\.1:\d+)/);
+    await show.line(/blue-2 fence +rejects connections from 127\.0\.77\.2\d \(green-\d\): label_foreign "tempo-green"/);
+    await show.line(/was turned away: remote error: ringfence: label "tempo-green" is not accepted here/);
+    const early = rejected(await get(`${url}/metrics`), /reason="label_foreign"/);
+    t.ok(early > 0, 'counted within seconds');
+    await show.line(
+      /summary +tempo-blue 3 members · tempo-green 3 members · rejected [1-9]\d* packets, [1-9]\d* connections/,
+    );
+    const metrics = await get(`${url}/metrics`);
+    t.ok(rejected(metrics, /reason="label_foreign"/) > early, 'and it goes on');
+    t.equal(rejected(metrics, /reason="(?!label_foreign)/), 0, 'nothing else is rejected: no member is cut off');
+    matches(t, await get(`${url}/api/v1/rejections`), /"label": "tempo-green"/);
+    t.equal(await get(`${url}/readyz`), 'ready\n', 'pods that are gone make nobody unready');
+    const { story, rings } = JSON.parse(await get(`${url}/api/v1/overview`));
+    matches(t, story, {
+      ended: true,
+      steps: [
+        { text: /gossip side by side/ },
+        { text: /green-2 crashes/ },
+        { text: /turns it away/ },
+        { text: String },
+        { command: /--merge$/ },
+      ],
+    });
+    matches(t, rings, [{ merge: null, knocks: { kind: 'rejected' } }, { merge: null }], 'the page says the same');
+    lacks(t, show.text, /FOREIGN|another cluster\n/);
+    // Told by a timer of the same process: where others have the cores it is late too.
+    let ticks = 0;
+    const timer = setInterval(() => ticks++, 100);
+    t.equal(await show.end(), 0);
+    clearInterval(timer);
+    t.ok(ticks < 30, 'it ends within three seconds');
+    matches(t, show.text, /all members have left; the fences had rejected [1-9]/);
+    t.notOk(show.text.includes('\x1b'), 'no colour outside a terminal');
+    await t.rejects(get(`${url}/healthz`), 'the admin API is closed');
+  },
+);
 
-t.test('the command that a merge shows parts the rings', async (t) => {
+t.test('the command that a merge shows parts the rings', { skip: requireLoopbackRange() }, async (t) => {
   const show = new Show(t, { fenced: true, merges: true, net: '127.0.176' });
   const [, command = ''] = await show.line(/ringfence (stage .*)/);
   await show.line(/tempo-blue HAS FOREIGN MEMBERS/);
@@ -114,20 +119,24 @@ t.test('the command that a merge shows parts the rings', async (t) => {
   await t.resolves(show.line(/FOREIGN.*summary +tempo-blue 3 members · tempo-green 3 members/s));
 });
 
-t.test('without fences they merge, every list holds all six that live, and it ends by itself', async (t) => {
-  const show = new Show(t, { fenced: false, net: '127.0.78' });
-  await show.line(/two rings are one/);
-  t.equal(await show.code, 0);
-  for (const name of ['blue-0', 'blue-1', 'blue-2', 'green-0', 'green-1', 'green-3']) {
-    // Whether green-2's death was noticed by then is a race that the demo tells as it went.
-    const lists = `6 members in its list: blue-0 blue-1 blue-2 green-0 green-1 green-3
+t.test(
+  'without fences they merge, every list holds all six that live, and it ends by itself',
+  { skip: requireLoopbackRange() },
+  async (t) => {
+    const show = new Show(t, { fenced: false, net: '127.0.78' });
+    await show.line(/two rings are one/);
+    t.equal(await show.code, 0);
+    for (const name of ['blue-0', 'blue-1', 'blue-2', 'green-0', 'green-1', 'green-3']) {
+      // Whether green-2's death was noticed by then is a race that the demo tells as it went.
+      const lists = `6 members in its list: blue-0 blue-1 blue-2 green-0 green-1 green-3
 |7 members in its list: blue-0 blue-1 blue-2 green-0 green-1 green-2 \\(dead, not noticed yet\\) green-3
 `;
-    matches(t, show.text, new RegExp(`${name} +(${lists})`));
-  }
-});
+      matches(t, show.text, new RegExp(`${name} +(${lists})`));
+    }
+  },
+);
 
-t.test('what cannot start is one clear line', async (t) => {
+t.test('what cannot start is one clear line', { skip: requireLoopbackRange() }, async (t) => {
   const busy = createServer();
   await new Promise<void>((resolve) => busy.listen(0, '127.0.0.1', resolve));
   t.teardown(() => busy.close());
@@ -159,16 +168,20 @@ t.test('what cannot start is one clear line', async (t) => {
   }
 });
 
-t.test('where the gossip port is taken in every network, it names a port that works', async (t) => {
-  for (let net = 79; net < 79 + 16; net++) {
-    const other = createServer();
-    await new Promise<void>((resolve) => other.listen(7946, `127.1.${net}.24`, resolve));
-    t.teardown(() => other.close());
-  }
-  const place = { fenced: true, net: '127.1.79' };
-  await rejects(t, new Show(t, place).code, { message: /--net 127\.1\.79 --gossip-port 7956$/ });
-  await t.resolves(new Show(t, { ...place, gossipPort: 7956 }).line(/was turned away: remote error/));
-});
+t.test(
+  'where the gossip port is taken in every network, it names a port that works',
+  { skip: requireLoopbackRange() },
+  async (t) => {
+    for (let net = 79; net < 79 + 16; net++) {
+      const other = createServer();
+      await new Promise<void>((resolve) => other.listen(7946, `127.1.${net}.24`, resolve));
+      t.teardown(() => other.close());
+    }
+    const place = { fenced: true, net: '127.1.79' };
+    await rejects(t, new Show(t, place).code, { message: /--net 127\.1\.79 --gossip-port 7956$/ });
+    await t.resolves(new Show(t, { ...place, gossipPort: 7956 }).line(/was turned away: remote error/));
+  },
+);
 
 t.test('a browser opens only where somebody sits at a display', async (t) => {
   t.equal(openerFor('darwin', {}), 'open');

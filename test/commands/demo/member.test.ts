@@ -20,6 +20,7 @@ import {
 import { decodePacket } from '../../../src/core/protocol/packet.ts';
 import { encodeUserStream } from '../../core/protocol/wire-kit.ts';
 import { matches, rejects } from '../../matches.ts';
+import { requireLoopbackRange } from '../../platform.ts';
 import { until } from '../../proxy/sockets.ts';
 
 const NET = '127.0.76';
@@ -65,7 +66,7 @@ async function exchange(member: EmbeddedMember, bytes: Uint8Array, halfClose = t
   return Buffer.concat(chunks);
 }
 
-t.test('three members find each other; one dies, one leaves', async (t) => {
+t.test('three members find each other; one dies, one leaves', { skip: requireLoopbackRange() }, async (t) => {
   const events: TableEvent[] = [];
   const [a, b, c] = [await start(t, 1, events), await start(t, 2), await start(t, 3)];
   t.equal(await b.join(a.endpoint), 1);
@@ -86,31 +87,35 @@ t.test('three members find each other; one dies, one leaves', async (t) => {
   await rejects(t, b.join(a.endpoint), { message: /stopped/ }, 'a stopped member dials nobody');
 });
 
-t.test('pings over TCP and UDP, with and without a source, for others, and for a name that is not ours', async (t) => {
-  const [a, b] = [await start(t, 11), await start(t, 12)];
-  await b.join(a.endpoint);
-  const source = { SourceAddr: NOTHING, SourcePort: 0, SourceNode: '' };
-  const ping = (Node: string) => encodeMessage({ type: 'ping', SeqNo: 77, Node, ...source });
-  matches(t, decodeMessage(await exchange(a, ping('m11'))), { value: { type: 'ackResp', SeqNo: 77 } });
-  t.equal((await exchange(a, ping('somebody'))).length, 0, 'silence for a wrong name');
+t.test(
+  'pings over TCP and UDP, with and without a source, for others, and for a name that is not ours',
+  { skip: requireLoopbackRange() },
+  async (t) => {
+    const [a, b] = [await start(t, 11), await start(t, 12)];
+    await b.join(a.endpoint);
+    const source = { SourceAddr: NOTHING, SourcePort: 0, SourceNode: '' };
+    const ping = (Node: string) => encodeMessage({ type: 'ping', SeqNo: 77, Node, ...source });
+    matches(t, decodeMessage(await exchange(a, ping('m11'))), { value: { type: 'ackResp', SeqNo: 77 } });
+    t.equal((await exchange(a, ping('somebody'))).length, 0, 'silence for a wrong name');
 
-  const socket = createSocket('udp4');
-  t.teardown(() => socket.close());
-  await new Promise<void>((resolve) => socket.bind(0, `${NET}.19`, resolve));
-  const answers: Message[] = [];
-  socket.on('message', (packet) => answers.push(...decodePacket(packet).messages));
-  const target = { Target: Uint8Array.of(127, 0, 76, 12), Port: 7946, Node: 'm12', Nack: true };
-  const nobody = { ...target, Target: Uint8Array.of(127, 0, 76, 99), Node: 'nobody' };
-  socket.send(ping('m11'), 7946, a.endpoint.address);
-  socket.send(encodeMessage({ type: 'indirectPing', SeqNo: 78, ...target, ...source }), 7946, a.endpoint.address);
-  socket.send(encodeMessage({ type: 'indirectPing', SeqNo: 79, ...nobody, ...source }), 7946, a.endpoint.address);
-  const got = (type: Message['type'], seq: number) =>
-    answers.some((message) => message.type === type && 'SeqNo' in message && message.SeqNo === seq);
-  await until('two acks and a nack', () => got('ackResp', 77) && got('ackResp', 78) && got('nackResp', 79));
-  t.notOk(got('nackResp', 78) || got('ackResp', 79), 'and no other');
-});
+    const socket = createSocket('udp4');
+    t.teardown(() => socket.close());
+    await new Promise<void>((resolve) => socket.bind(0, `${NET}.19`, resolve));
+    const answers: Message[] = [];
+    socket.on('message', (packet) => answers.push(...decodePacket(packet).messages));
+    const target = { Target: Uint8Array.of(127, 0, 76, 12), Port: 7946, Node: 'm12', Nack: true };
+    const nobody = { ...target, Target: Uint8Array.of(127, 0, 76, 99), Node: 'nobody' };
+    socket.send(ping('m11'), 7946, a.endpoint.address);
+    socket.send(encodeMessage({ type: 'indirectPing', SeqNo: 78, ...target, ...source }), 7946, a.endpoint.address);
+    socket.send(encodeMessage({ type: 'indirectPing', SeqNo: 79, ...nobody, ...source }), 7946, a.endpoint.address);
+    const got = (type: Message['type'], seq: number) =>
+      answers.some((message) => message.type === type && 'SeqNo' in message && message.SeqNo === seq);
+    await until('two acks and a nack', () => got('ackResp', 77) && got('ackResp', 78) && got('nackResp', 79));
+    t.notOk(got('nackResp', 78) || got('ackResp', 79), 'and no other');
+  },
+);
 
-t.test('a push/pull from an outsider is answered with our table', async (t) => {
+t.test('a push/pull from an outsider is answered with our table', { skip: requireLoopbackRange() }, async (t) => {
   const a = await start(t, 21);
   const answer = decodePushPull(
     await exchange(a, encodePushPull({ join: false, nodes: [], userState: NOTHING }), false),
@@ -119,25 +124,29 @@ t.test('a push/pull from an outsider is answered with our table', async (t) => {
   t.equal((await exchange(a, encodeUserStream(Buffer.from('hello')))).length, 0, 'a user message has no answer');
 });
 
-t.test('nonsense on a stream gets an error that says why, or silence for a probe', async (t) => {
-  const a = await start(t, 31);
-  const why = async (bytes: Uint8Array, halfClose = true) => {
-    const message = decodeMessage(await exchange(a, bytes, halfClose));
-    return message.ok && message.value.type === 'err' ? message.value.Error : message;
-  };
-  matches(t, await why(Uint8Array.of(99)), /type_unknown/);
-  matches(t, await why(Uint8Array.of(244, 1, 65, 6)), /type_unexpected/, 'a label is an unknown message to it');
-  matches(t, await why(Uint8Array.of(4, 0x80)), /type_unexpected/, 'alive does not come by stream');
-  matches(t, await why(Uint8Array.of(6, 0x81)), /EOF inside/);
-  matches(t, await why(Uint8Array.of(6, 0x81), false), /within 500 ms/, 'a slow one');
-  matches(t, await why(Uint8Array.of(6, 0x81, 0xa5, 0x4e, 0x6f, 0x64, 0x65, 0x73, 0xff)), /nodes_limit/);
-  const endless = Buffer.alloc(STREAM_MAX_BYTES + 1, 0xda);
-  endless.set([6, 0x81, 0xdb, 0x7f, 0xff, 0xff, 0xff]);
-  matches(t, await why(endless, false), /more than 4194304 bytes/);
-  t.equal((await exchange(a, NOTHING)).length, 0, 'who says nothing hears nothing');
-});
+t.test(
+  'nonsense on a stream gets an error that says why, or silence for a probe',
+  { skip: requireLoopbackRange() },
+  async (t) => {
+    const a = await start(t, 31);
+    const why = async (bytes: Uint8Array, halfClose = true) => {
+      const message = decodeMessage(await exchange(a, bytes, halfClose));
+      return message.ok && message.value.type === 'err' ? message.value.Error : message;
+    };
+    matches(t, await why(Uint8Array.of(99)), /type_unknown/);
+    matches(t, await why(Uint8Array.of(244, 1, 65, 6)), /type_unexpected/, 'a label is an unknown message to it');
+    matches(t, await why(Uint8Array.of(4, 0x80)), /type_unexpected/, 'alive does not come by stream');
+    matches(t, await why(Uint8Array.of(6, 0x81)), /EOF inside/);
+    matches(t, await why(Uint8Array.of(6, 0x81), false), /within 500 ms/, 'a slow one');
+    matches(t, await why(Uint8Array.of(6, 0x81, 0xa5, 0x4e, 0x6f, 0x64, 0x65, 0x73, 0xff)), /nodes_limit/);
+    const endless = Buffer.alloc(STREAM_MAX_BYTES + 1, 0xda);
+    endless.set([6, 0x81, 0xdb, 0x7f, 0xff, 0xff, 0xff]);
+    matches(t, await why(endless, false), /more than 4194304 bytes/);
+    t.equal((await exchange(a, NOTHING)).length, 0, 'who says nothing hears nothing');
+  },
+);
 
-t.test('a dial that fails says why', async (t) => {
+t.test('a dial that fails says why', { skip: requireLoopbackRange() }, async (t) => {
   const a = await start(t, 41);
   await rejects(t, a.join({ address: `${NET}.42`, port: 7946 }), { name: 'ExchangeError', message: /ECONNREFUSED/ });
   const advertise = { address: `${NET}.41`, port: 7946 };
@@ -149,7 +158,7 @@ t.test('a dial that fails says why', async (t) => {
   await rejects(t, second, { code: 'EADDRINUSE' });
 });
 
-t.test('a member lives through 3,000 packets of garbage', async (t) => {
+t.test('a member lives through 3,000 packets of garbage', { skip: requireLoopbackRange() }, async (t) => {
   const [a, b] = [await start(t, 51), await start(t, 52)];
   await b.join(a.endpoint);
   const socket = createSocket('udp4');

@@ -8,10 +8,11 @@ import t from 'tap';
 import type { FenceStatus } from '../../../src/report/admin/status.ts';
 import { DIST, echoApp, eventually, freePort, start } from '../../commands/cli/fence-process.ts';
 import { lacks, matches } from '../../matches.ts';
+import { requireLinux } from '../../platform.ts';
 
 t.jobs = 3;
 
-const skip = process.platform === 'linux' ? false : 'koffi is for Linux';
+const skip = requireLinux();
 const OWN = Buffer.concat([Buffer.from([244, 4]), Buffer.from('blue'), Buffer.from([8, 1])]);
 
 type Test = Pick<typeof t, 'testdir' | 'teardown'>;

@@ -39,6 +39,7 @@ import {
   type Syscalls,
 } from '../../../src/proxy/transparent/syscalls.ts';
 import { matches } from '../../matches.ts';
+import { requireIpv6Loopback, requireLinux, requireLoopbackRange } from '../../platform.ts';
 import { PROPERTY } from '../../property.ts';
 import { letsIn } from './bpf-kit.ts';
 
@@ -361,7 +362,8 @@ async function passes(calls: Syscalls, fd: number, deliver: () => Promise<void>)
 }
 
 for (const place of PLACES) {
-  t.test(`this machine's kernel gives the verdicts of the interpreter: ${place.name}`, async (t) => {
+  const skip = requireLinux() || requireLoopbackRange() || (place.name !== 'IPv4' && requireIpv6Loopback());
+  t.test(`this machine's kernel gives the verdicts of the interpreter: ${place.name}`, { skip }, async (t) => {
     const calls = await loadSyscalls();
     const { fd, port } = openSocket(calls, place);
     t.teardown(() => calls.close(fd));
@@ -393,7 +395,7 @@ for (const place of PLACES) {
   });
 }
 
-t.test('the loopback interface has the index by which the app is known', async (t) => {
+t.test('the loopback interface has the index by which the app is known', { skip: requireLinux() }, async (t) => {
   const calls = await loadSyscalls();
   const { fd, port } = openSocket(calls, PLACES[0] as Place);
   t.teardown(() => calls.close(fd));
@@ -407,7 +409,7 @@ t.test('the loopback interface has the index by which the app is known', async (
   socket.close();
 });
 
-t.test('the kernel lets a sample in, and refuses a program that is too large', async (t) => {
+t.test('the kernel lets a sample in, and refuses a program that is too large', { skip: requireLinux() }, async (t) => {
   const calls = await loadSyscalls();
   const { fd, port } = openSocket(calls, PLACES[0] as Place);
   t.teardown(() => calls.close(fd));

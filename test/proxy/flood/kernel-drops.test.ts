@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { dropsOf, tableKey, udpOverflows, watchKernelDrops } from '../../../src/proxy/flood/kernel-drops.ts';
+import { requireLinux } from '../../platform.ts';
 import { until } from '../sockets.ts';
 
 const HEAD =
@@ -29,31 +30,27 @@ t.test('drops of the bound socket count, those of connected ones and of other pl
   t.equal(dropsOf('nonsense\n\n 1: 0100007F:1F0A 00000000:0000', '0100007F:1F0A'), 0);
 });
 
-t.test(
-  'a socket that nobody reads is seen to drop',
-  { skip: process.platform !== 'linux' && 'Linux only' },
-  async (t) => {
-    const socket = createSocket({ type: 'udp4', recvBufferSize: 4_096 });
-    socket.bind(0, '127.0.0.1');
-    await once(socket, 'listening');
-    const place = socket.address();
-    const sender = createSocket('udp4');
-    const key = tableKey(place)?.key ?? '';
-    t.equal(dropsOf(readFileSync('/proc/net/udp', 'utf8'), key), 0);
-    // One thread: what is sent before the next turn of the loop fills the buffer.
-    sender.connect(place.port, place.address);
-    await once(sender, 'connect');
-    for (let i = 0; i < 200; i++) sender.send(Buffer.alloc(1_000));
-    const dropped = dropsOf(readFileSync('/proc/net/udp', 'utf8'), key);
-    t.ok(dropped > 0 && dropped <= 200, `${dropped} of 200 dropped`);
-    sender.close();
-    socket.close();
-  },
-);
+t.test('a socket that nobody reads is seen to drop', { skip: requireLinux() }, async (t) => {
+  const socket = createSocket({ type: 'udp4', recvBufferSize: 4_096 });
+  socket.bind(0, '127.0.0.1');
+  await once(socket, 'listening');
+  const place = socket.address();
+  const sender = createSocket('udp4');
+  const key = tableKey(place)?.key ?? '';
+  t.equal(dropsOf(readFileSync('/proc/net/udp', 'utf8'), key), 0);
+  // One thread: what is sent before the next turn of the loop fills the buffer.
+  sender.connect(place.port, place.address);
+  await once(sender, 'connect');
+  for (let i = 0; i < 200; i++) sender.send(Buffer.alloc(1_000));
+  const dropped = dropsOf(readFileSync('/proc/net/udp', 'utf8'), key);
+  t.ok(dropped > 0 && dropped <= 200, `${dropped} of 200 dropped`);
+  sender.close();
+  socket.close();
+});
 
 t.test(
   'every watch counts the drops of its own socket, one that has ended none',
-  { skip: process.platform !== 'linux' && 'Linux only' },
+  { skip: requireLinux() },
   async (t) => {
     const counted = [0, 0, 0];
     const sockets = await Promise.all(
@@ -119,5 +116,8 @@ t.test('overflows of the namespace are read for both families', async (t) => {
       undefined,
     );
   }
-  t.type(udpOverflows(), 'number', 'this kernel says it');
+});
+
+t.test('overflows are read from the running kernel', { skip: requireLinux() }, async (t) => {
+  t.type(udpOverflows(), 'number');
 });

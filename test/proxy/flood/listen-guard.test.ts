@@ -5,6 +5,7 @@
 import t from 'tap';
 import { parseCidr } from '../../../src/core/policy/admission.ts';
 import type { DropReason } from '../../../src/core/policy/counters.ts';
+import { requireLinux, requireLoopbackRange } from '../../platform.ts';
 import { MESSAGE, marked } from '../cases.ts';
 import { dropped, makeContext, rejected } from '../harness.ts';
 import { type Datagrams, startPath, startUdp } from '../listen/kit.ts';
@@ -17,7 +18,7 @@ const MANY = 500;
 /** Sent at once: a full receive buffer is not what is tested here. */
 const AT_ONCE = 20;
 
-const skip = process.platform !== 'linux' && 'kernel filters need Linux';
+const skip = requireLinux() || requireLoopbackRange();
 
 async function guarded(host: string) {
   const cidrs = [parseCidr(ADMITTED) as NonNullable<ReturnType<typeof parseCidr>>];

@@ -10,6 +10,7 @@ import { peekPacketLabel } from '../../../src/core/protocol/label.ts';
 import { appSeals } from '../../../src/proxy/app.ts';
 import { BoundedSender, SentCounter } from '../../../src/proxy/listen/sender.ts';
 import { matches, rejects } from '../../matches.ts';
+import { requireIpv6Loopback, requireLoopbackRange } from '../../platform.ts';
 import { MESSAGE, marked, pathCases } from '../cases.ts';
 import { garbage } from '../garbage.ts';
 import { dropped, frames, makeContext, OWN, rejected, type TestContext, withClock } from '../harness.ts';
@@ -18,7 +19,7 @@ import { type Datagrams, OUTSIDERS, startApp, startPath, startUdp } from './kit.
 
 const at = (port: number, address = '127.0.0.1') => ({ app: { address, port } });
 
-t.test('UDP and TCP pass over IPv6', async (t) => {
+t.test('UDP and TCP pass over IPv6', { skip: requireIpv6Loopback() }, async (t) => {
   const made = makeContext({ stage: 'enforce' }, [{ address: '::1', prefix: 128, family: 'ipv6' }]);
   const app = await startApp('::1');
   const { path, port } = await startPath(made, { host: '::1', ...at(app.port, '::1') });
@@ -57,34 +58,38 @@ t.test('a socket on [::] serves IPv4 peers under their IPv4 address', async (t) 
   await app.close();
 });
 
-t.test('a fence on every address answers from the one that was asked', async (t) => {
-  for (const host of ['0.0.0.0', '::']) {
-    const app = await startApp();
-    const cidrs = [
-      { address: '127.0.0.0', prefix: 8, family: 'ipv4' },
-      { address: '::1', prefix: 128, family: 'ipv6' },
-    ] as const;
-    const { path, port } = await startPath(makeContext({ stage: 'enforce' }, cidrs), { host, ...at(app.port) });
-    // No interface lists 127.0.0.2: a connection shows that it is in use, as the one that a member joins by.
-    const dialler = await dial(port, undefined, '127.0.0.2');
-    await sendAll(dialler, [marked('own', MESSAGE)]);
-    t.equal(await dialler.ended(), 'fin');
-    for (const asked of ['127.0.0.1', '127.0.0.2', '127.0.0.1', ...(host === '::' ? ['::1'] : [])]) {
-      const peer = await startUdp(asked === '::1' ? '::1' : '127.0.0.1');
-      const before = app.udp.got.length;
-      peer.socket.send(marked('own', MESSAGE), port, asked);
-      await until('the datagram', () => app.udp.got.length > before);
-      app.udp.socket.send('ack', app.udp.got[before]?.from.port ?? 0, '127.0.0.1');
-      await until('the answer', () => peer.got.length === 1);
-      matches(t, peer.got[0]?.from, { address: asked, port }, `${host}, asked at ${asked}`);
-      peer.socket.close();
+t.test(
+  'a fence on every address answers from the one that was asked',
+  { skip: requireLoopbackRange() || requireIpv6Loopback() },
+  async (t) => {
+    for (const host of ['0.0.0.0', '::']) {
+      const app = await startApp();
+      const cidrs = [
+        { address: '127.0.0.0', prefix: 8, family: 'ipv4' },
+        { address: '::1', prefix: 128, family: 'ipv6' },
+      ] as const;
+      const { path, port } = await startPath(makeContext({ stage: 'enforce' }, cidrs), { host, ...at(app.port) });
+      // No interface lists 127.0.0.2: a connection shows that it is in use, as the one that a member joins by.
+      const dialler = await dial(port, undefined, '127.0.0.2');
+      await sendAll(dialler, [marked('own', MESSAGE)]);
+      t.equal(await dialler.ended(), 'fin');
+      for (const asked of ['127.0.0.1', '127.0.0.2', '127.0.0.1', ...(host === '::' ? ['::1'] : [])]) {
+        const peer = await startUdp(asked === '::1' ? '::1' : '127.0.0.1');
+        const before = app.udp.got.length;
+        peer.socket.send(marked('own', MESSAGE), port, asked);
+        await until('the datagram', () => app.udp.got.length > before);
+        app.udp.socket.send('ack', app.udp.got[before]?.from.port ?? 0, '127.0.0.1');
+        await until('the answer', () => peer.got.length === 1);
+        matches(t, peer.got[0]?.from, { address: asked, port }, `${host}, asked at ${asked}`);
+        peer.socket.close();
+      }
+      await path.stop();
+      const again = await startUdp('127.0.0.2', port);
+      again.socket.close();
+      await app.close();
     }
-    await path.stop();
-    const again = await startUdp('127.0.0.2', port);
-    again.socket.close();
-    await app.close();
-  }
-});
+  },
+);
 
 t.test('while the app is down that is reported once, and the app is probed until it is back', async (t) => {
   const made = makeContext({ stage: 'enforce' });
@@ -181,7 +186,7 @@ t.test('drain ends with its grace, or with a stop', async (t) => {
   await app.close();
 });
 
-t.test('an app in the same process sends through the fence', async (t) => {
+t.test('an app in the same process sends through the fence', { skip: requireLoopbackRange() }, async (t) => {
   const made = makeContext({ stage: 'label' });
   const app = await startApp();
   const { path, port } = await startPath(made, {
@@ -387,27 +392,31 @@ t.test("what an unknown peer sends to a session's socket is not taken for an ans
   await app.close();
 });
 
-t.test('a rejected datagram does not change the address that answers leave from', async (t) => {
-  const made = makeContext({ stage: 'enforce' });
-  const app = await startUdp();
-  const { path, port } = await startPath(made, { host: '0.0.0.0', app: { address: '127.0.0.1', port: app.port } });
-  // No interface lists the other address: it has a socket of its own from the first connection on.
-  await new Promise<void>((resolve) => {
-    const socket = connect(port, '127.0.0.2', () => socket.end());
-    socket.on('close', () => resolve()).resume();
-  });
-  const peer = await startUdp();
-  peer.socket.send(marked('own', MESSAGE), port, '127.0.0.1');
-  await until('the request', () => app.got.length === 1);
-  peer.socket.send(marked('foreign', MESSAGE), port, '127.0.0.2');
-  await until('a rejection', () => made.rejections.length === 1);
-  app.socket.send('ack', app.got[0]?.from.port ?? 0, '127.0.0.1');
-  await until('the answer', () => peer.got.length === 1);
-  t.equal(peer.got[0]?.from.address, '127.0.0.1');
-  peer.socket.close();
-  app.socket.close();
-  await path.stop();
-});
+t.test(
+  'a rejected datagram does not change the address that answers leave from',
+  { skip: requireLoopbackRange() },
+  async (t) => {
+    const made = makeContext({ stage: 'enforce' });
+    const app = await startUdp();
+    const { path, port } = await startPath(made, { host: '0.0.0.0', app: { address: '127.0.0.1', port: app.port } });
+    // No interface lists the other address: it has a socket of its own from the first connection on.
+    await new Promise<void>((resolve) => {
+      const socket = connect(port, '127.0.0.2', () => socket.end());
+      socket.on('close', () => resolve()).resume();
+    });
+    const peer = await startUdp();
+    peer.socket.send(marked('own', MESSAGE), port, '127.0.0.1');
+    await until('the request', () => app.got.length === 1);
+    peer.socket.send(marked('foreign', MESSAGE), port, '127.0.0.2');
+    await until('a rejection', () => made.rejections.length === 1);
+    app.socket.send('ack', app.got[0]?.from.port ?? 0, '127.0.0.1');
+    await until('the answer', () => peer.got.length === 1);
+    t.equal(peer.got[0]?.from.address, '127.0.0.1');
+    peer.socket.close();
+    app.socket.close();
+    await path.stop();
+  },
+);
 
 t.test('the fence learns from the datagrams of the app that it encrypts its gossip', async (t) => {
   const made = makeContext({ stage: 'observe' });

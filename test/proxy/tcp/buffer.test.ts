@@ -8,6 +8,7 @@ import { createKeyring, openSealedPacket, sealPacket } from '../../../src/core/p
 import { encodeMessage } from '../../../src/core/protocol/messages.ts';
 import { createStreams } from '../../../src/proxy/tcp/streams.ts';
 import { matches } from '../../matches.ts';
+import { requireLoopbackRange } from '../../platform.ts';
 import { framed, marked } from '../cases.ts';
 import {
   exchange,
@@ -279,30 +280,34 @@ t.test('reservations: further ones wait, then are rejected; the directions have 
   own.socket.destroy();
 });
 
-t.test('a peer that reserves or holds all it can keeps no other waiting', async (t) => {
-  const message = pushPull(['one'], STATE);
-  const rows = pushPull(Array.from({ length: 500 }, (_, i) => `member-${i}`));
-  const cases = [
-    { limits: { announcedBytes: 1_300_000 }, greedy: message.subarray(0, 2_000) },
-    { limits: { holdBytes: 100_000, holdBytesTotal: 200_000 }, greedy: rows.subarray(0, 20_000) },
-  ];
-  for (const { limits, greedy } of cases) {
-    const made = makeContext({ stage: 'accept' });
-    const { target, fence } = await fenceTo(t, made, startRecorder(answerAtEnd()), { limits, timers: handTimers() });
-    const busy = await Promise.all(Array.from({ length: 12 }, () => dial(fence.port, '127.0.0.2')));
-    for (const { socket } of busy) {
-      const before = fence.taken();
-      socket.write(greedy);
-      await until('it to be held', () => fence.taken() > before);
+t.test(
+  'a peer that reserves or holds all it can keeps no other waiting',
+  { skip: requireLoopbackRange() },
+  async (t) => {
+    const message = pushPull(['one'], STATE);
+    const rows = pushPull(Array.from({ length: 500 }, (_, i) => `member-${i}`));
+    const cases = [
+      { limits: { announcedBytes: 1_300_000 }, greedy: message.subarray(0, 2_000) },
+      { limits: { holdBytes: 100_000, holdBytesTotal: 200_000 }, greedy: rows.subarray(0, 20_000) },
+    ];
+    for (const { limits, greedy } of cases) {
+      const made = makeContext({ stage: 'accept' });
+      const { target, fence } = await fenceTo(t, made, startRecorder(answerAtEnd()), { limits, timers: handTimers() });
+      const busy = await Promise.all(Array.from({ length: 12 }, () => dial(fence.port, '127.0.0.2')));
+      for (const { socket } of busy) {
+        const before = fence.taken();
+        socket.write(greedy);
+        await until('it to be held', () => fence.taken() > before);
+      }
+      const other = await dial(fence.port);
+      await sendAll(other, [message]);
+      t.equal(await other.ended(), 'fin', 'no time has passed for the others');
+      t.strictSame(rejected(made.reading()), {});
+      t.ok(target.connections.some((connection) => connection.received().equals(message)));
+      for (const { socket } of busy) socket.destroy();
     }
-    const other = await dial(fence.port);
-    await sendAll(other, [message]);
-    t.equal(await other.ended(), 'fin', 'no time has passed for the others');
-    t.strictSame(rejected(made.reading()), {});
-    t.ok(target.connections.some((connection) => connection.received().equals(message)));
-    for (const { socket } of busy) socket.destroy();
-  }
-});
+  },
+);
 
 t.test('a stage that changes while a stream is held is the one that decides', async (t) => {
   for (const stage of ['enforce', 'observe'] as const) {

@@ -10,6 +10,7 @@ import { USER_STATE_MAX_BYTES } from '../../../src/core/protocol/limits.ts';
 import { decodePushPull, encodeMessage, encodePushPull } from '../../../src/core/protocol/messages.ts';
 import type { PayloadAccess } from '../../../src/proxy/contract.ts';
 import { matches } from '../../matches.ts';
+import { requireLoopbackRange } from '../../platform.ts';
 import { framed, marked } from '../cases.ts';
 import {
   exchange,
@@ -164,6 +165,7 @@ t.test('inspection reads rejected streams, what is drained of them too', async (
 
 t.test(
   'dskit packets that only inspection collects are bounded over all streams, and a peer has a share',
+  { skip: requireLoopbackRange() },
   async (t) => {
     let inspected: string[] = [];
     const packet = (source: FrameSource): void => void inspected.push(source.peer.address);

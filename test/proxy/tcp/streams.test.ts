@@ -4,6 +4,7 @@ import type { Direction } from '../../../src/core/policy/decide.ts';
 import { createStreams } from '../../../src/proxy/tcp/streams.ts';
 import { freePort } from '../../commands/cli/fence-process.ts';
 import { lacks, matches } from '../../matches.ts';
+import { requireLoopbackRange } from '../../platform.ts';
 import { framed, MESSAGE, marked, type PathCase, pathCases } from '../cases.ts';
 import { dropped, fenceTo, frames, handTimers, makeContext, received, rejected, startFence } from '../harness.ts';
 import { LIMITS } from '../limits.ts';
@@ -198,7 +199,7 @@ t.test('TLS that may pass passes untouched', async (t) => {
   t.equal(dialler.received().toString(), 'hello');
 });
 
-t.test('limits: streams in total, streams of one peer', async (t) => {
+t.test('limits: streams in total, streams of one peer', { skip: requireLoopbackRange() }, async (t) => {
   const made = makeContext({ stage: 'enforce' });
   const { fence } = await fenceTo(t, made, startRecorder(), { limits: { streams: 3, streamsPerPeer: 2 } });
   const open = [await dial(fence.port), await dial(fence.port), await dial(fence.port, '127.0.0.2')];
@@ -235,54 +236,69 @@ const CROWDS = [
 ] as const;
 
 for (const row of CROWDS) {
-  t.test(`a member finds room in a crowd that sent ${row.name}, at ${row.stage}`, async (t) => {
-    const made = makeContext({ stage: row.stage }, 'cidrs' in row ? row.cidrs : undefined);
-    const options = { limits: { streams: CROWD, streamsPerPeer: CROWD }, timers: handTimers() };
+  t.test(
+    `a member finds room in a crowd that sent ${row.name}, at ${row.stage}`,
+    { skip: requireLoopbackRange() },
+    async (t) => {
+      const made = makeContext({ stage: row.stage }, 'cidrs' in row ? row.cidrs : undefined);
+      const options = { limits: { streams: CROWD, streamsPerPeer: CROWD }, timers: handTimers() };
+      const { fence } = await fenceTo(t, made, startRecorder(answerAtEnd(['answer'])), options);
+      for (let i = 0; i < CROWD; i++) {
+        const { socket } = await dial(fence.port, `127.0.1.${1 + (i % row.addresses)}`);
+        socket.write(row.sent);
+        t.teardown(() => void socket.destroy());
+      }
+      await until(
+        'no room',
+        () => fence.streams.counts().inbound === CROWD && fence.taken() === CROWD * row.sent.length,
+      );
+      made.rejections.length = 0;
+      const member = await dial(fence.port, MEMBER);
+      await sendAll(member, [marked('own', MESSAGE)]);
+      await member.ended();
+      t.equal(member.received().toString(), 'answer');
+      t.strictSame(
+        made.rejections.map(({ peer, reason }) => `${peer.address} ${reason}`),
+        row.name === 'a foreign label' ? [] : ['127.0.1.1 streams_limit'],
+        'the oldest went, and is counted once',
+      );
+    },
+  );
+}
+
+t.test(
+  'a crowd that keeps coming displaces itself, and not a member that is slow',
+  { skip: requireLoopbackRange() },
+  async (t) => {
+    const made = makeContext({ stage: 'enforce' }, MEMBER_ALONE);
+    const options = { limits: { streams: 3 }, timers: handTimers() };
     const { fence } = await fenceTo(t, made, startRecorder(answerAtEnd(['answer'])), options);
-    for (let i = 0; i < CROWD; i++) {
-      const { socket } = await dial(fence.port, `127.0.1.${1 + (i % row.addresses)}`);
-      socket.write(row.sent);
-      t.teardown(() => void socket.destroy());
-    }
-    await until('no room', () => fence.streams.counts().inbound === CROWD && fence.taken() === CROWD * row.sent.length);
-    made.rejections.length = 0;
+    const member = await dial(fence.port, MEMBER);
+    for (let i = 1; i <= CROWD; i++) await dial(fence.port, `127.0.1.${i}`);
+    await until('all but two went', () => made.rejections.length === CROWD - 2);
+    t.equal(made.rejections[0]?.peer.address, '127.0.1.1');
+    t.equal(fence.streams.counts().inbound, 3);
+    await sendAll(member, [marked('own', MESSAGE)]);
+    await member.ended();
+    t.equal(member.received().toString(), 'answer');
+  },
+);
+
+t.test(
+  'a member finds room among half-open connections from its own address',
+  { skip: requireLoopbackRange() },
+  async (t) => {
+    const made = makeContext({ stage: 'enforce' });
+    const options = { limits: { streamsPerPeer: 2 }, timers: handTimers() };
+    const { fence } = await fenceTo(t, made, startRecorder(answerAtEnd(['answer'])), options);
+    for (const from of ['127.0.0.2', MEMBER, MEMBER]) await dial(fence.port, from);
     const member = await dial(fence.port, MEMBER);
     await sendAll(member, [marked('own', MESSAGE)]);
     await member.ended();
     t.equal(member.received().toString(), 'answer');
-    t.strictSame(
-      made.rejections.map(({ peer, reason }) => `${peer.address} ${reason}`),
-      row.name === 'a foreign label' ? [] : ['127.0.1.1 streams_limit'],
-      'the oldest went, and is counted once',
-    );
-  });
-}
-
-t.test('a crowd that keeps coming displaces itself, and not a member that is slow', async (t) => {
-  const made = makeContext({ stage: 'enforce' }, MEMBER_ALONE);
-  const options = { limits: { streams: 3 }, timers: handTimers() };
-  const { fence } = await fenceTo(t, made, startRecorder(answerAtEnd(['answer'])), options);
-  const member = await dial(fence.port, MEMBER);
-  for (let i = 1; i <= CROWD; i++) await dial(fence.port, `127.0.1.${i}`);
-  await until('all but two went', () => made.rejections.length === CROWD - 2);
-  t.equal(made.rejections[0]?.peer.address, '127.0.1.1');
-  t.equal(fence.streams.counts().inbound, 3);
-  await sendAll(member, [marked('own', MESSAGE)]);
-  await member.ended();
-  t.equal(member.received().toString(), 'answer');
-});
-
-t.test('a member finds room among half-open connections from its own address', async (t) => {
-  const made = makeContext({ stage: 'enforce' });
-  const options = { limits: { streamsPerPeer: 2 }, timers: handTimers() };
-  const { fence } = await fenceTo(t, made, startRecorder(answerAtEnd(['answer'])), options);
-  for (const from of ['127.0.0.2', MEMBER, MEMBER]) await dial(fence.port, from);
-  const member = await dial(fence.port, MEMBER);
-  await sendAll(member, [marked('own', MESSAGE)]);
-  await member.ended();
-  t.equal(member.received().toString(), 'answer');
-  matches(t, made.rejections, [{ reason: 'peer_streams_limit', peer: { address: MEMBER } }]);
-});
+    matches(t, made.rejections, [{ reason: 'peer_streams_limit', peer: { address: MEMBER } }]);
+  },
+);
 
 t.test('unknown peers that use up the inbound limits do not keep the app from dialling', async (t) => {
   let direction: Direction = 'inbound';

@@ -3,8 +3,9 @@ import { endianness } from 'node:os';
 import t from 'tap';
 import { listenersOn } from '../../../src/proxy/transparent/listeners.ts';
 import { loadSyscalls } from '../../../src/proxy/transparent/syscalls.ts';
+import { requireIpv6Loopback, requireLinux } from '../../platform.ts';
 
-const skip = process.platform === 'linux' && endianness() === 'LE' ? false : 'LEFT OUT: needs Linux';
+const skip = requireLinux() || requireIpv6Loopback() || (endianness() !== 'LE' && 'needs a little-endian CPU');
 
 t.test('the kernel tells who listens', { skip }, async (t) => {
   const calls = await loadSyscalls();

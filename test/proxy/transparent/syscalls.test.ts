@@ -12,7 +12,10 @@ import {
 } from '../../../src/proxy/transparent/sockaddr.ts';
 import { bindMd5, loadSyscalls, markSocket, SystemError } from '../../../src/proxy/transparent/syscalls.ts';
 import { throws } from '../../matches.ts';
+import { requireLinux, skipFileIf } from '../../platform.ts';
 import { createKernelKit } from './kernel-kit.ts';
+
+await skipFileIf(requireLinux());
 
 t.test('a sockaddr has the bytes that the kernel expects', async (t) => {
   const v4 = sockaddr(parseAddress('192.0.2.1') as Uint8Array, 7946);

@@ -5,6 +5,7 @@ import { OWN_NETWORK } from '../../../src/proxy/network.ts';
 import type { TransparentOptions } from '../../../src/proxy/transparent/options.ts';
 import type { LinuxEngine } from '../../../src/proxy/transparent/thread/engine.ts';
 import { createTransparentPath, listenersIn } from '../../../src/proxy/transparent/transparent.ts';
+import { requireLinux } from '../../platform.ts';
 import { makeContext } from '../harness.ts';
 import { startRecorder, until } from '../sockets.ts';
 
@@ -20,7 +21,7 @@ t.test('the app is found in the socket tables of the kernel', async (t) => {
   t.strictSame(found('garbage', ''), []);
 });
 
-const skip = process.platform !== 'linux' && 'needs Linux';
+const skip = requireLinux();
 
 t.test("an app that starts during a check is not said to have the fence's uid", { skip }, async (t) => {
   const { port, close } = await startRecorder();

@@ -13,6 +13,7 @@ import {
   startAdmin,
 } from '../../../src/report/admin/server.ts';
 import { lacks, matches, rejects } from '../../matches.ts';
+import { requireLoopbackRange } from '../../platform.ts';
 import { dial, PATIENCE_MS, until } from '../../proxy/sockets.ts';
 import { adminFence, processOf } from './helpers.ts';
 
@@ -122,7 +123,7 @@ t.test('a busy port is one clear line', async (t) => {
   });
 });
 
-const ON_LINUX = { skip: process.platform !== 'linux' && 'only Linux has all of 127.0.0.0/8' };
+const MANY_ADDRESSES = { skip: requireLoopbackRange() };
 const JSON_POST = { method: 'POST', headers: { 'content-type': 'application/json' } };
 
 /** Opens a connection from an address that no other `client` has. The server closes it at the end of the test. */
@@ -132,7 +133,7 @@ async function sit(port: number, client: number): Promise<Socket> {
   return socket.on('error', () => {}).resume();
 }
 
-t.test('idle connections from many addresses do not shut out a probe', ON_LINUX, async (t) => {
+t.test('idle connections from many addresses do not shut out a probe', MANY_ADDRESSES, async (t) => {
   const { port, url } = await start(t);
   const idle: Socket[] = [];
   while (idle.length < CONNECTIONS_MAX) idle.push(await sit(port, idle.length));
@@ -141,7 +142,7 @@ t.test('idle connections from many addresses do not shut out a probe', ON_LINUX,
   t.equal(idle[0]?.bytesRead, 0, 'it was evicted, and got no 408');
 });
 
-t.test("slow questions do not shut out the leader's", ON_LINUX, async (t) => {
+t.test("slow questions do not shut out the leader's", MANY_ADDRESSES, async (t) => {
   const server = await startAdmin({ ...processOf(), report: async (body) => json(200, body.length) }, ANY);
   t.teardown(() => server.stop());
   const { port } = server.address;
@@ -165,7 +166,7 @@ t.test("a client behind a mesh's sidecar needs the token", async (t) => {
   t.equal(refusalOf('127.0.0.60'), undefined);
 });
 
-t.test('a local command writes at any loopback address of the server', ON_LINUX, async (t) => {
+t.test('a local command writes at any loopback address of the server', MANY_ADDRESSES, async (t) => {
   for (const address of ['127.0.0.2', '127.0.0.6']) {
     const { port, fence } = await start(t, adminFence(), { address: { address, port: 0 } });
     await fetch(`http://${address}:${port}/api/v1/stage`, { ...JSON_POST, body: '{"stage":"label"}' });

@@ -19,10 +19,13 @@ import { dnsRow, row, situation } from '../../../control/adoption/readiness/evid
 import { against, stepTo } from '../../../control/adoption/stages.ts';
 import { changed } from '../../../control/fence/state-kit.ts';
 import { matches } from '../../../matches.ts';
+import { requireLoopbackRange, skipFileIf } from '../../../platform.ts';
 import { PATIENCE_MS } from '../../../proxy/sockets.ts';
 import { gatewayState } from '../../../report/admin/gateway-state.ts';
 import { adminFence, processOf, processWith, type RecordedFence } from '../../../report/admin/helpers.ts';
 import { freePort, ringfence } from '../fence-process.ts';
+
+await skipFileIf(requireLoopbackRange());
 
 const TOKEN = 'a-token-of-sixteen-characters';
 /** The member of another cluster that `asked` knows. */

@@ -4,6 +4,7 @@ import t from 'tap';
 import { createNamespaces, hasOwnNamespace } from '../../../../src/modes/gateway/node/namespaces.ts';
 import { createFakeClock } from '../../../base/process/fake-clock.ts';
 import { matches } from '../../../matches.ts';
+import { requireLinux } from '../../../platform.ts';
 
 t.test('finds the namespace of a pod by its addresses', async (t) => {
   const directory = t.testdir({ a: '10.0.0.1 fd00::1', b: '' });
@@ -67,7 +68,7 @@ t.test('finds the namespace of a pod by its addresses', async (t) => {
   });
 });
 
-t.test("knows the runtime's directory by its own namespace", { skip: process.platform !== 'linux' }, async (t) => {
+t.test("knows the runtime's directory by its own namespace", { skip: requireLinux() }, async (t) => {
   const directory = t.testdir({ other: '' });
   t.equal(hasOwnNamespace(join(directory, 'missing')), false);
   t.equal(hasOwnNamespace(directory), false);

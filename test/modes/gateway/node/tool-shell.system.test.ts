@@ -4,8 +4,9 @@ import { openToolShell } from '../../../../src/modes/gateway/node/tool-shell.ts'
 import { runTool, TOOL_OUTPUT_MAX_BYTES } from '../../../../src/proxy/transparent/kernel/tools.ts';
 import { eventually } from '../../../interop/peers.ts';
 import { matches } from '../../../matches.ts';
+import { requireLinux } from '../../../platform.ts';
 
-const skip = process.platform === 'linux' ? false : 'LEFT OUT: a gateway needs Linux';
+const skip = requireLinux();
 
 function open(t: Test, launcher: readonly string[] = [], timeoutMs?: number) {
   const shell = openToolShell(launcher, timeoutMs);

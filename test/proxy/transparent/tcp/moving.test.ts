@@ -2,10 +2,13 @@
 import t, { type Test } from 'tap';
 import type { Syscalls } from '../../../../src/proxy/transparent/syscalls.ts';
 import { RawIo } from '../../../../src/proxy/transparent/tcp/raw-socket.ts';
+import { requireLinux, skipFileIf } from '../../../platform.ts';
 import { MESSAGE } from '../../cases.ts';
 import { fenceTo, makeContext, useEngine } from '../../harness.ts';
 import { dial, sendAll, startRecorder, until } from '../../sockets.ts';
 import { rawEngine, turnedLoop } from './raw-kit.ts';
+
+await skipFileIf(requireLinux());
 
 const turned = await turnedLoop();
 t.teardown(() => turned.close());

@@ -13,8 +13,11 @@ import { acceptStreams } from '../../../../src/proxy/transparent/tcp/accept-loop
 import { rawDiallers } from '../../../../src/proxy/transparent/tcp/dial.ts';
 import { RawIo, type RawSocket } from '../../../../src/proxy/transparent/tcp/raw-socket.ts';
 import { matches } from '../../../matches.ts';
+import { requireLinux, skipFileIf } from '../../../platform.ts';
 import { dial, leastMs, pause, type Recorded, startRecorder, until } from '../../sockets.ts';
 import { dialRaw, eventsOf, listenStreams, type SocketEvents, turnedLoop } from './raw-kit.ts';
+
+await skipFileIf(requireLinux());
 
 const turned = await turnedLoop();
 const { calls, io } = turned;

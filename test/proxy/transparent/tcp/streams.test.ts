@@ -7,8 +7,11 @@ import { loadSyscalls, type Syscalls } from '../../../../src/proxy/transparent/s
 import { RawIo, type RawSocket } from '../../../../src/proxy/transparent/tcp/raw-socket.ts';
 import { createConnectionHandler } from '../../../../src/proxy/transparent/tcp/streams.ts';
 import { Loop } from '../../../../src/proxy/transparent/thread/loop.ts';
+import { requireLinux, skipFileIf } from '../../../platform.ts';
 import { makeContext } from '../../harness.ts';
 import { dialRaw, listenStreams, storyOf } from './raw-kit.ts';
+
+await skipFileIf(requireLinux());
 
 /** Streams that the kernel rules bring: which source ports of a peer a connection under its address must not take. */
 

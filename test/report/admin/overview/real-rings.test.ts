@@ -19,7 +19,10 @@ import { configOf } from '../../../control/fence/config-kit.ts';
 import { ENV } from '../../../control/fence/fence-kit.ts';
 import { ringsOf } from '../../../control/ring/rings-kit.ts';
 import { containing, lacks, matches } from '../../../matches.ts';
+import { requireLoopbackRange, skipFileIf } from '../../../platform.ts';
 import { gatewayState } from '../gateway-state.ts';
+
+await skipFileIf(requireLoopbackRange());
 
 const READY = { of: () => [], notForwarding: () => [] };
 
