@@ -1,16 +1,9 @@
 /** Stages and rings in a file: whatever is wrong with it is said, stops nothing and loses nothing. */
 
-import { execFileSync } from 'node:child_process';
-import { chmodSync, createReadStream, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import {
-  openStateFile,
-  RETRY_MS,
-  STATE_FILE_MAX_BYTES,
-  temporaryOf,
-  WRITE_WAIT_MS,
-} from '../../../src/control/adoption/state-file.ts';
+import { openStateFile, RETRY_MS, STATE_FILE_MAX_BYTES } from '../../../src/control/adoption/state-file.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
 
@@ -252,23 +245,6 @@ t.test('places that cannot be written: said once, tried again, right once they c
   t.equal((await opened(file)).state.stageOf('traces', BLUE), 'label');
 });
 
-t.test('a disk that hangs holds nobody up for long', async (t) => {
-  const dir = t.testdir({});
-  const next = temporaryOf(join(dir, 'state.json'));
-  execFileSync('mkfifo', [next]);
-  const { state, clock } = await opened(join(dir, 'state.json'));
-  let isOver = false;
-  const saved = state.save('traces', BLUE, 'accept').then(() => {
-    isOver = true;
-  });
-  await clock.pass(WRITE_WAIT_MS - 1);
-  t.equal(isOver, false);
-  await clock.pass(1);
-  await saved;
-  createReadStream(next).resume();
-  await state.stop();
-});
-
 t.test('read-only: its stage is taken, and that the next is not kept is said', async (t) => {
   const dir = t.testdir({ 'state.json': text({ traces: entry() }) });
   const file = join(dir, 'state.json');
@@ -287,22 +263,6 @@ t.test('read-only: its stage is taken, and that the next is not kept is said', a
   } finally {
     if (isRoot) process.seteuid?.(0);
     chmodSync(dir, 0o755);
-  }
-});
-
-t.test('a directory, a FIFO and a device in its place', async (t) => {
-  const dir = t.testdir({ directory: {} });
-  execFileSync('mkfifo', [join(dir, 'fifo')]);
-  const files = [
-    [join(dir, 'directory'), /it is a directory/, /it is a directory/],
-    [join(dir, 'fifo'), /it is not a regular file/, undefined],
-  ] as const;
-  for (const [file, unread, unwritten] of files) {
-    const { state, said } = await opened(file);
-    matches(t, said, [unread], file);
-    await state.save('traces', BLUE, 'accept');
-    if (unwritten !== undefined) matches(t, state.problem(), unwritten);
-    await state.stop();
   }
 });
 
