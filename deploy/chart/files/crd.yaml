@@ -447,9 +447,38 @@ spec:
                     closesGap:
                       type: boolean
                       description: Fences are two stages apart or more, and this step ends that.
+                manualStep:
+                  type: object
+                  description: The last ringfence stage --fleet command. Gateways that missed it learn of it here.
+                  required:
+                    - kind
+                    - stage
+                    - sequence
+                    - atMs
+                  properties:
+                    kind:
+                      type: string
+                      description: "down: the ring does not advance. up: it withdrew earlier steps down. ended: it was withdrawn itself."
+                      enum:
+                        - down
+                        - up
+                        - ended
+                    stage:
+                      type: string
+                      enum:
+                        - observe
+                        - accept
+                        - label
+                        - enforce
+                    sequence:
+                      type: integer
+                      description: Counts the ring's --fleet commands, and orders them.
+                    atMs:
+                      type: integer
+                      description: When the command was given, in milliseconds since the epoch.
                 fleetStep:
                   type: object
-                  description: A step down by ringfence stage --fleet, and its time. Fences that missed it take it from here.
+                  description: Repeats manualStep while that is a step down, for gateways of earlier releases.
                   required:
                     - stage
                     - atMs

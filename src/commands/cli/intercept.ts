@@ -2,7 +2,7 @@
 
 import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
-import { firstStage } from '../../control/adoption/starter.ts';
+import { firstStage } from '../../control/adoption/first-stage.ts';
 import { openStateFile, type StateFile } from '../../control/adoption/state-file.ts';
 import type { Config } from '../../inputs/config/resolve.ts';
 import { interceptOptionsOf, transparentFences } from '../../modes/run/intercept-options.ts';
@@ -34,7 +34,8 @@ export async function intercept(file: string, flags: InterceptFlags): Promise<nu
       `${file}:1: fences: none of them is transparent, so there is nothing to intercept`,
     ]);
   }
-  const options = () => interceptOptionsOf(config, (fence) => firstStage(fence, state).stage, flags.failOpen);
+  const options = () =>
+    interceptOptionsOf(config, (fence) => firstStage(fence, { stateFile: state }).stage, flags.failOpen);
   try {
     if (flags.print === true) process.stdout.write(renderRules(await options()));
     else report(flags.remove === true ? await remove(config) : await install(await options()));

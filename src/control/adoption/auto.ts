@@ -1,7 +1,7 @@
 /** The steps that a fence takes by itself: up by `stage: auto`, and towards its ring's goal while no gateway leads. */
 
 import { type Clock, every } from '../../base/process/clock.ts';
-import { isBelow, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
+import { isBelow, type Stage } from '../../core/policy/stage.ts';
 import type { Step } from './readiness/readiness.ts';
 import { type Settling, settle } from './settling.ts';
 import {
@@ -23,8 +23,8 @@ export const SAY_INTERVAL_MS = 10_000;
 interface AutoOptions {
   readonly clock: Clock;
   readonly on: boolean;
-  /** From before the restart. */
-  readonly heldFrom: Stage | undefined;
+  /** While a manual step down applies: the fence's stage before that command. Auto does not advance the fence then. */
+  heldFrom(): Stage | undefined;
   settleMs(): number;
   random(): number;
   stage(): Stage;
@@ -42,14 +42,8 @@ interface AutoOptions {
 
 export interface Auto {
   on(): boolean;
-  heldFrom(): Stage | undefined;
-  set(on: boolean, keepsHold: boolean): void;
+  set(on: boolean): void;
   waitsFor(): string | undefined;
-  /**
-   * Notes that an operator set the stage. Auto does not undo a step down, nor leave the lowest stage if the fence was forced there, until an operator
-   * advances the fence.
-   */
-  noteHand(from: Stage, to: Stage): void;
   start(): void;
   stop(): void;
 }
@@ -66,8 +60,6 @@ const NOTHING: Finding = { key: '', text: undefined };
 export function createAuto(options: AutoOptions): Auto {
   const { clock } = options;
   let { on } = options;
-  /** Set while auto must not advance: the stage from which an operator stepped down, or the lowest stage if the fence was forced to it. */
-  let { heldFrom } = options;
   let safe: Settling | undefined;
   /** The random factor on how long the step must stay safe. */
   let factor = 1;
@@ -94,8 +86,9 @@ export function createAuto(options: AutoOptions): Auto {
     const isUp = isBelow(options.stage(), to);
     const never = impossible(to, options.bounds());
     if (never !== undefined) return { key: `${to} never`, text: never };
+    const heldFrom = options.heldFrom();
     if (isUp && heldFrom !== undefined) {
-      const what = heldFrom === lowest() ? `forced to ${heldFrom}` : `taken down from ${heldFrom}`;
+      const what = heldFrom === options.stage() ? `forced to ${heldFrom}` : `taken down from ${heldFrom}`;
       const text = `${to}: this fence was ${what} by hand, and auto does not undo that; advance it by hand to resume`;
       return { key: `${to} held`, text };
     }
@@ -135,18 +128,11 @@ export function createAuto(options: AutoOptions): Auto {
 
   return {
     on: () => on,
-    // A configuration may have put the fence at the last stage, from which no operator could advance it.
-    heldFrom: () => (options.stage() === 'enforce' ? undefined : heldFrom),
-    set(wanted, keepsHold) {
-      if (wanted && !on && !keepsHold) heldFrom = undefined;
+    set(wanted) {
       on = wanted;
       safe = undefined;
     },
     waitsFor: () => (on || options.goal() !== undefined ? found.text : undefined),
-    noteHand(from, to) {
-      if (to !== from) heldFrom = STAGE_INDEX[to] < STAGE_INDEX[from] ? from : undefined;
-      else if (to === lowest()) heldFrom ??= from;
-    },
     start() {
       cancel ??= every(clock, LOOK_INTERVAL_MS, tick);
     },

@@ -9,6 +9,7 @@ import {
   type Stage,
   whyNotObserve,
 } from '../../core/policy/stage.ts';
+import type { FleetStep, ManualStep, StepOrder } from './manual-step.ts';
 import { objectionText, type Step } from './readiness/readiness.ts';
 import type { Situation } from './readiness/situation.ts';
 import { isForeigner } from './readiness/standing.ts';
@@ -27,15 +28,8 @@ export interface StageRequest {
   readonly by: string;
   /** The caller has just awaited `refresh`, so the other fences are not asked again. */
   readonly isRefreshed?: boolean;
-  /** Set where an operator has asked the whole ring: as `FleetStep.atMs`. */
-  readonly fleetMs?: number | undefined;
-}
-
-/** A step down that an operator has asked of the whole ring. */
-export interface FleetStep {
-  readonly stage: Stage;
-  /** When the command was given, by its own wall clock. */
-  readonly atMs: number;
+  /** Set for a `--fleet` command. */
+  readonly fleet?: StepOrder | undefined;
 }
 
 export type StageAnswer =
@@ -59,14 +53,14 @@ export interface StageMachine {
   /** Whether the stage is not known yet, because the fences of the first peers are being asked. */
   starting(): boolean;
   auto(): boolean;
-  /** Set after an operator took the fence down or forced it open: only an operator advances it then. */
-  heldFrom(): Stage | undefined;
-  /** When an operator last set the stage in this process, ms since the epoch; 0 for never. */
-  movedByHandMs(): number;
-  /** Whether an operator has advanced the fence to its present stage, and its goal has not changed since. */
+  /** The record of the last `ringfence stage` command. */
+  manualStep(): ManualStep | undefined;
+  /** Whether a manual step down applies. Only a command advances the fence then. */
+  isHeld(): boolean;
+  /** Whether a command has advanced the fence to its present stage, and its goal has not changed since. */
   isRaised(): boolean;
-  /** The step of the whole ring that holds the fence down. */
-  fleetStep(): FleetStep | undefined;
+  /** Applies the ring's last `--fleet` command, unless a later command was given at this fence. Does nothing during another change. */
+  hear(step: FleetStep): Promise<void>;
   /** What auto waits for, in one escaped line. Undefined while auto is off, and at the highest stage. */
   waitsFor(): string | undefined;
   /** Asks the other members' fences again, if their answers matter to the request. Ends within a bounded time. */

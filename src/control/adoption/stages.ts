@@ -3,13 +3,26 @@
  * every thread decides by it.
  */
 
+import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../base/process/clock.ts';
 import { isBelow, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 import { type Auto, createAuto } from './auto.ts';
+import {
+  afterCommand,
+  afterHearing,
+  afterOtherMove,
+  endedLocally,
+  type FleetStep,
+  highestOrder,
+  isAfter,
+  type ManualStep,
+  type StepOrder,
+} from './manual-step.ts';
 import type { Step } from './readiness/readiness.ts';
 import {
   describeStep,
   impossible,
+  nearestPossible,
   refusalOf,
   STARTING_WHY,
   type StageAnswer,
@@ -33,7 +46,7 @@ export interface StageChange {
 
 export interface StageMachineOptions {
   readonly clock: Clock;
-  readonly start: { readonly stage: Stage; readonly origin: StageOrigin; readonly heldFrom?: Stage };
+  readonly start: { readonly stage: Stage; readonly origin: StageOrigin; readonly manualStep?: ManualStep | undefined };
   /** Whether the stage is not known yet (starter.ts), and `start.stage` stands in for it. */
   readonly starting: boolean;
   readonly auto: boolean;
@@ -62,8 +75,10 @@ export interface StageMachineOptions {
   apply(stage: Stage): Promise<void>;
   /** Called after a change is in force. */
   onChange(change: StageChange): void;
-  /** Resolves once the stage and `heldFrom` are stored for the next start, or cannot be. */
-  keep(stage: Stage, heldFrom: Stage | undefined): Promise<void>;
+  /** The order of the last command that this process knows for the fence's ring. */
+  lastOrder?(): StepOrder;
+  /** Resolves once both are stored for the next start, or cannot be. */
+  keep(stage: Stage, manualStep: ManualStep | undefined): Promise<void>;
   /** Called with what auto waits for, in one line, whenever that changes. Undefined means that it no longer waits. */
   onWaits(text: string | undefined): void;
 }
@@ -86,30 +101,37 @@ const BUSY_WHY = 'another change of the stage is under way: ask again';
 const ASKING_WHY =
   'the step looks safe, but not all members have answered again yet: repeat the request in half a minute';
 const HELD_WHY = 'an operator took this fence down, and only an operator advances it';
+const MISSED_BY = 'a --fleet command that this fence had missed';
 
 export function createStageMachine(options: StageMachineOptions): OwnedStageMachine {
   const { clock } = options;
-  let { stage, origin } = options.start;
+  let { stage, origin, manualStep } = options.start;
   let { starting } = options;
   let sinceMs = clock.now();
   let busy = false;
   let advancedAlone = false;
-  /** An operator's last step, and the goal at that time. */
-  let hand: { to: Stage; atMs: number; isUp: boolean; isFleet: boolean; goal: Stage | undefined } | undefined;
-  const noteHand = (from: Stage, { stage: to, fleetMs }: StageRequest) => {
-    // Clocks differ, and a later step must never look older than the one that it replaces.
-    const atMs = Math.max(fleetMs ?? Math.round(clock.now()), (hand?.atMs ?? 0) + 1);
-    hand = { to, atMs, isUp: isBelow(from, to), isFleet: fleetMs !== undefined, goal: options.goal?.() };
-    auto.noteHand(from, to);
+  const lastOrder = () => highestOrder([manualStep, options.lastOrder?.()]);
+  const recordCommand = ({ stage: to, fleet }: StageRequest) => {
+    manualStep = afterCommand(manualStep, {
+      from: stage,
+      to,
+      isLowest: to === nearestPossible('observe', options.bounds()),
+      isFleet: fleet !== undefined,
+      order: fleet ?? lastOrder(),
+      goal: options.goal?.(),
+    });
   };
-  const isSetByHand = () => origin === 'api' && hand !== undefined && hand.goal === options.goal?.();
+  const isHeld = () => manualStep?.kind === 'down';
+  const overridesGoal = () =>
+    manualStep?.kind !== 'ended' && manualStep?.stage === stage && manualStep.goal === options.goal?.();
   const waitsForPeers = () => starting && options.isAlone?.() !== true;
   const isUnused = () => options.isUnused?.() === true;
-  const keep = () => options.keep(stage, auto.heldFrom());
+  const keep = () => options.keep(stage, manualStep);
   const changes = new Map<string, { readonly to: Stage; readonly origin: StageOrigin; count: number }>();
 
   const enter = async (change: StageChange): Promise<void> => {
     busy = true;
+    if (change.origin !== 'api') manualStep = afterOtherMove(manualStep, change);
     ({ to: stage, origin } = change);
     advancedAlone = origin === 'auto' && (starting || advancedAlone);
     starting = false;
@@ -130,7 +152,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
   const weigh = (wanted: StageRequest) => {
     const no = (why: string, final: boolean, step?: Step) => ({ ok: false, from: stage, why, step, final }) as const;
     if (busy) return { step: undefined, refused: no(BUSY_WHY, false) };
-    if (wanted.origin === 'ring' && auto.heldFrom() !== undefined && STAGE_INDEX[wanted.stage] > STAGE_INDEX[stage])
+    if (wanted.origin === 'ring' && isHeld() && isBelow(stage, wanted.stage))
       return { step: undefined, refused: no(HELD_WHY, false) };
     // A stage that the configuration or the leader names is better than what peers would say.
     const isNamed = wanted.origin === 'config' || wanted.origin === 'ring' || wanted.force;
@@ -156,7 +178,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     const to = wanted.stage;
     if (!busy && !starting && to === from) {
       if (wanted.origin === 'api' && wanted.force) {
-        noteHand(from, wanted);
+        recordCommand(wanted);
         await keep();
       }
       return { ok: true, from, to, step: undefined };
@@ -173,25 +195,39 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
       ({ step, refused } = weigh({ ...wanted, isRefreshed: true }));
     }
     if (refused !== undefined) return refused;
-    // A stage that the configuration names ends a hold too, or it would come back with the next step down.
-    if (wanted.origin === 'api' || (wanted.origin === 'config' && STAGE_INDEX[to] > STAGE_INDEX[from]))
-      noteHand(from, wanted);
+    if (wanted.origin === 'api') recordCommand(wanted);
+    // A higher configured stage also withdraws a `--fleet` step down that this fence has yet to hear of.
+    else if (wanted.origin === 'config' && isBelow(from, to)) manualStep = endedLocally(to, lastOrder());
     await enter({ from, to, origin: wanted.origin, force: wanted.force, by: wanted.by, step });
     // The caller may end the process as soon as it has the answer, so the stage is stored first.
     await keep();
     return { ok: true, from, to, step };
   };
 
+  const hear = async (step: FleetStep): Promise<void> => {
+    if (busy || (manualStep !== undefined && isAfter(manualStep, step))) return;
+    const to = nearestPossible(step.stage, options.bounds());
+    if (step.kind === 'down' && isBelow(to, stage)) {
+      await request({ stage: to, force: true, origin: 'api', by: MISSED_BY, fleet: step });
+      return;
+    }
+    // The stage of a fence that is starting only stands in, and must not be stored.
+    if (starting) return;
+    const before = manualStep;
+    manualStep = afterHearing(before, step, { stage, isAtStep: to === stage });
+    if (!isDeepStrictEqual(before, manualStep)) await keep();
+  };
+
   const auto: Auto = createAuto({
     clock,
     on: options.auto,
-    heldFrom: options.start.heldFrom,
+    heldFrom: () => (isHeld() ? manualStep?.from : undefined),
     settleMs: options.settleMs,
     random: options.random,
     stage: () => stage,
     goal() {
       const goal = options.goal?.();
-      return goal !== undefined && isBelow(goal, stage) && isSetByHand() ? undefined : goal;
+      return goal !== undefined && isBelow(goal, stage) && overridesGoal() ? undefined : goal;
     },
     mayLook: () => !busy && !waitsForPeers() && !isUnused(),
     isLed: () => options.isLed?.() ?? false,
@@ -208,10 +244,10 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     sinceMs: () => sinceMs,
     starting: () => starting,
     auto: auto.on,
-    heldFrom: auto.heldFrom,
-    movedByHandMs: () => hand?.atMs ?? 0,
-    isRaised: () => isSetByHand() && hand?.isUp === true,
-    fleetStep: () => (hand?.isFleet && auto.heldFrom() !== undefined ? { stage: hand.to, atMs: hand.atMs } : undefined),
+    manualStep: () => manualStep,
+    isHeld,
+    isRaised: () => manualStep?.kind === 'up' && overridesGoal(),
+    hear,
     waitsFor: () => (isUnused() ? undefined : auto.waitsFor()),
     request,
     refresh: async (wanted) => (needsRefresh(wanted) ? options.refresh() : undefined),
@@ -219,8 +255,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     advancedAlone: () => advancedAlone,
     changes: () => [...changes.values()],
     async begin(to, from, by) {
-      const late =
-        (origin === 'default' || advancedAlone) && from === 'peers' && to !== stage && auto.heldFrom() === undefined;
+      const late = (origin === 'default' || advancedAlone) && from === 'peers' && to !== stage && !isHeld();
       if (from === 'peers') advancedAlone = false;
       if (busy || !(starting || late)) return;
       await enter({ from: stage, to, origin: from, force: false, by, step: undefined });
@@ -229,14 +264,15 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     },
     async follow(to, by) {
       if (busy || (!starting && to === stage)) return;
-      if (isBelow(stage, to)) auto.noteHand(stage, to);
       await enter({ from: stage, to, origin: 'peers', force: false, by, step: undefined });
       await keep();
     },
     setAuto(on, keepsHold = false) {
-      const before = auto.heldFrom();
-      auto.set(on, keepsHold);
-      if (auto.heldFrom() !== before) void keep();
+      const endsHold = on && !auto.on() && !keepsHold && isHeld();
+      auto.set(on);
+      if (!endsHold) return;
+      manualStep = endedLocally(stage, lastOrder());
+      void keep();
     },
     start: auto.start,
     stop: auto.stop,

@@ -1,13 +1,11 @@
 /**
- * Chooses the stage at which a fence starts. Without a stage in the configuration or the state file, it takes the stage of its first peers' fences, so that a
- * new app in an enforcing ring is not cut off by its own fence. The app's first frames wait until then.
+ * Asks the fences of the first peers for their stages, for a fence that has no stage yet (first-stage.ts). So a new app
+ * in an enforcing ring is not cut off by its own fence. The app's first frames wait until then.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
-import { STAGE_INDEX, STAGES, type Stage } from '../../core/policy/stage.ts';
-import type { FenceConfig } from '../../inputs/config/resolve.ts';
-import { nearestPossible, type StageBounds, type StageOrigin } from './stage-guard.ts';
-import type { StateFile } from './state-file.ts';
+import { STAGES, type Stage } from '../../core/policy/stage.ts';
+import { areFarApart, type FirstStage } from './first-stage.ts';
 
 /** The most addresses whose fences are asked. Each costs a connection while the app waits. */
 export const ASKED_MAX = 8;
@@ -25,16 +23,14 @@ const DECIDE_AT = 0.9;
 export const LATE_EVERY_MS = 5_000;
 export const LATE_MAX = 120;
 
-type StartBounds = StageBounds & Pick<FenceConfig, 'defaultStage'>;
-
 interface StarterOptions {
   readonly clock: Clock;
   /** How long a frame waits at most, ms. */
   readonly waitMs: number;
   /** Whether the app was gossiping before the fence started. Its ring then suspects it while its frames wait. */
   readonly foundRunning: boolean;
-  /** Asked when the start is decided, because a reload changes it. */
-  bounds(): StartBounds;
+  /** The fence's first stage, given the stages that peers have reported. */
+  choose(peerStages: readonly Stage[]): Pick<FirstStage, 'stage' | 'wanted'>;
   /** Addresses that DNS lists, without our own. */
   listed(): readonly string[];
   /** Whether `address` is admitted and not our own. */
@@ -78,7 +74,7 @@ export function createStarter(options: StarterOptions): Starter {
     if (over) return;
     over = true;
     cancel?.();
-    const { stage, origin, by } = startFrom(reported, asked.size, options.bounds());
+    const { stage, origin, by } = startFrom(reported, asked.size, options);
     if (origin === 'default') askLate(LATE_MAX);
     void options.begin(stage, origin, by).finally(release);
   };
@@ -90,7 +86,7 @@ export function createStarter(options: StarterOptions): Starter {
       const stages = peers.length === 0 ? [] : await options.first(peers);
       if (stopped) return;
       if (stages.length === 0) return askLate(left - 1);
-      const { stage, by } = startFrom(stages.slice(0, ASKED_MAX), peers.length, options.bounds());
+      const { stage, by } = startFrom(stages.slice(0, ASKED_MAX), peers.length, options);
       void options.begin(stage, 'peers', `${by}, asked late`);
     });
   };
@@ -130,24 +126,18 @@ export function createStarter(options: StarterOptions): Starter {
   };
 }
 
-/** The stage to start at when fences reported `stages`; `asked`: how many were asked. */
+/** The stage to start at when fences reported `stages`, and why. `asked` is how many were asked. */
 export function startFrom(
   stages: readonly Stage[],
   asked: number,
-  bounds: StartBounds,
+  { choose }: Pick<StarterOptions, 'choose'>,
 ): { readonly stage: Stage; readonly origin: 'peers' | 'default'; readonly by: string } {
-  const byDefault = nearestPossible(bounds.defaultStage ?? 'observe', bounds);
+  const { stage, wanted } = choose(stages);
   if (stages.length === 0) {
     const by =
       asked === 0 ? 'no peer was there to ask' : `none of ${asked} peers that were asked has a fence that answers`;
-    return { stage: byDefault, origin: 'default', by };
+    return { stage, origin: 'default', by };
   }
-  const indices = stages.map((stage) => STAGE_INDEX[stage]);
-  const [least, greatest] = [Math.min(...indices), Math.max(...indices)];
-  const apart = greatest - least > 1;
-  // Fences may be one stage apart. So take the lowest, or, where they are further apart, the stage below the highest.
-  const wanted = STAGES[apart ? greatest - 1 : least] as Stage;
-  const stage = nearestPossible(wanted, bounds);
   const counts = STAGES.map((name) => ({
     name,
     count: stages.filter((reportedStage) => reportedStage === name).length,
@@ -155,39 +145,7 @@ export function startFrom(
     .filter(({ count }) => count > 0)
     .map(({ name, count }) => `${count} at ${name}`)
     .join(', ');
-  const loud = apart ? '; THEY ARE MORE THAN ONE STAGE APART, which cuts members off' : '';
+  const loud = areFarApart(stages) ? '; THEY ARE MORE THAN ONE STAGE APART, which cuts members off' : '';
   const bound = stage === wanted ? '' : `; this fence cannot be at ${wanted}`;
   return { stage, origin: 'peers', by: `the fences of the first peers are ${counts}${loud}${bound}` };
-}
-
-export interface FirstStage {
-  readonly stage: Stage;
-  /** The stage that was asked for, where the fence cannot be at it. */
-  readonly wanted: Stage;
-  readonly origin: StageOrigin;
-  /** Nobody named a stage, and `stage` stands in until the fences of the first peers have answered. */
-  readonly starting: boolean;
-  /** As in StageMachine. */
-  readonly heldFrom?: Stage;
-}
-
-/** The stage of a fence that an operator took down, and its `heldFrom`. */
-export interface HeldStage {
-  readonly stage: Stage;
-  readonly heldFrom: Stage;
-}
-
-/**
- * The stage comes from the configuration, else the state file, else the fences of the first peers. Otherwise it is the lowest. `former` stands for the fence
- * that this one replaces, and takes the place of the state file.
- */
-export function firstStage(config: FenceConfig, stateFile: StateFile | undefined, former?: HeldStage): FirstStage {
-  const { name, label, stage, floor, defaultStage = floor, adoption } = config;
-  const kept = former?.stage ?? stateFile?.stageOf(name, label);
-  const heldFrom = kept && (former?.heldFrom ?? stateFile?.heldFromOf(name, label));
-  const known = { starting: false, ...(heldFrom && { heldFrom }) };
-  if (stage !== undefined) return { stage, wanted: stage, origin: 'config', ...known };
-  if (kept !== undefined) return { stage: nearestPossible(kept, config), wanted: kept, origin: 'state_file', ...known };
-  // If frames do not wait, there is no time to ask.
-  return { stage: defaultStage, wanted: defaultStage, origin: 'default', starting: adoption.strangerWaitMs > 0 };
 }

@@ -6,6 +6,7 @@
 import { randomUUID } from 'node:crypto';
 import { lstat, open, rename, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { type Clock, wallAheadMs } from '../../base/process/clock.ts';
 import { NAME_MAX_CHARS } from '../../core/gossip/gossip.ts';
 import { type IndirectJoin, JOIN_MEMBERS_MAX, JOINS_MAX } from '../../core/gossip/indirect-joins.ts';
@@ -14,6 +15,7 @@ import type { LearnedLabel } from '../../core/policy/learned-label.ts';
 import { LABEL_MODES, STAGES, type Stage } from '../../core/policy/stage.ts';
 import { hexOf } from '../../core/protocol/codec/text.ts';
 import { readSmallFile } from '../../inputs/config/secrets/watched-files.ts';
+import { type ManualStep, STEP_KINDS } from './manual-step.ts';
 import type { Remembered } from './readiness/remembered.ts';
 
 /** How long after a failed write the next one is tried, ms. */
@@ -37,12 +39,12 @@ export interface StateFile {
   labelOf(fence: string): Uint8Array | undefined;
   /** The last stored stage of a fence that the file had at the start; undefined for any other fence, and for another label. */
   stageOf(fence: string, label: Uint8Array): Stage | undefined;
-  /** The `heldFrom` of the stage machine that was stored with that stage. */
-  heldFromOf(fence: string, label: Uint8Array): Stage | undefined;
+  /** The record that was stored with that stage. */
+  manualStepOf(fence: string, label: Uint8Array): ManualStep | undefined;
   /** The ring that the file had for this fence at the start, however old, with times by `clock`. Empty for another label. */
   ringOf(fence: string, label: Uint8Array): RingMemory;
   /** Stores a stage. Resolves when it was written or could not be, after WRITE_WAIT_MS at the latest. Never rejects. */
-  save(fence: string, label: Uint8Array, stage: Stage, heldFrom?: Stage): Promise<void>;
+  save(fence: string, label: Uint8Array, stage: Stage, manualStep?: ManualStep): Promise<void>;
   /** Stores the ring of a fence whose stage is stored. Resolves when it was written or could not be. Never rejects. */
   remember(fence: string, label: Uint8Array, ring: RingMemory): Promise<void>;
   /** Deletes the file, and writes it no more. Never rejects. */
@@ -110,16 +112,17 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
       return entry && Buffer.from(entry.label, 'hex');
     },
     stageOf: (fence, label) => entryOf(atStart, fence, label) && entryOf(kept, fence, label)?.stage,
-    heldFromOf: (fence, label) => entryOf(kept, fence, label)?.heldFrom,
+    manualStepOf: (fence, label) => entryOf(kept, fence, label)?.manualStep,
     ringOf: (fence, label) =>
       shifted(entryOf(atStart, fence, label)?.ring ?? NO_RING, -wallAheadMs(clock), clock.now()),
-    save(fence, label, stage, heldFrom) {
+    save(fence, label, stage, manualStep) {
       const before = entryOf(kept, fence, label);
-      if (before?.stage === stage && before.heldFrom === heldFrom && problem === undefined) return Promise.resolve();
+      const isStored = before?.stage === stage && isDeepStrictEqual(before.manualStep, manualStep);
+      if (isStored && problem === undefined) return Promise.resolve();
       // The newest is last, so that the oldest is dropped first.
       kept.delete(fence);
       const at = new Date(clock.wallNow()).toISOString();
-      kept.set(fence, { stage, heldFrom, label: hexOf(label), at, ring: before?.ring ?? NO_RING });
+      kept.set(fence, { stage, manualStep, label: hexOf(label), at, ring: before?.ring ?? NO_RING });
       for (const name of kept.keys()) if (kept.size > FENCES_KEPT_MAX) kept.delete(name);
       return new Promise((resolve) => {
         const cancel = clock.after(WRITE_WAIT_MS, resolve);
@@ -241,10 +244,11 @@ function whyNotWritten(error: unknown): string {
 }
 
 /**
- * The file is JSON; version 1 has no `ring`. Times in ms are since the epoch. `heldFrom`, `app`, `appPort`, `podUid` and `joins` are optional, and releases that do not know them skip them.
+ * The file is JSON; version 1 has no `ring`. Times in ms are since the epoch. `manualStep`, `heldFrom`, `app`, `appPort`, `podUid` and `joins` are optional, and releases that do not know them skip them.
  * Such a release would cut off an app whose label was learned. So it finds `observe` in `stage` then, and the real stage is in `app`.
+ * `heldFrom` repeats a manual step down for releases that do not know `manualStep`.
  *
- *   {version: 2, fences: {NAME: {stage, heldFrom, label (hex), at, app: {label (hex), wire, takesAny, stage}, ring: {transport, appPort, podUid, joins: [{address, direction, hasLabel, members: [{name, address}]}], addresses: [{address, atMs, ownMs, sharedMs, members: [{name, port}]}]}}}}
+ *   {version: 2, fences: {NAME: {stage, manualStep: {kind, stage, sequence, atMs, isFleet, from, goal}, heldFrom, label (hex), at, app: {label (hex), wire, takesAny, stage}, ring: {transport, appPort, podUid, joins: [{address, direction, hasLabel, members: [{name, address}]}], addresses: [{address, atMs, ownMs, sharedMs, members: [{name, port}]}]}}}}
  */
 const VERSION = 2;
 
@@ -278,7 +282,7 @@ export const NO_RING: RingMemory = { transport: undefined, addresses: [] };
 
 interface Entry {
   readonly stage: Stage;
-  readonly heldFrom: Stage | undefined;
+  readonly manualStep: ManualStep | undefined;
   readonly label: string;
   readonly at: string;
   readonly ring: RingMemory;
@@ -312,7 +316,8 @@ function parseState(bytes: Uint8Array): { readonly entries: Entries; readonly fa
     const ring = version === 1 ? NO_RING : readRing(entry.ring);
     if (ring === undefined) fault ??= `what it remembers of the ring of its fence ${i + 1} is damaged`;
     const { app, stage = entry.stage } = readApp((fences[name] as Record<string, unknown>)['app']) ?? {};
-    entries.set(name, { ...entry, stage, ring: { ...(ring ?? NO_RING), ...(app && { app }) } });
+    const manualStep = readManualStep(fences[name] as Record<string, unknown>, stage);
+    entries.set(name, { ...entry, stage, manualStep, ring: { ...(ring ?? NO_RING), ...(app && { app }) } });
   }
   return fault === undefined ? { entries } : { entries, fault };
 }
@@ -323,6 +328,7 @@ function formatState(entries: Entries): string {
     name,
     {
       ...entry,
+      heldFrom: entry.manualStep?.kind === 'down' ? entry.manualStep.from : undefined,
       ...formatApp(ring.app, entry.stage),
       ring: formatRing(ring, RINGS_MAX_BYTES / rings),
     },
@@ -372,15 +378,30 @@ function formatRing({ transport, appPort, podUid, joins, addresses }: RingMemory
   };
 }
 
-function readEntry(value: unknown): (Omit<Entry, 'ring'> & { readonly ring: unknown }) | undefined {
+function readEntry(value: unknown): (Omit<Entry, 'ring' | 'manualStep'> & { readonly ring: unknown }) | undefined {
   if (!isRecord(value)) return undefined;
   const { stage, label, at, ring } = value;
   const known = STAGES.find((name) => name === stage);
   if (known === undefined || typeof label !== 'string' || typeof at !== 'string') return undefined;
-  const heldFrom = STAGES.find((name) => name === value['heldFrom']);
-  return /^(?:[0-9a-f]{2}){1,255}$/.test(label) && at.length <= 40
-    ? { stage: known, heldFrom, label, at, ring }
-    : undefined;
+  return /^(?:[0-9a-f]{2}){1,255}$/.test(label) && at.length <= 40 ? { stage: known, label, at, ring } : undefined;
+}
+
+/** Without a whole record, `heldFrom` stands for a step down at this fence alone, whose place in the order is unknown. */
+function readManualStep(entry: Record<string, unknown>, entryStage: Stage): ManualStep | undefined {
+  const stageIn = (value: unknown) => STAGES.find((name) => name === value);
+  const fields = isRecord(entry['manualStep']) ? entry['manualStep'] : {};
+  const { sequence, atMs, isFleet } = fields;
+  const kind = STEP_KINDS.find((name) => name === fields['kind']);
+  const stage = stageIn(fields['stage']);
+  const from = stageIn(fields['from']);
+  if (kind && stage && from && isCount(sequence) && isCount(atMs) && typeof isFleet === 'boolean')
+    return { kind, stage, sequence, atMs, isFleet, from, goal: stageIn(fields['goal']) };
+  const heldFrom = stageIn(entry['heldFrom']);
+  return heldFrom && { kind: 'down', stage: entryStage, sequence: 0, atMs: 0, isFleet: false, from: heldFrom };
+}
+
+function isCount(value: unknown): value is number {
+  return isTime(value) && Number.isSafeInteger(value);
 }
 
 /** Undefined when any part is damaged. */

@@ -9,6 +9,7 @@ import { type FenceConfig, ringIdOf } from '../../inputs/config/resolve.ts';
 import { FenceAdmission } from '../../inputs/discovery/admission.ts';
 import { appSeals } from '../../proxy/app.ts';
 import type { UnclearPeer } from '../../proxy/contract.ts';
+import { type FirstStage, firstStage } from '../adoption/first-stage.ts';
 import { namesOthers } from '../adoption/readiness/alone.ts';
 import { autoWaitMs } from '../adoption/readiness/fully-fenced.ts';
 import { hasOtherLabel, type MarksReport } from '../adoption/readiness/situation.ts';
@@ -65,6 +66,15 @@ const ORIGIN_TEXT: Readonly<Record<StageOrigin, string>> = {
   auto: 'auto',
   ring: 'the elected gateway',
 };
+
+/** Gathers the facts for `firstStage`. `peerStages` is set once the fences of the first peers have been asked. */
+export function firstStageOf(
+  { incoming: config, ring, env }: Pick<FenceParts, 'incoming' | 'ring' | 'env'>,
+  peerStages?: readonly Stage[],
+): FirstStage {
+  const start = env.starts?.get(config.cluster);
+  return firstStage(config, { ...start, stateFile: env.stateFile, reached: ring.leader.reached(), peerStages });
+}
 
 /** `before` is what the state file remembers of the ring. */
 export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdoption {
@@ -194,7 +204,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     },
     start() {
       logStart(fence, machine);
-      if (!machine.starting()) void stateFile?.save(name, label, machine.stage(), machine.heldFrom());
+      if (!machine.starting()) void stateFile?.save(name, label, machine.stage(), machine.manualStep());
       admission.start((rules) => {
         void fence.setRules({ admission: rules });
         starter?.look();
@@ -279,7 +289,8 @@ function createMachine(
       fence.appLabel.enter(stage);
       return fence.setRules({ stage, starting: false, policy: incomingPolicy(fence) });
     },
-    keep: (stage, heldFrom) => stateFile?.save(name, label, stage, heldFrom) ?? Promise.resolve(),
+    lastOrder: () => fence.ring.lastOrder(),
+    keep: (stage, manualStep) => stateFile?.save(name, label, stage, manualStep) ?? Promise.resolve(),
     onChange(change) {
       const { from, to, origin, force, by } = change;
       fence.say('warn', changeText(change), { from, to, origin, force, by, readiness: change.step?.readiness });
@@ -326,7 +337,7 @@ function startFromPeers(
     clock: fence.env.clock,
     waitMs: fence.config.adoption.strangerWaitMs,
     foundRunning: fence.env.foundRunning ?? false,
-    bounds: () => ({ ...fence.incoming, defaultStage: fence.ring.leader.reached() ?? fence.firstStage.stage }),
+    choose: (peerStages) => firstStageOf(fence, peerStages),
     listed: () => admission.expected(),
     mayAsk: (address) => !own.has(address) && fence.context.admission().admits(address),
     first: fleet.first,

@@ -22,7 +22,7 @@ const NO_LABEL = new Uint8Array(0);
 /** An app that refuses it logs it, so it says what it is for. */
 const WRONG_LABEL = new TextEncoder().encode('ringfence-checks-once-that-labels-are-verified');
 
-type Parts = Pick<FenceParts, 'config' | 'ring' | 'env' | 'context' | 'tls' | 'say'>;
+type Parts = Pick<FenceParts, 'config' | 'firstStage' | 'ring' | 'env' | 'context' | 'tls' | 'say'>;
 
 export class AppLabelWatch implements LearnedModes {
   readonly #fence: Parts;
@@ -31,14 +31,13 @@ export class AppLabelWatch implements LearnedModes {
   #learned: LearnedLabel | undefined;
   #made = new WeakMap<FenceConfig, AppModes>();
 
-  /** Only `config` and `env` of the fence must exist yet. `onChange` resolves once the rules have the new modes. */
+  /** Only `config`, `env` and `firstStage` of the fence must exist yet. `onChange` resolves once the rules have the new modes. */
   constructor(fence: Parts, onChange: () => Promise<void>) {
     const { config, env } = fence;
     this.#fence = fence;
     this.#onChange = onChange;
     // A pod that starts anew may have another label than its namesake had.
-    if (env.stateFile?.stageOf(config.name, config.label) !== undefined)
-      this.#learned = env.stateFile.ringOf(config.name, config.label).app;
+    if (fence.firstStage.isStoredStateCurrent) this.#learned = env.stateFile?.ringOf(config.name, config.label).app;
     this.#learned = config.learned ?? this.#learned;
     this.#try = createLabelTrial({
       clock: env.clock,

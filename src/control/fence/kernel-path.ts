@@ -14,7 +14,7 @@ export const TABLE_EVERY_MS = 20_000;
 
 export interface KernelPathParts {
   readonly evidence: Pick<FenceEvidence, 'situation'>;
-  readonly machine: Pick<StageMachine, 'stage' | 'auto' | 'heldFrom'>;
+  readonly machine: Pick<StageMachine, 'stage' | 'auto' | 'isHeld'>;
 }
 
 export class KernelPath {

@@ -1,5 +1,6 @@
 /** What the elected gateway tells the fences of a ring (leader/). Sidecars have no leader. */
 import type { Stage } from '../../core/policy/stage.ts';
+import type { FleetStep } from '../adoption/manual-step.ts';
 import type { AdminAnswer } from '../probe/fleet.ts';
 
 export interface GatewayAddress {
@@ -12,6 +13,8 @@ export interface RingLeader {
   decides(ownStage?: Stage): boolean;
   /** The stage that the ring was last known to have, also while it has no pods or no gateway leads. */
   reached(): Stage | undefined;
+  /** The ring's last `--fleet` command, as its GossipRing has it. */
+  fleetStep(): FleetStep | undefined;
   /** The stages at which the ring has fences. Empty where the leader has not said so. */
   stages(): readonly Stage[];
   /** The stage that the leader takes the ring to. Undefined where it has none. */
@@ -29,6 +32,7 @@ export interface RingLeader {
 export const NO_LEADER: RingLeader = {
   decides: () => false,
   reached: () => undefined,
+  fleetStep: () => undefined,
   stages: () => [],
   goal: () => undefined,
   isNew: () => false,

@@ -20,7 +20,7 @@ export const WAITING_MS = { period: 20 * 60_000, asking: 2 * 60_000 } as const;
 /** Whether `auto` or the ring's spec wants a higher stage, which the fence can have. */
 export function isAdvancing(
   { config, ring }: Pick<FenceParts, 'config' | 'ring'>,
-  machine: Pick<StageMachine, 'stage' | 'auto' | 'heldFrom'>,
+  machine: Pick<StageMachine, 'stage' | 'auto' | 'isHeld'>,
 ): boolean {
   const [stage, goal] = [machine.stage(), ring.leader.goal() ?? config.goal];
   const next = stageAbove(stage);
@@ -30,7 +30,7 @@ export function isAdvancing(
     next !== undefined &&
     !isBelow(config.ownStage ?? next, next) &&
     !impossible(next, config) &&
-    machine.heldFrom() === undefined
+    !machine.isHeld()
   );
 }
 

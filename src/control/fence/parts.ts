@@ -15,7 +15,8 @@ import type { Absence, DataPath, Fault, FenceContext, FenceRules, Rejection } fr
 import type { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
 import type { LabelProofs } from '../../proxy/label-proofs.ts';
 import type { Network } from '../../proxy/network.ts';
-import type { FirstStage, HeldStage } from '../adoption/starter.ts';
+import type { FenceStart, FirstStage } from '../adoption/first-stage.ts';
+import type { StepOrder } from '../adoption/manual-step.ts';
 import type { StateFile } from '../adoption/state-file.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';
 import type { SharedAnswers } from '../probe/shared-answers.ts';
@@ -32,6 +33,8 @@ export interface FenceRing {
   readonly discovery: Discovery;
   readonly answers: SharedAnswers;
   readonly leader: RingLeader;
+  /** The order of the last `ringfence stage` command that this process knows for the ring. */
+  lastOrder(): StepOrder;
 }
 
 /** Where a fence reports what happens, usually the log. Texts are one line, escaped. */
@@ -69,8 +72,8 @@ export interface FenceEnv {
   readonly foundRunning?: boolean;
   /** At a gateway: the UID of the app's pod. */
   readonly podUid?: string;
-  /** The app's former fences that an operator had taken down, by ring. */
-  readonly held?: ReadonlyMap<string, HeldStage>;
+  /** What is known about the start of the app's fences, by ring. */
+  readonly starts?: ReadonlyMap<string, FenceStart>;
 }
 
 /** The transport to speak to the app, and an address whose family is tried first. */

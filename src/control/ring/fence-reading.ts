@@ -91,7 +91,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     stage: machine.stage(),
     stageSinceMs: machine.sinceMs(),
     starting: machine.starting(),
-    isHeld: machine.heldFrom() !== undefined,
+    isHeld: machine.isHeld(),
     auto: machine.auto(),
     settleMs: autoWaitMs(situation, fence.config.adoption.settleMs),
     waitsFor: machine.waitsFor(),

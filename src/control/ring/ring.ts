@@ -8,6 +8,14 @@ import { addCounters, COUNTER_BYTES, readCounters } from '../../core/policy/coun
 import { STAGE_INDEX } from '../../core/policy/stage.ts';
 import { type FenceConfig, ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Discovery } from '../../inputs/discovery/discovery.ts';
+import {
+  type FleetStep,
+  highestOrder,
+  lastFleetStep,
+  type ManualStep,
+  orderAfter,
+  type StepOrder,
+} from '../adoption/manual-step.ts';
 import type { StageAnswer, StageRequest } from '../adoption/stage-guard.ts';
 import { type GatewayAddress, NO_LEADER, type RingLeader } from '../fence/leader.ts';
 import type { FenceRing } from '../fence/parts.ts';
@@ -40,6 +48,8 @@ export class Ring implements FenceRing {
   /** What the fences that are gone have counted, so that the ring's counters never run backwards. */
   readonly #formerCounters = new ArrayBuffer(COUNTER_BYTES);
   readonly #foreignLabels = new ForeignLabelCounters(RING_FOREIGN_LABELS_MAX);
+  /** The record of the last fence that has gone. The fences that follow it may hear of a step down that it withdrew. */
+  #formerStep: ManualStep | undefined;
 
   constructor({ cluster }: Pick<FenceConfig, 'cluster'>, discovery: Discovery, clock: Clock, leader = NO_LEADER) {
     this.name = cluster;
@@ -68,6 +78,24 @@ export class Ring implements FenceRing {
     this.#fences = this.#fences.filter((other) => other !== fence);
     addCounters(this.#formerCounters, fence.counterBuffers());
     if (this.#fences.length <= 1) this.answers.clear();
+    const step = fence.adoption.machine.manualStep();
+    // A step down outlives its fences only in the GossipRing, so that deleting the object starts the ring anew.
+    if (step !== undefined) this.#formerStep = step.kind === 'down' ? undefined : step;
+  }
+
+  /** The records of the last `ringfence stage` command that the ring's fences in this process have. */
+  manualSteps(): readonly ManualStep[] {
+    const steps = this.#fences.map(({ adoption }) => adoption.machine.manualStep());
+    return [...steps, this.#formerStep].filter((step) => step !== undefined);
+  }
+
+  /** The last `--fleet` command among those records. */
+  recordedFleetStep(): FleetStep | undefined {
+    return lastFleetStep(this.manualSteps().filter(({ isFleet }) => isFleet));
+  }
+
+  lastOrder(): StepOrder {
+    return highestOrder([...this.manualSteps(), this.leader.fleetStep()]);
   }
 
   /** Whether each of the ring's fences, or of those `among` the given ones, would grant the request. It changes nothing. */
@@ -86,7 +114,9 @@ export class Ring implements FenceRing {
   async requestStage(request: StageRequest, among = this.#fences): Promise<readonly FenceAnswer[]> {
     await this.#refresh(request, among);
     // There is no await from here to the changes, so that every fence judges as it did in the check.
-    const requests = this.#requestsOf({ ...request, isRefreshed: true }, among);
+    // Whoever gave the command may not have known the last one that reached this process.
+    const fleet = request.fleet && orderAfter(this.lastOrder(), request.fleet);
+    const requests = this.#requestsOf({ ...request, fleet, isRefreshed: true }, among);
     const refusals = requests.map(({ machine, wanted }) => machine.refusal(wanted));
     // A fence whose app does not gossip yet will take the stage of the others.
     const isRefused = refusals.some((refusal) => refusal !== undefined && refusal.code !== 'starting');

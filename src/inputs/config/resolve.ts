@@ -88,8 +88,6 @@ export interface FenceConfig {
   readonly shield: boolean;
   /** Whether foreign members are stripped from passing gossip. */
   readonly quarantine: boolean;
-  /** The stage to start at where neither `stage`, the state file nor a peer's fence names one; by default the lowest. A gateway sets it. */
-  readonly defaultStage?: Stage;
   /** Whether those are stripped that a gateway knows as pods of other rings. */
   readonly stripsOtherRings: boolean;
   /** How long after a start every member that the own gossip lists counts as own, ms. */

@@ -21,7 +21,6 @@ import { createNodeAddresses } from '../gateway/node/node-addresses.ts';
 import { isPlacedHere } from '../gateway/placement.ts';
 import { createPodIndex, type PodIndex } from '../gateway/pod-index.ts';
 import { askPredecessors } from '../gateway/predecessors.ts';
-import { stateFor } from '../gateway/stored-stages.ts';
 import { createTakeover } from '../gateway/takeover.ts';
 import { createUnselectedPods } from '../gateway/unselected-pods.ts';
 import { createGatewayView } from '../gateway/view.ts';
@@ -165,15 +164,14 @@ export class GatewayAssembly {
       clock,
       log,
       settings: () => this.#settings,
-      leaderOf: installation && this.#leaderOf,
+      isCoordinated: installation !== undefined,
       cluster: cluster.known,
       listens: (file, port) => node.listens(file, port),
       former: {
         pods: cluster.former.filter((pod) => pod.node === nodeName),
         removeRules: async (file) => removeGatewayRules(node.openPod(file)),
       },
-      guard: async (file, fences, past) =>
-        guardPod(node.openPod(file), fences, { ...guardEnv, ...past, stateFile: stateFor(past, fences, stateFile) }),
+      guard: async (file, fences, past) => guardPod(node.openPod(file), fences, { ...guardEnv, ...past }),
     });
     const readiness = createReadyChecks(rings.fences, log, READY_INTERVAL_MS);
     const view = createGatewayView({
@@ -244,7 +242,7 @@ export class GatewayAssembly {
       pods: this.#podIndex.directory,
       adminPort: config.admin.address.port,
       report: follower?.answerInPod,
-      onStarted: (fence) => follower?.takeSteps([{ name: fence.config.cluster, fences: [fence] }]),
+      onStarted: (fence) => follower?.takeStep(rings.of(fence.config), [fence]),
     };
   }
 

@@ -3,7 +3,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { Differences, LiveGroups } from '../../base/process/differences.ts';
 import { memoize } from '../../base/process/memoize.ts';
-import type { RingLeader } from '../../control/fence/leader.ts';
 import type { UnfencedPort } from '../../control/telemetry/gateway-state.ts';
 import { BoundedTable } from '../../core/gossip/bounded.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
@@ -27,8 +26,8 @@ import { isBornFenced } from './written-stage.ts';
 export interface GatewayOptions extends PodKeeperOptions {
   /** Another object after each reload. */
   settings(): GatewayFile;
-  /** What the elected gateway says of a ring. Undefined outside of the chart. */
-  readonly leaderOf?: ((ring: string) => Pick<RingLeader, 'reached'>) | undefined;
+  /** Whether a leader takes the rings' steps, as it does in the chart. */
+  readonly isCoordinated?: boolean;
   /** The name of this node. */
   readonly node: string;
   /** Every pod of the cluster that may be a member; undefined until all are known. */
@@ -94,8 +93,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     isRetired: false,
     listedPod: (uid) => keepers.get(uid)?.wanted?.pod,
     isInUse: (file) => leftovers?.has(file) || all().some((keeper) => keeper.holds(file)),
-    defaultStageOf: ({ cluster, birthStage }) =>
-      options.leaderOf?.(cluster).reached() ?? (births.get(cluster) ? birthStage : undefined),
+    isRingNew: (ring) => births.get(ring) === true,
     workAll() {
       if (!node.isStopped) for (const keeper of keepers.values()) void keeper.work();
     },
@@ -242,7 +240,7 @@ function know(
     return before;
   const pod = { ...from, addresses };
   const facts = { pod, ofNamespace, origin, olderGateway };
-  const own = planPod(facts, settings, specOf, options.leaderOf !== undefined, bounds);
+  const own = planPod(facts, settings, specOf, options.isCoordinated === true, bounds);
   const plan = pod.node === options.node ? own : sharedPlan(own);
   return { ...facts, from, plan, settings, specs: specsOf(plan), rings: plan.rings ?? before?.rings };
 }

@@ -2,11 +2,10 @@
 
 import type { Clock } from '../../base/process/clock.ts';
 import { oneLine } from '../../base/process/exit.ts';
-import type { HeldStage } from '../../control/adoption/starter.ts';
+import type { FenceStart } from '../../control/adoption/first-stage.ts';
 import type { Fence } from '../../control/fence/fence.ts';
 import type { Rings } from '../../control/ring/rings.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
-import type { Stage } from '../../core/policy/stage.ts';
 import { TRY_AGAIN_MS } from '../../inputs/config/reload.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import { whyMeshTakes } from '../../inputs/kubernetes/mesh.ts';
@@ -15,10 +14,11 @@ import { StartError } from '../../proxy/contract.ts';
 import { takenText } from '../../proxy/transparent/kernel/port-watch.ts';
 import type { Family } from '../../proxy/transparent/syscalls.ts';
 import { AppPorts, type Listens } from './app-ports.ts';
+import { fenceStarts } from './fence-starts.ts';
 import type { Guard } from './guard.ts';
 import type { KeptApps } from './kept-apps.ts';
 import { appIdOf } from './known-apps.ts';
-import { heldStages, startSettings, takeLiveSettings } from './live-settings.ts';
+import { takeLiveSettings } from './live-settings.ts';
 import type { Namespaces } from './node/namespaces.ts';
 import type { NodeAddresses } from './node/node-addresses.ts';
 import { fileOf, isMisplaced, type Placement } from './placement.ts';
@@ -58,25 +58,21 @@ export interface KeepersNode {
   listedPod(uid: string): Pod | undefined;
   /** Whether a pod holds the namespace, or leftover rules are being removed from it. */
   isInUse(file: string): boolean;
-  /** The stage of a new fence that learns none from its peers. */
-  defaultStageOf(config: FenceConfig): Stage | undefined;
+  /** Whether this gateway has seen the ring before any of its pods ran. */
+  isRingNew(ring: string): boolean;
   workAll(): void;
 }
 
 export interface PodPast {
   readonly podUid: string;
-  /** This gateway has guarded the pod before, perhaps with other fences. */
-  readonly wasGuarded: boolean;
   /** Its app gossips already. */
   readonly foundRunning: boolean;
   /** Its last rules were removed because they blocked its gossip, or another program took its gossip port. */
   readonly needsTrial: boolean;
-  /** Its ring has its name from the table, and is not known to be above `observe`. A higher stage in the state file is from before a rollback. */
-  readonly wasNotAdvanced: boolean;
   /** The address families that its app is presumed to gossip in. */
   readonly families: readonly Family[];
-  /** Its former fences that an operator had taken down, by ring. */
-  readonly held: ReadonlyMap<string, HeldStage>;
+  /** What decides the first stage of each of its fences, by ring. */
+  readonly starts: ReadonlyMap<string, FenceStart>;
 }
 
 /** A pod of this node, as the status shows it. */
@@ -307,31 +303,26 @@ export class PodKeeper {
     try {
       if (await isMisplaced(pod, addresses, this.#node.listedPod))
         throw new Error(`is listed at ${pod.addresses.join(' and ')}, which the node has given to another pod`);
-      // The ring of a pod that has run without rules may have advanced meanwhile.
-      const configs = startSettings(
-        configsOf(plan),
-        this.#needsTrial ? [] : this.#former,
-        plan.isStageAnnotated === true,
-        // If no peer has a fence, the ring has gossiped without any, whatever stage it once had.
-        this.#wasPortTaken ? () => undefined : this.#node.defaultStageOf,
-      );
+      const app = kept.get(appIdOf(pod));
+      const { configs, starts } = fenceStarts(configsOf(plan), {
+        uid: pod.uid,
+        foundRunning: pod.running,
+        wasGuarded: this.#wasGuarded,
+        ranWithoutRules: this.#needsTrial,
+        wasPortTaken: this.#wasPortTaken,
+        wasNotAdvanced: app !== undefined && app.naming !== 'release' && !app.isAdvanced,
+        former: this.#former,
+        isStageAnnotated: plan.isStageAnnotated === true,
+        isRingNew: this.#node.isRingNew,
+      });
       // An app advertises its pod's first address unless it is told otherwise.
       const families = this.#families.length > 0 ? this.#families : pod.addresses.slice(0, 1).map(familyOf);
-      const app = kept.get(appIdOf(pod));
-      const past = {
-        podUid: pod.uid,
-        wasGuarded: this.#wasGuarded,
-        foundRunning: pod.running,
-        needsTrial: this.#needsTrial,
-        wasNotAdvanced: app !== undefined && app.naming !== 'release' && !app.isAdvanced,
-        families,
-        held: heldStages(this.#former),
-      };
+      const past = { podUid: pod.uid, foundRunning: pod.running, needsTrial: this.#needsTrial, families, starts };
       const guard = await this.#options.guard(file, configs, past);
       if (this.#node.isStopped) return await (this.#node.isRetired ? guard.remove() : guard.leave());
       this.#guard = { ...guard, file, addresses: pod.addresses.join(), fixedSettings: plan.fixedSettings };
       this.#checkAgainMs = clock.now() + CHECK_AGAIN_MS;
-      this.#settings = JSON.stringify(configs.map((config) => ({ ...config, defaultStage: undefined })));
+      this.#settings = JSON.stringify(configs);
       this.#former = [];
       this.#wasGuarded = true;
       for (const fence of guard.fences) rings.add(fence);

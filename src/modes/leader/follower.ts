@@ -25,7 +25,7 @@ import { ringFindings } from '../../report/findings/of-process.ts';
 import { foreignersIn, readingOf } from '../../report/findings/reading.ts';
 import type { LocalPod } from '../gateway/pod-keeper.ts';
 import { nameOf } from '../gateway/survey.ts';
-import { askForFleetStep, fleetStepOf, followFleetStep, type RingFences } from './fleet-steps.ts';
+import { askForFleetStep, followFleetStep, lastPassedStep, reportSteps } from './fleet-steps.ts';
 import type { AskGateway } from './gather.ts';
 import {
   LISTED_MAX,
@@ -76,7 +76,7 @@ interface KeptRoster {
 export class Follower {
   readonly #options: FollowerOptions;
   #rosters: ReadonlyMap<string, KeptRoster> = new Map();
-  readonly #askedMs = new WeakMap<RingFences, number>();
+  readonly #askedMs = new WeakMap<Ring, number>();
 
   constructor(options: FollowerOptions) {
     this.#options = options;
@@ -96,6 +96,7 @@ export class Follower {
         const { step, stages = [], fleetStep } = statusOf(ring) ?? {};
         return lowestOf([step?.to ?? stages[0], fleetStep?.stage]);
       },
+      fleetStep: () => lastPassedStep([statusOf(ring)]),
       stages() {
         const { step, stages = [] } = (isLed() && statusOf(ring)) || {};
         return step === undefined ? stages : [step.to];
@@ -116,25 +117,28 @@ export class Follower {
   }
 
   /** Moves the fences that have yet to take their ring's step. A fence that is busy takes it at the next call. */
-  takeSteps(rings: readonly RingFences[] = this.#options.rings()): void {
-    for (const ring of rings) {
-      const { step, fleetStep, wentBack } = this.#options.statusOf(ring.name) ?? {};
-      followFleetStep(ring, fleetStep);
+  takeSteps(): void {
+    for (const ring of this.#options.rings()) {
+      this.takeStep(ring, ring.fences);
       this.#askWhileUnled(ring);
-      if (step === undefined) continue;
-      for (const {
-        config,
-        adoption: { machine },
-      } of ring.fences) {
-        const ownStage = wentBack ? pinnedStage(config) : config.ownStage;
-        if (!mustTake(step, { stage: machine.stage(), floor: config.floor, ownStage })) continue;
-        const stage = nearestPossible(step.to, config);
-        void machine.request({ stage, force: false, origin: 'ring', by: 'the elected gateway' });
-      }
     }
   }
 
-  #askWhileUnled(ring: RingFences): void {
+  /** The same for some fences of one ring. They need not have been added to it yet. */
+  takeStep(ring: Ring, fences: readonly FenceState[]): void {
+    const status = this.#options.statusOf(ring.name);
+    followFleetStep(ring, fences, status);
+    const { step, wentBack } = status ?? {};
+    if (step === undefined) return;
+    for (const { config, adoption } of fences) {
+      const ownStage = wentBack ? pinnedStage(config) : config.ownStage;
+      if (!mustTake(step, { stage: adoption.machine.stage(), floor: config.floor, ownStage })) continue;
+      const stage = nearestPossible(step.to, config);
+      void adoption.machine.request({ stage, force: false, origin: 'ring', by: 'the elected gateway' });
+    }
+  }
+
+  #askWhileUnled(ring: Ring): void {
     const { clock, localPods, ask } = this.#options;
     const since = (ms = Number.NEGATIVE_INFINITY) => clock.now() - ms;
     if (since(this.#rosters.get(ring.name)?.confirmedMs) < UNLED_MS.after) return;
@@ -194,11 +198,7 @@ export class Follower {
   }
 
   #signed(report: NodeReport, question: Question, token: string): AdminResponse {
-    const fleetSteps = this.#options.rings().flatMap((ring) => {
-      const step = fleetStepOf(ring);
-      return step === undefined ? [] : { ring: ring.name, ...step };
-    });
-    const text = JSON.stringify({ ...report, fleetSteps } satisfies NodeReport);
+    const text = JSON.stringify({ ...report, ...reportSteps(this.#options.rings()) } satisfies NodeReport);
     const headers = { [SIGNATURE_HEADER]: signReport(token, question.nonce, text) };
     return { status: 200, contentType: JSON_TYPE, body: text, headers };
   }

@@ -1,4 +1,5 @@
 /** Which stage a ring should have, and which source says so. Pure. docs/reference/stage-sources.md has the table of the sources. */
+import type { FleetStep } from '../../control/adoption/manual-step.ts';
 import { stageAbove } from '../../control/adoption/stage-guard.ts';
 import { highestOf, isBelow, lowestOf, type Stage } from '../../core/policy/stage.ts';
 import { STAGE_SOURCES, type WrittenStage } from '../gateway/written-stage.ts';
@@ -12,6 +13,8 @@ export interface GoalFacts {
   readonly ofPods: readonly (WrittenStage | undefined)[];
   readonly fences: readonly Pick<ReportedFence, 'stage' | 'ownStage' | 'isRaised'>[];
   readonly heldAt: Stage | undefined;
+  /** The `--fleet` command that has withdrawn a step down since the last status. */
+  readonly withdrawal?: Pick<FleetStep, 'stage'> | undefined;
   readonly before: Pick<RingStatus, 'stages' | 'raisedTo' | 'configured'> | undefined;
 }
 
@@ -71,7 +74,10 @@ function configuredStage({ specified, ofPods, before }: GoalFacts): Goal['config
 }
 
 /** `raisedTo` of the status. A step up by hand stands until another stage is written, and never against a spec. */
-function raisedStage({ fences, heldAt, before }: GoalFacts, configured: Goal['configured']): Stage | undefined {
+function raisedStage(
+  { fences, heldAt, withdrawal, before }: GoalFacts,
+  configured: Goal['configured'],
+): Stage | undefined {
   const isRewritten = before !== undefined && before.configured?.stage !== configured?.stage;
   if (configured?.source === 'spec' || isRewritten) return undefined;
   const written = endOf(configured?.stage ?? 'observe');
@@ -80,7 +86,8 @@ function raisedStage({ fences, heldAt, before }: GoalFacts, configured: Goal['co
   // A node that has yet to get new values still reports a step from before them, so only a new step counts.
   const former = highestOf(before?.stages ?? []) ?? written;
   if (before?.raisedTo === undefined && !raised.some((stage) => isBelow(former, stage))) return undefined;
-  const ofAll = raised.find((stage) => stage === lowestOf(stages));
+  // A fence may have followed the withdrawn step down after the command. It then catches up by checked steps.
+  const ofAll = raised.find((stage) => stage === lowestOf(stages) || stage === withdrawal?.stage);
   const raisedTo = lowestOf([highestOf([written, before?.raisedTo, ofAll]), heldAt]) as Stage;
   return [raisedTo, ...stages].some((stage) => isBelow(written, stage)) ? raisedTo : undefined;
 }

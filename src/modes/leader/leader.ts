@@ -22,6 +22,7 @@ import type { KnownMember } from '../gateway/gateway.ts';
 import { hasOptedOut, hasSidecar } from '../gateway/plan.ts';
 import { nameOf } from '../gateway/survey.ts';
 import { eventsOf } from './events.ts';
+import { reportedStep } from './fleet-steps.ts';
 import { type AskGateway, type DigestedRoster, gather, type NodeAnswer } from './gather.ts';
 import type { NodeFacts } from './ring-facts.ts';
 import { labelUsers } from './ring-label.ts';
@@ -359,7 +360,7 @@ export class Leader {
       report: report && { ...report, fences: report.fences.filter(({ name }) => counts(name)) },
       isFresh,
       silence,
-      fleetStep: last?.report.fleetSteps?.find((one) => one.ring === ring),
+      ...reportedStep(last?.report, ring),
     };
   }
 

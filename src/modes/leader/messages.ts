@@ -3,7 +3,14 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import * as z from 'zod';
 import { STAGES } from '../../core/policy/stage.ts';
-import { answerSchema, findingSchema, fleetStepSchema, objectionsSchema, verdictSchema } from './status.ts';
+import {
+  answerSchema,
+  findingSchema,
+  fleetStepSchema,
+  manualStepSchema,
+  objectionsSchema,
+  verdictSchema,
+} from './status.ts';
 
 /** Entries in a list of objections, of foreigners, of addresses outside of the ring, or of the labels of refused joins. */
 export const LISTED_MAX = { against: 5, foreigners: 1_000, outsiders: 256, refusedLabels: 4 } as const;
@@ -127,6 +134,8 @@ export const reportSchema = z.object({
   /** The rings none of whose pods on this node listens on the gossip port. */
   idleRings: z.array(z.string()).optional(),
   hasPod: z.boolean().optional(),
+  /** As `manualStep` and `fleetStep` in each ring's status. Earlier releases leave out the first. */
+  manualSteps: z.array(manualStepSchema.extend({ ring: z.string() })).optional(),
   fleetSteps: z.array(fleetStepSchema.extend({ ring: z.string() })).optional(),
 });
 export type NodeReport = z.output<typeof reportSchema>;

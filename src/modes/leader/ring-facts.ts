@@ -1,14 +1,14 @@
 import type { Settling } from '../../control/adoption/settling.ts';
-import type { FleetStep } from '../../control/adoption/stage-guard.ts';
 import type { RingSpec } from '../../inputs/config/ring-spec.ts';
 import type { Finding } from '../../report/findings/finding.ts';
+import type { PassedStep } from './fleet-steps.ts';
 import type { GoalFacts } from './goal.ts';
 import type { ReportedRing } from './messages.ts';
 import type { LabelFacts } from './ring-label.ts';
 import type { RingStatus } from './status.ts';
 
 /** What is known of one node that has pods of the ring. */
-export interface NodeFacts {
+export interface NodeFacts extends PassedStep {
   /** Escaped. */
   readonly node: string;
   /** Undefined while the node has no fence in the ring, or is silent. */
@@ -23,7 +23,6 @@ export interface NodeFacts {
   readonly isFresh: boolean;
   /** Why it has not answered for a while, escaped. */
   readonly silence: string | undefined;
-  readonly fleetStep?: FleetStep | undefined;
 }
 
 export interface RingFacts {

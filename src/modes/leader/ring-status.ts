@@ -1,17 +1,18 @@
 /** Joins what all nodes report of one ring into the status of its object. Pure. */
 
 import { groups } from '../../base/process/group-by.ts';
+import type { FleetStep } from '../../control/adoption/manual-step.ts';
 import type { Settling } from '../../control/adoption/settling.ts';
 import { stageAbove, wouldPartReleases } from '../../control/adoption/stage-guard.ts';
-import { highestOf, isBelow, STAGE_INDEX } from '../../core/policy/stage.ts';
+import { highestOf, isBelow, lowestOf, STAGE_INDEX } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { keyOf, rowOf, told } from '../../report/findings/finding.ts';
 import { withoutFigures } from '../../report/findings/released.ts';
 import { sentences } from '../../report/findings/words.ts';
-import { newestOf } from './fleet-steps.ts';
+import { isWithdrawn, passOn, ringFleetStep } from './fleet-steps.ts';
 import { LISTED_MAX, type ReportedRing } from './messages.ts';
 import { decideListing } from './outside-members.ts';
-import type { RingFacts } from './ring-facts.ts';
+import type { NodeFacts, RingFacts } from './ring-facts.ts';
 import { type Judged, judgeRing, silenceOf, silentAmong } from './ring-findings.ts';
 import { decideLabel, type LabelFacts } from './ring-label.ts';
 import { type Condition, clipped, digestOf, type RingStatus } from './status.ts';
@@ -44,7 +45,8 @@ export function ringStatusOf(facts: RingFacts): {
 } {
   const { nowMs, nodes, before, written } = facts;
   const reports = nodes.flatMap(({ report }) => report ?? []);
-  const fences = reports.flatMap((report) => report.fences);
+  const manualStep = manualStepOf(facts);
+  const fences = nodes.flatMap((node) => fencesOf(node, manualStep));
   const settings = digestOf(written);
   const waiting = [...nodes.flatMap((node) => node.waiting), ...unreportedAnnotations(facts, fences)];
   const isComplete =
@@ -73,6 +75,7 @@ export function ringStatusOf(facts: RingFacts): {
     // What the fences found safe under other labels does not count.
     isComplete: isComplete && labels.isInForce && labels.status.secondLabel === undefined && undecided.length === 0,
     before,
+    withdrawal: isWithdrawn(before, manualStep) ? manualStep : undefined,
     settling: facts.settling,
   });
   // While no fence knows its stage, as after a power cut of all nodes, the ring is where it was.
@@ -116,7 +119,7 @@ export function ringStatusOf(facts: RingFacts): {
     next,
     gatewayProblems: problems.length > 0 ? problems : undefined,
     step: decision.step,
-    fleetStep: newestOf(nodes.map(({ fleetStep }) => fleetStep)),
+    ...passOn(manualStep),
     raisedTo: decision.goal?.raisedTo,
     heldAt: decision.heldAt,
     wentBack,
@@ -132,6 +135,20 @@ export function ringStatusOf(facts: RingFacts): {
     highestOther,
   ]);
   return { status, gist, settling: decision.settling, isRelabelling: isComplete && !labels.isInForce };
+}
+
+function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
+  const started = nodes.flatMap(({ report }) => report?.fences ?? []).filter(({ starting }) => !starting);
+  const isComplete = nodes.every(({ isFresh, waiting }) => isFresh && waiting.length === 0);
+  const lowest = isComplete ? lowestOf(started.map(({ stage }) => stage)) : undefined;
+  return ringFleetStep({ before, reported: nodes, lowest });
+}
+
+/** A gateway of this release ends a withdrawn step down as soon as it hears of that, so the step does not hold the ring. */
+function fencesOf(node: NodeFacts, manualStep: FleetStep | undefined): ReportedRing['fences'] {
+  const fences = node.report?.fences ?? [];
+  const isReleased = node.manualStep !== undefined && isWithdrawn(node, manualStep);
+  return isReleased ? fences.map((fence) => ({ ...fence, isHeld: false })) : fences;
 }
 
 /** The pod of another ring does not count, because a merge looks the same. */
@@ -173,7 +190,7 @@ type Frame = Pick<RingFacts, 'wallMs' | 'installation' | 'generation' | 'before'
 const KEPT_WHILE_IDLE: readonly (keyof RingStatus)[] = [
   ...(['settings', 'namespaces', 'handovers'] as const),
   ...(['label', 'isLabelShared', 'appLabels', 'needsListing', 'outsideMembers'] as const),
-  ...(['heldAt', 'raisedTo', 'stages', 'goal', 'goalSource', 'configured'] as const),
+  ...(['manualStep', 'fleetStep', 'heldAt', 'raisedTo', 'stages', 'goal', 'goalSource', 'configured'] as const),
 ];
 
 /** The status of an object that stands for no ring. Its settings and its stage stay for the time when the ring's pods come back. */

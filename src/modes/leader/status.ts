@@ -1,6 +1,7 @@
 /** The `status` of a GossipRing object. The CRD's schema is made from this one, and the leader alone writes it. */
 import { createHash } from 'node:crypto';
 import * as z from 'zod';
+import { STEP_KINDS } from '../../control/adoption/manual-step.ts';
 import { STAGES } from '../../core/policy/stage.ts';
 
 const stage = z.enum(STAGES);
@@ -34,6 +35,15 @@ export const objectionsSchema = z
   .describe('For each sentence of `against`: what identifies it, and whether the step would cut a member off.');
 
 export const fleetStepSchema = z.object({ stage, atMs: count });
+
+export const manualStepSchema = z.object({
+  kind: z
+    .enum(STEP_KINDS)
+    .describe('down: the ring does not advance. up: it withdrew earlier steps down. ended: it was withdrawn itself.'),
+  stage,
+  sequence: count.describe("Counts the ring's --fleet commands, and orders them."),
+  atMs: count.describe('When the command was given, in milliseconds since the epoch.'),
+});
 
 export const statusSchema = z.object({
   observedGeneration: count,
@@ -136,9 +146,12 @@ export const statusSchema = z.object({
     })
     .optional()
     .describe('The step that was decided. It stands until every fence has taken it.'),
+  manualStep: manualStepSchema
+    .optional()
+    .describe('The last ringfence stage --fleet command. Gateways that missed it learn of it here.'),
   fleetStep: fleetStepSchema
     .optional()
-    .describe('A step down by ringfence stage --fleet, and its time. Fences that missed it take it from here.'),
+    .describe('Repeats manualStep while that is a step down, for gateways of earlier releases.'),
   raisedTo: stage
     .optional()
     .describe(

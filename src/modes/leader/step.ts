@@ -22,7 +22,7 @@ type Fence = Pick<
   | 'settleMs'
 >;
 
-export interface StepFacts extends Pick<GoalFacts, 'specified' | 'ofPods'> {
+export interface StepFacts extends Pick<GoalFacts, 'specified' | 'ofPods' | 'withdrawal'> {
   readonly nowMs: number;
   readonly fences: readonly Fence[];
   /** The stages of the members' other fences, which follow no leader: sidecars, and gateways of an earlier release. */
@@ -57,7 +57,7 @@ export function decideStep(facts: StepFacts): StepDecision {
   const fences = started.length > 0 ? started : facts.fences;
   const stages = STAGES.filter((stage) => fences.some((fence) => fence.stage === stage));
   const [lowest] = stages;
-  const heldAt = holdOf(fences, lowest, before?.heldAt, isComplete);
+  const heldAt = holdOf(fences, lowest, facts.withdrawal ? undefined : before?.heldAt, isComplete);
   const goal = limited(goalOf({ ...facts, fences, heldAt }), facts.backTo);
   const movable = fences.filter(({ stage, ownStage }) => ownStage === undefined || isBelow(stage, ownStage));
   const behindAt = lowestOf(movable.map(({ stage }) => stage));
@@ -148,7 +148,7 @@ function standing(step: Step | undefined, goal: Goal | undefined): Step | undefi
   return closesGap ? { from, to } : step;
 }
 
-/** A hold outlives the pods that had it. It ends when an operator has advanced the whole ring. */
+/** A manual step down outlives the pods that took it, until it is withdrawn or all fences are above it. */
 function holdOf(
   fences: readonly Fence[],
   lowest: Stage | undefined,

@@ -4,6 +4,7 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import { predecessorOf } from '../../control/adoption/first-stage.ts';
 import { Fence } from '../../control/fence/fence.ts';
 import { createOwnAddresses } from '../../control/fence/own-addresses.ts';
 import type { FenceEnv } from '../../control/fence/parts.ts';
@@ -123,17 +124,15 @@ export class SidecarLabels {
   /** The new fence goes on at the stage of the old one. Where that was only the default, it asks its peers' fences, as the old one would have. */
   async #replace(old: Fence, label: Uint8Array): Promise<void> {
     const { config, adoption, app } = old;
-    const { machine } = adoption;
-    const [stage, heldFrom] = [machine.stage(), machine.heldFrom()];
-    const isDefault = heldFrom === undefined && (machine.starting() || machine.origin() === 'default');
-    // An app that has not listened yet may be idle. Its fence must be free to follow the ring, which an explicit stage would prevent.
-    const follows = adoption.unusedPort.state() !== 'used' && config.stage === undefined;
-    const next = { ...withLabel(config, label), stage: isDefault || follows ? undefined : stage, learned: app.learned };
-    const held = new Map(heldFrom === undefined ? [] : [[config.cluster, { stage, heldFrom }]]);
+    const next = { ...withLabel(config, label), learned: app.learned };
+    const replaced = predecessorOf(adoption.machine, config);
+    // The fence of an app that has not listened yet has only followed its peers.
+    const isProvisional = replaced?.origin === 'default' || adoption.unusedPort.state() !== 'used';
+    const starts = new Map([[config.cluster, { predecessor: replaced && { ...replaced, isProvisional } }]]);
     const text = escapeBytes(label, label.length);
     old.say('info', `the ring's label is "${text}" now, so the fence starts again with it`, { label: text });
     await old.stop();
-    const fence = await Fence.create(next, this.#rings.of(next), { ...this.#env, held, foundRunning: true });
+    const fence = await Fence.create(next, this.#rings.of(next), { ...this.#env, starts, foundRunning: true });
     await startFence(fence, this.#log);
     this.#rings.remove(old);
     this.#rings.add(fence);

@@ -30,10 +30,17 @@ export function adoptionOf(
   brief: boolean,
 ): unknown {
   const node = gateway === undefined ? {} : { node: gateway.node, ...(!brief && { gateways: showGateways(rings) }) };
+  const lastOrderOf = ({ config }: FenceState) =>
+    rings
+      .list()
+      .find(({ name }) => name === config.cluster)
+      ?.lastOrder();
   return {
     version,
     ...node,
-    fences: fences.map((fence) => (brief ? briefOf(fence) : { ...briefOf(fence), ...fullOf(fence, gateway) })),
+    fences: fences.map((fence) =>
+      brief ? briefOf(fence) : { ...briefOf(fence), ...fullOf(fence, gateway), lastOrder: lastOrderOf(fence) },
+    ),
   };
 }
 

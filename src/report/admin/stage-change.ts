@@ -1,11 +1,12 @@
 /** `POST /api/v1/stage`: the request for another stage, and its answer. The stage guard judges whether the step is safe. */
 
+import type { StepOrder } from '../../control/adoption/manual-step.ts';
 import type { Objection } from '../../control/adoption/readiness/readiness.ts';
 import type { StageAnswer, StageRequest } from '../../control/adoption/stage-guard.ts';
 import type { FenceState } from '../../control/fence/state.ts';
-import { isBelow, STAGES, type Stage } from '../../core/policy/stage.ts';
+import { STAGES, type Stage } from '../../core/policy/stage.ts';
 import { escapeText, hexOf } from '../../core/protocol/codec/text.ts';
-import { denyWrite, SIGNED_LIFE_MS, type WriteToken } from './auth.ts';
+import { denyWrite, type WriteToken } from './auth.ts';
 import { type AdminRequest, type AdminResponse, failure, json } from './http.ts';
 import type { ProcessState } from './state.ts';
 
@@ -20,7 +21,7 @@ export async function changeStage(
   const wanted = readWish(request);
   if (typeof wanted === 'string') return failure(400, wanted);
   const { stage, force, check } = wanted;
-  const asked = { stage, force, origin: 'api', by: request.remoteAddress, fleetMs: fleetTimeOf(request) } as const;
+  const asked = { stage, force, origin: 'api', by: request.remoteAddress, fleet: fleetOrderOf(request) } as const;
   const label = wanted.label ?? (view.gateway !== undefined && wanted.fence === undefined ? onlyRing(view) : undefined);
   if (typeof label === 'object') return failure(400, label.why);
   if (label !== undefined) return json(200, { fences: await changeRing(view, label, asked, check) });
@@ -38,26 +39,30 @@ export async function changeStage(
     changed: from !== to,
     cuts,
     ...said,
-    restart: restartNote(view.rings, fence, to),
+    restart: restartNote(fence, to),
   });
 }
 
-/** `?fleet=TIME` marks the requests of one `--fleet` command. It is not in the body, because earlier releases refuse a key that they do not know. */
-function fleetTimeOf({ query, wallMs }: AdminRequest): number | undefined {
-  const text = query.get('fleet') ?? '';
-  return /^\d{1,15}$/.test(text) ? Math.min(Number(text), wallMs + SIGNED_LIFE_MS) : undefined;
+/**
+ * `?fleet=TIME&sequence=COUNTER` marks the requests of one `--fleet` command. It is not in the body, because earlier
+ * releases refuse a key that they do not know. Their commands have no counter.
+ */
+function fleetOrderOf({ query }: AdminRequest): StepOrder | undefined {
+  const numberAt = (key: string) => {
+    const text = query.get(key) ?? '';
+    return /^\d{1,15}$/.test(text) ? Number(text) : undefined;
+  };
+  const atMs = numberAt('fleet');
+  return atMs === undefined ? undefined : { sequence: numberAt('sequence') ?? 0, atMs };
 }
 
 /** Says how a restart would undo the step to `stage`. Undefined where the step outlives one. */
-function restartNote(rings: ProcessState['rings'], { config, env }: FenceState, stage: Stage): string | undefined {
+function restartNote({ config, env }: FenceState, stage: Stage): string | undefined {
   if (config.stage === stage) return undefined;
   if (config.stage !== undefined) {
     const place = config.ownStage === undefined ? 'the configuration' : "an annotation or the gateway's configuration";
     return `a restart undoes this step, because ${place} names the stage ${config.stage}: remove that stage, or change it to ${stage}`;
   }
-  const isLed = rings.list().some(({ name, leader }) => name === config.cluster && leader.decides());
-  if (config.goal !== undefined && isBelow(config.goal, stage) && !isLed)
-    return `a restart undoes this step while no gateway leads, because the stage ${config.goal} is written for the ring: change that to ${stage}`;
   if (env.stateFile !== undefined && env.stateFile.problem() === undefined) return undefined;
   const why = env.stateFile === undefined ? 'no stateFile is set' : 'the stateFile cannot be written';
   return `a restart may undo this step, because ${why}: the fence then takes the stage of its peers' fences, or else the lowest`;
@@ -95,12 +100,14 @@ async function changeRing(
     all.find((one) => one.fences.some(({ config }) => !config.isLabelShared && hexOf(config.label) === label));
   if (ring === undefined) return [];
   const answers = await (check ? ring.checkStage(wanted, fences) : ring.requestStage(wanted, fences));
+  // The command takes its counter from the answers to its check.
+  const lastOrder = check ? ring.lastOrder() : undefined;
   return answers.map(({ fence, answer }) => {
     const { config, inspection } = fence;
     const who = { fence: config.name, cluster: ring.id, member: inspection.gossip?.app() ?? null, from: answer.from };
-    const said = { ...showStep(answer), addresses: gateway?.addressesOf(config.name) };
+    const said = { ...showStep(answer), addresses: gateway?.addressesOf(config.name), lastOrder };
     return answer.ok
-      ? { ...who, stage: answer.to, ...said, restart: restartNote(rings, fence, answer.to) }
+      ? { ...who, stage: answer.to, ...said, restart: restartNote(fence, answer.to) }
       : { ...who, stage: answer.from, error: answer.why, code: answer.code, final: answer.final, ...said };
   });
 }

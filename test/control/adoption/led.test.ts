@@ -30,5 +30,5 @@ t.test('a hold that the configuration has ended does not come back', async (t) =
   const { machine } = machineAt('accept');
   await machine.request(wish('observe', { force: true }));
   await machine.request(wish('accept', { origin: 'config' }));
-  t.equal(machine.heldFrom(), undefined);
+  t.equal(machine.isHeld(), false);
 });

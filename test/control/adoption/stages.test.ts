@@ -1,13 +1,14 @@
 /** Every change of a stage goes through one guard. */
 import t from 'tap';
 import { LOOK_INTERVAL_MS, SAY_INTERVAL_MS } from '../../../src/control/adoption/auto.ts';
+import type { ManualStep } from '../../../src/control/adoption/manual-step.ts';
 import type { Readiness } from '../../../src/control/adoption/readiness/readiness.ts';
 import { LOOK_GAP_MAX_MS } from '../../../src/control/adoption/settling.ts';
 import { changeText, type StageMachineOptions } from '../../../src/control/adoption/stages.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../../../src/core/policy/stage.ts';
 import { settle } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
-import { against, machineAt, NONE, stepTo, wish } from './stages.ts';
+import { against, machineAt, manualStep, NONE, stepTo, wish } from './stages.ts';
 
 t.test('every step between two stages, at every readiness, with and without force', async (t) => {
   for (const from of STAGES) {
@@ -403,12 +404,13 @@ t.test('off, starting, or stopped, it does nothing', async (t) => {
 
 t.test('a hold is stored with the stage, and outranks auto and the leader after a restart', async (t) => {
   const kept: string[] = [];
-  const keep = async (stage: Stage, heldFrom: Stage | undefined) => void kept.push(`${stage} ${heldFrom}`);
+  const keep = async (stage: Stage, step: ManualStep | undefined) =>
+    void kept.push(`${stage}: ${step?.kind} from ${step?.from}`);
   await autoAt('label', { keep }).machine.request(wish('observe', { force: true }));
   await autoAt('observe', { keep }).machine.request(wish('observe', { force: true }));
   const { clock, machine } = autoAt('observe', {
     keep,
-    start: { stage: 'observe', origin: 'default', heldFrom: 'label' },
+    start: { stage: 'observe', origin: 'default', manualStep: manualStep('down', 'observe') },
   });
   await clock.pass(3_600_000);
   await machine.begin('enforce', 'peers', 'late');
@@ -417,9 +419,13 @@ t.test('a hold is stored with the stage, and outranks auto and the leader after 
   await machine.request(wish('observe'));
   machine.setAuto(false);
   machine.setAuto(true);
-  t.strictSame(kept, ['observe label', 'observe observe', 'accept undefined', 'observe accept', 'observe undefined']);
-  const top = machineAt('enforce', { start: { stage: 'enforce', origin: 'config', heldFrom: 'label' } });
-  t.equal(top.machine.heldFrom(), undefined, 'no step by hand could end it there');
+  t.strictSame(kept, [
+    'observe: down from label',
+    'observe: down from observe',
+    'accept: up from observe',
+    'observe: down from accept',
+    'observe: ended from observe',
+  ]);
 });
 
 t.test('auto leaves the step of a merged ring to a command, and goes on once the merge is over', async (t) => {

@@ -1,5 +1,6 @@
 /** A stage machine on a fake clock, with a readiness that a test writes, for the tests of this room. */
 
+import type { ManualStep } from '../../../src/control/adoption/manual-step.ts';
 import type { Objection, Readiness, Step } from '../../../src/control/adoption/readiness/readiness.ts';
 import type { StageRequest } from '../../../src/control/adoption/stage-guard.ts';
 import {
@@ -22,6 +23,11 @@ export function stepTo(to: Stage, readiness: Readiness, ...rows: readonly Object
 
 export function wish(stage: Stage, change: Partial<StageRequest> = {}): StageRequest {
   return { stage, force: false, origin: 'api', by: '127.0.0.1', ...change };
+}
+
+/** The record of a command that one fence has taken. */
+export function manualStep(kind: ManualStep['kind'], stage: Stage, change: Partial<ManualStep> = {}): ManualStep {
+  return { kind, stage, sequence: 0, atMs: 0, isFleet: false, from: 'label', ...change };
 }
 
 export function machineAt(stage: Stage, change: Partial<StageMachineOptions> = {}) {

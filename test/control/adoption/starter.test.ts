@@ -1,5 +1,6 @@
 /** Where a fence starts that nobody told its stage. */
 import t from 'tap';
+import { firstStage } from '../../../src/control/adoption/first-stage.ts';
 import type { StageBounds } from '../../../src/control/adoption/stage-guard.ts';
 import {
   ASKED_BY_DNS_MAX,
@@ -12,9 +13,15 @@ import {
 import { STAGE_INDEX, STAGES, type Stage } from '../../../src/core/policy/stage.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
+import { configOf } from '../fence/config-kit.ts';
 import { NONE } from './stages.ts';
 
 const OPEN: StageBounds = { labelModes: NONE, ceiling: undefined };
+
+function within(bounds: StageBounds) {
+  const config = { ...configOf(), ...bounds };
+  return { choose: (peerStages: readonly Stage[]) => firstStage(config, { stateFile: undefined, peerStages }) };
+}
 
 function starterWith(
   stages: Readonly<Record<string, Stage | 'late'>>,
@@ -32,7 +39,7 @@ function starterWith(
     clock,
     waitMs: 2_000,
     foundRunning: change.foundRunning ?? false,
-    bounds: () => change.bounds ?? OPEN,
+    ...within(change.bounds ?? OPEN),
     listed: change.listed ?? (() => []),
     mayAsk: (address) => !(change.refused ?? []).includes(address),
     async first(addresses) {
@@ -142,16 +149,16 @@ t.test('from every set of reports: next to all of them where that is possible, n
   const translating: StageBounds = { labelModes: { ...NONE, wire: 'own' }, ceiling: undefined };
   for (let mask = 0; mask < 16; mask++) {
     const stages = STAGES.filter((_, i) => (mask & (1 << i)) !== 0);
-    const open = startFrom(stages, stages.length, OPEN).stage;
+    const open = startFrom(stages, stages.length, within(OPEN)).stage;
     const distance = stages.map((stage) => Math.abs(STAGE_INDEX[stage] - STAGE_INDEX[open]));
     const span = stages.length === 0 ? 0 : STAGE_INDEX[stages.at(-1) as Stage] - STAGE_INDEX[stages[0] as Stage];
     if (span <= 2) t.ok(Math.max(0, ...distance) <= 1, `${stages} -> ${open}`);
     if (span <= 1) t.equal(open, stages[0] ?? 'observe', 'the least');
-    t.equal(/MORE THAN ONE STAGE APART/.test(startFrom(stages, 4, OPEN).by), span > 1, 'said loudly');
-    t.ok(['observe', 'accept'].includes(startFrom(stages, 4, low).stage), 'the ceiling');
-    t.not(startFrom(stages, 4, translating).stage, 'observe', 'the floor');
+    t.equal(/MORE THAN ONE STAGE APART/.test(startFrom(stages, 4, within(OPEN)).by), span > 1, 'said loudly');
+    t.ok(['observe', 'accept'].includes(startFrom(stages, 4, within(low)).stage), 'the ceiling');
+    t.not(startFrom(stages, 4, within(translating)).stage, 'observe', 'the floor');
   }
-  matches(t, startFrom(['enforce'], 1, low), { stage: 'accept', by: /; this fence cannot be at enforce$/ });
+  matches(t, startFrom(['enforce'], 1, within(low)), { stage: 'accept', by: /; this fence cannot be at enforce$/ });
 });
 
 t.test('a fence that answers after the start is still heard, once, and the asking ends', async (t) => {

@@ -6,6 +6,7 @@ import t from 'tap';
 import { openStateFile, RETRY_MS, STATE_FILE_MAX_BYTES } from '../../../src/control/adoption/state-file.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
+import { manualStep } from './stages.ts';
 
 const BLUE = Buffer.from('blue');
 const WALL_MS = Date.UTC(2026, 0, 2, 3, 4, 5);
@@ -68,23 +69,47 @@ t.test('what was kept is there after a restart, for the same label alone', async
   t.strictSame([first.said, second.said], [[], []]);
 });
 
-t.test('a hold is one more key of a version 2 file, and a replaced fence gets the latest stage', async (t) => {
-  const file = join(t.testdir({ 'state.json': text({ traces: entry(), logs: entry({ heldFrom: 7 }) }) }), 'state.json');
-  const known = ({ state }: Awaited<ReturnType<typeof opened>>, name = 'traces') => [
-    state.stageOf(name, BLUE),
-    state.heldFromOf(name, BLUE),
+t.test('the last command is stored with the stage, and a replaced fence gets the latest of both', async (t) => {
+  const file = join(t.testdir({ 'state.json': text({ traces: entry() }) }), 'state.json');
+  const known = ({ state }: Awaited<ReturnType<typeof opened>>) => [
+    state.stageOf('traces', BLUE),
+    state.manualStepOf('traces', BLUE),
   ];
+  const stored = () => JSON.parse(readFileSync(file, 'utf8'));
   const first = await opened(file);
-  t.strictSame([known(first), known(first, 'logs'), first.said], [['label', undefined], ['label', undefined], []]);
+  t.strictSame(known(first), ['label', undefined]);
+  const down = manualStep('down', 'observe', { sequence: 3, atMs: 9, isFleet: true, goal: 'label' });
   await first.state.save('traces', BLUE, 'observe');
-  await first.state.save('traces', BLUE, 'observe', 'observe');
-  t.strictSame(known(first), ['observe', 'observe']);
-  const fences = { logs: entry(), traces: entry({ stage: 'observe', heldFrom: 'observe' }) };
-  t.strictSame(JSON.parse(readFileSync(file, 'utf8')), { version: 2, fences });
+  await first.state.save('traces', BLUE, 'observe', down);
+  t.strictSame(known(first), ['observe', down]);
+  const traces = entry({ stage: 'observe', manualStep: down, heldFrom: 'label' });
+  t.strictSame(stored(), { version: 2, fences: { traces } }, 'earlier releases find the step down in heldFrom');
   const second = await opened(file);
-  t.strictSame(known(second), ['observe', 'observe']);
-  await second.state.save('traces', BLUE, 'accept');
-  t.strictSame(known(await opened(file)), ['accept', undefined]);
+  t.strictSame(known(second), ['observe', down]);
+  const up = { ...down, kind: 'up', stage: 'accept', sequence: 4 } as const;
+  await second.state.save('traces', BLUE, 'accept', up);
+  t.strictSame(known(await opened(file)), ['accept', up]);
+  t.equal(stored().fences.traces.heldFrom, undefined, 'and no step down after a step up');
+});
+
+t.test('a step down that an earlier release has stored still applies', async (t) => {
+  const fences = {
+    released: entry({ stage: 'observe', heldFrom: 'label' }),
+    learned: entry({ stage: 'observe', heldFrom: 'enforce', app: { label: '01', wire: 'own', stage: 'label' } }),
+    damaged: entry({ stage: 'observe', heldFrom: 'label', manualStep: { kind: 'up', sequence: -1 } }),
+    none: entry({ heldFrom: 7 }),
+  };
+  const { state, said } = await opened(join(t.testdir({ 'state.json': text(fences) }), 'state.json'));
+  t.strictSame(
+    Object.keys(fences).map((name) => state.manualStepOf(name, BLUE)),
+    [
+      manualStep('down', 'observe'),
+      manualStep('down', 'label', { from: 'enforce' }),
+      manualStep('down', 'observe'),
+      undefined,
+    ],
+  );
+  t.strictSame(said, []);
 });
 
 t.test('files that are none', async (t) => {

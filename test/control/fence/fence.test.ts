@@ -4,12 +4,14 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import t from 'tap';
+import { predecessorOf } from '../../../src/control/adoption/first-stage.ts';
 import { NO_RING, type StateFile } from '../../../src/control/adoption/state-file.ts';
 import { NO_ADMISSION_RULES } from '../../../src/core/policy/admission.ts';
 import { parseAddress } from '../../../src/core/protocol/address.ts';
 import type { Rejection } from '../../../src/proxy/contract.ts';
 import { matches } from '../../matches.ts';
 import { until } from '../../proxy/sockets.ts';
+import { manualStep } from '../adoption/stages.ts';
 import { rejection } from '../telemetry/helpers.ts';
 import { configOf } from './config-kit.ts';
 import { createFence, ENV } from './fence-kit.ts';
@@ -26,7 +28,7 @@ t.test('a kept stage that the fence cannot be any more means the nearest one', a
   const stateFile: StateFile = {
     labelOf: () => undefined,
     stageOf: () => 'enforce',
-    heldFromOf: () => undefined,
+    manualStepOf: () => undefined,
     ringOf: () => NO_RING,
     save: async () => {},
     remember: async () => {},
@@ -36,15 +38,16 @@ t.test('a kept stage that the fence cannot be any more means the nearest one', a
   };
   const listen = { transparent: undefined, listen: '127.0.0.1:7946', app: { address: '127.0.0.1:7947' } };
   const { firstStage, rules } = await createFence(t, configOf(listen), { stateFile });
-  t.strictSame(firstStage, { stage: 'accept', wanted: 'enforce', origin: 'state_file', starting: false });
+  matches(t, firstStage, { stage: 'accept', wanted: 'enforce', origin: 'state_file', starting: false });
   t.equal(rules.current.policy.stage, 'accept');
   matches(t, (await createFence(t, configOf(), { stateFile })).firstStage, { stage: 'enforce', wanted: 'enforce' });
-  const held = new Map([[configOf().cluster, { stage: 'observe', heldFrom: 'label' } as const]]);
-  const opened: StateFile = { ...stateFile, stageOf: () => 'observe', heldFromOf: () => 'label' };
-  for (const env of [{ stateFile, held }, { stateFile: opened }]) {
-    const { machine } = (await createFence(t, configOf(), env)).adoption;
-    t.strictSame([machine.stage(), machine.heldFrom()], ['observe', 'label'], 'a forced opening is kept');
-  }
+  const down = manualStep('down', 'observe');
+  const opened: StateFile = { ...stateFile, stageOf: () => 'observe', manualStepOf: () => down };
+  const { machine } = (await createFence(t, configOf(), { stateFile: opened })).adoption;
+  t.strictSame([machine.stage(), machine.isHeld()], ['observe', true], 'a forced opening is kept');
+  const starts = new Map([[configOf().cluster, { predecessor: predecessorOf(machine, configOf()) }]]);
+  const next = (await createFence(t, configOf(), { stateFile, starts })).adoption.machine;
+  t.strictSame([next.stage(), next.manualStep()], ['observe', down], 'also by the fence that replaces it');
 });
 
 t.test('a peer that DNS alone keeps out is told apart', async (t) => {

@@ -41,7 +41,7 @@ function setUp(kernelPath = true) {
   };
   const path = new KernelPath(fence as unknown as FenceParts, {
     evidence: { situation: () => situation([row({ listed: true })], world.change) },
-    machine: { stage: () => 'accept', auto: () => world.auto, heldFrom: () => undefined },
+    machine: { stage: () => 'accept', auto: () => world.auto, isHeld: () => false },
   });
   /** Gives whether the rules have the path open afterwards. */
   const look = async () => {

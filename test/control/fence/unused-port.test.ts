@@ -93,10 +93,10 @@ t.test('old answers do not undo an emergency command, and the fence advances wit
   const { clock, machine, stageBeside } = stand(UNUSED);
   await stageBeside('enforce');
   await machine.request(wish('observe', { force: true }));
-  t.strictSame([await stageBeside('enforce'), machine.heldFrom()], ['observe', 'enforce']);
+  t.strictSame([await stageBeside('enforce'), machine.isHeld()], ['observe', true]);
   await clock.pass(60_000);
   t.equal(await stageBeside('observe', 'enforce'), 'observe', 'the command has missed a member');
-  t.strictSame([await stageBeside('accept'), machine.heldFrom()], ['accept', undefined]);
+  t.strictSame([await stageBeside('accept'), machine.isHeld()], ['accept', false]);
 });
 
 t.test('auto takes no step of its own meanwhile', async (t) => {

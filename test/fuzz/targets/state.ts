@@ -24,7 +24,8 @@ async function checkStateFile(text: string): Promise<void> {
   const onProblem = (why = '') => assertPrintable(why);
   const state = await openStateFile({ file, clock: createFakeClock(NOW_MS), onProblem });
   const label = state.labelOf('gossip') ?? LABEL;
-  for (const stage of [state.stageOf('gossip', label), state.heldFromOf('gossip', label)]) {
+  const step = state.manualStepOf('gossip', label);
+  for (const stage of [state.stageOf('gossip', label), step?.stage, step?.from, step?.goal]) {
     ok(stage === undefined || STAGES.includes(stage), 'a stage is a known one');
   }
   for (const { address, atMs, members } of state.ringOf('gossip', label).addresses) {

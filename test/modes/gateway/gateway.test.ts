@@ -1,4 +1,5 @@
 import t from 'tap';
+import { firstStage } from '../../../src/control/adoption/first-stage.ts';
 import type { Fence } from '../../../src/control/fence/fence.ts';
 import { START_WITHIN_MS } from '../../../src/control/fence/unused-port.ts';
 import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
@@ -119,12 +120,12 @@ t.test("a pod's next fence is told that an operator opened the former one", asyn
     await after(() => {
       world.pods = [pod('a', '10.0.0.1', { annotations: { 'when-down': whenDown } })];
     });
-    return [...(world.held ?? [])];
+    return world.start?.predecessor;
   };
   await replace('closed');
-  t.strictSame(await replace('open'), []);
+  matches(t, await replace('open'), { stage: 'label', manualStep: undefined });
   for (const { adoption } of fences) await adoption.machine.request(wish('observe', { force: true }));
-  t.strictSame(await replace('closed'), [['tempo.default', { stage: 'observe', heldFrom: 'label' }]]);
+  matches(t, await replace('closed'), { stage: 'observe', manualStep: { kind: 'down', from: 'label' } });
 });
 
 t.test('a pod that cannot be guarded is tried again, ever more seldom', async (t) => {
@@ -160,8 +161,11 @@ t.test('a pod with clashing routes is left alone, while another failure keeps it
 });
 
 t.test('a pod that a mesh had taken does not return at the stage that its ring once had', async (t) => {
-  const { after, world, spaces, gateway, fences } = setUp(t, '', undefined, { reached: () => 'enforce' });
-  const starts = () => [...fences].map(({ config }) => config.stage ?? config.defaultStage);
+  const { after, world, spaces, gateway, fences } = setUp(t, '', undefined, true);
+  const starts = () =>
+    [...fences].map(
+      ({ config }) => firstStage(config, { ...world.start, stateFile: undefined, reached: 'enforce' }).stage,
+    );
   spaces.set('ns-a', '10.0.0.1');
   const meshed = { ...pod('a', '10.0.0.1'), mesh: { 'linkerd.io/proxy-version': 'edge' } };
   await after(() => Object.assign(world, { pods: [meshed] }));
@@ -171,7 +175,7 @@ t.test('a pod that a mesh had taken does not return at the stage that its ring o
   matches(t, gateway.pods(), [{ why: /^has no fence, because it is in a mesh \(Linkerd\).*skip-inbound-ports/ }]);
   t.equal(gateway.pods()[0]?.plan.fences.length, 1, 'the leader is told that it lacks a fence');
   await after(() => Object.assign(world, { isPortTaken: false }));
-  t.strictSame(starts(), [undefined]);
+  t.strictSame(starts(), ['observe']);
 });
 
 t.test('after a power cut the API server names an address that the node has given to another pod', async (t) => {
@@ -241,7 +245,7 @@ t.test("a ring's new label replaces its fences, which keep their stage and their
   });
   t.strictSame(done, ['leave ns-a', 'open ns-a tempo.default']);
   const [{ config }] = [...fences] as [Fence];
-  t.strictSame([ringLabelsOf(config), config.stage, config.learned], [labels, 'label', LEARNED]);
+  t.strictSame([ringLabelsOf(config), world.start?.predecessor?.stage, config.learned], [labels, 'label', LEARNED]);
 });
 
 t.test('of many pods whose fences are replaced, only a few are without one at a time', async (t) => {

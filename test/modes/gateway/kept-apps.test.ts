@@ -80,7 +80,7 @@ t.test('a selector that is written later renames no ring, and takes no fence awa
   t.strictSame(all, [...OF_TABLE, 'c tempo.r.default']);
   const without = start(t, 'enforce', 'selector: other', first.kept);
   t.strictSame(await without.rings(pods), all);
-  t.equal(without.world.wasNotAdvanced, false);
+  t.equal(without.world.start?.pod?.wasNotAdvanced, false);
   t.strictSame(await without.open(), []);
   const selector = 'selector: "!app.kubernetes.io/component"';
   const fitting = start(t, 'enforce', selector, first.kept);
@@ -147,7 +147,7 @@ t.test('when a rollback begins, a known app loses all its rules at once', async 
   t.strictSame(done.filter((what) => !what.startsWith('refresh')).sort(), ['remove a', 'remove b']);
   world.otherGateways = {};
   t.strictSame(await rings(), OF_TABLE);
-  t.equal(world.wasNotAdvanced, true, 'after the next upgrade, the stored stages do not count');
+  t.equal(world.start?.pod?.wasNotAdvanced, true, 'after the next upgrade, the stored stages do not count');
 });
 
 const [LOKI, TEMPO] = [pod('a', 'loki', MEMBER), pod('b', 'tempo', { ...MEMBER, ...PART })];

@@ -1,6 +1,7 @@
 /** A gateway beside a cluster and a node that the test plays. */
 
 import type { Test } from 'tap';
+import type { FenceStart } from '../../../src/control/adoption/first-stage.ts';
 import type { Fence } from '../../../src/control/fence/fence.ts';
 import type { Log } from '../../../src/control/telemetry/log/log.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
@@ -13,14 +14,13 @@ import type { Guard } from '../../../src/modes/gateway/guard.ts';
 import { KeptApps } from '../../../src/modes/gateway/kept-apps.ts';
 import type { OtherGateways } from '../../../src/modes/gateway/other-gateways.ts';
 import { createPodIndex } from '../../../src/modes/gateway/pod-index.ts';
-import type { PodPast } from '../../../src/modes/gateway/pod-keeper.ts';
 import { createGatewayView } from '../../../src/modes/gateway/view.ts';
 import { StartError } from '../../../src/proxy/contract.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { machineAt } from '../../control/adoption/stages.ts';
 
 /** A gateway on node-1 whose guards do nothing, and what it did. */
-export function setUp(t: Test, written = '', kept = new KeptApps(), leader?: { reached(): Stage | undefined }) {
+export function setUp(t: Test, written = '', kept = new KeptApps(), isCoordinated = false) {
   const clock = createFakeClock();
   const { gateway: settings } = parseConfig(`gateway: { ${written} }`, 'g.yaml', {});
   if (settings === undefined) throw new TypeError('the file has no gateway');
@@ -43,8 +43,7 @@ export function setUp(t: Test, written = '', kept = new KeptApps(), leader?: { r
     stage: 'label' as Stage,
     code: 'tool_failed',
     /** What the last guard was told. */
-    held: undefined as PodPast['held'] | undefined,
-    wasNotAdvanced: false,
+    start: undefined as FenceStart | undefined,
     isPortTaken: false,
     fails: undefined as string | undefined,
   };
@@ -52,7 +51,7 @@ export function setUp(t: Test, written = '', kept = new KeptApps(), leader?: { r
   const fences = new Set<Fence>();
   const gateway = createGateway({
     settings: () => settings,
-    leaderOf: leader && (() => leader),
+    isCoordinated,
     node: 'node-1',
     kept,
     cluster: () =>
@@ -74,8 +73,8 @@ export function setUp(t: Test, written = '', kept = new KeptApps(), leader?: { r
     rings: { add: (fence) => fences.add(fence), remove: (fence) => fences.delete(fence) },
     clock,
     log: { info: say, warn: say } as unknown as Log,
-    async guard(file, fences, { held, wasNotAdvanced }) {
-      Object.assign(world, { held, wasNotAdvanced });
+    async guard(file, fences, { starts }) {
+      [world.start] = starts.values();
       if (world.fails !== undefined) throw new StartError(world.code, world.fails);
       done.push(`open ${file} ${fences.map(({ cluster }) => cluster).join()}`);
       const { isPortTaken } = world;

@@ -87,7 +87,7 @@ t.test('during the upgrade the old rings keep their fences, and the new ones sta
   t.strictSame(await fencesBeside({}), ALL_FENCES);
   for (const { config } of fences)
     if (NEW_FENCES.includes(textsOf([config]).join()))
-      matches(t, config, { stage: undefined, birthStage: undefined, defaultStage: undefined }, config.name);
+      matches(t, config, { stage: undefined, birthStage: undefined }, config.name);
 });
 
 t.test('when a rollback begins, the new rings lose all their rules at once, and no other ring does', async (t) => {

@@ -1,57 +1,142 @@
 import t from 'tap';
-import type { Ring } from '../../../src/control/ring/ring.ts';
+import type { FleetStep } from '../../../src/control/adoption/manual-step.ts';
+import type { FenceState } from '../../../src/control/fence/state.ts';
+import { Rings } from '../../../src/control/ring/rings.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
-import { askForFleetStep, fleetStepOf, followFleetStep } from '../../../src/modes/leader/fleet-steps.ts';
-import { machineAt, NONE, wish } from '../../control/adoption/stages.ts';
+import {
+  askForFleetStep,
+  followFleetStep,
+  lastPassedStep,
+  type PassedStep,
+  passOn,
+  reportedStep,
+  reportSteps,
+  ringFleetStep,
+} from '../../../src/modes/leader/fleet-steps.ts';
+import type { NodeReport } from '../../../src/modes/leader/messages.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { machineAt, wish } from '../../control/adoption/stages.ts';
+import { configOf } from '../../control/fence/config-kit.ts';
 
-/** A node with one fence. */
-function nodeAt(stage: Stage) {
-  const { machine, clock } = machineAt(stage);
-  const adoption = { machine, admission: { expected: () => ['10.0.0.1', '10.0.0.2'] } };
-  const fences = [{ config: { labelModes: NONE, floor: 'observe' }, adoption }];
-  return { machine, clock, ring: { name: 'tempo', fences } as unknown as Ring };
+const DOWN: FleetStep = { kind: 'down', stage: 'observe', sequence: 1, atMs: 10 };
+const UP: FleetStep = { kind: 'up', stage: 'accept', sequence: 2, atMs: 20 };
+
+/** A gateway with one fence of the ring `tempo`. */
+function gatewayAt(first: Stage) {
+  const clock = createFakeClock();
+  const config = configOf({ cluster: 'tempo' });
+  const ring = new Rings({ clock }).of(config);
+  const startPod = (stage: Stage) => {
+    const { machine } = machineAt(stage, { lastOrder: () => ring.lastOrder() });
+    const adoption = { machine, admission: { expected: () => ['10.0.0.1', '10.0.0.2'] } };
+    ring.add({ config, adoption, counterBuffers: () => [] } as unknown as FenceState);
+  };
+  startPod(first);
+  return {
+    ring,
+    clock,
+    startPod,
+    stages: () =>
+      ring.fences.map(({ adoption: { machine } }) => `${machine.stage()}${machine.isHeld() ? ' held' : ''}`),
+    take: ({ stage, sequence, atMs }: FleetStep) =>
+      ring.requestStage(wish(stage, { force: stage === 'observe', fleet: { sequence, atMs } })),
+    report: (): NodeReport => ({ node: 'n', rings: [], waiting: [], ...reportSteps([ring]) }),
+    async hear(passed: PassedStep) {
+      followFleetStep(ring, ring.fences, passed);
+      await clock.pass(1);
+    },
+  };
 }
 
-t.test('whoever missed a step down of the whole ring follows, unless an operator has moved it since', async (t) => {
-  const [asked, away] = [nodeAt('enforce'), nodeAt('enforce')];
-  // The command's clock is ahead of the gateways'.
-  const fleetMs = asked.clock.now() + 20_000;
-  await asked.machine.request(wish('observe', { force: true, fleetMs }));
-  followFleetStep(away.ring, fleetStepOf(asked.ring));
-  await away.clock.pass(1);
-  t.strictSame(fleetStepOf(away.ring), { stage: 'observe', atMs: fleetMs }, 'it is held, and passes the step on');
-  await away.machine.request(wish('accept'));
-  followFleetStep(away.ring, fleetStepOf(asked.ring));
-  t.strictSame([away.machine.stage(), fleetStepOf(away.ring)], ['accept', undefined]);
+t.test('a gateway that missed a step down follows it, and passes it on', async (t) => {
+  const asked = gatewayAt('enforce');
+  const late = gatewayAt('enforce');
+  await asked.take(DOWN);
+  await late.hear(reportedStep(asked.report(), 'tempo'));
+  t.strictSame(late.stages(), ['observe held']);
+  t.strictSame(late.report(), asked.report());
+  t.strictSame(late.report().fleetSteps, [{ ring: 'tempo', stage: 'observe', atMs: 10 }], 'to earlier releases too');
 });
 
-t.test('neither a step at one gateway nor a step up is passed on', async (t) => {
-  const { machine, ring, clock } = nodeAt('enforce');
-  await machine.request(wish('label'));
-  t.equal(fleetStepOf(ring), undefined);
-  await machine.request(wish('enforce', { fleetMs: clock.now() }));
-  t.equal(fleetStepOf(ring), undefined);
+t.test('a step up never reaches earlier releases, which would read it as a step down', async (t) => {
+  const gateway = gatewayAt('observe');
+  await gateway.take(UP);
+  t.strictSame(reportedStep(gateway.report(), 'tempo'), { manualStep: { ring: 'tempo', ...UP }, fleetStep: undefined });
 });
 
-t.test("without a leader, a gateway learns of its ring's step at a member of another node", async (t) => {
-  const { machine, ring, clock } = nodeAt('enforce');
+t.test('a step at one gateway is not passed on', async (t) => {
+  const { ring, report } = gatewayAt('enforce');
+  await ring.requestStage(wish('label'));
+  t.strictSame([report().manualSteps, report().fleetSteps], [[], []]);
+});
+
+t.test('a command that comes without a counter, or with an old one, is still the last', async (t) => {
+  const gateway = gatewayAt('observe');
+  gateway.startPod('observe');
+  await gateway.take(UP);
+  await gateway.take({ ...DOWN, sequence: 0 });
+  t.strictSame(gateway.ring.recordedFleetStep(), { ...DOWN, sequence: 3, atMs: 21 });
+});
+
+t.test('a new pod does not follow a step down that was withdrawn at its gateway', async (t) => {
+  for (const fleet of [UP, undefined]) {
+    const gateway = gatewayAt('enforce');
+    await gateway.take(DOWN);
+    await gateway.ring.requestStage(wish('accept', { fleet }));
+    for (const fence of gateway.ring.fences) gateway.ring.remove(fence);
+    gateway.startPod('accept');
+    await gateway.hear(passOn(DOWN));
+    t.strictSame(gateway.stages(), ['accept'], fleet ? 'by --fleet' : 'at this gateway alone');
+    await gateway.hear({ fleetStep: passOn(DOWN).fleetStep });
+    t.strictSame(gateway.stages(), ['accept'], 'nor if a leader of an earlier release passes it on');
+    await gateway.hear({ fleetStep: { stage: 'observe', atMs: 30 } });
+    t.strictSame(gateway.stages(), ['observe held'], 'but a later one of that release');
+  }
+});
+
+t.test('a step down leaves a gateway with its last fence', async (t) => {
+  const gateway = gatewayAt('enforce');
+  await gateway.take(DOWN);
+  for (const fence of gateway.ring.fences) gateway.ring.remove(fence);
+  t.equal(gateway.ring.recordedFleetStep(), undefined);
+});
+
+t.test('of the steps of earlier releases the newest counts', async (t) => {
+  const released = (stage: Stage, atMs: number) => ({ fleetStep: { stage, atMs } });
+  t.equal(lastPassedStep([released('observe', 1), released('label', 2)])?.stage, 'label');
+  t.equal(lastPassedStep([released('accept', 2), released('observe', 2)])?.stage, 'observe');
+});
+
+t.test("without a leader, a gateway learns of its ring's commands at a member of another node", async (t) => {
+  const { ring, clock, stages } = gatewayAt('enforce');
   const asked: string[] = [];
-  const askFor = async (name: string) => {
+  const askFor = async (name: string, step: FleetStep) => {
     askForFleetStep(ring, new Set(['10.0.0.1']), async (address) => {
       asked.push(address);
-      return { node: 'n2', rings: [], waiting: [], fleetSteps: [{ ring: name, stage: 'observe', atMs: 1 }] };
+      return { node: 'n2', rings: [], waiting: [], manualSteps: [{ ring: name, ...step }] };
     });
     await clock.pass(1);
-    return machine.stage();
+    return stages().join();
   };
-  t.strictSame([await askFor('loki'), await askFor('tempo'), await askFor('tempo')], ['enforce', 'observe', 'observe']);
-  t.strictSame(asked, ['10.0.0.2', '10.0.0.2'], 'an open ring asks nobody');
+  t.equal(await askFor('loki', DOWN), 'enforce');
+  t.equal(await askFor('tempo', DOWN), 'observe held');
+  t.equal(await askFor('tempo', UP), 'observe');
+  await askFor('tempo', DOWN);
+  t.strictSame(asked, ['10.0.0.2', '10.0.0.2', '10.0.0.2'], 'a fence that can have missed nothing asks nobody');
 });
 
-t.test("neither a pod's annotation nor auto in the values changes what was commanded", async (t) => {
-  const { machine, ring } = nodeAt('enforce');
-  await machine.request(wish('label', { fleetMs: 5 }));
-  await machine.request(wish('observe', { origin: 'config', force: true }));
-  machine.setAuto(true, true);
-  t.strictSame(fleetStepOf(ring), { stage: 'label', atMs: 5 });
+t.test('the leader ends a step down once every fence has been advanced on its own', async (t) => {
+  const kindAt = (lowest: Stage | undefined, ...reported: PassedStep[]) =>
+    ringFleetStep({ before: passOn(DOWN), reported, lowest })?.kind;
+  t.equal(kindAt('accept', {}, {}), 'ended');
+  t.equal(kindAt('observe', {}, {}), 'down');
+  t.equal(kindAt(undefined, {}, {}), 'down', 'a node has not reported');
+  t.equal(kindAt('accept', {}, passOn(DOWN)), 'down', 'a fence that translates labels is held at accept');
+  const ended = ringFleetStep({ before: passOn(DOWN), reported: [], lowest: 'accept' });
+  t.equal(lastPassedStep([passOn(ended), passOn(DOWN)])?.kind, 'ended');
+  t.equal(
+    lastPassedStep([passOn(ended), passOn({ ...DOWN, sequence: 2, atMs: 50 })])?.kind,
+    'down',
+    'a new one meanwhile',
+  );
 });

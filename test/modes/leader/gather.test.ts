@@ -32,6 +32,7 @@ const reportOf = (node: string, ...rings: NodeReport['rings']): NodeReport => ({
   node,
   rings,
   waiting: [],
+  manualSteps: [],
   fleetSteps: [],
 });
 

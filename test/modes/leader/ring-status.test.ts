@@ -1,6 +1,8 @@
 import t from 'tap';
+import type { FleetStep } from '../../../src/control/adoption/manual-step.ts';
 import { eventsOf } from '../../../src/modes/leader/events.ts';
-import type { ReportedRing } from '../../../src/modes/leader/messages.ts';
+import { passOn } from '../../../src/modes/leader/fleet-steps.ts';
+import type { ReportedFence, ReportedRing } from '../../../src/modes/leader/messages.ts';
 import type { NodeFacts, RingFacts } from '../../../src/modes/leader/ring-facts.ts';
 import { differs, idleStatusOf, ringStatusOf } from '../../../src/modes/leader/ring-status.ts';
 import { digestOf, type RingStatus, readStatus } from '../../../src/modes/leader/status.ts';
@@ -230,4 +232,45 @@ t.test('a ring whose pods another ring admits leaves observe only by a stage in 
     next: { against: [/ring loki, or write stage: enforce/] },
   });
   t.ok(statusOf([node('n1', ACCEPTING)], { ...ACCEPT, doubt }).step);
+});
+
+const DOWN = { kind: 'down', stage: 'observe', sequence: 1, atMs: 10 } as const;
+const UP = { kind: 'up', stage: 'accept', sequence: 2, atMs: 20 } as const;
+const AUTO = { ofPods: [{ stage: 'auto', source: 'gateway.stage' }] } as const;
+
+function nodeAfter(name: string, step: FleetStep | undefined, fence: Partial<ReportedFence>): NodeFacts {
+  return { ...node(name, { fences: [reportedFence(name, fence)] }), ...passOn(step) };
+}
+const lowered = (name: string) => nodeAfter(name, DOWN, { isHeld: true });
+const raised = (name: string) => nodeAfter(name, UP, { stage: 'accept', isRaised: true });
+
+t.test('the status keeps a step down for gateways that missed it, also while the ring has no pods', async (t) => {
+  const before = statusOf([lowered('n1'), SILENT], AUTO);
+  const kept = { manualStep: DOWN, fleetStep: { stage: 'observe', atMs: 10 }, heldAt: 'observe' };
+  matches(t, before, kept);
+  matches(t, statusOf([nodeAfter('n1', undefined, {}), SILENT], { ...AUTO, before }), kept);
+  matches(t, idleStatusOf({ nowMs: 0, installation: 'a', generation: 1, before }, 'NoPods', '', true), kept);
+});
+
+t.test('a step up withdraws it, also against a node that still reports it', async (t) => {
+  const before = statusOf([lowered('n1'), lowered('n2')], AUTO);
+  const nodes = [raised('n1'), lowered('n2')];
+  const after = statusOf(nodes, { ...AUTO, before });
+  const withdrawn = { manualStep: UP, fleetStep: undefined, heldAt: undefined, goal: 'enforce' };
+  matches(t, after, withdrawn);
+  matches(t, statusOf(nodes, { ...AUTO, before: after }), withdrawn, 'in the next round too');
+  const unconfigured = statusOf(nodes, { before: statusOf([lowered('n1'), lowered('n2')]) });
+  matches(
+    t,
+    unconfigured,
+    { raisedTo: 'accept', goal: 'accept' },
+    'the late fence catches up without a configured stage',
+  );
+});
+
+t.test('a gateway of an earlier release cannot withdraw a step down, so its fences still hold the ring', async (t) => {
+  const released = { ...lowered('n2'), manualStep: undefined };
+  const before = statusOf([lowered('n1'), released], AUTO);
+  const status = statusOf([raised('n1'), released], { ...AUTO, before });
+  matches(t, status, { manualStep: UP, fleetStep: undefined, heldAt: 'observe' });
 });

@@ -1,6 +1,7 @@
 /** Finds whom `ringfence stage --fleet` has to ask: the members of a ring, and the gateways that guard them. */
 
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
+import type { StepOrder } from '../../../control/adoption/manual-step.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
 import { adoptionPath, askAdoption, fieldsOf, informedFirst, listOf, noSuchRing, textOf } from '../client/admin.ts';
 import { findRing, type GatewayAt, listGateways, type RingChoice, toldGateways } from '../client/other-gateways.ts';
@@ -39,6 +40,8 @@ export interface Fleet {
   readonly members: readonly Member[];
   /** How many further members the fence knows but did not list. */
   readonly more: number;
+  /** The order of the last command that `admin` knows for the ring. */
+  readonly lastOrder: StepOrder | undefined;
   /** Undefined unless `admin` is a gateway. */
   readonly gateways: FleetGateways | undefined;
 }
@@ -94,6 +97,7 @@ export async function fleetOf(flags: FleetFlags): Promise<Fleet> {
     ring: textOf(first['cluster']) ?? '',
     members: members.filter(({ name, isForeign }) => isForeign || name === undefined || !here.has(name)),
     more: typeof total === 'number' ? total - rows.length : 0,
+    lastOrder: lastOrderIn(fence),
     gateways: node === undefined ? undefined : { told: toldGateways(admin, answer, first['cluster']), listed: list() },
   };
 }
@@ -101,6 +105,13 @@ export async function fleetOf(flags: FleetFlags): Promise<Fleet> {
 /** What a request for a stage calls the ring of a fence's answer. Earlier releases go by the label. */
 export function keyOf({ ringKey, label }: Readonly<Record<string, unknown>>): string {
   return String(ringKey ?? label);
+}
+
+/** Undefined in the answer of an earlier release. */
+export function lastOrderIn({ lastOrder }: Readonly<Record<string, unknown>>): StepOrder | undefined {
+  const { sequence, atMs } = fieldsOf(lastOrder);
+  const isWhole = Number.isSafeInteger(sequence) && Number.isSafeInteger(atMs);
+  return isWhole ? { sequence: Number(sequence), atMs: Number(atMs) } : undefined;
 }
 
 /** The `member` of a fence's answer, as `Member.name` has it. */

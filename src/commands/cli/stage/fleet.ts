@@ -6,6 +6,7 @@ import { groups } from '../../../base/process/group-by.ts';
 import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { print, Refusal } from '../../../base/terminal/print.ts';
 import { type Text, toned } from '../../../base/terminal/text.ts';
+import { highestOrder, orderAfter, type StepOrder } from '../../../control/adoption/manual-step.ts';
 import { STARTING_WHY } from '../../../control/adoption/stage-guard.ts';
 import { STAGES, type Stage } from '../../../core/policy/stage.ts';
 import { shellWord } from '../../../core/protocol/codec/text.ts';
@@ -23,7 +24,7 @@ import {
   whyUnanswered,
 } from '../client/admin.ts';
 import type { GatewayAt } from '../client/other-gateways.ts';
-import { type Fleet, type FleetFlags, fleetOf, LIST_MS, type Member, nameOf } from './fleet-members.ts';
+import { type Fleet, type FleetFlags, fleetOf, LIST_MS, lastOrderIn, type Member, nameOf } from './fleet-members.ts';
 import { remark, restartWarnings } from './remark.ts';
 import { namedMembers } from './ring.ts';
 
@@ -90,7 +91,7 @@ export async function openFleet(flags: FleetFlags, timeMs: number = OPEN_MS): Pr
   };
   needToken(flags, fleet, goal, THERE);
   const untilMs = performance.now() + timeMs;
-  const callAt = callsOf(flags, { label: fleet.label, stage: 'observe', force: true });
+  const callAt = callsOf(flags, { label: fleet.label, stage: 'observe', force: true }, [fleet.lastOrder]);
   const round = await askFleet(fleet, goal, (admin) => insist(callAt(admin), untilMs), GATEWAYS_FIRST_MS);
   const said = sayRound(flags, fleet, goal, round);
   const rows = [...round.answers.values()].flatMap(rowsOf);
@@ -119,7 +120,7 @@ export async function stepFleet(stage: string, flags: FleetFlags, timeMs: number
   };
   needToken(flags, fleet, goal, there);
   const body = { label: fleet.label, stage, force };
-  const [checkAt, callAt] = [callsOf(flags, { ...body, check: true }), callsOf(flags, body)];
+  const checkAt = callsOf(flags, { ...body, check: true }, []);
   const check = (admin: string) => ask({ ...checkAt(admin), timeoutMs: timeMs });
   const checked = await askFleet(fleet, goal, check, timeMs + LIST_MS);
   // A forced step down is the remedy for a member without a fence, so it cannot wait for that member's answer.
@@ -136,6 +137,7 @@ export async function stepFleet(stage: string, flags: FleetFlags, timeMs: number
   }
   const untilMs = performance.now() + timeMs;
   const answers = new Map(checked.answers);
+  const callAt = callsOf(flags, body, [fleet.lastOrder, ...[...answers.values()].flatMap(rowsOf).map(lastOrderIn)]);
   const ready = [...answers.keys()].filter((admin) => rowsOf(answers.get(admin)).length > 0);
   await askEach(ready, async (admin) => void answers.set(admin, await insist(callAt(admin), untilMs)));
   // Whoever passed the check has a fence, and must not be silent now.
@@ -166,9 +168,14 @@ function needToken({ token }: FleetFlags, { members }: Fleet, goal: Goal, there:
   ]);
 }
 
-/** The requests of one command carry one time, by which gateways tell it from a later one (leader/fleet-steps.ts). */
-function callsOf(flags: FleetFlags, body: object): (admin: string) => AdminCall {
-  const path = `/api/v1/stage?fleet=${Date.now()}`;
+/** The requests of one command carry its place in the order of the ring's commands, which is after all `known` ones. */
+function callsOf(
+  flags: FleetFlags,
+  body: object,
+  known: readonly (StepOrder | undefined)[],
+): (admin: string) => AdminCall {
+  const { sequence, atMs } = orderAfter(highestOrder(known), { atMs: Date.now() });
+  const path = `/api/v1/stage?fleet=${atMs}&sequence=${sequence}`;
   return (admin) => ({ admin, path, token: flags.token, signs: admin !== flags.admin, body });
 }
 

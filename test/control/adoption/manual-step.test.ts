@@ -1,0 +1,119 @@
+import fc from 'fast-check';
+import t from 'tap';
+import { type FleetStep, lastFleetStep, orderAfter, STEP_KINDS } from '../../../src/control/adoption/manual-step.ts';
+import { STAGES, type Stage } from '../../../src/core/policy/stage.ts';
+import { machineAt, manualStep, wish } from './stages.ts';
+
+const down = (stage: Stage, sequence: number, atMs = sequence): FleetStep => ({ kind: 'down', stage, sequence, atMs });
+const up = (stage: Stage, sequence: number, atMs = sequence): FleetStep => ({ kind: 'up', stage, sequence, atMs });
+
+t.test('a command is later than those that it knows, whatever its clock says', async (t) => {
+  const first = down('observe', 4, 9_000_000);
+  const second = { ...up('accept', 0), ...orderAfter(first, { sequence: 1, atMs: 1_000 }) };
+  t.strictSame(lastFleetStep([second, first]), up('accept', 5, 9_000_001));
+});
+
+t.test('if the order is unknown, the lower stage wins', async (t) => {
+  t.strictSame(
+    lastFleetStep([up('accept', 2, 50), down('observe', 2, 40)]),
+    down('observe', 2, 50),
+    'the same counter',
+  );
+  t.strictSame(lastFleetStep([down('label', 2, 50), down('accept', 2, 40)]), down('accept', 2, 50));
+  t.strictSame(
+    lastFleetStep([up('accept', 2), down('label', 2)]),
+    down('label', 2),
+    'the ring would advance past label',
+  );
+  const atWipedGateway = down('observe', 1, 90);
+  t.strictSame(lastFleetStep([up('accept', 4, 50), atWipedGateway]), down('observe', 4, 90));
+  t.strictSame(
+    lastFleetStep([down('observe', 4, 50), up('accept', 1, 90)]),
+    down('observe', 4, 90),
+    'no clock withdraws',
+  );
+});
+
+t.test('gateways that pass commands on in any order come to agree', async (t) => {
+  const step = fc.record({
+    kind: fc.constantFrom(...STEP_KINDS),
+    stage: fc.constantFrom(...STAGES),
+    sequence: fc.nat(3),
+    atMs: fc.nat(3),
+  });
+  const exchanges = fc.array(fc.tuple(fc.nat(3), fc.nat(3)));
+  const agrees = fc.property(fc.array(step, { minLength: 4, maxLength: 4 }), exchanges, (steps, pairs) => {
+    const gateways: (FleetStep | undefined)[] = steps;
+    for (const [from, to] of pairs) gateways[to] = lastFleetStep([gateways[to], gateways[from]]);
+    const ofLeader = lastFleetStep(gateways);
+    return gateways.every((own) => JSON.stringify(lastFleetStep([own, ofLeader])) === JSON.stringify(ofLeader));
+  });
+  t.doesNotThrow(() => fc.assert(agrees, { seed: 67, numRuns: 2_000 }));
+});
+
+t.test('a fence follows a step down that it missed, and its withdrawal moves nothing', async (t) => {
+  const { machine, changes } = machineAt('enforce');
+  await machine.hear(down('observe', 1));
+  t.strictSame([machine.stage(), machine.isHeld()], ['observe', true]);
+  await machine.hear(up('enforce', 2));
+  t.strictSame([machine.stage(), machine.isHeld(), machine.isRaised()], ['observe', false, false]);
+  await machine.request(wish('accept', { origin: 'ring' }));
+  await machine.hear(down('observe', 1));
+  t.equal(machine.stage(), 'accept', 'the withdrawn step does not come back');
+  t.equal(changes.length, 2);
+});
+
+t.test('a step down holds the fences at its stage, and does not keep a lower one from catching up', async (t) => {
+  const { machine } = machineAt('accept');
+  await machine.hear(down('label', 1));
+  t.equal((await machine.request(wish('label', { origin: 'ring' }))).ok, true);
+  await machine.hear(down('label', 1));
+  t.equal((await machine.request(wish('enforce', { origin: 'ring' }))).ok, false);
+  await machine.request(wish('observe', { origin: 'config', force: true }));
+  await machine.hear(down('label', 1));
+  t.strictSame([machine.manualStep()?.stage, machine.isHeld()], ['label', true], 'a lower annotation does not end it');
+});
+
+t.test('a command at one fence is later than the commands that its process knew', async (t) => {
+  const { machine } = machineAt('observe', { lastOrder: () => down('observe', 3) });
+  await machine.request(wish('accept'));
+  await machine.hear(down('observe', 3));
+  t.equal(machine.stage(), 'accept');
+  await machine.hear(down('observe', 4));
+  t.equal(machine.stage(), 'observe');
+});
+
+t.test('a step down at one fence is not withdrawn by a step up that the fence only hears of', async (t) => {
+  const { machine } = machineAt('observe', {
+    start: { stage: 'observe', origin: 'state_file', manualStep: manualStep('down', 'observe') },
+  });
+  await machine.hear(up('accept', 7));
+  t.equal(machine.isHeld(), true);
+});
+
+t.test(
+  'a step up overrides the goal that it met, also after a restart, until something else moves the fence',
+  async (t) => {
+    let goal: Stage = 'accept';
+    const first = machineAt('accept', { goal: () => goal }).machine;
+    await first.request(wish('label', { fleet: { sequence: 1, atMs: 1 } }));
+    const start = { stage: 'label', origin: 'state_file', manualStep: first.manualStep() } as const;
+    const { machine, clock } = machineAt('label', { start, goal: () => goal });
+    machine.start();
+    await machine.hear(up('label', 2));
+    await clock.pass(600_000);
+    t.strictSame([machine.stage(), machine.isRaised()], ['label', true]);
+    goal = 'enforce';
+    await clock.pass(600_000);
+    goal = 'accept';
+    await clock.pass(600_000);
+    t.strictSame([machine.stage(), machine.isRaised()], ['accept', false]);
+  },
+);
+
+t.test('a fence that does not know its stage yet stores nothing', async (t) => {
+  let writes = 0;
+  const { machine } = machineAt('observe', { starting: true, keep: async () => void writes++ });
+  await machine.hear(down('observe', 1));
+  t.strictSame([machine.starting(), writes], [true, 0]);
+});
