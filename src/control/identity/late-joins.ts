@@ -4,6 +4,7 @@
  * can come with it. They learn the rest by their own gossip, which passes their fences.
  */
 
+import { Backoff } from '../../base/process/backoff.ts';
 import { type Clock, every } from '../../base/process/clock.ts';
 import { addressText } from '../../core/gossip/gossip.ts';
 import type { QuarantineSet } from '../../core/gossip/merge/quarantine.ts';
@@ -67,7 +68,7 @@ interface Attempt {
   isRunning: boolean;
   /** Tries that reached a member. */
   tries: number;
-  pauseMs: number;
+  readonly backoff: Backoff;
   dueMs: number;
   outcome: Outcome;
 }
@@ -93,8 +94,7 @@ export function createLateJoins(options: LateJoinsOptions): LateJoins {
     running--;
     attempt.isRunning = false;
     if (attempt.outcome !== 'unproven') attempt.tries++;
-    attempt.dueMs = clock.now() + (attempt.tries < QUICK_TRIES ? attempt.pauseMs : SLOW_PAUSE_MS);
-    attempt.pauseMs = Math.min(PAUSE_MAX_MS, 2 * attempt.pauseMs);
+    attempt.dueMs = clock.now() + (attempt.tries < QUICK_TRIES ? attempt.backoff.next() : SLOW_PAUSE_MS);
     if (attempt.outcome === 'joined') joins.close(join.address);
     // A veto may last until a person acts.
     if (typeof attempt.outcome !== 'string') joins.renew(join.address, clock.now());
@@ -108,7 +108,8 @@ export function createLateJoins(options: LateJoinsOptions): LateJoins {
     for (const [address, { isRunning }] of attempts) if (!isRunning && !wanted.has(address)) attempts.delete(address);
     for (const address of wanted.keys()) {
       if (attempts.has(address)) continue;
-      attempts.set(address, { isRunning: false, tries: 0, pauseMs: LOOK_EVERY_MS, dueMs: nowMs + 1, outcome: 'later' });
+      const backoff = new Backoff(LOOK_EVERY_MS, PAUSE_MAX_MS);
+      attempts.set(address, { isRunning: false, tries: 0, backoff, dueMs: nowMs + 1, outcome: 'later' });
     }
     // The longest wait comes first, so that peers which never answer cannot take every turn.
     const due = [...attempts].filter(([, { isRunning, dueMs }]) => !isRunning && dueMs <= nowMs);

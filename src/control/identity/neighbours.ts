@@ -3,6 +3,7 @@
  * address, and the gateway of that node knows the address as the other pod's. The API server alone names old addresses after a power cut.
  */
 
+import { Backoff } from '../../base/process/backoff.ts';
 import { type Clock, wallTime } from '../../base/process/clock.ts';
 import { BoundedTable } from '../../core/gossip/bounded.ts';
 import { hostOf, instanceIds, type Tuple } from '../../core/gossip/gossip.ts';
@@ -20,8 +21,9 @@ const ASKED_MAX = { pods: 16, tables: 2 } as const;
 const KEPT_MAX = 10_000;
 /** Names of one pod. Its app may take a new one at each start. */
 const NAMES_MAX = 64;
-/** The pause after a pod was asked, ms. It doubles each time. */
+/** The pause after a pod was asked, ms. It doubles up to the maximum until the pod proves a new name. */
 const PAUSE_FIRST_MS = 2_000;
+const PAUSE_MAX_MS = 5 * 60_000;
 /** An instance without a heartbeat for this long no longer runs at its address, ms. dskit sends one every 5 to 15 s. */
 export const STOPPED_MS = 30_000;
 /** How far the clocks of two nodes may differ, ms. */
@@ -57,7 +59,7 @@ interface Neighbour extends PodAddress {
   readonly pod: DirectoryPod;
   /** The names of its member and the ids of its instances. */
   readonly names: Set<string>;
-  pauseMs: number;
+  readonly backoff: Backoff;
   dueMs: number;
 }
 
@@ -129,7 +131,7 @@ export class Neighbours {
         const neighbour = this.#known.get(one.address) ?? {
           ...one,
           names: new Set(),
-          pauseMs: PAUSE_FIRST_MS,
+          backoff: new Backoff(PAUSE_FIRST_MS, PAUSE_MAX_MS),
           dueMs: 0,
         };
         this.#known.put(one.address, neighbour, false);
@@ -139,7 +141,7 @@ export class Neighbours {
     return due.sort((a, b) => a.dueMs - b.dueMs).slice(0, ASKED_MAX.pods);
   }
 
-  #isNeighbour({ pod: name, address, sinceMs }: Omit<Neighbour, 'names' | 'pauseMs' | 'dueMs'>): boolean {
+  #isNeighbour({ pod: name, address, sinceMs }: Omit<Neighbour, 'names' | 'backoff' | 'dueMs'>): boolean {
     const { pods, ring, mayBeOurs } = this.#options;
     const pod = pods.get(name);
     const isThere =
@@ -149,7 +151,7 @@ export class Neighbours {
 
   async #ask(neighbour: Neighbour, odd: Unexplained, room: { tables: number }): Promise<void> {
     const { port, answers, tableAt, hasAddress, clock } = this.#options;
-    const { pod, address, names, sinceMs } = neighbour;
+    const { pod, address, names, sinceMs, backoff } = neighbour;
     const member = odd.members.findLast((one) => one.address === address && !names.has(one.name));
     const found = member !== undefined && (await answers(member)) ? instanceIds(member.name) : [];
     if (found.length === 0 && odd.instances.some(({ ip }) => pod.addresses.some((one) => one.address === ip))) {
@@ -165,11 +167,13 @@ export class Neighbours {
       if (name !== undefined && (await answers({ name, address, port })))
         found.push(...instanceIds(name), ...beating.map(({ id }) => id));
     }
-    neighbour.dueMs = clock.now() + neighbour.pauseMs;
-    neighbour.pauseMs *= 2;
+    neighbour.dueMs = clock.now() + backoff.next();
     const ours = namedBefore(odd, address, sinceMs - STOPPED_MS);
     const theirs = found.filter((name) => !ours.includes(name)).slice(0, NAMES_MAX - names.size);
-    if (theirs.length > 0 && (await hasAddress(pod, address))) for (const name of theirs) names.add(name);
+    if (theirs.every((name) => names.has(name)) || !(await hasAddress(pod, address))) return;
+    for (const name of theirs) names.add(name);
+    backoff.reset();
+    neighbour.dueMs = clock.now() + backoff.next();
   }
 
   #publish({ members, instances }: Unexplained): void {

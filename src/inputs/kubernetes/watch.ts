@@ -1,5 +1,6 @@
 /** Keeps a local copy of all objects of one kind: it lists them first, and then watches for changes. */
 import { isDeepStrictEqual } from 'node:util';
+import { Backoff } from '../../base/process/backoff.ts';
 import { type Clock, wallTime } from '../../base/process/clock.ts';
 import { type KubernetesApi, type Query, WATCH_SECONDS } from './api.ts';
 import { ApiError } from './api-error.ts';
@@ -23,7 +24,7 @@ const PAUSE_FIRST_MS = 1_000;
 /** A watch that brings nothing for so long, ms, is not trusted: when nothing changes the server sends a bookmark each minute. */
 const SILENCE_MAX_MS = 90_000;
 
-/** After a round that lasted this long, in ms, the count of failures is reset. */
+/** After a round that lasted this long, in ms, the back-off is reset. */
 const SETTLED_MS = 10_000;
 
 /** Which objects to request, and how to parse one. */
@@ -116,7 +117,7 @@ function createSingleWatch<T extends { readonly uid: string }>(
   let problem: string | undefined;
   /** The HTTP status of the last failure, until a watch works again. */
   let failedWith: number | undefined;
-  let failures = 0;
+  const backoff = new Backoff(PAUSE_FIRST_MS, PAUSE_MAX_MS);
   let isRunning = false;
   /** Ends the round under way, or the pause before the next one. */
   let cancel = () => {};
@@ -193,11 +194,11 @@ function createSingleWatch<T extends { readonly uid: string }>(
     }
     if (signal.aborted) return;
     const lastedMs = clock.now() - startMs;
-    if (lastedMs >= SETTLED_MS) failures = 0;
+    if (lastedMs >= SETTLED_MS) backoff.reset();
     // Reconnect at once only after a watch that ran its full time. Otherwise back off with jitter, because after a
     // restart of the server all clients come back at the same moment.
-    const pauseMs = lastedMs >= WATCH_SECONDS * 1_000 ? 0 : Math.min(PAUSE_MAX_MS, PAUSE_FIRST_MS * 2 ** failures);
-    failures++;
+    const backoffMs = backoff.next();
+    const pauseMs = lastedMs >= WATCH_SECONDS * 1_000 ? 0 : backoffMs;
     cancel = clock.after(waitMs + Math.random() * pauseMs, () => void round());
   };
 

@@ -128,3 +128,37 @@ t.test('heartbeats are compared with the wall clock, not with a process clock th
     );
   }
 });
+
+t.test('a member that starts to answer after hours is found within five minutes', async (t) => {
+  const clock = createFakeClock(NOW_MS);
+  let isUp = false;
+  let questions = 0;
+  const answers = async (): Promise<boolean> => {
+    questions++;
+    return isUp;
+  };
+  const { look } = scene({ clock, answers });
+  const lookFor = async (minutes: number): Promise<void> => {
+    for (let ms = 0; ms < minutes * 60_000; ms += 10_000) {
+      await clock.pass(10_000);
+      await look();
+    }
+  };
+  await lookFor(180);
+  t.ok(questions < 50, `${questions} questions in three hours`);
+  isUp = true;
+  await lookFor(5);
+  t.strictSame(await look(), [`${THEIRS} x`]);
+});
+
+t.test('the back-off starts again once a name was proven', async (t) => {
+  const clock = createFakeClock(NOW_MS);
+  let [named, running] = ['x', 'nobody'];
+  const { look } = scene({ clock, members: () => [member(named)], answers: async ({ name }) => name === running });
+  const lookAfter = (ms: number) => clock.pass(ms).then(look);
+  for (let i = 0; i < 10; i++) await lookAfter(3_600_000);
+  running = 'x';
+  t.strictSame(await lookAfter(3_600_000), [`${THEIRS} x`]);
+  named = running = 'restarted';
+  t.strictSame(await lookAfter(2_000), [`${THEIRS} restarted`, `${THEIRS} x`]);
+});

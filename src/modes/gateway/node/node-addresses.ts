@@ -3,6 +3,7 @@
  * each pod. Only root may read those files, so `grep` reads them, with a capability of its own.
  */
 import { execFile } from 'node:child_process';
+import { Backoff } from '../../../base/process/backoff.ts';
 import type { Clock } from '../../../base/process/clock.ts';
 import { formatAddress, parseAddress } from '../../../core/protocol/address.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
@@ -38,7 +39,7 @@ interface NodeAddressesOptions {
 export function createNodeAddresses({ clock, read, onChange, onProblem }: NodeAddressesOptions): NodeAddresses {
   let known: ReadonlyMap<string, readonly string[]> = new Map();
   let wanted: readonly string[] = [];
-  let waitMs = AGAIN_MS;
+  const backoff = new Backoff(AGAIN_MS, AGAIN_MAX_MS);
   let isReading = false;
   let problem: string | undefined;
   let cancel = () => {};
@@ -59,15 +60,14 @@ export function createNodeAddresses({ clock, read, onChange, onProblem }: NodeAd
     if (found !== problem) onProblem(found);
     problem = found;
     if (missing().length < before) onChange();
-    cancel = clock.after(waitMs, () => void look());
-    waitMs = Math.min(AGAIN_MAX_MS, 2 * waitMs);
+    cancel = clock.after(backoff.next(), () => void look());
   };
 
   return {
     of: (uid) => known.get(uid) ?? [],
     find(uids) {
       wanted = uids;
-      waitMs = AGAIN_MS;
+      backoff.reset();
       void look();
     },
     async ownersOf({ addresses, ...pod }) {
