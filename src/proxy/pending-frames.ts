@@ -32,7 +32,7 @@ export const PRESENCE_VALID_MS = 200;
  * The shortest timeout for push/pulls and broadcasts that wait for the check that a member still has its address, in ms. It is better that
  * they arrive late than at another cluster's member.
  */
-const PRESENCE_WAIT_MS = 10_000;
+export const PRESENCE_WAIT_MS = 10_000;
 /**
  * How long after that check began a probe stops waiting and is sent without its broadcasts, in ms. A late probe makes members suspect each
  * other, and each suspicion causes more broadcasts that need a check.

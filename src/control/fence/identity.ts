@@ -6,6 +6,7 @@
 import { lacksListing } from '../../core/policy/admission.ts';
 import { type LabelMode, type Stage, wireLabelMode } from '../../core/policy/stage.ts';
 import { parseAddress } from '../../core/protocol/address.ts';
+import { lookupTimesFor } from '../../inputs/config/lookup-times.ts';
 import type { FenceAdmission } from '../../inputs/discovery/admission.ts';
 import type { UnclearPeer } from '../../proxy/contract.ts';
 import { knowsMembers } from '../adoption/readiness/situation.ts';
@@ -82,7 +83,8 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     now: context.now,
   });
   const share = fence.ring.answers.paced;
-  const callAnybody = createIdentityProbe({ clock, round, secondaryChecks: [showsLabel, isFenced], share });
+  const times = lookupTimesFor(fence.config.adoption.strangerWaitMs);
+  const callAnybody = createIdentityProbe({ clock, round, secondaryChecks: [showsLabel, isFenced], share, times });
   // Gossip may have named another ring's pod before the API server did. That it answers to its name does not make it a member.
   const isOtherPod = ({ name = '', address, port }: ProbeTarget) =>
     gossip?.isOtherPod({ name, address, port }, context.now());

@@ -4,22 +4,24 @@
  */
 
 import type { Clock } from '../../base/process/clock.ts';
+import { DEFAULT_LOOKUP_TIMES, type LookupTimes } from '../../inputs/config/lookup-times.ts';
 import { answerTimeout } from './ping.ts';
 import type { PingResult, PingRound, ProbeTarget } from './prober.ts';
 import { askAlone, type Share, shareAnswers } from './shared-answers.ts';
 
-/** How long the secondary checks may take, ms: a little less than frames wait for it by default. */
-const ANSWER_WAIT_MS = 1_800;
+/** How long the secondary checks may take, ms: a little less than frames wait for them by default. */
+export const ANSWER_WAIT_MS = DEFAULT_LOOKUP_TIMES.unableMs;
 /** How long a member may take to answer, ms. By then it is also known whether anybody takes connections there. */
-const MEMBER_WAIT_MS = 1_700;
+export const MEMBER_WAIT_MS = 1_700;
 /**
  * How much longer a member may take once it has accepted the connection, ms. With MEMBER_WAIT_MS it is less than push/pulls and broadcasts wait for the
  * answer.
  */
-const SLOW_WAIT_MS = 7_000;
-/** When the next way of asking is tried beside one that has not answered yet, ms. An answer takes a few. */
-const STEP_MS = 250;
-/** The same where a slow member is waited for, ms. It is often slow because the machine is busy, and then more questions make it slower. */
+export const SLOW_WAIT_MS = 7_000;
+/**
+ * When the secondary checks start while a slow member is waited for, ms. It is often slow because the machine is busy,
+ * and then more questions make it slower.
+ */
 const PATIENT_STEP_MS = 1_500;
 /** Members of one address that are asked. */
 const NAMES_MAX = 4;
@@ -38,6 +40,8 @@ export interface IdentityProbeOptions {
   readonly secondaryChecks: readonly ((address: string) => Promise<boolean>)[];
   /** For patient calls, which come often: shares them with the other fences of the ring in this process. */
   readonly share?: Share | undefined;
+  /** For calls that are not patient. Frames wait for a patient call however short `limits.strangerWait` is. */
+  readonly times?: LookupTimes;
 }
 
 /** Whether one of `members` answers at `address`, or a secondary check vouches for it. Never rejects. With `isPatient` it waits for a slow member. */
@@ -48,6 +52,7 @@ export function createIdentityProbe({
   round: open,
   secondaryChecks,
   share = askAlone,
+  times: hurriedTimes = DEFAULT_LOOKUP_TIMES,
 }: IdentityProbeOptions): IdentityProbe {
   const callNow = (address: string, named: readonly ProbeTarget[], isPatient: boolean): Promise<Outcome> => {
     const callAll = async (): Promise<Outcome> => {
@@ -62,8 +67,9 @@ export function createIdentityProbe({
     const others = secondaryChecks.map((knows) => async (): Promise<Outcome | undefined> => {
       return (await knows(address)) ? 'answered' : undefined;
     });
-    if (named.length === 0) return firstAnswer(clock, undefined, others);
-    return firstAnswer(clock, callAll, others, isPatient);
+    const times = isPatient ? DEFAULT_LOOKUP_TIMES : hurriedTimes;
+    if (named.length === 0) return firstAnswer(clock, times, undefined, others);
+    return firstAnswer(clock, times, callAll, others, isPatient);
   };
   const once = shareAnswers<Outcome>();
   return (address, members, isPatient = false) => {
@@ -80,11 +86,12 @@ export function createIdentityProbe({
 }
 
 /**
- * Asks the members and then `others`, each once the one before has no answer or took STEP_MS. The first answer counts. The members' pings have their own
+ * Asks the members and then `others`, each once the one before has no answer or took `nextCheckMs`. The first answer counts. The members' pings have their own
  * timeout and are always awaited: giving up on them a moment early would turn "nobody is there" into "could not ask", which admits a remembered address.
  */
 function firstAnswer(
   clock: Clock,
+  { nextCheckMs, unableMs }: LookupTimes,
   askMembers: (() => Promise<Outcome>) | undefined,
   others: readonly (() => Promise<Outcome | undefined>)[],
   isPatient = false,
@@ -95,26 +102,34 @@ function firstAnswer(
     let taken = 0;
     let isMemberOpen = askMembers !== undefined;
     let isOverdue = false;
+    let isUnableDue = false;
     let cancelStep = () => {};
     /** `heard`: whether an answer would have been heard. */
     const settle = (heard = true) => {
       cancelStep();
       cancelWait();
+      cancelUnable();
       resolve(outcomeOf(outcomes) ?? (heard ? 'silent' : 'late'));
     };
     const cancelWait = answerTimeout(clock, ANSWER_WAIT_MS, (heard) => {
       isOverdue = true;
       if (!isMemberOpen) settle(heard);
     });
+    // 'unable' admits a remembered member, so its frames must get that outcome while they still wait.
+    const cancelUnable = answerTimeout(clock, unableMs, () => {
+      isUnableDue = true;
+      if (outcomes.includes('unable')) settle();
+    });
     const step = () => {
       cancelStep();
       const ask = steps[taken++];
       if (ask === undefined) return;
-      cancelStep = clock.after(isPatient && taken === 1 ? PATIENT_STEP_MS : STEP_MS, step);
+      cancelStep = clock.after(isPatient && taken === 1 ? PATIENT_STEP_MS : nextCheckMs, step);
       void ask().then((outcome) => {
         outcomes.push(outcome);
         if (ask === askMembers) isMemberOpen = false;
-        if (outcome === 'answered' || outcomes.length === steps.length || (isOverdue && !isMemberOpen)) settle();
+        const isDecisive = outcome === 'answered' || (outcome === 'unable' && isUnableDue);
+        if (isDecisive || outcomes.length === steps.length || (isOverdue && !isMemberOpen)) settle();
         else if (outcomes.length === taken) step();
       });
     };

@@ -68,7 +68,7 @@ const DISTANCE_MAX_MS = 700;
 /** The pause after a slow answer is this many times as long as its delay. */
 const PAUSE_FACTOR = 4;
 /** The longest pause, ms. A refutation waits that long too, and must arrive within memberlist's suspicion timeout of four seconds or more. */
-const PAUSE_MAX_MS = 1_000;
+export const PAUSE_MAX_MS = 1_000;
 
 /**
  * Shares open questions, and pauses before a question whose last answer was slow. Answers are slow where CPU is short, and questions without a pause would

@@ -5,6 +5,7 @@ import { PEER_PORTS_MAX } from '../../core/gossip/other-ports.ts';
 import { NAME_PATTERN_MAX_CHARS, parseCidr } from '../../core/policy/admission.ts';
 import { LABEL_MODES, STAGES, TAKES, WHEN_DOWN } from '../../core/policy/stage.ts';
 import { DECOMPRESSED_MAX_BYTES, LABEL_MAX_BYTES, USER_STATE_MAX_BYTES } from '../../core/protocol/limits.ts';
+import { STRANGER_WAIT_MS } from './lookup-times.ts';
 import { admitPods } from './pods-schema.ts';
 import {
   DNS_NAME_PATTERN,
@@ -186,7 +187,7 @@ const limits = z
     ),
     dnsRefresh: duration('30s', 1_000, HOUR_MS, 'How often the names in admit.dns are resolved'),
     strangerWait: duration(
-      '2s',
+      `${STRANGER_WAIT_MS / 1_000}s`,
       0,
       HOUR_MS / 60,
       'How long frames of an unknown peer may wait while it is looked up in DNS or at the API server. At startup, also how long frames wait while the fences of the first peers are asked for their stage',

@@ -15,6 +15,8 @@ import {
 import { listingOf, type Source } from '../../core/policy/source.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { Fault, UnclearPeer } from '../../proxy/contract.ts';
+import { lookupTimesFor, STRANGER_WAIT_MS } from '../config/lookup-times.ts';
+import type { FenceConfig } from '../config/resolve.ts';
 import type { PodSelection } from '../kubernetes/pod-selection.ts';
 import type { Discovery, Subscription } from './discovery.ts';
 import { merged, SourceResolver, type SourceStatus } from './resolver.ts';
@@ -49,6 +51,7 @@ export interface AdmissionConfig {
   readonly names: readonly string[];
   readonly graceMs: number;
   readonly needsListing?: boolean | undefined;
+  readonly adoption?: FenceConfig['adoption'];
 }
 
 interface FenceAdmissionOptions {
@@ -104,10 +107,11 @@ export class FenceAdmission {
     this.#config = config;
     this.#cidrs = config.cidrs;
     this.#byCidr = byCidrAlone(config);
+    const times = lookupTimesFor(config.adoption?.strangerWaitMs ?? STRANGER_WAIT_MS);
     this.#resolver = new SourceResolver({
       sources: config.sources,
       // The resolver runs only after `start`.
-      lookup: (...question) => (this.#subscription as Subscription).lookup(...question),
+      lookup: (...question) => (this.#subscription as Subscription).lookup(...question, times),
       clock,
       refreshMs,
       graceMs: config.graceMs,

@@ -4,6 +4,7 @@
  */
 
 import type { Source } from '../../core/policy/source.ts';
+import type { LookupTimes } from '../config/lookup-times.ts';
 import type { PodSelection } from '../kubernetes/pod-selection.ts';
 import type { DnsLookup } from './dns.ts';
 import type { PodList } from './pod-lists.ts';
@@ -13,7 +14,7 @@ import { type SelectedPodsOptions, watchSelectedPods } from './selected-pods.ts'
 /** One fence's access to the sources. */
 export interface Subscription {
   /** Rejects with an Error that says why there is no answer. Ends with `signal`. With `atOnce` it does not wait for a pod's address. */
-  lookup(source: Source, signal: AbortSignal, atOnce: boolean): Promise<SourceAnswer>;
+  lookup(source: Source, signal: AbortSignal, atOnce: boolean, times?: LookupTimes): Promise<SourceAnswer>;
   stop(): void;
 }
 
@@ -32,9 +33,9 @@ export class Discovery {
     const pods =
       selection === undefined ? this.#pods?.watch(listener.onChange) : watchSelectedPods(selection, listener);
     return {
-      lookup: ({ kind, name }, signal, atOnce) => {
-        if (kind === 'dns') return this.#dns(name, signal);
-        return pods?.lookup(signal, atOnce) ?? Promise.reject(new Error('no pods are watched'));
+      lookup: ({ kind, name }, signal, atOnce, times) => {
+        if (kind === 'dns') return this.#dns(name, signal, times);
+        return pods?.lookup(signal, atOnce, times) ?? Promise.reject(new Error('no pods are watched'));
       },
       stop: () => pods?.stop(),
     };

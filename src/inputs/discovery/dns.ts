@@ -9,6 +9,7 @@ import { Resolver } from 'node:dns/promises';
 import { isIP } from 'node:net';
 import type { Clock } from '../../base/process/clock.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
+import { DEFAULT_LOOKUP_TIMES, type LookupTimes } from '../config/lookup-times.ts';
 import { readSmallFile } from '../config/secrets/watched-files.ts';
 import { parseDnsName } from '../config/units.ts';
 import type { SourceAnswer } from './resolver.ts';
@@ -39,7 +40,7 @@ interface LookupOptions {
 }
 
 /** Looks up one name; rejects with an Error that says why it cannot. Ends with `signal`. */
-export type DnsLookup = (name: string, signal: AbortSignal) => Promise<SourceAnswer>;
+export type DnsLookup = (name: string, signal: AbortSignal, times?: LookupTimes) => Promise<SourceAnswer>;
 
 type Family = 'A' | 'AAAA';
 
@@ -63,11 +64,11 @@ interface Known {
 /** Makes a look-up that remembers the last answer of each name. Callers bound the names. */
 export function createDnsLookup({ servers, resolvConf = readResolvConf, clock }: LookupOptions): DnsLookup {
   const known = new Map<string, Known>();
-  return async (text, signal) => {
+  return async (text, signal, times = DEFAULT_LOOKUP_TIMES) => {
     const { name, isService } = parseDnsName(text);
     const candidates = candidatesOf(name, await resolvConf());
     // Made for each look-up, so that a change of the system's servers is seen.
-    const questions = createQuestions(clock, servers);
+    const questions = createQuestions(clock, servers, [...times.dnsRetriesMs, LAST_RETRY_MS]);
     signal.addEventListener('abort', questions.end);
     try {
       if (signal.aborted) questions.end();
@@ -190,8 +191,8 @@ async function ask<T>(
   }
 }
 
-/** When a question is repeated, ms after the first time: if one or two are lost, the answer still comes within limits.strangerWait. */
-const REPEATED_MS = [500, 1_500, 3_000] as const;
+/** When a question is repeated for the last time, ms after the first. The earlier retries are in LookupTimes. */
+export const LAST_RETRY_MS = 3_000;
 /** How long an answer may take, ms. */
 export const ANSWER_WAIT_MS = 5_000;
 /** c-ares itself never times out before ANSWER_WAIT_MS. Its second try is for servers that fail at once. */
@@ -209,7 +210,11 @@ interface Questions {
 }
 
 /** Asks `servers` (address or address:port), or the system's as they are now. */
-function createQuestions(clock: Clock, servers: readonly string[] | undefined): Questions {
+function createQuestions(
+  clock: Clock,
+  servers: readonly string[] | undefined,
+  retriesMs: readonly number[],
+): Questions {
   const resolvers: Resolver[] = [];
   let ended = false;
   /** Each repetition begins with another server, where there are several. */
@@ -239,7 +244,7 @@ function createQuestions(clock: Clock, servers: readonly string[] | undefined): 
         };
         const cancels = [
           clock.after(ANSWER_WAIT_MS, () => reject(failure('ETIMEOUT'))),
-          ...REPEATED_MS.map((ms, i) => clock.after(ms, () => void put(i + 1))),
+          ...retriesMs.map((ms, i) => clock.after(ms, () => void put(i + 1))),
         ];
         void put(0);
       }),

@@ -4,11 +4,12 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../base/process/clock.ts';
 import { memoize } from '../../base/process/memoize.ts';
 import type { RingService } from '../../core/policy/ring-services.ts';
+import { DEFAULT_LOOKUP_TIMES, type LookupTimes } from '../config/lookup-times.ts';
 import type { Pod } from '../kubernetes/pod.ts';
 import type { SourceAnswer } from './resolver.ts';
 
-/** How long a look-up waits for the first list of pods, or for a pod's address, ms. It is less than the frames of an unknown peer wait. */
-const EXPECT_MS = 1_500;
+/** How long a look-up waits for the first list of pods before it fails, ms. */
+const FIRST_LIST_MS = 1_500;
 
 /** How long a sibling on a node is expected to get an address, ms. Most siblings never gossip, and one may stay pending for good. */
 export const SIBLING_EXPECTED_MS = 60_000;
@@ -37,7 +38,7 @@ export interface PodList {
 
 export interface WatchedPods {
   /** Rejects until the API server has listed the pods once. With `atOnce` it does not wait for a pod that has no address yet. */
-  lookup(signal: AbortSignal, atOnce: boolean): Promise<SourceAnswer>;
+  lookup(signal: AbortSignal, atOnce: boolean, times?: LookupTimes): Promise<SourceAnswer>;
   stop(): void;
 }
 
@@ -66,10 +67,16 @@ export function createPodLists(clock: Clock): PodLists {
   const watchers = new Set<{ readonly ring: string; onChange(): void }>();
   const podsOf = (ring: string, all = rings) => all?.get(ring) ?? NO_PODS;
 
-  const lookUp = async (ring: string, signal: AbortSignal, atOnce: boolean): Promise<SourceAnswer> => {
+  const lookUp = async (
+    ring: string,
+    signal: AbortSignal,
+    atOnce: boolean,
+    times = DEFAULT_LOOKUP_TIMES,
+  ): Promise<SourceAnswer> => {
     const isExpecting = () => clock.now() < podsOf(ring).expectsUntilMs;
     const canAnswer = () => failure !== undefined || (rings !== undefined && (atOnce || !isExpecting()));
-    if (!canAnswer()) await waitUntil(canAnswer, waiting, clock, signal);
+    const waitMs = rings === undefined ? FIRST_LIST_MS : times.podAddressMs;
+    if (!canAnswer()) await waitUntil(canAnswer, waitMs, waiting, clock, signal);
     if (rings === undefined) throw new Error(failure?.problem ?? 'the API server has not listed the pods yet');
     const { addresses, hosts, optional, services } = podsOf(ring);
     return {
@@ -116,7 +123,7 @@ export function createPodLists(clock: Clock): PodLists {
       watch(onChange) {
         const watcher = { ring, onChange };
         watchers.add(watcher);
-        return { lookup: (signal, atOnce) => lookUp(ring, signal, atOnce), stop: () => void watchers.delete(watcher) };
+        return { lookup: (...question) => lookUp(ring, ...question), stop: () => void watchers.delete(watcher) };
       },
     }),
   };
@@ -144,8 +151,14 @@ const listOf = memoize((members: readonly RingMember[]) => {
   };
 });
 
-/** Resolves once `isDone`, after EXPECT_MS, or with `signal`. */
-function waitUntil(isDone: () => boolean, waiting: Set<() => void>, clock: Clock, signal: AbortSignal): Promise<void> {
+/** Resolves once `isDone`, after `waitMs`, or with `signal`. */
+function waitUntil(
+  isDone: () => boolean,
+  waitMs: number,
+  waiting: Set<() => void>,
+  clock: Clock,
+  signal: AbortSignal,
+): Promise<void> {
   return new Promise((resolve) => {
     const check = () => {
       if (isDone()) end();
@@ -156,7 +169,7 @@ function waitUntil(isDone: () => boolean, waiting: Set<() => void>, clock: Clock
       cancel();
       resolve();
     };
-    const cancel = clock.after(EXPECT_MS, end);
+    const cancel = clock.after(waitMs, end);
     waiting.add(check);
     signal.addEventListener('abort', end);
   });

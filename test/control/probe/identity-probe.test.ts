@@ -1,8 +1,13 @@
 import t from 'tap';
-import { createIdentityProbe, type IdentityProbeOptions } from '../../../src/control/probe/identity-probe.ts';
+import {
+  createIdentityProbe,
+  type IdentityProbeOptions,
+  type Outcome,
+} from '../../../src/control/probe/identity-probe.ts';
 import type { PingResult, ProbeTarget } from '../../../src/control/probe/prober.ts';
 import { createPacedShare } from '../../../src/control/probe/shared-answers.ts';
-import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { lookupTimesFor } from '../../../src/inputs/config/lookup-times.ts';
+import { createFakeClock, type FakeClock } from '../../base/process/fake-clock.ts';
 
 const ADDRESS = '10.0.0.3';
 const MEMBER: ProbeTarget = { name: 'blue-3', address: ADDRESS, port: 7946 };
@@ -206,4 +211,47 @@ t.test('a distant member is asked without a pause, until it answers more slowly 
   t.equal(pings.length, 4, 'only the 100 ms above the fastest reply count');
   await clock.pass(1);
   t.equal(pings.length, 5);
+});
+
+/** What a probe has found after `afterMs`, if frames wait for `waitMs`. */
+async function outcomeAfter(
+  afterMs: number,
+  waitMs: number,
+  optionsOf: (clock: FakeClock) => Partial<IdentityProbeOptions>,
+): Promise<Outcome | undefined> {
+  const clock = createFakeClock();
+  const { call } = stand({ clock, times: lookupTimesFor(waitMs), ...optionsOf(clock) });
+  let outcome: Outcome | undefined;
+  void call(ADDRESS, [MEMBER]).then((found) => (outcome = found));
+  await clock.pass(afterMs);
+  // A timeout takes effect only after the sockets were read.
+  await new Promise(setImmediate);
+  return outcome;
+}
+
+const hangs = () => new Promise<never>(() => {});
+
+t.test('with a short limits.strangerWait, an outcome that admits comes while the frames wait', async (t) => {
+  const unable = () => ({ round: () => undefined, secondaryChecks: [hangs] });
+  t.equal(
+    await outcomeAfter(999, 1_000, unable),
+    'unable',
+    'the member cannot be asked, and the admin port is blocked',
+  );
+  const vouched = () => ({
+    round: () => ({ packet: undefined, stream: hangs, close() {} }),
+    secondaryChecks: [hangs, async () => true],
+  });
+  t.equal(await outcomeAfter(399, 400, vouched), 'answered', 'only the last check answers');
+});
+
+t.test('a short limits.strangerWait takes no time from a slow member or check', async (t) => {
+  const later = <T>(clock: FakeClock, value: T) =>
+    new Promise<T>((resolve) => clock.after(1_600, () => resolve(value)));
+  const slowMember = (clock: FakeClock) => ({
+    round: () => ({ packet: undefined, stream: () => later(clock, ANSWERED), close() {} }),
+  });
+  t.equal(await outcomeAfter(1_700, 100, slowMember), 'answered');
+  const slowCheck = (clock: FakeClock) => ({ secondaryChecks: [() => later(clock, true)] });
+  t.equal(await outcomeAfter(1_700, 100, slowCheck), 'answered');
 });

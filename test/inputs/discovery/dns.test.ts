@@ -1,7 +1,10 @@
 import { createSocket } from 'node:dgram';
+import { Resolver } from 'node:dns/promises';
 import type { Test } from 'tap';
 import t from 'tap';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
+import { FenceAdmission } from '../../../src/inputs/discovery/admission.ts';
+import { Discovery } from '../../../src/inputs/discovery/discovery.ts';
 import {
   ANSWER_WAIT_MS,
   candidatesOf,
@@ -13,6 +16,7 @@ import {
 } from '../../../src/inputs/discovery/dns.ts';
 import type { SourceAnswer } from '../../../src/inputs/discovery/resolver.ts';
 import { createFakeClock, type FakeClock } from '../../base/process/fake-clock.ts';
+import { configOf } from '../../control/fence/config-kit.ts';
 import { matches, rejects } from '../../matches.ts';
 import { until } from '../../proxy/sockets.ts';
 import { type DnsServer, RCODE, startDnsServer } from './server.ts';
@@ -316,4 +320,30 @@ t.test('as resolv.conf(5) has it, and whatever else is in the file', async (t) =
 t.test('the file of this machine', async (t) => {
   const { search, ndots } = await readResolvConf();
   t.ok(Array.isArray(search) && ndots >= 0);
+});
+
+t.test('with limits.strangerWait: 1s, a peer is admitted in time although two queries are lost', async (t) => {
+  const { zone, lookup, clock, asked } = await stand(t);
+  // c-ares retries by itself after some seconds, so count the fence's own queries.
+  const sent = t.capture(Resolver.prototype, 'resolve4', Resolver.prototype.resolve4);
+  let queries = 0;
+  zone.set('ring.test AAAA', { rcode: RCODE.ok });
+  zone.set('ring.test A', async () => (++queries <= 2 ? 'silence' : { addresses: ['10.0.0.1'] }));
+  const admission = new FenceAdmission({
+    config: configOf({ admit: { dns: ['ring.test'] }, limits: { strangerWait: '1s' } }),
+    clock,
+    refreshMs: 30_000,
+    asksMembers: false,
+    gossip: undefined,
+    discovery: new Discovery(lookup),
+    absolve() {},
+    onFault() {},
+  });
+  admission.start(() => {});
+  t.teardown(() => admission.stop());
+  await until('asked', () => asked.length === 2);
+  await clock.pass(999);
+  t.equal(sent().length, 3);
+  await until('admitted', () => admission.rules().dns.length > 0);
+  t.strictSame(admission.rules().dns, ['10.0.0.1']);
 });

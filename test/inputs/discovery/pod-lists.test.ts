@@ -1,5 +1,6 @@
 import t from 'tap';
 import { groupBy } from '../../../src/base/process/group-by.ts';
+import { lookupTimesFor } from '../../../src/inputs/config/lookup-times.ts';
 import {
   createPodLists,
   type PodLists,
@@ -138,3 +139,16 @@ type Member = RingMember & { rings: { cluster: string }[] | undefined };
 function byRing(members: Member[]) {
   return groupBy(members, ({ rings = [] }) => rings.map(({ cluster }) => cluster));
 }
+
+t.test("with a short limits.strangerWait, the wait for a pod's address ends before that of the frames", async (t) => {
+  const clock = createFakeClock();
+  const lists = createPodLists(clock);
+  lists.take(new Map([['one', [member('one', '10.0.0.1'), member('one')]]]));
+  let addresses: readonly string[] | undefined;
+  const pods = lists.of('one').watch(() => {});
+  void pods
+    .lookup(new AbortController().signal, false, lookupTimesFor(1_000))
+    .then((answer) => ({ addresses } = answer));
+  await clock.pass(999);
+  t.strictSame(addresses, ['10.0.0.1']);
+});
