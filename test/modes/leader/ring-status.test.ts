@@ -249,7 +249,7 @@ t.test('the status keeps a step down for gateways that missed it, also while the
   const kept = { manualStep: DOWN, fleetStep: { stage: 'observe', atMs: 10 }, heldAt: 'observe' };
   matches(t, before, kept);
   matches(t, statusOf([nodeAfter('n1', undefined, {}), SILENT], { ...AUTO, before }), kept);
-  matches(t, idleStatusOf({ nowMs: 0, installation: 'a', generation: 1, before }, 'NoPods', '', true), kept);
+  matches(t, idleStatusOf({ wallMs: 0, installation: 'a', generation: 1, before }, 'NoPods', '', true), kept);
 });
 
 t.test('a step up withdraws it, also against a node that still reports it', async (t) => {
