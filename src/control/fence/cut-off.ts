@@ -82,6 +82,8 @@ function sightOf(
       const isOtherPod = pod?.rings.includes(ringIdOf(fence.config)) === false;
       const hasNoMember = adoption.evidence.isSpare(address) || adoption.evidence.isIdle(address);
       if (own.has(address) || hasOtherLabel || isOtherPod || hasNoMember) return undefined;
+      // Members dial an idle pod when they join. That would fail without a fence too, so rejecting it cuts nobody off.
+      if (refusal?.direction === 'inbound' && adoption.unusedPort.hasNoListener()) return undefined;
       // Where gossip cannot be read, the only sign of life is that frames pass and the refusals have ended.
       const hasPassed = (afterMs: number) => passedMs() > (refusal?.lastMs ?? 0) + afterMs;
       const lacksLabel =
