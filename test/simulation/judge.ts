@@ -2,13 +2,23 @@
 
 import { isBelow, lowestOf, STAGES } from '../../src/core/policy/stage.ts';
 import type { RingStatus } from '../../src/modes/leader/status.ts';
-import { readyOf } from '../days/judge.ts';
+import { foreignersIn, readyOf, type Sight } from '../days/judge.ts';
 import type { SimulatedRing } from './ring.ts';
 
 /** Each fault begins with STAGE or STATUS. While a gateway is down, its fences cannot move and no step goes up, so call this only once all run. */
 export function judgeStages(ring: SimulatedRing, status: RingStatus | undefined): readonly string[] {
   const faults = stageFaults(ring);
   return faults.length > 0 ? faults : statusFaults(ring, status);
+}
+
+/**
+ * Whether the ring rightly leaves a member cut off: it has no fence and has joined another ring, so to let it in would merge the two
+ * (docs/design/diagnosis.md#auto-goes-back). The ring must say that it is cut off.
+ */
+export function keepsOutMergedMember(ring: SimulatedRing, { fenced, status }: Sight): boolean {
+  const guarded = new Set(ring.fences().map(({ pod }) => pod.spec.name));
+  const unfenced = { ...fenced, tables: fenced.tables.filter(({ pod }) => !guarded.has(pod)) };
+  return status?.verdict === 'CutOff' && foreignersIn(unfenced, 0).living.length > 0;
 }
 
 function stageFaults(ring: SimulatedRing): readonly string[] {

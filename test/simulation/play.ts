@@ -5,7 +5,7 @@ import { highestOf, type Stage } from '../../src/core/policy/stage.ts';
 import { SHAPES as DAY_SHAPES, type Operation } from '../days/draw.ts';
 import { type Circumstances, falseAlarmsIn, isSpoilt, judge, judgeGivenUp, readyOf, remedyIn } from '../days/judge.ts';
 import { Cluster } from './cluster.ts';
-import { judgeStages } from './judge.ts';
+import { judgeStages, keepsOutMergedMember } from './judge.ts';
 import { type LogLine, World } from './model/world.ts';
 import { perform } from './operations.ts';
 import type { SimulatedRing } from './ring.ts';
@@ -118,6 +118,8 @@ class RoundPlayer {
       const sight = ring.look();
       const falseAlarms = falseAlarmsIn(sight);
       if (falseAlarms.length > 0) return falseAlarms;
+      // The round's end starts the missing gateway, and the ring must be whole after that.
+      if (!judgesStages && !this.#isUndone && keepsOutMergedMember(ring, sight)) return [];
       const judgement = judge(sight, this.#circumstancesOf(ring));
       // A ring that is excused for a gap cannot advance.
       const stageFaults = judgesStages && judgement.isWhole ? judgeStages(ring, ring.status()) : [];

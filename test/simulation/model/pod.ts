@@ -52,6 +52,7 @@ export class AppPod {
     await world.sleepBetween(100, 1_000);
     const conditions = [{ type: 'Ready', status: 'True' }];
     world.api.patch(this.key, { status: { phase: 'Running', podIP: this.sandbox.address, conditions } });
+    this.#publishEndpoint(this.sandbox.address);
   }
 
   /** Kills the app's process. The kubelet starts it again in the same namespace. */
@@ -76,6 +77,7 @@ export class AppPod {
     this.destroySandbox();
     await this.node.world.sleepBetween(100, 500);
     this.node.world.api.delete(this.key);
+    this.node.world.api.delete(this.#sliceKey());
   }
 
   /** The API server is not told. */
@@ -85,6 +87,22 @@ export class AppPod {
     this.node.removePod(this);
   }
 
+  /** Each namespace has a headless Service for gossip, with one EndpointSlice for each pod. Gateways know the rings that they do not guard from these. */
+  #publishEndpoint(address: string): void {
+    const { api } = this.node.world;
+    const { namespace, name } = this.spec;
+    const slice = {
+      metadata: { namespace, name, labels: { 'kubernetes.io/service-name': namespace } },
+      ports: [{ name: 'gossip', port: GOSSIP_PORT }],
+      endpoints: [{ addresses: [address], nodeName: this.node.name, targetRef: { kind: 'Pod', name } }],
+    };
+    if (api.patch(this.#sliceKey(), slice) === undefined) api.create('endpointslices', slice);
+  }
+
+  #sliceKey(): ObjectKey {
+    return { ...this.key, resource: 'endpointslices' };
+  }
+
   #startApp(): void {
     const { sandbox, node } = this;
     const { app, name } = this.spec;
@@ -92,7 +110,7 @@ export class AppPod {
     const process = new SimulatedProcess(node.world.scheduler, node, sandbox);
     this.#process = process;
     // Like dskit, the app adds a random suffix to its name at each start.
-    const suffix = Math.floor(Math.random() * 36 ** 4).toString(36);
+    const suffix = Math.floor(Math.random() * 16 ** 8).toString(16).padStart(8, '0');
     process.after(0, () => {
       this.member = startApp(`${name}-${suffix}`, app, process, sandbox);
     });
