@@ -110,7 +110,9 @@ export class AppPod {
     const process = new SimulatedProcess(node.world.scheduler, node, sandbox);
     this.#process = process;
     // Like dskit, the app adds a random suffix to its name at each start.
-    const suffix = Math.floor(Math.random() * 16 ** 8).toString(16).padStart(8, '0');
+    const suffix = Math.floor(Math.random() * 16 ** 8)
+      .toString(16)
+      .padStart(8, '0');
     process.after(0, () => {
       this.member = startApp(`${name}-${suffix}`, app, process, sandbox);
     });

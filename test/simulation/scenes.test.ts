@@ -1,0 +1,34 @@
+import t from 'tap';
+import { matches } from '../matches.ts';
+import { playScene } from './play.ts';
+import { readScene } from './scene.ts';
+
+/** The judge checks every ring after each round, so a scene needs `expect` only to be clear about its point. */
+const SCENES: Readonly<Record<string, string>> = {
+  'the emergency command opens a ring, and a step up by hand lets it advance again': `
+    command logs observe fleet 1 forced then expect logs observe;
+    command logs accept fleet 2 checked then expect logs enforce`,
+  'a gateway that missed the emergency command follows when it is back': `
+    lose-gateway 2 frozen, command agents observe fleet 1 forced then expect agents observe`,
+  'the spec overrides the namespace and the values, also without a leader for a while': `
+    stage logs accept values then stage logs observe namespace then stage logs label spec, lose-gateway leader killed;
+    expect logs label`,
+  'a ring with its own label keeps out the new owner of an address': `
+    label logs red;
+    recycle logs 1 plain, lose-gateway 1 wiped`,
+  'a rejected join to an idle pod does not count as a member that is cut off': `
+    lose-api, kill traces 1 pod then wait 60`,
+};
+
+for (const [title, text] of Object.entries(SCENES)) {
+  t.test(title, async (t) => {
+    t.strictSame((await playScene(readScene(text), '1')).faults, []);
+  });
+}
+
+t.test('without gateways a recycled address merges two rings, and the judge says so', async (t) => {
+  const { faults, played } = await playScene(readScene('uninstall then recycle logs 1 knocking; roll logs'), '1');
+  matches(t, faults.join('\n'), /^logs: FOREIGN: the ring has heir-of-logs-/m);
+  matches(t, faults.join('\n'), /^logs: VERDICT: it is \w+, and the members' tables say Merged/m);
+  t.equal(played.length, 1, 'the first round with a fault ends the scene');
+});
