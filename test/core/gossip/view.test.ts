@@ -453,3 +453,13 @@ t.test('members on ports that pass no fence', async (t) => {
   const many = Array.from({ length: 17 }, (_, i) => ({ name: 'a\nb', address: 'fd00::1', port: 30_000 + i }));
   matches(t, otherPortsText(many, []), /^.*\[fd00::1\]:30002 and 14 more .* has 17 other ports.*$/);
 });
+
+t.test('an instance without a member is fresh by the wall clock, whatever the clock of the frames shows', async (t) => {
+  const aheadMs = -3_600_000;
+  const ring = newRing({ wallTime: (ms) => ms + aheadMs });
+  const timestamp = (LATER_MS + aheadMs) / 1_000;
+  const value = ringDesc([{ id: 'a-1', address: '10.0.0.1:9095', zone: '', timestamp }]);
+  ring.pushPull(frame({ kind: 'stream' }), { nodes: 0, userStateBytes: 0, join: false });
+  ring.kv(frame({ atMs: LATER_MS }), { key: 'ring', codec: RING_CODEC, value, deleted: false, updateTimeMs: 0 });
+  matches(t, ring.warnings(LATER_MS + GRACE_MS + 1), [{ kind: 'instance_without_member', name: 'a-1' }]);
+});
