@@ -1,5 +1,6 @@
 /** Guards one pod of this node from outside: its fences, with their sockets in the pod's network namespace, and the kernel rules there. */
 
+import { Backoff } from '../../base/process/backoff.ts';
 import { oneLine } from '../../base/process/exit.ts';
 import { VERSION } from '../../base/process/version.ts';
 import { Fence } from '../../control/fence/fence.ts';
@@ -23,6 +24,7 @@ const OWNER = { fence: 'ringfence-gateway' };
 
 /** The least time between two installations of a pod's rules, ms. It doubles while they bring no hold, as on a kernel that lacks its modules. */
 const RENEW_GAP_MS = 30_000;
+const RENEW_GAP_MAX_MS = 3_600_000;
 
 export interface GuardEnv extends Omit<FenceEnv, 'network'> {
   readonly rings: Rings<Fence>;
@@ -85,16 +87,15 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
     kernel.close();
   };
   let renewAtMs = 0;
-  let renewGapMs = RENEW_GAP_MS;
+  const renewGap = new Backoff(RENEW_GAP_MS, RENEW_GAP_MAX_MS);
   const install = async () => {
-    renewAtMs = env.clock.now() + renewGapMs;
-    renewGapMs *= 2;
+    renewAtMs = env.clock.now() + renewGap.next();
     const { limit } = await kernel.installRules(rulesFor(fences));
     if (limit !== undefined) warnOnce(env.log, `in some pods ${oneLine(limit)}`);
   };
   const renewRules = async () => {
     const hasHold = fences.every(({ path }) => path.hasHold?.());
-    if (hasHold) renewGapMs = RENEW_GAP_MS;
+    if (hasHold) renewGap.reset();
     if (hasHold || isLeft || changing !== undefined || env.clock.now() < renewAtMs) return;
     // In a rollback the other gateway is the one that stays.
     changing = hasSecondGateway(fences).then((isShared) => (isShared ? undefined : install()));
