@@ -5,6 +5,7 @@
 
 import type { Clock } from '../../base/process/clock.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
+import type { Fleet } from '../probe/fleet.ts';
 import { areFarApart, type FirstStage } from './first-stage.ts';
 
 /** The most addresses whose fences are asked. Each costs a connection while the app waits. */
@@ -36,7 +37,7 @@ interface StarterOptions {
   /** Whether `address` is admitted and not our own. */
   mayAsk(address: string): boolean;
   /** The stages that the fences at `addresses` report, without those that are starting themselves. Never rejects. */
-  first(addresses: readonly string[]): Promise<readonly Stage[]>;
+  first: Fleet['first'];
   /** Puts the start in force, and once more if it was the default and a fence answers later. `by` says why, in one line. */
   begin(stage: Stage, origin: 'peers' | 'default', by: string): Promise<void>;
 }
@@ -60,7 +61,9 @@ export function createStarter(options: StarterOptions): Starter {
   const asked = new Set<string>();
   /** Addresses that only datagrams came from. Anybody can forge those, so they are asked last, after the start is over. */
   const heard = new Set<string>();
-  const reported: Stage[] = [];
+  /** The answers to each batch of questions, as far as they have arrived. */
+  const batches: (readonly Stage[])[] = [];
+  const reported = () => batches.flatMap((stages) => stages.slice(0, ASKED_MAX));
   let waiting = 0;
   let over = false;
   let stopped = false;
@@ -74,7 +77,7 @@ export function createStarter(options: StarterOptions): Starter {
     if (over) return;
     over = true;
     cancel?.();
-    const { stage, origin, by } = startFrom(reported, asked.size, options);
+    const { stage, origin, by } = startFrom(reported(), asked.size, options);
     if (origin === 'default') askLate(LATE_MAX);
     void options.begin(stage, origin, by).finally(release);
   };
@@ -94,11 +97,13 @@ export function createStarter(options: StarterOptions): Starter {
     if (addresses.length === 0) return;
     for (const address of addresses) asked.add(address);
     waiting++;
-    const stages = await options.first(addresses);
+    const batch = batches.push([]) - 1;
+    batches[batch] = await options.first(addresses, (stages) => {
+      batches[batch] = [...(batches[batch] ?? []), ...stages];
+    });
     waiting--;
-    reported.push(...stages.slice(0, ASKED_MAX));
     // Everybody who was asked has answered, and at least one knew. An app that was found running must not be silent until another peer may know.
-    if (waiting === 0 && (reported.length > 0 || options.foundRunning)) decide();
+    if (waiting === 0 && (reported().length > 0 || options.foundRunning)) decide();
   };
   const look = () => {
     if (over || cancel === undefined) return;

@@ -65,9 +65,10 @@ export interface Fleet {
   asked(address: string): boolean;
   /**
    * For a fence that starts: the stages of our cluster's fences at `addresses`, without those that are starting themselves, within FIRST_WAIT_MS. It
-   * asks the first FIRST_ASKED_MAX that are admitted, and does not check the members' names.
+   * asks the first FIRST_ASKED_MAX that are admitted, and does not check the members' names. `onAnswer` gets each address's stages
+   * at once, for a caller that cannot wait for the slowest.
    */
-  first(addresses: readonly string[]): Promise<readonly Stage[]>;
+  first(addresses: readonly string[], onAnswer?: (stages: readonly Stage[]) => void): Promise<readonly Stage[]>;
   /** Asks the addresses that were not asked yet, or not since a member came to life there, at most FLEET_IN_FLIGHT_MAX. Resolves when they have answered. Never rejects. */
   meet(members: readonly Member[]): Promise<void>;
   /** Whether a fence of the ring at `address` last said that its app is alone. */
@@ -169,7 +170,7 @@ export function createFleet(options: FleetOptions): Fleet {
       return { outcome: 'fence', stage, starting, atMs };
     },
     asked: (address) => answers.has(address),
-    first(addresses) {
+    first(addresses, onAnswer) {
       const asked = [...new Set(addresses)].filter(admits).slice(0, FIRST_ASKED_MAX);
       const stages: Stage[] = [];
       const told = leader?.stages() ?? [];
@@ -180,7 +181,9 @@ export function createFleet(options: FleetOptions): Fleet {
           const answer = await ask(address);
           if (answer.outcome !== 'fences') return;
           const ours = answer.fences.filter((fence) => isOfRing(fence, ring()) && !fence.starting);
-          stages.push(...ours.map(({ stage }) => stage));
+          const answered = ours.map(({ stage }) => stage);
+          stages.push(...answered);
+          onAnswer?.(answered);
         });
         void Promise.allSettled(each).then(() => {
           cancel();

@@ -42,10 +42,11 @@ function starterWith(
     ...within(change.bounds ?? OPEN),
     listed: change.listed ?? (() => []),
     mayAsk: (address) => !(change.refused ?? []).includes(address),
-    async first(addresses) {
+    async first(addresses, onAnswer) {
       asked.push(...addresses);
       const found = addresses.map((address) => stages[address]).filter((stage) => stage !== undefined);
       const late = found.includes('late');
+      clock.after(100, () => onAnswer?.(found.filter((stage) => stage !== 'late')));
       await new Promise<void>((resolve) => clock.after(late ? 5_000 : 100, resolve));
       return found.map((stage) => (stage === 'late' ? 'enforce' : stage));
     },
@@ -226,4 +227,12 @@ t.test('an outsider that nothing names and any datagram can make up does not sta
   seen('10.0.0.1');
   await clock.pass(100);
   matches(t, begun, [['enforce', 'peers', 'the fences of the first peers are 1 at enforce']]);
+});
+
+t.test('a peer that hangs for longer than frames wait does not hide the answers of the others', async (t) => {
+  const listed = () => ['10.0.0.2', '10.0.0.3'];
+  const { clock, begun, seen } = starterWith({ '10.0.0.2': 'late', '10.0.0.3': 'enforce' }, { listed });
+  seen('10.0.0.1');
+  await clock.pass(2_000);
+  t.strictSame(begun, [['enforce', 'peers', 'the fences of the first peers are 1 at enforce']]);
 });
