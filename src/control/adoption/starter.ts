@@ -5,7 +5,6 @@
 
 import type { Clock } from '../../base/process/clock.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
-import type { Fleet } from '../probe/fleet.ts';
 import { areFarApart, type FirstStage } from './first-stage.ts';
 
 /** The most addresses whose fences are asked. Each costs a connection while the app waits. */
@@ -36,8 +35,8 @@ interface StarterOptions {
   listed(): readonly string[];
   /** Whether `address` is admitted and not our own. */
   mayAsk(address: string): boolean;
-  /** The stages that the fences at `addresses` report, without those that are starting themselves. Never rejects. */
-  first: Fleet['first'];
+  /** The stages that the fences at `addresses` report, without those that are starting themselves. `onAnswer` gets them as they arrive. Never rejects. */
+  first(addresses: readonly string[], onAnswer?: (stages: readonly Stage[]) => void): Promise<readonly Stage[]>;
   /** Puts the start in force, and once more if it was the default and a fence answers later. `by` says why, in one line. */
   begin(stage: Stage, origin: 'peers' | 'default', by: string): Promise<void>;
 }
