@@ -255,7 +255,10 @@ t.test(
       t.ok(Math.abs(ahead - ms) < 60_000, `${jump}: the log is ${Math.round(ahead / 1000)} s ahead, and goes on`);
       // Three looks of auto, one of everything else that comes once a second.
       await new Promise((resolve) => setTimeout(resolve, 3_000));
-      matches(t, await adoption(where), { stage: 'observe', waitsFor: /^accept: safe; auto advances once/, since });
+      // The status gives the same moment by the corrected clock.
+      const corrected = new Date(Date.parse(since) + ms).toISOString();
+      const waitsFor = /^accept: safe; auto advances once/;
+      matches(t, await adoption(where), { stage: 'observe', waitsFor, since: corrected });
       t.ok(await known(), 'memory keeps the peer');
       t.strictSame(await ask(where, PING), PING, 'gossip passes');
     }
