@@ -18,6 +18,9 @@ const SCENES: Readonly<Record<string, string>> = {
     recycle logs 1 plain, lose-gateway 1 wiped`,
   'a rejected join to an idle pod does not count as a member that is cut off': `
     lose-api, kill traces 1 pod then wait 60`,
+  'a new pod that the kernel fallback of its peers keeps out is reported, also if its fence remembers them': `
+    lose-gateway 2 killed;
+    lose-image 1, kill logs 1 pod`,
 };
 
 for (const [title, text] of Object.entries(SCENES)) {

@@ -68,14 +68,21 @@ function sightOf(
     if (sendsLabel && stage !== 'accept' && isLately(unlabelled?.lastMs)) return true;
     return state === 'suspect' || (tableMs > 0 && !living.has(address));
   };
-  const dialled = living.size > 0 || isBlind() ? [] : traffic().filter(({ lastSentMs }) => isLately(lastSentMs));
+  const rejections = fence.rejections.rejections(REJECTION_ROWS_MAX);
+  const recentlyDialled = (): readonly { readonly address: string }[] => {
+    const sentTo = traffic().filter(({ lastSentMs }) => isLately(lastSentMs));
+    // A remembered member whose kernel fallback drops our pings looks like a new owner of its address, so the app's joins to it never leave the fence.
+    const withheld = rejections.filter(({ reason, lastMs }) => reason === 'peer_changed' && isLately(lastMs));
+    return [...sentTo, ...withheld.map(({ peer }) => peer)];
+  };
+  const dialled = living.size > 0 || isBlind() ? [] : recentlyDialled();
   const podAt = (address = '') => env.podAt?.(address);
   const ownPod = podAt(inspection.gossip?.appAddress())?.name;
   const ownName = instanceIds(inspection.gossip?.app() ?? '').findLast((id) => ownPod && id.includes(ownPod));
   const nameFor = (pod: string) => ownName?.replace(ownPod as string, () => pod) ?? pod;
   return {
     failing: [...rows.filter(isFailing), ...dialled.slice(0, DIALLED_MAX), ...vetoed].map(({ address }) => address),
-    rejections: fence.rejections.rejections(REJECTION_ROWS_MAX),
+    rejections,
     about(address, refusal) {
       const [pod, isListed] = [podAt(address), admission.namedBy(address) === 'listing'];
       const hasOtherLabel = !isListed && foreignPeers().has(address);
