@@ -1,14 +1,18 @@
 /** What must hold of a ring's stages and of its GossipRing's status. The judge of test/days checks the members and the verdict. */
 
 import { isBelow, lowestOf, STAGES } from '../../src/core/policy/stage.ts';
-import type { RingStatus } from '../../src/modes/leader/status.ts';
 import { foreignersIn, readyOf, type Sight } from '../days/judge.ts';
 import type { SimulatedRing } from './ring.ts';
 
-/** Each fault begins with STAGE or STATUS. While a gateway is down, its fences cannot move and no step goes up, so call this only once all run. */
-export function judgeStages(ring: SimulatedRing, status: RingStatus | undefined): readonly string[] {
-  const faults = stageFaults(ring);
-  return faults.length > 0 ? faults : statusFaults(ring, status);
+/**
+ * Each fault begins with STAGE or STATUS. While a gateway is down, its fences cannot move and no step goes up, so call this only once all run. `wasOpen` is
+ * true if the ring was at `observe` in this round.
+ */
+export function judgeStages(ring: SimulatedRing, wasOpen: boolean): readonly string[] {
+  // Without a second member nothing shows that a step up is safe. After a merge at `observe`, someone has to separate the rings first.
+  const canAdvance = ring.size > 1 && !(wasOpen && ring.hasMetForeignMember);
+  const faults = stageFaults(ring, canAdvance);
+  return faults.length > 0 ? faults : statusFaults(ring, canAdvance);
 }
 
 /**
@@ -21,7 +25,7 @@ export function keepsOutMergedMember(ring: SimulatedRing, { fenced, status }: Si
   return status?.verdict === 'CutOff' && foreignersIn(unfenced, 0).living.length > 0;
 }
 
-function stageFaults(ring: SimulatedRing): readonly string[] {
+function stageFaults(ring: SimulatedRing, canAdvance: boolean): readonly string[] {
   const fences = ring.fences();
   const faults: string[] = [];
   // A new fence learns its stage when its app first gossips, which a single member never does.
@@ -30,8 +34,7 @@ function stageFaults(ring: SimulatedRing): readonly string[] {
   for (const { pod, stage } of fences) {
     const { lowest, highest } = ring.model.allowedStages(pod.spec.name === `${ring.name}-0`);
     const allowed = lowest === highest ? lowest : `${lowest} to ${highest}`;
-    // Without a second member, nothing shows that a step up is safe.
-    const isTooLow = isBelow(stage, lowest) && ring.size > 1;
+    const isTooLow = isBelow(stage, lowest) && canAdvance;
     if (isTooLow || isBelow(highest, stage)) faults.push(`STAGE: ${pod.spec.name} is at ${stage}, not at ${allowed}`);
   }
   const indices = fences.map(({ stage }) => STAGES.indexOf(stage));
@@ -39,7 +42,8 @@ function stageFaults(ring: SimulatedRing): readonly string[] {
   return faults;
 }
 
-function statusFaults(ring: SimulatedRing, status: RingStatus | undefined): readonly string[] {
+function statusFaults(ring: SimulatedRing, canAdvance: boolean): readonly string[] {
+  const status = ring.status();
   if (status === undefined) return ['STATUS: the ring has no GossipRing with a status'];
   const { model } = ring;
   const faults: string[] = [];
@@ -55,7 +59,7 @@ function statusFaults(ring: SimulatedRing, status: RingStatus | undefined): read
   if (status.goalSource === 'operator' && !isManual)
     faults.push('STATUS: its goal is from a manual step, but none is in force');
   const ready = readyOf(status);
-  if (ready?.status !== 'True' && !isManual && model.podAnnotation === undefined && ring.size > 1)
+  if (ready?.status !== 'True' && !isManual && model.podAnnotation === undefined && canAdvance)
     faults.push(`STATUS: it is at its goal, but not Ready: ${ready?.message}`);
   return faults;
 }

@@ -18,8 +18,8 @@ const POLL_MS = 2_500;
 const STEADY_MS = 15_000;
 /** A ring with an excused gap is watched for longer, because it may only be slow. */
 const STEADY_BROKEN_MS = 45_000;
-/** Enough for `auto` to take a ring from `observe` to `enforce` twice. */
-const SETTLE_MS = 360_000;
+/** An unlabelled frame can block the step to `enforce` for all of `memory.window`, which is ten minutes. */
+const SETTLE_MS = 780_000;
 /** The same while a gateway is down, when only the members are judged. The longest promise is that `auto` makes a ring whole within two minutes. */
 const SETTLE_MEMBERS_MS = 130_000;
 
@@ -75,7 +75,7 @@ class RoundPlayer {
     const state = this.#state;
     world.log('scene', `round: ${printSceneRound(this.#round)}`);
     for (const ring of rings) {
-      ring.declaredDead = [];
+      ring.startRound();
       const isOpen = ring.fences().some(({ stage }) => stage === 'observe');
       if (isOpen || ring.model.allowedStages(true).lowest === 'observe') state.opened.add(ring);
     }
@@ -89,15 +89,22 @@ class RoundPlayer {
     this.#isUndone = true;
     const faults = await this.#settleAll();
     if (faults.length > 0) return faults;
-    const losses = rings.flatMap((ring) => named(ring, judgeGivenUp(ring.look(), this.#circumstancesOf(ring)).faults));
+    const losses = rings.flatMap((ring) => named(ring, this.#briefLossesOf(ring)));
     if (losses.length > 0) return losses;
-    for (const ring of rings) ring.model.settle(highestOf(ring.fences().map(({ stage }) => stage)) ?? 'observe');
-    const spoilt = rings.filter((ring) => isSpoilt(ring.look())).map(({ name }) => name);
+    for (const ring of rings) ring.model.settle(highestOf(ring.fences().map(({ stage }) => stage)));
+    const spoilt = rings.filter((ring) => ring.hasMetForeignMember || isSpoilt(ring.look())).map(({ name }) => name);
     if (spoilt.length > 0) {
       world.log('scene', `replacing ${spoilt.join(', ')}`);
       await this.#cluster.renew(spoilt);
     }
     return [];
+  }
+
+  /** The members that run, and were declared dead during the round. */
+  #briefLossesOf(ring: SimulatedRing): readonly string[] {
+    // After a power cut, pods can meet another ring before they have fences. That ring declares them dead once the fences separate the two.
+    const hasMetOtherRing = ring.hasMetForeignMember && this.#round.flat().some(({ kind }) => kind === 'cut-power');
+    return hasMetOtherRing ? [] : judgeGivenUp(ring.look(), this.#circumstancesOf(ring)).faults;
   }
 
   async #settleAll(): Promise<readonly string[]> {
@@ -122,7 +129,7 @@ class RoundPlayer {
       if (!judgesStages && !this.#isUndone && keepsOutMergedMember(ring, sight)) return [];
       const judgement = judge(sight, this.#circumstancesOf(ring));
       // A ring that is excused for a gap cannot advance.
-      const stageFaults = judgesStages && judgement.isWhole ? judgeStages(ring, ring.status()) : [];
+      const stageFaults = judgesStages && judgement.isWhole ? judgeStages(ring, this.#state.opened.has(ring)) : [];
       faults = [...judgement.faults, ...stageFaults];
       const stages = ring.fences().map(({ stage }) => stage);
       const state = `${stages.join(' ')}, ${sight.status?.verdict}, ${sight.fenced.givenUp.length} declared dead, ${faults.length} faults`;

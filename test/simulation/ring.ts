@@ -33,8 +33,10 @@ export class SimulatedRing {
   /** The number of pods that gossip. */
   size = 0;
   label = 'none';
-  /** The members that were declared dead, once for each time. */
-  declaredDead: string[] = [];
+  /** Whether a fenced member has learned of a foreign member in this round. */
+  hasMetForeignMember = false;
+  /** The members that were declared dead in this round, once for each time. */
+  #declaredDead: string[] = [];
   readonly #world: World;
   readonly #release: string;
   readonly #pods = new Map<string, AppPod>();
@@ -60,6 +62,11 @@ export class SimulatedRing {
     await this.scale(firstSizeOf(this.name));
     await this.#world.sleep(10_000);
     this.annotateNamespace(undefined);
+  }
+
+  startRound(): void {
+    this.hasMetForeignMember = false;
+    this.#declaredDead = [];
   }
 
   async remove(): Promise<void> {
@@ -113,7 +120,7 @@ export class SimulatedRing {
 
   /** Annotates the first pod, and the pods that replace it. */
   annotatePod(stage: Stage | undefined): void {
-    this.model.podAnnotation = stage;
+    this.model.annotatePod(stage);
     this.#annotate({ resource: 'pods', namespace: this.name, name: `${this.name}-0` }, stage);
   }
 
@@ -151,7 +158,7 @@ export class SimulatedRing {
       return { pod: spec.name, name: member.name, alive: names(true), gone: names(false) };
     });
     const idle = pods.filter(({ spec }) => spec.app === undefined).map(({ spec }) => spec.name);
-    const givenUp = this.declaredDead.filter((name) => tables.some((table) => table.name === name));
+    const givenUp = this.#declaredDead.filter((name) => tables.some((table) => table.name === name));
     return { name: group, tables, idle, givenUp };
   }
 
@@ -185,7 +192,9 @@ export class SimulatedRing {
   }
 
   #recordEvent(pod: string, { kind, name }: TableEvent): void {
-    if (kind === 'died') this.declaredDead.push(name);
+    if (kind === 'died') this.#declaredDead.push(name);
+    const isOurs = (one: string) => one.startsWith(`${this.name}-`);
+    if (isOurs(pod) && !isOurs(name)) this.hasMetForeignMember = true;
     this.#world.log(pod, `${name} ${kind}`);
   }
 

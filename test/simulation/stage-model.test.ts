@@ -43,7 +43,7 @@ t.test('a step that may have moved only some fences widens the range', async (t)
 
 t.test('a ring stays within one stage of an annotated pod', async (t) => {
   const model = new StageModel(undefined, 'auto');
-  model.podAnnotation = 'observe';
+  model.annotatePod('observe');
   t.equal(allowed(model, true), 'observe');
   t.equal(allowed(model), 'accept');
 });

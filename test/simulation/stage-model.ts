@@ -24,7 +24,9 @@ export interface ManualStep {
 
 export class StageModel {
   /** The annotation of the ring's first pod. */
-  podAnnotation: Stage | undefined;
+  #podAnnotation: Stage | undefined;
+  /** Whether a step up has come after the annotation. It then overrides that, even if it does not go above the ring's goal. */
+  #isAnnotationOverridden = false;
   readonly #configured = new Map<Source, ConfiguredStage>();
   /** Each manual step that may be the one in force. Undefined stands for none. */
   #candidates: (ManualStep | undefined)[] = [undefined];
@@ -33,6 +35,15 @@ export class StageModel {
   constructor(values: ConfiguredStage | undefined, defaultStage: ConfiguredStage) {
     if (values !== undefined) this.#configured.set('values', values);
     this.#configured.set('default', defaultStage);
+  }
+
+  get podAnnotation(): Stage | undefined {
+    return this.#podAnnotation;
+  }
+
+  annotatePod(stage: Stage | undefined): void {
+    if (stage !== this.#podAnnotation) this.#isAnnotationOverridden = false;
+    this.#podAnnotation = stage;
   }
 
   /** Applies changes that are made together. Undefined removes a source. */
@@ -51,24 +62,23 @@ export class StageModel {
 
   /** A `--fleet` command has moved the ring, while no other command ran. It replaces all earlier steps. */
   recordFleetStep(step: ManualStep): void {
-    this.#candidates = [];
-    this.recordPossibleStep(step);
+    this.#candidates = this.#outcomesOf(step);
+    this.#isAnnotationOverridden ||= step.direction === 'up';
   }
 
   /** A command may have moved some fences. The others stay within one stage of them, so any stage between this step and the earlier ones is allowed. */
   recordPossibleStep(step: ManualStep): void {
-    // A step up withdraws a step down. It lasts only if it goes above the configured stage, and never against a spec.
-    const isLasting = !this.#configured.has('spec') && isBelow(this.#configuredGoal(), step.stage);
-    if (step.direction === 'down' || isLasting) this.#candidates.push(step);
-    if (step.direction === 'up' && (!isLasting || this.#isConfigurationSpreading)) this.#candidates.push(undefined);
+    this.#candidates.push(...this.#outcomesOf(step));
+    this.#isAnnotationOverridden ||= step.direction === 'up';
   }
 
   /** All gateways have had time to see the configuration. `reached` is the highest stage of any fence. */
-  settle(reached: Stage): void {
+  settle(reached: Stage | undefined): void {
     this.#isConfigurationSpreading = false;
+    if (reached === undefined) return;
     const goal = this.#configuredGoal();
     const hasEnded = (step?: ManualStep) => step?.direction === 'up' && !isBelow(goal, reached);
-    this.#candidates = this.#candidates.map((step) => (hasEnded(step) && !this.podAnnotation ? undefined : step));
+    this.#candidates = this.#candidates.map((step) => (hasEnded(step) && !this.#podAnnotation ? undefined : step));
   }
 
   /** Whether a manual step in that direction may be in force. */
@@ -80,13 +90,25 @@ export class StageModel {
   allowedStages(isAnnotated: boolean): StageRange {
     const goals = this.#candidates.map((step) => this.#goalWith(step));
     const ofRing = rangeOf(goals);
-    const own = this.podAnnotation;
+    const own = this.#podAnnotation;
     if (own === undefined) return ofRing;
-    const hasManualStep = this.#candidates.some((step) => step !== undefined);
+    const hasManualStep = this.#isAnnotationOverridden || this.#candidates.some((step) => step !== undefined);
     if (hasManualStep || isBelow(ofRing.lowest, own)) return rangeOf([...goals, own]);
     // The other fences stay within one stage of the annotated pod.
     const beside = STAGES[STAGES.indexOf(own) + 1];
     return rangeOf([isAnnotated ? own : (lowestOf([ofRing.lowest, beside]) as Stage)]);
+  }
+
+  /** The steps that may be in force after `step`. */
+  #outcomesOf(step: ManualStep): (ManualStep | undefined)[] {
+    const isAboveGoal = !this.#configured.has('spec') && isBelow(this.#configuredGoal(), step.stage);
+    if (step.direction === 'down') {
+      // A ring that was raised above its goal and is lowered only a little stays raised.
+      return isAboveGoal && this.mayHaveStep('up') ? [step, { direction: 'up', stage: step.stage }] : [step];
+    }
+    // A step up withdraws a step down. It lasts only if it goes above the goal, and until another stage is configured.
+    if (!isAboveGoal) return [undefined];
+    return this.#isConfigurationSpreading ? [step, undefined] : [step];
   }
 
   #goalWith(step: ManualStep | undefined): Stage {

@@ -56,6 +56,10 @@ export class MemoryPath implements DataPath {
     return this.#parts.worker.rules().policy.stage;
   }
 
+  get appSendsLabel(): boolean {
+    return this.#parts.worker.rules().policy.sends !== 'none';
+  }
+
   /** Whether the fence has yet to learn its first stage. */
   get isStarting(): boolean {
     return this.#parts.context.starting();

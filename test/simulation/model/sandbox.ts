@@ -4,7 +4,6 @@
  */
 
 import type { Socket } from 'node:net';
-import { isBelow } from '../../../src/core/policy/stage.ts';
 import type { Endpoint } from '../../../src/proxy/contract.ts';
 import type { MemoryPath } from './data-path.ts';
 import { dial, Host, latencyMs, type SynOutcome } from './network.ts';
@@ -75,5 +74,5 @@ export class Sandbox extends Host {
 }
 
 function needsBypass(path: MemoryPath | undefined): boolean {
-  return path !== undefined && !path.isResponsive && !isBelow(path.stage, 'label');
+  return path !== undefined && !path.isResponsive && path.stage !== 'observe' && !path.appSendsLabel;
 }
